@@ -23,11 +23,15 @@ same time, apply changes nothing and exits 75.
 The cluster stores the graph and the settings of the roles, such as output and attempts. Programs, taps and sinks
 come from each node's own copy of the file. Finally, apply lists what the nodes are missing.
 
+With --from-start, apply first removes the pipeline. It forgets positions, state, dead letters and the offsets of a
+Kafka group, drops jobs that wait, and has the nodes replace the files that the pipeline has written.
+
 With --ship, every node with --allow-exec serves the programs, built-in steps, endpoints and merges, and needs no
 copy of the file. Programs that the file names by a relative path, and what its key files lists, are uploaded and
 travel to those nodes. Apply again to roll out a changed script; no record is lost.`,
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
+	addFromStart(cmd.Flags(), new(bool))
 	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan); err != nil || plan.Refused != "" {
 			return plan, err
@@ -61,6 +65,11 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 		var files *ship.Bundle
 		if *ships {
 			if files, err = packFiles(f); err != nil {
+				return err
+			}
+		}
+		if over, _ := cmd.Flags().GetBool("from-start"); over { // Only apply has that flag.
+			if err := startOver(cmd, client.addr, f); err != nil {
 				return err
 			}
 		}
