@@ -30,6 +30,8 @@ type Env struct {
 	Log     *slog.Logger              // nil = discard
 	Funcs   map[string]stream.Handler // the code of roles with the key go
 
+	// RunDir is the data directory of weir run, of which DataDir is a part; "": the node is of no such run.
+	RunDir string
 	// Spread fits the blocks of a tap to the workers of a cluster; nil: nothing does.
 	Spread *tap.Spread
 	// Whole lets the simulator change the settings of a whole role, such as its disk; nil: nothing does.

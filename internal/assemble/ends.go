@@ -50,7 +50,10 @@ func (b *builder) tap() error {
 		t.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
 		t.Env.Text = b.text(t)
 		opened, err := kinds.OpenTap(r.Tap, t.Env)
-		return opened, nil, err
+		if err != nil {
+			return nil, nil, err
+		}
+		return b.sampled(opened), nil, nil
 	})
 }
 
@@ -90,7 +93,11 @@ func (b *builder) sink() (stream.Sink, error) {
 	env := b.plan.Sink(b.name)
 	env.Env = b.where()
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
-	return kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
+	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
+	if err != nil {
+		return nil, err
+	}
+	return b.noted(sink), nil
 }
 
 // outputs are the paths of the files that a sink writes, on any node.

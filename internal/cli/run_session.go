@@ -230,6 +230,7 @@ func (v *runVerb) Summary(figs session.Figures, st api.Status, kill supervisor.K
 	}
 	warnSick(v.con.Out, figs.Sick)
 	warnMissing(v.con.Out, figs.Missing)
+	writeRepeats(v.con.Out, "weir: warning: ", figs.Nondeterministic)
 	writeAside(v.con.Out, "weir: warning: ", pipelineOf(st, figs.Pipeline))
 	return nil
 }

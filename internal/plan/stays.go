@@ -2,9 +2,13 @@ package plan
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
+	"weir/internal/base/glob"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
 )
 
 // Stays says what --from-start cannot take back: a sentence for each sink that keeps its output elsewhere than in files of lines.
@@ -31,4 +35,23 @@ func (p *Plan) Stays() (sentences []string) {
 		sentences = append(sentences, "role "+name+" cannot take back "+stays)
 	}
 	return sentences
+}
+
+// Rewriters returns the sinks whose several files are meant to hold just one run over all input, if that run has no positions.
+func (p *Plan) Rewriters() []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool {
+		r := p.of(name)
+		several := r.sink.Directory != "" || r.sink.File != "" && (r.sink.Shown != r.sink.File || strings.Contains(r.sink.File, "{node}"))
+		feed := p.feedOf(name)
+		collects := (r.sink.Rotates || r.sink.Directory != "") && !feed.Restarts // Each run may bring other lines, as stdin does.
+		return !several || r.Sink.Append || feed.Continues || collects
+	})
+}
+
+// Reads reports whether a tap names a local file, or has a pattern that matches it.
+func (p *Plan) Reads(path string) bool {
+	return slices.ContainsFunc(p.names, func(name string) bool {
+		t := p.of(name).tap
+		return t.File == path || slices.ContainsFunc(pipefile.Words(t.Globs), func(word string) bool { return glob.Match(word, path) })
+	})
 }

@@ -1,5 +1,13 @@
 package kinds
 
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/field"
+)
+
 // PlaceOf names the table or the stream that a sink fills, for a message.
 func PlaceOf(s *Sink) string {
 	switch {
@@ -11,4 +19,37 @@ func PlaceOf(s *Sink) string {
 		return "stream " + s.Redis.Stream
 	}
 	return "its destination"
+}
+
+// UpsertKey returns a function that appends the key of the row which a sink with upsert makes of a line, as in user="ann".
+// table differs for sinks with another table or another key.
+func UpsertKey(s *Sink) (table string, keyOf func(dst, line []byte, header map[string]string) []byte) {
+	var columns map[string]string
+	var key []string
+	if s.SQLite != nil {
+		table, columns, key = s.SQLite.Table, s.SQLite.Columns, s.SQLite.Upsert
+	} else if s.Postgres != nil {
+		table, columns, key = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
+	}
+	paths := make([]field.Path, len(key))
+	for i, name := range key {
+		paths[i] = field.Parse(strings.TrimPrefix(columns[name], "json:"))
+	}
+	return fmt.Sprint(table, key), func(dst, line []byte, header map[string]string) []byte {
+		for i, name := range key {
+			if i > 0 {
+				dst = append(dst, ' ')
+			}
+			dst = append(append(dst, name...), '=')
+			switch source, rest, _ := strings.Cut(columns[name], ":"); source {
+			case "json":
+				dst = field.AppendKey(dst, paths[i].Find(line))
+			case "header":
+				dst = strconv.AppendQuote(dst, header[rest])
+			default:
+				dst = strconv.AppendQuote(dst, string(line))
+			}
+		}
+		return dst
+	}
 }

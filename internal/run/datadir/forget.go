@@ -13,6 +13,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/glob"
 	"weir/internal/base/wholefile"
+	"weir/internal/state/totals"
 	"weir/node/dead"
 )
 
@@ -24,10 +25,10 @@ const forgetText = "weir is starting over. The next run completes that.\n"
 
 // These patterns say what --from-start removes. All else stays, since the directory may hold files of the user.
 var (
-	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new"}
+	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", totals.DirName}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
-		"log", "log.backlog-*", "dead.db", "state", "whole", "totals", "ledgers", "postgres", "uploads", "ship",
+		"log", "log.backlog-*", "dead.db", "state", "whole", "ledgers", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", "node.json.new", "node.json",
 	}
 	keptOfRun = []string{"secret", "pipeline.json", forgetMark}

@@ -65,6 +65,7 @@ type Session struct {
 	replay  *replay // It is nil without --replay-dead.
 	refusal refusal
 	resume  resume
+	earlier outputs
 
 	end       datadir.End // Its Status is the last one so far.
 	lookedAt  time.Time   // It is the time of that status, or zero.
@@ -97,10 +98,14 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		err = s.Dir.TakeOver(s.replay.due(), cfg.Verb.Say)
 	}
+	if err == nil {
+		err = s.beginTotals()
+	}
 	if err != nil {
 		s.Dir.Unlock()
 		return nil, err
 	}
+	s.earlier = s.earlierOutputs()
 	return s, nil
 }
 
@@ -174,7 +179,12 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 	if s.Job == nil && s.end.AllFailed {
 		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
 	}
-	return cmp.Or(out.Err, replayErr, unread, useless)
+	var staleRows error
+	if s.end.Complete {
+		s.sayStale(s.earlier)
+		staleRows = s.settleTotals(st)
+	}
+	return cmp.Or(out.Err, replayErr, unread, useless, staleRows)
 }
 
 // figures returns the figures of a run that has ended.

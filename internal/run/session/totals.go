@@ -1,0 +1,80 @@
+package session
+
+import (
+	"cmp"
+	"errors"
+	"os"
+	"slices"
+
+	"weir/internal/assemble"
+	"weir/internal/base/exit"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+	"weir/internal/state/totals"
+	"weir/internal/supervise"
+	"weir/node/api"
+	"weir/stream"
+)
+
+// beginTotals warns if earlier runs have not noted their totals, as up to release 0.4.0. Then this run cannot be checked.
+func (s *Session) beginTotals() error {
+	if s.DataDir == "" {
+		return nil
+	}
+	_, unknown := os.Lstat(totals.In(s.DataDir))
+	for _, name := range s.Plan.Roles() {
+		u := s.Plan.Upserted(name)
+		if u.Totals == nil {
+			continue
+		}
+		if unknown != nil && s.Dir.Again && u.MayLose {
+			s.Verb.Say("warning: role " + name + " has upsert, and the earlier runs have not noted its rows, " +
+				"so a row that this run lacks or counts in part goes unnoticed: to be sure, empty the table and use --from-start")
+		}
+		if err := os.MkdirAll(totals.In(s.DataDir), 0o700); err != nil {
+			return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+		}
+	}
+	return nil
+}
+
+// settleTotals returns an error if a complete run has left rows in a table that its totals no longer have.
+func (s *Session) settleTotals(st api.Status) (first error) {
+	for _, name := range s.Plan.Roles() {
+		u := s.Plan.Upserted(name)
+		if s.DataDir == "" || u.Totals == nil {
+			continue
+		}
+		rows, _ := assemble.RowsOf(s.Plan, name, s.DataDir)
+		stale, err := rows.Settle(s.wholeResults(u, st))
+		place := kinds.PlaceOf(s.Plan.File().Roles[name].Sink)
+		switch {
+		case errors.Is(err, totals.ErrTooMany):
+			s.sayShort("warning: " + place + " is not checked for stale rows, since " + totals.ErrTooMany.Error())
+		case err != nil:
+			return err
+		case len(stale) > 0:
+			slices.Sort(stale)
+			first = cmp.Or(first, exit.Errorf(exit.Config, "role %s: %s has rows that the new totals lack, since upsert deletes none: %s; "+
+				"delete these rows, and start over with --from-start", name, place, connector.Some(stale)))
+		}
+	}
+	return first
+}
+
+// wholeResults returns the argument of totals.Rows.Settle.
+func (s *Session) wholeResults(u plan.Upserted, st api.Status) map[uint64]bool {
+	whole := make(map[uint64]bool)
+	if _, part := totals.GavePart(totals.In(s.DataDir), u.Repeaters); part {
+		return whole
+	}
+	for _, role := range u.Totals {
+		parts := slices.DeleteFunc(slices.Clone(supervise.PipelineOf(st, s.Name).Taps), func(t api.Tap) bool { return t.Role != role })
+		fed := slices.ContainsFunc(st.Edges, func(e api.Edge) bool { return e.To == role && e.RecordsTotal > 0 })
+		for _, t := range parts {
+			whole[stream.SourceID(s.Name, role, t.Partition)] = t.Read > 0 || fed && len(parts) == 1
+		}
+	}
+	return whole
+}
