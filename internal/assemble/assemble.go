@@ -76,7 +76,7 @@ func Role(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	}
 	load := p.Load(name)
 	b := &builder{Env: env, plan: p, name: name, made: runner.Role{
-		Name: role, Program: f.Program(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
+		Name: role, Dir: f.Dir, Program: f.Program(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: load.Capacity, HandlerLoops: load.HandlerLoops, Procs: load.Procs,
 		Patience: load.Patience, Pauses: load.Pauses, Rate: load.Rate, Gather: load.Gather, Sharing: load.Sharing,
 	}}

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/plan"
 	"weir/internal/run/session"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -42,7 +43,7 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 			}
 			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.MissedIn) // upload has named the nodes that still lack them
 		}
-		if plan.Version == plan.Next {
+		if plan.Version == plan.Next && r.Pipeline.Basis == "" { // Otherwise the basis may be new.
 			return plan, nil
 		}
 		r.Version = plan.Version
@@ -79,7 +80,12 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 				r.Programs[name+"/"+file] = digest
 			}
 		}
+		r.Pipeline.Basis = plan.LoggedBasis(f)
 		plan, asked := ask(cmd, client.addr, r, files)
+		if asked != nil && strings.Contains(asked.Error(), "basis: unexpected property") { // the node runs a release that stores none
+			r.Pipeline.Basis = ""
+			plan, asked = ask(cmd, client.addr, r, files)
+		}
 		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
 			for i := range r.Pipeline.Roles {
 				r.Pipeline.Roles[i].Settings = nil
@@ -101,6 +107,8 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 		switch err := client.print(plan, planText(plan)); {
 		case err != nil:
 			return err
+		case plan.NeedsFromStart:
+			return exit.Errorf(exit.Config, "%s", plan.Refused)
 		case plan.Refused != "":
 			return exit.Errorf(exit.Failed, "%s", plan.Refused)
 		}
