@@ -28,7 +28,7 @@ var (
 	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", totals.DirName}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
-		"log", "log.backlog-*", "dead.db", "state", "whole", "ledgers", "postgres", "uploads", "ship",
+		"log", "log.backlog-*", "dead.db", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", "node.json.new", "node.json",
 	}
 	keptOfRun = []string{"secret", "pipeline.json", forgetMark}
