@@ -118,13 +118,21 @@ func (p *Plan) interleaves(name string) bool {
 	return forks && (p.Kind(name) == KindOperator || p.of(name).Records == Lines)
 }
 
-// lintRejoin refuses blocks where a rejoin needs lines. Whoever asks for blocks accepts that their dead letters come last.
-func (p *Plan) lintRejoin(name string) []string {
+// linesFor says why blocks of a role would lose an order; "": they would not. That dead letters come last in their block is no loss.
+func (p *Plan) linesFor(name string) string {
 	j, needed := p.cutsFor[name]
-	if !needed || j.by == byLetters || p.of(name).Records != Blocks || !p.reads(name) && !slices.Contains(p.gets(name), Blocks) {
-		return nil
+	if !needed || j.by == byLetters || !p.reads(name) && !slices.Contains(p.gets(name), Blocks) {
+		return ""
 	}
-	return []string{fmt.Sprintf("has records: block, but %s, so each block would arrive branch by branch: set records: line", j)}
+	return p.asWritten(j.String())
+}
+
+// lintRejoin refuses blocks where a rejoin needs lines.
+func (p *Plan) lintRejoin(name string) []string {
+	if why := p.linesFor(name); why != "" && p.of(name).Records == Blocks {
+		return []string{fmt.Sprintf("has records: block, but %s, so each block would arrive branch by branch: set records: line", why)}
+	}
+	return nil
 }
 
 // lintBypass warns where some lines of a role reach an ordered role through a step with state, and others pass that step by. The
@@ -161,24 +169,17 @@ func (p *Plan) sharesSource(a, b string) bool {
 	return false
 }
 
-// KeepingCuts returns the plan in which each role that may cut either way cuts as it does in a pipeline that has begun. Records that
-// are in flight then keep their IDs. disorder says which order is lost by that; "": none is.
-func (p *Plan) KeepingCuts(begun topology.Pipeline) (kept *Plan, disorder string) {
+// KeepingCuts returns the plan in which each role that may cut either way cuts as it has begun. Its records then keep their IDs. Taps
+// and whole roles have positions, which hold for one cut only. So they keep theirs always, and steps only with records in flight.
+func (p *Plan) KeepingCuts(begun map[string]string, inFlight bool) *Plan {
 	f := p.file.Clone()
-	for i := range f.Pipeline.Roles {
-		logged := &f.Pipeline.Roles[i]
-		if was, _ := begun.Role(logged.Name); logged.AnyRecords && (was.Records == Lines || was.Records == Blocks) {
+	for i, logged := range f.Pipeline.Roles {
+		if was := begun[logged.Name]; logged.AnyRecords && (was == Lines || was == Blocks) && (inFlight || p.reads(logged.Name)) {
 			r := f.Roles[logged.Name]
-			r.Records = was.Records
+			r.Records = was
 			f.Roles[logged.Name] = r
-			logged.Records = was.Records
+			f.Pipeline.Roles[i].Records = was
 		}
 	}
-	kept = analyse(f, p.way)
-	for _, name := range kept.names {
-		if len(kept.lintRejoin(name)) > 0 {
-			return kept, p.asWritten(fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", name, p.cutsFor[name]))
-		}
-	}
-	return kept, ""
+	return analyse(f, p.way)
 }

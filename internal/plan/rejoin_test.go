@@ -86,27 +86,20 @@ func TestRejoins(t *testing.T) {
 
 // Release 0.4.0 has cut blocks for each of these graphs.
 func TestKeepingCuts(t *testing.T) {
-	for _, tc := range []struct{ graph, role, disorder string }{
-		{"in -> kind -> out; kind.x -> out", "kind", "role kind has begun with blocks, but the branches of role kind meet again before role out"},
-		{"in -> a, b -> out", "in", "role in has begun with blocks"},
-		{"lines -> kind -> out; kind.x -> out", "kind", ""},
+	for _, tc := range []struct {
+		graph, role string
+		inFlight    bool
+		want        string
+	}{
+		{"in -> kind -> out; kind.x -> out", "kind", true, Blocks},
+		{"in -> kind -> out; kind.x -> out", "kind", false, Lines},
+		{"in -> a, b -> out", "in", false, Blocks},
+		{"lines -> a, b -> out", "lines", true, Lines},
 	} {
-		p := rejoinPlan(t, tc.graph)
-		begun := p.Pipeline()
-		for i, r := range begun.Roles {
-			if r.Name == tc.role {
-				begun.Roles[i].Records = Blocks
-			}
-		}
-		kept, disorder := p.KeepingCuts(begun)
-		if logged, _ := kept.Pipeline().Role(tc.role); logged.Records != Blocks || kept.Role(tc.role).Emits != Blocks || kept.interleaves(tc.role) {
-			t.Errorf("%s: role %s does not keep its blocks", tc.graph, tc.role)
-		}
-		if !strings.HasPrefix(disorder, tc.disorder) || (disorder == "") != (tc.disorder == "") {
-			t.Errorf("%s:\n got %q\nwant %q", tc.graph, disorder, tc.disorder)
-		}
-		if _, disorder := p.KeepingCuts(p.Pipeline()); disorder != "" {
-			t.Errorf("%s, with its own cuts: %s", tc.graph, disorder)
+		kept := rejoinPlan(t, tc.graph).KeepingCuts(map[string]string{tc.role: Blocks}, tc.inFlight)
+		logged, _ := kept.Pipeline().Role(tc.role)
+		if logged.Records != tc.want || kept.Role(tc.role).Emits != tc.want || tc.want == Blocks && kept.interleaves(tc.role) {
+			t.Errorf("%s, in flight %v: role %s emits %s, want %s", tc.graph, tc.inFlight, tc.role, logged.Records, tc.want)
 		}
 	}
 }
