@@ -24,7 +24,7 @@ func keepCuts(old Pipeline, p topology.Pipeline, live, goesOn bool) ([]topology.
 			r.Records = was.Records
 		case midway:
 			return nil, fmt.Errorf("pipeline %s: role %s would have records: %s instead of %s, and begin its input again: "+
-				"write records: %[4]s there, or begin anew with weir remove %[1]s", p.Name, r.Name, r.Records, was.Records)
+				"write records: %[4]s there, or start over with --from-start", p.Name, r.Name, r.Records, was.Records)
 		default:
 			return nil, fmt.Errorf("pipeline %s: role %s cannot have records: %s instead of %s while it runs: write records: %[4]s there, or %[5]s",
 				p.Name, r.Name, r.Records, was.Records, remedy)

@@ -49,7 +49,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 		p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
 		if len(p.Shards) > 0 {
 			s.Rules = max(s.Rules, rulesShards)
-			note("the state of role %s is not in the backup: for further input, run weir remove and apply it again", p.Shards[0].Role)
+			note("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
 		}
 		for _, r := range p.Roles {
 			if owners := p.releaseClaims(r, random); len(owners) > 1 {

@@ -133,7 +133,7 @@ func (b *builder) cuts(open func(records string) (stream.Tap, stream.Sink, error
 	}
 	b.made.Cut = func(records string) (stream.Tap, stream.Sink, error) {
 		if r.Records == plan.Lines && !r.AnyRecords && records == plan.Blocks {
-			return nil, nil, errors.New("it has begun with records: block, and this file needs lines: write records: block there, or begin anew")
+			return nil, nil, errors.New("it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
 		}
 		if records != current {
 			current = records

@@ -43,7 +43,7 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 	if f.RecordsIn == 0 && f.State == "finished" && cfg.again {
 		b.WriteString("  read   0 lines: all of it was read by an earlier run")
 		if !cfg.ReplayDead && f.DeadLetters == 0 { // the letters would go too
-			fmt.Fprintf(b, "; remove %s to start over", cfg.DataDir)
+			b.WriteString("; --from-start reads it again")
 		}
 		b.WriteByte('\n')
 	} else {

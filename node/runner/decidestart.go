@@ -79,7 +79,7 @@ const (
 var (
 	errUnplaced = errors.New("it waits for the leader to place its state")
 	errOlder    = errors.New("it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
-	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with weir remove")
+	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with --from-start")
 )
 
 // decideStorage returns where a role keeps its state, and why it cannot run now.

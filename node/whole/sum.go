@@ -65,7 +65,7 @@ func damaged(path string, why error) error {
 	if pe, ok := errors.AsType[*fs.PathError](why); ok {
 		why = pe.Err
 	}
-	return &stream.ConfigError{Err: fmt.Errorf("%s is lost or damaged (%v): remove the pipeline or its data directory, and start it again", path, why)}
+	return &stream.ConfigError{Err: fmt.Errorf("%s is lost or damaged (%v): start over with --from-start", path, why)}
 }
 
 func sumPath(path string) string {

@@ -291,7 +291,7 @@ func (r *role) prepare(fresh bool) (err error) {
 	case fresh:
 		r.number = 0
 	case r.number < 0:
-		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start the run again, with --data-dir if nodes may die")}
+		return &stream.ConfigError{Err: errors.New("the input that this node had is lost with it: start over with --from-start, and keep a --data-dir if nodes may die")}
 	default:
 		if next, err := os.Stat(r.input(r.number + 1)); err == nil && next.Size() > 0 {
 			return damaged(r.journal(r.number+1), fs.ErrNotExist)
@@ -335,7 +335,7 @@ func (r *role) write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 
 // errPart refuses late records whose result would replace that of all earlier ones.
 var errPart = errors.New("lines have come after its result, and upsert would replace that by the result of these alone: " +
-	"read all input again with another --data-dir, or after weir remove on a cluster")
+	"read all input again with --from-start")
 
 // earlier returns how many inputs the program reads before input n: all of them, or none if the role has not kept all.
 func (r *role) earlier(n int) int {
@@ -422,7 +422,7 @@ func (r *role) stopEarlyLocked() {
 
 // errFormat says that inputs were written for another program.
 var errFormat = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
-	"or begin anew with another --data-dir")
+	"or start over with --from-start")
 
 // checkFormat notes Config.Format beside the inputs. It fails if an input has records of another format.
 func (r *role) checkFormat() error {

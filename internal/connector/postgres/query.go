@@ -136,7 +136,7 @@ func (r *queryReader) run(ctx context.Context) error {
 	}
 	if r.mark.Version != 0 && got != r.mark.Result {
 		return r.tap.named(text.BadData("it was interrupted, and now its rows, their order or the size of records differ, so the output " +
-			"cannot be completed: start over with an empty data directory, or read a table, which can resume"))
+			"cannot be completed: start over with --from-start, or read a table, which can resume"))
 	}
 	r.mark.Version, r.mark.Result, r.ran = queryMarkVersion, got, true
 	r.tap.total.Store(&got.Rows)

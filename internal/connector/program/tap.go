@@ -179,7 +179,7 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 		return err
 	case s.printed && s.tap.countedBy != "":
 		return fmt.Errorf("its program failed (%v), and role %s would count its lines twice if it started again: "+
-			"repeat the run, with another --data-dir if it has one", err, s.tap.countedBy)
+			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.countedBy)
 	case time.Since(s.began) > programSoon:
 		s.pause, s.fails = 0, 0
 	default:

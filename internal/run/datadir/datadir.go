@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"weir/internal/base/exit"
@@ -109,5 +110,8 @@ func (d *Dir) Revise(apply func() error) error {
 
 // CannotGoOn is the error of a file that cannot continue the run in the directory.
 func (d *Dir) CannotGoOn(why string) error {
-	return exit.Errorf(exit.Config, "the run in %s cannot go on: %s; run the earlier file, or choose another --data-dir", d.Path, why)
+	if !strings.Contains(why, "--from-start") {
+		why += "; run the earlier file, or start over with --from-start"
+	}
+	return exit.Errorf(exit.Config, "the run in %s cannot go on: %s", d.Path, why)
 }

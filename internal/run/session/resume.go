@@ -39,7 +39,7 @@ func (s *Session) onFailed(p api.Pipeline, quorum bool) error {
 	case s.resume.version == 0 || p.Version != s.resume.version:
 		return s.failure(p)
 	case time.Since(s.Began) > GoOnWait:
-		p.Reason += fmt.Sprintf("; the run in %s cannot go on: choose another --data-dir", s.DataDir)
+		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
 	case !p.GoesOn || !quorum:
 		return nil
@@ -74,7 +74,7 @@ func (s *Session) sayGoesOn(p api.Pipeline) {
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.
 func (s *Session) failure(p api.Pipeline) error {
-	if s.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "--from-start") && !strings.Contains(p.Reason, "another --data-dir") {
+	if s.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "--from-start") {
 		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}

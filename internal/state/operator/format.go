@@ -26,7 +26,7 @@ const (
 )
 
 // ErrDamaged says that a store has something that no operator has written, or lacks something.
-var ErrDamaged = errors.New("its stored state is damaged: begin anew with another --data-dir, or after weir remove on a cluster")
+var ErrDamaged = errors.New("its stored state is damaged: start over with --from-start")
 
 // key makes a key that sorts by its numbers.
 func key(kind byte, numbers ...uint64) []byte {

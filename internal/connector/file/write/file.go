@@ -365,7 +365,7 @@ func (s *file) damaged() error {
 		return nil
 	}
 	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
-		"start over, or remove that file to continue at that risk", s.journal.path)}
+		"start over with --from-start, or remove that file to continue at that risk", s.journal.path)}
 }
 
 // Write writes the records behind what is durable, and what was seen, and waits for the disk.

@@ -88,7 +88,7 @@ func (m *manifest) load() error {
 		head, text, _ := bytes.Cut(data, newline)
 		if !bytes.Equal(head, manifestHead(text)) || json.Unmarshal(text, &m.committed) != nil {
 			return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
-				"remove that file to continue at that risk", m.path)}
+				"start over with --from-start, or remove that file to continue at that risk", m.path)}
 		}
 	}
 	if err := m.disk.SyncDir(m.dir()); err != nil { // A process that was killed may have renamed it without a sync.
