@@ -25,7 +25,7 @@ const forgetText = "weir is starting over. The next run completes that.\n"
 
 // These patterns say what --from-start removes. All else stays, since the directory may hold files of the user.
 var (
-	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", totals.DirName}
+	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", totals.DirName}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
 		"log", "log.backlog-*", "dead.db", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",

@@ -89,6 +89,9 @@ func Open(cfg Config) (s *Session, err error) {
 		return nil, err
 	}
 	err = s.startOver(cfg.FromStart)
+	if err == nil {
+		err = s.Dir.CheckStores(cfg.Nodes)
+	}
 	if err == nil && cfg.ReplayDead {
 		s.replay, err = newReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
 	}
@@ -112,6 +115,7 @@ func Open(cfg Config) (s *Session, err error) {
 // Close notes what the run leaves to the next one, and unlocks the data dir. It gets the error of the run, and returns that of the verb.
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
+	s.Dir.NoteStores()
 	return s.Dir.Leave(s.end, err)
 }
 
