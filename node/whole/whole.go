@@ -65,6 +65,8 @@ type Config struct {
 	Pure bool
 	// Format names what the records mean, where only one program can read them. The role refuses a Dir that has records of another.
 	Format string
+	// Reads reports whether the program can also read the records of another Format; nil: it cannot.
+	Reads func(format string) bool
 	// Replaces says that each result replaces the one before it, so it must be of all records so far. Unless the role has kept
 	// them, it refuses records that come after its first result.
 	Replaces bool
@@ -424,6 +426,11 @@ func (r *role) stopEarlyLocked() {
 var errFormat = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
 	"or start over with --from-start")
 
+// reads reports whether the program can read records of a format.
+func (r *role) reads(format string) bool {
+	return format == r.cfg.Format || r.cfg.Reads != nil && r.cfg.Reads(format)
+}
+
 // checkFormat notes Config.Format beside the inputs. It fails if an input has records of another format.
 func (r *role) checkFormat() error {
 	if r.cfg.Format == "" || r.cfg.Dir == "" {
@@ -432,7 +439,7 @@ func (r *role) checkFormat() error {
 	path := filepath.Join(r.dir, "format")
 	was, err := os.ReadFile(path)
 	switch {
-	case string(was) == r.cfg.Format:
+	case r.reads(string(was)):
 		return nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return damaged(path, err)

@@ -108,6 +108,7 @@ func Open(cfg Config) (s *Session, err error) {
 		s.Dir.Unlock()
 		return nil, err
 	}
+	s.Plan = s.Dir.Plan()
 	s.earlier = s.earlierOutputs()
 	return s, nil
 }
