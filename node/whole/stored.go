@@ -128,7 +128,7 @@ func (s *stored) resume() error {
 		return err
 	}
 	s.format = string(format)
-	if !r.reads(s.format) && s.inputBytes() > 0 {
+	if !r.knowsFormat(s.format) && s.inputBytes() > 0 {
 		return &stream.ConfigError{Err: errFormat}
 	}
 	s.note, _, err = s.store.Get([]byte{keyNote})

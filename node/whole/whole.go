@@ -426,8 +426,8 @@ func (r *role) stopEarlyLocked() {
 var errFormat = errors.New("it holds partial sums of another aggregate: run with the earlier file and variables until its rows are out, " +
 	"or start over with --from-start")
 
-// reads reports whether the program can read records of a format.
-func (r *role) reads(format string) bool {
+// knowsFormat reports whether the program can read records of a format.
+func (r *role) knowsFormat(format string) bool {
 	return format == r.cfg.Format || r.cfg.Reads != nil && r.cfg.Reads(format)
 }
 
@@ -439,7 +439,7 @@ func (r *role) checkFormat() error {
 	path := filepath.Join(r.dir, "format")
 	was, err := os.ReadFile(path)
 	switch {
-	case r.reads(string(was)):
+	case r.knowsFormat(string(was)):
 		return nil
 	case err != nil && !errors.Is(err, fs.ErrNotExist):
 		return damaged(path, err)
