@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"os"
 	"path/filepath"
 	"time"
 
+	"weir/internal/base/wholefile"
 	"weir/internal/plan"
 	"weir/internal/state/host"
 	"weir/internal/state/store"
@@ -64,7 +66,7 @@ func (b *builder) wholeConfig(dir, records string) (whole.Config, error) {
 	}
 	switch {
 	case b.plan.Kind(b.name) == plan.KindTotal:
-		err = addUp(&cfg, r.Step)
+		err = b.addUp(&cfg, r.Step)
 	case b.WholeRun != nil:
 		cfg.Run = b.WholeRun
 	default:
@@ -85,10 +87,13 @@ func WholeRun(p *plan.Plan, name string, env Env) (whole.Run, error) {
 }
 
 // addUp makes a whole role add up the partial sums of a step, within this process.
-func addUp(cfg *whole.Config, of *step.Settings) error {
+func (b *builder) addUp(cfg *whole.Config, of *step.Settings) error {
 	total, err := step.NewTotal(of, cfg.Tap.RecordMax)
 	if err != nil {
 		return err
+	}
+	if cfg.Dir != "" && b.plan.MaySplitWindows(b.name) {
+		total.AddUp = b.watchingWindows(total)
 	}
 	dir := cfg.Dir
 	cfg.Format, cfg.Pure = total.Format, true
@@ -100,4 +105,22 @@ func addUp(cfg *whole.Config, of *step.Settings) error {
 		return err
 	}
 	return nil
+}
+
+// watchingWindows returns an AddUp that warns of windows which an earlier result had too. It keeps them beside the role's directory.
+func (b *builder) watchingWindows(total step.Total) func(context.Context, io.Reader, io.Writer, string) error {
+	log := b.where().Log.With("role", b.plan.File().WrittenName(b.name))
+	return func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error {
+		path := dir + ".windows"
+		stored, _ := os.ReadFile(path) // Without it, no window is known.
+		emitted := step.ParseEmitted(stored)
+		if err := total.AddUpWindows(ctx, partials, rows, dir, emitted); err != nil {
+			return err
+		}
+		if n := emitted.Continued(); n > 0 {
+			log.Warn("new lines continue windows that an earlier run has emitted: each gets another row, of the new lines only",
+				"windows", n, "remedy", "for a file that grows, set follow: true, until: end")
+		}
+		return wholefile.Write(path, emitted.Bytes())
+	}
 }

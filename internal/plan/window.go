@@ -17,8 +17,8 @@ func (r *role) live() bool { return r.kind == KindOperator && r.step.Window != n
 // continues reports whether the role is a tap whose input has no end, though a run may stop reading it.
 func (r *role) continues() bool { return r.tap.Endless || r.tap.Suspends }
 
-// suspendsAbove reports whether a role is a tap with until: end, or downstream of one.
-func (p *Plan) suspendsAbove(name string) bool {
+// Suspended reports whether a role is a tap with until: end, or downstream of one.
+func (p *Plan) Suspended(name string) bool {
 	return p.of(name).tap.Suspends || p.tapAbove(name, "suspends", func(tap string) bool { return p.of(tap).tap.Suspends }) != ""
 }
 
@@ -52,16 +52,22 @@ func (p *Plan) expires(name string) bool {
 		return false
 	}
 	streams := func(tap string) bool { return p.of(tap).mayStream() }
-	return p.endlessAbove(name) != "" || p.suspendsAbove(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+	return p.endlessAbove(name) != "" || p.Suspended(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
 }
 
 // KeepsOpen reports whether a window leaves its open rows to the next run, if a tap upstream has until: end. Otherwise there is no next
 // run, as in a test.
 func (p *Plan) KeepsOpen() bool { return p.way.DataDir && !p.way.Trial }
 
+// MaySplitWindows reports whether a total has windows over local files, and gives a second row to one that a later run continues.
+func (p *Plan) MaySplitWindows(name string) bool {
+	local := func(tap string) bool { return p.of(tap).tap.File != "" || len(p.of(tap).tap.Globs) > 0 }
+	return p.of(name).step.Window != nil && p.Totals(name) && p.LateLines(name) == Apart && p.tapAbove(name, "local", local) != ""
+}
+
 // CheckKept refuses a role with state on a node that could not keep it for the next run of a tap with until: end.
 func (p *Plan) CheckKept(name string) error {
-	if !p.way.DataDir && p.Kind(p.Keeper(name)).HasState() && p.suspendsAbove(name) {
+	if !p.way.DataDir && p.Kind(p.Keeper(name)).HasState() && p.Suspended(name) {
 		return fmt.Errorf("role %s keeps its state for the next run, since a tap has until: end, so its node needs --data-dir", name)
 	}
 	return nil
@@ -79,7 +85,7 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 	for from := range p.index.Upstream(p.makesLines, name) {
 		if p.reads(from) {
 			feed := p.feed(from, name)
-			feed.Suspends = p.suspendsAbove(from)
+			feed.Suspends = p.Suspended(from)
 			feeds[from] = feed
 		}
 	}

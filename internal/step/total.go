@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"io"
 
+	"github.com/zeebo/xxh3"
+
 	"weir/internal/step/aggregate"
 	"weir/stream"
 )
@@ -16,6 +18,8 @@ type Total struct {
 	Format string
 	// AddUp makes rows of partial sums. What does not fit into memory goes to files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
+	// AddUpWindows is AddUp for a step with a window. It adds the windows of the rows to those of earlier results.
+	AddUpWindows func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error
 }
 
 // NewTotal compiles the second half of a step. A row may have recordMax bytes; 0 = stream.RecordBytesMax.
@@ -26,5 +30,13 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 	}
 	a.LimitRows(cmp.Or(recordMax, stream.RecordBytesMax))
 	format, _ := json.Marshal(s.Aggregate) // Texts can be encoded.
-	return Total{Format: string(format), AddUp: a.Reduce}, nil
+	windows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error {
+		input := xxh3.New()
+		err := a.ReduceSeen(ctx, io.TeeReader(partials, input), rows, dir, func(group []byte, start, end int64) {
+			to.add(span{xxh3.Hash(group), start, end})
+		})
+		to.finish(input.Sum64())
+		return err
+	}
+	return Total{Format: string(format), AddUp: a.Reduce, AddUpWindows: windows}, nil
 }

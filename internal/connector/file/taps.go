@@ -76,8 +76,9 @@ func limited(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error
 
 func checkFollow[S any](d *keys.Decoder, n keys.Node, _ S, o *connector.TapOptions) error {
 	switch seen := keys.Of(n); {
-	case o.Follow && o.CSV:
-		return d.Fail(seen["csv"], "tap has csv, which does not go with follow: read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
+	case o.Follow && o.CSV && !o.UntilEnd:
+		return d.Fail(seen["csv"], "tap has csv, which goes with follow only beside until: end: "+
+			"add that, or read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
 	case o.Follow && o.Watch:
 		return d.Fail(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
 	case !o.Follow && seen["from"] != nil:

@@ -12,11 +12,12 @@ import (
 // ErrIdle is what the source of a Polled returns when it has been read to its present end.
 var ErrIdle = errors.New("there is no more text now")
 
-// Polled cuts the lines or events of a source that never waits. Thousands of them take turns in one goroutine, and share Buffers.
+// Polled cuts the lines, events or rows of a source that never waits. Thousands of them take turns in one goroutine, and share Buffers.
 // Between its turns, each holds only the text that is in no record yet.
 type Polled struct {
 	lines  *Reader
 	events *EventReader // nil: the Config has no Events
+	rows   *Rows        // nil: it has no CSV
 	idle   time.Time    // when the open event first met ErrIdle
 }
 
@@ -27,8 +28,13 @@ type Buffers struct {
 	joiner     *Joiner
 }
 
-// NewPolled is NewReader or NewEventReader for such a source.
+// NewPolled is NewReader, NewEventReader or NewRows for such a source. One of CSV must implement Files.
 func NewPolled(c Config, src Source, before int64, ahead Ahead, b *Buffers) *Polled {
+	if c.CSV {
+		rows := NewRows(c, src, NewRule(c, CutRead), before, false)
+		rows.polled = true
+		return &Polled{lines: &rows.Reader, rows: rows}
+	}
 	if c.Events == nil {
 		return &Polled{lines: NewReader(c, src, NewRule(c, CutRead), before)}
 	}
@@ -62,6 +68,10 @@ func (p *Polled) Return(b *Buffers) {
 
 // Next returns the next record, or the error of the source. It may be called again after that. Only ErrIdle lets an open event end.
 func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
+	if p.rows != nil {
+		out, _, err := p.rows.Next(ctx)
+		return out, err
+	}
 	if p.events == nil {
 		out, _, err := p.lines.Next(ctx)
 		return out, err

@@ -22,6 +22,7 @@ type Rows struct {
 	files  Files // the source; nil: it is a single stream
 	cfg    Config
 	legacy bool           // the generation began with the reading of the first releases
+	polled bool           // The source is that of a Polled. It knows its file only once it has read from that.
 	said   map[string]int // how often each warning was given
 
 	csvFile
@@ -130,6 +131,11 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	for {
 		var err error
 		switch ended := r.ended || r.turn; {
+		case r.path == "" && r.polled && r.head == len(r.buf):
+			r.turn = false
+			if err = io.EOF; !r.ended {
+				err = r.fill(ctx)
+			}
 		case r.path == "":
 			err = r.enter()
 		case r.form == nil:
@@ -173,7 +179,12 @@ func (r *Rows) detect(ctx context.Context) error {
 	case r.waits.IsZero():
 		r.waits = time.Now()
 	}
-	if f.Sure || time.Since(r.waits) >= patience {
+	if !f.Sure && r.polled {
+		if err := r.fill(ctx); err != ErrIdle { // After ErrIdle, the rows that are there tell the form.
+			return err
+		}
+	}
+	if f.Sure || r.polled || time.Since(r.waits) >= patience {
 		if f.Unclear != "" {
 			return &csv.RowError{Why: f.Unclear}
 		}

@@ -35,12 +35,23 @@ func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Wr
 	return a.reducer(tableBytesMax, spillDir, fanInMax).reduce(ctx, partials, result)
 }
 
+// Seen is told the window of each row: the number of a fixed one and the next number, or the group and the times of a session.
+type Seen func(group []byte, start, end int64)
+
+// ReduceSeen is Reduce for an aggregate with a window.
+func (a *Aggregate) ReduceSeen(ctx context.Context, partials io.Reader, result io.Writer, spillDir string, seen Seen) error {
+	r := a.reducer(tableBytesMax, spillDir, fanInMax)
+	r.seen = seen
+	return r.reduce(ctx, partials, result)
+}
+
 // reducer merges groups, and sorts them.
 type reducer struct {
 	aggregate     *Aggregate
 	tableBytesMax int
 	sampleGroups  int
 	spill         spill
+	seen          Seen // may be nil
 
 	table  *table // by sort key
 	pile   *pile  // takes the place of the table while few keys repeat; else nil
@@ -67,6 +78,7 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 	}
 	if g := a.grid; g != nil && (g.Panes > 1 || g.gap > 0) {
 		windows := a.reducer(r.tableBytesMax, r.spill.dir, r.spill.fanIn)
+		windows.seen = r.seen
 		defer windows.spill.close()
 		add := windows.addOverlapping
 		if g.gap > 0 {
@@ -239,6 +251,13 @@ func (r *reducer) print(ctx context.Context, result io.Writer) error {
 			return nil
 		}
 		window, group := r.aggregate.cutPane(current)
+		switch g := r.aggregate.grid; {
+		case r.seen == nil:
+		case g.gap > 0:
+			r.seen(group, row.heads.row[0].value, row.heads.row[1].value+g.gap)
+		default:
+			r.seen(nil, window, window+1)
+		}
 		if line, err = row.Append(line[:0], group, window); err == nil {
 			_, err = w.Write(line)
 		}

@@ -35,6 +35,7 @@ type tail struct {
 
 	stretches []stretch // the oldest first; the last one is of the follower's file
 	partial   int       // bytes read since the last newline
+	inRows    bool      // Of CSV: text has come since the reader was last told that a file has ended.
 	moved     bool      // The book has another file for this name.
 	quota     int       // bytes left in this turn
 	awake     bool      // It is among the ready or the resting.
@@ -80,6 +81,10 @@ func (t *tail) newest() *stretch { return &t.stretches[len(t.stretches)-1] }
 func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 	for {
 		switch between := t.in == nil && !t.lost; {
+		case t.inRows && (between || t.over):
+			t.inRows = false
+			t.partial = 0
+			return 0, text.ErrTurn
 		case t.partial > 0 && (between || t.over):
 			t.partial = 0
 			t.newest().left++
@@ -228,6 +233,7 @@ func (t *tail) got(p []byte) {
 	s.left += len(p)
 	t.place.add(p)
 	t.quota -= len(p)
+	t.inRows = t.tails.tap.cfg.CSV
 	t.missed = time.Time{}
 	if i := bytes.LastIndexByte(p, '\n'); i >= 0 {
 		t.partial = len(p) - i - 1

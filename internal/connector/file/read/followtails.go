@@ -89,6 +89,7 @@ func newTails(t tailsTap) *tails {
 	}
 	r.teller = newTeller(b, b.serial)
 	r.acked = b
+	t.open.Store(0)
 	t.live.Store(r)
 	return r
 }
@@ -189,6 +190,7 @@ func (r *tails) turn(ctx context.Context, t *tail) error {
 		if !t.over {
 			aside.Set(ctx, err)
 			r.set.refuse(t.path)
+			r.leave(t.path, err)
 		}
 		r.set.forget(t)
 	case t.quota == 0:

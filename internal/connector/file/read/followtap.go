@@ -35,16 +35,20 @@ func FollowGlob(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, e
 // reader of the files. The next one only repeats the journal, and the ledger takes the bookmarks to a new generation.
 type tailsTap struct {
 	*followTap
-	matcher *filesTap // finds the files of a glob; nil: the tap follows one name
-	until   bool      // It stops at the present end.
-	left    *sync.Map // With until, it has the error of each path that is left for the next run.
+	matcher *filesTap     // finds the files of a glob; nil: the tap follows one name
+	until   bool          // It stops at the present end.
+	left    *sync.Map     // With until, it has the error of each path that is left for the next run.
+	open    *atomic.Int64 // With until, so many bytes wait for the end of their line or event.
 	ledger  []byte
 	first   *atomic.Pointer[stream.Position] // what Again was last given
 	live    *atomic.Pointer[tails]           // the reader of the files, while there is one
 }
 
 func newTailsTap(t *followTap, matcher *filesTap) tailsTap {
-	return tailsTap{followTap: t, matcher: matcher, left: new(sync.Map), first: new(atomic.Pointer[stream.Position]), live: new(atomic.Pointer[tails])}
+	return tailsTap{
+		followTap: t, matcher: matcher, left: new(sync.Map), open: new(atomic.Int64),
+		first: new(atomic.Pointer[stream.Position]), live: new(atomic.Pointer[tails]),
+	}
 }
 
 // Open begins a generation after what the ledger has. From a position, it repeats the journal.

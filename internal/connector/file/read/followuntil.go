@@ -35,6 +35,16 @@ func (t tailsTap) Unreadable(string) (n int, first string) {
 	return n, first
 }
 
+// leave notes for Unreadable why a path is not read.
+func (r *tails) leave(path string, why error) {
+	if r.tap.until {
+		r.tap.left.Store(path, unwrapPath(why))
+	}
+}
+
+// OpenBytes implements connector.Abilities.OpenBytes.
+func (t tailsTap) OpenBytes() int64 { return t.open.Load() }
+
 // atLimit reports whether the follower has read all that was there when it opened the newest file of its name. So it ends even if that
 // file grows faster than it is read.
 func (s *follower) atLimit() bool { return s.limited && s.had >= s.in.size }
@@ -49,7 +59,7 @@ func (s *follower) isNewest(in *input) bool {
 func (set *tailSet) noteListing(unread map[string]error, unmatched error) error {
 	for path, why := range unread {
 		if why != errCompressed {
-			set.tails.tap.left.Store(path, why)
+			set.tails.leave(path, why)
 		}
 	}
 	if len(set.byPath) == 0 && set.tails.tap.book(set.tails.tap.ledger).kind == 0 {
@@ -66,7 +76,10 @@ func (r *tails) finish(t *tail) error {
 		r.ready = append(r.ready, t) // The next batch meets the error again.
 		return t.trouble
 	default:
-		r.tap.left.Store(t.path, unwrapPath(t.trouble))
+		r.leave(t.path, t.trouble)
+	}
+	for _, s := range t.stretches {
+		r.tap.open.Add(int64(s.left))
 	}
 	t.awake = false
 	t.seen, _ = os.Stat(t.path) // Other tails may ask whether it has settled.

@@ -1,0 +1,42 @@
+package read
+
+import (
+	"bytes"
+
+	"weir/internal/connector/text"
+)
+
+// A run without follow takes the end of a file for the end of its last line and event. The next run can only tell that this was wrong.
+
+// untilRemedy is the setting under which a run leaves what is open to the next one.
+const untilRemedy = "for a file that grows, set follow: true, until: end"
+
+// warnContinued warns if the text that a file has got since it was read to size continues its last line, row or event. from is where the
+// reading goes on.
+func warnContinued(c text.Config, v *view, path string, size, from int64) {
+	args := []any{"file", path}
+	if v == nil && text.Packing(path) == "" && c.JSONPath == "" { // Others cannot be followed.
+		args = append(args, "remedy", untilRemedy)
+	}
+	switch {
+	case from < size:
+		text.Logger(c).Warn("the last line of a file had no newline, and is longer now: it is read again", args...)
+	case c.Events != nil && v == nil && cutsEvent(c, path, from):
+		text.Logger(c).Warn("the last event of a file has got more lines since it was read: they come as another event", args...)
+	}
+}
+
+// cutsEvent reports whether the line before an offset is in one event with a later line.
+func cutsEvent(c text.Config, path string, offset int64) bool {
+	in, err := openPlain(path)
+	if err != nil || offset == 0 {
+		return false // The reader reports an error.
+	}
+	defer in.Close()
+	start := max(0, offset-text.ReadMin)
+	around := in.textAt(start, offset-start+text.ReadMin)
+	before := around[:min(int(offset-start), len(around))]
+	last := bytes.LastIndexByte(bytes.TrimSuffix(before, []byte{'\n'}), '\n') + 1
+	_, e := text.NewJoiner(c).Next(nil, around[last:], text.Ahead{}, text.Ended)
+	return e.Reach > len(before)-last
+}

@@ -1,0 +1,29 @@
+package read
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"io/fs"
+	"math"
+)
+
+// A tail of CSV does not join its files to one text, since each has its own header. These methods implement text.Files.
+
+// Exhausted is false, since Read tells of the end.
+func (t *tail) Exhausted() bool { return false }
+
+// Live is true, since the file may have few rows so far.
+func (t *tail) Live() bool { return true }
+
+// Reopen returns the text of the file that was read last, whatever its name is by now.
+func (t *tail) Reopen(path string) (io.ReadCloser, error) {
+	switch in := cmp.Or(t.in, t.last); {
+	case in == nil:
+		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
+	case in.packed != nil:
+		return openInput(nil, in.Name())
+	default:
+		return io.NopCloser(io.NewSectionReader(in, 0, math.MaxInt64)), nil
+	}
+}

@@ -1,0 +1,85 @@
+package step
+
+// Over input that ends, each run emits all its windows. So a later run may give a window a second row, and must say so.
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"sort"
+)
+
+// spansMax is how many windows a total remembers: those that end last. Each takes 24 bytes.
+const spansMax = 1 << 16
+
+// span is the time of a session, or the number of a fixed window as a span of length 1. Those are the same for all groups.
+type span struct {
+	Group      uint64 // a hash
+	Start, End int64
+}
+
+const spanBytes = 3 * 8
+
+func (s span) compare(other span) int {
+	return cmp.Or(cmp.Compare(s.Group, other.Group), cmp.Compare(s.Start, other.Start))
+}
+
+// Emitted is the windows that the results of a total have had. It is pure.
+type Emitted struct {
+	input   uint64 // a hash of the partial sums of the last result
+	earlier []span // sorted
+	added   []span
+
+	continued int
+}
+
+// ParseEmitted reads what Bytes has returned. It takes damaged bytes for fewer windows, which can only cost a warning.
+func ParseEmitted(stored []byte) *Emitted {
+	if len(stored) < 8 {
+		return new(Emitted)
+	}
+	e := &Emitted{input: binary.BigEndian.Uint64(stored), earlier: make([]span, min((len(stored)-8)/spanBytes, spansMax))}
+	_, _ = binary.Decode(stored[8:], binary.BigEndian, e.earlier) // The length fits.
+	slices.SortFunc(e.earlier, span.compare)
+	return e
+}
+
+// add notes the window of a row.
+func (e *Emitted) add(s span) {
+	if len(e.added) > 0 && e.added[len(e.added)-1] == s {
+		return
+	}
+	next := sort.Search(len(e.earlier), func(i int) bool { return e.earlier[i].compare(span{Group: s.Group, Start: s.End}) >= 0 })
+	if next > 0 && e.earlier[next-1].Group == s.Group && e.earlier[next-1].End > s.Start {
+		e.continued++
+	}
+	if len(e.added) == 2*spansMax {
+		e.added = latest(e.added)
+	}
+	e.added = append(e.added, s)
+}
+
+// latest returns the spansMax spans that end last, each once.
+func latest(spans []span) []span {
+	slices.SortFunc(spans, func(a, b span) int { return cmp.Or(cmp.Compare(b.End, a.End), a.compare(b)) })
+	spans = slices.Compact(spans)
+	return spans[:min(len(spans), spansMax)]
+}
+
+// finish ends a result, whose partial sums have this hash. One that is computed again after a crash continues nothing.
+func (e *Emitted) finish(input uint64) {
+	if input == e.input {
+		e.continued = 0
+	}
+	e.input = input
+}
+
+// Continued returns how many windows of the last result an earlier one had too.
+func (e *Emitted) Continued() int { return e.continued }
+
+// Bytes returns the stored form: the hash of the last input, and then the fields of each span, all as 8 bytes, big-endian.
+func (e *Emitted) Bytes() []byte {
+	stored := binary.BigEndian.AppendUint64(nil, e.input)
+	stored, _ = binary.Append(stored, binary.BigEndian, latest(slices.Concat(e.earlier, e.added))) // Its size is fixed.
+	return stored
+}
