@@ -36,6 +36,9 @@ func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		made.With = append(made.With, with)
 	}
 	made.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
+		if err := p.CheckOwn(logged, r.Name); err != nil {
+			return own, err
+		}
 		adopted, err := p.Adopt(logged, r.Name)
 		changed := adopted != p
 		if err == nil {

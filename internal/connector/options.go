@@ -26,8 +26,8 @@ func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
 		"follow":  keys.Flag.Into(&o.Follow, keys.Cuts, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
 		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, keys.Begins, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
-		"until":   keys.Is("end", "end").Into(&o.UntilEnd, keys.Cuts, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
-		"watch":   keys.Flag.Into(&o.Watch, keys.Cuts, "Keeps the tap running, and reads each new file or object that appears."),
+		"until":   keys.Is("end", "end").Into(&o.UntilEnd, keys.Tunes, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
+		"watch":   keys.Flag.Into(&o.Watch, keys.Tunes, "Keeps the tap running, and reads each new file or object that appears."),
 		"csv":     csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
 		"json":    text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns": keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),

@@ -77,8 +77,7 @@ type instance struct {
 }
 
 // errFormat refuses the state of a step with other settings.
-var errFormat = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, " +
-	"or begin anew with another --data-dir, or after weir remove on a cluster")
+var errFormat = errors.New("it holds the state of a step with other settings: run with the earlier file and variables, or start over with --from-start")
 
 // New makes the two halves of a role. The caller must run the sink's Run beside them, and give it the low-water marks.
 func New(st store.Store, op Operator, cfg Config) (stream.SpoolTap, stream.Sink, error) {
