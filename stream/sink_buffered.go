@@ -120,7 +120,13 @@ func (h *SinkHandler) poisonRefused(ctx context.Context, b *Batch) error {
 		}
 		b.poisonLines(ctx, i, lines)
 	}
-	return nil
+	// The letters are kept before the other lines are stored. After a crash, the record may come with another body, and be dropped.
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.bundle) == 0 {
+		return nil
+	}
+	return b.awaitBundle(ctx)
 }
 
 // Run flushes a [BufferedSink] on time and on demand, until ctx is done or the sink fails. For other sinks it returns nil at once.
