@@ -70,7 +70,7 @@ func TestRealFlaws(t *testing.T) {
 		realCase
 		finding string // a pattern for the only one; "" = the run is exact
 	}{
-		"clock":              {realCase{work: "{jq: '.at = now'}", steps: restart("b")}, "role work is not deterministic.* 6 lines repeated"},
+		"clock":              {realCase{work: "{jq: '.at = now'}", steps: restart("b")}, "role work is not deterministic.*: 240 lines changed;"},
 		"year":               {realCase{work: `{jq: '.at = (now | strftime("%Y"))'}`}, "role work is not deterministic.*2001.*2000"},
 		"no clock":           {realCase{steps: restart("b")}, ""},
 		"stdin":              {realCase{tap: "stdin", steps: restart("a")}, "role in reads stdin.* lines lost"},
