@@ -171,7 +171,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	for _, role := range old.Unfinished() {
 		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
 			return Pipeline{}, fmt.Errorf("pipeline %s: role %s cannot go before its program has run over all lines: "+
-				"wait until the role is done, or give the lines up with weir remove %s", p.Name, role, p.Name)
+				"wait until the role is done, or start over with --from-start", p.Name, role)
 		}
 	}
 	if !live {

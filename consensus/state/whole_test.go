@@ -69,7 +69,7 @@ func TestWholeRoleGoesWhenDone(t *testing.T) {
 	s := &State{Index: 1, Pipelines: []Pipeline{old}}
 	without := pipelineOf(t, "tap -> sink", kinds)
 	const want = "pipeline p: role count cannot go before its program has run over all lines: " +
-		"wait until the role is done, or give the lines up with weir remove p"
+		"wait until the role is done, or start over with --from-start"
 	if _, err := s.Revise(without); err == nil || err.Error() != want {
 		t.Errorf("%v, want %s", err, want)
 	}

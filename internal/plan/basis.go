@@ -44,6 +44,9 @@ type RoleBasis struct {
 	Keeps Keeps `json:"keeps,omitempty"`
 	// State is a digest of the settings that define its state. Unlike Keys, it does not depend on how they are spelled.
 	State string `json:"state,omitempty"`
+	// Nodes is how many nodes divide its state, and Sharded says that they have it in shards and not in spool files.
+	Nodes   int  `json:"nodes,omitempty"`
+	Sharded bool `json:"sharded,omitempty"`
 
 	// Inputs are the paths, patterns or topics of a tap that keeps a position. Any other input is named by a digest.
 	Inputs []string `json:"inputs,omitempty"`
@@ -118,6 +121,8 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	switch {
 	case r.kind.HasState():
 		b.State = p.stateDigest(name)
+		b.Nodes = r.Nodes
+		b.Sharded = p.Storage(name) == Shards
 	case r.kind == KindTap && r.tap.Resumes && r.tap.Jobs == nil:
 		if b.Inputs = p.inputs(name); len(b.Inputs) == 0 {
 			b.Inputs = []string{"#" + digest(place...)}

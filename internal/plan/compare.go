@@ -39,7 +39,7 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 		v.Refusal = cmp.Or(v.Refusal, c.losesState(name))
 	}
 	for _, name := range c.names {
-		v.Refusal = cmp.Or(v.Refusal, c.replacesTotal(name), c.rereads(name), c.spoilsOutput(name), c.renumbers(name))
+		v.Refusal = cmp.Or(v.Refusal, c.movesState(name), c.replacesTotal(name), c.rereads(name), c.spoilsOutput(name), c.renumbers(name))
 		if note := c.note(name); note != "" {
 			v.Notes = append(v.Notes, note)
 		}

@@ -55,6 +55,19 @@ func (c *revision) losesState(name string) string {
 		"run the earlier file to its end first", written)
 }
 
+// movesState refuses an edit after which a role would look for its state in another place. Shards stay as they are if nodes are added.
+func (c *revision) movesState(name string) string {
+	was, now := c.was.Roles[name], c.now.Roles[name]
+	switch {
+	case !c.continues(name) || was.Kind != now.Kind:
+	case was.Sharded && !now.Sharded:
+		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies", c.now.written(name))
+	case !was.Sharded && was.Nodes != now.Nodes && c.holds(name):
+		return fmt.Sprintf("role %s has its state on one node, and some keys would go to another: set nodes: %d", c.now.written(name), was.Nodes)
+	}
+	return ""
+}
+
 // replacesTotal refuses a role that would write the result of a part of the input over that of all.
 func (c *revision) replacesTotal(name string) string {
 	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)

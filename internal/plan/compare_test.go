@@ -180,6 +180,25 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+// Under weir run, all nodes of a role are one, and these edits mean nothing.
+func TestCompareStorage(t *testing.T) {
+	way := Way{Place: Processes, DataDir: true}
+	with := func(keys string) Basis {
+		return basisOf(t, "p.yaml", edited(t, totalling, "{n: count}}", "{n: count}}"+keys), way)
+	}
+	for _, c := range []struct{ was, now, refusal string }{
+		{"", ", nodes: 3", ""},
+		{", copies: 1", "", ""},
+		{"", ", copies: 1", "role count has its state in shards"},
+		{", copies: 1", ", nodes: 2", "role count has its state on one node"},
+	} {
+		was := with(c.was)
+		if v := Compare(was, finished.progress(was), with(c.now)); !strings.HasPrefix(v.Refusal, c.refusal) || (v.Refusal == "") != (c.refusal == "") {
+			t.Errorf("from %q to %q: got the refusal %q, want %q", c.was, c.now, v.Refusal, c.refusal)
+		}
+	}
+}
+
 // A tap loses its position when it is removed, so it cannot simply come back.
 func TestCompareRemembersRemovedTaps(t *testing.T) {
 	way := Way{Place: OneNode, DataDir: true}

@@ -18,7 +18,7 @@ var editRows = []struct {
 	edit    keys.Edit
 	verdict string
 }{
-	{keys.Tunes, "It continues. No result depends on the key."},
+	{keys.Tunes, "It continues, since no result depends on the key. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
 	{keys.Computes, "It continues, and the edit applies to new input."},
 	{keys.Locates, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
 		"A tap's key cannot change while records are in flight."},

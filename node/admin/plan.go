@@ -39,6 +39,8 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		return api.Plan{}, proposal.Leaderless(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
+	var kept []string
+	r.Pipeline, kept = keepShards(s, r.Pipeline)
 	plan := api.Plan{Pipeline: r.Pipeline.Name, Version: old.Version, Changes: changes(old, r.Pipeline), Lacks: []string{}}
 	v, _ := verdict(s, old, r.Pipeline)
 	if v.Refusal != "" {
@@ -46,7 +48,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 		plan.NeedsFromStart = true
 		return plan, nil
 	}
-	plan.Notes = v.Notes
+	plan.Notes = append(v.Notes, kept...)
 	next, err := s.Revise(r.Pipeline)
 	if err == nil && orchestrator.NewFeature(r.Pipeline) != "" {
 		err = orchestrator.CheckRelease(r.Pipeline, s, a.cfg.Gossip.Members())
@@ -101,6 +103,7 @@ func (a *Admin) Apply(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	s := a.cfg.Consensus.State()
 	old, _ := s.Pipeline(r.Pipeline.Name)
+	r.Pipeline, _ = keepShards(s, r.Pipeline)
 	_, r.Pipeline.Basis = verdict(s, old, r.Pipeline)
 	if old.Version == r.Version && plan.Version == plan.Next && (r.Pipeline.Basis == "" || r.Pipeline.Basis == old.Basis) {
 		return plan, nil

@@ -109,14 +109,14 @@ func TestAggregateStaysWhileServed(t *testing.T) {
 }
 
 // Open windows outlive their nodes, so the advice to stop these would only make the pipeline fail.
-func TestChangedLiveWindowNeedsRemove(t *testing.T) {
+func TestChangedLiveWindowStartsOver(t *testing.T) {
 	with := func(size string) topology.Pipeline {
 		role := topology.Role{Name: "a", Kind: topology.KindWhole, Settings: map[string]string{"aggregate": "{window: {size: " + size + "}}"}}
 		return topology.Pipeline{Name: "p", Roles: []topology.Role{role}}
 	}
 	serving := []topology.Node{{Roles: []string{"p/a"}}}
 	err := keepsState(consensus.Pipeline{Pipeline: with("1m")}, with("2m"), serving)
-	if err == nil || !strings.HasSuffix(err.Error(), "weir remove p") {
-		t.Errorf("got %v, want the advice to remove the pipeline", err)
+	if err == nil || !strings.HasSuffix(err.Error(), "--from-start") {
+		t.Errorf("got %v, want the advice to start over", err)
 	}
 }
