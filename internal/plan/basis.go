@@ -38,6 +38,8 @@ type RoleBasis struct {
 	// Records is how it cuts its output, and AnyRecords says that another cut would do as well.
 	Records    string `json:"records,omitempty"`
 	AnyRecords bool   `json:"any_records,omitempty"`
+	// LinesFor says why blocks of the role would lose an order; "": they would not.
+	LinesFor string `json:"lines_for,omitempty"`
 	// Splits says that the content of a line decides whether it comes to this role, to which node of it, or into which file.
 	Splits bool `json:"splits,omitempty"`
 
@@ -99,6 +101,7 @@ func (p *Plan) Basis() Basis {
 func (p *Plan) roleBasis(name string) RoleBasis {
 	r := p.of(name)
 	b := RoleBasis{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.keeps(name)}
+	b.LinesFor = p.linesFor(name)
 	var place []string
 	for _, use := range p.file.Uses(name) {
 		value := use.Value

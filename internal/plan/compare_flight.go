@@ -5,6 +5,7 @@ package plan
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 
 	"weir/internal/base/keys"
@@ -38,6 +39,23 @@ func (c *revision) renumbers(end string) string {
 		}
 	}
 	return ""
+}
+
+// CheckCuts adds to a verdict that a role must keep blocks which lose an order. kept returns how a role will cut. The verdict is a
+// refusal if the edit has brought that about, and a warning if the pipeline has run so before. was is zero if none was stored.
+func (v Verdict) CheckCuts(was Basis, kept func(role string) string) Verdict {
+	for _, name := range slices.Sorted(maps.Keys(v.Basis.Roles)) {
+		why := v.Basis.Roles[name].LinesFor
+		if why == "" || kept(name) != Blocks {
+			continue
+		}
+		text := fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", v.Basis.written(name), why)
+		if before, known := was.Roles[name]; known && before.LinesFor == "" {
+			return Verdict{Refusal: text + ": undo the edit, or start over with --from-start"}
+		}
+		v.Notes = append(v.Notes, "warning: "+text+"; --from-start gives the right order")
+	}
+	return v
 }
 
 // recomputes reports whether a role has another step or another command. A sink drops the second result of a line only if it has the first.

@@ -16,10 +16,18 @@ func verdict(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (v
 	switch {
 	case !given:
 		return v, ""
-	case !stored || !s.GoesOn(old):
+	case !s.GoesOn(old):
 		return v, now.Text()
+	case !stored:
+		v.Basis = now
+	default:
+		v = plan.Compare(was, progressOf(old, was), now)
 	}
-	v = plan.Compare(was, progressOf(old, was), now)
+	next, _ := s.Revise(p) // The caller reports its error.
+	v = v.CheckCuts(was, func(role string) string {
+		r, _ := next.Role(role)
+		return r.Records
+	})
 	return v, v.Basis.Text()
 }
 

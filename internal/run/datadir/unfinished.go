@@ -225,6 +225,7 @@ func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 	if err != nil {
 		return err
 	}
+	d.plan = d.keepingCuts(left)
 	ours := unfinishedOf(d.plan)
 	verdict := left.verdict(d.plan, ours)
 	repeats, finite := left.repeats(d.plan)

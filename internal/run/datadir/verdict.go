@@ -33,6 +33,7 @@ func Preview(path string, f *pipefile.File, on plan.Machine) (plan.Verdict, erro
 	if err != nil {
 		return plan.Verdict{}, err
 	}
+	d.plan = d.keepingCuts(left)
 	return left.verdict(d.plan, unfinishedOf(d.plan)), nil
 }
 
@@ -58,10 +59,13 @@ func (d *Dir) load() (left unfinished, err error) {
 func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
 	v := plan.Verdict{Basis: *ours.Basis}
 	why := u.hashesDiffer(ours)
+	var was plan.Basis
 	if u.Basis != nil {
-		v = plan.Compare(*u.Basis, u.progress(), *ours.Basis)
+		was = *u.Basis
+		v = plan.Compare(was, u.progress(), *ours.Basis)
 		why = ""
 	}
+	v = v.CheckCuts(was, func(role string) string { return ours.Basis.Roles[role].Records })
 	if why == "" {
 		why = u.doubles(p, ours)
 	}
