@@ -73,7 +73,7 @@ internal/jobs/processor          <- internal/proposal, topology, stream, consens
 node/processor                   <- internal/jobs/processor
 internal/jobs/queue              <- topology, gossip, consensus, node/api, internal/jobs, node/names, node/peers, internal/jobs/processor, internal/proposal, internal/connector/endpoint, consensus/state, node/orchestrator, node/report
 node/letters                     <- internal/step, topology, stream, consensus, node/api, node/dead, internal/jobs, node/names, node/peers, node/runner
-node/admin                       <- internal/plan, node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
+node/admin                       <- internal/pipefile, internal/plan, node/internal/quiesce, node/internal/sick, internal/jobs/queue, internal/proposal, topology, stream, gossip, consensus, consensus/state, node/api, internal/jobs, node/letters, node/names, node/orchestrator, node/peers, node/report, node/runner, node/tap, node/host, node/why, node/metrics, internal/step
 internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                             <- all of the above
 internal/run/ssh                 <- topology, node

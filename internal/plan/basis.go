@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/step"
+	"weir/internal/step/window"
 	"weir/topology"
 )
 
@@ -52,6 +53,9 @@ type RoleBasis struct {
 
 	// Inputs are the paths, patterns or topics of a tap that keeps a position. Any other input is named by a digest.
 	Inputs []string `json:"inputs,omitempty"`
+
+	// Feed is what a live window must know of a tap, since its node may have a file without that tap.
+	Feed *window.Feed `json:"feed,omitempty"`
 
 	// Output is a digest of where a sink writes, and Writes says what it does with what is there.
 	Output string `json:"output,omitempty"`
@@ -121,6 +125,9 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	}
 	delete(b.Keys, "records") // Records has the cut that holds, whether the file names it or not.
 	p.addEdges(name, &b)
+	if r.kind == KindTap {
+		b.Feed = new(p.TapFeed(name))
+	}
 	switch {
 	case r.kind.HasState():
 		b.State = p.stateDigest(name)

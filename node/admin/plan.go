@@ -13,6 +13,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/cron"
 	"weir/internal/jobs"
+	"weir/internal/pipefile"
 	"weir/internal/proposal"
 	"weir/internal/step"
 	"weir/node/api"
@@ -70,6 +71,7 @@ func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.N
 		k := step.Logged(was)
 		switch {
 		case k.Keeps == "" || was.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
+		case pipefile.SameState(was, r):
 		case was.Kind == topology.KindWhole: // It keeps its state when its nodes stop.
 			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
 				p.Name, k.Name, r.Name, k.Keeps)
