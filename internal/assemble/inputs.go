@@ -31,6 +31,7 @@ type windowInputs struct {
 // loggedGraph tells the graphs of a pipeline apart.
 type loggedGraph struct {
 	version uint64
+	basis   string
 	edges   int // These include the edges that are leaving.
 }
 
@@ -54,7 +55,7 @@ func (w *windowInputs) get() *window.Inputs {
 	whole := p.Whole()
 	x := whole.Index()
 	above := x.Upstream(nil, w.shard.Role)
-	if graph := (loggedGraph{p.Version, len(whole.Graph.Edges)}); graph != w.graph {
+	if graph := (loggedGraph{p.Version, p.Basis, len(whole.Graph.Edges)}); graph != w.graph {
 		w.graph = graph
 		w.feeds = w.plan.FeedsIn(whole, w.shard.Role)
 	}
@@ -106,6 +107,7 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
 	suspends := w.plan.KeepsOpen() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
+	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
 	for _, c := range p.Claims {
 		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
 			continue

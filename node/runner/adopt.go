@@ -55,6 +55,7 @@ func (rn *Runner) outdated(rr *roleRun, p consensus.Pipeline, r topology.Role) b
 type premises struct {
 	text    string
 	version uint64
+	basis   string
 	leaving bool // Parts of earlier versions were still there.
 }
 
@@ -62,10 +63,10 @@ type premises struct {
 // what it sends again would take the new ones too.
 func (rn *Runner) overtaken(rr *roleRun, p consensus.Pipeline, r topology.Role) bool {
 	was := rr.premises
-	if rr.cfg.Premises == nil || p.Ends() || was.version == p.Version && !was.leaving {
+	if rr.cfg.Premises == nil || p.Ends() || was.version == p.Version && was.basis == p.Basis && !was.leaving {
 		return false
 	}
-	rr.premises = premises{text: was.text, version: p.Version}
+	rr.premises = premises{text: was.text, version: p.Version, basis: p.Basis}
 	if rr.cfg.Premises(p.Whole()) == was.text {
 		return false
 	}

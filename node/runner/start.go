@@ -91,7 +91,7 @@ func (rn *Runner) launch(ctx context.Context, cfg Role, pc *parcel, s *consensus
 	cfg, replaced := pc.relayed(rn.withJobs(p, cfg))
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
 	if cfg.Premises != nil {
-		rr.premises = premises{cfg.Premises(p.Whole()), p.Version, p.Ends()}
+		rr.premises = premises{cfg.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
 	}
 	rr.takeTurn(rn.get(key))
 	if pc != nil && (cfg.Handler != nil || p.Owner != "") { // a whole role of a pipeline that stays takes its files for each run

@@ -53,7 +53,7 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 	w.looked = e.Now
 	w.origins.takeStamps(e.Stamps, in)
 	s := w.origins.survey(in)
-	if e.Ended || !in.Suspends { // At the start of a run, the log still describes the last one.
+	if e.Ended || !in.inRuns() { // At the start of a run, the log still describes the last one.
 		w.state.Closed = max(w.state.Closed, w.watermark(&s, e.Now.UnixMicro()))
 	}
 	limit := w.state.Closed

@@ -30,6 +30,7 @@ type Feed struct {
 	Unclaimed bool `json:",omitempty"` // The log never has its partitions.
 	Dedupes   bool `json:",omitempty"` // Its lines keep the origins that they had upstream.
 	Suspends  bool `json:",omitempty"` // It is a tap with until: end, or downstream of one. So its end is only a pause.
+	MayRunOn  bool `json:"-"`          // Only one of the node's file and the log says that it Suspends.
 }
 
 // Inputs is what the cluster's log says about the input of a role.
@@ -39,9 +40,13 @@ type Inputs struct {
 	Paused     bool     // Silence does not count towards idle.
 	Ends       bool     // All input is Bounded after all, since stdin is a file.
 	Suspends   bool     // The end of the input is only a pause, after which a later run reads on.
+	MayRunOn   bool     // That pause may never come.
 
 	FeedsWindow bool // Other windows may be downstream.
 }
+
+// inRuns reports whether the input comes in runs, each of which is sure to end.
+func (in *Inputs) inRuns() bool { return in.Suspends && !in.MayRunOn }
 
 func (in *Inputs) kindOf(source uint64) (_ Kind, known bool) {
 	for i := range in.Partitions {

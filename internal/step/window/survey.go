@@ -31,7 +31,7 @@ type survey struct {
 // survey also forgets the origins that are gone.
 func (os *origins) survey(in *Inputs) survey {
 	os.round++
-	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake, suspends: in.Suspends, latestFresh: never}
+	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake, suspends: in.inRuns(), latestFresh: never}
 	for _, o := range os.all {
 		guess := o.Clock.guess()
 		s.second = max(s.second, min(s.latest, guess))
