@@ -97,6 +97,7 @@ func (b *builder) addUp(cfg *whole.Config, of *step.Settings) error {
 	}
 	dir := cfg.Dir
 	cfg.Format, cfg.Pure = total.Format, true
+	cfg.Reads = total.Reads
 	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
 		err := total.AddUp(ctx, partials, rows, dir)
 		if spill, ok := errors.AsType[*fs.PathError](err); ok {

@@ -16,6 +16,8 @@ import (
 type Total struct {
 	// Format names the settings on which the partial sums depend.
 	Format string
+	// Reads reports whether partial sums of another Format are the same, since only late or idle differ.
+	Reads func(format string) bool
 	// AddUp makes rows of partial sums. What does not fit into memory goes to files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
 	// AddUpWindows is AddUp for a step with a window. It adds the windows of the rows to those of earlier results.
@@ -38,5 +40,10 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 		to.finish(input.Sum64())
 		return err
 	}
-	return Total{Format: string(format), AddUp: a.Reduce, AddUpWindows: windows}, nil
+	reads := func(format string) bool {
+		var was aggregate.Spec
+		windowed := json.Unmarshal([]byte(format), &was) == nil && was.Window != nil && s.Aggregate.Window != nil
+		return windowed && StateFormat(&Settings{Aggregate: &was}) == StateFormat(s)
+	}
+	return Total{Format: string(format), Reads: reads, AddUp: a.Reduce, AddUpWindows: windows}, nil
 }
