@@ -16,6 +16,7 @@ import (
 // FeedsIn returns a Feed for each role of a logged pipeline whose lines reach a step with state, directly or through a dedupe.
 func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.Feed {
 	x := logged.Index()
+	basis, _ := ParseBasis(logged.Basis) // Without one, only the node's file tells of the taps.
 	reads := func(role string) bool { return roleIn(logged, role).Kind.Reads() }
 	makesLines := func(role string) bool { return reads(role) && !step.Logged(roleIn(logged, role)).Stateful }
 	feeds := make(map[string]window.Feed)
@@ -26,7 +27,7 @@ func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.
 		case !reads(from), r.Settings == nil && !r.Put: // Without settings in the log, the file of each node decides.
 			continue
 		case r.Kind == topology.KindTap:
-			feed = p.tapFeedIn(logged, r, name)
+			feed = p.tapFeedIn(basis, r, name)
 		case !makesLines(from):
 			feed.Dedupes = true
 		case isOperator(r) && sendsOnlyRows(x, reads, from, name):
@@ -34,8 +35,10 @@ func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.
 		case !isOperator(r) && r.Settings["every"] == "":
 			feed.Kind = window.Bounded
 		}
-		feed.Suspends = feed.Suspends || p.of(name).Feeds[from].Suspends ||
-			slices.ContainsFunc(p.tapsAbove(logged, from), func(f window.Feed) bool { return f.Suspends })
+		own, known := p.of(name).Feeds[from]
+		theirs, logs := basis.suspends(x, from)
+		feed.Suspends = own.Suspends || theirs || feed.Suspends
+		feed.MayRunOn = known && logs && own.Suspends != theirs
 		feeds[from] = feed
 	}
 	return feeds
@@ -50,33 +53,43 @@ func isOperator(r topology.Role) bool {
 	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.Logged(r).Name != ""
 }
 
-// tapsAbove returns the Feeds of all taps upstream of a role.
-func (p *Plan) tapsAbove(logged topology.Pipeline, name string) (feeds []window.Feed) {
-	for from := range logged.Index().Upstream(nil, name) {
-		if r := roleIn(logged, from); r.Kind == topology.KindTap {
-			feeds = append(feeds, p.tapFeedIn(logged, r, name))
+// suspends reports whether a role is a tap with until: end, or downstream of one, and whether the basis knows any of its taps.
+func (b Basis) suspends(x *topology.Index, name string) (suspends, known bool) {
+	roles := x.Upstream(nil, name)
+	roles[name] = true
+	for role := range roles {
+		if feed := b.Roles[role].Feed; feed != nil {
+			suspends = suspends || feed.Suspends
+			known = true
 		}
 	}
-	return feeds
+	return suspends, known
 }
 
-// tapFeedIn returns the Feed of a tap for a role downstream.
-func (p *Plan) tapFeedIn(_ topology.Pipeline, tap topology.Role, to string) window.Feed {
-	if feed, known := p.of(to).Feeds[tap.Name]; known {
-		return feed
+// tapFeedIn returns the Feed of a tap for a role downstream. The node's file and the basis may differ, and either may be the newer one.
+// Then it returns the one that cannot stall a window.
+func (p *Plan) tapFeedIn(basis Basis, tap topology.Role, to string) window.Feed {
+	own, known := p.of(to).Feeds[tap.Name]
+	if t := p.of(tap.Name); !known && (t.tap.Resumes || t.tap.Endless || t.mayStream()) {
+		own = p.TapFeed(tap.Name)
+		known = true
 	}
-	if p.of(tap.Name).tap.Resumes || p.of(tap.Name).mayStream() || p.of(tap.Name).tap.Endless {
-		return p.TapFeed(tap.Name)
+	switch theirs := basis.Roles[tap.Name].Feed; {
+	case known && (theirs == nil || theirs.Kind == window.Bounded || own.Kind == window.Followed):
+		return own
+	case theirs != nil:
+		return *theirs
 	}
 	return window.Feed{Kind: window.Stream, Unclaimed: tap.Put}
 }
 
 // ExpiresIn is Role.Expires in a logged pipeline.
 func (p *Plan) ExpiresIn(logged topology.Pipeline, name string) bool {
+	basis, _ := ParseBasis(logged.Basis)
 	for from := range logged.Index().Upstream(nil, name) {
 		r := roleIn(logged, from)
 		isNew := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]
-		if isNew && p.of(name).step.Stateful && p.tapFeedIn(logged, r, name).Kind != window.Bounded {
+		if isNew && p.of(name).step.Stateful && p.tapFeedIn(basis, r, name).Kind != window.Bounded {
 			return true
 		}
 	}

@@ -210,3 +210,8 @@ func (r *role) lintIdle() (texts []string) {
 	}
 	return texts
 }
+
+// Follows reports whether the input of a tap of the pipeline is meant to change, since it never ends or has until: end.
+func (p *Plan) Follows() bool {
+	return slices.ContainsFunc(p.names, func(name string) bool { return p.of(name).continues() })
+}
