@@ -235,10 +235,8 @@ func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 	case finite:
 		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, repeats)
 	}
-	left.Used = left.within(verdict.Basis, left.Used)
-	left.Emitted = left.within(verdict.Basis, left.Emitted)
 	ours.Basis = &verdict.Basis
-	ours.Emitted = left.Emitted
+	ours.Emitted = left.within(verdict.Basis, left.Emitted)
 	d.left, d.ours, d.repeats = left, ours, repeats
 	if err := d.checkRestarts(replays, say); err != nil {
 		return err
@@ -266,28 +264,33 @@ func (d *Dir) Leave(end End, err error) error {
 		return err
 	}
 	ours, used := d.ours, d.ours.Used
+	exact := reached(d.plan, d.left.within(*ours.Basis, d.left.Used), end.Status) // The last status of other ends may be old.
 	begun := supervise.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
+	refused := exit.OfProcess(err) == exit.Config
 	switch {
 	case end.Complete:
 		ours = unfinished{AllFailed: end.AllFailed}
-		used = reached(d.plan, d.left.Used, end.Status)
-	case (failed || exit.OfProcess(err) == exit.Config) && !begun:
+		used = exact
+	case refused && !failed && !begun && d.Again: // The nodes may not have taken the file.
 		return cmp.Or(err, d.save(d.left))
+	case (failed || refused) && !begun:
+		ours = d.left
+		used = exact
 	case failed:
-		used = reached(d.plan, d.left.Used, end.Status)
 		ours = ours.afterFailure(d.left, d.plan, end.Status)
+		used = exact
 	case errors.Is(err, exit.ErrInterrupted) && !end.Cut: // all was acked
 		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
 	}
-	ours.Basis, ours.Folder = d.ours.Basis, d.ours.Folder
-	ours.Used, ours.Emitted = used, d.left.Emitted
+	ours.Basis = d.ours.Basis
+	ours.Folder = cmp.Or(ours.Folder, d.ours.Folder)
+	ours.Used, ours.Emitted = used, d.ours.Emitted
 	if end.Complete {
 		ours.Emitted = used
 	}
 	if err == nil && d.repeats != "" && begun {
-		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, "+
-			"start over with --from-start", d.repeats)
+		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.repeats)
 	}
 	return cmp.Or(err, d.save(ours))
 }

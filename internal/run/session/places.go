@@ -23,7 +23,8 @@ import (
 
 // Here runs the pipeline on one node in this process. cfg has the node's memory and log, and the Go code of its roles.
 func (s *Session) Here(ctx context.Context, cfg run.Config) error {
-	cfg.Plan, cfg.Env.RunDir = s.Plan, s.DataDir
+	cfg.Plan = s.Plan
+	cfg.Env.RunDir = s.DataDir
 	own := &cfg.Node
 	own.ID, own.Secret, own.FixedSecret, own.Socket = datadir.RunNode, s.secret, true, s.Socket
 	if s.DataDir != "" {
