@@ -24,16 +24,16 @@ const (
 )
 
 // An Heir lets a tap continue what its role has read before an edit. The runner first ends each former generation, by Resume or Settle.
-// Then the tap's own partitions begin with the ledgers of Succeed.
+// Then the tap's own partitions begin with the ledgers of Succeed. dir is the directory of the pipeline file, or "".
 type Heir interface {
 	// Kin does no I/O.
 	Kin(r Reading) Kin
 	// Resume returns a tap that reads the rest of a former generation with the same records as before, and then ends. It takes the
 	// partition and the positions of r. Resume returns nil if there is no such tap.
-	Resume(ctx context.Context, r Reading) stream.Tap
+	Resume(ctx context.Context, dir string, r Reading) stream.Tap
 	// Settle returns the ledger of a former reading with all that is acked.
 	Settle(ctx context.Context, r Reading) ([]byte, error)
 	// Succeed returns the ledger of own with what the later readings have of its input, in the form that the tap reads. The newest of
 	// these comes last.
-	Succeed(ctx context.Context, own Reading, later []Reading) ([]byte, error)
+	Succeed(ctx context.Context, dir string, own Reading, later []Reading) ([]byte, error)
 }

@@ -89,7 +89,7 @@ func (t *tapRunner) tapAt(run *sourceRun, from wire.LowWater) (stream.Tap, error
 	case run.former && (!begun || run.claim.Shared || t.rr.can.Shared):
 		return nil, nil
 	case run.former:
-		return heir.Resume(run.ctx, readingAt(run, from)), nil
+		return heir.Resume(run.ctx, t.rr.cfg.Dir, readingAt(run, from)), nil
 	case begun || len(run.claim.Ledger) > 0 && kin == connector.KinOwn:
 		return t.tapFor(run, begun)
 	}
@@ -123,7 +123,7 @@ func (t *tapRunner) succeed(run *sourceRun, ledger []byte) ([]byte, error) {
 	if len(later) == 0 && heir.Kin(own) != connector.KinFormer {
 		return ledger, nil
 	}
-	return heir.Succeed(run.ctx, own, later)
+	return heir.Succeed(run.ctx, t.rr.cfg.Dir, own, later)
 }
 
 // settle ends a former generation at a low water.

@@ -145,10 +145,7 @@ func (h heir) takes(position stream.Position) bool {
 	case t.patterns == nil:
 		return at.name == "" || t.cfg.Files && at.file() == t.path
 	}
-	return at.name != "" && slices.ContainsFunc(t.bases, func(base string) bool {
-		rest, err := filepath.Rel(base, at.file())
-		return err == nil && filepath.IsLocal(rest) || !filepath.IsAbs(base)
-	})
+	return at.name != "" && slices.ContainsFunc(t.bases, func(base string) bool { return !filepath.IsAbs(base) || isBelow(base, at.file()) })
 }
 
 // follower returns a tap with the journal and the ledgers of a followed partition.

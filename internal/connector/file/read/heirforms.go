@@ -141,3 +141,39 @@ func (t *rangesTap) share(ctx context.Context, own connector.Reading, whole ledg
 	e = entry{stamp: stamp{f.key, f.changed, 0}, size: had.end.offset, sum: had.end.all}
 	return ledger{files: map[uint64]entry{f.key: e}}.encode(), err
 }
+
+// divideObjects is divide for objects, which nobody renames. A shared tap reads a large object in ranges, and another tap in one piece.
+func (g *heritage) divideObjects(files []found) (ledger, error) {
+	read := ledger{files: make(map[uint64]entry)}
+	newest := func(path string) (t clue) {
+		if clues := g.byKey[keyOf(path)]; len(clues) > 0 {
+			t = clues[len(clues)-1]
+		}
+		return t
+	}
+	each := g.files.objects.each
+	for _, f := range files {
+		t, first := newest(f.path), newest(f.part.Path)
+		complete := first.id == f.id
+		switch large := f.part.Size > each && text.Divisible(g.files.cfg) && text.Packing(f.part.Path) == ""; {
+		case !large || first.divided == f.part.ranged() && first.key != 0 || first.key == 0 && f.part.ranged():
+			if t.key != 0 {
+				read.files[f.key] = t.entry
+			}
+			continue
+		case !f.part.ranged():
+			for at := each; at < f.part.Size; at += each {
+				other := newest(rangePathOf(f.part.Path, at))
+				complete = complete && other.id == f.id
+				first.size += other.size
+			}
+		}
+		switch {
+		case complete:
+			read.files[f.key] = f.entry(0, 0)
+		case first.size > 0 && first.changed >= f.changed:
+			return read, cannotContinue("the tap divides its objects otherwise than before, and has read only a part of %s", f.part.Path)
+		}
+	}
+	return read, nil
+}

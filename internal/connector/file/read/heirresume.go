@@ -2,7 +2,6 @@ package read
 
 import (
 	"context"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,11 +15,12 @@ import (
 // can always repeat it. Files can if they are the same ones in another folder.
 
 // Resume implements connector.Heir.
-func (h heir) Resume(ctx context.Context, r connector.Reading) stream.Tap {
+func (h heir) Resume(ctx context.Context, dir string, r connector.Reading) stream.Tap {
 	t := h.files
 	at, _ := parseMark(r.Position)
 	form, s := formOf(r), h.spellingOf(r.Partition)
-	moved := form == h.form && t.objects == nil && filepath.Base(r.Partition) == filepath.Base(t.partition)
+	moved := form == h.form && t.objects == nil && filepath.Base(r.Partition) == filepath.Base(t.partition) &&
+		(r.Partition == t.partition || mayHaveMoved(dir, s.base(), h.spellingOf(t.partition).base()))
 	switch {
 	case form == ledgerGlob, form == ledgerBehind && at.how == 0:
 		return h.follower(r)
@@ -34,12 +34,11 @@ func (h heir) Resume(ctx context.Context, r connector.Reading) stream.Tap {
 	case (at.name == "") != (t.patterns == nil && !t.cfg.Files):
 		return nil
 	}
-	ledger, err := h.Succeed(ctx, connector.Reading{Partition: t.partition}, []connector.Reading{{Partition: r.Partition, Ledger: r.Ledger}})
+	ledger, err := h.Succeed(ctx, dir, connector.Reading{Partition: t.partition}, []connector.Reading{{Partition: r.Partition, Ledger: r.Ledger}})
 	if err != nil {
 		return nil // The tap's own partition reports it.
 	}
-	_, err = os.Stat(s.base())
-	return movedPass{beyond{t, ledger}, err != nil}
+	return movedPass{beyond{t, ledger}, isGone(s.base())}
 }
 
 // renamed opens the only partition of a tap under any name.

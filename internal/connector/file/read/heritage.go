@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
 
@@ -17,24 +15,31 @@ import (
 
 // clue is what one reading knows of one file.
 type clue struct {
-	entry           // Of a bookmark, it has only the key.
-	mark  *bookmark // It is nil for a pass.
-	part  *span     // It is set if the entry is of a range.
-	age   int       // It is higher for a later reading.
+	entry             // Of a bookmark, it has only the key.
+	mark    *bookmark // It is nil for a pass.
+	part    *span     // It is set if the entry is of a range.
+	divided bool      // The reading was one partition of a shared glob.
+	age     int       // It is higher for a later reading.
 }
 
 // heritage has all that some readings know.
 type heritage struct {
 	heir
-	byKey   map[uint64][]clue // The oldest comes first.
-	byInode map[uint64]clue   // It has the newest bookmarks.
-	bases   []string           // The readings had their files below these directories.
-	notes   map[string]string  // These are the entries of a glob's book that belong to no path.
+	dir string // It is that of the pipeline file.
+
+	byKey    map[uint64][]clue // The oldest comes first.
+	byInode  map[uint64]clue   // It has the newest bookmarks.
+	bases    []string          // The readings had their files below these directories.
+	patterns []string          // These are all their patterns.
+	notes    map[string]string // These are the entries of a glob's book that belong to no path.
+
+	listed map[uint64]bool // It has the keys of the files that the tap sees, in any partition.
+	moves  []move
 }
 
 // Succeed implements connector.Heir.
-func (h heir) Succeed(ctx context.Context, own connector.Reading, later []connector.Reading) ([]byte, error) {
-	g := heritage{heir: h, byKey: make(map[uint64][]clue), byInode: make(map[uint64]clue), notes: make(map[string]string)}
+func (h heir) Succeed(ctx context.Context, dir string, own connector.Reading, later []connector.Reading) ([]byte, error) {
+	g := heritage{heir: h, dir: dir, byKey: make(map[uint64][]clue), byInode: make(map[uint64]clue), notes: make(map[string]string)}
 	if h.ranges == nil || len(later) == 0 { // A later reading of that file has all its ranges.
 		later = append([]connector.Reading{own}, later...)
 	}
@@ -74,11 +79,6 @@ func (h heir) Succeed(ctx context.Context, own connector.Reading, later []connec
 	return made, nil
 }
 
-func isGone(dir string) bool {
-	_, err := os.Stat(dir)
-	return err != nil && filepath.IsAbs(dir)
-}
-
 // cannotContinue is the error of an edit after which nobody can tell which lines were read.
 func cannotContinue(format, input string) error {
 	why := fmt.Sprintf(format, input)
@@ -95,6 +95,9 @@ func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error 
 	if !slices.Contains(g.bases, s.base()) {
 		g.bases = append(g.bases, s.base())
 	}
+	if !slices.Contains(g.patterns, s.patterns[0]) || len(s.patterns) > 1 {
+		g.patterns = append(g.patterns, s.patterns...)
+	}
 	b := g.follower(r).book(encoded)
 	if b.kind != 0 {
 		encoded = []byte(b.entries[keyPassed])
@@ -104,7 +107,7 @@ func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error 
 		return cannotContinue("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
 	}
 	for key, e := range l.files {
-		g.byKey[key] = append(g.byKey[key], clue{entry: e, part: s.part, age: age})
+		g.byKey[key] = append(g.byKey[key], clue{entry: e, part: s.part, divided: s.bucket != "", age: age})
 	}
 	for path, value := range b.entries {
 		if strings.HasPrefix(path, keyRetired) || path == keyHorizon || path == keyList {
@@ -125,68 +128,26 @@ func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error 
 	return nil
 }
 
-// move says that the files below one directory were below another before.
-type move struct{ from, to string }
-
-// formerKey returns the key that a path had before the move.
-func (m move) formerKey(path string) (key uint64, below bool) {
-	rest, below := strings.CutPrefix(path, m.to)
-	return keyOf(m.from + rest), below
-}
-
-// ancestors returns a directory and all above it, each with a final slash.
-func ancestors(dir string) (all []string) {
-	for ; dir != filepath.Dir(dir); dir = filepath.Dir(dir) {
-		all = append(all, dir+"/")
-	}
-	return append(all, "/")
-}
-
-// moves returns for each former base the move that explains most files. A ledger has only hashes of paths, so each move must be tried.
-// A file that the tap still sees has not moved.
-func (g *heritage) moves(files []found, listed map[uint64]bool) (best []move) {
-	if g.files.objects != nil {
-		return nil
-	}
-	for _, base := range g.bases {
-		var most int
-		var chosen move
-		for _, from := range ancestors(base) {
-			for _, to := range ancestors(g.spellingOf(g.files.partition).base()) {
-				m, explained := move{from, to}, 0
-				for _, f := range files {
-					if key, below := m.formerKey(f.path); below && !listed[key] && g.byKey[key] != nil {
-						explained++
-					}
-				}
-				if explained > most {
-					most = explained
-					chosen = m
-				}
-			}
-		}
-		if most > 0 && !slices.Contains(best, chosen) {
-			best = append(best, chosen)
-		}
-	}
-	return best
-}
-
 // divide gives each file the newest clue that fits it. It returns the entries and, for a follower, the bookmarks by path.
 func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledger, map[string]bookmark, error) {
-	listed := make(map[uint64]bool)
+	g.listed = make(map[uint64]bool)
 	for _, bucket := range l.buckets {
 		for _, f := range bucket {
-			listed[f.key] = true
+			g.listed[f.key] = true
 		}
 	}
-	moves, marks := g.moves(files, listed), make(map[string]bookmark)
+	if g.files.objects != nil {
+		read, err := g.divideObjects(files)
+		return read, nil, err
+	}
+	g.findMoves(files)
+	marks := make(map[string]bookmark)
 	old, doubted := make(map[uint64]entry), make(map[uint64]bool)
 	for _, f := range files {
-		if f.regular && f.part == nil {
+		if f.regular {
 			f.lineage = lineageOf(f)
 		}
-		t, fits, err := g.choose(ctx, f, g.take(f.path, moves, listed))
+		t, fits, err := g.choose(ctx, f, g.take(f.path))
 		switch {
 		case err != nil:
 			return ledger{}, nil, err
@@ -200,40 +161,33 @@ func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledge
 	}
 	for _, f := range files {
 		for _, original := range []string{unpackedName(f.path), logOf(f.path)} { // A rotation may have taken that name away.
-			if key := keyOf(original); original != "" && !listed[key] {
-				g.byKey[key] = g.take(original, moves, listed)
+			if key := keyOf(original); original != "" && !g.listed[key] {
+				g.byKey[key] = g.take(original)
 			}
 		}
 	}
 	g.followRenames(ctx, files, old, marks)
-	read, err := g.followRotations(ctx, files, listed, old)
+	read, err := g.followRotations(ctx, files, old)
 	for key, e := range read.files {
 		if doubted[key] && e == old[key] { // Only its name is that of a file which was read.
 			delete(read.files, key)
 		}
 	}
+	g.followCopies(ctx, files, read, marks)
 	return read, marks, err
 }
 
-// take removes and returns the clues of a path, here and before any move. The newest comes last.
-func (g *heritage) take(path string, moves []move, listed map[uint64]bool) []clue {
-	clues := g.byKey[keyOf(path)]
-	delete(g.byKey, keyOf(path))
-	for _, m := range moves {
-		if key, below := m.formerKey(path); below && !listed[key] {
-			clues = slices.Concat(clues, g.byKey[key])
-			delete(g.byKey, key)
-		}
-	}
-	slices.SortStableFunc(clues, func(a, b clue) int { return cmp.Compare(a.age, b.age) })
-	return clues
-}
+// cluesMax is how many clues are compared with one file, since each may cost a reading of it. A reading has taken over from all before it,
+// so older ones count only where a name is used again and again.
+const cluesMax = 4
 
 // choose returns the newest clue that fits a file, as the tap needs it. If none fits, it returns the newest.
-func (g *heritage) choose(ctx context.Context, f found, clues []clue) (newest clue, fits bool, err error) {
+func (g *heritage) choose(ctx context.Context, f found, clues []clue) (_ clue, fits bool, err error) {
 	slices.Reverse(clues)
-	for i, t := range clues {
+	for i, t := range clues[:min(len(clues), cluesMax)] {
 		switch {
+		case !f.regular && t.mark == nil, t.part != nil && i > 0 && clues[i-1].part != nil && clues[i-1].key == t.key:
+			continue
 		case t.mark != nil && g.form != ledgerVersion:
 			fits = t.key == f.key || g.leadsTo(f.path, *t.mark)
 		case t.mark != nil:
@@ -242,7 +196,7 @@ func (g *heritage) choose(ctx context.Context, f found, clues []clue) (newest cl
 			}
 		case t.part != nil:
 			t.entry, fits, err = g.joinRanges(ctx, f, clues[i:])
-		case t.id == f.id, f.part != nil:
+		case t.id == f.id:
 			fits = true
 		default:
 			had, _ := readKnown(ctx, g.files.cfg, nil, f.path, t.entry) // The reader reports an error.
@@ -250,14 +204,14 @@ func (g *heritage) choose(ctx context.Context, f found, clues []clue) (newest cl
 				t.entry = f.entry(t.size, t.sum)
 			}
 		}
-		if i == 0 {
-			newest = clues[0]
-		}
 		if fits || err != nil {
 			return t, fits, err
 		}
 	}
-	return newest, false, context.Cause(ctx)
+	if len(clues) == 0 {
+		return clue{}, false, nil
+	}
+	return clues[0], false, context.Cause(ctx)
 }
 
 // leadsTo reports whether a follower of a path finds the file of a bookmark, which may have been rotated.
@@ -297,15 +251,12 @@ func (g *heritage) followRenames(ctx context.Context, files []found, old map[uin
 
 // followRotations returns the ledger of the files, after they have got the entries of their former names as in any pass. old has the
 // entries that they have by their paths.
-func (g *heritage) followRotations(ctx context.Context, files []found, listed map[uint64]bool, old map[uint64]entry) (ledger, error) {
+func (g *heritage) followRotations(ctx context.Context, files []found, old map[uint64]entry) (ledger, error) {
 	p := &pass{tap: &filesTap{cfg: g.files.cfg}, listing: new(listing), old: make(map[uint64]entry)}
 	p.ledger.files = make(map[uint64]entry, len(old))
 	for key, e := range old {
 		p.old[key] = e
 		p.ledger.files[key] = e
-	}
-	if g.files.objects != nil {
-		return p.ledger, nil
 	}
 	for _, f := range files {
 		if !p.ledger.covers(f.stamp) {
@@ -322,13 +273,16 @@ func (g *heritage) followRotations(ctx context.Context, files []found, listed ma
 		}
 		t := clues[len(clues)-1]
 		t.key = key
-		if other, known := newest[t.identity()]; t.mark != nil || t.part != nil || known && t.identity() != 0 && !t.after(other) {
+		other, known := newest[t.identity()]
+		known = known && t.identity() != 0
+		if t.mark != nil || t.part != nil || known && !t.after(other) {
 			continue
-		} else if known && t.identity() != 0 {
+		}
+		if known {
 			delete(p.old, other.key)
 			delete(p.ledger.files, other.key)
 		}
-		if listed[key] { // It is of another partition, so only a rename can have brought its file here.
+		if g.listed[key] { // It is of another partition, so only a rename can have brought its file here.
 			t.key = hash64(fmt.Append(nil, key))
 			t.log = 0
 		}
@@ -337,4 +291,3 @@ func (g *heritage) followRotations(ctx context.Context, files []found, listed ma
 	}
 	return p.ledger, p.trace(ctx)
 }
-

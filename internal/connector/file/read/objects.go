@@ -359,7 +359,7 @@ func (t objectsTap) add(l *listing, m matched) {
 		part := &part{Object: m.Object, span: span{i * each, min((i+1)*each, m.Size)}}
 		path := m.Path
 		if i > 0 { // no object has such a path
-			path = fmt.Sprintf("%s%d of %s", rangePath, part.first, m.Path)
+			path = rangePathOf(m.Path, part.first)
 		}
 		b := t.bucketOf(keyOf(m.Path) + uint64(i))
 		l.buckets[b] = append(l.buckets[b], found{
@@ -371,6 +371,10 @@ func (t objectsTap) add(l *listing, m matched) {
 
 // rangePath begins the path of each range of an object but the first.
 const rangePath = "the range at byte "
+
+func rangePathOf(object string, first int64) string {
+	return fmt.Sprintf("%s%d of %s", rangePath, first, object)
+}
 
 // part is an object, or a range of one, that is read as a file.
 type part struct {

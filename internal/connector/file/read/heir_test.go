@@ -1,0 +1,234 @@
+package read
+
+import (
+	"errors"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// estate does for the taps of one role what the runner and the log do.
+type estate struct {
+	t      *testing.T
+	dir    string
+	claims []estateClaim // The newest comes last.
+}
+
+type estateClaim struct {
+	connector.Reading
+	shared bool
+}
+
+// run reads all partitions of a tap, and returns the sorted lines or the error.
+func (e *estate) run(tap stream.Tap) string {
+	can, ctx := connector.AbilitiesOf(tap), e.t.Context()
+	var lines []string
+	for _, partition := range taptest.Must(tap.Partitions(ctx)) {
+		own := estateClaim{connector.Reading{Partition: partition}, can.Shared}
+		at := slices.IndexFunc(e.claims, func(c estateClaim) bool { return c.Partition == partition && c.shared == can.Shared })
+		var later []connector.Reading
+		for _, c := range e.claims[at+1:] {
+			if c.shared != can.Shared || can.Heir.Kin(connector.Reading{Partition: c.Partition}) == connector.KinFormer {
+				later = append(later, c.Reading)
+			}
+		}
+		if at >= 0 {
+			own = e.claims[at]
+			e.claims = slices.Delete(e.claims, at, at+1)
+		}
+		if len(later) > 0 || can.Heir.Kin(own.Reading) == connector.KinFormer {
+			var err error
+			if own.Ledger, err = can.Heir.Succeed(ctx, e.dir, own.Reading, later); err != nil {
+				return err.Error()
+			}
+		}
+		var read []string
+		read, own.Ledger = e.ackAll(taptest.Must(can.Rereads.Beyond(own.Ledger).Open(ctx, partition, nil)))
+		lines = append(lines, read...)
+		e.claims = append(e.claims, own)
+	}
+	slices.Sort(lines)
+	return strings.Join(lines, " ")
+}
+
+func (e *estate) ackAll(r stream.Reader) (lines []string, ledger []byte) {
+	for {
+		out, at, err := r.Next(e.t.Context())
+		switch {
+		case err == io.EOF:
+			_ = r.Close()
+			return lines, taptest.Must(r.(stream.LedgerReader).Ledger(e.t.Context(), nil, true))
+		case err == nil:
+			lines = append(lines, strings.Split(string(out.Body), "\n")...)
+		case !errors.Is(err, stream.ErrGap):
+			e.t.Fatal(err)
+		}
+		r.Done(at, nil)
+	}
+}
+
+// tap makes one from its kind and its patterns.
+func (e *estate) tap(spec string) stream.Tap {
+	words := strings.Fields(spec)
+	var paths []string
+	for _, word := range words[1:] {
+		paths = append(paths, filepath.Join(e.dir, word))
+	}
+	switch words[0] {
+	case "file":
+		return taptest.Must(File(paths[0], text.Config{}))
+	case "ranges":
+		tap := taptest.Must(File(paths[0], text.Config{Shared: true}))
+		tap.(*rangesTap).each = 3
+		return tap
+	case "tail":
+		return UntilEnd(taptest.Must(Follow(paths[0], text.Config{})))
+	case "tails":
+		return UntilEnd(taptest.Must(FollowGlob(paths, text.Config{}, false)))
+	}
+	return taptest.Must(Glob(paths, text.Config{Shared: words[0] == "shared"}))
+}
+
+// change applies a script of rotateLogs. It may begin with mv or cp, for the whole folder.
+func (e *estate) change(script string) {
+	verb, _, _ := strings.Cut(script, ";")
+	var err error
+	switch to := e.dir + "x"; verb {
+	case "mv":
+		err = os.Rename(e.dir, to)
+		e.dir = to
+	case "cp":
+		err = os.CopyFS(to, os.DirFS(e.dir))
+		e.dir = to
+	}
+	if err != nil {
+		e.t.Fatal(err)
+	}
+	rotateLogs(e.t, e.dir, script)
+}
+
+// Each step is a change of the files, a tap, and the lines that it must read.
+func TestEditsReadEachLineOnce(t *testing.T) {
+	const two = "write a.x 1/2/;write b.y 3/"
+	for name, steps := range map[string][][3]string{
+		"wider, narrower and wider": {
+			{two, "glob *.x", "1 2"}, {"append a.x 4/", "glob *", "3 4"}, {"append a.x 5/;append b.y 6/", "file a.x", "5"},
+			{"", "glob *.y *.x", "6"}, {"append a.x 7/", "glob *.x", "7"}, {"", "glob *", ""},
+		},
+		"another file and back": {{"write jan 1/;write feb 1/2/", "file jan", "1"}, {"", "file feb", "1 2"}, {"append jan 3/", "file jan", "3"}},
+		"an equal file beside":  {{"write a 1/;write b 1/", "file a", "1"}, {"", "file b", "1"}, {"copy a c", "glob *", "1"}},
+		"a folder for each day": {{"write d1/a 1/;write d2/a 1/", "glob d1/*", "1"}, {"", "glob d2/*", "1"}},
+		"a name is used again":  {{"write d1/a 1/;write d2/a 2/", "glob d1/*", "1"}, {"remove d1/a", "glob d2/*", "2"}},
+		"a copy in its place":   {{"write a 1/", "file a", "1"}, {"copy a b;remove a", "file b", ""}},
+		"deleted and written again": {
+			{two, "glob *.x", "1 2"}, {"", "glob *", "3"}, {"remove a.x;append b.y 4/", "glob *", "4"}, {"write a.x 1/2/", "glob *", "1 2"},
+		},
+		"moved and copied": {
+			{two, "glob *.x", "1 2"}, {"mv;append a.x 4/", "glob *.x", "4"}, {"cp;append a.x 5/", "glob *", "3 5"}, {"cp", "file a.x", ""},
+			{"cp;write c/a.x 1/2/", "glob **", "1 2"},
+		},
+		"rotated meanwhile": {
+			{"write a.log 1/", "glob *.log", "1"}, {"append a.log 2/;rename a.log a.log.1;write a.log 3/", "glob *.log*", "2 3"},
+			{"cp;gzip a.log.1 a.log.1.gz", "glob *", ""},
+		},
+		"a file is followed": {
+			{"write a 1/2", "file a", "1 2"}, {"append a /3/", "tail a", "3"}, {"append a 4/", "file a", "4"}, {"append a 5/", "tails *", "5"},
+			{"cp;append a 6/", "tail a", "6"}, {"append a 7/;rename a a.1;write a 8/", "glob a*", "7 8"},
+		},
+		"a glob is followed": {
+			{two + ";write c 4/;gzip c c.gz", "glob *", "1 2 3 4"}, {"append a.x 5/", "tails *", "5"}, {"append b.y 6/", "glob *", "6"},
+			{"append a.x 7/;append b.y 8/", "tails *.x", "7"}, {"mv", "tails *", "8"}, {"cp;append a.x 9/", "tails *", "9"}, {"", "glob *", ""},
+		},
+		"shared on and off": {
+			{two, "glob *", "1 2 3"}, {"append a.x 4/", "shared *", "4"}, {"cp;append b.y 5/", "shared *", "5"}, {"append a.x 6/", "glob *", "6"},
+		},
+		"ranges": {
+			{"write a 1/2/3/", "file a", "1 2 3"}, {"append a 4/5/6/", "ranges a", "4 5 6"}, {"cp;append a 7/8/", "ranges a", "7 8"},
+			{"append a 9/", "file a", "9"},
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			e := &estate{t: t, dir: filepath.Join(t.TempDir(), "p")}
+			for _, step := range steps {
+				e.change(step[0])
+				if got := e.run(e.tap(step[1])); got != step[2] {
+					t.Fatalf("after %q, %s reads %q, want %q", step[0], step[1], got, step[2])
+				}
+			}
+		})
+	}
+}
+
+func TestRangesWithGapsAreRefused(t *testing.T) {
+	e := &estate{t: t, dir: t.TempDir()}
+	e.change("write a 1/2/3/4/5/6/")
+	e.run(e.tap("ranges a"))
+	e.claims = slices.Delete(e.claims, 1, 2)
+	if got := e.run(e.tap("file a")); !strings.Contains(got, "with gaps between them") || !strings.HasSuffix(got, "--from-start") {
+		t.Errorf("got %q, want a refusal", got)
+	}
+}
+
+func TestEditsOfObjectPatterns(t *testing.T) {
+	s := &shop{texts: map[string]string{"a.x": "1\n2\n3\n4\n", "b.y": "5\n"}}
+	e := &estate{t: t}
+	for _, step := range []struct {
+		pattern string
+		shared  bool
+		want    string
+	}{{"*.x", false, "1 2 3 4"}, {"*", true, "5"}, {"a*", true, ""}, {"[ab]*", false, ""}} {
+		tap := s.tap(text.Config{Shared: step.shared}, step.pattern)
+		tap.objects.each = 3
+		if got := e.run(tap); got != step.want {
+			t.Fatalf("%s reads %q, want %q", step.pattern, got, step.want)
+		}
+	}
+}
+
+// A pass is killed after each number of records. In another folder it must go on with the same ones, and under a wider pattern behind them.
+func TestUnfinishedPassAfterAnEdit(t *testing.T) {
+	all := strings.Fields("1 2 3 4 5")
+	for _, script := range []string{"mv", "cp", "cp;write 0.x 0/", ""} {
+		e := &estate{t: t, dir: filepath.Join(t.TempDir(), "p")}
+		e.change("write a.x 1/2;write b.x 3/;write c.x 4/5/;write a.y 6/")
+		old := e.tap("glob *.x").(*filesTap)
+		marks := haulOf(t, old.Beyond(nil), old.partition, nil).marks
+		e.change(script)
+		for i, mark := range marks {
+			r := connector.Reading{Partition: old.partition, Position: mark, Acked: true}
+			if script == "" {
+				wider := e.tap("glob *").(*filesTap)
+				e.claims = []estateClaim{{Reading: connector.Reading{Partition: r.Partition, Ledger: taptest.Must(wider.Heir().Settle(t.Context(), r))}}}
+				if got, want := e.run(wider), strings.Join(append(slices.Clone(all[i+1:]), "6"), " "); got != want {
+					t.Errorf("after %d records, a wider glob reads %q, want %q", i+1, got, want)
+				}
+				continue
+			}
+			h := haulOf(t, e.tap("glob *.x").(*filesTap).Heir().Resume(t.Context(), e.dir, r), r.Partition, mark)
+			if !strings.Contains(script, "write") {
+				h.want(t, strings.Join(all[i+1:], " "))
+			} else if !errors.Is(h.err, stream.ErrReset) {
+				t.Errorf("after %d records, a new file among the copies gives %v, want a reset", i+1, h.err)
+			}
+		}
+	}
+}
+
+func FuzzSpelling(f *testing.F) {
+	f.Add("/a/*.x /b/{c,d}#7", []byte{ledgerWithin})
+	f.Add("/a[3-)", AppendCount(nil, 1, 2))
+	h := heir{files: oneFile("/a", text.Config{}), form: ledgerVersion}
+	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
+		ancestors(h.spellingOf(partition).base())
+		h.Kin(connector.Reading{Partition: partition, Ledger: stored, Position: stored})
+	})
+}
