@@ -177,7 +177,7 @@ func (t *tapRunner) checkForm(s *consensus.State) error {
 	}
 	if id := t.olderNode(s, p); id != "" {
 		return &stream.ConfigError{Err: fmt.Errorf("node %s runs a release before 0.4.0, and reads the input a second time: "+
-			"upgrade it, and start over with weir remove", id)}
+			"upgrade it, and start over with weir apply --from-start", id)}
 	}
 	return nil
 }
