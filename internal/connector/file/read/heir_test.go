@@ -72,6 +72,9 @@ func (e *estate) ackAll(r stream.Reader) (lines []string, ledger []byte) {
 			e.t.Fatal(err)
 		}
 		r.Done(at, nil)
+		if interim := connector.ReaderAbilitiesOf(r).Interim; interim != nil {
+			interim()
+		}
 	}
 }
 
