@@ -39,6 +39,8 @@ type Abilities struct {
 	Inherit func(partition string, ledgers map[string][]byte) []byte
 	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes the first.
 	Unreadable func(partition string) (n int, first string)
+	// OpenBytes returns how much text the tap has left to the next run, since its line or event has not ended.
+	OpenBytes func() int64
 	// Replaced returns how many files of a partition the tap has read from their start again, since their content has changed.
 	Replaced func(partition string) int
 }
@@ -82,6 +84,9 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	}
 	if t, ok := tap.(interface{ Unreadable(string) (int, string) }); ok {
 		can.Unreadable = t.Unreadable
+	}
+	if t, ok := tap.(interface{ OpenBytes() int64 }); ok {
+		can.OpenBytes = t.OpenBytes
 	}
 	if t, ok := tap.(interface{ Replaced(string) int }); ok {
 		can.Replaced = t.Replaced

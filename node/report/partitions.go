@@ -41,6 +41,7 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 				}
 				sum.Read += t.Read
 				sum.Acked += t.Acked
+				sum.OpenBytes = max(sum.OpenBytes, t.OpenBytes)
 				sum.SetAside += t.SetAside
 				sum.SetAsideReason = max(sum.SetAsideReason, t.SetAsideReason)
 				there := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // the nodes of a shared tap see the same

@@ -192,10 +192,8 @@ func (p *pass) add(ctx context.Context, f found) error {
 	case had.is(e) && len(had.next) == 0 && !had.damaged:
 		p.ledger.files[f.key], p.same = f.entry(e.size, e.sum), append(p.same, f)
 	case had.is(e) && !p.tap.cfg.Files:
-		if had.behind().offset < e.size {
-			text.Logger(p.tap.cfg).Warn("the last line of a file had no newline, and is longer now: it is read again", "file", f.path)
-		}
 		from := had.behind()
+		warnContinued(p.tap.cfg, p.view, f.path, e.size, from.offset)
 		from.ahead = e.ahead
 		p.todo = append(p.todo, task{found: f, from: from})
 	default:

@@ -156,6 +156,7 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 		text.Logger(t.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.first)
 		return func(in *stream.Input) { in.Replaced++ }, err
 	}
+	warnContinued(src.cfg, nil, t.path, e.size, had.behind().offset)
 	if at := had.behind(); at.offset > src.start {
 		src.place.offset = at.offset
 		src.place.sum = at.sum
