@@ -94,6 +94,11 @@ func (s spelling) base() string {
 	return filepath.Dir(prefix + "x")
 }
 
+// reaches reports whether a path is below the base of a pattern. That of a position is not if its pass was continued in another folder.
+func (s spelling) reaches(path string) bool {
+	return slices.ContainsFunc(s.patterns, func(p string) bool { return isBelow(spelling{patterns: []string{p}}.base(), path) })
+}
+
 // formOf returns the form of the ledger that a reading leads to, or 0 if it has read nothing.
 func formOf(r connector.Reading) byte {
 	at, err := parseMark(r.Position)
@@ -179,7 +184,8 @@ func (h heir) Settle(ctx context.Context, r connector.Reading) ([]byte, error) {
 	if key := keyOf(cmp.Or(at.file(), s.patterns[0])); at.offset > 0 && at.progress().left >= 0 {
 		l.files[key] = entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, l.files[key].lineage, at.ahead}
 	}
-	if s.part == nil { // After a kill, only the former pattern tells which files are before the position.
+	// After a kill, only the former pattern tells which files are before the position.
+	if s.part == nil && (at.name == "" || h.files.objects != nil || s.reaches(at.file())) {
 		listed, err := h.tapOf(s, at).Ledger(ctx, r.Partition, began, r.Position)
 		if err != nil && ctx.Err() != nil {
 			return nil, err
