@@ -103,7 +103,10 @@ func (t movedPass) relocate(ctx context.Context, position stream.Position) (at p
 		read.size = toEnd
 	}
 	had, err := readKnown(ctx, t.cfg, nil, f.path, read)
-	if err != nil || filepath.Base(f.path) != filepath.Base(was) || had.end.all != read.sum && !t.cfg.Files {
+	padded := had.end // The pass has added any missing last newline.
+	padded.add([]byte{'\n'})
+	same := t.cfg.Files || had.end.all == read.sum || padded.all == read.sum
+	if err != nil || filepath.Base(f.path) != filepath.Base(was) || !same {
 		return at, false, text.Reset("no file is the one that was read as %s", was)
 	}
 	at.name = strings.Replace(at.name, was, f.path, 1)
