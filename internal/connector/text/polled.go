@@ -81,8 +81,10 @@ func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
 		if err != ErrIdle || open.wait == 0 || open.quiet {
 			return out, err
 		}
-		if open.waited == 0 {
+		if open.waited == 0 { // The first ErrIdle ends no event, so a tap with until leaves it to the next run.
 			p.idle = time.Now()
+			open.waited = time.Nanosecond
+			return out, err
 		}
 		open.waited = max(time.Since(p.idle), time.Nanosecond)
 		if open.waited < open.wait {

@@ -169,7 +169,7 @@ const patience = time.Second
 
 // detect finds the form of a file, or reads more of it.
 func (r *Rows) detect(ctx context.Context) error {
-	live := r.files == nil || r.files.Live()
+	live := r.files == nil || r.polled || r.files.Live()
 	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), RecordMax(r.cfg), r.ended || r.turn, live, r.legacy)
 	switch {
 	case err != nil:

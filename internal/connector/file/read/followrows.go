@@ -13,8 +13,8 @@ import (
 // Exhausted is false, since Read tells of the end.
 func (t *tail) Exhausted() bool { return false }
 
-// Live is true, since the file may have few rows so far.
-func (t *tail) Live() bool { return true }
+// Live is false, since no read waits.
+func (t *tail) Live() bool { return false }
 
 // Reopen returns the text of the file that was read last, whatever its name is by now.
 func (t *tail) Reopen(path string) (io.ReadCloser, error) {
