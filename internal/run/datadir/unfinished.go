@@ -62,7 +62,7 @@ type fileStamp struct {
 func unfinishedOf(p *plan.Plan) unfinished {
 	u := unfinished{Basis: new(p.Basis()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
 	u.Flow, u.Sums, u.Ways = p.Hashes()
-	if !p.Endless() { // Files that are followed or watched are meant to change.
+	if !p.Follows() { // Files that are followed or watched are meant to change.
 		files := inputFiles(p.File())
 		u.Files = make(map[string]fileStamp, len(files))
 		for path, info := range files {
