@@ -216,9 +216,9 @@ func (h *hand) finish(n int) api.Status {
 	st := h.until("the end of the run", runEnded)
 	lines, again := linesOf(h.t, h.path("out.txt"))
 	h.t.Logf("%d of %d lines arrived, %d more than once", lines, n, again)
-	// A line that says which worker it went by is another one when it goes by another.
-	if others := int(st.Pipelines[0].Nondeterministic); lines != n || again > others {
-		h.t.Errorf("%d of %d lines arrived, %d more than once, of which %d by another worker", lines, n, again, others)
+	// A line may say which worker it went by. Its first result wins.
+	if lines != n || again > 0 {
+		h.t.Errorf("%d of %d lines arrived, %d more than once", lines, n, again)
 	}
 	return st
 }
