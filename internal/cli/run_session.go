@@ -226,6 +226,7 @@ func (v *runVerb) Summary(figs session.Figures, st api.Status, kill supervisor.K
 	case v.quiet && figs.DeadLetters == 0 && figs.Replayed == nil:
 	default:
 		writeSummary(v.con.Out, figs, st, kill, v)
+		writeWaits(v.con.Out, s.Plan, pipelineOf(st, figs.Pipeline))
 		writeResults(v.con.Out, s.Plan.File(), s.Nodes)
 	}
 	warnSick(v.con.Out, figs.Sick)
