@@ -203,7 +203,9 @@ func (r *Run) unsteadiness(role string, differences []difference) *cause {
 	if example == "" {
 		return nil
 	}
-	c := r.about(role, "is not deterministic: its output differs on redelivery, so a sink may store both", remedy, r.downstream(role))
+	downstream := r.downstream(role)
+	c := r.about(role, "is not deterministic: its output differs on redelivery, so lines repeat where a result was half stored", remedy,
+		func(d *difference) bool { return downstream(d) && !r.hasSecondResult(d) })
 	c.Example = example
 	c.shown = true
 	return c

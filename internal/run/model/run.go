@@ -55,6 +55,7 @@ type Run struct {
 	unsteady map[string]string            // by role: how two of its outputs have differed
 	newest   map[sequence]uint64          // the highest Seq that has arrived
 	dealt    map[string]map[delivery]bool // by role after a split: the records that it got
+	divided  bool                         // A role has given several outputs for one record.
 	acked    uint64                       // lines
 	progress time.Time
 	patience time.Duration

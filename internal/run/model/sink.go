@@ -213,7 +213,7 @@ func (s *sink) store(records []stream.Record, seen stream.Seen) (time.Duration, 
 		r.keepLocked(place{s.role, false, of}, &records[i], name, repeats == connector.RepeatsNever)
 		r.note(check.EventSunk, s.life, s.role, of, &records[i])
 	}
-	if repeats == connector.RepeatsOnOtherNode {
+	if repeats >= connector.RepeatsOnOtherNode {
 		if seen.Whole {
 			st.seen[seen.Source] = nil
 		}
