@@ -12,6 +12,7 @@ import (
 	"weir/internal/step"
 	"weir/node/runner"
 	"weir/stream"
+	"weir/topology"
 )
 
 // Lines is Go code that gets single lines. Package node exports it, and says what it must do.
@@ -40,6 +41,9 @@ func (b *builder) step() (err error) {
 		cfg.Func = lines
 	}
 	made.Handler, err = step.New(cfg)
+	if r := b.plan.File().Roles[b.name]; b.plan.Way().Place == plan.Processes && r.Records == plan.Lines && r.AnyRecords {
+		made.Adopt = b.adoptCut
+	}
 	total := b.plan.File().Total(b.name)
 	if err != nil || total == "" {
 		return err
@@ -47,6 +51,15 @@ func (b *builder) step() (err error) {
 	with, err := Role(b.plan, strings.TrimSuffix(made.Name, b.name)+total, b.Env)
 	made.With = []runner.Role{with}
 	return err
+}
+
+// adoptCut makes a step that cuts as the log says. A node of weir up takes all else from its file, but an unfinished run may have begun
+// with blocks.
+func (b *builder) adoptCut(_ topology.Pipeline, logged topology.Role) (runner.Role, error) {
+	if logged.Records != plan.Blocks {
+		return b.made, nil
+	}
+	return Role(b.plan.KeepingCuts(map[string]string{b.name: logged.Records}, true), b.made.Name, b.Env)
 }
 
 // CheckFuncs returns a *stream.ConfigError if a role of a plan is Go code that funcs cannot serve.

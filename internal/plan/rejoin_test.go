@@ -103,3 +103,32 @@ func TestKeepingCuts(t *testing.T) {
 		}
 	}
 }
+
+func TestCheckCuts(t *testing.T) {
+	const forks, apart = "in -> kind -> out; kind.x -> a -> out", "in -> kind -> out; kind.x -> a -> any"
+	for _, tc := range []struct{ was, now, kept, want string }{
+		{forks, forks, Lines, ""},
+		{apart, forks, Lines, ""},
+		{apart, apart, Blocks, ""},
+		{"", forks, Blocks, "warning"},
+		{forks, forks, Blocks, "warning"},
+		{apart, forks, Blocks, "refusal"},
+		{"", "lines -> kind -> out; kind.x -> out", Blocks, ""},
+	} {
+		var was Basis
+		if tc.was != "" {
+			was = rejoinPlan(t, tc.was).Basis()
+		}
+		v := Verdict{Basis: rejoinPlan(t, tc.now).Basis()}.CheckCuts(was, func(string) string { return tc.kept })
+		got := ""
+		switch {
+		case v.Refusal != "":
+			got = "refusal"
+		case len(v.Notes) > 0:
+			got = "warning"
+		}
+		if got != tc.want {
+			t.Errorf("from %q to %q with %s: got %q, want %q", tc.was, tc.now, tc.kept, got, tc.want)
+		}
+	}
+}
