@@ -241,7 +241,7 @@ func (s *situation) report() {
 	if !s.t.Failed() || s.runs == 0 {
 		return
 	}
-	again := fmt.Sprintf("go test -tags e2e ./internal/cli -run TestSituations -situation-draws 1 -situation-seed %d -situation-weir=%s", s.seed, *situationWeir)
+	again := fmt.Sprintf("go test -tags e2e ./internal/cli -run TestSituations -situation-kind faults -situation-draws 1 -situation-seed %d -situation-weir=%s", s.seed, *situationWeir)
 	script := "# " + again + "\n" + scriptHead + s.script.String()
 	if s.hasServer || s.way == "join" {
 		script = again + strings.ReplaceAll("\n"+s.script.String(), "\n", "\n# ")

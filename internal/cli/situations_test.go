@@ -14,15 +14,19 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/keys"
 	"weir/internal/connector"
+	"weir/internal/pipefile"
 	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
 var (
-	situationSeed  = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
-	situationDraws = flag.Uint64("situation-draws", tier.Size[uint64](12, 1000), "how many situations TestSituations draws")
-	situationWeir  = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
+	situationSeed    = flag.Uint64("situation-seed", tier.Size(24, uint64(time.Now().Unix())), "the first seed of TestSituations")
+	situationDraws   = flag.Uint64("situation-draws", 0, "how many situations of each kind TestSituations draws (default: a few, or 1000 in a soak)")
+	situationKind    = flag.String("situation-kind", "", "faults or edits: TestSituations draws only that kind (default: both)")
+	situationEarlier = flag.String("situation-earlier", "", "the absolute path of an earlier release, which begins the edited pipelines that it can run")
+	situationWeir    = flag.String("situation-weir", "", "the absolute path of the weir that TestSituations tests (default: that of this tree)")
 )
 
 // These cases differ from those of the suites only in what a run or a second run does with them.
@@ -55,11 +59,59 @@ func byPattern(tap tapCase) tapCase {
 	}
 }
 
-// TestSituations draws a tap, a job, a sink, a way to run and some interruptions from each seed. Whenever the job is done, the sink must
-// hold what a plain model computes, and only the duplicates that the traits allow.
+// TestSituations draws two kinds of situations from each seed: faults with an unchanged file, and edits between runs.
 func TestSituations(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	sideBySide(t)
+	binary := cmp.Or(*situationWeir, "weir")
+	if *situationWeir == "" && tier.Running == tier.Soak {
+		binary = built(t)
+	}
+	if !slices.Contains([]string{"", "faults", "edits"}, *situationKind) {
+		t.Fatalf("there is no kind of situation %q", *situationKind)
+	}
+	if *situationKind != "edits" {
+		drawFaults(t, binary, cmp.Or(*situationDraws, tier.Size[uint64](12, 1000)))
+	}
+	if *situationKind != "faults" {
+		drawEdits(t, binary, cmp.Or(*situationDraws, tier.Size[uint64](20, 1000)))
+	}
+}
+
+func drawEdits(t *testing.T, binary string, draws uint64) {
+	tier.Need(t, "perl")
+	for seed := *situationSeed; seed < *situationSeed+draws; seed++ {
+		t.Run(fmt.Sprint(seed, ",edits"), func(t *testing.T) {
+			sideBySide(t)
+			playEdits(t, seed, binary)
+		})
+	}
+}
+
+// TestEachClassOfEditIsDrawn fails if TestSituations changes no key of some class.
+func TestEachClassOfEditIsDrawn(t *testing.T) {
+	classes := pipefile.Edits()
+	drawn := map[keys.Edit]bool{keys.Groups: true} // Such a key only holds others.
+	for _, ed := range edits {
+		for key := range strings.FieldsSeq(ed.keys) {
+			class := cmp.Or(classes[key], classes["roles.*."+key])
+			if class == "" {
+				t.Errorf("the edit %q changes %s, which is no key", ed.name, key)
+			}
+			drawn[class] = true
+		}
+	}
+	for key, class := range classes {
+		if !drawn[class] {
+			t.Errorf("no edit changes a key of the class %q, such as %s", class, key)
+			drawn[class] = true
+		}
+	}
+}
+
+// drawFaults draws a tap, a job, a sink, a way to run and some interruptions from each seed. Whenever the job is done, the sink must
+// hold what a plain model computes, and only the duplicates that the traits allow.
+func drawFaults(t *testing.T, binary string, draws uint64) {
 	taps, sinks := allTapCases(t), allSinkCases(t)
 	maps.Copy(taps, tapVariants)
 	maps.Copy(sinks, sinkVariants)
@@ -67,12 +119,8 @@ func TestSituations(t *testing.T) {
 	tapLots := lots(taps, "file", "file csv", "file csv", "file csv", "stdin", "kafka group")
 	sinkLots := lots(sinks, "file", "file", "file", "file", "sqlite upsert", "sqlite upsert")
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
-	binary := cmp.Or(*situationWeir, "weir")
-	if *situationWeir == "" && tier.Running == tier.Soak {
-		binary = built(t)
-	}
 	cluster := startExecCluster(t, binary)
-	for seed := *situationSeed; seed < *situationSeed+*situationDraws; seed++ {
+	for seed := *situationSeed; seed < *situationSeed+draws; seed++ {
 		dice := rand.New(rand.NewPCG(seed, 0))
 		tap, sink := tapLots[dice.IntN(len(tapLots))], sinkLots[dice.IntN(len(sinkLots))]
 		t.Run(fmt.Sprintf("%d,%s,%s", seed, tap, sink), func(t *testing.T) {
