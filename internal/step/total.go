@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"hash/crc32"
+	"hash/fnv"
 	"io"
-
-	"github.com/zeebo/xxh3"
 
 	"weir/internal/step/aggregate"
 	"weir/stream"
@@ -33,11 +33,13 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 	a.LimitRows(cmp.Or(recordMax, stream.RecordBytesMax))
 	format, _ := json.Marshal(s.Aggregate) // Texts can be encoded.
 	windows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error {
-		input := xxh3.New()
+		input, name := crc32.NewIEEE(), fnv.New64a()
 		err := a.ReduceSeen(ctx, io.TeeReader(partials, input), rows, dir, func(group []byte, start, end int64) {
-			to.add(span{xxh3.Hash(group), start, end})
+			name.Reset()
+			name.Write(group)
+			to.add(span{name.Sum64(), start, end})
 		})
-		to.finish(input.Sum64())
+		to.finish(uint64(input.Sum32()))
 		return err
 	}
 	reads := func(format string) bool {

@@ -143,6 +143,9 @@ func (rr *roleRun) reportTap(out *report.Role) {
 		if rr.can.Unreadable != nil {
 			t.Files.Unreadable, t.Unreadable = rr.can.Unreadable(p.here)
 		}
+		if rr.can.OpenBytes != nil && p.done {
+			t.OpenBytes = rr.can.OpenBytes()
+		}
 		t.SetAside, t.SetAsideReason = p.aside.Items()
 		t.Lag, t.LagError = p.lag.lag(st, p.done)
 		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {

@@ -1,0 +1,55 @@
+package plan
+
+import (
+	"testing"
+
+	"weir/internal/pipefile"
+	"weir/internal/step/window"
+)
+
+func TestRolesFollowTheLoggedGraph(t *testing.T) {
+	parse := func(text string) *Plan {
+		f, err := pipefile.Parse("weir.yaml", []byte("pipeline: p\n"+text), nil, Resolve)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return New(f, Way{DataDir: true})
+	}
+	old := parse(`
+graph: batch -> once -> out; logs -> out
+roles:
+  batch: {tap: {file: in}}
+  logs:  {tap: {glob: '*.log', follow: true}}
+  once:  {dedupe: {key: .id}}
+  out:   {sink: discard}
+`)
+	applied := parse(`
+graph: batch, drops -> once -> count -> out; logs -> count
+roles:
+  batch: {tap: {file: in}}
+  drops: {tap: {glob: '*.csv', watch: true}}
+  logs:  {tap: {glob: '*.log', follow: true}}
+  once:  {dedupe: {key: .id}}
+  count: {aggregate: {window: {size: 1m, time: .t}, into: {n: count}}}
+  out:   {sink: discard}
+`)
+	was, now := old.Pipeline(), applied.Pipeline()
+	now.Basis = applied.Basis().Text()
+	if got := old.FeedsIn(now, "once")["drops"].Kind; got != window.Watched {
+		t.Errorf("the new tap has the kind %d, want Watched", got)
+	}
+	if old.ExpiresIn(was, "once") || !old.ExpiresIn(now, "once") {
+		t.Error("the keys of the dedupe must expire only behind the endless tap")
+	}
+	if old.HoldsAcksIn(was, "once") || !old.HoldsAcksIn(now, "once") {
+		t.Error("the dedupe must hold acks only before the window")
+	}
+	if !old.Feeding(now, "logs").Tap("logs", Lines).ListsFiles {
+		t.Error("the glob does not list its files for the new window")
+	}
+	for role, changes := range map[string]bool{"batch": false, "logs": true, "once": true} {
+		if got := old.Premises(was, role) != old.Premises(now, role); got != changes {
+			t.Errorf("role %s starts again: %v, want %v", role, got, changes)
+		}
+	}
+}
