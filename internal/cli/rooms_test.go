@@ -154,7 +154,7 @@ github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
 github.com/google/btree <- consensus/state
-github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh
+github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/totals, internal/step
 github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/base/platform
