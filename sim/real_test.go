@@ -71,6 +71,7 @@ func TestRealFlaws(t *testing.T) {
 		finding string // a pattern for the only one; "" = the run is exact
 	}{
 		"clock":              {realCase{work: "{jq: '.at = now'}", steps: restart("b")}, "role work is not deterministic.*: 240 lines changed;"},
+		"clock, table":       {realCase{work: "{jq: '.at = now'}", sink: "{sqlite: {file: t.db, table: t}}", steps: restart("c") + "\nat 5s kill b for 1s"}, ": 240 lines changed;"},
 		"year":               {realCase{work: `{jq: '.at = (now | strftime("%Y"))'}`}, "role work is not deterministic.*2001.*2000"},
 		"no clock":           {realCase{steps: restart("b")}, ""},
 		"stdin":              {realCase{tap: "stdin", steps: restart("a")}, "role in reads stdin.* lines lost"},

@@ -13,7 +13,7 @@ func (r *Run) hasSecondResult(d *difference) bool {
 	if d.Repeated == 0 || d.dead || d.input == 0 || sink == nil || kinds.OfSink(sink).Repeats < connector.RepeatsOnOtherNode {
 		return false
 	}
-	if p := r.p.plan.Pipeline(); len(p.Keys) > 0 || len(p.Lossy) > 0 || r.hasLetters() || r.cfg.Reference.hasLetters() {
+	if p := r.p.plan.Pipeline(); len(p.Keys) > 0 || len(p.Lossy) > 0 || r.divided || r.hasLetters() || r.cfg.Reference.hasLetters() {
 		return false
 	}
 	type copyAt struct {

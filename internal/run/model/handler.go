@@ -94,6 +94,11 @@ func (h *handler) handle(ctx context.Context, b *stream.Batch) (err error) {
 		} else if err == nil && ctx.Err() == nil && !nacked[i] {
 			h.compare(&b.Records[i], recorders[i].text)
 		}
+		if recorders[i].outputs > 1 {
+			h.run.mu.Lock()
+			h.run.divided = true
+			h.run.mu.Unlock()
+		}
 	}
 	return err
 }
@@ -150,6 +155,7 @@ type recorder struct {
 
 	mu       sync.Mutex
 	text     []byte // all outputs but stderr, which may differ
+	outputs  int    // in text
 	deferred []output
 }
 
@@ -193,6 +199,7 @@ func (r *recorder) record(o output, emit func() error) error {
 			r.text = append(r.text, o.Port+": "...)
 		}
 		r.text = append(append(r.text, o.Body...), '\n')
+		r.outputs++
 	}
 	if r.defers {
 		o.Out = stream.Out{Body: bytes.Clone(o.Body), Key: bytes.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port}
