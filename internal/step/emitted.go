@@ -26,7 +26,6 @@ func (s span) compare(other span) int {
 
 // Emitted is the windows that the results of a total have had. It is pure.
 type Emitted struct {
-	input   uint64 // a hash of the partial sums of the last result
 	earlier []span // sorted
 	added   []span
 
@@ -35,11 +34,8 @@ type Emitted struct {
 
 // ParseEmitted reads what Bytes has returned. It takes damaged bytes for fewer windows, which can only cost a warning.
 func ParseEmitted(stored []byte) *Emitted {
-	if len(stored) < 8 {
-		return new(Emitted)
-	}
-	e := &Emitted{input: binary.BigEndian.Uint64(stored), earlier: make([]span, min((len(stored)-8)/spanBytes, spansMax))}
-	_, _ = binary.Decode(stored[8:], binary.BigEndian, e.earlier) // The length fits.
+	e := &Emitted{earlier: make([]span, min(len(stored)/spanBytes, spansMax))}
+	_, _ = binary.Decode(stored, binary.BigEndian, e.earlier) // The length fits.
 	slices.SortFunc(e.earlier, span.compare)
 	return e
 }
@@ -66,20 +62,11 @@ func latest(spans []span) []span {
 	return spans[:min(len(spans), spansMax)]
 }
 
-// finish ends a result, whose partial sums have this hash. One that is computed again after a crash continues nothing.
-func (e *Emitted) finish(input uint64) {
-	if input == e.input {
-		e.continued = 0
-	}
-	e.input = input
-}
-
 // Continued returns how many windows of the last result an earlier one had too.
 func (e *Emitted) Continued() int { return e.continued }
 
-// Bytes returns the stored form: the hash of the last input, and then the fields of each span, all as 8 bytes, big-endian.
+// Bytes returns the stored form: the fields of each span, each as 8 bytes, big-endian.
 func (e *Emitted) Bytes() []byte {
-	stored := binary.BigEndian.AppendUint64(nil, e.input)
-	stored, _ = binary.Append(stored, binary.BigEndian, latest(slices.Concat(e.earlier, e.added))) // Its size is fixed.
+	stored, _ := binary.Append(nil, binary.BigEndian, latest(slices.Concat(e.earlier, e.added))) // Its size is fixed.
 	return stored
 }

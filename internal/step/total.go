@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"hash/crc32"
 	"hash/fnv"
 	"io"
 
@@ -33,14 +32,12 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 	a.LimitRows(cmp.Or(recordMax, stream.RecordBytesMax))
 	format, _ := json.Marshal(s.Aggregate) // Texts can be encoded.
 	windows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error {
-		input, name := crc32.NewIEEE(), fnv.New64a()
-		err := a.ReduceSeen(ctx, io.TeeReader(partials, input), rows, dir, func(group []byte, start, end int64) {
+		name := fnv.New64a()
+		return a.ReduceSeen(ctx, partials, rows, dir, func(group []byte, start, end int64) {
 			name.Reset()
 			name.Write(group)
 			to.add(span{name.Sum64(), start, end})
 		})
-		to.finish(uint64(input.Sum32()))
-		return err
 	}
 	reads := func(format string) bool {
 		var was aggregate.Spec
