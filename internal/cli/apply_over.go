@@ -2,6 +2,7 @@ package cli
 
 import (
 	"fmt"
+	"net/http"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -43,6 +44,9 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	var dropped api.Dropped
 	if err = forget(false); err == nil {
 		err = api.Do(ctx, at, "DELETE /v1/dead"+pickQuery(api.Pick{Name: name}), nil, &dropped)
+		if statusOf(err) == http.StatusNotFound { // Only its dead letters would know the name by now.
+			err = nil
+		}
 	}
 	for _, sentence := range slices.Concat(forgotten.Said, p.Stays()) {
 		say(sentence)
