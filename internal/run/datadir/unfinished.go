@@ -89,7 +89,7 @@ func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
 		for role := range p.Downstream(tap) {
 			if s := kinds.OfSink(p.File().Roles[role].Sink); u.Rejected && s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts {
 				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
-					"give the remaining input to a run with another --data-dir"
+					"give only the remaining input to a run with a new --data-dir"
 			}
 		}
 	}
