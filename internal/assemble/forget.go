@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/connector"
+	"weir/internal/connector/file/read"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 	"weir/node/runner"
@@ -37,7 +38,7 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, 
 		if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
 			return l, err
 		}
-		if _, err := os.Stat(tap.File); err != nil && tap.File != "" && !tap.Endless {
+		if err := missingInput(tap); err != nil {
 			return l, exit.Errorf(exit.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
 		if !tap.Commits && sink.File == "" {
@@ -61,12 +62,33 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, 
 	return l, nil
 }
 
+// missingInput returns an error if a tap that ends lacks its file, or has a pattern that matches none.
+func missingInput(tap connector.TapTraits) error {
+	switch {
+	case tap.Endless:
+		return nil
+	case tap.File != "":
+		_, err := os.Stat(tap.File)
+		return err
+	}
+	return read.Unmatched(tap.Globs)
+}
+
 func (l *Leftovers) add(name string, made runner.Role) {
 	if tap, ok := made.Tap.(connector.Forgetter); ok {
 		l.taps = append(l.taps, leftover{tap, name, nil})
 	}
 	if sink, ok := made.Sink.(connector.Forgetter); ok {
 		l.sinks = append(l.sinks, leftover{sink, name, made.Sink})
+	}
+}
+
+// Inherit has the sinks count as their own what the pipeline has written under its former name.
+func (l *Leftovers) Inherit(former string) {
+	for _, s := range l.sinks {
+		if heir, ok := s.sink.(interface{ Inherit(pipeline string) }); ok {
+			heir.Inherit(former)
+		}
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // startOver is what --from-start does before apply creates the pipeline: it removes the pipeline, has the nodes forget their files
-// and offsets, and drops the dead letters.
+// and offsets, and drops the dead letters if their lines come again.
 func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.Way{})
 	say := func(sentence string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Printable(sentence)) }
@@ -42,7 +42,7 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 		return err
 	}
 	var dropped api.Dropped
-	if err = forget(false); err == nil {
+	if err = forget(false); err == nil && !p.KeepsLetters() {
 		err = api.Do(ctx, at, "DELETE /v1/dead"+pickQuery(api.Pick{Name: name}), nil, &dropped)
 		if statusOf(err) == http.StatusNotFound { // Only its dead letters would know the name by now.
 			err = nil
@@ -54,8 +54,8 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	if err != nil {
 		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
 	}
-	if dropped.Letters > 0 {
-		say(fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", dropped.Letters))
+	if dropped.Letters > 0 || p.KeepsLetters() {
+		say(p.LettersFate(dropped.Letters))
 	}
 	tellSilent(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
 	return nil

@@ -98,6 +98,7 @@ type SinkEnv struct {
 type Feed struct {
 	Continues bool // One may continue from a position that it has committed outside weir.
 	Restarts  bool // One gives all of its input again.
+	Fleeting  bool // One does not give again what the sink has got, so the output may be the only copy.
 }
 
 // Counted says what the whole roles downstream of a tap keep of its lines. Roles with periods do not count.

@@ -105,6 +105,7 @@ func (p *Plan) commits(tap string) bool { return p.of(tap).tap.Commits && !p.vol
 
 // feedOf describes the taps of a sink.
 func (p *Plan) feedOf(sink string) (feed connector.Feed) {
+	feed.Fleeting = p.fleeting(sink)
 	for name := range p.Upstream(sink) {
 		switch t := p.of(name).tap; {
 		case p.commits(name):

@@ -37,6 +37,30 @@ func (p *Plan) Stays() (sentences []string) {
 	return sentences
 }
 
+// fleeting reports whether a sink has lines that no tap gives again. Stdin and a program are taken to give all again, unless the sink
+// collects the lines of many runs.
+func (p *Plan) fleeting(sink string) bool {
+	s := p.of(sink)
+	collects := s.kind == KindSink && (s.Sink.Append || s.sink.Rotates)
+	for name := range p.Upstream(sink) {
+		if r := p.of(name); r.kind == KindTap && (r.tap.Jobs != nil || r.tap.SkipsOld || !r.tap.Resumes && (r.tap.Endless || collects)) {
+			return true
+		}
+	}
+	return false
+}
+
+// KeepsLetters reports whether --from-start leaves the dead letters, since some may be the only copy of their lines.
+func (p *Plan) KeepsLetters() bool { return slices.ContainsFunc(p.names, p.fleeting) }
+
+// LettersFate says what --from-start has done with so many dead letters.
+func (p *Plan) LettersFate(count int) string {
+	if p.KeepsLetters() {
+		return "the dead letters of earlier runs stay, since a tap cannot give its lines again: drop those whose lines do come again"
+	}
+	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
+}
+
 // Rewriters returns the sinks whose several files are meant to hold just one run over all input, if that run has no positions.
 func (p *Plan) Rewriters() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {

@@ -36,10 +36,9 @@ var SinkKind = connector.Sink[string]{
 			return write.OpenParts(PartsOf(path, env))
 		}
 		if env.Series(path).Rotates() {
-			return write.OpenSeries(write.SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log})
+			return write.OpenSeries(write.SeriesOf(path, env))
 		}
-		cfg := write.FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log}
-		return write.OpenFile(write.FedBy(cfg, env.Feed))
+		return write.OpenFile(write.FileOf(path, env))
 	},
 }
 

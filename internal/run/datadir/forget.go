@@ -3,17 +3,23 @@ package datadir
 // This file is the data directory's part of --from-start.
 
 import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 
 	"weir/internal/base/exit"
 	"weir/internal/base/glob"
 	"weir/internal/base/wholefile"
 	"weir/internal/state/totals"
+	"weir/node"
 	"weir/node/dead"
 )
 
@@ -23,12 +29,15 @@ const forgetMark = "from-start"
 // forgetText tells the mark from a file of the user.
 const forgetText = "weir is starting over. The next run completes that.\n"
 
+// lettersFile has the dead letters of a node.
+const lettersFile = "dead.db"
+
 // These patterns say what --from-start removes. All else stays, since the directory may hold files of the user.
 var (
 	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", totals.DirName}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
-		"log", "log.backlog-*", "dead.db", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
+		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", "node.json.new", "node.json",
 	}
 	keptOfRun = []string{"secret", "pipeline.json", forgetMark}
@@ -40,17 +49,45 @@ func (d *Dir) Forgets() bool {
 	return d.Path != "" && string(text) == forgetText
 }
 
-// Nodes returns the names of the nodes that have run in the directory.
+// nodeNames matches the names that run and up give to their nodes.
+var nodeNames = regexp.MustCompile(`^` + RunNode + `$|-[0-9]+$`)
+
+// Nodes returns the names of the nodes that run or up has started in the directory. A node of weir start may have its own directory
+// there too, but it has another cluster or another kind of name.
 func (d *Dir) Nodes() (names []string) {
 	if d.Path == "" {
 		return nil
 	}
+	text, _ := os.ReadFile(d.SecretFile()) // Without it, no cluster fits.
+	secret, _ := hex.DecodeString(strings.TrimSpace(string(text)))
 	for _, path := range glob.In(d.Path, "*/node.json") {
-		if _, err := os.Lstat(filepath.Join(filepath.Dir(path), "lock")); err == nil {
-			names = append(names, filepath.Base(filepath.Dir(path)))
+		dir := filepath.Dir(path)
+		_, err := os.Lstat(filepath.Join(dir, "lock"))
+		if name := filepath.Base(dir); err == nil && nodeNames.MatchString(name) && clusterIn(path) == node.ClusterOf(secret) {
+			names = append(names, name)
 		}
 	}
 	return names
+}
+
+// clusterIn returns the cluster that a node.json names, or "" if that cannot be read.
+func clusterIn(path string) string {
+	text, _ := os.ReadFile(path)
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	var identity struct{ Cluster string }
+	_ = json.Unmarshal(line, &identity)
+	return identity.Cluster
+}
+
+// FormerName returns the name that the pipeline had in the last run, or "" if that is not known.
+func (d *Dir) FormerName() string {
+	if d.Path == "" {
+		return ""
+	}
+	if left, err := d.load(); err == nil && left.Basis != nil {
+		return left.Basis.Pipeline
+	}
+	return ""
 }
 
 // BeginForgetting makes sure that no run continues the earlier one from now on, whenever this one is killed. undo takes that back.
@@ -86,30 +123,29 @@ func isLocked(path string) bool {
 // Forgotten says what Forget has done.
 type Forgotten struct {
 	Nodes   int      // So many have lost their positions and their state.
-	Letters int      // So many dead letters were dropped.
-	Others  []string // These paths stay, since weir has not made them.
+	Letters int      // So many dead letters were there.
+	Others  []string // These paths stay, since no run has made them.
 }
 
-// Forget removes all that earlier runs have left, and ends what BeginForgetting has begun.
-func (d *Dir) Forget() (f Forgotten, err error) {
+// Forget removes all that earlier runs have left, and ends what BeginForgetting has begun. With keepLetters, the dead letters stay.
+func (d *Dir) Forget(keepLetters bool) (f Forgotten, err error) {
 	if d.Path == "" {
 		return f, nil
 	}
-	if shelf, err := OpenShelf(d.Path); err == nil { // Damaged letters go uncounted.
-		ids, _ := shelf.IDs(dead.Filter{})
-		f.Letters = len(ids)
-		shelf.Close()
-	}
 	nodes := d.Nodes()
+	f.Letters = d.countLetters(nodes)
 	f.Nodes = len(nodes)
 	if d.Again || len(nodes) > 0 {
 		err = errors.Join(removeListed(d.Path, forgottenOfRun), d.noted.Truncate(0), d.noted.Sync())
 	}
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
+		if !keepLetters {
+			err = errors.Join(err, removeListed(dir, []string{lettersFile}))
+		}
 		err = errors.Join(err, removeListed(dir, forgottenOfNode), os.Remove(filepath.Join(dir, "lock")))
 		if os.Remove(dir) != nil {
-			f.Others = append(f.Others, glob.In(dir, "*")...)
+			f.Others = append(f.Others, slices.DeleteFunc(glob.In(dir, "*"), func(path string) bool { return filepath.Base(path) == lettersFile })...)
 		}
 	}
 	for _, path := range glob.In(d.Path, "*") {
@@ -125,6 +161,21 @@ func (d *Dir) Forget() (f Forgotten, err error) {
 	}
 	d.Again = false
 	return f, nil
+}
+
+// countLetters returns how many dead letters some nodes have. Damaged ones go uncounted.
+func (d *Dir) countLetters(nodes []string) int {
+	var paths []string
+	for _, name := range nodes {
+		paths = append(paths, glob.In(filepath.Join(d.Path, name), lettersFile)...)
+	}
+	shelf, err := openShelf(paths)
+	if err != nil {
+		return 0
+	}
+	defer shelf.Close()
+	ids, _ := shelf.IDs(dead.Filter{})
+	return len(ids)
 }
 
 // removeListed removes what fits the patterns, durably and in their order.

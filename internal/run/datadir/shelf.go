@@ -30,6 +30,10 @@ func OpenShelf(dir string) (*Shelf, error) {
 	if len(paths) == 0 {
 		return nil, exit.Errorf(exit.Usage, "--data-dir %s: %w", dir, ErrNoShelf)
 	}
+	return openShelf(paths)
+}
+
+func openShelf(paths []string) (*Shelf, error) {
 	s := new(Shelf)
 	for _, path := range paths {
 		store, err := dead.Open(path, false)

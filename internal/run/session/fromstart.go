@@ -29,6 +29,7 @@ func (s *Session) startOver(asked bool) error {
 	if err != nil {
 		return err
 	}
+	left.Inherit(s.Dir.FormerName())
 	undo, err := s.Dir.BeginForgetting()
 	if err != nil {
 		return err
@@ -43,7 +44,7 @@ func (s *Session) startOver(asked bool) error {
 	if err := left.ForgetFiles(ctx, say); err != nil {
 		return err
 	}
-	gone, err := s.Dir.Forget()
+	gone, err := s.Dir.Forget(s.Plan.KeepsLetters())
 	if err != nil {
 		return err
 	}
@@ -54,10 +55,10 @@ func (s *Session) startOver(asked bool) error {
 		say("jobs that were still waiting there are dropped")
 	}
 	if gone.Letters > 0 {
-		say(fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", gone.Letters))
+		say(s.Plan.LettersFate(gone.Letters))
 	}
 	if len(gone.Others) > 0 {
-		say("these files in " + s.DataDir + " stay, since weir has not made them: " + connector.Some(gone.Others))
+		say("these files in " + s.DataDir + " stay, since no run has made them: " + connector.Some(gone.Others))
 	}
 	for _, sentence := range s.Plan.Stays() {
 		say(sentence)

@@ -75,6 +75,12 @@ type matches struct {
 // expand returns what the patterns name.
 func expand(patterns []string) (matches, error) { return expandIn(patterns, nil) }
 
+// Unmatched returns an error if one of the patterns matches no file.
+func Unmatched(patterns []string) error {
+	ms, err := expand(patterns)
+	return cmp.Or(err, ms.unmatched)
+}
+
 // expandIn is expand, and names the directories as glob.Visit does.
 func expandIn(patterns []string, visit func(dir string) bool) (ms matches, _ error) {
 	index := make(map[string]int)

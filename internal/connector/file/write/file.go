@@ -33,7 +33,10 @@ type FileConfig struct {
 	// boot names this life of the machine, for the system's disk. As long as it is the same, no power was cut and what was written
 	// to a file is there in order. Empty: nobody knows.
 	boot string
-	feed connector.Feed // see FedBy
+
+	// FileOf sets these.
+	feed     connector.Feed
+	pipeline string
 }
 
 // OpenFile opens the file at cfg.Path, or makes it, and locks it until Close: a second OpenFile on this machine is

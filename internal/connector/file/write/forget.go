@@ -7,12 +7,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/zeebo/xxh3"
 
@@ -21,6 +23,19 @@ import (
 	"weir/internal/base/wholefile"
 	"weir/internal/connector"
 )
+
+// These are the reasons to rename a file.
+const (
+	whyMixed    = "it may have lines that this pipeline has not written"
+	whyFleeting = "a tap cannot give its lines again"
+	whyReplaced = "the sink no longer appends"
+)
+
+// Inherit has Forget also take back what the pipeline has written under its former name.
+func (s *fileSeries) Inherit(pipeline string) { s.made.former = pipeline }
+
+// Inherit has Forget also take back what the pipeline has written under its former name.
+func (s *partFiles) Inherit(pipeline string) { s.made.former = pipeline }
 
 // Forget implements connector.Forgetter.
 func (s *file) Forget(_ context.Context, say func(string)) (err error) {
@@ -33,18 +48,23 @@ func (s *file) Forget(_ context.Context, say func(string)) (err error) {
 		return s.failed(err)
 	}
 	from, err := s.ownFrom(length)
-	if from != length && !s.cfg.Append { // A first run would replace the file too.
-		from = 0
-	}
+	replaces := !s.cfg.Append && !s.cfg.feed.Continues // The next run empties whatever has this name.
+	noted := len(s.journal.note) > 0
 	switch {
 	case err != nil || length == 0:
-	case from == length && (s.cfg.Append || s.cfg.feed.Continues):
+	case from == length && !replaces:
 		say("leaves the text of " + s.cfg.Path + ", which it has not written")
-	case from == 0:
+	case s.cfg.feed.Fleeting && from != length:
+		err = setAside(s.cfg.Path, keptOf(from, replaces), whyFleeting, say)
+	case from == 0, !noted && !s.cfg.Append: // A first run would replace the file too.
 		say("empties " + s.cfg.Path)
 		err = errors.Join(s.f.Truncate(0), s.f.Sync())
-	case from != length:
-		err = cutBack(s.cfg.Path, from, say)
+	case from == mixed:
+		err = setAside(s.cfg.Path, 0, whyMixed, say)
+	default:
+		if err = cutBack(s.cfg.Path, from, say); err == nil && replaces {
+			err = setAside(s.cfg.Path, 0, whyReplaced, say)
+		}
 	}
 	if err = cmp.Or(err, removeAll(s.journal.path)); err != nil {
 		return s.failed(err)
@@ -61,17 +81,24 @@ func (s *file) ownFrom(length int64) (int64, error) {
 	case length == 0, last == nil && !s.journal.damaged:
 		return length, nil
 	}
-	from, err := strconv.ParseInt(string(s.journal.note), 10, 64)
-	if err != nil || last == nil || from < 0 || from > length || length > last.end {
+	digits, _, _ := strings.Cut(string(s.journal.note), " ")
+	from, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || last == nil || s.ofAnother() || from < 0 || from > length || length > last.end {
 		return mixed, nil
 	}
 	return from, nil
 }
 
+// ofAnother reports whether the note of the journal names another pipeline.
+func (s *file) ofAnother() bool {
+	_, pipeline, named := strings.Cut(string(s.journal.note), " ")
+	return named && !s.ofSeries && pipeline != s.cfg.pipeline
+}
+
 // noteOwnFrom sets what ownFrom reads. The next rewrite of the journal stores it.
 func (s *file) noteOwnFrom(from int64) {
 	if !s.ofSeries {
-		s.journal.note = strconv.AppendInt(nil, from, 10)
+		s.journal.note = fmt.Appendf(nil, "%d %s", from, s.cfg.pipeline)
 	}
 }
 
@@ -88,7 +115,7 @@ func (s *fileSeries) Forget(ctx context.Context, say func(string)) (err error) {
 	if err := s.made.begin(s.madeEarlier); err != nil {
 		return DiskFailed(s.path, err)
 	}
-	return s.made.forget(s.names, s.hidden+".seen", say)
+	return s.made.forget(s.names, s.hidden+".seen", false, say)
 }
 
 // madeEarlier returns the files that a series without a list has written. Without {n}, it may have appended to those of others.
@@ -105,17 +132,22 @@ func (s *fileSeries) madeEarlier() map[string]int64 {
 }
 
 // Forget implements connector.Forgetter.
-func (s *partFiles) Forget(_ context.Context, say func(string)) (err error) {
+func (s *partFiles) Forget(ctx context.Context, say func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := s.take(); err != nil {
 		return err
 	}
-	_ = s.manifest.load() // A damaged manifest goes too.
+	if s.mend(ctx) == nil { // A damaged manifest goes too.
+		if err := s.reveal(); err != nil { // Hidden rows are acked, and may have to stay.
+			return DiskFailed(s.cfg.Template, err)
+		}
+	}
 	err = s.made.begin(s.madeEarlier)
-	if err = cmp.Or(err, removeAll(glob.In(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil { // These are staged or hidden.
+	if err = cmp.Or(err, removeAll(glob.In(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil { // These are staged.
 		return DiskFailed(s.cfg.Template, err)
 	}
-	return s.made.forget(s.names, s.manifest.path, say)
+	replaces := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
+	return s.made.forget(s.names, s.manifest.path, replaces, say)
 }
 
 // madeEarlier returns the files that a sink without a list has written.
@@ -137,21 +169,36 @@ func (s *partFiles) madeEarlier() map[string]int64 {
 	return files
 }
 
-// forget takes back all files of the list. Then it removes the journal or manifest at seen, and last the list.
-func (m *made) forget(names series.Series, seen string, say func(string)) error {
+// forget takes back the pipeline's files in the list. Then it removes the journal or manifest at seen, and last their lines in the list.
+// replaces says that the next run does not append to a file that it finds.
+func (m *made) forget(names series.Series, seen string, replaces bool, say func(string)) error {
 	files, err := m.load()
+	theirs := maps.Clone(files)
+	maps.DeleteFunc(theirs, func(_ string, s share) bool { return slices.Contains([]string{"", m.pipeline, m.former}, s.pipeline) })
+	for name := range theirs {
+		delete(files, name)
+		if name == names.Name { // It is the sink's only file, so it is treated as a plain one.
+			files[name] = share{from: mixed}
+			delete(theirs, name)
+		}
+	}
 	others := slices.DeleteFunc(fitting(m.dir, names), func(name string) bool {
 		_, ours := files[name]
 		return ours
 	})
 	removed, dirs := 0, make(map[string]bool)
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		path := filepath.Join(m.dir, name)
-		if info, gone := os.Stat(path); err != nil || gone != nil || !info.Mode().IsRegular() {
+		path, from := filepath.Join(m.dir, name), files[name].from
+		info, gone := os.Stat(path)
+		if err != nil || gone != nil || !info.Mode().IsRegular() || from > 0 && info.Size() <= from && !replaces {
 			continue
 		}
-		if files[name] != 0 {
-			err = cutBack(path, files[name], say)
+		if why := m.whyKept(from, replaces); why != "" {
+			err = setAside(path, keptOf(from, replaces), why, say)
+			continue
+		}
+		if from > 0 {
+			err = cutBack(path, from, say)
 			continue
 		}
 		err = os.Remove(path)
@@ -167,7 +214,12 @@ func (m *made) forget(names series.Series, seen string, say func(string)) error 
 		err = cmp.Or(err, wholefile.SyncDir(dir))
 	}
 	if err == nil {
-		err = removeAll(seen, m.path)
+		err = removeAll(seen)
+	}
+	if err == nil && len(theirs) > 0 {
+		err = m.save(theirs)
+	} else if err == nil {
+		err = removeAll(m.path)
 	}
 	if err != nil {
 		return DiskFailed(m.dir, err)
@@ -184,16 +236,55 @@ func (m *made) forget(names series.Series, seen string, say func(string)) error 
 	return nil
 }
 
-// cutBack cuts the sink's text off a file that began with that of others. A mixed file is renamed instead.
-func cutBack(path string, from int64, say func(string)) error {
-	if from == mixed {
-		for i := 1; ; i++ {
-			if other := fmt.Sprintf("%s.%d", path, i); !(systemDisk{}).Has(other) {
-				say(fmt.Sprintf("renames %s to %s, since it may have lines that weir has not written", path, other))
-				return wholefile.Rename(path, other, true)
-			}
-		}
+// whyKept says why a file with the sink's text from an offset on must be renamed, or returns "" if that text may be destroyed.
+func (o owner) whyKept(from int64, replaces bool) string {
+	switch {
+	case o.fleeting:
+		return whyFleeting
+	case from == mixed, o.appends:
+		return whyMixed
+	case from > 0 && replaces:
+		return whyReplaced
 	}
+	return ""
+}
+
+// keptOf returns how many bytes stay under the name of a file that is set aside: those of others, unless the next run replaces them.
+func keptOf(from int64, replaces bool) int64 {
+	if replaces {
+		return 0
+	}
+	return max(from, 0)
+}
+
+// setAside renames a file, and then copies its first bytes back to the old name, if some are to be kept there.
+func setAside(path string, kept int64, why string, say func(string)) error {
+	other := path + ".1"
+	for i := 2; (systemDisk{}).Has(other); i++ {
+		other = fmt.Sprintf("%s.%d", path, i)
+	}
+	say(fmt.Sprintf("renames %s to %s, since %s", path, other, why))
+	if err := wholefile.Rename(path, other, true); err != nil || kept == 0 {
+		return err
+	}
+	say(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, kept))
+	m := manifest{disk: systemDisk{}}
+	return m.with(other, func(old File, _ int64) error {
+		info, err := os.Stat(other)
+		if err != nil {
+			return err
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(f, io.NewSectionReader(old, 0, kept))
+		return errors.Join(err, f.Sync(), f.Close())
+	})
+}
+
+// cutBack cuts the sink's text off a file that began with that of others.
+func cutBack(path string, from int64, say func(string)) error {
 	m := manifest{disk: systemDisk{}}
 	return m.with(path, func(f File, size int64) error {
 		say(fmt.Sprintf("cuts %s back to the %d bytes that weir has not written", path, min(from, size)))

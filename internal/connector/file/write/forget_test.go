@@ -40,7 +40,7 @@ func TestForget(t *testing.T) {
 		"numbered, unlisted": {open: numbered, after: texts{"00000005": "x\n"}, unlisted: true, want: texts{"00000005": "x\n"}},
 		"parts":              {open: parts(false), before: texts{"b": "x\n"}, want: texts{"b": "x\n"}},
 		"parts, unlisted":    {open: parts(false), before: texts{"b": "x\n"}, unlisted: true, want: texts{"b": "x\n"}},
-		"parts append":       {open: parts(true), before: texts{"a": "x\n"}, want: texts{"a": "x\n"}},
+		"parts append":       {open: parts(true), before: texts{"a": "x\n"}, want: texts{"a": "x\n", "a.1": "x\n" + line + "\n" + line + "\n"}},
 		"daily": {
 			open: func(dir string) (stream.Sink, error) {
 				return OpenSeries(SeriesConfig{Path: dir + "/{date}", Every: 24 * time.Hour})
@@ -96,8 +96,8 @@ func TestForget(t *testing.T) {
 func FuzzMade(f *testing.F) {
 	f.Add([]byte("\n0 \"a\"\n7 \"../b\"\n-1 \"c"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		files, err := parseMade(bytes.NewReader(appendMade(bytes.Clone(text), "last\n", 0)))
-		if from, has := files["last\n"]; err == nil && (!has || from != 0) {
+		files, err := parseMade(bytes.NewReader(appendMade(bytes.Clone(text), "last\n", share{pipeline: "p"})))
+		if got, has := files["last\n"]; err == nil && (!has || got != share{pipeline: "p"}) {
 			t.Error("damage has spoilt the next line")
 		}
 		for name := range files {

@@ -11,12 +11,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
-	"strings"
 
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/wholefile"
+	"weir/internal/connector"
 )
 
 const (
@@ -27,23 +26,42 @@ const (
 )
 
 // made is the hidden list of the files that a sink with placeholders has written, by which --from-start tells them from those of others.
-// Each line has the offset at which the sink's text begins in a file, and the quoted name. An offset of 0 says that the sink has
-// created the file. Any other counts only for a file that the list does not have yet.
+// Each line has the offset at which the sink's text begins in a file, the quoted name, and the quoted pipeline. An offset of 0 says that
+// the sink has created the file. Any other counts only for a file that the list does not have yet, or makes that of another pipeline mixed.
 //
 // The list is not synced. A file whose line a power cut has taken counts as somebody else's, and stays.
 type made struct {
+	owner
 	dir   string // Names are relative to it.
 	path  string // "": there is no list, since the disk is simulated.
 	large int64  // At this size in bytes, the list is to be rewritten.
 	due   bool   // It has that size.
 }
 
+// owner is what --from-start must know of the sink that keeps a list.
+type owner struct {
+	pipeline string
+	former   string // The pipeline had this name before.
+	appends  bool   // The files are open to others, who may have appended too.
+	fleeting bool   // as in connector.Feed
+}
+
+func ownerOf(env connector.SinkEnv) owner {
+	return owner{pipeline: env.Pipeline, appends: env.Append, fleeting: env.Feed.Fleeting}
+}
+
+// share says from which offset on a file has the text of a pipeline.
+type share struct {
+	from     int64
+	pipeline string // "": several, or one without a name
+}
+
 // madeOf returns the list of the files below dir that have such names.
-func madeOf(disk tree, dir, names string) made {
+func madeOf(disk tree, dir, names string, o owner) made {
 	if _, real := disk.(systemDisk); !real {
 		return made{}
 	}
-	return made{dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(names))), large: madeBytesMin}
+	return made{owner: o, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(names))), large: madeBytesMin}
 }
 
 // begin creates the list unless it exists. Releases up to 0.4.0 kept none, so earlier must tell what the sink has written before.
@@ -51,7 +69,11 @@ func (m *made) begin(earlier func() map[string]int64) error {
 	if _, err := os.Lstat(m.path); m.path == "" || err == nil {
 		return nil
 	}
-	return m.save(earlier())
+	files := make(map[string]share)
+	for name, from := range earlier() {
+		files[name] = share{from, m.pipeline}
+	}
+	return m.save(files)
 }
 
 // add notes a file before the sink writes to it.
@@ -63,7 +85,7 @@ func (m *made) add(name string, from int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(appendMade(nil, name, from))
+	_, err = f.Write(appendMade(nil, name, share{from, m.pipeline}))
 	size, _ := f.Seek(0, io.SeekCurrent)
 	if err = cmp.Or(err, f.Close()); err != nil || size < m.large {
 		return err
@@ -81,17 +103,17 @@ func (m *made) tidy() error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(files, func(name string, _ int64) bool { return !(systemDisk{}).Has(filepath.Join(m.dir, name)) })
+	maps.DeleteFunc(files, func(name string, _ share) bool { return !(systemDisk{}).Has(filepath.Join(m.dir, name)) })
 	m.due = false
 	return m.save(files)
 }
 
 // appendMade begins with the newline, so that a torn line cannot spoil the next one.
-func appendMade(text []byte, name string, from int64) []byte {
-	return fmt.Appendf(text, "\n%d %q", from, name)
+func appendMade(text []byte, name string, s share) []byte {
+	return fmt.Appendf(text, "\n%d %q %q", s.from, name, s.pipeline)
 }
 
-func (m *made) save(files map[string]int64) error {
+func (m *made) save(files map[string]share) error {
 	var text []byte
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		text = appendMade(text, name, files[name])
@@ -104,8 +126,8 @@ func (m *made) save(files map[string]int64) error {
 	return wholefile.Rename(next, m.path, false)
 }
 
-// load returns the offset of each file.
-func (m *made) load() (map[string]int64, error) {
+// load returns the share of each file.
+func (m *made) load() (map[string]share, error) {
 	f, err := os.Open(m.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -117,18 +139,19 @@ func (m *made) load() (map[string]int64, error) {
 }
 
 // parseMade skips damaged lines, and names that lead out of the directory.
-func parseMade(r io.Reader) (map[string]int64, error) {
-	files := make(map[string]int64)
+func parseMade(r io.Reader) (map[string]share, error) {
+	files := make(map[string]share)
 	lines := bufio.NewScanner(r)
 	for lines.Scan() {
-		digits, quoted, _ := strings.Cut(lines.Text(), " ")
-		from, badOffset := strconv.ParseInt(digits, 10, 64)
-		name, badName := strconv.Unquote(quoted)
-		if badOffset != nil || badName != nil || from < mixed || !filepath.IsLocal(name) {
+		var name string
+		var s share
+		if _, err := fmt.Sscanf(lines.Text(), "%d %q %q", &s.from, &name, &s.pipeline); err != nil || s.from < mixed || !filepath.IsLocal(name) {
 			continue
 		}
-		if _, known := files[name]; from == 0 || !known {
-			files[name] = from
+		if before, known := files[name]; s.from == 0 || !known {
+			files[name] = s
+		} else if before.pipeline != s.pipeline {
+			files[name] = share{from: mixed}
 		}
 	}
 	return files, lines.Err()

@@ -58,7 +58,7 @@ func OpenParts(cfg PartsConfig) (stream.Sink, error) {
 	s.parts = newParts(cfg, below)
 	s.target = s
 	s.manifest.path = filepath.Join(dir, manifestName(below))
-	s.made = madeOf(s.manifest.disk, dir, below)
+	s.made = madeOf(s.manifest.disk, dir, below, ownerOf(cfg.SinkEnv))
 	if err := s.take(); err != nil {
 		return nil, err
 	}

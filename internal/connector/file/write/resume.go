@@ -29,7 +29,11 @@ func (s *file) kept(ctx context.Context, fresh bool) (int64, error) {
 	}
 	switch start {
 	case startResume:
-		return s.resume(ctx)
+		size, err := s.resume(ctx)
+		if s.ofAnother() {
+			s.noteOwnFrom(mixed)
+		}
+		return size, err
 	case startContinue:
 		if s.Intact() == nil {
 			return s.resume(ctx)

@@ -28,8 +28,9 @@ type SeriesConfig struct {
 	Header string        // the first line of each file; "" = none
 	Log    *slog.Logger  // nil = discard
 
-	disk tree   // nil = the system's
-	boot string // as in FileConfig
+	disk  tree   // nil = the system's
+	boot  string // as in FileConfig
+	owner owner  // SeriesOf sets it.
 }
 
 // OpenSeries locks a series of files until Close. It makes their directories, and only Forget removes a file. A Write promises what
@@ -47,7 +48,7 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 	s.dir, s.names = all.Split()
 	s.hidden = filepath.Join(s.dir, "."+strings.ReplaceAll(s.names.Name, "/", "%"))
 	s.part = newFile(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, boot: cfg.boot})
-	s.made = madeOf(cfg.disk, s.dir, s.names.Name)
+	s.made = madeOf(cfg.disk, s.dir, s.names.Name, cfg.owner)
 	s.part.ofSeries = true
 	s.part.journal = &journal{disk: cfg.disk, path: s.hidden + ".seen", min: journalMin}
 	if err := s.take(); err != nil {

@@ -34,8 +34,12 @@ func startOf(cfg FileConfig, fresh, hasText bool) start {
 	return startContinue
 }
 
-// FedBy returns cfg for a sink with such taps.
-func FedBy(cfg FileConfig, feed connector.Feed) FileConfig {
-	cfg.feed = feed
-	return cfg
+// FileOf returns the settings of a pipeline's sink with one file.
+func FileOf(path string, env connector.SinkEnv) FileConfig {
+	return FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log, feed: env.Feed, pipeline: env.Pipeline}
+}
+
+// SeriesOf returns the settings of a pipeline's sink with files that rotate.
+func SeriesOf(path string, env connector.SinkEnv) SeriesConfig {
+	return SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: ownerOf(env)}
 }

@@ -38,7 +38,7 @@ func TestContinue(t *testing.T) {
 	if err := os.Truncate(path, 3); err != nil {
 		t.Fatal(err)
 	}
-	s, err := OpenFile(FedBy(FileConfig{Path: path}, connector.Feed{Continues: true}))
+	s, err := OpenFile(FileConfig{Path: path, feed: connector.Feed{Continues: true}})
 	if err != nil {
 		t.Fatal(err)
 	}
