@@ -25,6 +25,8 @@ type Basis struct {
 	Roles    map[string]RoleBasis `json:"roles"`
 	// Retired has the inputs of taps that an edit has removed. Their positions are gone, and their lines are still in the output.
 	Retired []RetiredTap `json:"retired,omitempty"`
+	// LeftFiles has the files that sinks have written before an edit gave them another.
+	LeftFiles []LeftFile `json:"left_files,omitempty"`
 }
 
 // RoleBasis is the part of a Basis for one role.
@@ -45,6 +47,8 @@ type RoleBasis struct {
 	Splits bool `json:"splits,omitempty"`
 
 	Keeps Keeps `json:"keeps,omitempty"`
+	// Forgets says that it keeps a key only for some time, so a line that comes again much later passes.
+	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define its state. Unlike Keys, it does not depend on how they are spelled.
 	State string `json:"state,omitempty"`
 	// Nodes is how many nodes divide its state, and Sharded says that they have it in shards and not in spool files.
@@ -66,6 +70,12 @@ type RoleBasis struct {
 type RetiredTap struct {
 	Role   string   `json:"role"`
 	Inputs []string `json:"inputs"`
+}
+
+// A LeftFile is the Output that a sink had.
+type LeftFile struct {
+	Role   string `json:"role"`
+	Output string `json:"output"`
 }
 
 // Keeps is what a role with state carries from run to run.
@@ -115,6 +125,10 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 		switch use.Edit {
 		case keys.Tunes, keys.Groups:
 			continue
+		case keys.Formats:
+			if r.sink.Rotates && !r.Sink.CSV { // Each file of such a series is complete by itself.
+				continue
+			}
 		case keys.Locates:
 			value = p.relative(value)
 			place = append(place, use.Path, value)
@@ -131,6 +145,7 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	switch {
 	case r.kind.HasState():
 		b.State = p.stateDigest(name)
+		b.Forgets = r.step.Forgets
 		b.Nodes = r.Nodes
 		b.Sharded = p.Storage(name) == Shards
 	case r.kind == KindTap && r.tap.Resumes && r.tap.Jobs == nil:

@@ -48,6 +48,7 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 		return Verdict{Refusal: v.Refusal + ", or start over with --from-start"}
 	}
 	v.Basis.Retired = c.retired()
+	v.Basis.LeftFiles = c.leftFiles()
 	return v
 }
 
@@ -115,13 +116,34 @@ func (c *revision) upstream(name string, stop func(string) bool) []string {
 
 // resumingTap returns a tap upstream of a role that will not read its earlier input again; "": there is none.
 func (c *revision) resumingTap(name string) string {
-	for _, tap := range c.upstream(name, func(string) bool { return false }) {
+	for _, tap := range c.upstream(name, never) {
 		if c.continues(tap) && len(c.now.Roles[tap].Inputs) > 0 {
 			return tap
 		}
 	}
 	return ""
 }
+
+// addedTap returns a tap that continues, and whose lines did not reach a role before; "": there is none.
+func (c *revision) addedTap(name string) string {
+	before := walk(name, func(role string) []string { return c.was.Roles[role].From }, never)
+	for _, tap := range c.upstream(name, never) {
+		if c.continues(tap) && len(c.now.Roles[tap].Inputs) > 0 && !slices.Contains(before, tap) {
+			return tap
+		}
+	}
+	return ""
+}
+
+// readsAll reports whether each tap upstream of a role reads its input from the start.
+func (c *revision) readsAll(name string) bool {
+	return !slices.ContainsFunc(c.upstream(name, never), func(role string) bool {
+		r := c.now.Roles[role]
+		return r.Kind == KindTap && (c.continues(role) || len(r.Inputs) == 0)
+	})
+}
+
+func never(string) bool { return false }
 
 // written returns the name that the file has for a role.
 func (b Basis) written(name string) string {
@@ -143,6 +165,8 @@ func (c *revision) note(name string) string {
 		return ""
 	case isNew && now.Keeps != "":
 		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", written, tap, again)
+	case now.Keeps != "" && c.addedTap(name) != "":
+		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", written, c.addedTap(name), again)
 	case now.Kind == KindTotal:
 		return "" // The first half of its aggregate has the same keys.
 	case now.Kind == KindSink && (isNew || now.Output != c.was.Roles[name].Output):

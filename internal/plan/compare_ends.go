@@ -13,7 +13,7 @@ import (
 	"weir/topology"
 )
 
-// retiredMax is how many removed taps a Basis remembers. It forgets the oldest first.
+// retiredMax is how many removed taps a Basis remembers, and how many files that sinks have left. It forgets the oldest first.
 const retiredMax = 32
 
 // CheckOwn returns an error if a tap or a sink cannot continue as the file of its node has it. The cluster's pipeline has only a
@@ -40,10 +40,10 @@ func (c *revision) rereads(tap string) string {
 	if edit == "" {
 		return ""
 	}
-	dropsRepeats := func(name string) bool { return c.continues(name) && c.now.Roles[name].Keeps == KeepsKeys }
+	dropsRepeats := func(name string) bool { return c.continues(name) && c.now.Roles[name].dropsAllRepeats() }
 	for _, name := range walk(tap, c.next, dropsRepeats) {
 		r := c.now.Roles[name]
-		counts := c.stays(name) && c.holds(name) && !dropsRepeats(name)
+		counts := c.stays(name) && c.holds(name) && r.Keeps != KeepsKeys
 		former := c.formerSink(name)
 		stores := former != "" && (r.Writes == WritesMore || r.Writes == WritesOwn && c.stays(former) && former == name)
 		if counts || stores {
@@ -59,27 +59,30 @@ func (c *revision) losesPosition(tap string) (edit, remedy string) {
 	if key := c.changed(tap, keys.Rereads); key != "" && c.continues(tap) && c.changed(tap, keys.Locates) == "" {
 		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
 	}
-	inputs := now.Inputs
+	var own []string
 	if c.stays(tap) {
-		inputs = slices.DeleteFunc(slices.Clone(inputs), func(input string) bool { return overlap(c.was.Roles[tap].Inputs, []string{input}) })
+		own = c.was.Roles[tap].Inputs
 	}
+	gains := func(read []string) bool { return overlap(read, now.Inputs) && !overlap(read, own) }
 	for _, other := range slices.Sorted(maps.Keys(c.was.Roles)) {
 		read := c.was.Roles[other].Inputs
 		switch {
-		case !c.used(other) || !overlap(read, inputs) || c.stays(other) && overlap(read, c.now.Roles[other].Inputs):
+		case !c.used(other) || !gains(read) || c.stays(other) && overlap(read, c.now.Roles[other].Inputs):
 		case c.was.Pipeline != c.now.Pipeline:
 			return fmt.Sprintf("pipeline %s is now named %s", c.was.Pipeline, c.now.Pipeline), "give it its old name"
 		default:
-			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "name the tap " + other
+			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "leave that input to a role named " + other
 		}
 	}
 	for _, gone := range c.was.Retired {
-		if overlap(gone.Inputs, inputs) {
-			return fmt.Sprintf("role %s lost its position when it was removed", gone.Role), "remove role " + tap
+		if gains(gone.Inputs) {
+			return fmt.Sprintf("role %s lost its position when it was removed", gone.Role), "keep role " + tap + " from that input"
 		}
 	}
 	return "", ""
 }
+
+func (r RoleBasis) dropsAllRepeats() bool { return r.Keeps == KeepsKeys && !r.Forgets }
 
 // overlap reports whether two lists of inputs may have one in common. It compares what precedes and follows the wildcards of patterns.
 func overlap(a, b []string) bool {
@@ -118,6 +121,21 @@ func (c *revision) retired() []RetiredTap {
 	return taps[max(len(taps)-retiredMax, 0):]
 }
 
+// leftFiles returns the files that no sink writes any more under its old name, the oldest first.
+func (c *revision) leftFiles() []LeftFile {
+	files := slices.Clone(c.was.LeftFiles)
+	for _, name := range slices.Sorted(maps.Keys(c.was.Roles)) {
+		was := c.was.Roles[name]
+		if left := (LeftFile{name, was.Output}); was.Writes == WritesOwn && c.used(name) && !slices.Contains(files, left) {
+			files = append(files, left)
+		}
+	}
+	files = slices.DeleteFunc(files, func(f LeftFile) bool {
+		return c.was.Pipeline != c.now.Pipeline || c.now.Roles[f.Role].Output == f.Output
+	})
+	return files[max(len(files)-retiredMax, 0):]
+}
+
 // formerSink returns the role of was that has written to where a sink of now writes; "": none has.
 func (c *revision) formerSink(name string) string {
 	output := c.now.Roles[name].Output
@@ -135,16 +153,20 @@ func (c *revision) formerSink(name string) string {
 
 // spoilsOutput refuses a sink that would replace the output of earlier input, or add to it in another format.
 func (c *revision) spoilsOutput(name string) string {
-	former := c.formerSink(name)
-	switch tap := c.resumingTap(name); {
-	case former == "":
-	case former != name && tap != "" && c.now.Roles[name].Writes == WritesOwn:
-		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
-			name, former, tap)
-	case former == name && c.stays(name):
+	now, former := c.now.Roles[name], c.formerSink(name)
+	if former == name && c.stays(name) {
 		if key := c.changed(name, keys.Formats); key != "" {
 			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
 		}
+	}
+	for _, left := range c.was.LeftFiles {
+		if former == "" && left.Output == now.Output {
+			former = left.Role
+		}
+	}
+	if tap := c.resumingTap(name); former != "" && former != name && tap != "" && now.Writes == WritesOwn {
+		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
+			name, former, tap)
 	}
 	return ""
 }

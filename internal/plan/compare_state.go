@@ -37,15 +37,16 @@ func (c *revision) losesState(name string) string {
 	}
 	for _, other := range c.names {
 		r := c.now.Roles[other]
-		if c.was.Pipeline == c.now.Pipeline && !c.stays(other) && r.Kind == was.Kind && r.State == was.State {
+		if c.was.Pipeline == c.now.Pipeline && !c.stays(other) && r.Kind == was.Kind && r.State == was.State && !c.readsAll(other) {
 			return fmt.Sprintf("role %s is now named %s, and would begin without the state that the earlier input has made: give it its old name",
 				written, c.now.written(other))
 		}
 	}
-	unemitted := was.Keeps != KeepsKeys && (was.Keeps != KeepsAll || slices.Contains(c.progress.Pending, name))
-	switch {
-	case !unemitted:
+	switch finished := !slices.Contains(c.progress.Pending, name); {
+	case finished && (was.Keeps == KeepsKeys || was.Keeps == KeepsAll):
 		return ""
+	case was.Keeps == KeepsKeys:
+		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", written)
 	case !c.stays(written):
 		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", written)
 	case was.Kind == KindOperator:
@@ -83,6 +84,9 @@ func (c *revision) replacesTotal(name string) string {
 		edit = "now counts an endless input, and begins without its sums"
 	case !c.stays(name) || was.Kind != now.Kind:
 		edit = "is new"
+	case c.addedTap(name) != "":
+		tap = c.addedTap(name)
+		edit = "has another input"
 	case !c.used(name) || was.Keeps == KeepsAll || was.Keeps == now.Keeps:
 		return ""
 	case was.Keeps == KeepsPeriod || slices.Contains(c.progress.Emitted, name):

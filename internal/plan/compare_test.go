@@ -101,6 +101,12 @@ func edited(t *testing.T, text string, pairs ...string) string {
 func TestCompare(t *testing.T) {
 	const noUpsert = ", upsert: [user]"
 	summing := strings.Replace(totalling, noUpsert, "", 1)
+	lasting := strings.Replace(following, ", within: 1h, time: .time", "", 1)
+	lasting = strings.Replace(lasting, ", follow: true", "", 1)
+	lasting = strings.Replace(lasting, ", late: 5s", "", 1)
+	twoTaps := edited(t, totalling, "graph: ", "graph: more -> count; ", "roles:", "roles:\n  more: {tap: {glob: 'more/*.jsonl'}}")
+	apart := edited(t, twoTaps, "more -> count", "more -> rest", "roles:", "roles:\n  rest: {sink: discard}")
+	series := edited(t, copying, "out.jsonl", "'out-{n}.parquet', columns: {a: string}")
 	newSink := []string{"roles:", "roles:\n  also: {sink: {file: also.jsonl}}", "graph: ", "graph: in -> also; "}
 	renameTap := []string{"in -> ", "logs -> ", "  in: ", "  logs: "}
 	renameCount := []string{"> count", "> peruser", "  count:", "  peruser:"}
@@ -143,12 +149,18 @@ func TestCompare(t *testing.T) {
 		{"window that no longer follows", following, stopped, []string{", follow: true", "", ", late: 5s", ""}, "its open windows would be lost", ""},
 		{"key of a dedupe", following, stopped, []string{"key: .id", "key: .n"}, "role once has another dedupe.key", ""},
 		{"renamed dedupe", following, stopped, []string{"once", "first"}, "role once is now named first", ""},
-		{"removed dedupe", following, stopped, []string{"-> once ", "", "  once:", "#"}, "", ""},
+		{"removed dedupe", following, finished, []string{"-> once ", "", "  once:", "#"}, "", ""},
+		{"removed dedupe whose input goes on", following, stopped, []string{"-> once ", "", "  once:", "#"}, "role once has gone before the end", ""},
 		{"from", following, stopped, []string{"follow: true", "follow: true, from: end"}, "", "warning: role in has a position"},
 
 		{"renamed tap", copying, finished, renameTap, "role logs has taken the place of role in", ""},
 		{"renamed tap before a total", totalling, finished, append(renameTap, "*.jsonl", "*.json*"), "role count would have those lines twice", ""},
-		{"renamed tap before a dedupe", following, stopped, renameTap, "", ""},
+		{"renamed tap before a dedupe", lasting, stopped, renameTap, "", ""},
+		{"renamed tap before a dedupe that forgets", following, stopped, renameTap, "role count would have those lines twice", ""},
+		{"renamed tap and aggregate", totalling, finished, slices.Concat(renameTap, renameCount), "", ""},
+		{"two taps become one", twoTaps, finished, []string{"more -> count; ", "", "  more:", "#", "'in/*.jsonl", "'*/*.jsonl"}, "role in has taken the place of role more", ""},
+		{"a tap that has read joins a total", apart, finished, []string{"more -> rest", "more -> rest, count"}, "role count has another input while role more", ""},
+		{"column of a series", series, finished, []string{"a: string", "a: string, b: string"}, "", ""},
 		{"another tap", copying, finished, append(renameTap, "'in/", "'other/"), "", ""},
 		{"renamed sink", copying, finished, []string{"> out", "> end", "  out:", "  end:"}, "role end has taken the place of role out", ""},
 		{"another file", copying, finished, []string{"out.jsonl", "new.jsonl"}, "", "role out gets only"},
@@ -213,6 +225,20 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 	}
 	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, "role more lost its position") {
 		t.Errorf("got the refusal %q, want one of role more", v.Refusal)
+	}
+}
+
+// A sink continues only a file that its own role has begun, however long ago that was.
+func TestCompareRemembersFiles(t *testing.T) {
+	way := Way{Place: OneNode, DataDir: true}
+	first := basisOf(t, "p.yaml", copying, way)
+	stored := Compare(first, finished.progress(first), basisOf(t, "p.yaml", edited(t, copying, "out.jsonl", "other.jsonl"), way)).Basis
+	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.Basis.LeftFiles) != 1 {
+		t.Errorf("back at the first file, got the refusal %q and the left files %v, want none and one", v.Refusal, v.Basis.LeftFiles)
+	}
+	renamed := basisOf(t, "p.yaml", edited(t, copying, "> out", "> end", "  out:", "  end:"), way)
+	if v := Compare(stored, finished.progress(stored), renamed); !strings.HasPrefix(v.Refusal, "role end has taken the place of role out") {
+		t.Errorf("got the refusal %q, want one of role end", v.Refusal)
 	}
 }
 

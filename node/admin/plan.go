@@ -56,6 +56,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsState(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
+		plan.NeedsFromStart = strings.Contains(plan.Refused, "--from-start")
 		return plan, nil
 	}
 	plan.Next, plan.Changes = next.Version, changes(old, next.Pipeline) // a tap may keep its records

@@ -27,7 +27,7 @@ import (
 // Taps and sinks. Each field holds the key of the same name in the pipeline file, and docs/reference/connectors describes these.
 type (
 	// Tap is where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres, Exec, Sh, Put and Jobs.
-	// Follow, FromEnd and Watch say how files are read. CSV with its Dialect, Events, JSON and Columns say how text becomes lines.
+	// Follow, FromEnd, UntilEnd and Watch say how files are read. CSV with its Dialect, Events, JSON and Columns say how text becomes lines.
 	// Only a pipeline file sets Other.
 	Tap = kinds.Tap
 	// Sink is where records end: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh.

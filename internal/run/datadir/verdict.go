@@ -37,6 +37,11 @@ func Preview(path string, f *pipefile.File, on plan.Machine) (plan.Verdict, erro
 	return left.verdict(d.plan, unfinishedOf(d.plan)), nil
 }
 
+// Continues reports after TakeOver whether an earlier run of the same pipeline has used the directory.
+func (d *Dir) Continues() bool {
+	return d.Again && (d.left.Basis == nil || d.left.Basis.Pipeline == d.ours.Basis.Pipeline)
+}
+
 // load returns what the last run has left.
 func (d *Dir) load() (left unfinished, err error) {
 	text, err := os.ReadFile(d.unfinishedFile())

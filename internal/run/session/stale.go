@@ -21,7 +21,7 @@ type outputs map[string]map[string]os.FileInfo
 // earlierOutputs lists the files of the sinks that write several, and get all their lines again.
 func (s *Session) earlierOutputs() outputs {
 	all := make(outputs)
-	if s.Dir.Again || s.Plan.Endless() {
+	if s.Dir.Continues() || s.Plan.Endless() {
 		return all
 	}
 	for _, name := range s.Plan.Rewriters() {

@@ -27,9 +27,10 @@ func isBelow(dir, path string) bool {
 }
 
 // mayHaveMoved reports whether what is at a path may be what was read at another. A copy of something that is still there is new input,
-// unless it has come into the pipeline file's directory from outside, as with a copy of the whole folder.
+// unless it has come into the pipeline file's directory from outside, as with a copy of the whole folder. A file that was within that
+// directory has not moved with it, so only its inode or its exact text tell that it is elsewhere now.
 func mayHaveMoved(dir, was, is string) bool {
-	return isBelow(dir, is) && !isBelow(dir, was) || isGone(was)
+	return !isBelow(dir, was) && (isBelow(dir, is) || isGone(was))
 }
 
 // ancestors returns a directory and all above it, each with a final slash.
