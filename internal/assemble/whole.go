@@ -120,7 +120,7 @@ func (b *builder) watchingWindows(total step.Total) func(context.Context, io.Rea
 		}
 		if n := emitted.Continued(); n > 0 {
 			log.Warn("new lines continue windows that an earlier run has emitted: each gets another row, of the new lines only",
-				"windows", n, "remedy", "for a file that grows, set follow: true, until: end")
+				"windows", n, "remedy", "for a file that grows, set follow: true, until: end, and run once with --from-start")
 		}
 		return wholefile.Write(path, emitted.Bytes())
 	}

@@ -47,7 +47,7 @@ type RoleBasis struct {
 	Splits bool `json:"splits,omitempty"`
 
 	Keeps Keeps `json:"keeps,omitempty"`
-	// Forgets says that it keeps a key only for some time, so a line that comes again much later passes.
+	// Forgets says that it lacks the keys of some earlier lines, since they expire or came before the role did.
 	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define its state. Unlike Keys, it does not depend on how they are spelled.
 	State string `json:"state,omitempty"`

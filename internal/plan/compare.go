@@ -27,6 +27,8 @@ type Verdict struct {
 	Refusal string
 	// Notes say which edits hold only for new input. Those that may surprise begin with "warning: ".
 	Notes []string
+	// BeginFiles lists the sinks that would replace a file with the results of only the new input.
+	BeginFiles []string
 	// Basis is what to store if the pipeline continues.
 	Basis Basis
 }
@@ -43,10 +45,14 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 		if note := c.note(name); note != "" {
 			v.Notes = append(v.Notes, note)
 		}
+		if c.beginsFile(name) {
+			v.BeginFiles = append(v.BeginFiles, name)
+		}
 	}
 	if v.Refusal != "" {
 		return Verdict{Refusal: v.Refusal + ", or start over with --from-start"}
 	}
+	v.Basis.Roles = c.rolesAfter()
 	v.Basis.Retired = c.retired()
 	v.Basis.LeftFiles = c.leftFiles()
 	return v

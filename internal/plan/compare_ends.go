@@ -40,8 +40,7 @@ func (c *revision) rereads(tap string) string {
 	if edit == "" {
 		return ""
 	}
-	dropsRepeats := func(name string) bool { return c.continues(name) && c.now.Roles[name].dropsAllRepeats() }
-	for _, name := range walk(tap, c.next, dropsRepeats) {
+	for _, name := range walk(tap, c.next, c.dropsAllRepeats) {
 		r := c.now.Roles[name]
 		counts := c.stays(name) && c.holds(name) && r.Keeps != KeepsKeys
 		former := c.formerSink(name)
@@ -67,7 +66,7 @@ func (c *revision) losesPosition(tap string) (edit, remedy string) {
 	for _, other := range slices.Sorted(maps.Keys(c.was.Roles)) {
 		read := c.was.Roles[other].Inputs
 		switch {
-		case !c.used(other) || !gains(read) || c.stays(other) && overlap(read, c.now.Roles[other].Inputs):
+		case !c.used(other) || !gains(read) || c.stays(other) && overlap(now.Inputs, c.now.Roles[other].Inputs):
 		case c.was.Pipeline != c.now.Pipeline:
 			return fmt.Sprintf("pipeline %s is now named %s", c.was.Pipeline, c.now.Pipeline), "give it its old name"
 		default:
@@ -82,7 +81,10 @@ func (c *revision) losesPosition(tap string) (edit, remedy string) {
 	return "", ""
 }
 
-func (r RoleBasis) dropsAllRepeats() bool { return r.Keeps == KeepsKeys && !r.Forgets }
+// dropsAllRepeats reports whether a role continues with the keys of all lines that its taps have read.
+func (c *revision) dropsAllRepeats(name string) bool {
+	return c.continues(name) && c.now.Roles[name].Keeps == KeepsKeys && !c.now.Roles[name].Forgets && !c.was.Roles[name].Forgets
+}
 
 // overlap reports whether two lists of inputs may have one in common. It compares what precedes and follows the wildcards of patterns.
 func overlap(a, b []string) bool {
@@ -134,6 +136,13 @@ func (c *revision) leftFiles() []LeftFile {
 		return c.was.Pipeline != c.now.Pipeline || c.now.Roles[f.Role].Output == f.Output
 	})
 	return files[max(len(files)-retiredMax, 0):]
+}
+
+// beginsFile reports whether a sink would replace its file, if that exists, with the results of only the new input.
+func (c *revision) beginsFile(name string) bool {
+	now := c.now.Roles[name]
+	continues := c.stays(name) && c.was.Roles[name].Output == now.Output || slices.Contains(c.was.LeftFiles, LeftFile{name, now.Output})
+	return now.Writes == WritesOwn && !continues && c.resumingTap(name) != ""
 }
 
 // formerSink returns the role of was that has written to where a sink of now writes; "": none has.

@@ -14,7 +14,7 @@ import (
 // renumbers refuses an edit after which the records in flight reach a sink or a role with state under other IDs.
 func (c *revision) renumbers(end string) string {
 	now, former := c.now.Roles[end], cmp.Or(c.formerSink(end), end)
-	if !slices.Contains(c.progress.InFlight, former) || !c.stays(end) && former == end || now.dropsAllRepeats() ||
+	if !slices.Contains(c.progress.InFlight, former) || !c.stays(end) && former == end || c.dropsAllRepeats(end) ||
 		now.Kind == KindSink && (now.Writes == WritesOver || now.Output != c.was.Roles[former].Output) {
 		return ""
 	}

@@ -4,6 +4,7 @@ package plan
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"weir/internal/base/keys"
@@ -96,4 +97,16 @@ func (c *revision) replacesTotal(name string) string {
 	}
 	return fmt.Sprintf("role %s %s while role %s continues, so an upsert table would get the result of only a part of the input: undo that edit",
 		written, edit, tap)
+}
+
+// rolesAfter returns the roles of the new basis. A dedupe that has missed earlier lines lacks their keys for good.
+func (c *revision) rolesAfter() map[string]RoleBasis {
+	roles := maps.Clone(c.now.Roles)
+	for name, r := range roles {
+		if r.Keeps == KeepsKeys && (c.addedTap(name) != "" || c.stays(name) && c.was.Roles[name].Forgets) {
+			r.Forgets = true
+			roles[name] = r
+		}
+	}
+	return roles
 }

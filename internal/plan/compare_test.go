@@ -159,6 +159,7 @@ func TestCompare(t *testing.T) {
 		{"renamed tap before a dedupe that forgets", following, stopped, renameTap, "role count would have those lines twice", ""},
 		{"renamed tap and aggregate", totalling, finished, slices.Concat(renameTap, renameCount), "", ""},
 		{"two taps become one", twoTaps, finished, []string{"more -> count; ", "", "  more:", "#", "'in/*.jsonl", "'*/*.jsonl"}, "role in has taken the place of role more", ""},
+		{"one tap becomes two", totalling, finished, []string{"'in/*", "'in/a*", "graph: ", "graph: b -> count; ", "roles:", "roles:\n  b: {tap: {glob: 'in/b*'}}"}, "role b has taken the place of role in", ""},
 		{"a tap that has read joins a total", apart, finished, []string{"more -> rest", "more -> rest, count"}, "role count has another input while role more", ""},
 		{"column of a series", series, finished, []string{"a: string", "a: string, b: string"}, "", ""},
 		{"another tap", copying, finished, append(renameTap, "'in/", "'other/"), "", ""},
@@ -225,6 +226,18 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 	}
 	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, "role more lost its position") {
 		t.Errorf("got the refusal %q, want one of role more", v.Refusal)
+	}
+}
+
+// A dedupe that came late does not know the lines before it, so it does not protect from a second reading of these.
+func TestCompareRemembersLateDedupe(t *testing.T) {
+	way := Way{Place: OneNode, DataDir: true}
+	deduping := edited(t, copying, "-> out", "-> once -> out", "roles:", "roles:\n  once: {dedupe: {key: .id}}")
+	first := basisOf(t, "p.yaml", copying, way)
+	stored := Compare(first, finished.progress(first), basisOf(t, "p.yaml", deduping, way)).Basis
+	renamed := basisOf(t, "p.yaml", edited(t, deduping, "in -> ", "logs -> ", "  in: ", "  logs: "), way)
+	if v := Compare(stored, finished.progress(stored), renamed); !strings.Contains(v.Refusal, "role out would have those lines twice") {
+		t.Errorf("got the refusal %q, want one of role out", v.Refusal)
 	}
 }
 

@@ -76,7 +76,10 @@ func unfinishedOf(p *plan.Plan) unfinished {
 // It returns "" if it does not. It is pure.
 func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
 	const inFlight = " while records are in flight, so their lines may arrive twice: "
-	if path := u.changedFile(p, ours); path != "" {
+	switch path, isNew := u.changedFile(p, ours); {
+	case isNew:
+		return path + " is new, and the folder has moved" + inFlight + "take that file away until the run has ended"
+	case path != "":
 		return path + " has changed" + inFlight + "put it back until the run has ended"
 	}
 	for _, name := range p.Roles() {
@@ -99,9 +102,9 @@ func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
 func (u unfinished) moved(ours unfinished) bool { return u.Folder != "" && u.Folder != ours.Folder }
 
 // changedFile returns an input file that is no longer as it was when the records in flight were read; "": there is none.
-func (u unfinished) changedFile(p *plan.Plan, ours unfinished) string {
+func (u unfinished) changedFile(p *plan.Plan, ours unfinished) (_ string, isNew bool) {
 	if u.Files == nil || ours.Files == nil {
-		return ""
+		return "", false
 	}
 	paths := make(map[string]string) // of ours, by their names in the folder
 	for path := range ours.Files {
@@ -116,13 +119,13 @@ func (u unfinished) changedFile(p *plan.Plan, ours unfinished) string {
 			is.WrittenNS = was.WrittenNS // A copy of the folder has new times.
 		}
 		if is != was && !(is.Bytes > was.Bytes && mayGrow(p.File(), path)) {
-			return path
+			return path, false
 		}
 	}
 	if added := slices.Sorted(maps.Values(paths)); u.moved(ours) && len(added) > 0 { // After a move, a tap cannot tell new files by their times.
-		return added[0]
+		return added[0], true
 	}
-	return ""
+	return "", false
 }
 
 // repeats says which tap starts over while a sink may have its lines from an unfinished run; "": none does. A pipe or a program may be

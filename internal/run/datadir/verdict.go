@@ -3,6 +3,7 @@ package datadir
 // Whether a file can continue what earlier runs have left.
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"io/fs"
@@ -12,6 +13,7 @@ import (
 	"slices"
 
 	"weir/internal/base/exit"
+	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"
@@ -60,7 +62,7 @@ func (d *Dir) load() (left unfinished, err error) {
 	return left, nil
 }
 
-// verdict compares what a run has left with a run of p, which begins as ours. It is pure.
+// verdict compares what a run has left with a run of p, which begins as ours.
 func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
 	v := plan.Verdict{Basis: *ours.Basis}
 	why := u.hashesDiffer(ours)
@@ -71,13 +73,22 @@ func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
 		why = ""
 	}
 	v = v.CheckCuts(was, func(role string) string { return ours.Basis.Roles[role].Records })
-	if why == "" {
-		why = u.doubles(p, ours)
-	}
+	why = cmp.Or(why, u.doubles(p, ours), replacesFile(p, v.BeginFiles))
 	if v.Refusal == "" && why != "" {
 		return plan.Verdict{Refusal: why + ", or start over with --from-start"}
 	}
 	return v
+}
+
+// replacesFile says which of these sinks has a file with text, and the remedy; "": none has.
+func replacesFile(p *plan.Plan, sinks []string) string {
+	for _, name := range sinks {
+		path := kinds.OfSink(p.File().Roles[name].Sink).File
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+			return "role " + name + " would replace " + path + " with the results of only the new input: set append: true, move that file away"
+		}
+	}
+	return ""
 }
 
 func (u unfinished) progress() plan.Progress {

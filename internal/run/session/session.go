@@ -65,7 +65,9 @@ type Session struct {
 	replay  *replay // It is nil without --replay-dead.
 	refusal refusal
 	resume  resume
-	earlier outputs
+
+	earlier     outputs
+	earlierRows map[string][]string // See rowsBefore.
 
 	end       datadir.End // Its Status is the last one so far.
 	lookedAt  time.Time   // It is the time of that status, or zero.
@@ -88,6 +90,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if err := s.Dir.Lock(); err != nil {
 		return nil, err
 	}
+	s.earlierRows = s.rowsBefore()
 	err = s.startOver(cfg.FromStart)
 	if err == nil {
 		err = s.Dir.CheckStores(cfg.Nodes)

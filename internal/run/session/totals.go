@@ -39,6 +39,18 @@ func (s *Session) beginTotals() error {
 	return nil
 }
 
+// rowsBefore returns the keys that earlier runs have written to each table of totals, if this run starts over.
+func (s *Session) rowsBefore() map[string][]string {
+	keys := make(map[string][]string)
+	for _, name := range s.Plan.Roles() {
+		if s.FromStart && s.DataDir != "" && s.Plan.Upserted(name).Totals != nil {
+			rows, _ := assemble.RowsOf(s.Plan, name, s.DataDir)
+			keys[name] = rows.Unnamed()
+		}
+	}
+	return keys
+}
+
 // settleTotals returns an error if a complete run has left rows in a table that its totals no longer have.
 func (s *Session) settleTotals(st api.Status) (first error) {
 	for _, name := range s.Plan.Roles() {
@@ -58,6 +70,9 @@ func (s *Session) settleTotals(st api.Status) (first error) {
 			slices.Sort(stale)
 			first = cmp.Or(first, exit.Errorf(exit.Config, "role %s: %s has rows that the new totals lack, since upsert deletes none: %s; "+
 				"delete these rows, and start over with --from-start", name, place, connector.Some(stale)))
+		}
+		if left := rows.Lacks(s.earlierRows[name]); len(left) > 0 && err == nil {
+			s.sayShort("warning: " + place + " keeps rows from before --from-start that the new totals lack, since upsert deletes none: " + connector.Some(left))
 		}
 	}
 	return first

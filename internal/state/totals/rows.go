@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 
 	"github.com/zeebo/xxh3"
@@ -128,6 +129,28 @@ func (r Rows) Settle(whole map[uint64]bool) (staleKeys []string, _ error) {
 		return nil, diskFailed(gone)
 	}
 	return staleKeys, err
+}
+
+// Unnamed returns the keys of the rows that Settle has not yet found to be stale. --from-start is about to forget them.
+func (r Rows) Unnamed() (keys []string) {
+	add := func(source uint64, key []byte) error {
+		if source != stale && len(keys) < rowsMax {
+			keys = append(keys, string(key))
+		}
+		return nil
+	}
+	_ = errors.Join(r.read("rows", add), r.read("new", add)) // Damaged files must not keep a run from starting over.
+	slices.Sort(keys)
+	return slices.Compact(keys)
+}
+
+// Lacks returns those of the keys that the settled runs have not written. It returns none if it cannot tell.
+func (r Rows) Lacks(keys []string) []string {
+	written := make(keySet)
+	if len(keys) == 0 || r.read("rows", written.add) != nil {
+		return nil
+	}
+	return slices.DeleteFunc(keys, func(key string) bool { return written.has([]byte(key)) })
 }
 
 // A KeyOf appends the key of the row that a line of a record becomes.
