@@ -10,6 +10,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/run/session"
 	"weir/node/api"
 )
 
@@ -26,9 +27,10 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	forget := func(check bool) error {
 		ends := slices.DeleteFunc(p.Roles(), func(role string) bool { return p.Kind(role) != plan.KindTap && p.Kind(role) != plan.KindSink })
 		body := struct {
-			Roles []string `json:"roles"`
-			Check bool     `json:"check"`
-		}{ends, check}
+			Roles    []string          `json:"roles"`
+			Check    bool              `json:"check"`
+			Programs map[string]string `json:"programs"`
+		}{ends, check, session.Revision(f).Programs}
 		return api.Do(ctx, at, api.Path("POST /v1/pipelines/%s/forget", name), body, &forgotten)
 	}
 	if err := forget(true); err != nil {
@@ -36,7 +38,7 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 	}
 	st, err := api.Get(ctx, at)
 	if err == nil && pipelineOf(st, name).State != "" {
-		_, err = remove(cmd, at, name)
+		_, err = remove(cmd, at, api.Remove{Name: name, Abandon: true})
 	}
 	if err != nil {
 		return err

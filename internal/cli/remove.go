@@ -32,7 +32,7 @@ Starting a node with the pipeline's file creates the pipeline again. To replace 
 		if err != nil {
 			return err
 		}
-		r, err := remove(cmd, at, args[0])
+		r, err := remove(cmd, at, api.Remove{Name: args[0]})
 		if err != nil {
 			return err
 		}
@@ -46,12 +46,16 @@ Starting a node with the pipeline's file creates the pipeline again. To replace 
 }
 
 // remove removes a pipeline, says what is lost with it, and waits for its end.
-func remove(cmd *cobra.Command, at, name string) (api.Removed, error) {
+func remove(cmd *cobra.Command, at string, what api.Remove) (api.Removed, error) {
 	ctx, cancel := context.WithCancel(cmd.Context())
 	defer cancel()
 	status := statusToTheEnd(ctx, at)
 	var r api.Removed
-	if err := call(cmd.Context(), at, api.Path("DELETE /v1/pipelines/%s", name), nil, &r); err != nil {
+	route := api.Path("DELETE /v1/pipelines/%s", what.Name)
+	if what.Abandon {
+		route += "?abandon=true"
+	}
+	if err := call(cmd.Context(), at, route, nil, &r); err != nil {
 		return r, err
 	}
 	con := terminal.NewConsole(cmd.ErrOrStderr())

@@ -3,12 +3,16 @@ package admin
 // This file is the nodes' part of weir apply --from-start, between the removal of a pipeline and its new start.
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"time"
 
+	"weir/consensus"
 	"weir/node/api"
 	"weir/node/peers"
+	"weir/node/report"
+	"weir/node/runner"
 	"weir/topology"
 )
 
@@ -23,6 +27,8 @@ type forgetRequest struct {
 	Body     struct {
 		Roles []string `json:"roles" doc:"the taps and sinks that forget"`
 		Check bool     `json:"check,omitempty" doc:"only check that the nodes of these roles can do it"`
+
+		Programs map[string]string `json:"programs,omitempty" doc:"with check: what these roles must run, a hash by role"`
 	}
 }
 
@@ -58,7 +64,25 @@ func (a *Admin) forget(ctx context.Context, in *forgetRequest) (*api.Answer[forg
 			out.Said = append(out.Said, slices.DeleteFunc(said, func(s string) bool { return slices.Contains(out.Said, s) })...)
 		}
 	}
+	if in.Body.Check {
+		return api.Reply(out, checkEnds(s, in, a.monitor.survey(ctx, s)))
+	}
 	return api.Reply(out, nil)
+}
+
+// checkEnds refuses to start over with a node that has another tap or sink than the file. It would read the old input again, or write the
+// new result to the old place.
+func checkEnds(s *consensus.State, in *forgetRequest, v report.Survey) error {
+	for _, role := range in.Body.Roles {
+		for _, n := range s.Roster {
+			programs := v.Last[n.ID].Programs
+			runs, want := cmp.Or(programs[in.Pipeline+"/"+role], programs[role]), in.Body.Programs[role]
+			if n.Serves(in.Pipeline, role) && runs != "" && runs != runner.ProgramBehind && want != "" && runs != want {
+				return api.Conflict.Errorf("node %s has another tap or sink for role %s than this file: start that node again with the file first", n.ID, role)
+			}
+		}
+	}
+	return nil
 }
 
 func (a *Admin) askToForget(ctx context.Context, id topology.NodeID, call forgetCall, patience time.Duration) ([]string, error) {

@@ -46,7 +46,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return api.Removed{}, err
 	}
 	p, _ := s.Pipeline(r.Name)
-	if paused := report.Paused(p); len(paused) > 0 && p.Failed == nil {
+	if paused := report.Paused(p); len(paused) > 0 && p.Failed == nil && !r.Abandon {
 		return api.Removed{}, api.Conflict.Errorf(
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
@@ -58,8 +58,15 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 			}
 		}
 	}
-	return out, a.proposer.Propose(ctx, consensus.Remove(p.Name, p.Version), func(s *consensus.State) bool {
+	err := a.proposer.Propose(ctx, consensus.Remove(p.Name, p.Version), func(s *consensus.State) bool {
 		p, stays := s.Pipeline(p.Name)
 		return !stays || p.Removed
+	})
+	if err != nil || !r.Abandon {
+		return out, err
+	}
+	return out, a.proposer.Propose(ctx, consensus.Settle(p.Name, p.Version), func(s *consensus.State) bool {
+		_, stays := s.Pipeline(p.Name)
+		return !stays
 	})
 }

@@ -42,6 +42,8 @@ type Plan struct {
 // Remove names the pipeline that shall end.
 type Remove struct {
 	Name string `path:"pipeline"`
+	// Abandon gives up the records in flight, so that the pipeline is gone at once.
+	Abandon bool `query:"abandon" doc:"do not wait for the records in flight"`
 }
 
 // Removed says what is forgotten of a pipeline that ends, and what stays.

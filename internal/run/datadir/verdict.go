@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/supervise"
 	"weir/node/api"
 )
 
@@ -125,12 +126,15 @@ func (u unfinished) within(b plan.Basis, roles []string) []string {
 
 // reached returns the roles that have had lines, in earlier runs or in the one that has ended with this status.
 func reached(p *plan.Plan, earlier []string, st api.Status) []string {
-	roles := slices.Clone(earlier)
+	pipeline := supervise.PipelineOf(st, p.File().Pipeline.Name)
+	var roles []string
 	for _, e := range st.Edges {
-		if e.Pipeline == p.File().Pipeline.Name && e.DeliveriesTotal > 0 {
+		if e.Pipeline == pipeline.Name && e.DeliveriesTotal > 0 {
 			roles = append(roles, e.From, e.To)
 		}
 	}
+	gainedNoState := func(name string) bool { return p.Kind(name).HasState() && slices.Contains(pipeline.FailingRoles, name) }
+	roles = append(slices.DeleteFunc(roles, gainedNoState), earlier...)
 	slices.Sort(roles)
 	return slices.Compact(roles)
 }
