@@ -194,7 +194,7 @@ func (s *situation) stored() (lines []string) {
 }
 
 // remedy matches the advice that startOver follows.
-var remedy = regexp.MustCompile(`(?m)^weir: .*(start over|--data-dir)`)
+var remedy = regexp.MustCompile(`(?m)^weir: .*(--from-start|--data-dir)`)
 
 // expect waits for the end of a run, which must have one of the exit codes. It returns false if weir has rightly refused instead.
 func (s *situation) expect(p *weirProcess, codes ...int) bool {

@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"slices"
 	"strings"
 
 	"weir/consensus"
@@ -25,12 +24,10 @@ func (a *Admin) Pause(ctx context.Context, target string, on bool) error {
 	if r, _ := pipeline.Role(role); !on && pipeline.Paused && r.Kind == topology.KindTap {
 		return api.Conflict.Errorf("pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
 	}
-	return a.proposer.Propose(ctx, consensus.Pause(name, role, on, s.Index), func(s *consensus.State) bool {
-		p, _ := s.Pipeline(name)
-		if role == "" {
-			return p.Paused == on
-		}
-		return slices.Contains(p.PausedRoles, role) == on
+	// It waits for the entry even if that changes nothing. The log would otherwise refuse this node's next pause or resume as outdated.
+	return a.proposer.Propose(ctx, consensus.Pause(name, role, on, s.Index), func(now *consensus.State) bool {
+		p, _ := now.Pipeline(name)
+		return p.PausedAt > s.Index
 	})
 }
 
