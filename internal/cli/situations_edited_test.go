@@ -22,6 +22,8 @@ import (
 var (
 	worthReporting = regexp.MustCompile(`(?m)^(weir|panic|  read|  wrote|.*WARN|.*ERROR).*`)
 	warnsOfUntil   = regexp.MustCompile(`(?m)^(weir:|.*WARN).*until`)
+	warnsOfState   = regexp.MustCompile(`(?m)^weir: warning: .* begins empty`)
+	warnsOfRepeats = regexp.MustCompile(`(?m)^weir: warning: .*a result was half stored`)
 	warnsOfUpsert  = regexp.MustCompile(`(?m)^(weir:|.*WARN).*upsert`)
 )
 
@@ -347,7 +349,8 @@ func (s *story) judge(c *command, candidates ...[]pass) {
 
 // explains returns an error unless the sinks and the words of a run fit an outcome.
 func (s *story) explains(o outcome, said string) error {
-	if o.continues != "" && !warnsOfUntil.MatchString(said) {
+	isNewWindow := o.continues == "a window" && warnsOfState.MatchString(said) // It cannot know the rows of the old one.
+	if o.continues != "" && !warnsOfUntil.MatchString(said) && !isNewWindow {
 		return fmt.Errorf("the run continues %s, and no warning names until: end", o.continues)
 	}
 	if o.continues == "a window" && s.design.reading != plainly { // Its lines may be late, or get a second row.
@@ -362,6 +365,10 @@ func (s *story) explains(o outcome, said string) error {
 		if warnsOfUpsert.MatchString(said) {
 			stored[target] = slices.DeleteFunc(stored[target], isStale)
 		}
+	}
+	if len(o.either) > 0 && warnsOfRepeats.MatchString(said) { // Only a kill before an edit gives a line two results.
+		s.over = true
+		return o.lacks(s.design, stored)
 	}
 	return o.differs(s.design, stored)
 }

@@ -322,6 +322,16 @@ func (o outcome) differs(d design, stored map[string][]fact) error {
 	return nil
 }
 
+// lacks is differs where lines may have come twice. It leaves out the totals, which then have more.
+func (o outcome) lacks(d design, stored map[string][]fact) error {
+	for _, b := range d.branches {
+		if missing := linesBeyond(o.comparable(b, o.sinks[b.target]), o.comparable(b, stored[b.target])); len(missing) > 0 && b.function == "" {
+			return fmt.Errorf("%s (%s) lacks %v", b.target, b.store, missing)
+		}
+	}
+	return nil
+}
+
 // comparable spells rows without what a kill has left open.
 func (o outcome) comparable(b branch, rows []fact) (lines []string) {
 	optional := slices.Clone(o.optional[b.target])

@@ -43,6 +43,8 @@ type RoleBasis struct {
 	AnyRecords bool   `json:"any_records,omitempty"`
 	// LinesFor says why blocks of the role would lose an order; "": they would not.
 	LinesFor string `json:"lines_for,omitempty"`
+	// Divides says that it emits a record for each line of a block, so a crash may leave its result half stored.
+	Divides bool `json:"divides,omitempty"`
 	// Splits says that the content of a line decides whether it comes to this role, to which node of it, or into which file.
 	Splits bool `json:"splits,omitempty"`
 
@@ -116,6 +118,7 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	r := p.of(name)
 	b := RoleBasis{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.keeps(name)}
 	b.LinesFor = p.linesFor(name)
+	b.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.gets(name), Blocks)
 	var place []string
 	for _, use := range p.file.Uses(name) {
 		value := use.Value

@@ -169,6 +169,8 @@ func (c *revision) note(name string) string {
 		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, c.changed(name, keys.Begins), again)
 	case tap == "":
 		return ""
+	case c.mayRepeat(name):
+		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, again)
 	case isNew && now.Keeps != "":
 		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", written, tap, again)
 	case now.Keeps != "" && c.addedTap(name) != "":

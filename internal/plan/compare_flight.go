@@ -58,6 +58,18 @@ func (v Verdict) CheckCuts(was Basis, kept func(role string) string) Verdict {
 	return v
 }
 
+// mayRepeat reports whether a role has changed whose results may be half stored. A sink notices a second result only if that takes the
+// place of a record which it has.
+func (c *revision) mayRepeat(name string) bool {
+	if !c.stays(name) || !c.recomputes(name) {
+		return false
+	}
+	hasState := func(role string) bool { return c.now.Roles[role].Keeps != "" }
+	below := append(walk(name, c.next, hasState), name)
+	return slices.ContainsFunc(below, func(role string) bool { return c.now.Roles[role].Divides }) &&
+		slices.ContainsFunc(below, func(role string) bool { return slices.Contains(c.progress.InFlight, role) })
+}
+
 // recomputes reports whether a role has another step or another command. A sink drops the second result of a line only if it has the first.
 func (c *revision) recomputes(name string) bool {
 	was, now := c.was.Roles[name], c.now.Roles[name]

@@ -106,6 +106,7 @@ func TestCompare(t *testing.T) {
 	lasting = strings.Replace(lasting, ", late: 5s", "", 1)
 	twoTaps := edited(t, totalling, "graph: ", "graph: more -> count; ", "roles:", "roles:\n  more: {tap: {glob: 'more/*.jsonl'}}")
 	apart := edited(t, twoTaps, "more -> count", "more -> rest", "roles:", "roles:\n  rest: {sink: discard}")
+	dividing := edited(t, copying, "(.ok)'", "(.ok)', records: line", "jsonl'}", "jsonl'}, records: block")
 	series := edited(t, copying, "out.jsonl", "'out-{n}.parquet', columns: {a: string}")
 	newSink := []string{"roles:", "roles:\n  also: {sink: {file: also.jsonl}}", "graph: ", "graph: in -> also; "}
 	renameTap := []string{"in -> ", "logs -> ", "  in: ", "  logs: "}
@@ -126,6 +127,7 @@ func TestCompare(t *testing.T) {
 		{"follow", copying, finished, []string{"jsonl'}", "jsonl', follow: true}"}, "", ""},
 		{"filter", totalling, finished, []string{".ok", ".good"}, "", "the new jq of role pick applies only to new input"},
 		{"filter after a kill", copying, killed, []string{".ok", ".good"}, "", "the new jq of role pick"},
+		{"filter of single lines after a kill", dividing, killed, []string{".ok", ".good"}, "", "warning: role pick has changed while records are in flight"},
 		{"route after a kill", routing, killed, []string{"'.bad'", "'.worse'"}, "role kind may now send a line another way", ""},
 		{"route", routing, stopped, []string{"'.bad'", "'.worse'"}, "", "the new route"},
 		{"new step after a kill", copying, killed, []string{"-> out", "-> more -> out", "roles:", "roles:\n  more: {jq: .}"}, "role more is new while", ""},

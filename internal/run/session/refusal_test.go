@@ -21,12 +21,14 @@ func TestRefusal(t *testing.T) {
 	}
 	refuses, runs := by("b-1", true), api.Status{Quorum: true}
 	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
+	waits := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": "it " + unplaced}}}}
 	for _, tt := range []struct {
 		name string
 		seen []api.Status // half of refusalWait apart
 		want string
 	}{
 		{"it lasts", []api.Status{refuses, refuses, refuses}, "role b cannot run: it needs gpu"},
+		{"a slow placement", []api.Status{waits, waits, waits}, ""},
 		{"it is young", []api.Status{refuses, refuses}, ""},
 		{"it passes", []api.Status{refuses, runs, refuses}, ""},
 		{"another role", []api.Status{refuses, refuses, other}, ""},

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/internal/base/exit"
@@ -232,6 +233,9 @@ func (s *Session) undelivered() error {
 // refusalWait is how long a refusal must last. A node that has restarted judges its roles by its saved State until it has heard of a leader.
 const refusalWait = 2 * time.Second
 
+// unplaced ends the reason of a role that only waits. On a busy machine, that may last longer than refusalWait.
+const unplaced = "waits for the leader to place its state"
+
 // refusal finds a role that all its nodes refuse to run. No other node will come for such a role.
 type refusal struct {
 	role  string // "" = none
@@ -259,7 +263,7 @@ func refusedRole(p *plan.Plan, own []plan.Node, nodes []api.Node) (role, why str
 		var whys []string
 		for _, n := range nodes {
 			serves := p.Way().Place == plan.OneNode && n.ID == datadir.RunNode || slices.Contains(own, plan.Node{ID: n.ID, Role: name})
-			if why, ok := n.NotRunning[p.File().Pipeline.Name+"/"+name]; ok && serves {
+			if why, ok := n.NotRunning[p.File().Pipeline.Name+"/"+name]; ok && serves && !strings.HasSuffix(why, unplaced) {
 				whys = append(whys, why)
 			}
 		}
