@@ -29,17 +29,22 @@ type leftover struct {
 }
 
 // OpenLeftovers opens the taps that commit offsets, and locks the files of the sinks, as nodes with these names would. It destroys
-// nothing, and refuses what would keep a run from starting. The caller must call Close, also after an error.
-func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, error) {
+// nothing, and refuses what would keep a run from starting.
+func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (_ *Leftovers, err error) {
 	l, f := new(Leftovers), p.File()
+	defer func() {
+		if err != nil {
+			l.Close()
+		}
+	}()
 	for _, name := range p.Roles() {
 		r := f.Roles[name]
 		tap, sink := kinds.OfTap(r.Tap), kinds.OfSink(r.Sink)
 		if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
-			return l, err
+			return nil, err
 		}
 		if err := missingInput(tap); err != nil {
-			return l, exit.Errorf(exit.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+			return nil, exit.Errorf(exit.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
 		if !tap.Commits && sink.File == "" {
 			continue
@@ -54,7 +59,7 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (*Leftovers, 
 		for _, id := range ids {
 			made, err := Role(p, name, Env{Node: topology.NodeID(id)})
 			if err != nil {
-				return l, err
+				return nil, err
 			}
 			l.add(name, made)
 		}

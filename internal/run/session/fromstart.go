@@ -25,10 +25,10 @@ func (s *Session) startOver(asked bool) error {
 	}
 	ctx, say := context.Background(), s.sayShort
 	left, err := assemble.OpenLeftovers(s.Plan, s.nodesOf)
-	defer left.Close()
 	if err != nil {
 		return err
 	}
+	defer left.Close()
 	left.Inherit(s.Dir.FormerName())
 	undo, err := s.Dir.BeginForgetting()
 	if err != nil {
