@@ -59,9 +59,9 @@ const (
 	HeaderBytes = 5
 	// ControlBytesMax bounds every frame but BATCH and PART. It is checked before allocation.
 	ControlBytesMax = 64 << 10
-	// RecordOverheadMax is the most a record takes on the wire besides its body: flags, ID,
-	// attempt, slot, lengths, a trail, a lineage, a key and headers.
-	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + lineageBytesMax + keyBytesMax + headerBytesMax +
+	// RecordOverheadMax is the most a record takes on the wire besides its body and its [Lineage]: flags, ID,
+	// attempt, slot, lengths, a trail, a key and headers.
+	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + keyBytesMax + headerBytesMax +
 		2*headersMax*binary.MaxVarintLen16 + 4*binary.MaxVarintLen32
 	// BatchBytes is how large a batch of several records may be: writes of 128 KiB measured best. A single record may be
 	// larger.
@@ -109,7 +109,7 @@ func Header(b []byte, recordMax int) (t Type, bodyBytes int, err error) {
 
 // batchBytesMax is the limit of a BATCH's body.
 func batchBytesMax(recordMax int) int {
-	return max(BatchBytes, batchHeaderBytes+recordMax+RecordOverheadMax)
+	return max(BatchBytes, batchHeaderBytes+recordMax+RecordOverheadMax+lineageBytesMax)
 }
 
 // frame puts the header before a body that fill appends.
