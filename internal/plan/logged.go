@@ -118,7 +118,8 @@ func (p *Plan) Feeding(logged topology.Pipeline, tap string) *Plan {
 			continue
 		}
 		r, err := pipefile.OperatorOf(theirs)
-		if r.Feeds = p.FeedsIn(logged, theirs.Name); err == nil && r.Feeds[tap] != (window.Feed{}) {
+		r.Feeds = p.FeedsIn(logged, theirs.Name)
+		if err == nil && r.Feeds[tap] != (window.Feed{}) {
 			with = with.With(theirs.Name, r)
 		}
 	}

@@ -125,7 +125,8 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	rr.mu.Lock()
 	for _, part := range rr.partitions {
 		c, _ := p.Claim(rr.key.Role, part.name)
-		if c.Done = c.Done || part.done; !part.former && t.measures(s, p, c) {
+		c.Done = c.Done || part.done
+		if !part.former && t.measures(s, p, c) {
 			calls[part] = c
 			if part.run != nil && part.run.source != nil {
 				part.lag.advance(part.run.source.Progress())

@@ -54,7 +54,8 @@ func (d *decoder) lineage(l *Lineage) (headers uint64) {
 	if count&hasOrigin == 0 {
 		return count
 	}
-	if l.Origin = d.uint32(); l.Origin == 0 {
+	l.Origin = d.uint32()
+	if l.Origin == 0 {
 		d.fail(ErrBad)
 	}
 	if count&hasWay != 0 {
