@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -238,14 +239,23 @@ func (s *story) kill() {
 	s.history[len(s.history)-1].killed = true
 }
 
-// complete plays a run to its end. An endless one is stopped when the witness has the last line.
-func (s *story) complete(flags string, history []pass) *command {
+// complete plays a run to its end. An endless one is stopped when it has got as far as one of the histories.
+func (s *story) complete(flags string, candidates ...[]pass) *command {
 	c := s.start(s.way + " weir.yaml --data-dir data" + flags)
 	if s.design.reading != forEver {
 		return s.wait(c)
 	}
 	s.note("sleep 3")
-	s.await(c, func() error { return s.witnessed(history) })
+	s.await(c, func() (err error) {
+		for _, history := range candidates {
+			o := outcomeOf(history)
+			err = cmp.Or(s.witnessed(o), s.windowsClosed(o))
+			if err == nil {
+				break
+			}
+		}
+		return err
+	})
 	if c.hasEnded() {
 		return s.wait(c)
 	}
@@ -257,13 +267,31 @@ func (s *story) complete(flags string, history []pass) *command {
 }
 
 // witnessed returns an error unless the tap has read what it must.
-func (s *story) witnessed(history []pass) error {
+func (s *story) witnessed(o outcome) error {
 	witness := s.design.branches[slices.IndexFunc(s.design.branches, func(b branch) bool { return b.witness })]
-	want := outcomeOf(history).sinks[witness.target]
+	want := o.sinks[witness.target]
 	got := s.stored(design{branches: []branch{witness}})[witness.target]
 	for _, f := range want {
 		if !slices.Contains(got, f) {
 			return fmt.Errorf("%s lacks line %d", witness.target, f.N)
+		}
+	}
+	return nil
+}
+
+// windowsClosed returns an error unless the sinks have the rows of all closed windows. A signal does not wait for these.
+func (s *story) windowsClosed(o outcome) error {
+	if o.continues == "a window" { // The model does not know its rows.
+		return nil
+	}
+	stored := s.stored(s.design)
+	for _, b := range s.design.branches {
+		for _, want := range o.sinks[b.target] {
+			mayRepeat := len(o.either) > 0
+			fits := func(row fact) bool { return row == want || mayRepeat && row.key() == want.key() }
+			if b.window > 0 && !slices.ContainsFunc(stored[b.target], fits) {
+				return fmt.Errorf("%s lacks the row %v", b.target, want)
+			}
 		}
 	}
 	return nil
@@ -276,13 +304,15 @@ func (s *story) mayRefuse(ed edit, old design) bool {
 	}
 	rowsMayGo := s.design.has(func(b branch) bool { return b.having && b.store == inUpsertTable })
 	windowsChangeKind := (old.reading == plainly) != (s.design.reading == plainly) && s.design.has(func(b branch) bool { return b.window > 0 })
+	// A merge needs lines, and an endless tap is always in the middle of its input, where it cannot stop cutting blocks.
+	needsLines := old.reading == forEver && old.fork != byMerge && s.design.fork == byMerge
 	if s.wasKilled() {
 		mayTakeOtherPort := (old.fork == byPort || old.fork == byPorts) && old.file() != s.design.file()
 		if !ed.is(mending) || s.grewInFlight || mayTakeOtherPort {
 			return true
 		}
 	}
-	return !ed.is(everyday) || rowsMayGo || windowsChangeKind
+	return !ed.is(everyday) || rowsMayGo || windowsChangeKind || needsLines
 }
 
 // run plays a run that continues. It returns false if weir has rightly refused.
@@ -296,7 +326,7 @@ func (s *story) run(ed edit, old design) bool {
 	if len(s.history) > 0 && s.oneIn(3) {
 		verdict = s.wait(s.start("plan weir.yaml --data-dir data"))
 	}
-	c := s.complete("", s.next())
+	c := s.complete("", candidates...)
 	if verdict != nil && verdict.code != c.code && len(outcomeOf(s.next()).stale) == 0 {
 		s.t.Errorf("weir plan exits %d, but the run %d", verdict.code, c.code)
 	}

@@ -49,6 +49,8 @@ type RoleBasis struct {
 	Splits bool `json:"splits,omitempty"`
 
 	Keeps Keeps `json:"keeps,omitempty"`
+	// Upserts says that it is a live window whose rows go to an upsert table.
+	Upserts bool `json:"upserts,omitempty"`
 	// Forgets says that it lacks the keys of some earlier lines, since they expire or came before the role did.
 	Forgets bool `json:"forgets,omitempty"`
 	// State is a digest of the settings that define its state. Unlike Keys, it does not depend on how they are spelled.
@@ -148,11 +150,13 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	switch {
 	case r.kind.HasState():
 		b.State = p.stateDigest(name)
+		b.Upserts = b.Keeps == KeepsCounts && p.reachesUpsert(name)
 		b.Forgets = r.step.Forgets
 		b.Nodes = r.Nodes
 		b.Sharded = p.Storage(name) == Shards
 	case r.kind == KindTap && r.tap.Resumes && r.tap.Jobs == nil:
-		if b.Inputs = p.inputs(name); len(b.Inputs) == 0 {
+		b.Inputs = p.inputs(name)
+		if len(b.Inputs) == 0 {
 			b.Inputs = []string{"#" + digest(place...)}
 		}
 	case r.kind == KindSink:
@@ -200,6 +204,15 @@ func (p *Plan) keeps(name string) Keeps {
 		return KeepsFinal
 	}
 	return KeepsPending
+}
+
+func (p *Plan) reachesUpsert(name string) bool {
+	for after := range p.along(name, carriesResults) {
+		if p.of(after).sink.Upserts {
+			return true
+		}
+	}
+	return false
 }
 
 // stateDigest returns the State of a role. A program's input is stored as it came, so that has none.

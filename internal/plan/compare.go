@@ -41,7 +41,7 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 		v.Refusal = cmp.Or(v.Refusal, c.losesState(name))
 	}
 	for _, name := range c.names {
-		v.Refusal = cmp.Or(v.Refusal, c.movesState(name), c.replacesTotal(name), c.rereads(name), c.spoilsOutput(name), c.renumbers(name))
+		v.Refusal = cmp.Or(v.Refusal, c.movesState(name), c.replacesTotal(name), c.rereads(name), c.recuts(name), c.spoilsOutput(name), c.renumbers(name))
 		if note := c.note(name); note != "" {
 			v.Notes = append(v.Notes, note)
 		}
@@ -171,7 +171,7 @@ func (c *revision) note(name string) string {
 		return ""
 	case c.mayRepeat(name):
 		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, again)
-	case isNew && now.Keeps != "":
+	case isNew && now.Keeps != "", c.hasOtherWindows(name):
 		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", written, tap, again)
 	case now.Keeps != "" && c.addedTap(name) != "":
 		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", written, c.addedTap(name), again)

@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"weir/internal/base/keys"
+	"weir/internal/step/window"
 	"weir/topology"
 )
 
@@ -50,6 +51,18 @@ func (c *revision) rereads(tap string) string {
 		}
 	}
 	return ""
+}
+
+// recuts refuses another cut for an endless tap, since its position holds for one cut only. Of other taps, only the cluster's log knows
+// whether they have stopped in the middle of their input.
+func (c *revision) recuts(tap string) string {
+	was, now := c.was.Roles[tap], c.now.Roles[tap]
+	endless := was.Feed != nil && !was.Feed.Suspends && (was.Feed.Kind == window.Stream || was.Feed.Kind == window.Followed)
+	midway := endless && len(was.Inputs) > 0 && c.continues(tap) && slices.Contains(c.progress.Pending, tap)
+	if !midway || now.Kind != KindTap || was.Records == now.Records || now.AnyRecords {
+		return ""
+	}
+	return fmt.Sprintf("role %s would have records: %s instead of %s, and begin its input again: write records: %[3]s there", tap, now.Records, was.Records)
 }
 
 // losesPosition names the edit after which a tap reads what has been read before, and the remedy. edit is "" if there is none.

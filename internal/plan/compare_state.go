@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"weir/internal/base/keys"
 	"weir/internal/pipefile"
@@ -73,7 +74,7 @@ func (c *revision) movesState(name string) string {
 // replacesTotal refuses a role that would write the result of a part of the input over that of all.
 func (c *revision) replacesTotal(name string) string {
 	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
-	upserts := now.Keeps == KeepsAll || now.Keeps == KeepsFinal
+	upserts := now.Keeps == KeepsAll || now.Keeps == KeepsFinal || now.Upserts
 	total := name + pipefile.TotalSuffix
 	wasTotal := now.Keeps == KeepsCounts && c.used(total) && slices.Contains([]Keeps{KeepsAll, KeepsFinal}, c.was.Roles[total].Keeps)
 	tap := c.resumingTap(name)
@@ -97,6 +98,21 @@ func (c *revision) replacesTotal(name string) string {
 	}
 	return fmt.Sprintf("role %s %s while role %s continues, so an upsert table would get the result of only a part of the input: undo that edit",
 		written, edit, tap)
+}
+
+// hasOtherWindows reports whether an aggregate now has other windows. It cannot tell which of these overlap those that it has emitted.
+func (c *revision) hasOtherWindows(name string) bool {
+	total := name + pipefile.TotalSuffix
+	if !c.continues(name) || c.was.Roles[total].State == c.now.Roles[total].State {
+		return false
+	}
+	was, now := c.was.Roles[name].Keys, c.now.Roles[name].Keys
+	for path := range now {
+		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEdits()[path] == keys.Defines && was[path] != now[path] {
+			return true
+		}
+	}
+	return false
 }
 
 // rolesAfter returns the roles of the new basis. A dedupe that has missed earlier lines lacks their keys for good.

@@ -106,6 +106,9 @@ func TestCompare(t *testing.T) {
 	lasting = strings.Replace(lasting, ", late: 5s", "", 1)
 	twoTaps := edited(t, totalling, "graph: ", "graph: more -> count; ", "roles:", "roles:\n  more: {tap: {glob: 'more/*.jsonl'}}")
 	apart := edited(t, twoTaps, "more -> count", "more -> rest", "roles:", "roles:\n  rest: {sink: discard}")
+	upserting := edited(t, following, "{file: out.jsonl}", "{sqlite: {file: o.db, table: t, columns: {at: json:window_start, n: json:n}, upsert: [at]}}")
+	noWindow := []string{"-> count ", "", "  count:", "#"}
+	newWindow := []string{"-> out", "-> count -> out", "\n#", "\n  count:"}
 	dividing := edited(t, copying, "(.ok)'", "(.ok)', records: line", "jsonl'}", "jsonl'}, records: block")
 	series := edited(t, copying, "out.jsonl", "'out-{n}.parquet', columns: {a: string}")
 	newSink := []string{"roles:", "roles:\n  also: {sink: {file: also.jsonl}}", "graph: ", "graph: in -> also; "}
@@ -149,10 +152,16 @@ func TestCompare(t *testing.T) {
 		{"size", following, stopped, []string{"size: 1m", "size: 2m"}, "role count has another aggregate.window.size", ""},
 		{"same size, spelled otherwise", following, stopped, []string{"size: 1m", "size: 60s"}, "", "the new aggregate.window.size"},
 		{"window that no longer follows", following, stopped, []string{", follow: true", "", ", late: 5s", ""}, "its open windows would be lost", ""},
+		{"size of finished windows", lasting, finished, []string{"size: 1m", "size: 2m"}, "", "warning: role count begins empty"},
+		{"new live window", edited(t, following, noWindow...), stopped, newWindow, "", "warning: role count begins empty"},
+		{"new live window for upsert", edited(t, upserting, noWindow...), stopped, newWindow, "role count is new while role in continues", ""},
+		{"late of a live window for upsert", upserting, stopped, []string{"late: 5s", "late: 9s"}, "", "the new aggregate.window.late"},
 		{"key of a dedupe", following, stopped, []string{"key: .id", "key: .n"}, "role once has another dedupe.key", ""},
 		{"renamed dedupe", following, stopped, []string{"once", "first"}, "role once is now named first", ""},
 		{"removed dedupe", following, finished, []string{"-> once ", "", "  once:", "#"}, "", ""},
 		{"removed dedupe whose input goes on", following, stopped, []string{"-> once ", "", "  once:", "#"}, "role once has gone before the end", ""},
+		{"cut of an endless tap", following, stopped, []string{"true}", "true}, records: line"}, "role in would have records: line instead of block", ""},
+		{"cut of a finished tap", copying, finished, []string{"jsonl'}", "jsonl'}, records: line"}, "", ""},
 		{"from", following, stopped, []string{"follow: true", "follow: true, from: end"}, "", "warning: role in has a position"},
 
 		{"renamed tap", copying, finished, renameTap, "role logs has taken the place of role in", ""},

@@ -270,7 +270,8 @@ func (d *Dir) Leave(end End, err error) error {
 	exact := reached(d.plan, d.left.within(*ours.Basis, d.left.Used), end.Status) // The last status of other ends may be old.
 	begun := supervise.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
-	refused := exit.OfProcess(err) == exit.Config
+	coded, hasCode := errors.AsType[*exit.Error](err)
+	refused := hasCode && coded.Code == exit.Config || exit.OfProcess(err) == exit.Config
 	switch {
 	case end.Complete:
 		ours = unfinished{AllFailed: end.AllFailed}
