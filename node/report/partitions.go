@@ -77,6 +77,13 @@ func (v Survey) abandoned(p consensus.Pipeline, c consensus.Claim) bool {
 	})
 }
 
+// restarted reports whether a node has started again since it claimed a partition of a tap.
+func (v Survey) restarted(p consensus.Pipeline, tap string, id topology.NodeID) bool {
+	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
+		return c.Role == tap && c.Holder == id && c.Boot < v.Last[id].Boot
+	})
+}
+
 // stranded says why partitions are not read.
 func stranded(s *consensus.State, p consensus.Pipeline) (why []string) {
 	for _, c := range p.Claims {

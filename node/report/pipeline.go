@@ -49,6 +49,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		}
 		switch {
 		case !known:
+		case r.Tap && !works && !r.Done && v.restarted(p, r.Role, id): // It has yet to look for new input.
 		case r.Tap:
 			ends[r.Role] = true
 			undone = undone || works && !r.Done // it may see partitions that are not in the log yet

@@ -25,3 +25,26 @@ func TestNotFinishedByAStateOlderThanTheReports(t *testing.T) {
 		}
 	}
 }
+
+// A node that catches up with the log may pass a State in which it has left. Its tap is done there, but only as of the earlier start.
+func TestNotFinishedByAnEarlierStartOfTheTap(t *testing.T) {
+	graph, err := topology.Parse("read -> write")
+	if err != nil {
+		t.Fatal(err)
+	}
+	p := consensus.Pipeline{
+		Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+			{Name: "read", Kind: topology.KindTap}, {Name: "write", Kind: topology.KindSink},
+		}},
+		Claims: []consensus.Claim{{Role: "read", Partition: "a:in", Holder: "a", Boot: 1, Done: true}},
+	}
+	for boot, finished := range map[uint64]bool{1: true, 2: false} {
+		v := Survey{Answered: map[topology.NodeID]bool{"b": true}, Last: map[topology.NodeID]Node{
+			"a": {Boot: boot, Roles: []Role{{Pipeline: "p", Role: "read", Tap: true}}},
+			"b": {Roles: []Role{{Pipeline: "p", Role: "write", Begun: true}}},
+		}}
+		if got := v.Pipeline(new(consensus.State), p, nil).State; (got == "finished") != finished {
+			t.Errorf("with a report of start %d the pipeline is %s, want finished: %v", boot, got, finished)
+		}
+	}
+}
