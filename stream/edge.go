@@ -36,6 +36,7 @@ type outEdge struct {
 	edge      topology.Edge
 	closed    bool   // It gets no new records, but still delivers those that it has.
 	direct    bool   // It is open, and neither lossy nor trailed, so Outlet.emitDirect waits for it.
+	byID      bool   // Its role splits, and a record's ID chooses the edge.
 	branch    uint32 // It adds this to the way in each record's lineage.
 	trail     topology.Trail
 	compress  topology.Compression
@@ -76,6 +77,7 @@ func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
 func (e *outEdge) open(route topology.Route) {
 	e.closed, e.trail, e.direct = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
 	e.compress = route.Compress
+	e.byID = route.ByID
 	keyed, lossy := e.keyed, e.lossy
 	e.kind, e.keyed, e.lossy = &e.plain, nil, nil
 	switch {

@@ -53,13 +53,13 @@ func (p *plainEdge) offerRecord(r wire.Record, from parent) {
 	p.reserved.push(&r, from, wire.RecordBytes(&r))
 }
 
-// best returns the best link that can take a record of need bytes now: of this edge, or with split of all edges of its port.
+// best returns the best link that can take a record of need bytes now: of this edge, or of all among which a split may choose.
 // An edge whose unassigned records wait for a link takes no new ones.
 func (p *plainEdge) best(need int) *Sender {
 	e, o := p.e, p.e.o
 	var best *Sender
 	for _, other := range o.edges {
-		if other != e && (!o.split() || other.closed || other.edge.Port != e.edge.Port) ||
+		if other != e && (!o.split() || e.byID || other.closed || other.edge.Port != e.edge.Port) ||
 			len(other.plain.unassigned) > 0 || other.kept() > 0 && other.plain.swamped(need) {
 			continue
 		}

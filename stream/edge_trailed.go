@@ -114,7 +114,7 @@ func (t *trailedEdges) copiesOf(it *item) []edgeCopy {
 		t.addWay(way, it)
 	}
 	if !it.at.none && !it.at.sentDirect { // with split, the edges of a port are all of one way, or of none
-		t.addEdges(0, &it.port)
+		t.addEdges(0, &it.port, it)
 	}
 	return t.copies
 }
@@ -123,12 +123,12 @@ func (t *trailedEdges) copiesOf(it *item) []edgeCopy {
 func (t *trailedEdges) addWay(way int, it *item) {
 	from := len(t.copies)
 	if !it.at.none {
-		t.addEdges(way, &it.port)
+		t.addEdges(way, &it.port, it)
 	}
 	var tombstone []byte
 	if len(t.copies) == from {
 		tombstone = t.tombstoneFor(way, it)
-		t.addEdges(way, nil)
+		t.addEdges(way, nil, it)
 	}
 	copies := t.copies[from:]
 	if len(copies) == 0 {
@@ -149,9 +149,9 @@ func (t *trailedEdges) addWay(way int, it *item) {
 }
 
 // addEdges adds a copy for each edge of a way, at one port or, with nil, at all. With split, there is one copy.
-func (t *trailedEdges) addEdges(way int, port *string) {
+func (t *trailedEdges) addEdges(way int, port *string, it *item) {
 	for _, e := range t.o.open {
-		if e.trail.Way != way || port != nil && e.edge.Port != *port || e.lossy != nil {
+		if e.trail.Way != way || port != nil && e.edge.Port != *port || e.lossy != nil || e.passesOver(&it.rec) {
 			continue
 		}
 		t.copies = append(t.copies, edgeCopy{e: e})

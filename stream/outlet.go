@@ -23,6 +23,8 @@ type OutletConfig struct {
 	Edges    []topology.Edge // those that start at Role
 	Send     topology.Send
 	Budget   *Budget
+	// Twin is the role whose name goes into the IDs of outputs; "" = Role. Twin branches of a split share one.
+	Twin string
 	// Share is how many bytes of the budget this outlet may pin at most, 0 = all. A tap gets a part, so that the roles
 	// behind it on the same node always have memory.
 	Share     int64
@@ -89,7 +91,7 @@ func NewOutlet(cfg OutletConfig) *Outlet {
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cfg.Role), meter: &meter{at: time.Now()}}
+	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)), meter: &meter{at: time.Now()}}
 	o.stash.budget, o.stash.hooks = cfg.Budget, cfg.Hooks
 	o.trailed.o, o.alarm.ring = o, o.ring
 	o.wanted = make(map[topology.Edge]int)
@@ -162,7 +164,7 @@ func (o *Outlet) emitDirect(ctx context.Context, it *item) error {
 	sent := false
 	for k := 0; k < len(o.edges) && !(sent && o.split()); k++ { // there may be more after a wait
 		e := o.edges[k]
-		if !e.direct || e.edge.Port != it.port {
+		if !e.direct || e.edge.Port != it.port || e.passesOver(&it.rec) {
 			continue
 		}
 		done, err := e.kind.emitRecord(ctx, e.copyOf(it.rec), it.parent)
@@ -193,7 +195,7 @@ func (o *Outlet) offer(it *item) error {
 	need := wire.RecordBytes(&it.rec)
 	takers := make([]*outEdge, 0, 8) // on the stack
 	for _, e := range o.edges {
-		if !e.direct || e.edge.Port != it.port {
+		if !e.direct || e.edge.Port != it.port || e.passesOver(&it.rec) {
 			continue
 		}
 		if !e.kind.reserveRoom(need, false) {

@@ -159,6 +159,9 @@ type Route struct {
 
 	// Pinned says that the owners cannot move away from a sick node.
 	Pinned bool
+
+	// ByID says that the edge is one of a split, and that a record's ID chooses among them.
+	ByID bool
 }
 
 // checkKeys checks that each key belongs to an edge, and that the role before it sends to all of its edges.

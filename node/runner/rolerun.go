@@ -15,6 +15,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
+	"weir/internal/split"
 	"weir/internal/state"
 	"weir/stream"
 	"weir/topology"
@@ -103,7 +104,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	if cfg.Sink == nil || cfg.Tap != nil {
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    c.Slack,
-			Pipeline: p.Name, Role: r.Name, Budget: c.Budget,
+			Pipeline: p.Name, Role: r.Name, Twin: split.FirstTwin(p.Pipeline, r.Name), Budget: c.Budget,
 			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: can.BlockMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
 			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail, OnHealth: c.onHealth(p.Name),
 		})
