@@ -62,14 +62,14 @@ func (t *tapRunner) read(run *sourceRun) error {
 			run.part.lowWater, run.acked = m, m
 			run.part.lag.note(run.source.Progress())
 			checkpoint := checkpointOf(rr.key, c, m.Next, m.Position)
+			if reader.Acks != nil {
+				reader.Acks.Acked(m.Position)
+			}
 			if reader.Interim != nil {
 				ledger := reader.Interim()
 				checkpoint.Ledger = ledger[:min(len(ledger), consensus.LedgerBytesMax)]
 			}
 			rr.checkpoints.add(checkpoint)
-			if reader.Acks != nil {
-				reader.Acks.Acked(m.Position)
-			}
 		}
 	}
 	tap, err := t.tapAt(run, from)

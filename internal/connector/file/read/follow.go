@@ -108,7 +108,7 @@ func (t *followTap) Again(ctx context.Context, partition string, first stream.Po
 	if err != nil {
 		return nil, err
 	}
-	src := opened.(*text.Reader).Source().(*follower)
+	src := followerOf(opened)
 	src.again = true
 	if src.in != nil {
 		if err := src.rewind(); err != nil {
@@ -134,7 +134,9 @@ func (t *followTap) Ledger(_ context.Context, _ string, ledger []byte, at stream
 	if err != nil {
 		return ledger, nil // Nothing is acked.
 	}
-	return book{kind: ledgerBehind, entries: map[string]string{keyOnly: string(mark.append(nil))}}.ledger(), nil
+	b := book{kind: ledgerBehind, entries: map[string]string{keyOnly: string(mark.append(nil))}}
+	b.remember(parseBook(ledger).gone()...)
+	return b.ledger(), nil
 }
 
 // followBeyond is a followTap whose generations begin at the bookmark of a book.
@@ -144,6 +146,15 @@ type followBeyond struct {
 }
 
 func (t followBeyond) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
+	return t.remember(t.open(ctx, partition, at))
+}
+
+// Again implements stream.Comparer.
+func (t followBeyond) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	return t.remember(t.followTap.Again(ctx, partition, first))
+}
+
+func (t followBeyond) open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	if len(at) > 0 || t.book.kind != ledgerBehind {
 		return t.followTap.Open(ctx, partition, at)
 	}

@@ -41,13 +41,19 @@ func (m *bookmark) append(b []byte) []byte {
 
 // parseBookmark also reads a plain mark.
 func parseBookmark(entry string) (bookmark, error) {
+	m, _, err := cutBookmark(entry)
+	return m, err
+}
+
+// cutBookmark also returns what follows the bookmark.
+func cutBookmark(entry string) (m bookmark, rest []byte, err error) {
 	at, err := parseMark(stream.Position(entry))
 	f := varint.Reader{Rest: []byte(at.name)}
 	at.name = ""
-	m := bookmark{place: at, birth: int64(f.Number())}
+	m = bookmark{place: at, birth: int64(f.Number())}
 	m.start = head{int64(min(f.Number(), startBytes)), uint32(f.Number())}
 	m.retired = int64(f.Number())
-	return m, err
+	return m, f.Rest, err
 }
 
 // pairs is a list of keys and values, each after its length.
@@ -55,6 +61,16 @@ type pairs []byte
 
 func (p *pairs) add(key string, value []byte) {
 	*p = varint.AppendText(varint.AppendText(*p, key), value)
+}
+
+// has reports whether a key is among the pairs.
+func (p pairs) has(key string) bool {
+	for other := range p.all {
+		if string(other) == key {
+			return true
+		}
+	}
+	return false
 }
 
 // all yields the pairs that are whole.
@@ -97,6 +113,7 @@ const (
 	keyOnly    = ""      // the bookmark of a tap that follows one name
 	keyHorizon = "\x00h" // tailSet.horizon, as a uvarint
 	keyRetired = "\x00r" // before the fileID of a retired file
+	keyGone    = "\x00g" // a goneList, to which a change appends
 )
 
 // bookBytesMax limits the inflated entries of a ledger: followedMax paths of 4 KiB, and as many retired files.
@@ -117,11 +134,23 @@ func (b *book) apply(changes pairs) {
 		b.kind = ledgerBehind
 	}
 	for key, value := range changes.all {
-		if len(value) == 0 {
+		switch {
+		case len(value) == 0:
 			delete(b.entries, string(key))
-		} else {
+		case string(key) == keyGone && b.entries[keyGone] != "":
+			b.remember(parseGone(value)...)
+		default:
 			b.entries[string(key)] = string(value)
 		}
+	}
+}
+
+func (b book) gone() goneList { return parseGone([]byte(b.entries[keyGone])) }
+
+// remember notes that files have gone.
+func (b book) remember(files ...goneFile) {
+	if gone := b.gone().with(goneMax, files...); len(gone) > 0 {
+		b.entries[keyGone] = string(gone.append(nil))
 	}
 }
 
@@ -132,7 +161,12 @@ func (b book) clone() book {
 
 func (b book) ledger() []byte {
 	if b.kind != ledgerGlob {
-		return b.serial.append(append([]byte{b.kind}, b.entries[keyOnly]...))
+		only := append([]byte{b.kind}, b.entries[keyOnly]...)
+		if gone := b.entries[keyGone]; gone != "" {
+			mark, _ := parseBookmark(b.entries[keyOnly]) // It may be a plain mark, whose end could not be found.
+			only = append(mark.append(only[:1]), gone...)
+		}
+		return b.serial.append(only)
 	}
 	var all pairs
 	for _, key := range slices.Sorted(maps.Keys(b.entries)) {
@@ -163,6 +197,10 @@ func parseBook(ledger []byte) book {
 		if at, err := parseMark(rest); err != nil || len(at.name) >= serialBytes { // The marks of 0.3.0 have no serial.
 			b.serial = serialOf(rest)
 			rest = rest[:len(rest)-serialBytes]
+		}
+		if _, gone, _ := cutBookmark(string(rest)); len(gone) >= goneBytes {
+			b.entries[keyGone] = string(gone)
+			rest = rest[:len(rest)-len(gone)]
 		}
 		b.entries[keyOnly] = string(rest)
 	}

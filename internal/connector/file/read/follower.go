@@ -57,6 +57,9 @@ type follower struct {
 	again   bool  // once it is found, the file is read from its start
 	trouble error // the reason to wait that was logged last; nil: none since the last read
 
+	leaves func(bookmark) // If it is set, it gets the end of each file when the next one begins.
+	birth  int64          // of the file that was opened last
+
 	place place // after the last record
 	mark  []byte
 }
@@ -190,6 +193,9 @@ func (s *follower) open() error {
 }
 
 func (s *follower) useFromStart(in *input) {
+	if s.leaves != nil && s.place.offset > 0 {
+		s.leaves(bookmark{place: s.place, birth: s.birth})
+	}
 	s.place.offset, s.place.sum = 0, sum{}
 	s.use(in)
 }
@@ -249,6 +255,7 @@ func (s *follower) use(in *input) {
 	s.idle.Delete(s.path)
 	s.trouble = nil
 	s.in = in
+	s.birth = idOf(in).birth
 	s.limited = s.until && s.isNewest(in)
 	s.had = s.place.offset
 	s.ended = false

@@ -287,7 +287,7 @@ func TestFollowGlobTakesTurnsAndForgets(t *testing.T) {
 		r := n.reader.(*tails)
 		file := r.set.byPath[n.dir+"/a.log"].in
 		n.do("wait;remove a.log;rename c.log old;age")
-		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.set.held) != 1 || len(parseBook(n.ledger).entries) != 2 {
+		if _, err := file.Stat(); !errors.Is(err, os.ErrClosed) || len(r.set.held) != 1 || len(parseBook(n.ledger).entries) != 3 {
 			t.Errorf("the deleted file gives %v, and the ledger has %q", err, parseBook(n.ledger).entries)
 		}
 		n.do("hold;append b.log b3/;write d.log d1/;wait")

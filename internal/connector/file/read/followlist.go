@@ -50,13 +50,3 @@ func (set *tailSet) announce() {
 	}
 	set.tails.changes.add(keyList, list)
 }
-
-// hasList reports whether changes have a new list.
-func (p pairs) hasList() bool {
-	for key := range p.all {
-		if string(key) == keyList {
-			return true
-		}
-	}
-	return false
-}

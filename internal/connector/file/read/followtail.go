@@ -184,7 +184,7 @@ func (t *tail) begin() error {
 	if err := open(); err != nil {
 		return err
 	}
-	from := bookmark{place: t.place, birth: idOf(t.in).birth}
+	from := bookmark{place: t.place, birth: t.birth}
 	if set != nil {
 		if err := set.admit(t, &from); err != nil {
 			_ = t.Close()
@@ -320,6 +320,9 @@ func (t *tail) shift() {
 	old := t.stretches[0].bookmark
 	t.stretches = t.stretches[1:]
 	t.moved = true
+	if old.offset > 0 {
+		t.tails.changes.add(keyGone, goneList{old.gone(keyOf(t.path))}.append(nil))
+	}
 	if t.amongOthers && !slices.ContainsFunc(t.stretches, func(s stretch) bool { return s.id() == old.id() }) {
 		delete(t.tails.set.held, old.id())
 		t.tails.set.retire(old)

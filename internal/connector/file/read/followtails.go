@@ -239,9 +239,12 @@ func (r *tails) Done(at stream.Position, _ error) {
 	r.unacked[serialOf(at).count-r.acked.count-1].done = true
 	for len(r.unacked) > 0 && r.unacked[0].done {
 		r.acked.apply(r.unacked[0].changes)
-		r.unsaved = r.unsaved || len(r.unacked[0].changes) > 0
-		if r.unacked[0].changes.hasList() {
-			r.ledgerDue = time.Time{} // A window waits for it.
+		switch changes := r.unacked[0].changes; {
+		case changes.has(keyList), r.set == nil && changes.has(keyGone): // A window waits for the first, and a position lacks the second.
+			r.unsaved = true
+			r.ledgerDue = time.Time{}
+		case r.set != nil && len(changes) > 0:
+			r.unsaved = true
 		}
 		r.unacked = r.unacked[1:]
 	}
@@ -261,10 +264,10 @@ func (r *tails) owesLedger() bool {
 }
 
 func (r *tails) ledgerDueLocked() bool {
-	return r.set != nil && r.unsaved && !time.Now().Before(r.ledgerDue)
+	return r.unsaved && !time.Now().Before(r.ledgerDue)
 }
 
-// Interim returns a ledger if one is due, since a glob's position has no room for its bookmarks. See connector.ReaderAbilities.
+// Interim returns a ledger if one is due, since a position has no room for the whole book. See connector.ReaderAbilities.
 func (r *tails) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -103,6 +103,7 @@ func (t tailsTap) recover(ledger []byte, at stream.Position, acked bool) *repeat
 	case t.matcher != nil:
 		b.kind = ledgerGlob
 	case acked || b.kind == 0:
+		of.remember(b.gone()...)
 		b = of
 	}
 	if b.run != of.run {

@@ -126,11 +126,7 @@ func (t tailsTap) endLines(r stream.Reader, err error) (stream.Reader, error) {
 	if err != nil || !t.until {
 		return r, err
 	}
-	lines := r
-	if skips, ok := r.(*skipper); ok {
-		lines = skips.Reader
-	}
-	src := lines.(*text.Reader).Source().(*follower)
+	src := followerOf(r)
 	src.until = true
 	src.limited = src.in != nil && src.isNewest(src.in)
 	return lastLines{r, t}, nil

@@ -192,6 +192,7 @@ func (h heir) Settle(ctx context.Context, r connector.Reading) ([]byte, error) {
 		}
 		there, _ := parseLedger(listed)
 		maps.Copy(l.files, there.files)
+		l.gone = l.gone.with(goneMax, there.gone...)
 	}
 	made := l.encode()
 	_ = shelf.put(r.Partition, began, made) // Succeed notices if it is missed.

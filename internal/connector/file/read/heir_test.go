@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/connector"
 	"weir/internal/connector/taptest"
@@ -142,6 +143,23 @@ func TestEditsReadEachLineOnce(t *testing.T) {
 			{"write a.log 1/", "glob *.log", "1"}, {"append a.log 2/;rename a.log a.log.1;write a.log 3/", "glob *.log*", "2 3"},
 			{"cp;gzip a.log.1 a.log.1.gz", "glob *", ""},
 		},
+		"moved out, and found again": {
+			{"write in/a 1/;write in/b 2/", "glob in/*", "1 2"}, {"write done/x;rename in/a done/a;write in/c 3/", "glob in/*", "3"},
+			{"append done/a 4/", "glob */*", "4"},
+		},
+		"moved to another disk": {
+			{"write in/a 1/;write in/b 2/", "glob in/*", "1 2"}, {"copy in/a done/a;remove in/a;gzip in/b done/b.gz;write in/c 3/", "glob in/*", "3"},
+			{"", "shared */*", ""},
+		},
+		"moved out under a shared glob": {
+			{"write a.x 1/", "shared *.x", "1"}, {"rename a.x a.y;write a.x 2/", "shared *.x", "2"}, {"", "glob *", ""},
+		},
+		"moved out between two edits": {
+			{"write a.x 1/;write b.x 2/", "glob *.x", "1 2"}, {"", "file b.x", ""}, {"rename a.x z", "glob *.x", ""}, {"", "glob *", ""},
+		},
+		"read on, and then moved out": {
+			{"write a.x 1/", "glob *", "1"}, {"append a.x 2/", "glob *.x", "2"}, {"rename a.x z;write b.x 3/", "glob *.x", "3"}, {"", "glob *", ""},
+		},
 		"a file is followed": {
 			{"write a 1/2", "file a", "1 2"}, {"append a /3/", "tail a", "3"}, {"append a 4/", "file a", "4"}, {"append a 5/", "tails *", "5"},
 			{"cp;append a 6/", "tail a", "6"}, {"append a 7/;rename a a.1;write a 8/", "glob a*", "7 8"},
@@ -169,6 +187,97 @@ func TestEditsReadEachLineOnce(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Each kind of tap sees a log through two rotations of each kind, before a wider pattern finds the rotated files.
+func TestRotatedFilesAreRemembered(t *testing.T) {
+	for _, tap := range []string{"file a.log", "ranges a.log", "glob *.log", "shared *.log", "tail a.log", "tails *.log"} {
+		for _, rotation := range []string{"rename a.log a.log.N", "copy a.log a.log.N", "gzip a.log a.log.N.gz"} {
+			for _, wider := range []string{"glob a*", "tails a*"} {
+				t.Run(tap+", "+rotation+", "+wider, func(t *testing.T) {
+					t.Parallel()
+					e := &estate{t: t, dir: filepath.Join(t.TempDir(), "p")}
+					e.change("write a.log 1/")
+					got := e.run(e.tap(tap))
+					for _, n := range []string{"2", "3"} {
+						e.change(strings.Replace(rotation, "N", n, 1) + ";write a.log " + n + "/")
+						got += " " + e.run(e.tap(tap))
+					}
+					e.change("mv;append a.log 4/")
+					if got += " " + e.run(e.tap(wider)); got != "1 2 3 4" {
+						t.Errorf("got %q, want each line once", got)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestNewFileWithTheTextOfAGoneOne(t *testing.T) {
+	e := &estate{t: t, dir: t.TempDir()}
+	e.change("write a.x ping/")
+	e.run(e.tap("glob *.x"))
+	e.change("remove a.x;write b.x 1/")
+	e.run(e.tap("glob *.x"))
+	e.change("write c.y ping/")
+	later := time.Now().Add(time.Second) // The clock of files is coarse.
+	if err := os.Chtimes(filepath.Join(e.dir, "c.y"), later, later); err != nil {
+		t.Fatal(err)
+	}
+	if got := e.run(e.tap("glob *")); got != "ping" {
+		t.Errorf("got %q, want ping", got)
+	}
+}
+
+func TestFollowerOfLinesRemembers(t *testing.T) {
+	e := &estate{t: t, dir: t.TempDir()}
+	e.change("write a.log 1/")
+	e.run(e.tap("tail a.log"))
+	e.change("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
+	claim := &e.claims[0]
+	tap := taptest.Must(Follow(claim.Partition, text.Config{})).(*followTap)
+	r := taptest.Must(tap.Beyond(claim.Ledger).Open(t.Context(), claim.Partition, nil))
+	defer r.Close()
+	for line := ""; line != "3"; {
+		out, at, err := r.Next(t.Context())
+		if err != nil && !errors.Is(err, stream.ErrGap) {
+			t.Fatal(err)
+		}
+		line = string(out.Body)
+		claim.Position = slices.Clone(at)
+	}
+	can := connector.ReaderAbilitiesOf(r)
+	if can.Interim() != nil {
+		t.Error("the ledger has a file whose lines are not acked")
+	}
+	can.Acks.Acked(claim.Position)
+	claim.Ledger = can.Interim()
+	claim.Acked = true
+	if got := e.run(e.tap("glob a*")); got != "" {
+		t.Errorf("a wider glob reads %q again", got)
+	}
+}
+
+func TestGoneListKeepsTheNewest(t *testing.T) {
+	var l goneList
+	for size := range int64(5) {
+		l = l.with(3, goneFile{size: size}, goneFile{size: size})
+	}
+	if want := (goneList{{size: 2}, {size: 3}, {size: 4}}); !slices.Equal(l, want) {
+		t.Errorf("got %v, want %v", l, want)
+	}
+}
+
+func FuzzGoneList(f *testing.F) {
+	f.Add(goneList{{size: 1, noticed: 2, windows: sum{3, 4}}}.append(nil))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		gone := parseGone(stored)
+		pass, _ := parseLedger(ledger{gone: gone}.encode())
+		followed := parseBook(book{kind: ledgerBehind, entries: map[string]string{keyGone: string(gone.append(nil))}}.ledger())
+		if !slices.Equal(pass.gone, gone) || !slices.Equal(followed.gone(), gone) {
+			t.Errorf("got %v and %v, want %v", pass.gone, followed.gone(), gone)
+		}
+	})
 }
 
 func TestRangesWithGapsAreRefused(t *testing.T) {

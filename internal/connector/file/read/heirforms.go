@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"weir/internal/base/platform"
 	"weir/internal/connector"
@@ -28,6 +29,10 @@ func (g *heritage) book(ctx context.Context, own connector.Reading, files []foun
 		mark, known := marks[f.path]
 		e, entered := read.files[f.key]
 		switch {
+		case known && entered && mark.inode != f.ino && g.form == ledgerGlob: // The bookmark is of a file that has been rotated since.
+			if err := g.retire(ctx, b, f, e); err != nil {
+				return nil, err
+			}
 		case known:
 		case entered && text.Packing(f.path) != "":
 			passed.files[f.key] = e
@@ -48,10 +53,21 @@ func (g *heritage) book(ctx context.Context, own connector.Reading, files []foun
 	if g.form == ledgerGlob && len(passed.files) > 0 {
 		b.entries[keyPassed] = string(passed.encode())
 	}
+	b.remember(read.gone...)
 	if len(own.Ledger) == 0 && len(marks)+len(read.files) == 0 {
 		return nil, nil // The input is another one, for which from counts.
 	}
 	return g.follower(own).handOver(b)
+}
+
+// retire puts an entry into a glob's book, for whichever tail comes to its file.
+func (g *heritage) retire(ctx context.Context, b book, f found, e entry) error {
+	mark, err := g.bookmarkOf(ctx, f, e)
+	if mark.inode != 0 {
+		mark.retired = time.Now().Unix()
+		b.entries[mark.id().key()] = string(mark.append(nil))
+	}
+	return err
 }
 
 // bookmarkOf returns the bookmark behind an entry. It is zero if the file has another text now.
@@ -138,8 +154,8 @@ func (t *rangesTap) share(ctx context.Context, own connector.Reading, whole ledg
 		e.size = min(e.size, end)
 	}
 	had, err := readPrefix(ctx, src.cfg, nil, t.path, src.start, e.size)
-	e = entry{stamp: stamp{f.key, f.changed, 0}, size: had.end.offset, sum: had.end.all}
-	return ledger{files: map[uint64]entry{f.key: e}}.encode(), err
+	e = entry{stamp: stamp{f.key, f.changed, 0}, size: had.end.offset, sum: had.end.all, lineage: f.lineage}
+	return ledgerOfRange(own.Ledger, e), err
 }
 
 // divideObjects is divide for objects, which nobody renames. A shared tap reads a large object in ranges, and another tap in one piece.

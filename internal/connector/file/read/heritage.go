@@ -20,6 +20,7 @@ type clue struct {
 	part    *span     // It is set if the entry is of a range.
 	divided bool      // The reading was one partition of a shared glob.
 	age     int       // It is higher for a later reading.
+	own     bool      // The reading is that of the partition itself.
 }
 
 // heritage has all that some readings know.
@@ -33,6 +34,12 @@ type heritage struct {
 	patterns []string          // These are all their patterns.
 	notes    map[string]string // These are the entries of a glob's book that belong to no path.
 
+	gone        goneList // All readings remember these files.
+	kept        goneList // The partition's own reading remembers these.
+	ownClues    []clue
+	goneOfInode map[uint32]goneList
+	goneOfName  map[uint32]goneList
+
 	listed map[uint64]bool // It has the keys of the files that the tap sees, in any partition.
 	moves  []move
 }
@@ -40,11 +47,12 @@ type heritage struct {
 // Succeed implements connector.Heir.
 func (h heir) Succeed(ctx context.Context, dir string, own connector.Reading, later []connector.Reading) ([]byte, error) {
 	g := heritage{heir: h, dir: dir, byKey: make(map[uint64][]clue), byInode: make(map[uint64]clue), notes: make(map[string]string)}
-	if h.ranges == nil || len(later) == 0 { // A later reading of that file has all its ranges.
+	hasOwn := h.ranges == nil || len(later) == 0 // A later reading of that file has all its ranges.
+	if hasOwn {
 		later = append([]connector.Reading{own}, later...)
 	}
 	for age, r := range later {
-		if err := g.add(ctx, r, age); err != nil {
+		if err := g.add(ctx, r, age, hasOwn && age == 0); err != nil {
 			return nil, err
 		}
 	}
@@ -86,7 +94,7 @@ func cannotContinue(format, input string) error {
 }
 
 // add takes in a reading that is later than all before.
-func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error {
+func (g *heritage) add(ctx context.Context, r connector.Reading, age int, own bool) error {
 	encoded, err := g.Settle(ctx, r) // The first releases kept no ledgers.
 	if err != nil {
 		return err
@@ -106,8 +114,13 @@ func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error 
 	if err != nil || l.cut != nil || b.partial {
 		return cannotContinue("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
 	}
-	for key, e := range l.files {
-		g.byKey[key] = append(g.byKey[key], clue{entry: e, part: s.part, divided: s.bucket != "", age: age})
+	gone := append(l.gone, b.gone()...)
+	g.gone = append(g.gone, gone...)
+	if own {
+		g.kept = gone
+	}
+	for _, e := range l.files {
+		g.addClue(clue{entry: e, part: s.part, divided: s.bucket != "", age: age, own: own})
 	}
 	for path, value := range b.entries {
 		if strings.HasPrefix(path, keyRetired) || path == keyHorizon || path == keyList {
@@ -117,15 +130,22 @@ func (g *heritage) add(ctx context.Context, r connector.Reading, age int) error 
 		if err != nil || b.kind == ledgerWithin || path == keyList || path == keyHorizon {
 			continue
 		}
-		t := clue{entry: entry{stamp: stamp{key: keyOf(cmp.Or(path, r.Partition))}}, mark: &mark, age: age}
+		t := clue{entry: entry{stamp: stamp{key: keyOf(cmp.Or(path, r.Partition))}}, mark: &mark, age: age, own: own}
 		if mark.retired == 0 {
-			g.byKey[t.key] = append(g.byKey[t.key], t)
+			g.addClue(t)
 		}
 		if other, known := g.byInode[mark.inode]; !known || other.age < age || other.mark.offset < mark.offset {
 			g.byInode[mark.inode] = t
 		}
 	}
 	return nil
+}
+
+func (g *heritage) addClue(t clue) {
+	g.byKey[t.key] = append(g.byKey[t.key], t)
+	if t.own {
+		g.ownClues = append(g.ownClues, t)
+	}
 }
 
 // divide gives each file the newest clue that fits it. It returns the entries and, for a follower, the bookmarks by path.
@@ -147,7 +167,9 @@ func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledge
 		if f.regular {
 			f.lineage = lineageOf(f)
 		}
-		t, fits, err := g.choose(ctx, f, g.take(f.path))
+		clues := g.take(f.path)
+		t, fits, err := g.choose(ctx, f, clues)
+		g.supersede(f, clues, t, fits)
 		switch {
 		case err != nil:
 			return ledger{}, nil, err
@@ -173,7 +195,9 @@ func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledge
 			delete(read.files, key)
 		}
 	}
+	g.followGone(ctx, files, read, marks)
 	g.followCopies(ctx, files, read, marks)
+	read.gone = g.memory()
 	return read, marks, err
 }
 

@@ -21,6 +21,7 @@ type ledger struct {
 	files  map[uint64]entry // by key
 	unread int64            // when the oldest file changed that is still to be read; 0 = there is none
 	cut    *gap             // nil: no entry is missing
+	gone   goneList
 }
 
 // gap is what is known of the entries that were cut off a ledger.
@@ -116,6 +117,9 @@ func (l ledger) encode() []byte {
 			b = appendAhead(binary.LittleEndian.AppendUint64(b, e.key), e.ahead)
 		}
 	}
+	if len(l.gone) > 0 { // No file has the key 0, so these zeros end the aheads.
+		b = l.gone.append(append(b, make([]byte, aheadBytes)...))
+	}
 	b[0] = ledgerVersion
 	binary.LittleEndian.PutUint64(b[1:], hash64(b[nameEnd:]))
 	return b
@@ -152,6 +156,10 @@ func parseLedger(b []byte) (ledger, error) {
 		r.Rest, digest = b[entryFixed:], digest-s.hash()
 	}
 	for b = r.Rest; l.cut == nil && len(b) >= aheadBytes; b = b[aheadBytes:] {
+		if binary.LittleEndian.Uint64(b) == 0 {
+			l.gone = parseGone(b[aheadBytes:])
+			break
+		}
 		if e, known := l.files[binary.LittleEndian.Uint64(b)]; known {
 			e.ahead = parseAhead(b[8:])
 			l.files[e.key] = e

@@ -23,12 +23,16 @@ type lineage struct {
 	log   uint32 // a hash of the path that its own may be a rotation of; 0: there is none
 }
 
-func lineageOf(f found) (l lineage) {
-	if born := platform.Birth(f.path); born != 0 {
-		l.inode = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, born)) | 1
+func lineageOf(f found) lineage {
+	return lineage{inode: fileID{f.ino, platform.Birth(f.path)}.hash(), log: logSum(f.path)}
+}
+
+// hash returns lineage.inode.
+func (id fileID) hash() uint32 {
+	if id.birth <= 0 {
+		return 0
 	}
-	l.log = logSum(f.path)
-	return l
+	return crc32.ChecksumIEEE(fmt.Append(nil, id.inode, id.birth)) | 1
 }
 
 func logSum(path string) uint32 {
@@ -86,6 +90,8 @@ func (p *pass) trace(ctx context.Context) error {
 		m.copied(ctx, open)
 	}
 	p.keepUnseen(m.loose)
+	maps.DeleteFunc(m.loose, func(key uint64, e entry) bool { return m.files[key] == e })
+	p.remember(slices.Collect(maps.Values(m.loose))...)
 	return context.Cause(ctx)
 }
 

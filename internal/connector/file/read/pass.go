@@ -85,6 +85,7 @@ func (t *filesTap) survey(partition string, encoded []byte, exact bool, at strin
 	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
 	p := &pass{tap: t, view: view, partition: partition, listing: l, began: encoded, old: old.files}
 	p.ledger.files = make(map[uint64]entry, len(files))
+	p.ledger.gone = old.gone
 	if old.cut != nil {
 		p.forgotten, err = old.cutOff(partition, files, at)
 		if err != nil {
@@ -197,6 +198,7 @@ func (p *pass) add(ctx context.Context, f found) error {
 		from.ahead = e.ahead
 		p.todo = append(p.todo, task{found: f, from: from})
 	default:
+		p.remember(e)
 		p.todo = append(p.todo, task{found: f, replaced: true})
 	}
 	return nil
@@ -349,6 +351,9 @@ func (p *pass) enter(ctx context.Context, f found) error {
 	all, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, toEnd)
 	if now, _, gone := stat(f.path); gone != nil || now.stamp != f.stamp {
 		return nil
+	}
+	if e, known := p.ledger.files[f.key]; known && err == nil { // The earlier reader may have found it replaced.
+		p.remember(e)
 	}
 	if err == nil {
 		p.ledger.files[f.key] = f.entry(all.end.offset, all.end.all)

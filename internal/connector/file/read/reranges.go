@@ -44,7 +44,16 @@ func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte
 	if src.end >= 0 && e.size >= src.end && e.sum != 0 && from.progress().left < 0 {
 		e.id = f.id // what follows is of the next range
 	}
-	return ledger{files: map[uint64]entry{f.key: e}}.encode(), err
+	return ledgerOfRange(encoded, e), err
+}
+
+// ledgerOfRange returns the ledger that follows another. It remembers the earlier entry, whose file may have been rotated.
+func ledgerOfRange(before []byte, e entry) []byte {
+	l, _ := parseLedger(before) // Opening the range reports an error.
+	if was, known := l.files[e.key]; known && was.sum != e.sum {
+		l.gone = l.gone.with(goneMax, was.gone())
+	}
+	return ledger{files: map[uint64]entry{e.key: e}, gone: l.gone}.encode()
 }
 
 // source opens the file for a range.
@@ -54,6 +63,7 @@ func (t *rangesTap) source(partition string) (src *ranged, f found, err error) {
 		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
 	f, _, _ = stat(t.path) // openFor says what is wrong
+	f.lineage = lineageOf(f)
 	src = &ranged{span: s, cfg: text.WithGroups(t.cfg, s.first, s.end)}
 	src.note = func(text int64) { t.unpacked.note(partition, src.in, text) }
 	src.in, err = openFor(src.cfg, nil, t.path)
@@ -128,7 +138,7 @@ func (t rangesBeyond) open(ctx context.Context, partition string, at stream.Posi
 		return nil, err
 	}
 	src.place.listed = f.changed
-	return &rangeReader{text.NewReader(t.cfg, src, r, from.before), src, f.stamp, t.ledger, kind}, nil
+	return &rangeReader{text.NewReader(t.cfg, src, r, from.before), src, f, t.ledger, kind}, nil
 }
 
 // skip moves a fresh source behind what the ledger has, or checks all text before the place of another if the file was changed. It
@@ -172,7 +182,7 @@ func (t rangesBeyond) skip(ctx context.Context, src *ranged, f found, l ledger, 
 type rangeReader struct {
 	stream.Reader
 	src    *ranged
-	stamp  stamp
+	file   found
 	before []byte // the ledger
 	count  func(*stream.Input)
 }
@@ -190,7 +200,7 @@ func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]
 	if !done {
 		return r.before, nil
 	}
-	return ledger{files: map[uint64]entry{r.stamp.key: {stamp: r.stamp, size: r.src.place.offset, sum: r.src.all}}}.encode(), nil
+	return ledgerOfRange(r.before, r.file.entry(r.src.place.offset, r.src.all)), nil
 }
 
 // Replaced implements connector.Abilities.Replaced. Unlike Input, it answers for each range of a file.

@@ -232,7 +232,7 @@ func TestLedgerOfAnOldPosition(t *testing.T) {
 	}
 }
 
-// A watched file is read when it has been quiet. The ledger forgets those that are gone.
+// A watched file is read when it has been quiet. The ledger keeps only a short memory of those that are gone.
 func TestWatch(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
@@ -262,7 +262,7 @@ func TestWatch(t *testing.T) {
 			taptest.Write(t, dir, name, name)
 			after(4*time.Second, name)
 		}
-		if len(r.ledger) > size {
+		if len(r.ledger) > size+aheadBytes+30*goneBytes {
 			t.Errorf("the ledger of one file has grown from %d to %d bytes", size, len(r.ledger))
 		}
 	})
