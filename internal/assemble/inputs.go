@@ -3,7 +3,9 @@ package assemble
 import (
 	"bytes"
 	"maps"
+	"path"
 	"slices"
+	"strings"
 
 	"weir/consensus"
 	"weir/internal/connector/file/read"
@@ -84,6 +86,9 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 			dedupe := w.claimed(p, role)[0]
 			for _, part := range w.partitions(p, x, name) {
 				part.Source = window.Through(dedupe.Source, part.Source)
+				for i, former := range part.Formers {
+					part.Formers[i] = window.Through(dedupe.Source, former)
+				}
 				part.Awaited = part.Awaited || dedupe.Awaited
 				if part.Kind == window.Stream { // Its acks are not held, so its last lines may still be in the dedupe.
 					part.Done = part.Done && dedupe.Done
@@ -112,12 +117,20 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 		if c.Role != role.Name || role.Kind == topology.KindTap && abandoned(w.state, p, c) {
 			continue
 		}
+		if c.Done && slices.ContainsFunc(p.Claims, func(later consensus.Claim) bool { return succeeds(kind, later, c) }) {
+			continue
+		}
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
 		if kind == window.Rows && suspends {
 			part.Stamp = operator.StampOf(c.Position)
 		}
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
+		}
+		for _, former := range p.Claims {
+			if succeeds(kind, c, former) && (kind == window.Followed || path.Base(c.Partition) == path.Base(former.Partition)) {
+				part.Formers = append(part.Formers, stream.SourceID(p.Name, c.Role, former.Partition))
+			}
 		}
 		if kind == window.Followed {
 			list := w.listOf(part.Source, c.Ledger)
@@ -141,6 +154,14 @@ func abandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool
 	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
 		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
 	})
+}
+
+// succeeds reports whether a claim has taken the place of another, after a move or an edit of a tap that has all its files in one partition.
+func succeeds(kind window.Kind, c, former consensus.Claim) bool {
+	single := kind == window.Stream || kind == window.Followed || kind == window.Watched && !c.Shared
+	owner, _, _ := strings.Cut(c.Partition, "/")
+	isPath := strings.Contains(c.Partition, "/") && (c.Shared && owner == "" || !c.Shared && strings.HasSuffix(owner, ":") && strings.Count(owner, ":") == 1)
+	return single && isPath && c.Role == former.Role && c.Number > former.Number && strings.HasPrefix(former.Partition, owner+"/")
 }
 
 func (w *windowInputs) listOf(source uint64, ledger []byte) followedList {

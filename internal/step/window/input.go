@@ -66,6 +66,8 @@ type Partition struct {
 	Done    bool // All its records are acked, and no later run has more.
 	Awaited bool // It stands for partitions that the log does not have yet.
 
+	Formers []uint64 // These sources had its files before a move or an edit, so it continues their time.
+
 	Stamp []byte // Of Rows: that of its last position in the log.
 
 	Files       []string // of Followed

@@ -46,7 +46,7 @@ func (os *origins) survey(in *Inputs) survey {
 	listed := make(map[uint64]bool) // The lists of these sources are current.
 	for i := range in.Partitions {
 		p := &in.Partitions[i]
-		o := s.known(originID{source: p.Source})
+		o := s.known(p, "")
 		switch {
 		case p.Done:
 		case p.Kind == Bounded:
@@ -60,7 +60,7 @@ func (os *origins) survey(in *Inputs) survey {
 		case p.Kind == Followed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
 			listed[p.Source] = true
 			for _, name := range p.Files {
-				file := s.known(originID{p.Source, name})
+				file := s.known(p, name)
 				s.count(file, s.passedBy(file.Clock), p.Name, name)
 			}
 		case p.Kind == Followed && p.FileVersion < o.FileVersion:
@@ -73,9 +73,25 @@ func (os *origins) survey(in *Inputs) survey {
 	return s
 }
 
-func (s *survey) known(id originID) *origin {
-	o := s.get(id)
+// known returns the origin of a partition or of one of its files. If a former source had got further, it returns a copy with that time.
+func (s *survey) known(p *Partition, file string) *origin {
+	o := s.get(originID{p.Source, file})
 	o.round = s.round
+	for _, source := range p.Formers {
+		former := s.all[originID{source, file}]
+		if former == nil {
+			continue
+		}
+		former.round = s.round
+		joined := *o
+		joined.heard = max(o.heard, former.heard)
+		joined.fresh = o.fresh || former.fresh
+		joined.Passed = max(o.Passed, former.Clock.Latest)
+		if s.passedBy(former.Clock) > s.passedBy(o.Clock) {
+			joined.Clock = former.Clock
+		}
+		o = &joined
+	}
 	return o
 }
 

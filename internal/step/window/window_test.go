@@ -222,6 +222,18 @@ func TestFollowedFiles(t *testing.T) {
 	}
 }
 
+// The first tap has moved, and has had no line since.
+func TestMovedTapKeepsItsTime(t *testing.T) {
+	r := newRig(t, minutes, []Kind{Stream, Stream})
+	r.at(from(0), 1, 60)
+	moved := &r.in.Partitions[0]
+	moved.Formers = []uint64{moved.Source}
+	moved.Source = 77
+	r.restart()
+	r.at(from(1), 2, 120)
+	r.expect("0:2")
+}
+
 func TestWatchedFiles(t *testing.T) {
 	r := newRig(t, minutes, []Kind{Watched})
 	file := func(name string, gen uint64) *stream.Record {
