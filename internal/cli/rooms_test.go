@@ -80,7 +80,7 @@ node                             <- all of the above
 internal/run/ssh                 <- topology, node
 internal/run/supervisor          <- node, node/api, internal/plan, internal/connector/kinds, internal/supervise
 internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
-internal/run/datadir             <- consensus, internal/state/totals, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
+internal/run/datadir             <- topology, consensus, internal/state/totals, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
 internal/run/session             <- topology, node, node/api, node/dead, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/totals, internal/connector, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble

@@ -96,6 +96,9 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		err = s.Dir.CheckStores(cfg.Nodes)
 	}
+	if err == nil {
+		err = s.Dir.CheckNodes(cfg.Nodes)
+	}
 	if err == nil && cfg.ReplayDead {
 		s.replay, err = newReplay(cfg.DataDir, cfg.Name, cfg.Nodes)
 	}
