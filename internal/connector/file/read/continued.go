@@ -2,6 +2,8 @@ package read
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 
 	"weir/internal/connector/text"
 )
@@ -24,6 +26,40 @@ func warnContinued(c text.Config, v *view, path string, size, from int64) {
 	case c.Events != nil && v == nil && cutsEvent(c, path, from):
 		text.Logger(c).Warn("the last event of a file has got more lines since it was read: they come as another event", args...)
 	}
+}
+
+// continueLoad moves a follower from the end of a pass to where a second pass would go on, now that the file has more text.
+func (s *follower) continueLoad(ctx context.Context) error {
+	path := s.in.Name()
+	had, err := readPrefix(ctx, s.cfg, nil, path, 0, s.place.offset)
+	switch {
+	case err != nil:
+		return err
+	case had.end.sum != s.place.sum: // Another file has got that name.
+		s.place.loaded = false
+		return nil
+	}
+	from := had.behind()
+	if len(had.next) > 0 {
+		warnContinued(s.cfg, nil, path, had.end.offset, from.offset)
+	}
+	in, err := openInput(nil, path) // A compressed file cannot go back.
+	if err != nil {
+		return err
+	}
+	at := s.place
+	at.offset = from.offset
+	at.sum = from.sum
+	at.loaded = false
+	if err := in.resume(at, 0); err != nil {
+		in.Close()
+		return fmt.Errorf("%s has changed just now", path) // No reset is needed, since the follower searches its file again.
+	}
+	s.in.Close()
+	s.in = in
+	s.place = at
+	s.had = at.offset
+	return nil
 }
 
 // cutsEvent reports whether the line before an offset is in one event with a later line.

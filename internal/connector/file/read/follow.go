@@ -85,7 +85,7 @@ func (t *followTap) Open(ctx context.Context, partition string, at stream.Positi
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
 	from.name = ""
-	src := &follower{path: t.path, log: text.Logger(t.cfg), place: from, began: &t.began, idle: &t.reasons}
+	src := &follower{path: t.path, cfg: t.cfg, log: text.Logger(t.cfg), place: from, began: &t.began, idle: &t.reasons}
 	if from.inode != 0 || from.before > 0 {
 		src.lost = true
 		src.begins = !t.fromEnd // A new generation would skip to the end again.

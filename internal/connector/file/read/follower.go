@@ -32,6 +32,7 @@ const (
 // follower is the source of a file that grows.
 type follower struct {
 	path  string
+	cfg   text.Config
 	log   *slog.Logger
 	began *atomic.Pointer[place] // of the tap
 	idle  *reasons               // of the tap
@@ -67,7 +68,7 @@ type follower struct {
 // Read waits until there is new text. It retries after errors that may pass.
 func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 	for !s.stopped {
-		n, err := s.look(p)
+		n, err := s.look(ctx, p)
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
 			aside.Set(ctx, err)
 			return 0, s.turn()
@@ -121,7 +122,7 @@ func (s *follower) complain(err error) {
 }
 
 // look reads without waiting. It returns 0 and nil if there is nothing new.
-func (s *follower) look(p []byte) (int, error) {
+func (s *follower) look(ctx context.Context, p []byte) (int, error) {
 	if s.lost {
 		return 0, s.search()
 	}
@@ -134,6 +135,14 @@ func (s *follower) look(p []byte) (int, error) {
 		}
 	}
 	for !s.atLimit() {
+		if s.place.loaded {
+			if s.in.packed == nil && len(s.in.textAt(s.had, 1)) == 0 {
+				return 0, s.atEnd()
+			}
+			if err := s.continueLoad(ctx); err != nil {
+				return 0, s.lose(err)
+			}
+		}
 		n, err := s.in.Read(p)
 		s.had += int64(n)
 		if s.blank && n > 0 {
@@ -197,6 +206,7 @@ func (s *follower) useFromStart(in *input) {
 		s.leaves(bookmark{place: s.place, birth: s.birth})
 	}
 	s.place.offset, s.place.sum = 0, sum{}
+	s.place.loaded = false
 	s.use(in)
 }
 
@@ -431,6 +441,7 @@ func (s *follower) rewind() error {
 		return s.lose(err)
 	}
 	s.place.before = 0
+	s.place.loaded = false
 	s.place.offset = 0
 	s.place.sum = sum{}
 	s.again = false

@@ -104,6 +104,7 @@ func (m *bookmark) moveTo(other bookmark) {
 	m.offset = other.offset
 	m.sum = other.sum
 	m.start = other.start
+	m.loaded = other.loaded
 }
 
 // kin returns the tails of the logs of which a rotation may have made path.

@@ -59,7 +59,7 @@ type stretch struct {
 // newTail returns a tail that continues at a bookmark, unless that is zero.
 func newTail(r *tails, path string, from bookmark) *tail {
 	cfg := r.tap.cfg
-	t := &tail{tails: r, follower: follower{path: path, log: r.log, began: &r.tap.began, idle: &r.tap.reasons, place: from.place}}
+	t := &tail{tails: r, follower: follower{path: path, cfg: cfg, log: r.log, began: &r.tap.began, idle: &r.tap.reasons, place: from.place}}
 	t.until = r.tap.until
 	if r.tap.matcher != nil {
 		t.amongOthers = true
@@ -130,7 +130,7 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	}
 	t.ended = t.in != nil && t.in.packed == nil // Much time may pass between two turns, so each read looks for a truncation.
 	rewinds := t.again
-	n, err := t.look(p)
+	n, err := t.look(ctx, p)
 	switch _, damaged := errors.AsType[*text.DamagedError](err); {
 	case err == nil:
 		t.relieve()

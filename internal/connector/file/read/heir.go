@@ -73,7 +73,8 @@ func (h heir) root() string {
 func (h heir) spellingOf(partition string) (s spelling) {
 	if m := nameEnding.FindStringSubmatch(partition); m != nil {
 		partition = strings.TrimSuffix(partition, m[0])
-		if s.bucket = m[1]; s.bucket == "" {
+		s.bucket = m[1]
+		if s.bucket == "" {
 			s.part = &span{end: -1}
 			s.part.first, _ = strconv.ParseInt(m[2], 10, 64)
 			s.part.end, _ = strconv.ParseInt(cmp.Or(m[3], "-1"), 10, 64)

@@ -164,6 +164,13 @@ func TestEditsReadEachLineOnce(t *testing.T) {
 			{"write a 1/2", "file a", "1 2"}, {"append a /3/", "tail a", "3"}, {"append a 4/", "file a", "4"}, {"append a 5/", "tails *", "5"},
 			{"cp;append a 6/", "tail a", "6"}, {"append a 7/;rename a a.1;write a 8/", "glob a*", "7 8"},
 		},
+		"a line ends after follow has begun": {
+			{"write a 1/2;write b 3;write c 4", "glob *", "1 2 3 4"}, {"", "tails *", ""}, {"append a 5;append b /", "tails *", ""},
+			{"append a 6/;append b 7/;append c 8/9/", "tails *", "256 48 7 9"},
+		},
+		"a line ends before a rotation": {
+			{"write a 1/2", "file a", "1 2"}, {"", "tail a", ""}, {"append a 3/;gzip a a.1.gz;write a 4/", "tail a", "23 4"},
+		},
 		"a glob is followed": {
 			{two + ";write c 4/;gzip c c.gz", "glob *", "1 2 3 4"}, {"append a.x 5/", "tails *", "5"}, {"append b.y 6/", "glob *", "6"},
 			{"append a.x 7/;append b.y 8/", "tails *.x", "7"}, {"mv", "tails *", "8"}, {"cp;append a.x 9/", "tails *", "9"}, {"", "glob *", ""},

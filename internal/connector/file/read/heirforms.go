@@ -83,7 +83,8 @@ func (g *heritage) bookmarkOf(ctx context.Context, f found, e entry) (bookmark, 
 	case err != nil || !had.is(e):
 		return bookmark{}, err
 	case !converted:
-		mark.offset = had.behind().offset
+		mark.offset = had.end.offset
+		mark.loaded = had.line != had.end || g.files.cfg.Events != nil
 	case len(had.next) > 0:
 		return bookmark{}, cannotContinue("the tap has got follow, and has read a part of %s as JSON that is not in lines", f.path)
 	default:

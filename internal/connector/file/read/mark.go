@@ -1,6 +1,7 @@
 package read
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"hash/crc32"
@@ -27,6 +28,7 @@ type place struct {
 	digests digests       // of a pass over objects
 	ahead   text.Ahead    // of a log of events
 	group   parquet.Start // where the decoding of Parquet can resume
+	loaded  bool          // A pass has ended here, perhaps within a line or an event, and a follower has read nothing since.
 }
 
 // add moves the place past b, the next bytes of its file.
@@ -34,6 +36,7 @@ func (p *place) add(b []byte) {
 	if p.before > 0 {
 		p.head = head{}
 	}
+	p.loaded = p.loaded && len(b) == 0
 	p.sum.add(b, p.offset)
 	p.offset += int64(len(b))
 	p.before += int64(len(b))
@@ -48,11 +51,17 @@ const markDigests = 4
 // markAhead and two uint32 come before all that, where events overlap.
 const markAhead = 5
 
-// markGroup and two uint64 come first in a mark behind the first row group of Parquet.
+// markLoaded comes before all else in a mark that has place.loaded.
+const markLoaded = 6
+
+// markGroup and two uint64 come before markAhead in a mark behind the first row group of Parquet.
 const markGroup = 'P'
 
 // append writes the place as a mark behind b.
 func (p *place) append(b []byte) []byte {
+	if p.loaded {
+		b = append(b, markLoaded)
+	}
 	if p.group != (parquet.Start{}) {
 		b = binary.LittleEndian.AppendUint64(append(b, markGroup), uint64(p.group.Row))
 		b = binary.LittleEndian.AppendUint64(b, uint64(p.group.Offset))
@@ -80,6 +89,7 @@ func (p *place) append(b []byte) []byte {
 // parseMark reads what place.append wrote.
 func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
+	m, loaded := bytes.CutPrefix(m, []byte{markLoaded})
 	var group parquet.Start
 	if len(m) > 1+2*8 && m[0] == markGroup {
 		group = parquet.Start{Row: int64(binary.LittleEndian.Uint64(m[1:])), Offset: int64(binary.LittleEndian.Uint64(m[9:]))}
@@ -105,6 +115,7 @@ func parseMark(m stream.Position) (place, error) {
 		digests: d,
 		group:   group,
 		ahead:   ahead,
+		loaded:  loaded,
 	}
 	r := varint.Reader{Rest: m[fixed:]}
 	var v [5]uint64
