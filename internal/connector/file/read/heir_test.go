@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -198,11 +199,13 @@ func TestEditsReadEachLineOnce(t *testing.T) {
 
 // Each kind of tap sees a log through two rotations of each kind, before a wider pattern finds the rotated files.
 func TestRotatedFilesAreRemembered(t *testing.T) {
+	t.Parallel()
+	var cases sync.WaitGroup // They mostly wait for a rotation to end, so all run at once.
+	defer cases.Wait()
 	for _, tap := range []string{"file a.log", "ranges a.log", "glob *.log", "shared *.log", "tail a.log", "tails *.log"} {
 		for _, rotation := range []string{"rename a.log a.log.N", "copy a.log a.log.N", "gzip a.log a.log.N.gz"} {
 			for _, wider := range []string{"glob a*", "tails a*"} {
-				t.Run(tap+", "+rotation+", "+wider, func(t *testing.T) {
-					t.Parallel()
+				check := func(t *testing.T) {
 					e := &estate{t: t, dir: filepath.Join(t.TempDir(), "p")}
 					e.change("write a.log 1/")
 					got := e.run(e.tap(tap))
@@ -214,7 +217,8 @@ func TestRotatedFilesAreRemembered(t *testing.T) {
 					if got += " " + e.run(e.tap(wider)); got != "1 2 3 4" {
 						t.Errorf("got %q, want each line once", got)
 					}
-				})
+				}
+				cases.Go(func() { t.Run(tap+", "+rotation+", "+wider, check) })
 			}
 		}
 	}
