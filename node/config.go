@@ -67,6 +67,10 @@ type Config struct {
 	// cluster. The node then ends without passing its vote on or announcing its leave. nil = the others always go on
 	Drained func() <-chan struct{}
 
+	// Admitted is called once, as soon as the log has this start of the node, with the pipelines that have not failed. Until then the
+	// node knows only what it had saved. It may be nil.
+	Admitted func([]topology.Pipeline)
+
 	// Broken is told, from any goroutine, that DataDir can no longer be written. It should end the process at once, since a
 	// call to a disk that hangs never returns. nil: Run ends with the error, if it can.
 	Broken func(error)

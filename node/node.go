@@ -348,6 +348,7 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
 	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
 	rooms.Go(func() error { return ended("announce", n.announce(work)) })
+	rooms.Go(func() error { return ended("admission", n.tellAdmitted(work)) })
 	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
 	rooms.Go(func() error { return n.awaitDuplicate(work) })
 	rooms.Go(func() error { return n.awaitLockOut(work) })
@@ -431,6 +432,28 @@ func (n *Node) announce(ctx context.Context) error {
 		n.gossip.Announce(s.LogID, slices.Contains(s.Servers, n.consensus.Server()), roster) // a vote that it has lost does not count
 		return false
 	})
+	return nil
+}
+
+// tellAdmitted calls Config.Admitted.
+func (n *Node) tellAdmitted(ctx context.Context) error {
+	if n.cfg.Admitted == nil {
+		return nil
+	}
+	err := wait.Until(ctx, n.consensus.Changed, func() bool {
+		self, admitted := n.consensus.State().Node(n.self.ID)
+		return admitted && self.Boot == n.self.Boot
+	})
+	if err != nil {
+		return nil // The node has ended, and another room says why.
+	}
+	var pipelines []topology.Pipeline
+	for _, p := range n.consensus.State().Pipelines {
+		if p.Failed == nil && !p.Removed {
+			pipelines = append(pipelines, p.Pipeline)
+		}
+	}
+	n.cfg.Admitted(pipelines)
 	return nil
 }
 

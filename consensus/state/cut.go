@@ -1,7 +1,6 @@
 package state
 
 import (
-	"fmt"
 	"slices"
 
 	"weir/topology"
@@ -23,11 +22,11 @@ func keepCuts(old Pipeline, p topology.Pipeline, live, goesOn bool) ([]topology.
 		case r.AnyRecords && was.Records != "file":
 			r.Records = was.Records
 		case midway:
-			return nil, fmt.Errorf("pipeline %s: role %s would have records: %s instead of %s, and begin its input again: "+
+			return nil, unsafef("pipeline %s: role %s would have records: %s instead of %s, and begin its input again: "+
 				"write records: %[4]s there, or start over with --from-start", p.Name, r.Name, r.Records, was.Records)
 		default:
-			return nil, fmt.Errorf("pipeline %s: role %s cannot have records: %s instead of %s while it runs: write records: %[4]s there, or %[5]s",
-				p.Name, r.Name, r.Records, was.Records, remedy)
+			return nil, unsafef("pipeline %s: role %s cannot have records: %s instead of %s while it runs, since records in flight would get other IDs: "+
+				"write records: %[4]s there, or %[5]s", p.Name, r.Name, r.Records, was.Records, remedy)
 		}
 		r.AnyRecords = false // it makes no new version
 	}

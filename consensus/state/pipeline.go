@@ -170,7 +170,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	for _, role := range old.Unfinished() {
 		if r, _ := p.Role(role); r.Kind != topology.KindWhole {
-			return Pipeline{}, fmt.Errorf("pipeline %s: role %s cannot go before its program has run over all lines: "+
+			return Pipeline{}, unsafef("pipeline %s: role %s cannot go before its program has run over all lines, or these would be lost: "+
 				"wait until the role is done, or start over with --from-start", p.Name, role)
 		}
 	}
@@ -185,7 +185,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		return Pipeline{}, err
 	}
 	if err := checkGathered(old, p); err != nil {
-		return Pipeline{}, fmt.Errorf("pipeline %s: %w, or %s", p.Name, err, remedy)
+		return Pipeline{}, unsafef("pipeline %s: %v, or %s", p.Name, err, remedy)
 	}
 	for _, r := range p.Roles {
 		if r.Kind.Reads() && old.Leaves(r.Name) {
@@ -202,8 +202,8 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 		}
 	}
 	if err := next.Whole().Graph.Check(); err != nil {
-		return Pipeline{}, fmt.Errorf("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
-			"apply a file without the new ones first (%w)", p.Name, err)
+		return Pipeline{}, unsafef("pipeline %s: the new edges and those that end make a loop until nothing is in flight: "+
+			"apply a file without the new ones first (%v)", p.Name, err)
 	}
 	return next, nil
 }
@@ -282,26 +282,35 @@ func (s *State) anyServes(p topology.Pipeline) bool {
 	})
 }
 
+// UnsafeError is the error of Revise for an edit that the records or the state of a pipeline would not survive. It names the edit,
+// what would go wrong, and the remedy.
+type UnsafeError string
+
+func (e UnsafeError) Error() string { return string(e) }
+
+func unsafef(format string, args ...any) error { return UnsafeError(fmt.Sprintf(format, args...)) }
+
 const remedy = "stop the nodes that serve the pipeline, apply, and start them again"
 
 // checkLive returns an error if nodes cannot change from old to p while they run.
 func checkLive(old, p topology.Pipeline) error {
 	if old.RecordMax != p.RecordMax {
-		return fmt.Errorf("pipeline %s: record-max cannot change while it runs: %s", p.Name, remedy)
+		return unsafef("pipeline %s: record-max cannot change while it runs, since nodes with the old limit could refuse records in flight: %s",
+			p.Name, remedy)
 	}
 	for _, r := range p.Roles {
 		was, known := old.Role(r.Name)
 		if known && endKind(was.Kind) != endKind(r.Kind) {
-			return fmt.Errorf("pipeline %s: role %s cannot turn from %s to %s while it runs: give it another name, or %s",
-				p.Name, r.Name, was.Kind, r.Kind, remedy)
+			return unsafef("pipeline %s: role %s cannot turn from %s to %s while it runs, since its records in flight could be lost: "+
+				"give it another name, or %s", p.Name, r.Name, was.Kind, r.Kind, remedy)
 		}
-		if known && was.Nodes != r.Nodes { // of a whole role: its keys would move, and leave their first lines behind
-			return fmt.Errorf("pipeline %s: role %s cannot have %d instead of %d nodes while it runs: %s",
+		if known && was.Nodes != r.Nodes { // Only a whole role has them.
+			return unsafef("pipeline %s: role %s cannot have %d instead of %d nodes while it runs, since keys would move without their earlier lines: %s",
 				p.Name, r.Name, r.Nodes, was.Nodes, remedy)
 		}
 		if known && was.Gather != r.Gather {
-			return fmt.Errorf("pipeline %s: role %s cannot begin or cease to merge, or to keep an order, while it runs: "+
-				"give it another name, or %s", p.Name, r.Name, remedy)
+			return unsafef("pipeline %s: role %s cannot begin or cease to merge, or to keep an order, while it runs, "+
+				"since records in flight would miss their places: give it another name, or %s", p.Name, r.Name, remedy)
 		}
 	}
 	before, after := old.Index(), p.Index()
@@ -311,10 +320,11 @@ func checkLive(old, p topology.Pipeline) error {
 		}
 		was, _ := before.Key(e)
 		if key, _ := after.Key(e); key != was {
-			return fmt.Errorf("pipeline %s: the key of %s cannot change while it runs: %s", p.Name, e, remedy)
+			return unsafef("pipeline %s: the key of %s cannot change while it runs, since the lines of one key could go to two nodes: %s", p.Name, e, remedy)
 		}
 		if after.LossyOf(e) != before.LossyOf(e) {
-			return fmt.Errorf("pipeline %s: whether %s is lossy cannot change while it runs: %s", p.Name, e, remedy)
+			return unsafef("pipeline %s: whether %s is lossy cannot change while it runs, since its records in flight could be lost: %s",
+				p.Name, e, remedy)
 		}
 	}
 	return nil

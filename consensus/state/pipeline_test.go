@@ -103,15 +103,15 @@ func TestRevise(t *testing.T) {
 		"changed meanwhile": {pipelineOf(t, "tap -> sink", tapAndSink), 7, 1, "tap -> a -> sink",
 			"pipeline p was changed meanwhile: it is at version 1, not 7 as planned; look at it again with weir plan"},
 		"a role turned": {pipelineOf(t, "tap -> a, sink", turned), 1, 1, "tap -> a -> sink",
-			"pipeline p: role a cannot turn from each to sink while it runs: give it another name, or " + remedy},
+			"pipeline p: role a cannot turn from each to sink while it runs, since its records in flight could be lost: give it another name, or " + remedy},
 		"larger records": {large, 1, 1, "tap -> a -> sink",
-			"pipeline p: record-max cannot change while it runs: " + remedy},
+			"pipeline p: record-max cannot change while it runs, since nodes with the old limit could refuse records in flight: " + remedy},
 		"a key for an edge": {keyed, 1, 1, "tap -> a -> sink",
-			"pipeline p: the key of tap -> a cannot change while it runs: " + remedy},
+			"pipeline p: the key of tap -> a cannot change while it runs, since the lines of one key could go to two nodes: " + remedy},
 		"an edge that turns lossy": {lossy, 1, 1, "tap -> a -> sink",
-			"pipeline p: whether tap -> a is lossy cannot change while it runs: " + remedy},
+			"pipeline p: whether tap -> a is lossy cannot change while it runs, since its records in flight could be lost: " + remedy},
 		"more nodes for a whole role": {more, 1, 1, "tap -> a -> sink",
-			"pipeline p: role a cannot have 2 instead of 0 nodes while it runs: " + remedy},
+			"pipeline p: role a cannot have 2 instead of 0 nodes while it runs, since keys would move without their earlier lines: " + remedy},
 		"only in the middle": {pipelineOf(t, "tap -> b -> a -> sink", tapAndSink), 1, 2, "tap -> b -> a -> sink / tap -> a", ""},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -119,6 +119,10 @@ func TestRevise(t *testing.T) {
 			p, _ := s.Pipeline("p")
 			if refused != tt.refused {
 				t.Errorf("refused with %q, want %q", refused, tt.refused)
+			}
+			_, err := before.Revise(tt.p)
+			if _, unsafe := err.(UnsafeError); unsafe != strings.HasSuffix(tt.refused, remedy) {
+				t.Errorf("Revise returns the %T %[1]v", err)
 			}
 			if got := whole(p); got != tt.want || p.Version != tt.version {
 				t.Errorf("version %d: %s\nwant %d: %s", p.Version, got, tt.version, tt.want)

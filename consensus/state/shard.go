@@ -242,7 +242,7 @@ func shardClaims(cmd Command) (claims []Claim) {
 func (p Pipeline) checkShards() error {
 	for _, r := range p.Roles {
 		if n := len(p.ShardsOf(r.Name)); n > 0 && r.Kind == topology.KindWhole && n != shardCount(r) {
-			return fmt.Errorf("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
+			return unsafef("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
 				p.Name, r.Name, n)
 		}
 	}

@@ -19,7 +19,7 @@ func newApply() *cobra.Command {
 		Short: "Create or update a pipeline from a file",
 		Long: `apply creates a pipeline in the cluster, or updates the one with that name while records flow. New edges open at
 once. Removed edges and roles close when they have no records in flight. If someone else changed the pipeline at the
-same time, apply changes nothing and exits 75.
+same time, apply changes nothing and exits 75. It exits 78 for an edit that would lose records or give a wrong result.
 
 The cluster stores the graph and the settings of the roles, such as output and attempts. Programs, taps and sinks
 come from each node's own copy of the file. Finally, apply lists what the nodes are missing.
@@ -107,7 +107,7 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 		switch err := client.print(plan, planText(plan)); {
 		case err != nil:
 			return err
-		case plan.NeedsFromStart:
+		case plan.Unsafe:
 			return exit.Errorf(exit.Config, "%s", plan.Refused)
 		case plan.Refused != "":
 			return exit.Errorf(exit.Failed, "%s", plan.Refused)

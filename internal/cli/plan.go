@@ -20,7 +20,7 @@ func newPlan() *cobra.Command {
 		Short: "Show what apply would change; exit 3 if there is a difference",
 		Long: `plan shows what apply would change, and changes nothing. It also lists roles that no node serves, and programs that
 differ from those in the file or beside it. It exits 0 if the cluster matches the file, and 3 if it differs. It exits
-78 if the result would be wrong unless the pipeline starts over, and 1 if apply would refuse the file for another
+78 for an edit that would lose records or give a wrong result, and 1 if apply would refuse the file for another
 reason. Give it --ship if you give that to apply.
 
 With --data-dir, plan asks no cluster. It says whether weir run or weir up can continue in that directory with the
@@ -70,7 +70,9 @@ func planRun(cmd *cobra.Command, path, dataDir string, set map[string]string) er
 		err = exit.Errorf(exit.Config, "the run in %s cannot go on: %s", dataDir, v.Refusal)
 	}
 	answer := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: v.Notes}
-	answer.Refused, answer.NeedsFromStart = v.Refusal, v.Refusal != ""
+	answer.Refused = v.Refusal
+	answer.Unsafe = v.Refusal != ""
+	answer.NeedsFromStart = answer.Unsafe
 	asJSON, _ := cmd.Flags().GetBool("json") // revising has added the flag.
 	return cmp.Or((&client{cmd: cmd, json: asJSON}).print(answer, text), err)
 }

@@ -445,10 +445,10 @@ func (s *story) applyEdit(ed edit, old design) {
 	history := s.anew()
 	anew := ed.name == startAnew
 	if !anew {
-		c := s.ask("apply weir.yaml", exit.OK, exit.Config, exit.Failed)
+		c := s.ask("apply weir.yaml", exit.OK, exit.Config)
 		anew = c.code != exit.OK
 		// Running roles cannot follow each change of the paths to an order.
-		needsRestart := c.code == exit.Failed && ed.keys != "jq" && strings.Contains(c.said(), "stop the nodes")
+		needsRestart := ed.keys != "jq" && strings.Contains(c.said(), "stop the nodes")
 		if anew && !needsRestart {
 			s.checkRefusal(c, ed, old, before)
 		}

@@ -54,6 +54,7 @@ type startConfig struct {
 	Tags       []string
 	Zone       string
 	AllowExec  bool
+	AwaitApply bool // The node stays up if its file cannot continue the pipeline.
 	Join       []string
 	Listen     string
 	Advertise  string
@@ -72,6 +73,7 @@ type startConfig struct {
 	Together   int // how many nodes up starts; 0: this is none of them
 
 	manager platform.Manager // "": no service manager waits for this node
+	refuse  func(why error)  // It ends the node, whose file cannot continue the pipeline; nil: the node stays up.
 }
 
 func newStart(funcs node.Funcs) *cobra.Command {
@@ -84,6 +86,9 @@ node serves; they are defined by --file, or by the program after --. A node with
 
 Settings such as mode, output, attempts and rate come from the cluster's pipeline. If the node's file has a
 different mode, output, under or ok, the node does not run that role, and weir status reports it.
+
+If a tap or a sink of the node's file cannot continue the cluster's pipeline, start exits 78 and names the edit. With
+--await-apply the node stays up without that role, so that you can run weir apply --from-start.
 
 Without --join the node creates a new cluster. If it has no secret either, it generates one and prints the command
 for adding nodes. With --join it waits until one of the given nodes belongs to a cluster. The secret comes from
@@ -132,6 +137,8 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
+	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
+		"that role after weir apply")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
@@ -242,6 +249,13 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 	book := admin.NewLogbook(logHandler(stderr, cfg.LogLevel))
 	log := slog.New(book)
 	if cfg.HelloFD == 0 {
+		serving, end := context.WithCancelCause(ctx)
+		defer end(nil)
+		if !cfg.AwaitApply {
+			cfg.refuse = func(why error) {
+				end(exit.Errorf(exit.Config, "%w; for weir apply, start this node with --await-apply", why))
+			}
+		}
 		kept, _ := node.KeptID(cfg.DataDir) // newNode reports the error
 		n, secret, err := newNode(cfg, stderr, book, running)
 		if err != nil {
@@ -257,10 +271,12 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 		defer cfg.tellManager(ctx, n, log)()
 		say := sync.OnceFunc(func() { log.Info("draining: a second signal stops at once") })
 		defer context.AfterFunc(ctx, say)()
-		if err = n.Run(ctx); ctx.Err() != nil {
+		err = n.Run(serving)
+		if ctx.Err() != nil {
 			say() // the node may have drained before the other goroutine ran
+			return err
 		}
-		return err
+		return cmp.Or(context.Cause(serving), err)
 	}
 	syscall.CloseOnExec(cfg.HelloFD) // a program we run must not keep the other end waiting
 	out := os.NewFile(uintptr(cfg.HelloFD), "hello")
@@ -358,6 +374,9 @@ func newNode(
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
 	}
+	if cfg.File != "" && cfg.refuse != nil {
+		nc.Admitted = func(logged []topology.Pipeline) { cfg.judge(f, logged) }
+	}
 	if cfg.File != "" && cfg.HelloFD != 0 {
 		nc.Expected = make(map[string]int)
 		for name, role := range f.Roles {
@@ -386,12 +405,16 @@ func (cfg *startConfig) role(f *pipefile.File, name string, env assemble.Env) (n
 		r.Capacity = cmp.Or(cfg.Capacity, r.Capacity)
 		f.Roles[inFile] = r
 	}
-	way := plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 	if cfg.HelloFD != 0 {
+		way := plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
 		return assemble.Role(plan.New(f, way), name, env)
 	}
-	way.Place, way.Keep = plan.Standing, true
-	return assemble.Adopting(plan.New(f, way), name, env)
+	return assemble.Adopting(plan.New(f, cfg.standing()), name, env)
+}
+
+// standing is the way in which a node runs its file, unless it belongs to up.
+func (cfg *startConfig) standing() plan.Way {
+	return plan.Way{Place: plan.Standing, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
 }
 
 // secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.

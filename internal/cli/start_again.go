@@ -2,18 +2,40 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/session"
 	"weir/node"
 	"weir/node/api"
+	"weir/topology"
 )
+
+// judge refuses a file with a tap or a sink that this node serves, and that cannot continue the cluster's pipeline.
+func (cfg *startConfig) judge(f *pipefile.File, pipelines []topology.Pipeline) {
+	p := plan.New(f, cfg.standing())
+	for _, logged := range pipelines {
+		for _, role := range cfg.Roles {
+			name := strings.TrimPrefix(cfg.serves(f, role), logged.Name+"/")
+			if _, inFile := f.Roles[name]; !inFile || logged.Name != f.Pipeline.Name {
+				continue
+			}
+			if err := p.CheckStart(logged, name); err != nil {
+				cfg.refuse(fmt.Errorf("pipeline %s cannot go on: %w", logged.Name, err))
+				return
+			}
+		}
+	}
+}
 
 // goOn looks for a failure that the pipeline of --file had before this start of the node. If the node is the whole cluster, goOn applies
 // the file once, so that the pipeline goes on. One node of several may start again for any reason, and with an old file: it only logs the
@@ -38,9 +60,12 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 				r := session.Revision(f)
 				r.Version = p.Version
 				r.Pipeline.Basis = plan.LoggedBasis(f)
-				if _, err := n.Apply(ctx, r); err != nil {
+				switch change, err := n.Apply(ctx, r); {
+				case change.NeedsFromStart && cfg.refuse != nil:
+					cfg.refuse(errors.New(change.Refused))
+				case err != nil:
 					cfg.sayFailed(log, p, err)
-				} else {
+				default:
 					log.Info("the pipeline goes on where it had failed", "pipeline", p.Name, "reason", p.Reason)
 				}
 				return

@@ -17,6 +17,8 @@ import (
 // retiredMax is how many removed taps a Basis remembers, and how many files that sinks have left. It forgets the oldest first.
 const retiredMax = 32
 
+const orApply = "or weir apply that file, which may need --from-start"
+
 // CheckOwn returns an error if a tap or a sink cannot continue as the file of its node has it. The cluster's pipeline has only a
 // Basis of these, so a node may start with an edit that nobody has applied.
 func (p *Plan) CheckOwn(logged topology.Pipeline, name string) error {
@@ -30,9 +32,19 @@ func (p *Plan) CheckOwn(logged topology.Pipeline, name string) error {
 	now.Roles[name] = own
 	c := newRevision(was, Progress{Used: slices.Collect(maps.Keys(was.Roles))}, now)
 	if refusal := cmp.Or(c.rereads(name), c.spoilsOutput(name)); refusal != "" {
-		return fmt.Errorf("in this node's file, %s, or weir apply that file, which may need --from-start", refusal)
+		return fmt.Errorf("in this node's file, %s, %s", refusal, orApply)
 	}
 	return nil
+}
+
+// CheckStart is CheckOwn for a node that starts. It also refuses a tap that cannot cut its input as its position requires.
+func (p *Plan) CheckStart(logged topology.Pipeline, name string) error {
+	r := p.of(name)
+	if r.kind == KindTap && r.tap.Resumes && r.Records == Lines && !r.AnyRecords && roleIn(logged, name).Records == Blocks {
+		return fmt.Errorf("in this node's file, role %s has begun with records: block, and would now need lines: write records: block there, %s",
+			name, orApply)
+	}
+	return p.CheckOwn(logged, name)
 }
 
 // rereads refuses a tap that would read input again which a role downstream has counted or stored.

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/consensus/state"
 	"weir/internal/base/cron"
 	"weir/internal/jobs"
 	"weir/internal/pipefile"
@@ -46,6 +48,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	v, _ := verdict(s, old, r.Pipeline)
 	if v.Refusal != "" {
 		plan.Next, plan.Refused = old.Version+1, "pipeline "+old.Name+" cannot go on: "+v.Refusal
+		plan.Unsafe = true
 		plan.NeedsFromStart = true
 		return plan, nil
 	}
@@ -56,6 +59,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	if err = cmp.Or(err, s.CheckRules(r.Pipeline), keepsState(old, r.Pipeline, s.Roster)); err != nil {
 		plan.Next, plan.Refused = old.Version+1, err.Error()
+		_, plan.Unsafe = errors.AsType[state.UnsafeError](err)
 		plan.NeedsFromStart = strings.Contains(plan.Refused, "--from-start")
 		return plan, nil
 	}
@@ -74,11 +78,11 @@ func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.N
 		case k.Keeps == "" || was.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
 		case pipefile.SameState(was, r):
 		case was.Kind == topology.KindWhole: // It keeps its state when its nodes stop.
-			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
-				p.Name, k.Name, r.Name, k.Keeps)
+			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
+				p.Name, k.Name, r.Name, k.Keeps))
 		default:
-			return fmt.Errorf("pipeline %s: the %s of role %s cannot change while it runs: stop its nodes, apply, and start them again",
-				p.Name, k.Name, r.Name)
+			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it runs, since it would mix old and new %s: "+
+				"stop its nodes, apply, and start them again", p.Name, k.Name, r.Name, k.Keeps))
 		}
 	}
 	return nil
@@ -286,6 +290,17 @@ func takeover(t time.Duration) string {
 	return t.String()
 }
 
+// applyChangesProgram reports whether running nodes get another hash of a role's program from its new settings alone. Then the present
+// hash says nothing about their files. Roles of mode: whole take no settings while they run, unless they are live windows or dedupes.
+func applyChangesProgram(was, r topology.Role) bool {
+	k := step.Logged(r)
+	live := r.Gather == topology.GatherOrder && k.Name != ""
+	if was.Settings == nil || r.Settings == nil || was.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !live {
+		return false
+	}
+	return was.Settings[k.Name] != r.Settings[k.Name] || was.Settings["rate"] != r.Settings["rate"]
+}
+
 // lacks lists what nodes lack for the revision.
 func (a *Admin) lacks(ctx context.Context, s *consensus.State, r api.Revision, v report.Survey) (list []string) {
 	p, all := r.Pipeline, v.Last
@@ -312,7 +327,7 @@ func (a *Admin) lacks(ctx context.Context, s *consensus.State, r api.Revision, v
 			switch want := r.Programs[role.Name]; {
 			case runs == runner.ProgramBehind:
 				list = append(list, fmt.Sprintf("%s: role %s runs with the settings of an earlier version: start the node again", n.ID, role.Name))
-			case runs != "" && want != "" && runs != want:
+			case runs != "" && want != "" && runs != want && !applyChangesProgram(was, role):
 				list = append(list, fmt.Sprintf("%s: role %s runs another program than this file: start the node again with it", n.ID, role.Name))
 			case idle != "" && same && stored.MayServe(role, n.ID) == nil: // a standby lacks nothing
 				list = append(list, fmt.Sprintf("%s: role %s does not run: %s", n.ID, role.Name, idle))

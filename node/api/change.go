@@ -33,6 +33,8 @@ type Plan struct {
 	Lacks    []string `json:"lacks"`             // what nodes do not have that it needs
 	Refused  string   `json:"refused,omitempty"` // why it cannot be applied, and what can
 
+	// Unsafe says that it is Refused because records or state would not survive the edit.
+	Unsafe bool `json:"unsafe,omitempty"`
 	// NeedsFromStart says that it is Refused because the result would be wrong if the pipeline continued.
 	NeedsFromStart bool `json:"needs_from_start,omitempty"`
 	// Notes say which changes hold only for new input.
