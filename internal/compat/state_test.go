@@ -19,6 +19,12 @@ var stateReleases = releases[3:]
 // documents is how many a run of weir run or weir up has in its input.
 const documents = 1000
 
+// document is that of make.sh, without its newline.
+func document(i int) string {
+	_, text, _ := strings.Cut(strings.TrimSpace(storedRun{lines: documents}.line(i)), " ")
+	return fmt.Sprintf(`{"i":%d, "text":%q}`, i, text)
+}
+
 // stateRun is a run of weir run or weir up that was killed. Its fixtures are named VERB-NAME.
 type stateRun struct {
 	name string
@@ -56,8 +62,7 @@ func firstDocuments() map[string][]string {
 	for i := 1; i <= documents; i++ {
 		if key := i * i * i % 1999; !seen[key] {
 			seen[key] = true
-			_, text, _ := strings.Cut(strings.TrimSpace(storedRun{lines: documents}.line(i)), " ")
-			firsts = append(firsts, fmt.Sprintf(`{"i":%d, "text":%q}`, i, text))
+			firsts = append(firsts, document(i))
 		}
 	}
 	return map[string][]string{"out.txt": firsts}

@@ -16,7 +16,7 @@ if [ $# = 0 ]; then
 	0.3.0) set -- "$@" whole jobs ledger backup sums s3 kafka table query ;;
 	*)
 		set -- "$@" whole jobs ledger backup sums s3 kafka table query run-sums up-sums run-result up-result run-dedupe up-dedupe \
-			run-parts window schedule backlog
+			run-parts run-total start-total window schedule backlog
 		;;
 	esac
 fi
@@ -294,6 +294,27 @@ for run; do
 		documents 1000 >in.txt
 		stepped '{file: in.txt}' "nodes: 2, dedupe: {key: '.i * .i * .i % 1999'}" out.txt
 		twice 1000 begin "${run%-*}"
+		;;
+	run-total | start-total) # a table has the totals of a first run, and the second run is half way; the file gets each line too
+		documents 1000 | head -n 200 >in.txt
+		pipeline 'in -> work -> out, sums; sums -> table' 'in: {tap: {file: in.txt}}' 'out: {sink: {file: out.txt}}' \
+			'sums: {aggregate: {by: {k: .i % 7}, into: {n: count, sum: sum(.i)}}}' \
+			'table: {sink: {sqlite: {file: out.db, table: t, columns: {k: json:k, n: json:n, sum: json:sum}, upsert: [k]}}}'
+		rm bad
+		if [ "$run" = run-total ]; then
+			begin run
+			wait "$pid"
+			documents 1000 | tail -n 800 >>in.txt
+			begin run
+		else
+			echo "schedule: '0 3 29 2 *'" >>p.yaml
+			start --role sums --role table
+			await "$weir" trigger p --wait
+			documents 1000 | tail -n 800 >>in.txt
+			"$weir" trigger p
+		fi
+		await grep -q ':700,' out.txt
+		settle
 		;;
 	run-parts) # the sink has a manifest
 		documents 1000 >in.txt
