@@ -1,6 +1,8 @@
 package connector
 
 import (
+	"context"
+
 	"weir/internal/base/glob"
 	"weir/internal/base/series"
 	"weir/topology"
@@ -72,6 +74,9 @@ type SinkTraits struct {
 
 	// Delivered returns an error if the sink of a node has closed with acked records that nobody would find. It may be nil.
 	Delivered func(node string) error
+	// Stored lists the objects that fit Objects. It gives each address a text that changes when the object is written. It is nil
+	// without Objects.
+	Stored func(context.Context) (map[string]string, error)
 
 	// These say where it writes. They may have placeholders, such as {node}.
 	File       string // a file of lines

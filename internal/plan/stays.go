@@ -25,6 +25,8 @@ func (p *Plan) Stays() (sentences []string) {
 			stays = fmt.Sprintf("the rows in %s, %s", kinds.PlaceOf(r.Sink), twice)
 		case r.sink.Topic != "":
 			stays = fmt.Sprintf("the records in topic %s, %s", r.sink.Topic, twice)
+		case r.sink.RecordName != "" && r.sink.Objects != "":
+			stays = fmt.Sprintf("the objects at %s: this run replaces those with the same key, and no others", r.sink.Objects)
 		case r.sink.RecordName != "":
 			stays = fmt.Sprintf("the files in %s: this run replaces those with the same name, and no others", r.sink.Shown)
 		case r.sink.Objects != "":
@@ -61,13 +63,14 @@ func (p *Plan) LettersFate(count int) string {
 	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
 }
 
-// Rewriters returns the sinks whose several files are meant to hold just one run over all input, if that run has no positions.
+// Rewriters returns the sinks whose several files or objects are meant to hold just one run over all input, if that run has no positions.
 func (p *Plan) Rewriters() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r := p.of(name)
-		several := r.sink.Directory != "" || r.sink.File != "" && (r.sink.Shown != r.sink.File || strings.Contains(r.sink.File, "{node}"))
+		byRecord := r.sink.Directory != "" || r.sink.Objects != "" && !r.sink.Rotates
+		several := byRecord || r.sink.Objects != "" || r.sink.File != "" && (r.sink.Shown != r.sink.File || strings.Contains(r.sink.File, "{node}"))
 		feed := p.feedOf(name)
-		collects := (r.sink.Rotates || r.sink.Directory != "") && !feed.Restarts // Each run may bring other lines, as stdin does.
+		collects := (r.sink.Rotates || byRecord) && !feed.Restarts // Each run may bring other lines, as stdin does.
 		return !several || r.Sink.Append || feed.Continues || collects
 	})
 }

@@ -144,10 +144,15 @@ func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error)
 
 // Keys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
 func (b Bucket) Keys(ctx context.Context, prefix, after string, more func(key string) bool) error {
+	return b.objects(ctx, prefix, after, func(key string, _ read.Object) bool { return more(key) })
+}
+
+// objects is Keys with what the listing says of each object.
+func (b Bucket) objects(ctx context.Context, prefix, after string, more func(key string, o read.Object) bool) error {
 	ctx, limit := timeLimit(ctx, answerWait)
 	defer limit.end(nil)
 	l := &listing{prefix: Address{Bucket: b.Name, Key: prefix}, deep: true, after: after}
-	err := b.Client.list(ctx, l, limit.extend, func(key string, _ read.Object) bool { return more(key) })
+	err := b.Client.list(ctx, l, limit.extend, more)
 	return b.judge(ctx, err, prefix)
 }
 

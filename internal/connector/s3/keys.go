@@ -90,12 +90,12 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Check:   checkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		if !s.numbered() {
-			return connector.SinkTraits{Repeats: connector.RepeatsNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address}
+			return connector.SinkTraits{Repeats: connector.RepeatsNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address, Stored: s.stored}
 		}
 		return connector.SinkTraits{
 			Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
 			ByLine: o.ByLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
-			Objects: s.Address, Rotates: true, Shown: s.Address,
+			Objects: s.Address, Rotates: true, Shown: s.Address, Stored: s.stored,
 		}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
