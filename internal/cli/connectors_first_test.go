@@ -23,22 +23,21 @@ roles:
   in:    {tap: {file: in.txt}, records: %[1]s}
   work:  {exec: [perl, work.pl], procs: 1, mode: %[2]s}
   out:   {sink: %[3]s}
-  brake: {exec: [perl, brake.pl], procs: 1, mode: %[2]s}
+  brake: {exec: [perl, brake.pl], procs: 1, capacity: 1000, mode: %[2]s}
   drop:  {sink: discard}
 `
 
 // brakeScript passes lines on unless the file "brake" exists. It ends with weir.
 const brakeScript = `$| = 1; $weir = getppid; while (<STDIN>) { select undef, undef, undef, 0.02 while -e "brake" && getppid == $weir; print }`
 
-// mendedScript writes its version into each line, and notes the line in the file calls-VERSION.
-const mendedScript = `$| = 1; open C, ">>calls-%[1]d"; while (<STDIN>) { syswrite C, $_; s/"pad":"\w+"/"pad":"version %[1]d"/; print }`
+// mendedScript writes its version into each line, and notes the line in the file "calls".
+const mendedScript = `$| = 1; open C, ">>calls"; while (<STDIN>) { syswrite C, $_; s/"pad":"\w+"/"pad":"version %d"/; print }`
 
 // TestFirstResultWins kills a run whose lines are stored but not acked, and edits its script. The next run computes each line again.
 // Each sink that drops duplicates must keep the first result only.
 func TestFirstResultWins(t *testing.T) {
 	tier.In(t, tier.E2E)
 	sideBySide(t)
-	const lines = 20
 	sinks := map[string]sinkCase{"s3 by time": s3TimeSink}
 	for _, name := range []string{"file", "file by field", "sqlite", "postgres", "redis", "s3"} {
 		sinks[name] = sinkCases[name]
@@ -50,34 +49,50 @@ func TestFirstResultWins(t *testing.T) {
 			cases++
 			suffix := fmt.Sprint(cases)
 			t.Run(name+" "+records, func(t *testing.T) {
-				r := newRig(t, "unused=in")
+				r := newRig(t, "unused")
 				r.pool, r.suffix = pool, suffix
 				sink, read := open(r)
 				r.writeFile("weir.yaml", fmt.Sprintf(mended, records, mode, sink))
-				r.appendLines("in.txt", inputLines(0, lines))
-				r.writeFile("work.pl", fmt.Sprintf(mendedScript, 1))
-				r.writeFile("brake.pl", brakeScript)
-				touch(t, r.path("brake"))
-				r.killRun(func() bool { return len(read()) >= lines })
-
-				r.must(os.Remove(r.path("brake")))
-				r.writeFile("work.pl", fmt.Sprintf(mendedScript, 2))
-				said, code := r.weir("run", "weir.yaml", "--data-dir", "d")
-				if code != 0 || strings.Contains(said, "twice") {
-					t.Errorf("the second run has exit code %d:\n%s", code, said)
-				}
-				if again := len(r.fileArrivals("calls-2")); again != lines {
-					t.Fatalf("the second run has computed %d lines, want %d", again, lines)
-				}
-				want := make(map[int]string)
-				for n := range lines {
-					want[n] = "version 1"
-				}
-				if got := r.results(read()); !maps.Equal(got, want) {
-					t.Errorf("the lines have the results %v, want version 1 for each of %d", got, lines)
-				}
+				r.checkFirstWins(read, 20, 2)
 			})
 		}
+	}
+}
+
+// TestS3RemembersManyRecords has more unacked records in an object than its metadata can list with their results. Their IDs still fit.
+func TestS3RemembersManyRecords(t *testing.T) {
+	tier.In(t, tier.E2E)
+	r := newRig(t, "unused")
+	sink, read := s3Sink(r)
+	r.writeFile("weir.yaml", fmt.Sprintf(mended, "line", "line", sink))
+	r.checkFirstWins(read, 200, 1)
+}
+
+// checkFirstWins kills a run of version 1 of the script when all lines are stored, and runs another version.
+func (r *rig) checkFirstWins(read func() []arrival, lines, version int) {
+	r.t.Helper()
+	r.appendLines("in.txt", inputLines(0, lines))
+	r.writeFile("work.pl", fmt.Sprintf(mendedScript, 1))
+	r.writeFile("brake.pl", brakeScript)
+	touch(r.t, r.path("brake"))
+	r.killRun(func() bool { return len(read()) >= lines })
+
+	r.must(os.Remove(r.path("brake")))
+	r.must(os.Remove(r.path("calls")))
+	r.writeFile("work.pl", fmt.Sprintf(mendedScript, version))
+	said, code := r.weir("run", "weir.yaml", "--data-dir", "d")
+	if code != 0 || strings.Contains(said, "twice") {
+		r.t.Errorf("the second run has exit code %d:\n%s", code, said)
+	}
+	if again := len(r.fileArrivals("calls")); again != lines {
+		r.t.Fatalf("the second run has computed %d lines, want %d", again, lines)
+	}
+	want := make(map[int]string)
+	for n := range lines {
+		want[n] = "version 1"
+	}
+	if got := r.results(read()); !maps.Equal(got, want) {
+		r.t.Errorf("the lines have the results %v, want version 1 for each of %d", got, lines)
 	}
 }
 

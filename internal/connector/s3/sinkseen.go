@@ -9,6 +9,7 @@ package s3
 import (
 	"encoding/base64"
 	"encoding/binary"
+	"math/bits"
 	"slices"
 
 	"github.com/zeebo/xxh3"
@@ -33,23 +34,100 @@ func newObjectsSeen(role string) objectsSeen {
 	return objectsSeen{xxh3.HashString(role), make(map[uint64][]byte)}
 }
 
-// code returns the metadata of the object in which these Writes end; "": nothing fits.
+// code returns the metadata of the object in which these Writes end; "": nothing fits. If room is short, it has only the IDs, since
+// most records that come again are the same as before.
 func (s objectsSeen) code(writes []objectWrite) string {
+	meta, complete := s.codeParts(writes, func(seen []byte) []byte { return seen })
+	if !complete {
+		meta, _ = s.codeParts(writes, withoutResults)
+	}
+	return meta
+}
+
+// codeParts codes what choose takes of each Write, the newest first. It reports whether all of that has fitted.
+func (s objectsSeen) codeParts(writes []objectWrite, choose func(seen []byte) []byte) (meta string, complete bool) {
+	complete = true
 	b := binary.BigEndian.AppendUint64(nil, s.role)
 	whole := make(map[uint64]bool) // the sources whose earlier parts are replaced
 	for _, w := range slices.Backward(writes) {
-		if whole[w.seen.Source] || len(b)+seenPartHead+len(w.seen.Bytes) > objectSeenMax {
+		if whole[w.seen.Source] {
+			continue
+		}
+		part := choose(w.seen.Bytes)
+		if len(b)+seenPartHead+len(part) > objectSeenMax {
+			complete = false
 			continue
 		}
 		whole[w.seen.Source] = w.seen.Whole
 		b = binary.BigEndian.AppendUint64(b, w.seen.Source)
-		b = binary.BigEndian.AppendUint16(b, uint16(len(w.seen.Bytes)))
-		b = append(b, w.seen.Bytes...)
+		b = binary.BigEndian.AppendUint16(b, uint16(len(part)))
+		b = append(b, part...)
 	}
 	if len(whole) == 0 {
-		return ""
+		return "", complete
 	}
-	return base64.RawURLEncoding.EncodeToString(b)
+	return base64.RawURLEncoding.EncodeToString(b), complete
+}
+
+// These belong to the form of stream.Seen, which stream/seen.go describes. Stored objects have it, so it does not change.
+const (
+	seenVersion = 1
+	seenHead    = 1 + 4
+	resultPath  = "rslt" // It begins the path of each page that is about results.
+)
+
+// withoutResults returns one part of a stream.Seen without its pages about results. It returns bytes of another form as they are.
+func withoutResults(seen []byte) []byte {
+	if len(seen) < seenHead || seen[0] != seenVersion {
+		return seen
+	}
+	out := slices.Clone(seen[:seenHead])
+	for rest := seen[seenHead:]; len(rest) > 0; {
+		mark := wordAndVarint(rest)
+		count, size := binary.Uvarint(rest[mark:])
+		if mark == 0 || size <= 0 {
+			return seen
+		}
+		out = append(out, rest[:mark]...)
+		rest = rest[mark+size:]
+		var kept [][]byte
+		for range count {
+			page := firstPage(rest)
+			if page == nil {
+				return seen
+			}
+			if string(page[:len(resultPath)]) != resultPath {
+				kept = append(kept, page)
+			}
+			rest = rest[len(page):]
+		}
+		out = binary.AppendUvarint(out, uint64(len(kept)))
+		out = append(out, slices.Concat(kept...)...)
+	}
+	binary.BigEndian.PutUint32(out[1:], uint32(len(out)-seenHead))
+	return out
+}
+
+// firstPage returns the page with which b begins, or nil if that is cut off.
+func firstPage(b []byte) []byte {
+	head := wordAndVarint(b)
+	if head == 0 || len(b) < head+8 {
+		return nil
+	}
+	size := head + 8 + 4*bits.OnesCount64(binary.BigEndian.Uint64(b[head:]))
+	if len(b) < size {
+		return nil
+	}
+	return b[:size]
+}
+
+// wordAndVarint returns the size of the eight bytes and the varint with which b begins, or 0 if they are cut off.
+func wordAndVarint(b []byte) int {
+	_, size := binary.Uvarint(b[min(8, len(b)):])
+	if size <= 0 {
+		return 0
+	}
+	return 8 + size
 }
 
 // load adds the metadata of an object, if this role has written it.
