@@ -157,6 +157,8 @@ func (s *partFiles) claim(name string) (kept bool, _ error) {
 		return false, nil
 	case thisRun || m.Start == "":
 		return true, nil
+	case s.cfg.Append && (m.Start == startRefuse || !ours): // It is the remedy of the next two cases, and may come after the start.
+		return true, nil
 	case m.Start == startRefuse:
 		return false, refuseStart(path)
 	case !ours && s.only == "": // A record must not be able to destroy any file.
