@@ -1,7 +1,6 @@
 package plan
 
 import (
-	"slices"
 	"strings"
 	"testing"
 )
@@ -10,7 +9,7 @@ import (
 func TestCompareRemedies(t *testing.T) {
 	summing := edited(t, totalling, ", upsert: [user]", "")
 	spooled := edited(t, totalling, "{n: count}}", "{n: count}}, copies: 1")
-	follow := []string{"jsonl'}", "jsonl', follow: true}"}
+	live := []string{"jsonl'}", "jsonl', follow: true}", "by:", "window: {size: 1m, time: .t}, by:"}
 	renameTap := []string{"in -> ", "logs -> ", "  in: ", "  logs: "}
 	for _, c := range []struct {
 		file    string
@@ -26,7 +25,8 @@ func TestCompareRemedies(t *testing.T) {
 		{totalling, finished, []string{"{n: count}}", "{n: count}}, copies: 1"}, "give it its old nodes and copies", []string{", copies: 1", ""}, finished},
 		{spooled, finished, []string{"copies: 1", "copies: 1, nodes: 2"}, "set nodes: 1", []string{"nodes: 2", "nodes: 1"}, finished},
 		{following, stopped, []string{"-> once ", "", "  once:", "#"}, "put it back", []string{"in ->", "in -> once ->", "#", "  once:"}, stopped},
-		{summing, stopped, slices.Concat(follow, []string{"by:", "window: {size: 1m, time: .t}, by:"}), "run the earlier file to its end first", nil, finished},
+		{summing, stopped, live, "run the earlier file to its end first", nil, finished},
+		{totalling, stopped, live, "undo that edit", []string{", follow: true", "", "window: {size: 1m, time: .t}, ", ""}, stopped},
 		{routing, killed, []string{"'.bad'", "'.worse'"}, "run the earlier file until it ends", nil, finished},
 		{routing, killed, []string{"'.bad'", "'.worse'"}, "you stop it with Ctrl-C", nil, stopped},
 	} {

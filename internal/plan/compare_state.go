@@ -53,6 +53,8 @@ func (c *revision) losesState(name string) string {
 		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", written)
 	case was.Kind == KindOperator:
 		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", written)
+	case c.replacesTotal(written) != "": // To end the earlier file would not help.
+		return c.replacesTotal(written)
 	}
 	return fmt.Sprintf("role %s now keeps its state in another way, and the lines that it has not emitted yet would be lost: "+
 		"run the earlier file to its end first", written)
