@@ -12,18 +12,22 @@ import (
 
 // The fixtures of this file have no stored plan. Their second run was killed half way, with lines in a file and totals in a table.
 
+// adopted is a refusal that only a stored plan can give.
+const adopted = "role sums has another aggregate.by"
+
 // TestStoredTotalOfRun finishes the second run of weir run, and adds a third.
 func TestStoredTotalOfRun(t *testing.T) {
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	s := unpack(t, "0.4.0-run-total")
 	s.checkInFlight()
+	s.refusesOtherSums("run the earlier file", "run", "other.yaml", "--data-dir", "d")
 	run := []string{"run", pipelineFile, "--data-dir", "d"}
 	s.wait(s.start(current, run...))
 	s.hasTotals(documents)
 	s.readNoneAgain(documents / 4)
 
-	s.refusesOtherSums("run", "other.yaml", "--data-dir", "d")
+	s.refusesOtherSums(adopted, "run", "other.yaml", "--data-dir", "d")
 	s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
 	s.wait(s.start(current, run...))
 	s.hasTotals(documents + 1)
@@ -44,7 +48,7 @@ func TestStoredTotalOfCluster(t *testing.T) {
 	s.hasTotals(documents)
 	s.readNoneAgain(documents / 4)
 
-	s.refusesOtherSums("apply", "other.yaml")
+	s.refusesOtherSums(adopted, "apply", "other.yaml")
 	s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
 	s.run(current, "trigger", "p", "--wait")
 	s.stop(p)
@@ -84,13 +88,13 @@ func (s *site) hasRows(n int) {
 	}
 }
 
-// refusesOtherSums checks that the plan was adopted: a command refuses the file other.yaml, which has another aggregate.
-func (s *site) refusesOtherSums(args ...string) {
+// refusesOtherSums checks that a command refuses the file other.yaml, which has another aggregate.
+func (s *site) refusesOtherSums(words string, args ...string) {
 	s.t.Helper()
 	s.write("other.yaml", strings.Replace(s.read("p.yaml"), ".i % 7", ".i % 8", 1))
 	cmd := s.command(current, args...)
 	out, _ := cmd.CombinedOutput() // The exit code tells more.
-	if code := cmd.ProcessState.ExitCode(); code != 78 || !strings.Contains(string(out), "role sums has another aggregate.by") {
-		s.t.Errorf("%s has exit code %d, want a refusal of the edit:\n%s", cmd, code, out)
+	if code := cmd.ProcessState.ExitCode(); code != 78 || !strings.Contains(string(out), words) {
+		s.t.Errorf("%s has exit code %d, want 78 and %q:\n%s", cmd, code, words, out)
 	}
 }
