@@ -5,7 +5,16 @@
 // has the outputs of any slow role, by the IDs of their records and only until these are acked.
 package answer
 
-import "context"
+import (
+	"context"
+	"errors"
+)
+
+// BytesMax is the greatest size of an answer, and of the pieces of one record. It is that of the largest record.
+const BytesMax = 64 << 20
+
+// ErrTooLarge says that an answer has more than BytesMax bytes.
+var ErrTooLarge = errors.New("an answer of more than 64 MiB cannot be remembered")
 
 // Key is the hash of a line.
 type Key [16]byte
@@ -16,8 +25,9 @@ type Memory interface {
 	// Recall returns the answer to a line. If there is none, the caller holds the key, and must call Store or Release. Until then,
 	// Recall of the same key waits on all nodes. The hold ends by itself if the caller's node is lost.
 	Recall(ctx context.Context, key Key) (answer []byte, found bool, err error)
-	// Store returns when the answer is on the disk of each copy. It ends the hold, also after an error.
-	Store(ctx context.Context, key Key, answer []byte) error
+	// Store returns when the line's answer is on the disk of each copy. It ends the hold, also after an error. The caller must go on
+	// with stored: a hold can be lost in an outage, and then the first of two answers counts. One beyond BytesMax gives ErrTooLarge.
+	Store(ctx context.Context, key Key, answer []byte) (stored []byte, err error)
 	// Release ends the hold without an answer. It does not wait.
 	Release(key Key)
 }
