@@ -31,6 +31,7 @@ internal/base/*                  <-
 internal/state                   <- stream, stream/wire
 internal/state/*                 <- stream, stream/wire, internal/state, internal/state/store
 internal/state/host              <- topology, consensus, internal/state/replica
+internal/answers                 <- topology, stream, consensus, internal/state/*
 internal/step, internal/step/*   <- topology, stream, internal/step/*, internal/state, internal/state/operator, internal/state/store, internal/connector/*
 node/post                        <- stream
 node/pipes                       <-
@@ -67,7 +68,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- internal/split, node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/step
+node/runner                      <- internal/answers, internal/split, node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/step
 internal/proposal                <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
@@ -78,10 +79,10 @@ node/admin                       <- internal/pipefile, internal/plan, node/inter
 internal/assemble                <- topology, stream, consensus, internal/pipefile, internal/plan, internal/connector, internal/connector/*, internal/state/*, internal/step, internal/step/window, internal/jobs, node/runner, node/sink, node/tap, node/whole, node/worker
 node                             <- all of the above
 internal/run/ssh                 <- topology, node
-internal/run/supervisor          <- node, node/api, internal/plan, internal/connector/kinds, internal/supervise
+internal/run/supervisor          <- internal/answers, node, node/api, internal/plan, internal/connector/kinds, internal/supervise
 internal/run                     <- topology, node, node/api, node/report, node/spec, node/tap, internal/plan, internal/assemble, internal/connector/kinds, internal/supervise, internal/run/ssh, internal/run/supervisor
-internal/run/datadir             <- topology, consensus, internal/state/totals, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
-internal/run/session             <- topology, node, node/api, node/dead, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/totals, internal/connector, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
+internal/run/datadir             <- internal/answers, topology, consensus, internal/state/totals, node, node/api, node/dead, internal/pipefile, internal/plan, internal/connector, internal/connector/kinds, internal/supervise
+internal/run/session             <- internal/answers, topology, node, node/api, node/dead, internal/pipefile, internal/plan, internal/assemble, stream, internal/state/totals, internal/connector, internal/connector/kinds, internal/supervise, internal/run, internal/run/datadir, internal/run/supervisor
 internal/run/cases               <- topology, stream, node, node/api, node/job, node/spec, node/worker, internal/connector/*, internal/step, internal/step/jq, internal/pipefile/casefile, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/dry                 <- topology, stream, node, node/api, node/spec, internal/connector, internal/connector/kinds, internal/run, internal/pipefile, internal/plan, internal/assemble
 internal/run/pipe                <- topology, stream, node, node/spec, internal/run, internal/chain, node/pipes, node/sink, node/tap, node/worker, internal/connector/text

@@ -146,6 +146,9 @@ func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, er
 		f.File, err = d.FS.Create(name, category)
 		return err
 	})
+	if f.Fd() != vfs.InvalidFd {
+		_ = syscall.Fchmod(int(f.Fd()), 0o600) // Not all file systems have modes.
+	}
 	return f, nil
 }
 
