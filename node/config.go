@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"weir/internal/base/caller"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/runner"
@@ -53,6 +54,9 @@ type Config struct {
 	// DeadLetters keeps records that a role of this node cannot handle: in DataDir, or in that of another node. A record waits
 	// while no node has one. false: such a record fails its pipeline.
 	DeadLetters bool
+
+	// Caller is set by weir run --join --data-dir, in the place of DataDir. Other programs leave it out.
+	Caller caller.Dir
 
 	// SecretFile is the file that Secret was read from. A rotation writes the new secret to it if it is writable, and to DataDir.
 	SecretFile string

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/caller"
 	"weir/internal/base/wait"
 	"weir/internal/base/wholefile"
 	"weir/node/dead"
@@ -91,7 +92,11 @@ func openDataDir(cfg Config) (*dataDir, error) {
 	cluster := ClusterOf(cfg.Secret)
 	d := &dataDir{path: cfg.DataDir, noSync: cfg.Hooks.noSync()}
 	if d.path == "" {
-		return d, cmp.Or(d.become(cfg, cluster), d.openSecrets(cfg))
+		err := cmp.Or(d.become(cfg, cluster), d.openSecrets(cfg))
+		if err == nil && cfg.Caller.Path != "" {
+			d.letters, err = openCallerLetters(cfg.Caller)
+		}
+		return d, err
 	}
 	if err := d.take(); err != nil {
 		return nil, err
@@ -194,6 +199,16 @@ func (d *dataDir) openLetters() (err error) {
 		return d.disk("open dead.db", err)
 	}
 	return nil
+}
+
+// openCallerLetters opens the dead letters of a caller. They outlast the name that its pipeline has in the cluster.
+func openCallerLetters(of caller.Dir) (*dead.Store, error) {
+	d := &dataDir{path: of.Path}
+	if err := d.openLetters(); err != nil {
+		return nil, err
+	}
+	d.letters.Alias(of.Pipeline, of.Pass)
+	return d.letters, nil
 }
 
 // openSecrets finds the secrets that the node has kept. Node.checkSecret refuses the directory of another cluster.

@@ -197,8 +197,10 @@ func (n *Node) wire() error {
 	n.stores = n.newStores()
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process, Stores: n.stores, AskLoads: n.askLoads,
-		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: n.cfg.DataDir,
-		Self: n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
+		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
+		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass,
+		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) },
+		Self:         n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{
 			Resting: n.rest.until,
 			Self:    n.self, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Members: n.gossip.Members, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
@@ -211,6 +213,7 @@ func (n *Node) wire() error {
 	}))
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
+		OwnPipeline: n.cfg.Caller.Pass,
 	})
 	n.Admin = admin.New(admin.Config{
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,

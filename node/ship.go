@@ -73,9 +73,10 @@ func (n *Node) Offer(s *Shipment) (withdraw func()) {
 	if s.bundle != nil {
 		files = sh.store.Offer(s.bundle)
 	}
-	sh.offers.Store(s.file.Pipeline.Name, s.file)
+	name := topology.FirstPass(s.file.Pipeline.Name)
+	sh.offers.Store(name, s.file)
 	return func() {
-		sh.offers.CompareAndDelete(s.file.Pipeline.Name, s.file)
+		sh.offers.CompareAndDelete(name, s.file)
 		files()
 	}
 }

@@ -21,6 +21,9 @@ const TagExec = "allow-exec"
 // TagCaller is the tag of the node within a command that runs a pipeline on a cluster. It gets no vote, since it will soon be gone.
 const TagCaller = "weir-caller"
 
+// TagKeeps is the further tag of a caller with a data directory. All nodes send it the dead letters of its pipeline.
+const TagKeeps = "weir-keeps"
+
 // shBytesMax is the longest Role.Sh, in bytes. The log of each node has the command.
 const shBytesMax = 64 << 10
 
@@ -278,7 +281,7 @@ func (p Pipeline) checkJobs(ps *Problems) {
 	}
 }
 
-// A caller of release 0.3.0 may run its pipeline again from its start, as a further pass. That is a pipeline of its own, so that no link of one pass
+// Each run of a caller with a data directory is a pass, and so is a rerun of release 0.3.0. A pass is a pipeline of its own, so that no link of one
 // leads into another. But it has the roles of the first pass, and its records have the same IDs.
 
 // passMark stands between the name of the first pass and the number of a later one. No other name has it.

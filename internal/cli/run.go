@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"log/slog"
@@ -11,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
@@ -43,7 +43,8 @@ With --dry, run prints the first records on each edge. It opens no sink and stor
 have their side effects. If a record fails it exits 65, or 0 with --data-dir, although it never opens that directory.
 
 With --join, only taps, sinks and Go roles run here. All other roles run on the nodes of a cluster that were started
-with --allow-exec, and their programs and files are sent there. Such a run keeps no --data-dir.`,
+with --allow-exec, and their programs and files are sent there. --data-dir stays on this machine, so the run
+can resume on any cluster.`,
 		Example:           "  weir run examples/gosrc/weir.yaml --set src=$(go env GOROOT)/src",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
@@ -94,14 +95,22 @@ func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 		return err
 	}
 	way := plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: v.DataDir != "", Memory: int64(v.Memory), Prune: true}
+	own := plan.Node{ID: datadir.RunNode}
 	if flag := machines.elsewhere(); flag != "" {
 		if err := v.checkElsewhere(f, flag); err != nil {
 			return err
 		}
-		way = plan.Way{Place: plan.Cluster, Machine: way.Machine, RunName: run.Name(f.Pipeline.Name), Spread: true}
+		way = plan.Way{Place: plan.Cluster, Machine: way.Machine, DataDir: way.DataDir}
+		own.ID = caller.Node
+		if !way.DataDir {
+			way.RunName, way.Spread = run.Name(f.Pipeline.Name), true
+			own.ID = way.RunName
+		}
 	}
-	own := []plan.Node{{ID: cmp.Or(way.RunName, datadir.RunNode)}}
-	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: own, Began: began}
+	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: []plan.Node{own}, Began: began}
+	if err := tell(v.con.Out, cfg.Plan.Unresumable()); err != nil {
+		return err
+	}
 	return v.inSession(cfg, func(s *session.Session) error {
 		prints, typed := usesStdio(s.Plan.File()) // Progress and summary keep out of the way of records.
 		v.quiet, v.meter.bars = prints, true
@@ -131,11 +140,7 @@ func (v *runVerb) ownNode() run.Config {
 
 // checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
 func (v *runVerb) checkElsewhere(f *pipefile.File, flag string) error {
-	switch {
-	case v.DataDir != "" || v.ReplayDead:
-		return exit.Errorf(exit.Usage, "--data-dir and --replay-dead do not go with %s, since the cluster forgets the run at its end: "+
-			"to resume and keep dead letters, use weir apply --ship", flag)
-	case v.Submit != "":
+	if v.Submit != "" {
 		return exit.Errorf(exit.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
 	for _, r := range f.Pipeline.Roles {

@@ -42,7 +42,7 @@ func (p *Plan) Tap(name, records string) Tap {
 	}
 	t := Tap{Pruned: p.prunedChain(name), Columns: p.columnChain(name), Env: connector.TapEnv{
 		Text:         cfg,
-		Alone:        r.Nodes < 2 && (p.way.Memory != 0 || p.way.Spread),
+		Alone:        r.Nodes < 2 && (p.way.Memory != 0 || p.way.Spread || p.way.Place == Cluster),
 		Divided:      p.file.Divides(name),
 		Counted:      p.countedOf(name),
 		VolatileAcks: p.volatileAcks(name),

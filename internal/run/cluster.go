@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
@@ -50,6 +51,7 @@ func Name(pipeline string) string {
 
 // Cluster is a cluster of other machines. Its nodes with --allow-exec serve the roles that have a Spec or a command. A node in this
 // process serves the others, and owns the pipeline, whose name must come from Name. The run removes the pipeline at its end.
+// With a Caller in the node's config, the pipeline gets the name of its Pass instead.
 // An interrupt with the cause io.EOF says that all results are there.
 type Cluster struct {
 	Seeds  []string
@@ -59,6 +61,8 @@ type Cluster struct {
 
 	// Sick is told at the end of each node that was sick. It may be nil.
 	Sick func(api.SickNode)
+	// Applying is called before any role may start, and Drained if all records were acked after an interrupt. Both may be nil.
+	Applying, Drained func()
 	// Fit may change or refuse the pipeline before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
 
@@ -86,6 +90,7 @@ func (at Cluster) run(ctx context.Context, cfg Config) (err error) {
 	r := &clusterRun{Cluster: at, cfg: cfg, pipeline: cfg.Pipeline, warnings: make(map[topology.NodeID]int)}
 	if cfg.Plan != nil {
 		packed := cfg.Plan.File().Clone()
+		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
 		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
 			return err
 		}
@@ -94,6 +99,10 @@ func (at Cluster) run(ctx context.Context, cfg Config) (err error) {
 	r.hitch = hitch{say: at.Say, ownHosts: at.Hosts != nil}
 	own := &cfg.Node
 	own.ID, own.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
+	if own.Caller.Path != "" {
+		own.ID, own.Machine = node.NewID(topology.FirstPass(own.Caller.Pass)), caller.Node
+		own.Tags = append(own.Tags, topology.TagKeeps)
+	}
 	own.Listen, own.Join, own.JoinWait, own.Secret = ":0", at.Seeds, joinWait, at.Secret
 	n, spreads, err := cfg.newNode(1)
 	if err != nil {
@@ -140,6 +149,9 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	}
 	st, err := r.node.Status(alive)
 	if err == nil {
+		err = r.removeEarlier(alive, st)
+	}
+	if err == nil {
 		err = checkServed(r.pipeline, st)
 	}
 	if err == nil && r.Fit != nil {
@@ -156,6 +168,9 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	}
 	r.spread(st)
 	r.applied = true
+	if r.Applying != nil {
+		r.Applying()
+	}
 	for began := time.Now(); ; { // The cluster may be between two leaders.
 		_, err = r.node.Apply(alive, api.Revision{Pipeline: r.pipeline})
 		refusal, refused := errors.AsType[*api.Error](err)
@@ -164,6 +179,21 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 			return err
 		}
 	}
+}
+
+// removeEarlier ends the passes that earlier callers of the same data directory have left. The cluster would wait a while for these.
+func (r *clusterRun) removeEarlier(ctx context.Context, st api.Status) error {
+	ctx, cancel := context.WithTimeout(ctx, removeWait)
+	defer cancel()
+	for _, p := range st.Pipelines {
+		if r.cfg.Node.Caller.Path == "" || topology.FirstPass(p.Name) != topology.FirstPass(r.pipeline.Name) {
+			continue
+		}
+		if r.node.Dismiss(ctx, p.Name, true) != nil {
+			return exit.Errorf(exit.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
+		}
+	}
+	return nil
 }
 
 // awaitHosts waits until a host of --on is in the cluster, and fits the pipeline to the hosts. They stand for machines with every
@@ -218,7 +248,9 @@ func (r *clusterRun) watch(ctx, alive context.Context) error {
 		Ready: true,
 		Ended: alive.Done(),
 		Drain: func() bool {
-			if r.stopped = context.Cause(ctx); r.cfg.Hasty || errors.Is(r.stopped, ErrTimedOut) || !r.last.Quorum {
+			r.stopped = context.Cause(ctx)
+			abandoned := errors.Is(r.stopped, ErrTimedOut) && r.cfg.Node.Caller.Path == "" // No later run has a use for its work.
+			if r.cfg.Hasty || abandoned || !r.last.Quorum {
 				return false
 			}
 			_, err := r.node.Remove(alive, api.Remove{Name: r.pipeline.Name})
@@ -239,6 +271,9 @@ func (r *clusterRun) look(ctx, alive context.Context, st api.Status) error {
 	}
 	p := supervise.PipelineOf(st, r.pipeline.Name)
 	if p.State == "" {
+		if r.stopped != nil && r.Drained != nil {
+			r.Drained()
+		}
 		return cmp.Or(r.stopped, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
 	}
 	r.spread(st)

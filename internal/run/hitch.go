@@ -92,7 +92,7 @@ func refusedByAll(p topology.Pipeline, st api.Status) string {
 		}
 		nodes, key := Serving(r, st), p.Name+"/"+r.Name
 		if !travels(r) {
-			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != p.Name })
+			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
 		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" || n.NotRunning[key] == report.Arriving }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")

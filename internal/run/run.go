@@ -8,6 +8,7 @@ import (
 	"os"
 
 	"weir/internal/assemble"
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
@@ -84,13 +85,16 @@ func watch(ctx context.Context, at supervise.Place, pipeline string, look superv
 func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err error) {
 	own, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = own.ID, own.DataDir, own.Log
+	if own.Caller.Path != "" {
+		env.Node, env.DataDir = caller.Node, own.Caller.Path
+	}
 	for _, name := range cfg.roles() {
 		f, onCluster := cfg.Plan.File(), cfg.Plan.Way().Place == plan.Cluster
 		r := f.Roles[name]
 		if r.Nodes < number || onCluster && f.Travels(name) || kinds.OfTap(r.Tap).Unserved {
 			continue
 		}
-		if onCluster && r.Tap != nil {
+		if onCluster && r.Tap != nil && cfg.Plan.Way().Spread {
 			size := tap.Size(r.Tap)
 			if kinds.OfTap(r.Tap).Stdin {
 				size = tap.Unread(os.Stdin)
@@ -101,6 +105,9 @@ func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err 
 		role, err := assemble.Role(cfg.Plan, f.Pipeline.Name+"/"+name, env)
 		if err != nil {
 			return nil, nil, err
+		}
+		if own.Caller.Path != "" {
+			role.Name = topology.FirstPass(own.Caller.Pass) + "/" + name
 		}
 		if cfg.Adapt != nil {
 			cfg.Adapt(name, &role)

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io/fs"
-	"maps"
 	"os"
 	"runtime/debug"
 	"slices"
@@ -52,8 +51,9 @@ var ErrGone = errors.New("was removed or replaced while its node ran: put it bac
 
 // Store is the dead letters of one file. All methods may be called concurrently.
 type Store struct {
-	db   *bbolt.DB
-	file os.FileInfo // of the file that is open
+	db    *bbolt.DB
+	file  os.FileInfo // of the file that is open
+	alias alias
 
 	mu     sync.Mutex
 	counts map[string]int // by pipeline/role
@@ -158,6 +158,7 @@ func (s *Store) Put(l Letter, c Content) (id string, err error) {
 func (s *Store) PutAll(ls []Letter, cs []Content) (ids []string, err error) {
 	ids = make([]string, len(ls))
 	fresh := make([]bool, len(ls))
+	ls = s.alias.toStore(ls)
 	err = s.db.Batch(func(tx *bbolt.Tx) (err error) { // it may be called again
 		for i := 0; i < len(ls) && err == nil; i++ {
 			ids[i], fresh[i], err = put(tx, ls[i], cs[i])
@@ -232,7 +233,7 @@ func (s *Store) Each(f Filter, do func(Letter)) error {
 			l, err := letter(tx, []byte(f.Prefix))
 			if errors.Is(err, ErrNone) {
 				return nil
-			} else if err == nil && f.fits(&l) {
+			} else if err == nil && s.alias.show(&l) && f.fits(&l) {
 				do(l)
 			}
 			return err
@@ -243,7 +244,7 @@ func (s *Store) Each(f Filter, do func(Letter)) error {
 			if err != nil {
 				return err
 			}
-			if f.fits(&l) {
+			if s.alias.show(&l) && f.fits(&l) {
 				do(l)
 			}
 		}
@@ -260,7 +261,9 @@ func (s *Store) Newest(n int) (ls []Letter, err error) {
 			if err != nil {
 				return err
 			}
-			ls = append(ls, l)
+			if s.alias.show(&l) {
+				ls = append(ls, l)
+			}
 		}
 		return nil
 	})
@@ -272,6 +275,9 @@ func (s *Store) Get(id string) (l Letter, c Content, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		if l, err = letter(tx, []byte(id)); err != nil {
 			return err
+		}
+		if !s.alias.show(&l) {
+			return ErrNone
 		}
 		b, err := unseal(tx.Bucket(bucketRecords).Get([]byte(id)))
 		if err != nil {
@@ -323,7 +329,7 @@ func (s *Store) drop(ids []string, also func(*bbolt.Tx) error) (int, error) {
 func (s *Store) Counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return maps.Clone(s.counts)
+	return s.alias.counts(s.counts)
 }
 
 func (s *Store) add(role string, n int) {

@@ -128,8 +128,11 @@ func (ls *Letters) catchUpBriefly(ctx context.Context) {
 	}
 }
 
-// otherKeepers returns the other nodes that have a disk.
+// otherKeepers returns the other nodes that have a disk. None has copies of a caller's letters.
 func (ls *Letters) otherKeepers() (ids []topology.NodeID) {
+	if ls.OwnPipeline != "" {
+		return nil
+	}
 	for _, node := range ls.State().Roster {
 		if node.Disk && node.ID != ls.Self {
 			ids = append(ids, node.ID)

@@ -34,6 +34,12 @@ type queued struct {
 
 // keep is one try to store a letter.
 func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
+	p, _ := ls.State().Pipeline(b.Letter.Pipeline)
+	if p.Owner != "" && p.Owner != ls.Self {
+		asking, cancel := context.WithTimeout(ctx, keepWait)
+		defer cancel()
+		return peers.AskOne[string](asking, ls.Peers, p.Owner, "dead/keep", b)
+	}
 	q := &queued{encoded: b, done: make(chan struct{})}
 	ls.queue.Do(ctx, q, q.done, func(group []*queued) { ls.keepGroup(ctx, group) })
 	if !wait.Poll(q.done) {
@@ -132,7 +138,8 @@ func (ls *Letters) answerKeep(ctx context.Context, b encoded) (id string, err er
 
 // answerKeepAll stores letters on this node.
 func (ls *Letters) answerKeepAll(_ context.Context, bs []encoded) (ids []string, err error) {
-	if ls.Store == nil {
+	foreign := func(b encoded) bool { return ls.OwnPipeline != "" && b.Letter.Pipeline != ls.OwnPipeline }
+	if ls.Store == nil || slices.ContainsFunc(bs, foreign) {
 		return nil, errNoKeeper
 	}
 	letters, contents := make([]dead.Letter, len(bs)), make([]dead.Content, len(bs))

@@ -46,6 +46,9 @@ type Config struct {
 	Runner *runner.Runner
 	Kept   func(stream.Letter) // is called after each dead letter of this node was stored; nil: no call
 	Log    *slog.Logger
+
+	// OwnPipeline is that of a caller with a Store, which keeps all its letters and no others; "": the node is no such caller.
+	OwnPipeline string
 }
 
 // Letters handles the dead letters of a node, and those that it keeps for others. Its methods may be called concurrently.

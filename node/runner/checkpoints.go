@@ -23,6 +23,7 @@ const batchLedgersMax = 128 << 10
 type checkpoints struct {
 	log     *slog.Logger
 	propose func(context.Context, consensus.Command) error
+	kept    *positions // It gets each checkpoint too, and may be nil.
 
 	some  chan struct{}      // a flag: newest is not empty
 	last  chan struct{}      // a flag: a partition is read to its end, so run does not wait
@@ -50,6 +51,7 @@ func checkpointOf(key Key, c consensus.Claim, next uint64, position []byte) cons
 
 // add takes a checkpoint. It does not block.
 func (cs *checkpoints) add(x consensus.Checkpoint) {
+	cs.kept.note(x)
 	cs.mu.Lock()
 	cs.newest[checkpointKey{x.Pipeline, x.Role, x.Partition}] = cs.mergedLocked(x)
 	cs.mu.Unlock()
@@ -115,6 +117,9 @@ func (cs *checkpoints) run(ctx context.Context) {
 
 // send proposes all of newest, and keeps the checkpoints that the log does not take.
 func (cs *checkpoints) send(ctx context.Context) {
+	if err := cs.kept.save(); err != nil {
+		cs.log.Warn("positions not saved, trying again", "err", err)
+	}
 	cs.mu.Lock()
 	all := slices.Collect(maps.Values(cs.newest))
 	clear(cs.newest)

@@ -2,6 +2,7 @@ package runner
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"weir/consensus"
@@ -61,9 +62,13 @@ func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes in
 	return 0, 0
 }
 
-// deadOf returns what keeps the dead letters of a pipeline. Nothing does for the run of a command, which nobody could replay them to.
+// deadOf returns what keeps the dead letters of a pipeline. Those of a caller's run have no other place than the caller.
 func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Letter) error {
 	if p.Owner != "" {
+		owner, _ := c.Consensus.State().Node(p.Owner)
+		if slices.Contains(owner.Tags, topology.TagKeeps) {
+			return c.DeadOfCaller
+		}
 		return nil
 	}
 	if jobs.TakenBy(p.Pipeline) {

@@ -47,6 +47,9 @@ func (t *tapRunner) read(run *sourceRun) error {
 			return err
 		}
 	}
+	if err := rr.positions.save(); err != nil {
+		return err
+	}
 	id := stream.SourceID(rr.key.Pipeline, rr.key.Role, run.part.name)
 	from := newest(c, t.known(run.ctx, c, id), run.part.lowWater)
 	if run.acked = (wire.LowWater{Gen: c.Gen}); from.Next > 0 {
@@ -169,6 +172,10 @@ func (t *tapRunner) first(ctx context.Context, run *sourceRun, end stream.Positi
 		}
 		t.hold(leaderlessTap)
 		rr.Log.Debug("start of a partition not proposed, trying again", "err", err)
+	}
+	rr.positions.note(checkpointOf(rr.key, c, 0, c.Position))
+	if err := rr.positions.save(); err != nil {
+		return err
 	}
 	if run.alone {
 		return errRenewed // Its claim came from an old State, so this generation may have begun with another input.

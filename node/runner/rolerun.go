@@ -227,6 +227,10 @@ func (rr *roleRun) share() int64 {
 func (rr *roleRun) run() {
 	defer close(rr.ended)
 	defer rr.cancel(nil)
+	if err := rr.positions.restore(rr.ctx); err != nil {
+		rr.failed(rr.ctx, err)
+		<-rr.ctx.Done()
+	}
 	var halves errgroup.Group // a whole role has both
 	if rr.inlet != nil {
 		halves.Go(rr.serve)

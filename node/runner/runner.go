@@ -40,6 +40,10 @@ type Config struct {
 	Layout    func(epoch uint64, layout topology.Layout) // is called with each new layout
 	// DeadBefore returns the dead letters that a role has made before its start, the oldest first. nil: none are known.
 	DeadBefore func(pipeline, role string) []stream.Letter
+	// DeadOfCaller stores a dead letter on the caller that runs its pipeline.
+	DeadOfCaller func(context.Context, stream.Letter) error
+	// PositionsFile is where the node of a caller keeps the positions of OwnPipeline; "": only the log has them.
+	PositionsFile, OwnPipeline string
 	// Expected is as in node.Config.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.
@@ -69,6 +73,7 @@ type common struct {
 	Config
 	Jobs        jobs.Hands // what the roles have in hand
 	checkpoints *checkpoints
+	positions   *positions                        // nil: only the log has them
 	group       sync.WaitGroup                    // of roles and their proposals
 	claims      atomic.Pointer[map[uint64]uint64] // the numbers of the claims in the State, by source
 	ejects      atomic.Bool                       // what canEject said of the last State
@@ -121,6 +126,8 @@ func New(cfg Config) *Runner {
 		Config: cfg, checkpoints: newCheckpoints(cfg.Consensus.Propose, cfg.Log),
 		findings: make(chan finding, findingsMax), again: make(chan struct{}, 1),
 	}
+	c.positions = newPositions(cfg)
+	c.checkpoints.kept = c.positions
 	return &Runner{
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
@@ -130,7 +137,8 @@ func New(cfg Config) *Runner {
 }
 
 // Run follows the State until ctx is done. Then it waits for its goroutines: those of roles, links and checkpoints.
-func (rn *Runner) Run(ctx context.Context) error {
+func (rn *Runner) Run(ctx context.Context) (err error) {
+	defer func() { err = cmp.Or(rn.positions.save(), err) }()
 	defer rn.group.Wait()
 	defer rn.links.Wait()
 	ctx, cancel := context.WithCancel(ctx)

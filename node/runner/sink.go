@@ -125,5 +125,5 @@ func (in sinkInput) noteOpening(file output) error {
 		}
 		return noted || refused != nil
 	})
-	return errors.Join(err, refused)
+	return errors.Join(err, refused, rr.positions.save())
 }

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/plan"
 )
@@ -34,23 +35,34 @@ type Dir struct {
 // is noted under the name of its node, so other nodes would read it all again.
 func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock tells what is wrong with the directory.
-	isRun, owner := p.Way().Place == plan.OneNode, ""
 	for _, e := range entries {
-		_, err := os.Lstat(filepath.Join(path, e.Name(), "node.json"))
-		switch {
-		case e.Name() == "node.json", e.Name() == "log.restore": // weir cluster restore leaves the second one
-			owner = "start"
-		case err != nil, isRun == (e.Name() == RunNode):
-		case isRun:
-			owner = "up"
-		default:
-			owner = "run"
+		owner := verbOf(path, e.Name())
+		if owner != "" && owner != verbs[p.Way().Place] {
+			return nil, exit.Errorf(exit.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
 		}
 	}
-	if owner != "" {
-		return nil, exit.Errorf(exit.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
-	}
 	return &Dir{Path: path, plan: p}, nil
+}
+
+// verbs has the command that runs a pipeline at each place.
+var verbs = map[plan.Place]string{
+	plan.Standing: "start", plan.OneNode: "run", plan.Processes: "up", plan.Cluster: "run with --join or --on",
+}
+
+// verbOf returns the command that has made an entry of a directory, or "" if that does not show.
+func verbOf(dir, name string) string {
+	_, err := os.Lstat(filepath.Join(dir, name, "node.json"))
+	switch {
+	case name == "node.json", name == "log.restore": // weir cluster restore leaves the second one
+		return verbs[plan.Standing]
+	case name == caller.Node && hasCaller(dir):
+		return verbs[plan.Cluster]
+	case err != nil:
+		return ""
+	case name == RunNode:
+		return verbs[plan.OneNode]
+	}
+	return verbs[plan.Processes]
 }
 
 // SecretFile is where the cluster's secret is kept.

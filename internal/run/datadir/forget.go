@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/base/glob"
 	"weir/internal/base/wholefile"
@@ -38,7 +39,7 @@ var (
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
-		"secrets.json", "secrets.json.new", "node.json.new", "node.json",
+		"secrets.json", "secrets.json.new", caller.Positions, "node.json.new", "node.json",
 	}
 	keptOfRun = []string{"secret", "pipeline.json", forgetMark}
 )
@@ -57,6 +58,9 @@ var nodeNames = regexp.MustCompile(`^` + RunNode + `$|-[0-9]+$`)
 func (d *Dir) Nodes() (names []string) {
 	if d.Path == "" {
 		return nil
+	}
+	if hasCaller(d.Path) {
+		return []string{caller.Node}
 	}
 	text, _ := os.ReadFile(d.SecretFile()) // Without it, no cluster fits.
 	secret, _ := hex.DecodeString(strings.TrimSpace(string(text)))
@@ -143,7 +147,7 @@ func (d *Dir) Forget(keepLetters bool) (f Forgotten, err error) {
 		if !keepLetters {
 			err = errors.Join(err, removeListed(dir, []string{lettersFile}))
 		}
-		err = errors.Join(err, removeListed(dir, forgottenOfNode), os.Remove(filepath.Join(dir, "lock")))
+		err = errors.Join(err, removeListed(dir, forgottenOfNode), removeListed(dir, []string{"lock"}))
 		if os.Remove(dir) != nil {
 			f.Others = append(f.Others, slices.DeleteFunc(glob.In(dir, "*"), func(path string) bool { return filepath.Base(path) == lettersFile })...)
 		}

@@ -258,6 +258,7 @@ type End struct {
 	Status    api.Status // It is the last one that had the pipeline.
 	Complete  bool       // All input that can be read is acked, though some of it may have failed.
 	Cut       bool       // A second Ctrl-C killed the nodes.
+	Unstarted bool       // No cluster has got the pipeline.
 	AllFailed bool       // It is what AllFailed will report in the next run.
 }
 
@@ -276,9 +277,9 @@ func (d *Dir) Leave(end End, err error) error {
 	case end.Complete:
 		ours = unfinished{AllFailed: end.AllFailed}
 		used = exact
-	case refused && !failed && !begun && d.Again: // The nodes may not have taken the file.
+	case end.Unstarted && d.Again, refused && !failed && !begun && d.Again: // The nodes may not have taken the file.
 		return cmp.Or(err, d.save(d.left))
-	case (failed || refused) && !begun:
+	case end.Unstarted, (failed || refused) && !begun:
 		ours = d.left
 		used = exact
 	case failed:

@@ -31,7 +31,13 @@ func Preview(path string, f *pipefile.File, on plan.Machine) (plan.Verdict, erro
 	if slices.Contains(nodes, RunNode) {
 		way.Place = plan.OneNode
 	}
+	if hasCaller(path) {
+		way.Place = plan.Cluster
+	}
 	d.plan = plan.New(f, way)
+	for _, problem := range d.plan.Unresumable() {
+		return plan.Verdict{Refusal: problem.Text}, nil
+	}
 	left, err := d.load()
 	if err != nil {
 		return plan.Verdict{}, err

@@ -23,6 +23,7 @@ import (
 // is an ordinary one apart from that. The goroutine of the run calls all methods.
 type replay struct {
 	dir, pipeline string
+	logged        string         // The cluster has the pipeline under this name.
 	before        map[string]int // has the ids of the letters to replay
 	beforeMS      int64          // all of them are older, and no letter of this run is
 
@@ -58,7 +59,7 @@ func newReplay(dir, pipeline string, nodes []plan.Node) (r *replay, err error) {
 	stays := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n plan.Node) bool { return n.ID == id })
 	}
-	r = &replay{dir: dir, pipeline: pipeline}
+	r = &replay{dir: dir, pipeline: pipeline, logged: pipeline}
 	err = r.withShelf(func(s *datadir.Shelf) error {
 		if r.before, err = s.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
@@ -84,6 +85,13 @@ func (r *replay) withShelf(f func(*datadir.Shelf) error) error {
 	return f(s)
 }
 
+// under tells the replay the pipeline's name in the cluster. r may be nil.
+func (r *replay) under(logged string) {
+	if r != nil {
+		r.logged = logged
+	}
+}
+
 // due reports whether there are letters to replay. r may be nil.
 func (r *replay) due() bool { return r != nil && len(r.before) > 0 }
 
@@ -94,7 +102,7 @@ func (r *replay) busy(socket string, ready bool) bool {
 	}
 	if r.done == nil && ready {
 		r.done = make(chan struct{})
-		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.pipeline, strconv.FormatInt(r.beforeMS, 10))
+		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.logged, strconv.FormatInt(r.beforeMS, 10))
 		go func() { // ended by the last letter, or the end of the first node
 			defer close(r.done)
 			r.progress, r.err = replayAll(len(r.before), func() (last api.Replayed, err error) {

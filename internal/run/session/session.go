@@ -15,6 +15,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
@@ -63,7 +64,8 @@ type Session struct {
 	Socket string // It has the API of the first node.
 
 	secret  []byte
-	replay  *replay // It is nil without --replay-dead.
+	caller  caller.Dir // It is the zero value unless a run on a cluster has a data dir.
+	replay  *replay    // It is nil without --replay-dead.
 	refusal refusal
 	resume  resume
 
@@ -105,6 +107,9 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
 	}
+	if err == nil && cfg.Plan.Way().Place == plan.Cluster {
+		s.caller, err = s.Dir.Caller(s.secret)
+	}
 	if err == nil {
 		err = s.Dir.TakeOver(s.replay.due(), cfg.Verb.Say)
 	}
@@ -117,6 +122,7 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.Plan = s.Dir.Plan()
 	s.earlier = s.earlierOutputs()
+	s.end.Unstarted = s.Plan.Way().Place == plan.Cluster
 	return s, nil
 }
 
