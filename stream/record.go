@@ -50,6 +50,8 @@ type Record struct {
 	Parts []Record
 	// KeySlot is the same for all records of a key, from 1 to 256. It is 1 in an ordered role, and 0 in a merge or where the edge has no key.
 	KeySlot int
+	// Repeated says that a handler may have had the record before: an attempt has failed, or a node was lost with it.
+	Repeated bool
 }
 
 // Letter is a dead letter: a record that its role cannot handle, and why.

@@ -16,7 +16,7 @@ import (
 // assemble such a role again, so changes that the caller makes to the Role do not last. It does so for each run of a schedule.
 func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	name := nameIn(p, role)
-	if err := cmp.Or(p.CheckScheduled(name), p.CheckKept(name)); err != nil {
+	if err := cmp.Or(p.CheckScheduled(name), p.CheckKept(name), p.CheckRemembered(name)); err != nil {
 		return runner.Role{}, &stream.ConfigError{Err: err}
 	}
 	own, err := Role(p, role, env)
@@ -43,6 +43,7 @@ func Adopting(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		changed := adopted != p
 		if err == nil {
 			adopted = adopted.Feeding(logged, r.Name)
+			err = adopted.CheckRemembered(r.Name)
 		}
 		switch {
 		case adopted == p && logged.Schedule.Reads(): // Each run lists its files and loads its tables anew.

@@ -53,6 +53,7 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 		fmt.Fprintf(b, "  files  %s\n", filesRead(f))
 	}
 	fmt.Fprintf(b, "  wrote  %s%s, %s dropped\n", atLeast, amount(f.LinesOut, f.RecordsOut), plural(f.Duplicates, "duplicate"))
+	b.WriteString(callsSummary(f.Calls))
 	b.WriteString(deadSummary(f, cfg))
 	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(f.HeldBytesMax))
 	if k.Node != "" {

@@ -41,6 +41,7 @@ type File struct {
 	Files []string // patterns, relative to Dir, of files that all programs need: see Needs
 
 	sections map[string]section // by role; nil for a File made in Go
+	received *shipped           // what Shipped has made the File of; nil for any other
 
 	undivided []string // These taps are Shared only because any node can read them.
 
@@ -89,6 +90,8 @@ type Role struct {
 	Takeover time.Duration // of a shared tap: see topology.Role
 
 	Batch *worker.Batch `json:",omitempty"` // nil: a program or an endpoint gets records as they come
+
+	Remember *Remember `json:",omitempty"` // nil: the answers of a program or an endpoint are not stored
 
 	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
 

@@ -60,6 +60,7 @@ func (r *Role) keys() keys.Set {
 		"rate":     keys.Reading(text, readRate).Into(&r.Rate, keys.Tunes, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
 		"batch":    batchType.Into(&r.Batch, keys.Tunes, "How many lines a program that stays, or an endpoint, gets at once."),
 
+		"remember":  keys.Reading(text, readRemember).Into(&r.Remember, keys.Tunes, "Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
 		"speculate": keys.Flag.Into(&r.Speculate, keys.Tunes, "An idle node may repeat work that a slow one has begun. The first result counts."),
 
 		"nodes":    keys.Count(nodesMax).Into(&r.Nodes, keys.Tunes, "How many nodes weir up starts for the role (default: 1)."),
@@ -88,7 +89,8 @@ func readRole(d *keys.Decoder, name string, at, n keys.Node) (Role, error) {
 		return r, err
 	}
 	seen := keys.Of(n)
-	return r, cmp.Or(fits(d, what, at, seen), fitsGather(d, what, r, seen), fitsDocument(d, what, r, seen), fitsEnv(d, what, r, seen), fitsKind(d, what, r, seen))
+	return r, cmp.Or(fits(d, what, at, seen), fitsGather(d, what, r, seen), fitsDocument(d, what, r, seen), fitsEnv(d, what, r, seen),
+		fitsKind(d, what, r, seen), fitsRemember(d, what, r, seen))
 }
 
 // fitsKind checks the keys that go only with some taps, sinks or modes.
@@ -147,7 +149,7 @@ var goesWith = []struct{ keys, doers []string }{
 	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
 	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
 	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
-	{[]string{"output", "under", "requires", "speculate", "batch"}, []string{"exec", "sh", "http"}},
+	{[]string{"output", "under", "requires", "speculate", "batch", "remember"}, []string{"exec", "sh", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},

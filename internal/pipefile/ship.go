@@ -55,6 +55,9 @@ func (f *File) shipped(name string) shipped {
 	r := f.Roles[name]
 	s := shipped{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
 	s.Role.Exec, s.Role.Sh, s.Role.HTTP, s.Role.Env, s.Role.Files = nil, "", nil, nil, nil
+	if r.Remember != nil { // They decide its answers.
+		s.Role.Files = f.Needs(name)
+	}
 	if f.sections == nil {
 		s.Sh, s.Env = []byte(r.Sh), s.Variables
 		for _, arg := range r.Exec {
@@ -117,7 +120,7 @@ func Shipped(p topology.Pipeline, name, dir string, values func(names []string) 
 	if own.Kind() != role.Kind || own.Tap != nil || own.Sink != nil {
 		return nil, fmt.Errorf("the pipeline has it as a %s, and ships another kind of role", role.Kind)
 	}
-	f := &File{Pipeline: p, Dir: dir, Roles: make(map[string]Role, len(p.Roles))}
+	f := &File{Pipeline: p, Dir: dir, Roles: make(map[string]Role, len(p.Roles)), received: &s, set: set}
 	for _, other := range p.Roles {
 		f.Roles[other.Name] = outline(other, slices.Contains(s.Writers, other.Name))
 	}

@@ -164,6 +164,8 @@ func (p *Plan) refusesBlocks(e topology.Edge) string {
 	switch to := p.of(e.To); {
 	case to.Rate > 0:
 		return "role " + e.To + " has a rate"
+	case to.Remember != nil:
+		return "role " + e.To + " has remember"
 	case to.program() && (to.Mode == topology.KindEach || to.Mode == topology.KindWhole):
 		return ""
 	case to.program():

@@ -26,8 +26,8 @@ type Load struct {
 	Sharing      stream.Sharing
 }
 
-// Load returns the load of a role.
-func (p *Plan) Load(name string) Load {
+// plainLoad returns the load that a role has without remember.
+func (p *Plan) plainLoad(name string) Load {
 	r := p.of(name)
 	l := Load{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be with each of them.

@@ -37,6 +37,7 @@ func (p *Plan) Program(name string) worker.Config {
 	cfg.Attempts = r.Attempts
 	cfg.Document = r.Document
 	cfg.Batch = r.Batch
+	cfg.Remember = p.remember(name)
 	cfg.Procs = p.procs(r)
 	cfg.Tombstones = p.PassesTombstones(name)
 	cfg.RecordMax = p.file.Pipeline.RecordMax
@@ -50,7 +51,7 @@ func (p *Plan) Endpoint(name string) worker.HTTPConfig {
 	return worker.HTTPConfig{
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
 		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(),
-		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax,
+		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.remember(name),
 	}
 }
 

@@ -156,6 +156,8 @@ type Pipeline struct {
 
 	Watermarks []Watermark `json:"watermarks,omitempty" doc:"one for each window over endless input"`
 
+	Calls []RoleCalls `json:"calls,omitempty" doc:"one for each program or endpoint that has remember or a rate, or is slow"`
+
 	Shards []Shard  `json:"shards,omitempty" doc:"where the state of its roles is"`
 	NoCopy []string `json:"no_copy,omitempty" doc:"a sentence for each role whose state lacks its second copy"`
 

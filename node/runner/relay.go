@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 
+	"weir/internal/base/answer"
 	"weir/internal/base/field"
 	"weir/stream"
 )
@@ -13,6 +14,8 @@ import (
 type relay struct {
 	mu   sync.Mutex
 	legs []*leg // the oldest first; the last one gets the batches
+
+	endedCalls answer.Calls // of the legs that have ended
 }
 
 // leg is one handler of a relay.
@@ -71,6 +74,7 @@ func (r *relay) Run(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		r.mu.Lock()
+		r.endedCalls = r.endedCalls.Plus(callsOf(l.Handler))
 		r.legs[0], r.legs = nil, r.legs[1:]
 		r.mu.Unlock()
 		close(l.ended)

@@ -36,6 +36,8 @@ type Role struct {
 	Sink     stream.Sink
 	// Digests returns hashes of the files that its program is made of, by name, for plan; nil: it has none. Any goroutine may call it.
 	Digests func() map[string]string
+	// Remembers says that the Handler needs a store of answers. Assemble sets it.
+	Remembers bool
 	// Generation is the first generation of each partition of a Tap; 0 = a random one. With it, a further pass of a pipeline
 	// (topology.PassName) gives the same input the same IDs. It must be random itself, and the Tap must be replayable.
 	Generation uint64

@@ -22,14 +22,17 @@ type File pipefile.File
 
 // Role is what a role does. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set, and a program may have a Merge too.
 // Env, Files, Document, Order, Mode, Nodes, Capacity, Procs, OK, Every, Zone, Deadline, Attempts, Backoff, Rate, Needs, Records, Send,
-// Origin, Shared, Takeover, Batch, Speculate and Copies are the keys of a role, and their zero values are the defaults. Rate counts
-// per second. Block fixes the bytes of a tap's blocks. Local says that all its nodes are in one process. Resolve sets AnyRecords,
+// Origin, Shared, Takeover, Batch, Speculate, Remember and Copies are the keys of a role, and their zero values are the defaults. Rate
+// counts per second. Block fixes the bytes of a tap's blocks. Local says that all its nodes are in one process. Resolve sets AnyRecords,
 // Expires and Feeds.
 type Role = pipefile.Role
 
 // Merge says how the parts of a record become one. As is object, array, text, or parts for a program. Conflict makes two values of one
 // member an error, Sep stands between texts, Any needs no part from each branch, and Timeout bounds the wait for one.
 type Merge = pipefile.Merge
+
+// Remember has in MaxAge the time after which the stored answers of a role expire. 0 means never.
+type Remember = pipefile.Remember
 
 // Backoff has in Min the first pause between two attempts of a record, and in Max the longest. The zero value is the node's default.
 type Backoff = pipefile.Backoff

@@ -110,9 +110,13 @@ func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (sus
 	}
 	for _, l := range lines {
 		l.lineResult = lineResult{errKeeper: h.keepErrs()}
+		h.calls.count(&l.record, "", 1)
 	}
 	h.target.send(ctx, process, lines)
 	for _, l := range lines {
+		if l.err != nil {
+			h.calls.fail(&l.record, "")
+		}
 		l.suspect = len(lines) > 1 && ctx.Err() == nil && blamesBatch(l.err)
 		if !l.suspect {
 			close(l.done)
@@ -209,7 +213,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 			return err
 		}
 		for _, l := range queued {
-			if err := h.join(ctx, &joined, l); err != nil {
+			if err := joined.join(ctx, &l.record, l.number, &l.lineResult, h.frames); err != nil {
 				return err
 			}
 		}
@@ -221,18 +225,18 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 	return h.handErrs(ctx, joined.said, r, em)
 }
 
-// join adds the result of a line to that of its block.
-func (h *batcher) join(ctx context.Context, block *bisection, l *batchLine) error {
-	if h.final(ctx, l.err, l.record.Attempt) {
-		block.deadLine(l.record.Body, l.number, l.err)
+// join adds the result of a line to that of its block. apart says that a line may have any outputs, which are not joined.
+func (b *bisection) join(ctx context.Context, line *stream.Record, number int, result *lineResult, apart bool) error {
+	if b.p.final(ctx, result.err, line.Attempt) {
+		b.deadLine(line.Body, number, result.err)
 		return nil
 	}
-	for line := range bytes.Lines(l.said.text) {
-		block.said.add(bytes.TrimSuffix(line, newline))
+	for said := range bytes.Lines(result.said.text) {
+		b.said.add(bytes.TrimSuffix(said, newline))
 	}
-	if h.frames || l.err != nil || len(l.outs) == 0 {
-		return l.handOn(ctx, block.em)
+	if apart || result.err != nil || len(result.outs) == 0 {
+		return result.handOn(ctx, b.em)
 	}
-	block.out.buf = append(l.outs[0].Body, '\n')
-	return block.keep(ctx)
+	b.out.buf = append(result.outs[0].Body, '\n')
+	return b.keep(ctx)
 }

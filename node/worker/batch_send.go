@@ -62,8 +62,7 @@ func (s *resident) send(ctx context.Context, process int, lines []*batchLine) {
 
 // batcher returns the handler of an endpoint that gets batches.
 func (h *poster) batcher() *batcher {
-	limits := &program{role: h.cfg.Role, name: h.cfg.Role, outputMax: h.cfg.RecordMax + 1, attempts: h.cfg.Attempts}
-	b := newBatcher(limits, h, *h.cfg.Batch, h.cfg.Capacity)
+	b := newBatcher(h.limits, h, *h.cfg.Batch, h.cfg.Capacity)
 	b.document, b.tombstones = h.cfg.Document, h.cfg.Tombstones
 	b.json = h.json
 	return b

@@ -34,6 +34,8 @@ type child struct {
 	hears atomic.Bool   // said is not empty
 	next  *job          // of write, then run's caller's: taken, and nothing of it written
 
+	edition uint64 // of the role's files when it began
+
 	mu       sync.Mutex
 	stdin    io.Writer // nil until the process has started
 	sent     []job     // oldest first; of each, some record is not answered
@@ -47,11 +49,13 @@ type child struct {
 	closing  bool          // the timer is for the process to end, not for an answer
 	over     bool          // its input ends, to learn whether it has more answers
 	useful   bool          // it has answered something
+	finished bool          // it has finished a job
 }
 
 func newChild(s *resident) *child {
 	c := &child{s: s, began: time.Now(), errs: new(tail), room: make(chan struct{}, 1), ended: make(chan struct{})}
 	c.said.max = s.outputMax
+	c.edition = s.edition.Load()
 	c.d = s.speak(c)
 	return c
 }
@@ -114,11 +118,26 @@ func (c *child) write(ctx context.Context, w io.Writer, j job) {
 		case <-ctx.Done():
 			return
 		}
+		if j.next == 0 && c.edition != c.s.edition.Load() { // The rest of a batch stays with its process.
+			c.next = &j
+			c.retire(ctx)
+			return
+		}
 		if !c.await(ctx, func() bool { return c.cost == 0 || c.cost+j.cost <= windowBytes }) {
 			c.next = &j
 			return
 		}
 		j = c.add(j)
+	}
+}
+
+// retire waits for the answers that are due. Then the process has to end with its input.
+func (c *child) retire(ctx context.Context) {
+	if c.await(ctx, func() bool { return c.cost == 0 }) {
+		c.mu.Lock()
+		c.over = true
+		c.mu.Unlock()
+		c.close()
 	}
 }
 
@@ -154,6 +173,10 @@ func (c *child) add(j job) job {
 
 // remove takes the answered job i off the window; under mu.
 func (c *child) remove(i int) {
+	if !c.finished {
+		c.finished = true
+		c.s.answering.Add(1)
+	}
 	c.cost -= c.sent[i].cost
 	c.sent[i].done.Done()
 	c.said.max = c.s.outputMax

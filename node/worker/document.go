@@ -145,11 +145,7 @@ type answers struct {
 
 // Emit takes an output of the program. Each JSON value in it is an answer, and makes a document.
 func (a *answers) Emit(ctx context.Context, o stream.Out) error {
-	in := objectsIn
-	if a.under != "" {
-		in = valuesIn
-	}
-	texts, err := in(&stream.Record{From: a.role, Out: o})
+	texts, err := answersIn(&stream.Record{From: a.role, Out: o}, a.under)
 	if err != nil {
 		return stream.Poison(err)
 	}
@@ -173,6 +169,14 @@ func (a *answers) Emit(ctx context.Context, o stream.Out) error {
 		}
 	}
 	return nil
+}
+
+// answersIn returns the answers in an output: any JSON values if they go under a field, and otherwise objects.
+func answersIn(output *stream.Record, under string) ([][]byte, error) {
+	if under != "" {
+		return valuesIn(output)
+	}
+	return objectsIn(output)
 }
 
 // handOn emits what the document has become. Within a branch, a note tells the merge what has changed.

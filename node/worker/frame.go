@@ -57,9 +57,9 @@ type content struct {
 	Header64 map[string][]byte `json:"header64,omitempty"` // those that are no UTF-8
 }
 
-// answer is a line that a frame program prints: an output, the end of a record, or both. With neither it says that the
+// frameAnswer is a line that a frame program prints: an output, the end of a record, or both. With neither it says that the
 // program works on the record.
-type answer struct {
+type frameAnswer struct {
 	ID     uint64            `json:"id"`
 	Body   *string           `json:"body"`
 	Body64 []byte            `json:"body64"`
@@ -183,11 +183,11 @@ func (d *frameChild) line(br *bufio.Reader) bool {
 	}
 }
 
-func parseAnswer(text []byte) (*answer, error) {
+func parseAnswer(text []byte) (*frameAnswer, error) {
 	if !utf8.Valid(text) {
 		return nil, errors.New("it is not UTF-8: other bytes go into body64")
 	}
-	var a answer
+	var a frameAnswer
 	dec := json.NewDecoder(bytes.NewReader(text))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&a); err != nil {
@@ -216,7 +216,7 @@ func parseAnswer(text []byte) (*answer, error) {
 }
 
 // take carries out an answer. Its error says what is wrong with the answer.
-func (d *frameChild) take(ctx context.Context, a *answer) error {
+func (d *frameChild) take(ctx context.Context, a *frameAnswer) error {
 	d.mu.Lock()
 	i := slices.IndexFunc(d.sent, func(j job) bool { return j.id == a.ID })
 	if i < 0 {
@@ -241,6 +241,7 @@ func (d *frameChild) take(ctx context.Context, a *answer) error {
 	case err != nil:
 	case a.Error != nil:
 		err = a.failure(d.s.name)
+		d.s.calls.fail(j.record(), "")
 	case ends:
 		err = d.s.handErrs(ctx, &said, j.record(), j.batch.To(j.next))
 	}
@@ -265,7 +266,7 @@ func (d *frameChild) take(ctx context.Context, a *answer) error {
 }
 
 // emit hands on the output of an answer, if it has one.
-func (d *frameChild) emit(ctx context.Context, j *job, a *answer) error {
+func (d *frameChild) emit(ctx context.Context, j *job, a *frameAnswer) error {
 	r := j.record()
 	out := stream.Out{Body: a.Body64, Key: r.Key, Header: r.Header, Port: a.Port}
 	switch {
@@ -294,7 +295,7 @@ type answerError string
 func (e answerError) Error() string { return string(e) }
 
 // failure is the error that an answer says.
-func (a *answer) failure(name string) error {
+func (a *frameAnswer) failure(name string) error {
 	err := answerError(name + ": " + clip(*a.Error))
 	switch {
 	case a.Retry:

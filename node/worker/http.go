@@ -33,6 +33,7 @@ type HTTPConfig struct {
 	Document   *Document // nil: records are any text
 	Tombstones bool      // Kafka's tombstones are handed on unchanged
 	Batch      *Batch    // a request has the lines of several records, and its answer a line for each; nil: it has one record
+	Remember   *Remember // nil: no answer is stored
 
 	Attempts  int // what may be the endpoint's fault is the record's at its last attempt; 0 = stream.AttemptsDefault
 	Capacity  int // requests at once, each on a connection that is used again; 0 = stream.CapacityDefault
@@ -58,6 +59,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 		return nil, errors.New("worker: field Batch: it needs at least one line, and a URL without fields")
 	}
 	h := &poster{cfg: cfg, json: strings.Contains(cfg.URL, "{json:")}
+	h.limits = &program{role: cfg.Role, name: cfg.Role, outputMax: cfg.RecordMax + 1, attempts: cfg.Attempts}
 	for name, value := range cfg.Header {
 		h.json = h.json || strings.EqualFold(name, "Content-Type") && strings.Contains(value, "json")
 	}
@@ -68,6 +70,9 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	})
 	if err != nil {
 		return nil, err
+	}
+	if cfg.Remember != nil {
+		return h.rememberer(), nil
 	}
 	if cfg.Batch != nil {
 		return h.batcher(), nil
@@ -81,7 +86,8 @@ type poster struct {
 	stream.Handler
 	cfg    HTTPConfig
 	client *endpoint.Client
-	json   bool // records are read as JSON, by the URL or by the endpoint
+	limits *program // It has only the names, the limits and the counts.
+	json   bool     // records are read as JSON, by the URL or by the endpoint
 }
 
 // Run closes the connections when ctx is done.
@@ -124,6 +130,18 @@ func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 	return cmp.Or(em.Emit(ctx, stream.Out{Body: text, Key: r.Key, Header: r.Header}), err)
 }
 
+// count notes a request. The halves of a block repeat its request, while the lines for a URL with fields have one each.
+func (h *poster) count(q *endpoint.Request, succeeded bool) {
+	part := ""
+	if strings.Contains(h.cfg.URL, "{json:") {
+		part = q.Part
+	}
+	h.limits.calls.count(q.Record, part, 1)
+	if !succeeded {
+		h.limits.calls.fail(q.Record, part)
+	}
+}
+
 // post makes a request, and returns the body of a 2xx.
 func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -140,6 +158,9 @@ func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 		"Weir-Attempt": strconv.Itoa(r.Attempt),
 	}
 	resp, connected, err := h.client.Do(ctx, q)
+	if connected && h.cfg.Batch == nil { // A batcher counts lines.
+		h.count(q, err == nil && resp.StatusCode/100 == 2)
+	}
 	if err != nil {
 		if !connected && stream.ExitCode(err) == 0 { // no record is to blame
 			err = stream.Retry(0, err)

@@ -56,6 +56,9 @@ type resident struct {
 	inputs  sync.Map               // its keys are the pipes to the processes that run
 	resting atomic.Int32           // processes that are to be started again, but not yet
 	why     atomic.Pointer[string] // why the last of them ended
+
+	answering atomic.Uint64 // So many processes have answered, and so have read their files.
+	edition   atomic.Uint64 // A process that began with an earlier one gets no further line: see editions.
 }
 
 func newResident(p *program) *resident {
@@ -137,7 +140,9 @@ func (s *resident) submit(ctx context.Context, queue chan<- job, records []strea
 			done.Done()
 			return context.Cause(ctx)
 		}
-		from = j.to
+		for ; from < j.to; from++ {
+			s.calls.countLines(&records[from], records[from].Body)
+		}
 	}
 	return nil
 }

@@ -58,6 +58,8 @@ type Config struct {
 
 	Batch *Batch // with Line or Frame: the program gets lines in batches, and is told where each ends; nil: it is not
 
+	Remember *Remember // nil: no answer is stored
+
 	// Deadline is how long the program may go without a sign of progress: with Line or Frame an
 	// answer, else a byte read or printed. 0 = DeadlineDefault with either, else DeadlineEach.
 	Deadline time.Duration
@@ -141,6 +143,7 @@ type program struct {
 	slots     chan struct{} // one for each process at once
 	broken    atomic.Bool   // no line of the last failed block passed
 	lost      atomic.Uint64 // lines of stderr that are missing at port err
+	calls     callCounter
 
 	outputs sync.Pool // of *output
 	tails   sync.Pool // of *tail
@@ -154,6 +157,8 @@ func New(cfg Config) (stream.Handler, error) {
 		return nil, err
 	}
 	switch {
+	case cfg.Remember != nil:
+		return newProgramRememberer(p, cfg), nil
 	case cfg.Batch != nil:
 		return newProgramBatcher(p, cfg), nil
 	case cfg.Document != nil && (cfg.Line || cfg.Frame):

@@ -37,9 +37,10 @@ type Figures struct {
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the nodes could not be asked at the end: counts are of a moment before
 
-	Replayed *ReplayFigures `json:"replayed,omitempty"` // only with --replay-dead
-	Missing  []api.Missing  `json:"missing,omitempty"`
-	Sick     []api.SickNode `json:"sick_nodes,omitempty"`
+	Replayed *ReplayFigures  `json:"replayed,omitempty"` // only with --replay-dead
+	Missing  []api.Missing   `json:"missing,omitempty"`
+	Sick     []api.SickNode  `json:"sick_nodes,omitempty"`
+	Calls    []api.RoleCalls `json:"calls,omitempty"`
 }
 
 // leaderGap is how long after k the next leader committed its first entry; false: not yet.
@@ -76,6 +77,7 @@ func FiguresOf(st api.Status, pipeline string, k supervisor.Kill) Figures {
 	f.FailedLines = p.FailedLines
 	f.Nondeterministic = p.Nondeterministic
 	f.Sick = p.Sick
+	f.Calls = p.Calls
 	for _, t := range p.Taps {
 		f.Files = f.Files.Plus(t.Files)
 		f.SetAside += t.SetAside

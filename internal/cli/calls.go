@@ -1,0 +1,29 @@
+package cli
+
+import (
+	"fmt"
+	"strings"
+
+	"weir/internal/base/terminal"
+	"weir/node/api"
+)
+
+// callsSummary is the lines of a summary about costly roles.
+func callsSummary(all []api.RoleCalls) string {
+	var b strings.Builder
+	for _, c := range all {
+		fmt.Fprintf(&b, "  calls  %s: %s made, %s repeated, %s remembered\n", c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
+	}
+	return b.String()
+}
+
+// writeCalls shows the costly roles of a status.
+func writeCalls(b *strings.Builder, ps []api.Pipeline) {
+	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
+	for _, p := range ps {
+		for _, c := range p.Calls {
+			t.Add(p.Name+"/"+c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
+		}
+	}
+	writeTable(b, t)
+}

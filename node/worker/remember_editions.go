@@ -1,0 +1,111 @@
+package worker
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"time"
+
+	"weir/internal/base/answer"
+	"weir/stream"
+)
+
+const (
+	// filesLookEvery is how long after an edit of its files a program of mode each may still get the old answers.
+	filesLookEvery = 100 * time.Millisecond
+	// uselessEditionsMax is how often in a row a role's files may change before an answer is stored. Nobody edits so often.
+	uselessEditionsMax = 8
+)
+
+// edition is a role's files between two edits, with the answers that these have given.
+type edition struct {
+	answer.Decider
+	memory answer.Memory
+}
+
+// editions follows the edits of a role's files, so that no answer is stored under other files than it has come from. A process of
+// mode each reads them when it starts. So does one that stays: then an edit counts once a further process has answered, and all
+// older ones are replaced. Its methods may be called concurrently.
+type editions struct {
+	cfg   Remember
+	log   *slog.Logger
+	stays *resident // nil: each call reads the files anew
+
+	mu        sync.Mutex // It is held while the files are read, since no call may go on meanwhile.
+	open      answer.Opener
+	newest    *edition  // nil until the first line
+	looked    time.Time // The last look at the files began then,
+	processes uint64    // when so many processes had answered.
+	useless   int       // So many editions in a row have stored nothing,
+	changed   string    // the last one because of this file.
+}
+
+// begin takes the store for a start of the role.
+func (e *editions) begin(open answer.Opener) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.open, e.newest, e.useless = open, nil, 0
+}
+
+// current returns the edition for the next line.
+func (e *editions) current() (*edition, error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	switch {
+	case e.open == nil:
+		return nil, &stream.ConfigError{Err: errors.New("it has remember, and its node has no place for answers: add --data-dir")}
+	case e.useless >= uselessEditionsMax:
+		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no answer can be remembered: "+
+			"if the program writes that file, leave its name out of the role", e.changed)}
+	case e.newest == nil:
+		e.renewLocked()
+	default:
+		e.lookLocked(time.Now().Add(-filesLookEvery))
+	}
+	return e.newest, nil
+}
+
+// confirm reports whether a call that has just ended was answered by the files of an edition.
+func (e *editions) confirm(of *edition) bool {
+	ended := time.Now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if of != e.newest {
+		return false
+	}
+	e.lookLocked(ended)
+	if of == e.newest {
+		e.useless = 0
+	}
+	return of == e.newest
+}
+
+// lookLocked begins a new edition if the files have changed, unless it is known what they were like at a time.
+func (e *editions) lookLocked(at time.Time) {
+	if e.stays != nil {
+		processes := e.stays.answering.Load()
+		if processes == e.processes {
+			return
+		}
+		e.processes = processes
+	} else if e.looked.After(at) {
+		return
+	}
+	e.looked = time.Now()
+	if file := e.newest.Changed(); file != "" {
+		e.log.Warn("a file of the role has changed, so its lines are asked anew", "file", file)
+		e.useless++
+		e.changed = file
+		e.renewLocked()
+	}
+}
+
+func (e *editions) renewLocked() {
+	e.looked = time.Now()
+	decider := e.cfg.Decide()
+	e.newest = &edition{decider, e.open(decider.Digest, e.cfg.MaxAge)}
+	if e.stays != nil {
+		e.stays.edition.Add(1)
+	}
+}
