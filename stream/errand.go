@@ -97,6 +97,7 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 }
 
 // aside gives records to the handler as if they had come on a link, and returns their outputs. It fails unless all were handled.
+// Only a piece of the node's own block may have dead letters among its outputs.
 func (sh *sharer) aside(ctx context.Context, r *Receiver, records []wire.Record) ([]wire.Record, error) {
 	unacked := []*tree{{slab: &slab{owner: r}}}
 	b := sh.in.batchOf(records, slices.Repeat(unacked, len(records)), true) // A trailed batch keeps its outputs.
@@ -105,13 +106,14 @@ func (sh *sharer) aside(ctx context.Context, r *Receiver, records []wire.Record)
 	if err := cmp.Or(b.handle(ctx), context.Cause(ctx)); err != nil {
 		return nil, err
 	}
-	outputs, err := b.outputs()
+	outputs, err := b.outputs(ctx.Value(firstLineKey{}) != nil)
 	if err != nil {
 		return nil, err
 	}
 	units := b.units()
 	sh.in.mu.Lock()
 	defer sh.in.mu.Unlock()
+	sh.learn(b, int(b.Records[0].lines()))
 	sh.time(r, units, b.bytes, b.began, time.Since(b.began))
 	return outputs, nil
 }
@@ -140,25 +142,31 @@ func (b *Batch) inputs() []wire.Record {
 	return records
 }
 
-// outputs returns copies of what a batch has kept.
-func (b *Batch) outputs() (outputs []wire.Record, err error) {
+// outputs returns copies of what a batch has kept. Unless letters is set, it fails if these have a dead letter.
+func (b *Batch) outputs(letters bool) (outputs []wire.Record, err error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i, e := range b.emitters {
 		if e.has {
 			e.kept = append(e.kept, e.held)
 		}
-		if e.nack != nil || e.unrouted != nil || slices.ContainsFunc(e.kept, func(o Out) bool { return o.Port == PortDead }) {
+		dead := e.unrouted != nil || slices.ContainsFunc(e.kept, func(o Out) bool { return o.Port == PortDead })
+		if e.nack != nil || dead && !letters {
 			return nil, cmp.Or(e.nack, errAside)
 		}
-		for k, o := range e.kept {
-			outputs = append(outputs, wire.Record{
-				Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, Trail: e.notes[k],
-				Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
-			})
+		for k, o := range slices.Concat(e.kept, e.unrouted) {
+			outputs = append(outputs, carriedOutput(i, o, e.notes[k]))
 		}
 	}
 	return outputs, nil
+}
+
+// carriedOutput returns a copy of an output of record i, as it travels.
+func carriedOutput(i int, o Out, note trail) wire.Record {
+	return wire.Record{
+		Seq: uint64(i), Path: uint64(len(o.Port)), Attempt: 1, Trail: note,
+		Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: o.Header,
+	}
 }
 
 // replay emits an output that was made aside. No handler has the emitter.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -44,13 +43,20 @@ type task struct {
 	cancel      context.CancelCauseFunc // It stops the handler on this node.
 	changed     chan struct{}           // This flag says that a piece of a block has come back.
 	settled     chan struct{}           // It is set when the task is overtaken, and closed when its batch is settled.
+
+	ctx     context.Context // The pieces on this node run in it, and cancel ends it.
+	lends   bool            // Other nodes may help.
+	spreads bool            // It has lasted long enough for several processes.
+	running int             // So many pieces run on this node.
+	err     error           // The block has failed with it.
 }
 
 // piece is the work that one call of a handler does.
 type piece struct {
 	task      *task
 	body      []byte        // It has the piece's lines, and is unused unless the task is split.
-	records   int           // The piece has so many records. With Sharing.Lines, each line counts.
+	first     int           // This is the index of its first line in the block.
+	records   int           // The piece has so many records. In a block, and with Sharing.Lines, each line counts.
 	began     time.Time     // A node began the piece then.
 	loanEnds  time.Time     // Its loan is given up then.
 	workers   int           // So many nodes work on it.
@@ -59,23 +65,31 @@ type piece struct {
 	outputs   []wire.Record // The first node that finished it made these.
 }
 
-// handle calls the handler, in such a way that other nodes can help. Records that have failed, or may have killed a node, are not lent.
+// handle calls the handler, in such a way that other processes and nodes can help. Records that have failed are not lent, and those
+// that may have killed a node are not divided either.
 func (sh *sharer) handle(ctx context.Context, b *Batch) error {
 	in, first := sh.in, &b.Records[0]
+	if b.suspects || b.outlet == nil {
+		return b.handle(ctx)
+	}
 	b.timed = b.units()
-	block := b.Len() == 1 && b.timed > 1 && !in.cfg.once()
-	if !block && !in.cfg.Sharing.Speculate || first.Attempt > 1 || b.suspects || b.outlet == nil {
+	lines := b.timed
+	if in.cfg.Sharing.Blocks {
+		lines = int(first.lines())
+	} else if (b.Len() > 1 || lines == 1) && !in.cfg.Sharing.Speculate {
 		return b.handle(ctx)
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	t := &task{sharer: sh, batch: b, cancel: cancel}
+	t := &task{sharer: sh, batch: b, ctx: ctx, cancel: cancel}
 	in.mu.Lock()
-	t.split = block && b.timed > 2*sh.pieceLines
+	t.split = b.Len() == 1 && sh.splits(b, lines)
+	t.lends = first.Attempt == 1 && !(t.split && in.cfg.once())
 	whole := &piece{task: t, body: first.Body, records: b.timed, began: b.began}
 	t.pieces = []*piece{whole}
 	if t.split {
 		t.changed = make(chan struct{}, 1)
+		whole.records = lines
 	} else {
 		whole.workers = 1
 	}
@@ -89,8 +103,12 @@ func (sh *sharer) handle(ctx context.Context, b *Batch) error {
 	} else {
 		err = b.handle(ctx)
 	}
+	handled := !t.split && err == nil && b.handledAll()
 	in.mu.Lock()
 	t.end()
+	if handled {
+		sh.learn(b, lines)
+	}
 	in.mu.Unlock()
 	switch {
 	case t.settled != nil:
@@ -113,40 +131,18 @@ func (b *Batch) units() (n int) {
 	return n
 }
 
-// work handles the pieces of a block that no other node has, until all are done.
-func (t *task) work(ctx context.Context) error {
-	in := t.sharer.in
-	for ctx.Err() == nil {
-		in.mu.Lock()
-		p := t.begin(t.waiting(math.MaxInt), t.sharer.pieceLines)
-		complete := t.complete()
-		size := t.outputBytes
-		in.mu.Unlock()
-		switch {
-		case size > answersMax:
-			return fmt.Errorf("the answers to a block have more than %d bytes", answersMax)
-		case complete:
-			return nil
-		case p == nil:
-			_ = wait.For(ctx, t.changed)
-			continue
-		}
-		outputs, err := t.sharer.aside(ctx, t.batch.link, p.inputs())
-		if poison, ok := errors.AsType[*poisonError](err); ok {
-			err = poison.error // It is not about the whole block. The next attempt finds the line.
-		}
-		if err != nil {
-			return err
-		}
-		in.mu.Lock()
-		p.finish(outputs)
-		in.mu.Unlock()
-	}
-	return context.Cause(ctx)
+// handledAll reports whether the handler has nacked no record of the batch.
+func (b *Batch) handledAll() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !slices.ContainsFunc(b.emitters[:b.Len()], func(e *emitter) bool { return e.nack != nil })
 }
 
 // waiting returns the index of the first piece that no node has, and that was lent fewer than limit times, or -1.
 func (t *task) waiting(limit int) int {
+	if t.err != nil {
+		return -1
+	}
 	return slices.IndexFunc(t.pieces, func(p *piece) bool { return !p.done && p.workers == 0 && p.timesLent < limit })
 }
 
@@ -158,6 +154,7 @@ func (t *task) begin(i, lines int) *piece {
 	p := t.pieces[i]
 	if lines = max(lines, 1); lines < p.records {
 		rest := *p
+		rest.first += lines
 		rest.records -= lines
 		for range lines {
 			_, rest.body, _ = bytes.Cut(rest.body, newline)
@@ -190,6 +187,7 @@ func (t *task) overdue(each time.Duration, now time.Time) *piece {
 // offers returns the sort of work that the task has for other nodes, or 0.
 func (t *task) offers(now time.Time) uint64 {
 	switch {
+	case !t.lends:
 	case t.waiting(lentMax) >= 0:
 		return offersLines
 	case t.overdue(0, now) != nil:
@@ -218,6 +216,19 @@ func (p *piece) finish(outputs []wire.Record) {
 	for i := range outputs {
 		p.task.outputBytes += len(outputs[i].Body)
 	}
+	if p.task.split && p.task.outputBytes > answersMax {
+		p.task.fail(p.task.sharer.tooBulky())
+	}
+}
+
+// tooBulky returns the error of a block whose answers are too many to hold. A program that starts for each block gets it again, whole.
+func (sh *sharer) tooBulky() error {
+	err := fmt.Errorf("the answers to a block have more than %d bytes", answersMax)
+	if !sh.in.cfg.Sharing.Blocks {
+		return err
+	}
+	sh.bulky = true
+	return Retry(0, err)
 }
 
 // lend answers a ShareBorrow. A helper gets a quarter of the remaining lines at most, since others may come.
@@ -244,7 +255,9 @@ func (sh *sharer) lend(r *Receiver, m wire.Share) {
 func (sh *sharer) lendable(r *Receiver, m wire.Share) *piece {
 	for _, t := range sh.tasks {
 		switch i := t.waiting(lentMax); {
-		case t.batch.link != r:
+		case t.batch.link != r || !t.lends:
+		case i >= 0 && sh.in.cfg.Sharing.Blocks:
+			return t.begin(i, sh.sizer.Lines(t.pieces[i].records, 2*sh.width()))
 		case i >= 0 && m.Mean == 0:
 			return t.begin(i, 1)
 		case i >= 0:
@@ -388,7 +401,11 @@ func (t *task) emit(ctx context.Context, b *Batch) error {
 			}
 		}
 	}
-	for body := range linecut.Records(answers, b.outlet.cfg.RecordMax) {
+	cut := linecut.Records
+	if b.in.cfg.Sharing.Blocks {
+		cut = linecut.Full
+	}
+	for body := range cut(answers, b.outlet.cfg.RecordMax) {
 		if err := b.To(0).Emit(ctx, Out{Body: body, Key: b.Records[0].Key, Header: b.Records[0].Header}); err != nil {
 			return err
 		}

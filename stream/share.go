@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"weir/internal/base/portion"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
@@ -31,10 +32,12 @@ const (
 	offersBegun             // work that may be repeated
 )
 
-// Sharing says what other nodes of a role may do with records that a handler has taken.
+// Sharing says what other processes and nodes of a role may do with records that a handler has taken.
 type Sharing struct {
-	// Lines says that the handler answers each line of a block with one line, so other nodes may answer some of them.
+	// Lines says that the handler answers each line of a block with one line, so others may answer some of them.
 	Lines bool
+	// Blocks says that the handler starts a program for each block, which treats each line alone. So others may take some of the lines.
+	Blocks bool
 	// Speculate lets an idle node repeat work that takes long. Only the first result goes downstream.
 	Speculate bool
 }
@@ -57,6 +60,10 @@ type sharer struct {
 	loans      int // So many pieces of these tasks are at other nodes.
 	errands    int // So many loans of other nodes are worked on here.
 	pieceLines int // The handler answers so many lines in pieceTarget.
+	running    int // So many pieces of the tasks run on this node.
+
+	sizer portion.Sizer // It takes the place of pieceLines with Sharing.Blocks.
+	bulky bool          // The outputs of a block were too large to hold, so no more blocks are divided.
 
 	handled  [2]uint64 // This is pool.handled at the last two looks, the older first.
 	hungry   bool      // The feeder was so at the last look.
@@ -134,11 +141,14 @@ func (sh *sharer) sated() bool {
 // taken notes that a handler loop has taken a batch.
 func (sh *sharer) taken(b *Batch, now time.Time) {
 	b.link = nil
-	if !sh.on || b.keyed {
+	if !sh.on && !sh.divides() || b.keyed {
 		return
 	}
 	b.link, _ = b.trees[0].link()
 	b.timed = b.Len()
+	if !sh.on {
+		return
+	}
 	if sh.began.IsZero() {
 		sh.began = now
 	}
@@ -253,6 +263,9 @@ func (sh *sharer) finished(b *Batch, handled int, took time.Duration) {
 func (sh *sharer) time(r *Receiver, records, bytes int, began time.Time, took time.Duration) {
 	each := took / time.Duration(records)
 	sh.pieceLines = min(int(pieceTarget/max(each, 1)), max(sh.pieceLines, 4*records))
+	if !sh.on {
+		return
+	}
 	t := &r.share.timing
 	if t.records == 0 || each < t.least {
 		t.least = each
@@ -269,13 +282,16 @@ func (sh *sharer) time(r *Receiver, records, bytes int, began time.Time, took ti
 	}
 }
 
-// answer tells the links that wait for it that the role is idle. returned says that a handler has just returned.
+// answer tells the links that wait for it that the role is idle. returned says that a handler has just returned, so a piece may begin.
 func (sh *sharer) answer(returned bool) {
+	if returned && len(sh.tasks) > 0 {
+		sh.dispatch()
+	}
 	if !sh.owed {
 		return
 	}
 	in := sh.in
-	free := sh.width() - (in.pool.loops - in.pool.idle) - in.pool.stuck - sh.errands
+	free := min(sh.free(), sh.width()-(in.pool.loops-in.pool.idle)-in.pool.stuck-sh.errands)
 	if sh.hungry && in.pool.busy > 3*sh.width() && in.pool.busy < in.cfg.Capacity { // Its processes work on many records at once.
 		free = 1
 	}

@@ -2,7 +2,9 @@ package plan
 
 import (
 	"cmp"
+	"slices"
 
+	"weir/internal/base/shell"
 	"weir/internal/connector/text"
 	"weir/stream"
 	"weir/topology"
@@ -42,6 +44,18 @@ func (p *Plan) blocks(name string) (workers, blockMax int) {
 		workers = 0
 	}
 	return workers, blockMax
+}
+
+// dividesBlocks reports whether a program of mode each may get the lines of a block in several runs. Any other record of several lines
+// is one thing, such as a request. Known filters are cheap, and what a tool such as sort or wc prints would depend on timing.
+func (p *Plan) dividesBlocks(name string) bool {
+	r := p.of(name)
+	if r.Mode != topology.KindEach || r.Document != nil || !slices.Equal(p.gets(name), []string{Blocks}) {
+		return false
+	}
+	commands := shell.Commands(r.Exec, r.Sh)
+	across := slices.ContainsFunc(commands, func(c shell.Command) bool { return c.Across && !c.Doubt })
+	return !across && slices.ContainsFunc(commands, func(c shell.Command) bool { return c.Scope != shell.Each })
 }
 
 // largeBlocks returns the BlockMax of a worker.Config.

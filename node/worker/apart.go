@@ -42,7 +42,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 	}
 	b := bisection{p: l.program, r: r, em: em, out: new(output)}
 	answers := lone{errKeeper: l.keepErrs()}
-	for text, n := r.Body, 1; text != nil; n++ {
+	for text, n := r.Body, stream.FirstLine(ctx); text != nil; n++ {
 		one := *r
 		one.Body, text = cutLines(text, 1)
 		if err := stream.Pace(ctx, 1); err != nil {

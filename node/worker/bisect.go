@@ -58,7 +58,7 @@ type bisection struct {
 // are no more processes to run.
 func (b *bisection) run(ctx context.Context, why error, lines int, free func()) error {
 	*b.said = errLines{max: b.said.max} // all that is said of each line is said again
-	err := b.halve(ctx, b.r.Body, 1, lines, b.p.deadline)
+	err := b.halve(ctx, b.r.Body, stream.FirstLine(ctx), lines, b.p.deadline)
 	free()
 	nothing := err == nil && !b.passed && b.fails > 0
 	if b.passed || nothing {
@@ -79,7 +79,7 @@ func (b *bisection) giveUp(ctx context.Context, why error) error {
 		return why
 	}
 	b.dead = nil
-	for text, line := append(slices.Clip(b.r.Body), '\n'), 1; len(text) > 0; {
+	for text, line := append(slices.Clip(b.r.Body), '\n'), stream.FirstLine(ctx); len(text) > 0; {
 		var head []byte
 		if head, text = b.p.cutRecord(text); head == nil {
 			return why
@@ -153,7 +153,7 @@ func (b *bisection) try(ctx context.Context, part []byte, line, lines int, deadl
 	switch {
 	case err == nil:
 		b.passed = true
-		return b.keep(ctx)
+		return b.fill(ctx)
 	case !b.p.final(ctx, err, b.r.Attempt):
 		return err
 	}
@@ -184,6 +184,25 @@ func (b *bisection) keep(ctx context.Context) error {
 	b.text = append(b.text, printed...)
 	if printed[len(printed)-1] != '\n' {
 		b.text = append(b.text, '\n')
+	}
+	return nil
+}
+
+// fill is keep for a part of any size. It hands on only full records, so these do not depend on where the parts end.
+func (b *bisection) fill(ctx context.Context) error {
+	b.text = append(b.text, b.out.buf...)
+	if len(b.text) > 0 && !bytes.HasSuffix(b.text, newline) {
+		b.text = append(b.text, '\n')
+	}
+	for len(b.text) > b.p.outputMax {
+		head, rest := b.p.cutRecord(b.text)
+		if head == nil {
+			return b.p.tooMuch()
+		}
+		if err := b.em.Emit(ctx, stream.Out{Body: head, Key: b.r.Key, Header: b.r.Header}); err != nil {
+			return err
+		}
+		b.text = append(b.text[:0], rest...)
 	}
 	return nil
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/portion"
 	"weir/internal/base/wait"
 	"weir/internal/chain"
 	"weir/internal/connector/text"
@@ -39,6 +40,10 @@ type localRun struct {
 	resume   atomic.Pointer[time.Time] // No new block begins before this, since a command has exited 75.
 	warned   sync.Once                 // of that
 
+	sizing sync.Mutex
+	sizer  portion.Sizer // It is used with Config.Divides.
+	ended  chan struct{} // a flag: an attempt has ended
+
 	writing sync.Mutex
 	writer  *writer
 }
@@ -50,6 +55,10 @@ func (l *localRun) run(ctx context.Context) {
 	defer blocks.Wait()
 	cutter := text.NewSizedCutter(l.cutter)
 	l.cut = func(ctx context.Context) ([]byte, error) { return cutter.Next(ctx, l.blockSize(), l.buffer) }
+	if l.cfg.Divides && l.cfg.Procs > 1 {
+		l.portion = l.portionOf
+	}
+	var began time.Time
 	for {
 		r := stream.Record{ID: stream.ID{Seq: l.seq}, Attempt: 1}
 		var err error
@@ -62,7 +71,33 @@ func (l *localRun) run(ctx context.Context) {
 		if !l.enter(ctx) {
 			return
 		}
+		if r.ID.Seq == 0 {
+			began = time.Now()
+		}
 		blocks.Go(func() { l.work(ctx, r) })
+		if l.first != nil {
+			l.awaitMeasure(ctx, began)
+		}
+	}
+}
+
+// portionOf returns how many of a block's remaining lines the commands get next.
+func (l *localRun) portionOf(left int) int {
+	l.sizing.Lock()
+	defer l.sizing.Unlock()
+	return l.sizer.Lines(left, l.cfg.Procs)
+}
+
+// awaitMeasure waits until a process is free, so that the next portion is sized by the newest times. Shortly after the first block began
+// it waits for all processes, since a cheap program needs no others for its first lines.
+func (l *localRun) awaitMeasure(ctx context.Context, began time.Time) {
+	early, cancel := context.WithDeadline(ctx, began.Add(portion.SpreadAfter))
+	defer cancel()
+	for len(l.slots) > 0 && early.Err() == nil {
+		_ = wait.For(early, l.ended)
+	}
+	for len(l.slots) == cap(l.slots) && ctx.Err() == nil {
+		_ = wait.For(ctx, l.ended)
 	}
 }
 
@@ -108,7 +143,13 @@ func (l *localRun) work(ctx context.Context, r stream.Record) {
 	for {
 		began := time.Now()
 		err := l.handler.Block(ctx, r, toWriter{l, r.ID})
+		if err == nil && l.cfg.Divides {
+			l.sizing.Lock()
+			l.sizer.Learn(int(stream.Lines(r.Body[:len(r.Body)-1])), time.Since(began))
+			l.sizing.Unlock()
+		}
 		<-l.slots
+		wait.Raise(l.ended)
 		if err == nil || ctx.Err() != nil {
 			if !l.cfg.Spans { // Else the block is kept until its output is written.
 				l.recycle(r.Body)

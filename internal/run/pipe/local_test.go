@@ -2,6 +2,7 @@ package pipe
 
 import (
 	"bytes"
+	"errors"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -56,5 +57,24 @@ func TestBlocksFollowTheCostOfAStart(t *testing.T) {
 		if got := l.blockSize(); got != c.want {
 			t.Errorf("after %d bytes in %v: %d, want %d", c.bytes, c.took, got, c.want)
 		}
+	}
+}
+
+func TestSlowLinesUseAllProcesses(t *testing.T) {
+	var running atomic.Int32
+	all := make(chan struct{})
+	got, err := through(t, Config{Divides: true}, numbers(1, 20)+"no newline", func(in []byte) ([]byte, error) {
+		if running.Add(1) == 3 {
+			close(all)
+		}
+		select {
+		case <-all:
+			return in, nil
+		case <-time.After(10 * time.Second):
+			return nil, errors.New("the other processes have no lines")
+		}
+	})
+	if err != nil || got != numbers(1, 20)+"no newline" {
+		t.Errorf("got %q, %v", got, err)
 	}
 }

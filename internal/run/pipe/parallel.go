@@ -26,6 +26,7 @@ type Config struct {
 	Unordered bool         // the outputs of blocks may change places
 	Binary    bool         // the commands take blocks of binary input too
 	Pure      bool         // as of a Step
+	Divides   bool         // the first command is unknown, so its lines may be slow
 	RecordMax int          // bytes of a line that goes into a block
 	Memory    int64        // bytes of records in flight; half as much output may wait for its turn before it goes to a file
 	Log       *slog.Logger
@@ -86,15 +87,18 @@ type segment struct {
 	cutter *tap.Cutter
 	spread *tap.Spread // nil: there is no cluster
 	spill  *spill
-	first  []byte        // the first block, until the tap has given it
+	first  []byte        // lines that are cut and that the tap has not given, at first a whole block
 	line   int64         // how many lines the tap has given
 	seq    uint64        // of the next block
 	freed  chan struct{} // a flag: the sink is done with a block
 	end    func(error)   // stops the run; the first call says what run returns
 	passed int64         // bytes that the sink has written of the block whose turn it is
 
-	cut   func(context.Context) ([]byte, error) // returns the next block of the cutter
-	spare chan []byte                           // has the buffers of blocks that are done with; nil with a cluster
+	firstLines int // of first, if divide has left it; else 0
+
+	cut     func(context.Context) ([]byte, error) // returns the next block of the cutter
+	portion func(lines int) int                   // says how many lines of a block go on together; nil: all
+	spare   chan []byte                           // has the buffers of blocks that are done with; nil with a cluster
 
 	mu     sync.Mutex
 	blocks map[uint64]span // the blocks that the tap has given and the sink is not done with
@@ -135,7 +139,7 @@ func (s *segment) run(ctx context.Context, in, out *os.File) error {
 func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
 	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
 	s.spare = make(chan []byte, s.cfg.Procs+1) // So many blocks may end at once.
-	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs)}
+	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs), ended: make(chan struct{}, 1)}
 	l.run(ctx)
 }
 
@@ -146,6 +150,9 @@ func (s *segment) rest(ctx context.Context, out *os.File) error {
 			if _, err := out.Write(s.blocks[seq].body); err != nil {
 				return err
 			}
+		}
+		if _, err := out.Write(s.first); err != nil {
+			return err
 		}
 		return s.cutter.Rest(ctx, out)
 	}}}, s.cfg.Commands)
@@ -179,6 +186,9 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 		}
 		return stream.Out{}, nil, io.EOF
 	}
+	if s.portion != nil {
+		block = s.divide(block)
+	}
 	lines, most := int64(bytes.Count(block, []byte{'\n'})), blocksMax
 	if block[len(block)-1] != '\n' {
 		if lines++; s.cfg.Unordered {
@@ -197,6 +207,23 @@ func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error)
 	s.mu.Unlock()
 	s.seq, s.line = s.seq+1, s.line+lines
 	return stream.Out{Body: block}, nil, s.await(ctx, most)
+}
+
+// divide returns the first portion of a block, and keeps the other lines for the next call of Next.
+func (s *segment) divide(block []byte) []byte {
+	if s.firstLines == 0 {
+		s.firstLines = int(stream.Lines(block[:len(block)-1]))
+	}
+	lines := s.portion(s.firstLines)
+	s.firstLines -= lines
+	if s.firstLines == 0 {
+		return block
+	}
+	s.first = block
+	for range lines {
+		_, s.first, _ = bytes.Cut(s.first, []byte{'\n'})
+	}
+	return bytes.Clone(block[:len(block)-len(s.first)]) // The buffer of a block may be used again when the block has ended.
 }
 
 // await returns when at most so many blocks are open, and these fit into the memory.

@@ -108,6 +108,7 @@ var quiet = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--silent)(
 // or one for each CPU if that is 0. The files that match the patterns are sent there.
 func (p Part) Step(cfg Config, at *run.Cluster, nodeProcs int, patterns []string) (chain.Step, error) {
 	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.json()
+	cfg.Divides = p.Stages[0].Scope == shell.Unknown
 	work := chain.Work{Spans: cfg.Spans, Procs: nodeProcs}
 	for _, st := range p.Stages {
 		work.Commands = append(work.Commands, chain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
