@@ -57,7 +57,7 @@ func (rr *roleRun) finished() (n uint64) {
 func (rr *roleRun) done() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
-	return rr.listed && !slices.ContainsFunc(rr.partitions, func(p *partition) bool { return !p.done })
+	return rr.listed && !slices.ContainsFunc(rr.partitions, func(p *partition) bool { return !p.done || rr.more(p.name) })
 }
 
 // over reports whether this node reads nothing more, and all that it read is acked.

@@ -71,6 +71,7 @@ type instance struct {
 	mu     sync.Mutex
 	writes uint64
 	ended  bool
+	unseen bool                     // Records have taken the end back, and no reader has been opened since.
 	due    bool                     // Something has happened since the last Advance began.
 	marks  map[uint64]wire.LowWater // since then, by source
 	note   []byte

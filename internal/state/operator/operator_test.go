@@ -236,3 +236,19 @@ func FuzzOut(f *testing.F) {
 		}
 	})
 }
+
+// A window has no output for such a record until the next end. So only Holds can tell the node to wait for that end.
+func TestRecordAfterTheEndIsOpenInput(t *testing.T) {
+	inRig(t, func(r *rig) {
+		r.tap.End()
+		r.expect(r.open(nil), "", io.EOF)
+		r.put("bad")
+		if open, cut := r.tap.Holds(); !open || cut {
+			r.Errorf("after the end the tap holds open input: %v, output: %v; want only the first", open, cut)
+		}
+		r.open(nil)
+		if open, _ := r.tap.Holds(); open {
+			r.Error("the input is still open when a reader waits for the next end")
+		}
+	})
+}

@@ -115,6 +115,8 @@ func (s *sink) written() {
 	s.writes++
 	if s.ended {
 		s.ended = false
+		s.unseen = true
+		s.outbox.setComplete(false)
 		wait.Raise(s.late)
 	}
 	s.setDueLocked()

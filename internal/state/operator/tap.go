@@ -21,6 +21,7 @@ func (t *tap) Open(_ context.Context, _ string, at stream.Position) (stream.Read
 		return nil, ErrDamaged
 	}
 	t.outbox.setAcked(n)
+	t.Cut()
 	return &reader{instance: t.instance, next: n, at: append(make([]byte, 8), StampOf(at)...)}, nil
 }
 
@@ -35,6 +36,7 @@ func (t *tap) Ending() func() {
 		defer t.mu.Unlock()
 		if !t.ended && t.writes == writes {
 			t.ended = true
+			t.unseen = false
 			t.setDueLocked()
 		}
 	}
@@ -43,13 +45,22 @@ func (t *tap) Ending() func() {
 func (t *tap) Late() <-chan struct{} { return t.late }
 func (t *tap) Kept() bool            { return t.cfg.Kept() }
 
-// Periodic is true, so that a node that leaves reads the outbox to its end. There is no period to cut.
+// Periodic is true, so that a node that leaves reads the outbox to its end.
 func (t *tap) Periodic() bool { return true }
-func (t *tap) Cut()           {}
 
+// Cut has no period to end, so it only makes Holds forget the open input.
+func (t *tap) Cut() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.unseen = false
+}
+
+// Holds calls records after the end open input, even without output. A window emits their rows only at the next end.
 func (t *tap) Holds() (open, cut bool) {
 	_, cut = t.outbox.backlog()
-	return false, cut
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.unseen, cut
 }
 
 // Waits returns nothing, since no input waits for a program.
