@@ -106,7 +106,9 @@ func Ship(f *pipefile.File) error {
 		}
 		f.Pipeline.Roles[i].Spec = text
 	}
-	return f.Pipeline.Validate()
+	first := f.Pipeline
+	first.Name = topology.FirstPass(first.Name) // The name of a later pass is valid only with an owner, which it gets later.
+	return first.Validate()
 }
 
 // Adopt returns the plan with a role that behaves as the cluster's pipeline says: see pipefile.File.Adopt. It returns p itself if the
