@@ -38,6 +38,7 @@ type (
 
 // Its constants.
 const (
+	AnswersName    = state.AnswersName
 	CheckpointsMax = state.CheckpointsMax
 	ErrBusy        = state.ErrBusy
 	JobAccepted    = state.JobAccepted
@@ -52,6 +53,7 @@ const (
 	NoRoom         = state.NoRoom
 	RulesKnown     = state.RulesKnown
 	RulesNow       = state.RulesNow
+	RulesQueue     = state.RulesQueue
 	ShardBind      = state.ShardBind
 	ShardCopied    = state.ShardCopied
 	ShardCopy      = state.ShardCopy
@@ -76,6 +78,7 @@ var (
 	Fail        = state.Fail
 	GiveUp      = state.GiveUp
 	Grant       = state.Grant
+	KeepAnswers = state.KeepAnswers
 	Offer       = state.Offer
 	Open        = state.Open
 	Pause       = state.Pause

@@ -57,6 +57,8 @@ type Config struct {
 
 	// Caller is set by weir run --join --data-dir, in the place of DataDir. Other programs leave it out.
 	Caller caller.Dir
+	// AnswersDir is for weir's own verbs: it keeps the answers of one run's slow roles. Several nodes of a machine may share it.
+	AnswersDir string
 
 	// SecretFile is the file that Secret was read from. A rotation writes the new secret to it if it is writable, and to DataDir.
 	SecretFile string

@@ -39,6 +39,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/answers"
 	"weir/internal/base/wait"
 	"weir/internal/jobs/processor"
 	"weir/internal/state/host"
@@ -75,6 +76,7 @@ type Node struct {
 	consensus *consensus.Consensus
 	peers     *peers.Peers
 	stores    *host.Host
+	answers   *answers.Service
 	runner    *runner.Runner
 	letters   *letters.Letters
 	shipping  *shipping
@@ -195,8 +197,9 @@ func (n *Node) wire() error {
 	n.peers = peers.New(peers.Config{Self: n.self.ID, Mux: n.mux, AddrOf: n.addrOf, State: n.consensus.State, Log: n.log})
 	n.shipping = newShipping(n)
 	n.stores = n.newStores()
+	n.answers = n.newAnswers()
 	n.runner = runner.New(n.withCommands(runner.Config{
-		Process: n.process, Stores: n.stores, AskLoads: n.askLoads,
+		Process: n.process, Stores: n.stores, Answers: n.answers, AskLoads: n.askLoads,
 		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
 		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) },
@@ -329,6 +332,9 @@ func (n *Node) Run(ctx context.Context) (err error) {
 			stopNetwork() // the log would take a leave for the other node's
 		}
 	}
+	if carrier.Err() == nil { // the node was not killed
+		n.answers.Linger(work)
+	}
 	n.listens.Store(false) // the API removes its socket as it ends; another node may make one there
 	stopWork()
 	err = errors.Join(rooms.Wait(), stopStores())
@@ -348,6 +354,7 @@ func (n *Node) rests() bool { return n.rest.look(time.Now(), !n.budget.Empty()) 
 
 // startRooms starts all that runs until work is done, except the roles and the API. first is the State that the node has started with.
 func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *consensus.State) {
+	rooms.Go(func() error { return ended("answers", n.answers.Run(work)) })
 	rooms.Go(func() error { return ended("gossip", n.gossip.Run(work)) })
 	rooms.Go(func() error { return ended("orchestrator", n.orchestrator.Run(work)) })
 	rooms.Go(func() error { return ended("announce", n.announce(work)) })

@@ -69,9 +69,9 @@ func (n *Node) runsOlder(id topology.NodeID) bool {
 	return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Version == "0.1.0" })
 }
 
-// upgraded reports whether the roster, the voters and all living members know the newest rules.
+// upgraded reports whether the roster, the voters and all living members know the rules of release 0.4.0.
 func (n *Node) upgraded(s *consensus.State, skipUnseen bool) bool {
-	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, n.gossip.Members(), skipUnseen)
+	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
 // firstFinder returns a function that finds the nodes of a roster that answer and run the first release.
@@ -109,7 +109,7 @@ func (n *Node) awaitRelease(ctx context.Context, p topology.Pipeline) error {
 			since = time.Now()
 		case err == nil || exists:
 			return nil
-		case !orchestrator.AllKnow(consensus.RulesKnown, s, members, true) && time.Since(since) > releaseWait:
+		case !orchestrator.AllKnow(consensus.RulesQueue, s, members, true) && time.Since(since) > releaseWait:
 			return &stream.ConfigError{Err: err}
 		}
 		if err := wait.Sleep(ctx, gossipLook); err != nil {

@@ -29,7 +29,7 @@ type Ejection struct {
 	Withdrawn bool `json:"withdrawn,omitempty"`
 }
 
-// Eject ejects a node from a role, if State.MayEject allows it. It raises the rules, so all nodes must know RulesKnown.
+// Eject ejects a node from a role, if State.MayEject allows it. It raises the rules, so all nodes must know RulesQueue.
 func Eject(pipeline, role string, n topology.Node) Command {
 	return Command{Version: commandVersion, Kind: kindEject, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}}
 }

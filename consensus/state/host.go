@@ -20,7 +20,7 @@ type Host struct {
 }
 
 // Offer makes a node a Host, unless the role is Spooled or the roster lacks this boot of the node. The first offer makes the role's
-// shards. It raises the rules, so all nodes must know RulesKnown.
+// shards. It raises the rules, so all nodes must know RulesQueue.
 func Offer(pipeline, role string, n topology.Node, leaving bool) Command {
 	return Command{
 		Version: commandVersion, Kind: kindOffer, Name: pipeline, Role: role, Nodes: []topology.Node{{ID: n.ID, Boot: n.Boot}}, Left: leaving,
@@ -55,7 +55,7 @@ func (p Pipeline) Obsolete(sh Shard) bool {
 
 // HandsOver reports whether a node has a replica that another node can take from it. A node that drains waits for that.
 func (s *State) HandsOver(id topology.NodeID) bool {
-	for _, p := range s.Pipelines {
+	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			if sh.Owner.Node != id && sh.Backup.Node != id || p.Failed != nil || p.Obsolete(sh) {
 				continue
@@ -70,7 +70,7 @@ func (s *State) HandsOver(id topology.NodeID) bool {
 
 // offer carries out Offer.
 func (s *State) offer(c Command) error {
-	p := s.editPipeline(c.Name)
+	p := s.editSharded(c.Name)
 	for _, n := range c.Nodes {
 		if known, in := s.Node(n.ID); p != nil && in && known.Boot == n.Boot {
 			p.addHost(Host{c.Role, n.ID, n.Boot, c.Left}, s.Index)

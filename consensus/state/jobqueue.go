@@ -13,7 +13,7 @@ import (
 //	Enqueue ──> scheduled ──> ready ──> Open ──> Ended
 //	                 Release: it is due │ Jobs.Window has room
 //
-// Each of these commands raises the rules, so all nodes must know RulesKnown.
+// Each of these commands raises the rules, so all nodes must know RulesQueue.
 
 const (
 	// rulesQueue is the first version of the rules that has backlogs and schedules.

@@ -18,7 +18,9 @@ const (
 	RulesNow = 1
 	// RulesKnown is the newest version that this program knows. A cluster takes it only when it needs it, so that older programs can
 	// join until then.
-	RulesKnown = rulesQueue
+	RulesKnown = rulesAnswers
+	// RulesQueue is the version that shards, ejections, backlogs and schedules need.
+	RulesQueue = rulesQueue
 )
 
 // Raise makes the cluster use a newer version of the rules. All nodes must know that version: an older program stops at this entry.

@@ -275,7 +275,7 @@ func (p Pipeline) runsUnder(next topology.Schedule) Runs {
 	return p.Runs
 }
 
-// Schedules reports whether a command is about a schedule. It raises the rules then, so all nodes must know RulesKnown.
+// Schedules reports whether a command is about a schedule. It raises the rules then, so all nodes must know RulesQueue.
 func (c Command) Schedules() bool {
 	return c.Run != nil || c.Pipeline != nil && c.Pipeline.Schedule.Cron != ""
 }

@@ -177,7 +177,7 @@ func (sh Shard) after(c ShardChange) Shard {
 
 // regroup carries out Regroup.
 func (s *State) regroup(cmd Command) {
-	p := s.editPipeline(cmd.Name)
+	p := s.editSharded(cmd.Name)
 	if p == nil {
 		return
 	}
@@ -191,6 +191,9 @@ func (s *State) regroup(cmd Command) {
 		sh := old.after(c)
 		if sh == old {
 			continue
+		}
+		if sh.Lost && p == s.Answers { // The roles ask again.
+			sh = Shard{Role: sh.Role, Born: s.Index}
 		}
 		sh.Epoch = s.Index
 		if sh.Owner.Node != old.Owner.Node {

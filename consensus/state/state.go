@@ -50,6 +50,9 @@ type State struct {
 	Roster    []topology.Node   `json:"roster"`    // sorted by id
 	Voters    []topology.NodeID `json:"voters"`    // sorted
 
+	// Answers has the shard of the remembered answers. It is nil until a role needs it.
+	Answers *Pipeline `json:"answers,omitempty"`
+
 	// Processors are those that have registered, sorted by name and ID.
 	Processors []Processor `json:"processors,omitempty"`
 
@@ -181,6 +184,7 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 		n.setHomes()
 		n.pruneEjections()
 		n.pruneShards()
+		n.hostAnswers()
 		n.setKeepers()
 	}
 	return &n, refused, nil
@@ -223,6 +227,8 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		s.reinstate(c)
 	case kindOffer:
 		err = s.offer(c)
+	case kindKeepAnswers:
+		err = s.keepAnswers()
 	case kindRegroup:
 		s.regroup(c)
 		s.checkpoint(e.Checkpoints)

@@ -14,7 +14,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/consensus"
+	"weir/internal/state/host"
 	"weir/topology"
 )
 
@@ -27,29 +27,34 @@ type Config struct {
 	// it serves the others. Without OfRun it has only journals.
 	OfRun  bool
 	NoSync bool
-	State  func() *consensus.State
+	Ledger host.Ledger
+	Stores *host.Host
 	// Dial opens a stream to the Serve of a node, which may be this one.
 	Dial func(context.Context, topology.NodeID) (net.Conn, error)
 	// Beat blocks while a node answers, and breaks its streams when it has died.
 	Beat func(context.Context, topology.NodeID) error
 	// Older reports whether a node runs a release without this package.
 	Older func(topology.NodeID) bool
-	Log   *slog.Logger
+	// Upgraded reports whether all nodes are known to have consensus.RulesKnown.
+	Upgraded func() bool
+	Log      *slog.Logger
 }
 
 // Service is a node's access to the stored answers of its cluster. Its methods may be called concurrently.
 type Service struct {
 	cfg     Config
 	dir     *directory
+	shard   *shard
 	sources atomic.Pointer[sources]
 	adding  atomic.Int64 // It counts the bytes of the pieces that are on their way.
 
 	life context.Context // It ends with Run. Its cause may be the failure of the store.
 	end  context.CancelCauseFunc
 
-	mu    sync.Mutex
-	links map[place]*link
-	group sync.WaitGroup // It is added to only under mu, and while life lasts.
+	mu     sync.Mutex
+	links  map[place]*link
+	warned time.Time      // The log was last told then that calls wait.
+	group  sync.WaitGroup // It is added to only under mu, and while life lasts.
 }
 
 // New makes a service. It touches no file before an answer is needed.
@@ -57,17 +62,21 @@ func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, links: make(map[place]*link)}
 	s.life, s.end = context.WithCancelCause(context.Background())
 	s.dir = &directory{service: s}
+	s.shard = &shard{service: s, wanted: make(chan struct{}, 1)}
 	return s
 }
 
 // Run returns when ctx is done, or when the remembered answers in Config.Dir cannot be used. Roles must end before ctx does.
 func (s *Service) Run(ctx context.Context) error {
-	var err error
-	select {
-	case <-ctx.Done():
-	case <-s.life.Done():
-		err = context.Cause(s.life)
+	for ctx.Err() == nil && s.life.Err() == nil {
+		select {
+		case <-s.shard.wanted:
+			s.shard.propose(ctx)
+		case <-ctx.Done():
+		case <-s.life.Done():
+		}
 	}
+	err := context.Cause(s.life)
 	s.mu.Lock()
 	s.end(nil)
 	s.mu.Unlock()

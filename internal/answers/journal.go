@@ -12,7 +12,6 @@ import (
 	"weir/internal/base/varint"
 	"weir/internal/base/wait"
 	"weir/internal/state/store"
-	"weir/topology"
 )
 
 const (
@@ -49,7 +48,7 @@ func (s *Service) Journal(pipeline, role string, digest [16]byte) answer.Journal
 	scope := s.scope(pipeline)
 	kept := s.cfg.OfRun || s.runStore(pipeline, false).node != ""
 	if scope != "" {
-		kept = slices.ContainsFunc(s.cfg.State().Roster, func(n topology.Node) bool { return n.Disk })
+		kept = slices.ContainsFunc(s.cfg.Ledger.State().Roster, hasDisk)
 	}
 	if !kept {
 		return nil

@@ -171,6 +171,13 @@ func (k *keeper) release(owner *session, key string) {
 	}
 }
 
+// holding reports whether some answer is being made or stored.
+func (k *keeper) holding() bool {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	return len(k.holds) > 0
+}
+
 // leave ends the holds of a session that has ended.
 func (k *keeper) leave(s *session) {
 	var keys []string

@@ -145,10 +145,13 @@ func (l *link) abandon(c *call) bool {
 	return replied
 }
 
-// ask sends a request to the place that route returns, until there is a reply or ctx is done. While that place is zero, it waits.
+// ask sends a request to the place that route returns, until there is a reply or ctx is done. While there is none, it waits.
 func (s *Service) ask(ctx context.Context, route func() place, m message) (message, error) {
 	pause := wait.Backoff{Min: retryMin, Max: retryMax}
-	for {
+	for began := time.Now(); ; {
+		if m.op.remembers() && time.Since(began) > warnAfter {
+			s.warnWaiting()
+		}
 		to := route()
 		if to.node != "" {
 			reply, err := s.linkTo(to).ask(ctx, m, func() bool { return route() == to })
@@ -161,6 +164,30 @@ func (s *Service) ask(ctx context.Context, route func() place, m message) (messa
 			return message{}, err
 		}
 	}
+}
+
+// warnAfter is how long a role may wait for its store before the log says so, and warnEvery how often it does.
+const (
+	warnAfter = 15 * time.Second
+	warnEvery = time.Minute
+)
+
+func (s *Service) warnWaiting() {
+	s.mu.Lock()
+	due := time.Since(s.warned) > warnEvery
+	if due {
+		s.warned = time.Now()
+	}
+	s.mu.Unlock()
+	if !due {
+		return
+	}
+	owner := shardIn(s.cfg.Ledger.State()).Owner.Node
+	if owner == "" {
+		s.cfg.Log.Warn("calls wait, since no node with the remembered answers can be reached")
+		return
+	}
+	s.cfg.Log.Warn("calls wait for the node with the remembered answers: start it, or give them up with weir cluster evict", "peer", owner)
 }
 
 // release ends a hold. Only the store that has given it takes notice.

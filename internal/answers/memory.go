@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/answer"
+	"weir/topology"
 )
 
 // memory implements answer.Memory.
@@ -17,8 +18,9 @@ type memory struct {
 	maxAge  time.Duration
 }
 
-// Memory returns the remembered answers of a role, or nil if its pipeline has no place for them. decider is a digest of what decides an
-// answer beside its line. Answers expire at maxAge, unless that is 0. The pipeline must be in the State.
+// Memory returns the remembered answers of a role, or nil if its pipeline has no place for them. Standing nodes need a data directory
+// among them, and none may run an older release. decider is a digest of what decides an answer beside its line.
+// Answers expire at maxAge, unless that is 0. The pipeline must be in the State.
 func (s *Service) Memory(pipeline, role string, decider [16]byte, maxAge time.Duration) answer.Memory {
 	route := s.memoryRoute(pipeline)
 	if route == nil {
@@ -28,16 +30,28 @@ func (s *Service) Memory(pipeline, role string, decider [16]byte, maxAge time.Du
 }
 
 func (s *Service) memoryRoute(pipeline string) func() place {
-	if !s.cfg.OfRun && s.runStore(pipeline, false).node == "" {
-		return nil
+	roster := s.cfg.Ledger.State().Roster
+	older := func(n topology.Node) bool { return s.cfg.Older(n.ID) }
+	switch standing := s.scope(pipeline) != ""; {
+	case standing && slices.ContainsFunc(roster, hasDisk) && !slices.ContainsFunc(roster, older):
+		return s.shard.place
+	case !standing && (s.cfg.OfRun || s.runStore(pipeline, false).node != ""):
+		return func() place { return s.runStore(pipeline, true) }
 	}
-	return func() place { return s.runStore(pipeline, true) }
+	return nil
+}
+
+func hasDisk(n topology.Node) bool {
+	return n.Disk
 }
 
 // Forget removes the remembered answers of a role, and those of the deciders, which it may have used under another name.
 func (s *Service) Forget(ctx context.Context, pipeline, role string, deciders ...[16]byte) error {
 	route := s.memoryRoute(pipeline)
-	if route == nil {
+	if s.scope(pipeline) != "" {
+		route = s.shard.place
+	}
+	if route == nil || s.scope(pipeline) != "" && s.cfg.Ledger.State().Answers == nil {
 		return nil
 	}
 	_, err := s.ask(ctx, route, message{op: opForget, role: roleName(s.scope(pipeline), role), value: concat(deciders)})

@@ -10,7 +10,7 @@ import (
 
 // This file says which node has which store.
 
-// place is a store on a node. The zero value is none.
+// place is a store on a node. Without a node it is none.
 type place struct {
 	node  topology.NodeID
 	store storeKind
@@ -26,7 +26,7 @@ const (
 
 // scope returns what tells the entries of a pipeline from those of others. The store of a run has only one pipeline, whose name may change.
 func (s *Service) scope(pipeline string) string {
-	p, _ := s.cfg.State().Pipeline(pipeline)
+	p, _ := s.cfg.Ledger.State().Pipeline(pipeline)
 	if s.cfg.OfRun || p.Owner != "" {
 		return ""
 	}
@@ -40,14 +40,14 @@ func (s *Service) runStore(pipeline string, create bool) place {
 	if s.cfg.OfRun {
 		return place{node: s.dir.holder(create)}
 	}
-	state := s.cfg.State()
+	state := s.cfg.Ledger.State()
 	p, _ := state.Pipeline(pipeline)
 	return s.directoryOf(state, p.Owner)
 }
 
 func (s *Service) directoryOf(state *consensus.State, id topology.NodeID) place {
 	n, _ := state.Node(id)
-	if !n.Disk && !slices.Contains(n.Tags, "weir-keeps") {
+	if !n.Disk && !slices.Contains(n.Tags, topology.TagKeeps) {
 		return place{}
 	}
 	return place{node: id}
@@ -58,7 +58,7 @@ func (s *Service) journalStore(pipeline string, source uint64, create bool) plac
 	if s.scope(pipeline) == "" {
 		return s.runStore(pipeline, create)
 	}
-	state := s.cfg.State()
+	state := s.cfg.Ledger.State()
 	known := s.sources.Load()
 	if known == nil || known.state != state {
 		known = s.sourcesOf(state)

@@ -35,11 +35,11 @@ func (s *Service) Serve(ctx context.Context, peer topology.NodeID, conn net.Conn
 		defer cancel()
 		_ = s.cfg.Beat(ctx, peer) // Any end of the heartbeats ends the stream.
 	})
-	err := s.serve(ses, bufio.NewReader(conn), cancel)
+	err := s.serve(ctx, ses, bufio.NewReader(conn), cancel)
 	s.cfg.Log.Debug("stream of answers ended", "peer", peer, "err", err)
 }
 
-func (s *Service) serve(ses *session, r io.Reader, cancel func()) error {
+func (s *Service) serve(ctx context.Context, ses *session, r io.Reader, cancel func()) error {
 	var head [2]byte
 	_, err := io.ReadFull(r, head[:])
 	if err != nil || head[0] != wireVersion {
@@ -51,7 +51,11 @@ func (s *Service) serve(ses *session, r io.Reader, cancel func()) error {
 			return err
 		}
 		if ses.keeper == nil {
-			ses.keeper, err = s.dir.keeper(m.op)
+			if storeKind(head[1]) == storeShard {
+				ses.keeper, err = s.shard.keeper(ctx)
+			} else {
+				ses.keeper, err = s.dir.keeper(m.op)
+			}
 			if err != nil {
 				return err
 			}

@@ -61,7 +61,8 @@ type startConfig struct {
 	HTTP       api.TCP
 	Socket     string
 	DataDir    string
-	Letters    bool // records that cannot be handled become dead letters
+	AnswersDir string // All nodes of up share it.
+	Letters    bool   // records that cannot be handled become dead letters
 	SecretFile string
 	Memory     size.Bytes
 	ShipCache  size.Bytes
@@ -150,11 +151,12 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.Var(&cfg.Memory, "memory", "the most memory that the node uses for records")
 	flags.Var(&cfg.ShipCache, "ship-cache", "the most disk space that the node uses to cache shipped files")
 	flags.IntVar(&cfg.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	flags.StringVar(&cfg.AnswersDir, "answers-dir", "", "keep answers in this directory, together with the other nodes")
 	flags.IntVar(&cfg.HelloFD, "hello-fd", 0, "write address or error as one JSON line to this descriptor")
 	flags.IntVar(&cfg.SecretFD, "secret-fd", 0, "read the cluster's secret from this descriptor")
 	flags.IntVar(&cfg.Together, "together", 0, "so many nodes start together, and share a barrier for their end")
 	addLogLevel(cmd, &cfg.LogLevel)
-	for _, name := range []string{"dead-letters", "hello-fd", "secret-fd", "together"} { // these are for up
+	for _, name := range []string{"answers-dir", "dead-letters", "hello-fd", "secret-fd", "together"} { // these are for up
 		flags.Lookup(name).Hidden = true
 	}
 }
@@ -336,6 +338,7 @@ func newNode(
 		DataDir:   cfg.DataDir,
 		Voters:    cfg.Voters,
 
+		AnswersDir:  cfg.AnswersDir,
 		SecretFile:  cfg.SecretFile,
 		FixedSecret: cfg.HelloFD != 0,
 		DeadLetters: cfg.Letters,

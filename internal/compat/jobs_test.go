@@ -75,7 +75,7 @@ func TestOpenJobsSurviveAnUpgrade(t *testing.T) {
 			c.kill(m)
 			m.program = current
 			c.join(m)
-			c.await("the newest rules", func() bool { return c.ask(m).Rules == consensus.RulesKnown })
+			c.await("the newest rules", func() bool { return c.ask(m).Rules == consensus.RulesQueue })
 			c.submit(m, 3, "--delay", "1ms")
 			c.at(m, "apply", "p.yaml")
 			if version := c.ask(m).Pipelines[0].Version; version > 1 != needsApply {

@@ -60,10 +60,15 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 		ids = append(ids, id)
 	}
 	lost := make(map[string]string) // why a pipeline fails, by its name
-	for _, p := range s.Pipelines {
+	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			ids = append(ids, sh.Owner.Node, sh.Backup.Node)
 		}
+	}
+	if s.Answers != nil && len(lastCopies(s, *s.Answers, id)) > 0 {
+		e.Notes = append(e.Notes, fmt.Sprintf("node %s had the last copy of the remembered answers: roles will ask for them again", id))
+	}
+	for _, p := range s.Pipelines {
 		for _, role := range lastCopies(s, p, id) { // The orchestrator fails the pipeline.
 			e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: node %s had the last copy of the state of role %s", p.Name, id, role))
 		}

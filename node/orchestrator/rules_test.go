@@ -76,8 +76,8 @@ func TestOnlyJobsMakeTheNewestRulesDue(t *testing.T) {
 		jobs        *topology.Jobs
 		known, want int
 	}{
-		{nil, consensus.RulesKnown, consensus.RulesNow},
-		{new(topology.Jobs), consensus.RulesKnown, consensus.RulesKnown},
+		{nil, consensus.RulesQueue, consensus.RulesNow},
+		{new(topology.Jobs), consensus.RulesQueue, consensus.RulesQueue},
 		{new(topology.Jobs), consensus.RulesNow, consensus.RulesNow},
 	} {
 		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: topology.Pipeline{Roles: []topology.Role{{Jobs: tt.jobs}}}}}}

@@ -35,7 +35,7 @@ func TestDueCommand(t *testing.T) {
 func TestScheduleNeedsNewNodes(t *testing.T) {
 	p := topology.Pipeline{Schedule: topology.Schedule{Cron: "@daily"}}
 	s := &consensus.State{Rules: 1, Roster: []topology.Node{{ID: "a"}}}
-	for rules, refused := range map[int]bool{1: true, consensus.RulesKnown: false} {
+	for rules, refused := range map[int]bool{1: true, consensus.RulesQueue: false} {
 		if err := CheckRelease(p, s, []gossip.Member{{ID: "a", State: gossip.StateAlive, Rules: rules}}); (err != nil) != refused {
 			t.Errorf("beside a node with rules %d: %v", rules, err)
 		}

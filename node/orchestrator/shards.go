@@ -32,7 +32,7 @@ func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
 		return now.Sub(o.awaited[a]) - o.cfg.Slack()
 	}
 	answers := o.prober(ctx)
-	for _, p := range o.cfg.Ledger.State().Pipelines {
+	for _, p := range o.cfg.Ledger.State().Sharded() {
 		for _, first := range p.Shards {
 			if first.Number > 0 {
 				continue
@@ -55,7 +55,7 @@ func (o *Orchestrator) regroup(ctx context.Context, now time.Time) {
 
 // placeNew places new shards between two rounds, so that a short run does not wait for the next.
 func (o *Orchestrator) placeNew(ctx context.Context) {
-	for _, p := range o.cfg.Ledger.State().Pipelines {
+	for _, p := range o.cfg.Ledger.State().Sharded() {
 		if slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == "" }) && o.cfg.Ledger.IsLeader() {
 			o.regroup(ctx, time.Now())
 			return
@@ -79,7 +79,7 @@ func (o *Orchestrator) prober(ctx context.Context) func(topology.NodeID) bool {
 
 // hasTwin reports whether a node has one of the two replicas of some shard.
 func hasTwin(s *consensus.State, id topology.NodeID) bool {
-	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
 		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
 			return sh.Backup.Node == id || sh.Backup.Node != "" && sh.Owner.Node == id
 		})

@@ -37,19 +37,19 @@ func NewFeature(p topology.Pipeline) string {
 // CheckRelease refuses a pipeline with a NewFeature unless all nodes are known to have that. Any node may ask.
 func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
 	feature := NewFeature(p)
-	if feature == "" || s.Rules >= consensus.RulesKnown || AllKnow(consensus.RulesKnown, s, members, false) {
+	if feature == "" || s.Rules >= consensus.RulesQueue || AllKnow(consensus.RulesQueue, s, members, false) {
 		return nil
 	}
 	return fmt.Errorf("pipeline %s has %s, which releases before 0.4.0 lack: upgrade all nodes first", p.Name, feature)
 }
 
-// rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs the newest. Its first job would raise
+// rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs RulesQueue. Its first job would raise
 // them too, but by then a voter may be dead, and nobody may remember its release.
 func rulesDue(s *consensus.State, members map[topology.NodeID]member) int {
 	takesJobs := func(p consensus.Pipeline) bool { return jobs.TakenBy(p.Pipeline) }
 	switch {
-	case s.Rules < consensus.RulesKnown && slices.ContainsFunc(s.Pipelines, takesJobs) && allKnow(consensus.RulesKnown, s, members):
-		return consensus.RulesKnown
+	case s.Rules < consensus.RulesQueue && slices.ContainsFunc(s.Pipelines, takesJobs) && allKnow(consensus.RulesQueue, s, members):
+		return consensus.RulesQueue
 	case s.Rules < consensus.RulesNow && allKnow(consensus.RulesNow, s, members):
 		return consensus.RulesNow
 	}

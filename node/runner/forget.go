@@ -15,6 +15,9 @@ func (rn *Runner) forget(s *consensus.State) {
 			rn.Log.Info("role ends", "pipeline", rr.key.Pipeline, "role", rr.key.Role)
 			rr.cancel(fmt.Errorf("pipeline %s was removed", rr.key.Pipeline))
 			rn.checkpoints.forget(rr.key.Pipeline)
+			if rn.Answers != nil {
+				rn.Answers.Removed(rr.key.Pipeline)
+			}
 		}
 	}
 	rn.mu.Lock()

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/answers"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
@@ -44,11 +45,13 @@ type Config struct {
 	DeadOfCaller func(context.Context, stream.Letter) error
 	// PositionsFile is where the node of a caller keeps the positions of OwnPipeline; "": only the log has them.
 	PositionsFile, OwnPipeline string
+	// Answers has the remembered answers and the journals of roles. It may be nil.
+	Answers *answers.Service
 	// Expected is as in node.Config.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes know consensus.RulesKnown, or with skipUnseen all that gossip has seen. nil: they do not.
+	// Upgraded reports whether all nodes know consensus.RulesQueue, or with skipUnseen all that gossip has seen. nil: they do not.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
@@ -123,7 +126,7 @@ func (k Key) Compare(other Key) int {
 // New makes a runner. Run starts it.
 func New(cfg Config) *Runner {
 	c := &common{
-		Config: cfg, checkpoints: newCheckpoints(cfg.Consensus.Propose, cfg.Log),
+		Config: cfg, checkpoints: newCheckpoints(cfg.proposeCheckpoints, cfg.Log),
 		findings: make(chan finding, findingsMax), again: make(chan struct{}, 1),
 	}
 	c.positions = newPositions(cfg)

@@ -101,6 +101,12 @@ func (rn *Runner) offersDue(s *consensus.State) (due []consensus.Command) {
 		return nil
 	}
 	broken := rn.Stores.Broken() != nil
+	if s.Answers != nil {
+		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
+		if isHost && !h.Leaving && (broken || rn.leaving.Load()) {
+			due = append(due, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, true))
+		}
+	}
 	rn.mu.Lock()
 	defer rn.mu.Unlock()
 	for _, key := range slices.SortedFunc(maps.Keys(rn.offers), Key.Compare) {
@@ -147,7 +153,7 @@ func (rn *Runner) moveShards(ctx context.Context) {
 
 // copying reports whether a shard of which a node has a replica is being copied.
 func copying(s *consensus.State, id topology.NodeID) bool {
-	return slices.ContainsFunc(s.Pipelines, func(p consensus.Pipeline) bool {
+	return slices.ContainsFunc(s.Sharded(), func(p consensus.Pipeline) bool {
 		return slices.ContainsFunc(p.Shards, func(sh consensus.Shard) bool {
 			return sh.Candidate != "" && (sh.Owner.Node == id || sh.Backup.Node == id)
 		})

@@ -15,6 +15,9 @@ const KindShip Kind = 17
 // KindReplica is the stream from the owner of a shard to one of its copies. It goes over the data connection too.
 const KindReplica Kind = 18
 
+// KindAnswers is the stream from a node to a store of answers. It goes over the data connection too.
+const KindAnswers Kind = 19
+
 // People cause calls, in any number, and a connection carries streamsMax streams. So calls get only a part of the first control
 // connection, which raft, proposals and heartbeats need, and have further ones that are dialled when they are needed. A node of any
 // release serves calls on a control connection of any index.

@@ -265,7 +265,7 @@ const releasesWait = 3 * time.Second
 
 // hasBacklogs reports whether all nodes know backlogs. Until then jobs go straight to the tap, as older releases expect.
 func (m *Manager) hasBacklogs(s *consensus.State) bool {
-	return s.Rules >= consensus.RulesKnown || orchestrator.AllKnow(consensus.RulesKnown, s, m.members.Members(), false)
+	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, m.members.Members(), false)
 }
 
 // needsBacklog reports whether older releases would ignore a part of a job.
@@ -276,7 +276,7 @@ func needsBacklog(j consensus.Job) bool { return j.AtMS != 0 || j.Priority != 0 
 func (m *Manager) awaitBacklogs(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, releasesWait)
 	defer cancel()
-	older := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesKnown }
+	older := func(n gossip.Member) bool { return n.State == gossip.StateAlive && n.Rules < consensus.RulesQueue }
 	_ = wait.Until(ctx, m.log.Changed, func() bool { // the caller looks at the State
 		return m.hasBacklogs(m.log.State()) || slices.ContainsFunc(m.members.Members(), older)
 	})

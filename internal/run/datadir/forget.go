@@ -15,6 +15,7 @@ import (
 	"strings"
 	"syscall"
 
+	"weir/internal/answers"
 	"weir/internal/base/caller"
 	"weir/internal/base/exit"
 	"weir/internal/base/glob"
@@ -41,7 +42,7 @@ var (
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", caller.Positions, "node.json.new", "node.json",
 	}
-	keptOfRun = []string{"secret", "pipeline.json", forgetMark}
+	keptOfRun = []string{"secret", "pipeline.json", forgetMark, answers.DirName}
 )
 
 // Forgets reports whether a run has ended in the middle of --from-start.
@@ -142,6 +143,7 @@ func (d *Dir) Forget(keepLetters bool) (f Forgotten, err error) {
 	if d.Again || len(nodes) > 0 {
 		err = errors.Join(removeListed(d.Path, forgottenOfRun), d.noted.Truncate(0), d.noted.Sync())
 	}
+	err = errors.Join(err, answers.DropJournal(answers.In(d.Path)))
 	for _, name := range nodes {
 		dir := filepath.Join(d.Path, name)
 		if !keepLetters {

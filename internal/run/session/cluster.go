@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/answers"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
 	"weir/internal/supervise"
@@ -20,6 +21,7 @@ func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster)
 	at.Sick = nil // The summary names these nodes.
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	cfg.Node.Caller = s.caller
+	cfg.Node.AnswersDir = answers.In(s.DataDir)
 	cfg.Env.RunDir = s.DataDir
 	s.replay.under(s.loggedName())
 	out.Cut = true

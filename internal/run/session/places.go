@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/internal/answers"
 	"weir/internal/base/platform"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -26,6 +27,7 @@ func (s *Session) Here(ctx context.Context, cfg run.Config) error {
 	cfg.Plan = s.Plan
 	cfg.Env.RunDir = s.DataDir
 	own := &cfg.Node
+	own.AnswersDir = answers.In(s.DataDir)
 	own.ID, own.Secret, own.FixedSecret, own.Socket = datadir.RunNode, s.secret, true, s.Socket
 	if s.DataDir != "" {
 		own.DataDir, own.DeadLetters = filepath.Join(s.DataDir, datadir.RunNode), true

@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"syscall"
 
+	"weir/internal/answers"
 	"weir/internal/base/exit"
 	"weir/internal/plan"
 )
@@ -24,7 +25,7 @@ func (f *Fleet) keepsSums(role string) bool {
 // dirArgs are the flags that say what a node keeps, and where. Without a data dir, partial sums go to a temporary one.
 func (f *Fleet) dirArgs(n plan.Node) []string {
 	if f.DataDir != "" {
-		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID)}
+		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID), "--answers-dir", answers.In(f.DataDir)}
 	}
 	args := []string{"--dead-letters=false"} // there is no place for one
 	if !f.keepsSums(n.Role) || f.stopping() {

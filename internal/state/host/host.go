@@ -111,7 +111,7 @@ func names(sh consensus.Shard, id topology.NodeID) bool {
 func (h *Host) follow(ctx context.Context, s *consensus.State) {
 	running := h.all()
 	shards := make(map[string]consensus.Shard)
-	for _, p := range s.Pipelines {
+	for _, p := range s.Sharded() {
 		for _, sh := range p.Shards {
 			name := storeName(p.Name, sh)
 			shards[name] = sh

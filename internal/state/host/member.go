@@ -132,6 +132,12 @@ func (m *member) resign(cause error) {
 	}
 }
 
+// Own is for a shard that has no role. It waits until this node may use the shard's store.
+func (h *Host) Own(ctx context.Context, pipeline string, sh consensus.Shard) (*replica.Owner, error) {
+	_, owner, err := h.own(ctx, storeName(pipeline, sh))
+	return owner, err
+}
+
 // own waits until this node may use the store of a shard.
 func (h *Host) own(ctx context.Context, name string) (*member, *replica.Owner, error) {
 	var m *member
