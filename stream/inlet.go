@@ -351,7 +351,11 @@ func (in *Inlet) lowWater(m wire.LowWater) {
 }
 
 // Times returns how long the role's handlers have worked, waited and rested.
-func (in *Inlet) Times() Times { return in.pool.meter.now() }
+func (in *Inlet) Times() Times {
+	t := in.pool.meter.now()
+	t.Paced = in.rested() * time.Duration(t.Handlers)
+	return t
+}
 
 // InletStats is what an inlet counts.
 type InletStats struct {

@@ -13,16 +13,19 @@ type Times struct {
 	Busy     time.Duration `json:"busy"`     // a handler works, or a tap reads
 	Blocked  time.Duration `json:"blocked"`  // it waits for credit, or for memory
 	Idle     time.Duration `json:"idle"`     // it has nothing to do
+
+	// Paced is the part of these times in which the role's rate allowed no further record.
+	Paced time.Duration `json:"paced,omitempty"`
 }
 
 // Plus returns the sum of two Times.
 func (t Times) Plus(o Times) Times {
-	return Times{t.Handlers + o.Handlers, t.Busy + o.Busy, t.Blocked + o.Blocked, t.Idle + o.Idle}
+	return Times{t.Handlers + o.Handlers, t.Busy + o.Busy, t.Blocked + o.Blocked, t.Idle + o.Idle, t.Paced + o.Paced}
 }
 
 // Since returns how much the times have grown since an earlier look.
 func (t Times) Since(o Times) Times {
-	return Times{t.Handlers, t.Busy - o.Busy, t.Blocked - o.Blocked, t.Idle - o.Idle}
+	return Times{t.Handlers, t.Busy - o.Busy, t.Blocked - o.Blocked, t.Idle - o.Idle, t.Paced - o.Paced}
 }
 
 // meter makes the Times of a role. It looks at the clock when a handler gets a batch or has finished one, and when something begins or ends

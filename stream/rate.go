@@ -31,6 +31,7 @@ type limiter struct {
 	at     time.Time // of tokens
 	rests  bool      // there is no whole token
 	end    *time.Timer
+	rested time.Duration // There was no whole token for so long, up to at.
 }
 
 // most is how many records may be taken at once.
@@ -46,6 +47,7 @@ func (p *limiter) fill(now time.Time) {
 	if p.at.IsZero() {
 		p.tokens = 1
 	} else {
+		p.rested += min(now.Sub(p.at), p.wait())
 		p.tokens = min(p.tokens+now.Sub(p.at).Seconds()*p.PerSecond, max(1, savingMax.Seconds()*p.PerSecond))
 	}
 	p.at = now
@@ -57,6 +59,13 @@ func (p *limiter) wait() time.Duration {
 		return 0
 	}
 	return time.Duration((1-p.tokens)/p.PerSecond*float64(time.Second)) + 1 // rounded up: a timer of 0 would turn round at once
+}
+
+// rested returns for how long the rate has allowed no record.
+func (in *Inlet) rested() time.Duration {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.rate.rested + min(time.Since(in.rate.at), in.rate.wait())
 }
 
 // SetRate bounds what is taken from now on.

@@ -18,6 +18,8 @@ import (
 const (
 	// saturated is the share of its time from which a role counts as always busy. Handlers rest a little between batches.
 	saturated = 0.75
+	// atRate is the share of its time from which a role counts as held by its rate. Late timers cost it some.
+	atRate = 0.65
 	// heldUp is the share of its time from which a role counts as blocked.
 	heldUp = 0.3
 	// uneven is how many times the work, or the time for a record, of the other nodes makes one node stand out.
@@ -56,7 +58,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 		rules []rule
 	}{
 		{p.roles, []rule{p.paused, p.holderGone, p.noNode, sickOwner, hungWrite}},
-		{pressed, []rule{crampedLink, p.overloaded}},
+		{pressed, []rule{crampedLink, p.overloaded, p.tightestRate}},
 		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
 		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, fullOfJobs, slowRecords, slowLink}},
 		{p.where(func(r *role) bool { return r.Kind.Reads() }), []rule{slowTap}},
@@ -229,8 +231,8 @@ func hindered(r *role) *api.Limit {
 			return r.limits(api.CauseRetry, logs, "On %s it pauses and tries again: %s.", p.id(), waits)
 		case p.after.Stuck > 0:
 			return r.limits(api.CauseSlowProgram, logs, "On %s its handlers hang, past their deadline.", p.id())
-		case p.after.RateLimited || p.before.RateLimited:
-			return r.limits(api.CauseRate, "Raise rate: in its file, if what it calls allows that.", "It takes as much as its rate allows.")
+		case p.paced() >= atRate, p.total().Paced == 0 && p.after.RateLimited: // Nodes before 0.5.0 report only the second.
+			return r.limitsByRate()
 		}
 	}
 	if e, ok := find(r.in, func(e *edge) bool { return e.retries > 0 }); ok {
