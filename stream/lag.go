@@ -47,3 +47,14 @@ func (s *Source) Progress() wire.LowWater {
 	}
 	return m
 }
+
+// Span returns the position at which the source has begun, that after its newest record, and how many lines lie between them.
+func (s *Source) Span() (from, to Position, lines uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	to = s.roots.position
+	if s.roots.next > s.roots.low {
+		to = s.roots.at(s.roots.next - 1).position
+	}
+	return s.cfg.Position, to, s.lines
+}

@@ -53,7 +53,7 @@ func (p progress) line(width int) string {
 func (p progress) left() string {
 	switch in := p.Input; {
 	case in.Total > 0 && in.Behind > 0:
-		done := fmt.Sprintf("  %d %% done", int(100*float64(max(in.Total-in.Behind, 0))/float64(in.Total)))
+		done := fmt.Sprintf("  %d %% done", in.Percent())
 		if in.CatchUpSeconds > 0 {
 			done += ", " + api.Seconds(in.CatchUpSeconds) + " left"
 		}

@@ -189,7 +189,8 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 	t := terminal.NewTable(columns...)
 	for _, p := range ps {
 		state := p.State
-		if p.Behind && state == "running" {
+		endless := func(r api.RoleLag) bool { return r.Lag.Far && r.Lag.Total == 0 }
+		if state == "running" && slices.ContainsFunc(p.RoleLags, endless) {
 			state += " (behind)"
 		}
 		row := []string{

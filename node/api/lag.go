@@ -12,6 +12,7 @@ type Lag struct {
 	Behind int64  `json:"behind" doc:"input that is not acked yet"`
 	Total  int64  `json:"total,omitempty" doc:"the whole input, the acked part included; absent if it has no end"`
 	Files  int64  `json:"files,omitempty" doc:"files or objects that are not acked to their end"`
+	Done   int64  `json:"done,omitempty" doc:"of a sum: an estimate of the part of behind whose lines are stored, though their blocks are not acked yet"`
 
 	AckedPerSecond  float64 `json:"acked_per_s,omitempty" doc:"how fast input was acked in the last seconds"`
 	GrowthPerSecond float64 `json:"growth_per_s,omitempty" doc:"how fast the lag grows; negative while it shrinks, absent until it was measured twice"`
@@ -44,13 +45,27 @@ func (l Lag) Amount() string {
 	return text
 }
 
-// Text says how far behind a tap is and how that changes: "3.2 MiB behind, and catches up in 40s".
+// Percent returns how much of an input with an end is done. It rounds down, so that 100 means all.
+func (l Lag) Percent() int {
+	return int(100 * float64(max(l.Total-l.Behind+l.Done, 0)) / float64(max(l.Total, 1)))
+}
+
+// Text says how far behind a tap is and how that changes: "3.2 MiB behind, and catches up in 40s". Of input with an end, it says
+// "12 % done with 3.2 MiB, 40s left".
 func (l Lag) Text() string {
 	old := l.Old
 	l.Old = false
-	switch text := l.Amount() + " behind"; {
+	text := l.Amount() + " behind"
+	if l.Total > 0 {
+		text = fmt.Sprintf("%d %% done with %s", l.Percent(), l.inUnit(l.Total))
+	}
+	switch {
 	case old:
 		return text + ", as last measured"
+	case l.Total > 0 && l.CatchUpSeconds > 0:
+		return text + ", " + Seconds(l.CatchUpSeconds) + " left"
+	case l.Total > 0:
+		return text
 	case l.GrowthPerSecond >= 0.5:
 		return fmt.Sprintf("%s, and falls further behind by %s a second", text, l.inUnit(int64(l.GrowthPerSecond+0.5)))
 	case l.CatchUpSeconds > 0:

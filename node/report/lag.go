@@ -106,18 +106,22 @@ func addLags(p *api.Pipeline) {
 		for _, t := range byRole[role] {
 			r.Error = cmp.Or(r.Error, t.LagError)
 		}
-		switch {
-		case r.Lag.Known():
-			r.Text = "the tap " + role + " is " + r.Lag.Text()
-		case r.Error != "":
-			r.Text = "the lag of the tap " + role + " is not known"
-		default:
+		if !r.Lag.Known() && r.Error == "" {
 			continue
 		}
-		if r.Error != "" {
-			r.Text += ": " + r.Error
-		}
+		r.Text = lagSentence(r)
 		p.RoleLags, p.Behind, measured = append(p.RoleLags, r), p.Behind || r.Lag.Far, append(measured, byRole[role]...)
 	}
 	p.Lag = sumLags(measured)
+}
+
+func lagSentence(r api.RoleLag) string {
+	text := "the lag of the tap " + r.Role + " is not known"
+	if r.Lag.Known() {
+		text = "the tap " + r.Role + " is " + r.Lag.Text()
+	}
+	if r.Error != "" {
+		text += ": " + r.Error
+	}
+	return text
 }

@@ -2,9 +2,11 @@ package report
 
 import (
 	"testing"
+	"time"
 
 	"weir/consensus"
 	"weir/node/api"
+	"weir/stream"
 	"weir/topology"
 )
 
@@ -18,12 +20,12 @@ func TestLagOfPipeline(t *testing.T) {
 		want         string
 		total        int64
 	}{
-		"both":        {other: api.Tap{Lag: own}, want: "600 rows behind, and catches up in 30s", total: 2000},
-		"paused":      {other: api.Tap{Lag: own}, paused: true, want: "600 rows behind", total: 2000},
-		"done":        {other: api.Tap{Lag: own, Done: true}, want: "300 rows behind, and catches up in 30s", total: 2000},
+		"both":        {other: api.Tap{Lag: own}, want: "70 % done with 2,000 rows, 30s left", total: 2000},
+		"paused":      {other: api.Tap{Lag: own}, paused: true, want: "70 % done with 2,000 rows", total: 2000},
+		"done":        {other: api.Tap{Lag: own, Done: true}, want: "85 % done with 2,000 rows, 30s left", total: 2000},
 		"old release": {want: "at least 300 rows behind"},
 		"frozen":      {other: api.Tap{LagError: "no answer"}, want: "at least 300 rows behind: no answer"},
-		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "600 rows behind, as last measured: node b does not answer", total: 2000},
+		"dead":        {other: api.Tap{Lag: own}, dead: true, want: "70 % done with 2,000 rows, as last measured: node b does not answer", total: 2000},
 	} {
 		p := consensus.Pipeline{
 			Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
@@ -45,5 +47,26 @@ func TestLagOfPipeline(t *testing.T) {
 		if len(got.RoleLags) != 1 || got.RoleLags[0].Text != "the tap in is "+c.want || !got.Behind || got.Lag[0].Total != c.total {
 			t.Errorf("%s: %+v, behind %v; want %s of %d", name, got.RoleLags, got.Behind, c.want, c.total)
 		}
+	}
+}
+
+// One block has all 600 lines, and a slow role has finished a quarter of them in 30 s.
+func TestProgressWithinABlock(t *testing.T) {
+	graph, _ := topology.Parse("in -> out")
+	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
+		{Name: "in", Kind: topology.KindTap}, {Name: "out", Kind: topology.KindSink},
+	}}}
+	s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}}}
+	tap := Role{
+		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: stream.Times{Handlers: 1, Blocked: 30 * time.Second},
+		Taps:   []api.Tap{{Lag: api.Lag{Unit: "bytes", Behind: 600, Total: 600}}},
+		Blocks: Blocks{InFlight: 600, Read: 600, Lines: 600},
+	}
+	got := Survey{
+		Last:     map[topology.NodeID]Node{"a": {Roles: []Role{tap, {Pipeline: "p", Role: "out", Lines: 150}}}},
+		Answered: map[topology.NodeID]bool{"a": true},
+	}.Pipeline(s, p, nil)
+	if want := "the tap in is 25 % done with 600 B, 1m30s left"; got.RoleLags[0].Text != want || got.Lag[0].Behind != 600 {
+		t.Errorf("got %+v, want %q with an unchanged lag", got.RoleLags[0], want)
 	}
 }

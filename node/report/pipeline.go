@@ -80,6 +80,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 			v.atRate(p), v.gathering(p), v.buffering(p))
 	}
 	addLags(&out)
+	v.addProgress(&out, p.Pipeline)
 	return out
 }
 

@@ -83,6 +83,8 @@ type Role struct {
 
 	Hung time.Duration `json:"hung,omitempty"` // how long the present write of a sink has lasted, from 1 s on
 
+	Blocks Blocks `json:"blocks,omitzero"` // of a tap
+
 	Watermark *api.Watermark `json:"watermark,omitempty"` // without Role and Text
 
 	Fields []field.Count `json:"fields,omitempty"` // of its columns, or of its aggregate

@@ -122,6 +122,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	rr, s := t.rr, t.rr.Consensus.State()
 	p, _ := s.Pipeline(rr.key.Pipeline)
 	calls := make(map[*partition]consensus.Claim)
+	sources := make(map[*partition]*stream.Source)
 	rr.mu.Lock()
 	for _, part := range rr.partitions {
 		c, _ := p.Claim(rr.key.Role, part.name)
@@ -129,6 +130,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 		if !part.former && t.measures(s, p, c) {
 			calls[part] = c
 			if part.run != nil && part.run.source != nil {
+				sources[part] = part.run.source
 				part.lag.advance(part.run.source.Progress())
 			}
 		} else {
@@ -147,13 +149,18 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 			continue
 		}
 		group.Go(func() error { // ended by ctx
-			return part.lag.measure(c, func(at stream.Position) (stream.Lag, error) {
+			lagAfter := func(at stream.Position) (stream.Lag, error) {
 				lag, err := lags.Lag(ctx, part.here, at)
 				if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 					err = fmt.Errorf("no answer within %s", lagTimeout)
 				}
 				return lag, err
-			})
+			}
+			err := part.lag.measure(c, lagAfter)
+			if err == nil && sources[part] != nil {
+				part.lag.measureBlocks(sources[part], lagAfter)
+			}
+			return err
 		})
 	}
 	return group.Wait()

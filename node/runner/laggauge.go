@@ -38,6 +38,8 @@ type lagGauge struct {
 	readings history[reading]
 	began    time.Time // of the measurement that is under way; zero: none is
 	err      error     // of the last measurement
+
+	blocks report.Blocks // as of the last reading; zero: its records are lines, or its input has no end
 }
 
 // ackMark is how far a partition was acked at a time.
@@ -135,6 +137,31 @@ func (g *lagGauge) measure(c consensus.Claim, lagAfter func(stream.Position) (st
 	}
 	g.last = r
 	return nil
+}
+
+// measureBlocks follows measure. It relates the lag to the lines that a source has read.
+func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Position) (stream.Lag, error)) {
+	g.mu.Lock()
+	last := g.last
+	g.mu.Unlock()
+	var blocks report.Blocks
+	if st := source.Stats(); last.Total > 0 && st.Lines > st.Read && st.Read > st.Acked {
+		from, to, lines := source.Span()
+		all, errFrom := lagAfter(from)
+		unread, errTo := lagAfter(to)
+		if errFrom == nil && errTo == nil {
+			blocks = report.Blocks{InFlight: last.Behind - unread.Behind, Read: all.Behind - unread.Behind, Lines: lines}
+		}
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.blocks = blocks
+}
+
+func (g *lagGauge) lastBlocks() report.Blocks {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.blocks
 }
 
 // positionOf returns the position up to which all is acked. Before the first ack, a low water may have that of the first record.

@@ -151,6 +151,9 @@ func (rr *roleRun) reportTap(out *report.Role) {
 		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
 			t.Lag.Far = false
 		}
+		if p.run != nil {
+			out.Blocks = out.Blocks.Plus(p.lag.lastBlocks())
+		}
 		out.Taps = append(out.Taps, t)
 		out.Records += st.Read
 		out.Lines += st.Lines

@@ -6,7 +6,7 @@ import { Events, hear } from "./events.js";
 import { chosen, Graph } from "./graph.js";
 import { count, html, plural } from "./html.js";
 import { Jobs } from "./jobs.js";
-import { Lags, Watermarks } from "./lag.js";
+import { farBehind, Lags, Watermarks } from "./lag.js";
 import { Missing, Nodes } from "./nodes.js";
 import { Role } from "./role.js";
 import { Schedule } from "./schedule.js";
@@ -51,7 +51,7 @@ function Pipeline({ pipeline: p, limits }) {
   return html`<section aria-label="Pipeline ${p.name}">
     <header>
       <h2>${p.name}</h2>
-      <span class="state ${p.state} ${p.behind && p.state === "running" ? "behind" : ""}">${p.state}${p.behind && ", far behind"}</span>
+      <span class="state ${p.state} ${farBehind(p) && p.state === "running" ? "behind" : ""}">${p.state}${farBehind(p) && ", far behind"}</span>
       <span>${total("records_in")}/s in, ${total("records_out")}/s out</span>
       <${Act} route="v1/pipelines/${encodeURIComponent(p.name)}/${paused ? "resume" : "pause"}">${paused ? "Resume" : "Pause"}<//>
       <span class="legend"><span class="key">busy</span> <span class="key blocked">blocked</span></span>

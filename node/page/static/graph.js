@@ -2,7 +2,7 @@
 import { signal } from "./lib/signals.js";
 import { ask, rate, shares, status } from "./cluster.js";
 import { at, count, html, percent, plural } from "./html.js";
-import { lagOf } from "./lag.js";
+import { isFar, lagOf } from "./lag.js";
 
 export const chosen = signal(""); // the role whose details are shown, as pipeline/role
 
@@ -70,7 +70,7 @@ function Box({ pipeline, box }) {
       onClick=${() => { chosen.value = chosen.value === name ? "" : name; }}>
     <b>${box.name}</b>
     <span class=${!nodes.length && pipeline.state === "waiting" ? "bad" : ""}>${plural(nodes.length, "node")}${paused && " · paused"}
-      ${!paused && lagOf(pipeline, box.name)?.far && html` · <span class="late">behind</span>`}</span>
+      ${!paused && isFar(lagOf(pipeline, box.name)) && html` · <span class="late">behind</span>`}</span>
     ${dead > 0 && html`<small class="bad">${count(dead)} dead ${dead === 1 ? "letter" : "letters"}</small>`}
     <${Shares} shares=${time} />
   </button>`;

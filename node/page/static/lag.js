@@ -5,12 +5,17 @@ const partitionsMax = 50;
 
 export const lagOf = (pipeline, role) => pipeline.role_lags?.find((r) => r.role === role)?.lag;
 
+// isFar reports whether an endless input has a large lag. A batch only has progress.
+export const isFar = (lag) => Boolean(lag?.far && !lag.total);
+
+export const farBehind = (pipeline) => Boolean(pipeline.role_lags?.some((r) => isFar(r.lag)));
+
 // Lags has a line for each tap that measures its lag.
 export function Lags({ pipeline }) {
   if (!pipeline.role_lags?.length) return null;
   return html`<ul class="lags" aria-label="Lag of the taps">${pipeline.role_lags.map(({ role, lag, error, text }) => html`
-    <li key=${role} class=${lag?.far ? "far" : ""}>
-      <p><span class="state ${lag?.far ? "behind" : lag && !lag.old && !lag.partial && !error ? "running" : ""}"></span>${text}</p>
+    <li key=${role} class=${isFar(lag) ? "far" : ""}>
+      <p><span class="state ${isFar(lag) ? "behind" : lag && !lag.old && !lag.partial && !error ? "running" : ""}"></span>${text}</p>
       <${Progress} name=${role} lag=${lag} />
     </li>`)}</ul>`;
 }
@@ -25,7 +30,7 @@ export function Watermarks({ pipeline }) {
 // Progress shows which part of an input with an end is acked. It rounds down, so that 100 % means all.
 function Progress({ name, lag }) {
   if (!lag?.total || lag.partial) return null;
-  const done = Math.max(0, Math.floor(100 * (lag.total - lag.behind) / lag.total));
+  const done = Math.max(0, Math.floor(100 * (lag.total - lag.behind + (lag.done ?? 0)) / lag.total));
   return html`<span class="progress"><progress aria-label="Progress of ${name}" max="100" value=${done}></progress>
     <span>${done} % of ${amount(lag.total, lag.unit)}</span></span>`;
 }
