@@ -31,6 +31,10 @@ type Input struct {
 type Mock struct {
 	Pos   keys.Pos
 	Reply string
+	// Status is the HTTP status or the exit code of a call that fails; 0: 500 or 1.
+	Status int
+	// Fail is how many calls fail for each record before it gets the reply; 0: all if there is a Status, and else none.
+	Fail int
 }
 
 // An Expect says what a sink gets, or what any other role emits at a port. At least one of its four checks is set.
@@ -42,6 +46,11 @@ type Expect struct {
 	Count int      // AnyCount = not checked
 	All   string   // a jq filter
 }
+
+const (
+	statusMax = 599
+	failMax   = 100
+)
 
 // AnyCount is the Count of an Expect without that key.
 const AnyCount = -1
@@ -86,7 +95,7 @@ func (c *Case) keys() keys.Set {
 	return keys.Set{
 		"name":   keys.Text.Into(&c.Name, keys.Tunes, "What the case shows."),
 		"input":  byRole(input, c.readInput, "The lines that a tap reads, or that any other role gets."),
-		"mock":   byRole(new(Mock).keys().Schema("reply"), c.readMock, "What stands in for an endpoint or a program."),
+		"mock":   byRole(new(Mock).keys().Schema(), c.readMock, "What stands in for an endpoint or a program."),
 		"expect": byRole(expect, c.readExpect, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
 	}
 }
@@ -110,12 +119,19 @@ func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
 }
 
 func (m *Mock) keys() keys.Set {
-	return keys.Set{"reply": keys.Reading(keys.TextSchema, readText).Into(&m.Reply, keys.Tunes, "The answer to each line or request. An empty one emits nothing.")}
+	upTo := func(most int) keys.Type[int] {
+		return keys.Reading(keys.NumberFrom(1), func(d *keys.Decoder, n keys.Node, key string) (int, error) { return d.Number(n, key, 1, most) })
+	}
+	return keys.Set{
+		"reply":  keys.Reading(keys.TextSchema, readText).Into(&m.Reply, keys.Tunes, "The answer to each line or request. An empty one emits nothing."),
+		"status": upTo(statusMax).Into(&m.Status, keys.Tunes, "The HTTP status of an endpoint, or the exit code of a program."),
+		"fail":   upTo(failMax).Into(&m.Fail, keys.Tunes, "How many calls fail for each record before it gets the reply."),
+	}
 }
 
 func (c *Case) readMock(d *keys.Decoder, role, n keys.Node) error {
 	if !keys.IsMapping(n) || len(n.Content) == 0 {
-		return d.Fail(role, "the mock of %s needs a reply, as in {reply: 'TEXT'}", role.Value)
+		return d.Fail(role, "the mock of %s needs a reply or a status, as in {reply: 'TEXT'}", role.Value)
 	}
 	m := Mock{Pos: d.Pos(role)}
 	err := d.Mapping(n, "the mock of "+role.Value, m.keys())

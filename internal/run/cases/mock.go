@@ -20,13 +20,14 @@ import (
 	"weir/topology"
 )
 
-// Mocked is assemble.Role for an endpoint, a program or Go code that always gives the same reply. What weir does around such a role
+// Mocked is assemble.Role for an endpoint, a program or Go code that fails or replies as a case says. What weir does around such a role
 // stays real: documents, order, and the fields of a URL. The role's variables need no values.
-func Mocked(p *plan.Plan, name, reply string, env assemble.Env) (node.Role, error) {
+func Mocked(p *plan.Plan, name string, as Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
-	r := f.Roles[name]
+	r, reply := f.Roles[name], as.Reply
 	m := mock{reply: []byte(reply), byLine: r.HTTP == nil && r.Mode != topology.KindFrame, answersAll: r.Mode == topology.KindLine}
 	m.recordMax = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
+	m.failures = &failures{err: failureOf(r, as), first: as.Fail, calls: make(map[stream.ID]int)}
 	if r.HTTP != nil {
 		m.url = fieldsOf(string(r.HTTP.URL))
 		m.byLine = m.url != nil
@@ -70,9 +71,13 @@ type mock struct {
 	byLine     bool           // Each line of a block gets the reply, and not the block as a whole.
 	answersAll bool           // An empty reply is an empty line.
 	url        *urls.Template // may be nil
+	failures   *failures
 }
 
 func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if err := m.failures.next(r.ID); err != nil {
+		return err
+	}
 	newline := []byte{'\n'}
 	reply := m.reply
 	requests := [][]byte{r.Body}

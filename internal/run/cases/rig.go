@@ -175,6 +175,9 @@ func (g *rig) checkMocks() error {
 		if r.HTTP == nil && r.Sh == "" && len(r.Exec) == 0 && g.whole.StepTraits(name).Func == "" {
 			return refuse(at, "role %s is no endpoint and no program, so it cannot have a mock: steps are real, and taps and sinks are replaced anyway", name)
 		}
+		if why := checkFailure(g.file.Roles[name], g.c.Mocks[name]); why != "" {
+			return refuse(at, "the mock of %s %s", name, why)
+		}
 	}
 	for _, name := range g.file.Pipeline.Graph.Roles() {
 		if _, mocked := g.c.Mocks[name]; g.Emits(name) && g.file.Roles[name].HTTP != nil && !mocked {

@@ -180,7 +180,7 @@ func (g *rig) assemble(fitted *plan.Plan, r topology.Role, dir string, env assem
 		}
 		return role, nil
 	case mocked:
-		return Mocked(fitted, r.Name, m.Reply, env)
+		return Mocked(fitted, r.Name, m, env)
 	}
 	return assemble.Role(fitted, r.Name, env)
 }

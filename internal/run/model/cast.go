@@ -67,7 +67,7 @@ func (p *Pipeline) assemble(name string, env assemble.Env) (node.Role, error) {
 		}
 		return assemble.Role(own, name, env)
 	case castMock:
-		return cases.Mocked(own, name, p.opt.Replies[name], env)
+		return cases.Mocked(own, name, cases.Mock{Reply: p.opt.Replies[name]}, env)
 	case castTap:
 		return assemble.Role(withTap(own, name, spec.Role{Tap: &spec.Tap{Stdin: true}}), name, env)
 	case castSink:
@@ -78,7 +78,7 @@ func (p *Pipeline) assemble(name string, env assemble.Env) (node.Role, error) {
 	if s := own.StepTraits(name); own.Kind(name) == plan.KindMerge || r.Step != nil && s.Func == "" && s.Table == nil {
 		made, err = assemble.Role(own, name, env)
 	} else {
-		made, err = cases.Mocked(own, name, "{}", env)
+		made, err = cases.Mocked(own, name, cases.Mock{Reply: "{}"}, env)
 	}
 	if made.Handler != nil {
 		made.Handler = p.passOn(name)
