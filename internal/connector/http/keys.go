@@ -22,6 +22,8 @@ type TapSettings struct {
 
 	Token     keys.Secret `json:",omitempty"`
 	Cert, Key string      `json:",omitempty"`
+
+	Headers string `json:",omitempty"` // in lower case, with spaces between them
 }
 
 func (s *TapSettings) keys() keys.Set {
@@ -29,8 +31,10 @@ func (s *TapSettings) keys() keys.Set {
 		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, keys.Tunes, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
 		"path":   keys.Text.Checked(checkPath).Into(&s.Path, keys.Tunes, "The URL path at which the tap accepts requests."),
 		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, keys.Tunes, "The bearer token that each request must have, as in '${TOKEN}'."),
-		"cert":   keys.Path.Into(&s.Cert, keys.Tunes, "A PEM file with the certificate for HTTPS."),
-		"key":    keys.Path.Into(&s.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
+		"headers": keys.Reading(keys.ListOf(keys.TextSchema), readHeaderNames).Into(&s.Headers, keys.Computes,
+			"The request headers that each record gets, as in [X-Signature]."),
+		"cert": keys.Path.Into(&s.Cert, keys.Tunes, "A PEM file with the certificate for HTTPS."),
+		"key":  keys.Path.Into(&s.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
@@ -45,7 +49,7 @@ var TapKind = connector.Tap[*TapSettings]{
 		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return NewTap(Listen{Listen: s.Listen, Path: s.Path, Token: string(s.Token), Cert: s.Cert, Key: s.Key}, env.Text)
+		return newTap(Listen{Listen: s.Listen, Path: s.Path, Token: string(s.Token), Cert: s.Cert, Key: s.Key}, strings.Fields(s.Headers), env.Text)
 	},
 }
 

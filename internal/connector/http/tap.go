@@ -11,6 +11,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -62,11 +63,14 @@ type Listen struct {
 //	200  the record is acked: all that came of it is durable at its sinks, or a dead letter
 //	429  nobody took it within 50 ms, or too many wait: try again after Retry-After seconds
 //	503  the node stops: if the request was taken, its record may or may not be acked
-//	400 401 403 404 405 408 413 415 421  the request is wrong: nothing was taken
+//	400 401 403 404 405 408 413 415 421 431  the request is wrong: nothing was taken
 //
 // If the client goes away, its record still goes on. If it asks again without a 200, that is another record. A request
 // cannot be read again, so positions mean nothing here.
-func NewTap(in Listen, cfg text.Config) (stream.Tap, error) {
+func NewTap(in Listen, cfg text.Config) (stream.Tap, error) { return newTap(in, nil, cfg) }
+
+// newTap is NewTap for a tap that passes on some request headers.
+func newTap(in Listen, headers []string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap http: %w", err)
 	}
@@ -82,7 +86,7 @@ func NewTap(in Listen, cfg text.Config) (stream.Tap, error) {
 	if err != nil {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", in.Cert, in.Key, err)}
 	}
-	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: in.Path, token: in.Token, cert: cert}, nil
+	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: in.Path, token: in.Token, cert: cert, headers: headers}, nil
 }
 
 type httpTap struct {
@@ -92,6 +96,8 @@ type httpTap struct {
 	path   string
 	token  string
 	cert   access.Certificate
+
+	headers []string
 }
 
 func (t *httpTap) Partitions(context.Context) ([]string, error) {
@@ -126,7 +132,7 @@ func (e *busyError) ExitCode() int { return 75 }
 // serve takes requests of the listener until the reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.RecordMax(t.cfg), origin: t.cfg.Origin != nil,
+		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.RecordMax(t.cfg), origin: t.cfg.Origin != nil, headers: t.headers,
 		taken: make(chan *tapRequest), stopped: make(chan struct{}), waiting: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
@@ -155,6 +161,7 @@ type tapReader struct {
 	path      string
 	token     string   // "" = none is needed
 	hosts     []string // see httpTap.hosts
+	headers   []string // Records get these of their requests.
 	recordMax int
 	origin    bool // records have headers that say where they come from
 	server    *http.Server
@@ -313,10 +320,15 @@ func (g *gzipped) Read(p []byte) (n int, err error) {
 
 // handle reads the body, hands it over and waits for its ack.
 func (r *tapReader) handle(req *http.Request) (status int, why string) {
-	q := &tapRequest{acked: make(chan struct{})}
+	header, fits := passed(req, r.headers)
+	if !fits {
+		return http.StatusRequestHeaderFieldsTooLarge, fmt.Sprintf("the headers that the tap passes on have more than %d bytes", passedBytesMax)
+	}
+	q := &tapRequest{header: header, acked: make(chan struct{})}
 	if r.origin {
 		client, _, _ := net.SplitHostPort(req.RemoteAddr)
 		q.header = map[string]string{text.HeaderHost: client, text.HeaderPath: req.URL.Path}
+		maps.Copy(q.header, header)
 	}
 	var body io.Reader = req.Body
 	if strings.HasSuffix(encoding(req), "gzip") {
