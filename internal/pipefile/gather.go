@@ -46,6 +46,13 @@ func (r *Role) gatherKeys() keys.Set {
 
 // fitsGather checks the keys of roles that merge or keep an order.
 func fitsGather(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
+	switch n := seen["timeout"]; {
+	case n == nil || r.Merge != nil:
+	case r.HTTP != nil:
+		return d.Fail(n, "%s has timeout, which goes within http, as in {http: {url: URL, timeout: 2m}}", what)
+	case r.program():
+		return d.Fail(n, "%s has timeout, which goes with merge: a program has a deadline, as in deadline: 2m", what)
+	}
 	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
 		if n := seen[key]; n != nil && r.Merge == nil {
 			return d.Fail(n, "%s has %s, which goes with merge", what, key)

@@ -82,7 +82,8 @@ func (p *Plan) Lint() (ps []Problem) {
 			p.lintMeta(name), p.lintWindow(name), p.lintBatch(name), p.lintRejoin(name)) {
 			add(SeverityError, "%s", text)
 		}
-		for _, text := range slices.Concat(p.lintAcross(name), r.lint(), p.lintInput(name), p.lintDedupe(name), r.lintIdle(), p.lintBypass(name)) {
+		for _, text := range slices.Concat(p.lintAcross(name), r.lint(), p.lintInput(name), p.lintDedupe(name), r.lintIdle(), p.lintBypass(name),
+			r.lintURL(), p.lintPattern(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}
