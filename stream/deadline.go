@@ -58,6 +58,9 @@ type watchdog struct {
 // watched calls the handler under the role's deadline. It reports false when the handler missed the deadline: then the batch
 // is settled, and the goroutine no longer counts as a handler loop.
 func (in *Inlet) watched(ctx context.Context, b *Batch) (err error, ok bool) {
+	if in.recall(ctx, b) {
+		return nil, true
+	}
 	if in.cfg.Deadline <= 0 && b.link != nil {
 		return in.share.handle(ctx, b), true
 	}
@@ -91,6 +94,9 @@ func (b *Batch) handle(ctx context.Context) (err error) {
 			err = fmt.Errorf("the handler panicked: %v", p)
 		}
 	}()
+	if b.call.store != nil {
+		return b.handleTaped(ctx)
+	}
 	return b.in.cfg.Handler.Handle(ctx, b)
 }
 

@@ -80,6 +80,9 @@ func (l FailedLine) name(at string) string {
 // After an error the record is nacked, and the handler should leave it. Where there is no place for dead letters, that stops the run with
 // l.Err and exit code 65.
 func (b *Batch) PoisonLine(ctx context.Context, i int, l FailedLine) error {
+	if b.whole != nil {
+		return b.whole.PoisonLine(ctx, b.tapes[i].spoil(), l)
+	}
 	if b.aside {
 		b.Nack(i, errAside)
 		return errAside

@@ -77,7 +77,7 @@ func (g *gatherIntake) wantTick() {
 	in.after(max(g.Timeout/timeoutTicks, time.Millisecond), func() {
 		switch g.timed = false; {
 		case in.closed:
-		case in.paused || in.slots.full() || len(in.queue) > 0 && time.Since(in.queue[0].at) > patience:
+		case in.paused || in.halt.asked != HaltNone || in.slots.full() || len(in.queue) > 0 && time.Since(in.queue[0].at) > patience:
 			g.wantTick()
 		default:
 			g.tick(maps.Keys(in.links))

@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -72,6 +73,10 @@ type Batch struct {
 	timed int       // Its time counts as that of so many records.
 	aside bool      // Nothing leaves it (errand.go).
 
+	call  call    // It says what the journal has of the records.
+	whole *Batch  // It is set if this is a view of that batch (tape.go).
+	tapes []*tape // A view has one for each record.
+
 	diverted []Emitter // To returns these; nil but in the simulator
 
 	recordsMax, bytesMax int // it is filled up to these
@@ -98,6 +103,9 @@ func (b *Batch) To(i int) Emitter {
 	if b.diverted != nil {
 		return b.diverted[i]
 	}
+	if b.whole != nil {
+		return b.tapes[i]
+	}
 	return b.emitters[i]
 }
 
@@ -105,6 +113,10 @@ func (b *Batch) To(i int) Emitter {
 // it is a dead letter. With any other error it has failed: after its role's Backoff it goes to another node,
 // whose handler gets it alone, and it is a dead letter when it has failed too often.
 func (b *Batch) Nack(i int, err error) {
+	if b.whole != nil {
+		b.whole.Nack(b.tapes[i].spoil(), err)
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.emitters[i]; !e.closed {
@@ -114,7 +126,7 @@ func (b *Batch) Nack(i int, err error) {
 
 // Progress says that the handler still works. A handler needs it where its role has a deadline, and neither outputs nor nacks
 // show progress.
-func (b *Batch) Progress() { b.steps.Add(1) }
+func (b *Batch) Progress() { cmp.Or(b.whole, b).steps.Add(1) }
 
 // Each returns a Handler that calls f for each record of a batch, one after the other. An error of f nacks that record
 // alone.

@@ -48,7 +48,7 @@ type vitals struct {
 
 // note counts a call of the handler. It has passed if it has handled a record, or found one to be bad.
 func (v *vitals) note(b *Batch) {
-	if b.refusal() != nil { // No handler has had it.
+	if b.refusal() != nil || b.halted() { // No handler has had it, or could finish it.
 		return
 	}
 	var failure error

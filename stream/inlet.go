@@ -109,6 +109,8 @@ type Inlet struct {
 	pool      pool
 	rate      limiter
 	share     sharer
+	cost      cost
+	halt      halt
 	overseen  bool // Run looks at the queue by itself
 	paused    bool // nothing is taken
 	closed    bool
@@ -377,7 +379,7 @@ func (in *Inlet) Stats() InletStats {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
-		Handled: in.pool.handled, Dead: in.letters.made.Load(), DeadWaiting: len(in.letters.waiting),
+		Handled: in.pool.handled + in.cost.replayed, Dead: in.letters.made.Load(), DeadWaiting: len(in.letters.waiting),
 		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.most(), Bytes: in.pool.bytes, Hung: v.Hung,
 		Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.rate.rests && len(in.queue) > 0,
 	}

@@ -41,7 +41,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 
 // halted reports whether the inlet takes nothing for now.
 func (in *Inlet) halted() bool {
-	return in.paused || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
+	return in.paused || in.holds() || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
 }
 
 // waiting reports whether there are records to take, and since when.
@@ -85,6 +85,10 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 		}
 		if err := b.refusal(); err != nil { // then it has one record
 			in.finish(ctx, b, Poison(err), 0)
+			continue
+		}
+		if b.call.halted {
+			in.finish(ctx, b, errHalted, 0)
 			continue
 		}
 		if b.suspects && !in.awaitCleared(b) {
@@ -141,7 +145,10 @@ func (in *Inlet) take(b *Batch) bool {
 		in.pool.busy += len(b.Records)
 		in.pool.bytes += uint64(b.bytes)
 		in.pool.measure(now)
-		in.rate.spend(b, now)
+		in.beginCall(b)
+		if !b.call.halted {
+			in.rate.spend(b, now)
+		}
 		in.share.taken(b, now)
 	}
 	switch {
@@ -214,12 +221,17 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Duration) {
 	made := b.close(err)
 	handled, later := in.settle(ctx, b)
+	lines := b.calledLines(took)
 	b.release()
 	in.mu.Lock()
 	in.pool.idle++
-	in.pool.learn(handled, took)
+	if handled == b.Len() {
+		in.measure(b, lines, took)
+	}
+	called := max(handled-b.call.replayed, 0) // The journal's speed would give the next calls large batches.
+	in.pool.learn(called, took)
 	in.pool.learnSize(handled, made)
-	in.share.finished(b, handled, took)
+	in.share.finished(b, called, took)
 	if handled > 0 {
 		in.slots.backoff.reset()
 	}

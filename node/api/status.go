@@ -82,6 +82,12 @@ type Role struct {
 	BlockedSeconds float64 `json:"blocked_seconds"` // it waits for credit or memory, since the roles after it are slower
 	IdleSeconds    float64 `json:"idle_seconds"`    // it has nothing to do
 	RecordsTotal   uint64  `json:"records_total"`   // read by a tap, written by a sink, handled by any other
+	// Halted says that a slow role begins no call, since its node or its run ends.
+	Halted bool `json:"halted,omitempty"`
+	// Ahead says that a sink may have stored results of records that a restart would read again.
+	Ahead bool `json:"ahead,omitempty"`
+	// LongestCallMS is the longest time that a program or an endpoint has taken for its records.
+	LongestCallMS int64 `json:"longest_call_ms,omitempty"`
 }
 
 // Edge is one edge of a pipeline, summed over its links. Totals are counted by the sending

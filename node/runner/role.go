@@ -38,6 +38,9 @@ type Role struct {
 	Digests func() map[string]string
 	// Remembers says that the Handler needs a store of answers. Assemble sets it.
 	Remembers bool
+	// Version returns a hash of all that decides the outputs of a Handler whose calls may be costly. Such a role has a journal, and halts
+	// when its node leaves. It is nil for any other. Assemble sets it.
+	Version func() [16]byte
 	// Generation is the first generation of each partition of a Tap; 0 = a random one. With it, a further pass of a pipeline
 	// (topology.PassName) gives the same input the same IDs. It must be random itself, and the Tap must be replayable.
 	Generation uint64

@@ -105,6 +105,7 @@ func (h *batcher) settle(ctx context.Context, process int, lines []*batchLine) {
 
 // try sends one batch. It returns the lines that may have failed because of another one. All others are done.
 func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (suspects []*batchLine) {
+	lines = refuseHalted(lines)
 	if len(lines) == 0 {
 		return nil
 	}
@@ -116,6 +117,9 @@ func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (sus
 	for _, l := range lines {
 		if l.err != nil {
 			h.calls.fail(&l.record, "")
+		}
+		if l.err == nil {
+			l.parts.Add(l.number, 1, l.outs)
 		}
 		l.suspect = len(lines) > 1 && ctx.Err() == nil && blamesBatch(l.err)
 		if !l.suspect {
@@ -154,16 +158,21 @@ func (h *batcher) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	}
 	var lines []*batchLine
 	collect := documents(h.document, h.role, func(ctx context.Context, r stream.Record, _ stream.Emitter) error {
-		lines = append(lines, newBatchLine(ctx, r))
+		l := newBatchLine(ctx, r)
+		l.number = len(lines) + 1
+		lines = append(lines, l)
 		return nil
 	})
 	if err := collect(ctx, r, new(lone)); err != nil {
 		return err
 	}
+	var parts *stream.Parts
 	if len(lines) == 1 {
 		lines[0].alone = r.Attempt > 1
+	} else {
+		parts = stream.PartsOf(ctx, &r)
 	}
-	h.queue.add(lines)
+	h.enqueue(parts, lines)
 	waiter := lineWaiter{batcher: h}
 	if err := waiter.await(ctx, lines); err != nil {
 		return err
@@ -192,6 +201,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 	}
 	joined := bisection{p: h.program, r: r, em: em, out: new(output), said: &errLines{max: h.outputMax}}
 	waiter := lineWaiter{batcher: h}
+	parts := stream.PartsOf(ctx, r)
 	var queued []*batchLine // The next lines are queued before these are awaited, since these may need them to fill a batch.
 	for text, number := r.Body, 1; text != nil || queued != nil; {
 		var lines []*batchLine
@@ -205,7 +215,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 				lines = append(lines, l)
 			}
 		}
-		h.queue.add(lines)
+		h.enqueue(parts, lines)
 		if text == nil {
 			leave() // The next block fills the last batch of this one.
 		}

@@ -117,6 +117,8 @@ type batchLine struct {
 	alone   bool            // It has failed an earlier attempt.
 	suspect bool            // Its last batch has failed as a whole.
 	pace    func(lines int) // waits until the role's rate allows so many lines again
+	halted  func() error    // returns an error if the role begins no call
+	parts   *stream.Parts   // the journal of its block, or nil
 	gone    <-chan struct{} // is closed when nobody waits for the result
 	done    chan struct{}
 }
@@ -125,7 +127,8 @@ func newBatchLine(ctx context.Context, r stream.Record) *batchLine {
 	r.Body, r.Key = bytes.Clone(r.Body), bytes.Clone(r.Key)
 	r.Header = maps.Clone(r.Header)
 	pace := func(lines int) { _ = stream.Pace(ctx, lines) } // It fails only when the line is abandoned.
-	return &batchLine{record: r, pace: pace, gone: ctx.Done(), done: make(chan struct{})}
+	halted := func() error { return stream.Sleep(ctx, 0) }
+	return &batchLine{record: r, pace: pace, halted: halted, gone: ctx.Done(), done: make(chan struct{})}
 }
 
 func (l *batchLine) abandoned() bool { return wait.Poll(l.gone) }

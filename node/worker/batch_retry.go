@@ -49,7 +49,7 @@ func (w *lineWaiter) await(ctx context.Context, lines []*batchLine) error {
 			return nil
 		}
 		retries++
-		if err := wait.Sleep(ctx, max(pause, backoff.Next())); err != nil {
+		if err := stream.Sleep(ctx, max(pause, backoff.Next())); err != nil {
 			return err
 		}
 		open = w.renew(ctx, lines)
@@ -68,6 +68,7 @@ func (w *lineWaiter) renew(ctx context.Context, lines []*batchLine) (fresh []*ba
 		}
 		l := newBatchLine(ctx, old.record)
 		l.number = old.number
+		l.parts = old.parts
 		if stream.IsDeferred(old.err) { // An endpoint blames a line only at its last attempt.
 			l.record.Attempt = max(l.record.Attempt, w.attempts)
 		}

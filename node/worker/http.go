@@ -77,7 +77,7 @@ func HTTP(cfg HTTPConfig) (stream.Handler, error) {
 	if cfg.Batch != nil {
 		return h.batcher(), nil
 	}
-	h.Handler = stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, h.handle)))
+	h.Handler = stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, h.handle)))
 	return h, nil
 }
 

@@ -166,13 +166,13 @@ func New(cfg Config) (stream.Handler, error) {
 		if cfg.Line {
 			s = newLine(p, cfg).resident
 		}
-		return &ofDocuments{s, stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, s.one)))}, nil
+		return &ofDocuments{s, stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, s.one)))}, nil
 	case cfg.Line:
 		return newLine(p, cfg), nil
 	case cfg.Frame:
 		return newFrame(p), nil
 	}
-	return &ofEach{stream.Each(bypassed(cfg.Tombstones, documents(cfg.Document, cfg.Role, p.handle))), p}, nil
+	return &ofEach{stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, p.handle))), p}, nil
 }
 
 // ofEach is the handler of a program that is run for each record.

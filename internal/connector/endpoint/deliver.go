@@ -43,6 +43,7 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer
 		return keep(answer)
 	}
 	d.lines, d.done = bytes.Split(r.Body, newline), c.memo.take(r.ID)
+	d.journal = stream.PartsOf(ctx, r)
 	var err error
 	if c.url.HasFields() {
 		err = d.eachLine(ctx)
@@ -98,6 +99,8 @@ type delivery struct {
 	done  *results
 	made  int // requests
 
+	journal *stream.Parts // It has answers that outlast this process.
+
 	guilty *guilty // the first part that is to blame for what may be the endpoint's fault; so are its halves then, at once
 }
 
@@ -141,9 +144,16 @@ func (d *delivery) part(ctx context.Context, lo, hi int) ([]byte, error) {
 		part = ""
 	}
 	res, known := d.done.of[part]
-	if !known {
-		res.answer, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
-		d.done.note(part, res)
+	if known {
+		return res.answer, res.err
+	}
+	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
+		return outs[0].Body, nil
+	}
+	res.answer, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
+	d.done.note(part, res)
+	if res.err == nil && part != "" { // The inlet adds a whole record.
+		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.answer}})
 	}
 	return res.answer, res.err
 }
