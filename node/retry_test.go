@@ -37,12 +37,12 @@ func (l pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	return ours, nil
 }
 
-// answers is the status for a record, so long after the first request.
-type answers func(body string, since time.Duration) int
+// statusOf is the status for a record, so long after the first request.
+type statusOf func(body string, since time.Duration) int
 
 // withEndpoint sends 50 records to an endpoint for 40 s, by a role or a sink with default settings. It returns how many the endpoint
 // took, how many are dead letters, and what the status says.
-func withEndpoint(t *testing.T, asSink bool, status answers) (taken, dead int, said string) {
+func withEndpoint(t *testing.T, asSink bool, status statusOf) (taken, dead int, said string) {
 	graph := "tap -> api -> out"
 	if asSink {
 		graph = "tap -> api"
@@ -91,7 +91,7 @@ func withEndpoint(t *testing.T, asSink bool, status answers) (taken, dead int, s
 
 // Trouble of an endpoint costs no record, and a record that it refuses holds up no run.
 func TestEndpointTrouble(t *testing.T) {
-	when := func(status int, f func(string, time.Duration) bool) answers {
+	when := func(status int, f func(string, time.Duration) bool) statusOf {
 		return func(body string, since time.Duration) int {
 			if f(body, since) {
 				return status
@@ -100,7 +100,7 @@ func TestEndpointTrouble(t *testing.T) {
 		}
 	}
 	for name, tc := range map[string]struct {
-		status      answers
+		status      statusOf
 		taken, dead int
 	}{
 		"502 for 3 s":       {when(502, func(_ string, d time.Duration) bool { return d <= 3*time.Second }), 50, 0},
