@@ -57,6 +57,7 @@ func (p *Plan) plainLoad(name string) Load {
 			l.HandlerLoops = l.Procs // A process has one batch at a time.
 		}
 		l.Capacity = cmp.Or(r.Capacity, window)
+		l.Sharing.Blocks = p.dividesBlocks(name)
 	}
 	if r.Batch != nil {
 		l.fitBatches(r)
