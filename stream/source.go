@@ -14,6 +14,7 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/base/quota"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 )
@@ -50,13 +51,16 @@ type SourceConfig struct {
 	// ReceiptsDir is a directory in which the source notes which records are acked. After a crash, it does not send these again.
 	// "": it notes nothing.
 	ReceiptsDir string
+	// Quota has the lines that the tap may read in a run with a limit; nil: any number. The caller ends the reading when it is spent.
+	Quota *quota.Tap
 }
 
 // Source reads one partition of a tap into an outlet, and knows up to where all records are acked.
 type Source struct {
 	cfg      SourceConfig
 	gate     gate
-	receipts *receipts // nil: it keeps none
+	receipts *receipts     // nil: it keeps none
+	quota    *quota.Source // nil: it has none; of the reading goroutine
 
 	mu    sync.Mutex
 	roots roots
@@ -188,7 +192,14 @@ var ErrFenced = errors.New("the partition is another's now")
 func (s *Source) fence() { wait.Raise(s.fenced) }
 
 // read numbers what the reader returns and emits it.
-func (s *Source) read(ctx, reading context.Context) error {
+func (s *Source) read(ctx, reading context.Context) (err error) {
+	if s.cfg.Quota != nil {
+		s.quota, err = s.cfg.Quota.Source(s.cfg.ID, s.cfg.Gen, s.cfg.Next)
+		if err != nil {
+			return err
+		}
+		defer s.quota.Close()
+	}
 	s.cfg.Outlet.meter.read(1, 1)
 	defer s.cfg.Outlet.meter.read(-1, -1)
 	path := rootPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
@@ -230,6 +241,9 @@ func (s *Source) read(ctx, reading context.Context) error {
 			}
 		}
 		seq, span := s.number(positions[len(positions)-len(position):], receipt, &out, gap)
+		if s.quota != nil {
+			s.quota.Sent()
+		}
 		if span >= sourceSpan {
 			if err := s.waitBelow(ctx, sourceSpan-1, demand{blocked: 1}); err != nil {
 				return err
@@ -273,7 +287,7 @@ func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Posi
 	if reading.Err() != nil && ctx.Err() == nil {
 		return nil, errStopped
 	}
-	*out, position, err = s.cfg.Reader.Next(reading)
+	*out, position, err = s.next(reading)
 	var gone error
 	if errors.Is(err, ErrGone) {
 		gone, err = err, nil

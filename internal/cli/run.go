@@ -39,6 +39,8 @@ pipe; its paths are then relative to the current directory.
 
 A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.
 
+With --limit, each tap reads only its next lines, and the next run with that --data-dir continues there.
+
 With --dry, run prints the first records on each edge. It opens no sink and stores nothing, but programs and endpoints
 have their side effects. If a record fails it exits 65, or 0 with --data-dir, although it never opens that directory.
 
@@ -58,6 +60,7 @@ can resume on any cluster.`,
 		if err := dry.check(cmd); err != nil {
 			return err
 		}
+		v.Limit = int64(dry.limit)
 		if dry.on && v.FromStart {
 			return exit.Errorf(exit.Usage, "--dry does not go with --from-start: leave one out")
 		}

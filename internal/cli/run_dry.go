@@ -13,7 +13,10 @@ import (
 	"weir/internal/run/dry"
 )
 
-// dryFlags are the flags of a dry run.
+// dryLimit is how many lines of each tap a dry run reads by default.
+const dryLimit = 10
+
+// dryFlags are the flags of a dry run. Any other run may have a limit too.
 type dryFlags struct {
 	on    bool
 	limit int
@@ -21,15 +24,17 @@ type dryFlags struct {
 
 func (d *dryFlags) add(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&d.on, "dry", false, "show the first records on each edge; store no position and write to no sink")
-	cmd.Flags().IntVar(&d.limit, "limit", 10, "with --dry, read `NUMBER` lines of each tap")
+	cmd.Flags().IntVar(&d.limit, "limit", 0, "read only the next `NUMBER` lines of each tap (default all, or 10 with --dry)")
 }
 
 func (d *dryFlags) check(cmd *cobra.Command) error {
-	if !d.on && cmd.Flags().Changed("limit") {
-		return exit.Errorf(exit.Usage, "--limit is for a dry run: add --dry")
-	}
-	if d.limit < 1 || d.limit > dry.LimitMax {
+	switch given := cmd.Flags().Changed("limit"); {
+	case d.on && !given:
+		d.limit = dryLimit
+	case d.on && (d.limit < 1 || d.limit > dry.LimitMax):
 		return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", d.limit, dry.LimitMax)
+	case given && d.limit < 1:
+		return exit.Errorf(exit.Usage, "--limit %d: choose 1 or more", d.limit)
 	}
 	for _, flag := range []string{"join", "on", "submit", "replay-dead", "http", "json"} {
 		if d.on && cmd.Flags().Changed(flag) {

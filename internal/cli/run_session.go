@@ -50,6 +50,7 @@ type runVerb struct {
 
 	ReplayDead bool
 	FromStart  bool
+	Limit      int64 // lines of each tap; 0: all
 	Funcs      node.Funcs
 
 	again bool // DataDir is that of an earlier run
@@ -147,6 +148,7 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 	}
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = v.DataDir, v.ReplayDead, &v.watchdog, v, v.secret
 	cfg.FromStart = v.FromStart
+	cfg.Limit = v.Limit
 	s, err := session.Open(cfg)
 	if err != nil {
 		return err

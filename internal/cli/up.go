@@ -41,6 +41,9 @@ every node reads it.`,
 	cmd.Flags().DurationVar(&v.KillAfter, "kill-orchestrator", 0,
 		"kill -9 the orchestrator's process this long `AFTER` the first record reached a sink")
 	cmd.Flags().IntVar(&v.Voters, "voters", votersDefault, "`NUMBER` of nodes that elect the orchestrator, 1 to 5")
+	cmd.Flags().Int64Var(&v.Limit, "limit", 0, "refused, with a pointer to weir run")
+	_ = cmd.Flags().MarkHidden("limit") // fails only for a flag that is not there
+	cmd.Flags().Lookup("limit").Annotations = map[string][]string{noVariable: {"WEIR_LIMIT is meant for other verbs"}}
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error { return v.guard(cmd, args[0], v.up) })
 	return cmd
 }

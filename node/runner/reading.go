@@ -57,7 +57,10 @@ func (t *tapRunner) read(run *sourceRun) error {
 	}
 	cfg := stream.SourceConfig{
 		ID: id, Gen: c.Gen, Partition: run.part.here, Outlet: rr.outlet, Budget: rr.Budget,
-		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: rr.receiptsDir(),
+		Claim: c.Number, Next: from.Next, Position: from.Position, ReceiptsDir: rr.receiptsDir(), Quota: rr.cfg.Quota,
+	}
+	if cfg.Quota != nil {
+		defer cfg.Quota.AfterSpent(rr.stopReading)()
 	}
 	var reader connector.ReaderAbilities // It is set when the partition is open.
 	if !rr.can.ReadsOnce {
@@ -136,7 +139,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 // open gives a source its reader.
 func (t *tapRunner) open(run *sourceRun, tap stream.Tap, cfg *stream.SourceConfig) (err error) {
 	if cfg.Next == 0 && cfg.Position != nil {
-		cfg.Reader, err = reopen(run.ctx, tap, run.part.here, cfg.Position)
+		cfg.Reader, err = reopen(cfg.Quota.Opening(run.ctx), tap, run.part.here, cfg.Position)
 		return err
 	}
 	if !t.rr.can.ReadsOnce && cfg.Next == 0 {

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"weir/internal/base/prune"
+	"weir/internal/base/quota"
 	"weir/internal/connector"
 	"weir/internal/state/host"
 	"weir/stream"
@@ -48,6 +49,8 @@ type Role struct {
 	Counted connector.Counted
 	// Pruning lets the blocks of a Tap lose their unread fields; nil: they stay whole. Assemble sets it.
 	Pruning *prune.Gate
+	// Quota has the lines that a Tap may read in a run with --limit; nil: any number.
+	Quota *quota.Tap
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Dir is the directory of the pipeline file. A Sink continues its file there when the directory has moved. Assemble sets it.

@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/broker"
+	"weir/internal/base/quota"
 	"weir/stream"
 )
 
@@ -75,6 +76,7 @@ func (t *Tap) configuredCut() uint8 {
 // block returns the next values of the batch, or a gap for a batch without any.
 func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, size := 0, 0 // The cut goes by the size of the values as Kafka has them.
+	lines, linesMax := 0, quota.Lines(ctx)
 	r.beginMessages()
 	for r.body = r.body[:0]; n < len(r.records) && r.records[n].Offset < r.end; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
@@ -92,6 +94,12 @@ func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error)
 		size += len(value) + 1
 		if r.tap.cfg.Documents {
 			value = broker.InLines(value)
+		}
+		if linesMax > 0 {
+			lines += int(stream.Lines(value))
+			if n > 0 && lines > linesMax {
+				break
+			}
 		}
 		if r.tap.cfg.Meta && !r.addMessage(r.records[n], value) {
 			if n == 0 { // Its key and headers need a record of their own.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 
+	"weir/internal/base/quota"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -100,6 +101,10 @@ func (r *queryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		}
 	}
 	for !r.empty() {
+		r.rowsMax = quota.Lines(ctx)
+		if r.taken < r.mark.Taken { // A limit may have ended the last acked block early.
+			r.rowsMax = int(r.mark.Taken - r.taken)
+		}
 		body, err := r.cut(&r.tap.Config)
 		if err != nil {
 			return stream.Out{}, nil, r.tap.named(err)

@@ -142,6 +142,7 @@ type cutter struct {
 	tied   bool   // the last row has none
 	body   []byte
 
+	rowsMax   int // the next record has at most so many rows; 0: any number
 	recordMax int // no block of several rows is larger
 	// revise returns the line that takes a row's place; empty: none does. It does not move the ends of records, and may be nil.
 	revise func(key, line []byte) ([]byte, error)
@@ -159,7 +160,7 @@ func (c *cutter) cut(cfg *Config) ([]byte, error) {
 	}
 	c.body = c.body[:0]
 	size := 0
-	for !c.empty() && size < target {
+	for rows := 0; !c.empty() && size < target && (c.rowsMax == 0 || rows < c.rowsMax); rows++ {
 		key, line, err := c.peek()
 		if err != nil {
 			return nil, err

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/aside"
+	"weir/internal/base/quota"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -177,6 +178,7 @@ func (r *tableReader) record(ctx context.Context) (body []byte, err error) {
 			body = nil
 			continue
 		}
+		r.rowsMax = quota.LinesOf(ctx, uint64(r.mark.number))
 		if body, err = r.cut(&r.Config); err != nil {
 			return nil, r.named(err)
 		}

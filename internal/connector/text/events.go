@@ -65,7 +65,7 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			}
 		}
 		var err error
-		switch whole, bad := r.gather(); {
+		switch whole, bad := r.gather(r.mostLines(ctx)); {
 		case whole:
 			if out, position, err := r.take(ctx); err != nil || len(out.Body) > 0 {
 				return out, position, err
@@ -87,7 +87,8 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 }
 
 // gather adds events to the record, and reports whether that is whole. Otherwise it needs more text, or the next event is bad.
-func (r *EventReader) gather() (whole bool, bad Event) {
+// Unless most is 0, the record has at most so many events.
+func (r *EventReader) gather(most int) (whole bool, bad Event) {
 	if src, ok := r.src.(AheadKeeper); ok && r.size == 0 && r.head < len(r.buf) {
 		r.ahead = src.KeptAhead()
 	}
@@ -95,7 +96,7 @@ func (r *EventReader) gather() (whole bool, bad Event) {
 	if r.spread != nil {
 		enough = min(enough, r.spread.target(r.before, 0))
 	}
-	for max(len(r.body), r.size) < enough && r.lines+len(r.starts) < gapBitsMax {
+	for max(len(r.body), r.size) < enough && r.lines+len(r.starts) < gapBitsMax && (most == 0 || len(r.starts) < most) {
 		text := r.buf[r.head+r.size:]
 		start := r.body
 		if len(start) > 0 {

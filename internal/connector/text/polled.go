@@ -6,6 +6,7 @@ import (
 	"errors"
 	"time"
 
+	"weir/internal/base/quota"
 	"weir/stream"
 )
 
@@ -68,6 +69,7 @@ func (p *Polled) Return(b *Buffers) {
 
 // Next returns the next record, or the error of the source. It may be called again after that. Only ErrIdle lets an open event end.
 func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
+	ctx = quota.Ahead(ctx)
 	if p.rows != nil {
 		out, _, err := p.rows.Next(ctx)
 		return out, err

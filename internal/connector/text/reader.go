@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/prune"
+	"weir/internal/base/quota"
 	"weir/internal/base/wait"
 	"weir/stream"
 )
@@ -125,6 +126,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		case !ok:
 			return r.longLine(ctx)
 		case n > 0:
+			n = firstLines(pending[:n], r.mostLines(ctx))
 			pruned := r.narrow != nil && r.narrow.Covers(r.src.At())
 			if pruned {
 				n = numberable(pending[:n])
@@ -158,6 +160,26 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return stream.Out{}, nil, err
 		}
 	}
+}
+
+// mostLines is how many lines the next record may have in a run with a limit; 0: any number.
+func (r *Reader) mostLines(ctx context.Context) int {
+	if r.rule.Cut == CutLine {
+		return 0
+	}
+	return quota.Lines(ctx)
+}
+
+// firstLines returns the bytes of the first lines of a text, or of all if it has no more or lines is 0.
+func firstLines(text []byte, lines int) int {
+	if lines == 0 {
+		return len(text)
+	}
+	rest := text
+	for ; lines > 0 && len(rest) > 0; lines-- {
+		_, rest, _ = bytes.Cut(rest, newline)
+	}
+	return len(text) - len(rest)
 }
 
 // ReadMin is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).

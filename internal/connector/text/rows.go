@@ -29,6 +29,7 @@ type Rows struct {
 
 	size    int    // bytes of the rows of the record that is being made
 	body    []byte // their JSON
+	rows    int    // how many they are
 	numbers []int  // their lines, if records are numbered
 	pruned  bool   // Its further rows have only the fields that are read.
 	omitted int    // bytes of JSON that it lacks therefore. They count, so that it ends where a whole one does.
@@ -144,7 +145,7 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 			err = io.EOF
 		default:
 			var whole bool
-			whole, err = r.objects(r.buf[min(r.head+r.lead, len(r.buf)):], ended)
+			whole, err = r.objects(r.buf[min(r.head+r.lead, len(r.buf)):], ended, r.mostLines(ctx))
 			if wrong, ok := err.(*csv.RowError); ok && r.endless {
 				return r.badRow(ctx, wrong)
 			}
@@ -244,6 +245,7 @@ func (r *Rows) take() (stream.Out, stream.Position) {
 	r.some = r.some || len(r.body) > 0
 	r.lead = 0
 	r.size = 0
+	r.rows = 0
 	r.pruned = false
 	r.omitted = 0
 	r.body = r.body[:0]
@@ -283,14 +285,14 @@ func (r *Reader) stampLines(out *stream.Out, numbers []int) {
 }
 
 // objects adds the rows of text to the record, and reports whether that is whole. It is when its text or its JSON has enough bytes,
-// and before a row that is wrong or makes it too large.
-func (r *Rows) objects(text []byte, ended bool) (whole bool, err error) {
+// and before a row that is wrong or makes it too large. Unless most is 0, the record has at most so many rows.
+func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error) {
 	limit, enough := r.rule.RecordMax, r.rule.target(r.before+int64(r.lead))
 	if r.spread != nil {
 		enough = min(enough, r.spread.target(r.before+int64(r.lead), 0))
 	}
 	window, full := text[:min(len(text), limit+1)], len(text) > limit
-	for len(r.body)+r.omitted < enough && r.size < enough {
+	for len(r.body)+r.omitted < enough && r.size < enough && (most == 0 || r.rows < most) {
 		had := len(r.body)
 		if had > 0 {
 			r.body = append(r.body, '\n')
@@ -323,6 +325,9 @@ func (r *Rows) objects(text []byte, ended bool) (whole bool, err error) {
 		}
 		r.size, r.line = r.size+n, r.line+lines
 		r.omitted += omitted
+		if len(r.body) > had {
+			r.rows++
+		}
 		if had == 0 && len(r.body) > 0 && r.marker != nil {
 			r.pruned = prune.HasAll(r.body, r.cfg.pruning.fields) && r.marker.enter(r.before)
 		}

@@ -25,6 +25,7 @@ import (
 // Here runs the pipeline on one node in this process. cfg has the node's memory and log, and the Go code of its roles.
 func (s *Session) Here(ctx context.Context, cfg run.Config) error {
 	cfg.Plan = s.Plan
+	cfg.Adapt = s.limit.adapt
 	cfg.Env.RunDir = s.DataDir
 	own := &cfg.Node
 	own.AnswersDir = answers.In(s.DataDir)

@@ -48,6 +48,7 @@ type Config struct {
 	DataDir    string // If it is "", nothing is kept.
 	ReplayDead bool
 	FromStart  bool
+	Limit      int64 // Each tap reads so many lines. If it is 0, all input is read.
 	Watchdog   *Watchdog
 	Verb       Verb
 
@@ -68,6 +69,7 @@ type Session struct {
 	replay  *replay    // It is nil without --replay-dead.
 	refusal refusal
 	resume  resume
+	limit   limit
 
 	earlier     outputs
 	earlierRows map[string][]string // See rowsBefore.
@@ -86,7 +88,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := s.checkReplay(); err != nil {
+	if err := cmp.Or(s.checkLimit(), s.checkReplay()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
@@ -116,6 +118,9 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		err = s.beginTotals()
 	}
+	if err == nil {
+		err = s.openLimit()
+	}
 	if err != nil {
 		s.Dir.Unlock()
 		return nil, err
@@ -130,7 +135,7 @@ func Open(cfg Config) (s *Session, err error) {
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
 	s.Dir.NoteStores()
-	return s.Dir.Leave(s.end, err)
+	return s.leave(err)
 }
 
 // note takes in a status that has the pipeline p.
@@ -162,6 +167,8 @@ func (s *Session) look(st api.Status, seen supervisor.Seen) error {
 		return cmp.Or(s.onFailed(p, st.Quorum), supervise.ErrNotYet)
 	case refused != nil:
 		return refused
+	case s.limit.look(st, p):
+		return supervise.ErrDone
 	case s.replay.busy(s.Socket, st.Quorum && !seen.Missing), p.State != "finished":
 		s.finished = false
 	case seen.Kill.Node != "" && !known && now.Sub(seen.Kill.At) < gapWait:
@@ -179,7 +186,7 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 	if out.Last != nil {
 		s.end.Status = *out.Last
 	}
-	s.end.Cut, s.end.Complete = out.Cut, out.Err == nil
+	s.end.Cut, s.end.Complete = out.Cut, out.Err == nil && !s.limit.reached
 	st, figs := s.end.Status, s.figures(out)
 	replayErr := s.replay.end(&figs, s.Verb.Say)
 	if err := s.Verb.Summary(figs, st, out.Kill); err != nil {
@@ -202,7 +209,7 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 		s.sayStale(s.earlier)
 		staleRows = s.settleTotals(st)
 	}
-	return cmp.Or(out.Err, replayErr, unread, useless, staleRows)
+	return cmp.Or(out.Err, replayErr, unread, useless, staleRows, s.sayLimit())
 }
 
 // figures returns the figures of a run that has ended.

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"weir/internal/base/platform"
+	"weir/internal/base/quota"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -211,19 +212,13 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 			}
 		}
 	}
-	trial := *p // what it reads is not counted
-	trial.tap, trial.todo = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.todo)
-	trial.tap.cfg.Log = nil
-	r, err := t.read(&trial, place{how: first.how})
+	now, err := t.trial(ctx, p, first, 0)
+	if err == nil && now.before != first.before && quota.MayCut(ctx) {
+		now, err = t.trial(quota.Singly(ctx), p, first, first.before)
+	}
 	if err != nil {
 		return nil, err
 	}
-	defer r.Close() // it only reads
-	_, at, _ := r.Next(ctx)
-	if ctx.Err() != nil {
-		return nil, context.Cause(ctx)
-	}
-	now, _ := parseMark(at) // without a record it differs
 	if now = t.named(now); now.before != first.before || first.inode != 0 && now.inode != first.inode || now.file() != first.file() {
 		return nil, text.Reset("the files begin with another record than before")
 	}
@@ -231,6 +226,25 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 		return nil, text.Reset("objects came, went or were replaced since they were listed")
 	}
 	return t.read(p, place{how: first.how})
+}
+
+// trial returns the place after the first record of a pass, or after later ones until it has read so many bytes.
+func (t beyond) trial(ctx context.Context, p *pass, first place, bytes int64) (place, error) {
+	trial := *p // what it reads is not counted
+	trial.tap, trial.todo = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.todo)
+	trial.tap.cfg.Log = nil
+	r, err := t.read(&trial, place{how: first.how})
+	if err != nil {
+		return place{}, err
+	}
+	defer r.Close() // it only reads
+	for {
+		_, at, _ := r.Next(ctx)
+		now, _ := parseMark(at) // without a record it differs
+		if len(at) == 0 || now.before >= bytes {
+			return now, context.Cause(ctx)
+		}
+	}
 }
 
 // checkHead returns a reset unless the file begins as it did when its first record ended at first. It notes the form that it had.

@@ -1,0 +1,20 @@
+package datadir
+
+import "weir/node/api"
+
+// InFlight reports after TakeOver whether sinks may have records of an earlier run that its taps will read again.
+func (d *Dir) InFlight() bool { return d.left.Flow != "" || len(d.left.Ways) > 0 }
+
+// Pause is Leave for a run that --limit has ended, with all its records acked. It may have read only a part of what an earlier run has
+// left in flight, so that stays as it is.
+func (d *Dir) Pause(st api.Status) error {
+	if d.Path == "" {
+		return nil
+	}
+	ours := d.ours
+	if !d.InFlight() {
+		ours = unfinished{Basis: ours.Basis, Emitted: ours.Emitted, Folder: ours.Folder, Sums: ours.Sums, Open: true, Stored: true}
+	}
+	ours.Used = reached(d.plan, d.left.within(*ours.Basis, d.left.Used), st)
+	return d.save(ours)
+}

@@ -1,0 +1,180 @@
+package session
+
+import (
+	"cmp"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/base/exit"
+	"weir/internal/base/quota"
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+	"weir/node"
+	"weir/node/api"
+)
+
+// A run with --limit stops each tap after so many lines. When these are acked, it ends as after a Ctrl-C that has finished all records:
+// roles with state keep it, and a total has no result before its input has ended.
+
+// limit is what a session knows of --limit, and of the blocks that earlier runs with it have cut short.
+type limit struct {
+	quotas   *quota.Run // It is nil if there is neither.
+	taps     map[string]*quota.Tap
+	inFlight bool // An earlier run has left records in flight.
+
+	idle       bool   // At the last look the taps had stopped, and no record was in flight.
+	deliveries uint64 // The edges had made so many then.
+	reached    bool   // The limit has ended the run.
+}
+
+// checkLimit refuses a run that could not stop at a limit, or not continue there.
+func (s *Session) checkLimit() error {
+	switch {
+	case s.Limit == 0:
+		return nil
+	case s.Plan.Way().Place != plan.OneNode:
+		return exit.Errorf(exit.Usage, "--limit works only in weir run, without --join and --on")
+	case s.ReplayDead:
+		return exit.Errorf(exit.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
+	}
+	for _, name := range s.Plan.Roles() {
+		if why := s.refusesLimit(name); why != "" {
+			return exit.Errorf(exit.Config, "--limit: role %s %s", s.written(name), why)
+		}
+	}
+	return nil
+}
+
+// refusesLimit says why a role cannot pause at a limit; "": it can.
+func (s *Session) refusesLimit(name string) string {
+	kind, roles := s.Plan.Kind(name), s.Plan.File().Roles
+	tap := kinds.OfTap(roles[name].Tap)
+	switch {
+	case kind == plan.KindTap && (!tap.Resumes || tap.Jobs != nil):
+		return "cannot continue where a run has stopped: write its input to a file, and read that"
+	case kind.HasState() && s.DataDir == "":
+		return "keeps its state for the next run, which needs --data-dir"
+	case kind != plan.KindOperator:
+		return ""
+	}
+	for _, after := range s.Plan.Roles() {
+		if s.Plan.Downstream(name)[after] && kinds.OfSink(roles[after].Sink).HoldsAcks {
+			return "has state, so role " + after + " would not learn when to store what it has collected: write to a file of lines"
+		}
+	}
+	return ""
+}
+
+// written returns the role of the file for which a role of the plan stands.
+func (s *Session) written(name string) string {
+	if s.Plan.Kind(name) == plan.KindTotal {
+		return s.Plan.File().Pipeline.Graph.In(name)[0].From
+	}
+	return name
+}
+
+func (s *Session) notesFile() string {
+	if s.DataDir == "" {
+		return ""
+	}
+	return filepath.Join(s.DataDir, "limit.blocks")
+}
+
+// openLimit makes the quotas of the taps.
+func (s *Session) openLimit() (err error) {
+	l := &s.limit
+	l.inFlight = s.Dir.InFlight()
+	l.quotas, err = quota.Open(s.notesFile(), s.Limit, l.inFlight)
+	if l.quotas == nil {
+		return err
+	}
+	l.taps = make(map[string]*quota.Tap)
+	for name, r := range s.Dir.Plan().File().Roles {
+		if r.Tap != nil {
+			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.OfTap(r.Tap).Endless)
+		}
+	}
+	return err
+}
+
+// adapt gives a tap its quota.
+func (l *limit) adapt(name string, role *node.Role) { role.Quota = l.taps[name] }
+
+// look reports whether the limit ends the run. That takes two looks, since a status may be older than the stop of a tap, and since a
+// role with state has its output to send after it has acked its input.
+func (l *limit) look(st api.Status, p api.Pipeline) bool {
+	idle, spent := true, false
+	for name, tap := range l.taps {
+		parts := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
+		spent = spent || tap.Spent()
+		busy := slices.ContainsFunc(parts, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !tap.Spent() })
+		idle = idle && len(parts) > 0 && !busy
+	}
+	var deliveries uint64
+	for _, e := range st.Edges {
+		idle = idle && (e.InflightRecords == 0 || e.Lossy)
+		deliveries += e.DeliveriesTotal
+	}
+	l.reached = idle && spent && l.idle && deliveries == l.deliveries
+	l.idle = idle && spent
+	l.deliveries = deliveries
+	return l.reached
+}
+
+// sayLimit tells the user what the limit has left. It returns an error if a tap could take no line.
+func (s *Session) sayLimit() (err error) {
+	if !s.limit.reached {
+		return nil
+	}
+	for _, name := range s.Plan.Roles() {
+		tap := s.limit.taps[name]
+		if tap == nil || !tap.Spent() {
+			continue
+		}
+		taken, record := tap.Short()
+		whole := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, record)
+		if s.limit.inFlight {
+			whole += ", since an earlier run has left it in flight"
+		}
+		switch {
+		case record > 0 && taken == 0:
+			err = exit.Errorf(exit.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, whole, record)
+		case record > 0:
+			s.Verb.Say(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, whole))
+		case s.DataDir == "":
+			s.Verb.Say("role " + name + " has stopped at the --limit; with --data-dir, the next run would continue there")
+		default:
+			s.Verb.Say("role " + name + " has stopped at the --limit, and the next run continues there")
+		}
+	}
+	for _, name := range s.Plan.Roles() {
+		if s.Plan.Totals(name) && s.limit.holdsBack(s.Plan, name) && err == nil {
+			s.Verb.Say("role " + s.written(name) + " gives its result when all its input has been read")
+		}
+	}
+	return err
+}
+
+// holdsBack reports whether a tap upstream of a role has stopped at its limit.
+func (l *limit) holdsBack(p *plan.Plan, role string) bool {
+	for name := range p.Upstream(role) {
+		if tap := l.taps[name]; tap != nil && tap.Spent() {
+			return true
+		}
+	}
+	return false
+}
+
+// leave is Dir.Leave for a run that the limit may have ended. Such a run need not have read all that an earlier one has left in flight.
+func (s *Session) leave(err error) error {
+	s.limit.quotas.Close()
+	if s.end.Complete && s.limit.quotas != nil && s.DataDir != "" {
+		_ = os.Remove(s.notesFile()) // Notes of blocks that nobody reads again do no harm.
+	}
+	if !s.limit.reached {
+		return s.Dir.Leave(s.end, err)
+	}
+	return cmp.Or(err, s.Dir.Pause(s.end.Status))
+}
