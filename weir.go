@@ -75,6 +75,9 @@ func (p Pipeline) Run(ctx context.Context) error {
 		return err
 	}
 	alone := plan.New((*pipefile.File)(f), plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), Memory: runMemory, Prune: true})
+	if err := alone.CheckRemembered(alone.Roles()...); err != nil {
+		return &stream.ConfigError{Err: err}
+	}
 	n, err := p.node(alone, run.Alone(alone.Pipeline(), Config{ID: "run", Memory: runMemory}), alone.Roles(), assemble.Role)
 	if err != nil {
 		return err

@@ -19,6 +19,7 @@ const savingMax = 10 * time.Millisecond
 type Rate struct {
 	PerSecond float64
 	Lines     bool // each line counts, else each record
+	Paced     bool // a record takes no token, since the handler calls Pace for all its work
 }
 
 // limiter is a token bucket. It may go below zero: a block of lines is taken whole, and then the inlet rests until the tokens are
@@ -36,7 +37,7 @@ type limiter struct {
 
 // most is how many records may be taken at once.
 func (p *limiter) most() int {
-	if p.PerSecond == 0 {
+	if p.PerSecond == 0 || p.Paced {
 		return batchRecordsMax
 	}
 	return max(int(p.tokens), 1)
@@ -86,7 +87,7 @@ func (in *Inlet) SetRate(r Rate) {
 
 // spend takes tokens for the records of a batch.
 func (p *limiter) spend(b *Batch, now time.Time) {
-	if p.PerSecond == 0 {
+	if p.PerSecond == 0 || p.Paced {
 		return
 	}
 	p.fill(now)

@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/session"
 	"weir/internal/ship"
@@ -33,7 +34,9 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 		Example: "  weir plan enrich.yaml; weir apply enrich.yaml",
 	}
 	addFromStart(cmd.Flags(), new(bool))
-	return revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
+	var forget []string
+	addForget(cmd.Flags(), &forget)
+	return revising(cmd, func(cmd *cobra.Command, addr string, f *pipefile.File, r api.Revision, files *ship.Bundle) (plan api.Plan, err error) {
 		if err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan); err != nil || plan.Refused != "" {
 			return plan, err
 		}
@@ -42,6 +45,9 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 				return api.Plan{}, err
 			}
 			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.MissedIn) // upload has named the nodes that still lack them
+		}
+		if err := forgetAnswers(cmd, addr, f, forget); err != nil {
+			return api.Plan{}, err
 		}
 		if plan.Version == plan.Next && r.Pipeline.Basis == "" { // Otherwise the basis may be new.
 			return plan, nil
@@ -54,13 +60,17 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 }
 
 // revising completes apply and plan: ask sends the file, and the command prints the plan that comes back.
-func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
+func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.File, api.Revision, *ship.Bundle) (api.Plan, error)) *cobra.Command {
 	cmd.Args, cmd.ValidArgsFunction = oneFile, completeFile
 	client := newClient(cmd, "print the changes as JSON")
 	ships := cmd.Flags().Bool("ship", false, "send the programs and their files to the nodes that have --allow-exec")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		f, err := loadDraft(args[0], cmd.ErrOrStderr())
 		if err != nil {
+			return err
+		}
+		forget, _ := cmd.Flags().GetStringSlice("forget") // Only apply has that flag.
+		if err := checkForget(f, forget); err != nil {
 			return err
 		}
 		var files *ship.Bundle
@@ -81,16 +91,16 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, api.Revision,
 			}
 		}
 		r.Pipeline.Basis = plan.LoggedBasis(f)
-		plan, asked := ask(cmd, client.addr, r, files)
+		plan, asked := ask(cmd, client.addr, f, r, files)
 		if asked != nil && strings.Contains(asked.Error(), "basis: unexpected property") { // the node runs a release that stores none
 			r.Pipeline.Basis = ""
-			plan, asked = ask(cmd, client.addr, r, files)
+			plan, asked = ask(cmd, client.addr, f, r, files)
 		}
 		if asked != nil && strings.Contains(asked.Error(), "settings: unexpected property") { // the node runs a release that stores none
 			for i := range r.Pipeline.Roles {
 				r.Pipeline.Roles[i].Settings = nil
 			}
-			plan, asked = ask(cmd, client.addr, r, files)
+			plan, asked = ask(cmd, client.addr, f, r, files)
 		}
 		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
 			return exit.Errorf(exit.Failed, "the node runs a release that lacks compress: upgrade all nodes first")

@@ -17,6 +17,19 @@ func callsSummary(all []api.RoleCalls) string {
 	return b.String()
 }
 
+// writeWhatIfCalls shows what each failure costs the costly roles.
+func writeWhatIfCalls(b *strings.Builder, rows []whatIfRow) {
+	t := terminal.NewTable("WHAT IF", "ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
+	for _, row := range rows {
+		label := row.label()
+		for _, c := range row.Calls {
+			t.Add(label, c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
+			label = ""
+		}
+	}
+	writeTable(b, t)
+}
+
 // writeCalls shows the costly roles of a status.
 func writeCalls(b *strings.Builder, ps []api.Pipeline) {
 	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")

@@ -235,6 +235,7 @@ func (c *contract) askPipelines() {
 	c.ask("PUT /v1/pipelines/q", string(revision), 200, `"next":1`)
 	c.ask("DELETE /v1/pipelines/q", "", 200, `"name":"q"`)
 	c.ask("POST /v1/pipelines/q/forget", `{"roles":["out"],"check":true}`, 200, `"said":\[\]`)
+	c.ask("DELETE /v1/pipelines/q/answers?role=model", "", 200, `\{\}`)
 	c.ask("POST /v1/pipelines/q/files/known", `{"hashes":["00"]}`, 200, `"hashes":\[\]`)
 	c.ask("POST /v1/pipelines/q/files", "no bundle", 422, "node n1")
 	c.ask("POST /v1/pipelines/p/records", strings.Repeat(strings.Repeat("x", 999)+"\n", 2000), 200, `"lines":2000`)

@@ -9,6 +9,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/exit"
+	"weir/internal/pipefile"
 	"weir/internal/run/datadir"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -30,7 +31,7 @@ file, and exits 0 or 78.`,
 	dataDir := cmd.Flags().String("data-dir", "", "compare with the earlier runs in `DIR`; no environment variable sets this flag")
 	cmd.Flags().Lookup("data-dir").Annotations = map[string][]string{noVariable: {"WEIR_DATA_DIR is that of a node, whose cluster plan asks"}}
 	set := addSet(cmd.Flags())
-	revising(cmd, func(cmd *cobra.Command, addr string, r api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
+	revising(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
 			err = exit.With(exit.WouldChange, nil)

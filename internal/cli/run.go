@@ -64,6 +64,9 @@ can resume on any cluster.`,
 		if dry.on && v.FromStart {
 			return exit.Errorf(exit.Usage, "--dry does not go with --from-start: leave one out")
 		}
+		if dry.on && len(v.Forget) > 0 {
+			return exit.Errorf(exit.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
+		}
 		return v.guard(cmd, args[0], func(ctx context.Context) error {
 			if machines.elsewhere() != "" {
 				return v.run(ctx, machines)

@@ -51,6 +51,7 @@ type runVerb struct {
 	ReplayDead bool
 	FromStart  bool
 	Limit      int64 // lines of each tap; 0: all
+	Forget     []string
 	Funcs      node.Funcs
 
 	again bool // DataDir is that of an earlier run
@@ -72,12 +73,13 @@ func (v *runVerb) addFlags(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	v.Set = addSet(flags)
 	addHTTP(flags, &v.HTTP)
-	flags.StringVar(&v.DataDir, "data-dir", "", "keep dead letters and read positions in `DIR` (default nothing is kept)")
+	flags.StringVar(&v.DataDir, "data-dir", "", "keep dead letters, read positions and answers in `DIR` (default nothing is kept)")
 	flags.Var(&v.Memory, "memory", "the most memory that a node uses for records")
 	flags.BoolVar(&v.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
 	flags.StringVar(&v.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
 	flags.BoolVar(&v.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	addFromStart(flags, &v.FromStart)
+	addForget(flags, &v.Forget)
 	flags.DurationVar(&v.watchdog.Timeout, "timeout", 0, "after this `TIME`, stop the run, print what held it up, and exit 124; no environment variable sets this flag")
 	flags.Lookup("timeout").Annotations = map[string][]string{noVariable: {"WEIR_TIMEOUT limits jobs, and must not end a run"}}
 	addLogLevel(cmd, &v.LogLevel)
@@ -143,11 +145,11 @@ func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error)
 		}
 		cfg.Job = v.runJob
 	}
-	if err := assemble.CheckFuncs(cfg.Plan, v.Funcs); err != nil {
+	if err := cmp.Or(assemble.CheckFuncs(cfg.Plan, v.Funcs), checkForget(cfg.Plan.File(), v.Forget)); err != nil {
 		return err
 	}
 	cfg.DataDir, cfg.ReplayDead, cfg.Watchdog, cfg.Verb, cfg.FindSecret = v.DataDir, v.ReplayDead, &v.watchdog, v, v.secret
-	cfg.FromStart = v.FromStart
+	cfg.FromStart, cfg.Forget = v.FromStart, v.Forget
 	cfg.Limit = v.Limit
 	s, err := session.Open(cfg)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"weir/internal/pipefile"
 	"weir/internal/ship"
 	"weir/node/api"
 )
@@ -21,7 +22,7 @@ func TestRevisionForANodeWithoutSettings(t *testing.T) {
 		t.Fatal(err)
 	}
 	calls := 0
-	cmd := revising(new(cobra.Command), func(_ *cobra.Command, _ string, r api.Revision, _ *ship.Bundle) (api.Plan, error) {
+	cmd := revising(new(cobra.Command), func(_ *cobra.Command, _ string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (api.Plan, error) {
 		calls++
 		for _, role := range r.Pipeline.Roles {
 			if role.Settings != nil {

@@ -19,6 +19,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/run/model"
+	"weir/node/api"
 	"weir/sim"
 	"weir/topology"
 )
@@ -40,6 +41,7 @@ type whatIfRow struct {
 	model.Counts
 	MayRepeat bool            `json:"may_repeat"`
 	Findings  []model.Finding `json:"findings"`
+	Calls     []api.RoleCalls `json:"calls,omitempty"`
 
 	compared uint64 // lines of the undisturbed run
 	violated *sim.Result
@@ -172,6 +174,7 @@ func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 		Counts:    cost.Counts,
 		MayRepeat: cost.MayRepeat || cost.Repeated > 0,
 		Findings:  append([]model.Finding{}, cost.Findings...),
+		Calls:     cost.Calls,
 	}
 	if res.Err == nil && cost.Stuck == "" {
 		row.PauseSeconds = new(cost.Pause.Round(100 * time.Millisecond).Seconds())
@@ -214,6 +217,7 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 		}
 	}
 	t.Render(b, "")
+	writeWhatIfCalls(b, rows)
 	for _, role := range s.Roles {
 		if role.Kind == topology.KindWhole {
 			fmt.Fprintf(b, "\nPAUSE is that of the taps. Role %s stores its input, so a failure downstream of it shows none:\n"+

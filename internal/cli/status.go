@@ -30,6 +30,9 @@ const statusHelp = `
   LAG                 input that is not acked yet; -: not known; a pipeline is behind if that is more than 10 seconds of work
   PARTITION, READ BY  a part of a tap's input whose read position the cluster stores, and the node that reads it
   READ, ACKED         records of the partition since the nodes started: read, and acknowledged end to end
+  CALLS               lines or requests that a costly role has given its program or endpoint
+  REPEATED            how many of these calls followed one that failed, or whose node was lost
+  REMEMBERED          calls that were not made, since their answers were stored
   LINKS               pairs of nodes that the edge connects
   RECORDS             records handed to the edge
   REDELIVERED         how many of these records were sent again, to another node
@@ -129,6 +132,7 @@ func writeStatus(w io.Writer, st api.Status) error {
 		writeSchedule(b, p)
 	}
 	writeTaps(b, st.Pipelines)
+	writeCalls(b, st.Pipelines)
 	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
 	writeNodes(b, st)

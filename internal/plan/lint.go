@@ -212,22 +212,23 @@ func (p *Plan) lintInput(name string) (texts []string) {
 		}
 	}
 	rejoined := func(from string) bool { return p.cutsFor[from] != rejoin{} }
-	if from := p.cutterAbove(name); from != "" && r.Mode == topology.KindEach && r.Rate == 0 {
+	byChoice := r.Rate > 0 || r.Remember != nil // Such a role gets single lines in any case.
+	if from := p.cutterAbove(name); from != "" && r.Mode == topology.KindEach && !byChoice {
 		say("starts a process for each line, since %s, and that limits it to about 200 lines a second: use mode: line with a program that "+
 			"prints one line for each input line", p.cutsFor[from])
 	}
-	blame(r.Mode == topology.KindEach, "followed", func(from string, t *role) bool {
+	blame(r.Mode == topology.KindEach && r.Remember == nil, "followed", func(from string, t *role) bool {
 		return t.tap.Follows && t.Records == Lines && p.gatheredLines(from) == "" && !rejoined(from)
 	}, "starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, which may "+
 		"repeat lines after a fault, or use mode: line with a program that prints one line for each input line")
 	for _, e := range p.index.In(name) {
 		t := p.of(e.From)
-		if (t.tap.Stdin || t.tap.Program.IsSet()) && t.Records == Lines && t.AnyRecords && r.Mode == topology.KindEach && r.Rate == 0 && !rejoined(e.From) {
+		if (t.tap.Stdin || t.tap.Program.IsSet()) && t.Records == Lines && t.AnyRecords && r.Mode == topology.KindEach && !byChoice && !rejoined(e.From) {
 			say("starts a process for each line, which limits it to about 200 lines a second: set records: block on role %s, if all "+
 				"roles that it feeds accept many lines at once", e.From)
 		}
 	}
-	blame(r.Mode == topology.KindEach, "merged", func(from string, t *role) bool {
+	blame(r.Mode == topology.KindEach && r.Remember == nil, "merged", func(from string, t *role) bool {
 		return t.Records == Lines && p.file.AsWritten(from).Records == "" && t.tap.Jobs == nil && p.feedsMerge[from]
 	}, "starts a process for each line, since the lines of role %s are merged, which limits it to about 200 lines a second: use "+
 		"mode: line with a program that prints one line for each input line")

@@ -73,6 +73,7 @@ func (p *Plan) Load(name string) Load {
 	calls := r.callsAtOnce(l)
 	l.Capacity = min(calls+max(calls, storeWaiters), pipefile.CapacityMax)
 	l.HandlerLoops = 0
+	l.Rate.Paced = true
 	if r.Batch == nil {
 		l.Procs = min(cmp.Or(l.Procs, calls), calls)
 	}

@@ -77,6 +77,7 @@ var (
 	heldMax     = describe("held_limit_bytes", "The most that the node may hold.", "node")
 	rtt         = describe("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
 	records     = describe("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
+	calls       = describe("calls_total", "Calls of a program or an endpoint: made, repeated or remembered.", "node", "pipeline", "role", "what")
 	taken       = describe("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
 	roleSeconds = describe("role_seconds_total", "Time of the handlers of a role.", "node", "pipeline", "role", "state")
 	inflight    = describe("edge_inflight_records", "Records that were sent and are not acked.", "node", "pipeline", "from", "to")
@@ -204,6 +205,11 @@ func (out samples) role(node string, r report.Role) {
 	}
 	for what, n := range counts {
 		out.counter(records, float64(n), node, r.Pipeline, r.Role, what)
+	}
+	if r.Calls.Made+r.Calls.Remembered > 0 {
+		out.counter(calls, float64(r.Calls.Made), node, r.Pipeline, r.Role, "made")
+		out.counter(calls, float64(r.Calls.Repeated), node, r.Pipeline, r.Role, "repeated")
+		out.counter(calls, float64(r.Calls.Remembered), node, r.Pipeline, r.Role, "remembered")
 	}
 	out.counter(taken, float64(r.Bytes), node, r.Pipeline, r.Role)
 	out.counter(roleSeconds, r.Times.Busy.Seconds(), node, r.Pipeline, r.Role, "busy")

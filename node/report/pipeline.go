@@ -21,6 +21,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	}
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.watermarks(p)
+	out.Calls = v.calls(p.Pipeline)
 	out.Shards = Shards(s, p)
 	out.NoCopy = noCopy(p, out.Shards)
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/answer"
 	"weir/internal/base/field"
 	"weir/node/api"
 	"weir/node/internal/sick"
@@ -97,6 +98,8 @@ type Role struct {
 	FailedLines uint64       `json:"failed_lines,omitempty"` // in those of them that were stored
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
+
+	Calls answer.Calls `json:"calls,omitzero"` // of a program or an endpoint
 
 	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
 
@@ -199,6 +202,7 @@ func (r Role) Plus(o Role) Role {
 	r.ErrLost += o.ErrLost
 	r.Handled += o.Handled
 	r.Dead += o.Dead
+	r.Calls = r.Calls.Plus(o.Calls)
 	r.FailedLines += o.FailedLines
 	r.NoSuccess = r.NoSuccess && o.NoSuccess
 	r.Fields = field.Sum(r.Fields, o.Fields)

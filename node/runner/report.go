@@ -66,6 +66,7 @@ func (rr *roleRun) report() report.Role {
 	if h, ok := rr.cfg.Handler.(stream.StderrCounter); ok {
 		out.ErrLost = h.ErrLost()
 	}
+	out.Calls = callsOf(rr.cfg.Handler)
 	if c, ok := rr.cfg.Handler.(field.Counter); ok {
 		out.Fields = c.Missing()
 	}

@@ -28,6 +28,9 @@ func (rn *Runner) awaitsRun(s *consensus.State, p consensus.Pipeline, r topology
 // makeRole calls a maker. It marks an error under a schedule, so that the leader ends the run if no other node can start the role.
 func (rn *Runner) makeRole(maker Maker, p consensus.Pipeline, r topology.Role) (Role, error) {
 	cfg, err := maker(p.Whole(), r)
+	if err == nil {
+		err = rn.remember(Key{p.Name, r.Name}, cfg)
+	}
 	switch {
 	case !p.Schedule.Reads(), errors.Is(err, errArriving):
 	case err != nil:

@@ -18,6 +18,8 @@ const (
 	uselessEditionsMax = 8
 )
 
+var errNoMemory = errors.New("it has remember, which needs a node with --data-dir")
+
 // edition is a role's files between two edits, with the answers that these have given.
 type edition struct {
 	answer.Decider
@@ -54,14 +56,17 @@ func (e *editions) current() (*edition, error) {
 	defer e.mu.Unlock()
 	switch {
 	case e.open == nil:
-		return nil, &stream.ConfigError{Err: errors.New("it has remember, and its node has no place for answers: add --data-dir")}
+		return nil, &stream.ConfigError{Err: errNoMemory}
 	case e.useless >= uselessEditionsMax:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("its file %s changes with each call, so no answer can be remembered: "+
 			"if the program writes that file, leave its name out of the role", e.changed)}
-	case e.newest == nil:
+	case e.newest == nil || e.newest.memory == nil:
 		e.renewLocked()
 	default:
 		e.lookLocked(time.Now().Add(-filesLookEvery))
+	}
+	if e.newest.memory == nil { // The nodes with data directories have left since the role began.
+		return nil, stream.Retry(0, errNoMemory)
 	}
 	return e.newest, nil
 }

@@ -32,7 +32,7 @@ func Mocked(p *plan.Plan, name string, as Mock, env assemble.Env) (node.Role, er
 		m.url = fieldsOf(string(r.HTTP.URL))
 		m.byLine = m.url != nil
 	}
-	if r.Batch != nil {
+	if r.Batch != nil || r.Remember != nil {
 		m.byLine = true
 		r.Batch = nil
 	}

@@ -64,6 +64,7 @@ func (h *handler) Run(ctx context.Context) error {
 
 func (h *handler) Handle(ctx context.Context, b *stream.Batch) error {
 	return h.pace.Work(ctx, func() error {
+		h.beginCalls(b.Records)
 		if err := wait.Sleep(ctx, h.takes); err != nil {
 			return err
 		}
@@ -111,6 +112,7 @@ func (h *handler) compare(record *stream.Record, output []byte) {
 	of := r.rootLocked(record.ID)
 	r.note(check.EventHandled, h.life, h.role, of, record)
 	key := delivery{h.role, of, record.ID.Path, sumOf(record)}
+	h.endCallLocked(key)
 	before, known := r.outputs[key]
 	if !known && r.cfg.Reference != nil {
 		before, known = r.cfg.Reference.outputs[key]

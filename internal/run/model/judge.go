@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector/kinds"
+	"weir/node/api"
 	"weir/sim/check"
 )
 
@@ -77,6 +78,7 @@ type Outcome struct {
 	Unused   uint64 // lines of the longest sample that the run was too short for
 	Stuck    string // why the pipeline has not finished; "" = it has
 	Findings []Finding
+	Calls    []api.RoleCalls
 }
 
 // An Ending is the state of the cluster at the end of a run.
@@ -111,7 +113,7 @@ func (r *Run) Judge(end Ending) Judgment {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.end = end
-	j := Judgment{Outcome: Outcome{Stuck: end.Stuck}}
+	j := Judgment{Outcome: Outcome{Stuck: end.Stuck, Calls: r.callsLocked()}}
 	now := time.Since(r.began)
 	differences := r.differences(&j)
 	causes := r.causes(differences)

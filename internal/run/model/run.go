@@ -10,6 +10,7 @@ import (
 	"weir/internal/assemble"
 	"weir/internal/connector/kinds"
 	"weir/node"
+	"weir/node/api"
 	"weir/sim/check"
 	"weir/sim/fault"
 	"weir/sim/load"
@@ -55,6 +56,8 @@ type Run struct {
 	unsteady map[string]string            // by role: how two of its outputs have differed
 	newest   map[sequence]uint64          // the highest Seq that has arrived
 	dealt    map[string]map[delivery]bool // by role after a split: the records that it got
+	called   map[delivery]bool            // of costly roles: its call has begun; true: its answer is stored
+	calls    map[string]api.RoleCalls     // by costly role
 	divided  bool                         // A role has given several outputs for one record.
 	acked    uint64                       // lines
 	progress time.Time
@@ -96,6 +99,7 @@ func (p *Pipeline) NewRun(cfg Config) *Run {
 		readers: make(map[source]*reader), stores: make(map[string]*store), stored: make(map[place]*holding),
 		texts: make(map[string]string), outputs: make(map[delivery]string), unsteady: make(map[string]string),
 		printed: make(map[string]map[string]string), newest: make(map[sequence]uint64), dealt: make(map[string]map[delivery]bool),
+		called: make(map[delivery]bool), calls: make(map[string]api.RoleCalls),
 	}
 	r.inputs = p.inputs(cfg.Load)
 	for name, role := range p.File.Roles {

@@ -48,7 +48,8 @@ type Config struct {
 	DataDir    string // If it is "", nothing is kept.
 	ReplayDead bool
 	FromStart  bool
-	Limit      int64 // Each tap reads so many lines. If it is 0, all input is read.
+	Limit      int64    // Each tap reads so many lines. If it is 0, all input is read.
+	Forget     []string // These roles lose their remembered answers.
 	Watchdog   *Watchdog
 	Verb       Verb
 
@@ -88,7 +89,7 @@ func Open(cfg Config) (s *Session, err error) {
 	if s.Dir, err = datadir.New(cfg.DataDir, cfg.Plan); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(s.checkLimit(), s.checkReplay()); err != nil {
+	if err := cmp.Or(s.checkLimit(), s.checkReplay(), s.checkAnswers()); err != nil {
 		return nil, err
 	}
 	cfg.Watchdog.session.Store(s)
@@ -117,6 +118,9 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	if err == nil {
 		err = s.beginTotals()
+	}
+	if err == nil {
+		err = s.forgetAnswers()
 	}
 	if err == nil {
 		err = s.openLimit()
