@@ -17,6 +17,10 @@ const (
 
 	// cheapLine is the time of a line below which a block is not divided. A small block then takes about a second at most.
 	cheapLine = time.Millisecond
+	// cheapSample is how many lines must have been measured for that, since the first few may be quicker than the others.
+	cheapSample = 16
+	// growth is how many times as many lines as have been measured a portion may have, unless the start asks for more.
+	growth = 4
 	// startShare is how many times as long as the start the lines of a portion take.
 	startShare = 4
 	// decay is the weight that earlier runs keep at each new one, so that the last 64 count most.
@@ -63,7 +67,8 @@ func (s *Sizer) Lines(left, procs int) int {
 	}
 	start, line := s.fit()
 	lines := startShare * start / line
-	least, mean := max(Target.Seconds()/line, 1), s.x/s.runs
+	least := max(min(Target.Seconds()/line, growth*s.x), 1)
+	mean := s.x / s.runs
 	if s.spread() < 1 && least > mean/2 { // Only runs of different sizes tell the start from the lines.
 		lines = max(lines, math.Ceil(1.5*mean))
 	}
@@ -74,7 +79,7 @@ func (s *Sizer) Lines(left, procs int) int {
 
 // Cheap reports whether the lines are known to be so quick that no block is divided.
 func (s *Sizer) Cheap() bool {
-	if !s.Known() {
+	if s.x < cheapSample {
 		return false
 	}
 	_, line := s.fit()

@@ -52,7 +52,7 @@ func TestPortions(t *testing.T) {
 		"a slow start":             {program{500 * ms, ms / 100, 0.05}, 10_000, 4, 3500 * ms, 24, 10_000},
 		"a slow start, few lines":  {program{500 * ms, ms / 100, 0.05}, 40, 8, 1600 * ms, 24, 40},
 		"a slow start that varies": {program{time.Second, ms / 100, 0.4}, 10_000, 4, 10 * time.Second, 36, 10_000},
-		"a cheap filter":           {program{2 * ms, ms / 1000, 0.2}, 100_000, 1, 120 * ms, 3, 100_000},
+		"a cheap filter":           {program{2 * ms, ms / 1000, 0.2}, 100_000, 1, 120 * ms, 4, 100_000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			took, sizes := c.work(new(Sizer), c.lines, c.procs)
@@ -60,6 +60,14 @@ func TestPortions(t *testing.T) {
 				t.Errorf("it took %v and %d starts, with up to %d lines", took, len(sizes), slices.Max(sizes))
 			}
 		})
+	}
+}
+
+func TestQuickFirstLine(t *testing.T) {
+	var s Sizer
+	s.Learn(1, 2*ms)
+	if took, _ := (program{2 * ms, 300 * ms, 0}).work(&s, 40, 8); took > 2*time.Second {
+		t.Errorf("five rounds of 0.3 s took %v", took)
 	}
 }
 

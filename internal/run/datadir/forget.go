@@ -36,7 +36,7 @@ const lettersFile = "dead.db"
 
 // These patterns say what --from-start removes. All else stays, since the directory may hold files of the user.
 var (
-	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", totals.DirName}
+	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", totals.DirName, blocksFile, blocksFile + ".new"}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
 		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",

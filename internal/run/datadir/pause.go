@@ -1,6 +1,20 @@
 package datadir
 
-import "weir/node/api"
+import (
+	"path/filepath"
+
+	"weir/node/api"
+)
+
+const blocksFile = "limit.blocks"
+
+// BlocksFile is where runs with --limit note how they have cut their blocks; "": nothing is kept.
+func (d *Dir) BlocksFile() string {
+	if d.Path == "" {
+		return ""
+	}
+	return filepath.Join(d.Path, blocksFile)
+}
 
 // InFlight reports after TakeOver whether sinks may have records of an earlier run that its taps will read again.
 func (d *Dir) InFlight() bool { return d.left.Flow != "" || len(d.left.Ways) > 0 }

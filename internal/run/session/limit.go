@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"os"
-	"path/filepath"
 	"slices"
 
 	"weir/internal/base/exit"
@@ -75,18 +74,11 @@ func (s *Session) written(name string) string {
 	return name
 }
 
-func (s *Session) notesFile() string {
-	if s.DataDir == "" {
-		return ""
-	}
-	return filepath.Join(s.DataDir, "limit.blocks")
-}
-
 // openLimit makes the quotas of the taps.
 func (s *Session) openLimit() (err error) {
 	l := &s.limit
 	l.inFlight = s.Dir.InFlight()
-	l.quotas, err = quota.Open(s.notesFile(), s.Limit, l.inFlight)
+	l.quotas, err = quota.Open(s.Dir.BlocksFile(), s.Limit, l.inFlight)
 	if l.quotas == nil {
 		return err
 	}
@@ -171,7 +163,7 @@ func (l *limit) holdsBack(p *plan.Plan, role string) bool {
 func (s *Session) leave(err error) error {
 	s.limit.quotas.Close()
 	if s.end.Complete && s.limit.quotas != nil && s.DataDir != "" {
-		_ = os.Remove(s.notesFile()) // Notes of blocks that nobody reads again do no harm.
+		_ = os.Remove(s.Dir.BlocksFile()) // Notes of blocks that nobody reads again do no harm.
 	}
 	if !s.limit.reached {
 		return s.Dir.Leave(s.end, err)
