@@ -35,9 +35,12 @@ func (n *Node) beginLeave() {
 }
 
 // leave finishes what is in flight, for as long as records are being finished. The others send or read the rest again.
+// Slow roles only finish their calls.
 func (n *Node) leave(ctx context.Context, stopRoles func()) {
-	n.runner.StopReading()
+	signalled := n.runner.StopReading()
+	halted := n.haltAll(ctx, signalled && n.cfg.Together > 0)
 	err := n.runner.Drain(ctx)
+	halted()
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}

@@ -250,6 +250,7 @@ func (n *Node) handle() {
 	answers := n.Answers()
 	maps.Copy(answers, n.processors.Answers())
 	maps.Copy(answers, n.rotator.Answers())
+	answers[callHalt] = peers.Once(n.runner.Halt)
 	answers[callLoads] = peers.Once(n.runner.AnswerLoads)
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
 	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)

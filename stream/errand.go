@@ -6,7 +6,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
@@ -59,7 +58,7 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 		return err
 	}
 	in, reply := sh.in, wire.Share{Kind: wire.ShareOver, ID: m.ID}
-	helps := sh.ctx != nil && !in.paused && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
+	helps := sh.ctx != nil && !in.paused && !in.halt.stops() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
 	full := sh.errands >= sh.width() || in.pool.busy+len(records) > in.cfg.Capacity
 	if !helps || len(records) == 0 || full || !in.cfg.Budget.admitLoan(int64(len(m.Data))) {
 		r.tell(reply)
@@ -171,12 +170,7 @@ func carriedOutput(i int, o Out, note trail) wire.Record {
 
 // replay emits an output that was made aside. No handler has the emitter.
 func (e *emitter) replay(ctx context.Context, r *wire.Record) error {
-	o := Out{Port: string(r.Body[:r.Path]), Body: r.Body[r.Path:], Key: r.Key, Header: r.Header}
-	if r.At != "" {
-		o.Header = map[string]string{HeaderAt: r.At}
-		maps.Copy(o.Header, r.Header)
-	}
-	if err := e.Emit(ctx, o); err != nil || r.Trail == nil {
+	if err := e.Emit(ctx, outOf(r)); err != nil || r.Trail == nil {
 		return err
 	}
 	if e.notes == nil {

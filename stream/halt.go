@@ -69,8 +69,11 @@ func (in *Inlet) renewHalt() {
 	if h.stopped == nil || !stops && h.stopped.Err() != nil {
 		h.stopped, h.stop = context.WithCancel(context.Background())
 	}
-	if stops {
+	if stops && h.stopped.Err() == nil {
 		h.stop()
+		for _, t := range in.share.tasks {
+			wait.Raise(t.changed)
+		}
 	}
 }
 

@@ -130,9 +130,10 @@ func (b *Batch) journalPieces() (pieces []journalPiece) {
 	return pieces
 }
 
-// addPiece adds the outputs of some lines of a batch's only record to the journal. It does not block.
+// addPiece adds the outputs of some lines of a batch's only record to the journal, unless one has failed. It does not block.
 func (b *Batch) addPiece(first, lines int, outputs []wire.Record) {
-	if c := &b.call; c.store != nil {
+	dead := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
+	if c := &b.call; c.store != nil && !slices.ContainsFunc(outputs, dead) {
 		c.store.Add(c.found[0].key, answer.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
 	}
 }

@@ -196,3 +196,36 @@ func FuzzDecodeOutputs(f *testing.F) {
 		}
 	})
 }
+
+// A block of slow lines stops between two of them, and goes on there.
+func TestHaltWithinBlock(t *testing.T) {
+	for _, loops := range []int{1, 3} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &paid{journal: newMapJournal(), cfg: InletConfig{HandlerLoops: loops, Sharing: Sharing{Lines: true}}}
+			p.cfg.Handler = Each(func(ctx context.Context, r Record, e Emitter) error {
+				p.calls.Add(int64(r.lines()))
+				time.Sleep(time.Duration(r.lines()) * time.Second)
+				return e.Emit(ctx, r.Out)
+			})
+			p.start(t, &blocks{numbers{n: 4}})
+			time.Sleep(2500 * time.Millisecond)
+			p.in.Halt(HaltHolding)
+			calls := p.calls.Load()
+			time.Sleep(time.Second)
+			if st := p.in.HaltStatus(p.ctx); st.Works || p.calls.Load() != calls {
+				t.Errorf("got %+v and %d more calls after the halt", st, p.calls.Load()-calls)
+			}
+			p.stop()
+
+			p.start(t, &blocks{numbers{n: 4}})
+			for id, o := range p.finish(t) {
+				if want := fmt.Sprintf("%d\na\nb\nc\nd", id.Seq+1); string(o.Body) != want {
+					t.Errorf("got %q, want %q", o.Body, want)
+				}
+			}
+			if len(p.written) != 4 || p.calls.Load() != 20 {
+				t.Errorf("got %d blocks of %d calls, want 4 of 20", len(p.written), p.calls.Load())
+			}
+		})
+	}
+}

@@ -61,6 +61,7 @@ type piece struct {
 	loanEnds  time.Time     // Its loan is given up then.
 	workers   int           // So many nodes work on it.
 	timesLent int           // So many helpers have got it.
+	recalled  bool          // The journal has it.
 	done      bool          // A node has finished it.
 	outputs   []wire.Record // The first node that finished it made these.
 }
@@ -82,14 +83,16 @@ func (sh *sharer) handle(ctx context.Context, b *Batch) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	t := &task{sharer: sh, batch: b, ctx: ctx, cancel: cancel}
+	found := b.journalPieces()
 	in.mu.Lock()
-	t.split = b.Len() == 1 && sh.splits(b, lines)
+	t.split = b.Len() == 1 && (sh.splits(b, lines) || len(found) > 0 && sh.divides())
 	t.lends = first.Attempt == 1 && !(t.split && in.cfg.once())
 	whole := &piece{task: t, body: first.Body, records: b.timed, began: b.began}
 	t.pieces = []*piece{whole}
 	if t.split {
 		t.changed = make(chan struct{}, 1)
 		whole.records = lines
+		t.recall(found)
 	} else {
 		whole.workers = 1
 	}
@@ -213,6 +216,9 @@ func (p *piece) finish(outputs []wire.Record) {
 	p.done = true
 	p.outputs = outputs
 	p.task.piecesDone++
+	if p.task.split && !p.recalled {
+		p.task.batch.addPiece(p.first, p.records, outputs)
+	}
 	for i := range outputs {
 		p.task.outputBytes += len(outputs[i].Body)
 	}
@@ -255,6 +261,7 @@ func (sh *sharer) lend(r *Receiver, m wire.Share) {
 func (sh *sharer) lendable(r *Receiver, m wire.Share) *piece {
 	for _, t := range sh.tasks {
 		switch i := t.waiting(lentMax); {
+		case sh.in.halt.stops():
 		case t.batch.link != r || !t.lends:
 		case i >= 0 && sh.in.cfg.Sharing.Blocks:
 			return t.begin(i, sh.sizer.Lines(t.pieces[i].records, 2*sh.width()))

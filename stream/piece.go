@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"time"
 
@@ -34,7 +35,7 @@ func FirstLine(ctx context.Context) int {
 func (sh *sharer) divides() bool {
 	cfg := &sh.in.cfg
 	lines := cfg.Sharing.Lines && !cfg.once() || cfg.Sharing.Blocks && !sh.bulky
-	return lines && !cfg.Serial && sh.in.gather == nil && (sh.on || sh.width() > 1)
+	return lines && !cfg.Serial && sh.in.gather == nil && (sh.on || sh.width() > 1 || sh.in.cost.store != nil && sh.in.slow())
 }
 
 // splits reports whether a batch that is one block of so many lines is handled in pieces. A block that has failed is no measure.
@@ -71,6 +72,9 @@ func (sh *sharer) free() int {
 
 // dispatch begins pieces while processes are free, those of the oldest block first.
 func (sh *sharer) dispatch() {
+	if sh.in.halt.stops() {
+		return
+	}
 	free := sh.free()
 	if sh.running == 0 { // Whole batches must not starve the pieces.
 		free = max(free, 1)
@@ -88,6 +92,22 @@ func (sh *sharer) dispatch() {
 	}
 }
 
+// recall finishes the pieces that the journal has of a block that no node has begun.
+func (t *task) recall(found []journalPiece) {
+	in := t.sharer.in
+	for _, f := range found {
+		if rest := t.pieces[len(t.pieces)-1]; f.first > rest.first {
+			t.begin(len(t.pieces)-1, f.first-rest.first).workers--
+		}
+		p := t.begin(len(t.pieces)-1, f.lines)
+		p.workers--
+		p.recalled = true
+		p.finish(f.outputs)
+		in.recalled(f.lines)
+		in.refund(f.lines)
+	}
+}
+
 // work returns when all pieces of a block are done. After a failure it returns when none runs here any more.
 func (t *task) work(ctx context.Context) error {
 	sh := t.sharer
@@ -101,6 +121,9 @@ func (t *task) work(ctx context.Context) error {
 		sh.in.mu.Lock()
 		if ctx.Err() != nil {
 			t.fail(context.Cause(ctx))
+		}
+		if sh.in.halt.stops() && !t.complete() && !slices.ContainsFunc(t.pieces, func(p *piece) bool { return !p.done && p.workers > 0 }) {
+			t.fail(errHalted)
 		}
 		sh.dispatch()
 		over := t.running == 0 && (t.err != nil || t.complete())

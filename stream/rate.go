@@ -4,8 +4,6 @@ import (
 	"context"
 	"math"
 	"time"
-
-	"weir/internal/base/wait"
 )
 
 // A role may have a rate, in records or lines a second. Its inlet takes nothing while its tokens are spent. Records that wait
@@ -114,8 +112,7 @@ func Pace(ctx context.Context, lines int) error {
 	in.mu.Lock()
 	pause := in.rate.reserve(lines)
 	in.mu.Unlock()
-	_ = wait.Sleep(ctx, pause)
-	return context.Cause(ctx)
+	return Sleep(ctx, pause)
 }
 
 // reserve takes the tokens for a record of so many lines, and returns when the first of them is there.

@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"maps"
@@ -67,10 +66,9 @@ func (in *Inlet) countJournalled(n int) {
 
 // outputOf returns a copy of an output, as the journal and the result of a loan have it.
 func outputOf(o *Out, note trail) wire.Record {
-	return wire.Record{
-		Path: uint64(len(o.Port)), Attempt: 1, Trail: note,
-		Key: bytes.Clone(o.Key), Body: append([]byte(o.Port), o.Body...), Header: maps.Clone(o.Header),
-	}
+	r := carriedOutput(0, *o, note)
+	r.Header = maps.Clone(r.Header)
+	return r
 }
 
 // outOf reverses outputOf, without the note.

@@ -81,6 +81,7 @@ func Role(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		Patience: load.Patience, Pauses: load.Pauses, Rate: load.Rate, Gather: load.Gather, Sharing: load.Sharing,
 		Remembers: p.Remembers(name),
 	}}
+	b.made.Version = version(p, name)
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}

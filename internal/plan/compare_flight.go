@@ -35,7 +35,7 @@ func (c *revision) renumbers(end string) string {
 		}
 		if edit != "" {
 			return fmt.Sprintf("%s while records are in flight, so role %s could get their lines twice: "+
-				"run the earlier file until it ends or you stop it with Ctrl-C", edit, c.now.written(end))
+				"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C", edit, c.now.written(end))
 		}
 	}
 	return ""

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/caller"
@@ -61,7 +63,7 @@ type Cluster struct {
 
 	// Sick is told at the end of each node that was sick. It may be nil.
 	Sick func(api.SickNode)
-	// Applying is called before any role may start, and Drained if all records were acked after an interrupt. Both may be nil.
+	// Applying is called before any role may start, and Drained if the run has drained or halted after an interrupt. Both may be nil.
 	Applying, Drained func()
 	// Fit may change or refuse the pipeline before it is applied. It may be nil.
 	Fit func(*topology.Pipeline, api.Status) error
@@ -80,6 +82,7 @@ type clusterRun struct {
 	applied  bool       // The log may have the pipeline.
 	last     api.Status // It is the zero value until the watch has begun.
 	stopped  error      // It says why the taps were stopped.
+	halted   bool       // Before the last status, nothing was left but what slow roles have not begun.
 	hitch    hitch
 
 	warnings map[topology.NodeID]int // It counts those that each node has given.
@@ -239,8 +242,16 @@ func (r *clusterRun) hostsLost() error {
 func (r *clusterRun) watch(ctx, alive context.Context) error {
 	defer r.tellSick(alive)
 	defer r.logWarnings(alive, true)
+	var halt sync.WaitGroup
+	defer halt.Wait()
+	halting, stop := context.WithCancel(alive)
+	defer stop()
+	var halted atomic.Bool
 	err := watch(ctx, supervise.Place{
-		Status: func(context.Context) (api.Status, error) { return r.node.Status(alive) },
+		Status: func(context.Context) (api.Status, error) {
+			r.halted = halted.Load()
+			return r.node.Status(alive)
+		},
 		Pause: func(ran time.Duration) time.Duration {
 			nodes := time.Duration(max(len(r.last.Nodes), 1))
 			return min(ran/8+nodes*surveyEach, nodes*surveyEachMax)
@@ -253,6 +264,7 @@ func (r *clusterRun) watch(ctx, alive context.Context) error {
 			if r.cfg.Hasty || abandoned || !r.last.Quorum {
 				return false
 			}
+			halt.Go(func() { halted.Store(r.node.Halt(halting, r.pipeline.Name) == nil) }) // It is ended by stop.
 			_, err := r.node.Remove(alive, api.Remove{Name: r.pipeline.Name})
 			return err == nil
 		},
@@ -282,6 +294,11 @@ func (r *clusterRun) look(ctx, alive context.Context, st api.Status) error {
 		return exit.With(exit.Config, r.Shipment.Err())
 	case err != nil, supervise.Over(p):
 		return err
+	case r.halted:
+		if r.Drained != nil {
+			r.Drained()
+		}
+		return r.stopped
 	case r.hostsLost() != nil:
 		return cmp.Or(context.Cause(ctx), r.hostsLost())
 	case r.stopped != nil && checkServed(r.pipeline, st) != nil: // what is in flight cannot be finished

@@ -37,7 +37,7 @@ const (
 )
 
 // Drain waits until all records that this node read are acked, and no other node sends to it. It does not wait for roles that it has
-// given up.
+// given up, nor for those that Block has named.
 //
 // To get no more records, the node leaves the roster. While its taps have un-acked records, it does so only if other nodes can read on
 // and serve all its roles, since these records may come back here. After that it drains the links of each finished role: the node at the
@@ -117,7 +117,9 @@ func (rn *Runner) unfinished(s *consensus.State, roles map[*roleRun]*progress) (
 		}
 	}
 	for _, rr := range slices.Concat(reads, fed) {
-		roles[rr].warn(rn.Log, rr.key.Pipeline+"/"+rr.key.Role, rr.patience())
+		if time.Since(roles[rr].last) >= time.Duration(rr.halt.awaits.Load()) {
+			roles[rr].warn(rn.Log, rr.key.Pipeline+"/"+rr.key.Role, rr.patience())
+		}
 	}
 	return reads, fed, done
 }
@@ -192,6 +194,10 @@ func (rn *Runner) givesUp(s *consensus.State, rr *roleRun, p *progress) bool {
 	if p.stuck = rn.stuck(s, rr); !p.stuck {
 		p.unstuck = time.Now()
 	}
+	if rr.halt.blocked.Load() {
+		p.givenUp = true
+		return true
+	}
 	before := p.givenUp
 	p.givenUp = idle > rr.patience() || time.Since(p.unstuck) > DrainQuiet
 	if p.givenUp && !before && rr.busy() {
@@ -206,7 +212,7 @@ func (rr *roleRun) patience() time.Duration {
 	if rr.can.ReadsOnce || rr.computes() {
 		least = DrainLost
 	}
-	return max(least, rr.cfg.Deadline, rr.cfg.Patience)
+	return max(least, rr.cfg.Deadline, rr.cfg.Patience, time.Duration(rr.halt.awaits.Load()))
 }
 
 // stuck reports whether the records of a role wait for a node that is not there. Then an edge of the role, or of one behind it, has no

@@ -75,6 +75,7 @@ func (rr *roleRun) report() report.Role {
 		out.Times, out.Handled, out.Bytes, out.Dead = rr.inlet.Times(), st.Handled, st.Bytes, st.Dead
 		out.FailedLines = rr.failedLines.Load()
 		out.Hung = st.Hung
+		rr.reportHalt(&out)
 		if st.Hangs {
 			out.Stuck = st.Stuck
 		}

@@ -62,6 +62,8 @@ type roleRun struct {
 	routes  routesOf // that outlet has; likewise
 
 	premises premises // Only Runner.Run uses them.
+	costly   costly
+	halt     halt
 
 	mu             sync.Mutex
 	inbound        context.Context // of the links that lead here
@@ -129,6 +131,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	}
 	in.BatchRecords, in.BatchBytes = batchOf(p, r, cfg)
 	rr.inlet = stream.NewInlet(in)
+	rr.costly.version = cfg.Version
 	rr.rememberLetters(p)
 	rr.inlet.SetRate(cfg.Rate) // until shareRates sets this node's share
 	rr.revise(s, p, r)
@@ -170,6 +173,7 @@ func (rr *roleRun) revise(s *consensus.State, p consensus.Pipeline, r topology.R
 		rr.input.TakeLate(p.Whole().BehindLossy(r.Name))
 	}
 	rr.pause(p.Pauses(r))
+	rr.watchCalls()
 	if rr.outlet == nil {
 		return true
 	}

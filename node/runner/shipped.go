@@ -160,6 +160,8 @@ func (rr *roleRun) roll(pc *parcel, p consensus.Pipeline, r topology.Role) bool 
 		return false
 	}
 	rr.hold(pc, to.pass(cfg.Handler))
+	rr.costly = costly{version: cfg.Version}
+	rr.watchCalls()
 	rr.Log.Info("role goes on with the new program", "pipeline", p.Name, "role", r.Name)
 	return true
 }

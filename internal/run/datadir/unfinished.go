@@ -285,8 +285,8 @@ func (d *Dir) Leave(end End, err error) error {
 	case failed:
 		ours = ours.afterFailure(d.left, d.plan, end.Status)
 		used = exact
-	case errors.Is(err, exit.ErrInterrupted) && !end.Cut: // all was acked
-		ours = unfinished{Sums: ours.Sums, Open: true, Stored: true}
+	case errors.Is(err, exit.ErrInterrupted) && !end.Cut:
+		ours = ours.afterInterrupt(d.left, d.plan.Pipeline().Name, end.Status)
 	}
 	ours.Basis = d.ours.Basis
 	ours.Folder = cmp.Or(ours.Folder, d.ours.Folder)

@@ -18,7 +18,7 @@ import (
 const (
 	// causeWait is how long a run that has timed out looks for the cause. That takes half a second, unless the machine is overloaded.
 	causeWait = 10 * time.Second
-	// timeoutGrace is how long it may then take to finish its records.
+	// timeoutGrace is how long it may then take to finish its records, besides twice the time of its longest call.
 	timeoutGrace = 5 * time.Second
 )
 
@@ -49,8 +49,9 @@ func (w *Watchdog) Guard(ctx context.Context, do func(context.Context) error, ab
 		}
 		err := exit.Errorf(exit.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.cause(running))
 		w.expired.Store(&err)
+		grace := timeoutGrace + 2*w.longestCall(running)
 		interrupt(run.ErrTimedOut)
-		if wait.Sleep(running, timeoutGrace) == nil {
+		if wait.Sleep(running, grace) == nil {
 			abort(running, err, time.Since(began))
 		}
 	})
@@ -77,11 +78,26 @@ func (w *Watchdog) cause(ctx context.Context) string {
 	ctx, cancel := context.WithTimeout(ctx, causeWait)
 	defer cancel()
 	var why api.Why
-	err := api.Do(ctx, "unix:"+s.Socket, api.Path("GET /v1/why?pipeline=%s", s.Plan.File().Pipeline.Name), nil, &why)
+	err := api.Do(ctx, "unix:"+s.Socket, api.Path("GET /v1/why?pipeline=%s", s.loggedName()), nil, &why)
 	if err != nil || len(why.Limits) == 0 {
 		return "its nodes are not ready, or do not answer"
 	}
 	return strings.TrimSpace(why.Limits[0].Text + " " + why.Limits[0].Advice)
+}
+
+// longestCall returns the longest time that a program or an endpoint has taken so far.
+func (w *Watchdog) longestCall(ctx context.Context) (longest time.Duration) {
+	s := w.session.Load()
+	if s == nil {
+		return 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	st, _ := api.Get(ctx, "unix:"+s.Socket) // Without a status, no call is known.
+	for _, role := range s.onlyOwn(st).Roles {
+		longest = max(longest, time.Duration(role.LongestCallMS)*time.Millisecond)
+	}
+	return longest
 }
 
 // LastFigures returns the figures of a run that hangs. Without a status, the counts are 0. Any goroutine may call it.

@@ -1,0 +1,240 @@
+package cli
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/internal/base/exit"
+	"weir/internal/tier"
+)
+
+// paidLines is the size of the input. A run that is stopped gets through a fraction of it.
+const paidLines = 150
+
+// paidService answers each line with another number, and counts how often it has answered each.
+type paidService struct {
+	*httptest.Server
+
+	mu       sync.Mutex
+	answered map[string]int // by path and line
+	count    int
+	quick    bool // It answers at once.
+	refuses  bool // The first line must come again later.
+	limit    int  // After so many answers it gives none; 0: no limit.
+}
+
+func newPaidService(t *testing.T) *paidService {
+	s := &paidService{answered: make(map[string]int)}
+	s.Server = httptest.NewServer(s)
+	t.Cleanup(s.Close)
+	return s
+}
+
+func (s *paidService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	var quick, refused, hangs bool
+	s.with(func() { quick = s.quick })
+	if !quick {
+		time.Sleep(100 * time.Millisecond)
+	}
+	var answer []byte
+	s.with(func() {
+		refused = s.refuses && bytes.Contains(body, []byte(`"id":1}`))
+		hangs = s.limit > 0 && s.count >= s.limit
+		for line := range bytes.Lines(body) {
+			var doc struct{ ID int }
+			if json.Unmarshal(line, &doc) == nil && !refused && !hangs {
+				s.count++
+				s.answered[fmt.Sprint(r.URL.Path, " ", doc.ID)]++
+				answer = fmt.Appendf(answer, "{\"id\":%d,%q:%d}\n", doc.ID, r.URL.Path[1:], s.count)
+			}
+		}
+	})
+	switch {
+	case refused:
+		w.Header().Set("Retry-After", "60")
+		w.WriteHeader(http.StatusTooManyRequests)
+	case hangs:
+		<-r.Context().Done()
+	default:
+		_, _ = w.Write(answer)
+	}
+}
+
+func (s *paidService) with(do func()) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	do()
+}
+
+func (s *paidService) answers() (n int) {
+	s.with(func() { n = s.count })
+	return n
+}
+
+// paidPipelines has the graph and the roles of each case, besides the sink out.
+var paidPipelines = map[string]string{
+	"jq": `in -> ask -> a -> out
+  in: {tap: {file: in.jsonl}}
+  ask: {jq: '{id}'}
+  a: {http: '${URL}/a', output: merge, capacity: 3}`,
+	"retry": `in -> a -> out
+  in: {tap: {file: in.jsonl}}
+  a: {http: '${URL}/a', output: merge, capacity: 3}`,
+	"merge": `in -> a, b -> both -> out
+  in: {tap: {file: in.jsonl}}
+  a: {http: '${URL}/a', output: merge, rate: RATE0/s}
+  b: {http: '${URL}/b', output: merge, rate: RATE/s}
+  both: {merge: object}`,
+	"fields": `in -> a -> out
+  in: {tap: {file: in.jsonl}, records: block}
+  a: {http: '${URL}/a?id={json:id}'}`,
+	"documents": `in -> a -> out
+  in: {tap: {files: in.jsonl}, records: file}
+  a: {http: '${URL}/a', output: merge}`,
+	"batch": `in -> a -> out
+  in: {tap: {file: in.jsonl}, records: block}
+  a: {http: '${URL}/a', batch: {lines: 2}, capacity: 1}`,
+}
+
+// paidRun is a directory with a pipeline that calls a paidService.
+type paidRun struct {
+	*paidService
+	dir   string
+	file  string // It lacks a number for RATE.
+	calls int // A complete run needs so many answers.
+}
+
+func newPaidRun(t *testing.T, name string) *paidRun {
+	r := &paidRun{paidService: newPaidService(t), dir: t.TempDir(), calls: paidLines}
+	r.refuses = name == "retry"
+	graph, roles, _ := strings.Cut(paidPipelines[name], "\n")
+	sink := "{file: out.jsonl}"
+	if name == "merge" {
+		r.calls *= 2
+		sink = "{sqlite: {file: out.db, table: t, columns: {id: json:id, a: json:a, b: json:b}, upsert: [id]}}"
+	}
+	var input []byte
+	for id := range paidLines {
+		input = fmt.Appendf(input, "{\"id\":%d}\n", id+1)
+	}
+	r.write(t, "in.jsonl", string(input))
+	r.file = fmt.Sprintf("pipeline: p\ngraph: %s\nroles:\n%s\n  out: {sink: %s}\n", graph, roles, sink)
+	return r
+}
+
+func (r *paidRun) write(t *testing.T, name, text string) {
+	if err := os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (r *paidRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *bytes.Buffer) {
+	r.write(t, "p.yaml", strings.ReplaceAll(r.file, "RATE", rate))
+	cmd, said := exec.Command("weir", args...), new(bytes.Buffer)
+	cmd.Dir, cmd.Stderr, cmd.Env = r.dir, said, append(os.Environ(), "URL="+r.URL)
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }) // Mostly it has ended.
+	return cmd, said
+}
+
+func (r *paidRun) awaitAnswers(t *testing.T, n int) {
+	t.Helper()
+	for deadline := time.Now().Add(patience); r.answers() < n; time.Sleep(10 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatalf("got %d answers, want %d", r.answers(), n)
+		}
+	}
+}
+
+// stop begins a run, and stops it in one of three ways.
+func (r *paidRun) stop(t *testing.T, how string, args ...string) {
+	const some = 10
+	code := exit.Interrupted
+	switch how {
+	case "timeout":
+		args, code = append(args, "--timeout", "2s"), exit.TimedOut
+	case "kill":
+		r.with(func() { r.limit = some })
+		code = -1
+	}
+	cmd, said := r.start(t, "3", args...)
+	switch how {
+	case "interrupt":
+		r.awaitAnswers(t, some)
+		_ = cmd.Process.Signal(syscall.SIGINT)
+	case "kill":
+		r.awaitAnswers(t, some)
+		time.Sleep(time.Second) // So much work may be lost.
+		_ = cmd.Process.Kill()
+	}
+	_ = cmd.Wait()
+	warned := strings.Count(said.String(), "WARN") > strings.Count(said.String(), "role tries again")
+	if cmd.ProcessState.ExitCode() != code || r.answers() >= r.calls*3/4 || warned {
+		t.Fatalf("got exit code %d after %d answers, want %d, soon and without a warning:\n%s", cmd.ProcessState.ExitCode(), r.answers(), code, said)
+	}
+}
+
+// finish runs to the end, and checks that each line was answered and stored once.
+func (r *paidRun) finish(t *testing.T, args ...string) {
+	t.Helper()
+	r.with(func() { r.quick, r.refuses, r.limit = true, false, 0 })
+	cmd, said := r.start(t, "1000", args...)
+	if err := cmd.Wait(); err != nil {
+		t.Fatalf("%v\n%s", err, said)
+	}
+	r.check(t)
+}
+
+func (r *paidRun) check(t *testing.T) {
+	t.Helper()
+	r.with(func() {
+		if r.count != r.calls || len(r.answered) != r.calls {
+			t.Errorf("got %d answers to %d lines, want one to each of %d", r.count, len(r.answered), r.calls)
+		}
+	})
+	if out, err := os.ReadFile(filepath.Join(r.dir, "out.jsonl")); err == nil && bytes.Count(out, []byte("\n")) != paidLines {
+		t.Errorf("got %d rows, want %d", bytes.Count(out, []byte("\n")), paidLines)
+	}
+}
+
+func TestStopRepeatsNoCall(t *testing.T) {
+	tier.In(t, tier.E2E)
+	runtimeDir(t)
+	var cases sync.WaitGroup // They mostly sleep, so more run at once than there are cores.
+	defer cases.Wait()
+	slots := make(chan struct{}, 6)
+	for _, c := range []string{
+		"run jq interrupt", "run jq timeout", "run jq kill",
+		"run retry interrupt", "run retry timeout", "run retry kill",
+		"run merge interrupt", "run merge timeout", "run merge kill",
+		"run fields interrupt", "run fields kill", "run documents interrupt", "run batch interrupt", "run batch kill",
+		"up jq interrupt", "up merge interrupt",
+	} {
+		slots <- struct{}{}
+		cases.Go(func() {
+			defer func() { <-slots }()
+			t.Run(c, func(t *testing.T) {
+				words := strings.Fields(c)
+				r := newPaidRun(t, words[1])
+				args := []string{words[0], "p.yaml", "--data-dir", "d"}
+				r.stop(t, words[2], args...)
+				r.finish(t, args...)
+			})
+		})
+	}
+}
