@@ -41,7 +41,9 @@ there are only warnings.
 
 With --explain it also prints the plan on stdout, with a row for each role: its kind, whether it gets lines, blocks
 or files, where its state is, where its acks end, which order it needs, and what it does in a second run. The plan is
-that of weir run, unless --as names another way to run.`,
+that of weir run, unless --as names another way to run.
+
+With --as join, lint also warns of each role whose state --data-dir cannot resume under weir run --join or --on.`,
 		Example:           "  weir lint enrich.yaml\n  weir lint --explain --as up enrich.yaml",
 		Args:              oneFile,
 		ValidArgsFunction: completeFile,
@@ -53,7 +55,7 @@ that of weir run, unless --as names another way to run.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		chosen, known := explained[as]
 		switch {
-		case !explain && cmd.Flags().Changed("as"):
+		case !explain && cmd.Flags().Changed("as") && chosen.way.Place != plan.Cluster:
 			return exit.Errorf(exit.Usage, "--as chooses the plan to print: add --explain")
 		case explain && !known:
 			return exit.Errorf(exit.Usage, "--as %s: choose run, up, start or join", as)
@@ -62,7 +64,7 @@ that of weir run, unless --as names another way to run.`,
 		}
 		f, problems := lint(args[0], set)
 		if f != nil {
-			problems = slices.Concat(problems, absent(f), lintTests(args[0], f))
+			problems = slices.Concat(problems, absent(f), lintTests(args[0], f), unresumable(f, chosen.way))
 		}
 		if !asJSON {
 			if err := tell(cmd.ErrOrStderr(), problems); err != nil || !explain {
@@ -125,6 +127,16 @@ func absent(f *pipefile.File) (problems []plan.Problem) {
 			problems = append(problems, plan.Problem{Pos: f.Place(name), Severity: plan.SeverityWarning, Role: name,
 				Text: fmt.Sprintf("role %s needs %s, which is not on this machine", name, path)})
 		}
+	}
+	return problems
+}
+
+// unresumable warns of the roles that a data directory could not resume in a way to run.
+func unresumable(f *pipefile.File, way plan.Way) []plan.Problem {
+	way.DataDir = true
+	problems := plan.New(f, way).Unresumable()
+	for i := range problems {
+		problems[i].Severity = plan.SeverityWarning
 	}
 	return problems
 }
