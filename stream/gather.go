@@ -54,6 +54,7 @@ type gatherer struct {
 	budget *Budget
 	hooks  *Hooks
 	marks  lowWaters
+	keeper *partKeeper // nil: the parts of a fork that is given up are lost
 
 	groups  map[groupID]*group
 	looked  int // how many groups there were when the acked ones were last forgotten

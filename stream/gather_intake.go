@@ -95,6 +95,7 @@ func (b *Batch) addParts(x *group) {
 	for k := range x.real {
 		p := &x.real[k]
 		b.parts = appendRecord(b.parts, &p.rec, p.t)
+		b.parts[len(b.parts)-1].restoreFrom()
 		b.bytes += len(p.rec.Body)
 		if p.bl != nil {
 			b.blocks = append(b.blocks, p.bl)

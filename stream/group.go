@@ -27,6 +27,7 @@ type group struct {
 	rec     wire.Record // of a fork: what its parts have in common
 	real    []part      // of a fork: those that are no tombstones
 	refusal error       // why a fork is a dead letter
+	keptAs  string      // the name of a fork whose parts are stored for a replay
 	ticks   int         // of the clock for Timeout, since its first part came
 
 	slabs  *slabs

@@ -78,6 +78,11 @@ func (d *deadLetters) add(ctx context.Context, b *Batch, i int, rec Record, err 
 	if !handledPartly(err) { // else the outputs have the record's place
 		l.trail = slices.Clone(b.emitters[i].trail)
 	}
+	if x := b.emitters[i].group; x != nil {
+		l.Fork = x.keptAs
+	} else if rec.Port == "" {
+		l.place(l.trail)
+	}
 	atomic.AddInt32(&l.t.left, 1)
 	if wait.Acquire(ctx, d.waiting) != nil {
 		return // never acked: the end of its link gives it back

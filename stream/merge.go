@@ -102,6 +102,9 @@ func forkKey(fork uint64, before trail, since steps) uint64 {
 
 // again takes a part of a fork that was handed on.
 func (g *gatherer) again(x *group, p *part, before trail) {
+	if x.early && x.keptAs != "" {
+		g.keeper.keepLate(p)
+	}
 	p.release()
 	// Further on, what was made of the fork may wait for records that are acked. Or records that came again wait for what is acked here.
 	if x.rec.Trail != nil && (trail(p.rec.Trail).tombstone() == tombstoneDone || x.free.Load()) {
@@ -119,7 +122,13 @@ func (g *gatherer) complete(x *group, missing []string) {
 	x.seal()
 	x.real = x.parts
 	if x.tombstones > 0 || len(missing) > 0 {
-		if tombstone := g.judge(x, missing); tombstone != 0 {
+		pieces, fork := g.keeper.copies(x)
+		tombstone := g.judge(x, missing)
+		if fork != "" && (tombstone == tombstoneLetter || x.refusal != nil) {
+			x.keptAs = fork
+			g.keeper.keep(pieces, x.parts)
+		}
+		if tombstone != 0 {
 			x.release()
 			x.real, x.refusal = nil, nil
 			if x.rec.Trail == nil { // no role further on waits for it
@@ -185,7 +194,7 @@ func (g *gatherer) tick(links iter.Seq[linkKey]) {
 		g.hooks.Sometimes("the parts of a fork wait no longer")
 		var missing []string
 		for key := range links {
-			if !slices.ContainsFunc(x.parts, func(p part) bool { r, _ := p.t.link(); return r.key.edge.From == key.edge.From }) {
+			if key.edge.From != "" && !slices.ContainsFunc(x.parts, func(p part) bool { return p.from() == key.edge.From }) {
 				missing = append(missing, key.edge.From)
 			}
 		}

@@ -47,6 +47,8 @@ type OutletConfig struct {
 
 	// NoLowWater keeps low-water marks from going downstream. It is for a source that skips records which a later one will send.
 	NoLowWater bool
+	// Pieces is set for a source that replays forks. It returns what to send for the record that was read last, and must not block.
+	Pieces func() []Letter
 
 	// OnHealth is told of each change in what is known against a node downstream. It runs under a lock, and must not block.
 	OnHealth func(topology.Edge, health.Finding)
@@ -143,6 +145,9 @@ func (o *Outlet) noEdge(port string) error {
 func (o *Outlet) emit(ctx context.Context, items []item) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.cfg.Pieces != nil {
+		return o.emitFork(ctx, &items[0])
+	}
 	for i := range items {
 		it := &items[i]
 		if !o.gathered() && !it.at.none {

@@ -60,6 +60,12 @@ type Letter struct {
 	Record         Record // lent
 	Reason         string
 	Stderr         string // the end of what the program wrote there
+
+	// Fork names the fork of a merge that the record is within, and Trail is its place there. A merge's own letter has no place.
+	Fork  string
+	Trail []byte
+	// Part says that the record is no dead letter, but a part that the merge Role keeps for a replay (Inlet.KeepParts).
+	Part bool
 }
 
 // Retry is an error that is not the record's fault: the record is tried again after the given time, here or on another node

@@ -316,13 +316,16 @@ func (p Pipeline) ForkOf(role string) string {
 }
 
 // MergeOf returns the merge that a role is, or to which it brings a part of a record; "" = none.
-func (p Pipeline) MergeOf(role string) string {
+func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), "")[0] }
+
+// MergesOf returns all such merges.
+func (p Pipeline) MergesOf(role string) (merges []string) {
 	for _, g := range p.gatherers(p.Index()) {
 		if g.Gather == GatherParts && (g.Name == role || g.between(role)) {
-			return g.Name
+			merges = append(merges, g.Name)
 		}
 	}
-	return ""
+	return merges
 }
 
 // between reports whether a role is between the fork, or the taps, and the role that gathers.

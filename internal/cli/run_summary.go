@@ -132,7 +132,27 @@ func deadSummary(f session.Figures, cfg *runVerb) (text string) {
 	}
 	if f.DeadLetters > 0 {
 		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", letters(f.DeadLetters), cfg.DataDir)
-		text += "         when their cause is mended, run this again with --replay-dead\n"
+		text += deadAdvice(f.DeadLetters, cfg.stranded())
+	}
+	return text
+}
+
+// stranded counts the dead letters that no replay can merge again.
+func (v *runVerb) stranded() int {
+	if s := v.watchdog.Session(); s != nil {
+		return s.Stranded()
+	}
+	return 0
+}
+
+// deadAdvice says what to do about so many letters, of which some may be stranded.
+func deadAdvice(all, stranded int) (text string) {
+	if stranded < all {
+		text = "         when their cause is mended, run this again with --replay-dead\n"
+	}
+	if stranded > 0 {
+		text += fmt.Sprintf("         %s cannot be replayed, since the merge has not kept the other parts: when the cause is mended, "+
+			"run this again with --from-start\n", count(uint64(stranded)))
 	}
 	return text
 }

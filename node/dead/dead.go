@@ -45,6 +45,11 @@ type Letter struct {
 	Key      string            `json:"key,omitempty"`
 	Header   map[string]string `json:"header,omitempty"`
 	Bytes    int               `json:"bytes"` // of its body
+
+	// These are as in stream.Letter. A part is neither listed nor counted.
+	Fork  string `json:"fork,omitempty"`
+	Trail []byte `json:"trail,omitempty"`
+	Part  bool   `json:"part,omitempty"`
 }
 
 // Content is what a record holds, byte for byte.
@@ -65,10 +70,11 @@ type Filter struct {
 	Limit  int    `json:"limit,omitempty"`  // how many at most, the newest; 0: no bound
 
 	BeforeMS int64 `json:"before_ms,omitempty"` // only those that are older, in Unix milliseconds; 0: no bound
+	Parts    bool  `json:"parts,omitempty"`     // also the parts that merges have stored
 }
 
 func (f Filter) fits(l *Letter) bool {
-	return (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&
+	return (f.Parts || !l.Part) && (f.Name == "" || f.Name == l.Pipeline || f.Name == l.Of()) && (f.BeforeMS == 0 || l.TimeMS < f.BeforeMS) &&
 		strings.HasPrefix(l.ID, f.Prefix) && strings.HasPrefix(l.Record, f.Record)
 }
 

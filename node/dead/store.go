@@ -135,7 +135,9 @@ func (s *Store) read() error {
 		}
 		return tx.Bucket(bucketLetters).ForEach(func(id, _ []byte) error {
 			l, err := letter(tx, id)
-			s.counts[l.Of()]++
+			if !l.Part {
+				s.counts[l.Of()]++
+			}
 			return err
 		})
 	})
@@ -169,7 +171,7 @@ func (s *Store) PutAll(ls []Letter, cs []Content) (ids []string, err error) {
 		return nil, err
 	}
 	for i := range ls {
-		if fresh[i] {
+		if fresh[i] && !ls[i].Part {
 			s.add(ls[i].Of(), 1)
 		}
 	}
@@ -312,7 +314,9 @@ func (s *Store) drop(ids []string, also func(*bbolt.Tx) error) (int, error) {
 			); err != nil {
 				return err
 			}
-			gone = append(gone, l.Of())
+			if !l.Part {
+				gone = append(gone, l.Of())
+			}
 		}
 		return also(tx)
 	})

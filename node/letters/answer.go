@@ -32,6 +32,7 @@ func (ls *Letters) Answers() map[string]peers.Answer {
 		"dead/keep": peers.Once(ls.answerKeep), "dead/list": peers.Once(ls.answerList), "dead/get": peers.Once(ls.answerGet),
 		"dead/drop": peers.Once(ls.answerDrop), "dead/replay": ls.answerReplay, "dead/compare": peers.Once(ls.answerCompare),
 		"dead/keep-all": peers.Once(ls.answerKeepAll), "dead/announce": peers.Once(ls.keepers.answerAnnouncement),
+		"dead/unite": peers.Once(ls.answerUnite),
 	}
 }
 
@@ -59,7 +60,7 @@ func (ls *Letters) answerGet(_ context.Context, id string) (encoded, error) {
 }
 
 func (ls *Letters) answerDrop(_ context.Context, q selection) (d api.Dropped, err error) {
-	locked, busy, err := ls.lock(q)
+	locked, busy, err := ls.lock(q, func(other dead.Letter) bool { return other.Part })
 	if err != nil {
 		return d, err
 	}
@@ -75,17 +76,29 @@ func (ls *Letters) answerDrop(_ context.Context, q selection) (d api.Dropped, er
 type lockedLetter struct {
 	id   string
 	role runner.Key
+
+	fork  string
+	trail []byte
+	part  bool
+}
+
+func lockedOf(l dead.Letter) lockedLetter {
+	return lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}, l.Fork, l.Trail, l.Part}
 }
 
 // lock reserves the selected letters, so that nobody else replays or drops them, and returns them with the oldest first. busy is
-// how many of them somebody else had reserved.
-func (ls *Letters) lock(q selection) (locked []lockedLetter, busy int, err error) {
+// how many of them somebody else had reserved. It adds those other pieces of their forks that goesAlong wants.
+func (ls *Letters) lock(q selection, goesAlong func(dead.Letter) bool) (locked []lockedLetter, busy int, err error) {
 	if ls.Store == nil {
 		return nil, 0, nil
 	}
 	var all []lockedLetter
+	selected, forks := make(map[string]bool), make(map[string]bool)
 	add := func(l dead.Letter) {
-		all = append(all, lockedLetter{l.ID, runner.Key{Pipeline: l.Pipeline, Role: l.Role}})
+		all = append(all, lockedOf(l))
+		if l.Fork != "" {
+			selected[l.ID], forks[l.Fork] = true, true
+		}
 	}
 	if q.IDs == nil {
 		err = ls.Store.Each(q.Filter, add)
@@ -93,20 +106,41 @@ func (ls *Letters) lock(q selection) (locked []lockedLetter, busy int, err error
 	for _, id := range q.IDs {
 		err = errors.Join(err, ls.Store.Each(dead.Filter{Prefix: id}, add))
 	}
+	if err == nil && len(forks) > 0 {
+		err = ls.Store.Each(dead.Filter{Parts: true}, func(l dead.Letter) {
+			if forks[l.Fork] && !selected[l.ID] && goesAlong(l) {
+				add(l)
+			}
+		})
+	}
 	if err != nil {
 		return nil, 0, err
 	}
+	locked, busy = ls.lockAll(all)
+	return locked, busy, nil
+}
+
+// lockAll is lock for letters that are in the order of the store.
+func (ls *Letters) lockAll(all []lockedLetter) (locked []lockedLetter, busy int) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range slices.Backward(all) {
 		if ls.locked[l.id] {
-			busy++
+			busy += l.count()
 			continue
 		}
 		ls.locked[l.id] = true
 		locked = append(locked, l)
 	}
-	return locked, busy, nil
+	return locked, busy
+}
+
+// count is 1 for a letter, and 0 for a part.
+func (l lockedLetter) count() int {
+	if l.part {
+		return 0
+	}
+	return 1
 }
 
 func (ls *Letters) unlock(locked []lockedLetter) {

@@ -154,6 +154,7 @@ func (ls *Letters) Drop(ctx context.Context, p api.Pick) (out api.Dropped, err e
 
 // pick finds the nodes that keep the letters of p, each with the ids of its letters. A node without ids has letters of p.Name.
 func (ls *Letters) pick(ctx context.Context, p api.Pick) (keepers map[topology.NodeID][]string, silent []string, err error) {
+	ls.uniteForks(ctx, p.Name)
 	if len(p.IDs) > 0 {
 		keepers, err = ls.find(ctx, p)
 		return keepers, nil, err

@@ -268,7 +268,7 @@ func (ls *Letters) take(ctx context.Context, locked []lockedLetter) (taken []loc
 	defer ls.mu.Unlock()
 	for _, l := range locked {
 		if _, here := slices.BinarySearch(held, l.id); elsewhere[l.id] {
-			busy++
+			busy += l.count()
 		} else if here {
 			ls.replaying[l.id], taken = true, append(taken, l)
 		}

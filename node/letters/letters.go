@@ -94,6 +94,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 		Letter: dead.Letter{
 			TimeMS: time.Now().UnixMilli(), Pipeline: l.Pipeline, Role: l.Role, Node: string(ls.Self), From: l.Record.From, Port: l.Record.Port,
 			Attempts: l.Record.Attempt, Reason: l.Reason, Stderr: l.Stderr, Record: recordName(l.Record.ID),
+			Fork: l.Fork, Trail: l.Trail, Part: l.Part,
 		},
 		Record: dead.Content{Key: l.Record.Key, Header: l.Record.Header, Body: l.Record.Body}.Encode(),
 	}
@@ -106,6 +107,9 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	defer ls.stopWaiting(&l)
 	for pause := (wait.Backoff{Min: retryMin, Max: retryMax}); ; {
 		id, err := ls.keep(ctx, b)
+		if err == nil && l.Part {
+			return nil
+		}
 		if err == nil {
 			if ls.Kept != nil {
 				ls.Kept(l)

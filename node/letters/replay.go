@@ -41,6 +41,7 @@ type replay struct {
 	mu    sync.Mutex
 	out   api.Replayed
 	acked []string
+	spent []string // the parts of the forks that are acked
 }
 
 // answerReplay replays letters of this node, and tells its progress, until all are acked or the caller has gone.
@@ -52,7 +53,7 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	if ls.Store == nil {
 		return tell(api.Replayed{})
 	}
-	locked, busy, err := ls.lock(q)
+	locked, busy, err := ls.lock(q, func(dead.Letter) bool { return true })
 	if err != nil {
 		return err
 	}
@@ -67,22 +68,32 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 	}
 	r := &replay{ls: ls, tickets: tickets, wake: make(chan struct{}, 1)}
 	busy += elsewhere
-	r.out.Of = len(taken) + busy
+	r.out.Of = busy
+	for _, l := range taken {
+		r.out.Of += l.count()
+	}
 	if busy > 0 {
 		r.note("%d are being replayed or dropped already", busy)
 	}
 	if err := tell(r.progress()); err != nil { // the caller learns the total even if this node ends soon
 		return err
 	}
-	roles := make(map[runner.Key][]string)
+	roles, forks := make(map[runner.Key][]string), make(map[string][]lockedLetter)
 	for _, l := range taken {
-		roles[l.role] = append(roles[l.role], l.id)
+		if l.fork != "" {
+			forks[l.role.Pipeline] = append(forks[l.role.Pipeline], l)
+		} else {
+			roles[l.role] = append(roles[l.role], l.id)
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	var group sync.WaitGroup
 	for _, key := range slices.SortedFunc(maps.Keys(roles), runner.Key.Compare) {
 		group.Go(func() { r.run(ctx, key, roles[key]) }) // ended by ctx, or when all are acked
+	}
+	for _, pipeline := range slices.Sorted(maps.Keys(forks)) {
+		group.Go(func() { r.runForks(ctx, pipeline, forks[pipeline]) }) // likewise
 	}
 	finished := make(chan struct{})
 	go func() { // ended by the end of the group
@@ -116,6 +127,11 @@ func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	if role, _ := p.Role(key.Role); step.Logged(role).Stateful { // Its result depends on the order of its lines.
 		r.sortByLine(ids)
 	}
+	r.inject(ctx, key, ids, func(lr *letterReader) stream.Reader { return lr })
+}
+
+// inject sends a record for each of the letters. reader may wrap what reads these.
+func (r *replay) inject(ctx context.Context, key runner.Key, ids []string, reader func(*letterReader) stream.Reader) {
 	resumable := make(map[uint64]bool)
 	for _, t := range r.tickets {
 		resumable[t.Source] = true
@@ -123,7 +139,7 @@ func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	var sources []stream.ID
 	for _, g := range generationsOf(ids, r.tickets) {
 		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &resumable}
-		in.Reader = &letterReader{r: r, in: in, generation: g}
+		in.Reader = reader(&letterReader{r: r, in: in, generation: g})
 		err := r.ls.Runner.Inject(ctx, in)
 		r.drop()
 		if in.Port != "" { // It has begun.
@@ -178,13 +194,13 @@ func (r *replay) replayable(id string, recordMax int) bool {
 // drop drops the letters whose records are acked.
 func (r *replay) drop() {
 	r.mu.Lock()
-	ids := r.acked
-	r.acked = nil
+	ids, parts := r.acked, r.spent
+	r.acked, r.spent = nil, nil
 	r.mu.Unlock()
 	if len(ids) == 0 {
 		return
 	}
-	if _, err := r.ls.retire(ids); err != nil {
+	if _, err := r.ls.retire(slices.Concat(ids, parts)); err != nil {
 		r.note("%d were replayed and are still there: %v", len(ids), err)
 		return
 	}

@@ -29,6 +29,12 @@ const (
 	injectionEnd = time.Second
 )
 
+// MergeAgain is the advice for dead letters whose merge lacks the other parts.
+const MergeAgain = "drop the letters and give their records to a tap again, or start over with --from-start"
+
+// forkReader is the Reader of an Injection that replays forks. Role is then their merge, and Pieces is as in stream.OutletConfig.
+type forkReader interface{ Pieces() []stream.Letter }
+
 // Injection brings records into a pipeline that do not come from a tap of a node: those of weir put and replayed dead letters.
 type Injection struct {
 	Pipeline string
@@ -131,7 +137,10 @@ func (is *injections) reserve(in *Injection, stop context.CancelFunc) (end func(
 // edges returns the edges that the records take, with the injection's port.
 func (in *Injection) edges(p consensus.Pipeline) (es []topology.Edge) {
 	if in.Tap == "" {
-		return []topology.Edge{{Port: in.Port, To: in.Role}}
+		for _, role := range in.roles(p) {
+			es = append(es, topology.Edge{Port: in.Port, To: role})
+		}
+		return es
 	}
 	for _, e := range p.Whole().Graph.Out(in.Tap) {
 		if !p.Closed(e) {
@@ -139,6 +148,17 @@ func (in *Injection) edges(p consensus.Pipeline) (es []topology.Edge) {
 		}
 	}
 	return es
+}
+
+// roles returns those at which the records enter, if there is no tap.
+func (in *Injection) roles(p consensus.Pipeline) []string {
+	if _, forks := in.Reader.(forkReader); !forks {
+		return []string{in.Role}
+	}
+	fork := p.ForkOf(in.Role)
+	within := p.Index().Downstream(nil, fork)
+	before := slices.DeleteFunc(p.Upstream(in.Role), func(role string) bool { return !within[role] || role == fork })
+	return append(before, in.Role)
 }
 
 // routes are those of its edges. Records that enter at a role go to the nodes that get them by a keyed edge.
@@ -152,13 +172,15 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 		return routes
 	}
 	whole := p.Whole()
-	route := topology.Route{Compress: whole.CompressInto(in.Role)}
-	for _, e := range whole.Graph.In(in.Role) {
-		if key, keyed := whole.Key(e); keyed {
-			route.Key, route.Owners = key, p.OwnersOf(in.Role, s.Roster)
+	for _, role := range in.roles(p) {
+		route := topology.Route{Compress: whole.CompressInto(role)}
+		for _, e := range whole.Graph.In(role) {
+			if key, keyed := whole.Key(e); keyed {
+				route.Key, route.Owners = key, p.OwnersOf(role, s.Roster)
+			}
 		}
+		routes[topology.Edge{Port: in.Port, To: role}] = route
 	}
-	routes[topology.Edge{Port: in.Port, To: in.Role}] = route
 	return routes
 }
 
@@ -166,6 +188,7 @@ func (in *Injection) routes(s *consensus.State, p consensus.Pipeline) map[topolo
 func (in *Injection) fits(p consensus.Pipeline, known bool) error {
 	role := cmp.Or(in.Tap, in.Role)
 	r, has := p.Role(role)
+	_, forks := in.Reader.(forkReader)
 	switch {
 	case !known:
 		return api.NotFound.Errorf("there is no pipeline %s", in.Pipeline)
@@ -175,9 +198,8 @@ func (in *Injection) fits(p consensus.Pipeline, known bool) error {
 		return api.NotYet.Errorf("pipeline %s is being removed", in.Pipeline)
 	case !has, (r.Kind == topology.KindTap) != (in.Tap != ""), in.Tap != "" && !r.Put:
 		return api.NotFound.Errorf("pipeline %s has no role %s any more that takes these records", in.Pipeline, role)
-	case in.Tap == "" && p.MergeOf(role) != "":
-		return api.Misplaced.Errorf("merge %s would get a part without the others, which are gone: bring the whole record by a tap again",
-			p.MergeOf(role))
+	case in.Tap == "" && !forks && p.MergeOf(role) != "":
+		return api.Misplaced.Errorf("merge %s has not kept the other parts of these records: %s", p.MergeOf(role), MergeAgain)
 	}
 	return nil
 }
@@ -211,8 +233,12 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		return err
 	}
 	defer release()
+	var pieces func() []stream.Letter
+	if r, forks := in.Reader.(forkReader); forks {
+		pieces = r.Pieces
+	}
 	outlet := stream.NewOutlet(stream.OutletConfig{
-		Slack:    is.Slack,
+		Slack: is.Slack, Pieces: pieces,
 		Pipeline: in.Pipeline, Role: in.Tap, Budget: is.Budget, NoLowWater: in.Partial,
 		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks, OnHealth: is.onHealth(in.Pipeline),
 		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },

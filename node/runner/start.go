@@ -90,6 +90,7 @@ func (rn *Runner) launch(ctx context.Context, cfg Role, pc *parcel, s *consensus
 	rn.endLinks(key) // those of an earlier run have ended with it, though the layout may still have them
 	cfg, replaced := pc.relayed(rn.withJobs(p, cfg))
 	rr, all := newRoleRun(ctx, rn.common, s, p, r, cfg), rn.all()
+	rr.keepParts(p)
 	if cfg.Premises != nil {
 		rr.premises = premises{cfg.Premises(p.Whole()), p.Version, p.Basis, p.Ends()}
 	}

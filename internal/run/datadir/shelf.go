@@ -77,6 +77,20 @@ func (s *Shelf) IDs(f dead.Filter) (map[string]int, error) {
 	return at, nil
 }
 
+// All returns the letters that are meant, without their reasons.
+func (s *Shelf) All(f dead.Filter) (all []dead.Letter, _ error) {
+	at, err := s.IDs(f)
+	for i, store := range s.stores {
+		err = errors.Join(err, store.Each(f, func(l dead.Letter) {
+			if first, meant := at[l.ID]; meant && first == i {
+				l.Reason, l.Stderr = "", ""
+				all = append(all, l)
+			}
+		}))
+	}
+	return all, err
+}
+
 // List returns the letters that p means, the newest first.
 func (s *Shelf) List(p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
@@ -151,8 +165,12 @@ func (s *Shelf) Drop(p api.Pick) (out api.Dropped, err error) {
 		}
 		meant[id] = at
 	}
+	parts, err := s.partsOf(meant)
+	if err != nil {
+		return out, err
+	}
 	for _, store := range s.stores {
-		held, _, err := store.Find(slices.Sorted(maps.Keys(meant)))
+		held, _, err := store.Find(slices.AppendSeq(slices.Clip(parts), maps.Keys(meant)))
 		if err == nil && len(held) > 0 {
 			_, err = store.Retire(held...)
 		}
@@ -163,6 +181,22 @@ func (s *Shelf) Drop(p api.Pick) (out api.Dropped, err error) {
 	return api.Dropped{Letters: len(meant)}, nil
 }
 
+// partsOf returns the ids of the parts that merges have stored for a replay of some letters.
+func (s *Shelf) partsOf(letters map[string]int) (ids []string, _ error) {
+	all, err := s.All(dead.Filter{Parts: true})
+	forks := make(map[string]bool)
+	for _, l := range all {
+		_, meant := letters[l.ID]
+		forks[l.Fork] = forks[l.Fork] || meant
+	}
+	for _, l := range all {
+		if l.Part && forks[l.Fork] {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids, err
+}
+
 // Gather moves the letters of nodes that the pipeline file has no more to a node that it has.
 func (s *Shelf) Gather(pipeline string, stays func(node string) bool) error {
 	to := slices.IndexFunc(s.nodes, stays)
@@ -171,7 +205,7 @@ func (s *Shelf) Gather(pipeline string, stays func(node string) bool) error {
 			continue
 		}
 		var ids []string
-		if err := store.Each(dead.Filter{Name: pipeline}, func(l dead.Letter) { ids = append(ids, l.ID) }); err != nil {
+		if err := store.Each(dead.Filter{Name: pipeline, Parts: true}, func(l dead.Letter) { ids = append(ids, l.ID) }); err != nil {
 			return err
 		}
 		for _, id := range ids {
