@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/consensus"
 	"weir/node/dead"
 	"weir/stream"
 )
@@ -21,7 +22,8 @@ func TestLettersShareWrites(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer store.Close()
-		ls := New(Config{Store: store, Log: slog.New(slog.DiscardHandler)})
+		state := func() *consensus.State { return new(consensus.State) }
+		ls := New(Config{Store: store, State: state, Log: slog.New(slog.DiscardHandler)})
 		write := func(ctx context.Context, seq uint64) error {
 			return ls.Write(ctx, stream.Letter{Pipeline: "p", Role: "r", Record: stream.Record{ID: stream.ID{Seq: seq}}})
 		}
