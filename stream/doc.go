@@ -73,6 +73,7 @@
 //	buffer.mu → meter.mu
 //	buffer.mu → spill.mu
 //	buffer.mu → writeClock.mu
+//	buffer.mu → tape.mu
 //	gate.mu
 //
 // An outlet's mu guards all of its senders, so that Emit takes one lock. An inlet's mu guards all of its receivers. No

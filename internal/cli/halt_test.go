@@ -2,9 +2,11 @@ package cli
 
 import (
 	"bytes"
+	"database/sql"
 	"encoding/json"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -23,8 +25,8 @@ import (
 // paidLines is the size of the input. A run that is stopped gets through a fraction of it.
 const paidLines = 150
 
-// paidService answers each line with another number, and counts how often it has answered each.
-type paidService struct {
+// slowService answers each line with another number, and counts how often it has answered each.
+type slowService struct {
 	*httptest.Server
 
 	mu       sync.Mutex
@@ -35,14 +37,14 @@ type paidService struct {
 	limit    int  // After so many answers it gives none; 0: no limit.
 }
 
-func newPaidService(t *testing.T) *paidService {
-	s := &paidService{answered: make(map[string]int)}
+func newSlowService(t *testing.T) *slowService {
+	s := &slowService{answered: make(map[string]int)}
 	s.Server = httptest.NewServer(s)
 	t.Cleanup(s.Close)
 	return s
 }
 
-func (s *paidService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	var quick, refused, hangs bool
 	s.with(func() { quick = s.quick })
@@ -73,13 +75,13 @@ func (s *paidService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (s *paidService) with(do func()) {
+func (s *slowService) with(do func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	do()
 }
 
-func (s *paidService) answers() (n int) {
+func (s *slowService) answers() (n int) {
 	s.with(func() { n = s.count })
 	return n
 }
@@ -98,32 +100,36 @@ var paidPipelines = map[string]string{
   a: {http: '${URL}/a', output: merge, rate: RATE0/s}
   b: {http: '${URL}/b', output: merge, rate: RATE/s}
   both: {merge: object}`,
+	"chain": `in -> a -> b -> out
+  in: {tap: {file: in.jsonl}}
+  a: {http: '${URL}/a', output: merge, rate: RATE0/s}
+  b: {http: '${URL}/b', output: merge, rate: RATE/s}`,
 	"fields": `in -> a -> out
   in: {tap: {file: in.jsonl}, records: block}
   a: {http: '${URL}/a?id={json:id}'}`,
 	"documents": `in -> a -> out
-  in: {tap: {files: in.jsonl}, records: file}
+  in: {tap: {file: in.jsonl}, records: file}
   a: {http: '${URL}/a', output: merge}`,
 	"batch": `in -> a -> out
   in: {tap: {file: in.jsonl}, records: block}
   a: {http: '${URL}/a', batch: {lines: 2}, capacity: 1}`,
 }
 
-// paidRun is a directory with a pipeline that calls a paidService.
+// paidRun is a directory with a pipeline that calls a slowService.
 type paidRun struct {
-	*paidService
+	*slowService
 	dir   string
 	file  string // It lacks a number for RATE.
-	calls int // A complete run needs so many answers.
+	calls int    // A complete run needs so many answers.
 }
 
 func newPaidRun(t *testing.T, name string) *paidRun {
-	r := &paidRun{paidService: newPaidService(t), dir: t.TempDir(), calls: paidLines}
+	r := &paidRun{slowService: newSlowService(t), dir: t.TempDir(), calls: paidLines}
 	r.refuses = name == "retry"
 	graph, roles, _ := strings.Cut(paidPipelines[name], "\n")
 	sink := "{file: out.jsonl}"
+	r.calls *= strings.Count(roles, "http:")
 	if name == "merge" {
-		r.calls *= 2
 		sink = "{sqlite: {file: out.db, table: t, columns: {id: json:id, a: json:a, b: json:b}, upsert: [id]}}"
 	}
 	var input []byte
@@ -144,7 +150,8 @@ func (r *paidRun) write(t *testing.T, name, text string) {
 func (r *paidRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *bytes.Buffer) {
 	r.write(t, "p.yaml", strings.ReplaceAll(r.file, "RATE", rate))
 	cmd, said := exec.Command("weir", args...), new(bytes.Buffer)
-	cmd.Dir, cmd.Stderr, cmd.Env = r.dir, said, append(os.Environ(), "URL="+r.URL)
+	cmd.Dir, cmd.Stderr = r.dir, said
+	cmd.Env = append(os.Environ(), "URL="+r.URL, "HOME="+r.dir, secretEnv+"="+strings.Repeat("5a", 32))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -154,7 +161,7 @@ func (r *paidRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *
 
 func (r *paidRun) awaitAnswers(t *testing.T, n int) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); r.answers() < n; time.Sleep(10 * time.Millisecond) {
+	for deadline := time.Now().Add(patience / 4); r.answers() < n; time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("got %d answers, want %d", r.answers(), n)
 		}
@@ -207,8 +214,8 @@ func (r *paidRun) check(t *testing.T) {
 			t.Errorf("got %d answers to %d lines, want one to each of %d", r.count, len(r.answered), r.calls)
 		}
 	})
-	if out, err := os.ReadFile(filepath.Join(r.dir, "out.jsonl")); err == nil && bytes.Count(out, []byte("\n")) != paidLines {
-		t.Errorf("got %d rows, want %d", bytes.Count(out, []byte("\n")), paidLines)
+	if rows := r.rows(); rows != paidLines {
+		t.Errorf("got %d rows, want %d", rows, paidLines)
 	}
 }
 
@@ -223,7 +230,7 @@ func TestStopRepeatsNoCall(t *testing.T) {
 		"run retry interrupt", "run retry timeout", "run retry kill",
 		"run merge interrupt", "run merge timeout", "run merge kill",
 		"run fields interrupt", "run fields kill", "run documents interrupt", "run batch interrupt", "run batch kill",
-		"up jq interrupt", "up merge interrupt",
+		"run chain interrupt", "up jq interrupt", "up merge timeout", "join jq interrupt",
 	} {
 		slots <- struct{}{}
 		cases.Go(func() {
@@ -232,9 +239,97 @@ func TestStopRepeatsNoCall(t *testing.T) {
 				words := strings.Fields(c)
 				r := newPaidRun(t, words[1])
 				args := []string{words[0], "p.yaml", "--data-dir", "d"}
+				if words[0] == "join" {
+					addr := loopbackAddr(t)
+					r.start(t, "3", "start", "--listen", addr, "--allow-exec")
+					args = []string{"run", "p.yaml", "--data-dir", "d", "--join", addr}
+				}
 				r.stop(t, words[2], args...)
 				r.finish(t, args...)
 			})
 		})
 	}
+}
+
+// loopbackAddr returns a UDP address that is free.
+func loopbackAddr(t *testing.T) string {
+	conn, err := net.ListenPacket("udp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	return conn.LocalAddr().String()
+}
+
+// A halt leaves records in flight only if a sink has results beyond the checkpoint. Then the remedy works.
+func TestEditAfterHalt(t *testing.T) {
+	tier.In(t, tier.E2E)
+	runtimeDir(t)
+	for name, refuses := range map[string]bool{"in order": false, "one line waits": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newPaidRun(t, "retry")
+			r.refuses = refuses
+			args := []string{"run", "p.yaml", "--data-dir", "d"}
+			r.stop(t, "interrupt", args...)
+			earlier := r.file
+			edited := strings.Replace(earlier, "in -> a", "in -> ask -> a", 1) + "  ask: {jq: '{id}', records: line}\n"
+			r.file = edited
+			if refuses {
+				cmd, said := r.start(t, "1", args...)
+				_ = cmd.Wait()
+				if cmd.ProcessState.ExitCode() != exit.Config || !strings.Contains(said.String(), "run the earlier file until it ends") {
+					t.Fatalf("got exit code %d, want a refusal:\n%s", cmd.ProcessState.ExitCode(), said)
+				}
+				r.file = earlier
+				r.finish(t, args...)
+				r.file = edited
+			}
+			r.finish(t, args...)
+		})
+	}
+}
+
+// A standing node gives the records that it has not begun to another one, or leaves them for its next start.
+func TestLeaveRepeatsNoCall(t *testing.T) {
+	tier.In(t, tier.E2E)
+	runtimeDir(t)
+	for _, leaver := range []string{"worker", "only"} {
+		t.Run(leaver, func(t *testing.T) {
+			t.Parallel()
+			r, addr := newPaidRun(t, "jq"), loopbackAddr(t)
+			first := []string{"start", "--id", leaver + "1", "--file", "p.yaml", "--listen", addr, "--data-dir", "d",
+				"--role", "in", "--role", "ask", "--role", "out"}
+			worker := []string{"start", "--file", "p.yaml", "--listen", "127.0.0.1:0", "--join", addr, "--role", "a"}
+			next := append(first, "--role", "a")
+			if leaver == "worker" {
+				r.start(t, "1", first...)
+				next = worker
+			}
+			cmd, said := r.start(t, "1", next...)
+			r.awaitAnswers(t, 10)
+			_ = cmd.Process.Signal(syscall.SIGTERM)
+			if err := cmd.Wait(); err != nil || r.answers() > r.calls/2 || strings.Contains(said.String(), "WARN") {
+				t.Fatalf("got %v after %d answers, want a quick end without a warning:\n%s", err, r.answers(), said)
+			}
+			r.with(func() { r.quick = true })
+			r.start(t, "1", next...)
+			for deadline := time.Now().Add(patience / 4); r.rows() < paidLines && time.Now().Before(deadline); {
+				time.Sleep(10 * time.Millisecond)
+			}
+			r.check(t)
+		})
+	}
+}
+
+// rows counts the complete rows of the sink.
+func (r *paidRun) rows() (n int) {
+	if strings.Contains(r.file, "sqlite") {
+		db, _ := sql.Open("sqlite", filepath.Join(r.dir, "out.db")) // Any error gives no rows.
+		defer db.Close()
+		_ = db.QueryRow("select count(*) from t where a is not null and b is not null").Scan(&n)
+		return n
+	}
+	out, _ := os.ReadFile(filepath.Join(r.dir, "out.jsonl")) // It may not be there yet.
+	return bytes.Count(out, []byte("\n"))
 }

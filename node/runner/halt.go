@@ -160,6 +160,7 @@ func (rr *roleRun) watchCalls() {
 
 // reportHalt adds what a run must know at its end to the report of a role with an inlet.
 func (rr *roleRun) reportHalt(out *report.Role) {
+	out.Calls.Remembered += rr.inlet.Recalled()
 	out.Halted = rr.inlet.Halted()
 	out.Ahead = rr.inlet.Ahead()
 	out.LongestCall = rr.inlet.LongestCall()

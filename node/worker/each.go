@@ -24,7 +24,11 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	if err := wait.Acquire(ctx, p.slots); err != nil {
 		return err
 	}
-	free := func() { <-p.slots } // Emit may block: another process may run meanwhile
+	free := func() { <-p.slots }                 // Emit may block: another process may run meanwhile
+	if err := stream.Sleep(ctx, 0); err != nil { // The role may have halted during the wait.
+		free()
+		return err
+	}
 	out := p.outputs.Get().(*output)
 	defer func() {
 		if out.reset(p.blockMax) {
