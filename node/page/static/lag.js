@@ -16,7 +16,7 @@ export function Lags({ pipeline }) {
   return html`<ul class="lags" aria-label="Lag of the taps">${pipeline.role_lags.map(({ role, lag, error, text }) => html`
     <li key=${role} class=${isFar(lag) ? "far" : ""}>
       <p><span class="state ${isFar(lag) ? "behind" : lag && !lag.old && !lag.partial && !error ? "running" : ""}"></span>${text}</p>
-      <${Progress} name=${role} lag=${lag} />
+      <${Progress} name=${role} lag=${lag} bare />
     </li>`)}</ul>`;
 }
 
@@ -27,12 +27,12 @@ export function Watermarks({ pipeline }) {
     <li key=${role}><p><span class="state ${silent ? "" : "running"}"></span>${text}</p></li>`)}</ul>`;
 }
 
-// Progress shows which part of an input with an end is acked. It rounds down, so that 100 % means all.
-function Progress({ name, lag }) {
+// Progress shows which part of an input with an end is acked. It rounds down, so that 100 % means all. If bare, it has no text.
+function Progress({ name, lag, bare }) {
   if (!lag?.total || lag.partial) return null;
   const done = Math.max(0, Math.floor(100 * (lag.total - lag.behind + (lag.done ?? 0)) / lag.total));
   return html`<span class="progress"><progress aria-label="Progress of ${name}" max="100" value=${done}></progress>
-    <span>${done} % of ${amount(lag.total, lag.unit)}</span></span>`;
+    ${!bare && html`<span>${done} % of ${amount(lag.total, lag.unit)}</span>`}</span>`;
 }
 
 const amount = (n, unit) => (unit === "bytes" ? bytes(n) : `${exact(n)} ${n === 1 ? unit.replace(/ies$/, "y").replace(/s$/, "") : unit}`);
