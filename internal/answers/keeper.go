@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/answer"
+	"weir/internal/base/heap"
 	"weir/internal/base/wait"
 	"weir/internal/state/store"
 )
@@ -55,6 +56,7 @@ func newKeeper(ctx context.Context, s store.Store) *keeper {
 	k := &keeper{store: s, some: make(chan struct{}, 1), holds: make(map[string]*hold), noted: make(map[string]time.Duration)}
 	k.life, k.end = context.WithCancelCause(ctx)
 	k.check(checkFormat(s))
+	heap.Tighten() // The cache of the store will be most of the heap.
 	return k
 }
 
