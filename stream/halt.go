@@ -128,7 +128,7 @@ func (b *Batch) halted() bool {
 type HaltStatus struct {
 	// Halt is how the role has halted. It is HaltNone if the role is cheap, or has never had a record.
 	Halt Halt
-	// Works says that a handler has records, and does not only wait for credit.
+	// Works says that a handler has records, and does not only wait for credit. So it does while outputs are on their way to the journal.
 	Works bool
 }
 
@@ -148,7 +148,7 @@ func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
 	store := in.cost.store
 	in.mu.Unlock()
 	if store != nil && st.Halt != HaltNone && !st.Works {
-		_ = store.Flush(ctx) // What it lacks is called again.
+		st.Works = store.Flush(ctx) != nil
 	}
 	return st
 }

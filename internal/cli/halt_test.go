@@ -230,7 +230,7 @@ func TestStopRepeatsNoCall(t *testing.T) {
 		"run retry interrupt", "run retry timeout", "run retry kill",
 		"run merge interrupt", "run merge timeout", "run merge kill",
 		"run fields interrupt", "run fields kill", "run documents interrupt", "run batch interrupt", "run batch kill",
-		"run chain interrupt", "up jq interrupt", "up merge timeout", "join jq interrupt",
+		"run chain interrupt", "up jq interrupt", "up merge timeout", "join jq interrupt", "join merge interrupt",
 	} {
 		slots <- struct{}{}
 		cases.Go(func() {
