@@ -41,7 +41,7 @@ func (p *Plan) remember(name string) *worker.Remember {
 	if !r.remembers() {
 		return nil
 	}
-	cfg := &worker.Remember{Calls: r.callsAtOnce(p.plainLoad(name)), MaxAge: r.Remember.MaxAge}
+	cfg := &worker.Remember{Calls: r.callsAtOnce(p.plainLoad(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
 	if p.Remembers(name) {
 		cfg.Decide = func() answer.Decider { return p.file.Decider(name) }
 	}

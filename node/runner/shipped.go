@@ -156,7 +156,7 @@ func (rr *roleRun) roll(pc *parcel, p consensus.Pipeline, r topology.Role) bool 
 		return false
 	}
 	cfg, err := pc.make(p.Whole(), r)
-	if err != nil || !sameInlet(rr.cfg, cfg) {
+	if err != nil || !sameInlet(rr.cfg, cfg) || rr.remember(rr.key, cfg) != nil {
 		return false
 	}
 	rr.hold(pc, to.pass(cfg.Handler))

@@ -21,6 +21,8 @@ import (
 type Remember struct {
 	Calls  int           // how many lines the program or the endpoint has at once
 	MaxAge time.Duration // after which an answer expires; 0 = never
+	// Rated says that the role has a rate, so each line is sent when its token is there.
+	Rated bool
 	// Decide looks at the role's files. If it is nil, nothing is stored, and the inlet takes the tokens of the rate as usual.
 	Decide func() answer.Decider
 }
@@ -39,7 +41,8 @@ type rememberer struct {
 	tombstones bool
 	sees       sight
 	batched    bool
-	editions   *editions // nil: nothing is stored
+	shared     *sharedJobs // nil: each line is a job of its own
+	editions   *editions   // nil: nothing is stored
 
 	turns chan struct{} // a place for each call at once
 	// block is held while the lines of a large block are begun. Otherwise all such blocks would advance together, and none be acked.
@@ -57,6 +60,9 @@ func newProgramRememberer(p *program, cfg Config) *rememberer {
 		h.inner, h.call, h.stays = b, b.handle, b.target.(*resident)
 	case cfg.Line:
 		h.stays = newLine(p, cfg).resident
+		if !cfg.Remember.Rated && p.attempts > 1 && h.editions != nil {
+			h.shared = &sharedJobs{to: h.stays, waiting: make(chan passenger)}
+		}
 		h.inner, h.call = h.stays, h.stays.one
 	case cfg.Frame:
 		h.stays = newFrame(p)
@@ -300,6 +306,14 @@ func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
 
 // callInTurn makes the call for a line, once the role has room and its rate allows.
 func (h *rememberer) callInTurn(ctx context.Context, l *askedLine) error {
+	if h.shared.takes(&l.record) {
+		settled, err := h.callShared(ctx, l)
+		if settled {
+			return err
+		}
+		l.lineResult = lineResult{errKeeper: h.keepErrs()}
+		l.record.Repeated = true
+	}
 	if err := wait.Acquire(ctx, h.turns); err != nil {
 		return err
 	}

@@ -175,6 +175,34 @@ func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
 	}
 }
 
+// Quick lines share jobs, and a bad one takes no other with it.
+func TestQuickLinesShareAJob(t *testing.T) {
+	handler, err := New(Config{Sh: `while read l; do [ $l = 90 ] && exit 65; echo $l; done`, Line: true, Procs: 1, Remember: unchanging(1)})
+	h := runRememberer(t, handler, err, newMapMemory().open)
+	good := &askedLine{record: record("1")}
+	bad := &askedLine{record: record("90")}
+	h.shared.waiting = make(chan passenger, 1) // So the passenger is sure to wait.
+	p := passenger{good, make(chan bool, 1)}
+	for _, own := range []*askedLine{{record: record("2")}, bad} {
+		h.shared.lineTook.Store(1)
+		h.shared.waiting <- p
+		alone, err := h.shared.call(t.Context(), own)
+		if answered := <-p.answered; alone || answered != (own != bad) || answered != (err == nil) {
+			t.Errorf("with %s: alone %v, answered %v, %v", own.record.Body, alone, answered, err)
+		}
+	}
+	h.shared.waiting = make(chan passenger)
+	var lines sync.WaitGroup
+	for _, line := range seq(100) {
+		lines.Go(func() {
+			if got := answerOf(t, h, record(line)); got != `"`+line+`"` && line != "90" || line == "90" && got != "failed" {
+				t.Errorf("line %s gave %s", line, got)
+			}
+		})
+	}
+	lines.Wait()
+}
+
 // An answer that cannot be merged is a failure, and a replay of its dead letter must ask again.
 func TestRememberForgetsWhatCannotBeMerged(t *testing.T) {
 	memory := newMapMemory()

@@ -11,8 +11,3 @@ type Calls struct {
 func (c Calls) Plus(o Calls) Calls {
 	return Calls{c.Made + o.Made, c.Repeated + o.Repeated, c.Remembered + o.Remembered}
 }
-
-// Since returns how much the counts have grown since an earlier look.
-func (c Calls) Since(o Calls) Calls {
-	return Calls{c.Made - o.Made, c.Repeated - o.Repeated, c.Remembered - o.Remembered}
-}
