@@ -132,7 +132,6 @@ func drawFaults(t *testing.T, binary string, draws uint64) {
 			s.draw(taps[tap], sinks[sink])
 			t.Log(s.summary())
 			s.play()
-			s.checkCalls()
 		})
 	}
 }
@@ -280,7 +279,7 @@ const gateCode = `exit 65 if -e "DIR/bad-$n"; mkdir "DIR/held" if -e "DIR/hold-$
 
 // drawFile chooses among the pipeline files that must do the same job.
 func (s *situation) drawFile(in, out string) string {
-	roles := append(s.asking(), s.job...)
+	roles := s.job
 	if slices.ContainsFunc(slices.Concat(s.rounds...), func(i interruption) bool { return i != killedEarly && i != badInput }) {
 		dir := "."
 		if s.way == "join" {

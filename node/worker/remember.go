@@ -165,8 +165,9 @@ func (h *rememberer) Handle(ctx context.Context, b *stream.Batch) error {
 // askedLine is a line with what has come of it.
 type askedLine struct {
 	lineResult
-	record stream.Record
-	number int // within its block, from 1
+	record  stream.Record
+	number  int      // within its block, from 1
+	edition *edition // whose memory lacks the answer; nil: nothing is stored
 }
 
 // handle returns when the outputs of a record are handed on. It goes through the record's documents twice, as a batcher does.
@@ -284,6 +285,8 @@ func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
 	if err != nil {
 		return err
 	}
+	e.noteReply()
+	l.edition = e
 	if found {
 		h.calls.remembered.Add(1)
 		l.outs, err = decodeAnswer(stored, &l.record)
@@ -300,6 +303,7 @@ func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
 	if err != nil {
 		return err
 	}
+	e.noteReply()
 	l.outs, err = decodeAnswer(stored, &l.record) // Another node may have been first.
 	return err
 }
@@ -318,12 +322,21 @@ func (h *rememberer) callInTurn(ctx context.Context, l *askedLine) error {
 		return err
 	}
 	defer func() { <-h.turns }()
-	if h.editions != nil {
-		if err := stream.Pace(ctx, 1); err != nil {
-			return err
-		}
+	if err := l.awaitCall(ctx); err != nil {
+		return err
 	}
 	return h.call(ctx, l.record, l)
+}
+
+// awaitCall returns when a line that has its turn may be sent: the rate allows it, and its answer can be stored. It fails after a halt.
+func (l *askedLine) awaitCall(ctx context.Context) error {
+	if l.edition == nil {
+		return nil
+	}
+	if err := stream.Pace(ctx, 1); err != nil {
+		return err
+	}
+	return l.edition.awaitMemory(ctx)
 }
 
 // refuses reports whether outputs will make their line a dead letter. That is a failure, which a replay must be able to mend.

@@ -1,10 +1,13 @@
 package worker
 
 import (
+	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/answer"
@@ -14,6 +17,8 @@ import (
 const (
 	// filesLookEvery is how long after an edit of its files a program of mode each may still get the old answers.
 	filesLookEvery = 100 * time.Millisecond
+	// replyFresh is how long a reply shows that the memory is there. A role of 1,000 calls a second gets replies more often, and never asks.
+	replyFresh = 10 * time.Millisecond
 	// uselessEditionsMax is how often in a row a role's files may change before an answer is stored. Nobody edits so often.
 	uselessEditionsMax = 8
 )
@@ -24,6 +29,26 @@ var errNoMemory = errors.New("it has remember, which needs a node with --data-di
 type edition struct {
 	answer.Decider
 	memory answer.Memory
+	heard  atomic.Pointer[time.Time] // The memory has last replied then.
+}
+
+// noteReply notes that the memory has replied.
+func (e *edition) noteReply() { e.heard.Store(new(time.Now())) }
+
+// awaitMemory returns once the memory has replied a moment ago. A line may have waited long for its turn, and a call that begins after the
+// store has gone would be paid twice. It asks for a key that no line has, so it waits for no other call.
+func (e *edition) awaitMemory(ctx context.Context) error {
+	if time.Since(*e.heard.Load()) < replyFresh {
+		return nil
+	}
+	var probe answer.Key
+	_, _ = rand.Read(probe[:]) // It never fails.
+	if _, _, err := e.memory.Recall(ctx, probe); err != nil {
+		return err
+	}
+	e.memory.Release(probe)
+	e.noteReply()
+	return nil
 }
 
 // editions follows the edits of a role's files, so that no answer is stored under other files than it has come from. A process of
@@ -109,7 +134,7 @@ func (e *editions) lookLocked(at time.Time) {
 func (e *editions) renewLocked() {
 	e.looked = time.Now()
 	decider := e.cfg.Decide()
-	e.newest = &edition{decider, e.open(decider.Digest, e.cfg.MaxAge)}
+	e.newest = &edition{Decider: decider, memory: e.open(decider.Digest, e.cfg.MaxAge)}
 	if e.stays != nil {
 		e.stays.edition.Add(1)
 	}

@@ -84,7 +84,7 @@ func (h *rememberer) callShared(ctx context.Context, l *askedLine) (settled bool
 	case h.turns <- struct{}{}:
 	}
 	defer func() { <-h.turns }()
-	if err := stream.Pace(ctx, 1); err != nil { // The role has no rate, but it may have halted.
+	if err := l.awaitCall(ctx); err != nil {
 		return true, err
 	}
 	alone, err := h.shared.call(ctx, l)

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/internal/base/answer"
@@ -232,6 +233,47 @@ func TestAnAnswerWaitsForTheStoreButNoCallDoes(t *testing.T) {
 		lines.Go(func() { _ = h.handle(t.Context(), record(line), em) })
 	}
 	lines.Wait()
+}
+
+// lostMemory has no answers, and stops replying when it is lost.
+type lostMemory struct {
+	lost atomic.Bool
+}
+
+func (m *lostMemory) Recall(ctx context.Context, _ answer.Key) ([]byte, bool, error) {
+	_, err := m.Store(ctx, answer.Key{}, nil)
+	return nil, false, err
+}
+
+func (m *lostMemory) Store(ctx context.Context, _ answer.Key, text []byte) ([]byte, error) {
+	if m.lost.Load() {
+		<-ctx.Done()
+	}
+	return text, ctx.Err()
+}
+
+func (*lostMemory) Release(answer.Key) {}
+
+func TestNoCallBeginsAfterTheStoreHasGone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := new(lostMemory)
+		h := newRememberer(new(program), *unchanging(2), nil, nil)
+		h.Remember(func([16]byte, time.Duration) answer.Memory { return memory })
+		var calls atomic.Int32
+		h.call = func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
+			calls.Add(1)
+			return wait.Sleep(ctx, time.Second)
+		}
+		for _, line := range seq(20) {
+			go h.ask(t.Context(), &askedLine{record: record(line)})
+		}
+		synctest.Wait()
+		memory.lost.Store(true)
+		time.Sleep(time.Minute) // of virtual time
+		if got := calls.Load(); got != 2 {
+			t.Errorf("got %d calls, want the 2 that were in flight", got)
+		}
+	})
 }
 
 // scriptDecider decides by the text of a script. Each text has its own memory.
