@@ -35,6 +35,7 @@ func (s *situation) play() {
 				line = s.addInput(linesMin)
 			}
 		}
+		s.takePortions()
 		s.finish()
 		if letter >= 0 {
 			s.sh("rm bad-%d", letter)

@@ -44,6 +44,9 @@ func Open(path string, limit int64, inFlight bool) (*Run, error) {
 	return r, diskError(err)
 }
 
+// Pinned reports whether a run without a limit has left records in flight.
+func (r *Run) Pinned() bool { return r.pinned }
+
 // NewTap returns the quota of a tap. blocks says that its records are blocks of lines.
 func (r *Run) NewTap(blocks, endless bool) *Tap {
 	t := &Tap{run: r, blocks: blocks, endless: endless && r.limit > 0}

@@ -3,6 +3,7 @@ package session
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 
@@ -88,7 +89,26 @@ func (s *Session) openLimit() (err error) {
 			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.OfTap(r.Tap).Endless)
 		}
 	}
-	return err
+	return cmp.Or(err, s.checkBacklog())
+}
+
+// checkBacklog refuses a limit if a role with state may still have any number of lines for a program or an endpoint. No tap holds these back.
+func (s *Session) checkBacklog() error {
+	if s.Limit == 0 || !s.limit.quotas.Pinned() {
+		return nil
+	}
+	for _, name := range s.Plan.Roles() {
+		if !s.Plan.Kind(name).HasState() {
+			continue
+		}
+		for _, after := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
+			if kind := s.Plan.Kind(after); kind == plan.KindProgram || kind == plan.KindEndpoint {
+				return exit.Errorf(exit.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
+					s.written(name), after)
+			}
+		}
+	}
+	return nil
 }
 
 // adapt gives a tap its quota.
