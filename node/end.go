@@ -96,6 +96,10 @@ func (n *Node) Dismiss(ctx context.Context, pipeline string, abort bool) error {
 			return !there || holds(now)
 		})
 	}
+	if there && p.Owner != "" && p.Owner != n.self.ID {
+		// The leader gives up a dead caller only for a pipeline that it removes itself. A failure only leaves a row in status.
+		defer n.consensus.Propose(ctx, consensus.GiveUp(p.Owner, 1))
+	}
 	if there && abort {
 		fail := consensus.Fail(pipeline, "the command that ran it has ended", 1)
 		if err := until(fail, func(p consensus.Pipeline) bool { return p.Failed != nil }); err != nil {

@@ -132,14 +132,14 @@ func deadSummary(f session.Figures, cfg *runVerb) (text string) {
 	}
 	if f.DeadLetters > 0 {
 		text += fmt.Sprintf("  kept   %s: weir dead list --data-dir %s\n", letters(f.DeadLetters), cfg.DataDir)
-		text += deadAdvice(f.DeadLetters, cfg.stranded())
+		text += deadAdvice(f.DeadLetters, cfg.stranded(f))
 	}
 	return text
 }
 
-// stranded counts the dead letters that no replay can merge again.
-func (v *runVerb) stranded() int {
-	if s := v.watchdog.Session(); s != nil {
+// stranded counts the dead letters that no replay can merge again. Before a run has finished, their parts may still be in flight.
+func (v *runVerb) stranded(f session.Figures) int {
+	if s := v.watchdog.Session(); s != nil && f.State == "finished" {
 		return s.Stranded()
 	}
 	return 0

@@ -34,7 +34,11 @@ type queued struct {
 
 // keep is one try to store a letter.
 func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
-	p, _ := ls.State().Pipeline(b.Letter.Pipeline)
+	name := b.Letter.Pipeline
+	p, known := ls.State().Pipeline(name)
+	if !known && name != topology.FirstPass(name) {
+		return "", errors.New("the run of its caller has ended")
+	}
 	if p.Owner != "" && p.Owner != ls.Self {
 		asking, cancel := context.WithTimeout(ctx, keepWait)
 		defer cancel()
