@@ -39,7 +39,7 @@ type (
 	Endpoint = http.Endpoint
 	// Generate makes so many Records of Size bytes, at a Rate per second.
 	Generate = generate.TapSettings
-	// HTTPTap has the address to Listen on, a Path, a Token, and the files of its Cert and Key.
+	// HTTPTap has the address to Listen on, a Path, a Token, the files of its Cert and Key, and the Headers that it passes on.
 	HTTPTap = http.TapSettings
 	// JobsTap limits the open jobs by Max and Bytes, the ended ones by History, and each by Timeout. Partial accepts part of a result.
 	JobsTap = jobs.TapSettings

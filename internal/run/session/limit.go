@@ -41,7 +41,7 @@ func (s *Session) checkLimit() error {
 	}
 	for _, name := range s.Plan.Roles() {
 		if why := s.refusesLimit(name); why != "" {
-			return exit.Errorf(exit.Config, "--limit: role %s %s", s.written(name), why)
+			return exit.Errorf(exit.Config, "--limit: role %s %s", s.Plan.File().WrittenName(name), why)
 		}
 	}
 	return nil
@@ -65,14 +65,6 @@ func (s *Session) refusesLimit(name string) string {
 		}
 	}
 	return ""
-}
-
-// written returns the role of the file for which a role of the plan stands.
-func (s *Session) written(name string) string {
-	if s.Plan.Kind(name) == plan.KindTotal {
-		return s.Plan.File().Pipeline.Graph.In(name)[0].From
-	}
-	return name
 }
 
 // openLimit makes the quotas of the taps.
@@ -104,7 +96,7 @@ func (s *Session) checkBacklog() error {
 		for _, after := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
 			if kind := s.Plan.Kind(after); kind == plan.KindProgram || kind == plan.KindEndpoint {
 				return exit.Errorf(exit.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
-					s.written(name), after)
+					s.Plan.File().WrittenName(name), after)
 			}
 		}
 	}
@@ -163,7 +155,7 @@ func (s *Session) sayLimit() (err error) {
 	}
 	for _, name := range s.Plan.Roles() {
 		if s.Plan.Totals(name) && s.limit.holdsBack(s.Plan, name) && err == nil {
-			s.Verb.Say("role " + s.written(name) + " gives its result when all its input has been read")
+			s.Verb.Say("role " + s.Plan.File().WrittenName(name) + " gives its result when all its input has been read")
 		}
 	}
 	return err
