@@ -132,6 +132,7 @@ func drawFaults(t *testing.T, binary string, draws uint64) {
 			s.draw(taps[tap], sinks[sink])
 			t.Log(s.summary())
 			s.play()
+			s.checkCalls()
 		})
 	}
 }
@@ -279,7 +280,7 @@ const gateCode = `exit 65 if -e "DIR/bad-$n"; mkdir "DIR/held" if -e "DIR/hold-$
 
 // drawFile chooses among the pipeline files that must do the same job.
 func (s *situation) drawFile(in, out string) string {
-	roles := s.job
+	roles := append(s.asking(), s.job...)
 	if slices.ContainsFunc(slices.Concat(s.rounds...), func(i interruption) bool { return i != killedEarly && i != badInput }) {
 		dir := "."
 		if s.way == "join" {
