@@ -1,6 +1,7 @@
 package pipefile_test
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -75,6 +76,9 @@ func TestWhatDecidesAnAnswer(t *testing.T) {
 		}
 		if err := plan.Ship(f); err != nil {
 			t.Fatal(err)
+		}
+		if m, _ := f.Pipeline.Role("m"); json.Valid([]byte(m.Spec)) {
+			t.Errorf("a node of 0.4.0 would run %v without remember", c.a)
 		}
 		shipped, err := pipefile.Shipped(f.Pipeline, "m", c.a.file(t).Dir, func([]string) (map[string]string, error) { return c.a.set, nil })
 		if err != nil || shipped.Decider("m").Digest != digest {

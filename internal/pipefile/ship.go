@@ -42,8 +42,14 @@ func (f *File) Spec(name string, writers []string) (string, error) {
 	s := f.shipped(name)
 	s.Writers = writers
 	text, err := json.Marshal(s)
+	if s.Role.Remember != nil {
+		return rememberPrefix + string(text), err
+	}
 	return string(text), err
 }
+
+// rememberPrefix makes a node of 0.4.0 refuse a role with remember. It would ignore the key, and repeat the calls.
+const rememberPrefix = "remember "
 
 // Travels reports whether other nodes can make a role from its Spec.
 func (f *File) Travels(name string) bool {
@@ -103,7 +109,7 @@ func (f *File) Variables(role string) map[string]string {
 func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
 	role, _ := p.Role(name)
 	var s shipped
-	if err := json.Unmarshal([]byte(role.Spec), &s); err != nil {
+	if err := json.Unmarshal([]byte(strings.TrimPrefix(role.Spec, rememberPrefix)), &s); err != nil {
 		return nil, fmt.Errorf("this node cannot read the role: %w", err)
 	}
 	var set map[string]string
