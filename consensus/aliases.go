@@ -51,7 +51,6 @@ const (
 	LedgerBytesMax = state.LedgerBytesMax
 	NewsMax        = state.NewsMax
 	NoRoom         = state.NoRoom
-	RulesKnown     = state.RulesKnown
 	RulesNow       = state.RulesNow
 	RulesQueue     = state.RulesQueue
 	ShardBind      = state.ShardBind
@@ -103,3 +102,11 @@ var (
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
 	return state.Unfit(pipeline, role, id, unfit)
 }
+
+// RulesKnown is the newest version of the rules that 0.4.0 knows.
+//
+// Deprecated: Use NewestRules.
+const RulesKnown = state.RulesQueue
+
+// NewestRules is state.NewestRules.
+func NewestRules() int { return state.NewestRules() }

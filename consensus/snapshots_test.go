@@ -200,7 +200,7 @@ func TestSnapshotOfANewerProgramStopsTheNode(t *testing.T) {
 		if refused(`{}`) {
 			f.t.Error("a snapshot without a version stops the node")
 		}
-		if !refused(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, state.VersionKnown+1)) {
+		if !refused(fmt.Sprintf(`{"version":%d,"roster":"of another type"}`, state.NewestVersion()+1)) {
 			f.t.Error("a snapshot of a newer program does not stop the node")
 		}
 	})

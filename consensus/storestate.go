@@ -101,8 +101,8 @@ func (s *Store) state() (*State, error) {
 	if err := decode(v.head, &saved); err != nil {
 		return nil, &StoreError{Path: s.path, Err: err}
 	}
-	if saved.Version < state.VersionFirst || saved.Version > state.VersionKnown {
-		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.VersionKnown)
+	if saved.Version < state.VersionFirst || saved.Version > state.NewestVersion() {
+		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.NewestVersion())
 		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
 	}
 	meta, snapshot, err := s.storedSnapshot()

@@ -50,7 +50,7 @@ type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
-	Rules   int    `json:"rules,omitempty"` // RulesKnown of the watcher's program
+	Rules   int    `json:"rules,omitempty"` // NewestRules of the watcher's program
 	Ask     string `json:"ask,omitempty"`   // askHashes, askState or askNewest: the answer is one frame
 	Rests   bool   `json:"rests,omitempty"` // the watcher knows watchFrame.Rests
 	Brief   bool   `json:"brief,omitempty"` // it needs neither entries nor the State
@@ -58,7 +58,7 @@ type watchRequest struct {
 
 // requestAfter returns the request of a node that has the State s.
 func requestAfter(s *State) watchRequest {
-	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: RulesKnown, Rests: true}
+	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: NewestRules(), Rests: true}
 }
 
 // watchFrame is what a watched node sends: a pulse with all new entries.
@@ -401,7 +401,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", f.LogID, s.LogID)
 	}
 	if f.State != nil {
-		if f.State.Version > state.VersionKnown {
+		if f.State.Version > state.NewestVersion() {
 			err := fmt.Errorf("watched state: %w: its version is %d", state.ErrCannotApply, f.State.Version)
 			c.stop(err)
 			return err

@@ -20,7 +20,7 @@ func (n *Node) newAnswers() *answers.Service {
 		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, answers.In(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
 		Ledger: n.consensus, Stores: n.stores, Log: n.log,
 		Upgraded: func() bool {
-			return orchestrator.AllKnow(consensus.RulesKnown, n.consensus.State(), n.gossip.Members(), false)
+			return orchestrator.AllKnow(consensus.NewestRules(), n.consensus.State(), n.gossip.Members(), false)
 		},
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.addrOf(id), mux.KindAnswers)
@@ -29,7 +29,7 @@ func (n *Node) newAnswers() *answers.Service {
 			return n.mux.BeatUnless(ctx, id, n.addrOf(id), n.rest.until)
 		},
 		Older: func(id topology.NodeID) bool {
-			return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Rules < consensus.RulesKnown })
+			return slices.ContainsFunc(n.gossip.Members(), func(m gossip.Member) bool { return m.ID == id && m.Rules < consensus.NewestRules() })
 		},
 	})
 	n.mux.Handle(mux.KindAnswers, onlyID(s.Serve))

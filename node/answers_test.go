@@ -84,7 +84,7 @@ func TestAnswersOutliveTheirNodes(t *testing.T) {
 			c.start(id)
 		}
 		c.await("all nodes", func(s *consensus.State, _ consensus.Shard) bool { return len(s.Roster) == 4 })
-		if c.caller.consensus.State().Rules >= consensus.RulesKnown {
+		if c.caller.consensus.State().Rules >= consensus.NewestRules() {
 			t.Error("older nodes are locked out before any answer is remembered")
 		}
 		c.check("at first")

@@ -183,7 +183,7 @@ func (n *Node) wire() error {
 	n.gossip, err = gossip.New(gossip.Config{
 		Self: gossip.Member{
 			ID: n.self.ID, Addr: n.self.Addr, Boot: n.self.Boot, Roles: n.self.Roles, Tags: n.self.Tags, Disk: n.self.Disk,
-			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.RulesKnown,
+			Host: n.hostName(), Zone: n.cfg.Zone, Version: Version, Rules: consensus.NewestRules(),
 		},
 		Net: gossipNet{n.mux}, Secret: n.cfg.Secret, Seeds: n.cfg.Join, Log: n.log, ClusterEnds: n.clusterEnds,
 	})

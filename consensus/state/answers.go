@@ -19,7 +19,7 @@ const (
 	rulesAnswers = 5
 )
 
-// KeepAnswers makes State.Answers, unless it is there. It raises the rules, so all nodes must know RulesKnown.
+// KeepAnswers makes State.Answers, unless it is there. It raises the rules, so all nodes must know NewestRules.
 func KeepAnswers() Command { return Command{Version: commandVersion, Kind: kindKeepAnswers} }
 
 // Sharded returns all that may have shards: the pipelines, and Answers.

@@ -116,7 +116,7 @@ func Decode(r io.Reader, known *State) (*State, error) {
 	var h head
 	text := json.NewDecoder(io.LimitReader(r, headBytesMax))
 	switch err := text.Decode(&h); {
-	case h.Version > VersionKnown: // also if another field did not decode, since its type may have changed
+	case h.Version > NewestVersion(): // also if another field did not decode, since its type may have changed
 		return nil, fmt.Errorf("state: %w: its version is %d", ErrCannotApply, h.Version)
 	case err != nil:
 		return nil, fmt.Errorf("decode state: %w", err)

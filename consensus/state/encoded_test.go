@@ -10,7 +10,7 @@ import (
 
 // stateWithWaiting returns a State with two pipelines, each of which has a job for each document.
 func stateWithWaiting(docs ...string) *State {
-	s := &State{Version: VersionKnown}
+	s := &State{Version: NewestVersion()}
 	for _, name := range []string{"p", "q"} {
 		jobs := new(Jobs)
 		for i, doc := range docs {

@@ -10,9 +10,9 @@ import (
 )
 
 // Each line of a recorded log has the hash of the State after an entry, and the entry's command. The hashes are those of the release
-// that brought these rules, and never change: a new meaning needs a higher RulesKnown, and a recorded log of its own.
+// that brought these rules, and never change: a new meaning needs a higher NewestRules, and a recorded log of its own.
 func TestRecordedLogs(t *testing.T) {
-	for rules := range RulesKnown + 1 {
+	for rules := range NewestRules() + 1 {
 		file := fmt.Sprintf("testdata/rules%d.log", rules)
 		text, err := os.ReadFile(file)
 		if err != nil {

@@ -16,12 +16,20 @@ import (
 const (
 	// RulesNow is the version of the rules that a cluster takes as soon as all its nodes know it.
 	RulesNow = 1
-	// RulesKnown is the newest version that this program knows. A cluster takes it only when it needs it, so that older programs can
-	// join until then.
-	RulesKnown = rulesAnswers
+	// RulesKnown is the newest version that 0.4.0 knows.
+	//
+	// Deprecated: Use NewestRules.
+	RulesKnown = rulesQueue
 	// RulesQueue is the version that shards, ejections, backlogs and schedules need.
 	RulesQueue = rulesQueue
 )
+
+// NewestRules returns the newest version that this program knows. A cluster takes it only when it needs it, so that older programs can
+// join until then.
+func NewestRules() int { return rulesAnswers }
+
+// NewestVersion returns the highest State.Version that this program reads.
+func NewestVersion() int { return VersionFirst + NewestRules() }
 
 // Raise makes the cluster use a newer version of the rules. All nodes must know that version: an older program stops at this entry.
 func Raise(rules int) Command {
@@ -30,7 +38,7 @@ func Raise(rules int) Command {
 
 // raise carries out Raise. The version of the State rises with its rules, so an older program refuses it in a store or a snapshot.
 func (s *State) raise(rules int) error {
-	if rules > RulesKnown {
+	if rules > NewestRules() {
 		return fmt.Errorf("entry %d: %w: it has rules of version %d", s.Index, ErrCannotApply, rules)
 	}
 	s.Rules = max(s.Rules, rules)

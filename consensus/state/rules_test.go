@@ -18,7 +18,7 @@ func TestRulesRiseByAnEntry(t *testing.T) {
 	if s.Rules != RulesNow || s.Version != VersionNow {
 		t.Errorf("rules %d, version %d after the rise", s.Rules, s.Version)
 	}
-	unknown, _ := json.Marshal(Raise(RulesKnown + 1))
+	unknown, _ := json.Marshal(Raise(NewestRules() + 1))
 	if _, _, err := Next(s, &Entry{Index: 99, Command: unknown}); !errors.Is(err, ErrCannotApply) {
 		t.Errorf("rules of a newer program: %v", err)
 	}

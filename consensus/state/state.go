@@ -14,11 +14,14 @@ import (
 )
 
 const (
-	// VersionFirst is the Version of a State whose Rules are 0, VersionNow that of a new one, and VersionKnown the highest that this
-	// program reads.
-	VersionFirst   = 1
-	VersionNow     = VersionFirst + RulesNow
-	VersionKnown   = VersionFirst + RulesKnown
+	// VersionFirst is the Version of a State whose Rules are 0, and VersionNow that of a new one.
+	VersionFirst = 1
+	VersionNow   = VersionFirst + RulesNow
+	// VersionKnown is the highest Version that 0.4.0 reads.
+	//
+	// Deprecated: Use NewestVersion.
+	VersionKnown = VersionFirst + rulesQueue
+
 	commandVersion = 1
 
 	// EntryBytesMax is the greatest size of a command.

@@ -35,7 +35,7 @@ type Config struct {
 	Beat func(context.Context, topology.NodeID) error
 	// Older reports whether a node runs a release without this package.
 	Older func(topology.NodeID) bool
-	// Upgraded reports whether all nodes are known to have consensus.RulesKnown.
+	// Upgraded reports whether all nodes are known to have consensus.NewestRules.
 	Upgraded func() bool
 	Log      *slog.Logger
 }
