@@ -118,10 +118,11 @@ func TestSink(t *testing.T) {
 func TestSinkAtOnce(t *testing.T) {
 	p := &posts{taken: make(map[string]string)}
 	full := make(chan struct{})
+	release := sync.OnceFunc(func() { close(full) }) // Several requests may see the last one arrive.
 	p.answer = func(http.ResponseWriter, string) bool {
 		p.mu.Lock()
 		if p.now == sinkPostsMax && p.asked == sinkPostsMax {
-			close(full)
+			release()
 		}
 		p.mu.Unlock()
 		select {
