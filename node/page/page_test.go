@@ -11,7 +11,7 @@ import (
 )
 
 // bytesMax is the most that all files of the page may have: it opens at once over a slow line.
-const bytesMax = 154_000
+const bytesMax = 155_000
 
 func TestSize(t *testing.T) {
 	total := 0

@@ -57,7 +57,7 @@ func TestLagTrend(t *testing.T) {
 		"stalled":          {entries: 500, want: "500 entries behind", far: true},
 		"falls behind":     {come: 100, acks: 10, want: "1,080 entries behind, and falls further behind by 90 entries a second", far: true},
 		"catches up":       {entries: 1120, come: 10, acks: 20, want: "1,000 entries behind, and catches up in 1m40s", far: true},
-		"finite":           {entries: 1240, acks: 20, finite: true, once: true, want: "1,000 entries behind, and catches up in 50s", far: true},
+		"finite":           {entries: 1240, acks: 20, finite: true, once: true, want: "19 % done with 1,240 entries, 50s left", far: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			q := &queue{entries: c.entries, finite: c.finite}

@@ -77,6 +77,7 @@ func TestRefusedLinesOfABlockAreJudgedInOnePass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const pause = 5 * time.Second
 		p := &poster{cfg: HTTPConfig{Attempts: 3, Capacity: 1, RecordMax: 1 << 10, Batch: &Batch{2, time.Millisecond}}}
+		p.limits = &program{outputMax: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
 		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
 			if strings.Contains(string(q.Record.Body), "bad") {
 				return nil, &endpoint.Doubtful{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
