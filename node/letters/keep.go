@@ -34,15 +34,14 @@ type queued struct {
 
 // keep is one try to store a letter.
 func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
-	name := b.Letter.Pipeline
-	p, known := ls.State().Pipeline(name)
-	if !known && name != topology.FirstPass(name) {
-		return "", errors.New("the run of its caller has ended")
+	owner, err := ls.owner(b.Letter.Pipeline)
+	if err != nil {
+		return "", err
 	}
-	if p.Owner != "" && p.Owner != ls.Self {
+	if owner != "" && owner != ls.Self {
 		asking, cancel := context.WithTimeout(ctx, keepWait)
 		defer cancel()
-		return peers.AskOne[string](asking, ls.Peers, p.Owner, "dead/keep", b)
+		return peers.AskOne[string](asking, ls.Peers, owner, "dead/keep", b)
 	}
 	q := &queued{encoded: b, done: make(chan struct{})}
 	ls.queue.Do(ctx, q, q.done, func(group []*queued) { ls.keepGroup(ctx, group) })
@@ -50,6 +49,18 @@ func (ls *Letters) keep(ctx context.Context, b encoded) (id string, err error) {
 		return "", context.Cause(ctx)
 	}
 	return q.id, q.err
+}
+
+// owner returns the caller that keeps the letters of a pipeline, or "" if the cluster keeps them.
+func (ls *Letters) owner(pipeline string) (topology.NodeID, error) {
+	if ls.State == nil {
+		return "", nil
+	}
+	p, known := ls.State().Pipeline(pipeline)
+	if !known && pipeline != topology.FirstPass(pipeline) {
+		return "", errors.New("the run of its caller has ended")
+	}
+	return p.Owner, nil
 }
 
 // nextGroup admits the oldest letters that fit into a group, and at least one.
