@@ -10,8 +10,10 @@ import (
 // How an inlet tells a slow role from a cheap one. Only a slow role has a journal (journal.go), and only it halts (halt.go).
 
 const (
-	// slowLine is the time for a line from which a role is slow. The journal costs about a hundredth of it.
+	// slowLine is the time for a line from which a role is slow. A journal on its own node costs about a hundredth of it.
 	slowLine = time.Millisecond
+	// slowLineMax takes its place where lookups take that long, as on a busy cluster. A journal must not cost more than the calls.
+	slowLineMax = 10 * time.Millisecond
 	// costWidth is the most calls that count as concurrent. The time of further ones is taken for a wait in a queue.
 	costWidth = 16
 	// costLines and costTime bound what the measure remembers. It takes far more than a busy machine's pause to make a cheap role slow.
@@ -27,6 +29,7 @@ type cost struct {
 	took    time.Duration  // The handler took so long for the latest lines.
 	lines   int
 	longest time.Duration // No batch has taken longer.
+	lookup  time.Duration // This is the smoothed time of the journal for a line, up to slowLineMax.
 
 	journalled int    // So many batches with a journal are in a handler.
 	hits       uint64 // The journal has answered so many records, or lines if the rate counts these.
@@ -65,7 +68,12 @@ func (in *Inlet) LongestCall() time.Duration {
 // slow reports whether the role is slow, or has not been measured. The caller has mu.
 func (in *Inlet) slow() bool {
 	c := &in.cost
-	return c.watched && (c.always || in.rate.PerSecond > 0 || c.took >= time.Duration(c.lines)*slowLine)
+	return c.watched && (c.always || in.rate.PerSecond > 0 || c.took >= time.Duration(c.lines)*c.threshold())
+}
+
+// threshold returns the time for a line from which the role is slow.
+func (c *cost) threshold() time.Duration {
+	return max(slowLine, c.lookup)
 }
 
 // add notes the time for some lines.
@@ -96,6 +104,9 @@ func (in *Inlet) measure(b *Batch, lines int, took time.Duration) {
 		return
 	}
 	c.longest = max(c.longest, took)
+	if b.call.store != nil { // It rises slowly, since a few lookups wait whenever a node dies.
+		c.lookup += (min(b.call.lookup/time.Duration(lines), slowLineMax) - c.lookup) / 256
+	}
 	if width := min(in.share.width(), costWidth) * b.Len(); in.pool.busy > width {
 		took = took * time.Duration(width) / time.Duration(in.pool.busy)
 	}
@@ -119,7 +130,7 @@ func (in *Inlet) mayHaveWaited(b *Batch) bool {
 // recalled notes that the journal has answered some lines in the place of one call. They count as slow, or the role would look cheap
 // and stop asking the journal. The caller has mu.
 func (in *Inlet) recalled(lines int) {
-	in.cost.add(lines, 4*slowLine*time.Duration(lines))
+	in.cost.add(lines, 4*in.cost.threshold()*time.Duration(lines))
 	if !in.rate.Lines {
 		lines = 1
 	}

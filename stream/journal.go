@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"time"
 
 	"github.com/zeebo/xxh3"
 
@@ -21,6 +22,7 @@ type call struct {
 	found         []found        // It has an entry for each record, if there is a store.
 	replayed      int            // So many records need no call.
 	replayedLines int
+	lookup        time.Duration // The journal took so long. That is no cost of the role, or a slow journal would keep a cheap role slow.
 }
 
 // found is what the journal has of a record.
@@ -60,6 +62,7 @@ func (in *Inlet) recall(ctx context.Context, b *Batch) bool {
 	if c.store == nil {
 		return false
 	}
+	defer func() { c.lookup = time.Since(b.began) }()
 	c.found = make([]found, b.Len())
 	for i, e := range b.emitters[:b.Len()] {
 		f := &c.found[i]

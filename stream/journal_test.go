@@ -22,11 +22,13 @@ type mapJournal struct {
 	mu     sync.Mutex
 	pieces map[answer.Record][]answer.Piece
 	finds  int
+	takes  time.Duration // for each lookup
 }
 
 func newMapJournal() *mapJournal { return &mapJournal{pieces: make(map[answer.Record][]answer.Piece)} }
 
 func (j *mapJournal) Find(_ context.Context, r answer.Record) []answer.Piece {
+	time.Sleep(j.takes)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.finds++
@@ -153,6 +155,20 @@ func TestJournalSparesCheapRole(t *testing.T) {
 			t.Errorf("got %d outputs and %d lookups, want 3000 in spite of the halt, and 1", len(written), p.journal.finds)
 		}
 	})
+}
+
+// On a busy cluster a lookup may take longer than the call that it can save.
+func TestSlowJournalServesOnlySlowerCalls(t *testing.T) {
+	for takes, all := range map[time.Duration]bool{10 * time.Microsecond: false, 2 * time.Millisecond: false, 20 * time.Millisecond: true} {
+		synctest.Test(t, func(t *testing.T) {
+			p := &paid{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, takes: takes}
+			p.journal.takes = 50 * time.Millisecond
+			p.start(t, &numbers{n: 1000})
+			if p.finish(t); all && p.journal.finds != 1000 || !all && p.journal.finds > 100 {
+				t.Errorf("1000 calls of %v have %d lookups", takes, p.journal.finds)
+			}
+		})
+	}
 }
 
 // The calls in flight finish, also where nothing downstream takes their outputs. One that has failed is made again.

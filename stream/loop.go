@@ -221,12 +221,13 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Duration) {
 	made := b.close(err)
 	handled, later := in.settle(ctx, b)
-	lines := b.calledLines(took)
+	calling := took - b.call.lookup
+	lines := b.calledLines(calling)
 	b.release()
 	in.mu.Lock()
 	in.pool.idle++
 	if handled == b.Len() {
-		in.measure(b, lines, took)
+		in.measure(b, lines, calling)
 	}
 	called := max(handled-b.call.replayed, 0) // The journal's speed would give the next calls large batches.
 	in.pool.learn(called, took)
