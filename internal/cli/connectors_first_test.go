@@ -79,7 +79,7 @@ func (r *rig) checkFirstWins(read func() []arrival, lines, version int) {
 
 	r.must(os.Remove(r.path("brake")))
 	r.must(os.Remove(r.path("calls")))
-	r.writeFile("work.pl", fmt.Sprintf(mendedScript, version))
+	r.writeFile("work.pl", fmt.Sprintf(mendedScript, version)+" # edited") // So the journal does not answer for it.
 	said, code := r.weir("run", "weir.yaml", "--data-dir", "d")
 	if code != 0 || strings.Contains(said, "twice") {
 		r.t.Errorf("the second run has exit code %d:\n%s", code, said)

@@ -34,19 +34,20 @@ roles:
 			}
 			add(0, 40)
 			r.writeFile("weir.yaml", fmt.Sprintf(file, role))
-			portion := func(limit, want int) {
+			portion := func(limit, least, most int) {
 				t.Helper()
 				said, code := r.weir("run", "weir.yaml", "--data-dir", "state", "--limit", fmt.Sprint(limit))
 				arrived := r.fileArrivals("out.txt")
-				if code != 0 || len(arrived) != want || distinctLines(arrived) != want {
-					t.Fatalf("%d lines, of which %d differ, want %d; exit code %d:\n%s", len(arrived), distinctLines(arrived), want, code, said)
+				if code != 0 || len(arrived) < least || len(arrived) > most || distinctLines(arrived) != len(arrived) {
+					t.Fatalf("%d lines, of which %d differ, want %d to %d; exit code %d:\n%s",
+						len(arrived), distinctLines(arrived), least, most, code, said)
 				}
 			}
-			portion(7, 7)
+			portion(7, 7, 7)
 			r.writeFile("kill", "")
 			r.weir("run", "weir.yaml", "--data-dir", "state", "--limit", "11")
-			portion(20, 27)
-			portion(13, 40)
+			portion(20, 27, 27+11) // The killed run may have read other partitions than this one.
+			portion(13, 40, 40)
 		})
 	}
 }
