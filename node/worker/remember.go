@@ -27,7 +27,11 @@ type Remember struct {
 	Decide func() answer.Decider
 }
 
-// rememberer is the handler of a role with Remember. A line is a call only between Recall and Store, so the store holds up no process.
+// storeShare is the part of a call's time for which its turn waits for the store. So a slow call is in flight until its answer is stored,
+// and a kill repeats no more calls than the role has turns. A quick one does not wait, since that would cost more than it saves.
+const storeShare = 16
+
+// rememberer is the handler of a role with Remember. A line has a turn from after Recall, and at most until its answer is stored.
 //
 //	Handle ──line──> Recall ──> a turn, the rate ──> call ──> Store ──> outputs
 //	                   └────────────── found ─────────────────────────────┘
@@ -168,6 +172,7 @@ type askedLine struct {
 	record  stream.Record
 	number  int      // within its block, from 1
 	edition *edition // whose memory lacks the answer; nil: nothing is stored
+	endTurn func()   // gives up a turn that waits for the store; nil: the line has had none
 }
 
 // handle returns when the outputs of a record are handed on. It goes through the record's documents twice, as a batcher does.
@@ -273,6 +278,9 @@ func (h *rememberer) ask(ctx context.Context, l *askedLine) {
 	} else {
 		l.err = h.recallOrCall(ctx, l)
 	}
+	if l.endTurn != nil {
+		l.endTurn()
+	}
 }
 
 func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
@@ -321,11 +329,14 @@ func (h *rememberer) callInTurn(ctx context.Context, l *askedLine) error {
 	if err := wait.Acquire(ctx, h.turns); err != nil {
 		return err
 	}
-	defer func() { <-h.turns }()
+	l.endTurn = sync.OnceFunc(func() { <-h.turns })
 	if err := l.awaitCall(ctx); err != nil {
 		return err
 	}
-	return h.call(ctx, l.record, l)
+	began := time.Now()
+	err := h.call(ctx, l.record, l)
+	time.AfterFunc(time.Since(began)/storeShare, l.endTurn)
+	return err
 }
 
 // awaitCall returns when a line that has its turn may be sent: the rate allows it, and its answer can be stored. It fails after a halt.

@@ -235,6 +235,31 @@ func TestAnAnswerWaitsForTheStoreButNoCallDoes(t *testing.T) {
 	lines.Wait()
 }
 
+// A kill would repeat each call whose answer is not stored yet.
+func TestSlowCallIsInFlightUntilStored(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var unstored atomic.Int32
+		memory := newMapMemory()
+		memory.storing = func() {
+			time.Sleep(10 * time.Millisecond) // of virtual time
+			unstored.Add(-1)
+		}
+		h := newRememberer(new(program), *unchanging(2), nil, nil)
+		h.Remember(memory.open)
+		h.call = func(ctx context.Context, _ stream.Record, _ stream.Emitter) error {
+			if n := unstored.Add(1); n > 2 {
+				t.Errorf("%d calls have no stored answer, want at most 2", n)
+			}
+			return wait.Sleep(ctx, time.Second)
+		}
+		var lines sync.WaitGroup
+		for _, line := range seq(6) {
+			lines.Go(func() { h.ask(t.Context(), &askedLine{record: record(line)}) })
+		}
+		lines.Wait()
+	})
+}
+
 // lostMemory has no answers, and stops replying when it is lost.
 type lostMemory struct {
 	lost atomic.Bool
