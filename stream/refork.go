@@ -172,7 +172,9 @@ func (k *partKeeper) copyOf(p *part) (_ Letter, needed bool) {
 	r := appendRecord(nil, &p.rec, p.t)[0]
 	r.restoreFrom()
 	r.ID.Sum = xxh3.Hash(p.rec.Trail)
-	r.Body, r.Key, r.Header = slices.Clone(r.Body), slices.Clone(r.Key), maps.Clone(r.Header)
+	r.Body = slices.Clone(r.Body)
+	r.Key = slices.Clone(r.Key)
+	r.Header = maps.Clone(r.Header)
 	l := Letter{Pipeline: link.hello.Pipeline, Role: k.in.cfg.Role, Record: r, Part: true}
 	l.place(p.rec.Trail)
 	return l, trail(p.rec.Trail).tombstone()%tombstoneAbove <= tombstoneNothing

@@ -205,7 +205,10 @@ func (ps *positions) followLocked(logged consensus.Claim) {
 	if !known || c.Gen != logged.Gen {
 		c = logged
 	}
-	c.Number, c.Before, c.Holder, c.Boot = logged.Number, 0, "", 0
+	c.Number = logged.Number
+	c.Before = 0
+	c.Holder = ""
+	c.Boot = 0
 	ps.claims[key] = c
 }
 

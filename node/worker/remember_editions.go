@@ -72,7 +72,9 @@ type editions struct {
 func (e *editions) begin(open answer.Opener) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.open, e.newest, e.useless = open, nil, 0
+	e.open = open
+	e.newest = nil
+	e.useless = 0
 }
 
 // current returns the edition for the next line.
