@@ -58,11 +58,11 @@ func (in *Inlet) Recalled() uint64 {
 	return in.cost.hits
 }
 
-// LongestCall returns the longest time that the handler has taken for a batch.
-func (in *Inlet) LongestCall() time.Duration {
+// LongestCall returns the longest time that the handler has taken for a batch, and whether the role is slow.
+func (in *Inlet) LongestCall() (took time.Duration, slow bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	return in.cost.longest
+	return in.cost.longest, in.slow()
 }
 
 // slow reports whether the role is slow, or has not been measured. The caller has mu.

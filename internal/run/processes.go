@@ -2,6 +2,7 @@ package run
 
 import (
 	"context"
+	"errors"
 	"os"
 	"syscall"
 	"time"
@@ -37,7 +38,8 @@ type Processes struct {
 func (at *Processes) run(ctx context.Context, cfg Config) error {
 	defer context.AfterFunc(ctx, func() {
 		at.signal()
-		time.AfterFunc(drainWait, at.signal)
+		timedOut, _ := errors.AsType[TimedOut](context.Cause(ctx))
+		time.AfterFunc(drainWait+timedOut.CallWait, at.signal)
 	})()
 	at.Plan = cfg.Plan
 	at.Watch = func(ctx context.Context, fleet *supervisor.Fleet) error {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"time"
 
 	"weir/internal/assemble"
 	"weir/internal/base/caller"
@@ -21,6 +22,12 @@ import (
 
 // ErrTimedOut is the cause of an interrupt that nobody will repeat. A place then does not wait long for the records in flight.
 var ErrTimedOut = fmt.Errorf("%w", exit.ErrInterrupted)
+
+// TimedOut is an ErrTimedOut after which the calls in flight may still take some time.
+type TimedOut struct{ CallWait time.Duration }
+
+func (TimedOut) Error() string { return ErrTimedOut.Error() }
+func (TimedOut) Unwrap() error { return ErrTimedOut }
 
 // Config says what to run.
 type Config struct {

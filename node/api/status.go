@@ -86,8 +86,8 @@ type Role struct {
 	Halted bool `json:"halted,omitempty"`
 	// Ahead says that a sink may have stored results of records that a restart would read again.
 	Ahead bool `json:"ahead,omitempty"`
-	// LongestCallMS is the longest time that a program or an endpoint has taken for its records.
-	LongestCallMS int64 `json:"longest_call_ms,omitempty"`
+	// CallWaitMS is how long a node that leaves would wait for a call of a slow role.
+	CallWaitMS int64 `json:"call_wait_ms,omitempty"`
 }
 
 // Edge is one edge of a pipeline, summed over its links. Totals are counted by the sending

@@ -56,9 +56,9 @@ type Path = mux.Path
 // Role is the report of a role on one node.
 type Role struct {
 	// These are as in api.Role.
-	Halted      bool          `json:"halted,omitempty"`
-	Ahead       bool          `json:"ahead,omitempty"`
-	LongestCall time.Duration `json:"longest_call,omitempty"`
+	Halted   bool          `json:"halted,omitempty"`
+	Ahead    bool          `json:"ahead,omitempty"`
+	CallWait time.Duration `json:"call_wait,omitempty"`
 
 	Pipeline    string    `json:"pipeline"`
 	Role        string    `json:"role"`

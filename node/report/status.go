@@ -129,7 +129,7 @@ func (v Survey) Roles(s *consensus.State) []api.Role {
 						Pipeline: p.Name, Role: name, Kind: string(role.Kind), Node: string(node.ID),
 						Handlers: r.Times.Handlers, BusySeconds: r.Times.Busy.Seconds(),
 						BlockedSeconds: r.Times.Blocked.Seconds(), IdleSeconds: r.Times.Idle.Seconds(), RecordsTotal: r.Handled,
-						Halted: r.Halted, Ahead: r.Ahead, LongestCallMS: r.LongestCall.Milliseconds(),
+						Halted: r.Halted, Ahead: r.Ahead, CallWaitMS: r.CallWait.Milliseconds(),
 					}
 					if r.Tap || role.Kind == topology.KindSink {
 						out.RecordsTotal = r.Records

@@ -77,7 +77,8 @@ func (rn *Runner) Halt(ctx context.Context, q quiesce.Halt) (a quiesce.Halted, _
 		a.Works = a.Works || st.Works
 		if st.Works && st.Halt != stream.HaltNone {
 			a.Calls = true
-			a.Longest = max(a.Longest, rr.inlet.LongestCall())
+			longest, _ := rr.inlet.LongestCall()
+			a.Longest = max(a.Longest, longest)
 		}
 		if rr.input != nil && slices.ContainsFunc(rr.input.Handlers(), func(h *stream.SinkHandler) bool { return h.RecordsUnstored() > 0 }) {
 			a.Buffers = true
@@ -163,5 +164,8 @@ func (rr *roleRun) reportHalt(out *report.Role) {
 	out.Calls.Remembered += rr.inlet.Recalled()
 	out.Halted = rr.inlet.Halted()
 	out.Ahead = rr.inlet.Ahead()
-	out.LongestCall = rr.inlet.LongestCall()
+	longest, slow := rr.inlet.LongestCall()
+	if slow {
+		out.CallWait = max(rr.patience(), 2*longest)
+	}
 }

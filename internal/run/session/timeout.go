@@ -18,7 +18,7 @@ import (
 const (
 	// causeWait is how long a run that has timed out looks for the cause. That takes half a second, unless the machine is overloaded.
 	causeWait = 10 * time.Second
-	// timeoutGrace is how long it may then take to finish its records, besides twice the time of its longest call.
+	// timeoutGrace is how long it may then take to finish its records, besides the wait for the calls of slow roles.
 	timeoutGrace = 5 * time.Second
 )
 
@@ -49,9 +49,9 @@ func (w *Watchdog) Guard(ctx context.Context, do func(context.Context) error, ab
 		}
 		err := exit.Errorf(exit.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.cause(running))
 		w.expired.Store(&err)
-		grace := timeoutGrace + 2*w.longestCall(running)
-		interrupt(run.ErrTimedOut)
-		if wait.Sleep(running, grace) == nil {
+		calls := w.callWait(running)
+		interrupt(run.TimedOut{CallWait: calls})
+		if wait.Sleep(running, timeoutGrace+calls) == nil {
 			abort(running, err, time.Since(began))
 		}
 	})
@@ -85,8 +85,8 @@ func (w *Watchdog) cause(ctx context.Context) string {
 	return strings.TrimSpace(why.Limits[0].Text + " " + why.Limits[0].Advice)
 }
 
-// longestCall returns the longest time that a program or an endpoint has taken so far.
-func (w *Watchdog) longestCall(ctx context.Context) (longest time.Duration) {
+// callWait returns how long Ctrl-C would wait for the calls of slow roles.
+func (w *Watchdog) callWait(ctx context.Context) (longest time.Duration) {
 	s := w.session.Load()
 	if s == nil {
 		return 0
@@ -95,7 +95,7 @@ func (w *Watchdog) longestCall(ctx context.Context) (longest time.Duration) {
 	defer cancel()
 	st, _ := api.Get(ctx, "unix:"+s.Socket) // Without a status, no call is known.
 	for _, role := range s.onlyOwn(st).Roles {
-		longest = max(longest, time.Duration(role.LongestCallMS)*time.Millisecond)
+		longest = max(longest, time.Duration(role.CallWaitMS)*time.Millisecond)
 	}
 	return longest
 }
