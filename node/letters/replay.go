@@ -139,9 +139,13 @@ func (r *replay) inject(ctx context.Context, key runner.Key, ids []string, reade
 	var sources []stream.ID
 	for _, g := range generationsOf(ids, r.tickets) {
 		in := &runner.Injection{Pipeline: key.Pipeline, Role: key.Role, ID: g.id, Partial: g.partial, Resumable: &resumable}
-		in.Reader = reader(&letterReader{r: r, in: in, generation: g})
+		lr := &letterReader{r: r, in: in, generation: g}
+		in.Reader = reader(lr)
 		err := r.ls.Runner.Inject(ctx, in)
 		r.drop()
+		if err == nil && !g.partial && lr.next == len(g.ids) {
+			r.ls.Runner.Replayed(in)
+		}
 		if in.Port != "" { // It has begun.
 			sources = append(sources, in.ID)
 		}

@@ -121,14 +121,16 @@ func (rr *roleRun) settled() (n uint64) {
 	return n
 }
 
-// Reads reports whether this node has a tap or a role with state of a pipeline.
+// Reads reports whether this node has a tap, a role with state or a replay of a pipeline.
 func (rn *Runner) Reads(pipeline string) bool {
-	return slices.ContainsFunc(rn.all(), func(rr *roleRun) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
+	return rn.injections.some(func(in *Injection) bool { return in.replays(pipeline) }) ||
+		slices.ContainsFunc(rn.all(), func(rr *roleRun) bool { return rr.key.Pipeline == pipeline && rr.cfg.Tap != nil })
 }
 
 // Block tells Drain that it must not wait for these roles of a pipeline. sources has the taps and the roles with state among them, and
 // others the rest. longest is the time of the longest call so far.
 func (rn *Runner) Block(pipeline string, sources, others map[string]bool, longest time.Duration) {
+	rn.injections.block(pipeline, sources)
 	for _, rr := range rn.all() {
 		if rr.key.Pipeline != pipeline {
 			continue

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -27,6 +28,8 @@ const (
 	injectionLinksMax = 8
 	// injectionEnd is how long the links may take to bring the last low water, after all records are acked.
 	injectionEnd = time.Second
+	// replayClaim is the claim of replayed letters. It fences nothing, and tells slow roles that the records may come again.
+	replayClaim = 1
 )
 
 // MergeAgain is the advice for dead letters whose merge lacks the other parts.
@@ -51,8 +54,9 @@ type Injection struct {
 	Port string    // of its edges: no other injection has the same at the same time
 	ID   stream.ID // of its source; a caller sets it to resume an earlier injection
 
-	outlet *stream.Outlet // nil: not yet; the mu of injections guards outlet and source
-	source *stream.Source
+	outlet  *stream.Outlet // nil: not yet; the mu of injections guards outlet, source and blocked
+	source  *stream.Source
+	blocked bool // Its records wait at a role that has halted.
 }
 
 // injections runs the injections of a node.
@@ -82,11 +86,31 @@ func (is *injections) stop() {
 	}
 }
 
-// busy reports whether any injection runs.
+// busy reports whether any injection runs that is not blocked.
 func (is *injections) busy() bool {
+	return is.some(func(in *Injection) bool { return !in.blocked })
+}
+
+// some reports whether f holds for a running injection. It calls f under mu.
+func (is *injections) some(f func(*Injection) bool) bool {
 	is.mu.Lock()
 	defer is.mu.Unlock()
-	return len(is.running) > 0
+	return slices.ContainsFunc(slices.Collect(maps.Keys(is.running)), f)
+}
+
+// replays reports whether the injection brings dead letters into a pipeline.
+func (in *Injection) replays(pipeline string) bool { return in.Pipeline == pipeline && in.Tap == "" }
+
+// block notes that the replays which enter at these roles cannot finish.
+func (is *injections) block(pipeline string, roles map[string]bool) {
+	p, _ := is.Consensus.State().Pipeline(pipeline)
+	is.mu.Lock()
+	defer is.mu.Unlock()
+	for in := range is.running {
+		if in.replays(pipeline) && slices.ContainsFunc(in.roles(p), func(role string) bool { return roles[role] }) {
+			in.blocked = true
+		}
+	}
 }
 
 // acked returns how many records of the running injections are acked.
@@ -243,9 +267,11 @@ func (rn *Runner) Inject(ctx context.Context, in *Injection) error {
 		Share: is.Budget.Max() / int64(len(is.Roles)+1), RecordMax: p.RecordMax, Hooks: is.Hooks, OnHealth: is.onHealth(in.Pipeline),
 		Fail: func(reason string, exit int) { cancel(&runStopped{reason, exit}) },
 	})
-	source := stream.NewSource(stream.SourceConfig{
-		ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: is.Budget,
-	})
+	cfg := stream.SourceConfig{ID: in.ID.Source, Gen: in.ID.Gen, Partition: in.Port, Reader: in.Reader, Outlet: outlet, Budget: is.Budget}
+	if in.replays(p.Name) {
+		cfg.Claim = replayClaim
+	}
+	source := stream.NewSource(cfg)
 	source.Pause(true) // until follow has given the outlet its edges, and looked whether the pipeline is paused
 	is.show(in, outlet, source)
 	defer is.count(in)

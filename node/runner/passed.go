@@ -22,3 +22,10 @@ func (cfg Config) proposeCheckpoints(ctx context.Context, cmd consensus.Command)
 	}
 	return nil
 }
+
+// Replayed removes the journal entries of an injection whose letters are all gone.
+func (rn *Runner) Replayed(in *Injection) {
+	if rn.Answers != nil {
+		rn.Answers.Passed(in.Pipeline, in.ID.Source, in.ID.Gen, math.MaxUint64)
+	}
+}
