@@ -4,11 +4,13 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/answer"
+	"weir/internal/base/broker"
 	"weir/stream/wire"
 )
 
@@ -51,7 +53,9 @@ func journalKey(r *Record, salt uint64) answer.Record {
 		sum = xxh3.HashSeed(r.Parts[i].Body, sum)
 	}
 	for name, value := range r.Header {
-		sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
+		if !strings.HasPrefix(name, broker.HeaderJobStep) { // Its times differ in each run.
+			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
+		}
 	}
 	return answer.Record{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path, Sum: sum}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/broker"
 	"weir/internal/base/wait"
 	"weir/stream"
 	"weir/topology"
@@ -24,7 +25,7 @@ import (
 const (
 	HeaderJob    = "weir-job"            // its ID
 	headerNumber = HeaderJob + "-number" // of its attempt
-	headerStep   = HeaderJob + "-step-"  // and a role: when the record passed the role, and on which node
+	headerStep   = broker.HeaderJobStep
 )
 
 // partition is the only one: a sink writes records of one partition at a time, and each Write waits for the log.

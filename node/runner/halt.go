@@ -38,7 +38,14 @@ type halt struct {
 func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	whole := p.Whole()
 	hasState := slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
-	if p.Failed != nil || jobs.TakenBy(whole) || p.Owner != "" && hasState { // The state of a command's run ends with it.
+	takesJobs := jobs.TakenBy(whole)
+	hasDisk := rn.Self.Disk || slices.ContainsFunc(rn.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
+	switch {
+	case p.Failed != nil:
+		return nil
+	case p.Owner != "" && (hasState || takesJobs): // These end with the command's run.
+		return nil
+	case takesJobs && !hasDisk: // The jobs are only in memory.
 		return nil
 	}
 	return quiesce.Haltable(whole, func(r topology.Role) bool {

@@ -31,6 +31,9 @@ const (
 // HeaderDead is the header of a replayed record, with the ID of its dead letter.
 const HeaderDead = "weir-dead-id"
 
+// HeaderJobStep, followed by a role, is the header that says when and on which node a job's record has passed that role.
+const HeaderJobStep = "weir-job-step-"
+
 // Locates reports whether a header tells later steps where a record comes from. It is no part of a message.
 func Locates(name string) bool {
 	return name == HeaderFile || name == HeaderFiles || name == HeaderSource || name == HeaderWindow
