@@ -25,6 +25,7 @@ const (
 type cost struct {
 	watched bool           // The role's calls may be costly. It is constant once the inlet runs.
 	always  bool           // They count as slow without a measure.
+	left    func() int64   // It returns how many more records may get a call. It is nil if there is no limit.
 	store   answer.Journal // It is nil if there is no journal.
 	took    time.Duration  // The handler took so long for the latest lines.
 	lines   int
@@ -49,6 +50,21 @@ func (in *Inlet) WatchCalls(j answer.Journal, always bool) {
 	}
 	in.cost.store = j
 	in.cost.always = always
+}
+
+// LimitCalls has the handler get no more records at once than left returns, which is called under the inlet's lock.
+func (in *Inlet) LimitCalls(left func() int64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.cost.left = left
+}
+
+// allowed returns how many records the limit lets the inlet take now. Each one in a handler may yet need a call. The caller has mu.
+func (in *Inlet) allowed() int {
+	if in.cost.left == nil || in.halt.stops() {
+		return batchRecordsMax
+	}
+	return int(min(in.cost.left()-int64(in.pool.busy), batchRecordsMax))
 }
 
 // Recalled returns how many calls the journal has saved, in the unit of the rate.

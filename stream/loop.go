@@ -41,7 +41,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 
 // halted reports whether the inlet takes nothing for now.
 func (in *Inlet) halted() bool {
-	return in.paused || in.holds() || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
+	return in.allowed() <= 0 || in.paused || in.holds() || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
 }
 
 // waiting reports whether there are records to take, and since when.
@@ -137,7 +137,7 @@ func (in *Inlet) take(b *Batch) bool {
 	}
 	b.reset()
 	now := time.Now()
-	b.recordsMax, b.bytesMax = in.pool.portion(min(in.rate.most(), in.share.most()))
+	b.recordsMax, b.bytesMax = in.pool.portion(min(in.rate.most(), in.share.most(), max(in.allowed(), 1)))
 	in.intake.fill(b, now)
 	b.intake = in.intake
 	if len(b.Records) > 0 {

@@ -67,3 +67,28 @@ func (p *Plan) largeBlocks(name string) int {
 	}
 	return 0
 }
+
+// SoleCaller returns the only program or endpoint, if it gets single lines and every way from a tap to a sink passes it. Otherwise, or if
+// a role has state or Go code, it returns "". A limit on the calls of that role bounds all that a run spends and stores.
+func (p *Plan) SoleCaller() string {
+	var callers, taps []string
+	for _, name := range p.Roles() {
+		switch kind := p.Kind(name); {
+		case kind.HasState(), kind == KindStep && p.StepTraits(name).Func != "":
+			return ""
+		case kind == KindTap:
+			taps = append(taps, name)
+		case kind == KindProgram, kind == KindEndpoint:
+			callers = append(callers, name)
+		}
+	}
+	if len(callers) != 1 || !slices.Equal(p.gets(callers[0]), []string{Lines}) {
+		return ""
+	}
+	for name := range p.index.Downstream(func(name string) bool { return name == callers[0] }, taps...) {
+		if p.Kind(name) == KindSink {
+			return ""
+		}
+	}
+	return callers[0]
+}

@@ -165,7 +165,14 @@ func (rr *roleRun) watchCalls() {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.costly.version()) // That reads the role's files.
 	}
 	rr.costly.journalled = journal != nil
-	rr.inlet.WatchCalls(journal, rr.cfg.Remembers)
+	quota, handler := rr.cfg.CallQuota, rr.cfg.Handler
+	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
+	if quota != nil {
+		rr.inlet.LimitCalls(func() int64 {
+			calls := callsOf(handler)
+			return quota.Left(int64(calls.Made - calls.Repeated))
+		})
+	}
 }
 
 // reportHalt adds what a run must know at its end to the report of a role with an inlet.

@@ -51,6 +51,8 @@ type Role struct {
 	Pruning *prune.Gate
 	// Quota has the lines that a Tap may read in a run with --limit; nil: any number.
 	Quota *quota.Tap
+	// CallQuota has the lines for which a Handler may make calls in such a run; nil: any number. The caller ends the run when it is spent.
+	CallQuota *quota.Calls
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Dir is the directory of the pipeline file. A Sink continues its file there when the directory has moved. Assemble sets it.

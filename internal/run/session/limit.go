@@ -17,12 +17,18 @@ import (
 
 // A run with --limit stops each tap after so many lines. When these are acked, it ends as after a Ctrl-C that has finished all records:
 // roles with state keep it, and a total has no result before its input has ended.
+//
+// Blocks that an earlier run has left in flight cannot be cut. If the plan has a SoleCaller, the limit then counts the calls of that role,
+// and the run ends as after a Ctrl-C that has halted it.
 
 // limit is what a session knows of --limit, and of the blocks that earlier runs with it have cut short.
 type limit struct {
 	quotas   *quota.Run // It is nil if there is neither.
 	taps     map[string]*quota.Tap
 	inFlight bool // An earlier run has left records in flight.
+
+	caller string // The limit counts the calls of this role. If it is "", it counts the lines of the taps.
+	calls  quota.Calls
 
 	idle       bool   // At the last look the taps had stopped, and no record was in flight.
 	deliveries uint64 // The edges had made so many then.
@@ -71,12 +77,21 @@ func (s *Session) refusesLimit(name string) string {
 func (s *Session) openLimit() (err error) {
 	l := &s.limit
 	l.inFlight = s.Dir.InFlight()
-	l.quotas, err = quota.Open(s.Dir.BlocksFile(), s.Limit, l.inFlight)
+	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
+	cutsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
+	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), cutsBlocks) {
+		l.caller = s.Dir.Plan().SoleCaller()
+	}
+	if l.caller != "" {
+		l.calls.Limit = s.Limit
+		tapLimit = 0
+	}
+	l.quotas, err = quota.Open(s.Dir.BlocksFile(), tapLimit, l.inFlight)
 	if l.quotas == nil {
 		return err
 	}
 	l.taps = make(map[string]*quota.Tap)
-	for name, r := range s.Dir.Plan().File().Roles {
+	for name, r := range roles {
 		if r.Tap != nil {
 			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.OfTap(r.Tap).Endless)
 		}
@@ -103,12 +118,21 @@ func (s *Session) checkBacklog() error {
 	return nil
 }
 
-// adapt gives a tap its quota.
-func (l *limit) adapt(name string, role *node.Role) { role.Quota = l.taps[name] }
+// adapt gives a role its quota.
+func (l *limit) adapt(name string, role *node.Role) {
+	role.Quota = l.taps[name]
+	if name == l.caller {
+		role.CallQuota = &l.calls
+	}
+}
 
 // look reports whether the limit ends the run. That takes two looks, since a status may be older than the stop of a tap, and since a
 // role with state has its output to send after it has acked its input.
 func (l *limit) look(st api.Status, p api.Pipeline) bool {
+	if l.caller != "" {
+		l.reached = l.calls.Spent()
+		return l.reached
+	}
 	idle, spent := true, false
 	for name, tap := range l.taps {
 		parts := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
@@ -131,6 +155,9 @@ func (l *limit) look(st api.Status, p api.Pipeline) bool {
 func (s *Session) sayLimit() (err error) {
 	if !s.limit.reached {
 		return nil
+	}
+	if s.limit.caller != "" {
+		s.Verb.Say("role " + s.limit.caller + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
 		tap := s.limit.taps[name]
