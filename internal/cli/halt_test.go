@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"syscall"
@@ -32,9 +33,10 @@ type slowService struct {
 	mu       sync.Mutex
 	answered map[string]int // by path and line
 	count    int
-	quick    bool // It answers at once.
-	refuses  bool // The first line must come again later.
-	limit    int  // After so many answers it gives none; 0: no limit.
+	quick    bool      // It answers at once.
+	refuses  bool      // The first line must come again later.
+	limit    int       // After so many answers it gives none; 0: no limit.
+	from     time.Time // It gives none before this time.
 }
 
 func newSlowService(t *testing.T) *slowService {
@@ -47,9 +49,13 @@ func newSlowService(t *testing.T) *slowService {
 func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	var quick, refused, hangs bool
-	s.with(func() { quick = s.quick })
+	var from time.Time
+	s.with(func() {
+		quick = s.quick
+		from = s.from
+	})
 	if !quick {
-		time.Sleep(100 * time.Millisecond)
+		time.Sleep(max(100*time.Millisecond, time.Until(from)))
 	}
 	var answer []byte
 	s.with(func() {
@@ -92,6 +98,20 @@ var paidPipelines = map[string]string{
   in: {tap: {file: in.jsonl}}
   ask: {jq: '{id}'}
   a: {http: '${URL}/a', output: merge, capacity: 3}`,
+	"remember": `in -> ask -> a -> out
+  in: {tap: {file: in.jsonl}}
+  ask: {jq: '{id}'}
+  a: {http: '${URL}/a', output: merge, capacity: 3, remember: true}`,
+	"letters": `in -> gate -> a -> b -> out
+  in: {tap: {file: in.jsonl}}
+  gate: {jq: 'if RATE == 99 and .id > 1 then error("shut") end'}
+  a: {http: '${URL}/a', output: merge, rate: RATE0/s}
+  b: {http: '${URL}/b', output: merge, rate: RATE/s}`,
+	"jobs": `in -> ask -> a -> b -> out
+  in: {tap: jobs}
+  ask: {jq: '{id}'}
+  a: {http: '${URL}/a', output: merge}
+  b: {http: '${URL}/b', output: merge, rate: RATE/s}`,
 	"retry": `in -> a -> out
   in: {tap: {file: in.jsonl}}
   a: {http: '${URL}/a', output: merge, capacity: 3}`,
@@ -168,11 +188,14 @@ func (r *paidRun) awaitAnswers(t *testing.T, n int) {
 	}
 }
 
-// stop begins a run, and stops it in one of three ways.
+// stop begins a run, and stops it in one of four ways.
 func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 	const some = 10
 	code := exit.Interrupted
 	switch how {
+	case "first-call": // The timeout comes long before any answer.
+		r.with(func() { r.from = time.Now().Add(9 * time.Second) })
+		fallthrough
 	case "timeout":
 		args, code = append(args, "--timeout", "2s"), exit.TimedOut
 	case "kill":
@@ -191,6 +214,9 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 	}
 	_ = cmd.Wait()
 	warned := strings.Count(said.String(), "WARN") > strings.Count(said.String(), "role tries again")
+	if how == "first-call" {
+		warned = r.answers() == 0 // Otherwise it only says that it still drains.
+	}
 	if cmd.ProcessState.ExitCode() != code || r.answers() >= r.calls*3/4 || warned {
 		t.Fatalf("got exit code %d after %d answers, want %d, soon and without a warning:\n%s", cmd.ProcessState.ExitCode(), r.answers(), code, said)
 	}
@@ -200,11 +226,16 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 func (r *paidRun) finish(t *testing.T, args ...string) {
 	t.Helper()
 	r.with(func() { r.quick, r.refuses, r.limit = true, false, 0 })
-	cmd, said := r.start(t, "1000", args...)
+	r.succeed(t, "1000", args...)
+	r.check(t)
+}
+
+func (r *paidRun) succeed(t *testing.T, rate string, args ...string) {
+	t.Helper()
+	cmd, said := r.start(t, rate, args...)
 	if err := cmd.Wait(); err != nil {
 		t.Fatalf("%v\n%s", err, said)
 	}
-	r.check(t)
 }
 
 func (r *paidRun) check(t *testing.T) {
@@ -224,13 +255,15 @@ func TestStopRepeatsNoCall(t *testing.T) {
 	runtimeDir(t)
 	var cases sync.WaitGroup // They mostly sleep, so more run at once than there are cores.
 	defer cases.Wait()
-	slots := make(chan struct{}, 6)
+	slots := make(chan struct{}, 8)
 	for _, c := range []string{
+		"run jq first-call", "up jq first-call",
 		"run jq interrupt", "run jq timeout", "run jq kill",
 		"run retry interrupt", "run retry timeout", "run retry kill",
 		"run merge interrupt", "run merge timeout", "run merge kill",
 		"run fields interrupt", "run fields kill", "run documents interrupt", "run batch interrupt", "run batch kill",
 		"run chain interrupt", "up jq interrupt", "up merge timeout", "join jq interrupt", "join merge interrupt",
+		"run letters interrupt", "run letters kill", "up letters interrupt",
 	} {
 		slots <- struct{}{}
 		cases.Go(func() {
@@ -243,6 +276,10 @@ func TestStopRepeatsNoCall(t *testing.T) {
 					addr := loopbackAddr(t)
 					r.start(t, "3", "start", "--listen", addr, "--allow-exec")
 					args = []string{"run", "p.yaml", "--data-dir", "d", "--join", addr}
+				}
+				if words[1] == "letters" {
+					r.succeed(t, "99", args...)
+					args = append(args, "--replay-dead")
 				}
 				r.stop(t, words[2], args...)
 				r.finish(t, args...)
@@ -314,11 +351,68 @@ func TestLeaveRepeatsNoCall(t *testing.T) {
 			}
 			r.with(func() { r.quick = true })
 			r.start(t, "1", next...)
-			for deadline := time.Now().Add(patience / 4); r.rows() < paidLines && time.Now().Before(deadline); {
-				time.Sleep(10 * time.Millisecond)
-			}
+			r.awaitRows()
 			r.check(t)
 		})
+	}
+}
+
+// The block that Ctrl-C has left in flight has more lines than the limit.
+func TestLimitAfterHalt(t *testing.T) {
+	tier.In(t, tier.E2E)
+	runtimeDir(t)
+	for name, first := range map[string][]string{"jq": nil, "remember": {"--limit", "140"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			r := newPaidRun(t, name)
+			args := []string{"run", "p.yaml", "--data-dir", "d"}
+			r.stop(t, "interrupt", slices.Concat(args, first)...)
+			r.with(func() { r.quick = true })
+			for _, limit := range []int{20, 1} {
+				want := r.answers() + limit
+				r.succeed(t, "1", append(args, "--limit", fmt.Sprint(limit))...)
+				if r.answers() != want || r.rows() != want {
+					t.Fatalf("--limit %d: got %d answers and %d rows, want %d", limit, r.answers(), r.rows(), want)
+				}
+			}
+			r.finish(t, append(args, "--limit", "1000")...)
+		})
+	}
+}
+
+// Open jobs stay in the log, and the next run goes on with the answers that they have.
+func TestHaltWithJobs(t *testing.T) {
+	tier.In(t, tier.E2E)
+	dir := runtimeDir(t)
+	r := newPaidRun(t, "jobs")
+	args := []string{"run", "p.yaml", "--data-dir", "d"}
+	cmd, said := r.start(t, "1", args...)
+	socket := fmt.Sprintf("unix:%s/weir/p-%d.sock", dir, cmd.Process.Pid)
+	for deadline := time.Now().Add(patience / 4); ; time.Sleep(10 * time.Millisecond) {
+		out, err := exec.Command("weir", "submit", "p", "-f", filepath.Join(r.dir, "in.jsonl"), "--addr", socket).CombinedOutput()
+		if err == nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			t.Fatalf("%v\n%s", err, out)
+		}
+	}
+	r.awaitAnswers(t, 4)
+	_ = cmd.Process.Signal(syscall.SIGINT)
+	_ = cmd.Wait()
+	if 2*r.rows() == r.answers() || strings.Contains(said.String(), "WARN") {
+		t.Fatalf("got %d rows of %d answers, want jobs that wait for role b, and no warning:\n%s", r.rows(), r.answers(), said)
+	}
+	r.with(func() { r.quick = true })
+	r.start(t, "1000", args...)
+	r.awaitRows()
+	r.check(t)
+}
+
+// awaitRows waits for the last row, but not for ever.
+func (r *paidRun) awaitRows() {
+	for deadline := time.Now().Add(patience / 4); r.rows() < paidLines && time.Now().Before(deadline); {
+		time.Sleep(10 * time.Millisecond)
 	}
 }
 
