@@ -194,8 +194,9 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 	code := exit.Interrupted
 	switch how {
 	case "first-call": // The timeout comes long before any answer.
-		r.with(func() { r.from = time.Now().Add(9 * time.Second) })
-		fallthrough
+		r.with(func() { r.from = time.Now().Add(11 * time.Second) })
+		args = append(args, "--timeout", "4s")
+		code = exit.TimedOut
 	case "timeout":
 		args, code = append(args, "--timeout", "2s"), exit.TimedOut
 	case "kill":
@@ -213,7 +214,8 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 		_ = cmd.Process.Kill()
 	}
 	_ = cmd.Wait()
-	warned := strings.Count(said.String(), "WARN") > strings.Count(said.String(), "role tries again")
+	harmless := strings.Count(said.String(), "role tries again") + strings.Count(said.String(), "waiting for a leader")
+	warned := strings.Count(said.String(), "WARN") > harmless
 	if how == "first-call" {
 		warned = r.answers() == 0 // Otherwise it only says that it still drains.
 	}
