@@ -53,6 +53,7 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.with(func() {
 		quick = s.quick
 		from = s.from
+		hangs = s.limit > 0 && s.count >= s.limit // The limit may be lifted while a killed caller's request sleeps.
 	})
 	if !quick {
 		time.Sleep(max(100*time.Millisecond, time.Until(from)))
@@ -60,7 +61,7 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer []byte
 	s.with(func() {
 		refused = s.refuses && bytes.Contains(body, []byte(`"id":1}`))
-		hangs = s.limit > 0 && s.count >= s.limit
+		hangs = hangs || s.limit > 0 && s.count >= s.limit
 		for line := range bytes.Lines(body) {
 			var doc struct{ ID int }
 			if json.Unmarshal(line, &doc) == nil && !refused && !hangs {
