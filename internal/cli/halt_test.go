@@ -100,9 +100,13 @@ var paidPipelines = map[string]string{
   ask: {jq: '{id}'}
   a: {http: '${URL}/a', output: merge, capacity: 3}`,
 	"remember": `in -> ask -> a -> out
-  in: {tap: {file: in.jsonl}}
-  ask: {jq: '{id}'}
-  a: {http: '${URL}/a', output: merge, capacity: 3, remember: true}`,
+  in: {tap: {file: in.jsonl}, records: block}
+  ask: {jq: '{id}', records: line}
+  a: {http: '${URL}/a', capacity: 3, remember: true}`,
+	"blocks": `in -> ask -> a -> out
+  in: {tap: {file: in.jsonl}, records: block}
+  ask: {jq: '{id}', records: line}
+  a: {http: '${URL}/a', capacity: 3}`,
 	"letters": `in -> gate -> a -> b -> out
   in: {tap: {file: in.jsonl}}
   gate: {jq: 'if RATE == 99 and .id > 1 then error("shut") end'}
@@ -364,7 +368,7 @@ func TestLeaveRepeatsNoCall(t *testing.T) {
 func TestLimitAfterHalt(t *testing.T) {
 	tier.In(t, tier.E2E)
 	runtimeDir(t)
-	for name, first := range map[string][]string{"jq": nil, "remember": {"--limit", "140"}} {
+	for name, first := range map[string][]string{"blocks": nil, "remember": {"--limit", "140"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			r := newPaidRun(t, name)
