@@ -61,7 +61,9 @@ func newProgramRememberer(p *program, cfg Config) *rememberer {
 	switch {
 	case cfg.Batch != nil:
 		b := newProgramBatcher(p, cfg)
-		h.inner, h.call, h.stays = b, b.handle, b.target.(*resident)
+		h.inner = b
+		h.call = b.handle
+		h.stays = b.target.(*resident)
 	case cfg.Line:
 		h.stays = newLine(p, cfg).resident
 		if !cfg.Remember.Rated && p.attempts > 1 && h.editions != nil {
