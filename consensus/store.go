@@ -75,7 +75,8 @@ type Store struct {
 	failed chan struct{} // closed by the first error
 
 	// writing is held during a write, so that storeWait does not count the wait for other writes. An election brings several at once.
-	writing sync.Mutex
+	writing       sync.Mutex
+	reservedBytes int64 // how much of the file has its disk space; see reserve.go
 
 	filing   turn   // held while files of backlogs are written or removed; taken before writing
 	hasFiles bool   // There may be such files.
@@ -153,6 +154,7 @@ func (s *Store) inTime(what string, write func() error) error {
 
 func (s *Store) transact(f func(*bbolt.Tx) error) error {
 	if s.commit == nil {
+		defer s.reserve()
 		return s.db.Update(f)
 	}
 	return s.commit(s.path, func() error { return s.db.Update(f) })

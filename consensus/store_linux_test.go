@@ -71,3 +71,44 @@ func TestStorePoisoned(t *testing.T) {
 		t.Error("Run is not told")
 	}
 }
+
+// A disk that another file has filled does not fail the store, also after the log has outgrown its first reserve.
+func TestStoreOnFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m")
+	if err != nil {
+		t.Logf("mount: %v", err)
+		t.Skip("only root may mount a tmpfs")
+	}
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	s, err := OpenStore(StoreConfig{Path: filepath.Join(dir, "log")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	var index uint64
+	write := func(entries, size int) {
+		t.Helper()
+		for range entries {
+			index++
+			err := s.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, size)})
+			if err != nil {
+				t.Fatalf("entry %d: %v", index, err)
+			}
+		}
+	}
+	write(1, 200)
+	other := filepath.Join(dir, "other")
+	for range 2 {
+		err = os.WriteFile(other, make([]byte, 4<<20), 0o600)
+		if !errors.Is(err, syscall.ENOSPC) {
+			t.Fatalf("filling the disk: got %v, want ENOSPC", err)
+		}
+		write(100, 200)
+		err = os.Remove(other)
+		if err != nil {
+			t.Fatal(err)
+		}
+		write(20, 32<<10)
+	}
+}
