@@ -218,7 +218,8 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(w.Text))
 		}
 		for _, r := range p.RoleLags {
-			if r.Lag.Far || r.Error != "" {
+			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0
+			if r.Lag.Far || unfinished || r.Error != "" {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))
 			}
 		}

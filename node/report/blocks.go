@@ -7,7 +7,7 @@ import (
 	"weir/topology"
 )
 
-// Blocks relates the lag of a tap to its lines, where it reads blocks of an input with an end. Its amounts are in the unit of the lag.
+// Blocks relates the lag of a tap to its lines, where it reads blocks or files, and the input has an end. Its amounts are in the unit of the lag.
 type Blocks struct {
 	InFlight int64  `json:"in_flight"` // This much is read and not acked.
 	Read     int64  `json:"read"`      // This much is read,
@@ -19,9 +19,9 @@ func (b Blocks) Plus(o Blocks) Blocks {
 	return Blocks{b.InFlight + o.InFlight, b.Read + o.Read, b.Lines + o.Lines}
 }
 
-// addProgress refines the progress and the forecast of a pipeline with one tap. Behind a slow role, a block may take an hour to be acked.
-// So the lines that have reached the sinks count as done. That is exact if each line has one result, and otherwise wrong by at most
-// the blocks in flight.
+// addProgress refines the progress and the forecast of a pipeline with one tap. Behind a slow role, a block may take an hour to be acked,
+// and one late line holds back the position. So the lines that have reached the sinks count as done. That is exact if each line has one
+// result, and otherwise wrong by at most the records in flight.
 func (v Survey) addProgress(out *api.Pipeline, p topology.Pipeline) {
 	if len(out.RoleLags) != 1 || len(out.Lag) != 1 || out.Lag[0].Total == 0 || out.Lag[0].Old {
 		return
@@ -29,8 +29,10 @@ func (v Survey) addProgress(out *api.Pipeline, p topology.Pipeline) {
 	var blocks Blocks
 	var took time.Duration
 	for _, r := range v.rolesOf(p.Name) {
-		if r.Blocks.Lines > 0 {
-			blocks = blocks.Plus(r.Blocks)
+		blocks = blocks.Plus(r.Blocks)
+		// The times of a tap stop when it has read all, which may be long before the end.
+		role, _ := p.Role(r.Role)
+		if r.Blocks.Lines > 0 || role.Kind == topology.KindSink {
 			took = max(took, (r.Times.Busy+r.Times.Blocked+r.Times.Idle)/time.Duration(max(r.Times.Handlers, 1)))
 		}
 	}

@@ -50,7 +50,7 @@ func TestLagOfPipeline(t *testing.T) {
 	}
 }
 
-// One block has all 600 lines, and a slow role has finished a quarter of them in 30 s.
+// One block has all 600 lines, and a slow role has finished a quarter of them in 30 s. The tap's times have stopped at the end of its input.
 func TestProgressWithinABlock(t *testing.T) {
 	graph, _ := topology.Parse("in -> out")
 	p := consensus.Pipeline{Pipeline: topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{
@@ -58,12 +58,13 @@ func TestProgressWithinABlock(t *testing.T) {
 	}}}
 	s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in", "out"}}}}
 	tap := Role{
-		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: stream.Times{Handlers: 1, Blocked: 30 * time.Second},
+		Pipeline: "p", Role: "in", Tap: true, Lines: 600, Times: stream.Times{Busy: time.Millisecond},
 		Taps:   []api.Tap{{Lag: api.Lag{Unit: "bytes", Behind: 600, Total: 600}}},
 		Blocks: Blocks{InFlight: 600, Read: 600, Lines: 600},
 	}
+	sink := Role{Pipeline: "p", Role: "out", Lines: 150, Times: stream.Times{Handlers: 1, Idle: 30 * time.Second}}
 	got := Survey{
-		Last:     map[topology.NodeID]Node{"a": {Roles: []Role{tap, {Pipeline: "p", Role: "out", Lines: 150}}}},
+		Last:     map[topology.NodeID]Node{"a": {Roles: []Role{tap, sink}}},
 		Answered: map[topology.NodeID]bool{"a": true},
 	}.Pipeline(s, p, nil)
 	if want := "the tap in is 25 % done with 600 B, 1m30s left"; got.RoleLags[0].Text != want || got.Lag[0].Behind != 600 {

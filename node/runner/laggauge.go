@@ -39,7 +39,7 @@ type lagGauge struct {
 	began    time.Time // of the measurement that is under way; zero: none is
 	err      error     // of the last measurement
 
-	blocks report.Blocks // as of the last reading; zero: its records are lines, or its input has no end
+	blocks report.Blocks // as of the last reading; zero: its input has no end, or it reads single entries from a server
 }
 
 // ackMark is how far a partition was acked at a time.
@@ -145,7 +145,9 @@ func (g *lagGauge) measureBlocks(source *stream.Source, lagAfter func(stream.Pos
 	last := g.last
 	g.mu.Unlock()
 	var blocks report.Blocks
-	if st := source.Stats(); last.Total > 0 && st.Lines > st.Read && st.Read > st.Acked {
+	st := source.Stats()
+	ofLines := st.Lines > st.Read || last.Unit == stream.LagBytes
+	if last.Total > 0 && ofLines && st.Read > st.Acked {
 		from, to, lines := source.Span()
 		all, errFrom := lagAfter(from)
 		unread, errTo := lagAfter(to)
