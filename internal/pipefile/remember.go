@@ -31,11 +31,14 @@ type Remember struct {
 
 func readRemember(d *keys.Decoder, n keys.Node, key string) (*Remember, error) {
 	text, _ := keys.Scalar(n)
-	if text == "true" {
+	switch text {
+	case "true":
 		return new(Remember), nil
+	case "false":
+		return nil, nil
 	}
 	if _, err := time.ParseDuration(text); err != nil {
-		return nil, d.Fail(n, "%s must be true, or the time after which an answer expires, as in 30m or 720h", key)
+		return nil, d.Fail(n, "%s must be true, false, or the time after which an answer expires, as in 30m or 720h", key)
 	}
 	maxAge, err := d.Duration(n, key, rememberMax)
 	return &Remember{maxAge}, err
@@ -44,7 +47,7 @@ func readRemember(d *keys.Decoder, n keys.Node, key string) (*Remember, error) {
 // fitsRemember checks the keys of a role with remember.
 func fitsRemember(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
 	switch n := seen["remember"]; {
-	case n == nil:
+	case r.Remember == nil:
 	case r.Mode == topology.KindWhole:
 		return d.Fail(n, "%s has remember, which keeps an answer for each line: a program of mode: whole gives one for all lines", what)
 	case r.Speculate:

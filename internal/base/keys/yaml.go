@@ -87,10 +87,11 @@ func (d *Decoder) Pos(n Node) Pos { return Pos{d.Name, n.Line, n.Column} }
 
 // belongs says where the keys go that people write in other places.
 var belongs = map[string]string{
-	"order": "with a role, as in {sink: stdout, order: source}",
-	"every": "with a role, as in {aggregate: {into: {n: count}}, every: 1m}",
-	"env":   "with a role, as in {tap: {sh: date}, env: {TZ: UTC}}",
-	"lossy": "with an edge, as in edges: {a -> b: {lossy: newest}}",
+	"remember": "with a role, as in {http: URL, remember: true}",
+	"order":    "with a role, as in {sink: stdout, order: source}",
+	"every":    "with a role, as in {aggregate: {into: {n: count}}, every: 1m}",
+	"env":      "with a role, as in {tap: {sh: date}, env: {TZ: UTC}}",
+	"lossy":    "with an edge, as in edges: {a -> b: {lossy: newest}}",
 
 	"compress": "with an edge, as in edges: {a -> b: {compress: zstd}}, and a file is compressed if its name ends in .gz or .zst",
 }
@@ -105,6 +106,8 @@ var foreign = map[string][][2]string{
 		{"procs", "write procs for the processes of a program, or capacity for the requests of an endpoint"},
 		{"url", "write capacity with the role, as in {http: URL, capacity: 8}"},
 	},
+	"rate":    {{"url", "it goes with a role, as in {http: URL, rate: 50/s}"}},
+	"cache":   {{"remember", "write remember: true, which stores each answer and asks once for each line"}},
 	"command": {{"exec", "write sh: 'COMMAND', or exec: [PROGRAM, ARG]"}},
 	"source":  {{"tap", "a source is a tap, as in {tap: {file: in.jsonl}}"}},
 }
