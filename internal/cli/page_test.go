@@ -250,6 +250,7 @@ func TestPage(t *testing.T) {
 	page.until(`[...document.querySelectorAll(".role b")].map((b) => b.innerText).join() === "in,work,out"`)
 	page.until(`[...document.querySelectorAll(".rate")].filter((e) => parseInt(e.innerText) > 100).length === 2`)
 	page.until(`/^Read\s+[1-9][\d,]* records\s+[\d.]+ [KM]iB\s+Written\s+[1-9][\d,]* records\s+[\d.]+ KiB/.test(document.querySelector(".totals").innerText)`)
+	page.until(`/Calls of work\s+[1-9][\d,]*\s+\d+ repeated, 0 remembered/.test(document.querySelector(".totals").innerText)`)
 	page.shows(".lags", "% done with 4 MiB")
 	page.until(`document.querySelector(".lags progress") && !document.querySelector("header .behind")`)
 	page.click(".role", "in")

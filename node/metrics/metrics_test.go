@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"weir/consensus/state"
+	"weir/internal/base/answer"
+	"weir/node/report"
 	"weir/topology"
 )
 
@@ -33,5 +35,28 @@ func TestBacklogAndSchedule(t *testing.T) {
 		if !strings.Contains(string(text), "\n"+line+"\n") {
 			t.Errorf("no line %s", line)
 		}
+	}
+}
+
+// A role is reported twice while its pipeline changes. One that makes no calls has no samples.
+func TestCalls(t *testing.T) {
+	model := report.Role{Pipeline: "p", Role: "model", Calls: answer.Calls{Made: 7, Repeated: 2, Remembered: 3}}
+	node := report.Node{ID: "a", Roles: []report.Role{model, model, {Pipeline: "p", Role: "out"}}}
+	text, err := Scrape{State: new(state.State), Reports: map[topology.NodeID]report.Node{"a": node}}.Text()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var got strings.Builder
+	for line := range strings.Lines(string(text)) {
+		if strings.HasPrefix(line, "weir_calls_total") {
+			got.WriteString(line)
+		}
+	}
+	const want = `weir_calls_total{node="a",pipeline="p",role="model",what="made"} 14
+weir_calls_total{node="a",pipeline="p",role="model",what="remembered"} 6
+weir_calls_total{node="a",pipeline="p",role="model",what="repeated"} 4
+`
+	if got.String() != want {
+		t.Errorf("got\n%swant\n%s", &got, want)
 	}
 }
