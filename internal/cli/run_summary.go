@@ -93,7 +93,7 @@ func filesRead(f session.Figures) string {
 	var parts []string
 	for i, n := range []int{f.Files.New, f.Files.Replaced, f.Files.Resumed, f.Files.Passed} {
 		if n > 0 {
-			parts = append(parts, count(uint64(n))+" "+[]string{"new", "replaced", "read on behind an earlier run", passed}[i])
+			parts = append(parts, count(uint64(n))+" "+[]string{"new", "replaced", "continued from an earlier run", passed}[i])
 		}
 	}
 	return strings.Join(parts, "; ")
