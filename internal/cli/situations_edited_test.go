@@ -249,7 +249,7 @@ func (s *story) complete(flags string, candidates ...[]pass) *command {
 	s.await(c, func() (err error) {
 		for _, history := range candidates {
 			o := outcomeOf(history)
-			err = cmp.Or(s.witnessed(o), s.windowsClosed(o))
+			err = cmp.Or(s.witnessed(o), s.windowsClosed(o), s.signed(o))
 			if err == nil {
 				break
 			}
@@ -277,6 +277,14 @@ func (s *story) witnessed(o outcome) error {
 		}
 	}
 	return nil
+}
+
+// signed returns an error unless the program's results have reached the sinks. A signal halts a program that is slow, as on a busy machine.
+func (s *story) signed(o outcome) error {
+	if s.design.mode == "" {
+		return nil
+	}
+	return o.lacks(s.design, s.stored(s.design))
 }
 
 // windowsClosed returns an error unless the sinks have the rows of all closed windows. A signal does not wait for these.
