@@ -51,6 +51,10 @@ type Config struct {
 	Log       *slog.Logger        // nil = discard
 	Logbook   *admin.Logbook      // keeps the lines of Log for weir logs; nil = none are kept
 
+	// Ephemeral says that the node may vanish for good. It never votes, and holds no state or dead letters that another node could hold.
+	// The cluster forgets it a minute after it has gone. It needs Join.
+	Ephemeral bool
+
 	// DeadLetters keeps records that a role of this node cannot handle: in DataDir, or in that of another node. A record waits
 	// while no node has one. false: such a record fails its pipeline.
 	DeadLetters bool
@@ -122,6 +126,9 @@ func (c Config) validate() error {
 		if tag == topology.TagExec {
 			return &usageError{fmt.Sprintf("--tag %s: write --allow-exec", tag)}
 		}
+		if tag == topology.TagEphemeral {
+			return &usageError{fmt.Sprintf("--tag %s: write --ephemeral", tag)}
+		}
 	}
 	if err := topology.CheckName(c.Zone); c.Zone != "" && err != nil {
 		return &usageError{fmt.Sprintf("--zone: %v", err)}
@@ -129,6 +136,8 @@ func (c Config) validate() error {
 	switch {
 	case len(c.Tags) > topology.TagsMax:
 		return &usageError{fmt.Sprintf("--tag: there are %d, at most %d are allowed", len(c.Tags), topology.TagsMax)}
+	case c.Ephemeral && len(c.Join) == 0:
+		return &usageError{"--ephemeral needs --join: such a node never votes, so it cannot make a cluster"}
 	case c.Secret == nil && len(c.Join) > 0:
 		return errors.New("config: Join needs the Secret of the cluster")
 	case c.Secret != nil && len(c.Secret) != secretBytes:

@@ -122,6 +122,9 @@ func New(cfg Config) (*Node, error) {
 	if cfg.AllowExec {
 		n.self.Tags = append(slices.Clone(cfg.Tags), topology.TagExec)
 	}
+	if cfg.Ephemeral {
+		n.self.Tags = append(slices.Clone(n.self.Tags), topology.TagEphemeral)
+	}
 	n.log = cfg.Log.With("node", dir.ID)
 	n.budget.SpillTo(cfg.DataDir, n.log)
 	if err := n.wire(); err != nil {
@@ -174,7 +177,7 @@ func (n *Node) wire() error {
 		ID: n.self.ID, Bootstrap: len(n.cfg.Join) == 0, Seeds: n.cfg.Join, Net: consensusNet{n}, Store: n.dir.store, Log: n.log,
 		Hooks: n.cfg.Hooks.ofConsensus(), Slack: n.slack.extra, Others: n.withLog, FirstRelease: n.firstFinder(),
 		Progress: func() uint64 { return n.orchestrator.Steps() }, ClusterEnds: n.clusterEnds,
-		Leaving:   func() bool { return n.runner.Leaving() },
+		Leaving:   func() bool { return n.cfg.Ephemeral || n.runner.Leaving() },
 		UntilTick: func(period time.Duration) time.Duration { return n.gossip.UntilTick(period) },
 	})
 	if err != nil {

@@ -24,6 +24,9 @@ const TagCaller = "weir-caller"
 // TagKeeps is the further tag of a caller with a data directory. All nodes send it the dead letters of its pipeline.
 const TagKeeps = "weir-keeps"
 
+// TagEphemeral is the tag of a node that may vanish for good.
+const TagEphemeral = "weir-ephemeral"
+
 // shBytesMax is the longest Role.Sh, in bytes. The log of each node has the command.
 const shBytesMax = 64 << 10
 

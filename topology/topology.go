@@ -33,6 +33,9 @@ func (n Node) Equal(o Node) bool {
 		slices.Equal(n.Roles, o.Roles) && slices.Equal(n.Tags, o.Tags)
 }
 
+// Ephemeral reports whether the node may vanish for good. It never votes, and holds nothing that another node could hold.
+func (n Node) Ephemeral() bool { return slices.Contains(n.Tags, TagEphemeral) }
+
 // Serves reports whether Roles has a role of a pipeline. Pipeline.ServedBy also checks the tags.
 func (n Node) Serves(pipeline, role string) bool {
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)

@@ -53,6 +53,7 @@ type startConfig struct {
 	Capacity   int
 	Tags       []string
 	Zone       string
+	Ephemeral  bool
 	AllowExec  bool
 	AwaitApply bool // The node stays up if its file cannot continue the pipeline.
 	Join       []string
@@ -136,6 +137,8 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 		"after -- has (default as the file says, else one per CPU)")
 	flags.StringSliceVar(&cfg.Tags, "tag", nil, "this node has `TAG`, which a role may need; may be repeated, or a list with commas")
 	flags.StringVar(&cfg.Zone, "zone", "", "`NAME` of the rack or data center of this node; voters are spread over zones, then over machines")
+	flags.BoolVar(&cfg.Ephemeral, "ephemeral", false, "this node may vanish for good: it never votes, holds no state that another node "+
+		"could hold, and is forgotten a minute after it has gone")
 	flags.BoolVar(&cfg.AllowExec, "allow-exec", false, "run the programs that --join and apply --ship send: any command, from anybody who knows "+
 		"the cluster's secret")
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
@@ -327,6 +330,7 @@ func newNode(
 		Machine:   cfg.machine(os.Hostname),
 		Tags:      cfg.Tags,
 		Zone:      cfg.Zone,
+		Ephemeral: cfg.Ephemeral,
 		AllowExec: cfg.AllowExec,
 		Memory:    int64(cfg.Memory),
 		ShipCache: int64(cfg.ShipCache),
