@@ -15,6 +15,7 @@ type lastSave struct {
 	logID uint64
 	at    time.Time
 	large bool
+	shard uint64 // the newest epoch of any shard
 
 	writer  sync.WaitGroup // of a large State
 	writing atomic.Bool
@@ -35,12 +36,14 @@ func (c *Consensus) save(now time.Time) error {
 	c.healed = false
 	c.mu.Unlock()
 	changed := notified != last.index || last.large && !isLarge(s) // The second frees a file.
-	early := s.LogID == last.logID && now.Sub(last.at) < saveEvery+StoreTime(s)
+	shard := newestShardEpoch(s)                                   // After a recovery, the saved State must tell which copies were outdated.
+	early := s.LogID == last.logID && shard == last.shard && now.Sub(last.at) < saveEvery+StoreTime(s)
 	if !healed && (!changed || early) {
 		return nil
 	}
 	last.index = notified
 	last.logID = s.LogID
+	last.shard = shard
 	last.at = now
 	last.large = isLarge(s)
 	if !last.large {
@@ -54,6 +57,15 @@ func (c *Consensus) save(now time.Time) error {
 		}
 	})
 	return nil
+}
+
+func newestShardEpoch(s *State) (epoch uint64) {
+	for _, p := range s.Pipelines {
+		for _, sh := range p.Shards {
+			epoch = max(epoch, sh.Epoch)
+		}
+	}
+	return epoch
 }
 
 // Save writes the newest State to the store, with its checkpoints and jobs. A node that stops calls it after Run has returned, and

@@ -11,6 +11,20 @@ import (
 // is still below 2^53, up to which JSON numbers are exact everywhere.
 const indexGap = 1 << 32
 
+// gapsKept is how many recoveries a State remembers.
+const gapsKept = 16
+
+// Gap is the indexes between the State from which a recovery began, and its new log.
+type Gap struct {
+	After  uint64 `json:"after"`
+	Before uint64 `json:"before"`
+}
+
+// Lacks reports whether a recovery has lost the entry with this index.
+func (s *State) Lacks(index uint64) bool {
+	return slices.ContainsFunc(s.Gaps, func(g Gap) bool { return g.After < index && index < g.Before })
+}
+
 // Recovered returns the first State of a new log with one voter.
 func Recovered(states []*State, server Server, random uint32) *State {
 	newest := slices.MaxFunc(states, func(a, b *State) int { return cmp.Compare(a.Index, b.Index) })
@@ -20,11 +34,25 @@ func Recovered(states []*State, server Server, random uint32) *State {
 	}
 	n.Began = n.Index + indexGap + uint64(random)
 	n.setServers(&Entry{Index: n.Began, Servers: []Server{server}})
+	n.Gaps = append(slices.Clone(n.Gaps[max(0, len(n.Gaps)+1-gapsKept):]), Gap{After: n.Index, Before: n.Began})
 	n.Index = n.Began
+	n.restartShards()
 	if n.Rules >= 1 { // an older program finds a job by the number of its record alone
 		n.restartJobs()
 	}
 	return &n
+}
+
+// restartShards gives each shard an epoch above those of the lost entries, which its replicas may have stored. The new term restarts its role.
+func (s *State) restartShards() {
+	for _, old := range s.Sharded() {
+		p := s.editSharded(old.Name)
+		p.Shards = slices.Clone(p.Shards)
+		for i := range p.Shards {
+			p.Shards[i].Epoch = s.Began
+			p.Shards[i].Term = s.Began
+		}
+	}
 }
 
 // WithCheckpointsOf returns the State with those checkpoints of o that are higher.

@@ -23,3 +23,17 @@ func TestFirstStateHasTheHighestCheckpoints(t *testing.T) {
 		t.Errorf("the State before it has changed: %+v", c)
 	}
 }
+
+// A replica may have stored an epoch of the lost entries, and would refuse any lower one.
+func TestRecoveredShardsOutrankLostEntries(t *testing.T) {
+	l := copied(t)
+	known, before := l.State, l.shard()
+	l.change("drop b")
+	s := Recovered([]*State{Recovered([]*State{known}, "b/a", 0)}, "b/b", 0)
+	if sh := s.Pipelines[0].Shards[0]; sh.Epoch != s.Began || sh.Term != s.Began || known.Pipelines[0].Shards[0] != before {
+		t.Errorf("the shard is %+v in a log that began at %d", sh, s.Began)
+	}
+	if s.Lacks(known.Index) || !s.Lacks(l.Index) || s.Lacks(s.Gaps[0].Before) {
+		t.Errorf("the gaps are %v, of a log that was known up to %d", s.Gaps, known.Index)
+	}
+}

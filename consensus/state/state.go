@@ -42,6 +42,9 @@ type State struct {
 	LogID   uint64 `json:"log_id"`          // 0 = there is no log yet
 	Began   uint64 `json:"began,omitempty"` // the first index after the last Recover; 0 = there was none
 
+	// Gaps are the entries that recoveries may have lost, oldest first. No entry reads them, so older releases may drop them.
+	Gaps []Gap `json:"gaps,omitempty"`
+
 	// Rules is the version of the rules by which entries are applied. It rises to RulesNow when all nodes know these.
 	Rules int `json:"rules,omitempty"`
 
