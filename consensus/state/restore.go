@@ -1,9 +1,12 @@
 package state
 
 import (
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/zeebo/xxh3"
 
 	"weir/topology"
 )
@@ -40,16 +43,11 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 		if p.Bundle != "" {
 			note("its shipped files are not in the backup: run weir apply --ship again")
 		}
-		if role := p.spooling(); role != "" {
-			note("the lines that role %s held are not in the backup, so the pipeline starts over", role)
-			p.Opened = nil
-			p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
+		if loss := p.dropState(); loss != "" {
+			note("%s", loss)
 		}
-		// The shards of a finished run stay, so that further input cannot meet an empty state.
-		p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
 		if len(p.Shards) > 0 {
 			s.Rules = max(s.Rules, rulesShards)
-			note("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
 		}
 		for _, r := range p.Roles {
 			if owners := p.releaseClaims(r, random); len(owners) > 1 {
@@ -62,13 +60,83 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 	return s, notes
 }
 
+// noStore is the ID of no store, since these are odd. A node may have a store of a restored shard, but that is newer than the backup.
+const noStore = 2
+
+// dropState readies a pipeline for nodes that lack the state of its roles. It returns what the user must know, or "".
+func (p *Pipeline) dropState() (loss string) {
+	held, kept := p.spooling(), p.keeping()
+	switch {
+	case p.Schedule.Reads() && kept != "" && (held == "" || p.Runs.SucceededMS > 0): // The input of earlier runs may be gone.
+		loss = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start", kept)
+		p.Failed = &Failure{Reason: loss, ExitCode: 1}
+		p.Shards = []Shard{{Role: kept, Lost: true}} // So no run goes on without it.
+		return loss
+	case held != "":
+		loss = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", held)
+		p.Opened = nil
+		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
+	case p.Schedule.Reads():
+		for _, c := range p.Claims {
+			p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return o.File == spoolFile(c) })
+		}
+		p.Claims = slices.DeleteFunc(p.Claims, p.isOutput)
+	}
+	// The shards of a finished run stay, so that further input cannot meet an empty state.
+	p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
+	for i := range p.Shards {
+		p.Shards[i].Owner.Store = noStore
+		p.Shards[i].Backup = Replica{}
+	}
+	if len(p.Shards) > 0 {
+		return fmt.Sprintf("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
+	}
+	return loss
+}
+
+// spoolFile returns Opening.File of the spool files that the holder of a claim may have.
+func spoolFile(c Claim) uint64 { return xxh3.HashString(c.Role + " /input of/" + string(c.Holder)) }
+
+// isOutput reports whether a claim is on the output of a whole role.
+func (p Pipeline) isOutput(c Claim) bool {
+	r, _ := p.Role(c.Role)
+	return r.Kind == topology.KindWhole
+}
+
 // spooling returns a whole role that may hold lines whose results it has not given; "" = none.
 func (p Pipeline) spooling() string {
-	whole := slices.IndexFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Kind == topology.KindWhole })
-	if whole < 0 || !slices.ContainsFunc(p.Claims, func(c Claim) bool { return !c.Done }) {
+	whole := slices.IndexFunc(p.Claims, p.isOutput)
+	unfinished := func(c Claim) bool { return !c.Done || p.Schedule.Reads() && !c.Delivered && !p.isOutput(c) }
+	if whole < 0 || !slices.ContainsFunc(p.Claims, unfinished) {
 		return ""
 	}
 	return p.Claims[whole].Role
+}
+
+// keeping returns a whole role that has begun, and needs its state even after it has given all results; "" = none.
+func (p Pipeline) keeping() string {
+	var basis struct { // This is a part of plan.Basis.
+		Roles map[string]struct{ Keeps string }
+	}
+	_ = json.Unmarshal([]byte(p.Basis), &basis) // The graph decides without it.
+	for _, c := range p.Claims {
+		if !p.isOutput(c) {
+			continue
+		}
+		keeps := basis.Roles[c.Role].Keeps
+		if keeps == "" && p.feedsOrder(c.Role) || keeps != "" && keeps != "pending" && keeps != "period" {
+			return c.Role
+		}
+	}
+	return ""
+}
+
+// feedsOrder reports whether a role or one downstream of it keeps an order, as steps with state and sinks with upsert do.
+func (p Pipeline) feedsOrder(role string) bool {
+	below := p.Index().Downstream(nil, role)
+	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+		return (r.Name == role || below[r.Name]) && r.Gather == topology.GatherOrder
+	})
 }
 
 // releaseClaims takes the partitions of a tap from their holders. It returns the owners of those that are not shared. If there is only

@@ -188,7 +188,9 @@ func claimChanges(was, is consensus.Pipeline, add func(name, text string, args .
 		case known && before.Holder != "" && c.Holder == "":
 			add(name, "nobody reads %s", c.Partition)
 		}
-		if known && before.Gen != 0 && before.Gen != c.Gen && !before.Delivered { // A further run reads only what is new.
+		role, _ := is.Role(c.Role)
+		goesOn := before.Delivered || role.Kind == topology.KindWhole // A further run reads only what is new, and a state keeps its position.
+		if known && before.Gen != 0 && before.Gen != c.Gen && !goesOn {
 			add(name, "%s is read from its start again", c.Partition)
 		}
 		if c.Done && !before.Done {
