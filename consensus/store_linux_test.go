@@ -112,3 +112,34 @@ func TestStoreOnFullDisk(t *testing.T) {
 		write(20, 32<<10)
 	}
 }
+
+// A voter's reserve holds the checkpoints between two snapshots, so it lasts for as long as its disk is full.
+func TestVoterOutlastsFullDisk(t *testing.T) {
+	dir := t.TempDir()
+	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=20m")
+	if err != nil {
+		t.Logf("mount: %v", err)
+		t.Skip("only root may mount a tmpfs")
+	}
+	defer syscall.Unmount(dir, syscall.MNT_DETACH)
+	s, err := OpenStore(StoreConfig{Path: filepath.Join(dir, "log")})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	for index := uint64(1); index <= 4*snapshotEvery; index++ {
+		err = s.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 1<<10)})
+		if err == nil && index%snapshotEvery == 0 {
+			err = s.DeleteRange(1, index-snapshotTrail)
+		}
+		if err != nil {
+			t.Fatalf("entry %d: %v", index, err)
+		}
+		if index == 1 {
+			err = os.WriteFile(filepath.Join(dir, "other"), make([]byte, 20<<20), 0o600)
+			if !errors.Is(err, syscall.ENOSPC) {
+				t.Fatalf("filling the disk: got %v, want ENOSPC", err)
+			}
+		}
+	}
+}

@@ -24,6 +24,9 @@ type Hooks struct {
 	Log     consensus.Wraps     // these may be nil
 	// Commit is that of consensus.StoreConfig, and may be nil.
 	Commit func(path string, next func() error) error
+	// StateDisk is asked before each write to the store of shards, and may be nil. While it returns syscall.ENOSPC the disk is full, and
+	// while it returns syscall.EAGAIN the write hangs.
+	StateDisk func() error
 }
 
 // StateSeen is a summary of a State.

@@ -77,6 +77,7 @@ type sharded struct {
 	in    repeating
 	out   *collect
 	stops map[topology.NodeID]func(cause error)
+	hooks map[topology.NodeID]*Hooks
 }
 
 func inSharded(t *testing.T, f func(c *sharded)) { inShardedFile(t, shardedFile, f) }
@@ -108,6 +109,7 @@ func (c *sharded) start(ids ...topology.NodeID) {
 	for _, id := range ids {
 		cfg := c.config()
 		cfg.ID = id
+		cfg.Hooks = c.hooks[id]
 		cfg.Voters = 1
 		if c.dir != "" {
 			cfg.DataDir = filepath.Join(c.dir, string(id))

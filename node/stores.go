@@ -20,6 +20,9 @@ func (n *Node) newStores() *host.Host {
 	if n.cfg.DataDir != "" {
 		cfg.Dir = n.dir.file("state")
 	}
+	if n.cfg.Hooks != nil {
+		cfg.Fault = n.cfg.Hooks.StateDisk
+	}
 	return host.New(cfg)
 }
 

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/internal/state/host"
+	"weir/internal/state/store"
 	"weir/topology"
 )
 
@@ -83,6 +84,15 @@ func (s *Service) Run(ctx context.Context) error {
 	s.group.Wait()
 	s.dir.close()
 	return err
+}
+
+// Trouble returns why the answers of a run wait for this node's disk, or "". Nothing waits for a store that has only journals.
+func (s *Service) Trouble() store.Trouble {
+	trouble := s.dir.trouble.Load()
+	if trouble == nil || !s.cfg.OfRun {
+		return ""
+	}
+	return *trouble
 }
 
 // spawn starts a goroutine that the end of life must end. It reports false if that has come.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"weir/internal/base/exit"
@@ -34,6 +35,7 @@ var errNotHolder = errors.New("this node does not have the store of answers")
 // directory is the store in Config.Dir. It is opened at its first use, and made at the first write.
 type directory struct {
 	service *Service
+	trouble atomic.Pointer[store.Trouble] // It is nil until the disk has had one.
 
 	mu     sync.Mutex // It is held while the store opens, which all callers must wait for.
 	lock   *os.File   // It is nil unless this node is the holder.
@@ -67,11 +69,15 @@ func (d *directory) holderLocked(create bool) topology.NodeID {
 		return ""
 	}
 	lock, err := lockDir(cfg.Dir, cfg.Self)
+	if !store.LacksRoom(err) {
+		d.noteTrouble("")
+	}
 	switch {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		name, _ := os.ReadFile(filepath.Join(cfg.Dir, holderFile)) // The caller tries again.
 		return topology.NodeID(name)
-	case errors.Is(err, syscall.ENOSPC), errors.Is(err, syscall.EDQUOT):
+	case store.LacksRoom(err):
+		d.noteTrouble(store.Full)
 		return ""
 	case err != nil:
 		d.broken = exit.Errorf(exit.Disk, "keep answers: %w", err)
@@ -79,6 +85,8 @@ func (d *directory) holderLocked(create bool) topology.NodeID {
 	d.lock = lock
 	return cfg.Self
 }
+
+func (d *directory) noteTrouble(trouble store.Trouble) { d.trouble.Store(&trouble) }
 
 func lockDir(dir string, self topology.NodeID) (*os.File, error) {
 	err := os.MkdirAll(dir, 0o700)
@@ -130,7 +138,7 @@ func (d *directory) keeper(o op) (*keeper, error) {
 
 func (d *directory) openLocked() error {
 	s := d.service
-	db, local, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log})
+	db, local, err := openStore(store.Config{Dir: s.cfg.Dir, NoSync: s.cfg.NoSync, Log: s.cfg.Log, Troubled: d.noteTrouble})
 	if err != nil {
 		s.cfg.Log.Warn("answers cannot be kept", "err", err)
 		return err

@@ -20,6 +20,13 @@ func writeSick(w io.Writer, pipeline string, nodes []api.SickNode) {
 	}
 }
 
+// writeSickDisks writes a line for each node whose disk takes no state.
+func writeSickDisks(w io.Writer, disks []api.SickDisk) {
+	for _, d := range disks {
+		fmt.Fprintf(w, "sick: %s\n", terminal.Printable(d.Text))
+	}
+}
+
 // sickSummary says what weir did about a node in a run that has ended. The users of pipe know of no roles, so where may be "".
 func sickSummary(n api.SickNode, where string) string {
 	did := "was taken out"

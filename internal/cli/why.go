@@ -49,6 +49,7 @@ func limitsText(why api.Why) string {
 		writeSick(b, l.Pipeline, why.Sick[l.Pipeline])
 		writeNoCopy(b, l.Pipeline, why.NoCopy[l.Pipeline])
 	}
+	writeSickDisks(b, why.SickDisks)
 	if len(why.Silent) > 0 {
 		fmt.Fprintf(b, "not counted, since no answer came in time: %s\n", strings.Join(why.Silent, ", "))
 	}

@@ -28,3 +28,10 @@ const (
 
 // Over reports whether the node has returned to its role, or has left the cluster.
 func (n SickNode) Over() bool { return n.State == SickBack || n.State == SickGone }
+
+// SickDisk is a node whose disk takes no state of roles, and no remembered answers.
+type SickDisk struct {
+	Node  string `json:"node"`
+	Cause string `json:"cause" doc:"full, hung, or failed: only the last needs a restart of the node"`
+	Text  string `json:"text" doc:"the node and the cause"`
+}

@@ -37,6 +37,8 @@ type Status struct {
 	Rules int `json:"rules,omitempty"`
 	// Risks are listed only for a cluster of several machines or zones.
 	Risks []Risk `json:"risks,omitempty"`
+	// SickDisks are sorted by node.
+	SickDisks []SickDisk `json:"sick_disks,omitempty"`
 }
 
 // Election is a change of leader as the answering node applied it.

@@ -11,6 +11,8 @@ type Why struct {
 
 	Sick map[string][]SickNode `json:"sick_nodes,omitempty" doc:"nodes that are sick now, by pipeline"`
 
+	SickDisks []SickDisk `json:"sick_disks,omitempty" doc:"as in the status"`
+
 	NoCopy map[string][]string `json:"no_copy,omitempty" doc:"as in the status, by pipeline"`
 }
 

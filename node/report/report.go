@@ -40,6 +40,7 @@ type Node struct {
 	Recovers bool          `json:"recovers,omitempty"` // it is replacing a log whose voters are lost
 
 	LogWrite time.Duration `json:"log_write,omitempty"` // how long a voter's disk takes for an entry
+	SickDisk api.SickDisk  `json:"sick_disk,omitzero"`  // zero: its disk takes state
 
 	Epoch    uint64            `json:"epoch"`              // of the State that its roles and links agree with
 	Draining bool              `json:"draining,omitempty"` // it finishes its work and leaves
@@ -104,7 +105,8 @@ type Role struct {
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
-	Calls answer.Calls `json:"calls,omitzero"` // of a program or an endpoint
+	Calls     answer.Calls `json:"calls,omitzero"`      // of a program or an endpoint
+	Remembers bool         `json:"remembers,omitempty"` // it makes no call whose answer cannot be stored
 
 	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
 

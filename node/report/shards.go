@@ -39,10 +39,22 @@ func noCopy(p consensus.Pipeline, shards []api.Shard) (notes []string) {
 			rest = " until node " + sh.Candidate + " has caught up"
 		} else if len(p.Takers(sh.Role)) > 1 {
 			rest = " yet"
+		} else if other := decliner(p, sh); other != "" {
+			rest = " while node " + other + " takes none"
 		}
 		notes = append(notes, "role "+sh.Role+" has no copy of its state"+rest)
 	}
 	return notes
+}
+
+// decliner returns a node that would take a copy of a shard if it were neither sick nor leaving, or "".
+func decliner(p consensus.Pipeline, sh api.Shard) string {
+	for _, h := range p.Hosts {
+		if h.Role == sh.Role && h.Leaving && string(h.Node) != sh.Owner {
+			return string(h.Node)
+		}
+	}
+	return ""
 }
 
 // AwaitedFor names the nodes of which one must return before a shard can continue, as in "a or b". "" means that it waits for none.

@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -70,4 +71,59 @@ func (v Survey) longWrites(s *consensus.State, pipeline string) string {
 		}
 	}
 	return strings.Join(texts, "; ")
+}
+
+// SickDisks lists those of the nodes that have answered.
+func (v Survey) SickDisks() (all []api.SickDisk) {
+	for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+		disk := v.Last[id].SickDisk
+		if v.Answered[id] && disk.Cause != "" {
+			all = append(all, disk)
+		}
+	}
+	return all
+}
+
+// AwaitedDisk returns the sick disk that has a role's state or its remembered answers, if there is one.
+func (v Survey) AwaitedDisk(s *consensus.State, p consensus.Pipeline, role string) (api.SickDisk, bool) {
+	for _, disk := range v.SickDisks() {
+		id := topology.NodeID(disk.Node)
+		owns := func(sh consensus.Shard) bool { return sh.Owner.Node == id && !p.Emitted(sh) }
+		if slices.ContainsFunc(p.ShardsOf(role), owns) || v.remembers(p.Name, role) && keepsAnswers(s, p, id) {
+			return disk, true
+		}
+	}
+	return api.SickDisk{}, false
+}
+
+func (v Survey) remembers(pipeline, role string) bool {
+	for _, r := range v.rolesOf(pipeline) {
+		if r.Role == role && r.Remembers && !r.Past {
+			return true
+		}
+	}
+	return false
+}
+
+// keepsAnswers reports whether the remembered answers of a pipeline are on the disk of a node.
+func keepsAnswers(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+	switch {
+	case p.Owner != "":
+		return id == p.Owner
+	case s.Answers != nil:
+		return slices.ContainsFunc(s.Answers.Shards, func(sh consensus.Shard) bool { return sh.Owner.Node == id })
+	}
+	return true // The nodes of run and up share a data directory.
+}
+
+// unstoredAnswers names the roles that make no calls, since a sick disk would not take their answers.
+func (v Survey) unstoredAnswers(s *consensus.State, p consensus.Pipeline) (why []string) {
+	behindLossy := p.LossyRoles()
+	for _, r := range p.Roles {
+		disk, waits := v.AwaitedDisk(s, p, r.Name)
+		if waits && v.remembers(p.Name, r.Name) && !behindLossy[r.Name] {
+			why = append(why, fmt.Sprintf("role %s cannot store its answers: %s", r.Name, disk.Text))
+		}
+	}
+	return why
 }

@@ -17,6 +17,7 @@ import (
 // Report fills in what the runner knows for the report of its node. A put tap is reported by the nodes that took a put.
 func (rn *Runner) Report(r *report.Node) {
 	r.Epoch, r.Draining, r.Idle = rn.epoch.Load(), rn.leaving.Load(), rn.idles()
+	r.SickDisk = rn.sickDisk()
 	r.Programs = make(map[string]string)
 	for _, role := range rn.Roles {
 		if role.Program != "" {
@@ -41,7 +42,7 @@ type interpreter interface{ Interpreted() []string }
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
-		Round: rr.round,
+		Round: rr.round, Remembers: rr.cfg.Remembers,
 	}
 	if rr.outlet != nil {
 		stats := rr.outlet.Stats()

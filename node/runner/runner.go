@@ -98,6 +98,7 @@ type Runner struct {
 	proposing    atomic.Bool   // the commands of a review are on their way
 	offerDue     chan struct{} // a flag: offers or leaving has changed
 	offerOverdue atomic.Bool   // an offer has waited for releaseWait
+	diskRests    atomic.Bool   // the disk is full or hangs, or did a moment ago
 
 	mu      sync.Mutex
 	roles   map[Key]*roleRun // ended ones too, for their counts, until their pipeline is removed
@@ -148,7 +149,8 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	defer cancel()
 	rn.group.Go(func() { rn.checkpoints.run(ctx) }) // ended by cancel
 	if rn.Stores != nil {
-		rn.group.Go(func() { rn.offer(ctx) }) // ended by cancel
+		rn.group.Go(func() { rn.offer(ctx) })     // ended by cancel
+		rn.group.Go(func() { rn.watchDisk(ctx) }) // likewise
 	}
 	for {
 		changed := rn.Consensus.Changed()

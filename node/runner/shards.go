@@ -101,10 +101,12 @@ func (rn *Runner) offersDue(s *consensus.State) (due []consensus.Command) {
 		return nil
 	}
 	broken := rn.Stores.Broken() != nil
+	declines := rn.leaving.Load() || rn.diskRests.Load()
 	if s.Answers != nil {
 		h, isHost := s.Answers.Host(consensus.AnswersName, rn.Self.ID)
-		if isHost && !h.Leaving && (broken || rn.leaving.Load()) {
-			due = append(due, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, true))
+		leaving := declines || broken
+		if isHost && h.Leaving != leaving {
+			due = append(due, consensus.Offer(consensus.AnswersName, consensus.AnswersName, rn.Self, leaving))
 		}
 	}
 	rn.mu.Lock()
@@ -113,7 +115,7 @@ func (rn *Runner) offersDue(s *consensus.State) (due []consensus.Command) {
 		p, _ := s.Pipeline(key.Pipeline)
 		// A broken node that is the only one takes the role, so that the run fails with the disk's error.
 		relieved := slices.ContainsFunc(p.Takers(key.Role), func(id topology.NodeID) bool { return id != rn.Self.ID })
-		leaving := rn.leaving.Load() || broken && relieved
+		leaving := declines || broken && relieved
 		if h, offered := p.Host(key.Role, rn.Self.ID); p.Failed == nil && (!offered || h.Leaving != leaving) {
 			due = append(due, consensus.Offer(key.Pipeline, key.Role, rn.Self, leaving))
 		}

@@ -58,6 +58,7 @@ func (r *role) run(ctx context.Context, n int) error {
 
 // note notes for the status whether the program runs, and an error after which something is tried again.
 func (r *role) note(runs bool, err error) {
+	r.checkRoom(err)
 	r.shown.Lock()
 	defer r.shown.Unlock()
 	r.runs, r.fault = runs, ""
@@ -68,6 +69,7 @@ func (r *role) note(runs bool, err error) {
 
 // hindered notes for the status why the program is held up; nil: it is not.
 func (r *role) hindered(err error) {
+	r.checkRoom(err)
 	r.shown.Lock()
 	defer r.shown.Unlock()
 	if r.fault = ""; err != nil {

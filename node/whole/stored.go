@@ -101,6 +101,18 @@ func passing(err error) error {
 	return stream.Retry(0, err)
 }
 
+// checkRoom tells the store of a shard that a file beside it has found no room. It may have nothing to write itself, and would not move.
+func (r *role) checkRoom(err error) {
+	s, sharded := r.keeper.(*stored)
+	if !sharded || !store.LacksRoom(err) {
+		return
+	}
+	checker, checks := s.store.(interface{ CheckRoom() })
+	if checks {
+		checker.CheckRoom()
+	}
+}
+
 // resume finds the newest input and the oldest result.
 func (s *stored) resume() error {
 	r := s.role

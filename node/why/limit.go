@@ -57,7 +57,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 		roles []*role
 		rules []rule
 	}{
-		{p.roles, []rule{p.paused, p.holderGone, p.noNode, sickOwner, hungWrite}},
+		{p.roles, []rule{p.paused, p.holderGone, p.noNode, sickDisk, sickOwner, hungWrite}},
 		{pressed, []rule{crampedLink, p.overloaded, p.tightestRate}},
 		{p.where(func(r *role) bool { return r.pressed() || r.keeps() || r.Kind.Reads() }), []rule{hindered, losesPackets}},
 		{pressed, []rule{hotKey, waitsForBranch, lacksMemory, fullOfJobs, slowRecords, slowLink}},

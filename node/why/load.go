@@ -37,7 +37,8 @@ type role struct {
 	parts   []part
 	in, out []*edge
 	sick    []api.SickNode
-	backlog int // of a tap: jobs that wait for a worker
+	disk    api.SickDisk // that has its state or its answers; zero: none
+	backlog int          // of a tap: jobs that wait for a worker
 }
 
 // part is a role on one node.

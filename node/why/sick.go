@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/node/api"
+	"weir/topology"
 )
 
 // longWrite is how long a write must have lasted to count as the limit, whatever the other figures say.
@@ -25,6 +26,22 @@ func (p *pipeline) noteSick(all []api.SickNode) {
 			}
 		}
 	}
+}
+
+// sickDisk finds a role whose state or remembered answers are on a disk that takes no writes.
+func sickDisk(r *role) *api.Limit {
+	if r.disk.Cause == "" {
+		return nil
+	}
+	advice := "Look at that disk: nothing is lost meanwhile."
+	if r.disk.Cause == "full" {
+		advice = "Make room there: nothing is lost meanwhile."
+	}
+	what := "its answers"
+	if r.Kind == topology.KindWhole {
+		what = "its state"
+	}
+	return r.limits(api.CauseSickNode, advice, "It cannot store %s, since %s.", what, r.disk.Text)
 }
 
 // sickOwner finds a node that is taken out, but still owns keys.

@@ -49,6 +49,41 @@ func TestHungWrite(t *testing.T) {
 }
 
 // TestSparedNode has node d idle in the window, beside a busy peer that takes 10 ms a record.
+func TestRememberNamesTheFullDisk(t *testing.T) {
+	graph, _ := topology.Parse("in -> ask")
+	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "ask", Kind: topology.KindLine}}}
+	on := func(id topology.NodeID) *consensus.Pipeline {
+		return &consensus.Pipeline{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: id}}}}
+	}
+	full := api.SickDisk{Node: "b", Cause: "full", Text: "the disk of node b is full"}
+	for name, c := range map[string]struct {
+		answers *consensus.Pipeline
+		caller  topology.NodeID
+		named   bool
+	}{
+		"run and up":        {nil, "", true},
+		"it owns them":      {on("b"), "", true},
+		"they have moved":   {on("a"), "", false},
+		"it is the caller":  {on("a"), "b", true},
+		"another is caller": {on("b"), "a", false},
+	} {
+		p.Owner = c.caller
+		s := &consensus.State{
+			Pipelines: []consensus.Pipeline{{Pipeline: p}}, Answers: c.answers,
+			Roster: []topology.Node{{ID: "a", Roles: []string{"in", "ask"}}, {ID: "b"}},
+		}
+		roles := []report.Role{{Pipeline: "p", Role: "in", Tap: true}, {Pipeline: "p", Role: "ask", Remembers: true}}
+		got := Explain(s, map[topology.NodeID]Sample{
+			"a": {After: report.Node{ID: "a", Roles: roles}, Took: Window},
+			"b": {After: report.Node{ID: "b", SickDisk: full}, Took: Window},
+		}, "")
+		named := strings.Contains(got.Limits[0].Text, "cannot store its answers, since the disk of node b is full")
+		if named != c.named || len(got.SickDisks) != 1 {
+			t.Errorf("%s: %+v, %+v", name, got.Limits[0], got.SickDisks)
+		}
+	}
+}
+
 func TestSparedNode(t *testing.T) {
 	on := func(id topology.NodeID, records uint64, each time.Duration) part {
 		times := stream.Times{Busy: time.Duration(records) * each}

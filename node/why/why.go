@@ -49,6 +49,7 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		})
 	}
 	slices.SortStableFunc(out.Nodes, func(a, b api.NodeLoad) int { return cmp.Compare(b.CPU, a.CPU) })
+	out.SickDisks = survey.SickDisks()
 	silent := slices.DeleteFunc(slices.Clone(s.Roster), func(n topology.Node) bool { return survey.Answered[n.ID] })
 	for _, n := range silent {
 		out.Silent = append(out.Silent, string(n.ID))
@@ -59,6 +60,9 @@ func Explain(s *consensus.State, samples map[topology.NodeID]Sample, only string
 		}
 		load := measure(p, samples)
 		load.roster, load.silent, load.processors = s.Roster, silent, s.Processors
+		for _, r := range load.all {
+			r.disk, _ = survey.AwaitedDisk(s, p, r.Name)
+		}
 		status := survey.Pipeline(s, p, nil)
 		if len(status.NoCopy) > 0 {
 			out.NoCopy[p.Name] = status.NoCopy

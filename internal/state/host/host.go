@@ -39,6 +39,7 @@ type Config struct {
 	Ledger Ledger
 	Dial   func(context.Context, topology.NodeID) (net.Conn, error) // It opens a stream to the Serve of another node.
 	Hooks  *stream.Hooks
+	Fault  func() error // as in store.Config
 	Log    *slog.Logger
 }
 
@@ -50,6 +51,7 @@ type Host struct {
 	mu      sync.Mutex
 	members map[string]*member // The keys are the names of their stores.
 	broken  error
+	trouble store.Trouble
 	changed chan struct{} // It is closed and replaced when the fields above change, or a stream ends.
 }
 
@@ -58,10 +60,11 @@ func New(cfg Config) *Host {
 	return &Host{cfg: cfg, members: make(map[string]*member), changed: make(chan struct{})}
 }
 
-// Run follows the log until ctx is done. All roles must have ended by then.
+// Run follows the log until ctx is done. All roles must have ended by then. While the disk is full or hangs, Run may wait for it as the
+// replicas do: these need not see each State.
 func (h *Host) Run(ctx context.Context) error {
 	if _, err := os.Stat(h.cfg.Dir); err == nil { // It may have stores to remove.
-		h.fail(h.openDB())
+		h.fail(h.openDB(ctx))
 	}
 	_ = wait.Until(ctx, h.cfg.Ledger.Changed, func() bool { // The end of ctx is no error.
 		h.follow(ctx, h.cfg.Ledger.State())
@@ -83,18 +86,40 @@ func (h *Host) Broken() error {
 	return h.broken
 }
 
-// Changed returns a channel that is closed when Broken may have changed.
+// Trouble returns why this node's disk takes no writes, or "".
+func (h *Host) Trouble() store.Trouble {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.broken != nil {
+		return store.Failed
+	}
+	return h.trouble
+}
+
+// Waits reports whether the disk is full or hangs.
+func (h *Host) Waits() bool {
+	trouble := h.Trouble()
+	return trouble != "" && trouble != store.Failed
+}
+
+// Changed returns a channel that is closed when Broken or Trouble may have changed.
 func (h *Host) Changed() <-chan struct{} {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.changed
 }
 
-func (h *Host) openDB() (err error) {
+func (h *Host) openDB(ctx context.Context) (err error) {
 	if h.db == nil {
-		h.db, err = store.OpenDB(store.Config{Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log})
+		h.db, err = store.OpenDB(store.Config{
+			Dir: h.cfg.Dir, NoSync: h.cfg.NoSync, Log: h.cfg.Log, Until: ctx.Done(), Troubled: h.noteTrouble, Fault: h.cfg.Fault,
+		})
 	}
 	return err
+}
+
+func (h *Host) noteTrouble(trouble store.Trouble) {
+	h.change(func() { h.trouble = trouble })
 }
 
 // storeName names the store of a shard on all nodes.

@@ -33,8 +33,12 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) 
 	if err != nil {
 		return nil, err
 	}
+	err = wait.Until(ctx, r.host.Changed, func() bool { return !r.host.Waits() }) // Open may make files of its own.
+	if err != nil {
+		return nil, err
+	}
 	log := cfg.Log.With("role", sh.Role, "shard", sh.Number)
-	in := &Instance{number: sh.Number, store: &guarded{owner: owner, role: ctx, moved: r.cfg.Moved}}
+	in := &Instance{number: sh.Number, store: &guarded{owner: owner, local: m.local, role: ctx, moved: r.cfg.Moved}}
 	in.Tap, in.Sink, err = r.cfg.Open(in.store, Shard{
 		Pipeline: pipeline,
 		Role:     sh.Role,
@@ -85,6 +89,7 @@ func (in *Instance) lowWater(m wire.LowWater) {
 // fails a record or the pipeline.
 type guarded struct {
 	owner *replica.Owner
+	local *store.Local
 	role  context.Context
 	moved func()
 
@@ -112,6 +117,9 @@ func (g *guarded) Commit(_ context.Context, b *store.Batch) error {
 	g.commits.Add(-1)
 	return g.check(err)
 }
+
+// CheckRoom is [store.Local.CheckRoom].
+func (g *guarded) CheckRoom() { g.local.CheckRoom() }
 
 func (g *guarded) check(err error) error {
 	if err == nil {

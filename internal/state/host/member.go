@@ -11,6 +11,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/state/replica"
+	"weir/internal/state/store"
 	"weir/topology"
 )
 
@@ -34,6 +35,7 @@ type member struct {
 	pipeline string
 	shard    atomic.Pointer[consensus.Shard]
 	replica  *replica.Replica // It is nil if the store could not be opened.
+	local    *store.Local     // likewise
 
 	ctx    context.Context // Its cause is ErrMoved, or the error of a disk that has the only copy.
 	cancel context.CancelCauseFunc
@@ -47,7 +49,7 @@ func (h *Host) start(ctx context.Context, pipeline string, sh consensus.Shard) {
 	name := storeName(pipeline, sh)
 	m := &member{host: h, pipeline: pipeline}
 	m.ctx, m.cancel = context.WithCancelCause(ctx)
-	err := m.open(name)
+	err := m.open(ctx, name)
 	m.update(sh)
 	m.users.Go(func() { // ended by stop
 		if err == nil {
@@ -72,15 +74,16 @@ func (h *Host) stop(name string) {
 	m.users.Wait()
 }
 
-func (m *member) open(name string) error {
+func (m *member) open(ctx context.Context, name string) error {
 	h := m.host
-	if err := h.openDB(); err != nil {
+	if err := h.openDB(ctx); err != nil {
 		return err
 	}
 	local, err := h.db.Store(name)
 	if err != nil {
 		return err
 	}
+	m.local = local
 	m.replica = replica.New(replica.Config{
 		Node:    string(h.cfg.Self.ID),
 		Local:   local,

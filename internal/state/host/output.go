@@ -10,6 +10,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/field"
 	"weir/internal/state"
+	"weir/internal/state/store"
 	"weir/stream"
 )
 
@@ -113,6 +114,7 @@ func (r *Role) Missing() []field.Count {
 // Stalled says for what the role has waited unusually long, or returns "".
 func (r *Role) Stalled() string {
 	all := r.Instances()
+	trouble := r.host.Trouble()
 	for _, sh := range r.logged() {
 		waited := time.Since(r.made)
 		if all != nil {
@@ -120,10 +122,14 @@ func (r *Role) Stalled() string {
 		}
 		switch peer := cmp.Or(sh.Backup.Node, sh.Candidate); {
 		case waited < stalledAfter:
+		case trouble == store.Full:
+			return "its state waits for the disk, which is full"
+		case trouble == store.Hung:
+			return "its state waits for the disk, which hangs"
 		case peer != "":
 			return fmt.Sprintf("its state waits for the disk, or for its copy on node %s", peer)
 		case all != nil:
-			return "its state waits for the disk, which may be full"
+			return "its state waits for the disk, which is slow"
 		}
 	}
 	return ""

@@ -5,9 +5,11 @@ import (
 	"encoding/binary"
 	"io"
 	"net"
+	"sync"
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/state/replica"
 	"weir/topology"
 )
 
@@ -45,14 +47,26 @@ func (h *Host) Serve(ctx context.Context, conn net.Conn) {
 		h.cfg.Log.Debug("stream of a replica not read", "err", err)
 		return
 	}
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	if h.Waits() {
+		h.cfg.Log.Debug("stream of a replica refused", "store", name, "err", replica.Refuse(conn))
+		return
+	}
 	_ = conn.SetReadDeadline(time.Time{})
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() { // ended by cancel
+		_ = wait.Until(ctx, h.Changed, h.Waits)
+		conn.Close() // The owner dials again, and is refused.
+	})
 	m := h.attach(ctx, name)
 	if m == nil {
 		return // The owner dials again.
 	}
 	defer m.users.Done()
 	defer h.change(func() { m.streams-- })
-	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	err = m.replica.Serve(m.ctx, conn)
 	h.cfg.Log.Debug("stream of a replica ended", "store", name, "err", err)
 }

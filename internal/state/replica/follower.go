@@ -48,6 +48,20 @@ func (r *Replica) Serve(ctx context.Context, conn io.ReadWriteCloser) error {
 	}
 }
 
+// Refuse is Serve for a node whose disk takes no writes. The owner then has it dropped without waiting. Refuse returns when conn has ended.
+func Refuse(conn io.ReadWriter) error {
+	_, err := expect(conn, frameHello)
+	if err != nil {
+		return err
+	}
+	err = frame{head: head{Type: frameRefuse}}.write(conn)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(io.Discard, conn)
+	return err
+}
+
 // welcome makes this node a follower, unless it knows of a later epoch. It trusts an owner whose view of the log is ahead of its own.
 func (r *Replica) welcome(ctx context.Context, s *session, hello frame) (_ frame, err error) {
 	r.writing.Lock()

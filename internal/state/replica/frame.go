@@ -33,6 +33,7 @@ const (
 	framePiece                        // The batch belongs to the copy.
 	frameEnd                          // The copy is complete, and has version To.
 	frameFlush                        // The follower sends this back when it has applied all before it.
+	frameRefuse                       // The follower sends this in the place of a welcome while its disk takes no writes.
 )
 
 // allocateMax is the most memory that a frame gets before its bytes have come.

@@ -46,25 +46,45 @@ func (o *Owner) Scan(from, to []byte, yield func(key, value []byte) bool) error 
 	return cmp.Or(o.err(), o.r.fail(err))
 }
 
-// Commit implements store.Store. This node and its backup write at the same time.
+// Commit implements store.Store. This node and its backup write at the same time. A write that waits for the disk outlasts
+// the call, so that a role can end meanwhile.
 func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 	if err := cmp.Or(o.err(), b.Validate()); err != nil || b.Size() == 0 {
 		return err
 	}
 	select {
 	case o.turn <- struct{}{}:
-		defer func() { <-o.turn }()
 	case <-o.done:
 		return ErrDeposed
 	case <-ctx.Done():
 		o.resign()
 		return context.Cause(ctx)
 	}
-	if err := o.r.cfg.Local.Hold(); err != nil {
+	b = b.Clone()
+	result := make(chan error, 1)
+	go func() { // It ends with the commit, and lead waits for its turn.
+		result <- o.commitUnseen(ctx, b)
+		<-o.turn
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-o.done:
+		return ErrDeposed
+	case <-ctx.Done():
+		o.resign()
+		return context.Cause(ctx)
+	}
+}
+
+// commitUnseen hides a batch from reads until all copies have it.
+func (o *Owner) commitUnseen(ctx context.Context, b *store.Batch) error {
+	err := o.r.cfg.Local.Hold()
+	if err != nil {
 		return o.r.fail(err)
 	}
 	defer o.r.cfg.Local.Release()
-	err := o.commit(ctx, b.Clone())
+	err = o.commit(ctx, b)
 	if err != nil {
 		o.resign() // This comes before the Release, so that nobody reads the batch.
 	}

@@ -14,7 +14,7 @@ import (
 
 const (
 	// patience is how long a follower may make no progress before the owner asks the log to drop it. The orchestrator drops a dead
-	// node sooner, so this is for a disk that hangs, or a network that fails between the two alone.
+	// node sooner, and a node with a sick disk refuses, so this is mainly for a network that fails between the two alone.
 	patience = 15 * time.Second
 	// progressBytes is how much of a large frame counts as progress when it is sent.
 	progressBytes = 256 << 10
@@ -30,6 +30,7 @@ const (
 var (
 	errOtherStore = errors.New("it has another store than the log names")
 	errOutdated   = errors.New("it has commits that this node has lost")
+	errRefused    = errors.New("its disk is full or hangs")
 )
 
 // peer sends an owner's commits to one follower.
@@ -136,9 +137,17 @@ func (p *peer) greet(ctx context.Context) (differs bool, err error) {
 	if err := hello.write(p.conn); err != nil {
 		return false, err
 	}
-	welcome, err := expect(p.conn, frameWelcome)
-	if err != nil {
+	welcome, err := readFrame(p.conn)
+	switch {
+	case err != nil:
 		return false, err
+	case welcome.Type == frameRefuse:
+		return false, p.o.exclusive(func() error { // So an owner whose own write waits keeps its follower.
+			r.change(p.dropLocked)
+			return errRefused
+		})
+	case welcome.Type != frameWelcome:
+		return false, errProtocol
 	}
 	err = p.o.exclusive(func() (err error) {
 		var adopt bool

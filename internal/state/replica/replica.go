@@ -51,7 +51,7 @@ type Replica struct {
 	cfg  Config
 	self Member
 
-	writing sync.Mutex // is held while the store is written, but never while the network is waited for; it is taken before mu
+	writing store.Lock // is held while the store is written, but never while the network is waited for; it is taken before mu
 	last    frame      // the latest commit, for a replica that lacks only that
 	session *session   // the only stream that may write to the store; nil: none
 
@@ -66,7 +66,9 @@ type Replica struct {
 // New returns a replica that is idle until Update names it.
 func New(cfg Config) *Replica {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	return &Replica{cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, meta: cfg.Local.Meta(), changed: make(chan struct{})}
+	return &Replica{
+		cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, writing: store.NewLock(), meta: cfg.Local.Meta(), changed: make(chan struct{}),
+	}
 }
 
 // Run does what the group asks of this node, until ctx ends or the disk fails. It returns the cause.

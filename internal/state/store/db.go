@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -38,6 +39,14 @@ type Config struct {
 	NoSync bool         // for a simulator: commits survive the process, but no power cut
 	FS     vfs.FS       // for tests; nil = this machine's
 	Log    *slog.Logger // nil = discard
+
+	// Until makes all writes wait for a disk that is full or hangs until it is closed, whatever their context. Only a temporary DB still
+	// fails to open there.
+	Until <-chan struct{}
+	// Troubled is told when the disk begins or ceases to be Full or Hung. It must not block, and may be nil.
+	Troubled func(Trouble)
+	// Fault is for tests, and needs Until. It is asked before each write, and again while it returns ENOSPC or EAGAIN.
+	Fault func() error
 }
 
 // DB has all stores of a node. It is safe for concurrent use.
@@ -46,11 +55,24 @@ type DB struct {
 	disk      *disk
 	temporary bool
 	users     sync.WaitGroup // counts the calls of Pebble that hold no lock
+	checking  atomic.Bool    // CheckRoom is at work.
 
-	mu     sync.Mutex        // is taken before that of a store
+	mu     Lock              // is taken before that of a store
 	stores map[string]*Local // nil: the DB is closed
 	last   space             // the greatest in use
 }
+
+// Lock is a mutex that may be held while a write waits for the disk. Virtual time would stand still while somebody waits for a sync.Mutex.
+type Lock chan struct{}
+
+// NewLock returns a Lock that nobody holds.
+func NewLock() Lock { return make(Lock, 1) }
+
+// Lock waits until the caller holds l.
+func (l Lock) Lock() { l <- struct{}{} }
+
+// Unlock releases l.
+func (l Lock) Unlock() { <-l }
 
 // space begins each of Pebble's keys. A store has the spaces 2n and 2n+1.
 type space uint32
@@ -83,14 +105,14 @@ func (s space) options(from, to []byte) *pebble.IterOptions {
 
 // OpenDB opens or creates a DB.
 func OpenDB(cfg Config) (*DB, error) {
-	db := &DB{temporary: cfg.Dir == "", stores: make(map[string]*Local)}
+	db := &DB{temporary: cfg.Dir == "", mu: NewLock(), stores: make(map[string]*Local)}
 	d := &disk{
-		FS:     cmp.Or(cfg.FS, vfs.Default),
-		dir:    cmp.Or(cfg.Dir, os.TempDir()),
-		noSync: cfg.NoSync || db.temporary,
-		log:    cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
-		full:   make(chan error),
-		failed: make(chan struct{}),
+		FS:       cmp.Or(cfg.FS, vfs.Default),
+		dir:      cmp.Or(cfg.Dir, os.TempDir()),
+		noSync:   cfg.NoSync || db.temporary,
+		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		troubles: troubles{tell: cfg.Troubled},
+		failed:   make(chan struct{}),
 	}
 	db.disk = d
 	if db.temporary {
@@ -99,10 +121,13 @@ func OpenDB(cfg Config) (*DB, error) {
 			return nil, d.wrap(err)
 		}
 		d.dir = dir
+	} else {
+		d.until, d.fault = cfg.Until, cfg.Fault
 	}
 	if err := d.doNow(db.open); err != nil {
 		return nil, errors.Join(err, db.removeTemporary())
 	}
+	d.until, d.fault = cfg.Until, cfg.Fault
 	return db, nil
 }
 

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,10 +15,15 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/health"
+	"weir/internal/base/wait"
 )
 
-// fullRetry is the pause between two writes to a full disk.
-const fullRetry = time.Second
+const (
+	// fullRetry is the pause between two writes to a full disk.
+	fullRetry = time.Second
+	// giveUpEvery is how often a call that must not wait looks whether the disk is full or hangs.
+	giveUpEvery = 100 * time.Millisecond
+)
 
 // disk is Pebble's file system and logger. Pebble ends the process when a write fails, so disk never returns such an error. It retries
 // while the disk is full. After any other error it blocks Pebble's goroutine for good, which leaves the files as a crash would.
@@ -26,7 +32,10 @@ type disk struct {
 	dir    string
 	noSync bool
 	log    *slog.Logger
-	full   chan error // A write offers its error here while it waits for room.
+	until  <-chan struct{} // as in Config
+	fault  func() error    // likewise
+
+	troubles troubles
 
 	once   sync.Once
 	failed chan struct{} // It is closed when err is set.
@@ -34,15 +43,19 @@ type disk struct {
 }
 
 // do runs a call of Pebble that writes, and returns early if the disk fails. A write cannot be taken back, so do outlasts ctx.
-// But if the disk is full then, that counts as its failure.
+// But if the disk is full or hangs then, that counts as its failure.
 func (d *disk) do(ctx context.Context, call func() error) error {
 	if err := d.failure(); err != nil {
 		return err
 	}
+	if d.fault != nil {
+		_ = d.await(d.feign) // It only delays the call.
+	}
 	done := make(chan error, 1)
 	go func() { done <- call() }() // It ends with the call.
-	var full <-chan error
-	for ended := ctx.Done(); ; {
+	ended := cmp.Or(d.until, ctx.Done())
+	var look <-chan time.Time
+	for {
 		select {
 		case err := <-done:
 			return d.wrap(err)
@@ -50,14 +63,25 @@ func (d *disk) do(ctx context.Context, call func() error) error {
 			return d.err
 		case <-ended:
 			ended = nil
-			full = d.full
-		case err := <-full:
-			d.fail(err)
+			look = time.Tick(giveUpEvery)
+		case <-look:
+			err := d.troubles.err()
+			if err != nil {
+				d.fail(err)
+			}
 		}
 	}
 }
 
-// doNow is do for a call that must not wait for room.
+// feign returns the fault that a test has made.
+func (d *disk) feign() error {
+	if wait.Poll(d.until) {
+		return nil
+	}
+	return d.fault()
+}
+
+// doNow is do for a call that waits for room only with Config.Until.
 func (d *disk) doNow(call func() error) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()
@@ -107,26 +131,43 @@ func (d *disk) halt(err error) {
 
 // retry returns when write has succeeded.
 func (d *disk) retry(write func() error) {
-	for first := true; ; first = false {
-		err := write()
-		if err == nil {
-			return
-		}
-		passes := errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || errors.Is(err, syscall.EMFILE)
-		if !passes {
-			d.halt(err)
-		}
-		if first {
-			d.log.Warn("state cannot be written: its roles wait until there is room", "err", err)
-		}
+	err := d.await(write)
+	if err != nil {
+		d.halt(err)
+	}
+}
+
+// await repeats a write while it fails with an error that passes, and the disk has not failed.
+func (d *disk) await(write func() error) error {
+	end := d.troubles.watch()
+	defer func() { end() }()
+	err := write()
+	if !passes(err) {
+		return err
+	}
+	d.log.Warn("state cannot be written until there is room", "err", err)
+	if LacksRoom(err) {
+		end()
+		end = d.troubles.lackRoom(err)
+	}
+	for passes(err) {
 		select {
-		case d.full <- err:
-			d.halt(err)
 		case <-d.failed:
-			d.halt(err)
+			return err
 		case <-time.After(fullRetry):
 		}
+		err = write()
 	}
+	return err
+}
+
+// LacksRoom reports whether an error is that of a full disk.
+func LacksRoom(err error) bool {
+	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
+}
+
+func passes(err error) bool {
+	return LacksRoom(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
 }
 
 func (d *disk) Infof(string, ...any) {}
@@ -138,7 +179,22 @@ func (d *disk) Errorf(format string, args ...any) {
 func (d *disk) Fatalf(format string, args ...any) { d.halt(fmt.Errorf(format, args...)) }
 
 // MkdirAll keeps other users out.
-func (d *disk) MkdirAll(dir string, _ fs.FileMode) error { return d.FS.MkdirAll(dir, 0o700) }
+func (d *disk) MkdirAll(dir string, _ fs.FileMode) error {
+	return d.await(func() error { return d.FS.MkdirAll(dir, 0o700) })
+}
+
+func (d *disk) Rename(old, name string) error {
+	return d.await(func() error { return d.FS.Rename(old, name) })
+}
+
+func (d *disk) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	defer d.troubles.watch()()
+	f, err := d.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return &file{f, d}, nil
+}
 
 func (d *disk) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	f := &file{disk: d}
@@ -168,10 +224,15 @@ func (d *disk) OpenDir(name string) (vfs.File, error) {
 	return &file{f, d}, nil
 }
 
-// file is a file or directory that Pebble writes.
+// file is a file or directory of Pebble.
 type file struct {
 	vfs.File
 	disk *disk
+}
+
+func (f *file) ReadAt(p []byte, at int64) (int, error) {
+	defer f.disk.troubles.watch()()
+	return f.File.ReadAt(p, at)
 }
 
 func (f *file) Write(p []byte) (written int, _ error) {
@@ -197,7 +258,10 @@ func (f *file) sync(call func() error) error {
 	if f.disk.noSync {
 		return nil
 	}
-	if err := call(); err != nil {
+	end := f.disk.troubles.watch()
+	err := call()
+	end()
+	if err != nil {
 		f.disk.halt(err)
 	}
 	return nil

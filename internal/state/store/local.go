@@ -2,6 +2,7 @@ package store
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -112,6 +113,31 @@ func (l *Local) Bytes() int64 {
 		return err
 	})
 	return int64(size)
+}
+
+// checkBytes is what CheckRoom writes. It is more than fits into the last block of a file.
+const checkBytes = 64 << 10
+
+// CheckRoom finds out whether the disk is Full, and when that ends. It is for a user whose own files have found no room, and returns at once.
+func (l *Local) CheckRoom() {
+	db := l.db
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.errLocked() != nil || db.checking.Swap(true) {
+		return
+	}
+	db.users.Go(func() { // ended by room, or by the failure of the disk
+		defer db.checking.Store(false)
+		path := db.disk.PathJoin(db.disk.dir, "room")
+		_ = db.disk.await(func() error { // Only the wait matters.
+			f, err := db.disk.FS.Create(path, vfs.WriteCategoryUnspecified)
+			if err != nil {
+				return err
+			}
+			_, err = f.Write(make([]byte, checkBytes))
+			return cmp.Or(err, f.Close(), db.disk.Remove(path))
+		})
+	})
 }
 
 // Close closes the DB that Open or Memory has made. It does nothing for a store of [DB.Store].

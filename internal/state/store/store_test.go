@@ -193,6 +193,55 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 	})
 }
 
+// With Until, a write outlasts its context, and so do Store and Remove. The disk's trouble is told, and ends by itself.
+func TestTroubleEnds(t *testing.T) {
+	for _, trouble := range []Trouble{Full, Hung} {
+		synctest.Test(t, func(t *testing.T) {
+			var sick atomic.Bool
+			fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				for sick.Load() && op.Kind == errorfs.OpFileWrite {
+					if trouble == Full {
+						return syscall.ENOSPC
+					}
+					time.Sleep(time.Second) // virtual
+				}
+				return nil
+			}))
+			told := make(chan Trouble, 100) // It never fills.
+			db := must(OpenDB(Config{Dir: "d", FS: fs, Until: t.Context().Done(), Troubled: func(now Trouble) { told <- now }}))
+			defer func() { check(db.Close()) }()
+			l := must(db.Store("a"))
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			calls := map[string]func() error{
+				"Commit": func() error { return l.Commit(ended, set("a", "1")) },
+				"Store": func() error {
+					_, err := db.Store("b")
+					return err
+				},
+				"Remove": func() error { return db.Remove("b") },
+				"CheckRoom": func() error {
+					l.CheckRoom()
+					return nil
+				},
+			}
+			for _, name := range []string{"Commit", "Store", "Remove", "CheckRoom"} {
+				sick.Store(true)
+				done := make(chan error, 1)
+				go func() { done <- calls[name]() }()
+				during := <-told
+				time.Sleep(time.Minute) // virtual
+				sick.Store(false)
+				after := <-told
+				err := <-done
+				if during != trouble || after != "" || err != nil {
+					t.Errorf("%s: got %q, then %q and %v; want %q, then none", name, during, after, err, trouble)
+				}
+			}
+		})
+	}
+}
+
 func TestFailedDiskIsAnError(t *testing.T) {
 	for _, cause := range []syscall.Errno{syscall.EIO, syscall.ENOSPC} {
 		l, errno := faulty()
