@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 
 	"weir/topology"
@@ -20,46 +21,68 @@ type Change struct {
 }
 
 // ChooseVoters returns the next change of voters for the leader self. It adds a new voter before it removes an old one, so there
-// is at most one too many. It prefers nodes that are neither tap nor sink, and whose death leaves no role without a node.
+// is at most one too many. It moves votes to nodes that are neither tap nor sink, and whose death leaves no role without a node. That suits
+// nodes that are started for one run.
 //
 // There are target voters. A smaller cluster has the largest odd number that is possible. A dead voter stays until another node
 // has taken its place, because fewer voters survive fewer deaths. No voter is removed if the others have no majority that
-// answers.
+// answers. An ephemeral node counts as one that has left.
 //
 // The leader knows the maps: nodes that are alive; nodes that left, whose votes are removed at once; voters that are lost, because
 // they started again without their stores, and are removed first; voters that are silent now.
 func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[topology.NodeID]bool, target int) Change {
-	return SpreadVoters(s, self, nil, alive, left, lost, silent, target)
+	return nextChange(s, self, presence{alive, left, lost, silent}, target, func(int) []topology.NodeID {
+		if ranked := rank(s, alive, false); len(ranked) >= target {
+			return ranked
+		}
+		return rank(s, alive, true)
+	})
 }
 
-// SpreadVoters is ChooseVoters for nodes whose places are known. It spreads the voters over zones, and then over machines. Only a data
-// dir counts for more.
+// SpreadVoters is ChooseVoters for a cluster that stays. A free vote goes to a node with a data dir, in the zone and on the machine with the
+// fewest voters. A living voter loses its vote only if the quorum then survives the loss of one more disk, zone or machine.
 func SpreadVoters(
 	s *State, self topology.NodeID, places map[topology.NodeID]topology.Place, alive, left, lost, silent map[topology.NodeID]bool, target int,
 ) Change {
-	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return lost[id] }); i >= 0 {
+	return nextChange(s, self, presence{alive, left, lost, silent}, target, func(size int) []topology.NodeID {
+		ranked := rank(s, alive, true)
+		kept := spreadFirst(s, ranked, places, size, s.Votes)
+		moved := spreadFirst(s, ranked, places, size, func(topology.NodeID) bool { return false })
+		size = min(size, len(ranked))
+		if slices.Compare(resilience(s, moved[:size], places), resilience(s, kept[:size], places)) > 0 {
+			return moved
+		}
+		return kept
+	})
+}
+
+// presence is what the leader knows of the nodes. ChooseVoters explains it.
+type presence struct{ alive, left, lost, silent map[topology.NodeID]bool }
+
+// nextChange returns a step towards the voters that order puts first, given their number.
+func nextChange(s *State, self topology.NodeID, is presence, target int, order func(size int) []topology.NodeID) Change {
+	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return is.lost[id] }); i >= 0 {
 		return Change{Remove: s.Voters[i]}
 	}
-	target = min(target, VotersMax)
 	staying := 0
 	for _, id := range s.Voters {
-		staying += toInt(!left[id])
+		node, _ := s.Node(id)
+		staying += toInt(!is.left[id] && !node.Ephemeral())
 	}
 	living := 0
 	for _, n := range s.Roster {
-		living += toInt(alive[n.ID])
+		living += toInt(is.alive[n.ID] && !n.Ephemeral())
 	}
-	size := min(target, max(living, staying))
+	size := min(target, VotersMax, max(living, staying))
 	if size == 0 {
 		return Change{} // all nodes are leaving, also this one: it leads until it has left
 	}
 	size -= 1 - size%2 // odd
-	ranked := rank(s, alive, living < target)
-	spreadFirst(s, ranked, places, size)
+	ranked := order(size)
 	wanted := ranked[:min(size, len(ranked))]
 
 	if len(s.Voters) > size {
-		return removeOne(s, self, silent, ranked, wanted)
+		return removeOne(s, self, is.silent, ranked, wanted)
 	}
 	lacking := slices.DeleteFunc(slices.Clone(wanted), s.Votes)
 	return Change{Add: lacking[:min(len(lacking), size+1-len(s.Voters))]}
@@ -104,13 +127,13 @@ func decideWithout(s *State, id topology.NodeID, silent map[topology.NodeID]bool
 	return 2*answering > rest
 }
 
-// rank returns the living nodes, the best voters first. Nodes with a data dir are best, because they keep their votes over a
+// rank returns the living nodes that may vote, the best voters first. Nodes with a data dir are best, because they keep their votes over a
 // restart. Then a low burden decides, then whether the node votes already; with keep, the present vote comes before the burden.
 func rank(s *State, alive map[topology.NodeID]bool, keep bool) []topology.NodeID {
 	var list []topology.NodeID
 	burden, disk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
 	for _, n := range s.Roster {
-		if alive[n.ID] {
+		if alive[n.ID] && !n.Ephemeral() {
 			list = append(list, n.ID)
 			burden[n.ID], disk[n.ID] = burdenOf(n, s, alive), n.Disk
 		}
@@ -125,24 +148,20 @@ func rank(s *State, alive map[topology.NodeID]bool, keep bool) []topology.NodeID
 	return list
 }
 
-// spreadFirst reorders ranked, so that each of the first n nodes is the best one of the zone and the machine that have the fewest nodes
-// before it. A node whose place is unknown, as after a restart of all nodes, shares it with no other.
-func spreadFirst(s *State, ranked []topology.NodeID, places map[topology.NodeID]topology.Place, n int) {
-	distinct := make(map[topology.Place]bool)
-	for _, place := range places {
-		distinct[place] = true
-	}
-	if len(distinct) < 2 {
-		return
-	}
+// spreadFirst returns ranked in another order. Each of the first n nodes is the best one of the zone and the machine that have the fewest
+// nodes before it, but those that stay come before all. A node whose place is unknown, as after a restart of all nodes, shares it with no other.
+func spreadFirst(
+	s *State, ranked []topology.NodeID, places map[topology.NodeID]topology.Place, n int, stays func(topology.NodeID) bool,
+) []topology.NodeID {
+	ranked = slices.Clone(ranked)
 	inZone := make(map[string]int)
 	onMachine := make(map[string]int)
 	cost := func(id topology.NodeID) []int {
 		node, _ := s.Node(id)
 		if place, known := places[id]; known {
-			return []int{toInt(!node.Disk), inZone[place.Zone], onMachine[place.Machine]}
+			return []int{toInt(!stays(id)), toInt(!node.Disk), inZone[place.Zone], onMachine[place.Machine]}
 		}
-		return []int{toInt(!node.Disk), 0, 0}
+		return []int{toInt(!stays(id)), toInt(!node.Disk), 0, 0}
 	}
 	for i := range min(n, len(ranked)) {
 		rest := ranked[i:]
@@ -154,6 +173,37 @@ func spreadFirst(s *State, ranked []topology.NodeID, places map[topology.NodeID]
 			onMachine[place.Machine]++
 		}
 	}
+	return ranked
+}
+
+// resilience returns how many of some voters have a disk, and how many zones and machines their quorum can lose.
+func resilience(s *State, voters []topology.NodeID, places map[topology.NodeID]topology.Place) []int {
+	disks := 0
+	inZone := make(map[string]int)
+	onMachine := make(map[string]int)
+	for _, id := range voters {
+		node, _ := s.Node(id)
+		disks += toInt(node.Disk)
+		if place, known := places[id]; known {
+			inZone[place.Zone]++
+			onMachine[place.Machine]++
+		}
+	}
+	return []int{disks, survivable(len(voters), inZone), survivable(len(voters), onMachine)}
+}
+
+// survivable returns how many places may fail, whichever they are, while a majority of the voters is left. Each voter that inPlace does not
+// count has a place of its own.
+func survivable(voters int, inPlace map[string]int) (failures int) {
+	spare := (voters - 1) / 2
+	for _, n := range slices.Backward(slices.Sorted(maps.Values(inPlace))) {
+		if n > spare {
+			return failures
+		}
+		spare -= n
+		failures++
+	}
+	return failures + spare
 }
 
 // burdenOf returns 2 for a tap or sink, 1 for the only living node of a role, else 0.

@@ -21,12 +21,16 @@ var enrich = Pipeline{Pipeline: topology.Pipeline{Name: "enrich", Roles: []topol
 	{Name: "tw", Kind: topology.KindEach}, {Name: "db", Kind: topology.KindSink},
 }}}
 
-// parseNodes reads a roster like "a=tap b=fb c+". + stands for a data dir.
+// parseNodes reads a roster like "a=tap b=fb c+". + stands for a data dir, and a last ! for an ephemeral node.
 func parseNodes(text string) (roster []topology.Node) {
 	for f := range strings.FieldsSeq(text) {
+		f, ephemeral := strings.CutSuffix(f, "!")
 		f, disk := strings.CutSuffix(f, "+")
 		id, roles, _ := strings.Cut(f, "=")
 		n := topology.Node{ID: topology.NodeID(id), Disk: disk}
+		if ephemeral {
+			n.Tags = []string{topology.TagEphemeral}
+		}
 		if roles != "" {
 			n.Roles = strings.Split(roles, ",")
 		}
@@ -116,13 +120,23 @@ func TestSpreadVoters(t *testing.T) {
 		want                 Change
 	}{
 		{"one machine", "x1a x1b x1c x1d", "x1b x1c x1d", Change{}},
-		{"a second machine", "x1a x1b x1c x2a x2b", "x1a x1b x1c", Change{Add: ids("x2a")}},
+		{"a second machine saves no quorum", "x1a x1b x1c x2a x2b", "x1a x1b x1c", Change{}},
+		{"nor does a second zone", "x1a x2a x3a y4a y5a", "x1a x2a x3a", Change{}},
+		{"two further machines do", "x1a x1b x1c x2a x3a", "x1a x1b x1c", Change{Add: ids("x2a")}},
+		{"idle nodes take no vote", "x1a=tap+ x2a=db+ x3a=tap+ x4a+ x5a+", "x1a x2a x3a", Change{}},
+		{"a free vote goes to another zone", "x1a x2a x3a y4a", "x1a x2a", Change{Add: ids("y4a")}},
+		{"and then to an idle node", "x1a=tap x2a=db x3a=db x4a", "x1a x2a", Change{Add: ids("x4a")}},
+		{"one more disk", "x1a+ x2a+ x3a x4a+", "x1a x2a x3a", Change{Add: ids("x4a")}},
+		{"ephemeral nodes get no vote", "x1a y2a+! z3a+!", "x1a", Change{}},
+		{"nor that of a dead voter", "x1a x2a x4a!", "x1a x2a x3a", Change{}},
+		{"a voter that has become ephemeral", "x1a x2a x3a! x4a", "x1a x2a x3a x4a", Change{Remove: "x3a"}},
+		{"a leader that has", "x1a! x2a", "x1a x2a", Change{Transfer: ids("x2a")}},
 		{"two machines stay as they are", "x1a x1b x2a x2b", "x1a x2a x2b", Change{}},
 		{"a third machine", "x1a x1b x2a x3a", "x1a x1b x2a", Change{Add: ids("x3a")}},
 		{"the crowded machine loses a vote", "x1a x1b x2a x3a", "x1a x1b x2a x3a", Change{Remove: "x1b"}},
-		{"zones before machines", "x1a x2a x3a y4a", "x1a x2a x3a", Change{Add: ids("y4a")}},
+		{"zones before machines", "x1a x2a x3a y4a z5a", "x1a x2a x3a", Change{Add: ids("y4a")}},
 		{"machines within a zone", "x1a x1b x2a y4a", "x1a x1b y4a", Change{Add: ids("x2a")}},
-		{"a machine before a light load", "x1a x1b x1c x2a=tap", "x1a x1b x1c", Change{Add: ids("x2a")}},
+		{"a machine before a light load", "x1a x1b x2a x3a=tap", "x1a x1b x2a", Change{Add: ids("x3a")}},
 		{"a data dir before all", "x1a+ x1b+ x1c+ y2a", "x1a x1b x1c", Change{}},
 		{"voters that are not back yet", "u1a u2a x3a x4a", "x3a u1a u2a", Change{}},
 	} {

@@ -366,6 +366,7 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return ended("join", n.sayWaiting(work)) })
 	rooms.Go(func() error { return n.awaitDuplicate(work) })
 	rooms.Go(func() error { return n.awaitLockOut(work) })
+	rooms.Go(func() error { return n.checkVoters(work) })
 	rooms.Go(func() error { n.rotator.Run(work); return nil })
 	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })

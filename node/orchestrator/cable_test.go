@@ -21,6 +21,8 @@ const cableDelay = time.Millisecond
 
 // cable connects nodes by pipes. A killed node falls silent, as over UDP: its pipes stay open.
 type cable struct {
+	together int // Config.Together of its nodes
+
 	group sync.WaitGroup
 
 	mu    sync.Mutex
@@ -106,7 +108,8 @@ func (c *cable) start(t *testing.T, b *bench, i int, roles ...string) *wired {
 	c.mu.Lock()
 	c.nodes[n.node.Addr] = n
 	c.mu.Unlock()
-	o := New(Config{Self: n.node.ID, Members: b, Ledger: n.log, Electorate: n.log, Log: log})
+	never := func() <-chan struct{} { return nil }
+	o := New(Config{Self: n.node.ID, Members: b, Ledger: n.log, Electorate: n.log, Log: log, Together: c.together, MembersChanged: never})
 	c.group.Go(func() {
 		if err := n.log.Run(n.ctx); err != nil {
 			t.Errorf("%s: %v", n.node.ID, err)

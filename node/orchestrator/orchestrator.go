@@ -1,6 +1,6 @@
 // Package orchestrator, which programs that use weir do not need, makes the decisions of the leader. It keeps the roster in step with
 // gossip, chooses voters, assigns shared partitions (assign.go) and shards (placement.go), ends roles and edges that a new version of a
-// pipeline lacks (settle.go), and removes the pipelines of callers that are gone (owner.go).
+// pipeline lacks (settle.go), removes the pipelines of callers that are gone (owner.go), and forgets ephemeral nodes (forget.go).
 //
 // Run starts a goroutine for each node that it probes, and waits for all of them.
 package orchestrator
@@ -100,6 +100,8 @@ type Orchestrator struct {
 	waiting  time.Time                     // when the wait for them to settle began
 	epoch    uint64                        // in the round before
 
+	ephemerals map[topology.NodeID]ephemeral // see forget.go
+
 	takenOver uint64 // the term in which takeOverJobs has run
 
 	runReports report.History // of the nodes of scheduled runs
@@ -170,6 +172,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 		o.answered = make(map[topology.NodeID]time.Time)
 		o.refused = make(map[topology.NodeID]time.Time)
 		o.troubled, o.awaited = nil, nil
+		o.ephemerals = make(map[topology.NodeID]ephemeral)
 		o.away = nil // each takeover is waited for in full: this leader does not know when a holder stopped reading
 	}
 	s := o.cfg.Ledger.State()
@@ -190,6 +193,7 @@ func (o *Orchestrator) look(ctx context.Context, now time.Time) {
 	if dead := o.probe(ctx, lost, now); len(dead) > 0 {
 		o.propose(ctx, consensus.Evict(false, dead...), "evicted the dead", dead)
 	}
+	o.forget(ctx, members, now)
 	o.raise(ctx, members)
 	o.regroup(ctx, now)
 	o.assign(ctx, members, now)
@@ -251,8 +255,7 @@ func (o *Orchestrator) vote(ctx context.Context, members map[topology.NodeID]mem
 	for range 2 * consensus.VotersMax { // enough to replace all of them
 		o.steps.Add(1)
 		s := o.cfg.Ledger.State()
-		alive, left, lost, silent := o.presence(s, members, now)
-		switch c := consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, left, lost, silent, o.cfg.Voters); {
+		switch c := o.nextVoters(s, members, now); {
 		case len(c.Add) > 0:
 			if lags, err := o.cfg.Electorate.AddVoters(ctx, c.Add, s.ConfigIndex); err != nil {
 				o.cfg.Log.Info("voters not added, trying again", "nodes", c.Add, "err", err)
@@ -271,6 +274,15 @@ func (o *Orchestrator) vote(ctx context.Context, members map[topology.NodeID]mem
 			return
 		}
 	}
+}
+
+// nextVoters returns the next change of voters. Nodes that start together are those of one run on one machine.
+func (o *Orchestrator) nextVoters(s *consensus.State, members map[topology.NodeID]member, now time.Time) consensus.Change {
+	alive, left, lost, silent := o.presence(s, members, now)
+	if o.cfg.Together > 0 {
+		return consensus.ChooseVoters(s, o.cfg.Self, alive, left, lost, silent, o.cfg.Voters)
+	}
+	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, left, lost, silent, o.cfg.Voters)
 }
 
 // handOver makes the first of these nodes the leader that accepts.

@@ -60,6 +60,14 @@ func (b *bench) IsLeader() bool {
 func (b *bench) Propose(_ context.Context, c consensus.Command) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	switch c.Kind {
+	case consensus.GiveUp("", 0).Kind:
+		b.note("give up %s", idsOf(c.Nodes))
+		return nil
+	case consensus.Fail("", "", 0).Kind:
+		b.note("fail %s", c.Name)
+		return nil
+	}
 	b.state.Roster = append(slices.Clone(b.state.Roster), c.Nodes...)
 	for _, id := range c.IDs {
 		b.state.Roster = slices.DeleteFunc(b.state.Roster, func(n topology.Node) bool { return n.ID == id })
@@ -253,7 +261,7 @@ func TestVotersChangeOnceNodesHaveSettled(t *testing.T) {
 		b.said = nil
 		b.mu.Unlock()
 		time.Sleep(4 * time.Second)
-		b.expect(t, "admit [d]", "cannot add bad", "add [b c d]", "transfer b")
+		b.expect(t, "admit [d]", "cannot add bad", "add [b c]")
 	})
 	onBench(t, func(t *testing.T, b *bench) {
 		b.set(up("a"), up("bad"), up("good"), up("ok"))
@@ -292,10 +300,11 @@ func awaitState(t *testing.T, n *wired, limit time.Duration, what string, ok fun
 	}
 }
 
-// The tap's node makes the cluster, and gives up its vote when there are three better voters. A dead voter is replaced.
+// Under weir up, the tap's node makes the cluster, and gives up its vote when there are three better voters. A dead voter is replaced.
 func TestTapGivesUpItsVoteAndTheDeadAreReplaced(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newCable()
+		w.together = 8
 		b := new(bench)
 		p := topology.Pipeline{Name: "p", Roles: []topology.Role{
 			{Name: "fb", Kind: topology.KindEach}, {Name: "sink", Kind: topology.KindSink}, {Name: "tap", Kind: topology.KindTap}}}

@@ -62,6 +62,9 @@ func (pl *placement) changes() (changes []consensus.ShardChange) {
 
 func (pl *placement) count() {
 	pl.takers = pl.p.Takers(pl.role)
+	if lasting := slices.DeleteFunc(slices.Clone(pl.takers), pl.ephemeral); len(lasting) >= pl.p.Copies(pl.role) {
+		pl.takers = lasting
+	}
 	pl.owned = make(map[topology.NodeID]int)
 	pl.copies = make(map[topology.NodeID]int)
 	pl.others = make(map[topology.NodeID]int)
@@ -127,7 +130,13 @@ func (pl *placement) givesUpOwner(sh consensus.Shard) bool {
 func (pl *placement) improve(sh consensus.Shard) (consensus.ShardChangeKind, topology.NodeID) {
 	owner, backup := sh.Owner.Node, sh.Backup.Node
 	relieves := func(id topology.NodeID) bool {
-		return slices.Contains(pl.takers, id) && pl.owned[owner] >= pl.owned[id]+2 && !pl.p.Emitted(sh)
+		switch {
+		case !slices.Contains(pl.takers, id):
+			return false
+		case pl.ephemeral(id) != pl.ephemeral(owner):
+			return pl.ephemeral(owner)
+		}
+		return pl.owned[owner] >= pl.owned[id]+2 && !pl.p.Emitted(sh)
 	}
 	var (
 		single  = pl.p.Copies(pl.role) == 1
@@ -153,6 +162,12 @@ func (pl *placement) improve(sh consensus.Shard) (consensus.ShardChangeKind, top
 func (pl *placement) admitted(id topology.NodeID) bool {
 	_, in := pl.s.Node(id)
 	return in
+}
+
+// ephemeral reports whether a node may vanish for good. It gets a replica only for want of other nodes, and then rather the copy.
+func (pl *placement) ephemeral(id topology.NodeID) bool {
+	n, _ := pl.s.Node(id)
+	return n.Ephemeral()
 }
 
 // stays reports whether a node may keep its part in a shard.
@@ -181,7 +196,7 @@ func (pl *placement) outsiders(sh consensus.Shard) []topology.NodeID {
 func (pl *placement) bestOwner(among []topology.NodeID) topology.NodeID {
 	return least(among, func(id topology.NodeID) []int {
 		n, _ := pl.s.Node(id)
-		return []int{pl.owned[id], penalty(!n.Disk), pl.others[id]}
+		return []int{penalty(n.Ephemeral()), pl.owned[id], penalty(!n.Disk), pl.others[id]}
 	})
 }
 
@@ -190,7 +205,7 @@ func (pl *placement) bestCopy(sh consensus.Shard) topology.NodeID {
 	owner := sh.Owner.Node
 	return least(pl.outsiders(sh), func(id topology.NodeID) []int {
 		n, _ := pl.s.Node(id)
-		return []int{penalty(id == sh.Dropped), -pl.distance(owner, id), penalty(!n.Disk), pl.copies[id], penalty(id < owner)}
+		return []int{penalty(id == sh.Dropped), penalty(n.Ephemeral()), -pl.distance(owner, id), penalty(!n.Disk), pl.copies[id], penalty(id < owner)}
 	})
 }
 

@@ -16,6 +16,7 @@ import (
 )
 
 // placed is a log with one sharded role, whose nodes copy at once. The first letter of a node's name is its machine.
+// A node whose name ends with e is ephemeral.
 type placed struct {
 	t      *testing.T
 	s      *consensus.State
@@ -45,6 +46,9 @@ func (c *placed) do(event string) {
 	words := strings.Fields(event)
 	for _, name := range words[1:] {
 		n := topology.Node{ID: topology.NodeID(name), Boot: 1, Roles: []string{"sum"}}
+		if strings.HasSuffix(name, "e") {
+			n.Tags = []string{topology.TagEphemeral}
+		}
 		switch words[0] {
 		case "join":
 			c.places[n.ID] = topology.Place{Machine: name[:1]}
@@ -129,6 +133,12 @@ func TestPlacement(t *testing.T) {
 		{1, 2, "join a b c, freeze b, kill a", "a/b"},
 		{1, 2, "join a b c, kill a b, evict a", "b/"},
 		{1, 2, "join a b c, evict a b", "failed"},
+		{2, 2, "join ae be c d", "c/d d/c"},
+		{2, 2, "join ae be, join c d", "c/d d/c"},
+		{2, 1, "join ae be, join c", "c/ c/"},
+		{2, 2, "join ae be, join c", "c/ae c/be"},
+		{1, 2, "join ae c d, kill c", "d/ae"},
+		{1, 2, "join ae c d, kill c, join c", "d/c"},
 	} {
 		cluster := newPlaced(t, c.shards, c.copies)
 		for event := range strings.SplitSeq(c.events, ", ") {

@@ -38,7 +38,7 @@ func (rn *Runner) start(ctx context.Context, s *consensus.State, p consensus.Pip
 		delete(rn.idle, key)
 		return
 	}
-	refused := p.MayServe(r, rn.Self.ID)
+	refused := cmp.Or(p.MayServe(r, rn.Self.ID), yieldsState(s, p, r, rn.Self))
 	cfg, err := rn.prepare(maker, s, p, r, refused)
 	if err != nil {
 		harmless := errors.Is(err, refused) || errors.Is(err, errArriving) || errors.Is(err, errUnplaced)
