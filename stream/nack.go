@@ -95,7 +95,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 		return false
 	}
 	u := o.copyOut(sl, n.Seq)
-	s.drop(sl.c, 1, int(sl.bytes))
+	s.dropCopied(sl)
 	u.avoid = s.peer
 	u.failure = s.health.failed(n, u.failure)
 	switch {

@@ -148,26 +148,48 @@ func (s *Sender) drop(c *chunk, records, bytes int) {
 func (s *Sender) pack() {
 	for seq := s.win.base; seq < s.win.next; seq++ {
 		c := s.win.at(seq).c
-		if c == nil || c.writing || c.stashed.onDisk() || c == s.pending || c.liveBytes*4 >= cap(c.buf) ||
-			chunkBytes(wire.BatchPrefix+c.liveBytes) >= cap(c.buf) {
+		if c == nil || !s.mayMove(c) || c.liveBytes*4 >= cap(c.buf) || chunkBytes(wire.BatchPrefix+c.liveBytes) >= cap(c.buf) {
 			continue
 		}
-		packed := s.o.cfg.Budget.chunks.get(wire.BatchPrefix + c.liveBytes)
-		packed.at = c.at
-		c.each(func(seq uint64, r *wire.Record) bool {
-			if seq < s.win.base || s.win.at(seq).c != c {
-				return true
-			}
-			sl := s.win.at(seq)
-			s.live -= int64(sl.bytes) // it may take more now, coded against another
-			sl.c, sl.bytes = packed, uint32(packed.append(seq, r))
-			s.live += int64(sl.bytes)
-			return true
-		})
-		s.charge(int64(cap(packed.buf) - cap(c.buf)))
-		s.o.cfg.Budget.chunks.put(c)
+		s.move(c, s.o.cfg.Budget.chunks.get(wire.BatchPrefix+c.liveBytes))
 	}
 	s.packed = s.pinned
+}
+
+// dropCopied is drop for a record that now has a copy of its own. Beyond the memory, its chunk shrinks once a quarter is unused.
+// Otherwise a few records that stay in each chunk would have the node hold all others twice.
+func (s *Sender) dropCopied(en entry) {
+	c := en.c
+	last := c.live == 1
+	s.drop(c, 1, int(en.bytes))
+	if last || s.o.room(0) || !s.mayMove(c) {
+		return
+	}
+	if size := wire.BatchPrefix + c.liveBytes + c.live*recodedBytes; size*4 <= cap(c.buf)*3 {
+		s.move(c, newChunk(size))
+	}
+}
+
+// recodedBytes is about how much a record grows at most when it is coded against another one than before.
+const recodedBytes = 32
+
+func (s *Sender) mayMove(c *chunk) bool { return !c.writing && !c.stashed.onDisk() && c != s.pending }
+
+// move copies the un-acked records of a chunk into an empty one, and frees the first.
+func (s *Sender) move(c, to *chunk) {
+	to.at = c.at
+	c.each(func(seq uint64, r *wire.Record) bool {
+		if seq < s.win.base || s.win.at(seq).c != c {
+			return true
+		}
+		sl := s.win.at(seq)
+		s.live -= int64(sl.bytes) // it may take more now, coded against another
+		sl.c, sl.bytes = to, uint32(to.append(seq, r))
+		s.live += int64(sl.bytes)
+		return true
+	})
+	s.charge(int64(cap(to.buf) - cap(c.buf)))
+	s.o.cfg.Budget.chunks.put(c)
 }
 
 // unhandled reports whether the window has a record that no handler has finished.

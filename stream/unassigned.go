@@ -101,7 +101,7 @@ func (s *Sender) reassign(r wire.Range, thief *Sender, wants uint64) {
 			continue
 		}
 		u := s.o.copyOut(en, seq)
-		s.drop(en.c, 1, int(en.bytes))
+		s.dropCopied(en)
 		e.quarantine.handled(s, en.suspicion)
 		u.suspicion = en.suspicion
 		u.fresh = !en.again
