@@ -36,8 +36,8 @@
 // Health keeps records from a node that fails or hangs while its peers work. It needs no quorum. Each receiver reports its vitals
 // (health_vitals.go), and edgeHealth compares the nodes of an edge (health_edge.go). The linkHealth of each Sender acts on the verdict
 // (health_link.go): a sick node gets single records as probes until one succeeds, and the link to a node that hangs is ended.
-// A failed record remembers where it failed, and loses no attempt to a node that is taken out (health_retry.go). Only the cluster can
-// move keys, so a keyed edge asks for that through OnHealth of its [OutletConfig].
+// A failed record remembers where it failed, and loses no attempt to a node that is taken out (health_retry.go), not even its last
+// (health_last.go). Only the cluster can move keys, so a keyed edge asks for that through OnHealth of its [OutletConfig].
 //
 // A role may change while it works: [Outlet.Revise] gives it other edges, [Inlet.Pause] and [Source.Pause] stop what it
 // takes or reads.
@@ -49,7 +49,7 @@
 //
 // Goroutines: [Outlet.Serve] runs the writer and the ack reader of a link, [Inlet.Serve] the reader and the ack writer.
 // Each has one more, which ends blocked reads and writes. Across a network, another one writes the compressed parts.
-// [Inlet.Run] runs the handler loops, at most the role's capacity, started when there is work for them.
+// [Inlet.Run] runs the handler loops, at most the role's capacity, started when there is work for them. One that holds a failure is replaced.
 // [Source.Run] runs one that reads, one that sends low-water marks, and one that writes receipts.
 // Each of these functions returns when its goroutines have ended.
 //

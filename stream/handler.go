@@ -57,6 +57,7 @@ type Batch struct {
 	lone       bool        // it has one record, which has failed before
 	suspects   bool        // all its records are suspects, of one link
 	keyed      bool        // some came on a keyed edge
+	held       bool        // Its failure was held (health_last.go), so the vitals have counted it.
 	trailed    bool        // roles ahead gather: the outputs leave when the handler has returned
 	tombstones []tombstone // they go by the handler
 	parts      []Record

@@ -37,6 +37,7 @@ type vitals struct {
 	mu    sync.Mutex
 	now   health.Vitals
 	since time.Time // The streak began then.
+	fit   time.Time // The newest call that has passed began then.
 
 	// A slot counts towards the streak once, and only if one of its records has had its first attempt during the streak.
 	// So the retries of a few bad records do not look like a broken node.
@@ -73,6 +74,9 @@ func (v *vitals) note(b *Batch) {
 	if failure == nil {
 		v.now.Passed++
 		v.noteServed(b)
+		if b.began.After(v.fit) {
+			v.fit = b.began
+		}
 		if !b.keyed || !b.began.Before(v.since) { // An earlier call may have begun before the node broke.
 			v.now.Streak = 0
 			v.now.Reason = ""
@@ -161,6 +165,19 @@ func (v *vitals) get() (health.Vitals, time.Time) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	return v.now, v.since
+}
+
+// passedAfter reports whether a call that began after that time has passed.
+func (v *vitals) passedAfter(t time.Time) bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.fit.After(t)
+}
+
+func (v *vitals) hasManyKeys() bool {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	return v.now.Passed < v.manyUntil
 }
 
 // health returns the vitals of the role on this node, and whether its sink is writing.

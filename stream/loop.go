@@ -105,6 +105,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			continue
 		}
 		took := time.Since(b.began)
+		b.held = in.holdFailure(ctx, b, err)
 		switch {
 		case err == nil:
 			err = b.flush(ctx) // its wait for credit is not the handler's work
@@ -115,6 +116,10 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 			err = cmp.Or(b.flush(ctx), err)
 		}
 		in.finish(ctx, b, err, took)
+		if b.held {
+			in.endLoop()
+			return
+		}
 	}
 }
 

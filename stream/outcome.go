@@ -53,7 +53,7 @@ func (in *Inlet) blame(id ID, attempt int) {
 // settle acks the records that were handled, and nacks the others or makes dead letters of them. It returns how many were
 // handled, and the last Retry; nil: none.
 func (in *Inlet) settle(ctx context.Context, b *Batch) (handled int, later error) {
-	if ctx.Err() == nil {
+	if ctx.Err() == nil && !b.held {
 		in.vitals.note(b)
 	}
 	done := ackBatch{slabs: &in.cfg.Budget.slabs}

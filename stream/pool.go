@@ -14,6 +14,7 @@ type pool struct {
 	loops   int           // without those that are stuck
 	idle    int           // those of the loops that have no records
 	stuck   int           // loops whose handler made no progress for too long
+	held    int           // Loops that hold a failure are not counted in loops, nor their records in busy.
 	busy    int           // records that handlers have
 	handled uint64        // records
 	bytes   uint64        // that handlers got

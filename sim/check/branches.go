@@ -14,6 +14,7 @@ var branches = []string{
 	"a handler misses its deadline",
 	"a heartbeat finds a peer dead",
 	"a heartbeat finds that a peer has started anew",
+	"a last attempt on a sick node is refunded",
 	"a later start of a peer connects",
 	"a leader proposes its first entry again",
 	"a link ends before its suspect is cleared",

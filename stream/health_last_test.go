@@ -1,0 +1,92 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/base/wait"
+)
+
+// flaky is the record that fails twice on sound nodes.
+const flaky = 100
+
+// breaksAtLastAttempt returns a fault that breaks the node which gets the third attempt of flaky, at that very moment.
+func breaksAtLastAttempt() func(node, record int) error {
+	tries := 0
+	broken := -1
+	return func(node, record int) error {
+		if record == flaky {
+			tries++
+		}
+		if record == flaky && tries == 3 {
+			broken = node
+		}
+		return errIf(node == broken || record == flaky && tries < 3, errNoModel)
+	}
+}
+
+func TestNodeBreaksAtALastAttempt(t *testing.T) {
+	const records = 1200
+	onBothEdges(t, "one of three", 3, func(t *testing.T, w *ward) {
+		w.workers(3, breaksAtLastAttempt())
+		w.run(&dripping{numbers{n: records}, 10 * time.Millisecond})
+		if len(w.done) != records || len(w.dead.letters) > 0 {
+			t.Errorf("%d of %d records, and the letters %q", len(w.done), records, w.dead.all())
+		}
+	})
+}
+
+// A program fails a block's last attempt line by line, and its handler returns no error.
+func TestNodeBreaksAtTheLastAttemptOfABlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWard(t, 3, false)
+		fault := breaksAtLastAttempt()
+		for node := range w.size {
+			work := Each(func(ctx context.Context, r Record, e Emitter) error {
+				w.mu.Lock()
+				err := fault(node, numberOf(string(r.Body)))
+				w.mu.Unlock()
+				if err != nil && r.Attempt == 3 {
+					return e.Emit(ctx, Out{Port: PortDead, Body: r.Body, Header: map[string]string{HeaderAttempts: strconv.Itoa(r.Attempt)}})
+				}
+				if err != nil {
+					return err
+				}
+				return wait.Sleep(ctx, 20*time.Millisecond)
+			})
+			budget := NewBudget(0)
+			out := NewOutlet(OutletConfig{Pipeline: "p", Role: "work", Budget: budget})
+			defer out.Close()
+			w.join(node, w.inlet(InletConfig{Role: "work", Handler: work, Capacity: 1, Attempts: 3, Backoff: Backoff{}.OrDefault(),
+				Outlet: out, Budget: budget, Dead: w.dead.Dead}))
+		}
+		w.run(&dripping{numbers{n: 1200}, 10 * time.Millisecond})
+		if len(w.dead.letters) > 0 {
+			t.Errorf("letters: %q", w.dead.all())
+		}
+	})
+}
+
+// Without other records nothing speaks against the node. So a bad record gets no further attempt, and its letter is late by holdFor at most.
+func TestHeldFailureEndsOnAnIdleNode(t *testing.T) {
+	for nodes, want := range map[int]time.Duration{1: 0, 3: holdFor} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				w := newWard(t, nodes, false)
+				var last time.Time
+				w.workers(3, func(_, record int) error {
+					last = time.Now()
+					return errIf(record == flaky, errNoModel)
+				})
+				w.run(&dripping{numbers{n: flaky + 1}, 10 * time.Millisecond})
+				if late := time.Since(last); w.runs[flaky] != 3 || len(w.dead.letters) != 1 || late < want || late > want+holdFor/2 {
+					t.Errorf("%d attempts and %d letters after %v, want 3 and 1 after %v", w.runs[flaky], len(w.dead.letters), late, want)
+				}
+			})
+		})
+	}
+}
