@@ -127,7 +127,8 @@ type Consensus struct {
 	restoring  atomic.Bool          // Restore runs
 	receiving  atomic.Int32         // how many States are arriving
 
-	saved lastSave
+	saved   lastSave
+	forming *forming
 
 	mu                sync.Mutex
 	state             *State
@@ -170,11 +171,16 @@ func New(c Config) (*Consensus, error) {
 	if err != nil {
 		return nil, err
 	}
+	forming, err := loadForming(c.ID, c.Store)
+	if err != nil {
+		return nil, err
+	}
 	return &Consensus{
 		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
 		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease, progress: c.Progress,
 		allEnd:     c.ClusterEnds,
 		leaving:    c.Leaving,
+		forming:    forming,
 		applying:   make(turn, 1),
 		starts:     make(chan chan<- response),
 		inits:      make(chan chan<- error),
@@ -238,6 +244,10 @@ func (c *Consensus) voteLoop(ctx context.Context, restores bool) (err error) {
 			reply <- c.answerStart(ctx) // length 1
 		case made := <-c.inits:
 			made <- c.initHere(ctx) // length 1
+		case <-c.forming.chosen:
+			if err := c.found(ctx); err != nil {
+				return err
+			}
 		case r := <-c.recoveries:
 			r.made <- c.recoverHere(ctx, r.state) // length 1
 		case won := <-elected:
@@ -438,41 +448,6 @@ func (c *Consensus) Age() time.Duration {
 		return -1
 	}
 	return max(0, time.Since(contact))
-}
-
-// publish replaces the State by next if next is newer. e is the entry that led to next; without e, next is a whole State from
-// another node. seen are the elections that the sending node knows.
-func (c *Consensus) publish(next *State, e *state.Entry, seen []Election) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if next.Index > c.state.Index { // raft and a watch bring the same entries
-		c.publishLocked(next, e, seen)
-	}
-}
-
-func (c *Consensus) publishLocked(next *State, e *state.Entry, seen []Election) {
-	s := *next
-	s.Recent = recentOf(&s, c.state, seen, c.resignation.explain(&s), time.Now().UnixMilli())
-	c.state, c.advanced = &s, time.Now()
-	c.history.backlogs = s.BacklogBytes()
-	boundHeap(c.history.backlogs)
-	switch {
-	case e == nil:
-		c.history.restart(s.Index)
-	case e.CheckpointsOnly:
-		return
-	default:
-		c.awaited.Take(e)
-		c.history.add(e)
-	}
-	c.notified = s.Index
-	close(c.moved)
-	c.moved = make(chan struct{})
-	if e == nil || !e.Frequent {
-		c.told = s.Index
-		close(c.changed)
-		c.changed = make(chan struct{})
-	}
 }
 
 // stop ends Run with err.

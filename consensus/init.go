@@ -114,5 +114,9 @@ func (c *Consensus) uninitialised() error {
 	if s := c.State(); s.LogID != 0 {
 		return fmt.Errorf("%w: this node belongs to log %016x", ErrInitialised, s.LogID)
 	}
+	defer c.forming.writing.take()() // A ballot that came before Init announced its number may still be written.
+	if c.forming.bound() {
+		return fmt.Errorf("%w: the nodes with --expect make it at this moment", ErrInitialised)
+	}
 	return nil
 }

@@ -58,9 +58,17 @@ type voter struct {
 	proposedTerm uint64        // the term of that entry
 }
 
-// newVoter starts raft. It goes on with the log of the store, or makes a cluster of one, or waits for a leader's entries.
+// newVoter starts raft. It goes on with the log of the store, or begins a log, or waits for a leader's entries. With bootstrap the log
+// has one voter, unless this node is one of the founders that Form has chosen.
 func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*voter, error) {
-	if bootstrap {
+	first := c.founders()
+	if !slices.Contains(first, Server(k.id)) {
+		first = nil
+	}
+	if first == nil && bootstrap {
+		first = []Server{Server(k.id)}
+	}
+	if first != nil {
 		if err := c.store.undoHalfBootstrap(); err != nil {
 			return nil, err
 		}
@@ -69,12 +77,15 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 	if err != nil {
 		return nil, fmt.Errorf("start raft as %s: %w", k.id, err)
 	}
-	bootstrap = bootstrap && !old
+	bootstrap = first != nil && !old
 	conf, trans := raftConfig(k.id, c.log), newTransport(ctx, c.net, k.id, c.slack)
 	if bootstrap {
-		servers := raft.Configuration{Servers: []raft.Server{{ID: k.id, Address: trans.LocalAddr()}}}
+		var servers raft.Configuration
+		for _, s := range first {
+			servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(s), Address: raft.ServerAddress(s)})
+		}
 		if err := raft.BootstrapCluster(conf, k.logs, k.stable, k.snaps, trans, servers); err != nil {
-			return nil, fmt.Errorf("make a cluster of one: %w", err)
+			return nil, fmt.Errorf("begin a log: %w", err)
 		}
 	}
 	f := &fsm{applying: c.applying, state: &State{Version: state.VersionFirst}, publish: c.publish, broken: c.stop}
@@ -90,7 +101,7 @@ func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*v
 		compaction: compaction{conf.SnapshotThreshold, conf.TrailingLogs},
 	}
 	v.listed = old && v.votes()
-	if bootstrap || v.listed && len(r.GetConfiguration().Configuration().Servers) == 1 { // there is no other voter to wait for
+	if (bootstrap || v.listed) && len(r.GetConfiguration().Configuration().Servers) == 1 { // there is no other voter to wait for
 		v.standNow()
 	}
 	return v, nil
@@ -185,7 +196,7 @@ func (c *Consensus) voteStorage() (storage, error) {
 	}
 	known := id != ""
 	if !known {
-		id = raft.ServerID(newServer(c.id))
+		id = raft.ServerID(c.freshServer())
 	}
 	if c.store == nil {
 		return inMemory(id, nil), nil

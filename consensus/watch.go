@@ -54,6 +54,8 @@ type watchRequest struct {
 	Ask     string `json:"ask,omitempty"`   // askHashes, askState or askNewest: the answer is one frame
 	Rests   bool   `json:"rests,omitempty"` // the watcher knows watchFrame.Rests
 	Brief   bool   `json:"brief,omitempty"` // it needs neither entries nor the State
+
+	Ballot *ballot `json:"ballot,omitempty"` // of Form: the answer is one frame
 }
 
 // requestAfter returns the request of a node that has the State s.
@@ -80,6 +82,11 @@ type watchFrame struct {
 
 	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
+
+	// These answer a ballot, if the sender takes part in Form.
+	Expect  int     `json:"expect,omitempty"`
+	Pledge  *pledge `json:"pledge,omitempty"`
+	Granted bool    `json:"granted,omitempty"`
 }
 
 // peer is a node to watch: an ID, or the address of a seed.
@@ -104,6 +111,9 @@ func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	}
 	if err := readFrame(conn, requestBytesMax, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
+	}
+	if r.Ballot != nil {
+		return sendFrame(conn, c.answerBallot(*r.Ballot))
 	}
 	if r.Ask == askNewest {
 		return sendFrame(conn, c.newestFrame())
@@ -162,6 +172,9 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 		return watchFrame{Err: fmt.Sprintf("it belongs to another cluster of the same secret: log %x, not %x", s.LogID, r.LogID)}
 	case s.LogID == 0:
 		f.Making = c.making.Load()
+		if c.forming.bound() {
+			f.Making = makingByBallot
+		}
 		return f
 	case r.Rules < s.Rules:
 		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}

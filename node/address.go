@@ -113,8 +113,11 @@ func resolve(ctx context.Context, host string) (ip netip.Addr, err error) {
 }
 
 // ownAddr is the address from which this machine reaches the first seed that has a route, else any address of this machine
-// that is not loopback, else 127.0.0.1.
+// that is not loopback, else 127.0.0.1. A seed on another machine comes first, since this machine's own name may stand for loopback.
 func ownAddr(ctx context.Context, seeds []string) netip.Addr {
+	if remote := firstRemote(ctx, seeds); remote != "" {
+		seeds = append([]string{remote}, seeds...)
+	}
 	for _, to := range append(seeds[:len(seeds):len(seeds)], outside) {
 		conn, err := new(net.Dialer).DialContext(ctx, "udp", to) // finds the route, and sends nothing
 		if err != nil {

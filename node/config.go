@@ -51,6 +51,10 @@ type Config struct {
 	Log       *slog.Logger        // nil = discard
 	Logbook   *admin.Logbook      // keeps the lines of Log for weir logs; nil = none are kept
 
+	// Expect makes a cluster as soon as so many nodes with the same Expect find each other through Join, and none knows a cluster. It must
+	// be more than half of the nodes that start together. An Ephemeral node ignores it. 0 = the node waits for a cluster, or for Init
+	Expect int
+
 	// Ephemeral says that the node may vanish for good. It never votes, and holds no state or dead letters that another node could hold.
 	// The cluster forgets it a minute after it has gone. It needs Join.
 	Ephemeral bool
@@ -138,6 +142,10 @@ func (c Config) validate() error {
 		return &usageError{fmt.Sprintf("--tag: there are %d, at most %d are allowed", len(c.Tags), topology.TagsMax)}
 	case c.Ephemeral && len(c.Join) == 0:
 		return &usageError{"--ephemeral needs --join: such a node never votes, so it cannot make a cluster"}
+	case c.Expect < 0 || c.Expect > expectMax:
+		return &usageError{fmt.Sprintf("--expect %d: choose 1 to %d", c.Expect, expectMax)}
+	case c.Expect > 1 && len(c.Join) == 0:
+		return &usageError{fmt.Sprintf("--expect %d needs --join, which says where the other nodes are", c.Expect)}
 	case c.Secret == nil && len(c.Join) > 0:
 		return errors.New("config: Join needs the Secret of the cluster")
 	case c.Secret != nil && len(c.Secret) != secretBytes:

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -57,6 +58,13 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 	if len(n.cfg.Join) == 0 {
 		return nil
 	}
+	if n.cfg.expects() {
+		var forming sync.WaitGroup
+		defer forming.Wait()
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		forming.Go(func() { n.form(ctx) }) // ended by cancel
+	}
 	var said []string // since saidAt
 	var saidAt time.Time
 	began := time.Now()
@@ -76,11 +84,11 @@ func (n *Node) sayWaiting(ctx context.Context) error {
 		case n.cfg.JoinWait > 0 && time.Since(began) < n.cfg.JoinWait && !n.refused(why):
 			continue
 		case n.cfg.JoinWait > 0:
-			return &JoinError{why}
+			return &JoinError{cmp.Or(why, fmt.Sprintf("%d nodes have not formed a cluster", n.cfg.Expect))}
 		case time.Since(saidAt) > saidEvery:
 			said, saidAt = nil, time.Now()
 		}
-		if !slices.Contains(said, why) {
+		if why != "" && !slices.Contains(said, why) {
 			n.log.Warn("waiting for a cluster", "why", why)
 			said = append(said, why)
 		}
@@ -163,6 +171,8 @@ func (n *Node) askSeed(ctx context.Context, seed string) string {
 	}
 	knocked := <-heard
 	switch {
+	case err == nil && n.cfg.expects():
+		return "" // form says what is missing
 	case err == nil && peer.ID == n.self.ID && len(n.cfg.Join) > 1:
 		return "" // N nodes are started with one command line
 	case err == nil && peer.ID == n.self.ID:

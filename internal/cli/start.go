@@ -6,11 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log"
 	"log/slog"
 	"os"
-	"os/signal"
-	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync"
@@ -57,6 +54,7 @@ type startConfig struct {
 	AllowExec  bool
 	AwaitApply bool // The node stays up if its file cannot continue the pipeline.
 	Join       []string
+	Expect     int
 	Listen     string
 	Advertise  string
 	HTTP       api.TCP
@@ -96,11 +94,15 @@ Without --join the node creates a new cluster. If it has no secret either, it ge
 for adding nodes. With --join it waits until one of the given nodes belongs to a cluster. The secret comes from
 WEIR_SECRET or --secret-file.
 
+With --join and --expect N, the nodes form a cluster by themselves as soon as N of them see each other and none knows
+a cluster. N must be more than half of the nodes that start together. Later the flag has no effect.
+
 On SIGTERM or Ctrl-C the node finishes the records in flight and leaves. A second signal stops it at once. Under
 systemd with Type=notify, the node reports that it is ready as soon as its API answers, even without a quorum.`,
 		Example: `  weir start --role numbers --role out --file sums.yaml
   WEIR_SECRET=... weir start --join 10.0.0.1:7411 --role double -- awk '{ print 2 * $1 }'
-  WEIR_SECRET=... weir start --join 10.0.0.1:7411`,
+  WEIR_SECRET=... weir start --join 10.0.0.1:7411
+  WEIR_SECRET=... weir start --join a:7411,b:7411,c:7411 --expect 3 --data-dir /var/lib/weir`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
 				return fmt.Errorf("start does not know what %q is: the program of a role comes after --", args[0])
@@ -111,6 +113,9 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 	cfg.addFlags(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Program, cfg.manager = args, platform.TakeManager()
+		if cmd.Flags().Changed("expect") && cfg.Expect == 0 {
+			return exit.Errorf(exit.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
+		}
 		if err := cfg.check(); err != nil {
 			return exit.With(exit.Usage, err)
 		}
@@ -144,6 +149,8 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 	flags.BoolVar(&cfg.AwaitApply, "await-apply", false, "stay up if a tap or a sink of --file cannot continue the pipeline, and run "+
 		"that role after weir apply")
 	flags.StringSliceVar(&cfg.Join, "join", nil, "join the cluster of the node at `HOST:PORT`; may be repeated, or a list with commas")
+	flags.IntVar(&cfg.Expect, "expect", 0, "form a cluster when this `NUMBER` of nodes with the flag see each other and none knows one; "+
+		"it must be more than half of those that start together")
 	flags.StringVar(&cfg.Listen, "listen", ":7411", "`HOST:PORT` of the one UDP port")
 	flags.StringVar(&cfg.Advertise, "advertise", "", "`HOST[:PORT]` at which the others reach this node (default the address "+
 		"from which it reaches the first --join)")
@@ -197,54 +204,6 @@ func (cfg *startConfig) check() error {
 		}
 	}
 	return nil
-}
-
-// drainOnSignal returns a context that the first SIGINT or SIGTERM ends, with errInterrupted as its cause. The second one calls abandon
-// and ends the process and its programs at once. So do SIGHUP, SIGQUIT (which prints all goroutines) and, in a node of up, parentGone.
-// SIGHUP and SIGQUIT stay ignored if they were, as below nohup. A node of up ignores SIGINT: up sends it SIGTERM when it is time.
-func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Context, func()) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	got := make(chan os.Signal, 2) // length 2: signal.Notify does not wait, nor may the second get lost
-	signal.Notify(got, syscall.SIGINT, syscall.SIGTERM)
-	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGQUIT} {
-		if !signal.Ignored(s) {
-			signal.Notify(got, s)
-		}
-	}
-	if ofUp {
-		signal.Notify(got, supervisor.ParentGone)
-	}
-	quit, done := make(chan struct{}), make(chan struct{})
-	go func() { // ends with the returned function
-		defer close(done)
-		for draining := false; ; {
-			select {
-			case s := <-got:
-				switch s {
-				case syscall.SIGINT:
-					if ofUp {
-						continue
-					}
-				case syscall.SIGQUIT:
-					_ = pprof.Lookup("goroutine").WriteTo(log.Writer(), 2) // 2: as a panic shows them
-				}
-				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
-					abandon()
-					exitAtOnce(exit.Interrupted)
-				}
-				draining = true
-				cancel(exit.ErrInterrupted)
-			case <-quit:
-				return
-			}
-		}
-	}()
-	return ctx, func() {
-		signal.Stop(got)
-		close(quit)
-		<-done
-		cancel(nil)
-	}
 }
 
 // start runs a node until ctx is done and it has drained. Whoever started it learns its address,
@@ -335,6 +294,7 @@ func newNode(
 		Memory:    int64(cfg.Memory),
 		ShipCache: int64(cfg.ShipCache),
 		Join:      cfg.Join,
+		Expect:    cfg.Expect,
 		Listen:    cfg.Listen,
 		Advertise: cfg.Advertise,
 		HTTP:      cfg.HTTP,
