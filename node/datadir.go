@@ -60,7 +60,7 @@ type identity struct {
 	ID      topology.NodeID `json:"id"`
 	Seed    []byte          `json:"seed"`    // of the node's key, ed25519
 	Cluster string          `json:"cluster"` // the name of the node's cluster at its first start
-	Boot    uint64          `json:"boot"`    // counts the node's starts
+	Boot    uint64          `json:"boot"`    // counts the node's starts, from Config.firstBoot
 }
 
 // DirError says why a data dir cannot be used.
@@ -114,7 +114,7 @@ func (d *dataDir) become(cfg Config, cluster string) error {
 		return fmt.Errorf("make the node's key: %w", err)
 	}
 	id := cmp.Or(cfg.ID, NewID(append(namesOf(cfg.Roles), "node")[0]))
-	d.identity = identity{Version: dirVersion, ID: id, Seed: key.Seed(), Cluster: cluster, Boot: 1}
+	d.identity = identity{Version: dirVersion, ID: id, Seed: key.Seed(), Cluster: cluster, Boot: cfg.firstBoot()}
 	return nil
 }
 
@@ -183,7 +183,11 @@ func (d *dataDir) begin(cfg Config, cluster string) error {
 	if err := d.openLetters(); err != nil {
 		return err
 	}
-	d.Boot++
+	if d.Boot == 0 {
+		d.Boot = cfg.firstBoot()
+	} else {
+		d.Boot++
+	}
 	return d.write()
 }
 
@@ -259,7 +263,7 @@ func (d *dataDir) disk(what string, err error) error {
 
 // remedy says what to do about a directory that cannot be read. Its dead letters are still good.
 func (d *dataDir) remedy() string {
-	return "remove all in " + d.path + " but dead.db, the dead letters, and the node starts anew under another name"
+	return "remove all in " + d.path + " but dead.db, the dead letters, and the node starts anew"
 }
 
 // read reads node.json; known is false if there is none.

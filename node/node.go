@@ -86,6 +86,7 @@ type Node struct {
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
 
+	newcomer   bool                            // it has started without a log; set before the rooms start
 	listens    atomic.Bool                     // this node has made its Unix socket
 	leaving    chan struct{}                   // closed when Run is to leave
 	allDrained atomic.Pointer[<-chan struct{}] // the channel of Config.Drained, once that is called
@@ -298,7 +299,7 @@ func (n *Node) Run(ctx context.Context) (err error) {
 	net, carrier := errgroup.WithContext(carrier)
 	net.Go(func() error { return ended("mux", n.mux.Run(carrier)) })
 	net.Go(func() error { return n.slack.run(carrier, n.rests, n.gossip.UntilTick) })
-	if err := cmp.Or(n.checkSecret(carrier), n.findDuplicate(carrier)); err != nil { // before this node votes or speaks in the other's place
+	if err := cmp.Or(n.checkSecret(carrier), n.checkName(ctx), n.findDuplicate(carrier)); err != nil { // before it speaks in another's place
 		for _, l := range listeners {
 			l.Close()
 		}

@@ -63,3 +63,27 @@ func (m *Mux) turnedAway(addr string, err error) {
 		m.refused(addr, err)
 	}
 }
+
+// supersededAfter is how long peers refuse this start for a later one before that one surely lives: their connections to a dead node
+// end after idleMax.
+const supersededAfter = idleMax + keepAlive
+
+// Superseded has a value once peers have been connected to a later start of this node for so long that it must be running.
+func (m *Mux) Superseded() <-chan struct{} { return m.superseded }
+
+// streak measures for how long something has kept happening, with pauses of less than idleMax.
+type streak struct {
+	mu          sync.Mutex
+	first, last time.Time
+}
+
+// extend notes that it happens now, and returns the length of the streak.
+func (s *streak) extend(now time.Time) time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if now.Sub(s.last) > idleMax {
+		s.first = now
+	}
+	s.last = now
+	return now.Sub(s.first)
+}

@@ -132,6 +132,8 @@ func (m *Mux) introduce(ctx context.Context, h handshaken, to target) (c *conn, 
 	if err = h.err; err == nil {
 		if c, err = m.greet(ctx, h.q, to); err == nil {
 			err = m.register(ctx, c)
+		} else if errors.Is(err, ErrOldBoot) && m.oldBoot.extend(time.Now()) > supersededAfter {
+			wait.Raise(m.superseded)
 		}
 	}
 	if err == nil {

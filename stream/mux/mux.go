@@ -105,6 +105,7 @@ type Mux struct {
 	cfg        Config
 	certSerial *big.Int      // of this start's certificates
 	lockedOut  chan struct{} // a flag
+	superseded chan struct{} // a flag
 	tr         *quic.Transport
 
 	// constant once Run is called
@@ -122,6 +123,7 @@ type Mux struct {
 	narrow     atomic.Bool // full packets were lost on loopback, too
 	crowd      crowd       // of strangers
 	complaints complaints
+	oldBoot    streak // of peers that refuse this start with ErrOldBoot
 	dropped    atomic.Uint64
 	foreign    atomic.Uint64
 }
@@ -157,6 +159,7 @@ func New(cfg Config) (*Mux, error) {
 		cfg:        cfg,
 		certSerial: new(big.Int).SetBytes(serial[:]),
 		lockedOut:  make(chan struct{}, 1),
+		superseded: make(chan struct{}, 1),
 		handlers:   make(map[Kind]handler),
 		packets:    func([]byte, net.Addr) {},
 		table:      newTable(cfg.ID),
@@ -213,6 +216,12 @@ func (m *Mux) Run(ctx context.Context) error {
 	})
 	m.group.Go(func() { m.readPackets(ctx) })
 	m.group.Go(func() { m.handlePackets(ctx) })
+	m.runPosted(ctx)
+	return errors.Join(failed, ln.Close(), m.tr.Close(), m.cfg.Conn.Close())
+}
+
+// runPosted starts what is posted until ctx is done, and waits for the whole group.
+func (m *Mux) runPosted(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
 		case f := <-m.work:
@@ -223,7 +232,6 @@ func (m *Mux) Run(ctx context.Context) error {
 	close(m.done)
 	m.table.close()
 	m.group.Wait()
-	return errors.Join(failed, ln.Close(), m.tr.Close(), m.cfg.Conn.Close())
 }
 
 // post has Run start f; f's ctx ends with Run.
