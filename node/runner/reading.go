@@ -123,7 +123,10 @@ func (t *tapRunner) read(run *sourceRun) error {
 	run.source = s
 	rr.mu.Unlock()
 	reading := run.part.aside.Context(rr.reading, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
-	err = errors.Join(s.Run(run.ctx, reading), cfg.Reader.Close())
+	err = errors.Join(s.Run(run.ctx, t.whileStored(reading, run)), cfg.Reader.Close())
+	if err == nil && rr.owesGeneration(run.part.name) {
+		return t.renumber(run)
+	}
 	if reader.Files != nil {
 		run.open = reader.Files.Counted(run.acked.Position)
 	}

@@ -58,6 +58,7 @@ type roleRun struct {
 
 	created uint64   // of the pipeline
 	round   uint64   // likewise
+	began   uint64   // of the State when it started
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
@@ -90,6 +91,7 @@ func blockMax(h stream.Handler) int {
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
 	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
 	rr.round = p.Round()
+	rr.began = s.Began
 	rr.openState(p, r)
 	cfg = rr.cfg
 	can := connector.AbilitiesOf(cfg.Tap)
@@ -266,9 +268,14 @@ func (rr *roleRun) serve() error {
 			<-rr.ctx.Done()
 			return err
 		}
-		g.Go(func() { rr.failed(rr.ctx, rr.input.Run(rr.ctx)) }) // ended by rr.ctx
 	}
 	close(rr.begun)
+	if rr.input != nil {
+		if err := rr.awaitRenumbering(); err != nil {
+			return err
+		}
+		g.Go(func() { rr.failed(rr.ctx, rr.input.Run(rr.ctx)) }) // ended by rr.ctx
+	}
 	if h, ok := rr.cfg.Handler.(stream.HandlerRunner); ok {
 		g.Go(func() { _ = h.Run(rr.ctx) }) // ended by rr.ctx, whose cause is its error
 	}

@@ -31,10 +31,13 @@ func (t *tapRunner) attend(run *sourceRun) error {
 		return context.Cause(run.ctx)
 	}
 	noted, err := t.resume(run)
-	if err != nil {
+	if err != nil || t.rr.owesGeneration(run.part.name) {
 		return err
 	}
 	tap := t.rr.state.Tap(run.part.name)
+	if tap, ok := tap.(emptySkipper); ok && t.rr.followsRun() {
+		tap.SkipEmpty()
+	}
 	kept := run.part.lowWater.Next
 	t.group.Go(func() { // ended by run.ctx
 		for began, ended := time.Now(), false; ; {
@@ -58,6 +61,15 @@ func (t *tapRunner) attend(run *sourceRun) error {
 		}
 	})
 	return nil
+}
+
+// emptySkipper is the tap of a role that would give a result even of no input.
+type emptySkipper interface{ SkipEmpty() }
+
+// followsRun reports whether an earlier run of the schedule has finished. The role may have lost its state since, by a restore.
+func (rr *roleRun) followsRun() bool {
+	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Delivered })
 }
 
 // awaitUpstream waits while the log has unfinished partitions upstream, so that hundreds of whole roles leave CPU for the records.
@@ -118,13 +130,21 @@ const noteFixed = 3 * 8
 
 // note keeps a low water beside the files of a whole role.
 func (t *tapRunner) note(run *sourceRun, m wire.LowWater) error {
-	b, _ := binary.Append(nil, binary.BigEndian, []uint64{t.rr.Consensus.State().Began, m.Gen, m.Next}) // their size is fixed
+	began := t.rr.Consensus.State().Began
+	if t.rr.movable() { // It is about to restart if that is another.
+		began = t.rr.began
+	}
+	return t.noteAsOf(began, run, m)
+}
+
+func (t *tapRunner) noteAsOf(began uint64, run *sourceRun, m wire.LowWater) error {
+	b, _ := binary.Append(nil, binary.BigEndian, []uint64{began, m.Gen, m.Next}) // their size is fixed
 	return t.rr.state.Tap(run.part.name).Note(append(b, m.Position...))
 }
 
 // noted returns the low water that note has kept, and State.Began of that time; zero: there is none.
-func (t *tapRunner) noted(run *sourceRun) (m wire.LowWater, began uint64) {
-	b := t.rr.state.Tap(run.part.name).Noted()
+func (rr *roleRun) noted(partition string) (m wire.LowWater, began uint64) {
+	b := rr.state.Tap(partition).Noted()
 	if len(b) < noteFixed {
 		return m, 0
 	}
@@ -134,12 +154,12 @@ func (t *tapRunner) noted(run *sourceRun) (m wire.LowWater, began uint64) {
 
 // resume has a whole role go on from its note, where that is ahead of the log. It reports whether the files have the newest low water.
 func (t *tapRunner) resume(run *sourceRun) (noted bool, err error) {
-	m, began := t.noted(run)
+	m, began := t.rr.noted(run.part.name)
 	if m.Next > 0 && m.Gen != run.claim.Gen && began < t.rr.Consensus.State().Began {
 		return false, t.restore(run, consensus.Claim{Gen: m.Gen})
 	}
 	run.part.lowWater = newest(run.claim, run.part.lowWater, m)
-	return !run.alone && t.note(run, run.part.lowWater) == nil, nil
+	return !run.alone && !t.rr.owesGeneration(run.part.name) && t.note(run, run.part.lowWater) == nil, nil
 }
 
 // undo takes back in the log that a whole role is done, if it has got more. That empties the claim, so the files must have its position.

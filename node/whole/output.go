@@ -39,6 +39,13 @@ func (out *output) Ending() func() {
 	}
 }
 
+// SkipEmpty says that the role has given results before it had this state, so an empty input gets none.
+func (out *output) SkipEmpty() {
+	out.role.mu.Lock()
+	defer out.role.mu.Unlock()
+	out.role.later = true
+}
+
 // Late receives when records have come after the end.
 func (out *output) Late() <-chan struct{} { return out.role.late }
 
@@ -266,7 +273,7 @@ func (r *role) awaitCut(ctx context.Context, n int) error {
 		} else if n > r.number {
 			err = damaged(r.journal(n), fs.ErrNotExist)
 		}
-		if over := r.over && n == r.number; over && r.last.IsZero() && (n > 0 || r.cfg.Every > 0) {
+		if over := r.over && n == r.number; over && r.last.IsZero() && (n > 0 || r.later || r.cfg.Every > 0) {
 			err = io.EOF
 		} else if over && err == nil { // a program that runs once also runs over nothing
 			err = r.nextLocked()

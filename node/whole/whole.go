@@ -94,6 +94,7 @@ type role struct {
 	number int       // all inputs before it are cut
 	last   time.Time // when the last records came to it; zero: it has none
 	over   bool      // all input is there
+	later  bool      // an earlier state of the role has given results
 	kept   int       // the results before it are removed
 	early  *process  // reads the input as it is written; nil: none does
 
