@@ -28,7 +28,7 @@ Run it on a surviving voter, preferably one with a data directory, or on any nod
 which nodes answer and how old their state is, and asks you to confirm with the cluster's id. The node then starts a
 new log from the newest state, which keeps pipelines, read positions and dead letters. All other nodes follow,
 including those that return later. Changes that only the lost nodes knew, such as a pipeline applied at the last
-moment, are lost.`,
+moment, are lost. A pipeline fails if a node that returns shows that a role's state is outdated.`,
 		Example: "  weir cluster recover\n  weir cluster recover --yes 8248fd41c0a80001",
 		Args:    cobra.NoArgs,
 	}
@@ -43,6 +43,7 @@ moment, are lost.`,
 		if err := call(cmd.Context(), at, "GET /v1/cluster/recovery", nil, &left); err != nil {
 			return err
 		}
+		printWarnings(cmd, left.Notes...)
 		b := new(strings.Builder)
 		writeLeft(b, left)
 		if id == "" {

@@ -52,6 +52,7 @@ func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, erro
 		return out, err
 	}
 	out.Nodes = leftOver(s, v)
+	out.Notes = loneCopies(s, v)
 	if ask.Cluster == "" {
 		return out, nil
 	}
@@ -113,6 +114,24 @@ func leftOver(s *consensus.State, v report.Survey) (nodes []api.Left) {
 		nodes = append(nodes, node)
 	}
 	return nodes
+}
+
+// loneCopies names the roles that would go on from one of two copies. Only the lost voters may know that it is outdated.
+func loneCopies(s *consensus.State, v report.Survey) (notes []string) {
+	for _, p := range s.Pipelines {
+		for _, sh := range p.Shards {
+			here, gone := sh.Owner.Node, sh.Backup.Node
+			if v.Answered[gone] {
+				here, gone = gone, here
+			}
+			if gone != "" && v.Answered[here] && !v.Answered[gone] {
+				notes = append(notes, fmt.Sprintf("pipeline %s: role %s has only the copy of its state on node %s, which lacks what node %s "+
+					"may have taken alone: start that node first if you can", p.Name, sh.Role, here, gone))
+			}
+		}
+	}
+	slices.Sort(notes)
+	return slices.Compact(notes)
 }
 
 // statesOf gets the States for a recovery: those of the voters that answer, and the newest of any node.

@@ -19,6 +19,8 @@ type Recovery struct {
 	Node    string `json:"node"` // where the log begins anew
 	Done    bool   `json:"done"`
 	Nodes   []Left `json:"nodes"`
+
+	Notes []string `json:"notes,omitempty"` // what may be missing afterwards
 }
 
 // Left is a node of such a cluster.

@@ -3,6 +3,7 @@ package runner
 import (
 	"path/filepath"
 	"slices"
+	"strconv"
 
 	"weir/topology"
 )
@@ -10,9 +11,14 @@ import (
 // receiptsDir returns the directory in which the tap's sources note the records that are acked; "": they note none. That is of use only
 // where a later run reads the same records again. The log itself knows which jobs have ended.
 func (rr *roleRun) receiptsDir() string {
-	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
+	s := rr.Consensus.State()
+	p, _ := s.Pipeline(rr.key.Pipeline)
 	if role, _ := p.Role(rr.key.Role); rr.DataDir == "" || rr.can.ReadsOnce || role.Jobs != nil || resendsInOrder(p.Whole(), rr.key.Role) {
 		return ""
+	}
+	hasState := func(r topology.Role) bool { return r.Kind == topology.KindWhole }
+	if s.Began > 0 && slices.ContainsFunc(p.Roles, hasState) { // Earlier receipts may be for a state that a recovery has lost.
+		return filepath.Join(rr.DataDir, "receipts", strconv.FormatUint(s.Began, 10))
 	}
 	return filepath.Join(rr.DataDir, "receipts")
 }

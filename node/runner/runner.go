@@ -108,7 +108,7 @@ type Runner struct {
 	offers  map[Key]uint64   // the roles that it can run over shards, with the version of the pipeline that showed it
 
 	// only Run uses these
-	began      uint64 // of the last State
+	last       *consensus.State
 	layout     topology.Layout
 	links      *links.Set
 	parcels    map[Key]*parcel
@@ -136,7 +136,7 @@ func New(cfg Config) *Runner {
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
 		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
-		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1),
+		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), last: cfg.Consensus.State(),
 	}
 }
 
@@ -154,7 +154,13 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	}
 	for {
 		changed := rn.Consensus.Changed()
-		s := rn.Consensus.State()
+		s, old := rn.Consensus.State(), rn.last
+		rn.last = s
+		if s.Began != old.Began {
+			rn.witness(ctx, old)
+			rn.checkpoints.resend()
+			continue
+		}
 		rn.follow(ctx, s)
 		var later <-chan time.Time
 		if rn.review(ctx, s) {
@@ -190,10 +196,6 @@ func (rn *Runner) follow(ctx context.Context, s *consensus.State) {
 	rn.claims.Store(claimsOf(s))
 	rn.ejects.Store(rn.canEject(s))
 	clear(rn.unable)
-	if s.Began != rn.began {
-		rn.began = s.Began
-		rn.checkpoints.resend()
-	}
 	var live []topology.Pipeline
 	for _, p := range s.Pipelines {
 		whole := p.Whole()
