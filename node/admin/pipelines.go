@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"strings"
+	"time"
 
 	"weir/consensus"
 	"weir/internal/jobs"
@@ -11,6 +12,9 @@ import (
 	"weir/node/report"
 	"weir/topology"
 )
+
+// pauseShownWait is how long a busy node may take to show its own pause. Quiesce refuses a pipeline that it does not see paused.
+const pauseShownWait = 4 * time.Second
 
 // Pause pauses or resumes a "pipeline" or a "pipeline/role". The taps of a paused pipeline read nothing; a paused role takes no
 // records. The pause is in the log, so it outlives any node.
@@ -25,7 +29,9 @@ func (a *Admin) Pause(ctx context.Context, target string, on bool) error {
 		return api.Conflict.Errorf("pipeline %s is paused as a whole, and its taps with it: weir resume %s", name, name)
 	}
 	// It waits for the entry even if that changes nothing. The log would otherwise refuse this node's next pause or resume as outdated.
-	return a.proposer.Propose(ctx, consensus.Pause(name, role, on, s.Index), func(now *consensus.State) bool {
+	patient := a.proposer
+	patient.Wait = pauseShownWait + a.cfg.Slack()
+	return patient.Propose(ctx, consensus.Pause(name, role, on, s.Index), func(now *consensus.State) bool {
 		p, _ := now.Pipeline(name)
 		return p.PausedAt > s.Index
 	})
