@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/base/idle"
 	"weir/internal/supervise"
 	"weir/node/api"
-	"weir/node/report"
 	"weir/topology"
 )
 
@@ -94,7 +94,7 @@ func refusedByAll(p topology.Pipeline, st api.Status) string {
 		if !travels(r) {
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
-		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return n.NotRunning[key] == "" || n.NotRunning[key] == report.Arriving }) {
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idle.Final(n.NotRunning[key]) }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
 		}
 	}

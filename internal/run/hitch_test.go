@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/idle"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -28,12 +29,26 @@ func TestRunEndsWithoutItsLastCopy(t *testing.T) {
 			Shards: []api.Shard{{Role: "reduce", Partition: "shard-0", Owner: c.owner, Backup: c.backup}},
 		}}}
 		for _, state := range []string{"alive", "dead", "left"} {
-			idle := map[string]string{"p/reduce": "it stands by"}
-			st.Nodes = append(st.Nodes, api.Node{ID: state, State: state, Tags: []string{topology.TagExec}, NotRunning: idle})
+			standby := map[string]string{"p/reduce": "it stands by"}
+			st.Nodes = append(st.Nodes, api.Node{ID: state, State: state, Tags: []string{topology.TagExec}, NotRunning: standby})
 		}
 		h, now := new(hitch), time.Now()
 		if first, later := h.check(p, st, now), h.check(p, st, now.Add(hitchWait)); first != nil || (later != nil) != c.ends {
 			t.Errorf("%+v: at once %v, later %v", c, first, later)
+		}
+	}
+}
+
+func TestRunEndsOnlyOnAFinalReason(t *testing.T) {
+	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "reduce", Kind: topology.KindWhole, Nodes: 1, Spec: "x"}}}
+	for why, want := range map[string]bool{idle.Arriving: false, idle.Unplaced: false, idle.Older: true, "there is no python3": true} {
+		n := api.Node{ID: "a", State: "alive", Tags: []string{topology.TagExec}, NotRunning: map[string]string{"p/reduce": why}}
+		st := api.Status{Quorum: true, Nodes: []api.Node{n}}
+		h, now := new(hitch), time.Now()
+		_ = h.check(p, st, now)
+		err := h.check(p, st, now.Add(time.Hour))
+		if (err != nil) != want {
+			t.Errorf("%s: the run ends with %v, want an end: %t", why, err, want)
 		}
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weir/consensus"
+	"weir/internal/base/idle"
 	"weir/internal/state/host"
 	"weir/topology"
 )
@@ -77,8 +78,8 @@ const (
 
 // Why a role with shards does not run.
 var (
-	errUnplaced = errors.New("it waits for the leader to place its state")
-	errOlder    = errors.New("it keeps state, which needs all nodes to run release 0.4.0 or later: upgrade the others")
+	errUnplaced = errors.New(idle.Unplaced)
+	errOlder    = errors.New(idle.Older)
 	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with --from-start")
 )
 

@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/idle"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"
@@ -21,7 +22,9 @@ func TestRefusal(t *testing.T) {
 	}
 	refuses, runs := by("b-1", true), api.Status{Quorum: true}
 	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
-	waits := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": "it " + unplaced}}}}
+	waits := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": idle.Unplaced}}}}
+	const noShard = "this node owns no shard of role b, and stands by"
+	unowned := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": noShard}}}}
 	for _, tt := range []struct {
 		name string
 		seen []api.Status // half of refusalWait apart
@@ -29,6 +32,7 @@ func TestRefusal(t *testing.T) {
 	}{
 		{"it lasts", []api.Status{refuses, refuses, refuses}, "role b cannot run: it needs gpu"},
 		{"a slow placement", []api.Status{waits, waits, waits}, ""},
+		{"shards without an owner", []api.Status{unowned, unowned, unowned}, ""},
 		{"it is young", []api.Status{refuses, refuses}, ""},
 		{"it passes", []api.Status{refuses, runs, refuses}, ""},
 		{"another role", []api.Status{refuses, refuses, other}, ""},

@@ -12,11 +12,11 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"weir/internal/base/caller"
 	"weir/internal/base/exit"
+	"weir/internal/base/idle"
 	"weir/internal/connector/kinds"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
@@ -253,9 +253,6 @@ func (s *Session) undelivered() error {
 // refusalWait is how long a refusal must last. A node that has restarted judges its roles by its saved State until it has heard of a leader.
 const refusalWait = 2 * time.Second
 
-// unplaced ends the reason of a role that only waits. On a busy machine, that may last longer than refusalWait.
-const unplaced = "waits for the leader to place its state"
-
 // refusal finds a role that all its nodes refuse to run. No other node will come for such a role.
 type refusal struct {
 	role  string // "" = none
@@ -283,7 +280,8 @@ func refusedRole(p *plan.Plan, own []plan.Node, nodes []api.Node) (role, why str
 		var whys []string
 		for _, n := range nodes {
 			serves := p.Way().Place == plan.OneNode && n.ID == datadir.RunNode || slices.Contains(own, plan.Node{ID: n.ID, Role: name})
-			if why, ok := n.NotRunning[p.File().Pipeline.Name+"/"+name]; ok && serves && !strings.HasSuffix(why, unplaced) {
+			why := n.NotRunning[p.File().Pipeline.Name+"/"+name]
+			if serves && idle.Final(why) {
 				whys = append(whys, why)
 			}
 		}

@@ -1,0 +1,35 @@
+package runner
+
+import (
+	"testing"
+
+	"weir/consensus"
+	"weir/internal/base/idle"
+	"weir/topology"
+)
+
+// Package idle knows the reasons by their words, so it must agree with those who write them.
+func TestIdleKnowsTheReasons(t *testing.T) {
+	whole := topology.Role{Name: "r", Kind: topology.KindWhole, Nodes: 1}
+	ordered := topology.Role{Name: "r", Gather: topology.GatherOrder}
+	sharded := consensus.Pipeline{Shards: []consensus.Shard{{Role: "r"}}}
+	kept := consensus.Pipeline{Keepers: map[string]topology.NodeID{"r": "other"}}
+	claimed := consensus.Pipeline{Claims: []consensus.Claim{{Role: "r", Holder: "other"}}}
+	for _, c := range []struct {
+		why            error
+		final, refusal bool
+	}{
+		{errArriving, false, false},
+		{errUnplaced, false, false},
+		{sharded.MayServe(whole, "self"), false, false},
+		{kept.MayServe(ordered, "self"), false, false},
+		{claimed.MayServe(whole, "self"), true, false},
+		{errOlder, true, false},
+		{errStorage, true, true},
+	} {
+		why := c.why.Error()
+		if idle.Final(why) != c.final || idle.Refusal(why) != c.refusal {
+			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, idle.Final(why), idle.Refusal(why), c.final, c.refusal)
+		}
+	}
+}
