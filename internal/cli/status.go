@@ -37,7 +37,6 @@ const statusHelp = `
   RECORDS             records handed to the edge
   REDELIVERED         how many of these records were sent again, to another node
   IN FLIGHT           records that were sent and are not acked yet
-  CREDIT              records that wait at the receivers, and how many these allow (backpressure)
   P99                 the time from sending a record until it is processed, at the 99th percentile
   RATIO               bytes sent to other nodes before compression, divided by those after it
   STATE               alive, draining, suspect (does not answer), dead, left
@@ -73,7 +72,7 @@ func newStatusNodes() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "nodes",
 		Short:   "Show only the nodes",
-		Long:    `nodes shows only the table of nodes of weir status.`,
+		Long:    `nodes shows the table of nodes of weir status. It adds a HASH of each node's copy of the cluster's state.`,
 		Example: "  weir status nodes --watch",
 		Args:    cobra.NoArgs,
 	}
@@ -113,7 +112,7 @@ func (cfg *statusConfig) text(ctx context.Context) (string, error) {
 		}
 		err = writeJSON(b, what, !cfg.Watch)
 	case cfg.Nodes:
-		writeNodes(b, st)
+		writeNodes(b, st, true)
 		return strings.TrimPrefix(b.String(), "\n"), nil
 	default:
 		err = writeStatus(b, st)
@@ -124,7 +123,7 @@ func (cfg *statusConfig) text(ctx context.Context) (string, error) {
 // writeStatus shows a status to a person.
 func writeStatus(w io.Writer, st api.Status) error {
 	b := new(strings.Builder)
-	fmt.Fprintf(b, "cluster %.8s, epoch %d, %s\n", st.Cluster, st.Epoch, leadership(st))
+	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, leadership(st))
 	writeHandover(b, st.Elections)
 	writeRisks(b, st.Risks)
 	writePipelines(b, st.Pipelines)
@@ -135,7 +134,7 @@ func writeStatus(w io.Writer, st api.Status) error {
 	writeCalls(b, st.Pipelines)
 	writeShards(b, st.Pipelines)
 	writeEdges(b, st.Edges)
-	writeNodes(b, st)
+	writeNodes(b, st, false)
 	_, err := io.WriteString(w, b.String())
 	return err
 }
@@ -151,7 +150,7 @@ func leadership(st api.Status) string {
 	case st.Leader == "":
 		return "no leader yet"
 	}
-	return fmt.Sprintf("%s leads in term %d, %d of %d voters alive", st.Leader, st.Term, there, len(st.Voters))
+	return fmt.Sprintf("%s leads, %d of %d voters alive", st.Leader, there, len(st.Voters))
 }
 
 // flowing says in which pipelines data flows without a leader.
@@ -169,7 +168,7 @@ func flowing(st api.Status) string {
 	case len(runs) > 0 && len(waits) > 0:
 		return fmt.Sprintf("data flows on in %s, not in %s, ", strings.Join(runs, ", "), strings.Join(waits, ", "))
 	case len(runs) > 0:
-		return fmt.Sprintf("data flows on epoch %d, ", st.Epoch)
+		return "data flows on, "
 	case len(waits) > 0:
 		return "data waits, "
 	}
@@ -280,7 +279,7 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 }
 
 func writeEdges(b *strings.Builder, es []api.Edge) {
-	columns := []string{"EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">CREDIT", ">P99"}
+	columns := []string{"EDGE", ">LINKS", ">RECORDS", ">REDELIVERED", ">IN FLIGHT", ">P99"}
 	if slices.ContainsFunc(es, func(e api.Edge) bool { return e.CompressionRatio > 0 }) {
 		columns = append(columns, ">RATIO")
 	}
@@ -292,7 +291,7 @@ func writeEdges(b *strings.Builder, es []api.Edge) {
 		}
 		row := []string{
 			fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal), count(e.RedeliveredTotal),
-			strconv.FormatInt(e.InflightRecords, 10), fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), micros(e.P99US), ratio,
+			strconv.FormatInt(e.InflightRecords, 10), micros(e.P99US), ratio,
 		}
 		t.Add(row[:len(columns)]...)
 	}
@@ -331,7 +330,7 @@ func writeKey(b *strings.Builder, e api.Edge) {
 }
 
 // writeNodes lists the nodes; where there is one pipeline their roles go without its name.
-func writeNodes(b *strings.Builder, st api.Status) {
+func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
 	ns, only := st.Nodes, ""
 	if len(st.Pipelines) == 1 {
 		only = st.Pipelines[0].Name + "/"
@@ -341,7 +340,7 @@ func writeNodes(b *strings.Builder, st api.Status) {
 	if tagged {
 		head = append(head, "TAGS")
 	}
-	hashed := slices.ContainsFunc(ns, func(n api.Node) bool { return n.StateHash != "" })
+	hashed := withHashes && slices.ContainsFunc(ns, func(n api.Node) bool { return n.StateHash != "" })
 	if hashed {
 		head = append(head, "HASH")
 	}

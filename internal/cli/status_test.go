@@ -22,7 +22,8 @@ func handStatus() api.Status {
 		Elections: []api.Election{{Term: 2, Leader: "n1", CommittedMS: 1}},
 		Nodes: []api.Node{
 			{ID: "db-1", Addr: "10.0.0.3:7411", PID: 12, Roles: []string{"database", "errlog"}, State: "draining", MemoryBytes: 64 << 20},
-			{ID: "n1", Addr: "10.0.0.1:7411", PID: 10, Roles: []string{}, Tags: []string{"gpu", "ssd"}, State: "alive", Voter: true, Leader: true, MemoryBytes: 64 << 20},
+			{ID: "n1", Addr: "10.0.0.1:7411", PID: 10, Roles: []string{}, Tags: []string{"gpu", "ssd"}, State: "alive", Voter: true, Leader: true, MemoryBytes: 64 << 20,
+				StateHash: "0123456789abcdef"},
 		},
 		Edges: []api.Edge{{Pipeline: "enrich", From: "parser", To: "database", Links: 1, RecordsTotal: 100, RedeliveredTotal: 9, InflightRecords: 14,
 			CreditLimit: 100, RetryRecords: 12, SuspectRecords: 2},
@@ -171,7 +172,7 @@ func TestWatch(t *testing.T) {
 func TestLeadershipWithoutAQuorum(t *testing.T) {
 	for want, states := range map[string][]string{
 		"graph frozen":                                 {"finished"},
-		"data flows on epoch 9, graph frozen":          {"running", "finished"},
+		"data flows on, graph frozen":                  {"running", "finished"},
 		"data waits, graph frozen":                     {"waiting", "paused"},
 		"data flows on in p0, not in p1, graph frozen": {"running", "waiting"},
 	} {

@@ -32,6 +32,7 @@ func newTop() *cobra.Command {
   BLOCKED  ▒  the share that it waits for downstream roles (backpressure)
   IDLE     ·  the share that it waits for input
   LAG         the input of a tap that is not acked yet
+  CREDIT      records that wait at the receivers, and how many these allow
   CPU         the usage of a node and its programs; 100 % is one core
 
 weir status --help explains the other columns.`,
