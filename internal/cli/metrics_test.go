@@ -43,6 +43,7 @@ func TestMetrics(t *testing.T) {
 		`weir_edge_inflight_records{from="accept",node="n1",pipeline="p",to="work"} 0`,
 		`weir_jobs{pipeline="p",state="done"} 2`,
 		`weir_jobs{pipeline="p",state="failed"} 1`,
+		`weir_pipeline_state{pipeline="p",state="running"} 1`,
 		`weir_gossip_members{state="alive"} 3`,
 		`weir_raft_has_quorum 1`,
 	} {
@@ -59,16 +60,17 @@ func TestMetrics(t *testing.T) {
 	}
 
 	selector, lines := regexp.MustCompile(`\b((?:weir|process|go)_[a-z_]+)(\{.*?\})?`), strings.Split(text, "\n")
+	// This cluster has no lag, schedule, state or fault. The tests of node/metrics check those names.
+	lacked := regexp.MustCompile(`^weir_(tap_|schedule_|state_|peer_|disk_|role_refused)`)
 	for _, path := range []string{"examples/monitoring/dashboard.json", "examples/monitoring/alerts.yaml", "docs/tasks/watch.md"} {
 		file, err := os.ReadFile(filepath.Join(root, path))
-		named, _, _ := strings.Cut(string(file), "\n## Lag\n") // A tap of jobs has no lag, so this cluster lacks those metrics.
-		used := selector.FindAllStringSubmatch(strings.ReplaceAll(named, `\"`, `"`), -1)
+		used := selector.FindAllStringSubmatch(strings.ReplaceAll(string(file), `\"`, `"`), -1)
 		if err != nil || len(used) < 5 {
 			t.Fatalf("%s names %d metrics: %v", path, len(used), err)
 		}
 		for _, m := range used {
 			name, labels := regexp.MustCompile(`^(# TYPE )?`+m[1]+`[{ ]`), regexp.MustCompile(`\w+=("\w+")?`).FindAllString(m[2], -1)
-			if !slices.ContainsFunc(lines, func(line string) bool {
+			if !lacked.MatchString(m[1]) && !slices.ContainsFunc(lines, func(line string) bool {
 				return name.MatchString(line) && !slices.ContainsFunc(labels, func(label string) bool { return !strings.Contains(line, label) })
 			}) {
 				t.Errorf("%s: there is no %s", path, m[0])

@@ -32,6 +32,7 @@ type Config struct {
 	Version   string // of the program
 	DataDir   string // "" = none
 	Simulated bool   // the figures of this machine say nothing about the node
+	Expects   bool   // the node forms a cluster by itself, once its peers are there
 	Consensus *consensus.Consensus
 	Gossip    *gossip.Gossip
 	Peers     *peers.Peers

@@ -4,12 +4,10 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"fmt"
 	"maps"
 	"os"
 	"runtime"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -147,7 +145,8 @@ func (m *monitor) why(ctx context.Context, pipeline string) (api.Why, error) {
 	out := why.Explain(s, samples.(map[topology.NodeID]why.Sample), pipeline)
 	for _, member := range m.cfg.Gossip.Members() {
 		_, admitted := s.Node(member.ID)
-		if member.State == gossip.StateDead && !admitted && !s.HasLeft(member.ID, member.Boot) {
+		ephemeral := slices.Contains(member.Tags, topology.TagEphemeral)
+		if member.State == gossip.StateDead && !admitted && !ephemeral && !s.HasLeft(member.ID, member.Boot) {
 			out.Dead = append(out.Dead, string(member.ID))
 		}
 	}
@@ -209,46 +208,26 @@ func (m *monitor) answerNode(context.Context, struct{}) (api.NodeDetail, error) 
 	return detail, nil
 }
 
+// surveyMax is the most nodes of a cluster in which each node asks all others for a scrape. In a larger one only the voters do, or the
+// reports would grow with the square of its size.
+const surveyMax = 20
+
 type scrape struct {
 	Nodes string `query:"nodes" enum:"self,all" default:"self" doc:"all: also the roles and edges of the other nodes"`
 }
 
 func (m *monitor) metrics(ctx context.Context, in *scrape) ([]byte, error) {
-	ids, log := []topology.NodeID{m.cfg.Self.ID}, m.cfg.Consensus
-	if in.Nodes == "all" {
-		ids = m.cfg.Peers.Roster()
+	self, log, all := m.cfg.Self.ID, m.cfg.Consensus, in.Nodes == "all"
+	out := metrics.Scrape{
+		Version: m.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(), Members: m.cfg.Gossip.Members(),
+		Reports: map[topology.NodeID]report.Node{self: m.answer(question{Lag: true})},
 	}
-	return metrics.Scrape{
-		Version: m.cfg.Version, State: log.State(), Leads: log.IsLeader(), Quorum: log.Quorum(),
-		Members: m.cfg.Gossip.Members(), Reports: m.ask(ctx, ids, question{Lag: true}),
-	}.Text()
-}
-
-type readiness struct {
-	Verbose bool `query:"verbose" doc:"name each check"`
-}
-
-// ready says whether the node does its work. It needs no leader: records flow without one.
-func (m *monitor) ready(_ context.Context, in *readiness) (text []byte, err error) {
-	s, own := m.cfg.Consensus.State(), m.report()
-	var failed []string
-	for _, check := range []struct {
-		name, failure string
-		holds         bool
-	}{
-		{"cluster", "it belongs to no cluster yet", s.LogID != 0},
-		{"admitted", "it is not in the roster", slices.Contains(m.cfg.Peers.Roster(), own.ID)},
-		{"roles", "it has not started its roles yet", own.Epoch > 0},
-		{"staying", "it drains", !own.Draining},
-	} {
-		if !check.holds {
-			failed = append(failed, check.failure)
-		} else if in.Verbose {
-			text = fmt.Appendf(text, "[+]%s ok\n", check.name)
+	if s := out.State; all || len(s.Roster) <= surveyMax || s.Votes(self) {
+		reports := m.ask(ctx, allNodes(s), question{Lag: all})
+		out.Pipelines = m.history.Keep(s, reports).Status(s, self, out.Members, out.Quorum).Pipelines
+		if all {
+			out.Reports = reports
 		}
 	}
-	if len(failed) > 0 {
-		return nil, api.Unavailable.Errorf("node %s is not ready: %s", own.ID, strings.Join(failed, ", "))
-	}
-	return append(text, "ok\n"...), nil
+	return out.Text()
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"time"
 
 	"weir/node/api"
 )
@@ -33,7 +34,8 @@ func (a *Admin) lookRoutes(t *api.Table) {
 	type only struct {
 		Pipeline string `query:"pipeline" doc:"only this pipeline"`
 	}
-	api.AddText(t, "GET /readyz", "Check that the node is ready", a.monitor.ready)
+	p := &probe{monitor: a.monitor, began: time.Now()}
+	api.AddText(t, "GET /readyz", "Check that the node is ready", p.ready)
 	api.AddText(t, "GET /metrics", "Show metrics for Prometheus", a.monitor.metrics)
 	api.Add(t, api.RightLook, "GET /v1/why", "Find the bottleneck of each pipeline",
 		func(ctx context.Context, in *only) (*api.Answer[api.Why], error) {

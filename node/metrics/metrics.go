@@ -6,7 +6,9 @@ package metrics
 import (
 	"bytes"
 	"runtime"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -29,6 +31,9 @@ type Scrape struct {
 	Quorum  bool
 	Members []gossip.Member
 	Reports map[topology.NodeID]report.Node
+
+	// Pipelines are as in the status of the cluster. They are nil if the node has not asked the others.
+	Pipelines []api.Pipeline
 }
 
 // Text returns the metrics of the scrape and of this process, in the text format 0.0.4.
@@ -62,8 +67,13 @@ var (
 	members       = describe("gossip_members", "Nodes that gossip knows.", "state")
 	failed        = describe("pipeline_failed", "1 if the pipeline has failed.", "pipeline")
 	stateCopies   = describe("state_copies", "Nodes in the cluster that have all the state of a shard.", "pipeline", "role", "shard")
+	copiesWanted  = describe("state_copies_wanted", "Nodes that should have the state of a shard.", "pipeline", "role", "shard")
+	inState       = describe("pipeline_state", "1 for the state that weir status shows, and 0 for the others.", "pipeline", "state")
 	jobs          = describe("jobs", "Jobs that the cluster keeps.", "pipeline", "state")
 )
+
+// pipelineStates are the values of api.Pipeline.State.
+var pipelineStates = []string{"running", "waiting", "paused", "scheduled", "ending", "finished", "failed"}
 
 // The metrics of a pipeline with a schedule.
 var (
@@ -75,7 +85,9 @@ var (
 var (
 	held        = describe("held_bytes", "Bytes of records that the node keeps until they are acked.", "node")
 	heldMax     = describe("held_limit_bytes", "The most that the node may hold.", "node")
+	diskSick    = describe("disk_sick", "1 while the disk of the node's state is full, hung or failed; else absent.", "node", "cause")
 	rtt         = describe("quic_rtt_seconds", "The smoothed round trip to a node with which there are links.", "node", "peer")
+	refused     = describe("role_refused", "1 while the node refuses a role that it was given; else absent.", "node", "pipeline", "role")
 	records     = describe("records_total", "Records of a role, by what became of them.", "node", "pipeline", "role", "what")
 	calls       = describe("calls_total", "Calls of a program or an endpoint: made, repeated or remembered.", "node", "pipeline", "role", "what")
 	taken       = describe("bytes_total", "Bytes of the records that a role has read or got.", "node", "pipeline", "role")
@@ -115,6 +127,10 @@ func (s Scrape) Collect(to chan<- prometheus.Metric) {
 	out.counter(leaderChanges, float64(max(s.State.Elections, 1)-1))
 	states := map[gossip.State]int{gossip.StateAlive: 0, gossip.StateDead: 0, gossip.StateLeft: 0}
 	for _, m := range s.Members {
+		missed := !slices.Contains(m.Tags, topology.TagEphemeral) && !s.State.GaveUp(m.ID)
+		if m.State == gossip.StateDead && !missed {
+			m.State = gossip.StateLeft
+		}
 		states[m.State]++
 	}
 	for state, n := range states {
@@ -124,10 +140,16 @@ func (s Scrape) Collect(to chan<- prometheus.Metric) {
 		out.pipeline(p)
 		for _, sh := range report.Shards(s.State, p) {
 			out.gauge(stateCopies, float64(sh.Copies), p.Name, sh.Role, strconv.Itoa(sh.Number))
+			out.gauge(copiesWanted, float64(p.Copies(sh.Role)), p.Name, sh.Role, strconv.Itoa(sh.Number))
+		}
+	}
+	for _, p := range s.Pipelines {
+		for _, state := range pipelineStates {
+			out.flag(inState, p.State == state, p.Name, state)
 		}
 	}
 	for _, r := range s.Reports {
-		out.node(r)
+		out.node(s.State, r)
 	}
 }
 
@@ -159,12 +181,16 @@ func (out samples) pipeline(p consensus.Pipeline) {
 	}
 }
 
-func (out samples) node(n report.Node) {
+func (out samples) node(s *consensus.State, n report.Node) {
 	id := string(n.ID)
 	out.gauge(held, float64(n.Held), id)
 	out.gauge(heldMax, float64(n.Memory), id)
 	for peer, path := range n.Paths {
 		out.gauge(rtt, path.RTT.Seconds(), id, string(peer))
+	}
+	for name := range report.Refused(s, n) {
+		pipeline, role, _ := strings.Cut(name, "/")
+		out.gauge(refused, 1, id, pipeline, role)
 	}
 	roles := make(map[[2]string]report.Role) // a role may be there twice while its pipeline changes
 	for _, r := range n.Roles {
@@ -181,7 +207,8 @@ func (out samples) node(n report.Node) {
 	}
 	for pipeline, peers := range found {
 		for _, peer := range peers {
-			out.flag(peerSick, !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
+			_, admitted := s.Node(topology.NodeID(peer.Node))
+			out.flag(peerSick, admitted && !peer.Over(), id, pipeline, peer.Role, peer.Node, peer.Cause)
 			out.counter(takenOut, float64(peer.Times), id, pipeline, peer.Role, peer.Node)
 		}
 	}

@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	"weir/consensus/state"
+	"weir/gossip"
 	"weir/internal/base/answer"
+	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -58,5 +60,40 @@ weir_calls_total{node="a",pipeline="p",role="model",what="repeated"} 4
 `
 	if got.String() != want {
 		t.Errorf("got\n%swant\n%s", &got, want)
+	}
+}
+
+// Nobody is alerted for a node that was expected to go, or that was evicted.
+func TestTrouble(t *testing.T) {
+	p := state.Pipeline{Shards: []state.Shard{{Role: "sum", Owner: state.Replica{Node: "a"}}}}
+	p.Name, p.Roles = "p", []topology.Role{{Name: "work"}}
+	s := &state.State{Pipelines: []state.Pipeline{p}, Roster: []topology.Node{{ID: "a"}}, Departed: []state.Departure{{ID: "evicted", GaveUp: true}}}
+	edge := report.Edge{Sick: []api.SickNode{{Role: "work", Node: "spot", Cause: "hung", State: api.SickOut}}}
+	a := report.Node{
+		ID: "a", Idle: map[string]string{"p/work": "it has another mode"},
+		Roles: []report.Role{{Pipeline: "p", Role: "in", Edges: []report.Edge{edge}}},
+	}
+	text, err := Scrape{
+		State: s, Reports: map[topology.NodeID]report.Node{"a": a}, Pipelines: []api.Pipeline{{Name: "p", State: "waiting"}},
+		Members: []gossip.Member{
+			{ID: "server", State: gossip.StateDead}, {ID: "evicted", State: gossip.StateDead},
+			{ID: "spot", State: gossip.StateDead, Tags: []string{topology.TagEphemeral}},
+		},
+	}.Text()
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, line := range []string{
+		`weir_pipeline_state{pipeline="p",state="waiting"} 1`,
+		`weir_pipeline_state{pipeline="p",state="running"} 0`,
+		`weir_role_refused{node="a",pipeline="p",role="work"} 1`,
+		`weir_state_copies{pipeline="p",role="sum",shard="0"} 1`,
+		`weir_state_copies_wanted{pipeline="p",role="sum",shard="0"} 2`,
+		`weir_gossip_members{state="dead"} 1`,
+		`weir_peer_sick{cause="hung",node="a",peer="spot",pipeline="p",role="work"} 0`,
+	} {
+		if !strings.Contains(string(text), "\n"+line+"\n") {
+			t.Errorf("no line %s", line)
+		}
 	}
 }

@@ -35,6 +35,12 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 		h.last[id] = r
 	}
 	for id, r := range h.last {
+		if !answered[id] && s.GaveUp(id) && !slices.ContainsFunc(r.Roles, isEnd) {
+			h.last[evicted] = h.last[evicted].and(r)
+			delete(h.last, id)
+		}
+	}
+	for id, r := range h.last {
 		r.Roles = slices.DeleteFunc(slices.Clone(r.Roles), func(r Role) bool {
 			p, known := s.Pipeline(r.Pipeline)
 			return !known || r.Round != p.Round()
@@ -43,6 +49,12 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 	}
 	return Survey{maps.Clone(h.last), answered}
 }
+
+// evicted sums the workers that the cluster has given up, which would else pile up as ephemeral nodes come and go.
+const evicted topology.NodeID = "evicted nodes"
+
+// isEnd reports whether a role is a tap or a sink. Its last report may be what shows that a pipeline has finished.
+func isEnd(r Role) bool { return r.Tap || r.Begun }
 
 // and adds the counts of a start of the node that has ended.
 func (r Node) and(ended Node) Node {

@@ -115,7 +115,7 @@ func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
 	if lacking := Unserved(s, p); len(lacking) > 0 {
 		return "no node serves " + strings.Join(lacking, ", ")
 	}
-	return strings.Join(v.idlers(p), "; ")
+	return strings.Join(v.idlers(s, p), "; ")
 }
 
 // count adds the counts of a role on one node.
@@ -138,11 +138,15 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 }
 
 // idlers says why roles that nodes serve run on none of them.
-func (v Survey) idlers(p topology.Pipeline) (why []string) {
+func (v Survey) idlers(s *consensus.State, p topology.Pipeline) (why []string) {
 	for _, role := range p.Roles {
 		runs := false
 		var reasons []string
 		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
+			_, admitted := s.Node(id)
+			if !admitted && !v.Answered[id] { // The last report of a node that is gone says nothing of the present.
+				continue
+			}
 			runs = runs || slices.ContainsFunc(v.Last[id].Roles, func(r Role) bool { return !r.Past && r.Pipeline == p.Name && r.Role == role.Name })
 			if text, idle := v.Last[id].Idle[p.Name+"/"+role.Name]; idle {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", role.Name, id, text))

@@ -79,7 +79,9 @@ func (v Survey) nodes(s *consensus.State, self topology.NodeID, all []gossip.Mem
 	for _, m := range all {
 		members[m.ID] = m
 		ended := m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagCaller) // each run would leave a row
-		if !ended && (m.State != gossip.StateDead || !s.GaveUp(m.ID)) {
+		gone := m.State == gossip.StateDead || m.State == gossip.StateLeft && slices.Contains(m.Tags, topology.TagEphemeral)
+		forgotten := gone && s.GaveUp(m.ID)
+		if !ended && !forgotten {
 			ids[m.ID] = topology.Node{ID: m.ID, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags}
 		}
 	}

@@ -6,7 +6,8 @@ import { Causes } from "./sick.js";
 import { token } from "./token.js";
 
 export function Missing() {
-  const inState = (state) => status.value.nodes.filter((n) => n.state === state).map((n) => n.id);
+  const lasting = status.value.nodes.filter((n) => !n.tags?.includes("weir-ephemeral"));
+  const inState = (state) => lasting.filter((n) => n.state === state).map((n) => n.id);
   const [dead, suspect] = [inState("dead"), inState("suspect")];
   const say = (ids, one, many) => (ids.length === 1 ? `Node ${ids[0]} ${one}.` : `Nodes ${ids.join(", ")} ${many}.`);
   return html`
