@@ -126,6 +126,7 @@ func writeStatus(w io.Writer, st api.Status) error {
 	fmt.Fprintf(b, "cluster %.8s, %s\n", st.Cluster, leadership(st))
 	writeHandover(b, st.Elections)
 	writeRisks(b, st.Risks)
+	writeSickDisks(b, st.SickDisks)
 	writePipelines(b, st.Pipelines)
 	for _, p := range st.Pipelines {
 		writeSchedule(b, p)

@@ -185,6 +185,9 @@ func (out samples) node(s *consensus.State, n report.Node) {
 	id := string(n.ID)
 	out.gauge(held, float64(n.Held), id)
 	out.gauge(heldMax, float64(n.Memory), id)
+	if n.SickDisk.Cause != "" {
+		out.gauge(diskSick, 1, id, n.SickDisk.Cause)
+	}
 	for peer, path := range n.Paths {
 		out.gauge(rtt, path.RTT.Seconds(), id, string(peer))
 	}

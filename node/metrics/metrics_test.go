@@ -70,7 +70,7 @@ func TestTrouble(t *testing.T) {
 	s := &state.State{Pipelines: []state.Pipeline{p}, Roster: []topology.Node{{ID: "a"}}, Departed: []state.Departure{{ID: "evicted", GaveUp: true}}}
 	edge := report.Edge{Sick: []api.SickNode{{Role: "work", Node: "spot", Cause: "hung", State: api.SickOut}}}
 	a := report.Node{
-		ID: "a", Idle: map[string]string{"p/work": "it has another mode"},
+		ID: "a", Idle: map[string]string{"p/work": "it has another mode"}, SickDisk: api.SickDisk{Cause: "full"},
 		Roles: []report.Role{{Pipeline: "p", Role: "in", Edges: []report.Edge{edge}}},
 	}
 	text, err := Scrape{
@@ -90,6 +90,7 @@ func TestTrouble(t *testing.T) {
 		`weir_state_copies{pipeline="p",role="sum",shard="0"} 1`,
 		`weir_state_copies_wanted{pipeline="p",role="sum",shard="0"} 2`,
 		`weir_gossip_members{state="dead"} 1`,
+		`weir_disk_sick{cause="full",node="a"} 1`,
 		`weir_peer_sick{cause="hung",node="a",peer="spot",pipeline="p",role="work"} 0`,
 	} {
 		if !strings.Contains(string(text), "\n"+line+"\n") {

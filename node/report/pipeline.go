@@ -25,7 +25,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 	out.Shards = Shards(s, p)
 	out.NoCopy = noCopy(p, out.Shards)
 	ends, undone := make(map[string]bool), slices.ContainsFunc(out.Taps, func(t api.Tap) bool { return !t.Done })
-	waits := append(stranded(s, p), silent...)
+	waits := slices.Concat(stranded(s, p), silent, v.unstoredAnswers(s, p))
 	behindLossy := p.LossyRoles()
 	var harmless []string // These waits hold up no other role.
 	for id, r := range v.rolesOf(p.Name) {

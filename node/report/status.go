@@ -38,7 +38,7 @@ func (v Survey) Status(s *consensus.State, self topology.NodeID, members []gossi
 	st := api.Status{
 		Epoch: s.Epoch, Term: s.Term, Quorum: quorum,
 		Leader: string(s.Leader), Voters: []string{}, VotersThere: v.Voters(s), Elections: []api.Election{},
-		Nodes: v.nodes(s, self, members), Edges: v.edges(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{},
+		Nodes: v.nodes(s, self, members), Edges: v.edges(s), Roles: v.Roles(s), Pipelines: []api.Pipeline{}, SickDisks: v.SickDisks(),
 	}
 	for _, id := range s.Voters {
 		st.Voters = append(st.Voters, string(id))
