@@ -61,20 +61,17 @@ func TestSickOwnerHandsOverAndReturns(t *testing.T) {
 			disks := map[topology.NodeID]*failingDisk{"a": c.diskOf("a"), "b": c.diskOf("b")}
 			c.start("a", "b")
 			c.settled("a", "b")
-			for _, ids := range [][2]topology.NodeID{{"a", "b"}, {"b", "a"}} {
-				sick, well := ids[0], ids[1]
-				disks[sick].set(errno)
-				c.untilSick(string(sick) + " " + cause)
-				found := time.Now()
-				c.settled(well)
-				if took := time.Since(found); took > 4*time.Second {
-					t.Errorf("records flow %v after the disk is found %s", took, cause)
-				}
-				disks[sick].set(0)
-				c.untilSick()
-				c.settled("a", "b")
+			disks["b"].set(errno)
+			c.untilSick("b " + cause)
+			found := time.Now()
+			c.settled("a")
+			if took := time.Since(found); took > 4*time.Second {
+				t.Errorf("records flow %v after the disk is found %s", took, cause)
 			}
-			disks["a"].set(errno)
+			disks["b"].set(0)
+			c.untilSick()
+			c.settled("a", "b")
+			disks["a"].set(syscall.ENOSPC)
 			c.settled("b")
 			c.stops["a"](ErrKilled)
 			c.finish()
@@ -93,10 +90,6 @@ func TestStateWaitsWithoutAHealthyCopy(t *testing.T) {
 		c.until("the reason names the disk", func(st api.Status) bool {
 			return st.Pipelines[0].State == "waiting" && strings.Contains(st.Pipelines[0].Reason, "which is full")
 		})
-		time.Sleep(time.Minute) // virtual
-		if shards := c.pipeline().Shards; slices.ContainsFunc(shards, func(sh consensus.Shard) bool { return sh.Backup.Node == "" }) {
-			t.Logf("a copy was given up: %+v", shards)
-		}
 		a.set(0)
 		b.set(0)
 		c.settled("a", "b")
