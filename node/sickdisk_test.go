@@ -46,12 +46,11 @@ func (c *sharded) diskOf(id topology.NodeID) *failingDisk {
 	return d
 }
 
-// untilSick waits until weir why names exactly these disks, each as "node cause".
+// untilSick waits until the status names exactly these disks, each as "node cause".
 func (c *sharded) untilSick(want ...string) {
 	c.t.Helper()
-	c.until("the sick disks are "+strings.Join(want, ", "), func(api.Status) bool {
-		why, _ := c.nodes[0].Why(c.ctx, "p")
-		return slices.EqualFunc(why.SickDisks, want, func(d api.SickDisk, text string) bool { return d.Node+" "+d.Cause == text })
+	c.until("the sick disks are "+strings.Join(want, ", "), func(st api.Status) bool {
+		return slices.EqualFunc(st.SickDisks, want, func(d api.SickDisk, text string) bool { return d.Node+" "+d.Cause == text })
 	})
 }
 
