@@ -41,8 +41,8 @@ func newClusterInit() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "init",
 		Short: "Create a cluster from nodes that were all started with --join",
-		Long: `If all nodes were started with --join, they wait for each other. Run init once, on any of them, to create the
-cluster. init is refused on a node that already belongs to a cluster, as one started without --join does.`,
+		Long: `If all nodes were started with --join and without --expect, they wait for each other. Run init once, on any of them, to
+create the cluster. init is refused on a node that already belongs to a cluster, as one started without --join does.`,
 		Example: "  weir cluster init",
 		Args:    cobra.NoArgs,
 	}

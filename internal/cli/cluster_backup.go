@@ -85,7 +85,7 @@ func newClusterRestore() *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Create a cluster from a backup",
 		Long: `restore brings back the state that weir cluster backup has saved, after all nodes are lost. - reads stdin. Start the
-new nodes with empty data directories and with --join, and run restore on one of them in place of weir cluster init.
+new nodes with empty data directories and with --join but no --expect, and run restore on one of them.
 A running cluster without pipelines and tokens can be restored too. With --data-dir, restore needs no running node:
 run it as the node's user, and weir start in DIR creates the cluster.
 
