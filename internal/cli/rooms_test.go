@@ -68,7 +68,7 @@ node/peers                       <- topology, consensus, stream/mux, node/api
 node/orchestrator                <- topology, gossip, consensus, node/report, consensus/state, internal/jobs
 node/names                       <- topology, consensus, node/api, node/spec
 node/links                       <- topology, stream, stream/mux, gossip, consensus
-node/runner                      <- internal/answers, internal/split, node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/step
+node/runner                      <- internal/answers, internal/split, node/internal/quiesce, internal/jobs/admit, node/internal/sick, topology, stream, stream/mux, stream/wire, consensus, consensus/state, node/api, node/report, node/worker, node/links, internal/jobs, internal/connector, internal/state, internal/state/host, internal/state/store, internal/step
 internal/proposal                <- gossip, consensus, node/api
 node/internal/rotation           <- topology, gossip, consensus, consensus/state, stream/mux, node/api, node/peers, internal/proposal
 internal/jobs/processor          <- internal/proposal, topology, stream, consensus, node/api, internal/jobs, node/peers, internal/connector/endpoint
