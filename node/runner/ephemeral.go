@@ -19,5 +19,5 @@ func yieldsState(s *consensus.State, p consensus.Pipeline, r topology.Role, self
 	if len(lasting) < max(r.Nodes, 1) {
 		return nil
 	}
-	return fmt.Errorf("this node is ephemeral, and leaves the state of role %s to %s", r.Name, lasting[0].ID)
+	return fmt.Errorf("this node is ephemeral, so it leaves the state of role %s to %s, and stands by", r.Name, lasting[0].ID)
 }
