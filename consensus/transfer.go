@@ -73,12 +73,12 @@ func (c *Consensus) receive(from transfer, size int64) (*State, error) {
 // Receiving reports whether a snapshot or a State with a backlog is arriving.
 func (c *Consensus) Receiving() bool { return c.receiving.Load() > 0 }
 
-// sendFrame writes a frame of a watch. A State with backlogs follows its frame.
+// sendFrame writes a frame of a watch. A State that may exceed a frame, by its backlogs or by its rules, follows it.
 func sendFrame(conn net.Conn, f watchFrame) error {
 	if err := conn.SetWriteDeadline(time.Now().Add(watchWriteWait)); err != nil {
 		return err
 	}
-	if f.State == nil || f.State.BacklogBytes() == 0 {
+	if f.State == nil || f.State.BacklogBytes() == 0 && f.State.Rules <= RulesQueue {
 		return writeFrame(conn, f)
 	}
 	encoded, err := state.Encode(f.State)

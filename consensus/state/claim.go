@@ -130,6 +130,13 @@ func (s *State) claim(name string, cs []Claim) error {
 		if !p.mayClaim(c) {
 			continue
 		}
+		goesOn, err := s.reviveFor(&p, c)
+		if err != nil {
+			return err
+		}
+		if !goesOn {
+			continue
+		}
 		k, there := p.findClaim(c.Role, c.Partition)
 		if role, _ := p.Role(c.Role); !there {
 			if err := p.MayServe(role, c.Holder); err != nil {

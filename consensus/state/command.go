@@ -128,7 +128,7 @@ func CheckProposal(c Command) error {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
 		kindEject, kindReinstate, kindOffer, kindRegroup, kindEnqueue, kindRequeue, kindCancel, kindRelease,
-		kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun, kindKeepAnswers:
+		kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun, kindKeepAnswers, kindRetire:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

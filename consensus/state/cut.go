@@ -16,7 +16,7 @@ func keepCuts(old Pipeline, p topology.Pipeline, live, goesOn bool) ([]topology.
 	for i := range roles {
 		r := &roles[i]
 		was, _ := old.Role(r.Name)
-		midway := slices.ContainsFunc(old.Claims, func(c Claim) bool { return c.Role == r.Name && !c.Done })
+		midway := slices.ContainsFunc(slices.Concat(old.Claims, old.Retired.Claims), func(c Claim) bool { return c.Role == r.Name && !c.Done })
 		switch {
 		case was.Records == r.Records || was.Records == "" || r.Records == "" || !goesOn || (!live || old.Failed != nil) && !midway:
 		case r.AnyRecords && was.Records != "file":

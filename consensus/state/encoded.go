@@ -14,8 +14,8 @@ import (
 // A State without backlogs is plain JSON, as in all releases.
 
 const (
-	// headBytesMax is the greatest size of the JSON.
-	headBytesMax = 16 << 20
+	// headBytesMax is the greatest size of the JSON. Before rulesReserve it fits into a frame. The reserves of all pipelines add 80 MiB.
+	headBytesMax = 128 << 20
 	// EncodedBytesMax is the greatest size of an encoded State.
 	EncodedBytesMax int64 = headBytesMax + backlogsBytesMax
 	// pieceBytes is how much of a backlog is read or written at once.

@@ -8,7 +8,7 @@ import (
 )
 
 // How much room jobs take outside the backlogs. The limits hold for all pipelines together, since that part of the State must fit into a frame.
-// They count bytes of JSON.
+// They count bytes of JSON. jobshare.go adds a reserve for each pipeline.
 
 const (
 	// acceptBytesMax is how many bytes the open jobs may have after a submit.
@@ -45,11 +45,11 @@ func (s *State) HasRoomForResults() bool {
 	return open+EntryBytesMax <= openBytesMax
 }
 
-// jobsBytes returns how many bytes the jobs of all pipelines have.
+// jobsBytes returns how many bytes the jobs of all pipelines have beyond their reserves.
 func (s *State) jobsBytes() (open, ended int) {
 	for i := range s.Pipelines {
 		if j := s.Pipelines[i].Jobs; j != nil {
-			open, ended = open+j.openBytes, ended+j.endedBytes
+			open, ended = open+s.commonBytes(j), ended+j.endedBytes
 		}
 	}
 	return open, ended

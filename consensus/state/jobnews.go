@@ -23,8 +23,7 @@ func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
 	if slices.ContainsFunc(news, func(n News) bool { return n.Ended != "" || n.Called != "" }) {
 		jobs.editEnded(len(news))
 	}
-	open, _ := s.jobsBytes()
-	room := openBytesMax - (open - jobs.openBytes) // for this pipeline
+	room := s.openRoom(jobs, openBytesMax)
 	for _, n := range news {
 		if n.Called != "" {
 			jobs.called(n)

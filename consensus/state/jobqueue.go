@@ -163,13 +163,7 @@ func (q *queue) limits() (topology.Jobs, error) {
 	if limits.Max == JobsMaxUnset && limits.Bytes == 0 {
 		limits.Max = JobsMaxDefault
 	}
-	left := int64(backlogsBytesMax)
-	for i := range q.state.Pipelines {
-		if other := q.state.Pipelines[i].Jobs; other != nil && other != q.Jobs {
-			left -= other.Backlog.size()
-		}
-	}
-	limits.Bytes = int(min(int64(cmp.Or(limits.Bytes, BacklogBytesDefault)), left))
+	limits.Bytes = int(min(int64(cmp.Or(limits.Bytes, BacklogBytesDefault)), q.state.backlogRoom(q.Jobs)))
 	return limits, nil
 }
 
@@ -223,7 +217,7 @@ func (q *queue) requeue(which []Job, nowMS int64) error {
 		if err := q.add(again, limits); err != nil {
 			return err
 		}
-		if open, _ := q.state.jobsBytes(); old.uncalled() && open > openBytesMax {
+		if old.uncalled() && q.openBytes > q.state.openRoom(q.Jobs, openBytesMax) {
 			return ErrBusy
 		}
 	}
@@ -276,7 +270,7 @@ func (q *queue) end(w *waiting, state JobState, nowMS int64) bool {
 		q.unread = append(q.unread, job)
 		return true
 	}
-	if open, _ := q.state.jobsBytes(); open+w.bytes() > acceptBytesMax+EntryBytesMax {
+	if q.openBytes+w.bytes() > q.state.openRoom(q.Jobs, acceptBytesMax+EntryBytesMax) {
 		return false
 	}
 	q.open(w)

@@ -68,18 +68,22 @@ func (s *State) fillWindows() {
 	}
 }
 
-// nextToOpen returns the first ready job of a pipeline, if there is room for it. A pipeline takes at most three quarters of the bytes that
-// the others leave, so that its backlog cannot starve them.
+// nextToOpen returns the first ready job of a pipeline, if there is room for it.
 func (s *State) nextToOpen(p *Pipeline) *waiting {
+	w := p.nextReady()
+	if w == nil || p.Jobs.openBytes+w.bytes() > s.startRoom(p.Jobs) {
+		return nil
+	}
+	return w
+}
+
+// nextReady returns the first ready job of a pipeline, if its tap wants one.
+func (p *Pipeline) nextReady() *waiting {
 	j := p.Jobs
 	if j == nil || j.Backlog.Ready() == 0 || len(j.Open) >= j.Window || !p.readsJobs() {
 		return nil
 	}
 	w, _ := j.Backlog.ready.Min()
-	open, _ := s.jobsBytes()
-	if left := acceptBytesMax - (open - j.openBytes); j.openBytes+w.bytes() > left/4*3 {
-		return nil
-	}
 	return w
 }
 

@@ -258,9 +258,8 @@ func (s *State) editAccepting(name string) (jobs *Jobs, limits topology.Jobs, er
 	if err := p.checkAccepts(); err != nil {
 		return nil, limits, err
 	}
-	open, _ := s.jobsBytes()
 	limits = *limitsOf(p.Pipeline)
-	limits.Bytes = min(cmp.Or(limits.Bytes, acceptBytesMax), acceptBytesMax-(open-p.Jobs.openBytes))
+	limits.Bytes = min(cmp.Or(limits.Bytes, acceptBytesMax), s.leftFor(p.Jobs, acceptBytesMax))
 	return p.Jobs, limits, nil
 }
 

@@ -43,6 +43,9 @@ type Pipeline struct {
 	Opened []Opening `json:"opened,omitempty"` // the files that its sinks have emptied
 	Claims []Claim   `json:"claims,omitempty"` // the partitions of its taps, sorted by role and partition
 
+	// Retired has the partitions whose input is gone, and lasts as long as Claims.
+	Retired Retired `json:"retired,omitzero"`
+
 	// Shards and Hosts last as long as Claims. The shards of a role are adjacent, and sorted by number.
 	Shards []Shard `json:"shards,omitempty"`
 	Hosts  []Host  `json:"hosts,omitempty"`
@@ -158,6 +161,7 @@ func (s *State) Revise(p topology.Pipeline) (Pipeline, error) {
 	}
 	if s.GoesOn(old) {
 		next.Opened, next.Claims = old.Opened, old.Claims
+		next.Retired = old.Retired
 		next.Shards, next.Hosts = old.Shards, old.Hosts
 	}
 	if err := next.checkShards(); err != nil {
@@ -452,37 +456,6 @@ func (s *State) settle(name string, at uint64) {
 
 func (s *State) deletePipeline(name string) {
 	s.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Name == name })
-}
-
-// pause carries out Pause. at is 0 in a command of an older program.
-func (s *State) pause(name, role string, paused bool, at uint64) error {
-	old := s.editPipeline(name)
-	if old == nil {
-		return fmt.Errorf("there is no pipeline %s", name)
-	}
-	p := *old
-	if _, has := p.Role(role); role != "" && !has {
-		return fmt.Errorf("pipeline %s has no role %s", name, role)
-	}
-	switch {
-	case role == "":
-		if p.Paused = paused; !paused {
-			p.PausedRoles = nil
-		}
-	case !paused:
-		p.PausedRoles = slices.DeleteFunc(slices.Clone(p.PausedRoles), func(r string) bool { return r == role })
-	case !slices.Contains(p.PausedRoles, role):
-		p.PausedRoles = slices.Sorted(slices.Values(append(slices.Clone(p.PausedRoles), role)))
-	}
-	if at > 0 && at < old.PausedAt {
-		if p.Paused == old.Paused && slices.Equal(p.PausedRoles, old.PausedRoles) {
-			return nil // perhaps it is proposed twice
-		}
-		return fmt.Errorf("pipeline %s was paused or resumed meanwhile: look at it with weir status, then ask again", name)
-	}
-	p.PausedAt = s.Index
-	*old = p
-	return nil
 }
 
 func (s *State) fail(name string, f *Failure) error {

@@ -40,6 +40,7 @@ func Restored(backup *State, random uint64) (s *State, notes []string) {
 		}
 		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, claimsOf(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
+		p.Retired = p.Retired.restored(random)
 		if p.Bundle != "" {
 			note("its shipped files are not in the backup: run weir apply --ship again")
 		}
@@ -74,7 +75,7 @@ func (p *Pipeline) dropState() (loss string) {
 		return loss
 	case held != "":
 		loss = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", held)
-		p.Opened = nil
+		p.Opened, p.Retired = nil, Retired{}
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
 	case p.Schedule.Reads():
 		for _, c := range p.Claims {

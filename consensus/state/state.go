@@ -192,6 +192,7 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 		n.pruneShards()
 		n.hostAnswers()
 		n.setKeepers()
+		n.reviewRetired()
 	}
 	return &n, refused, nil
 }
@@ -254,6 +255,8 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 		e.CheckpointsOnly = !s.checkpoint(c.Checkpoints)
 	case kindReset:
 		refused = s.reset(c.Name, c.Claims, c.Gen)
+	case kindRetire:
+		err = s.retire(e, c)
 	case kindSubmit:
 		refused = s.submitFenced(c)
 	case kindRetry:

@@ -19,8 +19,9 @@ const takeoverDefault = 10 * time.Second
 // those of the older claim are refused.
 const takeoverJobs = time.Second
 
-// assign gives shared partitions to nodes that can read them.
+// assign gives shared partitions to nodes that can read them, and retires those that no node can.
 func (o *Orchestrator) assign(ctx context.Context, members map[topology.NodeID]member, now time.Time) {
+	o.retire(ctx, members)
 	s := o.cfg.Ledger.State()
 	alive := func(id topology.NodeID) bool {
 		return id == o.cfg.Self || members[id].state == gossip.StateAlive || now.Sub(o.answered[id]) < probeAgain
