@@ -44,6 +44,9 @@ func (n *Node) leave(ctx context.Context, stopRoles func()) {
 	if err != nil {
 		n.log.Warn("leave with records in flight", "err", err)
 	}
+	if n.cfg.Drained == nil || !signalled { // Otherwise the whole cluster may be ending, and its data dirs stay together.
+		n.letters.Leave(ctx)
+	}
 	if n.cfg.Drained != nil {
 		n.leaveTogether(ctx, err == nil, stopRoles)
 		return

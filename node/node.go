@@ -220,7 +220,7 @@ func (n *Node) wire() error {
 	}))
 	n.letters = letters.New(letters.Config{
 		Self: n.self.ID, Store: n.dir.letters, State: n.consensus.State, Peers: n.peers, Runner: n.runner, Kept: n.cfg.Hooks.letter, Log: n.log,
-		OwnPipeline: n.cfg.Caller.Pass,
+		OwnPipeline: n.cfg.Caller.Pass, Boot: n.self.Boot, Ephemeral: n.cfg.Ephemeral,
 	})
 	n.Admin = admin.New(admin.Config{
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,

@@ -27,9 +27,9 @@ func newDrain() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drain [NODE]",
 		Short: "Shut a node down gracefully",
-		Long: `drain has the same effect as SIGTERM: the node stops its taps, finishes the records in flight, leaves the cluster
-and exits. Without NODE it drains the node that it asks. Ctrl-C stops the waiting, not the drain. Once drain has
-returned, another node may start with the same --data-dir.
+		Long: `drain has the same effect as SIGTERM: the node stops its taps, finishes the records in flight, hands its dead
+letters to another node, leaves the cluster and exits. Without NODE it drains the node that it asks. Ctrl-C stops the
+waiting, not the drain. Once drain has returned, another node may start with the same --data-dir.
 
 The node abandons a role that has finished no record for 30 s, or for the longest deadline in its file. If a
 downstream role has no node, it waits 8 s. Abandoned records are redelivered or read again. Records from stdin, http

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weir/consensus"
+	"weir/gossip"
 	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/names"
@@ -32,7 +33,7 @@ func (a *Admin) Drain(ctx context.Context, ask api.Drain) (d api.Drained, _ erro
 			return d, err
 		}
 	}
-	d.Notes = onlyHere(s, peer)
+	d.Notes = append(onlyHere(s, peer), a.lettersStay(s, peer)...)
 	if d.Self = id == a.cfg.Self.ID; d.Self {
 		a.cfg.Leave()
 		return d, nil
@@ -77,6 +78,19 @@ func (a *Admin) checkLeave(ctx context.Context, s *consensus.State, id topology.
 	}
 	return api.NotYet.Errorf("NO QUORUM (%d/%d voters): without node %s %s; start the missing voters first, or add --force",
 		len(voters), len(s.Voters), id, strings.Join(stops, ", "))
+}
+
+// lettersStay warns if a node has dead letters, and no other can take them.
+func (a *Admin) lettersStay(s *consensus.State, n topology.Node) []string {
+	takes := func(m gossip.Member) bool {
+		heir, admitted := s.Node(m.ID)
+		keeps := admitted && heir.Disk && !slices.Contains(heir.Tags, topology.TagCaller) && (n.Ephemeral() || !heir.Ephemeral())
+		return keeps && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
+	}
+	if !a.cfg.Letters.Keeps(n.ID) || slices.ContainsFunc(a.cfg.Gossip.Members(), takes) {
+		return nil
+	}
+	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}
 }
 
 // onlyHere warns of the roles that no other node serves.

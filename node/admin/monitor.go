@@ -100,7 +100,7 @@ func (m *monitor) report() report.Node {
 // status sums up a survey of all nodes.
 func (m *monitor) status(ctx context.Context) (api.Status, error) {
 	s := m.cfg.Consensus.State()
-	survey := m.history.Keep(s, m.ask(ctx, allNodes(s), question{Lag: true}))
+	survey := m.keep(s, m.ask(ctx, allNodes(s), question{Lag: true}))
 	st := survey.Status(s, m.cfg.Self.ID, m.cfg.Gossip.Members(), m.cfg.Consensus.Quorum())
 	st.Cluster, st.Rules = m.cfg.cluster(), s.Rules
 	addPlaces(&st, s, gossip.Places(m.cfg.Gossip.Members(), m.cfg.Simulated))
@@ -114,7 +114,19 @@ func (m *monitor) status(ctx context.Context) (api.Status, error) {
 
 // survey asks all nodes of the roster and all voters for their reports.
 func (m *monitor) survey(ctx context.Context, s *consensus.State) report.Survey {
-	return m.history.Keep(s, m.ask(ctx, allNodes(s), question{}))
+	return m.keep(s, m.ask(ctx, allNodes(s), question{}))
+}
+
+// keep adds the last reports of other nodes to the answers. The dead letters that these have handed over count only where they are now.
+func (m *monitor) keep(s *consensus.State, answers map[topology.NodeID]report.Node) report.Survey {
+	survey := m.history.Keep(s, answers)
+	for id, last := range survey.Last {
+		if m.cfg.Letters.HandedOver(id, last.Boot) {
+			last.Dead = nil
+			survey.Last[id] = last
+		}
+	}
+	return survey
 }
 
 // allNodes returns the voters and the nodes of the roster, each once.

@@ -2,6 +2,7 @@ package dead
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -254,7 +255,7 @@ func (s *Store) Each(f Filter, do func(Letter)) error {
 	})
 }
 
-// Newest returns the n newest letters, the newest first. It reads no others.
+// Newest returns the n newest letters, the newest first. These include the ones that have moved to another store.
 func (s *Store) Newest(n int) (ls []Letter, err error) {
 	err = s.db.View(func(tx *bbolt.Tx) error {
 		cursor := tx.Bucket(bucketTimes).Cursor()
@@ -267,9 +268,14 @@ func (s *Store) Newest(n int) (ls []Letter, err error) {
 				ls = append(ls, l)
 			}
 		}
-		return nil
+		return eachMoved(tx, func(l Letter) {
+			if s.alias.show(&l) {
+				ls = append(ls, l)
+			}
+		})
 	})
-	return ls, err
+	slices.SortStableFunc(ls, func(a, b Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
+	return ls[:min(len(ls), n)], err
 }
 
 // Get returns a letter with its record.

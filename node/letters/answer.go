@@ -32,7 +32,7 @@ func (ls *Letters) Answers() map[string]peers.Answer {
 		"dead/keep": peers.Once(ls.answerKeep), "dead/list": peers.Once(ls.answerList), "dead/get": peers.Once(ls.answerGet),
 		"dead/drop": peers.Once(ls.answerDrop), "dead/replay": ls.answerReplay, "dead/compare": peers.Once(ls.answerCompare),
 		"dead/keep-all": peers.Once(ls.answerKeepAll), "dead/announce": peers.Once(ls.keepers.answerAnnouncement),
-		"dead/unite": peers.Once(ls.answerUnite),
+		"dead/unite": peers.Once(ls.answerUnite), "dead/inherit": peers.Once(ls.answerInherit),
 	}
 }
 

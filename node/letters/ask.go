@@ -106,7 +106,8 @@ func (ls *Letters) askAll(ctx context.Context, f dead.Filter) (lists map[topolog
 		_, answered := lists[id]
 		node, admitted := s.Node(id)
 		diskless := admitted && !node.Disk && s.Rules > 0 // Release 0.1.0 does not say whether it has a disk.
-		return answered || diskless || s.GaveUp(id)
+		keepsNone := node.Ephemeral() && !ls.Keeps(id)
+		return answered || diskless || keepsNone || s.GaveUp(id)
 	})
 	slices.Sort(silent)
 	return lists, slices.Compact(silent)

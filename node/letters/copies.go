@@ -40,6 +40,7 @@ type holdings struct {
 	Held      []string        `json:"held,omitempty"`
 	Retired   []string        `json:"retired,omitempty"`
 	Replaying []string        `json:"replaying,omitempty"` // only in an answer
+	Stamp     stamp           `json:"stamp,omitzero"`
 }
 
 // backlog is what this node has yet to compare with the others.
@@ -51,6 +52,7 @@ type backlog struct {
 	ids   map[topology.NodeID][]string // by the node that has not answered for them
 
 	announced []string // the roles of the last announcement
+	emptied   bool     // The next announcement says that all letters were handed over.
 }
 
 // Run compares the letters of this node with those of the others until ctx is done. changed is that of the log.
@@ -62,8 +64,11 @@ func (ls *Letters) Run(ctx context.Context, changed func() <-chan struct{}) erro
 			ls.keepers.observe(s)
 		}
 		var again <-chan time.Time
-		if ls.Store != nil && !ls.catchUp(ctx) {
-			again = time.After(compareAgain)
+		if ls.Store != nil {
+			shed := ls.shed(ctx)
+			if !ls.catchUp(ctx) || !shed {
+				again = time.After(compareAgain)
+			}
 		}
 		select {
 		case <-roster:
@@ -171,8 +176,8 @@ func (ls *Letters) compareAll(ctx context.Context, due map[topology.NodeID][]str
 
 // compare tells a node what this one knows of some ids, and follows its answer.
 func (ls *Letters) compare(ctx context.Context, node topology.NodeID, ids []string) (theirs holdings, err error) {
-	ours := holdings{Node: ls.Self}
-	if ours.Held, ours.Retired, err = ls.Store.Find(ids); err != nil {
+	ours, err := ls.holdingsOf(ids)
+	if err != nil {
 		return theirs, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lettersWait)
@@ -195,9 +200,12 @@ func (ls *Letters) answerCompare(_ context.Context, theirs holdings) (ours holdi
 	if ours.Node = ls.Self; ls.Store == nil {
 		return ours, nil
 	}
-	if ours.Replaying, err = ls.follow(theirs); err == nil { // first, since a replay retires a letter before it lets go
-		ours.Held, ours.Retired, err = ls.Store.Find(theirs.Held)
+	replaying, err := ls.follow(theirs) // first, since a replay retires a letter before it lets go
+	if err != nil {
+		return ours, err
 	}
+	ours, err = ls.holdingsOf(theirs.Held)
+	ours.Replaying = replaying
 	return ours, err
 }
 
@@ -219,6 +227,9 @@ func (ls *Letters) follow(theirs holdings) (replaying []string, err error) {
 	}
 	ls.mu.Unlock()
 	copies, _, failed := ls.Store.Find(idle)
+	if len(copies) > 0 && ls.keepers.stale(theirs) {
+		return nil, errStale
+	}
 	if len(copies) > 0 {
 		_, failed = ls.Store.Drop(copies...)
 	}

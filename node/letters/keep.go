@@ -87,11 +87,14 @@ func (ls *Letters) keepGroup(ctx context.Context, group []*queued) {
 	}
 }
 
-// deliver stores letters on this node if that has a disk. Otherwise it asks the node that stored the last ones, then the voters,
+// deliver stores letters on this node if that takes them. Otherwise it asks the node that stored the last ones, then the voters,
 // then all others.
 func (ls *Letters) deliver(ctx context.Context, bs []encoded) (ids []string, err error) {
 	if ls.Store != nil {
-		return ls.answerKeepAll(ctx, bs)
+		ids, err = ls.answerKeepAll(ctx, bs)
+		if err != errNoKeeper || ls.OwnPipeline != "" {
+			return ids, err
+		}
 	}
 	s := ls.State()
 	ls.mu.Lock()
@@ -151,11 +154,18 @@ func (ls *Letters) answerKeep(ctx context.Context, b encoded) (id string, err er
 	return ids[0], nil
 }
 
-// answerKeepAll stores letters on this node.
+// answerKeepAll stores letters on this node. It refuses them if it leaves, or if it is ephemeral and a lasting node has a disk.
 func (ls *Letters) answerKeepAll(_ context.Context, bs []encoded) (ids []string, err error) {
 	foreign := func(b encoded) bool { return ls.OwnPipeline != "" && b.Letter.Pipeline != ls.OwnPipeline }
 	if ls.Store == nil || slices.ContainsFunc(bs, foreign) {
 		return nil, errNoKeeper
+	}
+	if ls.Ephemeral && ls.OwnPipeline == "" && len(ls.keepersThat(lasting)) > 0 || !ls.beginStoring() {
+		return nil, errNoKeeper
+	}
+	defer ls.endStoring()
+	if len(bs) == 0 {
+		return nil, nil
 	}
 	letters, contents := make([]dead.Letter, len(bs)), make([]dead.Content, len(bs))
 	for i, b := range bs {
@@ -168,4 +178,20 @@ func (ls *Letters) answerKeepAll(_ context.Context, bs []encoded) (ids []string,
 		ls.note(ids...)
 	}
 	return ids, err
+}
+
+// beginStoring reports whether this node still takes letters. If so, the caller must call endStoring.
+func (ls *Letters) beginStoring() bool {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	if !ls.closed {
+		ls.storing++
+	}
+	return !ls.closed
+}
+
+func (ls *Letters) endStoring() {
+	ls.mu.Lock()
+	defer ls.mu.Unlock()
+	ls.storing--
 }

@@ -1,6 +1,6 @@
 // Package letters, which programs that use weir do not need, keeps dead letters: records that a role could not handle. A node with a data
-// dir keeps its own. Any other node sends them to one that has a data dir. Every node can list, replay and drop the letters of the whole
-// cluster.
+// dir keeps its own, until it leaves. Any other node, and an ephemeral one, sends them to one that has a data dir. Every node can list,
+// replay and drop the letters of the whole cluster.
 //
 // Write runs in the goroutine of the handler that failed. A replay starts a goroutine for each role, and a comparison of letters one for
 // each other node. Both wait for them.
@@ -49,6 +49,9 @@ type Config struct {
 
 	// OwnPipeline is that of a caller with a Store, which keeps all its letters and no others; "": the node is no such caller.
 	OwnPipeline string
+
+	Boot      uint64 // of Self
+	Ephemeral bool   // Self keeps letters only while no lasting node can.
 }
 
 // Letters handles the dead letters of a node, and those that it keeps for others. Its methods may be called concurrently.
@@ -60,6 +63,7 @@ type Letters struct {
 	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
 	yielding chan struct{}
 	queue    *batch.Queue[*queued] // letters that wait to be stored
+	giving   chan struct{}         // length 1: held during a hand-over
 
 	mu     sync.Mutex
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
@@ -69,6 +73,11 @@ type Letters struct {
 
 	replaying map[string]bool // those of locked that a replay has taken
 	changed   []string        // the ids of letters that came or went since the last round
+
+	closed  bool            // This node leaves, and stores no more letters.
+	storing int             // So many groups are being stored.
+	stamp   stamp           // of the last group that this node has begun to hand over
+	hidden  map[string]bool // The ids of that group, until it has moved or failed to. The map is replaced, never changed.
 }
 
 // New makes the letters of a node.
@@ -76,8 +85,11 @@ func New(cfg Config) *Letters {
 	return &Letters{
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
 		queue: batch.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
-		replaying: make(map[string]bool),
-		keepers:   keepers{boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string)},
+		replaying: make(map[string]bool), giving: make(chan struct{}, 1), stamp: stamp{Boot: cfg.Boot},
+		keepers: keepers{
+			boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string),
+			givers: make(map[topology.NodeID]stamp), emptied: make(map[topology.NodeID]uint64),
+		},
 	}
 }
 
@@ -126,7 +138,7 @@ func (ls *Letters) Write(ctx context.Context, l stream.Letter) error {
 	}
 }
 
-// Recent returns the whole records that a role gave up, among the newest letters on this node's disk. They have no bodies, and the
+// Recent returns the whole records that a role gave up, among the newest letters that this node has stored. They have no bodies, and the
 // oldest comes first.
 func (ls *Letters) Recent(pipeline, role string) (recent []stream.Letter) {
 	if ls.Store == nil {

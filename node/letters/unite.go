@@ -76,24 +76,31 @@ func (ls *Letters) answerUnite(ctx context.Context, q uniting) (has bool, _ erro
 
 // moveGroup moves the first of some letters to another node, and returns the rest.
 func (ls *Letters) moveGroup(ctx context.Context, to topology.NodeID, ids []string) (rest []string, _ error) {
-	var group []encoded
-	count, bytes := 0, 0
-	for ; count < min(len(ids), groupLetters) && bytes < groupBytes; count++ {
-		b, err := ls.answerGet(ctx, ids[count])
-		if errors.Is(err, dead.ErrNone) { // It was a copy, and has yielded.
-			continue
-		}
-		if err != nil {
-			return nil, err
-		}
-		b.Letter.Keeper = ""
-		group = append(group, b)
-		bytes += len(b.Record)
+	group, count, err := ls.readGroup(ctx, ids)
+	if err != nil {
+		return nil, err
 	}
 	if _, err := ls.askToKeep(ctx, to, group); err != nil {
 		return nil, err
 	}
 	defer ls.note(ids[:count]...)
-	_, err := ls.Store.Drop(ids[:count]...)
+	_, err = ls.Store.Drop(ids[:count]...)
 	return ids[count:], err
+}
+
+// readGroup reads the first of some letters, for another node. count is how many of the ids it has used.
+func (ls *Letters) readGroup(ctx context.Context, ids []string) (group []encoded, count int, _ error) {
+	for bytes := 0; count < min(len(ids), groupLetters) && bytes < groupBytes; count++ {
+		b, err := ls.answerGet(ctx, ids[count])
+		if errors.Is(err, dead.ErrNone) { // It was a copy, and has yielded.
+			continue
+		}
+		if err != nil {
+			return nil, 0, err
+		}
+		b.Letter.Keeper = ""
+		group = append(group, b)
+		bytes += len(b.Record) + len(b.Letter.Reason) + len(b.Letter.Stderr)
+	}
+	return group, count, nil
 }
