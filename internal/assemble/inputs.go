@@ -68,6 +68,10 @@ func (w *windowInputs) get() *window.Inputs {
 		FeedsWindow: host.FeedsState(whole, w.shard.Role),
 	}
 	w.inputs.Partitions = w.partitions(p, x, w.shard.Role)
+	live := func(part window.Partition) bool { return !part.Done && !part.Retired }
+	if len(w.inputs.Unclaimed) > 0 || slices.ContainsFunc(w.inputs.Partitions, live) { // Otherwise all windows would close for good.
+		w.inputs.Partitions = slices.DeleteFunc(w.inputs.Partitions, func(part window.Partition) bool { return part.Retired })
+	}
 	return w.inputs
 }
 
@@ -140,7 +144,14 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 		all = append(all, part)
 	}
 	if len(all) < max(role.Nodes, 1) {
-		all = append(all, window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true})
+		awaited := window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true}
+		for _, c := range p.Retired.Claims {
+			if c.Role == role.Name {
+				awaited.Retired = true
+				awaited.Done = c.Done && !suspends // The newest says whether the input has ended.
+			}
+		}
+		all = append(all, awaited)
 	}
 	return all
 }

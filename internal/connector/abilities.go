@@ -1,6 +1,7 @@
 package connector
 
 import (
+	"context"
 	"errors"
 
 	"weir/stream"
@@ -30,6 +31,8 @@ type Abilities struct {
 	// Conform tells a shared tap, before it names its partitions, which ones the log has for its role, and whether a release before 0.4.0
 	// serves that role too.
 	Conform func(logged []string, older bool)
+	// Deleted returns those partitions of a growing tap whose input its server has deleted. A server that is away has deleted none.
+	Deleted func(ctx context.Context, partitions []string) []string
 	// Waits returns why the tap waits for its server, or "" if it does not.
 	Waits func() string
 	// Idle returns why the tap has no input, such as a missing file, or "". Unlike Waits, that may be normal, so the pipeline counts as running.
@@ -67,6 +70,11 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	can.Lags, _ = tap.(stream.LagTap)
 	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && can.Shared {
 		can.Conform = t.Conform
+	}
+	if t, ok := tap.(interface {
+		Deleted(context.Context, []string) []string
+	}); ok && can.Growing != nil {
+		can.Deleted = t.Deleted
 	}
 	if t, ok := tap.(interface{ Heir() Heir }); ok {
 		can.Heir = t.Heir()

@@ -77,9 +77,11 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 			switch r, _ := p.Role(c.Role); {
 			case c.Holder != id || c.Shared || c.Done || p.Failed != nil || len(p.ShardsOf(c.Role)) > 0:
 			case r.Kind == topology.KindWhole:
-				lost[p.Name] = fmt.Sprintf("role %s: node %s was evicted, and the lines that it held are lost: "+
-					"weir apply starts the run again", c.Role, id)
+				lost[p.Name] = orchestrator.LostWith(p, id)
 				e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, lost[p.Name]))
+			case p.Owner == "" && a.allKnowNewest(s):
+				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
+					"further lines; if that node comes back soon it reads on, else its lines may come twice", id, c.Partition, c.Role, p.Name))
 			default:
 				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
 					"it is not read on until that node comes back", id, c.Partition, c.Role, p.Name))
@@ -117,6 +119,11 @@ func lastCopies(s *consensus.State, p consensus.Pipeline, id topology.NodeID) (r
 		}
 	}
 	return slices.Compact(roles)
+}
+
+// allKnowNewest reports whether no node runs an older release.
+func (a *Admin) allKnowNewest(s *consensus.State) bool {
+	return s.Rules >= consensus.NewestRules() || orchestrator.AllKnow(consensus.NewestRules(), s, a.cfg.Gossip.Members(), false)
 }
 
 func (a *Admin) isAlive(ctx context.Context, id topology.NodeID) bool {

@@ -179,6 +179,11 @@ var pauseText = map[bool]string{true: "is paused", false: "goes on"}
 
 // claimChanges tells which node reads a partition, and how far it is read.
 func claimChanges(was, is consensus.Pipeline, add func(name, text string, args ...any)) {
+	for _, c := range is.Retired.Claims {
+		if _, known := was.Claim(c.Role, c.Partition); known {
+			add(is.Name+"/"+c.Role, "%s is retired, since its input is gone", c.Partition)
+		}
+	}
 	for _, c := range is.Claims {
 		name := is.Name + "/" + c.Role
 		before, known := was.Claim(c.Role, c.Partition)

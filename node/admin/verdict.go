@@ -35,7 +35,7 @@ func verdict(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (v
 // until their records are acked.
 func progressOf(p consensus.Pipeline, basis plan.Basis) (progress plan.Progress) {
 	claimed, read := make(map[string]bool), make(map[string]bool)
-	for _, c := range p.Claims {
+	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true
 		read[c.Role] = read[c.Role] || c.Next > 0 || len(c.Position) > 0 || len(c.Ledger) > 0
 	}
@@ -50,7 +50,7 @@ func progressOf(p consensus.Pipeline, basis plan.Basis) (progress plan.Progress)
 	progress.Pending = p.Unfinished()
 	for name, r := range basis.Roles {
 		switch {
-		case !hadInput, len(p.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
+		case !hadInput, len(p.Claims)+len(p.Retired.Claims)+len(p.Opened) == 0, r.Kind == plan.KindTap && !read[name], r.Kind.HasState() && !claimed[name]:
 			continue
 		case !slices.Contains(progress.Pending, name):
 			progress.Emitted = append(progress.Emitted, name)

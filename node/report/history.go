@@ -53,8 +53,8 @@ func (h *History) Keep(s *consensus.State, answers map[topology.NodeID]Node) Sur
 // evicted sums the workers that the cluster has given up, which would else pile up as ephemeral nodes come and go.
 const evicted topology.NodeID = "evicted nodes"
 
-// isEnd reports whether a role is a tap or a sink. Its last report may be what shows that a pipeline has finished.
-func isEnd(r Role) bool { return r.Tap || r.Begun }
+// isEnd reports whether a role is a finished tap or a sink. Its last report may be what shows that a pipeline has finished.
+func isEnd(r Role) bool { return r.Tap && r.Done || !r.Tap && r.Begun }
 
 // and adds the counts of a start of the node that has ended.
 func (r Node) and(ended Node) Node {

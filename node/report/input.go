@@ -45,7 +45,7 @@ func (v Survey) ended(s *consensus.State, p consensus.Pipeline, r topology.Role)
 	if claims < cmp.Or(len(p.ShardsOf(r.Name)), r.Nodes) { // a node of a whole role has yet to come
 		return false
 	}
-	known := claims > 0
+	known := claims > 0 || slices.ContainsFunc(p.Retired.Claims, func(c consensus.Claim) bool { return c.Role == r.Name && c.Done })
 	for id, node := range v.Last {
 		i := slices.IndexFunc(node.Roles, func(o Role) bool { return !o.Past && o.Pipeline == p.Name && o.Role == r.Name })
 		switch _, there := s.Node(id); {

@@ -14,7 +14,7 @@ import (
 const strandedMax = 3
 
 // partitions lists the partitions of a pipeline's taps from the claims in the log and the reports of the nodes.
-func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
+func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
 	type key struct{ role, partition string }
 	taps := make(map[key]api.Tap)
 	owners := make(map[key]topology.NodeID)
@@ -36,6 +36,9 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 			for _, t := range role.Taps {
 				k := key{role.Role, t.Partition}
 				sum, known := taps[k]
+				if !known && v.goneForGood(s, p, id) {
+					continue
+				}
 				if !known {
 					sum.Node = string(id)
 				}
@@ -66,6 +69,13 @@ func (v Survey) partitions(p consensus.Pipeline) []api.Tap {
 		return cmp.Or(cmp.Compare(a.Role, b.Role), cmp.Compare(a.Partition, b.Partition))
 	})
 	return list
+}
+
+// goneForGood reports whether the last report of a node may name partitions that are retired. The log forgets who was given up, so with
+// retired partitions that holds for any silent node outside the roster.
+func (v Survey) goneForGood(s *consensus.State, p consensus.Pipeline, id topology.NodeID) bool {
+	_, admitted := s.Node(id)
+	return !admitted && !v.Answered[id] && (s.GaveUp(id) || !p.Retired.IsZero())
 }
 
 // abandoned reports whether the holder of an unfinished partition has read all of its input, and has no such partition. Then it was

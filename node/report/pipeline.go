@@ -17,7 +17,7 @@ import (
 func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []string) api.Pipeline {
 	out := api.Pipeline{
 		Name: p.Name, Version: p.Version, Graph: p.Graph.String(), Roles: p.Graph.Roles(), State: "running", Paused: Paused(p), Ending: ending(p),
-		Taps: v.partitions(p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
+		Taps: v.partitions(s, p), Missing: v.missing(p.Pipeline), Dead: v.deadLetters(s, p.Name), Sick: v.sickNodes(s, p), FailingRoles: v.failingRoles(p.Name),
 	}
 	out.Schedule = Schedule(p)
 	out.Watermarks = v.watermarks(p)
@@ -51,6 +51,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		switch {
 		case !known:
 		case r.Tap && !works && !r.Done && v.restarted(p, r.Role, id): // It has yet to look for new input.
+		case r.Tap && !r.Done && v.goneForGood(s, p, id): // Its input has not ended, though it is retired.
 		case r.Tap:
 			ends[r.Role] = true
 			undone = undone || works && !r.Done // it may see partitions that are not in the log yet

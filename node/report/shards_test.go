@@ -29,7 +29,7 @@ func TestStatusOfCopies(t *testing.T) {
 		if got := strings.Join(slices.Concat(noCopy(p, Shards(s, p)), stranded(s, p)), "; "); got != c.want {
 			t.Errorf("%+v: got %q, want %q", c.shard, got, c.want)
 		}
-		if taps := (Survey{}).partitions(p); len(taps) != 1 || taps[0].Done {
+		if taps := (Survey{}).partitions(new(consensus.State), p); len(taps) != 1 || taps[0].Done {
 			t.Errorf("the pipeline would finish without its unclaimed shard: %v", taps)
 		}
 	}

@@ -23,8 +23,8 @@ func (t *tapRunner) checkCount(names []string) error {
 	return nil
 }
 
-// relist adds the partitions that the tap gets, until the reading ends. It returns an error only if they are too many: the readers
-// report what is wrong with the input.
+// relist adds the partitions that the tap gets, and retires those that it loses, until the reading ends. It returns an error only if they
+// are too many: the readers report what is wrong with the input.
 func (t *tapRunner) relist(ctx context.Context) error {
 	rr := t.rr
 	for wait.Sleep(ctx, relistEvery) == nil && rr.reading.Err() == nil {
@@ -42,6 +42,7 @@ func (t *tapRunner) relist(ctx context.Context) error {
 		if added > 0 {
 			rr.Log.Info("the tap has new partitions", "role", rr.key.Role, "partitions", added)
 		}
+		t.retireDeleted(ctx, names)
 	}
 	return nil
 }

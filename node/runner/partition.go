@@ -17,6 +17,7 @@ type partition struct {
 	here string // in the tap
 
 	former bool // The role has read it before an edit, and it only remains to end its generation.
+	logged bool // This node has seen its claim. Only a tap whose partitions may be deleted notes that.
 
 	run  *sourceRun         // nil: it is not read here
 	past stream.SourceStats // of earlier sources

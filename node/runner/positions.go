@@ -241,6 +241,9 @@ func (ps *positions) encode() []byte {
 	for _, c := range p.Claims {
 		ps.followLocked(c)
 	}
+	for _, c := range p.Retired.Claims {
+		delete(ps.claims, partitionKey{c.Role, c.Partition})
+	}
 	if len(p.Opened) > len(ps.opened) { // The log may have forgotten the pipeline.
 		ps.opened = p.Opened
 	}

@@ -57,6 +57,9 @@ func (rr *roleRun) finished() (n uint64) {
 func (rr *roleRun) done() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
+	if rr.awaitsPartitionsLocked() {
+		return false
+	}
 	return rr.listed && !slices.ContainsFunc(rr.partitions, func(p *partition) bool { return !p.done || rr.more(p.name) })
 }
 
@@ -64,6 +67,9 @@ func (rr *roleRun) done() bool {
 func (rr *roleRun) over() bool {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
+	if rr.awaitsPartitionsLocked() && rr.reading.Err() == nil {
+		return false
+	}
 	return !rr.broken && rr.listed && !slices.ContainsFunc(rr.partitions, func(p *partition) bool {
 		return p.run != nil || !p.done && rr.reading.Err() == nil
 	})

@@ -137,6 +137,9 @@ func (rr *roleRun) reportTap(out *report.Role) {
 	if rr.lapsed && !rr.paused {
 		out.Waits = cmp.Or(out.Waits, "no leader is heard, and another node may read its shared partitions by now")
 	}
+	out.Records += rr.retired.Read
+	out.Lines += rr.retired.Lines
+	out.Bytes += rr.retired.Bytes
 	for _, p := range rr.partitions {
 		st := p.stats()
 		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done}

@@ -58,9 +58,11 @@ func (t *tapRunner) reviewLocked(s *consensus.State, p consensus.Pipeline, part 
 // upstream returns a number that changes when a tap before a role begins a generation.
 func upstream(p consensus.Pipeline, role string) (sum uint64) {
 	before := p.Upstream(role)
-	for _, c := range p.Claims {
-		if slices.Contains(before, c.Role) {
-			sum += c.Gen
+	for _, claims := range [2][]consensus.Claim{p.Claims, p.Retired.Claims} {
+		for _, c := range claims {
+			if slices.Contains(before, c.Role) {
+				sum += c.Gen
+			}
 		}
 	}
 	return sum

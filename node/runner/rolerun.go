@@ -69,8 +69,9 @@ type roleRun struct {
 	mu             sync.Mutex
 	inbound        context.Context // of the links that lead here
 	endInbound     context.CancelFunc
-	partitions     []*partition // of a tap
-	listed         bool         // partitions is complete
+	partitions     []*partition       // of a tap
+	listed         bool               // partitions is complete
+	retired        stream.SourceStats // of the partitions that were dropped
 	paused         bool
 	finishedBefore *bool  // whether the last run had finished; nil: no current State has told yet
 	lapsed         bool   // no leader is heard of: another node may read the shared partitions

@@ -57,6 +57,8 @@ type tapRunner struct {
 
 	succeeded bool // no former partition is unfinished
 
+	unlisted unlisted // Only list and then relist use it.
+
 	group   sync.WaitGroup
 	ended   chan *sourceRun
 	claimed chan error // the result of the last proposal of claims
@@ -194,6 +196,9 @@ func (t *tapRunner) list(ctx context.Context) error {
 		t.rr.failed(ctx, err)
 		return err
 	}
+	if t.rr.can.Deleted != nil && !t.rr.can.Growing.Grows() { // Otherwise relist does so, and the reading need not wait.
+		t.retireDeleted(ctx, names)
+	}
 	t.rr.mu.Lock()
 	defer t.rr.mu.Unlock()
 	t.setLocked(names)
@@ -248,6 +253,7 @@ func (t *tapRunner) follow(ctx context.Context) {
 	var want []consensus.Claim
 	rr.mu.Lock()
 	t.adoptLocked(p)
+	t.dropRetiredLocked(p)
 	t.inheritLocked(p)
 	waits := t.addFormerLocked(s, p)
 	for _, part := range rr.partitions {
@@ -307,7 +313,10 @@ func (t *tapRunner) stepLocked(ctx context.Context, now situation) (_ consensus.
 		last := part.last
 		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, func(run *sourceRun) error { return t.restore(run, last) })
 	case doRead:
-		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, t.read)
+		part.run = t.begin(ctx, &sourceRun{part: part, claim: c}, func(run *sourceRun) error {
+			t.warnOfForgotten(run.claim)
+			return t.read(run)
+		})
 		part.last = c
 	case doReadAlone:
 		t.rr.Hooks.Sometimes("a partition is read on without a leader")

@@ -47,6 +47,9 @@ func describe(ctx context.Context, to kmsg.Requestor, topic string) (*metadata, 
 	if err != nil {
 		return nil, err
 	}
+	if len(answer.Brokers) == 0 { // The broker has just started, and knows no topic yet.
+		return nil, errUnanswered
+	}
 	if topic == "" {
 		m.topics = make(map[string]int)
 		for _, t := range answer.Topics {

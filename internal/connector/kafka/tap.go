@@ -51,6 +51,7 @@ type Tap struct {
 	policy    sync.Once   // asks whether the topic is compacted
 	skipped   sync.Once   // warns of lines before the group's offsets
 	compacted atomic.Bool
+	missing   atomic.Bool   // the brokers have denied the topic since it was first listed
 	id        atomic.Uint64 // of the topic, when its partitions were last named
 
 	mu       sync.Mutex
@@ -96,21 +97,32 @@ func (t *Tap) Shared() bool { return true }
 // Conform keeps the positions in the form that older nodes of the role can read.
 func (t *Tap) Conform(_ []string, older bool) { t.older.Store(older) }
 
-// Partitions waits until the brokers say which partitions the topic has.
+// Partitions waits until the brokers say which partitions the topic has. A topic that was deleted while the tap ran has none.
 func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	var m *metadata
 	err = t.insist(ctx, listing, func() (err error) {
 		t.mu.Lock()
-		reads := t.session != nil && t.width > 0
+		listed, reads := t.width > 0, t.session != nil
 		t.mu.Unlock()
-		if !reads {
+		switch {
+		case listed && reads:
+			err = t.with(func(s *session) (err error) { m, err = s.metadata(ctx, time.Now()); return err })
+		case listed && t.Grows():
+			m, err = t.probeOnce(ctx)
+		default:
 			m, err = t.probe(ctx)
-			return err
 		}
-		return t.with(func(s *session) (err error) { m, err = s.metadata(ctx, time.Now()); return err })
+		if listed && t.Grows() && errors.Is(err, kerr.UnknownTopicOrPartition) {
+			return nil
+		}
+		return err
 	})
 	if err != nil {
 		return nil, err
+	}
+	t.missing.Store(m == nil)
+	if m == nil {
+		return nil, nil
 	}
 	if t.cfg.Blocks && t.cfg.AnyRecords && !t.older.Load() {
 		t.policy.Do(func() { t.askPolicy(ctx) })

@@ -179,6 +179,7 @@ func (t *topicsTap) Partitions(ctx context.Context) (names []string, _ error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.present = topics
+	t.forgetAbsentLocked()
 	return names, nil
 }
 

@@ -65,6 +65,7 @@ type Partition struct {
 	Gen     uint64
 	Done    bool // All its records are acked, and no later run has more.
 	Awaited bool // It stands for partitions that the log does not have yet.
+	Retired bool // It is Awaited because all partitions of its tap are retired.
 
 	Formers []uint64 // These sources had its files before a move or an edit, so it continues their time.
 
