@@ -12,7 +12,7 @@ export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(o
 build:
 	go build -o weir ./cmd/weir
 
-# Archives, Debian packages and checksums in dist/, for Linux and macOS on amd64 and arm64. TARGETS selects, such as TARGETS=linux/amd64.
+# Archives, Debian packages, an OCI image and checksums in dist/, for Linux and macOS on amd64 and arm64. TARGETS selects, such as TARGETS=linux/amd64.
 dist:
 	go run -C packaging . $(TARGETS)
 

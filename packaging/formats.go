@@ -4,8 +4,10 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/goreleaser/nfpm/v2"
@@ -20,10 +22,29 @@ const (
 
 // archive returns a .tar.gz with the files in a directory of that name.
 func (r *release) archive(name string, t tree) ([]byte, error) {
+	content, err := r.tarFile(name+"/", t, nil)
+	if err != nil {
+		return nil, err
+	}
+	return gzipped(content), nil
+}
+
+// tarFile returns a tar file of directories, whose headers give their modes and owners, and of files. All paths begin with prefix.
+func (r *release) tarFile(prefix string, t tree, dirs map[string]tar.Header) ([]byte, error) {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
+	for _, path := range slices.Sorted(maps.Keys(dirs)) {
+		header := dirs[path]
+		header.Typeflag = tar.TypeDir
+		header.Name = prefix + path + "/"
+		header.ModTime = r.time
+		err := w.WriteHeader(&header)
+		if err != nil {
+			return nil, err
+		}
+	}
 	for _, path := range t.names() {
-		header := &tar.Header{Name: name + "/" + path, Mode: int64(t.mode(path)), Size: int64(len(t[path])), ModTime: r.time}
+		header := &tar.Header{Name: prefix + path, Mode: int64(t.mode(path)), Size: int64(len(t[path])), ModTime: r.time}
 		if err := w.WriteHeader(header); err != nil {
 			return nil, err
 		}
@@ -31,10 +52,8 @@ func (r *release) archive(name string, t tree) ([]byte, error) {
 			return nil, err
 		}
 	}
-	if err := w.Close(); err != nil {
-		return nil, err
-	}
-	return gzipped(b.Bytes()), nil
+	err := w.Close()
+	return b.Bytes(), err
 }
 
 func gzipped(content []byte) []byte {

@@ -1,8 +1,8 @@
-// Command packaging is make dist. It writes an archive for each target, a Debian package for each Linux target, and their checksums
-// to dist/. Run it in its own directory, with targets such as linux/amd64 as arguments.
+// Command packaging is make dist. It writes an archive for each target, a Debian package for each Linux target, one OCI image for
+// all Linux targets, and their checksums to dist/. Run it in its own directory, with targets such as linux/amd64 as arguments.
 //
 // The bytes depend only on the sources, the Go release and SOURCE_DATE_EPOCH: not on git, the directory, the clock or the umask.
-// It is a module of its own, so that nfpm is no dependency of weir.
+// It is a module of its own, so that nfpm, go-containerregistry and the types of Kubernetes are no dependencies of weir.
 package main
 
 import (
@@ -65,9 +65,21 @@ func run(targets []string) error {
 		return err
 	}
 	made := tree{}
+	linux := map[string]tree{}
 	for _, target := range targets {
-		if err := r.pack(target, made); err != nil {
+		files, err := r.pack(target, made)
+		if err != nil {
 			return fmt.Errorf("%s: %w", target, err)
+		}
+		arch, isLinux := strings.CutPrefix(target, "linux/")
+		if isLinux {
+			linux[arch] = files
+		}
+	}
+	if len(linux) > 0 {
+		made[fmt.Sprintf("weir_%s_oci.tar", r.version)], err = r.image(linux)
+		if err != nil {
+			return fmt.Errorf("write the image: %w", err)
 		}
 	}
 	var sums []byte
@@ -107,28 +119,28 @@ func newRelease(work string) (*release, error) {
 	return r, err
 }
 
-// pack adds the archive and the package of a target to made.
-func (r *release) pack(target string, made tree) error {
+// pack adds the archive and the package of a target to made, and returns the files of the archive.
+func (r *release) pack(target string, made tree) (tree, error) {
 	weir, err := r.build(target)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	files := maps.Clone(r.shared)
 	if files[program], err = os.ReadFile(weir); err != nil {
-		return err
+		return nil, err
 	}
 	if files[docDir+"copyright"], err = licenses(target); err != nil {
-		return err
+		return nil, err
 	}
 	system, arch, _ := strings.Cut(target, "/")
 	if system == "linux" {
 		if made[fmt.Sprintf("weir_%s_%s.deb", r.version, arch)], err = r.deb(arch, files); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	name := fmt.Sprintf("weir_%s_%s_%s", r.version, system, arch)
 	made[name+".tar.gz"], err = r.archive(name, files)
-	return err
+	return files, err
 }
 
 // build compiles a static weir, and returns its path.

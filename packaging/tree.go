@@ -26,6 +26,7 @@ var documents = []string{
 	"README.md", "CHANGELOG.md", "LICENSE", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md", "docs/*.json", "docs/*/*.png", "docs/*/*.svg",
 	"examples/csv/weir.yaml", "examples/csv/orders.csv", "examples/csv/schema.sql",
 	"examples/frame/weir.yaml", "examples/frame/*.mjs", "examples/frame/*.py", "examples/frame/*.sh",
+	"examples/kubernetes/*.yaml",
 	"examples/monitoring/*.yaml", "examples/monitoring/*.json",
 	"examples/steps/weir.yaml", "examples/steps/access.log",
 	"examples/stores/weir.yaml", "examples/wordcount/weir.yaml",

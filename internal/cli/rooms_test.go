@@ -165,6 +165,8 @@ golang.org/x/time               <- node/api
 golang.org/x/sync               <- *
 golang.org/x/sys                <- *
 github.com/goreleaser/nfpm      <- packaging
+github.com/google/go-containerregistry <- packaging
+golang.org/x/crypto/x509roots   <- packaging
 github.com/hibiken/asynq        <- bench/queues
 github.com/riverqueue           <- bench/queues
 github.com/nats-io              <- bench/links
@@ -177,6 +179,8 @@ github.com/hashicorp/go-metrics <- tests
 github.com/rogpeppe/go-internal <- tests
 github.com/santhosh-tekuri      <- tests
 go.uber.org/goleak              <- tests
+k8s.io                          <- tests
+sigs.k8s.io                     <- tests
 pgregory.net/rapid              <- tests
 `
 
