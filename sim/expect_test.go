@@ -73,12 +73,16 @@ func (f *fleet) wipe(i int) {
 	}
 }
 
-func (f *fleet) wantClusters(want int) {
-	f.t.Helper()
+func (f *fleet) formed() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if len(f.clusters) != want {
-		f.t.Fatalf("the nodes have formed %d clusters, want %d: %x", len(f.clusters), want, f.clusters)
+	return len(f.clusters)
+}
+
+func (f *fleet) wantClusters(want int) {
+	f.t.Helper()
+	if got := f.formed(); got != want {
+		f.t.Fatalf("the nodes have formed %d clusters, want %d", got, want)
 	}
 }
 
@@ -157,8 +161,8 @@ func TestExpectTooLow(t *testing.T) {
 	})
 }
 
-// Nodes start and die in any order, while packets are lost and each path is cut now and then. A node dies most often when it has just
-// written to its store, so that others have not heard its answer, or rely on it.
+// Nodes start in any order, while packets are lost and the network is split. A node dies when it has just written to its store, so that
+// others have not heard its answer, or rely on it.
 func TestExpectUnderFaults(t *testing.T) {
 	for seed := range *expectSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -176,68 +180,70 @@ func TestExpectUnderFaults(t *testing.T) {
 	}
 }
 
-// shake harms the fleet for half a minute, and then mends all.
+// shake splits the fleet so that one side can just form a cluster. Three times it waits for a random write to a store, kills that node,
+// and starts it on the other side. Then it mends all.
 func (f *fleet) shake(dice *rand.Rand) {
-	wrote := make(chan int)
+	const round = 8 * time.Second     // Nodes that cannot reach all others form a cluster within this time.
+	wrote := make(chan int, 3*f.size) // One attempt writes three times on each node.
 	up := func(i int) {
 		f.up(i, func(cfg *node.Config) {
 			cfg.Hooks.Commit = func(_ string, next func() error) error {
-				err := next()
 				select {
 				case wrote <- i:
 				default:
 				}
-				return err
+				return next()
 			}
 		})
 	}
-	defer f.net.Impose(fault.Loss{Share: 0.2 * dice.Float64()}, fault.Scope{})()
-	defer f.net.Impose(fault.Delay{Base: time.Duration(dice.IntN(30)) * time.Millisecond, Jitter: time.Millisecond}, fault.Scope{})()
-	var lifts []func()
-	mend := func() {
-		for _, lift := range lifts {
-			lift()
-		}
-		lifts = nil
+	delay := time.Duration(1+dice.IntN(30)) * time.Millisecond
+	defer f.net.Impose(fault.Delay{Base: delay, Jitter: time.Millisecond}, fault.Scope{})()
+	defer f.net.Impose(fault.Loss{Share: 0.2 * dice.Float64() * dice.Float64()}, fault.Scope{})()
+	order := dice.Perm(f.size)
+	left := make(map[int]bool)
+	for _, i := range order[:f.expect] {
+		left[i+1] = true
 	}
-	defer mend()
-	cut := func() {
-		mend()
-		var sides [2][]string
-		for i := range f.size {
-			side := dice.IntN(2)
-			sides[side] = append(sides[side], fleetName(i+1))
-		}
-		if len(sides[0]) > 1 && dice.IntN(2) == 0 {
-			sides[0] = sides[0][1:] // One node reaches both sides.
-		}
-		if len(sides[0]) > 0 && len(sides[1]) > 0 {
-			lifts = append(lifts, f.net.Impose(fault.Cut{}, fault.Scope{From: sides[0], To: sides[1], Both: true}))
-		}
+	bridge := 0 // This node reaches both sides.
+	if dice.IntN(4) == 0 {
+		bridge = 1 + dice.IntN(f.size)
 	}
-	cut()
-	for end := time.After(30 * time.Second); ; {
-		select {
-		case <-end:
-			for i := range f.size {
-				if f.nodes[fleetName(i+1)] == nil {
-					up(i + 1)
-				}
-			}
-			return
-		case i := <-wrote:
-			if dice.IntN(8) != 0 {
-				continue
-			}
-			time.Sleep(time.Duration(dice.IntN(40)) * time.Millisecond)
-			f.kill(fleetName(i))
-			cut()
-		case <-time.After(300 * time.Millisecond):
-			if i := 1 + dice.IntN(f.size); f.nodes[fleetName(i)] == nil {
-				up(i)
-			} else if dice.IntN(20) == 0 {
-				cut()
+	split := func() (lift func()) {
+		sides := map[bool][]string{false: {}, true: {}}
+		for i := 1; i <= f.size; i++ {
+			if i != bridge {
+				sides[left[i]] = append(sides[left[i]], fleetName(i))
 			}
 		}
+		return f.net.Impose(fault.Cut{}, fault.Scope{From: sides[false], To: sides[true], Both: true})
 	}
+	lift := split()
+	for _, i := range dice.Perm(f.size) {
+		up(i + 1)
+		time.Sleep(time.Duration(dice.IntN(500)) * time.Millisecond)
+	}
+	for range 3 {
+		victim := 1 + dice.IntN(f.size)
+		end := time.Now().Add(round)
+		for range 1 + dice.IntN(3*f.expect) {
+			select {
+			case victim = <-wrote:
+			case <-time.After(time.Until(end)):
+			}
+		}
+		time.Sleep(time.Duration(2 * dice.Float64() * float64(delay)))
+		f.kill(fleetName(victim))
+		time.Sleep(time.Duration(dice.IntN(2000)) * time.Millisecond)
+		lift()
+		left[victim] = !left[victim]
+		lift = split()
+		up(victim)
+		if f.formed() > 0 {
+			time.Sleep(round)
+		}
+		for len(wrote) > 0 {
+			<-wrote
+		}
+	}
+	lift()
 }
