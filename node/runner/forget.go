@@ -34,9 +34,11 @@ func (rn *Runner) forget(s *consensus.State) {
 		}
 	}
 	rn.forgetOffersLocked(s)
-	maps.DeleteFunc(rn.idle, func(key Key, _ string) bool {
+	removed := func(key Key) bool {
 		p, _ := s.Pipeline(key.Pipeline)
 		_, has := p.Whole().Role(key.Role)
 		return !has
-	})
+	}
+	maps.DeleteFunc(rn.idle, func(key Key, _ string) bool { return removed(key) })
+	maps.DeleteFunc(rn.tried, func(key Key, _ uint64) bool { return removed(key) })
 }

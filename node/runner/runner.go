@@ -114,6 +114,7 @@ type Runner struct {
 	parcels    map[Key]*parcel
 	unable     map[Key]bool // the roles that could not start for the last State
 	probations map[Key]probation
+	tried      map[Key]uint64 // the last version of its pipeline in which a role has fitted this node
 }
 
 // Key names a role of a pipeline.
@@ -136,7 +137,7 @@ func New(cfg Config) *Runner {
 		common: c, injections: newInjections(c), links: cfg.Links.NewSet(),
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
 		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
-		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), last: cfg.Consensus.State(),
+		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), tried: make(map[Key]uint64), last: cfg.Consensus.State(),
 	}
 }
 

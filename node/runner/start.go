@@ -65,13 +65,15 @@ func (rn *Runner) examine(rr *roleRun, pc *parcel, s *consensus.State, p consens
 }
 
 // prepare makes a role, or returns why it cannot run now. refused is why the log does not let this node serve it. The node may still
-// have to offer itself for the role's shards, and so must make it first.
+// have to offer itself for the role's shards, and so must make it first. The standby of an order makes the role too, once for each version:
+// a rollout must learn that it cannot take over before the keeper is stopped.
 func (rn *Runner) prepare(maker Maker, s *consensus.State, p consensus.Pipeline, r topology.Role, refused error) (Role, error) {
 	key := Key{p.Name, r.Name}
 	if err := rn.resting(rn.get(key)); err != nil {
 		return Role{}, err
 	}
-	if refused != nil && !rn.owesOffer(p, r.Name) {
+	untried := r.Gather == topology.GatherOrder && rn.tried[key] != p.Version
+	if refused != nil && !untried && !rn.owesOffer(p, r.Name) {
 		return Role{}, refused
 	}
 	cfg, err := rn.makeRole(maker, p, r)
@@ -79,6 +81,7 @@ func (rn *Runner) prepare(maker Maker, s *consensus.State, p consensus.Pipeline,
 		err = cmp.Or(rn.fits(key, r, cfg), cfg.cutAs(r))
 	}
 	if err == nil {
+		rn.tried[key] = p.Version
 		err = cmp.Or(rn.chooseStorage(s, p, r, &cfg), refused)
 	}
 	return cfg, err
