@@ -119,8 +119,13 @@ func Chaos(level Level, seed uint64, nodes int) (string, error) {
 		fmt.Fprintf(b, "at %v pause%s for %v\n", at, roles, millis(r, 500, int(h.lasts/time.Millisecond)))
 	}
 	if h.torn {
-		b.WriteString(drawOperator(seed, c, pauses))
+		operator := drawOperator(seed, c, pauses)
+		b.WriteString(operator)
 		b.WriteString(drawSickness(seed, c))
+		b.WriteString(drawEphemeral(seed, "work", chaosLength))
+		if c.disks && !strings.Contains(operator, verbReplay) { // A replay would rightly miss the letters on the lost disk.
+			b.WriteString(drawReinstall(seed, chaosLength, "voter", "leader", "worker"))
+		}
 	}
 	return b.String(), nil
 }

@@ -143,23 +143,29 @@ func ChaosFor(level Level, seed uint64, shape Shape) (string, error) {
 	}
 	r, h := rand.New(rand.NewPCG(seed, draw.Hash("state"))), hardnesses[level]
 	text, length := Fit(text, shape), chaosLength
+	nodes := 0
 	if shape.drawn != "" {
-		text = fmt.Sprintf("about chaos %s for steps with state, drawn from seed %d\n%s", level, seed, drawStateFaults(r, h, shape))
+		nodes = min(shape.Nodes, nodesMax+1)
+		nodes = cmp.Or(nodes, []int{3, 3, 3, 4}[r.IntN(4)])
+		text = fmt.Sprintf("about chaos %s for steps with state, drawn from seed %d\n%s", level, seed, drawStateFaults(r, h, shape, nodes))
 		length = stateLength
 	}
 	// A recovery needs the voters that it has lost to return.
 	if h.torn && shape.Real != nil && slices.ContainsFunc(shape.Graph.Roles(), shape.Real.Copied) && !strings.Contains(text, " "+verbRecover+" ") {
 		text += drawWipes(r, length)
 	}
+	if h.torn && shape.drawn != "" {
+		text += drawStateChurn(seed, nodes)
+	}
 	return text, nil
 }
 
-func drawStateFaults(r *rand.Rand, h hardness, shape Shape) string {
+func drawStateFaults(r *rand.Rand, h hardness, shape Shape, nodes int) string {
 	b := new(strings.Builder)
 	for line := range strings.Lines(shape.drawn) {
 		b.WriteString("# " + line)
 	}
-	for i := range min(cmp.Or(shape.Nodes, []int{3, 3, 3, 4}[r.IntN(4)]), nodesMax+1) {
+	for i := range nodes {
 		fmt.Fprintf(b, "node %s roles %s\n", nodeName(sharedName, i+1), strings.Join(shape.Graph.Roles(), " "))
 	}
 	fmt.Fprintf(b, "disks\nlength %v\nrate %d\n", stateLength, stateRate)

@@ -74,6 +74,9 @@ type member struct {
 	lives   sync.WaitGroup
 	disk    *fault.Disk
 	stores  []string // files of its sinks
+
+	dir       string // It is the name of its data dir, which is not that of a wiped member with its name.
+	ephemeral bool
 }
 
 // life is one run of a node, from its start to its end. Without a disk the node gets a new ID each time.
@@ -98,11 +101,11 @@ func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload
 	c.secret = secretOf(seed)
 	c.machines = s.Machines
 	for _, name := range s.allNames() {
-		c.place(name, s.rolesOf(name))
-	}
-	c.bootstrap = c.members[0]
-	if last := c.members[len(c.members)-1]; len(last.roles) == 0 { // operators begin with a node without a role
-		c.bootstrap = last
+		m := c.place(name, s.rolesOf(name))
+		m.ephemeral = s.isEphemeral(name)
+		if name == s.founder() {
+			c.bootstrap = m
+		}
 	}
 	return c
 }
@@ -116,7 +119,7 @@ func secretOf(seed uint64) (secret []byte) {
 
 // place adds a member.
 func (c *cluster) place(name string, roles []string) *member {
-	m := &member{name: name, roles: roles, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
+	m := &member{name: name, dir: name, roles: roles, disk: fault.NewDisk(draw.Mix(c.seed, draw.Hash(name)))}
 	c.members = append(c.members, m)
 	switch {
 	case c.machines == 0:
@@ -160,14 +163,14 @@ func (c *cluster) start(m *member) error {
 	}
 	cfg := node.Config{
 		ID: id, Secret: m.secret, Log: c.log, Pipelines: []topology.Pipeline{c.pipeline},
-		Memory: c.load.Memory(), DeadLetters: true,
+		Memory: c.load.Memory(), DeadLetters: true, Ephemeral: m.ephemeral,
 		Conn: c.net.Listen(m.name, m.addr), Hooks: c.load.Hooks(id),
 	}
 	if m != c.bootstrap || m.boots > 1 {
 		cfg.Join = c.seeds(m)
 	}
 	if c.disks != "" {
-		cfg.DataDir = filepath.Join(c.disks, m.name)
+		cfg.DataDir = filepath.Join(c.disks, m.dir)
 		if m.last != nil {
 			<-m.last.ended // until then it holds the data dir
 			if err := m.last.mount.Unmount(); err != nil {
@@ -179,6 +182,7 @@ func (c *cluster) start(m *member) error {
 	if c.disks != "" {
 		cfg.Hooks.Log.Disk = mount.AwaitSync
 		cfg.Hooks.Commit = mount.Commit
+		cfg.Hooks.StateDisk = mount.StateDisk
 	}
 	if c.machines > 0 {
 		cfg.Hooks.Machine = nodeName("machine", m.machine)

@@ -87,7 +87,11 @@ func noteAbsence(st *step, name string, away map[string]absence, left map[string
 	if a := away[name]; a.covers(st.at) {
 		return fmt.Errorf("%s at %v: %s has been away since %v (line %d)", st.text, st.at, name, a.step.at, a.step.line)
 	}
-	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe}, st.act.verb) {
+	if !slices.Contains([]string{verbKill, verbDrain, verbCrash, verbLose, verbWipe, verbReinstall}, st.act.verb) {
+		return nil
+	}
+	if st.act.verb == verbReinstall {
+		away[name] = absence{st, st.at + cmp.Or(st.lasts, replaceAfter)}
 		return nil
 	}
 	if st.lasts > 0 && st.act.verb != verbWipe {

@@ -28,6 +28,7 @@ type director struct {
 	requests map[string]*request // by subject: those that the cluster has not carried out yet
 	omitted  map[string]bool     // the roles that the graph is to be without
 	paused   bool                // the cluster may have the whole pipeline paused
+	rewound  bool                // a recovery has lost a change of a shard
 	replays  atomic.Int64        // calls that have not ended
 
 	timeline *Timeline
@@ -126,7 +127,7 @@ func (d *director) carryOut(i int, st step) error {
 	case verbLose:
 		sides[0] = d.cluster.onMachinesOf(first)
 		undo, end = d.remove(st, sides[0], end)
-	case verbWipe:
+	case verbWipe, verbReinstall:
 		undo, end = d.wipe(st, first)
 	case verbExpect: // The checks read it from the scenario.
 		undo = func() error { return nil }
@@ -237,6 +238,7 @@ func (d *director) add(st step) {
 	for i := range st.act.count {
 		name := nodeName(st.act.role, n+i+1)
 		m := d.cluster.place(name, d.scenario.rolesOf(name))
+		m.ephemeral = d.scenario.isEphemeral(name)
 		at := d.net.Now() + time.Duration(i)*startApart/time.Duration(st.act.count)
 		d.plan(at, func() error { return d.cluster.start(m) })
 	}
@@ -309,7 +311,7 @@ func (d *director) sides(i int, st step) (sides [][]*member) {
 	}
 	for _, k := range rest {
 		for _, m := range d.cluster.members {
-			if !named[m] {
+			if !named[m] && !m.wiped {
 				sides[k] = append(sides[k], m)
 			}
 		}
@@ -321,7 +323,8 @@ func (d *director) sides(i int, st step) (sides [][]*member) {
 // out members without a node.
 func (d *director) find(st step, t target, chance uint64) (found []*member) {
 	removes := slices.Contains(removingVerbs, st.act.verb)
-	forGood := removes && st.lasts == 0 && st.act.verb != verbRestart && st.act.verb != verbMove && st.act.verb != verbWipe
+	wipes := slices.Contains(wipingVerbs, st.act.verb)
+	forGood := removes && st.lasts == 0 && st.act.verb != verbRestart && st.act.verb != verbMove && !wipes
 	needsNode := removes || st.act.verb == verbRecover || slices.Contains(hinderingVerbs, st.act.verb)
 	leader, _ := d.cluster.leader()
 	voters, _ := d.cluster.voters()
@@ -343,7 +346,7 @@ func (d *director) find(st step, t target, chance uint64) (found []*member) {
 		if !fits || m.wiped || needsNode && m.life == nil || t.random && removes && !d.cluster.mayLose(m) {
 			continue
 		}
-		if t.random && st.act.verb == verbWipe && !d.maySpare(m) {
+		if t.random && wipes && !d.maySpare(m) {
 			continue
 		}
 		if t.random && forGood && d.scenario.needs(m) {

@@ -52,7 +52,10 @@ func TestOperatorMistakes(t *testing.T) {
 
 // Chaos high draws each of these steps often.
 func TestChaosDrawsOperatorSteps(t *testing.T) {
-	for _, words := range []string{" rerun\n", " recover ", " replay\n", " full sort ", " 300x ", " break ", " lag leader ", " lag random sink ", " lose "} {
+	for _, words := range []string{
+		" rerun\n", " recover ", " replay\n", " full sort ", " 300x ", " break ", " lag leader ", " lag random sink ", " lose ", "\nephemeral ",
+		" reinstall ",
+	} {
 		n := 0
 		for seed := range uint64(300) {
 			if text, _ := Chaos(LevelHigh, seed, 0); strings.Contains(text, words) {

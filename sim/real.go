@@ -105,6 +105,7 @@ func (r *run) settleReal(ctx context.Context, d *director) error {
 	c, now := d.cluster, d.net.Now()
 	p, led := c.state(ctx)
 	r.real.end = model.Ending{Leaderless: !led, Shards: c.shards(), Anew: c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1}
+	r.real.end.Rewound = d.rewound
 	if p.State != "finished" {
 		r.real.end.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}
@@ -150,7 +151,8 @@ func (r *run) judgeReal(c *cluster) error {
 	if r.real.end.Anew {
 		return nil // Each start has rightly begun a new cluster.
 	}
-	violations, properties := check.VerifyNodes(c.history, check.Expect{Flows: r.cfg.Scenario.flows()}, j.Stuck == "")
+	expect := check.Expect{Flows: r.cfg.Scenario.flows(), Ephemeral: c.ephemerals()}
+	violations, properties := check.VerifyNodes(c.history, expect, j.Stuck == "")
 	res.Violations = append(res.Violations, violations...)
 	res.Properties = append(res.Properties, properties...)
 	return nil

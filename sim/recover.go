@@ -43,6 +43,7 @@ func (d *director) recover(st step, here *member) (undo func() error) {
 			return nil
 		}
 		lost = c.mayVote(here)
+		d.rewound = d.rewound || c.lacksShards(here)
 		for _, m := range lost {
 			c.forceStop(m)
 			if m.lost++; m.life != nil {
@@ -75,6 +76,17 @@ func (d *director) recover(st step, here *member) (undo func() error) {
 		d.bringAllBack(slices.DeleteFunc(lost, func(m *member) bool { return !m.due }))
 		return nil
 	}
+}
+
+// lacksShards reports whether any node has known a change of a shard that the node of a member has not.
+func (c *cluster) lacksShards(here *member) bool {
+	newest := func(m *member) (epoch uint64) {
+		for _, sh := range m.last.node.View().Shards {
+			epoch = max(epoch, sh.Epoch)
+		}
+		return epoch
+	}
+	return slices.ContainsFunc(c.members, func(m *member) bool { return m.last != nil && newest(m) > newest(here) })
 }
 
 // mayVote returns the members that any living node takes for voters, but for one.

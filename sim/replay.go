@@ -53,7 +53,7 @@ func (d *director) replay(i int) {
 // kept adds the dead letters in the data dirs to the history. All nodes must have ended.
 func (c *cluster) kept() error {
 	for _, m := range c.members {
-		path := filepath.Join(c.disks, m.name, "dead.db")
+		path := filepath.Join(c.disks, m.dir, "dead.db")
 		if _, err := os.Stat(path); c.disks == "" || err != nil {
 			continue // no node has started there
 		}

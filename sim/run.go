@@ -195,6 +195,7 @@ func (r *run) play(ctx context.Context, d *director) error {
 	expect := work.Expect()
 	expect.Flows = s.flows()
 	expect.Nodes = c.nodesByRole()
+	expect.Ephemeral = c.ephemerals()
 	r.result.Tally = check.Count(history, expect.Outcomes)
 	r.result.Violations, r.result.Properties = check.Verify(history, expect)
 	d.runs.conclude(r.result, s.Length, allUp)

@@ -39,6 +39,7 @@ import (
 //	nodes 12                                          in all; those without a role may vote; too few share the roles, and have disks
 //	node  a roles source work                         a node and its roles; with such lines there are no other nodes
 //	machines 3                                        each role is spread over them; nodes without a role share the first
+//	ephemeral work                                    these nodes have --ephemeral, except for the one that begins the cluster
 //	rate 1000                                         records a second of all taps
 //	length 60s                                        then the taps stop, and all records must be acked; with a whole role
 //	                                                  the taps stop at half of it, and its program runs in the other half
@@ -66,6 +67,7 @@ import (
 //	at 10s lag leader 700ms for 30s                   each sync of its disk takes so long
 //	at 10s lose leader for 30s                        a power cut of all nodes on its machine
 //	at 10s wipe random owner for 2s                   it is lost for good with its disk; after 2 s a fresh node joins
+//	at 10s reinstall random voter for 2s              the same, but the fresh node has its name; needs disks
 //	at 25s expect 95% within 2s for 15s               in these 15 s, 95% of the rate is read, and acked within 2 s
 //	loss 5%                                           without a time: from start to end
 //
@@ -95,6 +97,8 @@ type Scenario struct {
 	steps  []step   // by time
 	placed []placed // nil = each node has one role at most, and is named after it
 	fresh  []placed // A run adds those that replace wiped nodes.
+
+	ephemeral []string // nodes, roles and classes
 }
 
 // step is an action and its time.
@@ -223,7 +227,7 @@ func (p *parser) parse(text string, shape Shape) error {
 	}
 	for _, st := range p.steps {
 		p.line = st.line
-		if err := p.step(st.words); err != nil {
+		if err := p.namingStatement(st.words); err != nil {
 			return err
 		}
 	}
@@ -244,6 +248,7 @@ func (p *parser) parse(text string, shape Shape) error {
 // headerWords begin the statements that are no steps.
 var headerWords = []string{
 	"about", "graph", "role", "node", "nodes", "machines", "bare", "rate", "length", "size", "keys", "lossy", "memory", "disks", wordSchedule,
+	wordEphemeral,
 }
 
 // statement reads a statement about the cluster or its load, and keeps steps for later.
@@ -305,6 +310,14 @@ func (p *parser) statement(words []string, shape Shape) (err error) {
 		p.steps = append(p.steps, statement{p.line, words})
 	}
 	return err
+}
+
+// namingStatement reads a statement that names nodes.
+func (p *parser) namingStatement(words []string) error {
+	if words[0] == wordEphemeral {
+		return p.ephemeral(words[1:])
+	}
+	return p.step(words)
 }
 
 // cluster decides which nodes there are, and whether they have disks.

@@ -46,6 +46,14 @@ func TestKeysCatchUp(t *testing.T) {
 	allAcked(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed}))
 }
 
+// These seeds of high chaos have found the bugs of the named tests.
+func TestHighSeeds(t *testing.T) {
+	tier.In(t, tier.Soak)
+	for test, seed := range map[string]uint64{"stream.TestRetryMakesNoRoomForNewRecords": 410252, "stream.TestNodeBreaksAtALastAttempt": 9580046} {
+		t.Run(test, func(t *testing.T) { held(t, Run(Config{Scenario: chaos(t, LevelHigh, seed, 0), Seed: seed})) })
+	}
+}
+
 // A node dies while its links drain. Its peers must notice that by a heartbeat, though the node has left the roster: the idle
 // timeout of QUIC is 10 s.
 func TestNodeDiesWhileItDrains(t *testing.T) {

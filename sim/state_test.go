@@ -142,13 +142,23 @@ func statefulChaos(t *testing.T, seed uint64) Scenario {
 
 func TestStatefulSeedsDrawAllSteps(t *testing.T) {
 	drawn := make(map[string]bool)
+	done := make(map[string]bool) // by verb
 	for seed := range uint64(20) {
 		s := statefulChaos(t, seed)
+		done[wordEphemeral] = done[wordEphemeral] || s.ephemeral != nil
+		for _, st := range s.steps {
+			done[st.act.verb] = true
+		}
 		for _, role := range s.Graph.Roles() {
 			drawn[role] = s.Real.Copied(role)
 		}
 		if !s.Real.File.Roles["perurl"].Stateful() || !slices.ContainsFunc(s.steps, func(st step) bool { return st.act.verb == verbWipe }) {
 			t.Errorf("seed %d has no live window, or loses no node", seed)
+		}
+	}
+	for _, word := range []string{wordEphemeral, verbReinstall, verbLag, verbFull, verbRecover} {
+		if !done[word] {
+			t.Errorf("no seed has %s", word)
 		}
 	}
 	if !drawn["fresh"] || !drawn["busiest"] || !drawn["peruser"] {

@@ -38,6 +38,7 @@ const (
 	verbLag       = "lag"       // lag NODES 700ms: each sync of their sinks and their logs takes so long
 	verbLose      = "lose"      // lose NODES: crash all nodes on their machines
 	verbWipe      = "wipe"      // wipe NODES: they are lost for good with their disks; "for" is the time until fresh ones join
+	verbReinstall = "reinstall" // reinstall NODES: wipe, but the fresh nodes have the old names
 	verbExpect    = "expect"    // expect 95% within 2s: this share of the rate is read, and acked so soon
 	verbAdd       = "add"       // add 50 ROLE, or 3 bare
 	verbPartition = "partition" // partition NODES | NODES: packets between the groups are lost
@@ -51,7 +52,8 @@ const (
 )
 
 var (
-	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbWipe}
+	removingVerbs  = []string{verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbWipe, verbReinstall}
+	wipingVerbs    = []string{verbWipe, verbReinstall}
 	hinderingVerbs = []string{verbFreeze, verbStall, verbSlow, verbBusy, verbFull, verbBreak, verbLag}
 	networkVerbs   = []string{verbLoss, verbDuplicate, verbReorder, verbDelay, verbBandwidth, verbMTU}
 	otherVerbs     = []string{verbPause, verbOmit, verbRerun, verbRecover, verbReplay, verbRotate, verbReplace, verbExpect, verbAdd, verbPartition, verbCut}
@@ -189,11 +191,8 @@ func (p *parser) action(verb string, words []string) (a action, err error) {
 	switch verb {
 	case verbKill, verbDrain, verbRestart, verbCrash, verbLose, verbMove, verbFreeze, verbStall, verbBusy, verbFull, verbBreak:
 		a.groups, err = p.groups(words, "|", 1)
-	case verbWipe:
-		if p.s.Real == nil {
-			return a, errors.New("wipe needs real roles: name a pipeline file with input, or use kill and add")
-		}
-		a.groups, err = p.groups(words, "|", 1)
+	case verbWipe, verbReinstall:
+		err = p.wiping(&a, words)
 	case verbReplace:
 		a.groups, err = p.groups(words, "|", 1)
 		if err == nil {

@@ -2,6 +2,8 @@ package sim
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -11,7 +13,7 @@ import (
 	"weir/topology"
 )
 
-// This file has the step wipe, and the targets that name the replicas of keyed state.
+// This file has the steps wipe and reinstall, and the targets that name the replicas of keyed state.
 
 const (
 	// replaceAfter is the default time from a wipe until the fresh node starts.
@@ -26,6 +28,21 @@ const (
 	classBackup = "backup"
 )
 
+// wiping reads "NODES". The checks of synthetic work cannot tell what is rightly lost with a disk, so there the run must pick the node.
+func (p *parser) wiping(a *action, words []string) (err error) {
+	a.groups, err = p.groups(words, "|", 1)
+	named := func(t target) bool { return !t.random }
+	switch {
+	case err != nil:
+		return err
+	case p.s.Real == nil && slices.ContainsFunc(a.groups[0], named):
+		return fmt.Errorf("%s needs real roles, or a random node: name a pipeline file with input, or write %s random worker", a.verb, a.verb)
+	case a.verb == verbReinstall && !p.s.Disks:
+		return errors.New("reinstall needs nodes that keep their names: add a line \"disks\"")
+	}
+	return nil
+}
+
 // wipe loses members for good with their disks. At the time back, replace starts a fresh node with the roles of each.
 func (d *director) wipe(st step, members []*member) (replace func() error, back time.Duration) {
 	for _, m := range members {
@@ -35,8 +52,16 @@ func (d *director) wipe(st step, members []*member) (replace func() error, back 
 	}
 	return func() error {
 		for _, m := range members {
-			fresh := d.cluster.place(d.scenario.nameAfter(m), m.roles)
-			if draw.Mix(d.cluster.seed, draw.Hash(fresh.name))%2 == 0 { // Only the disk was replaced.
+			name := m.name
+			if st.act.verb == verbWipe {
+				name = d.scenario.nameAfter(m)
+			}
+			fresh := d.cluster.place(name, m.roles)
+			fresh.ephemeral = m.ephemeral
+			if name == m.name {
+				fresh.dir = m.dir + "+"
+			}
+			if draw.Mix(d.cluster.seed, draw.Hash(fresh.dir))%2 == 0 { // Only the disk was replaced.
 				fresh.addr = m.addr
 				fresh.machine = m.machine
 			}
@@ -51,7 +76,7 @@ func (d *director) wipe(st step, members []*member) (replace func() error, back 
 // postponed plans step i again if it is a random wipe that has found no node, and there is time left.
 func (d *director) postponed(i int, st step) bool {
 	next := d.net.Now() + wipeRetry
-	if st.act.verb != verbWipe || !st.act.groups[0][0].random || next >= d.scenario.Length {
+	if !slices.Contains(wipingVerbs, st.act.verb) || !st.act.groups[0][0].random || next >= d.scenario.Length {
 		return false
 	}
 	d.plan(next, func() error { return d.carryOut(i, st) })
@@ -81,17 +106,18 @@ func (s *Scenario) inClass(m *member, word string) bool {
 // of any state, nor a vote that the quorum needs.
 func (d *director) maySpare(m *member) bool {
 	c := d.cluster
-	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.Real.Portable(role) }) {
+	if slices.ContainsFunc(m.roles, func(role string) bool { return !d.scenario.portable(role) }) || d.awaitsRecovery() {
 		return false
 	}
 	leader, view := c.leader()
 	if leader == nil || !view.Quorum {
 		return false
 	}
-	// A node that is down returns if it has a disk.
+	// A node that is down returns if it has a disk. The view may still credit a reinstalled one with what its old disk had.
 	stays := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(c.members, func(other *member) bool {
-			return other != m && other.last != nil && other.last.id == id && !other.wiped && (other.life != nil || c.disks != "")
+			sameDisk := !other.wiped && other.dir == other.name
+			return other != m && other.last != nil && other.last.id == id && sameDisk && (other.life != nil || c.disks != "")
 		})
 	}
 	gone := slices.DeleteFunc(slices.Clone(view.Voters), stays)
@@ -101,6 +127,22 @@ func (d *director) maySpare(m *member) bool {
 	// The leader is about to take its replicas from a node that it has evicted.
 	keeps := func(r consensus.Replica) bool { return stays(r.Node) && slices.Contains(view.Roster, r.Node) }
 	return !slices.ContainsFunc(view.Shards, func(sh consensus.Shard) bool { return !keeps(sh.Owner) && !keeps(sh.Backup) })
+}
+
+// portable reports whether a node with an empty disk can continue the work of a role.
+func (s *Scenario) portable(role string) bool {
+	if s.Real != nil {
+		return s.Real.Portable(role)
+	}
+	r := roleIn(s.Roles, role)
+	return r.Kind == topology.KindGo && r.Tagged == 0
+}
+
+// awaitsRecovery reports whether a step recover is not over yet. It needs the voters that it loses to return.
+func (d *director) awaitsRecovery() bool {
+	return slices.ContainsFunc(d.scenario.steps, func(st step) bool {
+		return st.act.verb == verbRecover && d.net.Now() <= st.at+cmp.Or(st.lasts, d.scenario.Length)
+	})
 }
 
 // shards returns the shards as the leader knows them, or else the node that has come furthest.

@@ -33,6 +33,8 @@ type Expect struct {
 	Settle   time.Duration                                      // after the last fault and read all is acked within this time
 	Flows    []Flow                                             // the least throughput at certain times
 	Nodes    map[string][]string                                // by role: the names of its nodes; nil = they are named after it
+
+	Ephemeral []string // These are the names of the nodes that must never vote.
 }
 
 // fateOf returns the fate of the record of a dead letter; false if the graph has no such path.

@@ -1,6 +1,7 @@
 package check
 
 import (
+	"slices"
 	"time"
 
 	"weir/topology"
@@ -81,8 +82,19 @@ func (r *controlRules) state(e *Event) {
 	first := r.states[s.Index]
 	if first == nil {
 		r.states[s.Index] = e
+		r.voters(e)
 	} else if first.State.Hash != s.Hash {
 		r.violated("I11", e, first.Node, "%s and %s hold different states of index %d", e.Node, first.Node, s.Index)
+	}
+}
+
+// voters checks that no ephemeral node is among the voters of a state.
+func (r *controlRules) voters(e *Event) {
+	r.c.countIf("I26", len(r.c.x.Ephemeral) > 0)
+	for _, id := range e.State.Voters {
+		if slices.Contains(r.c.x.Ephemeral, NameOf(id)) {
+			r.violated("I26", e, id, "%s is ephemeral, and votes in the state of index %d", id, e.State.Index)
+		}
 	}
 }
 

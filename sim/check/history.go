@@ -111,6 +111,8 @@ type StateSeen struct {
 	Index, Epoch, LogID, Term uint64
 	Hash                      uint64     // of the whole state
 	Layout                    []LinkSeen // EventLayout: what the node follows
+
+	Voters []topology.NodeID
 }
 
 // LinkSeen describes a link. Equal links of one history have equal hashes.

@@ -35,6 +35,7 @@ var promises = []struct{ rule, unit, text string }{
 	{"I23", "letter", "a replay brings each dead letter to its role, and only once"},
 	{"I24", "read", "a later run reads no record of an earlier one"},
 	{"I25", "period", "the throughput recovers while a fault lasts, as far as the scenario expects"},
+	{"I26", "state", "an ephemeral node never votes"},
 	{"F3", "outage", "links to a dead node end soon"},
 	{"F24", "death", "a record that crashes its node ends only a few nodes"},
 	{"A6", "pause", "a paused role takes no records"},

@@ -4,12 +4,30 @@ import (
 	"io/fs"
 	"os"
 	"syscall"
+	"time"
 
 	"weir/node/sink"
 )
 
+// hangsFrom is how long a write of state may take before its node counts as sick.
+const hangsFrom = 10 * time.Second
+
 // System returns the real files of this machine, which have no room while the disk has none. Nothing is synced, and no power cut harms them.
 func (m *Mount) System() sink.Disk { return system{m.d} }
+
+// StateDisk is the hook of that name for the node. The store of state has real files, so this is how it meets the disk's faults.
+// A write hangs for as long as a sync takes hangsFrom or more.
+func (m *Mount) StateDisk() error {
+	m.d.mu.Lock()
+	defer m.d.mu.Unlock()
+	switch {
+	case m.d.fills.Load() > 0:
+		return syscall.ENOSPC
+	case m.d.lag >= hangsFrom:
+		return syscall.EAGAIN
+	}
+	return nil
+}
 
 type system struct{ d *Disk }
 

@@ -47,7 +47,7 @@ func HooksFor(h *check.History, id topology.NodeID) *node.Hooks {
 		Elected: func(term uint64) { h.Add(check.Event{Kind: check.EventElected, Node: id, N: term}) },
 		State: func(s node.StateSeen) {
 			h.Add(check.Event{Kind: check.EventState, Node: id, N: s.Index, State: &check.StateSeen{
-				Index: s.Index, Epoch: s.Epoch, LogID: s.LogID, Term: s.Term, Hash: s.Hash,
+				Index: s.Index, Epoch: s.Epoch, LogID: s.LogID, Term: s.Term, Hash: s.Hash, Voters: s.Voters,
 			}})
 		},
 		Layout: func(epoch uint64, links []topology.Link) {

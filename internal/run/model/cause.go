@@ -57,6 +57,7 @@ func (r *Run) causes(differences []difference) []*cause {
 	}
 	if r.end.Stuck != "" {
 		all = append(all, r.standstills(r.end)...)
+		all = append(all, r.stateOutdated())
 	}
 	for _, role := range roles {
 		all = append(all, r.unsteadiness(role, differences))

@@ -87,6 +87,7 @@ type Ending struct {
 	Leaderless bool
 	Anew       bool // The only node has restarted without a data directory, and so has begun a new cluster.
 	Shards     []consensus.Shard
+	Rewound    bool // A recovery has lost a change of a shard.
 }
 
 // A Judgment is all that Judge finds.

@@ -3,6 +3,7 @@ package model
 import (
 	"context"
 	"slices"
+	"strings"
 
 	"weir/consensus"
 	"weir/internal/plan"
@@ -97,6 +98,22 @@ func (r *Run) stateLost(role string) (c *cause) {
 		c.shown = c.Loses
 	}
 	return c
+}
+
+// stateOutdated is about a pipeline that has failed because a recovery has made an old copy of its state the current one.
+func (r *Run) stateOutdated() *cause {
+	if !r.end.Rewound || !strings.Contains(r.end.Stuck, "outdated copy of its state") {
+		return nil
+	}
+	afterState := func(d *difference) bool {
+		return slices.ContainsFunc(r.p.plan.Roles(), func(role string) bool { return r.p.HasState(role) && r.downstream(role)(d) })
+	}
+	return &cause{
+		Finding: Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true},
+		allows:  func(d *difference) bool { return afterState(d) || d.Lost > 0 && !r.isAcked(d.root) },
+		shown:   true,
+		stops:   true,
+	}
 }
 
 // lostWith says why the state of a role has not outlived a node.

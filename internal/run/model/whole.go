@@ -96,10 +96,8 @@ type wholeInput struct {
 // Write notes the records before they are written, since the role may keep a part of a write that fails.
 func (w *wholeInput) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
 	return w.pace.Work(ctx, func() error {
-		if w.stored {
-			if err := w.touchDisk(); err != nil {
-				return stream.Retry(0, err)
-			}
+		if w.stored && w.life.disk.StateDisk() == nil { // The store finds a worse fault by itself.
+			w.life.disk.AwaitSync()
 		}
 		r := w.run
 		r.mu.Lock()
