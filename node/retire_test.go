@@ -120,3 +120,20 @@ func TestEvictedNodesPartitionIsRetired(t *testing.T) {
 		c.runsWith(2, got, 5)
 	})
 }
+
+func TestDeletedPartitionsAreRetired(t *testing.T) {
+	inCluster(t, "a -> b", func(t *testing.T, c *cluster) {
+		got, topics := newCollect(), &logs{shared: true, lines: map[string]int{"x": 1, "y": 1, "z": 1}}
+		c.add(Role{Name: "b", Sink: got})
+		c.add(Role{Name: "a", Tap: topics})
+		c.add(Role{Name: "a", Tap: topics})
+		c.runsWith(3, got, 3)
+		topics.set("x", 0)
+		c.runsWith(2, got, 3)
+		topics.set("y", 0)
+		topics.set("z", 0)
+		c.runsWith(0, got, 3)
+		topics.set("x", 2) // It was only hidden.
+		c.runsWith(1, got, 4)
+	})
+}

@@ -55,7 +55,7 @@ func (t *tapRunner) retireDeleted(ctx context.Context, listed []string) {
 // mayRetire reports whether all nodes know retired partitions.
 func (t *tapRunner) mayRetire() bool {
 	s := t.rr.Consensus.State()
-	return s.Rules >= consensus.NewestRules()
+	return s.Rules >= consensus.NewestRules() || t.rr.KnowNewestRules != nil && t.rr.KnowNewestRules(s)
 }
 
 // idleUnlisted returns the claims that this node may retire, and their partitions. A living holder retires its own, once all that it has

@@ -53,6 +53,8 @@ type Config struct {
 	Older func(topology.NodeID) bool
 	// Upgraded reports whether all nodes know consensus.RulesQueue, or with skipUnseen all that gossip has seen. nil: they do not.
 	Upgraded func(s *consensus.State, skipUnseen bool) bool
+	// KnowNewestRules reports whether all nodes know consensus.NewestRules. nil: they do not.
+	KnowNewestRules func(*consensus.State) bool
 	// InputEnded reports whether a role has got all of its input.
 	InputEnded func(ctx context.Context, pipeline, role string) bool
 	// AskLoads returns what other nodes answer by AnswerLoads. It leaves out those that take longer than wait.
