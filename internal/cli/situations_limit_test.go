@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -15,7 +16,8 @@ import (
 // depend on them. The model need not know of them, since the run that finishes the job must give the same result.
 func (s *situation) takePortions() {
 	dice := rand.New(rand.NewPCG(s.seed, uint64(100+s.runs)))
-	if s.way != "run" || !s.dataDir || !s.tap.Resumes || s.tap.Endless || dice.IntN(2) == 0 {
+	forgets := slices.ContainsFunc(s.job, func(op operation) bool { return op.name == numbering.name }) // Its memory ends with its run.
+	if s.way != "run" || !s.dataDir || !s.tap.Resumes || s.tap.Endless || forgets || dice.IntN(2) == 0 {
 		return
 	}
 	recognized := s.tap.StableIDs && s.sink.Repeats >= connector.RepeatsOnOtherNode
