@@ -205,10 +205,7 @@ func (n *Node) wire() error {
 	n.runner = runner.New(n.withCommands(runner.Config{
 		Process: n.process, Stores: n.stores, Answers: n.answers, AskLoads: n.askLoads,
 		Older: n.runsOlder, Upgraded: n.upgraded, Expected: n.cfg.Expected, DataDir: cmp.Or(n.cfg.DataDir, n.cfg.Caller.Path),
-		KnowNewestRules: func(s *consensus.State) bool {
-			return orchestrator.AllKnow(consensus.NewestRules(), s, n.gossip.Members(), false)
-		},
-		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass,
+		PositionsFile: n.cfg.Caller.PositionsFile(), OwnPipeline: n.cfg.Caller.Pass, KnowNewestRules: n.knowNewestRules,
 		DeadOfCaller: func(ctx context.Context, l stream.Letter) error { return n.letters.Write(ctx, l) },
 		Self:         n.self, Owner: n.cfg.owner(n.self.ID), Roles: n.cfg.Roles, Consensus: n.consensus, Budget: n.budget, Slack: n.slack.extra,
 		Links: links.New(links.Config{

@@ -74,6 +74,11 @@ func (n *Node) upgraded(s *consensus.State, skipUnseen bool) bool {
 	return s.Rules >= consensus.RulesQueue || orchestrator.AllKnow(consensus.RulesQueue, s, n.gossip.Members(), skipUnseen)
 }
 
+// knowNewestRules is the same for the rules of this release.
+func (n *Node) knowNewestRules(s *consensus.State) bool {
+	return orchestrator.AllKnow(consensus.NewestRules(), s, n.gossip.Members(), false)
+}
+
 // firstFinder returns a function that finds the nodes of a roster that answer and run the first release.
 func (n *Node) firstFinder() func(context.Context, *consensus.State) []topology.NodeID {
 	var last atomic.Pointer[firstNodes]
