@@ -60,6 +60,7 @@ var branches = []string{
 	"heartbeats go on over another stream",
 	"records spill to disk",
 	"the log has forgotten a generation",
+	"the output of a shard begins a generation after a recovery",
 	"the parts of a fork wait no longer",
 	"two nodes dial each other at once",
 	"what waits at a role that gathers moves to another node",
