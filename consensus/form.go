@@ -20,8 +20,8 @@ import (
 const (
 	// silentWait is how long enough nodes wait for an address that does not answer. It may be a slow node of an existing cluster.
 	silentWait = 3 * time.Second
-	// foundersWait is how long the founders may take to elect a leader before Form tells of it.
-	foundersWait = 10 * time.Second
+	// firstElectionWait is how long the first voters may take to elect a leader before Form tells of it.
+	firstElectionWait = 10 * time.Second
 	// makingByBallot is the number that a node announces to Init while its ballots may make a cluster. Init yields to it.
 	makingByBallot = math.MaxUint64
 )
@@ -31,14 +31,14 @@ var keyPledge = []byte("pledge")
 
 // forming is this node's part in Form.
 type forming struct {
-	chosen  chan struct{} // a flag: the founders are known
+	chosen  chan struct{} // a flag: the first voters are known
 	expect  atomic.Int64  // the argument of Form; 0 = this node takes no part
 	pledge  atomic.Pointer[pledge]
 	writing turn // held while the pledge changes
 
 	// Only Form uses these.
 	enoughAt time.Time // since when enough nodes answer
-	chosenAt time.Time // since when the founders are known
+	chosenAt time.Time // since when the first voters are known
 }
 
 // loadForming reads the pledge from the store, which may be nil.
@@ -65,8 +65,8 @@ func (f *forming) set(p pledge) {
 	}
 }
 
-// bound reports whether this node has accepted founders, which may begin a log at any time.
-func (f *forming) bound() bool { return len(f.pledge.Load().Accepted.Founders) > 0 }
+// bound reports whether this node has accepted first voters, which may begin a log at any time.
+func (f *forming) bound() bool { return len(f.pledge.Load().Accepted.Voters) > 0 }
 
 // Form is one attempt to make a cluster of at most so many voters, together with the nodes at addrs. It needs expect nodes, this one
 // included, that call Form with the same number, and no node that answers may have a log. The caller repeats it after a random pause
@@ -78,7 +78,7 @@ func (c *Consensus) Form(ctx context.Context, expect, voters int, addrs []string
 	f.expect.Store(int64(expect))
 	var survey ballot
 	if own := f.pledge.Load(); own.Accepted.Chosen {
-		survey = own.Accepted // A founder may have missed it.
+		survey = own.Accepted // A first voter may have missed it.
 	}
 	seen := c.poll(ctx, survey, addrs)
 	chosen := slices.IndexFunc(seen.pledges, func(p pledge) bool { return p.Accepted.Chosen })
@@ -90,11 +90,11 @@ func (c *Consensus) Form(ctx context.Context, expect, voters int, addrs []string
 		return ""
 	case chosen >= 0:
 		c.answerBallot(seen.pledges[chosen].Accepted)
-		if lasted(&f.chosenAt) < foundersWait {
+		if lasted(&f.chosenAt) < firstElectionWait {
 			return ""
 		}
 		return fmt.Sprintf("a majority of the first voters must elect a leader: %s; if their data is lost, empty the data directories of all nodes",
-			nodesOf(seen.pledges[chosen].Accepted.Founders))
+			nodesOf(seen.pledges[chosen].Accepted.Voters))
 	case seen.otherExpect != 0:
 		return fmt.Sprintf("this node has --expect %d, and another one --expect %d: give all the same number", expect, seen.otherExpect)
 	case len(seen.pledges) < expect:
@@ -102,22 +102,22 @@ func (c *Consensus) Form(ctx context.Context, expect, voters int, addrs []string
 	case len(seen.answered) < len(addrs) && lasted(&f.enoughAt) < silentWait+c.slack():
 		return ""
 	}
-	c.proposeFounders(ctx, ballot{Number: nextNumber(seen.pledges)}, voters, seen.answered)
+	c.proposeVoters(ctx, ballot{Number: nextNumber(seen.pledges)}, voters, seen.answered)
 	return ""
 }
 
-// proposeFounders runs both phases of Paxos, and tells the nodes if it has succeeded.
-func (c *Consensus) proposeFounders(ctx context.Context, b ballot, voters int, addrs []string) {
+// proposeVoters runs both phases of Paxos, and tells the nodes if it has succeeded.
+func (c *Consensus) proposeVoters(ctx context.Context, b ballot, voters int, addrs []string) {
 	expect := int(c.forming.expect.Load())
 	promised := c.poll(ctx, b, addrs)
 	if !promised.granted(expect) {
 		return
 	}
-	b.Founders = foundersAfter(promised.pledges, voters)
+	b.Voters = votersAfter(promised.pledges, voters)
 	if !c.poll(ctx, b, addrs).granted(expect) {
 		return
 	}
-	c.log.Info("first voters chosen", "voters", nodesOf(b.Founders))
+	c.log.Info("first voters chosen", "voters", nodesOf(b.Voters))
 	b.Chosen = true
 	c.poll(ctx, b, addrs)
 }
@@ -196,18 +196,18 @@ func (c *Consensus) answerBallot(b ballot) watchFrame {
 	return watchFrame{Expect: expect, Pledge: &next, Granted: granted}
 }
 
-// founders returns the first voters of the log if this node is one of them and has no log yet, else nil.
-func (c *Consensus) founders() []Server {
+// firstVoters returns the first voters of the log if this node is one of them and has no log yet, else nil.
+func (c *Consensus) firstVoters() []Server {
 	own := c.forming.pledge.Load()
-	if c.State().LogID != 0 || !own.Accepted.Chosen || !slices.Contains(own.Accepted.Founders, own.Server) {
+	if c.State().LogID != 0 || !own.Accepted.Chosen || !slices.Contains(own.Accepted.Voters, own.Server) {
 		return nil
 	}
-	return own.Accepted.Founders
+	return own.Accepted.Voters
 }
 
-// found starts the vote of a founder. It runs in Run's goroutine.
+// found starts the vote of a first voter. It runs in Run's goroutine.
 func (c *Consensus) found(ctx context.Context) error {
-	if c.founders() == nil {
+	if c.firstVoters() == nil {
 		return nil
 	}
 	return c.startVoter(ctx, false)
@@ -215,7 +215,7 @@ func (c *Consensus) found(ctx context.Context) error {
 
 // freshServer returns the name of a new vote of this node.
 func (c *Consensus) freshServer() Server {
-	if c.founders() != nil {
+	if c.firstVoters() != nil {
 		return c.forming.pledge.Load().Server
 	}
 	return newServer(c.id)

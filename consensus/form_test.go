@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Three nodes propose at once, and any message may be lost or late. All founders that two of them accept in one ballot are the same.
+// Three nodes propose at once, and any message may be lost or late. All sets of voters that two of them accept in one ballot are the same.
 func TestPledgesAgree(t *testing.T) {
 	type proposer struct {
 		ballot  ballot
@@ -36,27 +36,27 @@ func TestPledgesAgree(t *testing.T) {
 			}
 			switch {
 			case len(p.granted) < 2:
-			case p.ballot.Founders == nil:
-				*p = proposer{ballot: ballot{Number: p.ballot.Number, Founders: foundersAfter(p.granted, 3)}}
-			case chosen != nil && !slices.Equal(chosen, p.ballot.Founders):
-				t.Fatalf("seed %d: %v are chosen after %v", seed, p.ballot.Founders, chosen)
+			case p.ballot.Voters == nil:
+				*p = proposer{ballot: ballot{Number: p.ballot.Number, Voters: votersAfter(p.granted, 3)}}
+			case chosen != nil && !slices.Equal(chosen, p.ballot.Voters):
+				t.Fatalf("seed %d: %v are chosen after %v", seed, p.ballot.Voters, chosen)
 			default:
-				chosen = p.ballot.Founders
+				chosen = p.ballot.Voters
 			}
 		}
 	}
 }
 
-func TestFoundersAfter(t *testing.T) {
+func TestVotersAfter(t *testing.T) {
 	all := []pledge{{Server: "d/1", Disk: true}, {Server: "c/1"}, {Server: "b/1", Disk: true}, {Server: "a/1"}}
 	for voters, want := range map[int][]Server{1: {"b/1"}, 2: {"b/1"}, 3: {"b/1", "d/1", "a/1"}, 5: {"b/1", "d/1", "a/1"}} {
-		if got := foundersAfter(all, voters); !slices.Equal(got, want) {
+		if got := votersAfter(all, voters); !slices.Equal(got, want) {
 			t.Errorf("%d voters: got %v, want %v", voters, got, want)
 		}
 	}
 }
 
-// Node 2 has accepted founders, which may be chosen, and restarts. Neither Init nor a ballot with node 3 makes another cluster.
+// Node 2 has accepted first voters, which may be chosen, and restarts. Neither Init nor a ballot with node 3 makes another cluster.
 func TestPledgeOutlastsARestart(t *testing.T) {
 	bubble(t, func(t *testing.T, net *fabric) {
 		net.seeds = []string{testNode(2).Addr, testNode(3).Addr}
@@ -65,8 +65,8 @@ func TestPledgeOutlastsARestart(t *testing.T) {
 		if got, want := second.Form(second.ctx, 2, 3, nil), "it sees 1 of 2 nodes with --expect: n2"; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
-		founders := []Server{"n1/away"}
-		second.answerBallot(ballot{Number: 1, Founders: founders})
+		first := []Server{"n1/away"}
+		second.answerBallot(ballot{Number: 1, Voters: first})
 		if err := second.stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -77,11 +77,11 @@ func TestPledgeOutlastsARestart(t *testing.T) {
 		}
 		second.Form(second.ctx, 2, 3, nil)
 		third.Form(third.ctx, 2, 3, net.seeds)
-		if got := third.forming.pledge.Load().Accepted; !got.Chosen || !slices.Equal(got.Founders, founders) {
-			t.Errorf("the third node has accepted %+v, want %v", got, founders)
+		if got := third.forming.pledge.Load().Accepted; !got.Chosen || !slices.Equal(got.Voters, first) {
+			t.Errorf("the third node has accepted %+v, want %v", got, first)
 		}
 		third.Form(third.ctx, 2, 3, net.seeds)
-		time.Sleep(foundersWait)
+		time.Sleep(firstElectionWait)
 		if got := third.Form(third.ctx, 2, 3, net.seeds); got == "" {
 			t.Error("it does not say for whom it waits")
 		}

@@ -9,23 +9,23 @@ import (
 
 // ballot is what one such node asks of another. The zero value only asks for its pledge.
 type ballot struct {
-	// Number is higher than all that the sender has heard of. Without Founders it asks for a promise.
+	// Number is higher than all that the sender has heard of. Without Voters it asks for a promise.
 	Number uint64 `json:"number,omitempty"`
-	// Founders are the first voters that the sender proposes.
-	Founders []Server `json:"founders,omitempty"`
-	// Chosen says that enough nodes have accepted the Founders.
+	// Voters are the first voters that the sender proposes.
+	Voters []Server `json:"voters,omitempty"`
+	// Chosen says that enough nodes have accepted the Voters.
 	Chosen bool `json:"chosen,omitempty"`
 }
 
 // pledge is what a node has agreed to. It is stored before another node can rely on it.
 type pledge struct {
-	// Server is the name under which the node votes if it is a founder.
+	// Server is the name under which the node votes if it is a first voter.
 	Server Server `json:"server"`
 	// Disk says that the node has a store.
 	Disk bool `json:"disk,omitempty"`
 	// Promised is the lowest Number that the node still accepts.
 	Promised uint64 `json:"promised,omitempty"`
-	// Accepted is the last ballot with Founders that the node has granted.
+	// Accepted is the last ballot with Voters that the node has granted.
 	Accepted ballot `json:"accepted,omitzero"`
 }
 
@@ -34,9 +34,9 @@ func (p pledge) grant(b ballot) (pledge, bool) {
 	switch {
 	case p.Accepted.Chosen:
 		return p, false
-	case len(b.Founders) == 0 && b.Number > p.Promised:
+	case len(b.Voters) == 0 && b.Number > p.Promised:
 		p.Promised = b.Number
-	case len(b.Founders) > 0 && (b.Chosen || b.Number >= p.Promised):
+	case len(b.Voters) > 0 && (b.Chosen || b.Number >= p.Promised):
 		p.Promised = max(p.Promised, b.Number)
 		p.Accepted = b
 	default:
@@ -54,21 +54,21 @@ func nextNumber(pledges []pledge) uint64 {
 	return highest + 1
 }
 
-// foundersAfter returns the founders to propose after these promises. Those of the latest accepted ballot may be chosen already, so they
+// votersAfter returns the first voters to propose after these promises. Those of the latest accepted ballot may be chosen already, so they
 // stay. Otherwise they are an odd number of the nodes, at most voters, and those with a store come first.
-func foundersAfter(promises []pledge, voters int) []Server {
+func votersAfter(promises []pledge, voters int) []Server {
 	latest := slices.MaxFunc(promises, func(a, b pledge) int { return cmp.Compare(a.Accepted.Number, b.Accepted.Number) })
-	if len(latest.Accepted.Founders) > 0 {
-		return latest.Accepted.Founders
+	if len(latest.Accepted.Voters) > 0 {
+		return latest.Accepted.Voters
 	}
 	ranked := slices.SortedFunc(slices.Values(promises), func(a, b pledge) int {
 		return cmp.Or(toInt(b.Disk)-toInt(a.Disk), cmp.Compare(a.Server, b.Server))
 	})
 	size := min(len(ranked), voters, VotersMax)
 	size -= 1 - size%2
-	var founders []Server
+	var first []Server
 	for _, p := range ranked[:size] {
-		founders = append(founders, p.Server)
+		first = append(first, p.Server)
 	}
-	return founders
+	return first
 }

@@ -59,9 +59,9 @@ type voter struct {
 }
 
 // newVoter starts raft. It goes on with the log of the store, or begins a log, or waits for a leader's entries. With bootstrap the log
-// has one voter, unless this node is one of the founders that Form has chosen.
+// has one voter, unless this node is one of the first voters that Form has chosen.
 func (c *Consensus) newVoter(ctx context.Context, k storage, bootstrap bool) (*voter, error) {
-	first := c.founders()
+	first := c.firstVoters()
 	if !slices.Contains(first, Server(k.id)) {
 		first = nil
 	}

@@ -103,7 +103,7 @@ func newCluster(s *Scenario, cfg Config, net *fault.Network, work *load.Workload
 	for _, name := range s.allNames() {
 		m := c.place(name, s.rolesOf(name))
 		m.ephemeral = s.isEphemeral(name)
-		if name == s.founder() {
+		if name == s.firstNode() {
 			c.bootstrap = m
 		}
 	}

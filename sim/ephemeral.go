@@ -21,7 +21,7 @@ func (p *parser) ephemeral(words []string) error {
 		switch {
 		case !slices.Contains(known, word):
 			return unknown("node", word, known...)
-		case word == p.s.founder():
+		case word == p.s.firstNode():
 			return fmt.Errorf("%s begins the cluster, so it cannot be ephemeral", word)
 		}
 		p.s.ephemeral = append(p.s.ephemeral, word)
@@ -29,8 +29,8 @@ func (p *parser) ephemeral(words []string) error {
 	return nil
 }
 
-// founder returns the name of the node whose first start begins the cluster. Operators begin with a node without a role.
-func (s *Scenario) founder() string {
+// firstNode returns the name of the node whose first start begins the cluster. Operators begin with a node without a role.
+func (s *Scenario) firstNode() string {
 	names := s.allNames()
 	if last := names[len(names)-1]; len(s.rolesOf(last)) == 0 {
 		return last
@@ -38,12 +38,12 @@ func (s *Scenario) founder() string {
 	return names[0]
 }
 
-// isEphemeral reports whether a node is started with --ephemeral. A role or a class includes the nodes that are added, but not the founder.
+// isEphemeral reports whether a node is started with --ephemeral. A role or a class includes the nodes that are added, but not the first node.
 func (s *Scenario) isEphemeral(name string) bool {
 	named := func(role string) bool {
 		return slices.Contains(s.ephemeral, role) || slices.Contains(s.ephemeral, classOf(roleIn(s.Roles, role).Kind))
 	}
-	return slices.Contains(s.ephemeral, name) || name != s.founder() && slices.ContainsFunc(s.rolesOf(name), named)
+	return slices.Contains(s.ephemeral, name) || name != s.firstNode() && slices.ContainsFunc(s.rolesOf(name), named)
 }
 
 // ephemerals returns the names of the ephemeral members.

@@ -133,7 +133,7 @@ func TestExpect(t *testing.T) {
 }
 
 // The node that has chosen the first voters dies for good before there is a leader. The others need it no more.
-func TestExpectSurvivesTheFounder(t *testing.T) {
+func TestExpectSurvivesTheProposer(t *testing.T) {
 	inFleet(t, 3, 3, func(f *fleet) {
 		for i := range f.size {
 			f.up(i + 1)
