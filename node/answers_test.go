@@ -88,7 +88,11 @@ func TestAnswersOutliveTheirNodes(t *testing.T) {
 			t.Error("older nodes are locked out before any answer is remembered")
 		}
 		c.check("at first")
-		c.must(c.caller.consensus.Propose(c.ctx, consensus.Offer(consensus.AnswersName, consensus.AnswersName, c.caller.self, true)))
+		c.caller.runner.StopReading() // It declines replicas from now on.
+		c.await("the caller to decline", func(s *consensus.State, sh consensus.Shard) bool {
+			h, _ := s.Answers.Host(consensus.AnswersName, c.caller.ID())
+			return h.Leaving && sh.Owner.Node != h.Node && sh.Backup.Node != h.Node
+		})
 
 		killed := c.copied().Owner.Node
 		c.stops[killed](ErrKilled)

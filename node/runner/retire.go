@@ -111,7 +111,7 @@ func (t *tapRunner) proposeRetire(ctx context.Context, claims []consensus.Claim)
 // dropRetiredLocked stops the reading of shared partitions that were retired, and then drops them. Their counts stay with the role.
 func (t *tapRunner) dropRetiredLocked(p consensus.Pipeline) {
 	rr := t.rr
-	if rr.can.Deleted == nil {
+	if rr.can.Deleted == nil || !rr.can.Shared { // A node that returns may see its own partition retired before it is admitted.
 		return
 	}
 	rr.partitions = slices.DeleteFunc(rr.partitions, func(part *partition) bool {
