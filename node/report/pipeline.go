@@ -140,7 +140,12 @@ func count(out *api.Pipeline, kind topology.Kind, r Role) {
 
 // idlers says why roles that nodes serve run on none of them.
 func (v Survey) idlers(s *consensus.State, p topology.Pipeline) (why []string) {
+	logged, _ := s.Pipeline(p.Name)
+	awaited := func(sh consensus.Shard) bool { return AwaitedFor(logged, sh, s.Roster) != "" }
 	for _, role := range p.Roles {
+		if slices.ContainsFunc(logged.ShardsOf(role.Name), awaited) { // Its nodes stand by, and orphanedShards names the cause.
+			continue
+		}
 		runs := false
 		var reasons []string
 		for _, id := range slices.Sorted(maps.Keys(v.Last)) {
