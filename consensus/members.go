@@ -272,8 +272,8 @@ func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn n
 // receiveSnapshot reads the State that follows a call, and serves the call. Raft would stand still meanwhile. An error ends the stream.
 func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, conn net.Conn, in request) (out response, err error) {
 	size := in.Snapshot.Size
-	if size < 0 || size > state.EncodedBytesMax {
-		return out, fmt.Errorf("%d bytes is the most", state.EncodedBytesMax)
+	if size < 0 || size > state.EncodedBytesLimit() {
+		return out, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())
 	}
 	v := c.vote()
 	if v == nil || v.id != in.To || nodeOf(raft.ServerID(in.sender())) != from || in.check() != nil { // It is refused in any case.

@@ -67,7 +67,7 @@ func (c *Consensus) receive(from transfer, size int64) (*State, error) {
 	c.receiving.Add(1)
 	defer c.receiving.Add(-1)
 	boundHeap(size)
-	return state.Decode(io.LimitReader(from, min(size, state.EncodedBytesMax)), c.State())
+	return state.Decode(io.LimitReader(from, min(size, state.EncodedBytesLimit())), c.State())
 }
 
 // Receiving reports whether a snapshot or a State with a backlog is arriving.

@@ -16,11 +16,16 @@ import (
 const (
 	// headBytesMax is the greatest size of the JSON. Before rulesReserve it fits into a frame. The reserves of all pipelines add 80 MiB.
 	headBytesMax = 128 << 20
-	// EncodedBytesMax is the greatest size of an encoded State.
-	EncodedBytesMax int64 = headBytesMax + backlogsBytesMax
+	// EncodedBytesMax is the greatest size of a State that 0.4.0 encodes.
+	//
+	// Deprecated: Use EncodedBytesLimit.
+	EncodedBytesMax int64 = 16<<20 + backlogsBytesMax
 	// pieceBytes is how much of a backlog is read or written at once.
 	pieceBytes = 64 << 10
 )
+
+// EncodedBytesLimit returns the greatest size of an encoded State. Later releases may raise it.
+func EncodedBytesLimit() int64 { return headBytesMax + backlogsBytesMax }
 
 // head is the JSON of an encoded State.
 type head struct {
