@@ -60,7 +60,7 @@ func (s *Service) journalStore(pipeline string, source uint64, create bool) plac
 	}
 	state := s.cfg.Ledger.State()
 	known := s.sources.Load()
-	if known == nil || known.state != state {
+	if known == nil || known.index != state.Index {
 		known = s.sourcesOf(state)
 		s.sources.Store(known)
 	}
@@ -73,7 +73,7 @@ func (s *Service) journalStore(pipeline string, source uint64, create bool) plac
 
 // sources has the nodes that read the sources of a State, as far as they can keep a journal.
 type sources struct {
-	state   *consensus.State
+	index   uint64 // It names the State, which would keep an old backlog alive.
 	readers map[uint64]topology.NodeID
 }
 
@@ -90,5 +90,5 @@ func (s *Service) sourcesOf(state *consensus.State) *sources {
 			}
 		}
 	}
-	return &sources{state, readers}
+	return &sources{state.Index, readers}
 }
