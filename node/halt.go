@@ -90,7 +90,8 @@ func (n *Node) haltAll(ctx context.Context, ends bool) (finish func()) {
 		tapped := slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Kind == topology.KindTap && p.ServedBy(n.self, r.Name) })
 		h := n.newHalting(p.Name, ends && tapped)
 		called := func() {}
-		if h.ask.Ends && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && c.Holder != n.self.ID }) {
+		othersRead := slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return !c.Done && c.Holder != n.self.ID })
+		if h.ask.Ends && (othersRead || n.letters.Replays()) { // A replay of dead letters has no claim.
 			calls.Add(1)
 			called = sync.OnceFunc(calls.Done)
 		}

@@ -233,8 +233,13 @@ func (ls *Letters) Replay(ctx context.Context, p api.Pick, tell func(...api.Repl
 	return ls.replayBefore(ctx, p, 0, tell)
 }
 
+// Replays reports whether a replay that was asked of this node is under way.
+func (ls *Letters) Replays() bool { return ls.replays.Load() > 0 }
+
 // replayBefore is Replay for the letters that are older than a time; 0: for all.
 func (ls *Letters) replayBefore(ctx context.Context, p api.Pick, ms int64, tell func(...api.Replayed) error) error {
+	ls.replays.Add(1)
+	defer ls.replays.Add(-1)
 	keepers, silent, err := ls.pick(ctx, p)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -64,6 +65,7 @@ type Letters struct {
 	yielding chan struct{}
 	queue    *batch.Queue[*queued] // letters that wait to be stored
 	giving   chan struct{}         // length 1: held during a hand-over
+	replays  atomic.Int64          // So many replays that were asked of this node are under way, on any keeper.
 
 	mu     sync.Mutex
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
