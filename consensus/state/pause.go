@@ -17,7 +17,8 @@ func (s *State) pause(name, role string, paused bool, at uint64) error {
 	}
 	switch {
 	case role == "":
-		if p.Paused = paused; !paused {
+		p.Paused = paused
+		if !paused {
 			p.PausedRoles = nil
 		}
 	case !paused:

@@ -33,7 +33,9 @@ func noteMoved(tx *bbolt.Tx, ls []Letter) error {
 		return err
 	}
 	for _, l := range ls {
-		l.Stderr, l.Key, l.Header = "", "", nil
+		l.Stderr = ""
+		l.Key = ""
+		l.Header = nil
 		b, err := json.Marshal(l)
 		if err = errors.Join(err, moved.Put(timeKey(&l), seal(b))); err != nil {
 			return err
