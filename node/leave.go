@@ -106,8 +106,11 @@ func (n *Node) passVote(ctx context.Context) {
 		}
 		if !left {
 			left = true
-			if err := n.runner.Withdraw(ctx); err != nil && !n.clusterEnds() {
+			err := n.runner.Withdraw(ctx)
+			if err != nil && !n.clusterEnds() && n.consensus.State().Votes(n.self.ID) {
 				n.log.Warn("leave as a voter", "err", err)
+			}
+			if err != nil {
 				return
 			}
 			continue

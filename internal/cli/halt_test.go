@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"regexp"
 	"strings"
 	"sync"
 	"syscall"
@@ -193,6 +194,9 @@ func (r *paidRun) awaitAnswers(t *testing.T, n int) {
 	}
 }
 
+// drainWarning matches what a node logs if it waits for records instead of halting their role.
+var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leave|given up) with records in flight|a pipeline fails)`)
+
 // stop begins a run, and stops it in one of four ways.
 func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 	const some = 10
@@ -219,8 +223,7 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 		_ = cmd.Process.Kill()
 	}
 	_ = cmd.Wait()
-	harmless := strings.Count(said.String(), "role tries again") + strings.Count(said.String(), "waiting for a leader")
-	warned := strings.Count(said.String(), "WARN") > harmless
+	warned := drainWarning.MatchString(said.String())
 	if how == "first-call" {
 		warned = r.answers() == 0 // Otherwise it only says that it still drains.
 	}
@@ -353,7 +356,7 @@ func TestLeaveRepeatsNoCall(t *testing.T) {
 			cmd, said := r.start(t, "1", next...)
 			r.awaitAnswers(t, 10)
 			_ = cmd.Process.Signal(syscall.SIGTERM)
-			if err := cmd.Wait(); err != nil || r.answers() > r.calls/2 || strings.Contains(said.String(), "WARN") {
+			if err := cmd.Wait(); err != nil || r.answers() > r.calls/2 || drainWarning.MatchString(said.String()) {
 				t.Fatalf("got %v after %d answers, want a quick end without a warning:\n%s", err, r.answers(), said)
 			}
 			r.with(func() { r.quick = true })
@@ -407,7 +410,7 @@ func TestHaltWithJobs(t *testing.T) {
 	r.awaitAnswers(t, 4)
 	_ = cmd.Process.Signal(syscall.SIGINT)
 	_ = cmd.Wait()
-	if 2*r.rows() == r.answers() || strings.Contains(said.String(), "WARN") {
+	if 2*r.rows() == r.answers() || drainWarning.MatchString(said.String()) {
 		t.Fatalf("got %d rows of %d answers, want jobs that wait for role b, and no warning:\n%s", r.rows(), r.answers(), said)
 	}
 	r.with(func() { r.quick = true })

@@ -95,3 +95,23 @@ func TestAddressesInTurn(t *testing.T) {
 		t.Errorf("%d addresses are tried, want %d", n, addressesMax)
 	}
 }
+
+// A peer that has started again dials us, while we dial the address of its last start.
+func TestOpenTakesThePeersConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		wire := newMemnet()
+		n1 := start(t, wire.listen("10.0.0.1:1"), "n1", serveEcho(KindGossip))
+		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindGossip))
+		began := time.Now()
+		opened := make(chan error, 1)
+		go func() {
+			_, err := n1.Open(within(t, time.Minute), "n2", "10.0.0.9:1", KindGossip)
+			opened <- err
+		}()
+		synctest.Wait()
+		_, err := n2.Open(within(t, time.Minute), "n1", n1.addr, KindGossip)
+		if err = errors.Join(err, <-opened); err != nil || time.Since(began) >= handshakeMax {
+			t.Errorf("got %v after %s, want a stream before the dial has failed", err, time.Since(began))
+		}
+	})
+}

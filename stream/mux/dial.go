@@ -71,6 +71,15 @@ func (m *Mux) connect(ctx context.Context, to target) (*conn, error) {
 				return nil, err
 			}
 		}
+		select {
+		case <-d.met: // The address may be that of the peer's last start, where nobody answers.
+			c = m.table.find(to)
+		case <-d.done:
+		case <-ctx.Done():
+		}
+		if c != nil {
+			return c, nil
+		}
 		if err := wait.For(ctx, d.done); err != nil {
 			return nil, err
 		}

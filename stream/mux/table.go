@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"weir/internal/base/wait"
 	"weir/topology"
 )
 
@@ -28,6 +29,7 @@ type target struct {
 // dial is one under way; c and err are set before done is closed.
 type dial struct {
 	done chan struct{}
+	met  chan struct{} // It is closed when a connection has the place, perhaps one that the peer has dialled.
 	c    *conn
 	err  error
 }
@@ -84,7 +86,7 @@ func (t *table) begin(to target) (c *conn, d *dial, mine bool) {
 	if d := t.dials[to]; d != nil {
 		return nil, d, false
 	}
-	d = &dial{done: make(chan struct{})}
+	d = &dial{done: make(chan struct{}), met: make(chan struct{})}
 	t.dials[to] = d
 	return nil, d, true
 }
@@ -116,6 +118,11 @@ func (t *table) add(c *conn) (closing []*conn, draining *conn, err error) {
 			return nil, nil, ErrOldBoot
 		case other.peer.Boot < c.peer.Boot:
 			closing = append(closing, other)
+		}
+	}
+	for to, d := range t.dials {
+		if (place{to.id, to.class, to.index}) == c.place && !wait.Poll(d.met) {
+			close(d.met)
 		}
 	}
 	old := t.live[c.place]
