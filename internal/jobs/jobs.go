@@ -125,3 +125,13 @@ func fit(news []consensus.News) (n int) {
 	}
 	return n
 }
+
+// Without returns a copy of a State that has no jobs. It may be kept for long, since it pins no backlog.
+func Without(s *consensus.State) *consensus.State {
+	kept := *s
+	kept.Pipelines = slices.Clone(s.Pipelines)
+	for i := range kept.Pipelines {
+		kept.Pipelines[i].Jobs = nil
+	}
+	return &kept
+}

@@ -13,6 +13,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/jobs"
 	"weir/internal/jobs/queue"
 	"weir/node/api"
 	"weir/node/peers"
@@ -52,7 +53,7 @@ func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 		}
 		l.events.Add(events...)
 		l.index.Store(now.Index)
-		before = withoutJobs(now)
+		before = jobs.Without(now)
 		return false
 	})
 	return nil
@@ -241,16 +242,6 @@ func (in *eventsAfter) heard(s *consensus.State) uint64 {
 		return in.After
 	}
 	return 0
-}
-
-// withoutJobs returns a State that may be kept for long, since it holds on to no backlog.
-func withoutJobs(s *consensus.State) *consensus.State {
-	s = new(*s)
-	s.Pipelines = slices.Clone(s.Pipelines)
-	for i := range s.Pipelines {
-		s.Pipelines[i].Jobs = nil
-	}
-	return s
 }
 
 // serve sends the events that this node keeps, and those that come.

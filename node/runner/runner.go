@@ -140,7 +140,7 @@ func New(cfg Config) *Runner {
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
 		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
 		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), tried: make(map[Key]uint64),
-		last: withoutJobs(cfg.Consensus.State()),
+		last: jobs.Without(cfg.Consensus.State()),
 	}
 }
 
@@ -159,7 +159,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	for {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.last
-		rn.last = withoutJobs(s)
+		rn.last = jobs.Without(s)
 		if s.Began != old.Began {
 			rn.witness(ctx, old)
 			rn.checkpoints.resend()

@@ -24,16 +24,6 @@ type correction struct {
 	fails *consensus.Pipeline // It is nil unless the entry is a step of that pipeline's failure.
 }
 
-// withoutJobs returns a copy of s to keep for that comparison. Jobs end without waking the runner, and s would pin their memory.
-func withoutJobs(s *consensus.State) *consensus.State {
-	kept := *s
-	kept.Pipelines = slices.Clone(s.Pipelines)
-	for i := range kept.Pipelines {
-		kept.Pipelines[i].Jobs = nil
-	}
-	return &kept
-}
-
 // witness returns when the log no longer relies on state that old shows to be outdated, or ctx is done.
 func (rn *Runner) witness(ctx context.Context, old *consensus.State) {
 	if !rn.correct(ctx, old, false) {
