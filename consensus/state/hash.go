@@ -11,7 +11,7 @@ import (
 func (s *State) Hash() string {
 	n := s.Agreed()
 	n.Index, n.Fences = 0, nil
-	n.Gaps = nil // Nodes of older releases lack them.
+	n.Gaps, n.Vanished = nil, nil // Nodes of older releases lack them.
 	for i := range n.Pipelines {
 		n.Pipelines[i].Jobs = nil
 		n.Pipelines[i].Basis = "" // Nodes of older releases lack it.

@@ -75,6 +75,10 @@ type State struct {
 	// same boot.
 	Departed []Departure `json:"departed,omitempty"`
 
+	// Vanished are the last ephemeral nodes that have left the roster and are not given up yet, oldest first. Only the leader reads
+	// them, so older releases may drop them.
+	Vanished []Departure `json:"vanished,omitempty"`
+
 	Servers     []Server `json:"servers"`      // the raft servers of Voters
 	ConfigIndex uint64   `json:"config_index"` // the entry that listed them
 
@@ -322,6 +326,10 @@ func (s *State) admit(nodes []topology.Node) error {
 	}
 	if changed {
 		s.Roster = roster
+		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool {
+			_, back := s.Node(d.ID)
+			return back
+		})
 		s.Epoch++
 	}
 	return nil
@@ -330,17 +338,24 @@ func (s *State) admit(nodes []topology.Node) error {
 func (s *State) evict(ids []topology.NodeID, left bool) {
 	var roster []topology.Node
 	departed := slices.Clone(s.Departed)
+	vanished := slices.Clone(s.Vanished)
 	for _, n := range s.Roster {
 		if !slices.Contains(ids, n.ID) {
 			roster = append(roster, n)
-		} else if left {
+			continue
+		}
+		if left {
 			departed = append(departed, Departure{ID: n.ID, Boot: n.Boot})
+		}
+		if n.Ephemeral() {
+			vanished = append(vanished, Departure{ID: n.ID, Boot: n.Boot})
 		}
 	}
 	if len(roster) == len(s.Roster) {
 		return
 	}
 	s.Roster, s.Departed = roster, departed[max(0, len(departed)-departedKept):]
+	s.Vanished = vanished[max(0, len(vanished)-departedKept):]
 	s.Epoch++
 }
 
@@ -383,6 +398,7 @@ func (s *State) giveUp(nodes []topology.Node) {
 			}
 		}
 		s.evict([]topology.NodeID{n.ID}, false)
+		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool { return d.ID == n.ID })
 		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
 		s.Departed = departed[max(0, len(departed)-departedKept):]
 	}

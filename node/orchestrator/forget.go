@@ -13,7 +13,7 @@ import (
 // forgetAfter is how long an ephemeral node may be out of the roster before the cluster gives it up. A new leader waits that long again.
 const forgetAfter = time.Minute
 
-// ephemeral is what the leader remembers of such a node. Once it has left the roster, the log no longer says what it was.
+// ephemeral is what the leader remembers of such a node.
 type ephemeral struct {
 	boot      uint64
 	present   time.Time // It was last in the roster then, or this leader first heard of it.
@@ -46,6 +46,11 @@ func (o *Orchestrator) noteEphemerals(s *consensus.State, members map[topology.N
 	for id, m := range members {
 		if known := o.ephemerals[id]; m.node.Ephemeral() && known.boot < m.node.Boot {
 			o.ephemerals[id] = ephemeral{boot: m.node.Boot, present: now, forgotten: s.GaveUp(id) && m.state != gossip.StateAlive}
+		}
+	}
+	for _, d := range s.Vanished { // Gossip no longer knows them if all nodes have restarted.
+		if o.ephemerals[d.ID].boot < d.Boot {
+			o.ephemerals[d.ID] = ephemeral{boot: d.Boot, present: now}
 		}
 	}
 	for _, n := range s.Roster {

@@ -41,3 +41,17 @@ func TestEphemeralNodesAreForgotten(t *testing.T) {
 		b.expect(t, "give up [leaves]")
 	})
 }
+
+// After a restart of all nodes, only the log knows of it.
+func TestEphemeralNodeIsForgottenWithoutGossip(t *testing.T) {
+	onBench(t, func(t *testing.T, b *bench) {
+		b.mu.Lock()
+		b.state.Vanished = []consensus.Departure{{ID: "spot", Boot: 1}}
+		b.mu.Unlock()
+		b.set(up("a"))
+		time.Sleep(forgetAfter / 2)
+		b.expect(t, "admit [a]")
+		time.Sleep(forgetAfter)
+		b.expect(t, "give up [spot]")
+	})
+}
