@@ -81,7 +81,7 @@ func (a *Admin) Evict(ctx context.Context, ask api.Evict) (api.Evicted, error) {
 				e.Notes = append(e.Notes, fmt.Sprintf("pipeline %s fails: %s", p.Name, lost[p.Name]))
 			case p.Owner == "" && a.allKnowNewest(s):
 				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: it is retired, and nothing waits for its "+
-					"further lines; if that node comes back soon it reads on, else its lines may come twice", id, c.Partition, c.Role, p.Name))
+					"further lines; if that node comes back soon it reads on, else it begins as a new node", id, c.Partition, c.Role, p.Name))
 			default:
 				e.Notes = append(e.Notes, fmt.Sprintf("only node %s sees %s of role %s in pipeline %s: "+
 					"it is not read on until that node comes back", id, c.Partition, c.Role, p.Name))

@@ -133,13 +133,13 @@ func (rr *roleRun) awaitsPartitionsLocked() bool {
 	return len(rr.partitions) == 0 && rr.can.Deleted != nil && rr.can.Growing.Grows()
 }
 
-// warnOfForgotten says that a node may repeat its own input, if it begins a partition whose position the log may have dropped.
+// warnOfForgotten says that a node may repeat or skip its own input, if it begins a partition whose position the log may have dropped.
 func (t *tapRunner) warnOfForgotten(c consensus.Claim) {
 	rr := t.rr
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
 	isNew := c.Before == 0 && len(c.Position) == 0 && len(c.Ledger) == 0
 	if p.Retired.Forgotten > 0 && isNew && !c.Shared && !rr.can.ReadsOnce && rr.inlet == nil {
 		rr.Log.Warn("a partition is read as a new one: if this node has read it before it was evicted, its position is forgotten, "+
-			"and its lines may come twice", "role", rr.key.Role, "partition", c.Partition)
+			"and its lines may come twice, or be skipped by from: end", "role", rr.key.Role, "partition", c.Partition)
 	}
 }
