@@ -43,13 +43,8 @@ func (e *DuplicateError) Error() string {
 	return fmt.Sprintf("another node runs under the name %s at %s: give this one another --id", e.ID, e.Addr)
 }
 
-// ExitCode is EX_TEMPFAIL of sysexits.h if another start can join, else EX_CONFIG.
-func (e *DuplicateError) ExitCode() int {
-	if e.Evicted || e.Addr == "" && !e.Kept {
-		return 75
-	}
-	return 78
-}
+// ExitCode is EX_CONFIG of sysexits.h.
+func (e *DuplicateError) ExitCode() int { return 78 }
 
 // findDuplicate returns an error when another node has this node's name, or when the cluster will not admit this start. If the roster
 // has this name at another address, a node may answer there; none does when this node itself was there and has moved, or is that node's

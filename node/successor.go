@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/base/exit"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -128,11 +129,20 @@ func (n *Node) outdated(s *consensus.State) error {
 	case n.runner.Leaving(), known.Boot <= n.self.Boot && last.Boot < n.self.Boot:
 		return nil
 	case latest == n.self.Boot && last.GaveUp:
-		return &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true}
+		return n.evicted()
 	case n.newcomer:
 		return n.startAfter(latest)
 	}
 	return &DuplicateError{ID: n.self.ID, Kept: true}
+}
+
+// evicted returns the error that ends a node that was given up. If a person has done that, a service manager must not bring it back.
+func (n *Node) evicted() error {
+	err := &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true}
+	if n.cfg.Ephemeral {
+		return exit.With(exit.Busy, err)
+	}
+	return err
 }
 
 // startAfter gives the next start in this data dir a number above boot, and returns the error that ends this one.
@@ -143,5 +153,5 @@ func (n *Node) startAfter(boot uint64) error {
 			return err
 		}
 	}
-	return &DuplicateError{ID: n.self.ID}
+	return exit.With(exit.Busy, &DuplicateError{ID: n.self.ID})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/base/exit"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/fault"
@@ -41,7 +42,15 @@ func (f *fleet) ends(i, code int) {
 	select {
 	case err := <-f.nodes[fleetName(i)].done:
 		delete(f.nodes, fleetName(i))
-		if e, ok := errors.AsType[*node.DuplicateError](err); !ok || e.ExitCode() != code {
+		duplicate, ok := errors.AsType[*node.DuplicateError](err)
+		if !ok {
+			f.t.Fatalf("the node ends with %v", err)
+		}
+		got := duplicate.ExitCode()
+		if tagged, ok := errors.AsType[*exit.Error](err); ok {
+			got = tagged.Code
+		}
+		if got != code {
 			f.t.Fatalf("the node ends with %v, want exit code %d", err, code)
 		}
 	case <-time.After(time.Minute):
@@ -131,7 +140,7 @@ func TestNoNodeStaysUpAsDead(t *testing.T) {
 			f.t.Fatal(err)
 		}
 		lift()
-		f.ends(3, 75)
+		f.ends(3, 78)
 		f.up(3)
 		f.serves(f.nodes["n3"], "n1")
 
@@ -149,6 +158,21 @@ func TestNoNodeStaysUpAsDead(t *testing.T) {
 		}
 		f.up(3)
 		f.serves(f.nodes["n3"], "n1")
+	})
+}
+
+// The cluster gives an ephemeral node up by itself, so its exit code asks for a restart.
+func TestForgottenNodeMayRestart(t *testing.T) {
+	inFormedFleet(t, func(f *fleet) {
+		f.up(4, func(cfg *node.Config) { cfg.Ephemeral = true })
+		f.whole()
+		lift := f.net.Impose(fault.Cut{}, fault.Scope{From: []string{"n4"}, Both: true})
+		f.until("n1", "it is dead", func(st api.Status) bool { return dead(st, "n4") })
+		if _, err := f.nodes["n1"].Evict(f.t.Context(), api.Evict{Node: "n4"}); err != nil {
+			f.t.Fatal(err)
+		}
+		lift()
+		f.ends(4, 75)
 	})
 }
 
