@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"strings"
 	"time"
 
 	"weir/internal/base/caller"
@@ -134,8 +135,8 @@ func (c Config) validate() error {
 			return &usageError{fmt.Sprintf("--tag %s: write --ephemeral", tag)}
 		}
 	}
-	if err := topology.CheckName(c.Zone); c.Zone != "" && err != nil {
-		return &usageError{fmt.Sprintf("--zone: %v", err)}
+	if c.Zone != "" && topology.CheckName(strings.ReplaceAll(c.Zone, ".", "_")) != nil { // It may be the name of a host.
+		return &usageError{fmt.Sprintf("--zone: %.80q is no name: write at most 64 letters, digits, dots, _ and inner dashes", c.Zone)}
 	}
 	switch {
 	case len(c.Tags) > topology.TagsMax:

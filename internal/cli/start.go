@@ -193,9 +193,6 @@ func (cfg *startConfig) check() error {
 	if err := topology.CheckName(cfg.ID); cfg.ID != "" && err != nil {
 		return fmt.Errorf("--id: %w", err)
 	}
-	if err := topology.CheckName(cfg.Zone); cfg.Zone != "" && err != nil {
-		return fmt.Errorf("--zone: %w", err)
-	}
 	for _, role := range distinct {
 		for part := range strings.SplitSeq(strings.TrimPrefix(role, "*/"), "/") {
 			if err := topology.CheckName(part); err != nil {
