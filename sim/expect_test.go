@@ -147,6 +147,9 @@ func TestExpectSurvivesTheProposer(t *testing.T) {
 				}
 			}
 		}
+		if len(f.nodes) == f.size {
+			f.t.Fatal("no node has chosen the first voters")
+		}
 		f.whole()
 	})
 }

@@ -48,7 +48,6 @@ func TestHungWrite(t *testing.T) {
 	}
 }
 
-// TestSparedNode has node d idle in the window, beside a busy peer that takes 10 ms a record.
 func TestRememberNamesTheFullDisk(t *testing.T) {
 	graph, _ := topology.Parse("in -> ask")
 	p := topology.Pipeline{Name: "p", Graph: graph, Roles: []topology.Role{{Name: "in", Kind: topology.KindTap}, {Name: "ask", Kind: topology.KindLine}}}
@@ -84,6 +83,7 @@ func TestRememberNamesTheFullDisk(t *testing.T) {
 	}
 }
 
+// TestSparedNode has node d idle in the window, beside a busy peer that takes 10 ms a record.
 func TestSparedNode(t *testing.T) {
 	on := func(id topology.NodeID, records uint64, each time.Duration) part {
 		times := stream.Times{Busy: time.Duration(records) * each}
