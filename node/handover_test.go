@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"slices"
@@ -63,6 +64,35 @@ func TestKillDuringAHandOver(t *testing.T) {
 			k.counted(copied)
 			k.replay(api.Pick{})
 			k.arrived(copied)
+		})
+	}
+}
+
+// The heir dies when the drain has just been promised one.
+func TestDrainTellsOfStrandedLetters(t *testing.T) {
+	for _, heirDies := range []bool{false, true} {
+		inKeepers(t, func(k *keepers) {
+			k.stops["k2"]()
+			kill := k.startKillable("k2")
+			k.put(k.nodes["k1"].letters.Store)
+			k.counted(copied)
+			asked := k.cluster.nodes[0]
+			var last api.Ending
+			var watch sync.WaitGroup
+			watch.Go(func() { // ended by the end of k1
+				_ = asked.peers.Ask(k.ctx, "k1", "end", nil, func(b json.RawMessage) error { return json.Unmarshal(b, &last) })
+			})
+			time.Sleep(time.Second) // virtual
+			if heirDies {
+				kill()
+			}
+			if _, err := asked.Drain(k.ctx, api.Drain{Node: "k1", Force: true}); err != nil {
+				k.t.Fatal(err)
+			}
+			watch.Wait()
+			if (last.Failure != "") != heirDies {
+				k.t.Errorf("the heir dies: %v, and the failure is %q", heirDies, last.Failure)
+			}
 		})
 	}
 }

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -64,40 +63,45 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 				exited = ended
 			}
 		}
-		watching, stop := watchEnd(cmd.Context(), at, node)
+		watching, stop := watchEnd(cmd.Context(), at, cmp.Or(node, "-"))
 		defer stop()
 		var d api.Drained
 		if err := call(cmd.Context(), at, api.Path("POST /v1/nodes/%s/drain?force=%s", cmp.Or(node, "-"), strconv.FormatBool(force)), nil, &d); err != nil {
 			return err
 		}
 		printWarnings(cmd, d.Notes...)
-		return awaitLeft(cmd.Context(), watching, terminal.NewConsole(cmd.ErrOrStderr()), at, d, exited)
+		if err := awaitLeft(cmd.Context(), watching, terminal.NewConsole(cmd.ErrOrStderr()), at, d, exited); err != nil {
+			return err
+		}
+		return stop()
 	})
 	return cmd
 }
 
 // watchEnd has the node at addr watch the node of that name, until stop is called. It returns when that has begun, or cannot. The
-// context ends when the node is no longer seen.
-func watchEnd(ctx context.Context, addr, name string) (watching context.Context, stop func()) {
+// context ends when the node is no longer seen. stop returns what has gone wrong in the node's drain.
+func watchEnd(ctx context.Context, addr, name string) (watching context.Context, stop func() error) {
+	var failure error
 	watching, cancel := context.WithCancel(ctx)
 	seen := make(chan struct{}, 1) // a flag
 	var group sync.WaitGroup
 	group.Go(func() { // ended by stop
 		defer wait.Raise(seen)
 		defer cancel()
-		if name == "" {
-			return
-		}
 		// The call that drains the node reports any error.
-		_ = flow(watching, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(json.RawMessage) error {
+		_ = flow(watching, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(news api.Ending) error {
+			if news.Failure != "" {
+				failure = errors.New(news.Failure)
+			}
 			wait.Raise(seen)
 			return nil
 		})
 	})
 	<-seen
-	return watching, func() {
+	return watching, func() error {
 		cancel()
 		group.Wait()
+		return failure
 	}
 }
 

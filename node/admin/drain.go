@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/base/wait"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"
@@ -35,13 +35,21 @@ func (a *Admin) Drain(ctx context.Context, ask api.Drain) (d api.Drained, _ erro
 	}
 	d.Notes = append(onlyHere(s, peer), a.lettersStay(s, peer)...)
 	if d.Self = id == a.cfg.Self.ID; d.Self {
-		a.cfg.Leave()
+		a.leave()
 		return d, nil
 	}
 	if err := a.askToDrain(ctx, id); err != nil {
 		return d, api.NoAnswer.Errorf("node %s does not answer: %v", id, err)
 	}
 	return d, nil
+}
+
+// leave makes this node begin to drain. If no node can take its dead letters, the client is warned instead of counting on that.
+func (a *Admin) leave() {
+	if a.hasHeir(a.cfg.Consensus.State(), a.cfg.Self) {
+		a.cfg.Letters.ExpectHeir()
+	}
+	a.cfg.Leave()
 }
 
 // nodeID is the node of that name. "" and "-" are this one.
@@ -80,14 +88,18 @@ func (a *Admin) checkLeave(ctx context.Context, s *consensus.State, id topology.
 		len(voters), len(s.Voters), id, strings.Join(stops, ", "))
 }
 
-// lettersStay warns if a node has dead letters, and no other can take them.
-func (a *Admin) lettersStay(s *consensus.State, n topology.Node) []string {
-	takes := func(m gossip.Member) bool {
+// hasHeir reports whether another node can take the dead letters of n.
+func (a *Admin) hasHeir(s *consensus.State, n topology.Node) bool {
+	return slices.ContainsFunc(a.cfg.Gossip.Members(), func(m gossip.Member) bool {
 		heir, admitted := s.Node(m.ID)
 		keeps := admitted && heir.Disk && !slices.Contains(heir.Tags, topology.TagCaller) && (n.Ephemeral() || !heir.Ephemeral())
 		return keeps && m.ID != n.ID && m.State == gossip.StateAlive && m.Rules >= consensus.NewestRules()
-	}
-	if !a.cfg.Letters.Keeps(n.ID) || slices.ContainsFunc(a.cfg.Gossip.Members(), takes) {
+	})
+}
+
+// lettersStay warns if a node has dead letters, and no other can take them.
+func (a *Admin) lettersStay(s *consensus.State, n topology.Node) []string {
+	if !a.cfg.Letters.Keeps(n.ID) || a.hasHeir(s, n) {
 		return nil
 	}
 	return []string{fmt.Sprintf("no other lasting node of this release has a data directory: the dead letters of node %s stay in its own", n.ID)}
@@ -123,17 +135,25 @@ func (a *Admin) askToDrain(ctx context.Context, peer topology.NodeID) error {
 // answerDrain begins to drain, and answers with this node's report.
 func (a *Admin) answerDrain(_ context.Context, _ json.RawMessage, tell func(any) error) error {
 	a.cfg.Log.Info("told to drain by a peer")
-	a.cfg.Leave()
+	a.leave()
 	return tell(a.monitor.report())
 }
 
 // answerEnd tells each second that this node still runs. The stream ends with the node's network, which the node closes last.
-func answerEnd(ctx context.Context, _ json.RawMessage, tell func(any) error) error {
+func (a *Admin) answerEnd(ctx context.Context, _ json.RawMessage, tell func(any) error) error {
+	var news api.Ending
+	stranded := a.cfg.Letters.Stranded()
 	for {
-		if err := tell(struct{}{}); err != nil {
+		if err := tell(news); err != nil {
 			return err
 		}
-		if wait.Sleep(ctx, peers.FollowEvery) != nil {
+		select {
+		case <-stranded:
+			stranded = nil
+			news.Failure = fmt.Sprintf("node %s could not hand over all its dead letters: keep its data directory, start it, and drain it again",
+				a.cfg.Self.ID)
+		case <-time.After(peers.FollowEvery):
+		case <-ctx.Done():
 			return nil
 		}
 	}
@@ -145,13 +165,19 @@ type nodeName struct {
 }
 
 // awaitEnd tells that a node still runs, until the node or the connection to it has ended.
-func (a *Admin) awaitEnd(ctx context.Context, in *nodeName, tell func(...struct{}) error) error {
+func (a *Admin) awaitEnd(ctx context.Context, in *nodeName, tell func(...api.Ending) error) error {
 	id := a.nodeID(in.Node)
 	s := a.cfg.Consensus.State()
 	if _, known := s.Node(id); !known && id != a.cfg.Self.ID {
 		return names.NoNode(s, string(id))
 	}
-	err := a.cfg.Peers.Ask(ctx, id, "end", nil, func(json.RawMessage) error { return tell(struct{}{}) })
+	err := a.cfg.Peers.Ask(ctx, id, "end", nil, func(b json.RawMessage) error {
+		var news api.Ending
+		if err := json.Unmarshal(b, &news); err != nil {
+			return err
+		}
+		return tell(news)
+	})
 	if refused, ok := errors.AsType[*api.Error](err); ok { // the node runs an older version
 		return refused
 	}

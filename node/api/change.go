@@ -70,3 +70,8 @@ type Drained struct {
 	Self  bool     `json:"self,omitempty"` // it is the one that was asked
 	Notes []string `json:"notes,omitempty"`
 }
+
+// Ending says that a node has not exited yet.
+type Ending struct {
+	Failure string `json:"failure,omitempty" doc:"what has gone wrong in its drain"`
+}

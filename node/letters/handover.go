@@ -24,6 +24,8 @@ const (
 	// lockedWait is how long a node that leaves waits for letters that a replay or a drop has, and lockedLook how often it looks.
 	lockedWait = 2 * time.Second
 	lockedLook = 10 * time.Millisecond
+	// strandedWait is how long a node stays after a failed hand-over, so that the client of its drain hears of that.
+	strandedWait = time.Second
 )
 
 // errNoHeir is why letters stay on a node that leaves.
@@ -49,7 +51,14 @@ type bequest struct {
 	Letters []encoded       `json:"letters,omitempty"`
 }
 
+// ExpectHeir says that a client counts on Leave to hand all letters over.
+func (ls *Letters) ExpectHeir() { ls.heirExpected.Store(true) }
+
+// Stranded is closed when Leave has failed to do so after ExpectHeir.
+func (ls *Letters) Stranded() <-chan struct{} { return ls.stranded }
+
 // Leave hands all letters of this node to another one, and takes no more. If that fails, the letters wait here for the node's next start.
+// It is called once.
 func (ls *Letters) Leave(ctx context.Context) {
 	if ls.Store == nil || ls.OwnPipeline != "" {
 		return
@@ -62,8 +71,12 @@ func (ls *Letters) Leave(ctx context.Context) {
 	moved, err := ls.handOver(ctx, heirs)
 	if err != nil {
 		ls.close(ctx, false) // Nodes without a disk may still need this one.
-		if len(heirs) > 0 || ls.Ephemeral {
+		if len(heirs) > 0 || ls.Ephemeral || ls.heirExpected.Load() {
 			ls.Log.Warn("dead letters stay in the data dir of this node until it starts again", "letters", ls.count(), "err", err)
+		}
+		if ls.heirExpected.Load() {
+			close(ls.stranded)
+			_ = wait.Sleep(ctx, strandedWait) // The node ends in any case.
 		}
 	}
 	if moved > 0 && wait.Acquire(ctx, ls.backlog.turn) == nil { // No older announcement is under way then.

@@ -67,6 +67,9 @@ type Letters struct {
 	giving   chan struct{}         // length 1: held during a hand-over
 	replays  atomic.Int64          // So many replays that were asked of this node are under way, on any keeper.
 
+	heirExpected atomic.Bool   // A client waits for this node's drain, and counts on the hand-over.
+	stranded     chan struct{} // It is closed when that hand-over has failed.
+
 	mu     sync.Mutex
 	waits  map[*stream.Letter]string // why each waiting letter is not stored yet
 	warned time.Time                 // when the log last said so
@@ -87,7 +90,7 @@ func New(cfg Config) *Letters {
 	return &Letters{
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
 		queue: batch.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
-		replaying: make(map[string]bool), giving: make(chan struct{}, 1), stamp: stamp{Boot: cfg.Boot},
+		replaying: make(map[string]bool), giving: make(chan struct{}, 1), stamp: stamp{Boot: cfg.Boot}, stranded: make(chan struct{}),
 		keepers: keepers{
 			boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string),
 			givers: make(map[topology.NodeID]stamp), emptied: make(map[topology.NodeID]uint64),
