@@ -93,6 +93,9 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 		r.Pipeline.Basis = plan.LoggedBasis(f)
 		plan, asked := ask(cmd, client.addr, f, r, files)
 		if asked != nil && strings.Contains(asked.Error(), "basis: unexpected property") { // the node runs a release that stores none
+			if remembers(f) {
+				return exit.Errorf(exit.Config, "the node runs a release that lacks remember: upgrade all nodes first")
+			}
 			r.Pipeline.Basis = ""
 			plan, asked = ask(cmd, client.addr, f, r, files)
 		}
@@ -125,4 +128,14 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 		return asked
 	})
 	return cmd
+}
+
+// remembers reports whether a role of the file has remember.
+func remembers(f *pipefile.File) bool {
+	for _, r := range f.Roles {
+		if r.Remember != nil {
+			return true
+		}
+	}
+	return false
 }

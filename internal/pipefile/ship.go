@@ -51,6 +51,9 @@ func (f *File) Spec(name string, writers []string) (string, error) {
 // rememberPrefix makes a node of 0.4.0 refuse a role with remember. It would ignore the key, and repeat the calls.
 const rememberPrefix = "remember "
 
+// ShipsRemember reports whether a role of the cluster is shipped, and has remember.
+func ShipsRemember(r topology.Role) bool { return strings.HasPrefix(r.Spec, rememberPrefix) }
+
 // Travels reports whether other nodes can make a role from its Spec.
 func (f *File) Travels(name string) bool {
 	r := f.Roles[name]

@@ -41,6 +41,9 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	if s.LogID == 0 {
 		return api.Plan{}, proposal.Leaderless(a.cfg.Consensus, a.cfg.Gossip)
 	}
+	if err := checkRemember(r.Pipeline, s, a.cfg.Gossip.Members()); err != nil {
+		return api.Plan{}, err
+	}
 	old, _ := s.Pipeline(r.Pipeline.Name)
 	var kept []string
 	r.Pipeline, kept = keepShards(s, r.Pipeline)
