@@ -39,7 +39,7 @@ const (
 )
 
 // noCluster says that a seed answers and has no cluster.
-const noCluster = "it belongs to no cluster yet: run weir cluster init on one of the nodes"
+const noCluster = "it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init on one of them"
 
 // JoinError says why a node found no cluster.
 type JoinError struct{ reason string }

@@ -52,7 +52,7 @@ func TestInit(t *testing.T) {
 		nodes := l.joiners(all, all, all)
 		for _, n := range nodes {
 			line := n.log.await(t, "waiting for a cluster")
-			if !strings.Contains(line, "it belongs to no cluster yet: run weir cluster init on one of the nodes") || strings.Contains(line, n.Addr()) {
+			if !strings.Contains(line, "it belongs to no cluster yet: unless the nodes have --expect, run weir cluster init") || strings.Contains(line, n.Addr()) {
 				t.Errorf("%s waits with %s", n.Addr(), line)
 			}
 		}

@@ -145,7 +145,7 @@ func leadership(st api.Status) string {
 	there := len(st.VotersThere)
 	switch {
 	case len(st.Voters) == 0:
-		return "no cluster yet: it waits for one of its seeds, or for weir cluster init"
+		return "no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
 	case !st.Quorum:
 		return fmt.Sprintf("NO QUORUM (%d/%d voters): %sgraph frozen", there, len(st.Voters), flowing(st))
 	case st.Leader == "":
@@ -349,10 +349,10 @@ func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
 	for _, n := range ns {
 		vote := "-"
 		switch {
-		case n.Leader:
-			vote = "leads"
 		case n.VoteLost:
 			vote = "lost"
+		case n.Leader && st.Quorum: // Without a quorum, the log names the last leader.
+			vote = "leads"
 		case n.Voter:
 			vote = "votes"
 		}

@@ -79,6 +79,19 @@ func TestStatusLeader(t *testing.T) {
 	}
 }
 
+func TestNobodyLeadsWithoutQuorum(t *testing.T) {
+	for lost, want := range map[bool]string{false: " votes ", true: " lost "} {
+		st := handStatus()
+		st.Quorum = false
+		st.Nodes[1].VoteLost = lost
+		b := new(strings.Builder)
+		writeNodes(b, st, false)
+		if !strings.Contains(b.String(), want) {
+			t.Errorf("the last leader's vote is not %q:\n%s", want, b)
+		}
+	}
+}
+
 func TestStatusNamesHandoverAndRisks(t *testing.T) {
 	st := handStatus()
 	st.Elections = []api.Election{{Reason: "long ago"}, {Reason: "n2 handed over"}}

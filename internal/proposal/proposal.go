@@ -14,7 +14,7 @@ import (
 )
 
 // NoCluster is why a node without a log refuses a request.
-const NoCluster = "this node belongs to no cluster yet: it waits for one of its seeds, or for weir cluster init"
+const NoCluster = "this node belongs to no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
 
 // Log is what a Proposer needs of the cluster's log.
 type Log interface {
