@@ -18,9 +18,12 @@ import (
 // initWait is how long Init may take: it asks the seeds, and waits for an election with one voter.
 const initWait = 5 * time.Second
 
-// Init makes a new cluster with this node as its first. If the node or one of its seeds belongs to a cluster, the error is an
-// *api.Error.
+// Init makes a new cluster with this node as its first. If the node is ephemeral, or it or one of its seeds belongs to a cluster, the
+// error is an *api.Error.
 func (a *Admin) Init(ctx context.Context) (api.Cluster, error) {
+	if slices.Contains(a.cfg.Self.Tags, topology.TagEphemeral) {
+		return api.Cluster{}, api.Conflict.Errorf("node %s is ephemeral, so it never votes: make the cluster on another node", a.cfg.Self.ID)
+	}
 	ctx, cancel := context.WithTimeout(ctx, initWait)
 	defer cancel()
 	id, err := a.cfg.Consensus.Init(ctx, a.otherAddrs()...)
