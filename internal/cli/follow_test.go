@@ -9,9 +9,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
+	"weir/internal/connector/taptest"
 	"weir/internal/tier"
 )
 
@@ -20,7 +22,7 @@ const podsPipeline = `
 pipeline: pods
 graph: in -> out
 roles:
-  in:  {tap: {glob: ['pods/*/*.log', 'pods/*[02468]/*'], follow: true, format: cri, multiline: {start: '^(event|last)', wait: 1h}}}
+  in:  {tap: {glob: ['containers/*.log', 'pods/*[02468]/*.log', 'pods/*[048]/0.log.*'], follow: true, format: cri, multiline: {start: '^(event|last)', wait: 1h}}}
   out: {sink: {file: out.txt}}
 `
 
@@ -66,13 +68,53 @@ func (p *podLog) write(n int) {
 	p.unwritten = p.unwritten[n:]
 }
 
-// rotate renames the file at the end of a line, as the kubelet does.
+// rotate ends the file at the end of a line, as the kubelet, Docker or logrotate does. Or it replaces the file, as rsync does.
 func (p *podLog) rotate() {
+	name := func(n int) string { return fmt.Sprint(p.file(), ".", n) }
+	if p.number%4 == 3 {
+		p.copy(p.file(), p.path("transfer"))
+		p.must(os.Rename(p.path("transfer"), p.file()))
+		return
+	}
 	p.write(strings.IndexByte(p.unwritten, '\n') + 1)
 	p.rotations++
-	p.must(os.Rename(p.file(), fmt.Sprintf("%s.20260301-%06d", p.file(), p.rotations)))
+	if p.number%8 < 5 && p.number%8 != 2 {
+		p.pack(name(20260301000 + p.rotations - 1))
+		p.must(os.Rename(p.file(), name(20260301000+p.rotations)))
+		p.write(0)
+		return
+	}
+	p.pack(name(1))
+	for n := p.rotations - 1; n > 0; n-- {
+		p.must(os.Rename(name(n)+".gz", name(n+1)+".gz"))
+	}
+	if p.number%8 == 6 {
+		p.copy(p.file(), name(1))
+		p.must(os.Truncate(p.file(), 0))
+		return
+	}
+	p.must(os.Rename(p.file(), name(1)))
 	p.write(0)
 }
+
+func (p *podLog) copy(from, to string) {
+	content, err := os.ReadFile(from)
+	p.must(err)
+	if filepath.Ext(to) == ".gz" {
+		content = []byte(taptest.Pack(p.t, ".gz", string(content)))
+	}
+	p.must(os.WriteFile(to, content, 0o600))
+}
+
+// pack compresses the file of the last rotation, if there was one. The copy has the present time.
+func (p *podLog) pack(path string) {
+	if p.rotations > 1 {
+		p.copy(path, path+".gz")
+		p.must(os.Remove(path))
+	}
+}
+
+func (p *podLog) link() string { return p.path(fmt.Sprintf("containers/pod%d_app.log", p.number)) }
 
 func (p *podLog) end() {
 	p.add("stdout F last", "stderr F last")
@@ -98,8 +140,8 @@ func podEvents(h *hand) map[int]int {
 	return counts
 }
 
-// TestFollowedPodsUnderKills has logs grow, rotate, appear and vanish, while their only node is killed again and again. For every second
-// pod, the rotated files match too.
+// TestFollowedPodsUnderKills has logs grow, rotate, appear and vanish, while their only node is paused and killed again and again.
+// Every second log is reached by a link. For some, the rotated files match too.
 func TestFollowedPodsUnderKills(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	files, kills := tier.Size(20, 200), tier.Size(3, 30)
@@ -109,6 +151,9 @@ func TestFollowedPodsUnderKills(t *testing.T) {
 	appear := func() *podLog {
 		p := &podLog{hand: h, number: len(all)}
 		p.grow(dice)
+		if p.number%2 == 1 {
+			p.must(errors.Join(os.MkdirAll(p.path("containers"), 0o700), os.Symlink(p.file(), p.link())))
+		}
 		all = append(all, p)
 		return p
 	}
@@ -123,7 +168,7 @@ func TestFollowedPodsUnderKills(t *testing.T) {
 				pods[i].end()
 				ended = append(ended, pods[i])
 				pods[i] = appear()
-			case lot < 7:
+			case lot < 12:
 				pods[i].rotate()
 			default:
 				pods[i].grow(dice)
@@ -145,10 +190,14 @@ func TestFollowedPodsUnderKills(t *testing.T) {
 		counts := podEvents(h)
 		for _, p := range append(ended, brief) {
 			if counts[p.number] == p.events {
-				p.must(os.RemoveAll(filepath.Dir(p.file())))
+				p.must(errors.Join(os.RemoveAll(p.link()), os.RemoveAll(filepath.Dir(p.file()))))
 			}
 		}
 		churn(files * (5 + dice.IntN(20)))
+		pods[0].must(node.cmd.Process.Signal(syscall.SIGSTOP))
+		churn(files * 5)
+		pods[0].must(node.cmd.Process.Signal(syscall.SIGCONT))
+		churn(files * dice.IntN(10))
 		h.kill(node)
 		churn(files * 3)
 	}

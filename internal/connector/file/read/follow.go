@@ -163,7 +163,10 @@ func (t followBeyond) open(ctx context.Context, partition string, at stream.Posi
 	from.name = skippedName
 	r, err := t.skipTo(ctx, partition, from.place.append(nil))
 	if errors.Is(err, stream.ErrReset) { // That file is gone.
-		return t.followTap.Open(ctx, partition, nil)
+		r, err = t.followTap.Open(ctx, partition, nil)
+		if err == nil && !t.fromEnd {
+			followerOf(r).place.listed = from.listed // Those that were rotated after it come first.
+		}
 	}
 	return r, err
 }

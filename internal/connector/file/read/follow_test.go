@@ -67,8 +67,8 @@ func followWith(t *testing.T, path string, at stream.Position, show func(stream.
 }
 
 // rotate does what a line says, each at another time by the clock of the file system, which the bubble's
-// is not: the words of changeFiles, "pack NAME", "halfpack NAME", "copy NAME NAME", "truncate NAME", "hole NAME KIB TEXT",
-// "sametime NAME NAME", "loop NAME" and "wait".
+// is not: the words of changeFiles, "pack NAME", "latepack NAME", "halfpack NAME", "copy NAME NAME", "truncate NAME [SIZE]",
+// "hole NAME KIB TEXT", "date NAME HOURS", "sametime NAME NAME", "loop NAME" and "wait".
 func rotate(t *testing.T, dir, script string) {
 	t.Helper()
 	for line := range strings.SplitSeq(script, ";") {
@@ -87,6 +87,12 @@ func rotate(t *testing.T, dir, script string) {
 			taptest.Write(t, dir, w[1]+".gz", taptest.Pack(t, ".gz", string(text)))
 			_ = os.Chtimes(path+".gz", info.ModTime(), info.ModTime())
 			_ = os.Remove(path)
+		case "latepack": // as the kubelet does it: the copy has the present time
+			taptest.Write(t, dir, w[1]+".gz", taptest.Pack(t, ".gz", string(taptest.Must(os.ReadFile(path)))))
+			_ = os.Remove(path)
+		case "date": // so many hours from the real time of the file
+			at := taptest.Must(os.Stat(path)).ModTime().Add(time.Duration(taptest.Must(strconv.Atoi(w[2]))) * time.Hour)
+			_ = os.Chtimes(path, at, at)
 		case "halfpack": // as gzip does it before it removes the file
 			text, err := os.ReadFile(path)
 			if err != nil {
@@ -123,7 +129,8 @@ func rotate(t *testing.T, dir, script string) {
 			}
 			taptest.Write(t, dir, w[2], string(text))
 		case "truncate":
-			if err := os.Truncate(path, 0); err != nil {
+			size, _ := strconv.ParseInt(w[2], 10, 64)
+			if err := os.Truncate(path, size); err != nil {
 				t.Fatal(err)
 			}
 		default:
@@ -242,6 +249,8 @@ func TestFollowCatchesUp(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		const files = 100
+		at := taptest.AfterRecords(t, taptest.Must(Follow(taptest.Write(t, dir, "log", "line0\n"), text.Config{})), 1)
+		rotate(t, dir, "rename log log.100")
 		var want []string
 		for i := range files {
 			name := "log." + strconv.Itoa(files-i)
@@ -254,20 +263,6 @@ func TestFollowCatchesUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			want = append(want, body)
-		}
-		tp, err := Follow(dir+"/log", text.Config{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(dir+"/log", dir+"/x"); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Rename(dir+"/log.100", dir+"/log"); err != nil {
-			t.Fatal(err)
-		}
-		at := taptest.AfterRecords(t, tp, 1)
-		if err := errors.Join(os.Rename(dir+"/log", dir+"/log.100"), os.Rename(dir+"/x", dir+"/log")); err != nil {
-			t.Fatal(err)
 		}
 		f := follow(t, dir+"/log", at)
 		time.Sleep(followLinger + 3*followEvery)

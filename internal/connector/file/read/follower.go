@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/base/aside"
 	"weir/internal/base/glob"
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -37,26 +38,34 @@ type follower struct {
 	began *atomic.Pointer[place] // of the tap
 	idle  *reasons               // of the tap
 
-	amongOthers bool      // It is one of a glob, so a file beside it with the same text may well be another log.
-	names       *dirNames // of that glob
+	amongOthers bool                      // It is one of a glob, so a file beside it with the same text may well be another log.
+	names       *rotation.Dirs            // of that glob
+	wasRead     func(*rotation.File) bool // It tells the files that the glob has read under other names.
 
 	until   bool // It stops at the present end.
 	limited bool // It has until, and in is the newest file of the name.
 	stopped bool // Read has come to that end.
 
-	in      *input    // nil: the next is to be opened
-	had     int64     // bytes of it read
-	blank   bool      // all of them were NULs
-	ended   bool      // at the last look there were no more
-	wrote   time.Time // when it was last written, at the last look
-	next    *input    // opened when another file was seen to have its name; nil: none has
-	renamed time.Time // when that was
-	last    *input    // the file before, until the next is read; nil: that is the one at path
+	in      *input     // nil: the next is to be opened
+	had     int64      // bytes of it read
+	blank   bool       // all of them were NULs
+	ended   bool       // at the last look there were no more
+	wrote   time.Time  // when it was last written, at the last look
+	next    *successor // opened when another file was seen to have its name; nil: none has
+	renamed time.Time  // when that was, or when it last had a name or new text
+	quiet   int64      // had, at that time
+	last    *input     // the file before, until the next is read; nil: that is the one at path
+
+	start  []byte    // up to rotation.StartBytes bytes with which the file began
+	begun  head      // It stands for start until the file is found again.
+	shrunk time.Time // when the file last changed, while it is shorter than what was read
+	cut    int64     // The next file of the name begins here, since it is the last one cut shorter.
 
 	lost    bool  // the file of the place is to be found again
 	begins  bool  // this is the first search, so a missing file is a reset
 	again   bool  // once it is found, the file is read from its start
 	trouble error // the reason to wait that was logged last; nil: none since the last read
+	unended bool  // Status knows that a line waits for its newline.
 
 	leaves func(bookmark) // If it is set, it gets the end of each file when the next one begins.
 	birth  int64          // of the file that was opened last
@@ -68,7 +77,11 @@ type follower struct {
 // Read waits until there is new text. It retries after errors that may pass.
 func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 	for !s.stopped {
+		if s.mayBeEmptied() {
+			_ = s.Close() // A copy comes first.
+		}
 		n, err := s.look(ctx, p)
+		s.noteUnended(n == 0 && s.in != nil && s.had > s.place.offset)
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
 			aside.Set(ctx, err)
 			return 0, s.turn()
@@ -84,7 +97,7 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 		case err != nil:
 			s.complain(err)
 		}
-		if s.until && s.next == nil {
+		if s.until && s.next == nil && err != errYield {
 			break
 		}
 		if err := text.Rest(ctx, followEvery); err != nil {
@@ -110,7 +123,7 @@ func (s *follower) relieve() {
 
 // complain logs once why the tap waits.
 func (s *follower) complain(err error) {
-	if s.trouble == nil || s.trouble.Error() != err.Error() {
+	if err != errYield && (s.trouble == nil || s.trouble.Error() != err.Error()) {
 		s.trouble = err
 		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.Text(s.path), unwrapPath(err)))
 		if s.until {
@@ -119,6 +132,17 @@ func (s *follower) complain(err error) {
 			s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
 		}
 	}
+}
+
+// noteUnended tells status whether the file ends within a line.
+func (s *follower) noteUnended(is bool) {
+	switch {
+	case is && !s.unended:
+		s.idle.unended.Store(s.path, time.Now())
+	case !is && s.unended:
+		s.idle.unended.Delete(s.path)
+	}
+	s.unended = is
 }
 
 // look reads without waiting. It returns 0 and nil if there is nothing new.
@@ -144,6 +168,9 @@ func (s *follower) look(ctx context.Context, p []byte) (int, error) {
 			}
 		}
 		n, err := s.in.Read(p)
+		if s.had == int64(len(s.start)) {
+			s.start = append(s.start, p[:min(n, rotation.StartBytes-len(s.start))]...)
+		}
 		s.had += int64(n)
 		if s.blank && n > 0 {
 			if n = s.pass(p[:n]); n == 0 {
@@ -180,76 +207,6 @@ func (s *follower) pass(p []byte) int {
 	return copy(p, text)
 }
 
-// open begins with the next file, if it is there. The one that was opened at the rename is read only where it has no name any
-// more: else it may have been copied and truncated since, and the copy comes first.
-func (s *follower) open() error {
-	in, beside := s.next, s.next == nil
-	var err error
-	if !beside {
-		beside, err = in.isBeside(s.path, s.names)
-	}
-	if err == nil && beside {
-		in, _, err = s.openNext(s.last)
-	}
-	if err != nil {
-		return err
-	}
-	if in == s.next {
-		s.next = nil // use closes what is there
-	}
-	s.useFromStart(in)
-	return nil
-}
-
-func (s *follower) useFromStart(in *input) {
-	if s.leaves != nil && s.place.offset > 0 {
-		s.leaves(bookmark{place: s.place, birth: s.birth})
-	}
-	s.place.offset, s.place.sum = 0, sum{}
-	s.place.loaded = false
-	s.use(in)
-}
-
-// openNext opens the file that comes after last: the first that was written after it and rotated since, or the one at path.
-// One whose name another has got by then is looked for again, at the next look.
-func (s *follower) openNext(last *input) (in *input, rotated bool, err error) {
-	path := s.path
-	var next *neighbour
-	meant, _ := os.Stat(path) // If a rotation comes between this and the opening, the listing may lack the next file.
-	if last != nil {
-		if next, err = s.after(last); err != nil {
-			return nil, false, err
-		}
-		if next != nil {
-			path, meant = next.path, next.info
-		}
-	}
-	info, err := statRegular(path) // opening a named pipe would wait
-	if info != nil && err != nil && last == nil && s.place.before == 0 {
-		return nil, false, &stream.ConfigError{Err: err}
-	}
-	if err != nil {
-		return nil, false, err
-	}
-	if in, err = openInput(nil, path); err != nil {
-		return nil, false, err
-	}
-	if next == nil && in.packed != nil {
-		form := "compressed"
-		if in.rows() != nil {
-			form = "Parquet"
-		}
-		in.Close()
-		err := fmt.Errorf("%s is %s, so it cannot be followed: leave follow out, or read new files by a glob with watch: true", path, form)
-		return nil, false, &stream.ConfigError{Err: err}
-	}
-	if last != nil && !os.SameFile(in.info, meant) {
-		in.Close()
-		return nil, false, errors.New("a rotated file was renamed as it was opened")
-	}
-	return in, next != nil, nil
-}
-
 // statRegular is os.Stat, with an error too for what is no regular file.
 func statRegular(path string) (os.FileInfo, error) {
 	info, err := os.Stat(path)
@@ -266,16 +223,21 @@ func (s *follower) use(in *input) {
 	s.trouble = nil
 	s.in = in
 	s.birth = idOf(in).birth
-	s.limited = s.until && s.isNewest(in)
+	s.limited = s.until && hasFile(s.path, in.info)
 	s.had = s.place.offset
 	s.ended = false
 	s.lost = false
 	s.begins = false
 	s.blank = s.had == 0
+	s.begun = head{}
+	s.shrunk, s.renamed = time.Time{}, time.Time{}
+	s.noteStart()
+	s.unended = false
+	s.idle.unended.Delete(s.path)
 	if s.place.before == 0 {
 		s.place.head = in.begin(0)
 	}
-	s.place.inode, s.place.listed = inodeOf(in.info), in.info.ModTime().UnixNano()
+	s.place.inode = inodeOf(in.info)
 	if s.place.before == 0 {
 		s.began.Store(&place{inode: s.place.inode, listed: s.place.listed})
 	}
@@ -301,11 +263,22 @@ func (s *follower) atEnd() error {
 			s.next.Close()
 			s.next = nil
 		}
-	case s.next != nil: // whatever has the name by now
+	case s.next != nil && time.Since(s.renamed) >= followLinger: // whatever has the name by now
+		if err := s.takeOver(); err != nil {
+			return err
+		}
+		if s.mayRepeat() {
+			s.giveUp()
+		}
+		return s.turn()
+	case s.next != nil:
+		return s.takeOver()
+	case errors.Is(err, fs.ErrNotExist) && (s.in.hasName() || s.renamed.IsZero() || s.had > s.quiet):
+		s.renamed, s.quiet = time.Now(), s.had
+	case errors.Is(err, fs.ErrNotExist): // It is deleted, but a writer may have it open.
 		if time.Since(s.renamed) >= followLinger {
 			return s.turn()
 		}
-	case errors.Is(err, fs.ErrNotExist): // it was renamed, and nothing has the name yet
 	case err != nil:
 		return err
 	default:
@@ -316,18 +289,18 @@ func (s *follower) atEnd() error {
 
 // rotated opens the next file as soon as another has the name, since that may be removed while this one is read on.
 func (s *follower) rotated(info os.FileInfo) error {
-	next, rotated, err := s.openNext(s.in)
+	next, err := s.openNext(s.in)
 	if err != nil {
 		return err
 	}
-	s.next, s.renamed = next, time.Now()
-	if rotated {
+	s.next, s.renamed = &next, time.Now()
+	if next.rotated {
 		if time.Since(info.ModTime()) >= followLinger {
 			return s.turn() // the next was rotated too, and nobody has written here since
 		}
 		s.renamed = s.renamed.Add(-followLinger) // the next look is the last
 	}
-	return nil
+	return s.takeOver()
 }
 
 // check looks, before more is read of a file that was written meanwhile, whether it has what was read of
@@ -385,6 +358,9 @@ func (s *follower) search() error {
 	case err != nil:
 		return err
 	case in != nil:
+		if !rotation.Elders(s.place.listed).Exact() && hasFile(s.path, in.info) {
+			s.noteElders()
+		}
 		s.use(in)
 		if s.again {
 			err = s.rewind()
@@ -392,14 +368,15 @@ func (s *follower) search() error {
 		return cmp.Or(err, text.ErrAgain)
 	case s.begins:
 		return text.Reset("no file beside %s is the one of which %d bytes were read before", s.path, s.place.offset)
+	case s.isRewritten():
+		return errYield
 	}
 	return s.gone()
 }
 
 // gone gives up the lost file, and continues with the one that has its name now.
 func (s *follower) gone() error {
-	s.log.Warn("a file that is followed was truncated or removed, and no copy is beside it: what was written since the last look is lost",
-		"file", s.path, "read", s.had)
+	s.giveUp()
 	_ = s.Close()
 	s.lost, s.again = false, false
 	return text.ErrTurn
@@ -417,7 +394,7 @@ func (s *follower) Endless() bool { return true }
 func (s *follower) At() (string, int64) { return s.path, s.place.offset }
 
 func (s *follower) Close() error {
-	for _, in := range []*input{s.in, s.next, s.last} {
+	for _, in := range []*input{s.in, s.last, cmp.Or(s.next, new(successor)).input} {
 		if in != nil {
 			in.Close()
 		}

@@ -294,18 +294,3 @@ func TestFollowGlobTakesTurnsAndForgets(t *testing.T) {
 		wantLag(t, n.tap, n.at, 6, 0, 2)
 	})
 }
-
-func TestKeptListingEndsWithAChange(t *testing.T) {
-	var d dirNames
-	dir := t.TempDir()
-	for i := range 6 {
-		for i%3 == 0 && d.info == nil { // It is kept once the directory's time is old enough.
-			taptest.Must(d.in(dir))
-			time.Sleep(time.Millisecond)
-		}
-		taptest.Write(t, dir, fmt.Sprint(i), "")
-		if names := taptest.Must(d.in(dir)); len(names) != i+1 {
-			t.Fatalf("%d files are listed as %q", i+1, names)
-		}
-	}
-}

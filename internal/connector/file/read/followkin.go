@@ -1,18 +1,19 @@
 package read
 
 import (
+	"cmp"
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"time"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -30,11 +31,11 @@ const (
 )
 
 func idOf(in *input) fileID {
-	id := fileID{inodeOf(in.info), platform.Birth(fmt.Sprint("/dev/fd/", in.Opened.(*os.File).Fd()))} // Its name may be another file's by now.
-	if id.birth == 0 {
-		id.birth = -int64(in.info.Sys().(*syscall.Stat_t).Dev)
-	}
-	return id
+	return idAt(fmt.Sprint("/dev/fd/", in.Opened.(*os.File).Fd()), in.info) // Its name may be another file's by now.
+}
+
+func idAt(path string, info os.FileInfo) fileID {
+	return fileID{inodeOf(info), cmp.Or(platform.Birth(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
 
 func (id fileID) key() string { return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birth) }
@@ -109,28 +110,12 @@ func (m *bookmark) moveTo(other bookmark) {
 
 // kin returns the tails of the logs of which a rotation may have made path.
 func (set *tailSet) kin(path string) (kin []*tail) {
-	for _, original := range originals(path) {
+	for _, original := range rotation.Originals(path) {
 		if t := set.byPath[original]; t != nil {
 			kin = append(kin, t)
 		}
 	}
 	return kin
-}
-
-// originals returns path without each part of its name that begins with a dot, a dash or an underscore.
-func originals(path string) (paths []string) {
-	var bounds []int
-	for i := len(path) - len(filepath.Base(path)); i <= len(path); i++ {
-		if i == len(path) || strings.IndexByte("-._", path[i]) >= 0 {
-			bounds = append(bounds, i)
-		}
-	}
-	for i, from := range bounds {
-		for _, to := range bounds[i+1:] {
-			paths = append(paths, path[:from]+path[to:])
-		}
-	}
-	return paths
 }
 
 // awaits reports whether one of the other tails may yet come to the file that t has opened. Only time tells a copy whose original is about
@@ -174,27 +159,25 @@ func (set *tailSet) isShortCopy(in *input) bool {
 	return false
 }
 
-// earliest opens the oldest file that has had a name and was rotated before any tail saw it, or returns nil. It knows such a file by a
-// number or a date after the name.
-func (set *tailSet) earliest(path string) *input {
-	base := filepath.Base(path)
-	files, _ := set.tails.names.relatives(path) // Opening the path reports an error.
-	files = slices.DeleteFunc(files, func(f neighbour) bool {
-		return f.info.ModTime().UnixNano() <= set.horizon || f.name == base || !namedAlike(base, base+".1", f.name)
-	})
-	inRotation(base, files)
-	for _, f := range files {
-		in, err := openPlain(f.path)
-		if err != nil {
-			continue
-		}
-		id := idOf(in)
-		if set.held[id] == nil && set.retired[id].offset < in.size && !in.begins(path) && !set.isShortCopy(in) {
-			return in
-		}
-		in.Close()
+// wasRead reports whether a tail has come to a rotated file of a name that has no bookmark, or comes to its text in the log itself.
+func (set *tailSet) wasRead(log string, f *rotation.File) bool {
+	id := idAt(f.Path, f.Info)
+	if was, retired := set.retired[id]; set.held[id] != nil || retired && was.offset >= f.Info.Size() {
+		return true
 	}
-	return nil
+	in, err := openPlain(f.Path)
+	if err == nil {
+		defer in.Close()
+	}
+	if err == nil && in.size > 0 && (in.begins(log) || set.isShortCopy(in)) {
+		return true
+	}
+	gone := slices.DeleteFunc(slices.Clone(set.tails.gone), func(was goneFile) bool { return was.name != uint32(keyOf(log)) })
+	if len(gone) == 0 {
+		return false
+	}
+	all, _ := readPrefix(context.Background(), text.Config{}, nil, f.Path, 0, toEnd) // Reading the file reports an error.
+	return slices.ContainsFunc(gone, func(was goneFile) bool { return was.endsAt(all.end) })
 }
 
 func (set *tailSet) retire(m bookmark) {

@@ -17,8 +17,8 @@ func (t *tail) Exhausted() bool { return false }
 func (t *tail) Live() bool { return false }
 
 // Reopen returns the text of the file that was read last, whatever its name is by now.
-func (t *tail) Reopen(path string) (io.ReadCloser, error) {
-	switch in := cmp.Or(t.in, t.last); {
+func (s *follower) Reopen(path string) (io.ReadCloser, error) {
+	switch in := cmp.Or(s.in, s.last); {
 	case in == nil:
 		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
 	case in.packed != nil:

@@ -97,10 +97,10 @@ func newTailSet(r *tails, b book) *tailSet {
 		case err != nil, key == keyList:
 		case from.retired != 0:
 			set.retired[from.id()] = from
-		case from.offset == 0 && hasInode(key, from.inode): // It may have been filled, copied and truncated since.
-			set.enrol(key, bookmark{}).moved = true
 		default:
-			set.held[from.id()] = set.enrol(key, from)
+			if t := set.enrol(key, from); t.lost {
+				set.held[from.id()] = t
+			}
 		}
 	}
 	return set
@@ -320,6 +320,7 @@ func (set *tailSet) forget(t *tail) {
 	}
 	_ = t.Close() // It has only read.
 	t.relieve()
+	t.noteUnended(false)
 	set.unwatch(t)
 	delete(set.byPath, t.path)
 	set.files.current = false

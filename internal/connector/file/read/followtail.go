@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/aside"
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -23,8 +24,8 @@ const (
 	movedLinger = 10 * time.Second
 )
 
-// errYield ends a tail's turn. Unlike text.ErrIdle, it does not let an open event end.
-var errYield = errors.New("more text is about to come")
+// errYield ends a tail's turn, since more text is about to come. Unlike text.ErrIdle, it does not let an open event end.
+var errYield = rotation.ErrUnderWay
 
 // tail is the text.Source of one followed name, and never waits. It joins the files that have the name in turn to one text, so a rotation
 // cuts no event. Its follower's place is after all that was read. Its stretches know how much of that is in records.
@@ -64,10 +65,13 @@ func newTail(r *tails, path string, from bookmark) *tail {
 	if r.tap.matcher != nil {
 		t.amongOthers = true
 		t.names = &r.names
+		t.wasRead = func(f *rotation.File) bool { return r.set.wasRead(path, f) }
 		t.place.before = max(t.place.before, text.ReadMin) // Tiny first blocks of each file would only cost time.
 		cfg.Spread = nil
 	}
-	if from.inode != 0 {
+	t.begun = from.start
+	t.moved = from.offset == 0 && hasInode(path, from.inode) // It may have been filled, copied and truncated since, so a copy comes first.
+	if from.inode != 0 && !t.moved {
 		t.lost = true
 		t.stretches = []stretch{{bookmark: from}}
 	}
@@ -96,6 +100,7 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 			return 0, errYield
 		}
 		n, err := t.step(ctx, p[:min(len(p), t.quota)])
+		t.noteUnended(n == 0 && t.partial > 0)
 		switch {
 		case n > 0:
 			t.got(p[:n])
@@ -122,7 +127,7 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 
 // step reads, or moves to another file and then returns text.ErrTurn or text.ErrAgain.
 func (t *tail) step(ctx context.Context, p []byte) (int, error) {
-	if t.amongOthers && t.mayBeEmptied() {
+	if t.mayBeEmptied() {
 		_ = t.Close() // A copy comes first.
 	}
 	if t.in == nil && !t.lost {
@@ -142,6 +147,9 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	case t.amongOthers && t.lost && errors.Is(err, fs.ErrNotExist):
 		t.lost = false
 		err = text.ErrTurn
+		if t.seen == nil { // Otherwise it was read to its end a moment ago.
+			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.place.offset)
+		}
 	}
 	if t.amongOthers && errors.Is(err, text.ErrTurn) && t.last == nil { // The file is gone, but a shorter copy may be there.
 		gone := t.newest().bookmark
@@ -151,48 +159,27 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	return n, err
 }
 
-// mayBeEmptied reports whether the file may have been copied and truncated before any of it was read. No text would show that.
-func (t *tail) mayBeEmptied() bool {
-	if t.in == nil || t.had > 0 {
-		return false
-	}
-	now, settled := t.settled()
-	return settled && (now.Size() < t.in.size || t.in.size == 0 && (now.Size() > 0 || !now.ModTime().Equal(t.in.info.ModTime())))
-}
-
-// openFirst opens the file of a glob's name, where no earlier file shows how it is rotated.
-func (t *tail) openFirst() error {
-	meant, _ := os.Stat(t.path)
-	if in := t.tails.set.earliest(t.path); in != nil {
-		t.useFromStart(in)
-		return nil
-	}
-	err := t.open()
-	if err == nil && (!os.SameFile(meant, t.in.info) || t.in.size < meant.Size()) { // It was rotated just now.
-		_ = t.Close()
-		return errYield
-	}
-	return err
-}
-
 // begin opens the next file of the name.
 func (t *tail) begin() error {
-	set, open := t.tails.set, t.open
-	if set != nil && t.last == nil {
-		open = t.openFirst
+	set := t.tails.set
+	if set != nil && t.place.listed == 0 {
+		t.place.listed = set.horizon
 	}
-	if err := open(); err != nil {
+	left, start, cut := t.place, t.start, t.cut
+	if err := t.open(); err != nil {
 		return err
 	}
-	from := bookmark{place: t.place, birth: t.birth}
+	from := bookmark{place: t.place, birth: t.birth, start: startOf(t.start)}
 	if set != nil {
 		if err := set.admit(t, &from); err != nil {
 			_ = t.Close()
+			t.place, t.start, t.cut = left, start, cut
 			return err
 		}
 		t.place = from.place
 		t.had = from.offset
 		t.blank = from.offset == 0
+		t.noteStart()
 	}
 	t.stretches = append(t.stretches, stretch{bookmark: from})
 	t.seen = nil
@@ -210,6 +197,9 @@ func (t *tail) found(rewound bool) error {
 			return t.gone()
 		}
 		delete(set.held, s.id())
+		if t.in.Name() == t.path { // The replaced file may live on as a backup that matches too.
+			set.retire(bookmark{place: place{offset: t.place.offset, sum: t.place.sum, inode: s.inode}, birth: s.birth})
+		}
 		set.held[id] = t
 		t.moved = true
 	}
@@ -301,9 +291,6 @@ func (t *tail) note(cut bool) {
 		return
 	}
 	at, key := t.stretches[0].bookmark, keyOnly
-	if t.until && at.offset == 0 { // The next run takes later copies for news.
-		at.listed = time.Now().UnixNano()
-	}
 	at.how = 0 // No rule cuts these records again.
 	at.head = head{}
 	at.ahead = t.cutter.Ahead()
@@ -321,6 +308,7 @@ func (t *tail) shift() {
 	t.stretches = t.stretches[1:]
 	t.moved = true
 	if old.offset > 0 {
+		t.tails.gone = t.tails.gone.with(goneMax, old.gone(keyOf(t.path)))
 		t.tails.changes.add(keyGone, goneList{old.gone(keyOf(t.path))}.append(nil))
 	}
 	if t.amongOthers && !slices.ContainsFunc(t.stretches, func(s stretch) bool { return s.id() == old.id() }) {

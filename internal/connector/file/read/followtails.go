@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/base/aside"
 	"weir/internal/base/broker"
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -46,8 +47,9 @@ type tails struct {
 	resting []*tail   // They are ready again at the next tick.
 	ticked  time.Time // the last tick
 	buffers text.Buffers
-	names   dirNames
-	changes pairs // They go with the next record.
+	names   rotation.Dirs
+	gone    goneList // It is ahead of the acked one.
+	changes pairs    // They go with the next record.
 	scratch pairs
 	batch   []byte
 	records []journaled // of batch
@@ -70,7 +72,7 @@ type flight struct {
 func newTails(t tailsTap) *tails {
 	b := t.book(t.ledger)
 	b.serial = serial{run: rand.Uint64() | 1}
-	r := &tails{tap: t, log: text.Logger(t.cfg), journal: t.journal(b.run)}
+	r := &tails{tap: t, log: text.Logger(t.cfg), journal: t.journal(b.run), gone: b.gone()}
 	if b.partial {
 		r.log.Warn("the list of followed files is too long for the cluster, and this node has no copy: some are read again", "glob", t.path)
 	}
@@ -82,9 +84,6 @@ func newTails(t tailsTap) *tails {
 		from, _ := parseBookmark(b.entries[keyOnly]) // Without one, all is read.
 		only := newTail(r, t.path, from)
 		only.again = only.lost && b.kind == ledgerWithin
-		if t.until && from.offset == 0 && hasInode(t.path, from.inode) {
-			only.resumeEmpty(from)
-		}
 		r.wake(only)
 	}
 	r.teller = newTeller(b, b.serial)
@@ -115,7 +114,7 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ticked = time.Now()
 		r.ready = append(r.ready, r.resting...)
 		r.resting = nil
-		r.names = dirNames{} // The clock of a file server may be wrong.
+		r.names = rotation.Dirs{} // The clock of a file server may be wrong.
 		if r.set != nil {
 			err = r.set.tick()
 			r.set.announce()

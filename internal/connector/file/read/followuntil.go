@@ -49,12 +49,6 @@ func (t tailsTap) OpenBytes() int64 { return t.open.Load() }
 // file grows faster than it is read.
 func (s *follower) atLimit() bool { return s.limited && s.had >= s.in.size }
 
-// isNewest reports whether in has the followed name.
-func (s *follower) isNewest(in *input) bool {
-	now, err := os.Stat(s.path)
-	return err == nil && os.SameFile(now, in.info)
-}
-
 // noteListing keeps for Unreadable what the only listing has left out. A pattern that has never matched is an error, as it is without follow.
 func (set *tailSet) noteListing(unread map[string]error, unmatched error) error {
 	for path, why := range unread {
@@ -98,15 +92,6 @@ func (set *tailSet) closeBook() {
 // finished reports whether all tails of a tap with until have had their last turn.
 func (r *tails) finished() bool { return r.tap.until && len(r.ready)+len(r.resting) == 0 }
 
-// resumeEmpty begins with the first copy that a rotation has made of the only file since a run found no record in it, if there is one.
-func (t *tail) resumeEmpty(from bookmark) {
-	copies := tailSet{tails: t.tails, horizon: from.listed}
-	if in := copies.earliest(t.path); in != nil {
-		t.useFromStart(in)
-		t.stretches = []stretch{{bookmark: bookmark{place: t.place, birth: idOf(in).birth}}}
-	}
-}
-
 // lastLines ends a generation that a tap without until has begun in single lines. Its ledger takes the place to the next one.
 type lastLines struct {
 	stream.Reader
@@ -128,7 +113,7 @@ func (t tailsTap) endLines(r stream.Reader, err error) (stream.Reader, error) {
 	}
 	src := followerOf(r)
 	src.until = true
-	src.limited = src.in != nil && src.isNewest(src.in)
+	src.limited = src.in != nil && hasFile(src.path, src.in.info)
 	return lastLines{r, t}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 )
 
@@ -101,7 +102,7 @@ func (g *heritage) goneByInode(_ context.Context, f found) goneList {
 
 // goneByName returns the texts that a log has lost, if the file is named as a rotation of that log.
 func (g *heritage) goneByName(ctx context.Context, f found) (l goneList) {
-	for _, log := range []string{unpackedName(f.path), logOf(f.path)} {
+	for _, log := range []string{rotation.Unpacked(f.path), rotation.LogOf(f.path)} {
 		if log == "" || log == f.path {
 			continue
 		}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/connector"
+	"weir/internal/connector/file/rotation"
 	"weir/stream"
 )
 
@@ -182,7 +183,7 @@ func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledge
 		}
 	}
 	for _, f := range files {
-		for _, original := range []string{unpackedName(f.path), logOf(f.path)} { // A rotation may have taken that name away.
+		for _, original := range []string{rotation.Unpacked(f.path), rotation.LogOf(f.path)} { // A rotation may have taken that name away.
 			if key := keyOf(original); original != "" && !g.listed[key] {
 				g.byKey[key] = g.take(original)
 			}

@@ -3,18 +3,30 @@ package read
 import (
 	"fmt"
 	"sync"
+	"time"
 
 	"weir/internal/base/glob"
 	"weir/internal/base/platform"
 )
 
 // reasons has for each partition why the tap reads nothing there.
-type reasons struct{ sync.Map }
+type reasons struct {
+	sync.Map
+	unended sync.Map // It has since when each followed file ends within a line.
+}
 
 // Idle returns one of the reasons, or "". See connector.Abilities.
 func (r *reasons) Idle() (why string) {
 	for _, reason := range r.Range {
 		why = max(why, reason.(string))
+	}
+	if why != "" {
+		return why
+	}
+	for path, since := range r.unended.Range {
+		if time.Since(since.(time.Time)) >= followLinger {
+			why = max(why, fmt.Sprintf("the last line of %s waits for its newline", glob.Text(path.(string))))
+		}
 	}
 	return why
 }

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -65,7 +66,7 @@ func (r *tails) behind() (_ book, complete bool) {
 // lagOfGlob adds up the lags of the names in a book. Unless that is complete, the matches that it lacks count too.
 func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.Lag, error) {
 	all, known := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
-	names := new(dirNames)
+	names := new(rotation.Dirs)
 	add := func(path string, from place) {
 		info, err := os.Stat(path)
 		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
@@ -105,44 +106,34 @@ func lagAfter(ctx context.Context, s *follower, whole bool) (lag stream.Lag, err
 	s.log = slog.New(slog.DiscardHandler)
 	in, err := s.locate()
 	offset := s.place.offset
+	advance := func() {
+		var next successor
+		next, err = s.openNext(in)
+		in, offset = next.input, 0
+		s.place.listed = int64(next.elders)
+	}
 	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
-		in, _, err = s.openNext(nil)
-		offset = 0
+		advance()
 	} else if whole {
 		offset = 0
 	}
-	for lag.Unit = stream.LagBytes; err == nil; offset = 0 {
-		now, _ := os.Stat(s.path) // nil while nothing has the name
-		live := now != nil && os.SameFile(now, in.info)
+	for lag.Unit = stream.LagBytes; err == nil; {
+		last, live := in, hasFile(s.path, in.info)
 		if left := in.bytesAfter(offset, live); left > 0 {
 			lag.Behind, lag.Files = lag.Behind+left, lag.Files+1
 		}
-		last := in
 		if err = context.Cause(ctx); err == nil && !live {
-			in, _, err = s.openNext(last)
+			advance()
 		}
 		last.Close()
 		if live {
 			break
 		}
 	}
-	if errors.Is(err, fs.ErrNotExist) { // the tap waits for the next file
+	if errors.Is(err, fs.ErrNotExist) || err == errYield { // the tap waits for the next file
 		err = nil
 	}
 	return lag, err
-}
-
-// locate is find, which lists no directory while the file of the place has its name. Without a place, there is no such file.
-func (s *follower) locate() (*input, error) {
-	if s.place.inode == 0 {
-		return nil, nil
-	}
-	if info, err := statRegular(s.path); err == nil && inodeOf(info) == s.place.inode {
-		if in, err := s.openAt(s.path); in != nil || err != nil {
-			return in, err
-		}
-	}
-	return s.find()
 }
 
 // bytesAfter returns how many bytes of the file come after an offset in its text, at which it stands. Of a live file, a last line that

@@ -21,7 +21,7 @@ type place struct {
 	offset int64  // in its file's text, bytes
 	sum    sum    // of that text before it
 	head   head   // of the text, in the first mark alone
-	listed int64  // when the newest of several files had changed as they were listed, or a followed one when it was opened; ns since 1970
+	listed int64  // when the newest of several files had changed as they were listed, in ns since 1970; or the elders of a followed file
 	inode  uint64 // of a file that is followed
 	name   string // of one of several files
 

@@ -7,11 +7,10 @@ import (
 	"io"
 	"maps"
 	"os"
-	"path/filepath"
-	"regexp"
 	"slices"
 
 	"weir/internal/base/platform"
+	"weir/internal/connector/file/rotation"
 	"weir/internal/connector/text"
 )
 
@@ -36,22 +35,10 @@ func (id fileID) hash() uint32 {
 }
 
 func logSum(path string) uint32 {
-	if log := logOf(path); log != "" {
+	if log := rotation.LogOf(path); log != "" {
 		return uint32(keyOf(log))
 	}
 	return 0
-}
-
-// rotatedName matches a name with a number or a date at its end, or before its extension.
-var rotatedName = regexp.MustCompile(`^(.+?)[._-][0-9][0-9T:._-]*?(\.[A-Za-z]+)?$`)
-
-// logOf returns app.log for app.log.1, app.log-20260102.gz and app-2026-01-02.log; "": the path is no such name.
-func logOf(path string) string {
-	dir, name := filepath.Split(unpackedName(path))
-	if m := rotatedName.FindStringSubmatch(name); m != nil {
-		return dir + m[1] + m[2]
-	}
-	return ""
 }
 
 // moves gives the entries of a ledger to the files that have their text now. An entry goes to one file at most.
@@ -177,13 +164,13 @@ func (m *moves) copied(ctx context.Context, open []found) {
 // logsOf returns the hashes of the paths that a file may be a copy of, if entries have them. A number in a name tells a rotation only
 // where the name without it is or was a file: job-2 is no copy of job-1.
 func (m *moves) logsOf(f found, sizes map[uint32][]int64) (logs []uint32) {
-	if plain := uint32(keyOf(unpackedName(f.path))); text.Packing(f.path) != "" && sizes[plain] != nil {
+	if plain := uint32(keyOf(rotation.Unpacked(f.path))); text.Packing(f.path) != "" && sizes[plain] != nil {
 		logs = append(logs, plain)
 	}
 	if sizes[f.log] == nil {
 		return logs
 	}
-	log := logOf(f.path)
+	log := rotation.LogOf(f.path)
 	_, was := m.old[keyOf(log)]
 	if info, err := os.Stat(log); was || err == nil && info.Mode().IsRegular() {
 		logs = append(logs, f.log)

@@ -1,0 +1,205 @@
+package read
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/connector/taptest"
+	"weir/internal/connector/text"
+	"weir/internal/tier"
+)
+
+// followers are the three readers of a log: of its lines, of its blocks, and of a glob.
+var followers = map[string]struct {
+	pattern string
+	block   bool
+}{"lines": {"a.log", false}, "blocks": {"a.log", true}, "glob": {"*.log", false}}
+
+// A file is known by its text, whatever its times say. Only what may be lost or repeated gets a warning.
+func TestFollowByContent(t *testing.T) {
+	const up, again = "start;settle;", "read again"
+	const replace = "write .tmp %s;rename .tmp a.log;settle;"
+	for _, tc := range []struct{ name, script, want, warning string }{
+		{"packed late", "write a.log a1/;" + up + "rename a.log a.log.20260301-1;write a.log a2/;settle;latepack a.log.20260301-1;" +
+			"rename a.log a.log.20260301-2;write a.log a3/", "a1 a2 a3", ""},
+		{"all packed late, while down", "write a.log.1 a0/;write a.log a1/;" + up + "crash;rename a.log.1 a.log.4;rename a.log a.log.3;" +
+			"write a.log.2 a2/;write a.log.1 a3/;write a.log a4/;latepack a.log.1;latepack a.log.2;latepack a.log.3;latepack a.log.4;start", "a1 a2 a3 a4", ""},
+		{"wrong times", "write a.log.1 a0/;write a.log a1/;" + up + "crash;rename a.log.1 a.log.3;rename a.log a.log.2;write a.log.1 a2/;" +
+			"write a.log a3/;date a.log.3 5;date a.log.1 -5;start", "a1 a2 a3", ""},
+		{"counters that rise", "write a.log.1 a-/;write a.log.2 a0/;write a.log a1/;" + up + "crash;remove a.log.1;rename a.log a.log.3;" +
+			"write a.log.4 a2/;write a.log.5 a3/;write a.log a4/;latepack a.log.4;start", "a1 a2 a3 a4", ""},
+		{"counters that rise from none", "write a.log a1/;" + up + "crash;rename a.log a.log.1;write a.log.2 a2/;write a.log a3/;start", "a1 a2 a3", ""},
+		{"hours that begin anew", "write a.log.22 a-/;write a.log a1/;" + up + "rename a.log a.log.23;write a.log a2/;settle;" +
+			"rename a.log a.log.00;write a.log a3/;settle;rename a.log a.log.01;write a.log a4/;settle;rename a.log a.log.02;write a.log a5/", "a1 a2 a3 a4 a5", "?"},
+		{"behind a link", "write d/0.log a1/;link d/0.log a.log;" + up + "crash;rename d/0.log d/0.log.20260301-1;write d/0.log.20260301-2 a2/;" +
+			"write d/0.log a3/;latepack d/0.log.20260301-1;start", "a1 a2 a3", ""},
+		{"its own is gone", "write a.log a1/;" + up + "crash;remove a.log;write a.log.2 a2/;write a.log.1 a3/;write a.log a4/;start", "a1 a2 a3 a4", "?"},
+		{"packed, and no new one yet", "write a.log a1/;" + up + "rename a.log a.log.1;latepack a.log.1;settle;write a.log a2/", "a1 a2", "?"},
+		{"replaced by rsync", "write a.log a1/a;" + up + fmt.Sprintf(replace+replace, "a1/a2/a", "a1/a2/a3/"), "a1 a2 a3", ""},
+		{"replaced by an editor", "write a.log a1/;" + up + "rename a.log a.log~;write a.log;look;append a.log a1/a2/", "a1 a2", ""},
+		{"replaced while down", "write a.log a1/;" + up + "crash;rename a.log a.log~;write a.log a1/a2/;start", "a1 a2", ""},
+		{"rewritten in place", "write a.log a1/a2/;" + up + "write a.log;wait;append a.log a1/;wait;append a.log a2/a3/", "a1 a2 a3", ""},
+		{"cut shorter", "write a.log a1/a2/a3/;" + up + "truncate a.log 6;settle;truncate a.log 3;settle;append a.log a4/", "a1 a2 a3 a4", ""},
+		{"replaced by a shorter one", "write a.log a1/a2/;" + up + fmt.Sprintf(replace, "a1/") + "append a.log a3/", "a1 a2 a3", ""},
+		{"its first lines are removed", "write a.log a1/a2/;" + up + fmt.Sprintf(replace, "a2/a3/"), "a1 a2 a2 a3", again},
+		{"it begins anew alike", "write a.log a1/a2/a3/;" + up + "write a.log a1/a4/", "a1 a2 a3 a1 a4", again},
+	} {
+		for kind, f := range followers {
+			t.Run(tc.name+","+kind, func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					var said strings.Builder
+					log := slog.New(slog.NewTextHandler(&said, &slog.HandlerOptions{Level: slog.LevelWarn}))
+					n := newTailNode(t, f.pattern, text.Config{Block: f.block, Log: log})
+					realTime(t)
+					n.do(tc.script + ";settle;crash;start;settle")
+					n.want(tc.want)
+					if tc.warning != "?" && (tc.warning == "") != (said.Len() == 0) || tc.warning == again && !strings.Contains(said.String(), again) {
+						t.Errorf("want a warning with %q, got: %s", tc.warning, &said)
+					}
+				})
+			})
+		}
+	}
+}
+
+// realTime moves the clock of the bubble a little beyond that of the disk.
+func realTime(t *testing.T) {
+	time.Sleep(time.Until(taptest.Must(os.Stat(t.TempDir())).ModTime().Add(time.Minute)))
+}
+
+func TestDeletedFileIsClosed(t *testing.T) {
+	for kind, f := range followers {
+		synctest.Test(t, func(t *testing.T) {
+			n := newTailNode(t, f.pattern, text.Config{Block: f.block})
+			n.do("write a.log a1/a;start;settle")
+			if why := n.tap.(interface{ Idle() string }).Idle(); !strings.Contains(why, "a.log waits for its newline") {
+				t.Errorf("%s: the tap waits since %q", kind, why)
+			}
+			n.do("remove a.log;settle")
+			fds, _ := os.ReadDir("/proc/self/fd") // Only Linux tells.
+			for _, fd := range fds {
+				if to, _ := os.Readlink("/proc/self/fd/" + fd.Name()); strings.HasPrefix(to, n.dir+"/a.log") {
+					t.Errorf("%s: %s is open", kind, to)
+				}
+			}
+			n.want("a1 a")
+		})
+	}
+}
+
+// drawnLog is a log that is rotated in one of several ways.
+type drawnLog struct {
+	t          *testing.T
+	path, way  string
+	lines, old int
+}
+
+func (l *drawnLog) must(err error) {
+	if err != nil {
+		l.t.Fatal(err)
+	}
+}
+
+func (l *drawnLog) grow() {
+	l.lines++
+	f := taptest.Must(os.OpenFile(l.path, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600))
+	_, err := fmt.Fprintf(f, "%s%d\n", l.way, l.lines)
+	l.must(errors.Join(err, f.Close()))
+}
+
+func (l *drawnLog) copy(from, to string) {
+	content := string(taptest.Must(os.ReadFile(from)))
+	if text.Packing(to) != "" {
+		content = taptest.Pack(l.t, ".gz", content)
+	}
+	l.must(os.WriteFile(to, []byte(content), 0o600))
+}
+
+func (l *drawnLog) pack(path string) {
+	if _, err := os.Stat(path); err == nil {
+		l.copy(path, path+".gz")
+		l.must(os.Remove(path))
+	}
+}
+
+func (l *drawnLog) rotate() {
+	name := func(n int) string { return fmt.Sprint(l.path, ".", n) }
+	l.old++
+	switch l.way {
+	case "kubelet", "log4j":
+		first := map[string]int{"kubelet": 20260301000}[l.way]
+		l.pack(name(first + l.old - 1))
+		l.must(os.Rename(l.path, name(first+l.old)))
+	case "rsync":
+		l.copy(l.path, l.path+"x")
+		l.must(os.Rename(l.path+"x", l.path))
+		return
+	default:
+		l.pack(name(1))
+		for n := l.old - 1; n > 0; n-- {
+			l.must(os.Rename(name(n)+".gz", name(n+1)+".gz"))
+		}
+		if l.way == "copytruncate" {
+			l.copy(l.path, name(1))
+		} else {
+			l.must(os.Rename(l.path, name(1)))
+		}
+		if l.way == "docker" {
+			l.pack(name(1))
+		}
+	}
+	l.must(os.WriteFile(l.path, nil, 0o600))
+}
+
+// A log grows and is rotated, maybe behind a link, while its tap runs, lags, holds records and crashes. The files get random times.
+func TestDrawnRotations(t *testing.T) {
+	ways := []string{"kubelet", "docker", "logrotate", "copytruncate", "log4j", "rsync"}
+	kinds := []string{"lines", "blocks", "glob"}
+	for seed := range tier.Size(72, 3600) {
+		way, kind := ways[seed%len(ways)], kinds[seed/len(ways)%len(kinds)]
+		t.Run(fmt.Sprint(seed, ",", way, ",", kind), func(t *testing.T) {
+			t.Parallel()
+			synctest.Test(t, func(t *testing.T) {
+				dice := rand.New(rand.NewPCG(uint64(seed), 0))
+				n := newTailNode(t, followers[kind].pattern, text.Config{Block: followers[kind].block, LedgerDir: t.TempDir()})
+				l := &drawnLog{t: t, path: n.dir + "/a.log", way: way}
+				if dice.IntN(2) == 0 {
+					l.path = t.TempDir() + "/0.log"
+					l.must(os.Symlink(l.path, n.dir+"/a.log"))
+				}
+				l.grow()
+				n.do("start;wait")
+				for range 40 {
+					switch lot := dice.IntN(12); {
+					case lot < 4:
+						l.grow()
+					case lot < 7:
+						l.rotate()
+					case lot < 8:
+						at := time.Now().AddDate(dice.IntN(60), 0, 0)
+						l.must(os.Chtimes(l.path, at, at))
+					default:
+						n.do([]string{"look", "wait;wait;wait", "hold;look", "crash;start"}[lot-8])
+					}
+				}
+				n.do("settle;crash;start;settle;settle")
+				var want []string
+				for i := range l.lines {
+					want = append(want, fmt.Sprint(way, i+1))
+				}
+				if !slices.Equal(n.lines, want) {
+					t.Errorf("got %v, want %d lines", n.lines, l.lines)
+				}
+			})
+		})
+	}
+}
