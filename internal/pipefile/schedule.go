@@ -16,6 +16,7 @@ func (d *decoder) checkSchedule(doc keys.Node) error {
 		}
 		return nil
 	}
+	d.WarnOfZone(doc, d.f.Pipeline.Schedule.Cron, d.f.Pipeline.Schedule.Zone)
 	for _, name := range slices.Sorted(maps.Keys(d.f.Roles)) {
 		switch t := d.f.Roles[name].tap(); {
 		case t.Jobs != nil:

@@ -55,12 +55,61 @@ func TestLatestIsTheLastOfNext(t *testing.T) {
 	}
 }
 
+func TestDoubts(t *testing.T) {
+	for line, want := range map[string]string{
+		"*/90 * * * *":       "the step of */90 is beyond its range of minutes, so that means only 0: for a period, write one such as @every 90m",
+		"0 */36 * * *":       "*/36 is beyond its range of hours, so that means only 0",
+		"0 0 */45 * *":       "range of days, so that means only 1",
+		"0 0 1 */18 *":       "range of months",
+		"0 0 * * */14":       "range of weekdays",
+		"5,10-20/30 * * * *": "10-20/30 is beyond its range of minutes, so that means only 10",
+		"0 0 * * mon-wed/5":  "means only 1",
+		"50/15 * * * *":      "means only 50",
+		"*-5 * * * *":        "*-5 is no range, and means *",
+		"0 0 */2 * 1":        "runs on each day that fits either the day or the weekday, whereas crontab needs both",
+		"0 0 13 * */2":       "fits either",
+		"0 0 */2,4 * 7":      "fits either",
+		"0 0 1,* * mon":      "runs on each day that fits both the day and the weekday, whereas crontab needs either",
+
+		"*/15 9-17/2 * */3 mon-fri": "",
+		"*/59 */23 */30 */11 *":     "",
+		"5/15 0 * * */2":            "",
+		"0 0 1,15 * 5-7":            "",
+		"0 0 1-31/2 * 1":            "",
+		"0 0 */1 * 1":               "",
+		"0 0 ? * mon":               "",
+		"0 0 1,* * 0-6":             "",
+		"@daily":                    "",
+		"@every 90m":                "",
+	} {
+		if _, err := Parse(line, ""); err != nil {
+			t.Fatal(err)
+		}
+		got := Doubts(line)
+		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
+			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+}
+
+func TestZoneDoubt(t *testing.T) {
+	for _, c := range []struct {
+		line, zone string
+		warns      bool
+	}{{"@every 24h", "Asia/Tokyo", true}, {"@every 24h", "UTC", false}, {"@every 24h", "", false}, {"@daily", "Asia/Tokyo", false}} {
+		if got := ZoneDoubt(c.line, c.zone); (got != "") != c.warns {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
 func FuzzParse(f *testing.F) {
 	for _, line := range []string{"0 3 * * *", "*/5 1-3 29 2 mon-7", "@every 2s", "@weekly", "TZ=UTC", ", * * * *", "* * , , ,", "1/9223372036854775807 * * * *"} {
 		f.Add(line, uint32(1792888200))
 	}
 	f.Fuzz(func(t *testing.T, line string, seconds uint32) {
 		after := time.Unix(int64(seconds), 0)
+		Doubts(line)
 		if times, err := Parse(line, "Europe/Berlin"); err == nil && !times.Next(after).After(after) {
 			t.Errorf("after %v comes %v", after, times.Next(after))
 		}

@@ -46,10 +46,20 @@ var Cron = Text.Checked(func(d *Decoder, n Node, line string) error {
 	if _, err := cron.Parse(line, ""); err != nil {
 		return d.Fail(n, "%v", err)
 	}
+	for _, doubt := range cron.Doubts(line) {
+		d.warn(d.Pos(n), doubt)
+	}
 	return nil
 })
 
-// Zone is the time zone of a Cron.
+// WarnOfZone warns of a Zone that has no effect on its Cron. n is the mapping that has both.
+func (d *Decoder) WarnOfZone(n Node, line, zone string) {
+	if doubt := cron.ZoneDoubt(line, zone); doubt != "" {
+		d.warn(d.Pos(ValueOf(n, "zone")), doubt)
+	}
+}
+
+// Zone is the name of a time zone.
 var Zone = Text.Checked(func(d *Decoder, n Node, name string) error {
 	if _, err := cron.Zone(name); err != nil {
 		return d.Fail(n, "%v", err)

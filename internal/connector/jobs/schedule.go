@@ -21,6 +21,7 @@ func (s *TapSettings) scheduleKeys() keys.Set {
 func checkSchedule(d *keys.Decoder, n keys.Node, s *TapSettings) error {
 	if s.schedule.Cron != "" {
 		s.schedule.Document = cmp.Or(s.schedule.Document, "{}")
+		d.WarnOfZone(n, s.schedule.Cron, s.schedule.Zone)
 		return nil
 	}
 	for _, key := range []string{"zone", "document"} {
