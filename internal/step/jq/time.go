@@ -1,7 +1,7 @@
 package jq
 
 // These builtins read more forms of times than gojq does, and never use the machine's zone. They leave what they cannot read to gojq,
-// which knows some rare directives, and words the errors. gojq calls fromDate and strptime; the others are compiled code.
+// which knows some rare directives, and words the errors. gojq calls those that take and return any; the others are compiled code.
 
 import (
 	"bytes"
@@ -12,6 +12,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/itchyny/gojq"
 	"github.com/itchyny/timefmt-go"
 
 	"weir/internal/base/stamp"
@@ -22,6 +23,8 @@ const (
 	secondsIndex = 5
 	// formatBytesMax is the longest format that compiled code prints. A directive of six bytes can print 1 KiB.
 	formatBytesMax = 4 << 10
+	// nanosBelow is the number of seconds from which a float no longer holds nanoseconds: 97 days after 1970 began.
+	nanosBelow = 1 << 23
 )
 
 func fromDate(_ *Machine, v any, _ []any) any {
@@ -39,17 +42,98 @@ func strptime(_ *Machine, v any, args []any) any {
 	text, _ := v.(string)
 	format, _ := args[0].(string)
 	t, rest, err := stamp.Cut(text, format, time.UTC, time.Now())
-	if text == "" || format == "" || errors.Is(err, stamp.ErrForm) || strings.TrimSpace(rest) != "" {
+	if errors.Is(err, stamp.ErrForm) {
+		t, err = timefmt.Parse(text, format)
+		rest = ""
+		if err != nil {
+			return nil
+		}
+	}
+	if text == "" || format == "" || strings.TrimSpace(rest) != "" {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	t = t.UTC()
-	seconds := float64(t.Second()) + float64(t.Nanosecond())/1e9
-	return []any{[]any{t.Year(), int(t.Month()) - 1, t.Day(), t.Hour(), t.Minute(), seconds, int(t.Weekday()), t.YearDay() - 1}}
+	return []any{partsOf(t.UTC())}
 }
 
-func epoch(t time.Time) float64 { return float64(t.Unix()) + float64(t.Nanosecond())/1e9 }
+func breakDown(_ *Machine, v any, _ []any) any {
+	f, ok := gojq.ToFloat64(v)
+	t, exact := fromEpoch(f)
+	if !ok || !exact {
+		return nil
+	}
+	return []any{partsOf(t)}
+}
+
+func makeTime(_ *Machine, v any, _ []any) any {
+	items, ok := v.([]any)
+	var parts timeParts
+	for i := 0; ok && i < min(len(items), len(parts)); i++ {
+		parts[i], ok = gojq.ToFloat64(items[i])
+	}
+	t, usual := parts.time()
+	if !ok || !usual {
+		return nil
+	}
+	return []any{epoch(t)}
+}
+
+func formatSeconds(_ *Machine, v any, args []any) any {
+	f, isNumber := gojq.ToFloat64(v)
+	format, isText := args[0].(string)
+	t, exact := fromEpoch(f)
+	if !isNumber || !isText || !exact {
+		return nil
+	}
+	return []any{timefmt.Format(t, format)}
+}
+
+func partsOf(t time.Time) []any {
+	return []any{t.Year(), int(t.Month()) - 1, t.Day(), t.Hour(), t.Minute(), secondsOf(t), int(t.Weekday()), t.YearDay() - 1}
+}
+
+// secondsOf returns the seconds within the minute. A sum of whole and fraction would round twice, and give 1.1179999999999999 for 1.118.
+func secondsOf(t time.Time) float64 { return (1e9*float64(t.Second()) + float64(t.Nanosecond())) / 1e9 }
+
+// epoch returns the seconds since 1970. It cuts off the digits that a float would round, since .999999999 would become the next second.
+func epoch(t time.Time) float64 {
+	whole := float64(t.Unix())
+	if math.Abs(whole) < nanosBelow {
+		return float64(t.UnixNano()) / 1e9
+	}
+	return whole + float64(t.Nanosecond()/1e3)/1e6
+}
+
+// fromEpoch is the inverse of epoch. The float nearest to a time may lie just below it, so its last digits are rounded away: to
+// microseconds, or to milliseconds if those give the same float.
+func fromEpoch(f float64) (t time.Time, exact bool) {
+	whole := math.Floor(f)
+	nanos := math.Round((f - whole) * 1e9)
+	if math.Abs(f) >= nanosBelow {
+		millis := math.Round(nanos / 1e6)
+		nanos = 1e3 * min(math.Round(nanos/1e3), 999_999)
+		if whole+millis/1e3 == f {
+			nanos = 1e6 * millis
+		}
+	}
+	return time.Unix(int64(whole), int64(nanos)).UTC(), math.Abs(f) < exactMax
+}
+
+// timeParts are the numbers of a broken-down time.
+type timeParts [8]float64
+
+// time returns the time, unless a part is huge, or has a fraction and is not the seconds.
+func (p *timeParts) time() (t time.Time, usual bool) {
+	for i, part := range p {
+		if !(math.Abs(part) < math.MaxInt32) || i != secondsIndex && part != math.Trunc(part) {
+			return t, false
+		}
+	}
+	seconds := math.Floor(p[secondsIndex])
+	nanos := math.Round((p[secondsIndex] - seconds) * 1e9)
+	return time.Date(int(p[0]), time.Month(p[1]+1), int(p[2]), int(p[3]), int(p[4]), int(seconds), int(nanos), time.UTC), true
+}
 
 // borrowed returns bytes as a string without a copy, for a function that does not keep it.
 func borrowed(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b)) }
@@ -95,7 +179,7 @@ func (m *Machine) brokenDown(t time.Time) Value {
 	for i, n := range [...]int{year, int(month) - 1, day, hour, minute, second, int(t.Weekday()), t.YearDay() - 1} {
 		switch {
 		case i == secondsIndex && t.Nanosecond() != 0:
-			b = append(appendFloat(b, float64(n)+float64(t.Nanosecond())/1e9), ',')
+			b = append(appendFloat(b, secondsOf(t)), ',')
 		case 0 <= n && n < 10:
 			b = append(b, byte('0'+n), ',')
 		case 0 <= n && n < 100:
@@ -112,7 +196,7 @@ func (m *Machine) brokenDown(t time.Time) Value {
 // timeOf reads seconds since 1970, or a broken-down time.
 func (m *Machine) timeOf(v Value) (t time.Time, ok bool) {
 	if f, ok := floatOf(v); ok {
-		return time.Unix(splitSeconds(f)).UTC(), math.Abs(f) < exactMax
+		return fromEpoch(f)
 	}
 	if v.Kind() != Array {
 		return t, false
@@ -120,21 +204,16 @@ func (m *Machine) timeOf(v Value) (t time.Time, ok bool) {
 	if bytes.Equal(v.text, m.lastTime.text) {
 		return m.lastTime.time, true
 	}
-	var parts [8]float64
+	var parts timeParts
 	item, next := v.next(1)
 	for i := 0; i < len(parts) && !item.none(); i++ {
-		if parts[i], ok = floatOf(item); !ok || math.Abs(parts[i]) >= math.MaxInt32 || i != secondsIndex && parts[i] != math.Trunc(parts[i]) {
+		parts[i], ok = floatOf(item)
+		if !ok {
 			return t, false
 		}
 		item, next = v.next(next)
 	}
-	seconds, nanos := splitSeconds(parts[secondsIndex])
-	return time.Date(int(parts[0]), time.Month(parts[1]+1), int(parts[2]), int(parts[3]), int(parts[4]), int(seconds), int(nanos), time.UTC), true
-}
-
-func splitSeconds(f float64) (seconds, nanos int64) {
-	whole := math.Floor(f)
-	return int64(whole), int64(math.Round((f - whole) * 1e9))
+	return parts.time()
 }
 
 func gmtime(m *Machine, v Value) Value {
