@@ -34,6 +34,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/stamp"
 	"weir/internal/base/wait"
 	"weir/internal/base/wholefile"
 	"weir/node/sink"
@@ -382,7 +383,7 @@ func (r *role) cutLocked(now time.Time) error {
 	return r.nextLocked()
 }
 
-func (r *role) periodEnd(t time.Time) time.Time { return periodEnd(t, r.cfg.Every, r.cfg.Zone) }
+func (r *role) periodEnd(t time.Time) time.Time { return stamp.PeriodEnd(t, r.cfg.Every, r.cfg.Zone) }
 
 // nextLocked has what comes from now on go to another input.
 func (r *role) nextLocked() error {

@@ -111,6 +111,7 @@ type Namer struct {
 	time     *field.Path // nil: the clock's
 	json     bool        // Lines must be JSON.
 	limit    int         // bytes of a value
+	zone     Zone
 
 	from, until int64 // The texts of the pieces are those of this hour, in Unix time.
 	name, value []byte
@@ -147,6 +148,12 @@ func NewNamer(name, timeField string, a Alphabet) *Namer {
 	return n
 }
 
+// In sets the zone of the names, and of times that have no offset. It returns n, which must not have named a line yet.
+func (n *Namer) In(zone Zone) *Namer {
+	n.zone = zone
+	return n
+}
+
 // ReadsJSON reports whether a name depends on its line.
 func (n *Namer) ReadsJSON() bool { return n.json }
 
@@ -161,7 +168,7 @@ func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
 		}
 	}
 	if second := now.Unix(); second < n.from || second >= n.until {
-		n.setHour(now.UTC().Truncate(time.Hour))
+		n.setHour(now)
 	}
 	name := n.name[:0]
 	for i := range n.pieces {
@@ -188,12 +195,17 @@ func isDocument(line []byte) bool {
 	return last > 0 && (line[0] == '{' && line[last] == '}' || line[0] == '[' && line[last] == ']')
 }
 
-func (n *Namer) setHour(hour time.Time) {
-	n.from = hour.Unix()
-	n.until = hour.Add(time.Hour).Unix()
+// setHour fills in the pieces for the hour of a time. The time of a line has the offset with which it was written.
+func (n *Namer) setHour(t time.Time) {
+	n.from, n.until = n.zone.hourOf(t)
 	for i := range n.pieces {
-		if p := &n.pieces[i]; p.layout != "" {
-			p.text = hour.Format(p.layout)
+		p := &n.pieces[i]
+		if p.layout == "" {
+			continue
+		}
+		p.text = t.In(n.zone.get()).Format(p.layout)
+		if n.zone.warn != nil && n.time != nil && p.layout != layouts["{hour}"] && p.text != t.Format(p.layout) {
+			n.zone.warn(t)
 		}
 	}
 }
@@ -204,7 +216,7 @@ func (n *Namer) timeOf(line []byte) (time.Time, error) {
 		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.time)
 	}
 	n.value = field.AppendText(n.value[:0], found)
-	t, ok := parseTime(string(n.value))
+	t, ok := parseTime(string(n.value), n.zone.get())
 	if !ok {
 		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.time, n.value)
 	}
@@ -217,17 +229,17 @@ var webLayouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 
 // secondsMax tells the units of Unix time apart. As seconds it is in the year 5138, and as milliseconds in 1973.
 const secondsMax = 1e11
 
-// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds.
-func parseTime(text string) (t time.Time, ok bool) {
+// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds. zone is that of a date without one.
+func parseTime(text string, zone *time.Location) (t time.Time, ok bool) {
 	if strings.IndexByte(text, '-') == len("2026") {
-		t, err := stamp.Read(text)
+		t, err := stamp.ReadIn(text, zone)
 		return t, err == nil
 	}
 	if count, ok := parseCount(text); ok {
 		for count >= secondsMax {
 			count /= 1000
 		}
-		return time.Unix(count, 0), count > -secondsMax/10
+		return time.Unix(count, 0).UTC(), count > -secondsMax/10
 	}
 	for _, layout := range webLayouts {
 		if t, err := time.Parse(layout, text); err == nil {

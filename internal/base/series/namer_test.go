@@ -73,7 +73,7 @@ func FuzzNamer(f *testing.F) {
 			got == name(value+"x", Paths) || !topic.MatchString(name(value, Topics)) {
 			t.Errorf("%q becomes %q and %q", value, got, name(value, Topics))
 		}
-		parseTime(value)
+		parseTime(value, time.UTC)
 		if CheckName(value) == nil {
 			_, _ = NewNamer(value, "", Paths).Name([]byte("{}"), time.Time{})
 		}

@@ -32,6 +32,7 @@ type Series struct {
 	Name  string        // with placeholders
 	Size  int64         // the most bytes of an output; 0 = no limit
 	Every time.Duration // the period of an output; 0 = a day if Name has {date}, else none
+	Zone  Zone          // of {date}, and of the periods
 }
 
 // Rotates reports whether the series has a limit. Without one, a pipeline file means the name as it is, as in earlier releases.
@@ -55,7 +56,7 @@ func (s Series) Check() error {
 
 // Path returns the name of output n, which begins at a time.
 func (s Series) Path(begins time.Time, n int64) string {
-	return WithNumber(strings.ReplaceAll(s.Name, date, begins.UTC().Format(time.DateOnly)), n)
+	return WithNumber(strings.ReplaceAll(s.Name, date, begins.In(s.Zone.get()).Format(time.DateOnly)), n)
 }
 
 // Shown returns the name with a * for each placeholder.
@@ -64,9 +65,9 @@ func (s Series) Shown() string { return mask(s.Name, "*") }
 // End returns when an output ends that begins at a time; zero: never. Periods follow the clock, so one of 1h ends at the full hour.
 func (s Series) End(begins time.Time) (end time.Time) {
 	if s.Every > 0 {
-		end = begins.Truncate(s.Every).Add(s.Every)
+		end = s.Zone.periodEnd(begins, s.Every)
 	}
-	midnight := begins.Truncate(day).Add(day)
+	midnight := s.Zone.periodEnd(begins, day)
 	if strings.Contains(s.Name, date) && s.Every <= day && (end.IsZero() || end.After(midnight)) {
 		return midnight
 	}

@@ -13,13 +13,13 @@ func TestSeries(t *testing.T) {
 		lasts     time.Duration
 		refused   bool
 	}{
-		{Series{"/o/{date}/p-{n}.gz", 9, 20 * time.Minute}, "/o/2026-03-01/p-00000007.gz", "/o", 10 * time.Minute, false},
-		{Series{"{x}{date}.txt", 0, 0}, "{x}2026-03-01.txt", ".", 30 * time.Minute, false},
-		{Series{"/{n}", 9, 0}, "/00000007", "/", 0, false},
-		{Series{"o/{date}", 0, day}, "o/2026-03-01", "o", 30 * time.Minute, false},
-		{s: Series{"o/{date}", 0, time.Hour}, refused: true},
-		{s: Series{"o/{date}", 9, 0}, refused: true},
-		{s: Series{"o/{node}", 0, day}, refused: true},
+		{Series{Name: "/o/{date}/p-{n}.gz", Size: 9, Every: 20 * time.Minute}, "/o/2026-03-01/p-00000007.gz", "/o", 10 * time.Minute, false},
+		{Series{Name: "{x}{date}.txt"}, "{x}2026-03-01.txt", ".", 30 * time.Minute, false},
+		{Series{Name: "/{n}", Size: 9}, "/00000007", "/", 0, false},
+		{Series{Name: "o/{date}", Every: day}, "o/2026-03-01", "o", 30 * time.Minute, false},
+		{s: Series{Name: "o/{date}", Every: time.Hour}, refused: true},
+		{s: Series{Name: "o/{date}", Size: 9}, refused: true},
+		{s: Series{Name: "o/{node}", Every: day}, refused: true},
 	} {
 		s := test.s
 		if err := s.Check(); (err != nil) != test.refused {

@@ -1,12 +1,10 @@
-package whole
+package stamp
 
 import "time"
 
-// This file is pure.
-
-// periodEnd returns when the period ends that t is in. Periods begin where the clocks of the zone show a multiple of every, counted from
+// PeriodEnd returns when the period ends that t is in. Periods begin where the clocks of the zone show a multiple of every, counted from
 // a Monday's midnight. When those clocks are set forward or back, a period of more than an hour is that much shorter or longer.
-func periodEnd(t time.Time, every time.Duration, zone *time.Location) time.Time {
+func PeriodEnd(t time.Time, every time.Duration, zone *time.Location) time.Time {
 	t = t.In(zone)
 	shown := t.Add(offset(t)).Truncate(every).Add(every) // by the clocks, at the end
 	for {
