@@ -9,6 +9,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/internal/jobs/admit"
+	"weir/internal/state"
 	"weir/node/peers"
 	"weir/stream/mux"
 	"weir/topology"
@@ -90,4 +91,13 @@ const callLoads = "jobs/loads"
 func (n *Node) askLoads(ctx context.Context, nodes []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID][]admit.Load {
 	loads, _ := peers.AskAll[[]admit.Load](ctx, n.peers, nodes, callLoads, pipeline, wait) // a silent node starts nothing
 	return loads
+}
+
+// callFlow is how a window asks a node how far its taps have read.
+const callFlow = "windows/flow"
+
+func (n *Node) askFlow(ctx context.Context, others []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID]state.Flow {
+	flows, _ := peers.AskAll[state.Flow](ctx, n.peers, others, callFlow, pipeline, wait) // The partitions of a silent node become idle.
+	flows[n.self.ID], _ = n.runner.AnswerFlow(ctx, pipeline)                             // It never fails.
+	return flows
 }

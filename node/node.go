@@ -258,6 +258,7 @@ func (n *Node) handle() {
 	answers[callHalt] = peers.Once(n.runner.Halt)
 	answers[callLoads] = peers.Once(n.runner.AnswerLoads)
 	answers[callLastBoot] = peers.Once(n.answerLastBoot)
+	answers[callFlow] = peers.Once(n.runner.AnswerFlow)
 	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
 	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)
 	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)

@@ -12,7 +12,7 @@ import (
 // newStores makes what keeps this node's replicas of keyed state.
 func (n *Node) newStores() *host.Host {
 	cfg := host.Config{
-		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.ofStream(), Log: n.log,
+		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.ofStream(), Log: n.log, AskFlow: n.askFlow,
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.addrOf(id), mux.KindReplica)
 		},

@@ -88,7 +88,10 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 		case !role.Kind.Reads():
 		case feed.Dedupes:
 			dedupe := w.claimed(p, role)[0]
+			leg := window.Leg{From: name, To: to}
+			unclaimed := len(w.inputs.Unclaimed)
 			for _, part := range w.partitions(p, x, name) {
+				part.Legs = append(part.Legs, leg)
 				part.Source = window.Through(dedupe.Source, part.Source)
 				for i, former := range part.Formers {
 					part.Formers[i] = window.Through(dedupe.Source, former)
@@ -102,10 +105,20 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 				}
 				all = append(all, part)
 			}
+			if len(w.inputs.Unclaimed) > unclaimed {
+				w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, leg)
+			}
 		case feed.Unclaimed || role.Put:
 			w.inputs.Unclaimed = append(w.inputs.Unclaimed, "role "+name)
+			w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, window.Leg{From: name, To: to})
 		default:
-			all = append(all, w.claimed(p, role)...)
+			for _, part := range w.claimed(p, role) {
+				part.Legs = []window.Leg{{From: name, To: to, Source: part.Source}}
+				if part.Awaited {
+					part.Legs[0].Source = 0
+				}
+				all = append(all, part)
+			}
 		}
 	}
 	return all

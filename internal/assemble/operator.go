@@ -30,6 +30,7 @@ func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTa
 	cfg.OneToOne = shard.Records == plan.Lines
 	cfg.Endless = b.plan.ExpiresIn(logged.Whole(), b.name) && !inputs.ends
 	cfg.Inputs = inputs.get
+	cfg.Flow = shard.Flow
 	cfg.DeadRow = deadRow(shard)
 	cfg.Hooks = shard.Hooks
 	op, err := step.NewOperator(cfg)

@@ -38,8 +38,11 @@ var aggregateKind = Kind{
 		return jq.Reads{}
 	},
 	lasting: func(s Settings) Settings { // A window's late and idle may change between runs.
-		a, w := *s.Aggregate, s.Aggregate.Window
-		a.Window = &aggregate.Window{Size: w.Size, Step: w.Step, Gap: w.Gap, Time: w.Time, Zone: w.Zone}
+		a, w := *s.Aggregate, *s.Aggregate.Window
+		w.Late = 0
+		w.HasLate = false
+		w.Idle = 0
+		a.Window = &w
 		return Settings{Aggregate: &a}
 	},
 	operate: newWindower,
@@ -107,8 +110,8 @@ func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window]
 		length := kind.Span(time.Millisecond)
 		return keys.Set{
 			"time": filter.Into(&w.Time, keys.Defines, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
-			"size": length.Into(&w.Size, keys.Defines, "The length of a window, as in 1m or 1d."),
-			"step": length.Into(&w.Step, keys.Defines, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"size": calendarSpan(w, &w.Months).Into(&w.Size, keys.Defines, "The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
+			"step": calendarSpan(w, &w.StepMonths).Into(&w.Step, keys.Defines, "The time between the starts of overlapping windows. It must divide size (default: size)."),
 			"gap":  length.Into(&w.Gap, keys.Defines, "In place of size: a session ends when its group has had no line for so long."),
 			"zone": keys.Text.Into(&w.Zone, keys.Defines, "The time zone by whose clock windows begin (default: UTC)."),
 			"late": kind.Span(0).Into(&w.Late, keys.Computes, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
@@ -120,7 +123,11 @@ func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window]
 			return nil, d.Fail(n, "%s needs a size and a time, as in {size: 1m, time: .time}, not %s", key, keys.Shape(n))
 		}
 		w := aggregate.Window{HasLate: keys.Of(n)["late"] != nil}
-		return &w, d.Mapping(n, key, windowKeys(&w))
+		err := d.Mapping(n, key, windowKeys(&w))
+		if err == nil {
+			warnOfThursday(d, n, &w)
+		}
+		return &w, err
 	})
 }
 

@@ -64,6 +64,7 @@ type Config struct {
 
 	// These are for steps with state.
 	Inputs  func() *window.Inputs                                  // The result says what leads to the role. A dedupe can do without.
+	Flow    func() *window.Flow                                    // The result says which lines are on their way to the role. It may be nil.
 	DeadRow func(ctx context.Context, row []byte, why error) error // stores a dead letter; nil: there is no place for it
 	Hooks   *stream.Hooks
 

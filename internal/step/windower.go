@@ -43,6 +43,7 @@ func newWindower(cfg *Config) (operator.Operator, error) {
 
 func (x *windower) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
 	x.routed = tx.HasEdge(portLate)
+	x.SetNow(time.Now())
 	err := crew{x.worker}.each(ctx, len(rs), func(w *worker, i int) error {
 		x.Begin(ctx, &rs[i])
 		return w.apply(ctx, toLate{toTx{tx}}, rs, i)
@@ -66,6 +67,9 @@ func (x *windower) Advance(ctx context.Context, tx *operator.Tx) (more bool, err
 	e := window.Event{Now: time.Now(), Ended: tx.Ended(), Stamps: make(map[uint64][]byte)}
 	for _, m := range tx.Marks() {
 		e.Stamps[m.Source] = operator.StampOf(m.Position)
+	}
+	if x.cfg.Flow != nil && x.cfg.Aggregate.Window.Idle > 0 {
+		e.Flow = x.cfg.Flow()
 	}
 	rows := rowCutter{cfg: x.cfg, tx: tx}
 	rows.fail = func(row []byte, why error) error { return x.failRow(ctx, tx, row, why) }

@@ -4,7 +4,8 @@
 //	                     │ where this node is the owner
 //	records ──> Role ──> an Instance for each shard ──> records
 //
-// Host.Run has a goroutine for each replica, and Role.Run has three for each instance. The package never decides who has a shard.
+// Host.Run has a goroutine for each replica, and Role.Run has three for each instance and one for the Flow.
+// The package never decides who has a shard.
 package host
 
 import (
@@ -16,9 +17,11 @@ import (
 	"net"
 	"os"
 	"sync"
+	"time"
 
 	"weir/consensus"
 	"weir/internal/base/wait"
+	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
 	"weir/topology"
@@ -41,6 +44,9 @@ type Config struct {
 	Hooks  *stream.Hooks
 	Fault  func() error // as in store.Config
 	Log    *slog.Logger
+
+	// AskFlow returns the Flow of a pipeline on this node, and on those of the others that answer within wait. It may be nil.
+	AskFlow func(ctx context.Context, others []topology.NodeID, pipeline string, wait time.Duration) map[topology.NodeID]state.Flow
 }
 
 // Host keeps the replicas of a node. Its methods may be called concurrently.

@@ -47,6 +47,7 @@ func (r *Role) open(ctx context.Context, sh consensus.Shard) (*Instance, error) 
 		Kept:     func() bool { return r.host.keeps(*m.shard.Load()) },
 		Dead:     r.cfg.Dead,
 		State:    cfg.Ledger.State,
+		Flow:     r.flow.get,
 		Hooks:    cfg.Hooks,
 		Log:      log,
 	})

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"weir/consensus"
+	"weir/internal/state"
 	"weir/internal/state/store"
 	"weir/stream"
 )
@@ -22,6 +23,7 @@ type Shard struct {
 	Records        string      // This is how the log says that the output is cut: "line", "block" or "".
 	Kept           func() bool // It reports whether a data directory or a backup has the state.
 	State          func() *consensus.State
+	Flow           func() *state.Flow // It returns the newest that is known, and has the nodes asked again. It may be nil.
 	Hooks          *stream.Hooks
 	Log            *slog.Logger
 

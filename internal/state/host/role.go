@@ -42,6 +42,7 @@ type Role struct {
 	index  []int             // It has the place in shards of each shard of the role, or -1.
 	made   time.Time
 	late   chan struct{} // a flag: an instance has got records after its end
+	flow   *flowWatch
 	begun  atomic.Pointer[[]*Instance]
 
 	mu       sync.Mutex                  // It orders Begin with the calls whose effect must reach the instances.
@@ -53,6 +54,7 @@ type Role struct {
 func (h *Host) Role(cfg RoleConfig) *Role {
 	cfg.Pipeline.Jobs = nil // The role would keep an old backlog alive.
 	r := &Role{cfg: cfg, host: h, made: time.Now(), late: make(chan struct{}, 1), marks: make(map[[2]uint64]wire.LowWater)}
+	r.flow = newFlowWatch()
 	r.shards = r.owned(cfg.Pipeline)
 	for _, sh := range cfg.Pipeline.ShardsOf(cfg.Role.Name) {
 		r.index = append(r.index, slices.Index(r.shards, sh))
@@ -109,6 +111,10 @@ func (r *Role) Instances() []*Instance {
 // Run does the instances' own work until ctx is done or one of them fails.
 func (r *Role) Run(ctx context.Context) error {
 	group, ctx := errgroup.WithContext(ctx)
+	group.Go(func() error { // ended by ctx
+		r.watchFlow(ctx)
+		return nil
+	})
 	for _, in := range r.Instances() { // ctx ends these goroutines.
 		group.Go(func() error { return in.Handler.Run(ctx) })
 		group.Go(func() error { return r.watch(ctx, in) })

@@ -126,6 +126,9 @@ func Compile(s Spec) (*Aggregate, error) {
 		a.time.Field = Field{TimeField, w.Time}
 		filters.add(&a.time, argument{text: w.Time})
 		shape = fmt.Append(shape, "window", a.grid.step, a.grid.gap, w.Zone)
+		if w.Weeks || w.Months > 0 {
+			shape = fmt.Append(shape, "calendar", a.grid.months)
+		}
 		if w.Gap > 0 {
 			a.into = append([]column{{function: minimum, filter: lineTime}, {function: maximum, filter: lineTime}}, a.into...)
 		}

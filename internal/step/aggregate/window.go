@@ -8,13 +8,19 @@ import (
 	"time"
 )
 
-// Window divides the groups of an aggregate by the times of their lines. It needs Time, and either Size or Gap.
+// Window divides the groups of an aggregate by the times of their lines. It needs Time, and one of Size, Months and Gap.
 type Window struct {
 	Size time.Duration `json:",omitempty"`
 	Step time.Duration `json:",omitempty"` // between the starts of two windows; 0 = Size
 	Gap  time.Duration `json:",omitempty"` // A session ends when its group has had no line for so long.
 	Time string        // a jq filter
 	Zone string        `json:",omitempty"` // by whose clocks windows begin; "" = UTC
+
+	// Weeks aligns the windows to Mondays. Otherwise they are aligned to 1970-01-01, which was a Thursday.
+	Weeks bool `json:",omitempty"`
+	// Months takes the place of Size, and StepMonths that of Step, for months of the calendar. They are aligned to January 1970.
+	Months     int `json:",omitempty"`
+	StepMonths int `json:",omitempty"`
 
 	// These matter only if the input does not end.
 	Late    time.Duration `json:",omitempty"` // how far a line may be behind the earlier ones of its partition
@@ -31,6 +37,15 @@ const startField, endField = "window_start", "window_end"
 // panesMax is the most windows that a line may be in. Each costs a merge. A day in steps of ten seconds fits.
 const panesMax = 10_000
 
+// monthMax is the length of the longest month, apart from daylight saving time.
+const monthMax = 31 * 24 * time.Hour
+
+// MonthsMax is the most months of a window. Ten years are far from an overflow.
+const MonthsMax = 120
+
+// Length returns about how long a fixed window is at most, or the gap of sessions.
+func (w *Window) Length() time.Duration { return w.Size + w.Gap + time.Duration(w.Months)*monthMax }
+
 // check returns what is wrong with w, or "".
 func (w *Window) check() string {
 	for _, d := range []time.Duration{w.Size, w.Step, w.Gap, w.Late, w.Idle} {
@@ -39,12 +54,18 @@ func (w *Window) check() string {
 		}
 	}
 	switch {
-	case w.Size == 0 && w.Gap == 0:
+	case min(w.Months, w.StepMonths) < 0 || max(w.Months, w.StepMonths) > MonthsMax:
+		return fmt.Sprintf("a window can have 1 to %d months", MonthsMax)
+	case w.Length() == 0:
 		return "a window needs size, as in size: 1m, or gap for sessions"
-	case w.Gap > 0 && w.Size+w.Step > 0:
+	case w.Gap > 0 && (w.Size+w.Step > 0 || w.Months+w.StepMonths > 0 || w.Weeks):
 		return "a window with gap is a session, which has no size and no step: remove these, or gap"
 	case strings.TrimSpace(w.Time) == "":
 		return "a window needs time, a jq filter that gives the time of a line, as in time: .time"
+	case w.Months+w.StepMonths > 0 && (w.Size+w.Step > 0 || w.Weeks):
+		return "months differ in length, so a window has both size and step in months, or neither: write size: 3mo, step: 1mo or size: 30d, step: 1d"
+	case w.StepMonths > 0 && w.Months%w.StepMonths != 0:
+		return fmt.Sprintf("the step %dmo of the window does not divide its size %dmo: make size a multiple of step", w.StepMonths, w.Months)
 	case w.Step > 0 && w.Size%w.Step != 0:
 		return fmt.Sprintf("the step %v of the window does not divide its size %v: make size a multiple of step", w.Step, w.Size)
 	case w.Step > 0 && w.Size/w.Step > panesMax:
@@ -60,11 +81,13 @@ func (w *Window) check() string {
 type Grid struct {
 	Panes int64 // in a window; 1 for sessions
 
-	step  int64
-	gap   int64 // 0 unless the windows are sessions
-	zone  *time.Location
-	east  int64 // the offset of the zone, for panes of a fixed length
-	local bool  // Panes follow the zone's clocks when these change, so a day may have 23 hours.
+	step   int64 // the length of a pane; of months, the greatest
+	months int64 // in a pane; 0 unless the panes are months
+	shift  int64 // how long before 1970-01-01 pane 0 begins
+	gap    int64 // 0 unless the windows are sessions
+	zone   *time.Location
+	east   int64 // the offset of the zone, for panes of a fixed length
+	local  bool  // Panes follow the zone's clocks when these change, so a day may have 23 hours.
 }
 
 func newGrid(w *Window) (*Grid, error) {
@@ -75,8 +98,12 @@ func newGrid(w *Window) (*Grid, error) {
 	if err != nil || w.Zone == "Local" { // Nodes would disagree on Local.
 		return nil, &FieldError{Text: fmt.Sprintf("zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", w.Zone)}
 	}
-	step := cmp.Or(w.Step, w.Size, w.Gap)
-	g := &Grid{Panes: max(1, int64(w.Size/step)), step: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
+	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*monthMax, w.Length())
+	g := &Grid{Panes: int64(w.Length() / step), step: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
+	g.months = int64(cmp.Or(w.StepMonths, w.Months))
+	if w.Weeks {
+		g.shift = 3 * day // from Monday to Thursday
+	}
 	// Clocks change by an hour, so shorter panes stay aligned, and the repeated hour gets panes of its own.
 	g.local = g.gap == 0 && g.step > hour && zone != time.UTC
 	_, east := time.Date(2025, time.January, 1, 0, 0, 0, 0, zone).Zone()
@@ -86,7 +113,11 @@ func newGrid(w *Window) (*Grid, error) {
 
 // Pane returns the number of the pane that has the time t.
 func (g *Grid) Pane(t int64) int64 {
-	pane := floorDiv(t+g.east, g.step)
+	pane := floorDiv(t+g.east+g.shift, g.step)
+	if g.months > 0 {
+		year, month, _ := time.UnixMicro(t + g.east).UTC().Date()
+		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.months)
+	}
 	for g.local && g.Start(pane) > t {
 		pane--
 	}
@@ -98,7 +129,10 @@ func (g *Grid) Pane(t int64) int64 {
 
 // Start returns the first time of a pane.
 func (g *Grid) Start(pane int64) int64 {
-	clock := pane * g.step
+	clock := pane*g.step - g.shift
+	if g.months > 0 {
+		clock = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
+	}
 	if !g.local {
 		return clock - g.east
 	}

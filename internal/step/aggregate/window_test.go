@@ -116,6 +116,35 @@ func TestBoundsOfWindows(t *testing.T) {
 	}
 }
 
+func TestWeeksAndMonths(t *testing.T) {
+	const week, berlin = 7 * 24 * time.Hour, "Europe/Berlin"
+	for _, c := range []struct {
+		window       Window
+		time, bounds string
+	}{
+		{Window{Size: week}, "2026-03-08T23:59:59Z", "2026-03-05T00:00:00Z 2026-03-12T00:00:00Z"},
+		{Window{Size: week, Weeks: true}, "2026-03-08T23:59:59Z", "2026-03-02T00:00:00Z 2026-03-09T00:00:00Z"},
+		{Window{Size: week, Weeks: true}, "1969-12-28T00:00:00Z", "1969-12-22T00:00:00Z 1969-12-29T00:00:00Z"},
+		{Window{Size: week, Weeks: true, Zone: berlin}, "2026-03-29T21:59:59Z", "2026-03-23T00:00:00+01:00 2026-03-30T00:00:00+02:00"},
+		{Window{Size: week, Weeks: true, Zone: berlin}, "2026-03-29T22:00:00Z", "2026-03-30T00:00:00+02:00 2026-04-06T00:00:00+02:00"},
+		{Window{Months: 1}, "2028-02-29T23:59:59Z", "2028-02-01T00:00:00Z 2028-03-01T00:00:00Z"},
+		{Window{Months: 3}, "1969-12-31T00:00:00Z", "1969-10-01T00:00:00Z 1970-01-01T00:00:00Z"},
+		{Window{Months: 12}, "2026-07-01T00:00:00Z", "2026-01-01T00:00:00Z 2027-01-01T00:00:00Z"},
+		{Window{Months: 1, Zone: berlin}, "2026-09-30T22:00:00Z", "2026-10-01T00:00:00+02:00 2026-11-01T00:00:00+01:00"},
+		{Window{Months: 1, Zone: "Australia/Sydney"}, "2026-06-30T13:30:00Z", "2026-06-01T00:00:00+10:00 2026-07-01T00:00:00+10:00"},
+		{Window{Months: 2, StepMonths: 1}, "2026-01-15T00:00:00Z", "2025-12-01T00:00:00Z 2026-02-01T00:00:00Z 2026-01-01T00:00:00Z 2026-03-01T00:00:00Z"},
+	} {
+		c.window.Time = "."
+		var want string
+		for pair := range slices.Chunk(strings.Fields(c.bounds), 2) {
+			want += fmt.Sprintf(`{"window_start":%q,"window_end":%q,"n":1}`+"\n", pair[0], pair[1])
+		}
+		if got := rowsOf(t, compileWindow(t, "", "n=count", c.window), `"`+c.time+`"`); got != want {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
 func TestALineWithoutATimeMakesNoWindow(t *testing.T) {
 	a := compileWindow(t, "", "n=count", Window{Gap: time.Minute, Time: ".[]"})
 	for line, want := range map[string]string{

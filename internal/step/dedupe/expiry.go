@@ -8,13 +8,16 @@ import (
 	"time"
 
 	"weir/internal/state/operator"
+	"weir/internal/step/clock"
 )
 
 const (
 	// never is before all times.
 	never = math.MinInt64
-	// roundLines is how many lines move a clock, by their median. So a few lines from the far future expire nothing.
-	roundLines = 63
+	// keyVote is the first byte of the key of a partition's clock.Vote in the store.
+	keyVote = 'v'
+	// roundLines is how many lines move a clock, by their median. So a few wrong times expire nothing, even if they are in the past.
+	roundLines = clock.Recent
 	// disorderMin is the least time by which a duplicate may be behind the other lines of its partition, and still be found.
 	disorderMin = 10 * time.Minute
 	// dormantLines is after how many lines of other partitions one that has finished no round stops holding back the freeing. It is far
@@ -24,13 +27,14 @@ const (
 	sweepLines = 1024
 )
 
-// clock is the time of one partition. It follows from the lines of that partition alone.
-type clock struct {
-	reached int64   // the greatest median of a round
-	now     int64   // by which keys expire: reached, or its value at the last end of an input that ends
-	line    int64   // expiry.lines when the last round ended
-	round   []int64 // the times of the present round
-	changed bool    // since it was saved
+// timeline is the clock of one partition. It follows from the lines of that partition alone.
+type timeline struct {
+	reached int64      // the greatest median of a round
+	now     int64      // by which keys expire: reached, or its value at the last end of an input that ends
+	line    int64      // expiry.lines when the last round ended
+	round   []int64    // the times of the present round
+	vote    clock.Vote // says which times a round takes
+	changed bool       // since it was saved
 }
 
 // expiry decides when keys are forgotten. For a line, a key has expired if it has by the clock of the line's own partition. It is
@@ -38,9 +42,10 @@ type clock struct {
 type expiry struct {
 	within  int64
 	endless bool
-	clocks  map[uint64]*clock // by source; nil: they are not loaded
-	lines   int64             // of all partitions
-	swept   int64             // lines at the last sweep
+	clocks  map[uint64]*timeline // by source; nil: they are not loaded
+	lines   int64                // of all partitions
+	present int64                // as of the last tidy: a later time is ahead of the wall clock
+	swept   int64                // lines at the last sweep
 }
 
 // of returns when a key expires that passes with the time t. A line from the past is remembered as long as any other.
@@ -52,13 +57,15 @@ func (e *expiry) of(t, now int64) int64 {
 func (e *expiry) tick(source uint64, t int64) (now int64) {
 	c := e.clocks[source]
 	if c == nil {
-		c = &clock{reached: never, now: never, line: e.lines}
+		c = &timeline{reached: never, now: never, line: e.lines}
 		e.clocks[source] = c
 	}
 	now = c.now
 	e.lines++
 	c.changed = true
-	c.round = append(c.round, t)
+	if c.vote.Counts(t, e.present) {
+		c.round = append(c.round, t)
+	}
 	if len(c.round) >= roundLines {
 		slices.Sort(c.round)
 		c.reached = max(c.reached, c.round[roundLines/2])
@@ -73,17 +80,20 @@ func (e *expiry) tick(source uint64, t int64) (now int64) {
 
 func clockKey(source uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyClock}, source) }
 
+func voteKey(source uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyVote}, source) }
+
 func (e *expiry) save(tx Tx) {
 	for source, c := range e.clocks {
 		if c.changed {
 			tx.Set(clockKey(source), appendNumbers(appendNumbers(nil, c.reached, c.now, c.line), c.round...))
+			tx.Set(voteKey(source), c.vote.Append(nil))
 			c.changed = false
 		}
 	}
 }
 
 func (e *expiry) load(tx Tx) error {
-	e.clocks = make(map[uint64]*clock)
+	e.clocks = make(map[uint64]*timeline)
 	var damaged error
 	err := tx.Scan([]byte{keyClock}, []byte{keyClock + 1}, func(key, value []byte) bool {
 		n, ok := readNumbers(nil, value)
@@ -91,15 +101,35 @@ func (e *expiry) load(tx Tx) error {
 			damaged = operator.ErrDamaged
 			return false
 		}
-		e.clocks[binary.BigEndian.Uint64(key[1:])] = &clock{reached: n[0], now: n[1], line: n[2], round: n[3:]}
+		e.clocks[binary.BigEndian.Uint64(key[1:])] = &timeline{reached: n[0], now: n[1], line: n[2], round: n[3:]}
 		e.lines = max(e.lines, n[2])
 		return true
 	})
-	return cmp.Or(err, damaged)
+	if err != nil || damaged != nil {
+		return cmp.Or(err, damaged)
+	}
+	return e.loadVotes(tx)
+}
+
+// loadVotes reads the vote of each clock. Release 0.4.0 stored none.
+func (e *expiry) loadVotes(tx Tx) error {
+	for source, c := range e.clocks {
+		value, _, err := tx.Get(voteKey(source))
+		if err != nil {
+			return err
+		}
+		var ok bool
+		c.vote, ok = clock.ReadVote(value)
+		if !ok {
+			return operator.ErrDamaged
+		}
+	}
+	return nil
 }
 
 // tidy frees what has expired, if a sweep is due.
 func (e *expiry) tidy(tx Tx, ended bool) error {
+	e.present = clock.Present(time.Now())
 	if e.clocks == nil {
 		if err := e.load(tx); err != nil {
 			return err
@@ -114,6 +144,7 @@ func (e *expiry) tidy(tx Tx, ended bool) error {
 	for source, c := range e.clocks {
 		if e.lines-c.line > dormantLines {
 			tx.Delete(clockKey(source))
+			tx.Delete(voteKey(source))
 			delete(e.clocks, source)
 			continue
 		}

@@ -26,6 +26,7 @@ type Event struct {
 	Now    time.Time
 	Ended  bool              // All input is there.
 	Stamps map[uint64][]byte // of the newest low-water marks, by source
+	Flow   *Flow             // the newest; nil: no lines are known to be on their way
 }
 
 // Status says how far the windows are closed, and why not further.
@@ -43,16 +44,22 @@ func (w *Windows) Status() Status { return *w.status.Load() }
 // Advance moves the watermark, and emits a piece of the rows that are due. While it has more, no line may be added.
 func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 	in := w.cfg.Inputs()
+	var awake time.Duration // since the last call
 	if w.looked.IsZero() {
 		if err := w.load(st); err != nil {
 			return false, err
 		}
 	} else if !in.Paused && !w.behind {
-		w.origins.awake += min(e.Now.Sub(w.looked), stallMax)
+		awake = min(e.Now.Sub(w.looked), stallMax)
 	}
+	w.origins.awake += awake
 	w.looked = e.Now
+	w.SetNow(e.Now)
+	if e.Flow != nil {
+		w.origins.flights.note(e.Flow, in)
+	}
 	w.origins.takeStamps(e.Stamps, in)
-	s := w.origins.survey(in)
+	s := w.origins.survey(in, e.Now, awake)
 	if e.Ended || !in.inRuns() { // At the start of a run, the log still describes the last one.
 		w.state.Closed = max(w.state.Closed, w.watermark(&s, e.Now.UnixMicro()))
 	}
@@ -81,21 +88,26 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 // watermark returns the time that all origins have passed, less late.
 //
 // If all are idle, nothing holds the open windows. But a log of the present may resume within its window, so they close only as the
-// wall clock passes them, or as the silence adds up.
+// wall clock passes them, or as the silence adds up. The same holds if the only origins that are not idle are ahead of the present,
+// and most lines do not agree.
 func (w *Windows) watermark(s *survey, now int64) int64 {
 	switch {
 	case w.cfg.Hooks.Has(BugAhead):
 		return s.latest
-	case s.passed != always:
+	case s.passed <= s.credible:
 		return s.passed - s.late
 	case s.idlers == 0:
 		return never
 	}
-	newest := s.newest(now)
-	if newest == never {
-		return never
+	now -= s.lag.Microseconds()
+	closed := never
+	if newest := s.newest(now); newest != never {
+		closed = min(w.lastEnd(newest), max(now, newest+s.silence.Microseconds())-s.late)
 	}
-	return min(w.lastEnd(newest), max(now, newest+s.silence.Microseconds())-s.late)
+	if pending := s.agreement.Pending; pending != never && pending <= now { // It is no longer ahead.
+		closed = max(closed, min(w.lastEnd(pending), now-s.late))
+	}
+	return min(closed, s.passed-s.late)
 }
 
 // lastEnd returns when the last window of a time ends, if no further line comes.

@@ -42,6 +42,8 @@ type Inputs struct {
 	Suspends   bool     // The end of the input is only a pause, after which a later run reads on.
 	MayRunOn   bool     // That pause may never come.
 
+	UnclaimedLegs []Leg // of the lines of those taps
+
 	FeedsWindow bool // Other windows may be downstream.
 }
 
@@ -68,6 +70,8 @@ type Partition struct {
 	Retired bool // It is Awaited because all partitions of its tap are retired.
 
 	Formers []uint64 // These sources had its files before a move or an edit, so it continues their time.
+
+	Legs []Leg // by which its lines come
 
 	Stamp []byte // Of Rows: that of its last position in the log.
 

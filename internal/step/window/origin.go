@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/broker"
+	"weir/internal/step/clock"
 	"weir/stream"
 )
 
@@ -25,6 +26,7 @@ func (id originID) key() []byte {
 // origin is a sequence of lines with a watermark of its own.
 type origin struct {
 	progress
+	vote  clock.Vote    // It is stored too.
 	heard time.Duration // origins.awake at its last record
 	fresh bool          // A record has come since the role started.
 	rests bool          // Of Rows: all input of that role is idle.
@@ -33,7 +35,7 @@ type origin struct {
 
 // progress is what is stored of an origin.
 type progress struct {
-	Clock  clock
+	Clock  timeline
 	Passed int64 // Of Rows and Watched: the time that the origin has passed.
 
 	FileVersion uint64 // Of Followed: the newest that a record had.
@@ -41,7 +43,7 @@ type progress struct {
 	// These are of Watched.
 	Gen, GenBefore uint64
 	File           uint32 // a checksum of the present file's name
-	InFile         clock
+	InFile         timeline
 }
 
 // origins has all origins of a role.
@@ -55,12 +57,15 @@ type origins struct {
 	promises map[uint64]promise // of sources whose claims this node does not know yet
 	awake    time.Duration      // how long the role has been able to take records
 	round    uint64             // counts the surveys
+
+	agreement agreement
+	flights   flights
 }
 
 func (os *origins) get(id originID) *origin {
 	o := os.all[id]
 	if o == nil {
-		o = &origin{progress: progress{Clock: newClock(), InFile: newClock(), Passed: never}, heard: os.awake}
+		o = &origin{progress: progress{Clock: newTimeline(), InFile: newTimeline(), Passed: never}, heard: os.awake}
 		os.all[id] = o
 	}
 	return o
@@ -77,9 +82,10 @@ func (os *origins) hear(id originID) *origin {
 
 // judge decides for the lines of one record which time their origin has passed.
 type judge struct {
-	clock  *clock // of the earlier lines; nil: they do not matter
-	also   *clock // It only notes the times; it may be nil.
-	passed int64  // It applies if there is no clock.
+	clock  *timeline   // of the earlier lines; nil: they do not matter
+	also   *timeline   // It only notes the times; it may be nil.
+	vote   *clock.Vote // says whether the two may note a time; nil: they may
+	passed int64       // It applies if there is no clock.
 }
 
 // judgeOf notes that a record has come, and returns the judge of its lines.
@@ -88,7 +94,7 @@ func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
 	o := os.hear(originID{source: source})
 	switch kind {
 	case Bounded:
-		return judge{also: &o.Clock, passed: never}
+		return judge{also: &o.Clock, vote: &o.vote, passed: never}
 	case Rows:
 		o.rests = false
 		j := judge{also: &o.Clock, passed: never}
@@ -109,11 +115,29 @@ func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
 		}
 		if file := crc32.ChecksumIEEE([]byte(r.Header[broker.HeaderFile])); file != o.File {
 			o.File = file
-			o.InFile = newClock()
+			o.InFile = newTimeline()
 		}
-		return judge{clock: &o.InFile, also: &o.Clock}
+		return judge{clock: &o.InFile, also: &o.Clock, vote: &o.vote}
 	}
-	return judge{clock: &o.Clock}
+	return judge{clock: &o.Clock, vote: &o.vote}
+}
+
+// note takes the time of a line that has been judged.
+func (os *origins) note(j *judge, t, present int64) {
+	switch {
+	case j.vote != nil:
+		os.agreement.note(t, present, os.leap)
+		if !j.vote.Counts(t, present) {
+			return
+		}
+	case j.also != nil: // It is a row, and the window upstream has had its own vote.
+		os.agreement.note(t, always, os.leap)
+	}
+	for _, c := range [...]*timeline{j.clock, j.also} {
+		if c != nil {
+			c.note(t, os.leap)
+		}
+	}
 }
 
 // timeOf returns the least time that rows can have under a promise.
@@ -154,7 +178,7 @@ func (os *origins) load(st Store) error {
 	var damaged error
 	err := st.Scan([]byte{keyOrigin}, []byte{keyOrigin + 1}, func(key, value []byte) bool {
 		o := os.get(originID{binary.BigEndian.Uint64(key[1:]), string(key[prefixBytes:])})
-		_, damaged = binary.Decode(value, binary.BigEndian, &o.progress)
+		o.vote, damaged = decodeWithVote(value, &o.progress)
 		return damaged == nil
 	})
 	if damaged != nil {
@@ -166,11 +190,11 @@ func (os *origins) load(st Store) error {
 func (os *origins) save(st Store) {
 	for id := range os.changed {
 		if o := os.all[id]; o != nil {
-			value, _ := binary.Append(nil, binary.BigEndian, o.progress) // Its size is fixed.
-			st.Set(id.key(), value)
+			st.Set(id.key(), encodeWithVote(o.progress, &o.vote))
 		} else {
 			st.Delete(id.key())
 		}
 	}
 	clear(os.changed)
+	os.agreement.save(st)
 }

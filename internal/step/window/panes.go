@@ -15,6 +15,7 @@ const (
 	keyPane   = 'p'
 	keyState  = 's'
 	keyTimer  = 't'
+	keyVote   = 'v'
 
 	// prefixBytes is the size of that byte with the number that follows it.
 	prefixBytes = 1 + 8

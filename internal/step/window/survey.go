@@ -19,6 +19,11 @@ type survey struct {
 	latest, second int64 // the two greatest guesses of all clocks
 	suspends       bool  // The run stops at the present end of its input, so the wall clock says nothing.
 	latestFresh    int64 // the greatest time that an origin has passed which has had lines in this run
+	credible       int64 // the greatest time that most lines allow, or that a window upstream has promised
+
+	now     time.Time
+	elapsed time.Duration // what origins.awake has grown by since the last survey
+	delay   delay         // of the partition that is being counted
 
 	passed  int64  // the least time that the origins have passed; always: all have ended or are idle
 	holder  string // the name of that origin's partition
@@ -26,12 +31,16 @@ type survey struct {
 	silent  bool   // No line has come from it.
 	idlers  int
 	silence time.Duration // the shortest of the idle origins
+	lag     time.Duration // the longest of their delays
 }
 
 // survey also forgets the origins that are gone.
-func (os *origins) survey(in *Inputs) survey {
+func (os *origins) survey(in *Inputs, now time.Time, elapsed time.Duration) survey {
 	os.round++
-	s := survey{origins: os, latest: never, second: never, passed: always, silence: os.awake, suspends: in.inRuns(), latestFresh: never}
+	s := survey{
+		origins: os, latest: never, second: never, passed: always, silence: os.awake, suspends: in.inRuns(), latestFresh: never,
+		credible: os.agreement.Latest, now: now, elapsed: elapsed,
+	}
 	for _, o := range os.all {
 		guess := o.Clock.guess()
 		s.second = max(s.second, min(s.latest, guess))
@@ -46,7 +55,11 @@ func (os *origins) survey(in *Inputs) survey {
 	listed := make(map[uint64]bool) // The lists of these sources are current.
 	for i := range in.Partitions {
 		p := &in.Partitions[i]
+		s.delay = os.flights.along(p.Legs, now)
 		o := s.known(p, "")
+		if p.Kind == Rows {
+			s.credible = max(s.credible, o.Passed)
+		}
 		switch {
 		case p.Done:
 		case p.Kind == Bounded:
@@ -69,6 +82,7 @@ func (os *origins) survey(in *Inputs) survey {
 			s.count(o, s.passedBy(o.Clock), p.Name, "")
 		}
 	}
+	s.delay = os.flights.along(in.UnclaimedLegs, now)
 	s.countUnclaimed(in.Unclaimed, listed)
 	return s
 }
@@ -77,6 +91,7 @@ func (os *origins) survey(in *Inputs) survey {
 func (s *survey) known(p *Partition, file string) *origin {
 	o := s.get(originID{p.Source, file})
 	o.round = s.round
+	s.excuse(o)
 	for _, source := range p.Formers {
 		former := s.all[originID{source, file}]
 		if former == nil {
@@ -95,8 +110,15 @@ func (s *survey) known(p *Partition, file string) *origin {
 	return o
 }
 
-// passedBy returns the time that a clock has passed. Another origin can confirm a first time.
-func (s *survey) passedBy(c clock) int64 {
+// excuse takes the time in which its tap was blocked off the silence of an origin.
+func (s *survey) excuse(o *origin) {
+	if s.delay.blocked {
+		o.heard = min(o.heard+s.elapsed, s.awake)
+	}
+}
+
+// passedBy returns the time that a timeline has passed. Another origin can confirm a first time.
+func (s *survey) passedBy(c timeline) int64 {
 	if c.guess() <= s.second+s.leap {
 		return c.guess()
 	}
@@ -106,11 +128,13 @@ func (s *survey) passedBy(c clock) int64 {
 // count lets an origin hold the watermark, unless it is idle. If runs take turns with pauses, it is idle when it has had no line in this
 // run, and the lines of another have got further ahead of it than idle.
 func (s *survey) count(o *origin, passed int64, partition, file string) {
-	switch silence := s.awake - o.heard; {
+	silence := s.awake - o.heard - s.delay.lag
+	switch {
 	case s.idle > 0 && s.suspends && !o.fresh && passed+s.idle.Microseconds() < s.latestFresh:
-	case s.idle > 0 && !s.suspends && silence >= s.idle:
+	case s.idle > 0 && !s.suspends && silence >= s.idle && !s.delay.stuck && !s.delay.blocked:
 		s.idlers++
 		s.silence = min(s.silence, silence)
+		s.lag = max(s.lag, s.delay.lag)
 	default:
 		s.hold(passed, partition, file, o.Clock.guess() == never)
 	}
@@ -142,9 +166,10 @@ func (s *survey) countUnclaimed(taps []string, listed map[uint64]bool) {
 		return cmp.Or(cmp.Compare(s.passedBy(s.all[b].Clock), s.passedBy(s.all[a].Clock)), cmp.Compare(a.source, b.source))
 	})
 	for i := range taps {
-		o := &origin{progress: progress{Clock: newClock()}}
+		o := &origin{progress: progress{Clock: newTimeline()}}
 		if i < len(unclaimed) {
 			o = s.all[unclaimed[i]]
+			s.excuse(o)
 		}
 		s.count(o, s.passedBy(o.Clock), strings.Join(taps, " or "), "")
 	}
@@ -168,7 +193,7 @@ func (s *survey) newest(now int64) int64 {
 			newest = max(newest, c.Ahead)
 		}
 	}
-	return newest
+	return min(newest, s.credible)
 }
 
 // heldBy names the origin that is furthest behind.

@@ -19,6 +19,7 @@ import (
 	"weir/internal/base/broker"
 	"weir/internal/base/wait"
 	"weir/internal/step/aggregate"
+	"weir/internal/step/clock"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -68,6 +69,7 @@ type Windows struct {
 	origins origins
 	judge   judge     // of the present record
 	looked  time.Time // by the last Advance; zero: nothing is loaded
+	present int64     // A later time is ahead of the wall clock.
 	behind  bool      // That call had more rows, so the role has taken no records since.
 
 	state, saved state
@@ -99,7 +101,7 @@ func New(cfg Config) *Windows {
 		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.Combiner(), merger: a.Merger(), row: a.Row(),
 		state: empty, saved: empty, fired: []byte{keyTimer},
 		origins: origins{
-			leap: max(leapMin, leapWindows*(spec.Size+spec.Gap)).Microseconds(), late: spec.Late.Microseconds(), idle: spec.Idle,
+			leap: max(leapMin, leapWindows*spec.Length()).Microseconds(), late: spec.Late.Microseconds(), idle: spec.Idle,
 			byEnd: strings.TrimSpace(spec.Time) == ".window_end",
 			all:   make(map[originID]*origin), changed: make(map[originID]bool), promises: make(map[uint64]promise),
 		},
@@ -110,6 +112,9 @@ func New(cfg Config) *Windows {
 
 // SetSource tells the filters where their lines come from.
 func (w *Windows) SetSource(s jq.Source) { w.combiner.SetSource(s) }
+
+// SetNow says when the next lines come. Advance does that too.
+func (w *Windows) SetNow(now time.Time) { w.present = clock.Present(now) }
 
 // Begin says of which record the next lines are. A replayed dead letter has no origin: it counts if its windows are open.
 func (w *Windows) Begin(ctx context.Context, r *stream.Record) {
@@ -163,10 +168,10 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 	if err != nil {
 		return err
 	}
-	j, leap := &w.judge, w.origins.leap
+	j := &w.judge
 	passed := j.passed
 	if j.clock != nil {
-		passed = j.clock.before(t, leap)
+		passed = j.clock.before(t, w.origins.leap)
 	}
 	switch {
 	case w.isLate(t, passed-w.origins.late):
@@ -180,11 +185,7 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 		return err
 	}
 	w.state.Newest = max(w.state.Newest, t)
-	for _, c := range [...]*clock{j.clock, j.also} {
-		if c != nil {
-			c.note(t, leap)
-		}
-	}
+	w.origins.note(j, t, w.present)
 	return err
 }
 
@@ -215,6 +216,9 @@ func (w *Windows) load(st Store) error {
 	}
 	w.oldest, err = firstPane(st, w.state.Next, always)
 	if err != nil {
+		return err
+	}
+	if err := w.origins.agreement.load(st, w.state.Newest); err != nil {
 		return err
 	}
 	return w.origins.load(st)

@@ -94,7 +94,7 @@ func TestRowsDependOnlyOnInput(t *testing.T) {
 				t.Errorf("%s: only %d of %d rows came before the end", name, early, len(r.rows))
 			case len(r.late) == 0 || len(r.late) != 1200-len(counted) || r.windows.Status().Late != uint64(len(r.late)):
 				t.Errorf("%s: %d late lines and %d others; %+v", name, len(r.late), len(counted), r.windows.Status())
-			case r.stored() != 1+len(partitions):
+			case r.stored() != 2+len(partitions):
 				t.Errorf("%s: %d keys are left", name, r.stored())
 			}
 		}
@@ -111,7 +111,7 @@ func TestRestartWithinAWindow(t *testing.T) {
 		r.fragile = true
 		r.add(from(0), lines...)
 		r.end()
-		if r.pieces == 0 || r.stored() != 2 || !slices.Equal(sorted(r.rows), sorted(r.bounded(lines))) {
+		if r.pieces == 0 || r.stored() != 3 || !slices.Equal(sorted(r.rows), sorted(r.bounded(lines))) {
 			t.Errorf("%s: %d rows after %d restarts, and %d keys are left", name, len(r.rows), r.pieces, r.stored())
 		}
 	}

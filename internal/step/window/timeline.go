@@ -8,17 +8,17 @@ const (
 	always int64 = math.MaxInt64 / 2
 )
 
-// clock follows the times of a sequence of lines. A time that is more than a leap ahead may be a mistake, and so may the first one.
-// Such a time counts only when the next different time confirms it. A clock is pure.
-type clock struct {
+// timeline follows the times of a sequence of lines. A time that is more than a leap ahead may be a mistake, and so may the first one.
+// Such a time counts only when the next different time confirms it. A timeline is pure.
+type timeline struct {
 	Latest int64 // the greatest time that counts
 	Ahead  int64 // a time that awaits confirmation, or never
 }
 
-func newClock() clock { return clock{Latest: never, Ahead: never} }
+func newTimeline() timeline { return timeline{Latest: never, Ahead: never} }
 
 // before returns the greatest earlier time that counts for a line of time t.
-func (c clock) before(t, leap int64) int64 {
+func (c timeline) before(t, leap int64) int64 {
 	if c.Ahead != never && t >= c.Ahead-leap && t > c.Latest+leap {
 		return c.Ahead
 	}
@@ -26,7 +26,7 @@ func (c clock) before(t, leap int64) int64 {
 }
 
 // note takes the time of the next line.
-func (c *clock) note(t, leap int64) {
+func (c *timeline) note(t, leap int64) {
 	if c.Ahead != never && t != c.Ahead && t > c.Latest+leap {
 		c.Latest = min(t, c.Ahead)
 		if c.Ahead <= t+leap {
@@ -42,7 +42,7 @@ func (c *clock) note(t, leap int64) {
 }
 
 // guess returns Latest, or else the first time, which nothing has confirmed.
-func (c clock) guess() int64 {
+func (c timeline) guess() int64 {
 	if c.Latest == never {
 		return c.Ahead
 	}
