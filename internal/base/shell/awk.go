@@ -39,32 +39,43 @@ func awk(c *Command) {
 }
 
 var (
-	awkToken = regexp.MustCompile(`(?s)^(?:[ \t]+|\\\n|#[^\n]*|("(?:\\.|[^"\\])*"|[\d.]+(?:[eE][-+]?\d+)?|\w+|` +
+	awkToken = regexp.MustCompile(`(?s)^(?:[ \t\r\f\v]+|\\[ \t\r]*\n|#[^\n]*|("(?:\\.|[^"\\])*"|[\d.]+(?:[eE][-+]?\d+)?|\w+|` +
 		`\+\+|--|&&|\|\||>>|\*\*=?|[-+*/%^<>=!]=|.))`)
 	awkName = regexp.MustCompile(`^[A-Za-z_]\w*$`)
-	// awkOperand matches a token behind which a slash divides.
+	// awkOperand matches a token that may end an operand.
 	awkOperand = regexp.MustCompile(`^(?:[\w."\])]|\+\+|--|//)`)
 )
 
-// awkTokens cuts a program into tokens. A regular expression becomes //, and a newline that ends a statement a semicolon.
+// awkTokens cuts a program into tokens. A regular expression becomes //, and a newline that ends a statement a semicolon. Comments and
+// all other newlines are left out.
 func awkTokens(text string) (tokens []string) {
-	for last := ";"; text != ""; {
+	var opened []string // These are the tokens before the open parentheses.
+	last := ";"
+	complete := false // The last token ends an operand, so a statement may end there.
+	for text != "" {
 		m := awkToken.FindStringSubmatch(text)
 		token := m[1]
-		if text[0] == '/' && (!awkOperand.MatchString(last) || listed("print printf else do", last)) {
+		if text[0] == '/' && (!complete || listed("print printf", last)) {
 			_, text = delimited(text[1:], '/', true)
 			token = "//"
 		} else {
 			text = text[len(m[0]):]
 		}
-		if token == "\n" && !listed("&& || , else do ? :", last) {
-			if token = ";"; last == ")" {
-				token = "\n" // The statement of an if may follow.
-			}
-		} else if token == "" || token == "\n" {
+		if token == "\n" && complete && len(opened) == 0 {
+			token = ";"
+		}
+		if token == "" || token == "\n" {
 			continue
 		}
-		tokens, last = append(tokens, token), token
+		complete = awkOperand.MatchString(token) && !listed("else do", token)
+		if token == "(" {
+			opened = append(opened, last)
+		} else if token == ")" && len(opened) > 0 {
+			complete = !listed("if for while", opened[len(opened)-1]) // Their statement is yet to come.
+			opened = opened[:len(opened)-1]
+		}
+		tokens = append(tokens, token)
+		last = token
 	}
 	return tokens
 }
@@ -107,7 +118,7 @@ func (p *awkProgram) freshen(names ...string) {
 
 func (p *awkProgram) token() {
 	switch t := p.at(0); t {
-	case ";", "\n", "{", "}":
+	case ";", "{", "}":
 		p.freshen(p.setting)
 		p.setting, p.printing = "", false
 		if t == "{" {
@@ -169,7 +180,7 @@ func (p *awkProgram) print() {
 		n++
 	}
 	format := p.at(n)
-	ends := strings.HasSuffix(strings.ReplaceAll(format, `\\`, "_"), `\n"`) && (listed(", ) ; }", p.at(n+1)) || p.at(n+1) == "\n")
+	ends := strings.HasSuffix(strings.ReplaceAll(format, `\\`, "_"), `\n"`) && listed(", ) ; }", p.at(n+1))
 	if p.begin {
 		p.c.whole("prints in BEGIN")
 	} else if p.at(0) == "printf" && !ends {

@@ -286,6 +286,39 @@ func TestOverwritten(t *testing.T) {
 	}
 }
 
+// In each program, ¶ is a place where awk allows newlines and comments within a statement, and § one where they end it.
+func TestAwkNewlinesAndComments(t *testing.T) {
+	for program, want := range map[string]Scope{
+		`{ if ($1)¶x = $1§print x }`:                    Whole,
+		`{ if (length($1) > (2))¶x = $1§print x }`:      Whole,
+		`{ if ($1)¶split($0, a)§print a[1] }`:           Whole,
+		`{ if ($1)¶match($0, /a/)§print RSTART }`:       Whole,
+		`{ if ($1)¶for (i = 1; i < 3; i++)¶;¶print i }`: Whole,
+		`{ if ($1)¶print§else¶x = $1§print x }`:         Whole,
+		`{ if ($1)¶{¶x = $1§}¶print x }`:                Whole,
+		`{ if ($1)¶/#/ && (x = $1)§print x }`:           Whole,
+		`{ for (i = 2;¶i <= NF;¶i++)¶x = $i§print x }`:  Whole,
+		`{ while (sub(/a/,¶"b"))¶x = $1§print x }`:      Whole,
+		`$1 &&¶match($0, /a/) { } { print RSTART }`:     Whole,
+		`$1 ||¶match($0, /a/) { } { print RSTART }`:     Whole,
+		`{ $1 ?¶0 :¶split($0, a)§print a[1] }`:          Whole,
+		`/a/,¶/b/`:                 Whole,
+		`{ print $1,¶$2 > "out" }`: Whole,
+		`¶{¶x = toupper($1)§y = $2§if (x)¶print x,¶y§}¶`:           Each,
+		`{ s = 0§for (i = 1;¶i <= NF;¶i++)¶s += $i§print s }`:      Each,
+		`{ do¶sub(/a/, "")§while (/a/)§printf "#\n"§print $1 }`:    Each,
+		`BEGIN { FS = "," }¶/#/§{ if ($1)¶print $1§else¶print 0 }`: Each,
+	} {
+		for _, gap := range []string{"\n", "\n\n", " # x = 1; NR \\\n", "\n  # if (\n\n", "\r\n\r\n", " \\\n\n"} {
+			command := "awk '" + strings.NewReplacer("¶", gap, "§", gap).Replace(program) + "'"
+			got, err := Stages(command)
+			if err != nil || got[0].Scope != want {
+				t.Errorf("%q: got %+v, %v, want scope %d", command, got, err, want)
+			}
+		}
+	}
+}
+
 func FuzzStages(f *testing.F) {
 	for command := range strings.SplitSeq(eachCommands+wholeCommands, "\n") {
 		f.Add(command[:len(command)*2/3] + "'")
