@@ -5,9 +5,13 @@ package kafka
 import (
 	"context"
 	"errors"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/wait"
@@ -21,6 +25,8 @@ const (
 	commitAgain = 10 * time.Minute
 	// commitLast is how long a reader that closes waits for its commit: less than the 5 s after which weir up kills a node.
 	commitLast = 3 * time.Second
+	// widthNote precedes mark.width in the metadata of an offset, by which a run without positions recognises a later partition.
+	widthNote = "weir-partitions="
 )
 
 // offset is how far a partition is acked, and what the group has of that.
@@ -30,30 +36,75 @@ type offset struct {
 	when      time.Time
 }
 
-// committed returns the group's offset of a partition; below 0: it has none. The epoch is that of a mark.
+// groupOffsets returns what the group has of some partitions. If topics is nil, it returns all.
+func (t *Tap) groupOffsets(ctx context.Context, client *kgo.Client, topics []kmsg.OffsetFetchRequestTopic) (*kmsg.OffsetFetchResponse, error) {
+	req := kmsg.NewPtrOffsetFetchRequest()
+	req.Group = t.cfg.Group
+	req.Topics = topics
+	answer, err := ask[*kmsg.OffsetFetchResponse](ctx, client, req)
+	if err != nil {
+		return nil, err
+	}
+	return answer, kerr.ErrorForCode(answer.ErrorCode)
+}
+
+// committed returns the group's offset of a partition; below 0: it has none. The epoch is that of a mark. The tap also learns how many
+// partitions the topic had when the group began.
 func (s *session) committed(ctx context.Context, partition int32) (offset int64, epoch int32, _ error) {
 	if s.tap.cfg.Group == "" {
 		return -1, 0, nil
 	}
-	req := kmsg.NewPtrOffsetFetchRequest()
-	req.Group, req.Topics = s.tap.cfg.Group, []kmsg.OffsetFetchRequestTopic{{Topic: s.tap.topic, Partitions: []int32{partition}}}
-	answer, err := ask[*kmsg.OffsetFetchResponse](ctx, s.client, req)
-	if err == nil {
-		err = kerr.ErrorForCode(answer.ErrorCode)
-	}
+	partitions := slices.Compact([]int32{0, partition})
+	answer, err := s.tap.groupOffsets(ctx, s.client, []kmsg.OffsetFetchRequestTopic{{Topic: s.tap.topic, Partitions: partitions}})
 	if errors.Is(err, kerr.GroupIDNotFound) {
 		return -1, 0, nil
 	} else if err != nil {
 		return 0, 0, err
 	}
+	err = errUnanswered
 	for _, t := range answer.Topics {
 		for _, p := range t.Partitions {
+			s.tap.noteWidth(p.Metadata)
 			if p.Partition == partition {
-				return p.Offset, p.LeaderEpoch + 1, kerr.ErrorForCode(p.ErrorCode)
+				offset = p.Offset
+				epoch = p.LeaderEpoch + 1
+				err = kerr.ErrorForCode(p.ErrorCode)
 			}
 		}
 	}
-	return 0, 0, errUnanswered
+	return offset, epoch, err
+}
+
+// noteWidth reads the metadata of an offset, which may be of any other consumer.
+func (t *Tap) noteWidth(metadata *string) {
+	if metadata == nil {
+		return
+	}
+	digits, ours := strings.CutPrefix(*metadata, widthNote)
+	width, err := strconv.ParseUint(digits, 10, 16)
+	if ours && err == nil && width > 0 {
+		t.narrow(int(width))
+	}
+}
+
+// committedTopics returns the topics in which the group has an offset.
+func (t *Tap) committedTopics(ctx context.Context) (topics []string, _ error) {
+	var answer *kmsg.OffsetFetchResponse
+	err := t.with(func(s *session) (err error) {
+		answer, err = t.groupOffsets(ctx, s.client, nil)
+		return err
+	})
+	if errors.Is(err, kerr.GroupIDNotFound) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	for _, topic := range answer.Topics {
+		if slices.ContainsFunc(topic.Partitions, func(p kmsg.OffsetFetchResponseTopicPartition) bool { return p.Offset >= 0 }) {
+			topics = append(topics, topic.Topic)
+		}
+	}
+	return topics, nil
 }
 
 // acked notes what is to be committed.
@@ -123,7 +174,7 @@ func (s *session) send(ctx context.Context, due map[int32]mark) error {
 	req.Group, req.Topics = s.tap.cfg.Group, []kmsg.OffsetCommitRequestTopic{{Topic: s.tap.topic}}
 	for partition, at := range due {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
-		p.Partition, p.Offset, p.Metadata = partition, at.offset, new(string)
+		p.Partition, p.Offset, p.Metadata = partition, at.offset, new(widthNote+strconv.Itoa(int(at.width)))
 		p.LeaderEpoch = at.epoch - 1
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}

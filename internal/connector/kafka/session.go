@@ -140,9 +140,10 @@ func (s *session) offsetSince(ctx context.Context, partition int32) (int64, erro
 // beginning returns where a partition begins that has no position. One that was added to the topic begins at its start whatever the
 // settings are, since all its records came after the tap began.
 func (s *session) beginning(ctx context.Context, partition int32, topic *metadata) (at mark, err error) {
-	width := s.tap.narrow(len(topic.leaders))
-	at = mark{cut: s.tap.cut(), width: uint16(width), id: topic.id()}
+	at = mark{cut: s.tap.cut(), id: topic.id()}
 	at.offset, at.epoch, err = s.committed(ctx, partition)
+	width := s.tap.narrow(len(topic.leaders))
+	at.width = uint16(width)
 	if at.offset < 0 || s.tap.older.Load() { // An older node cannot read a mark with an epoch.
 		at.epoch = 0
 	}
@@ -157,7 +158,7 @@ func (s *session) beginning(ctx context.Context, partition int32, topic *metadat
 		return at, err
 	}
 	place := int64(offsetStart)
-	if s.tap.cfg.Latest && int(partition) < width {
+	if s.tap.cfg.Latest && !s.tap.later.Load() && int(partition) < width {
 		place = offsetEnd
 	}
 	at.offset, err = s.offset(ctx, partition, place)

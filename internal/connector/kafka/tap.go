@@ -51,6 +51,7 @@ type Tap struct {
 	policy    sync.Once   // asks whether the topic is compacted
 	skipped   sync.Once   // warns of lines before the group's offsets
 	compacted atomic.Bool
+	later     atomic.Bool   // the topic came after the group had begun to read others of the same tap
 	missing   atomic.Bool   // the brokers have denied the topic since it was first listed
 	id        atomic.Uint64 // of the topic, when its partitions were last named
 

@@ -164,6 +164,11 @@ func (t *topicsTap) Partitions(ctx context.Context) (names []string, _ error) {
 	if len(topics) == 0 && before == nil {
 		return nil, t.lister.refused(errors.New("no topic matches: write * for any text, or begin a regular expression with ^"))
 	}
+	if before == nil {
+		if err := t.findLater(ctx, topics); err != nil {
+			return nil, err
+		}
+	}
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
 		if topics[topic] == 0 || before[topic] == 0 {
 			own, err := t.of(topic).Partitions(ctx)
@@ -181,6 +186,29 @@ func (t *topicsTap) Partitions(ctx context.Context) (names []string, _ error) {
 	t.present = topics
 	t.forgetAbsentLocked()
 	return names, nil
+}
+
+// findLater marks the topics that a pattern has come to match while the tap was stopped: the group has no offset in them, but in another
+// topic of the tap. It must run before the tap reads, since a first run commits one topic after the other.
+func (t *topicsTap) findLater(ctx context.Context, topics map[string]int) error {
+	if cfg := &t.lister.cfg; !cfg.Latest || cfg.Group == "" || len(t.patterns) == 0 {
+		return nil
+	}
+	var begun []string
+	err := t.lister.insist(ctx, listing, func() (err error) {
+		begun, err = t.lister.committedTopics(ctx)
+		return err
+	})
+	isNamed := func(topic string) bool { return slices.Contains(t.names, topic) }
+	if !slices.ContainsFunc(begun, isNamed) && !slices.ContainsFunc(begun, t.matches) {
+		return err
+	}
+	for topic := range topics {
+		if !isNamed(topic) && !slices.Contains(begun, topic) {
+			t.of(topic).later.Store(true)
+		}
+	}
+	return nil
 }
 
 // Shared implements stream.SharedTap.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"weir/internal/base/broker"
 	"weir/internal/connector"
@@ -43,6 +44,39 @@ func TestSeveralTopics(t *testing.T) {
 	equal(t, "a deleted topic", tap.Input("log.x/0"), stream.Input{})
 	_, err := open("none-*").Partitions(patient(t))
 	failsWith(t, err, 78, "topic none-*: no topic matches")
+}
+
+// Without positions, only the group knows that the pipeline has run before.
+func TestWhatCameDuringAStopIsReadFromItsStart(t *testing.T) {
+	t.Parallel()
+	f := newFake(t, 1, nil)
+	create := func(topic string) {
+		check(t, f.CreateTopic(topic, 1, nil))
+		check(t, f.client().ProduceSync(patient(t), &kgo.Record{Topic: topic, Value: []byte(topic)}).FirstErr())
+	}
+	run := func(pattern string) (read []string) {
+		at := KafkaTopic{Brokers: f.ListenAddrs()}
+		tap := must(newTopicsTap(TapConfig{TapSettings: TapSettings{KafkaTopic: at, Topics: []string{pattern}, Group: "g", Latest: true, UntilEnd: true}}))
+		for _, partition := range must(tap.Partitions(patient(t))) {
+			read = append(read, partition+" "+pass(t, tap, partition, nil).String())
+		}
+		return read
+	}
+	f.put(0, "old")
+	create("t2")
+	create("other")
+	equal(t, "the first run", run("t*"), []string{"t/0 _", "t2/0 _"})
+
+	create("t3")
+	grow := kmsg.NewPtrCreatePartitionsRequest()
+	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}
+	must(grow.RequestWith(patient(t), f.client()))
+	f.put(1, "added")
+	equal(t, "the second run", run("t*"), []string{"t/0 _", "t/1 _ added", "t2/0 _", "t3/0 _ t3"})
+	equal(t, "the first run of another tap with this group", run("o*"), []string{"other/0 _"})
+
+	check(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g"}}).Forget(patient(t), func(string) {}))
+	equal(t, "after --from-start", run("^t$"), []string{"t/0 _", "t/1 _"})
 }
 
 func TestFromATime(t *testing.T) {
