@@ -2,19 +2,20 @@ package postgres
 
 import (
 	"context"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"weir/internal/base/keys"
 	"weir/internal/connector"
+	"weir/internal/connector/store"
 	"weir/stream"
 )
 
@@ -45,11 +46,12 @@ type Lookup struct {
 // NewLookup does not connect yet.
 func NewLookup(s *LookupSettings, column string) (*Lookup, error) {
 	src, err := newSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
-	return &Lookup{session{source: src, patience: answerWithin}, column}, err
+	return &Lookup{session{source: src, settings: "; SAVEPOINT lookup", patience: answerWithin}, column}, err
 }
 
-// Select yields the rows whose column has one of the texts, as the tap would read them. An outage is a stream.Retry.
-func (l *Lookup) Select(ctx context.Context, texts []string, yield func(row []byte) error) error {
+// Select yields each row whose column equals one of the texts, as the tap would read it, with the index of that text. The type and the
+// collation of the column decide, and a text that is no value of the type equals nothing. An outage is a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
 	err := l.session.try(ctx, func(ctx context.Context) error { return l.query(ctx, texts, yield) })
 	if err == nil {
 		return nil
@@ -63,9 +65,9 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(row []by
 	return l.session.named(err)
 }
 
-func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byte) error) error {
-	from := " FROM " + pgx.Identifier(strings.Split(l.session.Table, ".")).Sanitize() + " r"
-	columns, err := l.session.describe(ctx, "SELECT *"+from)
+func (l *Lookup) query(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
+	table := pgx.Identifier(strings.Split(l.session.Table, ".")).Sanitize()
+	columns, err := l.session.describe(ctx, "SELECT * FROM "+table)
 	if err != nil {
 		return err
 	}
@@ -73,45 +75,124 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byt
 	if i < 0 {
 		return badConfig("it has no column %s", l.column)
 	}
-	value, cast, fits := keyComparison(columns[i])
-	list, _ := json.Marshal(slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return !fits(text) })) // Texts can be encoded.
-	sql := fmt.Sprintf("SELECT %s%s WHERE %s = ANY (ARRAY(SELECT json_array_elements_text($1::json)::%s))",
-		strings.Join(columns.selectList(), ", "), from, value, cast)
-	result := l.session.pg.ExecParams(ctx, sql, [][]byte{list}, nil, nil, nil)
-	for result.NextRow() {
-		if err := yield(columns.append(nil, result.Values())); err != nil {
-			return err // The session drops its connection, and the other rows with it.
+	value, typeName, err := l.comparison(ctx, columns[i])
+	if err != nil {
+		return err
+	}
+	// OFFSET 0 keeps the search apart from the join, so that an index serves, also behind a view that groups its rows.
+	sql := fmt.Sprintf("SELECT %[1]s, k.n FROM (SELECT * FROM %[2]s r WHERE %[3]s = ANY ($1::%[4]s[]) OFFSET 0) r "+
+		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(columns.selectList(), ", "), table, value, typeName)
+	search := func(asked []sought) error {
+		result := l.session.pg.ExecParams(ctx, sql, [][]byte{arrayOf(asked)}, nil, nil, nil)
+		for result.NextRow() {
+			values := result.Values()
+			n := number(string(values[len(columns)]))
+			if err := yield(asked[n-1].index, columns.append(nil, values)); err != nil {
+				return err // The session drops its connection, and the other rows with it.
+			}
+		}
+		_, err := result.Close()
+		return err
+	}
+	var asked []sought
+	for index, text := range texts {
+		if mayFit(columns[i].oid, text) {
+			asked = append(asked, sought{index, text})
 		}
 	}
-	_, err = result.Close()
-	return err
+	refusal := search(asked)
+	if !mayBeOfValue(refusal) {
+		return refusal
+	}
+	// One text that is no value of the type fails the statement, before it has any row.
+	valid, err := l.valid(ctx, typeName, asked)
+	if err != nil {
+		return err
+	}
+	if len(valid) == len(asked) {
+		return refusal
+	}
+	return search(valid)
 }
 
-var (
-	uuidText = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
-	// numericText is compiled at its first use, since that would add 3 ms to the start of every process.
-	numericText = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`^-?\d{1,400}(\.\d{1,400})?(e[-+]?\d{1,3})?$`) })
-)
+// sought is a text that is asked for, and its index among those of Select.
+type sought struct {
+	index int
+	text  string
+}
 
-// keyComparison says how a column is compared with texts. The usual types of keys stay as they are, so that an index serves. One text that
-// does not fit such a type would fail the whole statement.
-func keyComparison(c column) (value, cast string, fits func(string) bool) {
-	value = "r." + quote(c.name)
-	switch c.oid {
-	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID:
-		return value, "int8", func(text string) bool {
-			_, err := strconv.ParseInt(text, 10, 64)
-			return err == nil
-		}
-	case pgtype.NumericOID:
-		return value, "numeric", numericText().MatchString
-	case pgtype.UUIDOID:
-		return value, "uuid", uuidText.MatchString
-	case pgtype.TextOID, pgtype.VarcharOID:
-	default:
-		value = "to_json(" + value + ") #>> '{}'"
+var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+
+// arrayOf returns the literal of an array.
+func arrayOf(asked []sought) []byte {
+	items := make([]string, len(asked))
+	for i, k := range asked {
+		items[i] = `"` + arrayEscapes.Replace(k.text) + `"`
 	}
-	return value, "text", func(string) bool { return true }
+	return []byte("{" + strings.Join(items, ",") + "}")
+}
+
+// comparison returns the expression of a column of r that is compared, and its type. That type has no modifier, which would cut or
+// round a text. JSON, XML, arrays, rows and shapes are compared by the text that a line shows.
+func (l *Lookup) comparison(ctx context.Context, c column) (value, typeName string, err error) {
+	value = "r." + quote(c.name)
+	row, err := l.session.row(ctx, "SELECT format_type(oid, -1), typcategory FROM pg_type WHERE oid = $1", fmt.Append(nil, c.oid))
+	if err != nil {
+		return "", "", err
+	}
+	typeName, category := row[0], row[1]
+	if c.form == asJSON || c.oid == pgtype.XMLOID || strings.Contains("ACG", category) {
+		return "(to_json(" + value + ") #>> '{}')", "text", nil
+	}
+	return value + "::" + typeName, typeName, nil // A domain becomes its base type.
+}
+
+// uuidText matches all spellings that the server takes.
+var uuidText = regexp.MustCompile(`^\{?([0-9a-fA-F]{4}-?){8}\}?$`)
+
+// mayFit reports false for a text that is no value of one of the usual types of keys. It spares the server the statements of valid.
+func mayFit(oid uint32, text string) bool {
+	var err error
+	switch oid {
+	case pgtype.Int2OID:
+		_, err = strconv.ParseInt(strings.TrimSpace(text), 10, 16)
+	case pgtype.Int4OID:
+		_, err = strconv.ParseInt(strings.TrimSpace(text), 10, 32)
+	case pgtype.Int8OID:
+		_, err = strconv.ParseInt(strings.TrimSpace(text), 10, 64)
+	case pgtype.NumericOID, pgtype.Float4OID, pgtype.Float8OID:
+		_, err = strconv.ParseFloat(strings.TrimSpace(text), 64)
+		return !errors.Is(err, strconv.ErrSyntax)
+	case pgtype.UUIDOID:
+		return uuidText.MatchString(text)
+	}
+	return err == nil
+}
+
+// mayBeOfValue reports whether the server may have refused a value. The types of extensions use any SQLSTATE for that.
+func mayBeOfValue(err error) bool {
+	pe, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && MeaningOf(pe) != store.Passes && pe.Code != TimedOut
+}
+
+// valid returns those texts that are values of a type. It finds them by bisection. The transaction may have failed before.
+func (l *Lookup) valid(ctx context.Context, typeName string, asked []sought) ([]sought, error) {
+	if err := l.session.pg.Exec(ctx, "ROLLBACK TO lookup").Close(); err != nil || len(asked) == 0 {
+		return nil, err
+	}
+	_, err := l.session.row(ctx, "SELECT cardinality($1::"+typeName+"[])", arrayOf(asked))
+	if !mayBeOfValue(err) {
+		return asked, err
+	}
+	if len(asked) == 1 {
+		return l.valid(ctx, typeName, nil)
+	}
+	first, err := l.valid(ctx, typeName, asked[:len(asked)/2])
+	if err != nil {
+		return nil, err
+	}
+	second, err := l.valid(ctx, typeName, asked[len(asked)/2:])
+	return slices.Concat(first, second), err
 }
 
 // Close ends the connection. A later Select makes another.

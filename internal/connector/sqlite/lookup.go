@@ -57,8 +57,9 @@ func NewLookup(path, table, column string) (*Lookup, error) {
 	return l, err
 }
 
-// Select yields at least the rows whose column has one of the texts, as JSON. A locked database is a stream.Retry.
-func (l *Lookup) Select(ctx context.Context, texts []string, yield func(row []byte) error) error {
+// Select yields each row whose column equals one of the texts, as JSON, with the index of that text. The affinity and the collation of
+// the column apply. A locked database is a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
 	err := l.query(ctx, texts, yield)
 	if err == nil {
 		return nil
@@ -73,7 +74,7 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(row []by
 	return &stream.ConfigError{Err: err}
 }
 
-func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byte) error) error {
+func (l *Lookup) query(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
 	options := url.Values{"mode": {"ro"}, "_pragma": {fmt.Sprintf("busy_timeout(%d)", busyMillis)}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: l.path, RawQuery: options.Encode()}).String())
 	if err != nil {
@@ -91,19 +92,36 @@ func (l *Lookup) query(ctx context.Context, texts []string, yield func(row []byt
 	}
 	defer rows.Close()
 	for rows.Next() {
+		var text int
 		var row sql.RawBytes
-		if err := rows.Scan(&row); err != nil {
+		if err := rows.Scan(&text, &row); err != nil {
 			return err
 		}
-		if err := yield(row); err != nil {
+		if err := yield(text, row); err != nil {
 			return err
 		}
 	}
 	return rows.Err()
 }
 
-// statement returns the query for a JSON array of texts. It also tries each as a number, since a column without a type converts nothing,
-// and as a blob, which a row shows in hexadecimal.
+// lookupQuery finds the rows for a JSON array of texts. Its arguments are the members of a row, the table and the column.
+//
+// A text is also tried as a blob, which a row shows in hexadecimal, and as a number, since a column without a type converts nothing. So
+// that no row is found twice for one text, is_text says whether a form is compared with stored texts or with other values; NULL: with all.
+// The table is searched once, and only the rows that were found are joined with the texts.
+const lookupQuery = `WITH
+weir_texts AS MATERIALIZED (
+	SELECT key AS n, value, iif(json_valid(value), json_type(value) IN ('integer', 'real'), 0) AS is_number FROM json_each(?1)),
+weir_forms AS MATERIALIZED (
+	SELECT n, value, nullif(is_number, 0) AS is_text FROM weir_texts
+	UNION ALL SELECT n, value + 0, 0 FROM weir_texts WHERE is_number
+	UNION ALL SELECT n, unhex(value), 0 FROM weir_texts),
+weir_rows AS MATERIALIZED (
+	SELECT %[3]s AS key, json_object(%[1]s) AS json FROM %[2]s WHERE %[3]s IN (SELECT +value FROM weir_forms))
+SELECT f.n, r.json FROM weir_forms f CROSS JOIN weir_rows r
+WHERE r.key = +f.value AND (f.is_text IS NULL OR f.is_text = (typeof(r.key) = 'text'))`
+
+// statement returns lookupQuery for the columns that the table has now.
 func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
 	table := quoted(l.table, `"`)
 	rows, err := db.QueryContext(ctx, "SELECT * FROM "+table+" LIMIT 0")
@@ -122,9 +140,7 @@ func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
 	for _, name := range columns {
 		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoted(name, "'"), quoted(name, `"`)))
 	}
-	return fmt.Sprintf("SELECT json_object(%s) FROM %s WHERE %s IN (SELECT +value FROM json_each(?1) UNION ALL "+
-		"SELECT unhex(value) FROM json_each(?1) UNION ALL "+
-		"SELECT value + 0 FROM json_each(?1) WHERE json_valid(value))", strings.Join(members, ", "), table, quoted(l.column, `"`)), nil
+	return fmt.Sprintf(lookupQuery, strings.Join(members, ", "), table, quoted(l.column, `"`)), nil
 }
 
 func quoted(text, mark string) string { return mark + strings.ReplaceAll(text, mark, mark+mark) + mark }

@@ -2,8 +2,8 @@ package dedupe
 
 import (
 	"context"
-	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"weir/internal/base/heap"
@@ -45,7 +45,7 @@ var Kind = kind.Kind[Settings, found]{
 	},
 	Open: func(s *Settings, endless bool) kind.Step[found] {
 		heap.Tighten() // Its sieve and the cache of the store will be most of the heap.
-		return &step{set: NewSet(s.Within, endless), timed: s.Time != ""}
+		return &step{set: NewSet(s.Within, endless), timed: s.Time != "", wholeLine: strings.TrimSpace(s.Key) == "."}
 	},
 }
 
@@ -78,8 +78,9 @@ func readSettings(d *keys.Decoder, n keys.Node, key string) (*Settings, error) {
 
 // step passes the lines that its Set has not seen.
 type step struct {
-	set   *Set
-	timed bool
+	set       *Set
+	timed     bool
+	wholeLine bool // The key is the line itself, so an empty one lacks nothing.
 }
 
 // found is the key and the time of a line.
@@ -93,10 +94,11 @@ func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error
 	if err != nil {
 		return f, fmt.Errorf("key: %w", err)
 	}
-	if key.Kind() == jq.Null { // A misspelt field must not make all lines but one vanish.
-		return f, errors.New("its key is null: correct the filter of key, or put it in [ ] if null is a key like any other")
+	text := doc.Key(key)
+	if !kind.IsKey(text) && !s.wholeLine { // A misspelt or missing field must not make different lines vanish.
+		return f, noKey(text)
 	}
-	f.key = KeyOf(doc.Key(key))
+	f.key = KeyOf(text)
 	if !s.timed {
 		return f, nil
 	}
@@ -108,6 +110,15 @@ func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error
 		return f, fmt.Errorf("time %w", err)
 	}
 	return f, nil
+}
+
+// noKey is the error of a line whose filter gives this JSON.
+func noKey(text []byte) error {
+	what := "null"
+	if jq.KindOf(text) != jq.Null {
+		what = keys.Clip(string(text)) + ", which is wholly null or empty"
+	}
+	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }
 
 func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {

@@ -1,5 +1,5 @@
 // Package lookup finds the rows of a table by their keys. A file is held in memory (file.go). A database is asked for the keys of many
-// lines at once, and its rows are cached (database.go).
+// lines at once, and its rows are cached (database.go). key.go says which values match the rows of a file. A database decides that itself.
 package lookup
 
 import (
@@ -52,18 +52,17 @@ func (s *Spec) Column() string {
 	return m[1] + m[2] + m[3]
 }
 
-// Rows has the JSON of rows by their keys, which AppendKey makes.
-type Rows map[string]string
-
 // A Table is safe for concurrent use.
 type Table interface {
-	// Find returns at least those rows that have one of the keys. The caller must not change them. A file needs no keys.
+	// Find returns at least those rows that match one of the keys, which AppendKey makes. The caller must not change them. A file
+	// needs no keys. If the table is not available yet, the error is a stream.Retry.
 	Find(ctx context.Context, keys []string) (Rows, error)
 	// Run maintains the table until ctx ends, and then closes its connections.
 	Run(ctx context.Context) error
 }
 
-// Open reads a file at once, so that a bad one stops a run before it begins. A database is connected at its first use.
+// Open reads a file at once, so that a bad one stops a run before it begins. A file that is being written is left to Find. A database
+// is connected at its first use.
 func Open(s *Spec, dir string, recordMax int, log *slog.Logger) (Table, error) {
 	key, err := jq.Compile(s.Key)
 	if err != nil {
@@ -77,7 +76,7 @@ func Open(s *Spec, dir string, recordMax int, log *slog.Logger) (Table, error) {
 		source, err = sqlite.NewLookup(s.Path(dir), s.SQLite.Table, s.Column())
 	default:
 		f := &file{spec: s, key: key, path: s.Path(dir), recordMax: recordMax, log: log}
-		return f, f.load(context.Background())
+		return f, f.open()
 	}
-	return &cache{spec: s, key: key, source: source}, err
+	return &cache{spec: s, source: source}, err
 }

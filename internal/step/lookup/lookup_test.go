@@ -3,6 +3,7 @@ package lookup
 import (
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"weir/internal/base/platform"
 	"weir/internal/connector"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
@@ -61,6 +63,7 @@ func expect(t *testing.T, table Table, rows map[string]string) {
 func openFile(t *testing.T, s *Spec, text string) (Table, error) {
 	s.File = filepath.Join(t.TempDir(), "table")
 	must(t, os.WriteFile(s.File, []byte(text), 0o600))
+	must(t, os.Chtimes(s.File, time.Time{}, time.Now().Add(-time.Hour)))
 	return Open(s, "", 0, quiet)
 }
 
@@ -74,6 +77,37 @@ func TestKeysMatchByText(t *testing.T) {
 	table, err = openFile(t, &Spec{Key: "[.a, .b]"}, `{"a":1,"b":"23"}`+"\n\n"+`{"a":12,"b":3}`+"\n"+`{"a":1}`)
 	must(t, err)
 	expect(t, table, map[string]string{`["1",23]`: `{"a":1,"b":"23"}`, `[12,3]`: `{"a":12,"b":3}`, `[1,null]`: ""})
+}
+
+func TestKeysMatchItemByItem(t *testing.T) {
+	const cells = "a,b\nPT,7.0\n1.10,2.50\n1.1,2.50\nPT,0.0000001\nES,\n,\n,\n"
+	row := func(a, b string) string { return fmt.Sprintf(`{"a":%q,"b":%q}`, a, b) }
+	for key, form := range map[string]string{"[.a, .b]": "[%s,%s]", "{a, b}": `{"b":%[2]s,"a":%[1]s}`, "[[.a], .b]": "[[%s],%s]"} {
+		table, err := openFile(t, &Spec{CSV: true, Key: key}, cells)
+		must(t, err)
+		value := func(a, b string) string { return fmt.Sprintf(form, a, b) }
+		expect(t, table, map[string]string{
+			value(`"PT"`, `7`):     row("PT", "7.0"),
+			value(`"PT"`, `"7.0"`): row("PT", "7.0"),
+			value(`"PT"`, `"7"`):   "",
+			value(`"PT"`, `1e-7`):  row("PT", "0.0000001"),
+			value(`"1.10"`, `2.5`): row("1.10", "2.50"),
+			value(`"1.1"`, `2.5`):  row("1.1", "2.50"),
+			value(`"ES"`, `""`):    row("ES", ""),
+			value(`"ES"`, `null`):  "",
+			value(`""`, `""`):      "",
+			`["PT",[7]]`:           "",
+		})
+	}
+}
+
+func TestEmptyKeysMatchNothing(t *testing.T) {
+	rows := `{"id":1}` + "\n"
+	for _, empty := range []string{`null`, `""`, `[]`, `{}`, `["",""]`, `{"a":[""]}`} {
+		table, err := openFile(t, &Spec{Key: ".id"}, rows+strings.Repeat(`{"id":`+empty+"}\n", 2))
+		must(t, err)
+		expect(t, table, map[string]string{empty: ""})
+	}
 }
 
 func TestSmallFractionsMatchTheirCells(t *testing.T) {
@@ -109,15 +143,83 @@ func TestRefreshTakesOnlyGoodFiles(t *testing.T) {
 	})
 }
 
+// writeSlowly writes a table of CSV in place. It stalls in the middle of a row, and meanwhile calls during. The clock must be virtual.
+func writeSlowly(t *testing.T, path string, staysOpen bool, during func()) {
+	t.Helper()
+	w, err := os.Create(path)
+	must(t, err)
+	pause := quietTime / 2
+	if staysOpen {
+		pause = 2 * staleAfter
+		if !platform.BeingWritten(path) {
+			t.Skip("this system does not tell that a file is open")
+		}
+	}
+	for _, text := range []string{"id,name\n", "1,", "B", "o"} {
+		_, err = w.WriteString(text)
+		must(t, err)
+		must(t, os.Chtimes(path, time.Time{}, time.Now()))
+		if !staysOpen {
+			must(t, w.Close())
+		}
+		time.Sleep(pause)
+		during()
+		if !staysOpen {
+			w, err = os.OpenFile(path, os.O_WRONLY|os.O_APPEND, 0)
+			must(t, err)
+		}
+	}
+	_, err = w.WriteString("b\n")
+	must(t, errors.Join(err, w.Close(), os.Chtimes(path, time.Time{}, time.Now())))
+	time.Sleep(2 * quietTime)
+}
+
+func TestRefreshWaitsForTheWriter(t *testing.T) {
+	for _, staysOpen := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s := &Spec{CSV: true, Key: ".id", Refresh: 100 * time.Millisecond}
+			table, err := openFile(t, s, "id,name\n1,Ann\n")
+			must(t, err)
+			go table.Run(t.Context())
+			writeSlowly(t, s.File, staysOpen, func() { expect(t, table, map[string]string{`1`: `{"id":"1","name":"Ann"}`}) })
+			expect(t, table, map[string]string{`1`: `{"id":"1","name":"Bob"}`})
+
+			must(t, os.WriteFile(s.File+".new", []byte("id\n1\n"), 0o600))
+			must(t, errors.Join(os.Chtimes(s.File+".new", time.Time{}, time.Now()), os.Rename(s.File+".new", s.File)))
+			time.Sleep(quietTime / 2) // A file that was renamed into place is complete.
+			expect(t, table, map[string]string{`1`: `{"id":"1"}`})
+		})
+	}
+}
+
+func TestLinesWaitForTheFirstWriter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &Spec{File: filepath.Join(t.TempDir(), "table"), CSV: true, Key: ".id"}
+		var table Table
+		writeSlowly(t, s.File, true, func() {
+			var err error
+			if table == nil {
+				table, err = Open(s, "", 0, quiet)
+				must(t, err)
+			}
+			_, err = rowOf(t, table, `1`)
+			if _, retry := stream.RetryAfter(err); !retry {
+				t.Errorf("half a table gives %v, want a retry", err)
+			}
+		})
+		expect(t, table, map[string]string{`1`: `{"id":"1","name":"Bob"}`})
+	})
+}
+
 // everything is a database that has a row for each key, and notes its queries.
 type everything struct{ queries []string }
 
 func (e *everything) Close() {}
 
-func (e *everything) Select(_ context.Context, keys []string, yield func([]byte) error) error {
+func (e *everything) Select(_ context.Context, keys []string, yield func(int, []byte) error) error {
 	e.queries = append(e.queries, strings.Join(keys, ","))
-	for _, key := range keys {
-		if err := yield(fmt.Appendf(nil, `{"id":%q}`, key)); err != nil {
+	for i, key := range keys {
+		if err := yield(i, fmt.Appendf(nil, `{"id":%q}`, key)); err != nil {
 			return err
 		}
 	}
@@ -126,12 +228,10 @@ func (e *everything) Select(_ context.Context, keys []string, yield func([]byte)
 
 func TestCacheAsksForUnknownKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		key, err := jq.Compile(".id")
-		must(t, err)
 		var source everything
-		c := &cache{spec: &Spec{Refresh: 3 * time.Second}, key: key, source: &source}
+		c := &cache{spec: &Spec{Refresh: 3 * time.Second}, source: &source}
 		for _, keys := range [][]string{{"a", "b"}, {"b", "c"}, {"a", "c"}, {"a"}} {
-			if rows, err := c.Find(t.Context(), keys); len(rows) != len(keys) {
+			if rows, err := c.Find(t.Context(), keys); len(rows.byKey) != len(keys) {
 				t.Errorf("%v: got %v, %v", keys, rows, err)
 			}
 			time.Sleep(time.Second) // The clock is virtual.
@@ -144,8 +244,8 @@ func TestCacheAsksForUnknownKeys(t *testing.T) {
 
 const users = `CREATE TABLE users (id integer, "it's" text, team integer); INSERT INTO users VALUES (7, 'a''b', 1), (8, '9', 1)`
 
-// checkUsers asks a database that has the table users.
-func checkUsers(t *testing.T, s Spec) {
+// checkUsers asks a database that has the table users. typed says that its columns have types.
+func checkUsers(t *testing.T, s Spec, typed bool) {
 	by := func(key string) Table {
 		s.Key = key
 		table, err := Open(&s, "", 0, quiet)
@@ -154,7 +254,11 @@ func checkUsers(t *testing.T, s Spec) {
 		return table
 	}
 	seven, eight := `{"id":7,"it's":"a'b","team":1}`, `{"id":8,"it's":"9","team":1}`
-	expect(t, by(".id"), map[string]string{`7`: seven, `"8"`: eight, `"007"`: "", `"x"`: "", `7.5`: "", `1e30`: "", `[7]`: ""})
+	padded := ""
+	if typed {
+		padded = seven
+	}
+	expect(t, by(".id"), map[string]string{`7`: seven, `"8"`: eight, `"007"`: padded, `"x"`: "", `7.5`: "", `1e30`: "", `[7]`: ""})
 	expect(t, by(`."it's"`), map[string]string{`"a'b"`: seven, `9`: eight, `"' OR ''='"`: "", `"\u0000"`: ""})
 	if _, err := rowOf(t, by(".team"), "1"); stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "two rows have the key 1") {
 		t.Errorf("a repeated key gives %v", err)
@@ -170,7 +274,7 @@ func TestRowsOfSQLite(t *testing.T) {
 		must(t, err)
 		must(t, db.Close())
 		must(t, os.Rename(filepath.Join(filepath.Dir(path), "new"), path))
-		checkUsers(t, Spec{SQLite: &sqlite.LookupSettings{File: path, Table: "users"}})
+		checkUsers(t, Spec{SQLite: &sqlite.LookupSettings{File: path, Table: "users"}}, create == users)
 	}
 }
 
@@ -194,7 +298,8 @@ func TestRowsOfPostgres(t *testing.T) {
 	must(t, err)
 	must(t, conn.Close(t.Context()))
 	s := Spec{Key: ".id", Postgres: &postgres.LookupSettings{URL: connector.URL(server.URL()), Table: "public.users"}}
-	checkUsers(t, s)
+	checkUsers(t, s, true)
+	checkPostgresTypes(t, server.URL())
 
 	server.Kill()
 	table, err := Open(&s, "", 0, quiet)
