@@ -52,7 +52,14 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 	if cfg.again && f.Files != (api.Files{}) {
 		fmt.Fprintf(b, "  files  %s\n", filesRead(f))
 	}
-	fmt.Fprintf(b, "  wrote  %s%s, %s dropped\n", atLeast, amount(f.LinesOut, f.RecordsOut), plural(f.Duplicates, "duplicate"))
+	fmt.Fprintf(b, "  wrote  %s%s", atLeast, amount(f.LinesOut, f.RecordsOut))
+	if f.Duplicates > 0 || f.Deduped == 0 { // These are redeliveries, and a 0 would seem to deny the next line.
+		fmt.Fprintf(b, ", %s dropped", plural(f.Duplicates, "duplicate"))
+	}
+	b.WriteByte('\n')
+	if f.Deduped > 0 {
+		fmt.Fprintf(b, "  dedupe %s%s dropped\n", atLeast, plural(f.Deduped, "repeated line"))
+	}
 	b.WriteString(callsSummary(f.Calls))
 	b.WriteString(deadSummary(f, cfg))
 	fmt.Fprintf(b, "  held   at most %s on one node\n", api.Size(f.HeldBytesMax))

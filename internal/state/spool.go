@@ -19,6 +19,7 @@ type spool struct {
 func (s spool) Tap(string) stream.SpoolTap { return s.SpoolTap }
 func (spool) Movable() bool                { return false }
 func (spool) Stalled() string              { return "" }
+func (spool) Dropped() uint64              { return 0 }
 func (spool) Watermark() *Watermark        { return nil }
 
 // oneEnd is a tap that takes no input after its end, has no periods, and keeps no note.

@@ -56,6 +56,8 @@ type Role interface {
 	Stalled() string
 	// Watermark returns nil unless the role closes windows by the time of its lines.
 	Watermark() *Watermark
+	// Dropped counts the lines that a dedupe has dropped since this start of the role.
+	Dropped() uint64
 }
 
 // Watermark says how far the windows of a role are closed, and why not further.
@@ -74,6 +76,8 @@ type Step interface {
 	LowWater(wire.LowWater)
 	// Watermark is that of Role.
 	Watermark() *Watermark
+	// Dropped is that of Role.
+	Dropped() uint64
 
 	// A [stream.SinkHandler] calls these, and package stream describes them.
 	Prepare(at []string, letters bool)

@@ -57,6 +57,7 @@ func (o *ordered[Found]) Apply(ctx context.Context, tx *operator.Tx, rs []stream
 	}
 	p, cfg := o.second, o.second.worker.cfg
 	p.tx = tx
+	p.dropped = 0
 	p.edged = p.edged[:0]
 	for _, port := range cfg.traits.Ports {
 		p.edged = append(p.edged, tx.HasEdge(port))
@@ -77,6 +78,7 @@ func (o *ordered[Found]) Apply(ctx context.Context, tx *operator.Tx, rs []stream
 	if err != nil {
 		return err
 	}
+	tx.Drop(p.dropped)
 	return o.Flush(tx)
 }
 
@@ -156,6 +158,7 @@ func (p *secondPass[Found]) take(ctx context.Context, w *worker, line []byte) er
 type lineOutput struct {
 	worker  *worker
 	edged   []bool // It tells for each of the step's ports whether an edge starts there.
+	dropped uint64 // So many lines of the batch were passed to a port without an edge.
 	line    kind.Line
 	failure error // why the line is a dead letter
 }
@@ -172,9 +175,12 @@ func (l *lineOutput) at(port string) *output {
 }
 
 func (l *lineOutput) Pass(port string) {
-	if o := l.at(port); o != nil {
-		l.worker.pass(o, l.line.Text)
+	o := l.at(port)
+	if o == nil {
+		l.dropped++
+		return
 	}
+	l.worker.pass(o, l.line.Text)
 }
 
 func (l *lineOutput) Emit(port string, text []byte) {

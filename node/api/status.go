@@ -153,6 +153,7 @@ type Pipeline struct {
 	Nondeterministic uint64        `json:"nondeterministic,omitempty"`
 	ErrLost          uint64        `json:"err_lost,omitempty"`      // lines that programs wrote to stderr and that port err has not
 	FailedLines      uint64        `json:"failed_lines,omitempty"`  // lines that its roles have stored as dead letters since they began
+	Deduped          uint64        `json:"deduped,omitempty"`       // lines that its dedupe roles have dropped since they began
 	FailingRoles     []string      `json:"failing_roles,omitempty"` // steps and sinks in which every line has failed since they began
 	Dead             []DeadLetters `json:"dead,omitempty"`
 	Taps             []Tap         `json:"taps"`

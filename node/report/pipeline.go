@@ -123,6 +123,7 @@ func (v Survey) absent(s *consensus.State, p topology.Pipeline) string {
 func count(out *api.Pipeline, kind topology.Kind, r Role) {
 	out.ErrLost += r.ErrLost
 	out.FailedLines += r.FailedLines
+	out.Deduped += r.Deduped
 	out.Nondeterministic += r.Others
 	switch {
 	case kind == topology.KindWhole: // what it reads and writes is neither the pipeline's input nor its output

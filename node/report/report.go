@@ -75,6 +75,7 @@ type Role struct {
 	Written     uint64    `json:"written,omitempty"`  // bytes that a sink has written
 	Buffered    uint64    `json:"buffered,omitempty"` // records that a sink keeps until their object is closed
 	Dups        uint64    `json:"dups,omitempty"`     // duplicates that a sink dropped
+	Deduped     uint64    `json:"deduped,omitempty"`  // lines that a dedupe dropped
 	Others      uint64    `json:"others,omitempty"`   // records that came again with another content, and were written
 	Waits       string    `json:"waits,omitempty"`    // why the role is trying something again
 	Idle        string    `json:"idle,omitempty"`     // why its tap has no input
@@ -205,6 +206,7 @@ func (r Role) Plus(o Role) Role {
 	r.Bytes += o.Bytes
 	r.Written += o.Written
 	r.Dups += o.Dups
+	r.Deduped += o.Deduped
 	r.Others += o.Others
 	r.ErrLost += o.ErrLost
 	r.Handled += o.Handled

@@ -119,6 +119,7 @@ func (rr *roleRun) reportState(out *report.Role) {
 	var fault string
 	out.Gathered, out.Gathers, fault = rr.state.Waits()
 	out.Waits = cmp.Or(out.Waits, fault)
+	out.Deduped = rr.state.Dropped()
 	if mark := rr.state.Watermark(); mark != nil {
 		out.Watermark = &api.Watermark{HeldBy: mark.HeldBy, Silent: mark.Silent, Late: mark.Late}
 		if !mark.Time.IsZero() {

@@ -24,6 +24,7 @@ type Figures struct {
 	Deliveries        uint64           `json:"deliveries"`
 	Redelivered       uint64           `json:"redelivered"`
 	Duplicates        uint64           `json:"duplicates"`                 // dropped
+	Deduped           uint64           `json:"deduped,omitempty"`          // lines that dedupe roles have dropped
 	Nondeterministic  uint64           `json:"nondeterministic,omitempty"` // as in api.Pipeline
 	DeadLetters       int              `json:"dead_letters"`
 	FailedLines       uint64           `json:"failed_lines,omitempty"` // in the dead letters of this run
@@ -74,6 +75,7 @@ func FiguresOf(st api.Status, pipeline string, k supervisor.Kill) Figures {
 	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
+	f.Deduped = p.Deduped
 	f.FailedLines = p.FailedLines
 	f.Nondeterministic = p.Nondeterministic
 	f.Sick = p.Sick

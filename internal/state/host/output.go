@@ -103,6 +103,15 @@ func (r *Role) Watermark() *state.Watermark {
 	return nil
 }
 
+// Dropped returns the count of its step.
+func (r *Role) Dropped() uint64 {
+	all := r.Instances()
+	if len(all) == 0 || all[0].step == nil {
+		return 0
+	}
+	return all[0].step.Dropped()
+}
+
 // Missing returns the counts of its step.
 func (r *Role) Missing() []field.Count {
 	if all := r.Instances(); len(all) > 0 && all[0].step != nil {

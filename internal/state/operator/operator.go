@@ -13,6 +13,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/internal/base/wait"
@@ -58,6 +59,7 @@ type instance struct {
 	store    store.Store
 	outbox   *outbox
 	failures *failures
+	dropped  atomic.Uint64 // the lines that committed transactions have dropped
 
 	life context.Context // It ends at the first error, and with Run. Note and Forget have no other context for their commits.
 	end  context.CancelCauseFunc
@@ -171,6 +173,7 @@ func (in *instance) transact(ctx context.Context, fill func(*Tx) error) error {
 	if err := in.store.Commit(ctx, &tx.batch); err != nil {
 		return err
 	}
+	in.dropped.Add(tx.dropped)
 	in.outbox.add(tx.pages)
 	return nil
 }

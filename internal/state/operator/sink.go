@@ -152,6 +152,8 @@ func (s *sink) Watermark() *state.Watermark {
 	return nil
 }
 
+func (s *sink) Dropped() uint64 { return s.dropped.Load() }
+
 // Missing implements field.Counter.
 func (s *sink) Missing() []field.Count {
 	if counter, ok := s.operator.(field.Counter); ok {

@@ -34,6 +34,7 @@ type Tx struct {
 	at      []string
 	letter  error // the reason of the first dead letter
 	letters uint64
+	dropped uint64
 	ended   bool
 	marks   []wire.LowWater
 }
@@ -86,6 +87,9 @@ func (tx *Tx) Emit(out stream.Out) {
 	}
 	tx.add(entryRecord, out)
 }
+
+// Drop counts lines that the operator has dropped as repeats.
+func (tx *Tx) Drop(lines uint64) { tx.dropped += lines }
 
 // Stamp adds a gap to the output. Its position and all later ones carry the note, of at most 1 KiB: see StampOf.
 func (tx *Tx) Stamp(note []byte) { tx.add(entryStamp, stream.Out{Body: note}) }
