@@ -18,6 +18,18 @@ type Encoding interface {
 	NewRows() Rows
 }
 
+// A SeriesEncoding is an Encoding that can continue the files of an earlier run.
+type SeriesEncoding interface {
+	Encoding
+	// SchemaOf returns the columns of a file in the form of Schema, or nil if it tells none.
+	SchemaOf(name string, file *io.SectionReader) ([]byte, error)
+	// Has reports whether there is a column of that name.
+	Has(column string) bool
+}
+
+// FirstRows is in the reason of each line that does not fit columns which were guessed. A run knows such dead letters by it.
+const FirstRows = "the first rows"
+
 // Rows collects the rows of one file in memory.
 type Rows interface {
 	// Add copies a line, which is not blank. If that does not fit the columns, it adds nothing, and returns the reason for a dead letter.
@@ -41,7 +53,7 @@ type PieceRows interface {
 // A FileEncoding is an Encoding whose Rows finish as a complete file, to which no other can simply be appended.
 type FileEncoding interface {
 	Encoding
-	// Join writes one file with the rows of all files. It fails if their columns differ.
+	// Join writes one file with the rows of all files. It fails if their columns differ, and it cannot convert them.
 	Join(w io.Writer, files []*io.SectionReader) error
 	// Extension returns the bytes that, appended to a file, add the rows of more files to it. The file is unreadable until all of them
 	// are there. If the result is nil, Join is the better way.

@@ -21,7 +21,7 @@ func IsParquet(name string) bool { return strings.HasSuffix(strings.ToLower(name
 
 // ReadsJSON reports whether a sink of files or objects with that name looks at the fields of its lines.
 func (o SinkOptions) ReadsJSON(name string) bool {
-	return o.CSV || o.Time != "" || IsParquet(name) || series.HasField(name)
+	return o.CSV || o.Hive || o.Time != "" || IsParquet(name) || series.HasField(name)
 }
 
 // ByLine reports whether such a sink names or encodes each line.
@@ -40,6 +40,20 @@ func (o SinkOptions) HeaderNames() ([]string, error) {
 		return nil, fmt.Errorf("with csv, header must name up to %d columns, each once, with commas between them", ColumnsMax)
 	}
 	return names, nil
+}
+
+// LeaveOut takes columns out of those that the options name.
+func (o *SinkOptions) LeaveOut(columns []string) {
+	o.Columns = slices.DeleteFunc(slices.Clone(o.Columns), func(c Column) bool { return slices.Contains(columns, c.Name) })
+	names, err := o.HeaderNames()
+	if !o.CSV || err != nil || names == nil {
+		return
+	}
+	names = slices.DeleteFunc(names, func(name string) bool { return slices.Contains(columns, name) })
+	for i, name := range names {
+		names[i] = `"` + strings.ReplaceAll(name, `"`, `""`) + `"`
+	}
+	o.Header = strings.Join(names, ",")
 }
 
 // CheckTime refuses a time that the name does not use. n is the mapping of the sink.

@@ -19,6 +19,7 @@ type TapOptions struct {
 	Events             *text.Events // nil: there is neither format nor multiline
 	JSON               string       // the path of the key json
 	Columns            []string     // of Parquet; nil: all
+	Hive               bool
 }
 
 // Keys declares the options.
@@ -31,6 +32,7 @@ func (o *TapOptions) Keys() keys.Set {
 		"csv":     csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
 		"json":    text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns": keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),
+		"hive":    keys.Bool.Into(&o.Hive, keys.Cuts, "Adds a field to each row for each key=value directory in the path of its file."),
 	}.With(text.EventKeys(&o.Events))
 }
 
@@ -39,6 +41,9 @@ func TextOptions(own ...string) []string { return append(own, "csv", "json", "fo
 
 // CheckText refuses two ways to read one text. n is the mapping of the tap.
 func (o *TapOptions) CheckText(d *keys.Decoder, n keys.Node) error {
+	if o.Hive && (o.Follow || o.Events != nil) {
+		return d.Fail(keys.Of(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: leave one out")
+	}
 	if o.Events == nil && o.JSON == "" && o.Columns == nil {
 		return nil
 	}
@@ -65,6 +70,7 @@ type SinkOptions struct {
 	Time         string // the path of a field
 	CSV          bool
 	Columns      []Column
+	Hive         bool
 }
 
 // Keys declares the options.
@@ -77,6 +83,7 @@ func (o *SinkOptions) Keys() keys.Set {
 		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, keys.Computes, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
 		"csv":     keys.Flag.Into(&o.CSV, keys.Formats, "Writes JSON lines as CSV with a header."),
 		"columns": columnsType().Into(&o.Columns, keys.Formats, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
+		"hive":    keys.Bool.Into(&o.Hive, keys.Formats, "Leaves the fields that key=value directories of the name hold out of the files."),
 	}
 }
 

@@ -189,7 +189,9 @@ func (c *revision) formerSink(name string) string {
 func (c *revision) spoilsOutput(name string) string {
 	now, former := c.now.Roles[name], c.formerSink(name)
 	if former == name && c.stays(name) {
-		if key := c.changed(name, keys.Formats); key != "" {
+		key := c.changed(name, keys.Formats)
+		guessed := key == "sink.columns" && c.was.Roles[name].Keys[key] == "" // Naming them is the remedy for rows that do not fit.
+		if key != "" && !guessed {
 			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
 		}
 	}

@@ -26,7 +26,7 @@ var editRows = []struct {
 	{keys.Begins, "It continues with a warning, since a tap that has a position ignores the key."},
 	{keys.Rereads, "It is refused if a role downstream would get the old input twice."},
 	{keys.Defines, "It is refused while the role has state."},
-	{keys.Formats, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns."},
+	{keys.Formats, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns, and guessed ones may be named."},
 }
 
 // Each key declares what a change of it means, and the manual lists it there.

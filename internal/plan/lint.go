@@ -83,7 +83,7 @@ func (p *Plan) Lint() (ps []Problem) {
 			add(SeverityError, "%s", text)
 		}
 		for _, text := range slices.Concat(p.lintAcross(name), r.lint(), p.lintInput(name), p.lintDedupe(name), r.lintIdle(), p.lintBypass(name),
-			r.lintURL(), p.lintPattern(name)) {
+			r.lintURL(), p.lintPattern(name), p.lintGuess(name)) {
 			add(SeverityWarning, "%s", text)
 		}
 	}

@@ -28,10 +28,10 @@ import (
 type (
 	// Tap is where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres, Exec, Sh, Put and Jobs.
 	// Follow, FromEnd, UntilEnd and Watch say how files are read. CSV with its Dialect, Events, JSON and Columns say how text becomes lines.
-	// Only a pipeline file sets Other.
+	// Hive adds the columns of directories. Only a pipeline file sets Other.
 	Tap = kinds.Tap
 	// Sink is where records end: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh.
-	// Append, Header, Rotate, Name, Time, CSV and Columns say how files are written. Only a pipeline file sets Other and ByLine.
+	// Append, Header, Rotate, Name, Time, CSV, Columns and Hive say how files are written. Only a pipeline file sets Other and ByLine.
 	Sink = kinds.Sink
 	// Dialect describes a CSV by Sep, Skip, Encoding, Names, Numbers, Decimal, Quotes and Ragged.
 	Dialect = csv.Dialect

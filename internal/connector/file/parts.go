@@ -14,7 +14,10 @@ import (
 
 // PartsOf returns how a sink of files or objects with that name sorts and encodes its lines.
 func PartsOf(name string, env connector.SinkEnv) write.PartsConfig {
-	cfg := write.PartsConfig{SinkEnv: env, Template: name}
+	if env.Hive {
+		env.LeaveOut(write.HiveKeys(env.Dir, name))
+	}
+	cfg := write.PartsConfig{SinkEnv: env, Template: env.OnNode(name), OnAllNodes: name}
 	if connector.IsParquet(name) {
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
 	}
@@ -38,7 +41,23 @@ func CheckParts(d *keys.Decoder, n keys.Node, name string, o *connector.SinkOpti
 	case o.Columns != nil:
 		return d.Fail(seen["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
 	}
-	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n))
+	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n), checkHive(d, n, name, *o))
+}
+
+// checkHive refuses a hive that would leave nothing out, or all.
+func checkHive(d *keys.Decoder, n keys.Node, name string, o connector.SinkOptions) error {
+	if !o.Hive || d.Unresolved(name) {
+		return nil
+	}
+	columns, rest := write.HiveKeys(d.Dir, name), o
+	rest.LeaveOut(columns)
+	switch {
+	case len(columns) == 0:
+		return d.Fail(keys.Of(n)["hive"], "sink has hive, which needs a directory such as app={json:app} in the name")
+	case len(o.Columns) > 0 && len(rest.Columns) == 0, o.Header != "" && rest.Header == "":
+		return d.Fail(keys.Of(n)["hive"], "sink has hive, which leaves the files no column: name one that the directories lack")
+	}
+	return nil
 }
 
 var (

@@ -17,7 +17,7 @@ var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
-	Options: connector.TextOptions("follow", "from", "until", "columns"),
+	Options: connector.TextOptions("follow", "from", "until", "columns", "hive"),
 	Check:   checkFollow[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
@@ -49,7 +49,7 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
-		Options: connector.TextOptions("watch", "follow", "from", "until", "columns"),
+		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive"),
 		Check:   checkFollow[[]string],
 		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {

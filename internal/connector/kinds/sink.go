@@ -42,6 +42,7 @@ type Sink struct {
 	Time    string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
 	CSV     bool               `json:",omitempty"` // of File, S3 or Stdout
 	Columns []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
+	Hive    bool               `json:",omitempty"` // of File or S3: the files lack the columns of key=value directories
 	// ByLine has no effect but on the program hash. Releases before 0.4.0 take the name of such a sink for plain text.
 	ByLine bool `json:",omitempty"`
 }
@@ -55,7 +56,7 @@ func (s *Sink) Series() series.Series {
 }
 
 func (s *Sink) options() connector.SinkOptions {
-	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, CSV: s.CSV, Columns: s.Columns}
+	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, CSV: s.CSV, Columns: s.Columns, Hive: s.Hive}
 }
 
 type (
@@ -82,6 +83,7 @@ func SinkType() keys.Type[*Sink] {
 		s.Time = o.Time
 		s.CSV = o.CSV
 		s.Columns = o.Columns
+		s.Hive = o.Hive
 		s.ByLine = err == nil && OfSink(&s).ByLine
 		return &s, err
 	})

@@ -40,6 +40,7 @@ type Tap struct {
 	Events   *text.Events          `json:",omitempty"` // of text: its lines are joined to events, which become JSON objects
 	JSON     string                `json:",omitempty"` // of text: it is JSON, and the values at this path become lines
 	Columns  []string              `json:",omitempty"` // of Parquet: only these are read
+	Hive     bool                  `json:",omitempty"` // of File, Glob or S3: rows get the columns of key=value directories
 
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 }
@@ -47,7 +48,7 @@ type Tap struct {
 func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
-		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns,
+		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
 	}
 }
 
@@ -77,6 +78,7 @@ func TapType() keys.Type[*Tap] {
 		t.Events = o.Events
 		t.JSON = o.JSON
 		t.Columns = o.Columns
+		t.Hive = o.Hive
 		if err == nil {
 			err = o.CheckText(d, n)
 		}
@@ -100,5 +102,8 @@ func TapsThat(has func(connector.TapTraits) bool) string {
 // OpenTap opens a tap that a node can serve.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
+	if OfTap(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) { // It may read the rows of a lake.
+		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
+	}
 	return Taps.open(t, "tap", env)
 }

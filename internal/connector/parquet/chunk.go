@@ -2,6 +2,7 @@ package parquet
 
 import (
 	"bytes"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -40,7 +41,7 @@ type chunk struct {
 }
 
 // firstPage returns the offset of a chunk.
-func firstPage(m *format.ColumnMetaData) int64 {
+func firstPage(m *chunkMetadata) int64 {
 	if m.DictionaryPageOffset > 0 && (m.DictionaryPageOffset < m.DataPageOffset || m.DataPageOffset == 0) {
 		return m.DictionaryPageOffset
 	}
@@ -126,6 +127,11 @@ func (c *chunk) decompress(data []byte, size int) (_ []byte, err error) {
 		}
 	case format.Lz4Raw:
 		n, err = lz4.UncompressBlock(data, c.plain)
+	case format.Lz4:
+		n, err = unframeLZ4(c.plain, data)
+		if err != nil || n != size { // Older releases of Arrow wrote a bare block under this name.
+			n, err = lz4.UncompressBlock(data, c.plain)
+		}
 	case format.Brotli:
 		n, err = io.ReadFull(brotli.NewReader(bytes.NewReader(data)), c.plain)
 	case format.Gzip:
@@ -137,6 +143,25 @@ func (c *chunk) decompress(data []byte, size int) (_ []byte, err error) {
 		return nil, fmt.Errorf("a page of %v cannot be decompressed", c.codec)
 	}
 	return c.plain, nil
+}
+
+// unframeLZ4 decompresses the blocks of Hadoop, each of which begins with its sizes without and with compression.
+func unframeLZ4(dst, data []byte) (n int, _ error) {
+	const sizesBytes = 8
+	for len(data) >= sizesBytes {
+		packed := int64(binary.BigEndian.Uint32(data[4:]))
+		data = data[sizesBytes:]
+		if packed > int64(len(data)) {
+			return 0, errPage
+		}
+		more, err := lz4.UncompressBlock(data[:packed], dst[n:])
+		if err != nil {
+			return 0, err
+		}
+		n += more
+		data = data[packed:]
+	}
+	return n, nil
 }
 
 // gunzip needs a spare byte in dst, so that it reads on to the checksum.

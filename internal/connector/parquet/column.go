@@ -38,7 +38,7 @@ type column struct {
 }
 
 // begin moves to a chunk, and keeps the buffers.
-func (c *column) begin(in Input, from *format.ColumnChunk) error {
+func (c *column) begin(in Input, from *columnChunk) error {
 	m := &from.MetaData
 	first := firstPage(m)
 	switch {

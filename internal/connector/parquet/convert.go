@@ -35,18 +35,19 @@ func (s *shape) convert(dst, value, text []byte, declared bool) (_ []byte, fits 
 		return binary.LittleEndian.AppendUint64(dst, uint64(n)), bare && ok
 	case kindInteger:
 		n, ok := parseInt(text)
-		return binary.LittleEndian.AppendUint32(dst, uint32(n)), ok && n == int64(int32(n))
+		return binary.LittleEndian.AppendUint32(dst, uint32(n)), bare && ok && n == int64(int32(n))
 	case kindDouble:
 		f, err := strconv.ParseFloat(string(text), 64)
-		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (declared || !quoted && !rounds(text))
+		return binary.LittleEndian.AppendUint64(dst, math.Float64bits(f)), err == nil && (declared || !quoted && !rounds(text, f))
 	case kindDecimal:
-		return s.appendDecimal(dst, text)
+		dst, fits = s.appendDecimal(dst, text)
+		return dst, bare && fits
 	case kindDate:
 		t, err := time.Parse(time.DateOnly, string(text))
 		return binary.LittleEndian.AppendUint32(dst, uint32(t.Unix()/daySeconds)), err == nil
 	case kindTimestamp, kindTimestampTZ:
 		t, err := stamp.Read(string(text))
-		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil
+		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (declared || t.Nanosecond()%1000 == 0)
 	}
 	return dst, false
 }
@@ -93,8 +94,8 @@ func scaled(number []byte, places, precision int) string {
 }
 
 func (s *shape) appendDecimal(dst, text []byte) ([]byte, bool) {
-	digits := scaled(text, s.scale, s.precision)
-	if s.precision <= precisionOfInt64 {
+	digits := scaled(text, s.Scale, s.Precision)
+	if s.Precision <= precisionOfInt64 {
 		n, err := strconv.ParseInt(digits, 10, 64)
 		return binary.LittleEndian.AppendUint64(dst, uint64(n)), err == nil
 	}

@@ -144,14 +144,14 @@ func (s *shape) element() format.SchemaElement {
 		micros := format.TimeUnit{Value: new(format.MicroSeconds)}
 		means(&format.TimestampType{IsAdjustedToUTC: s.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
 	case kindDecimal:
-		if s.precision > precisionOfInt64 {
+		if s.Precision > precisionOfInt64 {
 			e.Type = thrift.New(format.FixedLenByteArray)
 			e.TypeLength = thrift.New[int32](16)
-		} else if s.precision > 0 {
+		} else if s.Precision > 0 {
 			e.Type = thrift.New(format.Int64)
 		}
-		e.Precision = thrift.New(int32(s.precision))
-		e.Scale = thrift.New(int32(s.scale))
+		e.Precision = thrift.New(int32(s.Precision))
+		e.Scale = thrift.New(int32(s.Scale))
 		means(&format.DecimalType{Precision: e.Precision.V, Scale: e.Scale.V}, deprecated.Decimal)
 	}
 	return e

@@ -2,9 +2,11 @@ package parquet
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"io"
 	"io/fs"
+	"iter"
 	"math"
 	"reflect"
 
@@ -20,12 +22,43 @@ const (
 	wasteShare = 32
 )
 
-// Join copies the row groups as they are. It refuses the files of other writers, whose metadata it would not keep whole.
+// Join copies the row groups as they are. It refuses the files of other writers, whose metadata it would not keep whole. If the
+// columns are declared, it converts a file that has others.
 func (e *encoding) Join(w io.Writer, files []*io.SectionReader) error {
 	if _, err := io.WriteString(w, magic); err != nil {
 		return err
 	}
-	return copyGroups(w, int64(len(magic)), &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}, files)
+	return copyGroups(w, int64(len(magic)), &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}, e.conformed(files))
+}
+
+// conformed yields the files, each with the declared columns if there are such.
+func (e *encoding) conformed(files []*io.SectionReader) iter.Seq2[*io.SectionReader, error] {
+	return func(yield func(*io.SectionReader, error) bool) {
+		for _, f := range files {
+			meta, err := readOwnFooter(f)
+			if err != nil || !e.converts(meta) {
+				if !yield(f, err) {
+					return
+				}
+				continue
+			}
+			for part, err := range e.converted(f, meta.Schema) {
+				if !yield(part, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// converts reports whether a file has rows with other columns than the declared ones.
+func (e *encoding) converts(meta *format.FileMetaData) bool {
+	if !e.declared || meta.NumRows == 0 {
+		return false
+	}
+	root, err := shapeOfFile(meta.Schema)
+	stored, _ := json.Marshal(root) // It has only strings, numbers and lists.
+	return err != nil || !bytes.Equal(stored, e.stored)
 }
 
 // Extension returns row groups and a new footer. The old footer stays as a gap between row groups, which readers never look at.
@@ -41,11 +74,11 @@ func (e *encoding) Extension(file *io.SectionReader, more []*io.SectionReader) (
 	for _, g := range all.RowGroups {
 		waste -= groupBytes(g)
 	}
-	if waste > file.Size()/wasteShare {
+	if waste > file.Size()/wasteShare || e.converts(all) {
 		return nil, nil
 	}
 	var tail bytes.Buffer
-	err = copyGroups(&tail, file.Size(), all, more)
+	err = copyGroups(&tail, file.Size(), all, e.conformed(more))
 	return tail.Bytes(), err
 }
 
@@ -60,7 +93,7 @@ var errNotOwn = text.BadData("weir adds rows only to a complete Parquet file of 
 
 // readOwnFooter also checks that the chunks of each row group follow each other, as Finish writes them.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
-	meta, end, err := readFooter(f, f.Size())
+	meta, end, err := readFooter[format.FileMetaData](f, f.Size())
 	if _, disk := errors.AsType[*fs.PathError](err); disk {
 		return nil, err
 	}
@@ -85,8 +118,11 @@ func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
 }
 
 // copyGroups writes the row groups of files and a footer. w continues a file that has offset bytes and the row groups of all.
-func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files []*io.SectionReader) error {
-	for _, f := range files {
+func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files iter.Seq2[*io.SectionReader, error]) error {
+	for f, err := range files {
+		if err != nil {
+			return err
+		}
 		meta, err := readOwnFooter(f)
 		if err != nil {
 			return err

@@ -8,6 +8,8 @@ import (
 
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/base/hive"
 )
 
 // schemaDepthMax keeps the levels within a byte.
@@ -40,6 +42,9 @@ type node struct {
 	columns  []*column
 	variant  bool // It is or holds a value of the type VARIANT.
 	scalar   bool // Its JSON is never an object or an array.
+
+	element  *format.SchemaElement
+	constant []byte // the value of a field that has no columns
 }
 
 // schemaReader makes nodes of the elements of a schema, which come depth first.
@@ -85,7 +90,7 @@ func (s *schemaReader) field(at levels, depth int) (*node, error) {
 	if e.RepetitionType.V == format.Repeated {
 		at.rep++
 	}
-	n := &node{name: e.Name, key: append(appendString(nil, []byte(e.Name)), ':'), def: at.def, within: at.rep}
+	n := &node{element: e, name: e.Name, key: append(appendString(nil, []byte(e.Name)), ':'), def: at.def, within: at.rep}
 	if e.Type.Valid && e.NumChildren.V == 0 {
 		render, width := rendererOf(e)
 		if render == nil {
@@ -135,6 +140,15 @@ func (n *node) unwrap(e *format.SchemaElement) {
 	}
 }
 
+// addConstants gives a root the columns that it lacks.
+func (n *node) addConstants(columns []hive.Column) {
+	for _, c := range columns {
+		if !slices.ContainsFunc(n.children, func(child *node) bool { return child.name == c.Name }) {
+			n.adopt(&node{name: c.Name, key: append(slices.Clip(c.Key), ':'), scalar: true, constant: c.Value})
+		}
+	}
+}
+
 // only returns a root with the named fields, in that order. Without names it has all.
 func (n *node) only(names []string) (*node, error) {
 	var all []string
@@ -164,6 +178,9 @@ func (n *node) only(names []string) (*node, error) {
 
 // append takes the next value of the node from its columns.
 func (n *node) append(dst []byte) ([]byte, error) {
+	if len(n.columns) == 0 {
+		return append(dst, n.constant...), nil
+	}
 	first := n.columns[0]
 	if err := first.ready(); err != nil {
 		return nil, err

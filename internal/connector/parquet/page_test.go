@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/parquet-go/parquet-go/format"
+
 	"weir/internal/connector"
 )
 
@@ -38,7 +40,7 @@ func TestPiecesKeepOrderAndStatistics(t *testing.T) {
 	if got, err := linesOf(file); err != nil || got != strings.Join(lines, "\n")+"\n" {
 		t.Errorf("other rows are read: %v", err)
 	}
-	meta, _, err := readFooter(bytes.NewReader(file), int64(len(file)))
+	meta, _, err := readFooter[format.FileMetaData](bytes.NewReader(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func explain(name string, err error) error {
 }
 
 // readFooter returns the metadata of a file, and the offset at which that begins.
-func readFooter(f io.ReaderAt, size int64) (*format.FileMetaData, int64, error) {
+func readFooter[T footer | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
 	var tail [tailBytes]byte
 	if size > tailBytes {
 		if err := readAt(f, tail[:], size-tailBytes); err != nil {
@@ -67,12 +67,12 @@ func readFooter(f io.ReaderAt, size int64) (*format.FileMetaData, int64, error) 
 	case length > footerBytesMax:
 		return nil, 0, refusal(fmt.Sprintf("has a Parquet footer above %d MiB: write it with fewer row groups", footerBytesMax>>20))
 	}
-	footer := make([]byte, length)
-	if err := readAt(f, footer, start); err != nil {
+	data := make([]byte, length)
+	if err := readAt(f, data, start); err != nil {
 		return nil, 0, err
 	}
-	meta := new(format.FileMetaData)
-	if _, err := unmarshal(footer, meta); err != nil {
+	meta := new(T)
+	if _, err := unmarshal(data, meta); err != nil {
 		return nil, 0, errors.New("its footer cannot be decoded")
 	}
 	return meta, start, nil
@@ -98,7 +98,7 @@ func readAt(f io.ReaderAt, p []byte, offset int64) error {
 }
 
 // unmarshal decodes the start of data, to which the result refers, and returns how many bytes that took.
-func unmarshal[T format.FileMetaData | format.PageHeader](data []byte, to *T) (_ int, err error) {
+func unmarshal[T footer | format.FileMetaData | format.PageHeader](data []byte, to *T) (_ int, err error) {
 	defer contain(&err)
 	r := &boundedReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), size: len(data)}
 	err = thrift.NewDecoder(r).Decode(to)

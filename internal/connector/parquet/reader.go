@@ -6,8 +6,7 @@ import (
 	"io"
 	"sort"
 
-	"github.com/parquet-go/parquet-go/format"
-
+	"weir/internal/base/hive"
 	"weir/internal/base/prune"
 )
 
@@ -24,6 +23,7 @@ type Input struct {
 	// First and End select the row groups that begin in this range of bytes. An End that is not positive is that of the file.
 	First, End int64
 	Pruning    prune.Columns
+	Hive       []hive.Column // Each row gets those that the file lacks.
 }
 
 // A Start is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.
@@ -32,13 +32,13 @@ type Start struct{ Row, Offset int64 }
 // Reader gives a line of JSON for each row. Positions count the bytes of these lines, so their form must not change.
 type Reader struct {
 	in     Input
-	root   *node             // nil until the footer is read
-	groups []format.RowGroup // not yet begun
-	group  *format.RowGroup  // the one that is being read
-	left   int64             // its unread rows
-	at     Start             // of the next row
-	starts []Start           // of the groups that were begun
-	rows   int64             // of all groups in the range
+	root   *node      // nil until the footer is read
+	groups []rowGroup // not yet begun
+	group  *rowGroup  // the one that is being read
+	left   int64      // its unread rows
+	at     Start      // of the next row
+	starts []Start    // of the groups that were begun
+	rows   int64      // of all groups in the range
 
 	whole, narrow *node // root is one of them
 	decided       int64 // the offset up to which root stays
@@ -117,9 +117,12 @@ func (r *Reader) open() {
 }
 
 func (r *Reader) readMetadata() error {
-	meta, end, err := readFooter(r.in.File, r.in.Size)
+	meta, end, err := readFooter[footer](r.in.File, r.in.Size)
 	if err != nil {
 		return err
+	}
+	if len(meta.Schema) == 1 && meta.NumRows == 0 { // It is a table of nothing, as pandas writes for an empty frame.
+		return io.EOF
 	}
 	root, err := treeOf(meta.Schema)
 	if err != nil {
@@ -141,6 +144,7 @@ func (r *Reader) readMetadata() error {
 	if rows < meta.NumRows {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
+	root.addConstants(r.in.Hive)
 	r.root, err = root.only(r.in.Columns)
 	if err == nil {
 		r.planPruning()

@@ -7,6 +7,7 @@ import (
 
 	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
+	"weir/internal/connector"
 )
 
 var errNoRow = errors.New("the line is no JSON object with fields, which a row of Parquet must be: make one with parse or jq")
@@ -161,12 +162,12 @@ func (r *rows) value(s *shape, rep uint8) error {
 func (r *rows) misfit(s *shape, value []byte) error {
 	name := string(s.Kind)
 	if s.Kind == kindDecimal {
-		name = fmt.Sprintf("decimal(%d,%d)", s.precision, s.scale)
+		name = fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
 	}
 	if r.declared {
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.label, value, name)
 	}
-	return fmt.Errorf("%s is %.60s, but the first rows gave it the type %s: set the types by columns on the sink", s.label, value, name)
+	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink", s.label, value, connector.FirstRows, name)
 }
 
 // list takes what follows an opening bracket.
@@ -244,5 +245,6 @@ func (r *rows) name(s *shape, expected int) (int, error) {
 	case r.declared || value[0] == 'n':
 		return -1, nil
 	}
-	return 0, fmt.Errorf("%s%.100s is not among the columns of the first rows: name all by columns on the sink", s.label, field.Spell(string(name)))
+	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: name all by columns on the sink",
+		s.label, field.Spell(string(name)), connector.FirstRows)
 }

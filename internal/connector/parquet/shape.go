@@ -3,7 +3,6 @@ package parquet
 // This file is pure: the types of the columns that a sink writes, as they are declared or learned.
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"regexp"
@@ -57,9 +56,11 @@ type shape struct {
 	Kind   kind     `json:"kind"`             // "" while only nulls were seen
 	Fields []*shape `json:"fields,omitempty"` // of a struct, or the one element of a list
 
-	precision, scale int            // of a decimal, which is never learned
-	byName           map[string]int // the indexes of Fields
-	large            bool           // An integer was seen that a double would round.
+	Precision int `json:"precision,omitempty"` // the digits of a decimal
+	Scale     int `json:"scale,omitempty"`     // those after its point
+
+	byName  map[string]int // the indexes of Fields
+	numbers numbers
 
 	// These are set by encoding.place.
 	key        string // the name in JSON, with a colon
@@ -104,9 +105,9 @@ func parseType(text string, depth int) (*shape, error) {
 	}
 	if m := decimalType.FindStringSubmatch(word); m != nil {
 		s := &shape{Kind: kindDecimal}
-		s.precision, _ = strconv.Atoi(m[1]) // Out of range, it is the largest int.
-		s.scale, _ = strconv.Atoi(m[2])
-		if s.precision < 1 || s.precision > precisionMax || s.scale > s.precision {
+		s.Precision, _ = strconv.Atoi(m[1]) // Out of range, it is the largest int.
+		s.Scale, _ = strconv.Atoi(m[2])
+		if s.Precision < 1 || s.Precision > precisionMax || s.Scale > s.Precision {
 			return nil, fmt.Errorf("a decimal has 1 to %d digits, of which some follow the point, as in decimal(18,2)", precisionMax)
 		}
 		return s, nil
@@ -150,7 +151,7 @@ func parseStruct(fields string, depth int) (*shape, error) {
 	return s, nil
 }
 
-// kindOf returns the narrowest kind that holds a valid value which is not null.
+// kindOf returns the kind of a valid value which is not null. settle decides whether a double keeps the digits of its numbers.
 func kindOf(value []byte) kind {
 	switch value[0] {
 	case '{':
@@ -165,19 +166,7 @@ func kindOf(value []byte) kind {
 	if _, err := strconv.ParseInt(string(value), 10, 64); err == nil {
 		return kindBigint
 	}
-	if _, err := strconv.ParseFloat(string(value), 64); err == nil && !rounds(value) {
-		return kindDouble
-	}
-	return kindJSON
-}
-
-// rounds reports whether a number is an integer whose digits a double would change.
-func rounds(number []byte) bool {
-	if len(number) <= precisionOfDouble || bytes.ContainsAny(number, ".eE") {
-		return false
-	}
-	f, _ := strconv.ParseFloat(string(number), 64) // Out of range, it is infinite.
-	return strconv.FormatFloat(f, 'f', -1, 64) != string(number)
+	return kindDouble
 }
 
 // learn widens the shape, so that it holds a valid value too.
@@ -186,10 +175,12 @@ func (s *shape) learn(value []byte, depth int) {
 		return
 	}
 	k := kindOf(value)
-	s.large = s.large || k == kindBigint && rounds(value)
+	if k == kindBigint || k == kindDouble {
+		s.numbers.learn(value)
+	}
 	numbers := k == kindBigint && s.Kind == kindDouble || k == kindDouble && s.Kind == kindBigint
 	switch {
-	case numbers && !s.large:
+	case numbers:
 		s.Kind = kindDouble
 	case s.Kind != "" && s.Kind != k, depth > depthMax:
 		*s = shape{Name: s.Name, Kind: kindJSON}
@@ -212,6 +203,11 @@ func (s *shape) learn(value []byte, depth int) {
 
 // settle ends the learning of a field, and returns how many columns it has. If its values have told no type, it takes any as JSON.
 func (s *shape) settle() (columns int) {
+	if s.Kind == kindDouble && s.numbers.rounded {
+		name := s.Name
+		*s = s.numbers.exact()
+		s.Name = name
+	}
 	for _, f := range s.Fields {
 		columns += f.settle()
 	}
@@ -224,7 +220,7 @@ func (s *shape) settle() (columns int) {
 
 // valid reports whether a stored shape can be written.
 func (s *shape) valid(depth int) bool {
-	if s == nil || depth > depthMax+1 {
+	if s == nil || depth > depthMax+1 || s.Precision > precisionMax || s.Scale < 0 || s.Scale > s.Precision {
 		return false
 	}
 	for _, f := range s.Fields {

@@ -27,7 +27,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Name:    "s3",
 	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
 	Type:    keys.Reading(keys.OneOrMore, readPatterns),
-	Options: connector.TextOptions("watch", "columns"),
+	Options: connector.TextOptions("watch", "columns", "hive"),
 	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
 			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
@@ -86,7 +86,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
 	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
 	Type:    keys.Reading(keys.TextSchema, readAddress),
-	Options: []string{"header", "rotate", "time", "csv", "columns"},
+	Options: []string{"header", "rotate", "time", "csv", "columns", "hive"},
 	Check:   checkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		if !s.numbered() {
@@ -158,7 +158,7 @@ func checkObjectKey(key string) error {
 // checkOptions refuses the keys of a sink that its objects cannot follow.
 func checkOptions(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
 	seen := keys.Of(n)
-	for _, key := range []string{"header", "rotate", "csv", "columns"} {
+	for _, key := range []string{"header", "rotate", "csv", "columns", "hive"} {
 		if seen[key] != nil && !s.numbered() && !d.Unresolved(s.Address) {
 			return d.Fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}

@@ -80,7 +80,7 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			if strings.HasPrefix(key, r.FormValue("prefix")) && key > r.FormValue("start-after") {
 				fmt.Fprint(w, "<Contents><Key>")
 				_ = xml.EscapeText(w, []byte(key))
-				fmt.Fprint(w, "</Key></Contents>")
+				fmt.Fprintf(w, "</Key><Size>%d</Size></Contents>", len(b.bodies[key]))
 			}
 		}
 		fmt.Fprint(w, "</ListBucketResult>")
@@ -91,6 +91,7 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			}
 		}
 		w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
+		fmt.Fprint(w, b.bodies[key])
 	default:
 		fail(404, "NoSuchKey")
 	}

@@ -5,12 +5,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync"
 
 	"weir/internal/base/series"
+	"weir/internal/base/urls"
 	"weir/internal/connector"
 	"weir/internal/connector/file"
+	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
 	"weir/stream"
 )
@@ -22,13 +25,16 @@ func openParts(address string, env connector.SinkEnv) (stream.Sink, error) {
 		return nil, err
 	}
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, objectSizeDefault)
-	return write.PartObjects(file.PartsOf(key, env), address, &numberedObjects{bucket: bucket, names: series.Series{Name: key}}), nil
+	objects := &numberedObjects{bucket: bucket, names: series.Series{Name: key}, ofAll: series.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+	return write.PartObjects(file.PartsOf(key, env), address, objects), nil
 }
 
 // numberedObjects implements write.Objects.
 type numberedObjects struct {
 	bucket Bucket
 	names  series.Series
+	ofAll  series.Series // the addresses, with those of other nodes
+	store  *Store
 	listed bool
 
 	mu   sync.Mutex
@@ -46,6 +52,58 @@ func (o *numberedObjects) Last(ctx context.Context) (last int64, err error) {
 		o.listed = err == nil
 	}
 	return o.taken(last), err
+}
+
+// Newest lists the series of all nodes.
+func (o *numberedObjects) Newest(ctx context.Context, look write.Look) error {
+	prefix, _, _ := strings.Cut(o.ofAll.Prefix(), "{node}")
+	at, err := urls.ParseS3(prefix)
+	if err != nil {
+		return err
+	}
+	var newest read.Object
+	numberOf, highest := o.ofAll.Numbers(), int64(0)
+	err = o.bucket.objects(ctx, at.Key, "", func(_ string, object read.Object) bool {
+		if n := numberOf(object.Path); n > highest {
+			newest = object
+			highest = n
+		}
+		return true
+	})
+	if err != nil || highest == 0 {
+		return err
+	}
+	body := &objectAt{next: -1, open: func(offset int64) read.Download { return o.store.Open(newest, offset) }, ctx: ctx}
+	defer body.close()
+	return look(newest.Path, io.NewSectionReader(body, 0, newest.Size))
+}
+
+// objectAt reads any bytes of an object during one call of Newest. Reads that follow each other share a request.
+type objectAt struct {
+	ctx      context.Context
+	open     func(offset int64) read.Download
+	download read.Download
+	next     int64 // the offset of download
+}
+
+func (o *objectAt) ReadAt(p []byte, offset int64) (n int, err error) {
+	if offset != o.next {
+		o.close()
+		o.download = o.open(offset)
+	}
+	for n < len(p) && err == nil {
+		var more int
+		more, err = o.download.Read(o.ctx, p[n:])
+		n += more
+	}
+	o.next = offset + int64(n)
+	return n, err
+}
+
+func (o *objectAt) close() {
+	if o.download != nil {
+		o.download.Close()
+	}
 }
 
 // taken notes a number, and returns the highest one.

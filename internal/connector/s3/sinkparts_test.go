@@ -1,6 +1,7 @@
 package s3
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -52,4 +53,24 @@ func TestObjectOfARecordByItsFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.has(t, map[string]string{"1970/%2E.%2F%7Bid%7D/k": body})
+}
+
+func TestSeriesKeepsTheColumnsOfItsObjects(t *testing.T) {
+	for _, key := range []string{"o/{node}-{n}.parquet", "o/{n}.csv"} {
+		newFakeBucket(t)
+		for node, line := range []string{`{"a":1,"b":0.5}`, `{"b":1}`, `{"new":1}`} {
+			env := connector.SinkEnv{Env: connector.Env{Node: strconv.Itoa(node)}}
+			env.CSV = !connector.IsParquet(key)
+			s, err := SinkKind.Open(&SinkSettings{"s3://bkt/" + key}, env)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer s.Close()
+			_, err = storeText(t, s, line, true)
+			refused := s.(connector.Refuser).Refused(&stream.Record{Out: stream.Out{Body: []byte(`{"a":2,"b":1.5}` + "\n" + `{"new":1}`)}})
+			if err != nil || len(refused) != 1 || refused[0].Index != 1 {
+				t.Errorf("%s after %s: it refuses %v, %v", key, line, []stream.FailedLine(refused), err)
+			}
+		}
+	}
 }

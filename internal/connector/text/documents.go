@@ -20,7 +20,7 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 // readsDocuments reports whether a tap turns other forms of JSON into JSON Lines.
 func (c Config) readsDocuments() bool {
-	return (c.JSON || c.JSONPath != "") && !c.CSV && !c.Files && c.Events == nil
+	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.adds) && !c.CSV && !c.Files && c.Events == nil
 }
 
 // Divisible reports whether the settings allow a reader to begin after any newline. That may be within a row of CSV or an event.
@@ -29,6 +29,10 @@ func Divisible(c Config) bool { return !c.CSV && !c.Files && c.Events == nil && 
 // WithDocuments returns an Unpacker that makes JSON Lines of a file, if that needs one. Otherwise it returns packed, which
 // decompresses the file or is nil.
 func WithDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
+	return withHive(f, splitDocuments(f, packed, c), c)
+}
+
+func splitDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
 	if !c.readsDocuments() || packed == nil && c.JSONPath == "" && !needsSplit(f) {
 		return packed
 	}

@@ -9,9 +9,9 @@ import (
 
 // Package parquet reads the rows. This file has what all taps must know of the format.
 
-// parquetFormat begins with the header of a page or with the footer, which both have an integer first, or with padding or the length
-// of an encrypted part.
-var parquetFormat = format{name: "Parquet", magic: []string{"PAR1\x15", "PAR1\x00", "PARE\x15", "PARE??\x00\x00"}}
+// parquetFormat begins with the header of a page or with the footer, which both have an integer first, or with padding, the length
+// of an encrypted part, or the name of a cipher.
+var parquetFormat = format{name: "Parquet", magic: []string{"PAR1\x15", "PAR1\x00", "PAR1???\x00", "PARE\x15", "PARE\x1c", "PARE???\x00"}}
 
 // IsParquet reports whether a file begins as Parquet does, or was cut short after the magic.
 func IsParquet(f io.ReaderAt) bool {

@@ -42,6 +42,7 @@ type Reader struct {
 	number *numbering  // nil: records have no numbers
 	marker *marker     // nil: no block may be pruned
 	narrow *prune.Gate // knows where rows of Parquet lack columns; nil: nowhere
+	hive   *hiving
 
 	json, raw, skipBlank bool // as in Config
 
@@ -62,6 +63,7 @@ func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	made.marker = newMarker(c, r)
 	made.narrow = c.columns.Gate
+	made.hive = c.hive
 	if c.Numbered {
 		made.number = newNumbering()
 	}
@@ -127,6 +129,9 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return r.longLine(ctx)
 		case n > 0:
 			n = firstLines(pending[:n], r.mostLines(ctx))
+			if r.hive != nil {
+				r.noticeHive(pending[:n])
+			}
 			pruned := r.narrow != nil && r.narrow.Covers(r.src.At())
 			if pruned {
 				n = numberable(pending[:n])

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/internal/base/hive"
 	"weir/internal/base/prune"
 	"weir/internal/connector/csv"
 	"weir/stream"
@@ -44,6 +45,8 @@ type csvFile struct {
 	line    int       // the number of the next row's line, less the lines before resumed
 	resumed int64     // bytes of the file whose lines are not counted
 	some    bool      // the file has had a row
+
+	added []hive.Column // to each row
 }
 
 // Dialect returns the settings of CSV, which are empty if c has none.
@@ -82,7 +85,7 @@ func (r *Rows) Resume(path string, offset int64) error {
 		r.lead -= int(offset)
 		return nil
 	}
-	r.csvFile = csvFile{path: path, form: f, line: 1, resumed: offset, some: true}
+	r.csvFile = csvFile{path: path, form: f, line: 1, resumed: offset, some: true, added: r.added}
 	if r.number != nil {
 		return r.countLines()
 	}
@@ -93,6 +96,7 @@ func (r *Rows) Resume(path string, offset int64) error {
 func (r *Rows) begin(f *csv.Form) {
 	f.Keep(r.cfg.pruning.fields, prune.QuotedBytes)
 	r.form = f
+	r.added = HiveColumns(r.cfg, r.path)
 	r.lead = f.Size
 	r.line = f.Line
 	if found := strings.Join(f.Notes, "; "); found != "" {
@@ -233,6 +237,9 @@ func (r *Rows) enter() error {
 // take takes the record that is made, and what leads up to it.
 func (r *Rows) take() (stream.Out, stream.Position) {
 	out := stream.Out{Body: r.body}
+	if r.hive != nil && len(r.body) > 0 {
+		r.noticeHive(r.body)
+	}
 	if path, at := r.src.At(); r.origin != nil {
 		out.Header = r.origin.header(path, at+int64(r.lead))
 	}
@@ -305,6 +312,9 @@ func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error
 			n, err = r.object(window[r.size:], ended && !full, full && r.size == 0)
 			lines = r.form.Lines(window[r.size:][:n])
 		}
+		if r.added != nil && err == nil {
+			r.body = hive.Add(r.body, start, r.added)
+		}
 		if err == nil && len(r.body) > start && len(r.body)+r.omitted+omitted > limit {
 			err = r.wrong("is longer than %d bytes as JSON: raise record-max", limit)
 		}
@@ -328,7 +338,7 @@ func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error
 		if len(r.body) > had {
 			r.rows++
 		}
-		if had == 0 && len(r.body) > 0 && r.marker != nil {
+		if had == 0 && len(r.body) > 0 && r.marker != nil && r.added == nil {
 			r.pruned = prune.HasAll(r.body, r.cfg.pruning.fields) && r.marker.enter(r.before)
 		}
 	}

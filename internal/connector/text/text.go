@@ -75,6 +75,7 @@ type Config struct {
 	groups  [2]int64      // see WithGroups
 	pruning pruning       // see WithPruning
 	columns prune.Columns // see WithReadColumns
+	hive    *hiving       // see WithHive
 }
 
 // Validate returns the first error, with the field's name.

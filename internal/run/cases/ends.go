@@ -50,6 +50,7 @@ func (g *rig) assembleTap(fitted *plan.Plan, name, dir string, env assemble.Env)
 		r.Tap.Dialect = actual.Tap.Dialect
 		r.Tap.Events = actual.Tap.Events
 		r.Tap.JSON = actual.Tap.JSON
+		r.Tap.Hive = actual.Tap.Hive
 		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
 	}
 	var err error

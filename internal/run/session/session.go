@@ -213,7 +213,7 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 		s.sayStale(s.earlier)
 		staleRows = s.settleTotals(st)
 	}
-	return cmp.Or(out.Err, replayErr, unread, useless, staleRows, s.sayLimit())
+	return cmp.Or(out.Err, s.misfits(p), replayErr, unread, useless, staleRows, s.sayLimit())
 }
 
 // figures returns the figures of a run that has ended.

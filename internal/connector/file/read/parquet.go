@@ -29,7 +29,7 @@ func rowsOf(f text.Opened, c text.Config) *parquet.Reader {
 	if !(isObject && o.groups) && !text.IsParquet(f) {
 		return nil
 	}
-	in := parquet.Input{File: f, Name: f.Name(), Columns: c.Columns}
+	in := parquet.Input{File: f, Name: f.Name(), Columns: c.Columns, Hive: text.HiveColumns(c, f.Name())}
 	if isObject {
 		in.File = wholeObject{o}
 		in.Size = o.Size

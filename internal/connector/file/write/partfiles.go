@@ -111,7 +111,7 @@ func (s *partFiles) Begin(ctx context.Context, fresh bool) error {
 		err = s.manifest.save()
 	}
 	if err == nil {
-		err = s.start()
+		err = s.start(ctx)
 	}
 	return s.failed(err)
 }

@@ -4,6 +4,8 @@ package write
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -84,19 +86,41 @@ func (s *parts) learn() {
 	if len(first.lines) == 0 {
 		return
 	}
+	if s.inheritsLate() {
+		s.broken = cmp.Or(s.broken, s.inherit(context.Background())) // It reads a local file.
+	}
 	s.first = firstRows{}
 	s.bytes = 0
-	s.encoding.Learn(first.lines)
-	s.noteColumns()
+	if s.learning {
+		s.encoding.Learn(first.lines)
+		s.noteColumns()
+	}
 	if !s.complete {
 		s.due = s.dueOf(now)
 	}
 	for i, line := range first.lines {
 		if err := s.add(first.names[i], line, now); err != nil {
-			s.broken = &stream.ConfigError{Err: fmt.Errorf("its first rows have too many different fields: %w", err)}
+			s.broken = &stream.ConfigError{Err: s.unlearnable(err)}
 			return
 		}
 	}
+}
+
+// inheritsLate reports whether only the first rows tell which earlier outputs stay.
+func (s *parts) inheritsLate() bool {
+	files, local := s.target.(*partFiles)
+	return local && files.replaces()
+}
+
+// unlearnable explains why one of the first rows does not fit the columns.
+func (s *parts) unlearnable(err error) error {
+	switch {
+	case s.inherited != "":
+		return s.advise(err)
+	case s.learning:
+		return errors.New("hive leaves its first rows no field for the files: add one, or leave hive out")
+	}
+	return fmt.Errorf("its first rows have too many different fields: %w", err)
 }
 
 // Refusals returns those of such a sink. It learns its columns as the sink would, and keeps no rows after that.
@@ -113,5 +137,5 @@ func Refusals(cfg PartsConfig) (connector.Refusals, error) {
 			return stream.FailedLines{{Body: r.Body, Err: errors.New(s.broken.Error())}}
 		}
 		return failed
-	}, s.start()
+	}, s.start(context.Background())
 }

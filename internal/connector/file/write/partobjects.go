@@ -18,6 +18,8 @@ type Objects interface {
 	Last(ctx context.Context) (int64, error)
 	// Create stores an object under the first free {n} from number on, unless it meets one with the same token. Calls may overlap.
 	Create(ctx context.Context, name string, number int64, token string, body []byte) error
+	// Newest calls look with the object that has the highest {n}, if there is one.
+	Newest(ctx context.Context, look Look) error
 	Close()
 }
 

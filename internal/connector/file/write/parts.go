@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/base/hive"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
 	"weir/internal/base/series"
@@ -40,8 +41,9 @@ const (
 // PartsConfig describes a sink that sorts lines into partitions by their names, or encodes them, or both.
 type PartsConfig struct {
 	connector.SinkEnv
-	Template string                        // the name, with {node} filled in
-	Encoding func() connector.FileEncoding // nil: text or CSV
+	Template   string                        // the name, with {node} filled in
+	Encoding   func() connector.FileEncoding // nil: text or CSV
+	OnAllNodes string                        // Template before {node} was filled in; "": the same
 
 	disk tree // nil = the system's
 }
@@ -52,6 +54,8 @@ type target interface {
 	stage(ctx context.Context, all []*partition) error
 	// publish gives the manifest's pending outputs their names. It may be called again for the same ones.
 	publish(ctx context.Context) error
+	// newest calls look with the newest output of the series that will stay, if there is one.
+	newest(ctx context.Context, look Look) error
 	close() error
 }
 
@@ -62,6 +66,7 @@ type parts struct {
 	cfg      PartsConfig
 	target   target
 	manifest manifest
+	layout   hive.Layout
 	namer    *series.Namer
 	namers   [workersMax]*series.Namer       // of the goroutines of spread
 	sorted   []sortedLine                    // the buffer of spread
@@ -77,6 +82,10 @@ type parts struct {
 	byName   map[string]*partition
 	linger   time.Duration
 	spare    map[*partition][]byte // the buffers of text that the last Flush has emptied
+
+	inherited string // the earlier output that has told the columns; "": none has
+	compared  bool   // The columns cannot differ from those of earlier outputs.
+	reviewed  bool   // review has given its warnings.
 
 	// These are about the Writes since the last Flush.
 	first   firstRows
@@ -108,7 +117,7 @@ func newParts(cfg PartsConfig, name string) *parts {
 	return &parts{
 		cfg: cfg, manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
 		namer: series.NewNamer(name, cfg.Time, series.Paths), namers: newNamers(name, cfg.Time), format: FormatOf(name, cfg.Header),
-		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin,
+		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin, layout: layoutOf(cfg, name),
 	}
 }
 
@@ -132,7 +141,7 @@ func (s *parts) publish(ctx context.Context) error {
 }
 
 // start readies a mended sink for its first Write.
-func (s *parts) start() error {
+func (s *parts) start(ctx context.Context) error {
 	s.empty()
 	s.byName = make(map[string]*partition)
 	s.refused = make(map[stream.ID]stream.FailedLines)
@@ -147,6 +156,12 @@ func (s *parts) start() error {
 		}
 	}
 	s.noteColumns()
+	if s.learning && !s.inheritsLate() {
+		err := s.inherit(ctx)
+		if err != nil {
+			return err
+		}
+	}
 	s.begun = true
 	return nil
 }
@@ -159,7 +174,7 @@ func (s *parts) resume(ctx context.Context) error {
 	if err := s.mend(ctx); err != nil {
 		return s.failed(err)
 	}
-	return s.failed(s.start())
+	return s.failed(s.start(ctx))
 }
 
 // Load returns what the sink has committed of a source.
@@ -223,8 +238,8 @@ func (s *parts) periodEnd(now time.Time) time.Time {
 }
 
 // sift gives each line of a record to add, and returns those that have no name or that add refuses.
-func (s *parts) sift(r *stream.Record, now time.Time, add func(name, line []byte) error) (failed stream.FailedLines) {
-	readsJSON := s.encoding != nil || s.namer.ReadsJSON()
+func (s *parts) sift(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
+	readsJSON := s.encoding != nil || s.readsFields()
 	body := r.Body
 	if r.IsFile() {
 		body = bytes.TrimSuffix(body, newline)
@@ -235,12 +250,12 @@ func (s *parts) sift(r *stream.Record, now time.Time, add func(name, line []byte
 		if readsJSON && jsonl.Blank(line) {
 			continue
 		}
-		name, err := s.namer.Name(line, now)
+		name, row, err := s.place(s.namer, line, now)
 		if err == nil {
-			err = add(name, line)
+			err = add(name, row)
 		}
 		if err != nil {
-			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: err})
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: s.advise(err)})
 		}
 	}
 	return failed
@@ -334,7 +349,7 @@ func (s *parts) newPartition(name string, now time.Time) *partition {
 			"name them by a field with fewer values, or by a longer period", partitionsMax, partitionIdle.Minutes(), name)}
 		return nil
 	}
-	s.byName[name] = &partition{name: name}
+	s.byName[name] = &partition{name: s.layout.Readable(name)}
 	return s.byName[name]
 }
 
@@ -361,6 +376,10 @@ func (s *parts) store(ctx context.Context) error {
 	m := &s.manifest
 	if s.commit == 0 {
 		s.learn()
+		err := s.review(ctx)
+		if err != nil {
+			return err
+		}
 		s.broken = cmp.Or(s.broken, s.finishRows())
 		if s.broken != nil {
 			return s.broken

@@ -76,6 +76,7 @@ type tornObjects struct {
 }
 
 func (tornObjects) Last(context.Context) (int64, error) { return 0, nil }
+func (tornObjects) Newest(context.Context, Look) error  { return nil }
 func (tornObjects) Close()                              {}
 
 func (o tornObjects) Create(_ context.Context, name string, n int64, token string, body []byte) error {

@@ -18,7 +18,7 @@ import (
 const (
 	// spreadBytes is the size from which a batch is worth some goroutines.
 	spreadBytes = 64 << 10
-	// spreadLines is how many lines are sorted together, which takes 4 MB.
+	// spreadLines is how many lines are sorted together, which takes 6 MB.
 	spreadLines = 1 << 16
 	// workersMax limits the goroutines of a sink, since each needs some megabytes to compress.
 	workersMax = 4
@@ -27,6 +27,7 @@ const (
 // sortedLine is a line on its way to a partition.
 type sortedLine struct {
 	body          []byte
+	row           []byte // what is written of it
 	record, index int32
 	next          int32 // the next line of its partition, counted from 1; 0: none
 	to            *partition
@@ -35,7 +36,7 @@ type sortedLine struct {
 
 // spreads reports whether a batch goes by spread.
 func (s *parts) spreads(rs []stream.Record) bool {
-	return (s.encoding != nil || s.namer.ReadsJSON()) && textBytes(rs) >= spreadBytes
+	return (s.encoding != nil || s.readsFields()) && textBytes(rs) >= spreadBytes
 }
 
 func (s *parts) spread(rs []stream.Record, now time.Time) {
@@ -47,7 +48,7 @@ func (s *parts) spread(rs []stream.Record, now time.Time) {
 		index := int32(0)
 		for line := range bytes.SplitSeq(rs[i].Body, newline) {
 			if !jsonl.Blank(line) {
-				s.sorted = append(s.sorted, sortedLine{body: line, record: int32(i), index: index})
+				s.sorted = append(s.sorted, sortedLine{body: line, row: line, record: int32(i), index: index})
 			}
 			if len(s.sorted) == spreadLines {
 				s.addSorted(rs, now)
@@ -72,7 +73,7 @@ func (s *parts) addSorted(rs []stream.Record, now time.Time) {
 	for i := range lines {
 		if l := &lines[i]; l.err != nil {
 			id := rs[l.record].ID
-			s.refused[id] = append(s.refused[id], stream.FailedLine{Index: int(l.index), Body: l.body, Err: l.err})
+			s.refused[id] = append(s.refused[id], stream.FailedLine{Index: int(l.index), Body: l.body, Err: s.advise(l.err)})
 		}
 	}
 	clear(lines)
@@ -86,7 +87,7 @@ func (s *parts) addByPartition(all []*partition, lines []sortedLine) {
 		sum := 0
 		for _, p := range share {
 			for at := p.first; at > 0; at = lines[at-1].next {
-				n, err := s.addTo(p, lines[at-1].body)
+				n, err := s.addTo(p, lines[at-1].row)
 				if err != nil {
 					lines[at-1].err = err
 				}
@@ -149,7 +150,7 @@ func (s *parts) fillPiece(worker int, share []sortedLine) {
 	piece := s.pieces[worker]
 	for i := range share {
 		if l := &share[i]; l.err == nil {
-			l.err = piece.Add(l.body)
+			l.err = piece.Add(l.row)
 		}
 	}
 	piece.Pack()
@@ -159,9 +160,13 @@ func (s *parts) fillPiece(worker int, share []sortedLine) {
 func (s *parts) group(lines []sortedLine, now time.Time) (all []*partition) {
 	inShares(lines, func(worker int, share []sortedLine) {
 		for i := range share {
-			if i > 0 && !s.namer.ReadsJSON() { // All lines have the same name.
+			if i > 0 && !s.readsFields() { // All lines have the same name.
 				share[i].to = share[0].to
-			} else if name, err := s.namers[worker].Name(share[i].body, now); err == nil {
+				continue
+			}
+			name, row, err := s.place(s.namers[worker], share[i].body, now)
+			if err == nil {
+				share[i].row = row
 				share[i].to = s.byName[string(name)]
 			}
 		}
@@ -171,7 +176,7 @@ func (s *parts) group(lines []sortedLine, now time.Time) (all []*partition) {
 		p := l.to
 		if p == nil || p.first == 0 && now.Sub(p.used) > partitionIdle { // An idle one may have made room for a new one.
 			var name []byte
-			name, l.err = s.namer.Name(l.body, now)
+			name, l.row, l.err = s.place(s.namer, l.body, now)
 			if l.err != nil {
 				continue
 			}

@@ -27,7 +27,7 @@ func TestPiecesAgreeWithSingleLines(t *testing.T) {
 	for _, cfg := range slices.Repeat([]PartsConfig{toParquet, toCSV}, 30) {
 		cfg.Rotate.Size = random.Int64N(1000)
 		pieced, single := newParts(cfg, "out"), newParts(cfg, "out")
-		if err := errors.Join(pieced.start(), single.start()); err != nil {
+		if err := errors.Join(pieced.start(t.Context()), single.start(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		for range 10 {
@@ -69,7 +69,7 @@ func TestPiecesSurviveALossOfCores(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(2))
 	s := &parts{encoding: &shrinkingCSV{csvEncoding: newCSV([]string{"a"})}}
 	p := new(partition)
-	if !s.addInPieces(p, slices.Repeat([]sortedLine{{body: []byte(`{"a":1}`)}}, 2)) {
+	if !s.addInPieces(p, slices.Repeat([]sortedLine{{row: []byte(`{"a":1}`)}}, 2)) {
 		t.Fatal("the lines were not shared")
 	}
 	if got, _ := p.rows[0].Finish(); string(got) != "1\n1\n" {

@@ -1,0 +1,146 @@
+package write
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/connector"
+	"weir/internal/connector/parquet"
+	"weir/stream"
+)
+
+// fillLake is a fresh run of one block. It returns its warnings, refusals and errors.
+func fillLake(t *testing.T, template, node string, o connector.SinkOptions, block string) string {
+	t.Helper()
+	var said bytes.Buffer
+	cfg := PartsConfig{Template: strings.ReplaceAll(template, "{node}", node), OnAllNodes: template}
+	cfg.SinkOptions = o
+	cfg.Log = slog.New(slog.NewTextHandler(&said, nil))
+	if connector.IsParquet(template) {
+		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(o.Columns) }
+	}
+	s, err := OpenParts(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer s.Close()
+	rs := []stream.Record{{Out: stream.Out{Body: []byte(block)}}}
+	err = flushing{s}.Begin(t.Context(), true)
+	if err == nil {
+		err = s.Write(t.Context(), rs, stream.Seen{})
+		for _, line := range s.(connector.Refuser).Refused(&rs[0]) {
+			fmt.Fprintln(&said, line.Err)
+		}
+		_, flushErr := s.(stream.BufferedSink).Flush(t.Context(), true)
+		err = errors.Join(err, flushErr)
+	}
+	if err != nil {
+		fmt.Fprintln(&said, err)
+	}
+	return said.String()
+}
+
+// lakeText returns the text of the files that match a pattern.
+func lakeText(t *testing.T, pattern string) (all string) {
+	t.Helper()
+	paths, _ := filepath.Glob(pattern)
+	for _, path := range paths {
+		data, err := os.ReadFile(path)
+		if connector.IsParquet(path) {
+			data, err = io.ReadAll(parquet.NewReader(parquet.Input{File: bytes.NewReader(data), Size: int64(len(data))}))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		all += textOf(t, path, data)
+	}
+	return all
+}
+
+func wantSaid(t *testing.T, got, want string) {
+	t.Helper()
+	if !strings.Contains(got, want) || want == "" && got != "" {
+		t.Errorf("the sink says %q, want %q", got, want)
+	}
+}
+
+func TestSeriesKeepsItsColumns(t *testing.T) {
+	const rows = "{\"k\":1,\"v\":0.5}\n{\"k\":2,\"v\":2.0}\n"
+	for name, want := range map[string]string{
+		"p-{n}.parquet": rows, "p-{node}-{n}.parquet": rows, "p-{json:k}.parquet": rows, "p-{n}.gz": "k,v\n1,0.5\nk,v\n2,2\n",
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Chdir(t.TempDir())
+			o := connector.SinkOptions{CSV: !connector.IsParquet(name)}
+			wantSaid(t, fillLake(t, name, "a", o, `{"k":1,"v":0.5}`), "")
+			wantSaid(t, fillLake(t, name, "b", o, `{"v":2,"k":2}`), "")
+			wantSaid(t, fillLake(t, name, "c", o, `{"k":3,"new":1}`), "keep their columns")
+			if got := lakeText(t, "p-*"); got != want {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			o.Header = "k"
+			o.Columns = []connector.Column{{Name: "k", Type: "text"}}
+			wantSaid(t, fillLake(t, name, "d", o, `{"k":4}`), "readers expect one schema")
+		})
+	}
+}
+
+func TestFilesThatTellNoColumns(t *testing.T) {
+	t.Chdir(t.TempDir())
+	var o connector.SinkOptions
+	wantSaid(t, fillLake(t, "{json:k}.parquet", "", o, `{"k":1,"v":1}`), "")
+	wantSaid(t, fillLake(t, "{json:k}.parquet", "", o, `{"k":1,"v":"It replaces the only file."}`), "")
+	err := errors.Join(os.WriteFile("in.csv", []byte("other\n"), 0o644), os.WriteFile("p-00000001.parquet", []byte("PAR1"), 0o644))
+	if err != nil {
+		t.Fatal(err)
+	}
+	wantSaid(t, fillLake(t, "{json:k}.csv", "", connector.SinkOptions{CSV: true}, `{"k":1}`), "")
+	wantSaid(t, fillLake(t, "p-{n}.parquet", "", o, `{"k":1}`), "cannot be taken over")
+}
+
+func TestHiveLeavesColumnsOut(t *testing.T) {
+	for _, repeats := range []int{1, spreadBytes / 10} {
+		block := strings.Repeat("{\"app\":\"a\",\"id\":1}\n{\"id\":2}\n", repeats)
+		for name, o := range map[string]connector.SinkOptions{
+			"learned.parquet":  {},
+			"declared.parquet": {Columns: []connector.Column{{Name: "app", Type: "text"}, {Name: "id", Type: "bigint"}}},
+			"lines.jsonl":      {},
+			"learned.csv":      {CSV: true},
+			"declared.csv":     {CSV: true, Header: "app,id"},
+		} {
+			dir := t.TempDir()
+			o.Hive = true
+			o.LeaveOut([]string{"app"})
+			wantSaid(t, fillLake(t, dir+"/app={json:app}/"+name, "", o, block), "")
+			want := strings.Repeat("{\"id\":1}\n", repeats)
+			if o.CSV {
+				want = "id\n" + strings.Repeat("1\n", repeats)
+			}
+			if got := lakeText(t, dir+"/app=a/*"); got != want {
+				t.Errorf("%s: got %.50q, want %.50q", name, got, want)
+			}
+		}
+	}
+}
+
+func TestLakeThatOthersWouldMisread(t *testing.T) {
+	t.Chdir(t.TempDir())
+	const name, row = "l/{json:k}/app={json:app}/{n}.parquet", `{"app":"null","id":1}`
+	wantSaid(t, fillLake(t, name, "", connector.SinkOptions{}, row), "set hive: true")
+	got, _ := filepath.Glob("l/*/*/*")
+	if want := []string{"l/%5F_HIVE_DEFAULT_PARTITION__/app=%6Eull/00000001.parquet"}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	hive := connector.SinkOptions{Hive: true}
+	wantSaid(t, fillLake(t, name, "", hive, row), "has the column app, which hive leaves out")
+	wantSaid(t, fillLake(t, "m/app={json:app}/{n}.parquet", "", hive, `{"app":1}`), "no field for the files")
+	wantSaid(t, fillLake(t, "n/app={json:app}/{n}.parquet", "", hive, `{"id":1,"app":"`+strings.Repeat("x", 200)+`"}`), "hive would lose")
+}

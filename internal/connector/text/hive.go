@@ -1,0 +1,127 @@
+package text
+
+// This file gives rows the columns of the key=value directories that their file is in, or warns that they lack them.
+
+import (
+	"bufio"
+	"bytes"
+	"io"
+	"log/slog"
+	"sync/atomic"
+
+	"weir/internal/base/hive"
+	"weir/internal/base/jsonl"
+)
+
+// hiving is what a tap does about such directories. With nil it does nothing.
+type hiving struct {
+	adds   bool
+	dir    string // of the pipeline file
+	log    *slog.Logger
+	warned atomic.Bool
+}
+
+// WithHive returns the settings of a tap that adds the columns of the directories below dir, or else warns once if rows lack one.
+func WithHive(c Config, adds bool, dir string) Config {
+	c.hive = &hiving{adds: adds, dir: dir, log: Logger(c)}
+	return c
+}
+
+// HiveColumns returns the columns that a tap adds to the rows of a file.
+func HiveColumns(c Config, path string) []hive.Column {
+	if c.hive == nil || !c.hive.adds {
+		return nil
+	}
+	return hive.Columns(hive.Below(c.hive.dir, path))
+}
+
+// noticeHive looks at the first record of a reader, and at no later one.
+func (r *Reader) noticeHive(lines []byte) {
+	h := r.hive
+	r.hive = nil
+	line, _, _ := bytes.Cut(lines, newline)
+	if h.adds || !hive.IsObject(line) {
+		return
+	}
+	path, _ := r.src.At()
+	for _, c := range hive.Columns(hive.Below(h.dir, path)) {
+		if !c.In(jsonl.Trim(line)) && !h.warned.Swap(true) {
+			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy", "set hive: true on the tap")
+		}
+	}
+}
+
+// withHive returns an Unpacker that adds columns to the JSON lines of u, which is nil for a plain file. Without columns it returns u.
+func withHive(f Opened, u *Unpacker, c Config) *Unpacker {
+	columns := HiveColumns(c, f.Name())
+	if len(columns) == 0 || c.CSV {
+		return u
+	}
+	if u == nil {
+		u = newUnpacker(f, f.Name(), "")
+		u.text = u.packed
+	}
+	from := u.lines
+	if from == nil {
+		from = readerFunc(u.unpack)
+	}
+	u.lines = &hiveLines{name: f.Name(), from: bufio.NewReaderSize(from, ReadMin), columns: columns, lineMax: RecordMax(c)}
+	return u
+}
+
+// hiveLines adds columns to each line that is an object. Other lines pass, and fail where they are read, unless the file begins so.
+type hiveLines struct {
+	name    string
+	from    *bufio.Reader
+	columns []hive.Column
+	lineMax int // bytes; a longer line passes in pieces
+
+	begun bool
+	line  []byte
+	rest  []byte // of line
+	err   error  // follows rest
+}
+
+func (h *hiveLines) Read(p []byte) (n int, _ error) {
+	for n < len(p) && (len(h.rest) > 0 || h.err == nil) {
+		if len(h.rest) == 0 {
+			h.next()
+		}
+		copied := copy(p[n:], h.rest)
+		h.rest = h.rest[copied:]
+		n += copied
+	}
+	if n > 0 {
+		return n, nil
+	}
+	return 0, h.err
+}
+
+func (h *hiveLines) next() {
+	h.line = h.line[:0]
+	err := bufio.ErrBufferFull
+	for err == bufio.ErrBufferFull && len(h.line) <= h.lineMax {
+		var piece []byte
+		piece, err = h.from.ReadSlice('\n')
+		h.line = append(h.line, piece...)
+	}
+	if err != bufio.ErrBufferFull {
+		h.err = err
+	}
+	h.rest = h.line
+	if err != nil && err != io.EOF || jsonl.Blank(h.line) {
+		return
+	}
+	if !h.begun && jsonl.Trim(h.line)[0] != '{' {
+		h.rest = nil
+		h.err = BadData("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true", h.name)
+		return
+	}
+	h.begun = true
+	text, ended := bytes.CutSuffix(h.line, newline)
+	h.line = hive.Add(text, 0, h.columns)
+	if ended {
+		h.line = append(h.line, '\n')
+	}
+	h.rest = h.line
+}
