@@ -56,10 +56,13 @@ func (o *SinkOptions) LeaveOut(columns []string) {
 	o.Header = strings.Join(names, ",")
 }
 
-// CheckTime refuses a time that the name does not use. n is the mapping of the sink.
+// CheckTime refuses a time or a zone that the name does not use. n is the mapping of the sink.
 func (o SinkOptions) CheckTime(d *keys.Decoder, n keys.Node, name string) error {
 	if o.Time != "" && !series.HasTime(name) && !d.Unresolved(name) {
 		return d.Fail(keys.Of(n)["time"], "sink has time, which needs {date}, {year}, {month}, {day} or {hour} in the name")
+	}
+	if o.Zone != "" && o.Rotate.Every == 0 && !series.HasTime(name) && !d.Unresolved(name) {
+		return d.Fail(keys.Of(n)["zone"], "sink has zone, which needs {date}, {year}, {month}, {day} or {hour} in the name")
 	}
 	return nil
 }
@@ -102,3 +105,6 @@ func columnsType() keys.Type[[]Column] {
 		return all, nil
 	})
 }
+
+// NameZone returns the time zone of the dates in the sink's names. Each result warns at most once, so a sink calls it once.
+func (e SinkEnv) NameZone() series.Zone { return series.NewZone(e.Zone, e.Log) }

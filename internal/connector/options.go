@@ -68,6 +68,7 @@ type SinkOptions struct {
 	Header, Name string
 	Rotate       Rotate
 	Time         string // the path of a field
+	Zone         string // of the dates in a name; "" = UTC
 	CSV          bool
 	Columns      []Column
 	Hive         bool
@@ -81,6 +82,7 @@ func (o *SinkOptions) Keys() keys.Set {
 		"name":    keys.Expanded.Into(&o.Name, keys.Locates, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
 		"rotate":  rotateType().Into(&o.Rotate, keys.Tunes, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
 		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, keys.Computes, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
+		"zone":    keys.Zone.Into(&o.Zone, keys.Computes, "The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
 		"csv":     keys.Flag.Into(&o.CSV, keys.Formats, "Writes JSON lines as CSV with a header."),
 		"columns": columnsType().Into(&o.Columns, keys.Formats, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
 		"hive":    keys.Bool.Into(&o.Hive, keys.Formats, "Leaves the fields that key=value directories of the name hold out of the files."),
@@ -110,7 +112,7 @@ type Rotate struct {
 func (r *Rotate) keys() keys.Set {
 	return keys.Set{
 		"size":  keys.Size(rotateSizeMax).Into(&r.Size, keys.Tunes, "The maximum size of a file or an object, after compression, as in 100MiB."),
-		"every": keys.Duration(rotateEveryMax).Into(&r.Every, keys.Tunes, "How often to start a new file or object, as in 1h. Periods are aligned to UTC."),
+		"every": keys.Duration(rotateEveryMax).Into(&r.Every, keys.Tunes, "How often to start a new file or object, as in 1h. Periods are aligned to the sink's zone."),
 	}
 }
 

@@ -163,7 +163,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "kafka",
 	Doc:     "Writes each line to a Kafka topic.",
 	Type:    keys.Object[SinkSettings]{Keys: (*SinkSettings).keys, Needs: []string{"brokers", "topic"}, Example: example}.Type(),
-	Options: []string{"time"},
+	Options: []string{"time", "zone"},
 	Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
 		return o.CheckTime(d, n, s.Topic)
 	},

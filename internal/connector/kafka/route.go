@@ -64,7 +64,7 @@ func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 // topicNamer returns nil for a sink that has one topic.
 func topicNamer(s *SinkSettings, env connector.SinkEnv) *series.Namer {
 	if topic := env.OnNode(s.Topic); series.HasField(topic) || series.HasTime(topic) {
-		return series.NewNamer(topic, env.Time, series.Topics)
+		return series.NewNamer(topic, env.Time, series.Topics).In(env.NameZone())
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package kinds
 
 import (
+	"weir/internal/base/cron"
 	"weir/internal/base/keys"
 	"weir/internal/base/series"
 	"weir/internal/connector"
@@ -40,6 +41,7 @@ type Sink struct {
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 
 	Time    string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
+	Zone    string             `json:",omitempty"` // of the same: the time zone of that date
 	CSV     bool               `json:",omitempty"` // of File, S3 or Stdout
 	Columns []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
 	Hive    bool               `json:",omitempty"` // of File or S3: the files lack the columns of key=value directories
@@ -56,7 +58,7 @@ func (s *Sink) Series() series.Series {
 }
 
 func (s *Sink) options() connector.SinkOptions {
-	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, CSV: s.CSV, Columns: s.Columns, Hive: s.Hive}
+	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, Zone: s.Zone, CSV: s.CSV, Columns: s.Columns, Hive: s.Hive}
 }
 
 type (
@@ -81,6 +83,7 @@ func SinkType() keys.Type[*Sink] {
 		s.Rotate = o.Rotate
 		s.Name = o.Name
 		s.Time = o.Time
+		s.Zone = o.Zone
 		s.CSV = o.CSV
 		s.Columns = o.Columns
 		s.Hive = o.Hive
@@ -99,6 +102,9 @@ func OfSink(s *Sink) (none connector.SinkTraits) {
 
 // OpenSink opens a sink.
 func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
+	if _, err := cron.Zone(s.Zone); err != nil { // A program in Go may have set it.
+		return nil, &stream.ConfigError{Err: err}
+	}
 	env.SinkOptions = s.options()
 	return Sinks.open(s, "sink", env)
 }

@@ -86,7 +86,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
 	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
 	Type:    keys.Reading(keys.TextSchema, readAddress),
-	Options: []string{"header", "rotate", "time", "csv", "columns", "hive"},
+	Options: []string{"header", "rotate", "time", "zone", "csv", "columns", "hive"},
 	Check:   checkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		if !s.numbered() {
@@ -104,7 +104,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		}
 		return NewSink(SinkConfig{
 			Address: env.OnNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.FullRole(), Log: env.Log,
-			time: env.Time, own: strings.Contains(s.Address, "{node}"),
+			time: env.Time, zone: env.NameZone(), own: strings.Contains(s.Address, "{node}"),
 		})
 	},
 }

@@ -31,7 +31,8 @@ type SinkConfig struct {
 	Log     *slog.Logger  // nil = discard
 
 	time string // as in series.NewNamer
-	own  bool   // No other node has this address.
+	zone series.Zone
+	own  bool // No other node has this address.
 }
 
 // objectsAtOnce is how many objects of single records are uploaded at once: each takes a round trip, whatever its size.
@@ -48,7 +49,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 		return newObjectSeries(bucket, key, cfg), nil
 	}
 	return &namedObjects{
-		bucket: bucket, namer: series.NewNamer(key, cfg.time, series.Paths), format: write.FormatOf(key, ""), names: write.NewNames(cfg.Log),
+		bucket: bucket, namer: series.NewNamer(key, cfg.time, series.Paths).In(cfg.zone), format: write.FormatOf(key, ""), names: write.NewNames(cfg.Log),
 	}, nil
 }
 

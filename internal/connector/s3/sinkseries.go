@@ -70,7 +70,7 @@ type objectWrite struct {
 func newObjectSeries(bucket Bucket, key string, cfg SinkConfig) *objectSeries {
 	return &objectSeries{
 		bucket: bucket, seen: newObjectsSeen(cfg.Role),
-		names:  series.Series{Name: key, Size: cmp.Or(cfg.Size, objectSizeDefault), Every: cmp.Or(cfg.Every, objectEveryDefault)},
+		names:  series.Series{Name: key, Size: cmp.Or(cfg.Size, objectSizeDefault), Every: cmp.Or(cfg.Every, objectEveryDefault), Zone: cfg.zone},
 		format: write.FormatOf(key, cfg.Header),
 	}
 }

@@ -1,4 +1,4 @@
-// Package dedupe is the step dedupe (step.go), which remembers the keys that have passed. It starts no goroutine and has no clock.
+// Package dedupe is the step dedupe (step.go), which remembers the keys that have passed. It starts no goroutine.
 //
 // With a time limit, a line is a duplicate if an earlier line with its key has passed, and their times are less than the limit apart.
 // Time is divided into buckets as long as the limit. So a key passes at most once in each, a line is compared with three, and a bucket

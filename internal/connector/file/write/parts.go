@@ -67,6 +67,7 @@ type parts struct {
 	target   target
 	manifest manifest
 	layout   hive.Layout
+	zone     series.Zone
 	namer    *series.Namer
 	namers   [workersMax]*series.Namer       // of the goroutines of spread
 	sorted   []sortedLine                    // the buffer of spread
@@ -114,9 +115,10 @@ type partition struct {
 
 func newParts(cfg PartsConfig, name string) *parts {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	zone := cfg.NameZone()
 	return &parts{
-		cfg: cfg, manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
-		namer: series.NewNamer(name, cfg.Time, series.Paths), namers: newNamers(name, cfg.Time), format: FormatOf(name, cfg.Header),
+		cfg: cfg, zone: zone, format: FormatOf(name, cfg.Header), manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
+		namer: series.NewNamer(name, cfg.Time, series.Paths).In(zone), namers: newNamers(name, cfg.Time, zone),
 		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin, layout: layoutOf(cfg, name),
 	}
 }
@@ -234,7 +236,7 @@ func (s *parts) dueOf(now time.Time) time.Time {
 
 // periodEnd returns when an output ends that begins now; zero: never.
 func (s *parts) periodEnd(now time.Time) time.Time {
-	return series.Series{Every: s.cfg.Rotate.Every}.End(now)
+	return series.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now)
 }
 
 // sift gives each line of a record to add, and returns those that have no name or that add refuses.

@@ -196,9 +196,9 @@ func (s *parts) group(lines []sortedLine, now time.Time) (all []*partition) {
 	return all
 }
 
-func newNamers(name, timeField string) (namers [workersMax]*series.Namer) {
+func newNamers(name, timeField string, zone series.Zone) (namers [workersMax]*series.Namer) {
 	for i := range namers {
-		namers[i] = series.NewNamer(name, timeField, series.Paths)
+		namers[i] = series.NewNamer(name, timeField, series.Paths).In(zone)
 	}
 	return namers
 }

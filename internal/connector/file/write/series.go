@@ -28,15 +28,16 @@ type SeriesConfig struct {
 	Header string        // the first line of each file; "" = none
 	Log    *slog.Logger  // nil = discard
 
-	disk  tree   // nil = the system's
-	boot  string // as in FileConfig
-	owner owner  // SeriesOf sets it.
+	disk  tree        // nil = the system's
+	boot  string      // as in FileConfig
+	owner owner       // SeriesOf sets it.
+	zone  series.Zone // likewise
 }
 
 // OpenSeries locks a series of files until Close. It makes their directories, and only Forget removes a file. A Write promises what
 // that of OpenFile does. All files share one journal, so others may move or remove a file as soon as it is closed.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
-	all := series.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every}
+	all := series.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every, Zone: cfg.zone}
 	if err := all.Check(); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}

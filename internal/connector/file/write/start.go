@@ -41,5 +41,7 @@ func FileOf(path string, env connector.SinkEnv) FileConfig {
 
 // SeriesOf returns the settings of a pipeline's sink with files that rotate.
 func SeriesOf(path string, env connector.SinkEnv) SeriesConfig {
-	return SeriesConfig{Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: ownerOf(env)}
+	return SeriesConfig{
+		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: ownerOf(env), zone: env.NameZone(),
+	}
 }
