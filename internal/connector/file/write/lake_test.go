@@ -139,6 +139,7 @@ func TestLakeThatOthersWouldMisread(t *testing.T) {
 	if want := []string{"l/%5F_HIVE_DEFAULT_PARTITION__/app=%6Eull/00000001.parquet"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+	wantSaid(t, fillLake(t, "_id={json:id}/{n}.parquet", "", connector.SinkOptions{}, row), "choose another key")
 	hive := connector.SinkOptions{Hive: true}
 	wantSaid(t, fillLake(t, name, "", hive, row), "has the column app, which hive leaves out")
 	wantSaid(t, fillLake(t, "m/app={json:app}/{n}.parquet", "", hive, `{"app":1}`), "no field for the files")

@@ -105,6 +105,10 @@ func (s *parts) review(ctx context.Context) error {
 		s.cfg.Log.Warn("a column is both in the files and in the names of their directories, which pyarrow and pandas refuse", "column", column,
 			"remedy", "set hive: true on the sink")
 	}
+	hidden := slices.IndexFunc(s.layout.Keys, func(key string) bool { return key[0] == '_' || key[0] == '.' })
+	if hidden >= 0 {
+		s.cfg.Log.Warn("pyarrow and Spark skip directories that begin with an underscore or a dot", "key", s.layout.Keys[hidden], "remedy", "choose another key")
+	}
 	return nil
 }
 
