@@ -37,6 +37,7 @@ type waiting struct {
 	acceptedMS, atMS, timeoutMS int64
 	priority, attempt           int32
 	idEnd, callbackEnd          uint32 // in text
+	nonce                       uint32
 	allowPartial                bool
 }
 
@@ -44,7 +45,7 @@ func newWaiting(j *Job) *waiting {
 	return &waiting{
 		text: j.ID + j.Callback + string(j.Doc), idEnd: uint32(len(j.ID)), callbackEnd: uint32(len(j.ID) + len(j.Callback)),
 		ticket: j.Ticket, acceptedMS: j.AcceptedMS, atMS: j.AtMS, timeoutMS: j.TimeoutMS,
-		priority: j.Priority, attempt: int32(j.Attempt), allowPartial: j.AllowPartial,
+		priority: j.Priority, attempt: int32(j.Attempt), allowPartial: j.AllowPartial, nonce: j.Nonce,
 	}
 }
 
@@ -70,7 +71,7 @@ func (w *waiting) head() Job {
 	j := Job{
 		ID: w.id(), Callback: w.callback(), State: JobAccepted,
 		Ticket: w.ticket, AcceptedMS: w.acceptedMS, AtMS: w.atMS, TimeoutMS: w.timeoutMS,
-		Priority: w.priority, Attempt: int(w.attempt), AllowPartial: w.allowPartial,
+		Priority: w.priority, Attempt: int(w.attempt), AllowPartial: w.allowPartial, Nonce: w.nonce,
 	}
 	if w.scheduled() {
 		j.State = JobScheduled

@@ -12,14 +12,20 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// The stored form of a Backlog, under rules 4. Numbers are little-endian.
+// The stored form of a Backlog, from rules 4 on. Numbers are little-endian.
 //
 //	backlog: count and sum of checksums (8 bytes each), then the jobs
-//	job:     ticket, turn, accepted, at, timeout (8 each), priority, attempt, ends of ID, callback and document (4 each), partial (1), text
+//	job:     ticket, turn, accepted, at, timeout (8 each), priority, attempt, ends of ID, callback and document (4 each), flags (1), text
+//
+// From rules 5 on, a job with flagNonce has its nonce (4) before the text.
 
 const (
 	backlogHeadBytes = 2 * 8
 	waitingHeadBytes = 5*8 + 5*4 + 1
+	nonceBytes       = 4
+
+	flagPartial = 1
+	flagNonce   = 2
 )
 
 var (
@@ -35,14 +41,18 @@ func (w *waiting) appendHead(b []byte) []byte {
 	for _, n := range [...]uint32{uint32(w.priority), uint32(w.attempt), w.idEnd, w.callbackEnd, uint32(len(w.text))} {
 		b = littleEndian.AppendUint32(b, n)
 	}
+	var flags byte
 	if w.allowPartial {
-		return append(b, 1)
+		flags = flagPartial
 	}
-	return append(b, 0)
+	if w.nonce == 0 {
+		return append(b, flags)
+	}
+	return littleEndian.AppendUint32(append(b, flags|flagNonce), w.nonce)
 }
 
-// parseHead returns a job without its text, and the length of that.
-func parseHead(b []byte) (*waiting, uint32) {
+// parseHead returns a job without its nonce and its text, and the length of the text.
+func parseHead(b []byte) (w *waiting, size uint32, hasNonce bool) {
 	return &waiting{
 		ticket:       littleEndian.Uint64(b),
 		turn:         littleEndian.Uint64(b[8:]),
@@ -53,14 +63,20 @@ func parseHead(b []byte) (*waiting, uint32) {
 		attempt:      int32(littleEndian.Uint32(b[44:])),
 		idEnd:        littleEndian.Uint32(b[48:]),
 		callbackEnd:  littleEndian.Uint32(b[52:]),
-		allowPartial: b[60] != 0,
-	}, littleEndian.Uint32(b[56:])
+		allowPartial: b[60]&flagPartial != 0,
+	}, littleEndian.Uint32(b[56:]), b[60]&flagNonce != 0
 }
 
-func (w *waiting) encodedSize() int64 { return waitingHeadBytes + int64(len(w.text)) }
+func (w *waiting) encodedSize() int64 {
+	size := waitingHeadBytes + int64(len(w.text))
+	if w.nonce != 0 {
+		size += nonceBytes
+	}
+	return size
+}
 
 func (w *waiting) checksum() uint64 {
-	var head [waitingHeadBytes]byte
+	var head [waitingHeadBytes + nonceBytes]byte
 	return xxh3.HashSeed(w.appendHead(head[:0]), xxh3.HashString(w.text))
 }
 
@@ -108,9 +124,16 @@ func readBacklog(r io.Reader, known *Backlog) (*Backlog, error) {
 		if err := read(waitingHeadBytes); err != nil {
 			return nil, err
 		}
-		w, size := parseHead(buf)
+		w, size, hasNonce := parseHead(buf)
 		if w.idEnd > w.callbackEnd || w.callbackEnd > size || size > EntryBytesMax || b.bytes > backlogsBytesMax {
 			return nil, errBacklogDamaged
+		}
+		if hasNonce {
+			err := read(nonceBytes)
+			if err != nil {
+				return nil, err
+			}
+			w.nonce = littleEndian.Uint32(buf)
 		}
 		if err := read(int(size)); err != nil {
 			return nil, err

@@ -38,6 +38,8 @@ type Command struct {
 
 	NowMS  int64 `json:"now_ms,omitempty"` // requeue, cancel, release: the proposer's clock
 	Window int   `json:"window,omitempty"` // release
+
+	Seen JobVersion `json:"seen,omitzero"` // replace
 }
 
 type Kind string
@@ -113,7 +115,7 @@ func Fail(name, reason string, exitCode int) Command {
 // IsFrequent reports whether commands of this kind come many times a second, each with a caller who waits for it: those about jobs.
 func IsFrequent(c Command) bool {
 	switch c.Kind {
-	case kindSubmit, kindRetry, kindTell, kindEnqueue, kindRequeue, kindCancel, kindRelease:
+	case kindSubmit, kindRetry, kindTell, kindEnqueue, kindRequeue, kindCancel, kindRelease, kindReplace:
 		return true
 	}
 	return false
@@ -128,7 +130,7 @@ func CheckProposal(c Command) error {
 	case kindAdmit, kindEvict, kindGiveUp, kindUnfit, kindCreate, kindApply, kindRemove, kindSettle, kindPause, kindFail, kindOpen,
 		kindClaim, kindBegin, kindCheckpoints, kindReset, kindSubmit, kindRetry, kindTell, kindRegister, kindGrant, kindRevoke, kindRotate,
 		kindEject, kindReinstate, kindOffer, kindRegroup, kindEnqueue, kindRequeue, kindCancel, kindRelease,
-		kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun, kindKeepAnswers, kindRetire:
+		kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun, kindKeepAnswers, kindRetire, kindRememberIDs, kindReplace:
 		return nil
 	}
 	return fmt.Errorf("the leader takes no command %q from other nodes", c.Kind)

@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// The form in which a State is stored and sent: one line of JSON, then the backlogs that the line announces.
-// A State without backlogs is plain JSON, as in all releases.
+// The form in which a State is stored and sent: one line of JSON, then the backlogs and the remembered IDs that the line announces.
+// A State without them is plain JSON, as in all releases. Outside this package, the IDs count as backlogs.
 
 const (
 	// headBytesMax is the greatest size of the JSON. Before rulesReserve it fits into a frame. The reserves of all pipelines add 80 MiB.
@@ -25,12 +25,13 @@ const (
 )
 
 // EncodedBytesLimit returns the greatest size of an encoded State. Later releases may raise it.
-func EncodedBytesLimit() int64 { return headBytesMax + backlogsBytesMax }
+func EncodedBytesLimit() int64 { return headBytesMax + backlogsBytesMax + idsMax*pastJobBytes }
 
 // head is the JSON of an encoded State.
 type head struct {
 	State
 	Backlogs []backlogRef `json:"backlogs,omitempty"`
+	IDs      []backlogRef `json:"job_ids,omitempty"`
 }
 
 type backlogRef struct {
@@ -42,7 +43,14 @@ type backlogRef struct {
 type Encoded struct {
 	Head []byte // the line of JSON
 
-	backlogs []*Backlog
+	backlogs []attachment
+	sums     []uint64 // one for each of backlogs
+}
+
+// attachment is a Backlog or JobIDs.
+type attachment interface {
+	io.WriterTo
+	EncodedSize() int64
 }
 
 // Encode takes no time for the backlogs of s.
@@ -54,9 +62,21 @@ func Encode(s *State) (*Encoded, error) {
 		p := &h.Pipelines[i]
 		if b := p.backlog(); b != nil {
 			e.backlogs = append(e.backlogs, b)
+			e.sums = append(e.sums, b.sum)
 			h.Backlogs = append(h.Backlogs, backlogRef{p.Name, b.sum})
 			p.Jobs = new(*p.Jobs)
 			p.Jobs.Backlog = nil
+		}
+	}
+	for i := range h.Pipelines {
+		p := &h.Pipelines[i]
+		ids := p.jobIDs()
+		if ids != nil {
+			e.backlogs = append(e.backlogs, ids)
+			e.sums = append(e.sums, ids.sum)
+			h.IDs = append(h.IDs, backlogRef{p.Name, ids.sum})
+			p.Jobs = new(*p.Jobs)
+			p.Jobs.IDs = nil
 		}
 	}
 	text, err := json.Marshal(&h)
@@ -83,13 +103,7 @@ func (e *Encoded) Size() int64 {
 }
 
 // BacklogsHash identifies what StreamBacklogs writes.
-func (e *Encoded) BacklogsHash() string {
-	var sums []uint64
-	for _, b := range e.backlogs {
-		sums = append(sums, b.sum)
-	}
-	return hashOf(sums)
-}
+func (e *Encoded) BacklogsHash() string { return hashOf(e.sums) }
 
 // Stream writes what Decode reads.
 func (e *Encoded) Stream(w io.Writer) error {
@@ -137,6 +151,12 @@ func Decode(r io.Reader, known *State) (*State, error) {
 			return nil, fmt.Errorf("decode state: %w", err)
 		}
 	}
+	for _, ref := range h.IDs {
+		err := h.attachIDs(ref, rest, known)
+		if err != nil {
+			return nil, fmt.Errorf("decode state: %w", err)
+		}
+	}
 	switch _, err := rest.ReadByte(); err {
 	case io.EOF:
 		return &h.State, nil
@@ -167,11 +187,36 @@ func (h *head) attach(ref backlogRef, r io.Reader, known *State) (err error) {
 	return err
 }
 
-// BacklogBytes returns the encoded size of all backlogs.
+// attachIDs is attach for remembered IDs.
+func (h *head) attachIDs(ref backlogRef, r io.Reader, known *State) (err error) {
+	p, _ := h.Pipeline(ref.Pipeline)
+	if p.Jobs == nil || p.Jobs.IDs != nil {
+		return errIDsDamaged
+	}
+	if known != nil {
+		old, _ := known.Pipeline(ref.Pipeline)
+		p.Jobs.IDs = old.jobIDs()
+	}
+	if p.Jobs.IDs != nil && p.Jobs.IDs.sum == ref.Sum {
+		_, err = io.CopyN(io.Discard, r, p.Jobs.IDs.EncodedSize())
+		return err
+	}
+	p.Jobs.IDs, err = readJobIDs(r)
+	if err == nil && p.Jobs.IDs.sum != ref.Sum {
+		return errIDsDamaged
+	}
+	return err
+}
+
+// BacklogBytes returns the encoded size of all backlogs and remembered IDs.
 func (s *State) BacklogBytes() (size int64) {
 	for i := range s.Pipelines {
 		if b := s.Pipelines[i].backlog(); b != nil {
 			size += b.EncodedSize()
+		}
+		ids := s.Pipelines[i].jobIDs()
+		if ids != nil {
+			size += ids.EncodedSize()
 		}
 	}
 	return size

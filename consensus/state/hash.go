@@ -32,6 +32,11 @@ func JobsHash(s *State) string {
 			jobs = new(*jobs)
 			jobs.Backlog = nil
 		}
+		if jobs != nil && jobs.IDs != nil {
+			parts = append(parts, jobs.IDs.sum)
+			jobs = new(*jobs)
+			jobs.IDs = nil
+		}
 		parts = append(parts, jobs)
 	}
 	return hashOf(parts)

@@ -78,6 +78,7 @@ func (j *Jobs) dropOldest(calling bool) {
 	if calling {
 		j.keepCalling(j.Ended[0])
 	}
+	j.rememberID(j.Ended[0])
 	n := j.Ended[0].bytes()
 	j.Ended, j.endedBytes, j.droppedBytes = j.Ended[1:], j.endedBytes-n, j.droppedBytes+n
 	if len(j.endedTags) > 1 {

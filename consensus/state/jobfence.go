@@ -17,8 +17,8 @@ type JobFence struct {
 	Index uint64 `json:"index"`
 }
 
-// Fenced returns a Submit, Enqueue or Probe of a node that has the State s. If the log refuses it with ErrBusy, the log also refuses all fenced
-// submits of these jobs that were made before.
+// Fenced returns a Submit, Enqueue, Replace or Probe of a node that has the State s. If the log refuses it with ErrBusy, the log also refuses
+// all fenced submits of these jobs that were made before.
 func (c Command) Fenced(s *State) Command {
 	c.At = s.Index
 	return c
@@ -32,7 +32,7 @@ func fenceKey(pipeline, id string) uint64 {
 
 // fence notes that a command was refused.
 func (s *State) fence(c Command, refusal error) {
-	if c.Kind != kindSubmit && c.Kind != kindEnqueue || c.At == 0 || refusal != ErrBusy {
+	if c.Kind != kindSubmit && c.Kind != kindEnqueue && c.Kind != kindReplace || c.At == 0 || refusal != ErrBusy {
 		return
 	}
 	keys := make(map[uint64]bool)
@@ -66,6 +66,6 @@ func (s *State) fenced(c Command, before *Jobs) bool {
 		since[s.Fences[i].Job] = true
 	}
 	return len(since) > 0 && slices.ContainsFunc(c.Jobs, func(job Job) bool {
-		return job.Doc != nil && (since[fenceKey(c.Name, job.ID)] || len(since) == fencesMax) && before.Find(job.ID) == nil
+		return job.Doc != nil && (since[fenceKey(c.Name, job.ID)] || len(since) == fencesMax) && before.Holder(&job) == nil
 	})
 }

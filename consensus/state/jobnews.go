@@ -53,6 +53,7 @@ func (s *State) tell(name string, news []News) (ended jobEnds, err error) {
 		jobs.dropOldest(s.keepsCalling())
 	}
 	s.trimEnded()
+	s.trimIDs(jobs.EndedMS, idsMax)
 	return ended, nil
 }
 

@@ -76,7 +76,7 @@ func (s *State) editQueue(name string) (*queue, error) {
 	return &queue{Jobs: p.Jobs, state: s, pipeline: p}, nil
 }
 
-// changeQueue carries out Enqueue, Requeue, Cancel and Release.
+// changeQueue carries out Enqueue, Replace, Requeue, Cancel and Release.
 func (s *State) changeQueue(c Command) (jobEnds, error) {
 	q, err := s.editQueue(c.Name)
 	if err != nil {
@@ -85,6 +85,8 @@ func (s *State) changeQueue(c Command) (jobEnds, error) {
 	switch c.Kind {
 	case kindEnqueue:
 		err = q.enqueueFenced(c)
+	case kindReplace:
+		err = q.replace(c)
 	case kindRequeue:
 		err = q.requeue(c.Jobs, c.NowMS)
 	case kindCancel:
@@ -138,10 +140,17 @@ func (q *queue) enqueue(submitted []Job) ([]error, error) {
 	refusals := make([]error, len(submitted))
 	for i := range submitted {
 		job := &submitted[i]
-		if old := known[job.ID]; old != nil {
+		old, past := known[job.ID], q.IDs.find(job)
+		switch {
+		case old != nil:
 			refusals[i] = checkSameDoc(old, job)
-		} else if refusals[i] = q.add(*job, limits); refusals[i] == nil {
-			known[job.ID] = job
+		case past == nil:
+			refusals[i] = q.add(*job, limits)
+			if refusals[i] == nil {
+				known[job.ID] = job
+			}
+		case past.docHash != docHash(job.Doc):
+			refusals[i] = otherDocument(job.ID)
 		}
 	}
 	return refusals, nil
@@ -149,9 +158,13 @@ func (q *queue) enqueue(submitted []Job) ([]error, error) {
 
 func checkSameDoc(old, job *Job) error {
 	if string(old.Doc) != string(job.Doc) {
-		return fmt.Errorf("job %s was submitted before with another document", job.ID)
+		return otherDocument(job.ID)
 	}
 	return nil
+}
+
+func otherDocument(id string) error {
+	return fmt.Errorf("job %s was submitted before with another document", id)
 }
 
 // limits returns the limits with their defaults, or why the pipeline accepts no jobs. Bytes is lowered to what other pipelines leave.
@@ -173,6 +186,9 @@ func (q *queue) add(job Job, limits topology.Jobs) error {
 	job.Ticket = q.Tickets + 1
 	job.TimeoutMS = cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds())
 	job.AllowPartial = job.AllowPartial || limits.Partial
+	if !q.state.RemembersIDs() {
+		job.Nonce = 0
+	}
 	w := newWaiting(&job)
 	if q.Backlog.Len()+len(q.Open) >= limits.Max || q.Backlog.bytes+int64(q.openBytes+w.bytes()) > int64(limits.Bytes) {
 		return ErrBusy
@@ -209,19 +225,26 @@ func (q *queue) requeue(which []Job, nowMS int64) error {
 	}
 	q.dropEnded(retried)
 	for _, job := range before {
-		old := *job
-		old.Retried = true
-		q.keepCalling(&old)
 		again := *job
 		again.AcceptedMS, again.AtMS = nowMS, 0
-		if err := q.add(again, limits); err != nil {
+		err := q.addAfter(*job, again, limits)
+		if err != nil {
 			return err
-		}
-		if old.uncalled() && q.openBytes > q.state.openRoom(q.Jobs, openBytesMax) {
-			return ErrBusy
 		}
 	}
 	return nil
+}
+
+// addAfter adds the attempt after an ended one, which stays for its callback. The caller has dropped that one.
+func (q *queue) addAfter(old, next Job, limits topology.Jobs) error {
+	old.Retried = true
+	q.keepCalling(&old)
+	next.Attempt = old.Attempt
+	err := q.add(next, limits)
+	if err == nil && old.uncalled() && q.openBytes > q.state.openRoom(q.Jobs, openBytesMax) {
+		return ErrBusy
+	}
+	return err
 }
 
 // dropEnded takes jobs out of Ended and Calling.

@@ -55,6 +55,8 @@ type Job struct {
 	AtMS     int64  `json:"at_ms,omitempty"`    // it does not start before this, and its timeout counts from then; 0 = at once
 	Priority int32  `json:"priority,omitempty"` // a higher one starts first
 	Ticket   uint64 `json:"ticket,omitempty"`   // counts the attempts that came into the Backlog; 0: it was never there
+
+	Nonce uint32 `json:"nonce,omitempty"` // a random number of the submit that chose the ID; 0: the ID is not remembered
 }
 
 // Ended reports whether nothing more becomes of the job, unless it is retried.
@@ -109,6 +111,8 @@ type Jobs struct {
 	Window  int      `json:"window,omitempty"`  // how many jobs the tap wants in Open
 	Tickets uint64   `json:"tickets,omitempty"` // the Ticket that was given last
 	Turns   uint64   `json:"turns,omitempty"`   // how many jobs have become ready
+
+	IDs *JobIDs `json:"ids,omitempty"` // of jobs that have left Ended; nil = none
 
 	openBytes, endedBytes int   // of Open with Calling, and of Ended
 	droppedBytes          int   // of the jobs before Ended in its array

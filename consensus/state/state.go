@@ -270,6 +270,11 @@ func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
 	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
 		e.ended, refused = s.changeQueue(c)
 		err = s.raise(rulesQueue)
+	case kindRememberIDs:
+		err = s.raise(rulesIDs)
+	case kindReplace:
+		err = s.raise(rulesIDs)
+		e.ended, refused = s.changeQueue(c)
 	case kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun:
 		refused = s.changeRuns(c)
 	case kindRegister:

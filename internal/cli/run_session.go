@@ -190,6 +190,7 @@ func (v *runVerb) runJob(ctx context.Context) error {
 	s := v.watchdog.Session()
 	node, cfg := &jobNode{addr: "unix:" + s.Socket}, submitConfig{}
 	cfg.Pipeline, cfg.Doc, cfg.ID = s.Name, json.RawMessage(v.Submit), api.NewJobID()
+	cfg.RandomID = true
 	job, err := cfg.submit(ctx, node.persist)
 	for statusOf(err) == http.StatusNotFound && wait.Sleep(ctx, run.PollEvery) == nil {
 		job, err = cfg.submit(ctx, node.persist)

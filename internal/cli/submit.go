@@ -51,6 +51,9 @@ func newSubmit() *cobra.Command {
 so it survives the loss of nodes. With --wait, submit prints the result instead: a single value as it is, several as
 an array, none as null. It exits 1 if the job failed, and 75 if the pipeline is full.
 
+If a job has the --id already, submit changes nothing, and names that job's state and time on stderr. An id is
+remembered for a day after its job has ended. --replace refuses a job that is running.
+
 With -f each line of the file is a job, and the jobs keep that order. submit then waits while the pipeline is full,
 and prints the ids or results in input order. With -f and --wait, --delay counts from the first line.`,
 		Example: `  weir submit pages '{"url": "https://example.org"}' --wait` + "\n" +
@@ -62,6 +65,7 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 	flags.BoolVar(&cfg.wait, "wait", false, "wait until the job has ended, and print its result")
 	flags.StringVarP(&cfg.file, "file", "f", "", "submit each line of `FILE`; - is stdin")
 	flags.StringVar(&cfg.ID, "id", "", "use `NAME` as the id of the job; submitting the same id twice creates one job")
+	flags.BoolVar(&cfg.Replace, "replace", false, "replace the job with that --id if it waits, or run it again if it has ended")
 	flags.DurationVar(&cfg.Timeout, "timeout", 0, "end the job after this `TIME` (default that of the pipeline)")
 	flags.DurationVar(&cfg.Delay, "delay", 0, "do not start the job before this `TIME` has passed")
 	flags.Func("at", "do not start the job before this `DATE`: 2030-01-31T03:00:00Z, or '2030-01-31 03:00' in local time", cfg.setAt)
@@ -77,6 +81,8 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 			return errors.New("submit -f FILE takes a pipeline and nothing else")
 		case cfg.file != "" && cfg.ID != "":
 			return errors.New("--id names one job, and -f makes many")
+		case cfg.Replace && cfg.ID == "":
+			return errors.New("--replace needs the --id of a job")
 		}
 		return nil
 	}
@@ -90,6 +96,9 @@ and prints the ids or results in input order. With -f and --wait, --delay counts
 		job, err := cfg.submit(cmd.Context(), node.call)
 		if err != nil {
 			return err
+		}
+		if job.Existed != nil {
+			fmt.Fprintln(cmd.ErrOrStderr(), "weir:", existedText(job))
 		}
 		if !cfg.wait {
 			return writeOutcome(cmd.OutOrStdout(), job, job.ID, cfg.asJSON)
@@ -123,6 +132,9 @@ func (cfg submitConfig) options() string {
 	if cfg.AllowPartial {
 		params["allow_partial"] = "true"
 	}
+	if cfg.Replace {
+		params["replace"] = "true"
+	}
 	if cfg.Delay != 0 {
 		params["delay"] = cfg.Delay.String()
 	}
@@ -144,11 +156,14 @@ func checkJob(job api.Submit) error {
 	return err
 }
 
-// submit submits one job by the call or persist of a jobNode.
-func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context, route string, body, out any) error) (job api.Job, err error) {
+// submit submits one job.
+func (cfg submitConfig) submit(ctx context.Context, by jobCall) (job api.Job, err error) {
 	cfg.Doc = jsonl.Trim(cfg.Doc)
 	if err := checkJob(cfg.Submit); err != nil {
 		return job, err
+	}
+	if cfg.ID == "" || cfg.RandomID {
+		by = by.withRandomIDs
 	}
 	cfg.ID = cmp.Or(cfg.ID, api.NewJobID()) // so that it is one job, though it may be submitted again
 	route := api.Path("POST /v1/pipelines/%s/jobs", cfg.Pipeline) + cfg.options()
@@ -159,6 +174,9 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 		route += "&wait=1ms" // the caller learns at once that the job is accepted
 	}
 	err = by(ctx, route, cfg.Doc, &job)
+	if cfg.Replace && isOlder(err) {
+		return job, api.NotYet.Errorf("replacing a job needs release 0.5.0 on all nodes: upgrade them first")
+	}
 	return job, explainOlder(err, "delays and priorities")
 }
 
@@ -166,7 +184,9 @@ func (cfg submitConfig) submit(ctx context.Context, by func(ctx context.Context,
 func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
 	con := terminal.NewConsole(cmd.ErrOrStderr())
 	con.Show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	existed := job.Existed
 	job, err := node.await(cmd.Context(), job)
+	job.Existed = existed
 	con.Show("")
 	if err != nil {
 		return err

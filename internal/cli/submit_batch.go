@@ -116,7 +116,8 @@ func (b *batcher) send(ctx context.Context, most int) (tried, settled int, err e
 	}
 	var answer api.JobOutcomes
 	route := api.Path("POST /v1/pipelines/%s/jobs/batch?keep=%s", b.cfg.Pipeline, fmt.Sprint(b.cfg.wait))
-	if err := b.node.persist(ctx, route, batch, &answer); err != nil {
+	err = jobCall(b.node.persist).withRandomIDs(ctx, route, batch, &answer)
+	if err != nil {
 		return 0, 0, err
 	}
 	tried = len(batch.Jobs)
@@ -165,6 +166,7 @@ func (b *batcher) runSingly(ctx context.Context) {
 	for ; b.fill(1); b.left = b.left[1:] {
 		line, one := b.left[0], b.cfg
 		one.ID, one.Doc = line.id, line.doc
+		one.RandomID = true
 		calls <- struct{}{}
 		go func() { // ended by ctx or the end of the job
 			job, err := one.submit(ctx, b.node.persist)

@@ -32,6 +32,7 @@ type BatchJob struct {
 	Delay        Duration        `json:"delay,omitzero" doc:"how long the job waits before it may start, such as 1h"`
 	At           time.Time       `json:"at,omitzero" doc:"the time before which the job does not start"`
 	Priority     int             `json:"priority,omitempty" doc:"from -1000 to 1000; a higher one starts first"`
+	Replace      bool            `json:"replace,omitempty" doc:"takes the place of a waiting job with this id, or runs an ended one again"`
 }
 
 // JobOutcomes answers a JobBatch.

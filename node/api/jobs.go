@@ -33,6 +33,12 @@ type Submit struct {
 	Delay time.Duration
 	// Priority is from -1000 to 1000. A higher one starts first, and equal ones start in the order in which they became due.
 	Priority int
+
+	// Replace puts this job in the place of the one that has its ID. A waiting job is dropped, and an ended one gets this as its next
+	// attempt. A job that has started is not replaced: that is a Conflict.
+	Replace bool
+	// RandomID says that ID only makes it safe to repeat the call at once. It is not remembered after the job has left the history.
+	RandomID bool
 }
 
 // jobID is what an ID may be. It has no slash, since a job is also named PIPELINE/ID.
@@ -53,6 +59,8 @@ func (s Submit) Check() error {
 		return BadData.Errorf("the document is no JSON: %v", err)
 	case s.ID != "" && !jobID.MatchString(s.ID):
 		return Invalid.Errorf("a job cannot have the id %.80q: use up to 64 letters, digits, and _ . : @ + -", s.ID)
+	case s.Replace && (s.ID == "" || s.RandomID):
+		return Invalid.Errorf("replace needs the id of a job")
 	case s.Timeout != 0 && s.Timeout < time.Millisecond:
 		return Invalid.Errorf("a job cannot end within %s: choose a timeout from 1ms on", s.Timeout)
 	case s.Delay != 0 && !s.At.IsZero():
@@ -97,6 +105,16 @@ type Job struct {
 
 	AtMS     int64 `json:"at_ms,omitempty"` // it does not start before this
 	Priority int   `json:"priority,omitempty"`
+
+	Existed *ExistingJob `json:"existed,omitempty" doc:"only in the answer to a submit: the job that had the id already"`
+	Gone    bool         `json:"gone,omitempty" doc:"only in the answer to a submit: the job has left the history, with its document and result"`
+}
+
+// ExistingJob is the job that had the ID of a submitted one.
+type ExistingJob struct {
+	State    string `json:"state"`
+	TimeMS   int64  `json:"time_ms" doc:"when it is due if it is scheduled, when it ended if it has, or else when it was accepted"`
+	Replaced bool   `json:"replaced" doc:"the submitted job has taken its place; otherwise the submit has changed nothing"`
 }
 
 // JobRunning is the state of a job that a role has in hand. The log does not know it: the nodes are asked.

@@ -61,10 +61,12 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	if err := in.check(s.Processors); err != nil {
 		return nil, err
 	}
+	random := in.ID == ""
 	in.ID = cmp.Or(in.ID, api.NewJobID())
 	p := chain(in.Jobs, in.Partial)
 	submit := api.Submit{
 		Pipeline: p.Name, ID: in.ID, Doc: in.Data, Timeout: time.Duration(in.Timeout * float64(time.Second)), Callback: in.Response,
+		RandomID: random,
 	}
 	if err := submit.Check(); err != nil { // before the pipeline is made
 		return nil, err
@@ -84,7 +86,10 @@ func (ps *Processors) act(ctx context.Context, r *actionRequest) (*actionAnswer,
 	if !r.Wait {
 		return &actionAnswer{http.StatusAccepted, at, Outcome{ID: job.ID, State: job.State}}, nil
 	}
-	if _, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID); err != nil {
+	if !job.Gone {
+		_, err = ps.cfg.Jobs.Wait(ctx, p.Name+"/"+job.ID)
+	}
+	if err != nil {
 		return nil, err
 	}
 	now, _ := ps.cfg.Log.State().Pipeline(p.Name)

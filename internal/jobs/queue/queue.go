@@ -1,5 +1,6 @@
-// Package queue accepts jobs (submit.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go, page.go),
-// and posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package jobs runs their records.
+// Package queue accepts jobs (submit.go, named.go), waits for them, retries and cancels them (this file, bulk.go), lists them (list.go,
+// page.go), and posts those that have ended (callback.go). The cluster's log holds the jobs, so any node can do so. Package jobs runs
+// their records.
 //
 // Only Callbacks starts goroutines: one for each job that it posts.
 package queue
@@ -9,6 +10,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/consensus"
@@ -43,6 +45,8 @@ type Manager struct {
 	submissions *batch.Queue[*submission]
 	probes      chan struct{} // a semaphore
 	searches    chan struct{} // length 1: held by the list that searches the backlogs, which needs no token and takes a core
+
+	waitedInVain atomic.Bool // for the releases of the other nodes
 }
 
 // New makes the Manager of a node.
@@ -65,8 +69,7 @@ func (m *Manager) changeJob(ctx context.Context, c consensus.Command, id string,
 	case err != nil:
 		return api.Job{}, err
 	case job == nil || !shown(job):
-		return api.Job{}, api.Unavailable.Errorf(
-			"the leader has the request, but this node does not know the outcome yet: see weir jobs show %s", id)
+		return api.Job{}, notShown(id)
 	}
 	return jobOf(c.Name, job, true), nil
 }
@@ -190,6 +193,10 @@ func (m *Manager) Cancel(ctx context.Context, name string) (api.Job, error) {
 		return api.Job{}, endedBefore(now.ID, now.State)
 	}
 	return now, err
+}
+
+func notShown(id string) error {
+	return api.Unavailable.Errorf("the leader has the request, but this node does not know the outcome yet: see weir jobs show %s", id)
 }
 
 func endedBefore(id, state string) error {

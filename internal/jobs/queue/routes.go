@@ -49,6 +49,8 @@ type newJob struct {
 	Delay    api.Duration    `query:"delay" doc:"how long the job waits before it may start, such as 1h"`
 	At       time.Time       `query:"at" doc:"the time before which the job does not start, as in RFC 3339"`
 	Priority int             `query:"priority" doc:"from -1000 to 1000; a higher one starts first"`
+	Replace  bool            `query:"replace" doc:"takes the place of a waiting job with this id, or runs an ended one again"`
+	RandomID bool            `query:"random_id" doc:"the id is not remembered after the job has left the history"`
 	Wait     api.Duration    `query:"wait" doc:"how long the answer may wait for the end of the job, such as 30s; at most 10m"`
 	Body     json.RawMessage `doc:"the document: any JSON of up to 64 KiB"`
 }
@@ -65,10 +67,17 @@ func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error
 	defer m.log.Await(in.Pipeline, id)()
 	job, err := m.submit(ctx, id, api.Submit{
 		Pipeline: in.Pipeline, ID: in.ID, Doc: in.Body, Timeout: in.Timeout.Duration, Callback: in.Callback, AllowPartial: in.Partial,
-		Delay: in.Delay.Duration, At: in.At, Priority: in.Priority,
+		Delay: in.Delay.Duration, At: in.At, Priority: in.Priority, Replace: in.Replace, RandomID: in.RandomID,
 	})
-	if err == nil && !job.Ended() && in.Wait.Duration > 0 {
+	switch {
+	case err != nil || in.Wait.Duration <= 0:
+	case job.Gone:
+		err = api.Errorf(http.StatusGone, 1, "job %s already exists (%s at %s), but its result has left the history: --replace runs it again",
+			job.ID, job.State, utc(job.EndedMS))
+	case !job.Ended():
+		existed := job.Existed
 		job, err = m.waitFor(ctx, job.Pipeline+"/"+job.ID, in.Wait)
+		job.Existed = existed
 	}
 	if err != nil {
 		return nil, err
@@ -84,6 +93,7 @@ func (m *Manager) postJob(ctx context.Context, in *newJob) (*newJobAnswer, error
 type newJobs struct {
 	Pipeline string `path:"pipeline"`
 	Keep     bool   `query:"keep" doc:"this node keeps the results for 5 s, even if the history drops them, so that the caller can begin to wait"`
+	RandomID bool   `query:"random_id" doc:"the ids are not remembered after their jobs have left the history"`
 	Body     api.JobBatch
 }
 
@@ -96,13 +106,14 @@ func (m *Manager) postBatch(ctx context.Context, in *newJobs) (*api.Answer[api.J
 	}
 	all := make([]api.Submit, len(in.Body.Jobs))
 	for i, j := range in.Body.Jobs {
+		random := in.RandomID || j.ID == ""
 		if in.Keep {
 			j.ID = cmp.Or(j.ID, api.NewJobID())
 			defer time.AfterFunc(jobWaitGap, m.log.Await(in.Pipeline, j.ID))
 		}
 		all[i] = api.Submit{
 			Pipeline: in.Pipeline, ID: j.ID, Doc: j.Doc, Timeout: j.Timeout.Duration, Callback: j.Callback, AllowPartial: j.AllowPartial,
-			Delay: j.Delay.Duration, At: j.At, Priority: j.Priority,
+			Delay: j.Delay.Duration, At: j.At, Priority: j.Priority, Replace: j.Replace, RandomID: random,
 		}
 	}
 	jobs, errs := m.SubmitAll(ctx, all)

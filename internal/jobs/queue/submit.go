@@ -6,6 +6,8 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"math"
+	"math/rand/v2"
 	"net/http"
 	"slices"
 	"time"
@@ -40,7 +42,13 @@ type submission struct {
 
 	previous *submission // It must not overtake this one; nil: none.
 	busy     bool        // It found no room.
+
+	replace  bool           // It takes the place of a job with its ID.
+	replaced *consensus.Job // It has taken the place of this one; nil: none.
 }
+
+// chosen reports whether the ID is to be remembered.
+func (one *submission) chosen() bool { return one.job.Nonce != 0 }
 
 // answer tells the callers what became of their jobs.
 func answer(err error, some ...*submission) {
@@ -66,7 +74,12 @@ func (m *Manager) submit(ctx context.Context, id string, j api.Submit) (api.Job,
 		return api.Job{}, context.Cause(ctx)
 	}
 	<-one.done // if ctx has ended, the job is on its way to the log, which answers within seconds
-	return m.outcome(one)
+	job, err := m.outcome(one)
+	if job.Existed != nil && !job.Existed.Replaced && holderOf(m.log.State(), one).Version().Open {
+		running, _ := m.askRunning(ctx)
+		job.Existed.State = withRunning(job, running[jobKey{job.Pipeline, job.ID}]).State
+	}
+	return job, err
 }
 
 // SubmitAll accepts jobs in their order, and returns a job or an error for each. Once the log is full or unavailable, it tries no
@@ -139,10 +152,14 @@ func (m *Manager) prepare(id string, j api.Submit) (*submission, error) {
 			"the document has %d bytes, and pipeline %s has a record-max of %d", doc.Len(), p.Name, p.RecordMax)
 	}
 	now := time.Now()
-	return &submission{pipeline: j.Pipeline, named: j.ID != "", done: make(chan struct{}), job: consensus.Job{
+	one := &submission{pipeline: j.Pipeline, named: j.ID != "", replace: j.Replace, done: make(chan struct{}), job: consensus.Job{
 		ID: id, Doc: doc.Bytes(), AcceptedMS: now.UnixMilli(), TimeoutMS: j.Timeout.Milliseconds(),
 		Callback: j.Callback, AllowPartial: j.AllowPartial, AtMS: dueMS(j, now), Priority: int32(j.Priority),
-	}}, nil
+	}}
+	if one.named && !j.RandomID {
+		one.job.Nonce = 1 + rand.Uint32N(math.MaxUint32)
+	}
+	return one, nil
 }
 
 // outcome returns what became of an awaited job that was answered.
@@ -150,14 +167,25 @@ func (m *Manager) outcome(one *submission) (api.Job, error) {
 	if one.err != nil {
 		return api.Job{}, one.err
 	}
-	if job := m.awaitedJob(m.log.State(), one.pipeline, one.job.ID); job != nil {
-		return jobOf(one.pipeline, job, true), nil
+	job := m.jobFor(m.log.State(), one)
+	if job == nil { // this node will show it
+		job = &one.job
+		job.State, job.Attempt = consensus.JobAccepted, 1
+		if job.AtMS > 0 {
+			job.State = consensus.JobScheduled
+		}
 	}
-	one.job.State, one.job.Attempt = consensus.JobAccepted, 1 // this node will show it
-	if one.job.AtMS > 0 {
-		one.job.State = consensus.JobScheduled
+	gone := job.Doc == nil
+	out := jobOf(one.pipeline, job, !gone)
+	out.Gone = gone
+	switch {
+	case one.replaced != nil:
+		out.Existed = existingOf(one.replaced)
+		out.Existed.Replaced = true
+	case one.chosen() && !one.replace && !one.made(job):
+		out.Existed = existingOf(job)
 	}
-	return jobOf(one.pipeline, &one.job, true), nil
+	return out, nil
 }
 
 // dueMS returns the first millisecond in which a job may start; 0: at once.
@@ -173,11 +201,17 @@ func dueMS(j api.Submit, now time.Time) int64 {
 }
 
 // nextEntry admits jobs of one pipeline that fit into one entry of the log. They are proposed together, since an entry costs more than a job.
+// A job that replaces another has an entry of its own.
 func nextEntry() func(*submission) bool {
 	pipeline, count, size := "", 0, 0
 	return func(one *submission) bool {
 		if pipeline = cmp.Or(pipeline, one.pipeline); one.pipeline != pipeline || count == submitMax || size >= submitBytes {
 			return false
+		}
+		if one.replace {
+			first := count == 0
+			count = submitMax
+			return first
 		}
 		count++
 		size += fieldsBytes + len(one.job.Doc) + len(`\u0026`)*len(one.job.Callback)
@@ -187,6 +221,17 @@ func nextEntry() func(*submission) bool {
 
 // submitAll submits jobs of one pipeline, and tells each caller what became of its job.
 func (m *Manager) submitAll(ctx context.Context, some []*submission) {
+	if some[0].replace {
+		answer(m.replace(ctx, some[0]), some[0])
+		return
+	}
+	if slices.ContainsFunc(some, (*submission).chosen) {
+		_, err := m.rememberIDs(ctx) // With older nodes, an ID lasts as long as its job.
+		if err != nil {
+			answer(err, some...)
+			return
+		}
+	}
 	pipeline, jobs := some[0].pipeline, make([]consensus.Job, len(some))
 	for i, one := range some {
 		jobs[i] = one.job
@@ -214,7 +259,7 @@ func (m *Manager) submitAll(ctx context.Context, some []*submission) {
 		case one.busy:
 			busy = append(busy, one)
 		case refusals[i] != nil:
-			answer(api.Errorf(http.StatusConflict, 65, "%v: choose another id", refusals[i]), one)
+			answer(otherDocument(refusals[i], holderOf(s, one)), one)
 		default:
 			fit = append(fit, one)
 		}
@@ -228,12 +273,20 @@ func (m *Manager) proposeJobs(ctx context.Context, command consensus.Command, so
 	if len(some) == 0 {
 		return
 	}
-	last := some[len(some)-1]
 	c := command.Fenced(m.log.State())
-	for _, one := range some {
+	var unseen []*submission // The last job stands for those with random IDs.
+	for i, one := range some {
 		c.Jobs = append(c.Jobs, one.job)
+		if one.chosen() || i == len(some)-1 {
+			unseen = append(unseen, one)
+		}
 	}
-	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool { return m.awaitedJob(s, last.pipeline, last.job.ID) != nil })
+	err := m.proposer.Propose(ctx, c, func(s *consensus.State) bool {
+		for len(unseen) > 0 && m.jobFor(s, unseen[0]) != nil {
+			unseen = unseen[1:]
+		}
+		return len(unseen) == 0
+	})
 	if len(some) > 1 && isRefusal(err) {
 		m.submitAll(ctx, some[:len(some)/2])
 		m.submitAll(ctx, some[len(some)/2:])
