@@ -107,4 +107,4 @@ func columnsType() keys.Type[[]Column] {
 }
 
 // NameZone returns the time zone of the dates in the sink's names. Each result warns at most once, so a sink calls it once.
-func (e SinkEnv) NameZone() series.Zone { return series.NewZone(e.Zone, e.Log) }
+func (e SinkEnv) NameZone() series.Zone { return series.NewZone(e.Zone, e.Role, e.Log) }

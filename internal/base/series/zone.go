@@ -16,8 +16,8 @@ type Zone struct {
 }
 
 // NewZone returns the zone of a name that has been checked. Without a name it is UTC, and warns once if that moves a line to another date.
-// log may be nil.
-func NewZone(name string, log *slog.Logger) Zone {
+// The warning names the role. log may be nil.
+func NewZone(name, role string, log *slog.Logger) Zone {
 	if name != "" || log == nil {
 		location, _ := time.LoadLocation(name) // An error gives nil.
 		return Zone{location: location}
@@ -26,7 +26,7 @@ func NewZone(name string, log *slog.Logger) Zone {
 	return Zone{warn: func(at time.Time) {
 		once.Do(func() {
 			log.Warn("the dates in a sink's names are in UTC, and differ from those in its lines: give the sink a zone, or zone: UTC if that is meant",
-				"line_time", at.Format(time.RFC3339))
+				"role", role, "line_time", at.Format(time.RFC3339))
 		})
 	}}
 }

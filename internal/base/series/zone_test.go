@@ -13,7 +13,7 @@ func TestNamesInAZone(t *testing.T) {
 		"America/New_York": {`"2026-03-01"`, "2026-03-01 00", `"2026-03-01 23:30"`, "2026-03-01 23", `"2026-03-08T07:00:00Z"`, "2026-03-08 03"},
 		"Pacific/Chatham":  {`"2026-09-26T13:59:00Z"`, "2026-09-27 02", `"2026-09-26T14:00:00Z"`, "2026-09-27 03", `"2026-09-26T13:58:00Z"`, "2026-09-27 02"},
 	} {
-		n := NewNamer("{date} {hour}", "t", Paths).In(NewZone(zone, nil))
+		n := NewNamer("{date} {hour}", "t", Paths).In(NewZone(zone, "", nil))
 		for ; len(pairs) > 0; pairs = pairs[2:] {
 			got, err := n.Name([]byte(`{"t":`+pairs[0]+"}"), time.Now())
 			if string(got) != pairs[1] {
@@ -24,7 +24,7 @@ func TestNamesInAZone(t *testing.T) {
 }
 
 func TestSeriesInAZone(t *testing.T) {
-	s := Series{Name: "{date}-{n}", Zone: NewZone("Europe/Berlin", nil)}
+	s := Series{Name: "{date}-{n}", Zone: NewZone("Europe/Berlin", "", nil)}
 	begins := time.Date(2026, 3, 28, 23, 30, 0, 0, time.UTC)
 	if path, took := s.Path(begins, 1), s.End(begins).Sub(begins); path != "2026-03-29-00000001" || took != 22*time.Hour+30*time.Minute {
 		t.Errorf("%s ends after %v", path, took)
@@ -43,7 +43,7 @@ func TestWarningOfUTC(t *testing.T) {
 		{"{date}", "", "00:00:00Z", 0},
 	} {
 		var log strings.Builder
-		n := NewNamer(c.name, "t", Paths).In(NewZone(c.zone, slog.New(slog.NewTextHandler(&log, nil))))
+		n := NewNamer(c.name, "t", Paths).In(NewZone(c.zone, "out", slog.New(slog.NewTextHandler(&log, nil))))
 		for _, date := range []string{"2026-03-02", "2026-03-03"} {
 			if _, err := n.Name([]byte(`{"t":"`+date+"T"+c.clock+`"}`), time.Now()); err != nil {
 				t.Fatal(err)
