@@ -61,6 +61,7 @@ func (b *builder) tap() error {
 func (b *builder) text(t plan.Tap) text.Config {
 	f, cfg := b.plan.File(), t.Env.Text
 	cfg.Log = b.Log
+	cfg = text.WarningOnce(cfg)
 	if t.Pruned.Last != "" {
 		cfg = text.WithPruning(cfg, b.made.Pruning, t.Pruned.Fields)
 	}

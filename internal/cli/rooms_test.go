@@ -145,7 +145,7 @@ github.com/itchyny/timefmt-go   <- internal/step/jq
 github.com/robfig/cron          <- internal/base/cron
 mvdan.cc/sh                     <- internal/base/shell
 github.com/bmatcuk/doublestar   <- internal/base/glob
-golang.org/x/text               <- internal/base/keys, internal/connector/csv
+golang.org/x/text               <- internal/base/keys, internal/connector/csv, internal/connector/text
 github.com/spf13/cobra          <- internal/cli
 github.com/spf13/pflag          <- internal/cli
 github.com/minio/minio-go       <- node/servertest, node/servertest/s3cat

@@ -17,6 +17,7 @@ type TapOptions struct {
 	FromEnd, UntilEnd  bool
 	Dialect            *csv.Dialect // nil: CSV has no settings
 	Events             *text.Events // nil: there is neither format nor multiline
+	Encoding           string       // "": the bytes stay as they are
 	JSON               string       // the path of the key json
 	Columns            []string     // of Parquet; nil: all
 	Hive               bool
@@ -25,30 +26,36 @@ type TapOptions struct {
 // Keys declares the options.
 func (o *TapOptions) Keys() keys.Set {
 	return keys.Set{
-		"follow":  keys.Flag.Into(&o.Follow, keys.Cuts, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
-		"from":    keys.Is("end", "start", "end").Into(&o.FromEnd, keys.Begins, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
-		"until":   keys.Is("end", "end").Into(&o.UntilEnd, keys.Tunes, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
-		"watch":   keys.Flag.Into(&o.Watch, keys.Tunes, "Keeps the tap running, and reads each new file or object that appears."),
-		"csv":     csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
-		"json":    text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
-		"columns": keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),
-		"hive":    keys.Bool.Into(&o.Hive, keys.Cuts, "Adds a field to each row for each key=value directory in the path of its file."),
+		"follow":   keys.Flag.Into(&o.Follow, keys.Cuts, "Keeps reading lines as they are appended, also across log rotation, like tail -F."),
+		"from":     keys.Is("end", "start", "end").Into(&o.FromEnd, keys.Begins, "Where a tap with follow begins when it first starts; end skips the existing lines (default: start)."),
+		"until":    keys.Is("end", "end").Into(&o.UntilEnd, keys.Tunes, "With follow, stops at the current end of the input. What is open waits in the data directory for the next run."),
+		"watch":    keys.Flag.Into(&o.Watch, keys.Tunes, "Keeps the tap running, and reads each new file or object that appears."),
+		"csv":      csv.DialectType.Into(&o.Dialect, keys.Cuts, "Reads each row of CSV as a JSON object.").Then(func() { o.CSV = true }),
+		"encoding": csv.EncodingType.Into(&o.Encoding, keys.Cuts, "The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
+		"json":     text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
+		"columns":  keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),
+		"hive":     keys.Bool.Into(&o.Hive, keys.Cuts, "Adds a field to each row for each key=value directory in the path of its file."),
 	}.With(text.EventKeys(&o.Events))
 }
 
 // TextOptions returns the options of each tap of text, after its own.
-func TextOptions(own ...string) []string { return append(own, "csv", "json", "format", "multiline") }
+func TextOptions(own ...string) []string {
+	return append(own, "csv", "json", "format", "multiline", "encoding")
+}
 
 // CheckText refuses two ways to read one text. n is the mapping of the tap.
 func (o *TapOptions) CheckText(d *keys.Decoder, n keys.Node) error {
 	if o.Hive && (o.Follow || o.Events != nil) {
 		return d.Fail(keys.Of(n)["hive"], "tap has hive, which is for complete files of rows, not for follow, format or multiline: leave one out")
 	}
+	if err := o.checkEncoding(d, n); err != nil {
+		return err
+	}
 	if o.Events == nil && o.JSON == "" && o.Columns == nil {
 		return nil
 	}
 	seen := keys.Of(n)
-	ways := slices.DeleteFunc(TextOptions(), func(key string) bool { return seen[key] == nil })
+	ways := slices.DeleteFunc(TextOptions(), func(key string) bool { return seen[key] == nil || key == "encoding" })
 	switch {
 	case o.Columns != nil && len(ways) > 0:
 		return d.Fail(seen["columns"], "tap has columns, which is for Parquet, and %s, which is for text: leave one out", ways[0])
@@ -62,6 +69,26 @@ func (o *TapOptions) CheckText(d *keys.Decoder, n keys.Node) error {
 	return nil
 }
 
+// checkEncoding refuses the keys that encoding cannot work with.
+func (o *TapOptions) checkEncoding(d *keys.Decoder, n keys.Node) error {
+	if o.Encoding == "" {
+		return nil
+	}
+	switch at := keys.Of(n)["encoding"]; {
+	case o.Columns != nil:
+		return d.Fail(at, "tap has columns, which is for Parquet, and encoding, which is for text: leave one out")
+	case o.Hive && !o.CSV && o.JSON == "":
+		return d.Fail(at, "tap has encoding and hive, which go together only beside csv or json: for JSON Lines, add json: '.'")
+	case o.Dialect != nil && o.Dialect.Encoding != "":
+		return d.Fail(at, "tap has encoding both beside csv and within it: leave one out")
+	case o.Events != nil && o.Events.Format == "docker":
+		return d.Fail(at, "tap has encoding and format: docker, but Docker writes its logs in UTF-8: leave encoding out")
+	case o.Events != nil && o.Events.Format == "cri" && text.IsWide(text.Config{Encoding: o.Encoding}):
+		return d.Fail(at, "tap has the encoding UTF-16 and format: cri, but no container runtime writes that: leave one out")
+	}
+	return nil
+}
+
 // SinkOptions are the keys that several kinds of sinks take beside their own.
 type SinkOptions struct {
 	Append       bool
@@ -70,6 +97,7 @@ type SinkOptions struct {
 	Time         string // the path of a field
 	Zone         string // of the dates in a name; "" = UTC
 	CSV          bool
+	KeepFormulas bool
 	Columns      []Column
 	Hive         bool
 }
@@ -77,16 +105,25 @@ type SinkOptions struct {
 // Keys declares the options.
 func (o *SinkOptions) Keys() keys.Set {
 	return keys.Set{
-		"append":  keys.Bool.Into(&o.Append, keys.Tunes, "Appends to an existing file instead of replacing it."),
-		"header":  keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, keys.Computes, "The first line of each file, such as the column names of a CSV."),
-		"name":    keys.Expanded.Into(&o.Name, keys.Locates, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
-		"rotate":  rotateType().Into(&o.Rotate, keys.Tunes, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
-		"time":    keys.Reading(keys.TextSchema, readTime).Into(&o.Time, keys.Computes, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
-		"zone":    keys.Zone.Into(&o.Zone, keys.Computes, "The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
-		"csv":     keys.Flag.Into(&o.CSV, keys.Formats, "Writes JSON lines as CSV with a header."),
-		"columns": columnsType().Into(&o.Columns, keys.Formats, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
-		"hive":    keys.Bool.Into(&o.Hive, keys.Formats, "Leaves the fields that key=value directories of the name hold out of the files."),
+		"append":   keys.Bool.Into(&o.Append, keys.Tunes, "Appends to an existing file instead of replacing it."),
+		"header":   keys.Reading(keys.TextSchema, readHeader).Into(&o.Header, keys.Computes, "The first line of each file, such as the column names of a CSV."),
+		"name":     keys.Expanded.Into(&o.Name, keys.Locates, "The template for the file names of a directory sink, as in '{stem}.jpg'."),
+		"rotate":   rotateType().Into(&o.Rotate, keys.Tunes, "Starts a new file or object by size or by time. The name needs {n} to tell them apart."),
+		"time":     keys.Reading(keys.TextSchema, readTime).Into(&o.Time, keys.Computes, "The field whose timestamp fills {date} and the other time placeholders, as in 'json:time' (default: the current time)."),
+		"zone":     keys.Zone.Into(&o.Zone, keys.Computes, "The time zone of the time placeholders, of timestamps without an offset, and of rotate.every (default: UTC)."),
+		"csv":      keys.Flag.Into(&o.CSV, keys.Formats, "Writes JSON lines as CSV with a header."),
+		"formulas": keys.Is("keep", "guard", "keep").Into(&o.KeepFormulas, keys.Computes, "With guard, a cell of CSV that a spreadsheet would take for a formula gets a leading apostrophe (default: guard)."),
+		"columns":  columnsType().Into(&o.Columns, keys.Formats, "The columns of a Parquet file and their types (default: inferred from the first rows)."),
+		"hive":     keys.Bool.Into(&o.Hive, keys.Formats, "Leaves the fields that key=value directories of the name hold out of the files."),
 	}
+}
+
+// CheckFormulas refuses formulas without CSV. n is the mapping of the sink.
+func (o SinkOptions) CheckFormulas(d *keys.Decoder, n keys.Node) error {
+	if !keys.IsMapping(n) || o.CSV || keys.Of(n)["formulas"] == nil {
+		return nil
+	}
+	return d.Fail(keys.Of(n)["formulas"], "sink has formulas, which goes with csv: true")
 }
 
 // Series returns how the outputs of that name follow each other.

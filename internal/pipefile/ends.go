@@ -36,6 +36,8 @@ func fitsTap(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) er
 		return d.Fail(seen["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", what)
 	case r.Records == "file" && (r.Tap.Events != nil || r.Tap.JSON != "" || r.Tap.Columns != nil || r.Tap.Hive):
 		return d.Fail(seen["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out", what)
+	case r.Records == "file" && r.Tap.Encoding != "":
+		return d.Fail(seen["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: leave one out", what)
 	case seen["records"] != nil && t.Messages:
 		return d.Fail(seen["records"], "%s has records, which goes with taps of text: each request or entry is a record", what)
 	case seen["takeover"] != nil && !r.Shared && !t.Remote:

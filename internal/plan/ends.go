@@ -31,7 +31,7 @@ func (p *Plan) Tap(name, records string) Tap {
 	cfg := text.Config{
 		Block: records == Blocks, BlockBytes: r.Block, Files: records == Files, RecordMax: p.file.Pipeline.RecordMax,
 		CSV: r.Tap.CSV, Dialect: r.Tap.Dialect, Events: r.Tap.Events, JSONPath: r.Tap.JSON, Columns: r.Tap.Columns,
-		Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts,
+		Encoding: r.Tap.Encoding, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts,
 		Numbered: p.Numbers(name), JSON: p.ReadsJSON(name), SkipBlank: p.SkipsBlanks(name),
 	}
 	cfg.Workers, cfg.BlockMax = p.blocks(name)

@@ -1,12 +1,15 @@
 package step
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"regexp"
 	"strings"
+	"sync/atomic"
+	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/keys"
@@ -26,11 +29,12 @@ var parseKind = Kind{
 	},
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := parse.Compile(*cfg.Parse)
+		shared := parser{p, new(atomic.Bool)}
 		if err != nil || cfg.Parse.From == "" {
-			return func() taker { return parser{p} }, err
+			return func() taker { return shared }, err
 		}
 		from, err := jq.Compile(cfg.Parse.From)
-		return func() taker { return &fieldParser{parser: p, machine: from.Machine(cfg.outputsMax())} }, err
+		return func() taker { return &fieldParser{parser: shared, machine: from.Machine(cfg.outputsMax())} }, err
 	},
 }
 
@@ -77,7 +81,10 @@ func checkFormat(d *keys.Decoder, n keys.Node, f *parse.Spec) error {
 }
 
 // parser is the step parse.
-type parser struct{ *parse.Parser }
+type parser struct {
+	*parse.Parser
+	warned *atomic.Bool // of bytes that are not UTF-8
+}
 
 func (p parser) take(ctx context.Context, w *worker, line []byte) error {
 	if !w.file && p.EndsInCR(ctx, line) {
@@ -87,12 +94,31 @@ func (p parser) take(ctx context.Context, w *worker, line []byte) error {
 	if err != nil {
 		return err
 	}
+	p.warnOfBytes(w, text[len(w.plain.text):], line)
 	return w.addObject(text)
+}
+
+// warnOfBytes warns once if an object has U+FFFD in place of bytes of the text that it was made of.
+func (p parser) warnOfBytes(w *worker, object, text []byte) {
+	replacement := []byte("\ufffd")
+	if bytes.IndexByte(object, replacement[0]) < 0 || p.warned.Load() || !bytes.Contains(object, replacement) {
+		return
+	}
+	remedy := "set encoding on the tap, as in encoding: gbk"
+	if utf8.Valid(text) {
+		if bytes.Contains(text, replacement) || !bytes.Contains(text, []byte(`\x`)) {
+			return
+		}
+		remedy = `the line has them as escapes such as \xe4, which the encoding of a tap does not decode: parse it by regex to keep these`
+	}
+	if !p.warned.Swap(true) {
+		w.cfg.Log.Warn("bytes that are not UTF-8 become U+FFFD", "role", w.cfg.Role, "remedy", remedy)
+	}
 }
 
 // fieldParser is the step parse with from.
 type fieldParser struct {
-	parser  *parse.Parser
+	parser  parser
 	machine *jq.Machine
 
 	text, found []byte // used again
@@ -131,6 +157,7 @@ func (p *fieldParser) find(ctx context.Context, w *worker) error {
 		return nil
 	}
 	p.found, err = p.parser.AppendEvent(ctx, p.found[:0], p.text)
+	p.parser.warnOfBytes(w, p.found, p.text)
 	return err
 }
 

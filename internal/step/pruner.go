@@ -52,7 +52,7 @@ func (c *Config) withPruning(newTaker func() taker) func() taker {
 		p := &pruner{whole: newTaker(), lineMax: lineMax}
 		switch whole := p.whole.(type) {
 		case parser:
-			p.narrow = parser{whole.Only(c.Pruning.Fields)}
+			p.narrow = parser{whole.Only(c.Pruning.Fields), whole.warned}
 		case filter:
 			p.narrow = projector{whole, members}
 		}

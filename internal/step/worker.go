@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"unicode/utf8"
 
 	"weir/internal/base/broker"
 	"weir/internal/base/field"
@@ -216,6 +217,8 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		return context.Cause(ctx)
 	case w.previews:
 		return nil
+	case err != nil && w.cfg.traits.ReadsJSON && !w.file && !utf8.Valid(text):
+		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap", err, jsonl.Hint(text)))
 	case err != nil && w.cfg.traits.ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:

@@ -64,7 +64,7 @@ func TestKeysInManual(t *testing.T) {
 	csv := role.Properties["tap"].below()["csv"]
 	pages := map[string][]keyRow{"csv": addKey(nil, "csv", "tap", csv)}
 	role.Properties["tap"].below()["csv"] = shown{Description: "Reads [CSV](csv.md)."}
-	for _, key := range []string{"json", "format", "multiline"} {
+	for _, key := range []string{"json", "format", "multiline", "encoding"} {
 		pages["text"] = addKey(pages["text"], key, "tap", role.Properties["tap"].below()[key])
 		role.Properties["tap"].below()[key] = shown{Description: "See [logs and JSON](text.md)."}
 	}

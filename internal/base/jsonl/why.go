@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -19,7 +20,8 @@ const (
 func Unfit(head []byte) string {
 	head = head[:min(len(head), HeadBytes)]
 	if encoding := wide(head); encoding != "" {
-		return "is in " + encoding + ": convert it first, as with iconv -f " + encoding + " -t UTF-8"
+		return "is in " + encoding + ": set encoding: " + strings.ToLower(encoding) + " on its tap, or convert it first, as with iconv -f " +
+			encoding + " -t UTF-8"
 	}
 	head = skip(head)
 	line, _, _ := bytes.Cut(head, []byte("\n"))

@@ -3,6 +3,7 @@
 package csv
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -63,8 +64,14 @@ func (c Dialect) String() string {
 
 var plainWord = regexp.MustCompile(`^\w[\w-]*$`)
 
-// Charset returns the Encoding and its standard name; nil: it is not known. The names are those of the WHATWG Encoding Standard, and
-// two code pages of the Windows console.
+// aliases are common names that the WHATWG Encoding Standard lacks.
+var aliases = map[string]string{
+	"latin-1": "latin1", "cp932": "shift_jis", "cp936": "gbk", "cp949": "euc-kr", "cp950": "big5",
+	"utf16": "utf-16", "utf16le": "utf-16le", "utf16be": "utf-16be",
+}
+
+// Charset returns the Encoding and its standard name; nil: it is not known. The names are those of the WHATWG Encoding Standard, the
+// aliases, and two code pages of the Windows console.
 func (c Dialect) Charset() (encoding.Encoding, string) {
 	switch name := strings.ToLower(c.Encoding); name {
 	case "cp437":
@@ -72,7 +79,7 @@ func (c Dialect) Charset() (encoding.Encoding, string) {
 	case "cp850":
 		return charmap.CodePage850, name
 	}
-	e, _ := htmlindex.Get(c.Encoding)
+	e, _ := htmlindex.Get(cmp.Or(aliases[strings.ToLower(c.Encoding)], c.Encoding))
 	name, err := htmlindex.Name(e)
 	if err != nil || name == "iso-2022-jp" || name == "replacement" { // a byte of these may look like a comma
 		return nil, ""

@@ -12,11 +12,14 @@ const skipMax = 10_000
 // DialectType is true, which it reads as nil, or a mapping.
 var DialectType = keys.Reading(keys.AnyOf(keys.Flag.Schema, new(Dialect).keys().Schema()), readDialect)
 
+// EncodingType is the name of an encoding.
+var EncodingType = keys.Text.Checked(checkEncoding)
+
 func (c *Dialect) keys() keys.Set {
 	return keys.Set{
 		"sep":      keys.Reading(keys.TextSchema, readSep).Into(&c.Sep, keys.Cuts, "The character between two fields, or tab (default: detected)."),
 		"skip":     keys.Reading(keys.NumberFrom(0), readSkip).Into(&c.Skip, keys.Cuts, "How many lines to skip at the start of each file."),
-		"encoding": keys.Text.Checked(checkEncoding).Into(&c.Encoding, keys.Cuts, "The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
+		"encoding": EncodingType.Into(&c.Encoding, keys.Cuts, "The encoding of a file without a byte order mark, as in windows-1252 (default: UTF-8)."),
 		"names":    keys.Names.Into(&c.Names, keys.Cuts, "The names of the columns, for a file without a header row."),
 		"numbers":  keys.Names.Into(&c.Numbers, keys.Cuts, "The columns that are numbers instead of strings."),
 		"decimal":  keys.OneOf(",", ".").Into(&c.Decimal, keys.Cuts, "The decimal mark of the numeric columns (default: a point)."),

@@ -256,6 +256,11 @@ func (s *syntax) LineBytes(text []byte) int {
 // PlainLines returns the form of text that is not CSV, for NextLineEnd.
 func PlainLines() *Form { return &Form{syntax: syntax{width: 1, legacy: true}} }
 
+// WideLines returns the form of UTF-16 text that is not CSV, for WholeRows and NextLineEnd. low is the byte of a unit that has an ASCII code.
+func WideLines(low int) *Form {
+	return &Form{syntax: syntax{width: 2, low: low, quotes: "none", legacy: true}}
+}
+
 // EndsInCR reports whether text ends with a CR that ends a line by itself.
 func (s *syntax) EndsInCR(text []byte) bool {
 	return s.cr && len(text) >= s.width && s.char(text, len(text)-s.width) == '\r'

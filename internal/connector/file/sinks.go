@@ -19,7 +19,7 @@ var SinkKind = connector.Sink[string]{
 	Name:    "file",
 	Doc:     "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
 	Type:    pathType("sink: stdout").Checked(checkFileName),
-	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "columns", "hive"},
+	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check: func(d *keys.Decoder, n keys.Node, path string, o *connector.SinkOptions) error {
 		if err := o.Series(path).Check(); err != nil && !d.Unresolved(path) {
 			return d.Fail(keys.Of(n)["rotate"], "%v", err)

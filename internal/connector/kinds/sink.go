@@ -40,11 +40,12 @@ type Sink struct {
 
 	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
 
-	Time    string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
-	Zone    string             `json:",omitempty"` // of the same: the time zone of that date
-	CSV     bool               `json:",omitempty"` // of File, S3 or Stdout
-	Columns []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
-	Hive    bool               `json:",omitempty"` // of File or S3: the files lack the columns of key=value directories
+	Time         string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
+	Zone         string             `json:",omitempty"` // of the same: the time zone of that date
+	CSV          bool               `json:",omitempty"` // of File, S3 or Stdout
+	Columns      []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
+	Hive         bool               `json:",omitempty"` // of File or S3: the files lack the columns of key=value directories
+	KeepFormulas bool               `json:",omitempty"` // of CSV: no cell is guarded against spreadsheets
 	// ByLine has no effect but on the program hash. Releases before 0.4.0 take the name of such a sink for plain text.
 	ByLine bool `json:",omitempty"`
 }
@@ -58,7 +59,10 @@ func (s *Sink) Series() series.Series {
 }
 
 func (s *Sink) options() connector.SinkOptions {
-	return connector.SinkOptions{Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, Zone: s.Zone, CSV: s.CSV, Columns: s.Columns, Hive: s.Hive}
+	return connector.SinkOptions{
+		Append: s.Append, Header: s.Header, Rotate: s.Rotate, Name: s.Name, Time: s.Time, Zone: s.Zone, CSV: s.CSV,
+		KeepFormulas: s.KeepFormulas, Columns: s.Columns, Hive: s.Hive,
+	}
 }
 
 type (
@@ -85,8 +89,12 @@ func SinkType() keys.Type[*Sink] {
 		s.Time = o.Time
 		s.Zone = o.Zone
 		s.CSV = o.CSV
+		s.KeepFormulas = o.KeepFormulas
 		s.Columns = o.Columns
 		s.Hive = o.Hive
+		if err == nil {
+			err = o.CheckFormulas(d, n)
+		}
 		s.ByLine = err == nil && OfSink(&s).ByLine
 		return &s, err
 	})

@@ -38,6 +38,7 @@ type Tap struct {
 	CSV      bool                  `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
 	Dialect  *csv.Dialect          `json:",omitempty"` // of CSV; nil: it has no settings
 	Events   *text.Events          `json:",omitempty"` // of text: its lines are joined to events, which become JSON objects
+	Encoding string                `json:",omitempty"` // of text: it is converted to UTF-8
 	JSON     string                `json:",omitempty"` // of text: it is JSON, and the values at this path become lines
 	Columns  []string              `json:",omitempty"` // of Parquet: only these are read
 	Hive     bool                  `json:",omitempty"` // of File, Glob or S3: rows get the columns of key=value directories
@@ -48,7 +49,7 @@ type Tap struct {
 func (t *Tap) options() connector.TapOptions {
 	return connector.TapOptions{
 		Follow: t.Follow, FromEnd: t.FromEnd, UntilEnd: t.UntilEnd, Watch: t.Watch,
-		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
+		CSV: t.CSV, Dialect: t.Dialect, Events: t.Events, Encoding: t.Encoding, JSON: t.JSON, Columns: t.Columns, Hive: t.Hive,
 	}
 }
 
@@ -76,6 +77,7 @@ func TapType() keys.Type[*Tap] {
 		t.CSV = o.CSV
 		t.Dialect = o.Dialect
 		t.Events = o.Events
+		t.Encoding = o.Encoding
 		t.JSON = o.JSON
 		t.Columns = o.Columns
 		t.Hive = o.Hive

@@ -86,7 +86,7 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Name:    "s3",
 	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
 	Type:    keys.Reading(keys.TextSchema, readAddress),
-	Options: []string{"header", "rotate", "time", "zone", "csv", "columns", "hive"},
+	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
 	Check:   checkOptions,
 	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
 		if !s.numbered() {
@@ -158,7 +158,7 @@ func checkObjectKey(key string) error {
 // checkOptions refuses the keys of a sink that its objects cannot follow.
 func checkOptions(d *keys.Decoder, n keys.Node, s *SinkSettings, o *connector.SinkOptions) error {
 	seen := keys.Of(n)
-	for _, key := range []string{"header", "rotate", "csv", "columns", "hive"} {
+	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "hive"} {
 		if seen[key] != nil && !s.numbered() && !d.Unresolved(s.Address) {
 			return d.Fail(seen[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
 		}

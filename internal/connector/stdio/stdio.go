@@ -40,7 +40,7 @@ var StdoutKind = connector.Sink[bool]{
 	Doc:     "Writes standard output.",
 	Type:    keys.Flag,
 	Bare:    connector.NoSettings,
-	Options: []string{"csv", "header"},
+	Options: []string{"csv", "formulas", "header"},
 	Check: func(d *keys.Decoder, n keys.Node, _ bool, o *connector.SinkOptions) error {
 		if o.Header != "" && !o.CSV {
 			return d.Fail(keys.Of(n)["header"], "sink has header, which stdout takes only with csv: true")

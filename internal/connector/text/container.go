@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"weir/internal/base/field"
+	"weir/internal/base/jsonl"
 )
 
 // This file is pure: it unwraps the lines of container logs.
@@ -21,7 +22,8 @@ type entry struct {
 	time    []byte
 	stream  int // an index of streamNames, or noStream
 	text    []byte
-	partial bool // The next entry of its stream continues the line.
+	partial bool   // The next entry of its stream continues the line.
+	attrs   []byte // the tag and the labels of a Docker container, as a member of JSON after its comma; nil: there are none
 }
 
 // unwrap returns the entry of a line. Its text is the caller's until the next call.
@@ -50,15 +52,16 @@ func unwrapCRI(line []byte) entry {
 	if string(tag) != "P" && string(tag) != "F" {
 		return entry{stream: noStream}
 	}
-	return entry{time, slices.Index(streamNames, string(name)), text, tag[0] == 'P'}
+	return entry{time: time, stream: slices.Index(streamNames, string(name)), text: text, partial: tag[0] == 'P'}
 }
 
 // unwrapDocker reads a line of the log driver json-file. Its text is partial unless it ends with a newline.
 func (j *Joiner) unwrapDocker(line []byte) entry {
 	quoted, name, time, usual := cutUsualDocker(line)
+	var attrs []byte
 	if !usual {
 		var fields struct {
-			Log          json.RawMessage
+			Log, Attrs   json.RawMessage
 			Stream, Time string
 		}
 		if json.Unmarshal(line, &fields) != nil || !bytes.HasPrefix(fields.Log, []byte(`"`)) {
@@ -67,10 +70,13 @@ func (j *Joiner) unwrapDocker(line []byte) entry {
 		quoted = fields.Log
 		name = []byte(fields.Stream)
 		time = []byte(fields.Time)
+		if bytes.HasPrefix(fields.Attrs, []byte("{")) {
+			attrs = append([]byte(`,"attrs":`), jsonl.Strict(fields.Attrs)...)
+		}
 	}
 	j.unquoted = field.AppendText(j.unquoted[:0], quoted)
 	text, whole := bytes.CutSuffix(j.unquoted, newline)
-	return entry{time, slices.Index(streamNames, string(name)), text, !whole}
+	return entry{time: time, stream: slices.Index(streamNames, string(name)), text: text, partial: !whole, attrs: attrs}
 }
 
 // cutUsualDocker is a fast path for a line that has only log, stream and time, as Docker writes them.

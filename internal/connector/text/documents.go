@@ -23,8 +23,11 @@ func (c Config) readsDocuments() bool {
 	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.adds) && !c.CSV && !c.Files && c.Events == nil
 }
 
-// Divisible reports whether the settings allow a reader to begin after any newline. That may be within a row of CSV or an event.
-func Divisible(c Config) bool { return !c.CSV && !c.Files && c.Events == nil && c.JSONPath == "" }
+// Divisible reports whether the settings allow a reader to begin after any newline. That may be within a row of CSV, an event or a
+// character of UTF-16.
+func Divisible(c Config) bool {
+	return !c.CSV && !c.Files && c.Events == nil && c.JSONPath == "" && c.Encoding == ""
+}
 
 // WithDocuments returns an Unpacker that makes JSON Lines of a file, if that needs one. Otherwise it returns packed, which
 // decompresses the file or is nil.
@@ -33,7 +36,7 @@ func WithDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
 }
 
 func splitDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
-	if !c.readsDocuments() || packed == nil && c.JSONPath == "" && !needsSplit(f) {
+	if !c.readsDocuments() || DecodesLines(c) || packed == nil && c.JSONPath == "" && !needsSplit(f) {
 		return packed
 	}
 	u := packed
@@ -41,7 +44,8 @@ func splitDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
 		u = newUnpacker(f, f.Name(), "")
 		u.text = u.packed
 	}
-	docs := &documents{cfg: c, name: f.Name(), from: func(_ context.Context, p []byte) (int, error) { return u.unpack(p) }}
+	unpack := func(_ context.Context, p []byte) (int, error) { return u.unpack(p) }
+	docs := &documents{cfg: c, name: f.Name(), from: decoding(c, f.Name(), unpack)}
 	u.lines = readerFunc(func(p []byte) (int, error) { return docs.read(context.Background(), p) })
 	return u
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"context"
 	"io"
-	"log/slog"
 	"time"
 
 	"weir/stream"
@@ -18,14 +17,16 @@ const lookMin = 20 * time.Millisecond
 type EventReader struct {
 	Reader
 	joiner *Joiner
-	log    *slog.Logger
+	cfg    Config
 	live   bool            // A read of the source may wait.
 	warned map[Flaw]string // the file of the last warning
+	watch  eventWatch
 
 	// These describe the record that is being made.
 	body   []byte
 	size   int   // bytes of its text
 	lines  int   // of that text
+	attrs  int   // bytes of body that are attrs of Docker
 	starts []int // the first line of each event, from 0
 	ahead  Ahead // after that text
 
@@ -50,7 +51,7 @@ type AheadKeeper interface {
 
 // NewEventReader is NewReader for a Config with Events. ahead is that of the place where src begins.
 func NewEventReader(c Config, src Source, r Rule, before int64, ahead Ahead) *EventReader {
-	return &EventReader{Reader: *NewReader(c, src, r, before), joiner: NewJoiner(c), log: Logger(c), warned: make(map[Flaw]string), ahead: ahead}
+	return &EventReader{Reader: *NewReader(c, src, r, before), joiner: NewJoiner(c), cfg: WarningOnce(c), warned: make(map[Flaw]string), ahead: ahead}
 }
 
 // Next returns the next event, or a block of them. Body and position are the caller's until the next call.
@@ -73,10 +74,13 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		case bad.Flaw != 0:
 			return r.refuse(ctx, bad)
 		case r.ended:
+			r.inspectEnd()
 			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
 		case r.turn:
 			r.turn = false
 			r.ahead = Ahead{}
+			r.watch.started = false
+			r.watch.startless = 0
 		default:
 			err = r.await(ctx)
 		}
@@ -96,7 +100,8 @@ func (r *EventReader) gather(most int) (whole bool, bad Event) {
 	if r.spread != nil {
 		enough = min(enough, r.spread.target(r.before, 0))
 	}
-	for max(len(r.body), r.size) < enough && r.lines+len(r.starts) < gapBitsMax && (most == 0 || len(r.starts) < most) {
+	// Attrs do not count, so that a run which 0.4.0 has begun without them keeps its blocks.
+	for max(len(r.body)-r.attrs, r.size) < enough && r.lines+len(r.starts) < gapBitsMax && (most == 0 || len(r.starts) < most) {
 		text := r.buf[r.head+r.size:]
 		start := r.body
 		if len(start) > 0 {
@@ -118,7 +123,9 @@ func (r *EventReader) gather(most int) (whole bool, bad Event) {
 			}
 			return r.size > 0 && (r.end() == Ended || r.rule.Cut == CutRead), Event{}
 		case len(body) > len(start):
+			r.inspect(text, body[len(start):], e)
 			r.body = body
+			r.attrs += e.attrs
 			r.starts = append(r.starts, r.lines)
 		}
 		r.size += e.Size
@@ -149,9 +156,9 @@ func (r *EventReader) tolerates(f Flaw) bool {
 	if r.warned[f] != name {
 		r.warned[f] = name
 		if why := r.joiner.Why(f, name, offset); f == Split {
-			r.log.Warn("an event is passed on in pieces", "err", why)
+			Logger(r.cfg).Warn("an event is passed on in pieces", "err", why)
 		} else {
-			r.log.Warn("a line is passed on as the message of an event", "err", why)
+			Logger(r.cfg).Warn("a line is passed on as the message of an event", "err", why)
 		}
 	}
 	return true
@@ -196,21 +203,21 @@ func (r *EventReader) take(ctx context.Context) (stream.Out, stream.Position, er
 	if r.origin != nil {
 		out.Header = r.origin.header(r.src.At())
 	}
+	raw := r.decoder.source(text)
 	if r.number != nil {
-		if err := r.number.stamp(ctx, r.src, &out, len(text)); err != nil {
+		if err := r.number.stamp(ctx, r.src, &out, len(raw)); err != nil {
 			return stream.Out{}, nil, err
 		}
 		r.renumber(&out)
 	}
 	out.Body = r.body
-	r.head += len(text)
-	r.before += int64(len(text))
 	r.body = r.body[:0]
 	r.starts = r.starts[:0]
 	r.size = 0
 	r.lines = 0
+	r.attrs = 0
 	r.keepAhead()
-	return out, r.src.Take(text), nil
+	return out, r.advance(len(text), raw), nil
 }
 
 // renumber replaces the number of a text by those of the lines with which its events begin.

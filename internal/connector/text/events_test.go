@@ -36,7 +36,7 @@ var conversions = []struct {
 	{text.Config{Events: criTraces}, "1 stdout P \xc3\n2 stderr F x\n3 stdout F:y \xa9\n\ntorn\n4 stderr F\n5 stdout F  b\n6 stdout P c", `<1 out é\n b> <2 err x\n> <torn> <6 out c>`, ""},
 	{text.Config{Events: &text.Events{Format: "docker"}, JSON: true}, `{"log":"\"\u0061","stream":"stdout","time":"1"}
 {"log":"x\r\n","stream":"stderr","attrs":{"a":"b"},"time":"2"}
-{"time": "3", "log": "b\n", "stream": "stdout"}`, `<1 out \"ab> <2 err x>`, ""},
+{"time": "3", "log": "b\n", "stream": "stdout"}`, `<1 out \"ab> <2 err","attrs":{"a":"b>,"message":"x>`, ""},
 	{text.Config{Events: criTraces}, "plain\n", "", "byte 0 is not in the format cri"},
 	{text.Config{Events: traces, RecordMax: 20}, "a\nb\n c\n d\n", "<a>", "the event at byte 2 does not end within 20 bytes"},
 	{text.Config{Events: traces, RecordMax: 20}, "123456\n1234567\n", "<123456>", "the line at byte 7 is longer"},

@@ -75,6 +75,8 @@ type Event struct {
 	Reach int           // the end of the event's last line so far
 	Wait  time.Duration // If more text is needed, the event is Quiet once Reach has stood still so long; 0: it has no line yet.
 	Flaw  Flaw
+
+	attrs int // bytes of its JSON that are attrs of Docker
 }
 
 // Window returns how many bytes of a text Next looks at. With so many it needs no more.
@@ -111,6 +113,7 @@ func (j *Joiner) Next(dst, text []byte, ahead Ahead, end End) ([]byte, Event) {
 		return out, skip
 	}
 	e.Size = min(e.Reach, s.other)
+	e.attrs = len(first.attrs)
 	ahead[s.stream] = e.Reach
 	e.Ahead = ahead.After(e.Size)
 	return out, e
@@ -200,7 +203,8 @@ func (s *scan) appendStart(dst []byte, first entry) []byte {
 	dst = jsonl.AppendEscaped(append(dst, `{"time":"`...), first.time)
 	dst = append(dst, `","stream":"`...)
 	dst = append(dst, streamNames[first.stream]...)
-	return append(dst, `","message":"`...)
+	dst = append(append(dst, '"'), first.attrs...)
+	return append(dst, `,"message":"`...)
 }
 
 // A logLine is a line as its program has printed it.

@@ -15,9 +15,10 @@ import (
 // numbering gives records the header stream.HeaderAt. Positions have no number of a line. So where reading begins within a file, the
 // lines before that place are counted once.
 type numbering struct {
-	dir    string            // the working directory and a slash: names are relative to it
-	header map[string]string // lent to one record after the other
-	text   []byte
+	dir     string            // the working directory and a slash: names are relative to it
+	header  map[string]string // lent to one record after the other
+	text    []byte
+	decoder *decoder // of the reader
 
 	path   string // of the last record's file
 	name   string // the same for people, after a blank
@@ -36,9 +37,9 @@ type NumberedSource interface {
 	Line(ctx context.Context, offset int64) int64
 }
 
-func newNumbering() *numbering {
+func newNumbering(d *decoder) *numbering {
 	dir, _ := os.Getwd() // without one, names are absolute
-	return &numbering{dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1)}
+	return &numbering{dir: cmp.Or(dir, ".") + "/", header: make(map[string]string, 1), decoder: d}
 }
 
 // stamp numbers the record that is made of the next n bytes of a source. Its error is the end of ctx.
@@ -55,7 +56,7 @@ func (m *numbering) stamp(ctx context.Context, src Source, out *stream.Out, n in
 		var line int64
 		if offset == 0 {
 			line = 1
-		} else if f != nil {
+		} else if f != nil && !m.decoder.wide() { // A source counts newline bytes, which other characters of UTF-16 have too.
 			line = f.Line(ctx, offset)
 		}
 		if ctx.Err() != nil {

@@ -39,6 +39,8 @@ func CheckParquet(c Config, name string, is bool) error {
 	switch {
 	case is && (c.CSV || c.Events != nil || c.JSONPath != ""):
 		return BadData("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
+	case is && c.Encoding != "":
+		return BadData("%s is Parquet, whose text is always UTF-8: leave encoding out", name)
 	case !is && len(c.Columns) > 0:
 		return BadData("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)
 	}

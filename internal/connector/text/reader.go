@@ -33,16 +33,17 @@ type Source interface {
 // Reader is the stream.Reader of all taps of text. Its buffer holds what is read and not yet
 // returned, and, until the next call, what was returned last.
 type Reader struct {
-	src    Source
-	from   readFunc  // decodes src; nil: its bytes are the text
-	packed *inflater // nil: from has none
-	rule   Rule
-	spread *Spread // nil: only the rule says where a record ends
-	origin *Origin
-	number *numbering  // nil: records have no numbers
-	marker *marker     // nil: no block may be pruned
-	narrow *prune.Gate // knows where rows of Parquet lack columns; nil: nowhere
-	hive   *hiving
+	src     Source
+	from    readFunc  // decodes src; nil: its bytes are the text
+	packed  *inflater // nil: from has none
+	decoder *decoder  // maps the text back to the bytes of src; nil: they are the same, or nobody resumes
+	rule    Rule
+	spread  *Spread // nil: only the rule says where a record ends
+	origin  *Origin
+	number  *numbering  // nil: records have no numbers
+	marker  *marker     // nil: no block may be pruned
+	narrow  *prune.Gate // knows where rows of Parquet lack columns; nil: nowhere
+	hive    *hiving
 
 	json, raw, skipBlank bool // as in Config
 
@@ -64,8 +65,12 @@ func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 	made.marker = newMarker(c, r)
 	made.narrow = c.columns.Gate
 	made.hive = c.hive
+	if DecodesLines(c) {
+		made.decoder = &decoder{cfg: WarningOnce(c), from: src.Read, src: src}
+		made.from = made.decoder.read
+	}
 	if c.Numbered {
-		made.number = newNumbering()
+		made.number = newNumbering(made.decoder)
 	}
 	if s, ok := src.(Endless); ok {
 		made.endless = s.Endless()
@@ -96,10 +101,12 @@ func NewLiveReader(c Config, src Source) stream.Reader {
 func (r *Reader) decode(c Config) {
 	name, _ := r.src.At()
 	r.from = r.src.Read
+	r.decoder = nil
 	if !c.Raw {
 		r.packed = &inflater{name: name, from: r.from}
 		r.from = r.packed.read
 	}
+	r.from = decoding(c, name, r.from)
 	if c.readsDocuments() {
 		r.from = (&documents{cfg: c, name: name, from: r.from}).read
 	}
@@ -140,20 +147,19 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			if r.origin != nil {
 				out.Header = r.origin.header(r.src.At())
 			}
+			raw := r.decoder.source(pending[:n])
 			if r.number != nil {
-				if err := r.number.stamp(ctx, r.src, &out, n); err != nil {
+				if err := r.number.stamp(ctx, r.src, &out, len(raw)); err != nil {
 					return stream.Out{}, nil, err
 				}
 			}
-			r.head += n
-			r.before += int64(n)
+			at := r.advance(n, raw)
 			if r.skipBlank && jsonl.Blank(out.Body) {
-				return stream.Out{}, r.src.Take(pending[:n]), stream.ErrGone
+				return stream.Out{}, at, stream.ErrGone
 			}
-			at := r.src.Take(pending[:n])
 			if pruned {
 				setMark(&out)
-			} else if r.marker.enter(r.before - int64(n)) {
+			} else if r.marker.enter(r.before - int64(len(raw))) {
 				r.marker.mark(&out, at)
 			}
 			return out, at, nil
@@ -165,6 +171,14 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			return stream.Out{}, nil, err
 		}
 	}
+}
+
+// advance takes n pending bytes, which are raw in the source, and returns the position after them.
+func (r *Reader) advance(n int, raw []byte) stream.Position {
+	r.head += n
+	r.before += int64(len(raw))
+	r.decoder.take(len(raw))
+	return r.src.Take(raw)
 }
 
 // mostLines is how many lines the next record may have in a run with a limit; 0: any number.
@@ -194,6 +208,9 @@ const ReadMin = 64 << 10
 func (r *Reader) fill(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if r.decoder.hasLeftover() {
+		r.drop(0)
 	}
 	pending := r.buf[r.head:]
 	if in, ok := r.src.(*stdin); ok && in.plan != nil {

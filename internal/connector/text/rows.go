@@ -50,7 +50,11 @@ type csvFile struct {
 }
 
 // Dialect returns the settings of CSV, which are empty if c has none.
-func Dialect(c Config) csv.Dialect { return *cmp.Or(c.Dialect, new(csv.Dialect)) }
+func Dialect(c Config) csv.Dialect {
+	d := *cmp.Or(c.Dialect, new(csv.Dialect))
+	d.Encoding = cmp.Or(d.Encoding, c.Encoding)
+	return d
+}
 
 // Files is a Source of files, each of which has its own form of CSV.
 type Files interface {

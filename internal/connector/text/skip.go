@@ -38,13 +38,11 @@ func (r *Reader) setAside(ctx context.Context, why error) {
 
 // drop takes n pending bytes that make no record.
 func (r *Reader) drop(n int) stream.Position {
-	dropped := r.buf[r.head:][:n]
-	r.head += n
-	r.before += int64(n)
+	raw := r.decoder.source(r.buf[r.head:][:n])
 	if r.number != nil {
-		r.number.offset += int64(n)
+		r.number.offset += int64(len(raw))
 	}
-	return r.src.Take(dropped)
+	return r.advance(n, raw)
 }
 
 // skipLine drops the rest of a line of any length, in bounded memory. lineBytes returns the size of the first line of a text, or 0.
@@ -100,6 +98,7 @@ func (r *Reader) badFile(ctx context.Context, why error) (stream.Out, stream.Pos
 	r.ended = false
 	r.turn = false
 	r.damage = nil
+	r.decoder.forget()
 	return stream.Out{}, files.SkipFile(), stream.ErrGap
 }
 

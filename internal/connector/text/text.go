@@ -3,8 +3,8 @@
 //	Source ──bytes──> Reader ──> Out{Body: a line, or a block of lines}, Position
 //
 // A record's body has no final newline. The records of a tap, each followed by a newline, are what `cat` prints of its input, except
-// that a missing last newline is added. Data of gzip and zstd is decompressed first. Rows of CSV, events of logs and JSON in other
-// forms become lines of JSON.
+// that a missing last newline is added. Data of gzip and zstd is decompressed first, and text in another encoding is decoded. Rows
+// of CSV, events of logs and JSON in other forms become lines of JSON.
 //
 // Config is public as tap.Config, so what only connectors need of it is in functions, not in methods. The package never writes, reads
 // one buffer ahead at most, and starts no goroutines but the coroutine of an inflater.
@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"log/slog"
 	"regexp"
+	"sync"
 
 	"weir/internal/base/jsonl"
 	"weir/internal/base/prune"
@@ -45,6 +46,8 @@ type Config struct {
 	LedgerDir  string       // keeps the lists of the files that a glob has read, where the cluster lacks room; "" = memory does
 	Log        *slog.Logger // nil = discard
 
+	// Encoding names the encoding of files without a byte order mark, as Dialect.Encoding does. "": the bytes stay as they are.
+	Encoding string
 	// JSON says that lines are read as JSON. If an input begins with documents in another form, each of them then becomes a line.
 	JSON bool
 	// JSONPath says that the input is JSON in any form, and selects the values that become lines, as in .Records[]; "" = none.
@@ -75,6 +78,7 @@ type Config struct {
 	groups  [2]int64      // see WithGroups
 	pruning pruning       // see WithPruning
 	columns prune.Columns // see WithReadColumns
+	warned  *sync.Map     // see WarningOnce
 	hive    *hiving       // see WithHive
 }
 
@@ -90,6 +94,9 @@ func (c Config) Validate() error {
 	}
 	if _, err := jsonl.ParsePath(cmp.Or(c.JSONPath, ".")); err != nil {
 		return fmt.Errorf("JSONPath: %w", err)
+	}
+	if e, _ := (csv.Dialect{Encoding: cmp.Or(c.Encoding, "utf-8")}).Charset(); e == nil {
+		return fmt.Errorf("field Encoding: %q is not known", c.Encoding)
 	}
 	if c.Events != nil {
 		if _, err := regexp.Compile(cmp.Or(c.Events.Start, c.Events.Continue)); err != nil {
@@ -130,6 +137,20 @@ func NewRule(c Config, blocks Cut) Rule {
 	return r
 }
 
+// Hashed returns the settings beside the rule that say where the records of a file end, unless that is CSV.
+func Hashed(c Config) (settings []any) {
+	switch {
+	case c.Events != nil:
+		settings = append(settings, c.Events.String())
+	case c.JSONPath != "":
+		settings = append(settings, c.JSONPath)
+	}
+	if c.Encoding != "" {
+		settings = append(settings, c.Encoding)
+	}
+	return settings
+}
+
 // BadData returns an error which says that the input can make no record. Reading again does not help (exit 65).
 func BadData(format string, args ...any) error { return badData{fmt.Errorf(format, args...)} }
 
@@ -156,7 +177,7 @@ func (e *DataError) ExitCode() int { return 65 }
 type EncodingError struct{ File string }
 
 func (e *EncodingError) Error() string {
-	return fmt.Sprintf("%s is in UTF-16: convert it first, as with iconv -f UTF-16 -t UTF-8", e.File)
+	return fmt.Sprintf("%s is in UTF-16: set encoding: utf-16 on its tap, or convert it first, as with iconv -f UTF-16 -t UTF-8", e.File)
 }
 
 // ExitCode is EX_DATAERR of sysexits.h.

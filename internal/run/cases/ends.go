@@ -50,6 +50,9 @@ func (g *rig) assembleTap(fitted *plan.Plan, name, dir string, env assemble.Env)
 		r.Tap.Dialect = actual.Tap.Dialect
 		r.Tap.Events = actual.Tap.Events
 		r.Tap.JSON = actual.Tap.JSON
+		if in.File != "" { // The lines of a case are UTF-8.
+			r.Tap.Encoding = actual.Tap.Encoding
+		}
 		r.Tap.Hive = actual.Tap.Hive
 		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
 	}

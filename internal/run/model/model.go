@@ -176,6 +176,9 @@ func (p *Pipeline) read(ctx context.Context, name string, s Sample) error {
 	r.Tap = &spec.Tap{File: s.File, Stdin: s.File == "", CSV: own.Tap.CSV, Dialect: own.Tap.Dialect, Events: own.Tap.Events, JSON: own.Tap.JSON}
 	r.Tap.Columns = cases.ColumnsFor(own.Tap, s.File)
 	r.Tap.Hive = own.Tap.Hive
+	if s.File != "" { // Other samples are UTF-8.
+		r.Tap.Encoding = own.Tap.Encoding
+	}
 	if own.Records == "file" {
 		r.Records = own.Records
 		if s.File == "" {

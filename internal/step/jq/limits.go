@@ -252,6 +252,9 @@ func limitSearch(global bool) native {
 		if len(args) > 1 {
 			flags, _ = args[1].(string)
 		}
+		if classes := posixClassesOf(text); classes != nil {
+			m.warnOfClasses(classes, []byte(s))
+		}
 		all, searched := global || strings.Contains(flags, "g"), int64(len(s))
 		if all {
 			searched *= searched / 2 // Each match may read all that is left.

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 )
 
 const (
@@ -25,11 +26,13 @@ const (
 type warner struct {
 	log *slog.Logger // nil: nobody is warned
 
+	warnedOfClass atomic.Bool
+
 	mu     sync.Mutex
 	warned []string
 }
 
-// WarnTo names the log for warnings of text that looks like a number. Call it before the first Run.
+// WarnTo names the log for warnings of text that looks like a number, and of POSIX classes. Call it before the first Run.
 func (p *Program) WarnTo(log *slog.Logger) { p.warner.log = log }
 
 // numeric returns the number that a text looks like. Most other text, dates too, fails within its first bytes.

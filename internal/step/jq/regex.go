@@ -18,7 +18,8 @@ const computedMax, computedBytesMax, computedSearchBytes = 64, 256, 32 << 10
 // A regex is a pattern with the names of its groups.
 type regex struct {
 	*pattern.Pattern
-	names []Value // by group, null if it has none; group 0 is the match
+	names   []Value // by group, null if it has none; group 0 is the match
+	classes []posixClass
 }
 
 // regexes is what a Machine keeps for its searches.
@@ -33,7 +34,7 @@ func newRegex(text string) *regex {
 	if err != nil || strings.LastIndex(text, `\Q`) > strings.LastIndex(text, `\E`) { // With an open \Q gojq finds fewer empty matches.
 		return nil
 	}
-	r := &regex{Pattern: p}
+	r := &regex{Pattern: p, classes: posixClassesOf(text)}
 	for i, name := range p.SubexpNames() {
 		switch {
 		case name == "":
@@ -91,6 +92,9 @@ func (m *Machine) matches(r *regex, v Value, global bool) (found matches, ok boo
 		m.regexes.matchers[r] = matcher
 	}
 	found = matches{regex: r, text: m.content(v)}
+	if r.classes != nil {
+		m.warnOfClasses(r.classes, found.text)
+	}
 	if global {
 		found.at, ok = matcher.TryAbutting(found.text, stackMax)
 		return found, ok

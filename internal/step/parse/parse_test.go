@@ -19,6 +19,7 @@ const (
 	noHTTP   = headJSON + `"method":null,"url":null,"protocol":null,`
 	common   = `"status":400,"bytes":0,"referer":null,"agent":null}`
 	filed    = `{"facility":null,"severity":null,"time":"2026-07-01T12:00:00+02:00",`
+	untagged = `"host":"h","app":null,"pid":null,"msgid":null,"data":null,"message":`
 	typical  = `10.0.169.162 - - [01/Oct/2026:12:00:00 +0000] "GET /api/v1/items/137 HTTP/1.1" 500 8271 "-" "Mozilla/5.0 (X11; Linux x86_64) Firefox/131.0"`
 )
 
@@ -38,6 +39,17 @@ var examples = []struct {
 		{`Jul  1 2026 12:00:00 h postfix/smtpd[7]: a: b`, filed + `"host":"h","app":"postfix/smtpd","pid":7,"msgid":null,"data":null,"message":"a: b"}`},
 		{`2026-07-01T12:00:00+0200 su: [1] x`, filed + `"host":null,"app":"su","pid":null,"msgid":null,"data":null,"message":"[1] x"}`},
 		{`2026-07-01 12:00:00 h -- MARK --`, filed + `"host":"h","app":null,"pid":null,"msgid":null,"data":null,"message":"-- MARK --"}`},
+		{`Jul  1 12:00:00 2026 h a: m`, filed + `"host":"h","app":"a","pid":null,"msgid":null,"data":null,"message":"m"}`},
+		{`Jul  1 12:00:00 CEST 2026: a: m`, filed + `"host":null,"app":"a","pid":null,"msgid":null,"data":null,"message":"m"}`},
+		{`Feb 29 12:00:00.5 2020 h m`, `{"facility":null,"severity":null,"time":"2020-02-29T12:00:00.5+01:00",` + untagged + `"m"}`},
+		{`Feb 29 12:00:00 2019 h m`, "expected a time"},
+		{`2026-07-01 12:00:00 h 2019 m`, filed + untagged + `"2019 m"}`},
+		{`Jul  1 2026 12:00:00 h {"a": 1}`, filed + untagged + `"{\"a\": 1}"}`},
+		{`Jul  1 2026 12:00:00 h {"a":[1]}`, filed + untagged + `"{\"a\":[1]}"}`},
+		{`Jul  1 2026 12:00:00 h a:[1]`, filed + untagged + `"a:[1]"}`},
+		{`Jul  1 2026 12:00:00 h a[7]:{"b":1}`, filed + `"host":"h","app":"a","pid":7,"msgid":null,"data":null,"message":"{\"b\":1}"}`},
+		{`Jul  1 2026 12:00:00 {"a":1}`, filed + `"host":null,"app":null,"pid":null,"msgid":null,"data":null,"message":"{\"a\":1}"}`},
+		{`Jul  1 2026 12:00:00 [1, 2]`, filed + `"host":null,"app":null,"pid":null,"msgid":null,"data":null,"message":"[1, 2]"}`},
 		{`<192>Jul  1 12:00:00 h a: m`, "expected a priority"},
 		{`Jul 32 12:00:00 h a: m`, "expected a time"},
 		{`<1>1 - h a`, "ends before structured data"},

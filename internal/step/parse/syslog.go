@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strconv"
@@ -97,7 +98,7 @@ func (f *syslog) appendTime(dst, s []byte, modern bool) (out, rest []byte, err e
 		t, err = stamp.ReadIn(string(word), f.zone)
 	default:
 		head := string(s[:min(len(s), headBytes)])
-		for _, format := range [...]string{"%b %d %T", "%b %d %Y %T", "%F %T"} {
+		for _, format := range timeFormats(s) {
 			var after string
 			if t, after, err = stamp.Cut(head, format, f.zone, time.Now()); err == nil {
 				rest = bytes.TrimPrefix(s[len(head)-len(after):], []byte(":"))
@@ -111,20 +112,56 @@ func (f *syslog) appendTime(dst, s []byte, modern bool) (out, rest []byte, err e
 	return append(t.AppendFormat(append(dst, '"'), time.RFC3339Nano), '"'), rest, nil
 }
 
+// These are the formats of a time of several words. Some devices write the year after the time of day, or after the zone.
+var (
+	usualFormats    = []string{"%b %d %T", "%b %d %Y %T", "%F %T"}
+	yearFormats     = []string{"%b %d %T %Y"}
+	zoneYearFormats = append([]string{"%b %d %T %Z %Y"}, usualFormats...) // What is no zone is a host.
+)
+
+// timeFormats returns the formats to try on the start of a text.
+func timeFormats(s []byte) []string {
+	var words [5][]byte
+	for i := range words {
+		words[i], s = cutWord(skipBlanks(s))
+	}
+	switch {
+	case len(words[0]) == len(time.DateOnly):
+	case isYear(words[3]):
+		return yearFormats
+	case isYear(words[4]):
+		return zoneYearFormats
+	}
+	return usualFormats
+}
+
+func isYear(word []byte) bool {
+	digits, rest := cutDigits(word)
+	return len(digits) == 4 && (begins(digits, "19") || begins(digits, "20")) && (len(rest) == 0 || string(rest) == ":")
+}
+
+// isName reports whether a word may be a host or a tag, and is no part of JSON.
+func isName(word []byte) bool {
+	return !slices.ContainsFunc(word, func(c byte) bool { return c == '{' || c == '"' })
+}
+
 // cutSender cuts "host app[pid]:" from a message of RFC 3164. A local sender leaves out the host, and some messages have no tag.
 func cutSender(s []byte) (names [4][]byte, message []byte) {
-	if host, rest := cutWord(s); !bytes.HasSuffix(host, []byte(":")) {
+	if begins(s, "[") && json.Valid(s) {
+		return names, s
+	}
+	if host, rest := cutWord(s); isName(host) && !bytes.HasSuffix(host, []byte(":")) {
 		names[0] = host
 		s = skipBlanks(rest)
 	}
 	word, _ := cutWord(s)
-	if end := bytes.IndexByte(word, ']'); end > 0 {
-		if app, pid, ok := bytes.Cut(word[:end], []byte("[")); ok && len(app) > 0 {
+	if end := bytes.IndexByte(word, ']'); end > 0 && isName(word[:end]) {
+		if app, pid, ok := bytes.Cut(word[:end], []byte("[")); ok && len(app) > 0 && app[len(app)-1] != ':' {
 			names[1], names[2] = app, pid
 			return names, bytes.TrimPrefix(s[end+1:], []byte(":"))
 		}
 	}
-	if app, ok := bytes.CutSuffix(word, []byte(":")); ok {
+	if app, ok := bytes.CutSuffix(word, []byte(":")); ok && isName(app) {
 		names[1] = app
 		s = s[len(word):]
 	}

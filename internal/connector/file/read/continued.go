@@ -1,7 +1,6 @@
 package read
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 
@@ -43,7 +42,7 @@ func (s *follower) continueLoad(ctx context.Context) error {
 	if len(had.next) > 0 {
 		warnContinued(s.cfg, nil, path, had.end.offset, from.offset)
 	}
-	in, err := openInput(nil, path) // A compressed file cannot go back.
+	in, err := openInput(s.cfg, path) // A compressed file cannot go back.
 	if err != nil {
 		return err
 	}
@@ -71,8 +70,5 @@ func cutsEvent(c text.Config, path string, offset int64) bool {
 	defer in.Close()
 	start := max(0, offset-text.ReadMin)
 	around := in.textAt(start, offset-start+text.ReadMin)
-	before := around[:min(int(offset-start), len(around))]
-	last := bytes.LastIndexByte(bytes.TrimSuffix(before, []byte{'\n'}), '\n') + 1
-	_, e := text.NewJoiner(c).Next(nil, around[last:], text.Ahead{}, text.Ended)
-	return e.Reach > len(before)-last
+	return text.CutsEvent(c, in.textAt(0, text.BlockMin), around, int(offset-start))
 }

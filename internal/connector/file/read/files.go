@@ -187,7 +187,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.tap = t
-	src.apart = t.cfg.CSV || t.cfg.Events != nil || r.Cut == text.CutApart || r.Cut == text.CutFixed && text.NamesFiles(t.cfg)
+	src.apart = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || r.Cut == text.CutApart || r.Cut == text.CutFixed && text.NamesFiles(t.cfg)
 	src.whole = true
 	if err := src.begin(from); err != nil {
 		return nil, err

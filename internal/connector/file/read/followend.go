@@ -16,7 +16,7 @@ func openPlain(path string) (*input, error) {
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would wait.
 		return nil, err
 	}
-	in, err := openInput(nil, path)
+	in, err := openAny(nil, path)
 	if err == nil && in.packed != nil {
 		in.Close()
 		return nil, errCompressed

@@ -410,7 +410,7 @@ func (s *follower) rewind() error {
 	in := s.in
 	var err error
 	if in.packed != nil {
-		in, err = openInput(nil, in.Name())
+		in, err = openInput(s.cfg, in.Name())
 	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
 		s.in = nil // use closes what is there
 	}

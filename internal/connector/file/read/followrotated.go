@@ -122,7 +122,7 @@ func (s *follower) openFile(path string, rotated bool) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
-	in, err := openInput(nil, path)
+	in, err := openInput(s.cfg, path)
 	if err != nil || rotated || in.packed == nil {
 		return in, err
 	}
@@ -227,7 +227,7 @@ func (s *follower) beganWith(text []byte) bool {
 
 // openAt opens a file at the place, if the text before that is the same; else it returns nil.
 func (s *follower) openAt(path string) (*input, error) {
-	in, err := openInput(nil, path)
+	in, err := openInput(s.cfg, path)
 	if _, other := errors.AsType[*text.FormatError](err); other { // it has got the inode of the file that was read
 		return nil, nil
 	}

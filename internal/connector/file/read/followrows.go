@@ -22,7 +22,7 @@ func (s *follower) Reopen(path string) (io.ReadCloser, error) {
 	case in == nil:
 		return nil, fmt.Errorf("read the header of %s: %w", path, fs.ErrClosed)
 	case in.packed != nil:
-		return openInput(nil, in.Name())
+		return openInput(s.cfg, in.Name())
 	default:
 		return io.NopCloser(io.NewSectionReader(in, 0, math.MaxInt64)), nil
 	}

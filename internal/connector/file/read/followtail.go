@@ -36,7 +36,7 @@ type tail struct {
 
 	stretches []stretch // the oldest first; the last one is of the follower's file
 	partial   int       // bytes read since the last newline
-	inRows    bool      // Of CSV: text has come since the reader was last told that a file has ended.
+	inRows    bool      // Of CSV or UTF-16: text has come since the reader was last told that a file has ended.
 	moved     bool      // The book has another file for this name.
 	quota     int       // bytes left in this turn
 	awake     bool      // It is among the ready or the resting.
@@ -223,12 +223,16 @@ func (t *tail) got(p []byte) {
 	s.left += len(p)
 	t.place.add(p)
 	t.quota -= len(p)
-	t.inRows = t.tails.tap.cfg.CSV
+	wide := text.IsWide(t.cfg)
+	t.inRows = t.cfg.CSV || wide
 	t.missed = time.Time{}
 	if i := bytes.LastIndexByte(p, '\n'); i >= 0 {
 		t.partial = len(p) - i - 1
 	} else {
 		t.partial += len(p)
+	}
+	if wide && t.partial == 1 && p[len(p)-1] == 0 { // It is the second byte of a newline.
+		t.partial = 0
 	}
 }
 

@@ -30,8 +30,13 @@ type input struct {
 	failed  error          // the error that follows ahead
 }
 
-// openInput opens a file of lines. It refuses UTF-16.
-func openInput(v *view, path string) (*input, error) { return refuseUTF16(openAny(v, path)) }
+// openInput opens a file to follow. It refuses UTF-16, unless that is the tap's encoding.
+func openInput(c text.Config, path string) (*input, error) {
+	if text.IsWide(c) {
+		return openAny(nil, path)
+	}
+	return refuseUTF16(openAny(nil, path))
+}
 
 // openFor opens the text that a tap with these settings cuts, and that its offsets count.
 func openFor(c text.Config, v *view, path string) (*input, error) {
@@ -43,7 +48,7 @@ func openFor(c text.Config, v *view, path string) (*input, error) {
 		}
 	}
 	switch {
-	case c.CSV, c.Files: // It may be in UTF-16.
+	case c.CSV, c.Files, c.Encoding != "": // It may be in UTF-16.
 		return refuseFormat(in, err)
 	case c.Raw:
 		return refuseUTF16(in, err)

@@ -81,15 +81,10 @@ func Size(path string, patterns []string) (sum int64) {
 
 // hashed returns the settings that the positions of a generation depend on beside its rule. See reading for how.
 func (t *filesTap) hashed(how uint32) []any {
-	switch {
-	case t.cfg.CSV:
+	if t.cfg.CSV {
 		return []any{t.reading(how)}
-	case t.cfg.Events != nil:
-		return []any{t.cfg.Events.String()}
-	case t.cfg.JSONPath != "":
-		return []any{t.cfg.JSONPath}
 	}
-	return nil
+	return text.Hashed(t.cfg)
 }
 
 // legacyReading is what the first releases hashed into a position. They read some rows differently, so they cut other blocks.

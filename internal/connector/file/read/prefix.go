@@ -60,13 +60,13 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 		p.split = splits(c, u)
 	}
 	lines, rows := csv.PlainLines(), false
-	if c.CSV {
+	if c.CSV || text.DecodesLines(c) {
 		if f := formAt(c, v, path); f != nil { // else the reader of the rows says what is wrong
 			lines, rows = f, true
 		}
 	}
 	buf := make([]byte, min(text.ReadMin, max(limit-first, 0)))
-	var open []byte // of CSV: the text behind p.line
+	var open []byte // of CSV or UTF-16: the text behind p.line
 	for err == nil && p.end.offset < limit {
 		if ctx.Err() != nil {
 			return p, context.Cause(ctx)
@@ -119,13 +119,12 @@ func (p prefix) behind() point {
 	return at
 }
 
-// formAt returns the form of a file of CSV, or nil if it cannot be read.
+// formAt returns the form of a file of CSV or UTF-16, or nil.
 func formAt(c text.Config, v *view, path string) *csv.Form {
 	in, err := openAny(v, path)
 	if err != nil {
 		return nil
 	}
 	defer in.Close()
-	f, _ := csv.ReadForm(in, text.Dialect(c), text.RecordMax(c), false)
-	return f
+	return text.FormOf(c, in)
 }

@@ -24,6 +24,9 @@ type csvEncoding struct {
 	paths  []field.Path   // of chosen columns
 	keys   []string       // each name in JSON, with a colon; "" if JSON cannot spell it
 
+	keepsFormulas bool
+	guarded       func(cell []byte) // is told of each cell that gets an apostrophe; nil: nobody is
+
 	values sync.Pool // of *[][]byte, for split; a buffer in each of many partitions would be large
 }
 
@@ -89,7 +92,7 @@ func (e *csvEncoding) Restore(schema []byte) error {
 func (e *csvEncoding) header() string {
 	cells := make([]string, len(e.names))
 	for i, name := range e.names {
-		cells[i] = string(appendCell(nil, []byte(name)))
+		cells[i] = string(e.appendCell(nil, []byte(name)))
 	}
 	return strings.Join(cells, ",")
 }
@@ -145,7 +148,7 @@ func (e *csvEncoding) appendUsual(dst, line []byte) (_ []byte, ok bool) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = appendValue(dst, value)
+		dst = e.appendValue(dst, value)
 		line = line[len(value):]
 		before = ','
 	}
@@ -182,11 +185,11 @@ func (r *csvRows) Add(line []byte) error {
 			if i > 0 {
 				row = append(row, ',')
 			}
-			row = appendValue(row, value)
+			row = r.e.appendValue(row, value)
 		}
 	}
 	if len(row) == 0 { // Readers skip an empty line.
-		row = appendCell(row, nil)
+		row = r.e.appendCell(row, nil)
 	}
 	r.row = row
 	return r.textRows.Add(row)
@@ -202,30 +205,33 @@ func (r *csvRows) Take(piece connector.PieceRows) {
 }
 
 // appendValue appends a valid value of JSON as a cell. That of null, or of no value, is empty.
-func appendValue(dst, value []byte) []byte {
+func (e *csvEncoding) appendValue(dst, value []byte) []byte {
 	switch {
 	case value == nil || value[0] == 'n':
 		return dst
 	case value[0] == '{' || value[0] == '[':
-		return appendCell(dst, value)
+		return e.appendCell(dst, value)
 	case value[0] != '"':
 		return append(dst, value...)
 	case bytes.IndexByte(value, '\\') < 0:
-		return appendCell(dst, value[1:len(value)-1])
+		return e.appendCell(dst, value[1:len(value)-1])
 	}
-	return appendCell(dst, field.AppendText(make([]byte, 0, len(value)), value))
+	return e.appendCell(dst, field.AppendText(make([]byte, 0, len(value)), value))
 }
 
 // needsQuotes also has semicolons and tabs, at which some spreadsheets split.
 var needsQuotes = [256]bool{'"': true, ',': true, ';': true, '\t': true, '\r': true, '\n': true}
 
 // appendCell appends a text. An empty one gets quotes, which tell it from null.
-func appendCell(dst, text []byte) []byte {
+func (e *csvEncoding) appendCell(dst, text []byte) []byte {
 	quoted := len(text) == 0 || slices.ContainsFunc(text, func(c byte) bool { return needsQuotes[c] })
 	if quoted {
 		dst = append(dst, '"')
 	}
-	if isFormula(text) {
+	if !e.keepsFormulas && isFormula(text) {
+		if e.guarded != nil {
+			e.guarded(text)
+		}
 		dst = append(dst, '\'')
 	}
 	if !quoted {

@@ -23,7 +23,7 @@ func checkUsual(t *testing.T, line string) bool {
 	for i, value := range cells {
 		cells[i] = nil
 		if value[0] != 'n' {
-			cells[i] = appendCell(nil, field.AppendText(nil, value))
+			cells[i] = e.appendCell(nil, field.AppendText(nil, value))
 		}
 	}
 	if want := bytes.Join(cells, []byte(",")); !bytes.Equal(got, want) {

@@ -32,7 +32,10 @@ func (s *parts) newEncoding() connector.Encoding {
 		return s.cfg.Encoding()
 	case s.cfg.CSV:
 		names, _ := s.cfg.HeaderNames()
-		return newCSV(names)
+		e := newCSV(names)
+		e.keepsFormulas = s.cfg.KeepFormulas
+		e.guarded = s.warnOfFormula
+		return e
 	}
 	return nil
 }

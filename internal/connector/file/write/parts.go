@@ -88,6 +88,8 @@ type parts struct {
 	compared  bool   // The columns cannot differ from those of earlier outputs.
 	reviewed  bool   // review has given its warnings.
 
+	warned partWarnings
+
 	// These are about the Writes since the last Flush.
 	first   firstRows
 	filled  []*partition
@@ -194,6 +196,7 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 	if len(s.seen) == 0 {
 		s.due = s.dueOf(now)
 	}
+	s.warnOfBytes(rs)
 	for ; s.learning && len(rs) > 0; rs = rs[1:] {
 		s.addEach(rs[:1], now)
 	}
