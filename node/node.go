@@ -26,7 +26,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"os"
 	"slices"
@@ -243,29 +242,6 @@ func (n *Node) withCommands(cfg runner.Config) runner.Config {
 		cfg.Exec, cfg.Receive = n.exec, n.shipping.receive
 	}
 	return cfg
-}
-
-// handle gives each kind of packet and stream to its room.
-func (n *Node) handle() {
-	n.mux.HandlePacket(n.gossip.HandlePacket)
-	n.mux.Handle(mux.KindGossip, func(_ context.Context, _ mux.Peer, c net.Conn) { n.gossip.HandleStream(c) })
-	n.mux.Handle(mux.KindRaft, onlyID(n.consensus.HandleRaft))
-	n.mux.Handle(mux.KindWatch, onlyID(n.consensus.HandleWatch))
-	n.mux.Handle(mux.KindPropose, onlyID(n.consensus.HandlePropose))
-	answers := n.Answers()
-	maps.Copy(answers, n.processors.Answers())
-	maps.Copy(answers, n.rotator.Answers())
-	answers[callHalt] = peers.Once(n.runner.Halt)
-	answers[callLoads] = peers.Once(n.runner.AnswerLoads)
-	answers[callLastBoot] = peers.Once(n.answerLastBoot)
-	answers[callFlow] = peers.Once(n.runner.AnswerFlow)
-	answers["ship/variables"] = peers.Once(n.shipping.answerVariables)
-	answers["ship/warnings"] = n.shipping.warnings.answer(n.self.ID)
-	answers["ship/keep"] = peers.Once(n.shipping.answerKeep)
-	n.mux.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.shipping.store.Handle(ctx, c) })
-	n.mux.Handle(mux.KindReplica, func(ctx context.Context, _ mux.Peer, c net.Conn) { n.stores.Serve(ctx, c) })
-	n.mux.Handle(mux.KindCall, n.peers.Handle(answers))
-	n.mux.Handle(mux.KindLink, n.runner.HandleLink)
 }
 
 // Addr is the address of the node's UDP port, as the node tells it to others.

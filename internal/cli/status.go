@@ -223,6 +223,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))
 			}
 		}
+		writeIdle(b, p)
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
 			fmt.Fprintf(b, "%s: dead letters: %s: weir dead list %s\n", name, count(uint64(d.Letters)), name)

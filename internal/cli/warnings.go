@@ -63,6 +63,17 @@ func writeAside(w io.Writer, prefix string, p api.Pipeline) {
 	}
 }
 
+// writeIdle writes what each tap role of a pipeline waits for. The taps are sorted by role.
+func writeIdle(w io.Writer, p api.Pipeline) {
+	said := ""
+	for _, t := range p.Taps {
+		if t.Idle != "" && t.Role != said {
+			fmt.Fprintf(w, "%s/%s: %s\n", p.Name, t.Role, terminal.Printable(t.Idle))
+			said = t.Role
+		}
+	}
+}
+
 // warnMissing names the keys, columns and fields of aggregates that most lines lacked.
 func warnMissing(w io.Writer, missing []api.Missing) {
 	for _, m := range missing {

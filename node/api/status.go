@@ -202,6 +202,8 @@ type Tap struct {
 
 	Unreadable string `json:"unreadable,omitempty"` // one of the files that cannot be opened, and why
 
+	Idle string `json:"idle,omitempty" doc:"what a tap that follows or watches files waits for, such as the newline of a line"`
+
 	OpenBytes int64 `json:"open_bytes,omitempty" doc:"with until: end, the text that waits for the next run, since its line or event has not ended"`
 
 	SetAside       uint64 `json:"set_aside,omitempty" doc:"bad items that an endless tap has skipped since the nodes started"`

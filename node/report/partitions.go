@@ -45,6 +45,7 @@ func (v Survey) partitions(s *consensus.State, p consensus.Pipeline) []api.Tap {
 				sum.Read += t.Read
 				sum.Acked += t.Acked
 				sum.OpenBytes = max(sum.OpenBytes, t.OpenBytes)
+				sum.Idle = max(sum.Idle, t.Idle)
 				sum.SetAside += t.SetAside
 				sum.SetAsideReason = max(sum.SetAsideReason, t.SetAsideReason)
 				there := max(sum.Files.Read()+sum.Files.Passed, t.Files.Read()+t.Files.Passed) // the nodes of a shared tap see the same

@@ -143,7 +143,7 @@ func (rr *roleRun) reportTap(out *report.Role) {
 	out.Bytes += rr.retired.Bytes
 	for _, p := range rr.partitions {
 		st := p.stats()
-		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done}
+		t := api.Tap{Partition: p.name, Read: st.Read, Acked: st.Acked, Done: p.done, Idle: out.Idle}
 		if tap := rr.can.Rereads; tap != nil {
 			t.Files = p.counts.files(tap.Input(p.here))
 		}
