@@ -34,7 +34,7 @@ func (o *TapOptions) Keys() keys.Set {
 		"encoding": csv.EncodingType.Into(&o.Encoding, keys.Cuts, "The encoding of text without a byte order mark, as in gbk or utf-16le. The tap converts it to UTF-8."),
 		"json":     text.PathType.Into(&o.JSON, keys.Cuts, "A jq path. The tap reads JSON in any layout, and makes a line of each value at that path, as in '.Records[]'."),
 		"columns":  keys.Names.Into(&o.Columns, keys.Cuts, "The columns to read from a Parquet file, in this order (default: all)."),
-		"hive":     keys.Bool.Into(&o.Hive, keys.Cuts, "Adds a field to each row for each key=value directory in the path of its file."),
+		"hive":     keys.Bool.Into(&o.Hive, keys.Rereads, "Adds a field to each row for each key=value directory in the path of its file."),
 	}.With(text.EventKeys(&o.Events))
 }
 

@@ -218,7 +218,7 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	case w.previews:
 		return nil
 	case err != nil && w.cfg.traits.ReadsJSON && !w.file && !utf8.Valid(text):
-		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap", err, jsonl.Hint(text)))
+		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.Hint(text)))
 	case err != nil && w.cfg.traits.ReadsJSON:
 		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
 	case err != nil:

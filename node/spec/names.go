@@ -28,10 +28,11 @@ import (
 type (
 	// Tap is where records come from: one of File, Glob, Stdin, Generate, HTTP, Redis, S3, Kafka, Postgres, Exec, Sh, Put and Jobs.
 	// Follow, FromEnd, UntilEnd and Watch say how files are read. CSV with its Dialect, Events, JSON and Columns say how text becomes lines.
-	// Hive adds the columns of directories. Only a pipeline file sets Other.
+	// Encoding names its encoding, and Hive adds the columns of directories. Only a pipeline file sets Other.
 	Tap = kinds.Tap
 	// Sink is where records end: one of File, Directory, Stdout, Discard, Result, Postgres, SQLite, Redis, HTTP, S3, Kafka, Exec and Sh.
-	// Append, Header, Rotate, Name, Time, CSV, Columns and Hive say how files are written. Only a pipeline file sets Other and ByLine.
+	// Append, Header, Rotate, Name, Time, Zone, CSV, KeepFormulas, Columns and Hive say how files are written. Only a pipeline file sets
+	// Other and ByLine.
 	Sink = kinds.Sink
 	// Dialect describes a CSV by Sep, Skip, Encoding, Names, Numbers, Decimal, Quotes and Ragged.
 	Dialect = csv.Dialect
@@ -87,7 +88,7 @@ type (
 	// AggregateField is a member of an aggregate's rows, with its Name and its Expr.
 	AggregateField = aggregate.Field
 	// AggregateWindow divides groups by the Time of their lines: by Size and Step in a Zone, or by a Gap. Late and Idle are for input
-	// that does not end, and HasLate says that Late was given.
+	// that does not end, and HasLate says that Late was given. Weeks aligns them to Mondays, and Months and StepMonths follow the calendar.
 	AggregateWindow = aggregate.Window
 
 	Batch    = worker.Batch    // how many lines a program or an endpoint gets at once

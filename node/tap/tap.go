@@ -27,6 +27,7 @@ import (
 //   - Files makes a record of each file. RecordMax limits a record, in bytes; 0 means stream.RecordBytesMax.
 //   - CSV turns rows into JSON objects, with the settings in Dialect. Columns names the columns to read of Parquet.
 //   - JSON turns documents into lines, JSONPath selects the values that become lines, and Events makes a line of each event of a log.
+//   - Encoding names the encoding of text that has no byte order mark.
 //   - Raw has File cut compressed data at its newlines. SkipBlank skips records that have only blank lines.
 //   - Origin adds headers that say where a record comes from, and Numbered adds stream.HeaderAt.
 //   - Shared says that all nodes of the role see the same files. Watch has a glob read each new file, without end.

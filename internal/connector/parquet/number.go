@@ -11,14 +11,18 @@ import (
 // normalMin is about where doubles begin to have fewer digits.
 const normalMin = 1e-300
 
-// rounds reports whether f, the double nearest to a number, is read back as another number.
+// rounds reports whether f, the double nearest to a number, is read back as another number. A fraction that C has printed of f with
+// %.17g is f itself.
 func rounds(number []byte, f float64) bool {
 	if len(number) <= precisionOfDouble && math.Abs(f) > normalMin && !math.IsInf(f, 0) {
 		return false
 	}
 	var written, kept, shortest [32]byte
-	back := strconv.AppendFloat(shortest[:0], f, 'e', -1, 64)
-	return !bytes.Equal(significant(written[:0], number), significant(kept[:0], back))
+	digits := significant(written[:0], number)
+	gives := func(precision int) bool {
+		return bytes.Equal(digits, significant(kept[:0], strconv.AppendFloat(shortest[:0], f, 'e', precision, 64)))
+	}
+	return !gives(-1) && !(f != math.Trunc(f) && gives(16))
 }
 
 // significant appends the digits of a number from the first to the last that is not zero.

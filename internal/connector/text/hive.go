@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"io"
 	"log/slog"
+	"sync"
 	"sync/atomic"
 
 	"weir/internal/base/hive"
@@ -19,6 +20,7 @@ type hiving struct {
 	dir    string // of the pipeline file
 	log    *slog.Logger
 	warned atomic.Bool
+	quoted sync.Map // It says by the name of a column whether its first value was a string.
 }
 
 // WithHive returns the settings of a tap that adds the columns of the directories below dir, or else warns once if rows lack one.
@@ -32,7 +34,24 @@ func HiveColumns(c Config, path string) []hive.Column {
 	if c.hive == nil || !c.hive.adds {
 		return nil
 	}
-	return hive.Columns(hive.Below(c.hive.dir, path))
+	columns := hive.Columns(hive.Below(c.hive.dir, path))
+	for _, column := range columns {
+		c.hive.noticeType(column, path)
+	}
+	return columns
+}
+
+// noticeType warns once if a column is a number in some directories, and a string in others.
+func (h *hiving) noticeType(c hive.Column, path string) {
+	if string(c.Value) == "null" {
+		return
+	}
+	quoted := c.Value[0] == '"'
+	first, _ := h.quoted.LoadOrStore(c.Name, quoted)
+	if first != quoted && !h.warned.Swap(true) {
+		h.log.Warn("a column is a number in some directories, and a string in others", "column", c.Name, "file", path,
+			"remedy", "convert it by tostring in a jq step")
+	}
 }
 
 // noticeHive looks at the first record of a reader, and at no later one.
@@ -46,7 +65,8 @@ func (r *Reader) noticeHive(lines []byte) {
 	path, _ := r.src.At()
 	for _, c := range hive.Columns(hive.Below(h.dir, path)) {
 		if !c.In(jsonl.Trim(line)) && !h.warned.Swap(true) {
-			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy", "set hive: true on the tap")
+			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy",
+				"set hive: true on the tap, and with a data directory run --from-start")
 		}
 	}
 }

@@ -29,6 +29,9 @@ const (
 	startlessResumed   = 10
 )
 
+// unjoinedMax is so many events without a second line that the pattern is doubted, even if none of them is indented.
+const unjoinedMax = 20
+
 // eventWatch is what an EventReader has seen of the pattern of multiline.
 type eventWatch struct {
 	// These are about the present file.
@@ -36,8 +39,9 @@ type eventWatch struct {
 	startless int  // lines before that
 	resumed   bool // The first of these is not the first of the file.
 
-	events int  // of all files
-	joined bool // One of them had several lines.
+	events   int  // of all files
+	joined   bool // One of them had several lines.
+	indented bool // One of them began with a blank, as a line of a stack trace does.
 }
 
 // inspect warns of an event that is added to the record. text begins with its first line, and line is its JSON.
@@ -50,12 +54,13 @@ func (r *EventReader) inspect(text, line []byte, e Event) {
 	if j.pattern == nil || e.Flaw == Foreign || w.started && (w.joined || !j.continues) {
 		return
 	}
-	lines := 1 + bytes.Count(line, []byte(`\n`))
+	lines := 1 + bytes.Count(line, []byte(`\n`)) - bytes.Count(line, []byte(`\\n`)) // The latter is a backslash before an n.
 	w.events++
 	w.joined = w.joined || lines > 1
+	w.indented = w.indented || w.started && bytes.IndexAny(j.firstText(text), " \t") == 0
 	if !w.started {
 		r.inspectStart(text, lines, e)
-	} else if r.endless && !w.joined && bytes.IndexAny(j.firstText(text), " \t") == 0 { // Such a log has no end at which to judge.
+	} else if r.endless && !w.joined && w.indented { // Such a log has no end at which to judge.
 		r.warnOfContinue()
 	}
 }
@@ -87,7 +92,7 @@ func (r *EventReader) warnOfPattern(message, file string, text []byte) {
 
 // inspectEnd is called at the end of the input. A log may have no stack trace for a while, so only a first reading is judged.
 func (r *EventReader) inspectEnd() {
-	if j, w := r.joiner, r.watch; j.pattern != nil && j.continues && w.events > 1 && !w.joined && !w.resumed {
+	if j, w := r.joiner, r.watch; j.pattern != nil && j.continues && (w.indented || w.events >= unjoinedMax) && !w.joined && !w.resumed {
 		r.warnOfContinue()
 	}
 }

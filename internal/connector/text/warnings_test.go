@@ -31,6 +31,8 @@ func TestWarningsOfText(t *testing.T) {
 		{dated, "2026 a\n at b\n at c\n", ""},
 		{text.Config{Events: criTraces}, "1 stdout F  a\n2 stdout F  b\n", "start matches no line"},
 		{indented, "a\n  at b\nc\n", "continue matches no line"},
+		{indented, "a\nb\nc\n", ""},
+		{dated, `C:\new\x` + "\n", ""},
 		{indented, "\ta\n\tb\n", "continue matches every line"},
 		{indented, "a\n b\nc\n\td\n", ""},
 	} {

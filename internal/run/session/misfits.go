@@ -67,5 +67,5 @@ func misfitRemedy(sink *kinds.Sink) string {
 	case t.Objects != "":
 		return name + "run again with --replay-dead and a new prefix, since written objects keep their columns"
 	}
-	return name + "replace the output with --from-start; or keep it, give the sink a new name, and replay the letters"
+	return name + "run --from-start, which deletes the output; or keep that, give the sink a new name, and replay the letters"
 }

@@ -65,7 +65,7 @@ func (s *parts) inherit(ctx context.Context) error {
 // startAnew is the way to a series with other columns.
 func (s *parts) startAnew() string {
 	if _, local := s.target.(*partFiles); local {
-		return "write to a new directory, or replace the files with --from-start"
+		return "write to a new directory, or run --from-start, which deletes the written files"
 	}
 	return "write below a new prefix"
 }
