@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"weir/internal/connector/file/rotation"
 	"weir/stream"
 )
 
@@ -50,7 +51,11 @@ func endOf(path string) bookmark {
 		return bookmark{}
 	}
 	defer in.Close()
-	return in.end()
+	end := in.end()
+	if end.offset == 0 { // No follower will search for it.
+		end.listed = int64(new(rotation.Dirs).Elders(path))
+	}
+	return end
 }
 
 // ends returns a book in which all that is there has been read.

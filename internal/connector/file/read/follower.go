@@ -58,8 +58,8 @@ type follower struct {
 
 	start  []byte    // up to rotation.StartBytes bytes with which the file began
 	begun  head      // It stands for start until the file is found again.
-	shrunk time.Time // when the file last changed, while it is shorter than what was read
-	cut    int64     // The next file of the name begins here, since it is the last one cut shorter.
+	shrunk time.Time // since when the file is shorter than what was read
+	cut    int64     // The next file of the name begins here if it is the last one, cut shorter or put back.
 
 	lost    bool  // the file of the place is to be found again
 	begins  bool  // this is the first search, so a missing file is a reset
@@ -263,20 +263,17 @@ func (s *follower) atEnd() error {
 			s.next.Close()
 			s.next = nil
 		}
-	case s.next != nil && time.Since(s.renamed) >= followLinger: // whatever has the name by now
-		if err := s.takeOver(); err != nil {
-			return err
+	case s.next != nil: // whatever has the name by now
+		err = s.takeOver()
+		if err == nil && time.Since(s.renamed) >= followLinger {
+			return s.leaveFile()
 		}
-		if s.mayRepeat() {
-			s.giveUp()
-		}
-		return s.turn()
-	case s.next != nil:
-		return s.takeOver()
+		return err
 	case errors.Is(err, fs.ErrNotExist) && (s.in.hasName() || s.renamed.IsZero() || s.had > s.quiet):
 		s.renamed, s.quiet = time.Now(), s.had
 	case errors.Is(err, fs.ErrNotExist): // It is deleted, but a writer may have it open.
 		if time.Since(s.renamed) >= followLinger {
+			s.cut = s.place.offset // It may be put back.
 			return s.turn()
 		}
 	case err != nil:
@@ -296,7 +293,7 @@ func (s *follower) rotated(info os.FileInfo) error {
 	s.next, s.renamed = &next, time.Now()
 	if next.rotated {
 		if time.Since(info.ModTime()) >= followLinger {
-			return s.turn() // the next was rotated too, and nobody has written here since
+			return s.leaveFile() // the next was rotated too, and nobody has written here since
 		}
 		s.renamed = s.renamed.Add(-followLinger) // the next look is the last
 	}
@@ -359,7 +356,7 @@ func (s *follower) search() error {
 		return err
 	case in != nil:
 		if !rotation.Elders(s.place.listed).Exact() && hasFile(s.path, in.info) {
-			s.noteElders()
+			s.place.listed = int64(s.names.Elders(s.path))
 		}
 		s.use(in)
 		if s.again {

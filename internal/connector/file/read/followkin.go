@@ -92,6 +92,10 @@ func (set *tailSet) admit(t *tail, from *bookmark) error {
 		if len(kin) > 0 && set.isShortCopy(t.in) {
 			from.moveTo(t.in.end())
 		}
+		if gone := set.goneOf(t.path); len(t.stretches) == 0 && len(gone) > 0 && from.offset == 0 { // It may have been put back.
+			_, end := longestStart(context.Background(), text.Config{}, t.path, gone[len(gone)-1:])
+			from.offset, from.sum = end.offset, end.sum
+		}
 		if _, err := t.in.Seek(from.offset, io.SeekStart); err != nil {
 			return err
 		}
@@ -172,12 +176,18 @@ func (set *tailSet) wasRead(log string, f *rotation.File) bool {
 	if err == nil && in.size > 0 && (in.begins(log) || set.isShortCopy(in)) {
 		return true
 	}
-	gone := slices.DeleteFunc(slices.Clone(set.tails.gone), func(was goneFile) bool { return was.name != uint32(keyOf(log)) })
+	gone := set.goneOf(log)
 	if len(gone) == 0 {
 		return false
 	}
 	all, _ := readPrefix(context.Background(), text.Config{}, nil, f.Path, 0, toEnd) // Reading the file reports an error.
 	return slices.ContainsFunc(gone, func(was goneFile) bool { return was.endsAt(all.end) })
+}
+
+// goneOf returns the files that have left a name.
+func (set *tailSet) goneOf(path string) goneList {
+	name := uint32(keyOf(path))
+	return slices.DeleteFunc(slices.Clone(set.tails.gone), func(was goneFile) bool { return was.name != name })
 }
 
 func (set *tailSet) retire(m bookmark) {

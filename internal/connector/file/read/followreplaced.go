@@ -2,8 +2,10 @@ package read
 
 import (
 	"bytes"
+	"cmp"
 	"io"
 	"os"
+	"slices"
 	"time"
 
 	"weir/internal/connector/file/rotation"
@@ -38,13 +40,35 @@ func (s *follower) takeOver() error {
 	return text.ErrAgain
 }
 
-// mayRepeat reports whether the file that has replaced the follower's may have lines of it. The new file of a rotation starts empty.
-func (s *follower) mayRepeat() bool {
-	if !s.next.replaces || s.place.offset == 0 {
-		return false
+// leaveFile ends the linger of a file whose name another has. If it was deleted, a copy may have more of its text.
+func (s *follower) leaveFile() error {
+	switch {
+	case s.next.replaces && s.place.offset > 0 && s.isRepeated():
+		s.giveUp()
+	case !s.in.hasName() && s.place.offset > 0:
+		in, _ := s.locate() // Without a copy, nothing is missed.
+		if in != nil {
+			s.use(in)
+			return text.ErrAgain
+		}
 	}
-	line, _, _ := bytes.Cut(s.next.textAt(0, rotation.StartBytes), []byte{'\n'})
-	return !s.cfg.CSV && s.beganWith(line) || s.next.size > 0 && !s.in.hasName() && !rotation.IsRotated(s.path)
+	return s.turn()
+}
+
+// searchedBytes is how much of a file is searched for lines of the one that it has replaced.
+const searchedBytes = 4 << 20
+
+// isRepeated reports whether the next file has one of the last two lines of the follower's, or was cut from it.
+func (s *follower) isRepeated() bool {
+	content := s.next.textAt(0, searchedBytes)
+	from := max(0, s.place.offset-sumWindow)
+	lines := slices.Collect(bytes.Lines(s.in.textAt(from, s.place.offset-from)))
+	if len(lines) > 1 {
+		lines = lines[max(1, len(lines)-2):] // The first may be a header.
+	}
+	has := func(line []byte) bool { return bytes.Contains(content, line) }
+	cut := !s.in.hasName() && s.next.size > 0 && s.beganWith(content[:min(len(content), rotation.StartBytes)])
+	return cut || s.next.size >= searchedBytes && !s.in.hasName() || slices.ContainsFunc(lines, has)
 }
 
 // remains returns the file of the name if it is shorter than what was read, and is empty or begins as that. Otherwise it returns nil.
@@ -67,20 +91,24 @@ func (s *follower) isRewritten() bool {
 		return false
 	}
 	defer in.Close()
-	if s.shrunk.IsZero() || !in.info.ModTime().Equal(s.wrote) {
-		s.shrunk, s.wrote = time.Now(), in.info.ModTime()
+	s.shrunk = cmp.Or(s.shrunk, time.Now())
+	if s.renamed.Before(s.shrunk) || !in.info.ModTime().Equal(s.wrote) {
+		s.renamed, s.wrote = time.Now(), in.info.ModTime()
 	}
-	return !s.until && time.Since(s.shrunk) < followLinger
+	return !s.until && time.Since(s.renamed) < followLinger && time.Since(s.shrunk) < movedLinger
 }
 
 // giveUp decides where the next file of the name begins. One that was only cut shorter continues at its end. Beyond the text that can
-// be compared, new lines may have followed the cut, unless the file ends within a line or is a rotated one.
+// be compared, new lines may have followed the cut, unless the file is a rotated one.
 func (s *follower) giveUp() {
 	s.shrunk = time.Time{}
 	s.cut = 0
+	if s.place.offset == 0 { // Any copy is read whole.
+		return
+	}
 	if in := s.remains(); in != nil {
 		defer in.Close()
-		if !s.cfg.CSV && (in.size <= rotation.StartBytes || rotation.IsRotated(s.path) || !bytes.Equal(in.textAt(in.size-1, 1), []byte{'\n'})) {
+		if !s.cfg.CSV && (in.size <= rotation.StartBytes || rotation.IsRotated(s.path)) {
 			s.cut = in.size
 		}
 	}

@@ -21,20 +21,23 @@ import (
 
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
-// ownIn returns the follower's file among rotated ones, or nil: the very file, or else the longest copy of what was read of it.
-func (s *follower) ownIn(files []*rotation.File, last *input) (own *rotation.File) {
-	for _, f := range files {
-		if last != nil && os.SameFile(f.Info, last.info) {
-			return f
+// ownIn returns the follower's file among rotated ones, or nil: the very file, or else a copy of what was read of it.
+func (s *follower) ownIn(files []*rotation.File, last *input) *rotation.File {
+	i := slices.IndexFunc(files, func(f *rotation.File) bool { return last != nil && os.SameFile(f.Info, last.info) })
+	if i < 0 && s.place.offset > 0 {
+		before := rotation.Elders(s.place.listed)
+		_, newer, _ := before.Split(files, nil, nil)
+		if len(newer) > 0 && s.beganWith(newer[0].Text()) {
+			return newer[0]
 		}
+		i = slices.IndexFunc(files, func(f *rotation.File) bool {
+			return f.Usual && len(s.start) > 0 && bytes.Equal(f.Text(), s.start) && !before.Has(f)
+		})
 	}
-	for _, f := range files {
-		copied := s.place.offset > 0 && (f.Usual || text.Packing(f.Path) != "") && s.beganWith(f.Text()) && !rotation.Elders(s.place.listed).Has(f)
-		if copied && (own == nil || len(f.Text()) >= len(own.Text())) {
-			own = f
-		}
+	if i < 0 {
+		return nil
 	}
-	return own
+	return files[i]
 }
 
 // successor is the file that comes after a follower's.
@@ -42,7 +45,7 @@ type successor struct {
 	*input
 	elders   rotation.Elders
 	rotated  bool // It has lost the name of the log too.
-	replaces bool // It has that name, and no rotation has kept the follower's file.
+	replaces bool // It has that name, and no rotation has renamed or packed the follower's file.
 }
 
 // openNext opens the oldest rotated file that came after the follower's, or else the one that has the name. last is the follower's file
@@ -59,7 +62,8 @@ func (s *follower) openNext(last *input) (next successor, err error) {
 	if !sure && s.next == nil {
 		s.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", s.path)
 	}
-	next = successor{elders: rotation.EldersOf(older), rotated: len(newer) > 0, replaces: len(newer) == 0 && own == nil}
+	kept := own != nil && (last == nil || os.SameFile(own.Info, last.info) || text.Packing(own.Path) != "")
+	next = successor{elders: rotation.EldersOf(older), rotated: len(newer) > 0, replaces: len(newer) == 0 && !kept}
 	if next.rotated {
 		path, meant = newer[0].Path, newer[0].Info
 	}
@@ -93,11 +97,12 @@ func (s *follower) open() error {
 	if s.leaves != nil && s.place.offset > 0 {
 		s.leaves(bookmark{place: s.place, birth: s.birth})
 	}
+	continues := !next.rotated && s.cut > 0 && next.size >= s.cut && (s.cut < s.place.offset || next.replaces && next.sumAt(s.cut) == s.place.sum)
 	s.place.offset, s.place.sum = 0, sum{}
 	s.place.loaded = false
 	s.place.head = head{}
 	s.place.listed = int64(next.elders)
-	if !next.rotated && s.cut > 0 && next.size >= s.cut {
+	if continues {
 		s.place.offset, _ = next.Seek(s.cut, io.SeekStart) // After an error, all is read.
 		s.place.sum = next.sumAt(s.place.offset)
 	}
@@ -133,15 +138,6 @@ func (s *follower) openFile(path string, rotated bool) (*input, error) {
 	}
 	err = fmt.Errorf("%s is %s, so it cannot be followed: leave follow out, or read new files by a glob with watch: true", path, form)
 	return nil, &stream.ConfigError{Err: err}
-}
-
-// noteElders remembers all rotated files as older than the follower's.
-func (s *follower) noteElders() {
-	all, err := s.names.List(s.path)
-	if err == nil {
-		older, _, _ := rotation.Elders(0).Split(all, nil, nil)
-		s.place.listed = int64(rotation.EldersOf(older))
-	}
 }
 
 // locate opens the file that the place is in, and goes there: by its inode, be it renamed, else by the text before the place, be it
@@ -197,12 +193,14 @@ func (s *follower) copies(rotated, all []*rotation.File) []*rotation.File {
 	var packed, live, others []*rotation.File
 	for _, f := range all {
 		name := filepath.Base(f.Path)
+		plain := rotation.Unpacked(name)
 		stem, _, _ := strings.Cut(f.Log, ".")
 		switch {
 		case name == f.Log:
 			live = append(live, f)
-		case !strings.HasPrefix(name, stem), s.amongOthers && !slices.Contains(rotation.Originals(name), f.Log), f.Usual && s.place.offset < sumWindow:
-		case text.Packing(name) != "" && strings.HasPrefix(name, f.Log) && !f.Usual:
+		case !strings.HasPrefix(name, stem), s.amongOthers && !slices.Contains(append(rotation.Originals(plain), plain), f.Log):
+		case f.Usual && s.place.offset < sumWindow:
+		case plain != name && strings.HasPrefix(name, f.Log) && !f.Usual:
 			packed = append(packed, f)
 		default:
 			others = append(others, f)
@@ -217,12 +215,12 @@ func hasFile(path string, file os.FileInfo) bool {
 	return err == nil && os.SameFile(now, file)
 }
 
-// beganWith reports whether a text is how the follower's file began. After a restart, it knows only a checksum of that.
+// beganWith reports whether a text begins as the follower's file did, as far as both go. After a restart, it knows only a checksum of that.
 func (s *follower) beganWith(text []byte) bool {
 	if len(s.start) == 0 {
 		return s.begun.end > 0 && startOf(text[:min(len(text), int(s.begun.end))]) == s.begun
 	}
-	return len(text) > 0 && bytes.HasPrefix(s.start, text)
+	return len(text) > 0 && (bytes.HasPrefix(s.start, text) || bytes.HasPrefix(text, s.start))
 }
 
 // openAt opens a file at the place, if the text before that is the same; else it returns nil.

@@ -49,6 +49,15 @@ func TestFollowByContent(t *testing.T) {
 		{"rewritten in place", "write a.log a1/a2/;" + up + "write a.log;wait;append a.log a1/;wait;append a.log a2/a3/", "a1 a2 a3", ""},
 		{"cut shorter", "write a.log a1/a2/a3/;" + up + "truncate a.log 6;settle;truncate a.log 3;settle;append a.log a4/", "a1 a2 a3 a4", ""},
 		{"replaced by a shorter one", "write a.log a1/a2/;" + up + fmt.Sprintf(replace, "a1/") + "append a.log a3/", "a1 a2 a3", ""},
+		{"an older naming stays", "write a.log.1 a0/;write a.log a1/;" + up + "rename a.log a.log-20260101;write a.log;settle;append a.log a2/", "a1 a2", ""},
+		{"written long after its rotation", "write a.log a1/;" + up + "rename a.log a.log.1;write a.log;settle;append a.log.1 x/;append a.log a2/", "a1 a2", ""},
+		{"synced with its rotation", "write a.log a1/;" + up + "write a.log.1 a1/a2/;" + fmt.Sprintf(replace, "a3/"), "a1 a2 a3", ""},
+		{"copied and edited", "write a.log a1/a2/;" + up + "copy a.log a.log.20260101;" + fmt.Sprintf(replace, "a0/a2/"), "a1 a2 a0 a2", again},
+		{"quiet days begin alike", "write a.log.1 a0/;write a.log a0/;" + up + "crash;rename a.log.1 a.log.4;copy a.log a.log.3;write a.log.2 a0/a1/;" +
+			"write a.log.1 a0/;write a.log a2/;start", "a0 a0 a1 a0 a2", ""},
+		{"counters before the extension", "write a.log a1/;" + up + "crash;append a.log a2/;rename a.log a-1.log;pack a-1.log;write a.log a3/;start", "a1 a2 a3", ""},
+		{"moved away, with the same first line", "write a.log a0/a1/;" + up + "write old/x;rename a.log old/a.log.1;write a.log a0/a2/", "a0 a1 a0 a2", ""},
+		{"deleted and put back", "write a.log a1/;" + up + "remove a.log;settle;write a.log a1/a2/", "a1 a2", "?"},
 		{"its first lines are removed", "write a.log a1/a2/;" + up + fmt.Sprintf(replace, "a2/a3/"), "a1 a2 a2 a3", again},
 		{"it begins anew alike", "write a.log a1/a2/a3/;" + up + "write a.log a1/a4/", "a1 a2 a3 a1 a4", again},
 	} {

@@ -147,7 +147,7 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	case t.amongOthers && t.lost && errors.Is(err, fs.ErrNotExist):
 		t.lost = false
 		err = text.ErrTurn
-		if t.seen == nil { // Otherwise it was read to its end a moment ago.
+		if t.seen == nil && t.place.offset > 0 { // Otherwise it was read to its end a moment ago.
 			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.place.offset)
 		}
 	}
@@ -190,12 +190,13 @@ func (t *tail) begin() error {
 // found takes note of the file in which the follower has found its place again. That may be a copy.
 func (t *tail) found(rewound bool) error {
 	s, id := t.newest(), idOf(t.in)
-	if set := t.tails.set; set != nil && id != s.id() {
-		reused := id.inode == s.inode && id.birth > 0 && s.birth > 0 && t.in.Name() != t.path
-		if reused || set.held[id] != nil {
-			t.place.inode = s.inode
-			return t.gone()
-		}
+	set := t.tails.set
+	reused := id.inode == s.inode && id.birth > 0 && s.birth > 0 && t.in.Name() != t.path && t.in.packed == nil && (set != nil || t.place.offset == 0)
+	if id != s.id() && (reused || set != nil && set.held[id] != nil) {
+		t.place.inode = s.inode
+		return t.gone()
+	}
+	if set != nil && id != s.id() {
 		delete(set.held, s.id())
 		if t.in.Name() == t.path { // The replaced file may live on as a backup that matches too.
 			set.retire(bookmark{place: place{offset: t.place.offset, sum: t.place.sum, inode: s.inode}, birth: s.birth})

@@ -29,6 +29,8 @@ type File struct {
 	put  string // what a rotation has added to that name
 	Info os.FileInfo
 
+	Usual bool // Only a rotation gives such a name, unlike app-2.log or app.log2.
+
 	start []byte // of its text, once that is read
 	Moved bool   // It had lost its name by then.
 }
@@ -119,13 +121,13 @@ func (d *Dirs) Neighbours(path string, all bool) (files []*File, err error) {
 			return nil, err
 		}
 		for _, name := range names {
-			naming, put := namingOf(base, Unpacked(name))
+			naming, put, usual := namingOf(base, name)
 			if put == "" && !all {
 				continue
 			}
 			info, err := os.Lstat(filepath.Join(dir, name))
 			if err == nil && info.Mode().IsRegular() {
-				files = append(files, &File{naming: naming, Path: filepath.Join(dir, name), Log: base, put: put, Info: info})
+				files = append(files, &File{naming: naming, Path: filepath.Join(dir, name), Log: base, put: put, Info: info, Usual: usual})
 			}
 		}
 	}

@@ -58,6 +58,7 @@ var (
 	// numbers are what a rotation puts into a name: 1, or 2026-12-18, or .3 with what is before it.
 	numbers = regexp.MustCompile(`[-._]*[0-9][-._:T0-9]*`)
 	digits  = regexp.MustCompile(`[0-9]+`)
+	year    = regexp.MustCompile(`20[0-9]{2}|1[0-9]{9}`)
 	// yearFirst matches a date that sorts as it is written, or seconds since 1970.
 	yearFirst = regexp.MustCompile(`^[^0-9]*(20[0-9]{2}[-._]?[01]|1[0-9]{9})`)
 )
@@ -69,22 +70,23 @@ const dateBytesMin = 9
 type naming struct {
 	pattern string // It has a zero byte for the numbers, and is empty for any other name.
 	dated   bool
-	Usual   bool // No other log is named so, unlike app-2.log or app.log2.
 }
 
-// namingOf returns how a name is made of base, and the part that was put in.
-func namingOf(base, name string) (_ naming, put string) {
+// namingOf returns how a name is made of base, the part that was put in, and whether no other log is likely to be named so.
+func namingOf(base, packed string) (_ naming, put string, usual bool) {
+	name := Unpacked(packed)
 	n := 0
 	for n < min(len(base), len(name)) && base[n] == name[n] {
 		n++
 	}
 	put, ends := strings.CutSuffix(name[n:], base[n:])
 	if !ends || !digits.MatchString(put) {
-		return naming{}, ""
+		return naming{}, "", false
 	}
-	dated := len(put) >= dateBytesMin
-	suffix := n == len(base) && strings.IndexByte("-._", put[0]) >= 0
-	return naming{base[:n] + numbers.ReplaceAllString(put, "\x00"), dated, (dated || suffix) && numbers.FindString(put) == put}, put
+	dated := len(put) >= dateBytesMin && year.MatchString(put)
+	apart := strings.IndexByte("-._", put[0]) >= 0
+	usual = dated || apart && (n == len(base) || name != packed) || strings.HasSuffix(base[:n], ".")
+	return naming{base[:n] + numbers.ReplaceAllString(put, "\x00"), dated}, put, usual && numbers.FindString(put) == put
 }
 
 // sortable returns a text with its numbers padded to one length.
