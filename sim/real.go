@@ -106,6 +106,7 @@ func (r *run) settleReal(ctx context.Context, d *director) error {
 	p, led := c.state(ctx)
 	r.real.end = model.Ending{Leaderless: !led, Shards: c.shards(), Anew: c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1}
 	r.real.end.Rewound = d.rewound
+	r.real.end.Split = p.State == "failed" && c.ledTwoLogs()
 	if p.State != "finished" {
 		r.real.end.Stuck = cmp.Or(p.Reason, "its records do not move")
 	}

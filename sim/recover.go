@@ -10,6 +10,7 @@ import (
 	"weir/node/api"
 	"weir/sim/check"
 	"weir/sim/fault"
+	"weir/topology"
 )
 
 // recovery reads "NODE [behind TIME]".
@@ -87,6 +88,26 @@ func (c *cluster) lacksShards(here *member) bool {
 		return epoch
 	}
 	return slices.ContainsFunc(c.members, func(m *member) bool { return m.last != nil && newest(m) > newest(here) })
+}
+
+// ledTwoLogs reports whether a node was elected after a recovery without having applied the new log.
+func (c *cluster) ledTwoLogs() bool {
+	const firstLogEnd = 1 << 32 // A recovery skips at least so many indexes.
+	var recovered topology.NodeID
+	applied := make(map[topology.NodeID]uint64)
+	for _, e := range c.history.All {
+		switch e.Kind {
+		case check.EventRecovered:
+			recovered = e.Node
+		case check.EventState:
+			applied[e.Node] = e.State.Index
+		case check.EventElected:
+			if recovered != "" && e.Node != recovered && applied[e.Node] < firstLogEnd {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // mayVote returns the members that any living node takes for voters, but for one.

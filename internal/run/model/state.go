@@ -102,14 +102,21 @@ func (r *Run) stateLost(role string) (c *cause) {
 
 // stateOutdated is about a pipeline that has failed because a recovery has made an old copy of its state the current one.
 func (r *Run) stateOutdated() *cause {
-	if !r.end.Rewound || !strings.Contains(r.end.Stuck, "outdated copy of its state") {
+	finding := Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true}
+	outdated := strings.Contains(r.end.Stuck, "outdated copy of its state")
+	switch {
+	case r.end.Rewound && outdated:
+	case r.end.Split && (outdated || strings.Contains(r.end.Stuck, "the last copy of its state is lost")):
+		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
+		finding.Remedy = "start the lost voters only where they reach the recovered node"
+	default:
 		return nil
 	}
 	afterState := func(d *difference) bool {
 		return slices.ContainsFunc(r.p.plan.Roles(), func(role string) bool { return r.p.HasState(role) && r.downstream(role)(d) })
 	}
 	return &cause{
-		Finding: Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true},
+		Finding: finding,
 		allows:  func(d *difference) bool { return afterState(d) || d.Lost > 0 && !r.isAcked(d.root) },
 		shown:   true,
 		stops:   true,
