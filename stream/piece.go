@@ -1,6 +1,7 @@
 package stream
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -164,7 +165,7 @@ func (t *task) run(p *piece) {
 	wait.Raise(t.changed)
 }
 
-// judge returns the dead letter of a piece that has failed for good, as its only output. Any other failure is that of the block.
+// judge returns the dead letter of a piece that has failed for good, and its stderr. Any other failure is that of the block.
 func (p *piece) judge(err error) ([]wire.Record, error) {
 	in, block := p.task.sharer.in, &p.task.batch.Records[0]
 	if poison, ok := errors.AsType[*poisonError](err); ok && in.cfg.Sharing.Lines && block.Attempt == 1 {
@@ -192,7 +193,19 @@ func (p *piece) judge(err error) ([]wire.Record, error) {
 	header[HeaderReason] = reason[:min(len(reason), letterReasonMax)]
 	header[HeaderRole] = in.cfg.Role
 	header[HeaderAttempts] = strconv.Itoa(block.Attempt)
-	return []wire.Record{carriedOutput(0, Out{Port: PortDead, Body: p.body, Key: block.Key, Header: header}, nil)}, nil
+	outputs := []wire.Record{carriedOutput(0, Out{Port: PortDead, Body: p.body, Key: block.Key, Header: header}, nil)}
+	if said, ok := errors.AsType[saidError](err); ok && in.cfg.Outlet.check(&Out{Port: PortErr}) == nil {
+		for line := range bytes.Lines(said.StderrLines()) {
+			outputs = append(outputs, carriedOutput(0, Out{Port: PortErr, Body: bytes.TrimSuffix(line, newline), Key: block.Key, Header: block.Header}, nil))
+		}
+	}
+	return outputs, nil
+}
+
+// saidError is the failure of a program that has written to stderr.
+type saidError interface {
+	error
+	StderrLines() []byte
 }
 
 // learn notes how long a program that starts for each record has taken for a batch.

@@ -43,6 +43,8 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	} else {
 		free()
 		switch {
+		case err != nil && len(said.text) > 0:
+			err = saidError{err, said.text}
 		case err != nil:
 		case r.IsFile(): // an empty file too
 			err = em.Emit(ctx, stream.Out{Body: out.buf, Key: r.Key, Header: r.Header})
@@ -55,6 +57,15 @@ func (p *program) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	}
 	return p.handErrs(ctx, &said, &r, em)
 }
+
+// saidError is a failure with the lines of stderr. If its record is a piece of a block, they go to port err as those of the block would.
+type saidError struct {
+	error
+	lines []byte
+}
+
+func (e saidError) Unwrap() error       { return e.error }
+func (e saidError) StderrLines() []byte { return e.lines }
 
 // run runs one process for a record, or a part of its body, to its end. It leaves what the process printed in out.
 func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *output, said *errLines) (err error) {
