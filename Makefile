@@ -44,8 +44,8 @@ figures:
 # and withservers starts a MinIO and a kfake. Without BENCH, bench-queues follows.
 bench:
 	go build -o bench/bin/ ./cmd/weir ./node/servertest/withservers ./node/servertest/s3cat
-	go build -C bench -o bin/ . tool
-	PATH="$(CURDIR)/bench/bin:$$PATH" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
+	go build -C bench -o bin/ . ./loop tool
+	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,$(if $(shell command -v pg_virtualenv),pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres)) withservers bench $(BENCH)
 	$(if $(BENCH),,$(MAKE) bench-queues)
 
 # Empty jobs in weir, asynq and River. The rivals need Debian's redis-server and postgresql. BENCH has flags, such as -tools weir.

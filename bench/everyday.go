@@ -1,5 +1,7 @@
 package main
 
+import "slices"
+
 // These jobs are the ones that DuckDB does by one query.
 
 // worstRatio is the target of a job that has no stricter one.
@@ -38,7 +40,7 @@ func allJobs() []job {
 	for _, q := range queries {
 		all = append(all, q.job())
 	}
-	return append(all, jobs...)
+	return slices.Concat(all, jobs, ownJobs())
 }
 
 const (

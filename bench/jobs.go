@@ -1,5 +1,7 @@
 package main
 
+import "context"
+
 // job is some work, and the tools that do it. Its commands run in the directory of the inputs, with the number of their lines in $N.
 type job struct {
 	name   string
@@ -11,6 +13,8 @@ type job struct {
 	after  string            // likewise behind it. Then the file out has the result
 	json   bool              // the result is JSON lines
 	tools  []tool            // the first is weir
+
+	serve func(ctx context.Context, dir string) (stop func(), err error) // starts a server that it needs; nil: none
 }
 
 // tool is one way to do a job. The target of weir is in seconds. That of another tool is weir's wall time as a share of its own.
@@ -55,11 +59,7 @@ const (
 input: {file: {paths: [in.jsonl], scanner: {lines: {}}}}
 pipeline:
   processors:
-    - mapping: 'root = if this.status >= 500 { {"url": this.url, "status": this.status, "country": this.user.country} } else { deleted() }'
-output: {file: {path: out, codec: lines}}
-http: {enabled: false}
-logger: {level: error}
-`
+    - mapping: 'root = if this.status >= 500 { {"url": this.url, "status": this.status, "country": this.user.country} } else { deleted() }'` + benthosEnds
 
 	// follow reads $N lines of a pipeline that never ends.
 	follow = `mkfifo out.fifo; weir run weir.yaml >out.fifo & head -n $N out.fifo >out; kill $!; wait`
@@ -120,9 +120,11 @@ var jobs = []job{{
 	},
 }, {
 	name: "filter by the program jq", json: true,
+	setup: "split -n l/2 in.jsonl half.",
 	tools: []tool{
 		{"weir pipe", "weir", `weir pipe "` + jq + `" <in.jsonl >out`, 0},
 		{"jq", "jq", jq + " <in.jsonl >out", 0.7},
+		{"two jq on the two halves", "jq", jq + " half.aa >out.a & " + jq + " half.ab >out.b; wait; cat out.a out.b >out", 1.1},
 		{"parallel --pipe", "parallel", "parallel --will-cite --pipe -q " + jq + " <in.jsonl >out", 1},
 	},
 }, {

@@ -5,133 +5,135 @@
 package main
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strconv"
 
-	"weir/internal/base/harness"
+	"weir/bench/driver"
 )
 
-func main() {
-	lines := flag.Int("lines", 600_000, "lines of each input")
-	runs := flag.Int("runs", 5, "runs of each tool, whose median counts")
-	only := flag.String("jobs", "", "run only the jobs whose names match this regular expression")
-	tools := flag.String("tools", "", "run only the tools whose names match this regular expression")
-	inputs := flag.String("inputs", "", "keep the inputs below this directory, and use them again")
-	flag.Parse()
-	if err := bench(*lines, *runs, *only, *tools, *inputs); err != nil {
-		fmt.Fprintln(os.Stderr, "bench:", err)
-		os.Exit(1)
-	}
+// bench is one run of the command.
+type bench struct {
+	lines, runs int
+	jobs, tools driver.Filter
+	inputs      string
+
+	dir    string // It has the inputs, and the commands run there.
+	table  driver.Table
+	duckDB summary
 }
 
-// bench runs the jobs. A missed target is printed, and a wrong result is an error.
-func bench(lines, runs int, onlyJobs, onlyTools, inputs string) error {
-	jobNames, jobErr := regexp.Compile(onlyJobs)
-	toolNames, toolErr := regexp.Compile(onlyTools)
-	if err := errors.Join(jobErr, toolErr); err != nil {
+func main() {
+	var b bench
+	driver.Count(&b.lines, "lines", 600_000, 100_000_000, "lines of each input")
+	driver.Runs(&b.runs, 5)
+	b.jobs.Flag("jobs")
+	b.tools.Flag("tools")
+	flag.StringVar(&b.inputs, "inputs", "", "keep the inputs below this directory, and use them again")
+	driver.Main("bench", b.all)
+}
+
+// all runs the jobs. A missed target is printed, and a wrong result is an error.
+func (b *bench) all(ctx context.Context, scratch string) error {
+	b.dir = filepath.Join(cmp.Or(b.inputs, scratch), strconv.Itoa(b.lines))
+	if err := errors.Join(os.MkdirAll(b.dir, 0o755), generate(b.dir, b.lines), os.Setenv("N", strconv.Itoa(b.lines))); err != nil {
 		return err
 	}
-	if lines < 1 || runs < 1 {
-		return errors.New("-lines and -runs must be at least 1")
-	}
-	if inputs == "" {
-		temp, err := os.MkdirTemp("", "weir-bench-")
-		if err != nil {
-			return err
-		}
-		defer os.RemoveAll(temp)
-		inputs = temp
-	}
-	dir := filepath.Join(inputs, strconv.Itoa(lines))
-	if err := errors.Join(os.MkdirAll(dir, 0o755), generate(dir, lines), os.Setenv("N", strconv.Itoa(lines))); err != nil {
-		return err
-	}
-	fmt.Println("| job | tool | wall | CPU | peak RSS | weir's wall time, as a share of this | target |\n|---|---|---|---|---|---|---|")
+	b.table = driver.NewTable(os.Stdout, "job", "tool", "wall", "CPU", "peak RSS", "weir's wall time, as a share of this", "target")
 	var errs []error
-	var duckDB summary
 	for _, j := range allJobs() {
-		if !jobNames.MatchString(j.name) {
+		if !b.jobs.Has(j.name) || ctx.Err() != nil {
 			continue
 		}
-		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !toolNames.MatchString(t.name) || !installed(j, t) })
-		if err := j.run(dir, runs, &duckDB); err != nil {
+		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.tools.Has(t.name) || !b.installed(j, t) })
+		costs, err := j.run(ctx, b.dir, b.runs)
+		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
+			continue
 		}
+		b.print(j, costs)
 	}
-	if duckDB.jobs > 0 {
-		fmt.Printf("\n%s\n", &duckDB)
+	if b.duckDB.jobs > 0 {
+		fmt.Printf("\n%s\n", &b.duckDB)
 	}
 	return errors.Join(errs...)
 }
 
 // installed reports whether a tool can run, and says why not.
-func installed(j job, t tool) bool {
+func (b *bench) installed(j job, t tool) bool {
 	if j.env != "" && os.Getenv(j.env) == "" {
-		fmt.Printf("| %s | %s | not run: %s is not set | | | | |\n", j.name, t.name, j.env)
+		b.table.Row(j.name, t.name, "not run: "+j.env+" is not set")
 		return false
 	}
 	for _, program := range []string{t.program, j.needs} {
 		if _, err := exec.LookPath(program); program != "" && err != nil {
-			fmt.Printf("| %s | %s | not run: %s is not on PATH | | | | |\n", j.name, t.name, program)
+			b.table.Row(j.name, t.name, "not run: "+program+" is not on PATH")
 			return false
 		}
 	}
 	return true
 }
 
-// run lets the tools take turns, so that a machine whose speed drifts slows all of them alike.
-func (j job) run(dir string, runs int, duckDB *summary) error {
-	for name, text := range j.files {
-		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
-			return err
-		}
-	}
-	if len(j.tools) == 0 {
-		return nil
-	}
-	if _, err := shell(dir, j.setup); err != nil {
-		return err
-	}
-	costs := make([][]cost, len(j.tools))
-	var want digest
-	for run := range runs {
-		for i, t := range j.tools {
-			c, got, err := j.once(dir, t)
-			if run == 0 && i == 0 {
-				want = got
-			}
-			switch {
-			case err != nil:
-				return fmt.Errorf("%s: %w", t.name, err)
-			case got.lines == 0:
-				return fmt.Errorf("%s has no result", t.name)
-			case got != want:
-				return fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, j.tools[0].name, want.lines)
-			}
-			costs[i] = append(costs[i], c)
-		}
-	}
+// print prints a row for each tool of a job.
+func (b *bench) print(j job, costs [][]cost) {
 	for i, t := range j.tools {
 		c, share, target := median(costs[i]), "", ""
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
-			share, target = fmt.Sprintf("%.2f", ratio), harness.Verdict(ratio, t.target, "")
+			share, target = fmt.Sprintf("%.2f", ratio), driver.AtMost(ratio, t.target, "")
 			if t.program == "duckdb" {
-				duckDB.add(j.name, ratio)
+				b.duckDB.add(j.name, ratio)
 			}
 		} else if t.program == "weir" {
-			target = harness.Verdict(c.wall.Seconds(), t.target, " s")
+			target = driver.AtMost(c.wall.Seconds(), t.target, " s")
 		}
-		fmt.Printf("| %s | %s | %.2f s | %.2f s | %d MiB | %s | %s |\n", j.name, t.name, c.wall.Seconds(), c.cpu.Seconds(), c.rss>>20, share, target)
+		b.table.Row(j.name, t.name, fmt.Sprintf("%.2f s", c.wall.Seconds()), fmt.Sprintf("%.2f s", c.cpu.Seconds()), fmt.Sprint(c.rss>>20, " MiB"), share, target)
 	}
-	return nil
+}
+
+// run returns what each run of each tool has cost.
+func (j job) run(ctx context.Context, dir string, runs int) ([][]cost, error) {
+	if len(j.tools) == 0 {
+		return nil, nil
+	}
+	for name, text := range j.files {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o644); err != nil {
+			return nil, err
+		}
+	}
+	if j.serve != nil {
+		stop, err := j.serve(ctx, dir)
+		if err != nil {
+			return nil, err
+		}
+		defer stop()
+	}
+	if _, err := shell(dir, j.setup); err != nil {
+		return nil, err
+	}
+	var want digest
+	var first string
+	return driver.Turns(ctx, runs, j.tools, func(t tool, _ int) (cost, error) {
+		c, got, err := j.once(dir, t)
+		switch {
+		case err != nil:
+			return c, fmt.Errorf("%s: %w", t.name, err)
+		case got.lines == 0:
+			return c, fmt.Errorf("%s has no result", t.name)
+		case first == "":
+			want, first = got, t.name
+		case got != want:
+			return c, fmt.Errorf("the result of %s (%d lines) is not that of %s (%d lines)", t.name, got.lines, first, want.lines)
+		}
+		return c, nil
+	})
 }
 
 // once measures a tool, and reads its result.

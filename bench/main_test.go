@@ -15,7 +15,7 @@ func TestResultsMustBeEqual(t *testing.T) {
 		``:                                  "has no result",
 	} {
 		j := job{name: "test", json: true, tools: []tool{prints(`{"a":1,"c":3}\n{"b":2}\n`), prints(other)}}
-		if err := j.run(t.TempDir(), 1, new(summary)); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if _, err := j.run(t.Context(), t.TempDir(), 1); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", other, err, want)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/bench/driver"
 	"weir/internal/base/harness"
 )
 
@@ -101,5 +102,5 @@ func (s *summary) add(job string, ratio float64) {
 func (s *summary) String() string {
 	mean := math.Exp(s.logSum / float64(s.jobs))
 	return fmt.Sprintf("Beside DuckDB on %d jobs: geometric mean %.2f (target %s), worst %.2f on %q (target %s).",
-		s.jobs, mean, harness.Verdict(mean, meanTarget, ""), s.worst, s.worstJob, harness.Verdict(s.worst, worstRatio, ""))
+		s.jobs, mean, driver.AtMost(mean, meanTarget, ""), s.worst, s.worstJob, driver.AtMost(s.worst, worstRatio, ""))
 }

@@ -13,6 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"weir/bench/driver"
 	"weir/internal/base/harness"
 )
 
@@ -85,18 +86,21 @@ func TestRelay(t *testing.T) {
 
 func TestRows(t *testing.T) {
 	c := benchCase{name: "c", size: 100, tools: []tool{weirAuto, natsPlain, grpcTLS, jetStream}, rate: 2e6, ratios: map[tool]float64{natsPlain: 2, grpcTLS: 1.2}}
-	got := c.rows(map[tool][]result{
+	var printed strings.Builder
+	table := driver.NewTable(&printed, columns...)
+	printed.Reset()
+	c.print(table, map[tool][]result{
 		weirAuto:  {{bytes: 9e6, cpu: 1}, {bytes: 1e6, cpu: 3}, {bytes: 3e6, cpu: 2}},
 		natsPlain: {{bytes: 2e6, cpu: 4, lost: 5}},
 		grpcTLS:   {{bytes: 1e6, cpu: 5}},
 	})
 	want := strings.Join([]string{
-		"| c | weir auto | 30000 | 3.0 (1.0 to 9.0) | 2.00 µs |  |  | 2 MB/s: met |",
+		"| c | weir auto | 30000 | 3.0 (1.0 to 9.0) | 2.00 µs |  |  | 2 MB/s |",
 		"| c | NATS plain | 20000 (5 % lost) | 2.0 (2.0 to 2.0) | 4.00 µs |  | 1.50 | 2: missed |",
-		"| c | gRPC | 10000 | 1.0 (1.0 to 1.0) | 5.00 µs |  | 3.00 | 1.2: met |",
+		"| c | gRPC | 10000 | 1.0 (1.0 to 1.0) | 5.00 µs |  | 3.00 | 1.2 |",
 		"| c | JetStream | failed | | | | | |\n",
 	}, "\n")
-	if got != want {
+	if got := printed.String(); got != want {
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 }

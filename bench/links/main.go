@@ -12,21 +12,20 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
-	"os/signal"
-	"regexp"
 	"runtime"
 	"slices"
-	"syscall"
 	"time"
 
+	"weir/bench/driver"
 	"weir/internal/base/harness"
 )
 
 // bench is one run of the command.
 type bench struct {
-	cases, tools *regexp.Regexp
+	cases, tools driver.Filter
 	runs         int
 	length       time.Duration // of a run on loopback
 	weir, before string        // programs
@@ -36,41 +35,36 @@ type bench struct {
 
 func main() {
 	runtime.LockOSThread() // The children are killed when the thread that started them ends.
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "links:", err)
-		os.Exit(1)
-	}
-}
-
-func run() (err error) {
 	if len(os.Args) == 2 && os.Args[1] == harness.Verb {
-		return serve(os.Stdin, os.Stdout)
+		if err := serve(os.Stdin, os.Stdout); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
 	var b bench
-	cases := flag.String("cases", "", "run only the cases whose names match this regular expression")
-	tools := flag.String("tools", "", "run only the tools whose names match this regular expression")
+	b.cases.Flag("cases")
+	b.tools.Flag("tools")
+	driver.Runs(&b.runs, 5)
 	seconds := flag.Float64("seconds", 1, "length of a run on loopback; a run on another path takes four times as long")
 	list := flag.Bool("list", false, "print the cases and their tools, and run nothing")
-	flag.IntVar(&b.runs, "runs", 5, "runs of each tool, whose median counts")
 	flag.StringVar(&b.weir, "weir", "weir", "the weir `program` to measure")
 	flag.StringVar(&b.before, "before", "", "an earlier weir `program`, to compare with on loopback")
 	flag.StringVar(&b.profiles, "profile", "", "write a CPU profile of each run of weir's two processes to this `directory`")
-	flag.Parse()
-	var toolsErr error
-	b.cases, err = regexp.Compile(*cases)
-	b.tools, toolsErr = regexp.Compile(*tools)
-	if err := errors.Join(err, toolsErr); err != nil {
-		return err
-	}
-	if b.runs < 1 || !(*seconds >= 0.01 && *seconds <= 600) || flag.NArg() > 0 {
-		return errors.New("-runs must be at least 1, -seconds must be 0.01 to 600, and there are no arguments")
-	}
-	b.length = time.Duration(*seconds * float64(time.Second))
+	driver.Main("links", func(ctx context.Context, scratch string) error {
+		if !(*seconds >= 0.01 && *seconds <= 600) {
+			return errors.New("-seconds must be 0.01 to 600")
+		}
+		b.length, b.dir = time.Duration(*seconds*float64(time.Second)), scratch
+		return b.run(ctx, *list)
+	})
+}
+
+func (b bench) run(ctx context.Context, list bool) error {
 	chosen := b.choose()
 	if len(chosen) == 0 {
 		return errors.New("-cases and -tools select nothing; -list prints their names")
 	}
-	if *list {
+	if list {
 		for _, c := range chosen {
 			fmt.Printf("%-24s %v\n", c.name, c.tools)
 		}
@@ -81,12 +75,6 @@ func run() (err error) {
 			return err
 		}
 	}
-	if b.dir, err = os.MkdirTemp("", "weir-links-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(b.dir)
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
-	defer stop()
 	return b.all(ctx, chosen)
 }
 
@@ -94,9 +82,9 @@ func run() (err error) {
 func (b bench) choose() (chosen []benchCase) {
 	for _, c := range allCases() {
 		c.tools = slices.DeleteFunc(slices.Clone(c.tools), func(t tool) bool {
-			return !b.tools.MatchString(string(t)) || t == weirBefore && b.before == ""
+			return !b.tools.Has(string(t)) || t == weirBefore && b.before == ""
 		})
-		if b.cases.MatchString(c.name) && len(c.tools) > 0 {
+		if b.cases.Has(c.name) && len(c.tools) > 0 {
 			chosen = append(chosen, c)
 		}
 	}
@@ -123,10 +111,11 @@ func (b bench) all(ctx context.Context, cases []benchCase) error {
 			return err
 		}
 	}
-	fmt.Print("\n" + tableHead)
+	fmt.Println()
+	table := driver.NewTable(os.Stdout, columns...)
 	var errs []error
 	for _, c := range cases {
-		if err := b.one(ctx, c); ctx.Err() != nil {
+		if err := b.one(ctx, c, table); ctx.Err() != nil {
 			return context.Cause(ctx)
 		} else if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", c.name, err))
@@ -135,8 +124,8 @@ func (b bench) all(ctx context.Context, cases []benchCase) error {
 	return errors.Join(errs...)
 }
 
-// one lets the tools of a case take turns, so that a machine whose speed drifts slows all of them alike.
-func (b bench) one(ctx context.Context, c benchCase) (err error) {
+// one measures the tools of a case, and prints their rows.
+func (b bench) one(ctx context.Context, c benchCase, table driver.Table) (err error) {
 	if _, err := b.corpus(ctx, c.data, c.size); err != nil {
 		return err
 	}
@@ -145,23 +134,20 @@ func (b bench) one(ctx context.Context, c benchCase) (err error) {
 	if err != nil {
 		return err
 	}
-	results, failed := make(map[tool][]result), make(map[tool]bool)
-	for run := range b.runs {
-		for _, t := range c.tools {
-			if failed[t] {
-				continue
-			}
-			r, runErr := b.measure(ctx, c, t, ends, run)
-			if ctx.Err() != nil {
-				return nil
-			}
-			results[t] = append(results[t], r)
-			if runErr != nil {
-				failed[t], err = true, errors.Join(err, fmt.Errorf("%s: %w", t, runErr))
-				delete(results, t)
-			}
+	results, err := driver.Turns(ctx, b.runs, c.tools, func(t tool, run int) (result, error) {
+		r, err := b.measure(ctx, c, t, ends, run)
+		if err != nil {
+			return r, fmt.Errorf("%s: %w", t, err)
 		}
+		return r, nil
+	})
+	if ctx.Err() != nil {
+		return nil
 	}
-	fmt.Print(c.rows(results))
+	byTool := make(map[tool][]result)
+	for i, t := range c.tools {
+		byTool[t] = results[i]
+	}
+	c.print(table, byTool)
 	return errors.Join(err, ends.check(ctx))
 }

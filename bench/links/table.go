@@ -4,12 +4,12 @@ package main
 
 import (
 	"fmt"
-	"strings"
 
+	"weir/bench/driver"
 	"weir/internal/base/harness"
 )
 
-const tableHead = "| case | tool | records/s | MB/s (least to most) | CPU per record | latency: p50, p99 | weir auto / this | target |\n|---|---|---|---|---|---|---|---|\n"
+var columns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}
 
 // result is what one run measured.
 type result struct {
@@ -29,12 +29,11 @@ func medians(rs []result) result {
 	}
 }
 
-// rows returns a row of the table for each tool of the case. A tool without results has failed.
-func (c benchCase) rows(results map[tool][]result) string {
-	var b strings.Builder
+// print prints a row for each tool of the case. A tool without results has failed.
+func (c benchCase) print(table driver.Table, results map[tool][]result) {
 	for _, t := range c.tools {
 		if len(results[t]) == 0 {
-			fmt.Fprintf(&b, "| %s | %s | failed | | | | | |\n", c.name, t)
+			table.Row(c.name, string(t), "failed")
 			continue
 		}
 		m := medians(results[t])
@@ -52,25 +51,13 @@ func (c benchCase) rows(results map[tool][]result) string {
 		}
 		switch auto := results[weirAuto]; {
 		case t == weirAuto:
-			target = verdict(m.bytes/1e6, c.rate/1e6, " MB/s")
+			target = driver.AtLeast(m.bytes/1e6, c.rate/1e6, " MB/s")
 		case len(auto) > 0 && c.light:
 			ratio = fmt.Sprintf("%.2f of its p50", medians(auto).p50/m.p50)
 		case len(auto) > 0:
 			share := medians(auto).bytes / m.bytes
-			ratio, target = fmt.Sprintf("%.2f", share), verdict(share, c.ratios[t], "")
+			ratio, target = fmt.Sprintf("%.2f", share), driver.AtLeast(share, c.ratios[t], "")
 		}
-		fmt.Fprintf(&b, "| %s |\n", strings.Join([]string{c.name, string(t), records, rate, cpu, latency, ratio, target}, " | "))
+		table.Row(c.name, string(t), records, rate, cpu, latency, ratio, target)
 	}
-	return b.String()
-}
-
-// verdict says whether a figure reaches its target. A target of 0 is none.
-func verdict(figure, target float64, unit string) string {
-	switch {
-	case target == 0:
-		return ""
-	case figure < target:
-		return fmt.Sprintf("%g%s: missed", target, unit)
-	}
-	return fmt.Sprintf("%g%s: met", target, unit)
 }

@@ -15,6 +15,7 @@ import (
 	"slices"
 	"time"
 
+	"weir/bench/driver"
 	"weir/internal/base/harness"
 )
 
@@ -30,16 +31,15 @@ type config struct {
 
 func main() {
 	var c config
-	flag.IntVar(&c.events, "events", 1_000_000, "the number of events")
-	flag.IntVar(&c.runs, "runs", 3, "runs of each tool, whose median counts")
+	driver.Count(&c.events, "events", 1_000_000, 1_000_000_000, "events")
+	driver.Runs(&c.runs, 3)
 	flag.StringVar(&c.only, "queries", ".*", "run only the queries whose whole names match this regular expression")
 	flag.BoolVar(&c.live, "live", true, "also run the queries with windows over endless inputs")
 	flag.StringVar(&c.weir, "weir", "weir", "the program to measure: a name on PATH, or an absolute path")
-	flag.Parse()
-	if err := c.run(context.Background(), os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "nexmark:", err)
-		os.Exit(1)
-	}
+	driver.Main("nexmark", func(ctx context.Context, scratch string) error {
+		c.dir = scratch
+		return c.run(ctx, os.Stdout)
+	})
 }
 
 // run prints the tables. A missed target is printed, and a wrong result is an error.
@@ -49,17 +49,13 @@ func (c config) run(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	chosen := slices.DeleteFunc(queries(), func(q query) bool { return !names.MatchString(q.name) })
-	if c.events < 1 || c.runs < 1 || len(chosen) == 0 {
-		return errors.New("-events and -runs must be at least 1, and -queries must match one of q0 to q22")
+	if len(chosen) == 0 {
+		return errors.New("-queries must match one of q0 to q22")
 	}
-	if c.dir, err = os.MkdirTemp("", "weir-nexmark-"); err != nil {
-		return err
-	}
-	defer os.RemoveAll(c.dir)
 	if err := generate(c.dir, c.events); err != nil {
 		return err
 	}
-	answers, err := c.printBounded(w, chosen)
+	answers, err := c.printBounded(ctx, w, chosen)
 	chosen = slices.DeleteFunc(chosen, func(q query) bool { return !q.windowed() })
 	if err != nil || !c.live || len(chosen) == 0 {
 		return err
@@ -68,13 +64,13 @@ func (c config) run(ctx context.Context, w io.Writer) error {
 }
 
 // printBounded measures the queries over the file, and returns DuckDB's rows by the query's name.
-func (c config) printBounded(w io.Writer, chosen []query) (map[string]rows, error) {
-	fmt.Fprintln(w, "| query | rows | weir (s) | DuckDB (s) | ratio | CPU ratio |\n|---|---|---|---|---|---|")
+func (c config) printBounded(ctx context.Context, w io.Writer, chosen []query) (map[string]rows, error) {
+	table := driver.NewTable(w, "query", "rows", "weir (s)", "DuckDB (s)", "ratio", "CPU ratio")
 	answers := map[string]rows{}
 	var errs []error
 	var wallLogs, cpuLogs float64
 	for _, q := range chosen {
-		weir, duckdb, err := c.medians(q)
+		weir, duckdb, err := c.medians(ctx, q)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", q.name, err))
 			continue
@@ -84,37 +80,39 @@ func (c config) printBounded(w io.Writer, chosen []query) (map[string]rows, erro
 		cpu := weir.cpu.Seconds() / duckdb.cpu.Seconds()
 		wallLogs += math.Log(wall)
 		cpuLogs += math.Log(cpu)
-		fmt.Fprintf(w, "| %s %s | %d | %.2f | %.2f | %.2f | %.2f |\n", q.name, q.title, weir.rows.count, weir.wall.Seconds(), duckdb.wall.Seconds(), wall, cpu)
+		table.Row(q.name+" "+q.title, fmt.Sprint(weir.rows.count), cell(weir.wall.Seconds()), cell(duckdb.wall.Seconds()), cell(wall), cell(cpu))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
 	n := float64(len(chosen))
 	mean := math.Exp(wallLogs / n)
-	fmt.Fprintf(w, "| geometric mean | | | | %.2f | %.2f |\n", mean, math.Exp(cpuLogs/n))
+	table.Row("geometric mean", "", "", "", cell(mean), cell(math.Exp(cpuLogs/n)))
 	if mean > target {
 		fmt.Fprintf(w, "\nThe target of %g is missed.\n", target)
 	}
 	return answers, nil
 }
 
-// medians lets the tools take turns, so that a machine whose speed drifts slows both alike.
-func (c config) medians(q query) (weir, duckdb result, err error) {
-	ours := make([]result, c.runs)
-	theirs := make([]result, c.runs)
-	for i := range c.runs {
-		if ours[i], theirs[i], err = c.compare(q); err != nil {
-			return weir, duckdb, err
-		}
+func cell(figure float64) string { return fmt.Sprintf("%.2f", figure) }
+
+// medians measures a query in both tools. Each run of DuckDB is compared with the run of weir before it.
+func (c config) medians(ctx context.Context, q query) (weir, duckdb result, err error) {
+	runs, err := driver.Turns(ctx, c.runs, []query{q}, func(q query, _ int) (both [2]result, err error) {
+		both[0], both[1], err = c.compare(q)
+		return both, err
+	})
+	if err != nil {
+		return weir, duckdb, err
 	}
-	return median(ours), median(theirs), nil
+	return median(runs[0], 0), median(runs[0], 1), nil
 }
 
-func median(runs []result) result {
+func median(runs [][2]result, tool int) result {
 	return result{
-		rows: runs[0].rows,
-		wall: harness.Median(runs, func(r result) time.Duration { return r.wall }),
-		cpu:  harness.Median(runs, func(r result) time.Duration { return r.cpu }),
+		rows: runs[0][tool].rows,
+		wall: harness.Median(runs, func(r [2]result) time.Duration { return r[tool].wall }),
+		cpu:  harness.Median(runs, func(r [2]result) time.Duration { return r[tool].cpu }),
 	}
 }
 
@@ -125,17 +123,18 @@ func (c config) printLive(ctx context.Context, w io.Writer, chosen []query, answ
 		return err
 	}
 	defer stop()
-	fmt.Fprintf(w, "\n| query | %s (s) | %s (s) |\n|---|---|---|\n", sources[0].name, sources[1].name)
+	fmt.Fprintln(w)
+	table := driver.NewTable(w, "query", sources[0].name+" (s)", sources[1].name+" (s)")
 	for _, q := range chosen {
-		line := "| " + q.name + " |"
+		row := []string{q.name}
 		for _, from := range sources {
 			took, err := c.follow(ctx, q, from, answers[q.name])
 			if err != nil {
 				return fmt.Errorf("%s, %s: %w", q.name, from.name, err)
 			}
-			line += fmt.Sprintf(" %.2f |", took.Seconds())
+			row = append(row, cell(took.Seconds()))
 		}
-		fmt.Fprintln(w, line)
+		table.Row(row...)
 	}
 	return nil
 }

@@ -17,7 +17,7 @@ func TestRowsAreThoseOfDuckDB(t *testing.T) {
 		t.Fatalf("build weir: %v: %s", err, out)
 	}
 	var tables strings.Builder
-	c := config{site: site{weir: weir}, events: 20_000, runs: 1, only: ".*", live: true}
+	c := config{site: site{weir: weir, dir: t.TempDir()}, events: 20_000, runs: 1, only: ".*", live: true}
 	if err := c.run(t.Context(), &tables); err != nil {
 		t.Fatal(err)
 	}

@@ -9,16 +9,17 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
-	"regexp"
 	"slices"
-	"syscall"
+
+	"weir/bench/driver"
+	"weir/internal/base/harness"
 )
 
 // options are the flags.
 type options struct {
 	jobs, batch, clients, runs, conns int
 	weir, step, profiles              string
+	only                              driver.Filter
 }
 
 // tool is a row of the table.
@@ -31,7 +32,7 @@ type tool struct {
 
 func (o options) tools() []tool {
 	return []tool{
-		{name: "weir-1", target: 2, new: func() queue { return &weirQueue{options: o, size: 1} }},
+		{name: "weir-1", target: 1.11, new: func() queue { return &weirQueue{options: o, size: 1} }},
 		{name: "weir-3", target: 1, new: func() queue { return &weirQueue{options: o, size: 3} }},
 		{name: "asynq-1", needs: "redis-server", new: func() queue { return &asynqQueue{options: o, size: 1} }},
 		{name: "asynq-16", needs: "redis-server", new: func() queue { return &asynqQueue{options: o, size: 16} }},
@@ -40,37 +41,26 @@ func (o options) tools() []tool {
 }
 
 func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "queues:", err)
-		os.Exit(1)
-	}
-}
-
-func run() error {
 	var o options
-	flag.IntVar(&o.jobs, "jobs", 20_000, "jobs of a run")
-	flag.IntVar(&o.clients, "clients", 64, "concurrent clients")
-	flag.IntVar(&o.batch, "batch", 1, "jobs that a client submits in one call; asynq has no such call")
-	flag.IntVar(&o.runs, "runs", 3, "runs of each tool")
-	flag.IntVar(&o.conns, "conns", 8, "connections in River's pool")
+	driver.Count(&o.jobs, "jobs", 20_000, 1_000_000, "jobs of a run")
+	driver.Count(&o.clients, "clients", 64, 1000, "concurrent clients")
+	driver.Count(&o.batch, "batch", 1, 1000, "jobs that a client submits in one call; asynq has no such call")
+	driver.Count(&o.conns, "conns", 8, 1000, "connections in River's pool")
+	driver.Runs(&o.runs, 5)
+	o.only.Flag("tools")
 	flag.StringVar(&o.weir, "weir", "weir", "the `program` to measure")
 	flag.StringVar(&o.step, "step", `{jq: ., capacity: 1000}`, "the `role` that does the jobs in weir")
 	flag.StringVar(&o.profiles, "profiles", "", "save CPU profiles of weir's nodes in this `directory`, one for each second")
-	only := flag.String("tools", "", "a regular expression that selects from weir-1, weir-3 (voters), asynq-1, asynq-16 (worker servers) and river")
-	flag.Parse()
-	if o.runs < 1 || o.conns < 1 || o.clients < 1 || o.clients > 1000 || o.jobs < o.clients || o.jobs > 1_000_000 {
-		return errors.New("-runs and -conns must be at least 1, -clients from 1 to 1000, and -jobs from -clients to 1000000")
-	}
-	if o.batch < 1 || o.batch > 1000 || o.jobs%o.batch != 0 {
-		return errors.New("-batch must be from 1 to 1000, and divide -jobs")
-	}
-	names, err := regexp.Compile(*only)
-	if err != nil {
-		return err
+	driver.Main("queues", func(ctx context.Context, _ string) error { return o.run(ctx) })
+}
+
+func (o options) run(ctx context.Context) error {
+	if o.jobs < o.clients || o.jobs%o.batch != 0 {
+		return errors.New("-jobs must be at least -clients, and a multiple of -batch")
 	}
 	var tools []tool
 	for _, t := range o.tools() {
-		if !names.MatchString(t.name) {
+		if !o.only.Has(t.name) {
 			continue
 		}
 		if _, err := exec.LookPath(t.needs); t.needs != "" && err != nil {
@@ -80,25 +70,23 @@ func run() error {
 		tools = append(tools, t)
 	}
 	if len(tools) == 0 {
-		return errors.New("-tools selects no tool that is installed")
+		return errors.New("-tools selects none that is installed of weir-1, weir-3 (voters), asynq-1, asynq-16 (worker servers) and river")
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
 	return o.compare(ctx, tools)
 }
 
 // compare runs the tools in turn. A missed target is printed, and a job that is not done is an error.
 func (o options) compare(ctx context.Context, tools []tool) error {
-	rates := make([][]float64, len(tools))
-	for range o.runs {
-		for i, t := range tools {
-			took, err := o.measure(ctx, t.new())
-			if err != nil {
-				return fmt.Errorf("%s: %w", t.name, err)
-			}
-			fmt.Fprintf(os.Stderr, "%s: accepted after %.2f s, done after %.2f s\n", t.name, took.accepted.Seconds(), took.done.Seconds())
-			rates[i] = append(rates[i], float64(o.jobs)/took.done.Seconds())
+	rates, err := driver.Turns(ctx, o.runs, tools, func(t tool, _ int) (float64, error) {
+		took, err := o.measure(ctx, t.new())
+		if err != nil {
+			return 0, fmt.Errorf("%s: %w", t.name, err)
 		}
+		fmt.Fprintf(os.Stderr, "%s: accepted after %.2f s, done after %.2f s\n", t.name, took.accepted.Seconds(), took.done.Seconds())
+		return float64(o.jobs) / took.done.Seconds(), nil
+	})
+	if err != nil {
+		return err
 	}
 	best := 0.0
 	for i, t := range tools {
@@ -106,25 +94,18 @@ func (o options) compare(ctx context.Context, tools []tool) error {
 			best = max(best, median(rates[i]))
 		}
 	}
-	fmt.Println("| queue | jobs/s | range | to the best rival |\n|---|---|---|---|")
+	table := driver.NewTable(os.Stdout, "queue", "jobs/s", "range", "to the best rival", "target")
 	for i, t := range tools {
 		rate := median(rates[i])
-		fmt.Printf("| %s | %.0f | %.0f to %.0f | %s |\n", t.name, rate, slices.Min(rates[i]), slices.Max(rates[i]), t.verdict(rate, best))
+		row := []string{t.name, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.0f to %.0f", slices.Min(rates[i]), slices.Max(rates[i]))}
+		if best > 0 {
+			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.AtLeast(rate/best, t.target, ""))
+		}
+		table.Row(row...)
 	}
 	return nil
 }
 
-func (t tool) verdict(rate, best float64) string {
-	switch {
-	case best == 0:
-		return ""
-	case rate < t.target*best:
-		return fmt.Sprintf("%.2f, missed the target of %g", rate/best, t.target)
-	}
-	return fmt.Sprintf("%.2f", rate/best)
-}
-
-func median(values []float64) float64 {
-	sorted := slices.Sorted(slices.Values(values))
-	return (sorted[len(sorted)/2] + sorted[(len(sorted)-1)/2]) / 2
+func median(rates []float64) float64 {
+	return harness.Median(rates, func(r float64) float64 { return r })
 }

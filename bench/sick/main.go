@@ -7,15 +7,13 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
-	"regexp"
-	"syscall"
 	"time"
 
-	"weir/internal/base/harness"
+	"weir/bench/driver"
 )
 
 // lineTime is how long a healthy worker takes for a line.
@@ -46,46 +44,39 @@ var trials = []trial{
 }
 
 func main() {
-	if err := run(); err != nil {
-		fmt.Fprintln(os.Stderr, "sick:", err)
-		os.Exit(1)
-	}
-}
-
-func run() error {
-	if text := os.Getenv(workerVariable); text != "" {
-		return work(text)
-	}
 	program := flag.String("weir", "weir", "the `program` to measure")
-	lines := flag.Int("lines", 6000, "lines of a batch")
-	only := flag.String("cases", "", "after the first case, run only those whose names match this regular expression")
-	flag.Parse()
-	if *lines < 1 || *lines > 1_000_000 {
-		return errors.New("-lines must be from 1 to 1000000")
+	var lines int
+	driver.Count(&lines, "lines", 6000, 1_000_000, "lines of a batch")
+	var cases driver.Filter
+	cases.Flag("cases")
+	if text := os.Getenv(workerVariable); text != "" {
+		if err := work(text); err != nil {
+			log.Fatal(err)
+		}
+		return
 	}
-	names, namesErr := regexp.Compile(*only)
-	found, findErr := exec.LookPath(*program)
-	weir, pathErr := filepath.Abs(found)
-	if err := errors.Join(namesErr, findErr, pathErr); err != nil {
-		return err
-	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	return compare(ctx, weir, *lines, names)
+	driver.Main("sick", func(ctx context.Context, _ string) error {
+		found, findErr := exec.LookPath(*program)
+		weir, pathErr := filepath.Abs(found)
+		if err := errors.Join(findErr, pathErr); err != nil {
+			return err
+		}
+		return compare(ctx, weir, lines, cases)
+	})
 }
 
-// compare runs the trials. A missed target is printed, and a wrong or missing result is an error.
-func compare(ctx context.Context, weir string, lines int, names *regexp.Regexp) error {
-	fmt.Println("| workers | batch | relative to | target |\n|---|---|---|---|")
+// compare runs the first trial, and those that cases selects. A missed target is printed, and a wrong or missing result is an error.
+func compare(ctx context.Context, weir string, lines int, cases driver.Filter) error {
+	table := driver.NewTable(os.Stdout, "workers", "batch", "relative to", "target")
 	var alone time.Duration
 	var errs []error
 	for i, t := range trials {
-		if i > 0 && !names.MatchString(t.name) {
+		if i > 0 && !cases.Has(t.name) {
 			continue
 		}
 		took, err := measure(ctx, weir, t.workers, lines)
 		if err != nil {
-			fmt.Printf("| %s | failed | | |\n", t.name)
+			table.Row(t.name, "failed")
 			errs = append(errs, fmt.Errorf("%s: %w", t.name, err))
 			if i == 0 || ctx.Err() != nil {
 				break
@@ -95,13 +86,13 @@ func compare(ctx context.Context, weir string, lines int, names *regexp.Regexp) 
 		if i == 0 {
 			alone = took
 		}
-		fmt.Println(t.row(took, alone, lines))
+		table.Row(t.row(took, alone, lines)...)
 	}
 	return errors.Join(errs...)
 }
 
-// row returns the line of the table.
-func (t trial) row(took, alone time.Duration, lines int) string {
+// row returns the cells of the table.
+func (t trial) row(took, alone time.Duration, lines int) []string {
 	base := trials[0].name
 	ratio := took.Seconds() / alone.Seconds()
 	if t.ideal {
@@ -112,5 +103,5 @@ func (t trial) row(took, alone time.Duration, lines int) string {
 		base = "ideal"
 		ratio = took.Seconds() * rate / float64(lines)
 	}
-	return fmt.Sprintf("| %s | %.1f s | %s: %.2f | %s |", t.name, took.Seconds(), base, ratio, harness.Verdict(ratio, t.target, ""))
+	return []string{t.name, fmt.Sprintf("%.1f s", took.Seconds()), fmt.Sprintf("%s: %.2f", base, ratio), driver.AtMost(ratio, t.target, "")}
 }

@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"io"
 	"os/exec"
 	"slices"
@@ -120,14 +119,3 @@ func Median[R any, F cmp.Ordered](runs []R, figure func(R) F) F {
 
 // Micros returns a time in microseconds.
 func Micros(d time.Duration) float64 { return float64(d) / float64(time.Microsecond) }
-
-// Verdict says whether a figure stays within its target; 0: it has none.
-func Verdict(figure, target float64, unit string) string {
-	switch {
-	case target == 0:
-		return ""
-	case figure > target:
-		return fmt.Sprintf("%g%s: missed", target, unit)
-	}
-	return fmt.Sprintf("%g%s", target, unit)
-}

@@ -1,0 +1,61 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"time"
+)
+
+// nginxConfig has a fixed answer at each of two paths. One process serves them, and keeps each connection open.
+const nginxConfig = `daemon off; master_process off; pid nginx.pid; error_log stderr;
+events { worker_connections 1000; }
+http {
+	access_log off; keepalive_requests 100000000; default_type application/json;
+	client_body_temp_path nginx; proxy_temp_path nginx; fastcgi_temp_path nginx; uwsgi_temp_path nginx; scgi_temp_path nginx;
+	server {
+		listen %s;
+		location /score { return 200 '{"score":17,"tier":"gold"}'; }
+		location /place { return 200 '{"city":"Porto"}'; }
+	}
+}
+`
+
+// startNginx serves the endpoints on loopback until stop is called, and sets $ENDPOINTS to their origin.
+func startNginx(ctx context.Context, dir string) (stop func(), err error) {
+	free, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		return nil, err
+	}
+	address := free.Addr().String()
+	dir, err = filepath.Abs(dir)
+	config := filepath.Join(dir, "nginx.conf")
+	err = errors.Join(err, free.Close(), os.WriteFile(config, fmt.Appendf(nil, nginxConfig, address), 0o644), os.Setenv("ENDPOINTS", "http://"+address))
+	if err != nil {
+		return nil, err
+	}
+	cmd := exec.Command("nginx", "-p", dir, "-e", "stderr", "-c", config)
+	cmd.Stderr = os.Stderr
+	if err := cmd.Start(); err != nil {
+		return nil, err
+	}
+	stop = func() {
+		_ = cmd.Process.Signal(syscall.SIGTERM) // It may have ended already.
+		_ = cmd.Wait()
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	for ; ctx.Err() == nil; time.Sleep(10 * time.Millisecond) {
+		if conn, err := net.Dial("tcp", address); err == nil {
+			_ = conn.Close() // It was not used.
+			return stop, nil
+		}
+	}
+	stop()
+	return nil, fmt.Errorf("wait for nginx: %w", context.Cause(ctx))
+}
