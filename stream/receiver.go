@@ -252,8 +252,16 @@ func (r *Receiver) mayRead() bool {
 	in := r.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	room := r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue)) || in.share.readsAhead()
+	room := r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue)) || in.share.readsAhead() || r.fillsBatch()
 	return room && in.slots.takesMore(r)
+}
+
+// fillsBatch reports whether fewer records wait than quick processes take at once. Each of their batches costs a round trip, so what
+// arrives in parts should not be handled in parts. The caller has the inlet's mu.
+func (r *Receiver) fillsBatch() bool {
+	in := r.in
+	quick := in.pool.service > 0 && in.pool.service < slowLine
+	return quick && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.next-r.taken < batchRecordsMax && r.ahead < sinkAheadBytes
 }
 
 // fewBlocksWait reports whether only large records wait, and less than one Write of them.

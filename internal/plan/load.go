@@ -14,6 +14,9 @@ import (
 // The node's memory limits how many blocks are in flight.
 const stepRecords = 512
 
+// lineRecords is the default capacity for each process of mode line: a full batch. Only quick lines fill one.
+const lineRecords = 256
+
 // Load says how much work a node takes for a role, and how long it waits. Each field is that of the same name in runner.Role.
 type Load struct {
 	Capacity     int
@@ -50,11 +53,12 @@ func (p *Plan) plainLoad(name string) Load {
 	case KindProgram:
 		l.Procs = p.procs(r)
 		window := l.Procs
-		if r.Mode != topology.KindEach {
-			window *= worker.WindowRecords
-		}
-		if r.Mode == topology.KindLine {
+		switch r.Mode {
+		case topology.KindLine:
+			window = min(l.Procs*lineRecords, pipefile.CapacityMax)
 			l.HandlerLoops = l.Procs // A process has one batch at a time.
+		case topology.KindFrame:
+			window *= worker.WindowRecords
 		}
 		l.Capacity = cmp.Or(r.Capacity, window)
 		l.Sharing.Blocks = p.dividesBlocks(name)

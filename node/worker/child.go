@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/paced"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
@@ -81,7 +82,13 @@ func (c *child) run(ctx context.Context, first job) error {
 		defer c.close() // it has to end now
 		defer close(c.ended)
 		lease.Grow(r, pipes.Size)
-		c.d.read(ctx, r)
+		answers, err := paced.Take(r.(paced.Pipe), c.s.grace/looks, c.outlasted())
+		if err != nil {
+			kill(stream.Retry(0, fmt.Errorf("read the output of %s: %w", c.s.name, err)))
+			return
+		}
+		defer answers.Close()
+		c.d.read(ctx, answers)
 	})
 	cmd.Stderr = c.errs
 	c.errs.begin(c.s.stderr, c.hear)
@@ -99,6 +106,17 @@ func (c *child) run(ctx context.Context, first job) error {
 	}
 	c.abandon(cmd.failure(err))
 	return err
+}
+
+// outlasted returns a function that reports whether the process ended more than a grace ago. Then what it left behind holds its output.
+func (c *child) outlasted() func() bool {
+	var ended time.Time
+	return func() bool {
+		if ended.IsZero() && c.cmd.exited() {
+			ended = time.Now()
+		}
+		return !ended.IsZero() && time.Since(ended) >= c.s.grace
+	}
 }
 
 // write writes job after job until ctx is done or the process has ended; the program's input ends

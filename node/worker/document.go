@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"slices"
+	"sync"
 
 	"weir/internal/base/jsonl"
 	"weir/stream"
@@ -33,26 +33,25 @@ func documents(d *Document, role string, handle handler) handler {
 	if d == nil {
 		return handle
 	}
+	one := func(ctx context.Context, doc *document, r stream.Record, em stream.Emitter, sent []byte, alone bool) error {
+		if d.Merge || !r.IsFile() || !alone {
+			r.Body = jsonl.InLine(doc.text)
+		}
+		em = doc.begin(d, role, r.Out, sent, em)
+		if err := handle(ctx, r, em); err != nil {
+			return err
+		}
+		return doc.end(ctx)
+	}
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
-		docs, err := documentsOf(&r, d, role)
+		var room [1]*document
+		docs, err := appendDocuments(room[:0], &r, d, role)
 		if err != nil {
 			return stream.Poison(err)
 		}
-		one := func(doc document, r stream.Record, em stream.Emitter, sent []byte) error {
-			if d.Merge || !r.IsFile() || len(docs) > 1 {
-				r.Body = jsonl.InLine(doc.text)
-			}
-			if !d.Merge {
-				return handle(ctx, r, em)
-			}
-			a := &answers{Emitter: em, under: d.Under, role: role, sent: sent, doc: r.Out, fields: doc.object}
-			if err := handle(ctx, r, a); err != nil {
-				return err
-			}
-			return a.end(ctx)
-		}
+		defer freeDocuments(docs)
 		if len(docs) == 1 {
-			return one(docs[0], r, em, r.Body)
+			return one(ctx, docs[0], r, em, r.Body, true)
 		}
 		noter, _ := em.(stream.Noter)
 		if _, awaited := noteRoom(noter); awaited && len(docs) > 1 {
@@ -60,7 +59,7 @@ func documents(d *Document, role string, handle handler) handler {
 		}
 		all := &several{Emitter: em}
 		for _, doc := range docs {
-			if err := one(doc, r, all, doc.text); err != nil {
+			if err := one(ctx, doc, r, all, doc.text, false); err != nil {
 				return err
 			}
 			r.ID.Sum++ // an endpoint tells requests apart by their IDs
@@ -72,26 +71,68 @@ func documents(d *Document, role string, handle handler) handler {
 // apartHint says how the documents of one record become a record each.
 const apartHint = "put a step {jq: .} before the fork, which makes a record of each"
 
-// document is a JSON object in a record.
+// document is a JSON object in a record. As an Emitter, it merges what a program makes of it into it.
 type document struct {
-	object
-	text []byte
+	text   []byte
+	fields object
+
+	// begin sets these.
+	stream.Emitter
+	under, role string
+	sent        []byte     // the document as it came
+	given       stream.Out // as the program gets it
+	open        bool       // It is merged into, and has had no answer.
+
+	merged object // It is the document with the last answer.
+	line   []byte // It is the text of merged.
 }
 
-// documentsOf returns the documents of a record, if all have the fields that a role requires.
-func documentsOf(r *stream.Record, d *Document, role string) ([]document, error) {
-	texts, err := objectsIn(r)
-	docs := make([]document, len(texts))
-	for i, text := range texts {
-		docs[i] = document{object{places: make(map[string]int)}, text}
-		docs[i].read(text)
+// spareDocuments keeps the buffers of documents, whose allocation would cost more than all else that is done with them.
+var spareDocuments = sync.Pool{New: func() any { return new(document) }}
+
+// appendDocuments appends the documents of a record, if all have the fields that a role requires.
+func appendDocuments(docs []*document, r *stream.Record, d *Document, role string) ([]*document, error) {
+	before := len(docs)
+	doc := spareDocuments.Get().(*document)
+	if doc.text = r.Body; doc.fields.readPlain(r.Body) {
+		docs = append(docs, doc)
+	} else {
+		texts, err := objectsIn(r)
+		if err != nil {
+			return docs, err
+		}
+		for _, text := range texts {
+			doc := &document{text: text}
+			doc.fields.read(text)
+			docs = append(docs, doc)
+		}
+	}
+	for _, doc := range docs[before:] {
 		for _, name := range d.Requires {
-			if _, has := docs[i].places[name]; !has {
-				return nil, fmt.Errorf("the document has no %q, which role %s requires", name, role)
+			if doc.fields.place(name) < 0 {
+				return docs[:before], fmt.Errorf("the document has no %q, which role %s requires", name, role)
 			}
 		}
 	}
-	return docs, err
+	return docs, nil
+}
+
+// freeDocuments ends the use of documents.
+func freeDocuments(docs []*document) {
+	for _, doc := range docs {
+		*doc = document{fields: object{members: doc.fields.members[:0]}, merged: object{members: doc.merged.members[:0]}, line: doc.line}
+		spareDocuments.Put(doc)
+	}
+}
+
+// begin returns the emitter for the answers to the document. Each call of it is followed by one of end.
+func (doc *document) begin(d *Document, role string, given stream.Out, sent []byte, em stream.Emitter) stream.Emitter {
+	if !d.Merge {
+		return em
+	}
+	doc.Emitter, doc.under, doc.role = em, d.Under, role
+	doc.given, doc.sent, doc.open = given, sent, true
+	return doc
 }
 
 // several hands on what comes of the documents of one record. What the program wrote to stderr comes last, so that it does not change
@@ -133,38 +174,34 @@ func (s *several) end(ctx context.Context) error {
 	return s.Emitter.EmitBatch(ctx, s.errs)
 }
 
-// answers merges what a program makes of a document into it.
-type answers struct {
-	stream.Emitter
-	under, role string
-	sent        []byte     // the document as it came
-	doc         stream.Out // as the program gets it
-	fields      object
-	some        bool // there was an answer
-}
-
 // Emit takes an output of the program. Each JSON value in it is an answer, and makes a document.
-func (a *answers) Emit(ctx context.Context, o stream.Out) error {
-	texts, err := answersIn(&stream.Record{From: a.role, Out: o}, a.under)
+func (doc *document) Emit(ctx context.Context, o stream.Out) error {
+	if doc.merged.set(&doc.fields); doc.under == "" && doc.merged.readPlain(o.Body) {
+		doc.line = doc.merged.appendText(doc.line[:0])
+		o.Body = doc.line
+		return doc.handOn(ctx, o, &doc.merged)
+	}
+	texts, err := answersIn(&stream.Record{From: doc.role, Out: o}, doc.under)
 	if err != nil {
 		return stream.Poison(err)
 	}
 	var file []byte
 	for i, text := range texts {
-		if a.under != "" {
-			name, _ := json.Marshal(a.under) // a text can be encoded
-			text = fmt.Appendf(nil, "{%s:%s}", name, text)
+		if doc.merged.set(&doc.fields); doc.under == "" {
+			doc.merged.read(text)
+		} else {
+			name, _ := json.Marshal(doc.under) // a text can be encoded
+			doc.merged.put(member{doc.under, string(name), string(text)})
 		}
-		merged := object{slices.Clone(a.fields.members), maps.Clone(a.fields.places)}
-		merged.read(text)
-		o.Body = merged.text()
+		doc.line = doc.merged.appendText(doc.line[:0])
+		o.Body = doc.line
 		if len(texts) > 1 && o.Header[stream.HeaderRecord] == stream.RecordFile { // it stays one file
 			if file = append(append(file, o.Body...), '\n'); i < len(texts)-1 {
 				continue
 			}
 			o.Body = file
 		}
-		if err := a.handOn(ctx, o, merged); err != nil {
+		if err := doc.handOn(ctx, o, &doc.merged); err != nil {
 			return err
 		}
 	}
@@ -180,41 +217,30 @@ func answersIn(output *stream.Record, under string) ([][]byte, error) {
 }
 
 // handOn emits what the document has become. Within a branch, a note tells the merge what has changed.
-func (a *answers) handOn(ctx context.Context, o stream.Out, fields object) error {
-	a.some = true
-	noter, _ := a.Emitter.(stream.Noter)
+func (doc *document) handOn(ctx context.Context, o stream.Out, fields *object) error {
+	doc.open = false
+	noter, _ := doc.Emitter.(stream.Noter)
 	room, awaited := noteRoom(noter)
 	if !awaited {
-		return a.Emitter.Emit(ctx, o)
+		return doc.Emitter.Emit(ctx, o)
 	}
-	c := changesOf(a.fields.members, fields.members)
-	c.from, c.to, c.sent = bodySum(a.sent), bodySum(o.Body), sumsOf(a.fields.members, room)
+	c := changesOf(doc.fields.members, fields.members)
+	c.from, c.to, c.sent = bodySum(doc.sent), bodySum(o.Body), sumsOf(doc.fields.members, room)
 	return noter.EmitNoted(ctx, o, c.note(room))
 }
 
 // EmitBatch takes what the program wrote to stderr, which follows its answers.
-func (a *answers) EmitBatch(ctx context.Context, os []stream.Out) error {
-	if err := a.end(ctx); err != nil {
+func (doc *document) EmitBatch(ctx context.Context, os []stream.Out) error {
+	if err := doc.end(ctx); err != nil {
 		return err
 	}
-	return a.Emitter.EmitBatch(ctx, os)
+	return doc.Emitter.EmitBatch(ctx, os)
 }
 
-// end hands the document on as it was if there is no answer.
-func (a *answers) end(ctx context.Context) error {
-	if a.some {
+// end hands the document on as it was if there is no answer to merge.
+func (doc *document) end(ctx context.Context) error {
+	if !doc.open {
 		return nil
 	}
-	return a.handOn(ctx, a.doc, a.fields)
-}
-
-// ofDocuments is the handler of a program that stays and gets documents.
-type ofDocuments struct {
-	*resident
-	each stream.Handler
-}
-
-// Handle gives the program one document after the other.
-func (h *ofDocuments) Handle(ctx context.Context, b *stream.Batch) error {
-	return h.each.Handle(ctx, b)
+	return doc.handOn(ctx, doc.given, &doc.fields)
 }

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/broker"
 	"weir/internal/base/jsonl"
+	"weir/internal/base/paced"
 	"weir/stream"
 )
 
@@ -143,7 +144,7 @@ func textsOrBytes(header map[string]string) (map[string]string, map[string][]byt
 	return header, rest
 }
 
-func (d *frameChild) read(ctx context.Context, r io.Reader) {
+func (d *frameChild) read(ctx context.Context, r *paced.Reader) {
 	br := bufio.NewReaderSize(r, outputMin)
 	for d.line(br) {
 		if jsonl.Blank(d.out) {

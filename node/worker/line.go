@@ -4,11 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/paced"
 	"weir/internal/base/platform"
 	"weir/internal/base/shell"
 	"weir/internal/base/wait"
@@ -23,6 +26,8 @@ const (
 	// settleTime is how long we look for a second line after the first answer of a role. A prompt, or a second
 	// answer, follows at once. A role that comes into a running graph holds up its records for so long.
 	settleTime = 100 * time.Millisecond
+	// settleStep is how often we look meanwhile whether the process waits for its next line.
+	settleStep = 2 * time.Millisecond
 	// doubtMin is how long a program may be silent, at least, that has read all its lines. Then its input is closed, and
 	// it prints the answers that it still has. That costs a new process, so the time is never less than a process
 	// takes to its first answer.
@@ -86,6 +91,8 @@ type lineChild struct {
 	// The child's mu guards these.
 	asked    int           // lines
 	answered int           // lines
+	askedAt  time.Time     // It had no line to answer until then,
+	before   int           // and had answered so many.
 	stateful bool          // it has had a keyed record, so its input stays open however long it is silent
 	whole    bool          // all lines of the job are asked
 	seen     int           // lines that were answered when the timer was up last
@@ -93,10 +100,16 @@ type lineChild struct {
 	unread   bool          // likewise, bytes of the first line were unread
 }
 
-// longAnswer is the answer to a block that takes several records. The batch would hold only one of them back.
+// longAnswer is an answer that may take several records. The batch would hold only one of them back.
 type longAnswer struct {
 	at   int
 	text []byte
+}
+
+// splitsDocuments reports whether an answer may be several documents, although it is one line.
+func splitsDocuments(answer []byte) bool {
+	i := bytes.IndexByte(answer, '\r')
+	return i >= 0 && i < len(answer)-1
 }
 
 // remark is what a program wrote to stderr while it had a record.
@@ -147,7 +160,7 @@ func (d *lineChild) ask(lines int, last bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.asked == d.answered {
-		d.silent = 0
+		d.silent, d.askedAt, d.before = 0, time.Now(), d.answered
 		d.expect()
 	}
 	d.asked += lines
@@ -170,8 +183,8 @@ func (d *lineChild) expect() {
 	d.wait(limit)
 }
 
-func (d *lineChild) read(ctx context.Context, r io.Reader) {
-	br := bufio.NewReaderSize(r, outputMin)
+func (d *lineChild) read(ctx context.Context, r *paced.Reader) {
+	br := bufio.NewReaderSize(&pacedAnswers{Reader: r, progress: d.jobProgress}, outputMin)
 	for {
 		d.out = d.out[:0]
 		if !d.line(br, r, d.l.outputMax) {
@@ -194,7 +207,7 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 		// The batch holds the first output of a record back until the record is done, and forgets it with a nack.
 		out := stream.Out{Body: d.out[:len(d.out)-1], Key: rec.Key, Header: rec.Header}
 		var err error
-		if len(d.out) > d.l.outputMax {
+		if len(d.out) > d.l.outputMax || splitsDocuments(out.Body) {
 			d.long = append(d.long, longAnswer{at, d.out})
 			d.out = nil
 		} else {
@@ -215,7 +228,7 @@ func (d *lineChild) read(ctx context.Context, r io.Reader) {
 }
 
 // line reads one answer behind out, which may then have limit bytes; r is what br reads from.
-func (d *lineChild) line(br *bufio.Reader, r io.Reader, limit int) bool {
+func (d *lineChild) line(br *bufio.Reader, r *paced.Reader, limit int) bool {
 	if _, err := br.Peek(1); err != nil {
 		return false
 	}
@@ -253,17 +266,17 @@ func (d *lineChild) line(br *bufio.Reader, r io.Reader, limit int) bool {
 }
 
 // silentBehind reports whether the program prints nothing behind the last answer that is due.
-func (d *lineChild) silentBehind(br *bufio.Reader, r io.Reader) bool {
-	if br.Buffered() > 0 || pipes.Unread(r) > 0 {
+func (d *lineChild) silentBehind(br *bufio.Reader, r *paced.Reader) bool {
+	if br.Buffered() > 0 || r.Unread() > 0 {
 		return false
 	}
-	if !d.l.proven.Load() && d.goesOn(br, r) {
+	if !d.l.proven.Load() && d.goesOn(r) {
 		return false
 	}
 	if !d.busy {
 		d.busy = !sleeps(d.cmd.Process.Pid, d.l.restless)
 	}
-	return pipes.Unread(r) == 0
+	return r.Unread() == 0
 }
 
 func (d *lineChild) tooMany() error {
@@ -282,15 +295,22 @@ func (d *lineChild) due() bool {
 	return d.answered < d.asked
 }
 
-// goesOn reports whether r, a pipe, brings more within settleTime after the first answer.
-func (d *lineChild) goesOn(br *bufio.Reader, r io.Reader) bool {
-	pipe, ok := r.(interface{ SetReadDeadline(time.Time) error })
-	if !ok || pipe.SetReadDeadline(time.Now().Add(settleTime)) != nil {
-		return false
+// goesOn reports whether r brings more within settleTime after the first answer. It does not wait for a process that can only go on
+// when it gets another line.
+func (d *lineChild) goesOn(r *paced.Reader) bool {
+	for began := time.Now(); time.Since(began) < settleTime && !platform.AwaitsInput(d.cmd.Process.Pid); {
+		if n, err := r.ReadWithin(make([]byte, 1), settleStep); !errors.Is(err, os.ErrDeadlineExceeded) {
+			return n > 0
+		}
 	}
-	_, err := br.Peek(1)
-	_ = pipe.SetReadDeadline(time.Time{})
-	return err == nil
+	return r.Unread() > 0
+}
+
+// jobProgress says how far the process is with its job.
+func (d *lineChild) jobProgress() jobProgress {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return jobProgress{began: d.askedAt, done: d.answered - d.before, left: d.asked - d.answered}
 }
 
 // progress notes an answer, and reports whether it was the last that is due.

@@ -5,12 +5,12 @@ package worker
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"reflect"
 	"slices"
 	"strings"
 
-	"github.com/tidwall/gjson"
-
+	"weir/internal/base/field"
 	"weir/internal/base/jsonl"
 	"weir/stream"
 )
@@ -24,8 +24,11 @@ type member struct {
 // object has its members in the order in which their names came first. Of two with one name, the later one counts.
 type object struct {
 	members []member
-	places  map[string]int // by key
+	places  map[string]int // It has the place of each key, and is nil up to searchedMax members.
 }
+
+// searchedMax is how many members are found sooner by a search than by a map, which would have to be made.
+const searchedMax = 32
 
 // valuesIn returns the JSON values of a record.
 func valuesIn(r *stream.Record) ([][]byte, error) {
@@ -51,7 +54,11 @@ func noJSON(r *stream.Record, what string) error {
 
 // objectOf returns the members of all JSON objects of a part. Objects that disagree are documents of their own, and an error.
 func objectOf(r *stream.Record) (object, error) {
-	o := object{places: make(map[string]int)}
+	var o object
+	if o.readPlain(r.Body) {
+		return o, nil
+	}
+	o = object{}
 	texts, err := objectsIn(r)
 	if err == nil && len(texts) == 0 {
 		err = noJSON(r, "object")
@@ -70,30 +77,120 @@ func objectOf(r *stream.Record) (object, error) {
 }
 
 // read puts in the members of a valid JSON object.
-func (o *object) read(text []byte) {
-	gjson.ParseBytes(text).ForEach(func(name, value gjson.Result) bool {
-		o.put(member{name.String(), name.Raw, value.Raw})
-		return true
-	})
+func (o *object) read(text []byte) { o.scan(text, func([]byte) bool { return true }) }
+
+// readPlain puts in the members of a text, if that is one JSON object with nothing around it. Otherwise it reports false, and the
+// object is spoiled.
+func (o *object) readPlain(text []byte) bool { return o.scan(text, jsonl.Valid) }
+
+// scan reads and validates an object in one pass. It leaves arrays, objects and strings with escapes to valid.
+func (o *object) scan(text []byte, valid func([]byte) bool) bool {
+	if len(text) < 2 || text[0] != '{' {
+		return false
+	}
+	if o.members == nil {
+		o.members = make([]member, 0, usualMembers)
+	}
+	own, at := string(text), 1
+	skip := func() byte {
+		for ; at < len(text); at++ {
+			if c := text[at]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+				return c
+			}
+		}
+		return 0
+	}
+	value := func() string {
+		skip()
+		size := field.ScalarLength(text[at:])
+		if size == 0 {
+			if first := field.First(text[at:]); valid(first) {
+				size = len(first)
+			}
+		}
+		at += size
+		return own[at-size : at]
+	}
+	if skip() == '}' {
+		return at == len(text)-1
+	}
+	for {
+		var m member
+		if m.name = value(); m.name == "" || m.name[0] != '"' || skip() != ':' {
+			return false
+		}
+		at++
+		if m.value = value(); m.value == "" {
+			return false
+		}
+		if m.key = m.name[1 : len(m.name)-1]; strings.IndexByte(m.key, '\\') >= 0 {
+			m.key = string(field.AppendText(nil, []byte(m.name)))
+		}
+		o.put(m)
+		if c := skip(); c != ',' {
+			return c == '}' && at == len(text)-1
+		}
+		at++
+	}
 }
 
-func (o *object) put(m member) {
-	if i, known := o.places[m.key]; known {
-		o.members[i] = m
-		return
+// usualMembers is how many members an object has room for at first.
+const usualMembers = 12
+
+// place returns where the member with a key is, or -1.
+func (o *object) place(key string) int {
+	if o.places == nil {
+		for i := range o.members {
+			if o.members[i].key == key {
+				return i
+			}
+		}
+	} else if i, known := o.places[key]; known {
+		return i
 	}
-	o.places[m.key] = len(o.members)
+	return -1
+}
+
+// put adds a member, or replaces the one with its key. It returns the member's place.
+func (o *object) put(m member) int {
+	if i := o.place(m.key); i >= 0 {
+		o.members[i] = m
+		return i
+	}
 	o.members = append(o.members, m)
+	if len(o.members) > searchedMax {
+		if o.places == nil {
+			o.places = make(map[string]int, 2*searchedMax)
+		}
+		for i := len(o.places); i < len(o.members); i++ {
+			o.places[o.members[i].key] = i
+		}
+	}
+	return len(o.members) - 1
+}
+
+// set makes the object a copy of another.
+func (o *object) set(other *object) {
+	o.members, o.places = append(o.members[:0], other.members...), maps.Clone(other.places)
 }
 
 // text is the object as a line.
 func (o *object) text() []byte {
-	out := []byte{'{'}
-	for i, m := range o.members {
+	size := 2
+	for i := range o.members {
+		size += len(o.members[i].name) + len(o.members[i].value) + 2
+	}
+	return o.appendText(make([]byte, 0, size))
+}
+
+// appendText is text with a buffer, which must be empty.
+func (o *object) appendText(out []byte) []byte {
+	out = append(out, '{')
+	for i := range o.members {
 		if i > 0 {
 			out = append(out, ',')
 		}
-		out = append(append(append(out, m.name...), ':'), m.value...)
+		out = append(append(append(out, o.members[i].name...), ':'), o.members[i].value...)
 	}
 	return jsonl.InLine(append(out, '}'))
 }
@@ -193,7 +290,7 @@ func differ(offers []offer) bool {
 // merge returns the object with what the branches have changed. Its fields are in the order in which they came first, but those of
 // first come before all others. conflict: two different changes of a field are an error.
 func (f *fork) merge(first []member, conflict bool) (object, error) {
-	merged := object{places: make(map[string]int)}
+	var merged object
 	for _, m := range first {
 		merged.put(m)
 	}
@@ -202,10 +299,10 @@ func (f *fork) merge(first []member, conflict bool) (object, error) {
 		b := &f.branches[i]
 		for place := range b.members {
 			m := &b.members[place]
-			if merged.put(*m); len(offers) < len(merged.members) {
+			at := merged.put(*m)
+			if at == len(offers) {
 				offers = append(offers, nil)
 			}
-			at := merged.places[m.key]
 			offers[at] = append(offers[at], offer{m, b, place})
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/health"
+	"weir/internal/base/paced"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
@@ -74,7 +75,7 @@ type dialect interface {
 	// put writes a job; false: nothing more can be written.
 	put(ctx context.Context, w io.Writer, j job) bool
 	// read reads answers until the program has ended its output, or does what it may not.
-	read(ctx context.Context, r io.Reader)
+	read(ctx context.Context, r *paced.Reader)
 	// late says, under the child's mu and as its timer is up, why the process is to be killed; nil:
 	// it is not, and the timer is set anew where it must be.
 	late() error

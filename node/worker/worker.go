@@ -166,7 +166,7 @@ func New(cfg Config) (stream.Handler, error) {
 		if cfg.Line {
 			s = newLine(p, cfg).resident
 		}
-		return &ofDocuments{s, stream.Each(bypassed(cfg.Tombstones, documentCalls(cfg.Document, cfg.Role, s.one)))}, nil
+		return newOfDocuments(s, cfg), nil
 	case cfg.Line:
 		return newLine(p, cfg), nil
 	case cfg.Frame:

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/tidwall/gjson"
 )
 
 const (
@@ -43,11 +45,11 @@ func Trim(text []byte) []byte { return bytes.TrimRight(skip(text), space) }
 // Values returns the JSON values of a text, as parts of it. A value may have several lines, but no two share a line: "3 14" is text.
 // Not ok: something else is in the text, or it is not UTF-8.
 func Values(text []byte) (values [][]byte, ok bool) {
+	if whole := Trim(text); Valid(whole) {
+		return [][]byte{whole}, true
+	}
 	if !utf8.Valid(text) {
 		return nil, false
-	}
-	if whole := Trim(text); json.Valid(whole) {
-		return [][]byte{whole}, true
 	}
 	for text = skip(text); len(text) > 0; text = skip(text) {
 		end, err := valueEnd(text)
@@ -60,6 +62,17 @@ func Values(text []byte) (values [][]byte, ok bool) {
 		}
 	}
 	return values, true
+}
+
+// Valid reports whether a text is one JSON value in UTF-8. gjson takes a third of the time of package json, but has no limit for its stack.
+func Valid(text []byte) bool {
+	if !utf8.Valid(text) {
+		return false
+	}
+	if len(text) > depthMax && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > depthMax {
+		return json.Valid(text)
+	}
+	return gjson.ValidBytes(text)
 }
 
 // valueEnd returns the length of the JSON value that a text begins with.

@@ -27,8 +27,7 @@ func Parents() map[int]int {
 
 // Children lists the processes that one thread of a process has started. The first thread has the number of its process.
 func Children(pid, thread int) (pids []int) {
-	list, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread)) // the thread has ended
-	for field := range strings.FieldsSeq(string(list)) {
+	for field := range strings.FieldsSeq(readProc(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread))) {
 		if child, err := strconv.Atoi(field); err == nil {
 			pids = append(pids, child)
 		}
@@ -39,10 +38,36 @@ func Children(pid, thread int) (pids []int) {
 // Asleep reports whether a process and its children wait for something; true also where nobody knows.
 func Asleep(pid int) bool { return !running(pid) && !slices.ContainsFunc(Children(pid, pid), running) }
 
+// AwaitsInput reports whether a process certainly does nothing until its standard input has more: it has one thread, which waits in
+// read(2), and no child.
+func AwaitsInput(pid int) bool {
+	return strings.HasPrefix(readProc(fmt.Sprintf("/proc/%d/syscall", pid)), fmt.Sprintf("%d 0x0 ", unix.SYS_READ)) && statOf(pid).NumThreads == 1 && len(Children(pid, pid)) == 0
+}
+
 // running reports whether a process works, or would if it had a core or its disk were faster (proc_pid_stat(5)).
 func running(pid int) bool {
-	state := statOf(pid).State
-	return state == "R" || state == "D"
+	stat := readProc(fmt.Sprintf("/proc/%d/stat", pid))
+	state := stat[strings.LastIndexByte(stat, ')')+1:] // The name before it may have any characters.
+	return strings.HasPrefix(state, " R") || strings.HasPrefix(state, " D")
+}
+
+// readProc returns a file of /proc, or "" if its process has ended or hides it. It takes a third of the time of os.ReadFile, which
+// counts where it follows each answer of a program.
+func readProc(path string) string {
+	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
+	if err != nil {
+		return ""
+	}
+	defer unix.Close(fd)
+	var text strings.Builder
+	var buf [1024]byte
+	for {
+		n, err := unix.Read(fd, buf[:])
+		if n <= 0 && err != unix.EINTR {
+			return text.String()
+		}
+		text.Write(buf[:max(n, 0)])
+	}
 }
 
 // Halted reports whether each of the processes has stopped or ended, with all its threads.

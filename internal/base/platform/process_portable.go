@@ -76,6 +76,9 @@ func Parents() map[int]int {
 	return all
 }
 
+// AwaitsInput reports whether a process certainly does nothing until its standard input has more. Here that is never known.
+func AwaitsInput(int) bool { return false }
+
 // Asleep reports whether a process and its children wait for something; true also where nobody knows.
 func Asleep(pid int) bool {
 	return !slices.ContainsFunc(Processes(), func(p Process) bool { return p.Running && (p.PID == pid || p.Parent == pid) })
