@@ -47,6 +47,9 @@ type InletConfig struct {
 	Procs int
 	// Serial gives the handler one batch at a time, of one source and as large as there is: for sinks.
 	Serial bool
+	// Linger is how long a Serial handler waits after the start of a batch for the next one to grow, if thousands of records come in
+	// a second. It is for a sink whose acks nobody waits for one by one.
+	Linger time.Duration
 	// BatchRecords and BatchBytes end a batch earlier; 0 = the defaults. No record is acked before its whole batch is handed on.
 	BatchRecords, BatchBytes int
 	// Gather has the handler wait for records that belong together; nil: it does not.
@@ -111,6 +114,7 @@ type Inlet struct {
 	share     sharer
 	cost      cost
 	halt      halt
+	linger    linger
 	overseen  bool // Run looks at the queue by itself
 	paused    bool // nothing is taken
 	closed    bool
@@ -153,6 +157,9 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in.share.in = in
 	in.rate = limiter{after: in.after, wake: in.more.Signal}
 	in.pool = pool{cfg: &in.cfg, meter: &meter{at: time.Now()}}
+	if h, ok := cfg.Handler.(groupTaker); ok {
+		in.pool.groups = h.TakesGroups()
+	}
 	if cfg.Serial {
 		in.credit = newCredit(sinkRecordsMax)
 	}
@@ -297,6 +304,9 @@ func (in *Inlet) enqueue(bl *block) bool {
 	bl.r.ahead += cap(bl.c.buf)
 	bl.r.passed = passed{} // the State may know a newer claim by now
 	in.queue = append(in.queue, bl)
+	if in.linger.add(bl); in.linger.on {
+		return true
+	}
 	if in.pool.idle > 0 {
 		in.work.Signal()
 	}

@@ -41,7 +41,8 @@ func (in *Inlet) oversee(ctx context.Context) {
 
 // halted reports whether the inlet takes nothing for now.
 func (in *Inlet) halted() bool {
-	return in.allowed() <= 0 || in.paused || in.holds() || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated()
+	return in.allowed() <= 0 || in.paused || in.holds() || in.rate.rests || in.holdsBack() || in.slots.trials.batch != nil || in.share.sated() ||
+		in.linger.on
 }
 
 // waiting reports whether there are records to take, and since when.
@@ -155,6 +156,7 @@ func (in *Inlet) take(b *Batch) bool {
 			in.rate.spend(b, now)
 		}
 		in.share.taken(b, now)
+		in.beginLinger(b, now)
 	}
 	switch {
 	case !in.long():

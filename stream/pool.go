@@ -5,6 +5,17 @@ import (
 	"time"
 )
 
+// groupTaker is a Handler that may work on all records of a batch at once. Then a batch of several takes no longer than one of them.
+type groupTaker interface{ TakesGroups() bool }
+
+const (
+	// groupTarget is the time in which such a handler finishes as many records as it gets in one batch.
+	groupTarget = 2 * time.Millisecond
+	// groupAfter is how many records in a row must have taken less than groupLatency each. A slow one would hold up its whole batch.
+	groupAfter   = 2048
+	groupLatency = 200 * time.Millisecond
+)
+
 // pool counts the handler loops of an inlet and their records, and learns how fast the handler is. From that follow the size of a
 // batch, and whether another loop is worth it. It starts no goroutine and reads no clock. The inlet's mu guards it.
 type pool struct {
@@ -21,6 +32,10 @@ type pool struct {
 	service time.Duration // smoothed time of a handler per record
 	last    time.Duration // of the last batch
 	made    int64         // smoothed bytes that the outputs of a record cost where roles ahead gather
+
+	groups  bool          // The handler is a groupTaker.
+	quick   int           // So many records in a row took less than groupLatency.
+	spacing time.Duration // This is the smoothed time from one finished record to the next.
 }
 
 // most is how many handler loops there may be, besides as many that are stuck.
@@ -56,6 +71,9 @@ func (p *pool) portion(tokens int) (records, bytes int) {
 	} else if p.last == 0 {
 		n = 1 // nothing is known yet
 	}
+	if p.groups && p.quick >= groupAfter {
+		n = max(n, min(int(groupTarget/max(p.spacing, 1)), p.cfg.Capacity/4)) // The other quarters keep the handler at work.
+	}
 	return min(max(n, 1), records, batchRecordsMax, p.cfg.Capacity-p.busy, tokens), bytes
 }
 
@@ -67,6 +85,12 @@ func (p *pool) learn(handled int, took time.Duration) {
 	}
 	p.handled += uint64(handled)
 	p.last = took
+	if p.groups {
+		p.spacing += (took/time.Duration(max(p.busy, handled)) - p.spacing) / 16
+		if p.quick = min(p.quick+handled, groupAfter); took >= groupLatency {
+			p.quick = 0
+		}
+	}
 	per := took / time.Duration(handled)
 	p.service += (per - p.service) / 4
 	if per > p.service { // slower than thought: believe it at once

@@ -252,7 +252,7 @@ func (r *Receiver) mayRead() bool {
 	in := r.in
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	room := r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || fewBlocksWait(in.queue)) || in.share.readsAhead() || r.fillsBatch()
+	room := r.ahead == 0 || in.cfg.Serial && (r.ahead < sinkAheadBytes || in.linger.on || fewBlocksWait(in.queue)) || in.share.readsAhead() || r.fillsBatch()
 	return room && in.slots.takesMore(r)
 }
 

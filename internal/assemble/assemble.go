@@ -79,7 +79,7 @@ func Role(p *plan.Plan, role string, env Env) (runner.Role, error) {
 		Name: role, Dir: f.Dir, Program: f.Program(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: load.Capacity, HandlerLoops: load.HandlerLoops, Procs: load.Procs,
 		Patience: load.Patience, Pauses: load.Pauses, Rate: load.Rate, Gather: load.Gather, Sharing: load.Sharing,
-		Remembers: p.Remembers(name),
+		Linger: load.Linger, Remembers: p.Remembers(name),
 	}}
 	b.made.Version = version(p, name)
 	if err := b.build(); err != nil {

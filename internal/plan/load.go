@@ -24,6 +24,7 @@ type Load struct {
 	Procs        int
 	Patience     time.Duration
 	Pauses       time.Duration
+	Linger       time.Duration
 	Rate         stream.Rate
 	Gather       *stream.Gather
 	Sharing      stream.Sharing
@@ -47,6 +48,8 @@ func (p *Plan) plainLoad(name string) Load {
 	repeatable := r.Step != nil && r.kind != KindOperator && r.step.Func == "" && r.step.Table == nil
 	l.Sharing = stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
 	switch r.kind {
+	case KindSink:
+		l.Linger = p.linger(name)
 	case KindStep:
 		l.HandlerLoops = cmp.Or(r.Procs, p.way.Threads)
 		l.Capacity = cmp.Or(r.Capacity, min(stepRecords*l.HandlerLoops, pipefile.CapacityMax))
@@ -67,6 +70,22 @@ func (p *Plan) plainLoad(name string) Load {
 		l.fitBatches(r)
 	}
 	return l
+}
+
+// sinkLinger is ten times an fsync of a fair disk, and far less than a person notices.
+const sinkLinger = 10 * time.Millisecond
+
+// linger returns how long a sink may let records collect. It may not where a client waits for the ack of each.
+func (p *Plan) linger(name string) time.Duration {
+	if sink := p.of(name).sink; sink.Posts || sink.HoldsAcks || sink.Stdout {
+		return 0
+	}
+	for above := range p.Upstream(name) {
+		if tap := p.of(above).tap; tap.Messages || tap.Unserved {
+			return 0
+		}
+	}
+	return sinkLinger
 }
 
 // procs is how many processes of a role's program a node runs at once.

@@ -28,6 +28,7 @@ type Role struct {
 	Deadline time.Duration
 	// Patience is how long a node that leaves waits while the role finishes no record. The least is 30 s.
 	Patience time.Duration
+	Linger   time.Duration  // of a Sink: see stream.InletConfig
 	Rate     stream.Rate    // of a Handler: the most that all nodes of the role take together; zero = no limit
 	Gather   *stream.Gather // of a Handler or Sink: which records it waits for; nil: none
 	Sharing  stream.Sharing // of a Handler: how other nodes may help with its records

@@ -122,7 +122,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 		Role: r.Name, Handler: c.handler(p, r.Name, cfg.Handler), Capacity: cfg.Capacity, HandlerLoops: cfg.HandlerLoops, Procs: cfg.Procs,
 		Outlet: rr.outlet, Attempts: cfg.Attempts, Backoff: cfg.Backoff.OrDefault(), Deadline: cfg.Deadline, Claim: c.claim, Gather: cfg.Gather,
 		Dead: rr.countFailed(c.deadOf(p)), Budget: c.Budget, RecordMax: max(cmp.Or(p.RecordMax, stream.RecordBytesMax), blockMax(cfg.Handler)),
-		Sharing: cfg.Sharing, Log: c.Log, Hooks: c.Hooks,
+		Sharing: cfg.Sharing, Linger: cfg.Linger, Log: c.Log, Hooks: c.Hooks,
 	}
 	if r.Kind.Ends() {
 		in.Outlet = nil

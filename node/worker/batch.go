@@ -135,15 +135,46 @@ func (h *batcher) Handle(ctx context.Context, b *stream.Batch) error {
 		s.probed.Store(b.Probe())
 	}
 	handle := bypassed(h.tombstones, h.handle)
-	var group sync.WaitGroup
+	var others sync.WaitGroup
+	defer others.Wait()
+	g := newLineGroup(b, h.document, h.role)
+	defer g.free()
 	for i, r := range b.Records {
-		group.Go(func() { // It ends with its answers, or with ctx.
-			if err := handle(ctx, r, b.To(i)); err != nil {
-				b.Nack(i, err)
-			}
-		})
+		if !g.add(i) {
+			others.Go(func() { // It ends with its answers, or with ctx.
+				if err := handle(ctx, r, b.To(i)); err != nil {
+					b.Nack(i, err)
+				}
+			})
+		}
 	}
-	group.Wait()
+	g.send(ctx, h.handleLines)
+	return nil
+}
+
+// TakesGroups says that the records of one call of Handle share batches with all others.
+func (h *batcher) TakesGroups() bool { return true }
+
+// handleLines queues records of one line each, and hands on their outputs.
+func (h *batcher) handleLines(ctx context.Context, records []stream.Record, b batch) error {
+	lines := make([]*batchLine, len(records))
+	for i, r := range records {
+		lines[i] = newBatchLine(ctx, r)
+		lines[i].number, lines[i].alone = 1, r.Attempt > 1
+	}
+	h.queue.add(lines)
+	if err := awaitLines(ctx, lines); err != nil {
+		return err
+	}
+	for i, l := range lines {
+		err := l.handOn(ctx, b.To(i))
+		if err == nil {
+			err = h.handErrs(ctx, &l.said, &records[i], b.To(i))
+		}
+		if err != nil {
+			b.Nack(i, err)
+		}
+	}
 	return nil
 }
 

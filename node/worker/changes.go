@@ -3,13 +3,15 @@ package worker
 // What the branches of a fork have changed in a document. Pure. DESIGN.md has the rules.
 
 import (
+	"bytes"
 	"encoding/binary"
-	"encoding/json"
 	"maps"
 	"math"
 	"slices"
 	"strconv"
 	"strings"
+
+	"weir/internal/base/field"
 
 	"github.com/zeebo/xxh3"
 )
@@ -219,9 +221,7 @@ func plain(value string) string {
 	case first != '"' && first != '{' && first != '[':
 		return plainNumber(value)
 	}
-	var b strings.Builder
-	spell(&b, decode(value))
-	return b.String()
+	return string(appendPlain(nil, []byte(value), plainDepthMax))
 }
 
 // floatDigits is how many digits a float64 tells apart in any case (DBL_DIG).
@@ -238,32 +238,38 @@ func plainNumber(number string) string {
 	return strconv.FormatFloat(f, 'g', floatDigits, 64)
 }
 
-func spell(b *strings.Builder, value any) {
-	switch v := value.(type) {
-	case map[string]any:
-		b.WriteByte('{')
-		for _, name := range slices.Sorted(maps.Keys(v)) {
-			b.WriteString(strconv.Quote(name))
-			spell(b, v[name])
-			b.WriteByte(',')
+// plainDepthMax is how deep values are respelled. Each level is a pass over its text.
+const plainDepthMax = 100
+
+// appendPlain appends the plain spelling of a value. Nodes of all versions compare its sums, so it must not change.
+func appendPlain(dst, value []byte, depth int) []byte {
+	switch first := value[0]; {
+	case first == '"':
+		return append(append(append(dst, '"'), quoted.Replace(string(field.AppendText(nil, value)))...), '"')
+	case first == '-', first-'0' <= 9:
+		return append(dst, plainNumber(string(value))...)
+	case first == '[' && depth > 0:
+		dst = append(dst, '[')
+		for _, item := range field.Members(value) {
+			dst = append(appendPlain(dst, item, depth-1), ',')
 		}
-		b.WriteByte('}')
-	case []any:
-		b.WriteByte('[')
-		for _, item := range v {
-			spell(b, item)
-			b.WriteByte(',')
+		return append(dst, ']')
+	case first == '{' && depth > 0:
+		type pair struct{ name, value []byte }
+		pairs := make([]pair, 0, usualMembers)
+		for name, value := range field.Members(value) {
+			pairs = append(pairs, pair{name, value})
 		}
-		b.WriteByte(']')
-	case json.Number:
-		b.WriteString(plainNumber(string(v)))
-	case string:
-		b.WriteString(`"` + quoted.Replace(v) + `"`)
-	case bool:
-		b.WriteString(strconv.FormatBool(v))
-	default:
-		b.WriteString("null")
+		slices.SortStableFunc(pairs, func(a, b pair) int { return bytes.Compare(a.name, b.name) })
+		dst = append(dst, '{')
+		for i, p := range pairs {
+			if i == len(pairs)-1 || !bytes.Equal(p.name, pairs[i+1].name) { // Of two with one name, the later one counts.
+				dst = append(appendPlain(strconv.AppendQuote(dst, string(p.name)), p.value, depth-1), ',')
+			}
+		}
+		return append(dst, '}')
 	}
+	return append(dst, value...)
 }
 
 // quoted escapes only what a JSON string cannot have as it is, so a string without escapes is plain already.

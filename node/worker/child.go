@@ -178,14 +178,22 @@ func (c *child) await(ctx context.Context, cond func() bool) bool {
 	}
 }
 
-// add takes a job into the window and gives it its id.
+// add takes a job into the window and gives it its id. Frames are answered in any order, so each is a job of its own there, with the next id.
 func (c *child) add(j job) job {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.count++
-	j.id = c.count
-	c.sent = append(c.sent, j)
+	j.id = c.count + 1
 	c.cost += j.cost
+	rest := j
+	for ; !c.s.alone && rest.next < rest.to-1; rest.next++ {
+		one := rest
+		one.to, one.cost = one.next+1, c.s.cost(one.record())
+		j.done.Add(1)
+		c.sent = append(c.sent, one)
+		rest.id, rest.cost = rest.id+1, rest.cost-one.cost
+	}
+	c.sent = append(c.sent, rest)
+	c.count = rest.id
 	return j
 }
 

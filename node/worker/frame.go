@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -27,7 +26,7 @@ const frameExtra = 64 << 10
 // newFrame makes the handler of a program that reads and prints JSON Lines.
 func newFrame(p *program) *resident {
 	s := newResident(p)
-	s.jobRecords = 1 // they are answered in any order
+	s.jobRecords = WindowRecords / 4
 	s.speak = func(c *child) dialect { return &frameChild{child: c} }
 	return s
 }
@@ -58,47 +57,34 @@ type content struct {
 	Header64 map[string][]byte `json:"header64,omitempty"` // those that are no UTF-8
 }
 
-// frameAnswer is a line that a frame program prints: an output, the end of a record, or both. With neither it says that the
-// program works on the record.
-type frameAnswer struct {
-	ID     uint64            `json:"id"`
-	Body   *string           `json:"body"`
-	Body64 []byte            `json:"body64"`
-	Key    *string           `json:"key"`    // of the output; none: the record's
-	Header map[string]string `json:"header"` // likewise
-	Port   string            `json:"port"`
-	Done   bool              `json:"done"`
-	Error  *string           `json:"error"` // ends the record too
-	Retry  bool              `json:"retry"`
-	Poison bool              `json:"poison"`
-}
-
 // frameChild is the dialect of one process of a frame program.
 type frameChild struct {
 	*child
-	in  bytes.Buffer // of put: a request
+	in  bytes.Buffer // of put: the requests of a job
 	out []byte       // of read: an answer, as far as it is there
 
 	bodyMax atomic.Int64 // the greatest answerMax of the records so far
 }
 
 func (d *frameChild) put(_ context.Context, w io.Writer, j job) bool {
-	r := j.record()
-	d.bodyMax.Store(max(d.bodyMax.Load(), int64(d.s.answerMax(r))))
-	q := request{ID: j.id, Attempt: r.Attempt}
-	if d.s.batched {
-		q.Last = new(j.to == len(j.records))
-	}
-	if r.Parts == nil {
-		q.content = contentOf(&r.Out)
-	}
-	for i := range r.Parts {
-		q.Parts = append(q.Parts, part{r.Parts[i].From, contentOf(&r.Parts[i].Out)})
-	}
 	d.in.Reset()
 	enc := json.NewEncoder(&d.in)
 	enc.SetEscapeHTML(false)
-	_ = enc.Encode(&q) // it can be encoded, and a buffer takes all
+	for i := j.next; i < j.to; i++ {
+		r := &j.records[i]
+		d.bodyMax.Store(max(d.bodyMax.Load(), int64(d.s.answerMax(r))))
+		q := request{ID: j.id + uint64(i-j.next), Attempt: r.Attempt}
+		if d.s.batched {
+			q.Last = new(i == len(j.records)-1)
+		}
+		if r.Parts == nil {
+			q.content = contentOf(&r.Out)
+		}
+		for k := range r.Parts {
+			q.Parts = append(q.Parts, part{r.Parts[k].From, contentOf(&r.Parts[k].Out)})
+		}
+		_ = enc.Encode(&q) // it can be encoded, and a buffer takes all
+	}
 	d.mu.Lock()
 	if len(d.sent) > 0 && d.sent[0].id == j.id {
 		d.wait(d.s.deadline)
@@ -145,7 +131,7 @@ func textsOrBytes(header map[string]string) (map[string]string, map[string][]byt
 }
 
 func (d *frameChild) read(ctx context.Context, r *paced.Reader) {
-	br := bufio.NewReaderSize(r, outputMin)
+	br := bufio.NewReaderSize(afterStderr{r, d.errs}, outputMin)
 	for d.line(br) {
 		if jsonl.Blank(d.out) {
 			continue
@@ -162,6 +148,18 @@ func (d *frameChild) read(ctx context.Context, r *paced.Reader) {
 			d.out = nil
 		}
 	}
+}
+
+// afterStderr returns answers only when what the program wrote to stderr before them has been heard.
+type afterStderr struct {
+	answers io.Reader
+	errs    *tail
+}
+
+func (r afterStderr) Read(p []byte) (int, error) {
+	n, err := r.answers.Read(p)
+	r.errs.catchUp()
+	return n, err
 }
 
 // line reads an answer into out; false: there is none.
@@ -184,38 +182,6 @@ func (d *frameChild) line(br *bufio.Reader) bool {
 	}
 }
 
-func parseAnswer(text []byte) (*frameAnswer, error) {
-	if !utf8.Valid(text) {
-		return nil, errors.New("it is not UTF-8: other bytes go into body64")
-	}
-	var a frameAnswer
-	dec := json.NewDecoder(bytes.NewReader(text))
-	dec.DisallowUnknownFields()
-	if err := dec.Decode(&a); err != nil {
-		return nil, errors.New(strings.TrimPrefix(err.Error(), "json: "))
-	}
-	if bytes.HasPrefix(bytes.TrimSpace(text), []byte("{")) { // not null
-		if err := strict(text[:dec.InputOffset()]); err != nil {
-			return nil, err
-		}
-	}
-	switch {
-	case len(bytes.TrimSpace(text[dec.InputOffset():])) > 0:
-		return nil, errors.New("there is more than one value in the line")
-	case a.Body != nil && a.Body64 != nil:
-		return nil, errors.New("it has body and body64")
-	case a.Body == nil && a.Body64 == nil && (a.Key != nil || a.Header != nil || a.Port != ""):
-		return nil, errors.New("it has a key, header or port and no body")
-	case a.Error == nil && (a.Retry || a.Poison):
-		return nil, errors.New("it has retry or poison and no error")
-	case a.Error != nil && (a.Body != nil || a.Body64 != nil):
-		return nil, errors.New("it has a body and an error")
-	case a.Retry && a.Poison:
-		return nil, errors.New("it has retry and poison")
-	}
-	return &a, nil
-}
-
 // take carries out an answer. Its error says what is wrong with the answer.
 func (d *frameChild) take(ctx context.Context, a *frameAnswer) error {
 	d.mu.Lock()
@@ -233,7 +199,6 @@ func (d *frameChild) take(ctx context.Context, a *frameAnswer) error {
 	}
 	var said errLines
 	if ends && i == 0 {
-		d.errs.catchUp()
 		said = d.heard()
 	}
 

@@ -120,6 +120,9 @@ func (s *resident) Handle(ctx context.Context, b *stream.Batch) error {
 	return s.handle(ctx, b.Records, b)
 }
 
+// TakesGroups reports whether a process works on other records while one waits for its answer.
+func (s *resident) TakesGroups() bool { return !s.alone }
+
 // submit puts records into one queue, and returns when they are answered or nacked.
 func (s *resident) submit(ctx context.Context, queue chan<- job, records []stream.Record, b batch) error {
 	var done sync.WaitGroup

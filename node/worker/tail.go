@@ -202,6 +202,9 @@ const errLinesAtOnce = 256
 // handErrs hands the lines on, with key and header of the record they belong to; where no edge starts at
 // the port they are dropped.
 func (p *program) handErrs(ctx context.Context, e *errLines, r *stream.Record, em stream.Emitter) error {
+	if len(e.text)+e.lost == 0 {
+		return nil
+	}
 	header := r.Header
 	if r.IsFile() { // and the lines are text
 		header = maps.Clone(header)

@@ -109,6 +109,18 @@ type Request struct {
 	again bool // it has failed before
 }
 
+// smallBody is the largest body that a socket takes at once, so that sending it shows no progress.
+const smallBody = 16 << 10
+
+// reader returns the body. net/http sends the headers in a packet of their own, unless it sees that the body is in memory.
+func (q *Request) reader() io.ReadCloser {
+	body := io.NopCloser(bytes.NewReader(q.body))
+	if len(q.body) <= smallBody {
+		return body
+	}
+	return &counting{body, &q.Moved}
+}
+
 // trace is how far a request came.
 type trace struct {
 	connected, reused, multiplexed, wrote, answered atomic.Bool
@@ -178,7 +190,7 @@ func (c *Client) request(ctx context.Context, q *Request, t *trace) *http.Reques
 		req.Header.Set("Content-Type", q.ContentType)
 	}
 	if c.hasBody() && len(q.body) > 0 {
-		req.GetBody = func() (io.ReadCloser, error) { return &counting{io.NopCloser(bytes.NewReader(q.body)), &q.Moved}, nil }
+		req.GetBody = func() (io.ReadCloser, error) { return q.reader(), nil }
 		req.Body, _ = req.GetBody()
 		req.ContentLength = int64(len(q.body))
 	}

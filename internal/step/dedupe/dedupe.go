@@ -26,8 +26,12 @@ const (
 // bucketBytes is the size of what precedes a Key in the store.
 const bucketBytes = 1 + 8
 
-// repeatersMax is the most keys of duplicates that a Set has in memory. They take about 7 MiB.
-const repeatersMax = 200_000
+// keysMax and timesMax are how many keys a Set keeps in memory between two transactions, without and with a time limit. Either fills
+// three quarters of a table of 32 MiB, which leaves room for the next transaction.
+const (
+	keysMax  = 3 << 19
+	timesMax = 3 << 18
+)
 
 // Tx is the part of an operator.Tx that a Set uses.
 type Tx interface {
@@ -66,72 +70,116 @@ type place struct {
 // passed is what is remembered of that line. Times are in microseconds since 1970.
 type passed struct{ time, expires int64 }
 
+// entry is a line that has passed.
+type entry struct {
+	place
+	passed
+}
+
 // Set is the keys that have passed. One goroutine calls Tidy, and then for each transaction either Tidy, or Add and Flush.
 type Set struct {
 	within int64 // in microseconds; 0: lines have no time
 	expiry expiry
 	sieve  sieve
 
-	// repeaters are keys that were found in the store. Without a time limit they stay there, so further duplicates need no read.
-	repeaters map[Key]bool
+	// One of these has what was added or found in the store since it was last emptied, depending on the time limit.
+	keys  table[struct{}]
+	times table[passed]
+	// complete says that it has all that the store has. Then neither the sieve nor the store is asked.
+	complete bool
+	opened   bool // Tidy has been called.
 
-	// What has passed since the last Flush, which the store does not show yet.
-	fresh  map[place]passed
-	places []place
+	fresh []entry // It has passed since the last Flush, so the store does not show it yet.
 
 	key, value []byte // used again
 }
 
 // NewSet returns a Set whose time limit is within, or that has none. Unless its input is endless, keys expire only at the end of that.
 func NewSet(within time.Duration, endless bool) *Set {
-	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), fresh: make(map[place]passed), repeaters: make(map[Key]bool)}
+	s := &Set{within: (within + time.Microsecond - 1).Microseconds()}
 	s.expiry = expiry{within: s.within, endless: endless}
 	s.sieve.shrinks = within > 0
 	return s
 }
 
+// Repeats reports whether memory alone shows that any further line with a key is a duplicate. Many goroutines may call it at once, while
+// no other method runs.
+func (s *Set) Repeats(key Key) bool {
+	if s.within > 0 {
+		return false
+	}
+	_, found := s.keys.get(sumOf(key.bytes()))
+	return found
+}
+
 // Add reports whether a line of a source is the first with its key. t is its time in microseconds, or 0 without a time limit.
 func (s *Set) Add(tx Tx, source uint64, key Key, t int64) (first bool, err error) {
-	at, now := place{key: key}, int64(never)
-	neighbours := []int64{0, -1, 1}
-	if s.within > 0 {
-		at.bucket = floorDiv(t, s.within)
-		now = s.expiry.tick(source, t)
+	e, h := entry{place: place{key: key}}, sumOf(key.bytes())
+	var repeats bool
+	if s.within == 0 {
+		repeats, err = s.hasKey(tx, &e.place, h)
 	} else {
-		neighbours = neighbours[:1]
+		now := s.expiry.tick(source, t)
+		e.bucket, e.passed = floorDiv(t, s.within), passed{t, s.expiry.of(t, now)}
+		repeats, err = s.hasNear(tx, &e, h, now)
 	}
-	hash := hashOf(key.bytes())
-	if !s.sieve.mayHave(hash) {
-		neighbours = nil
+	if repeats || err != nil {
+		return false, err
 	}
-	for _, n := range neighbours {
-		p, found, err := s.find(tx, place{at.bucket + n, key})
-		if err != nil {
-			return false, err
-		}
-		if found && (s.within == 0 || p.expires > now && max(t-p.time, p.time-t) < s.within) {
-			return false, nil
-		}
+	if s.within == 0 {
+		s.keys.put(h, struct{}{})
+	} else {
+		s.times.put(h.in(e.bucket), e.passed)
 	}
-	s.sieve.add(hash)
-	s.fresh[at] = passed{t, s.expiry.of(t, now)}
-	s.places = append(s.places, at)
+	s.sieve.add(h.hi)
+	s.fresh = append(s.fresh, e)
 	return true, nil
 }
 
-func (s *Set) find(tx Tx, at place) (p passed, found bool, err error) {
-	if p, found = s.fresh[at]; found || s.repeaters[at.key] {
-		return p, true, nil
+// hasKey reports whether a line with a key has passed.
+func (s *Set) hasKey(tx Tx, at *place, h sum) (found bool, err error) {
+	if _, found = s.keys.get(h); found || s.complete || !s.sieve.mayHave(h.hi) {
+		return found, nil
 	}
-	value, found, err := tx.Get(s.keyOf(&at))
-	if found && s.within == 0 {
-		if len(s.repeaters) == repeatersMax {
-			clear(s.repeaters)
+	if _, found, err = tx.Get(s.keyOf(at)); found {
+		s.keys.put(h, struct{}{})
+	}
+	return found, err
+}
+
+// hasNear reports whether a line with the key of e has passed close to its time, and has not expired by now.
+func (s *Set) hasNear(tx Tx, e *entry, h sum, now int64) (bool, error) {
+	near := func(p passed) bool { return p.expires > now && max(e.time-p.time, p.time-e.time) < s.within }
+	unknown := make([]int64, 0, 3)
+	for _, bucket := range [...]int64{e.bucket, e.bucket - 1, e.bucket + 1} {
+		switch p, found := s.times.get(h.in(bucket)); {
+		case !found:
+			unknown = append(unknown, bucket)
+		case near(p):
+			return true, nil
 		}
-		s.repeaters[at.key] = true
 	}
-	if !found || s.within == 0 {
-		return p, found, err
+	if s.complete || !s.sieve.mayHave(h.hi) {
+		return false, nil
+	}
+	for _, bucket := range unknown {
+		p, found, err := s.read(tx, &place{bucket, e.key})
+		if err != nil {
+			return false, err
+		}
+		if found && near(p) {
+			s.times.put(h.in(bucket), p)
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// read returns what the store has of a line with a time.
+func (s *Set) read(tx Tx, at *place) (p passed, found bool, err error) {
+	value, found, err := tx.Get(s.keyOf(at))
+	if !found {
+		return p, false, err
 	}
 	numbers, ok := readNumbers(make([]int64, 0, 2), value)
 	if !ok || len(numbers) != 2 {
@@ -143,39 +191,60 @@ func (s *Set) find(tx Tx, at place) (p passed, found bool, err error) {
 
 // Flush writes what was added.
 func (s *Set) Flush(tx Tx) error {
-	slices.SortFunc(s.places, func(a, b place) int { // The store takes sorted keys much faster.
-		return cmp.Or(cmp.Compare(a.bucket, b.bucket), bytes.Compare(a.key[:], b.key[:]))
+	slices.SortFunc(s.fresh, func(a, b entry) int { // The store takes sorted keys much faster. Of two in one place, the later expires later.
+		if a.bucket != b.bucket {
+			return cmp.Compare(a.bucket, b.bucket)
+		}
+		if order := bytes.Compare(a.key[:], b.key[:]); order != 0 {
+			return order
+		}
+		return cmp.Compare(a.expires, b.expires)
 	})
 	expires := int64(never) // of the bucket
-	for i := range s.places {
-		at := &s.places[i]
+	for i := range s.fresh {
+		e := &s.fresh[i]
 		if s.within == 0 {
-			tx.Set(s.keyOf(at), nil)
+			tx.Set(s.keyOf(&e.place), nil)
 			continue
 		}
-		p := s.fresh[*at]
-		s.value = appendNumbers(s.value[:0], p.time-at.bucket*s.within, p.expires-p.time)
-		tx.Set(s.keyOf(at), s.value)
-		expires = max(expires, p.expires)
-		if i+1 == len(s.places) || s.places[i+1].bucket != at.bucket {
-			if err := keepBucket(tx, at.bucket, expires); err != nil {
+		s.value = appendNumbers(s.value[:0], e.time-e.bucket*s.within, e.expires-e.time)
+		tx.Set(s.keyOf(&e.place), s.value)
+		expires = max(expires, e.expires)
+		if i+1 == len(s.fresh) || s.fresh[i+1].bucket != e.bucket {
+			if err := keepBucket(tx, e.bucket, expires); err != nil {
 				return err
 			}
 			expires = never
 		}
 	}
-	clear(s.fresh)
-	s.places = s.places[:0]
+	s.fresh = s.fresh[:0]
+	if s.keys.trim(keysMax) || s.times.trim(timesMax) {
+		s.complete = false
+	}
 	s.expiry.save(tx)
 	return nil
 }
 
 // Tidy frees the keys that have expired, and does a piece of the work that spares Add reads. ended says that all input is there.
 func (s *Set) Tidy(tx Tx, ended bool) error {
+	if !s.opened {
+		s.opened, s.complete = true, true
+		err := tx.Scan([]byte{keyPassed}, []byte{keyPassed + 1}, func(_, _ []byte) bool {
+			s.complete = false
+			return false
+		})
+		if err != nil {
+			return err
+		}
+	}
 	if s.within > 0 {
 		if err := s.expiry.tidy(tx, ended); err != nil {
 			return err
 		}
+	}
+	if s.complete {
+		s.sieve.added = 0
+		return nil
 	}
 	return s.sieve.build(tx)
 }

@@ -2,7 +2,6 @@ package dedupe
 
 import (
 	"bytes"
-	"hash/maphash"
 )
 
 const (
@@ -16,10 +15,6 @@ const (
 	// buildKeys is how many keys one call of build reads, beside those that keep it ahead of the input: a few milliseconds' worth.
 	buildKeys = 1 << 15
 )
-
-var seed = maphash.MakeSeed()
-
-func hashOf(key []byte) uint64 { return maphash.Bytes(seed, key) }
 
 // filter is a Bloom filter with all bits of a key in one word, so that a key costs one cache miss.
 type filter struct {
@@ -85,7 +80,7 @@ func (s *sieve) build(tx Tx) error {
 		s.begin(words)
 	}
 	err := tx.Scan(s.from, []byte{keyPassed + 1}, func(key, _ []byte) bool {
-		s.next.add(hashOf(key[min(len(key), bucketBytes):]))
+		s.next.add(sumOf(key[min(len(key), bucketBytes):]).hi)
 		left--
 		if left == 0 {
 			s.from = bytes.Clone(key)

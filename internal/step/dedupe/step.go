@@ -85,8 +85,9 @@ type step struct {
 
 // found is the key and the time of a line.
 type found struct {
-	key  Key
-	time int64
+	key     Key
+	time    int64
+	repeats bool // An earlier batch had the key, and no time matters.
 }
 
 func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error) {
@@ -100,6 +101,7 @@ func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error
 	}
 	f.key = KeyOf(text)
 	if !s.timed {
+		f.repeats = s.set.Repeats(f.key)
 		return f, nil
 	}
 	t, err := doc.One(ctx, 1)
@@ -122,6 +124,10 @@ func noKey(text []byte) error {
 }
 
 func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {
+	if f.repeats {
+		line.Pass(portDuplicate)
+		return nil
+	}
 	first, err := s.set.Add(tx, line.Origin, f.key, f.time)
 	if first {
 		line.Pass("")
