@@ -10,7 +10,6 @@ import (
 	"weir/node/api"
 	"weir/sim/check"
 	"weir/sim/fault"
-	"weir/topology"
 )
 
 // recovery reads "NODE [behind TIME]".
@@ -90,21 +89,19 @@ func (c *cluster) lacksShards(here *member) bool {
 	return slices.ContainsFunc(c.members, func(m *member) bool { return m.last != nil && newest(m) > newest(here) })
 }
 
-// ledTwoLogs reports whether a node was elected after a recovery without having applied the new log.
+// ledTwoLogs reports whether the old log has grown after a recovery. The lost voters have then had a leader of their own.
 func (c *cluster) ledTwoLogs() bool {
 	const firstLogEnd = 1 << 32 // A recovery skips at least so many indexes.
-	var recovered topology.NodeID
-	applied := make(map[topology.NodeID]uint64)
+	recovered, last := false, uint64(0)
 	for _, e := range c.history.All {
-		switch e.Kind {
-		case check.EventRecovered:
-			recovered = e.Node
-		case check.EventState:
-			applied[e.Node] = e.State.Index
-		case check.EventElected:
-			if recovered != "" && e.Node != recovered && applied[e.Node] < firstLogEnd {
-				return true
-			}
+		switch {
+		case e.Kind == check.EventRecovered:
+			recovered = true
+		case e.Kind != check.EventState || e.State.Index >= firstLogEnd || e.State.Index <= last:
+		case recovered:
+			return true
+		default:
+			last = e.State.Index
 		}
 	}
 	return false

@@ -171,6 +171,10 @@ func NewInlet(cfg InletConfig) *Inlet {
 		in.pool.meter = cfg.Outlet.meter
 	}
 	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.most()), cfg.Capacity)
+	if !cfg.Serial {
+		in.share.fitCredit()
+		in.credit.total = in.credit.min
+	}
 	in.work.L, in.more.L, in.cleared.L = &in.mu, &in.mu, &in.mu
 	if cfg.Outlet != nil {
 		cfg.Outlet.inlet.Store(in)

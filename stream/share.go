@@ -18,6 +18,8 @@ const (
 	shareEvery = 25 * time.Millisecond
 	// behindAfter is how long work waits before it is offered to other nodes. It is also the most work of one batch.
 	behindAfter = 50 * time.Millisecond
+	// slowProcessCredit is the least credit for each process that takes batches, if its role has one node.
+	slowProcessCredit = 128
 	// sampleEvery is how often at most a link is told the handlers' speed.
 	sampleEvery = 100 * time.Millisecond
 	// coldFor is how long a program that has not answered yet has only one record for each process. By then a sender has recalled the
@@ -110,7 +112,8 @@ func (in *Inlet) Share(on bool) {
 // width is how many batches are worked on at once.
 func (sh *sharer) width() int { return sh.in.pool.meter.handlers }
 
-// fitCredit lowers the least credit to a quarter of creditAhead, or two records for each handler. A rate sets its own.
+// fitCredit lowers the least credit to a quarter of creditAhead, or two records for each handler. A rate sets its own. On a single node it does
+// so only for processes that take batches: their capacity is for quick records, and slow ones would queue for minutes.
 func (sh *sharer) fitCredit() {
 	in := sh.in
 	if in.rate.PerSecond > 0 {
@@ -119,6 +122,8 @@ func (sh *sharer) fitCredit() {
 	in.credit.min = newCredit(in.cfg.Capacity).min
 	if sh.on {
 		in.credit.min = min(in.credit.min, max(in.pool.ahead()/4, uint64(2*sh.width())))
+	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
+		in.credit.min = min(in.credit.min, max(in.pool.ahead()/4, uint64(slowProcessCredit*in.cfg.Procs)))
 	}
 	in.credit.total = max(in.credit.total, in.credit.min)
 }
@@ -250,10 +255,12 @@ func (sh *sharer) readsAhead() bool {
 
 // finished notes how long the handler took for a batch, of which it has handled so many records.
 func (sh *sharer) finished(b *Batch, handled int, took time.Duration) {
+	if b.link != nil || sh.in.cfg.HandlerLoops > 0 && sh.in.cfg.Procs > 0 {
+		sh.fitCredit()
+	}
 	if b.link == nil {
 		return
 	}
-	sh.fitCredit()
 	if handled == b.Len() && b.timed > 0 {
 		sh.time(b.link, b.timed, b.bytes, b.began, took)
 	}

@@ -47,12 +47,14 @@ func (e *UnreachableError) Error() string {
 
 func (e *UnreachableError) Unwrap() error { return e.Err }
 
+// unambiguous escapes + and ., which mean something else in a path to some servers and proxies.
+var unambiguous = strings.NewReplacer("+", "%20", ".", "%2E")
+
 // Path fills names into a path or its query: each %s is one, whatever characters it has.
 func Path(format string, names ...string) string {
 	escaped := make([]any, len(names))
 	for i, name := range names {
-		// A path with + or . means something else to some servers and proxies.
-		escaped[i] = strings.NewReplacer("+", "%20", ".", "%2E").Replace(url.QueryEscape(name))
+		escaped[i] = unambiguous.Replace(url.QueryEscape(name))
 	}
 	return fmt.Sprintf(format, escaped...)
 }

@@ -99,6 +99,7 @@ func (r *attemptRules) letter(e *Event) {
 		return // the graph has no such path: recordRules says so
 	case fate.AtOnce:
 	case r.c.x.Whole[e.Text] && r.replays[e.Record]: // it may come after the end of the input
+	case r.inheritsLetter(e):
 	case !fate.Hopeless() && r.blames(e, fate) < r.c.x.Attempts:
 		r.c.violated("I9", e.At, aboutRecord(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
 			recordName(e.Record), e.Text)
@@ -106,6 +107,25 @@ func (r *attemptRules) letter(e *Event) {
 		r.c.violated("I9", e.At, aboutRecord(e.Record), "record %s is a dead letter of %s at attempt %d of %d",
 			recordName(e.Record), e.Text, e.N, r.c.x.Attempts)
 	}
+}
+
+// inheritsLetter reports whether a keyed record has come in the place of its twin, which is a dead letter of that node. What was given up
+// in a place of a key stays so, whatever its body.
+func (r *attemptRules) inheritsLetter(letter *Event) bool {
+	mixed := false
+	for _, o := range r.c.x.Outcomes {
+		mixed = mixed || o.mixes(letter.Record, letter.Leaf)
+	}
+	if !mixed || r.c.x.Keys == 0 || letter.N == 1 {
+		return false
+	}
+	for _, e := range r.c.h.All {
+		same := e.Kind == EventLetter && e.Record == letter.Record && e.Node == letter.Node && e.Text == letter.Text
+		if same && e.At < letter.At && e.Leaf != letter.Leaf {
+			return true
+		}
+	}
+	return false
 }
 
 // blames returns how many attempts a sound record may have been charged with: its planned failures, the

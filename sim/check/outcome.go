@@ -97,6 +97,15 @@ func (o *Outcome) repeats(n, leaf uint64) bool {
 	return o.Second != nil && o.Second.repeats(n, leaf)
 }
 
+// mixes reports whether a role before a leaf or a dead letter makes two records of record n, in an order that changes.
+func (o *Outcome) mixes(n, number uint64) bool {
+	if o.Find(number) == nil {
+		return false
+	}
+	mixed := func(next Outcome) bool { return next.mixes(n, number) }
+	return o.Mixed && o.Paired(n) || slices.ContainsFunc(o.All, mixed) || slices.ContainsFunc(o.One, mixed) || o.Second != nil && mixed(*o.Second)
+}
+
 // Fate is what happens to a record at a role. It follows from the seed, the record and the path it came by.
 type Fate struct {
 	Poison bool // every attempt fails

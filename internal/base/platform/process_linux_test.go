@@ -3,8 +3,12 @@
 package platform
 
 import (
+	"errors"
+	"fmt"
 	"net"
 	"os"
+	"os/exec"
+	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -21,5 +25,35 @@ func TestThisProcessIsFound(t *testing.T) {
 	defer conn.Close()
 	if holder := PortHolder(conn.LocalAddr().(*net.UDPAddr).Port); !strings.Contains(holder, " pid "+strconv.Itoa(os.Getpid())+" ") {
 		t.Errorf("its port is held%s", holder)
+	}
+}
+
+func TestAwaitsInput(t *testing.T) {
+	start := func(script string) int {
+		cmd := exec.Command("sh", "-c", script)
+		in, err := cmd.StdinPipe()
+		must(t, err)
+		out, err := cmd.StdoutPipe()
+		must(t, err)
+		must(t, cmd.Start())
+		t.Cleanup(func() { _ = errors.Join(in.Close(), cmd.Wait()) }) // Its exit code does not matter.
+		_, err = out.Read(make([]byte, 1))
+		must(t, err)
+		for !Asleep(cmd.Process.Pid) {
+			runtime.Gosched()
+		}
+		return cmd.Process.Pid
+	}
+	reader := start("echo; read line")
+	if readProc(fmt.Sprintf("/proc/%d/syscall", reader)) == "" {
+		t.Skip("this kernel does not show the system call of a process")
+	}
+	for !AwaitsInput(reader) {
+		runtime.Gosched()
+	}
+	for _, script := range []string{"exec 3<&0; cat <&3 & echo; read line", "exec 3<&0; echo; exec cat /dev/fd/3"} {
+		if AwaitsInput(start(script)) {
+			t.Errorf("%s can only go on by its standard input", script)
+		}
 	}
 }

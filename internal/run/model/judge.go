@@ -88,7 +88,7 @@ type Ending struct {
 	Anew       bool // The only node has restarted without a data directory, and so has begun a new cluster.
 	Shards     []consensus.Shard
 	Rewound    bool // A recovery has lost a change of a shard.
-	Split      bool // The lost voters have returned after a recovery, and elected a leader of their old log.
+	Split      bool // The lost voters have returned, and their old log has grown after the recovery.
 }
 
 // A Judgment is all that Judge finds.

@@ -103,10 +103,11 @@ func (r *Run) stateLost(role string) (c *cause) {
 // stateOutdated is about a pipeline that has failed because a recovery has made an old copy of its state the current one.
 func (r *Run) stateOutdated() *cause {
 	finding := Finding{Text: "a recovery has lost the last move of a role's state", Remedy: "recover on the node with the newest log", Loses: true}
-	outdated := strings.Contains(r.end.Stuck, "outdated copy of its state")
+	// The old owner has dropped its copy if the move that the log has lost was complete.
+	outdated := strings.Contains(r.end.Stuck, "outdated copy of its state") || strings.Contains(r.end.Stuck, "the last copy of its state is lost")
 	switch {
 	case r.end.Rewound && outdated:
-	case r.end.Split && (outdated || strings.Contains(r.end.Stuck, "the last copy of its state is lost")):
+	case r.end.Split && outdated:
 		finding.Text = "after a recovery, the old log and the new one have both moved a role's state"
 		finding.Remedy = "start the lost voters only where they reach the recovered node"
 	default:

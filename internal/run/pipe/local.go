@@ -19,8 +19,10 @@ import (
 const (
 	// Known tools should work on a block for startShare times as long as they take to start, and for blockTimeMax at most. A start of
 	// jq 1.6 takes 25 ms, and one of grep 2 ms.
-	startShare   = 16
-	blockTimeMax = 400 * time.Millisecond
+	startShare   = 32
+	blockTimeMax = time.Second
+	// tailShare is by how much blocks shrink at most towards the end of a file. Smaller ones would cost more starts than they save.
+	tailShare = 4
 	// grownMax is the most bytes of such a block.
 	grownMax = 8 << 20
 	// laterMin and laterMax bound the pause after exit code 75, as in a role.
@@ -109,7 +111,7 @@ func (l *localRun) blockSize() int {
 	}
 	size := min(l.size.Load(), l.blockMax()-text.BlockMax) // The cutter may read so much beyond a block.
 	if left := tap.Unread(l.in); left > 0 {
-		size = min(size, left/int64(2*l.cfg.Procs))
+		size = min(size, max(left/int64(l.cfg.Procs), size/tailShare))
 	}
 	return int(size)
 }

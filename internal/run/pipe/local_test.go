@@ -47,10 +47,10 @@ func TestBlocksFollowTheCostOfAStart(t *testing.T) {
 		took  time.Duration
 		want  int
 	}{
-		{100, 10 * time.Millisecond, 1600},
-		{1 << 20, 40 * time.Millisecond, 4 << 20},
+		{100, 10 * time.Millisecond, 3200},
+		{1 << 20, 80 * time.Millisecond, 4 << 20},
 		{100, 10 * time.Millisecond, 4 << 20},
-		{4 << 20, 640 * time.Millisecond, 1 << 20},
+		{4 << 20, 1280 * time.Millisecond, 1 << 20},
 		{4 << 20, 20 * time.Millisecond, 15 << 19},
 	} {
 		l.learn(c.bytes, c.took)

@@ -26,11 +26,12 @@ const (
 // bucketBytes is the size of what precedes a Key in the store.
 const bucketBytes = 1 + 8
 
-// keysMax and timesMax are how many keys a Set keeps in memory between two transactions, without and with a time limit. Either fills
-// three quarters of a table of 32 MiB, which leaves room for the next transaction.
 const (
-	keysMax  = 3 << 19
-	timesMax = 3 << 18
+	// keysMax is how many keys a Set keeps in memory between two transactions. They fill three quarters of a table of 32 MiB, which
+	// leaves room for the next transaction. With times, half as many do.
+	keysMax = 3 << 19
+	// recentMax takes its place once there were more. The cache of the store then needs the memory.
+	recentMax = keysMax / 4
 )
 
 // Tx is the part of an operator.Tx that a Set uses.
@@ -87,6 +88,7 @@ type Set struct {
 	times table[passed]
 	// complete says that it has all that the store has. Then neither the sieve nor the store is asked.
 	complete bool
+	most     int  // Between two transactions it has at most so many keys, or half as many times.
 	opened   bool // Tidy has been called.
 
 	fresh []entry // It has passed since the last Flush, so the store does not show it yet.
@@ -96,7 +98,7 @@ type Set struct {
 
 // NewSet returns a Set whose time limit is within, or that has none. Unless its input is endless, keys expire only at the end of that.
 func NewSet(within time.Duration, endless bool) *Set {
-	s := &Set{within: (within + time.Microsecond - 1).Microseconds()}
+	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), most: keysMax}
 	s.expiry = expiry{within: s.within, endless: endless}
 	s.sieve.shrinks = within > 0
 	return s
@@ -218,8 +220,8 @@ func (s *Set) Flush(tx Tx) error {
 		}
 	}
 	s.fresh = s.fresh[:0]
-	if s.keys.trim(keysMax) || s.times.trim(timesMax) {
-		s.complete = false
+	if s.keys.trim(s.most) || s.times.trim(s.most/2) {
+		s.complete, s.most = false, min(s.most, recentMax)
 	}
 	s.expiry.save(tx)
 	return nil

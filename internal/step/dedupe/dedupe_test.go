@@ -1,6 +1,7 @@
 package dedupe
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -19,6 +20,7 @@ type rig struct {
 	open  func() *Set
 	set   *Set
 	reads int
+	most  int // It replaces keysMax after the next restart, unless it is 0.
 }
 
 type line struct {
@@ -53,6 +55,7 @@ func (r *rig) commit(err error) {
 
 func (r *rig) restart() {
 	r.set = r.open()
+	r.set.most = cmp.Or(r.most, r.set.most)
 	r.commit(r.set.Tidy(r, false))
 }
 
@@ -139,6 +142,8 @@ func TestTimingChangesNothing(t *testing.T) {
 func TestExpiredKeysAreFreed(t *testing.T) {
 	for _, endless := range []bool{true, false} {
 		r := newRig(t, time.Minute, endless)
+		r.most = 1000
+		r.restart()
 		r.add(line{1, "from the far future", 1e6 * time.Hour})
 		for hour := range 24 {
 			var lines []line
@@ -172,6 +177,8 @@ func TestPartitionThatIsGone(t *testing.T) {
 
 func TestSieveSparesReadsAndForgetsNothing(t *testing.T) {
 	r := newRig(t, 0, false)
+	r.most = 5000
+	r.restart()
 	lines := make([]line, 120_000)
 	for i := range lines {
 		lines[i].key = fmt.Sprint(i * 7919 % len(lines))
@@ -195,9 +202,44 @@ func TestSieveSparesReadsAndForgetsNothing(t *testing.T) {
 func TestARepeatedKeyIsReadOnce(t *testing.T) {
 	r := newRig(t, 0, false)
 	r.add(line{key: "a"})
+	r.restart()
 	for range 3 {
 		if passed := r.add(line{key: "a"})[0]; passed || r.reads != 1 {
 			t.Fatalf("passed: %v, after %d reads", passed, r.reads)
+		}
+	}
+}
+
+// The same lines pass whether memory has all keys, some or next to none. While it has all, no key is read.
+func TestMemoryChangesNoResult(t *testing.T) {
+	for _, within := range []time.Duration{0, time.Minute} {
+		rng := rand.New(rand.NewPCG(7, 8))
+		lines := make([]line, 6000)
+		for i := range lines {
+			lines[i] = line{1, fmt.Sprint(rng.IntN(1500)), time.Duration(i+rng.IntN(300)) * 100 * time.Millisecond}
+		}
+		var want []bool
+		passed := make(map[string][]time.Duration)
+		for _, l := range lines {
+			first := !slices.ContainsFunc(passed[l.key], func(at time.Duration) bool { return within == 0 || (at-l.at).Abs() < within })
+			if want = append(want, first); first {
+				passed[l.key] = append(passed[l.key], l.at)
+			}
+		}
+		for _, most := range []int{keysMax, 700, 2} {
+			r := newRig(t, within, false)
+			r.most = most
+			r.restart()
+			var got []bool
+			for some := range slices.Chunk(lines, 100) {
+				got = append(got, r.add(some...)...)
+			}
+			if !slices.Equal(got, want) {
+				t.Errorf("within %v, with %d keys in memory: other lines have passed", within, most)
+			}
+			if bucketReads := 2 * len(lines) / 100; (r.reads <= bucketReads) != (most == keysMax) {
+				t.Errorf("within %v, with %d keys in memory: %d reads", within, most, r.reads)
+			}
 		}
 	}
 }

@@ -76,7 +76,6 @@ func (t *table[V]) trim(most int) bool {
 	if t.used <= most {
 		return false
 	}
-	clear(t.slots)
-	t.used = 0
+	*t = table[V]{}
 	return true
 }

@@ -1,0 +1,44 @@
+package stream
+
+import (
+	"testing"
+	"time"
+)
+
+func TestOnlyQuickRecordsComeInGroups(t *testing.T) {
+	p := pool{cfg: &InletConfig{Capacity: 1000}, groups: true, busy: 500}
+	for _, step := range []struct {
+		why     string
+		records int
+		took    time.Duration
+		want    int
+	}{
+		{"a few quick records prove nothing", 100, 10 * time.Millisecond, 1},
+		{"the records of two milliseconds", groupAfter, 10 * time.Millisecond, 100},
+		{"a quarter of the capacity at most", 200, 100 * time.Microsecond, 250},
+		{"one slow record ends it", 1, time.Second, 1},
+	} {
+		for range step.records {
+			p.learn(1, step.took)
+		}
+		if got, _ := p.portion(batchRecordsMax); got != step.want {
+			t.Errorf("%s: got %d, want %d", step.why, got, step.want)
+		}
+	}
+}
+
+func TestSlowProcessesQueueFewRecords(t *testing.T) {
+	in := NewInlet(InletConfig{Capacity: 512, HandlerLoops: 2, Procs: 2, Budget: NewBudget(0)})
+	for _, step := range []struct {
+		line time.Duration
+		want uint64
+	}{{0, 256}, {10 * time.Microsecond, 1024}, {100 * time.Millisecond, 256}} {
+		if step.line > 0 {
+			in.pool.learn(1, step.line)
+			in.share.finished(new(Batch), 1, step.line)
+		}
+		if got := in.credit.min; got != step.want {
+			t.Errorf("with lines of %v the least credit is %d, want %d", step.line, got, step.want)
+		}
+	}
+}
