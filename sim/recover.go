@@ -107,10 +107,14 @@ func (c *cluster) ledTwoLogs() bool {
 	return false
 }
 
-// mayVote returns the members that any living node takes for voters, but for one.
+// mayVote returns the members that any living node takes for voters, but for one. While all nodes are down, their last views count.
 func (c *cluster) mayVote(but *member) (voters []*member) {
-	for _, witness := range c.up() {
-		ids := witness.life.node.View().Voters
+	witnesses := c.up()
+	if len(witnesses) == 0 {
+		witnesses = slices.DeleteFunc(slices.Clone(c.members), func(m *member) bool { return m.last == nil })
+	}
+	for _, witness := range witnesses {
+		ids := witness.last.node.View().Voters
 		for _, m := range c.members {
 			if m != but && m.last != nil && slices.Contains(ids, m.last.id) && !slices.Contains(voters, m) {
 				voters = append(voters, m)
