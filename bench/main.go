@@ -16,7 +16,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 )
 
 // bench is one run of the command.

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 	"weir/internal/base/harness"
 )
 

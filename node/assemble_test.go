@@ -156,7 +156,7 @@ roles:
   c:   {exec: [cat], procs: 3, capacity: 9}
   out: {sink: stdout}
 `)
-	for role, capacity := range map[string]int{"a": runtime.NumCPU(), "b": 3, "c": 9, "d": 2 * 64, "e": 2 * 64, "f": 7} {
+	for role, capacity := range map[string]int{"a": runtime.NumCPU(), "b": 3, "c": 9, "d": 2 * 256, "e": 2 * 64, "f": 7} {
 		got, err := Assemble(f, role, AssembleOptions{})
 		if err != nil {
 			t.Fatal(err)

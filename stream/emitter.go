@@ -49,7 +49,7 @@ type emitter struct {
 const unroutedMax = 1 << 16
 
 // heldBytesMax is how many bytes an emitter's buffers keep between batches at most. The first emitter of a batch may keep
-// more.
+// more, unless the role takes groups: then it has hundreds of batches.
 const heldBytesMax = 4 << 10
 
 // item is an output as it goes to the outlet.

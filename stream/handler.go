@@ -255,7 +255,7 @@ func (b *Batch) close(err error) (made int64) {
 		if e.nack == nil {
 			e.nack = err
 		}
-		if i > 0 && cap(e.buf)+cap(e.spare) > heldBytesMax {
+		if (i > 0 || b.in.pool.groups) && cap(e.buf)+cap(e.spare) > heldBytesMax {
 			e.buf, e.spare, e.held = nil, nil, Out{}
 		}
 		if len(e.kept) > 1 {

@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 	"weir/internal/base/harness"
 )
 

@@ -19,7 +19,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 	"weir/internal/base/harness"
 )
 

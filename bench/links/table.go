@@ -5,7 +5,7 @@ package main
 import (
 	"fmt"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 	"weir/internal/base/harness"
 )
 

@@ -11,7 +11,7 @@ import (
 	"os/exec"
 	"slices"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 	"weir/internal/base/harness"
 )
 

@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"weir/bench/driver"
+	"weir/bench/internal/driver"
 )
 
 // lineTime is how long a healthy worker takes for a line.

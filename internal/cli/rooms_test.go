@@ -100,9 +100,10 @@ cmd/weir, cmd/node               <- internal/cli
 internal/compat                  <-
 .                                <- topology, stream, node, node/spec, internal/cli, internal/run, internal/pipefile, internal/plan, internal/assemble
 examples/library                 <-
-examples/users, bench            <-
-bench/links, bench/sick          <-
-bench/nexmark, bench/queues      <-
+examples/users, bench/loop       <-
+bench/internal/driver            <-
+bench, bench/links, bench/sick   <- bench/internal/driver
+bench/nexmark, bench/queues      <- bench/internal/driver
 packaging                        <-
 `
 
@@ -156,8 +157,8 @@ github.com/jackc/pgx            <- internal/connector/postgres, bench/queues
 github.com/redis/rueidis        <- internal/connector/redis, node/servertest
 modernc.org/sqlite              <- internal/connector/sqlite
 github.com/google/btree <- consensus/state
-github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/totals, internal/step
-github.com/tidwall/gjson <- stream, internal/base/urls, node/worker
+github.com/zeebo/xxh3 <- consensus/state, stream, stream/wire, internal/assemble, node, node/runner, node/worker, internal/connector/*, internal/run/ssh, internal/state/totals, internal/step, internal/step/dedupe
+github.com/tidwall/gjson <- stream, internal/base/urls, internal/base/jsonl
 github.com/danielgtaylor/huma   <- node/api
 github.com/prometheus           <- node/metrics, node/host, internal/base/platform
 golang.org/x/net                <- stream/mux, internal/connector/http

@@ -90,6 +90,9 @@ type document struct {
 // spareDocuments keeps the buffers of documents, whose allocation would cost more than all else that is done with them.
 var spareDocuments = sync.Pool{New: func() any { return new(document) }}
 
+// spareBytesMax is the size of the largest document that is used again. Each of thousands might keep a buffer of that size.
+const spareBytesMax = 8 << 10
+
 // appendDocuments appends the documents of a record, if all have the fields that a role requires.
 func appendDocuments(docs []*document, r *stream.Record, d *Document, role string) ([]*document, error) {
 	before := len(docs)
@@ -120,6 +123,9 @@ func appendDocuments(docs []*document, r *stream.Record, d *Document, role strin
 // freeDocuments ends the use of documents.
 func freeDocuments(docs []*document) {
 	for _, doc := range docs {
+		if len(doc.text) > spareBytesMax || cap(doc.line) > spareBytesMax {
+			continue
+		}
 		*doc = document{fields: object{members: doc.fields.members[:0]}, merged: object{members: doc.merged.members[:0]}, line: doc.line}
 		spareDocuments.Put(doc)
 	}

@@ -2,11 +2,17 @@ package worker
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
 	"weir/stream"
 )
+
+// waryDocuments is how many documents a program of mode line gets one by one after a failure. A group that fails is repeated whole, which
+// must stay rare.
+const waryDocuments = 10_000
 
 // ofDocuments is the handler of a program that stays and gets documents. Records that are one document each go to the program together,
 // so that it need not wait for weir after each answer.
@@ -15,6 +21,7 @@ type ofDocuments struct {
 	document *Document
 	other    handler      // It takes every other record.
 	lineTook atomic.Int64 // nanoseconds for each document of the last group; 0: unknown
+	wary     atomic.Int64 // So many more documents go one by one.
 }
 
 func newOfDocuments(s *resident, cfg Config) *ofDocuments {
@@ -25,20 +32,35 @@ func newOfDocuments(s *resident, cfg Config) *ofDocuments {
 func (h *ofDocuments) Handle(ctx context.Context, b *stream.Batch) error {
 	g := newLineGroup(b, h.document, h.role)
 	defer g.free()
-	apart := b.HasEdge(stream.PortErr) // Then each line of stderr goes with its own document.
+	answer := h.handle
+	if h.alone {
+		answer = func(ctx context.Context, _ []stream.Record, _ batch) error { return h.answerLines(ctx, g) }
+	}
+	heard := b.HasEdge(stream.PortErr) // Then each line of stderr must go with its own document.
 	for i := range b.Records {
+		r := &b.Records[i]
+		single := h.alone && (heard || h.distrusts(r))
+		if single {
+			g.send(ctx, answer)
+		}
 		switch {
 		case !g.add(i):
-			g.send(ctx, h.timed)
-			if err := h.other(ctx, b.Records[i], b.To(i)); err != nil {
+			g.send(ctx, answer)
+			if err := h.other(ctx, *r, b.To(i)); err != nil {
 				b.Nack(i, err)
 			}
-		case apart, h.alone && h.fills(len(g.records)):
-			g.send(ctx, h.timed)
+		case single, h.alone && h.fills(len(g.records)):
+			g.send(ctx, answer)
 		}
 	}
-	g.send(ctx, h.timed)
+	g.send(ctx, answer)
 	return nil
+}
+
+// distrusts reports whether a document must go alone. A program that has once miscounted may also leave one answer out and add another,
+// which no count of a group would show.
+func (h *ofDocuments) distrusts(r *stream.Record) bool {
+	return h.miscounted.Load() || h.wary.Load() > 0 || h.calls.hasFailed(callID{record: r.ID})
 }
 
 // fills reports whether so many documents are enough for a job of mode line. If that fails, the program gets them all again.
@@ -47,10 +69,31 @@ func (h *ofDocuments) fills(documents int) bool {
 	return took == 0 || time.Duration(documents+1)*took > sharedJobTarget
 }
 
-// timed is handle, and notes how long that has taken.
-func (h *ofDocuments) timed(ctx context.Context, records []stream.Record, b batch) error {
+// answerLines gives a group to a program of mode line. If one of several fails, it is not known which is to blame. An answer that is no
+// document may even be a surplus line that has shifted the others. So they all come again, each alone, and lose no attempt.
+func (h *ofDocuments) answerLines(ctx context.Context, g *lineGroup) error {
 	began := time.Now()
-	err := h.handle(ctx, records, b)
-	h.lineTook.Store(int64(time.Since(began))/int64(len(records)) + 1)
-	return err
+	err := h.handle(ctx, g.records, g)
+	h.lineTook.Store(int64(time.Since(began))/int64(len(g.records)) + 1)
+	failed := slices.IndexFunc(g.calls, func(c groupCall) bool { return c.err != nil })
+	if failed < 0 {
+		h.wary.Add(-int64(len(g.records)))
+		return err
+	}
+	h.wary.Store(waryDocuments)
+	if err != nil || len(g.calls) == 1 {
+		return err
+	}
+	again := stream.Retry(0, errors.New(g.calls[failed].err.Error()))
+	for i := range g.calls {
+		c := &g.calls[i]
+		if stateful := g.records[i].KeySlot != 0; stateful && (c.err == nil || stream.IsPoison(c.err)) {
+			continue // Its process lives on, and would count the document twice.
+		}
+		h.calls.fail(&g.records[i], "")
+		if _, stops := errors.AsType[*stream.ConfigError](c.err); !stops {
+			c.err = again
+		}
+	}
+	return nil
 }

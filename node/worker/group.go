@@ -79,6 +79,9 @@ func (g *lineGroup) send(ctx context.Context, handle func(context.Context, []str
 		}
 	}
 	freeDocuments(g.docs)
+	clear(g.records)
+	clear(g.docs)
+	clear(g.calls)
 	g.records, g.docs, g.calls = g.records[:0], g.docs[:0], g.calls[:0]
 }
 

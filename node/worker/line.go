@@ -280,6 +280,7 @@ func (d *lineChild) silentBehind(br *bufio.Reader, r *paced.Reader) bool {
 }
 
 func (d *lineChild) tooMany() error {
+	d.l.miscounted.Store(true)
 	if d.l.batched {
 		return fmt.Errorf("%s printed a line that nobody asked for: with batch it must read a count and then so many lines, and "+
 			"answer each of these with one", d.l.name)
@@ -361,6 +362,7 @@ func (d *lineChild) late() error {
 	switch {
 	case d.responds():
 		if d.silent >= d.l.deadline {
+			d.l.miscounted.Store(true)
 			return fmt.Errorf("%s: gave no answer for %v, with %d of its lines unanswered, and was killed: in mode: line it must "+
 				"answer each; raise deadline if it is slow", d.l.name, d.l.deadline, waiting)
 		}
@@ -388,6 +390,7 @@ func (d *lineChild) ended() error {
 	case len(d.out) > 0 && !bytes.HasSuffix(d.out, newline):
 		return fmt.Errorf("%s: ended in the middle of an answer", d.l.name)
 	case waiting > 0 && d.over:
+		d.l.miscounted.Store(true)
 		return fmt.Errorf("%s: left %d of its lines without an answer: in mode: line it must answer each line with one; mode: each "+
 			"lets it print any number", d.l.name, waiting)
 	case waiting > 0:

@@ -50,6 +50,7 @@ type resident struct {
 	batched    bool // a process is told where each batch ends
 	speak      func(*child) dialect
 	proven     atomic.Bool // it has answered
+	miscounted atomic.Bool // It has left a line of mode line unanswered, or answered one twice.
 	jobs       chan job    // unbuffered: a process takes one when it has room
 	keyed      []chan job  // likewise, for each process the jobs of its keys
 

@@ -45,7 +45,7 @@ type Refusal struct {
 // whichever node dies. An error of any method but Read ends the step, so what it keeps in memory may be ahead of the store.
 type Step[Found any] interface {
 	// Read finds what Take needs of a line. An error makes the line a dead letter. Read must change nothing and keep nothing of doc,
-	// since it runs on all cores at once, and may get a line twice.
+	// since it runs on all cores at once, and may get a line twice. No other method runs meanwhile.
 	Read(ctx context.Context, doc *Document) (Found, error)
 	// Take gets each line that Read has accepted, in order. tx shows only what earlier batches have stored.
 	Take(tx *operator.Tx, line *Line, found Found) error
