@@ -1,7 +1,7 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark page-lib ci
+.PHONY: build dist test race lint e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib ci
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
@@ -72,6 +72,11 @@ bench-nexmark:
 	go build -o bench/bin/ ./cmd/weir
 	go build -C bench -o bin/ ./nexmark
 	PATH="$(CURDIR)/bench/bin:$$PATH" nexmark $(BENCH)
+
+# Ten million users through two endpoints and a merge into Postgres, on 23 nodes. BENCH is another number of users.
+bench-users:
+	go build -o bench/bin/ ./cmd/weir
+	PATH="$(CURDIR)/bench/bin:$$PATH:/usr/sbin" $(if $(BENCH_POSTGRES),,pg_virtualenv -t -o fsync=on env BENCH_POSTGRES=postgres://localhost/postgres) bench/users.sh $(BENCH)
 
 bench/bin/nats-server:
 	GOBIN="$(CURDIR)/bench/bin" go install github.com/nats-io/nats-server/v2@v2.15.3

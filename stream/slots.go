@@ -69,6 +69,8 @@ func (q *slots) admit(bl *block, b *Batch) bool {
 	switch sl := &q.all[r.Slot]; {
 	case !r.Keyed || trail(r.Trail).tombstone() != 0:
 		return b.addNext(bl)
+	case q.savesLastAttempt(r, b.in): // This node has failed it before, on another link.
+		q.lineUp(newWaiting(bl.r, *r, bl.take()))
 	case (sl.busy|sl.lined)&lanesOf(r.Lane) == 0:
 		if !b.addNext(bl) {
 			return false
@@ -81,6 +83,11 @@ func (q *slots) admit(bl *block, b *Batch) bool {
 		q.lineUp(newWaiting(bl.r, *r, bl.take()))
 	}
 	return true
+}
+
+// savesLastAttempt reports whether a record must wait with its last attempt, since this node may be to blame for the others.
+func (q *slots) savesLastAttempt(r *wire.Record, in *Inlet) bool {
+	return r.Attempt > 1 && r.Attempt == uint64(q.cfg.Attempts) && in.awaitsVerdict()
 }
 
 // retry keeps a record of a keyed edge here. Records of other edges go back.
@@ -140,7 +147,7 @@ func (q *slots) takeReady(b *Batch) {
 		sl := &q.all[slot]
 		i, _ := sl.next()
 		w := sl.line[i]
-		if w.rec.Attempt > 1 && w.rec.Attempt == uint64(q.cfg.Attempts) && b.in.awaitsVerdict() {
+		if q.savesLastAttempt(&w.rec, b.in) {
 			sl.line[i].due = time.Now().Add(reviewEvery)
 			q.unready(slot)
 			q.turn(slot)
