@@ -191,8 +191,11 @@ func (t *tail) begin() error {
 func (t *tail) found(rewound bool) error {
 	s, id := t.newest(), idOf(t.in)
 	set := t.tails.set
-	reused := id.inode == s.inode && id.birth > 0 && s.birth > 0 && t.in.Name() != t.path && t.in.packed == nil && (set != nil || t.place.offset == 0)
-	if id != s.id() && (reused || set != nil && set.held[id] != nil) {
+	unproven := t.place.offset == 0 || set != nil && t.in.packed == nil // No text, or perhaps too little, shows that it is a copy.
+	reused := id.inode == s.inode && id.birth > 0 && s.birth > 0 && t.in.Name() != t.path && unproven
+	// Under a rotated name, a longer file that begins alike is the log's next one. The tail of the log may have it, or come to it.
+	rotated := set != nil && t.in.Name() == t.path && t.in.size > t.place.offset && len(set.kin(t.path)) > 0
+	if id != s.id() && (reused || rotated || set != nil && set.held[id] != nil) {
 		t.place.inode = s.inode
 		return t.gone()
 	}
