@@ -80,6 +80,17 @@ func TestFollowByContent(t *testing.T) {
 	}
 }
 
+// The next rotation begins with all that the last one had, and is still not that file with more lines.
+func TestRotatedNameGetsAFileThatBeginsAlike(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTailNode(t, "a.log*", text.Config{})
+		realTime(t)
+		n.do("write a.log a0/;start;settle;rename a.log a.log.1;write a.log b/;settle;" +
+			"pack a.log.1;rename a.log.1.gz a.log.3.gz;rename a.log a.log.2;pack a.log.2;write a.log.1 a0/a1/;write a.log a2/;settle")
+		n.want("a0 a0 a1 a2 b")
+	})
+}
+
 // realTime moves the clock of the bubble a little beyond that of the disk.
 func realTime(t *testing.T) {
 	time.Sleep(time.Until(taptest.Must(os.Stat(t.TempDir())).ModTime().Add(time.Minute)))

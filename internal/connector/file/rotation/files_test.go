@@ -22,3 +22,21 @@ func TestKeptListingEndsWithAChange(t *testing.T) {
 		}
 	}
 }
+
+func TestALongerNumberIsNoRotation(t *testing.T) {
+	for _, c := range []struct {
+		base, name string
+		want       bool
+	}{
+		{"app.log.1", "app.log.21.gz", false},
+		{"app.log.1", "app.log.12", false},
+		{"app1.log", "app12.log", false},
+		{"app1.log", "app1.2.log", true},
+		{"app.log", "app.log.21.gz", true},
+		{"app1", "app12026-03-01", true},
+	} {
+		if _, put, _ := namingOf(c.base, c.name); (put != "") != c.want {
+			t.Errorf("%s is a rotation of %s: %t, want %t", c.name, c.base, put != "", c.want)
+		}
+	}
+}

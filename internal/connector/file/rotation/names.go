@@ -84,9 +84,17 @@ func namingOf(base, packed string) (_ naming, put string, usual bool) {
 		return naming{}, "", false
 	}
 	dated := len(put) >= dateBytesMin && year.MatchString(put)
+	if !dated && (extendsNumber(base[:n], put) || extendsNumber(put, base[n:])) { // app.log.21 is no rotation of app.log.1.
+		return naming{}, "", false
+	}
 	apart := strings.IndexByte("-._", put[0]) >= 0
 	usual = dated || apart && (n == len(base) || name != packed) || strings.HasSuffix(base[:n], ".")
 	return naming{base[:n] + numbers.ReplaceAllString(put, "\x00"), dated}, put, usual && numbers.FindString(put) == put
+}
+
+// extendsNumber reports whether a number runs on from one text into the next.
+func extendsNumber(first, second string) bool {
+	return first != "" && second != "" && first[len(first)-1]-'0' <= 9 && second[0]-'0' <= 9
 }
 
 // sortable returns a text with its numbers padded to one length.
