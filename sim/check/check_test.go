@@ -144,6 +144,7 @@ func TestRules(t *testing.T) {
 		{"a mark over a gap", []any{read(0), read(1), sunk(1, wholePath), acked(1), mark(2), time.Millisecond, sunk(0, wholePath), acked(0)}, []string{"I3"}},
 		{"a mark a moment before its ack", []any{read(0), sunk(0, wholePath), mark(1), acked(0)}, nil},
 		{"an ack from before its tap opened again", []any{through(0, 2), Event{Kind: EventOpened, Node: tapNode, Text: part, Record: 2, N: 2}, acked(1)}, nil},
+		{"a last mark, and the same generation again", []any{read(0), sunk(0, wholePath), acked(0), mark(1), Event{Kind: EventOpened, Node: tapNode, Text: part, N: 2}, source(5, 0)}, nil},
 		{"a mark that falls", []any{read(0), sunk(0, wholePath), acked(0), mark(1), time.Millisecond, mark(0)}, []string{"I3"}},
 		{"a sink remembers what was not acked", []any{through(0, 300), seen(300, 300)}, nil},
 		{"a sink forgets by pages", []any{through(0, 300), mark(250), mark(250), through(300, 301), seen(51+63, 301)}, nil},

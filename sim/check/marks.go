@@ -12,7 +12,13 @@ type markRules struct {
 	c       *check
 	openers map[opener]*openingSeen
 	sources map[sourceKey]*sourceSeen
-	pending []Event // marks: an ack of the same time may come after the mark in the history
+	pending []markSeen // an ack of the same time may come after the mark in the history
+}
+
+// markSeen is a mark with the source that set it. A tap can start the same generation again at the same time.
+type markSeen struct {
+	Event
+	source *sourceSeen
 }
 
 type opener struct {
@@ -61,14 +67,14 @@ func (r *markRules) see(e *Event) {
 	case EventSource:
 		r.sources[sourceKey{e.Node, e.Record, e.N}] = &sourceSeen{partition: e.Text, opening: r.openers[opener{e.Node, e.Text}], next: e.M}
 	case EventLowWater:
-		r.pending = append(r.pending, *e)
+		r.pending = append(r.pending, markSeen{*e, r.sources[sourceKey{e.Node, e.Record, e.N}]})
 	}
 }
 
 func (r *markRules) judge() {
 	for i := range r.pending {
 		e := &r.pending[i]
-		s := r.sources[sourceKey{e.Node, e.Record, e.N}]
+		s := e.source
 		if s == nil || s.opening == nil {
 			continue
 		}
