@@ -113,11 +113,13 @@ func (d *director) maySpare(m *member) bool {
 	if leader == nil || !view.Quorum {
 		return false
 	}
-	// A node that is down returns if it has a disk. The view may still credit a reinstalled one with what its old disk had.
+	// A node that is down returns if it has a disk. The view may still credit a reinstalled one with what its old disk had,
+	// and one that drains with the vote that it is giving up.
 	stays := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(c.members, func(other *member) bool {
 			sameDisk := !other.wiped && other.dir == other.name
-			return other != m && other.last != nil && other.last.id == id && sameDisk && (other.life != nil || c.disks != "")
+			drains := other.leaving != nil && other.leaving == other.last
+			return other != m && other.last != nil && other.last.id == id && sameDisk && !drains && (other.life != nil || c.disks != "")
 		})
 	}
 	gone := slices.DeleteFunc(slices.Clone(view.Voters), stays)
