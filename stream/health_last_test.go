@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 )
 
@@ -38,6 +39,34 @@ func TestNodeBreaksAtALastAttempt(t *testing.T) {
 			t.Errorf("%d of %d records, and the letters %q", len(w.done), records, w.dead.all())
 		}
 	})
+}
+
+func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
+	for name, c := range map[string]struct {
+		standing health.Standing
+		vitals   health.Vitals
+		age      time.Duration
+		want     bool
+	}{
+		"a young streak":                      {health.Trusted, health.Vitals{Passed: 9, Streak: 1}, 0, true},
+		"one bad key":                         {health.Trusted, health.Vitals{Passed: 9, Streak: 1}, graceMin, false},
+		"many keys fail":                      {health.Doubted, health.Vitals{Passed: 9, Streak: health.KeysMin}, graceMin, true},
+		"the peers fail too":                  {health.Alike, health.Vitals{Passed: 9, Streak: 10}, 0, false},
+		"a new node, and a verdict that lags": {health.Alike, health.Vitals{Streak: 10}, 0, true},
+		"a new node, and only bad records":    {health.Alike, health.Vitals{Streak: 10}, holdFor, false},
+		"no peer":                             {health.Alone, health.Vitals{Streak: 10}, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in := new(Inlet)
+				in.verdict.Store(uint32(c.standing))
+				in.vitals.now, in.vitals.since = c.vitals, time.Now().Add(-c.age)
+				if got := in.awaitsVerdict(); got != c.want {
+					t.Errorf("awaitsVerdict() = %t, want %t", got, c.want)
+				}
+			})
+		})
+	}
 }
 
 // A program fails a block's last attempt line by line, and its handler returns no error.

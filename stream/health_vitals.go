@@ -227,12 +227,15 @@ func (in *Inlet) sumStandings() {
 
 // awaitsVerdict reports whether the last attempt of a keyed record must wait, since this node may be to blame.
 func (in *Inlet) awaitsVerdict() bool {
-	if s := in.standing(); s != health.Trusted && s != health.Doubted {
-		return false
-	}
 	v, since := in.vitals.get()
 	age := time.Since(since)
-	return v.Streak > 0 && age < graceMin || v.FailsKeys() && age < graceMax
+	switch in.standing() {
+	case health.Trusted, health.Doubted:
+		return v.Streak > 0 && age < graceMin || v.FailsKeys() && age < graceMax
+	case health.Alike: // The first two failures of a new node are too few to be doubted, and the verdict on the next ones may be under way.
+		return v.Passed == 0 && age < holdFor
+	}
+	return false
 }
 
 // vitalsSent is what a link has told its sender. Only the ack writer uses it.
