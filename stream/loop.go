@@ -237,7 +237,7 @@ func (in *Inlet) finish(ctx context.Context, b *Batch, err error, took time.Dura
 		in.measure(b, lines, calling)
 	}
 	called := max(handled-b.call.replayed, 0) // The journal's speed would give the next calls large batches.
-	in.pool.learn(called, took)
+	in.pool.learn(called, calling)            // Its lookups would keep batches so small that a cheap role never looks cheap.
 	in.pool.learnSize(handled, made)
 	in.share.finished(b, called, took)
 	if handled > 0 {
