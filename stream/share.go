@@ -18,7 +18,7 @@ const (
 	shareEvery = 25 * time.Millisecond
 	// behindAfter is how long work waits before it is offered to other nodes. It is also the most work of one batch.
 	behindAfter = 50 * time.Millisecond
-	// slowProcessCredit is the least credit for each process that takes batches, if its role has one node.
+	// slowProcessCredit is the least credit for each process that takes batches, if its role has one node. It is half the default capacity.
 	slowProcessCredit = 128
 	// sampleEvery is how often at most a link is told the handlers' speed.
 	sampleEvery = 100 * time.Millisecond
@@ -123,7 +123,7 @@ func (sh *sharer) fitCredit() {
 	if sh.on {
 		in.credit.min = min(in.credit.min, max(in.pool.ahead()/4, uint64(2*sh.width())))
 	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
-		in.credit.min = min(in.credit.min, max(in.pool.ahead()/4, uint64(slowProcessCredit*in.cfg.Procs)))
+		in.credit.min = min(in.credit.min, max(in.pool.ahead()/4, uint64(max(slowProcessCredit*in.cfg.Procs, in.cfg.Capacity/2))))
 	}
 	in.credit.total = max(in.credit.total, in.credit.min)
 }
