@@ -204,8 +204,8 @@ func (n *Namer) setHour(t time.Time) {
 			continue
 		}
 		p.text = t.In(n.zone.get()).Format(p.layout)
-		if n.zone.warn != nil && n.time != nil && p.layout != layouts["{hour}"] && p.text != t.Format(p.layout) {
-			n.zone.warn(t)
+		if n.zone.warning != nil && n.time != nil && p.layout != layouts["{hour}"] && p.text != t.Format(p.layout) {
+			n.zone.warning.give(t)
 		}
 	}
 }

@@ -12,7 +12,21 @@ import (
 // Zone is the time zone of the dates in a sink's names. The zero value is UTC. It is safe for concurrent use.
 type Zone struct {
 	location *time.Location
-	warn     func(at time.Time) // of a line whose own date is not the one in its name; nil: the user has chosen the zone
+	warning  *zoneWarning // It is nil if the user has chosen the zone. A pointer keeps the configs of sinks comparable.
+}
+
+// zoneWarning says once that a line's own date is not the one in its name.
+type zoneWarning struct {
+	log  *slog.Logger
+	role string
+	once sync.Once
+}
+
+func (w *zoneWarning) give(at time.Time) {
+	w.once.Do(func() {
+		w.log.Warn("the dates in a sink's names are in UTC, and differ from those in its lines: give the sink a zone, or zone: UTC if that is meant",
+			"role", w.role, "line_time", at.Format(time.RFC3339))
+	})
 }
 
 // NewZone returns the zone of a name that has been checked. Without a name it is UTC, and warns once if that moves a line to another date.
@@ -22,13 +36,7 @@ func NewZone(name, role string, log *slog.Logger) Zone {
 		location, _ := time.LoadLocation(name) // An error gives nil.
 		return Zone{location: location}
 	}
-	var once sync.Once
-	return Zone{warn: func(at time.Time) {
-		once.Do(func() {
-			log.Warn("the dates in a sink's names are in UTC, and differ from those in its lines: give the sink a zone, or zone: UTC if that is meant",
-				"role", role, "line_time", at.Format(time.RFC3339))
-		})
-	}}
+	return Zone{warning: &zoneWarning{log: log, role: role}}
 }
 
 func (z Zone) get() *time.Location { return cmp.Or(z.location, time.UTC) }
