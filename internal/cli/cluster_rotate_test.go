@@ -32,10 +32,13 @@ func TestRotate(t *testing.T) {
 	h := newHand(t, fmt.Sprintf(rotated, counter(rate)), "v1", "v2", "v3", "in=in", "w=work", "out=out", "away")
 	old, worker, away := h.secret, h.place("w"), h.place("away")
 	h.writeFile("shared", old+"\n")
-	for _, n := range h.nodes[:6] {
-		if n.role != "" { // the voters keep the old secret in their environment
-			h.secret, n.flags = "", []string{"--secret-file", "shared"}
-		}
+	for _, n := range h.nodes[:3] { // the voters keep the old secret in their environment
+		n.start()
+	}
+	h.until("the first three voters", votes(3))
+	h.secret = ""
+	for _, n := range h.nodes[3:6] {
+		n.flags = []string{"--secret-file", "shared"}
 		n.start()
 	}
 	h.secret = old

@@ -206,9 +206,7 @@ roles:
   work:   {sh: 'read -r l; echo began >>runs; until [ -e go ]; do sleep 0.05; done; echo ended >>runs; echo "$l"'}
   answer: {sink: result}
 `, "v1", "v2", "v3", "r=accept answer", "w=work")
-	for _, n := range h.nodes {
-		n.start()
-	}
+	h.startVotersFirst(h.nodes)
 	h.until("three voters without roles", func(st api.Status) bool { return spareVoters(st) && readerOf(st) == "r" })
 	reader := h.place("r")
 	job, err := reader.submit(t.Context(), "", "1")

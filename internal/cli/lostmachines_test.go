@@ -106,6 +106,7 @@ func TestMachinesLostForGood(t *testing.T) {
 	}
 	h.writeFile("users.csv", users)
 	h.writeFile("log.jsonl", "")
+	h.place("files").flags = []string{"--ephemeral"} // So it gets no vote, and is never the leader that is lost.
 	for _, n := range h.nodes[:4] {
 		n.start()
 	}

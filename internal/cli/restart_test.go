@@ -239,8 +239,18 @@ func votes(n int) func(api.Status) bool {
 	}
 }
 
-// spareVoters reports whether there are three voters, and none of them is the only node of its role. Until then the leader
-// still moves votes.
+// startVotersFirst starts nodes, and all but the first three only when these vote. A vote would stay with a node that was there sooner.
+func (h *hand) startVotersFirst(nodes []*started) {
+	h.t.Helper()
+	for i, n := range nodes {
+		if i == 3 {
+			h.until("the first three voters", votes(3))
+		}
+		n.start()
+	}
+}
+
+// spareVoters reports whether there are three voters, and none of them is the only node of its role.
 func spareVoters(st api.Status) bool {
 	for _, n := range st.Nodes {
 		same := func(o api.Node) bool { return o.ID != n.ID && slices.Equal(o.Roles, n.Roles) }
@@ -266,9 +276,7 @@ func TestLeaderKilledAgainAndAgain(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak, tier.Figures)
 	const rate, down, up = 400, 5 * time.Second, 2 * time.Second
 	h := newHand(t, fmt.Sprintf(tended, counter(rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
-	for _, n := range h.nodes {
-		n.start()
-	}
+	h.startVotersFirst(h.nodes)
 	h.flowing()
 	var gaps []time.Duration
 	for range *leaderKills {
@@ -296,9 +304,7 @@ func TestAllKilledAtOnce(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Figures)
 	const lines, rate = 10_000, 1000
 	h := newHand(t, fmt.Sprintf(tended, generator(lines, rate)), "v1", "v2", "v3", "in=in", "w1=work", "w2=work", "out=out")
-	for _, n := range h.nodes {
-		n.start()
-	}
+	h.startVotersFirst(h.nodes)
 	before := h.until("three voters and lines", func(st api.Status) bool {
 		return spareVoters(st) && len(st.Nodes) == 7 && len(st.Pipelines) == 1 && st.Pipelines[0].LinesOut > 100
 	})
@@ -336,11 +342,7 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "in=in", "w1=work", "out=out", "late=work")
 	late := h.place("late")
-	for _, n := range h.nodes {
-		if n != late {
-			n.start()
-		}
-	}
+	h.startVotersFirst(h.nodes[:6])
 	h.until("three voters", spareVoters)
 	h.flowing()
 	dead := h.nodes[:2]
@@ -372,9 +374,7 @@ func TestWorkerJoinsWithoutALeader(t *testing.T) {
 func TestLeaderTerminated(t *testing.T) {
 	tier.In(t, tier.E2E)
 	h := newHand(t, fmt.Sprintf(tended, counter(300)), "v1", "v2", "v3", "v4", "in=in", "w1=work", "w2=work", "out=out")
-	for _, n := range h.nodes {
-		n.start()
-	}
+	h.startVotersFirst(h.nodes)
 	h.flowing()
 	st := h.until("all nodes, and three voters", func(st api.Status) bool { return spareVoters(st) && len(st.Nodes) == len(h.nodes) })
 	leader := h.place(st.Leader)
