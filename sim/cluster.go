@@ -64,13 +64,14 @@ type member struct {
 	machine int    // from 1
 	secret  []byte // that its node is started with
 	boots   int
-	moves   int   // to other addresses
-	life    *life // nil = no node is there
-	last    *life // the last one that was started; it may have ended
-	leaving *life // the one that was told to drain
-	lost    int   // the steps that keep it away
-	due     bool  // it starts when they are over
-	wiped   bool  // it is lost for good, and another member has its roles
+	moves   int           // to other addresses
+	life    *life         // nil = no node is there
+	last    *life         // the last one that was started; it may have ended
+	leaving *life         // the one that was told to drain
+	lost    int           // the steps that keep it away
+	due     bool          // it starts when they are over
+	wiped   bool          // it is lost for good, and another member has its roles
+	settled time.Duration // Its last drain has no more effects from then on.
 	lives   sync.WaitGroup
 	disk    *fault.Disk
 	stores  []string // files of its sinks
@@ -279,8 +280,11 @@ func (c *cluster) drain(m *member) {
 // forceStop ends a node that still drains.
 func (c *cluster) forceStop(m *member) {
 	l := m.leaving
-	m.leaving = nil
-	if l == nil || wait.Poll(l.ended) {
+	if l == nil {
+		return
+	}
+	m.leaving, m.settled = nil, c.net.Now()+drainSettles
+	if wait.Poll(l.ended) {
 		return
 	}
 	l.cut.Store(true)

@@ -20,6 +20,8 @@ const (
 	replaceAfter = time.Second
 	// wipeRetry is how often a random wipe looks for a node that the cluster can spare.
 	wipeRetry = 250 * time.Millisecond
+	// drainSettles is how long after the end of a drain the leader may still take that node's vote.
+	drainSettles = 3 * time.Second
 )
 
 // These targets name the nodes that have the state of a role. A role or a node with such a name takes precedence.
@@ -118,7 +120,7 @@ func (d *director) maySpare(m *member) bool {
 	stays := func(id topology.NodeID) bool {
 		return slices.ContainsFunc(c.members, func(other *member) bool {
 			sameDisk := !other.wiped && other.dir == other.name
-			drains := other.leaving != nil && other.leaving == other.last
+			drains := other.leaving != nil || d.net.Now() < other.settled
 			return other != m && other.last != nil && other.last.id == id && sameDisk && !drains && (other.life != nil || c.disks != "")
 		})
 	}
