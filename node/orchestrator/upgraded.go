@@ -12,12 +12,17 @@ import (
 )
 
 // AllKnow reports whether the cluster may take a version of the rules. Any node may ask. skipUnseen leaves out the nodes of the
-// roster whose present start gossip has not seen.
+// roster whose present start gossip has not seen, and the voters that it does not know.
 func AllKnow(rules int, s *consensus.State, members []gossip.Member, skipUnseen bool) bool {
 	seen := ours(members, s.LogID)
 	for _, n := range s.Roster {
 		if skipUnseen && seen[n.ID].node.Boot < n.Boot {
 			seen[n.ID] = member{node: n, rules: rules}
+		}
+	}
+	for _, id := range s.Voters { // One that was evicted is not in the roster.
+		if _, known := seen[id]; skipUnseen && !known {
+			seen[id] = member{rules: rules}
 		}
 	}
 	return allKnow(rules, s, seen)
