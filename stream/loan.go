@@ -49,6 +49,7 @@ type task struct {
 	spreads bool            // It has lasted long enough for several processes.
 	running int             // So many pieces run on this node.
 	err     error           // The block has failed with it.
+	failed  *piece          // err is the error of this piece. It is nil if err has another cause.
 }
 
 // piece is the work that one call of a handler does.

@@ -145,6 +145,14 @@ func (t *task) fail(err error) {
 	}
 }
 
+// failPiece is fail for the error of a piece. That of the earliest lines counts, whichever process was quicker.
+func (t *task) failPiece(p *piece, err error) {
+	if t.err == nil || t.failed != nil && p.first < t.failed.first {
+		t.err, t.failed = err, p
+		wait.Raise(t.changed)
+	}
+}
+
 // run handles a piece on this node.
 func (t *task) run(p *piece) {
 	sh := t.sharer
@@ -157,7 +165,7 @@ func (t *task) run(p *piece) {
 	if err == nil {
 		p.finish(outputs)
 	} else {
-		t.fail(err)
+		t.failPiece(p, err)
 	}
 	t.running--
 	sh.running--

@@ -50,3 +50,20 @@ func TestRetriedBlockIsShared(t *testing.T) {
 		t.Errorf("two attempts took %v", c.took)
 	}
 }
+
+func TestBlockFailsWithItsEarliestPiece(t *testing.T) {
+	early, late := errors.New("line 2"), errors.New("line 5")
+	block := &task{changed: make(chan struct{}, 1)}
+	block.failPiece(&piece{first: 4}, late)
+	block.failPiece(&piece{first: 1}, early)
+	block.failPiece(&piece{first: 3}, late)
+	if block.err != early {
+		t.Errorf("the block has failed with %v, want %v", block.err, early)
+	}
+	halted := &task{changed: make(chan struct{}, 1)}
+	halted.fail(errHalted)
+	halted.failPiece(&piece{}, early)
+	if halted.err != errHalted {
+		t.Errorf("a halted block has failed with %v", halted.err)
+	}
+}
