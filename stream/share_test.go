@@ -187,9 +187,8 @@ func TestWorkFollowsSpeed(t *testing.T) {
 	}
 }
 
-// Two rounds need 60 of the 64 places of each node. With no place to spare, one uneven deal would cost a third round.
 func TestConcurrentProgramGetsItsWindow(t *testing.T) {
-	c := crew{cfg: likeFrame, pauses: []time.Duration{5000, 5000}, lines: 240, concurrent: true}
+	c := crew{cfg: likeFrame, pauses: []time.Duration{5000, 5000}, lines: 256, concurrent: true}
 	if c.run(t); c.took > 11*time.Second {
 		t.Errorf("two rounds of 5 s took %v", c.took)
 	}
