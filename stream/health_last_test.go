@@ -69,6 +69,26 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 	}
 }
 
+// An owner may have too few keys for a verdict. The records that follow its dead letters must add to the evidence.
+func TestStreakOutgrowsTheKeys(t *testing.T) {
+	for keys, want := range map[int]uint64{2: 2, 3: 3 + 2*3} {
+		in := &Inlet{cfg: InletConfig{Attempts: 2}}
+		in.vitals.now.Passed, in.vitals.manyUntil = 9, 40
+		for range 3 {
+			for attempt := 1; attempt <= 2; attempt++ {
+				for slot := range keys {
+					b := &Batch{in: in, keyed: true, Records: []Record{{Attempt: attempt}}}
+					b.emitters = []*emitter{{b: b, slot: uint8(slot), nack: errNoModel}}
+					in.vitals.note(b)
+				}
+			}
+		}
+		if got := in.vitals.now.Streak; got != want {
+			t.Errorf("three bad records of each of %d keys make a streak of %d, want %d", keys, got, want)
+		}
+	}
+}
+
 // A program fails a block's last attempt line by line, and its handler returns no error.
 func TestNodeBreaksAtTheLastAttemptOfABlock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -80,6 +80,21 @@ func TestNodeBreaksDuringAnOutage(t *testing.T) {
 	})
 }
 
+// Peers that fail a few records in a row, time and again, do not excuse a node that fails them all.
+func TestOwnerBreaksAmongFlakyPeers(t *testing.T) {
+	const records = 3000
+	synctest.Test(t, func(t *testing.T) {
+		w := newWard(t, 3, true)
+		w.workers(3, func(node, n int) error {
+			return errIf(node == 0 && n >= 1000 || n%100 < 8 && w.runs[n] == 1, errNoModel)
+		})
+		w.run(&dripping{numbers{n: records}, 10 * time.Millisecond})
+		if len(w.done) != records || w.takenOut() != "w0" {
+			t.Errorf("%d records and %d letters; out: %q", len(w.done), len(w.dead.letters), w.takenOut())
+		}
+	})
+}
+
 func TestMendedNodeReturns(t *testing.T) {
 	onBothEdges(t, "after 20 s", 3, func(t *testing.T, w *ward) {
 		mended := time.Now().Add(20 * time.Second)

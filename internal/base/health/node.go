@@ -25,6 +25,8 @@ const (
 	// doubtChance and outChance are how unlikely a streak must be, at a peer's rate of failures, for a doubt and for a verdict.
 	doubtChance = 1e-4
 	outChance   = 1e-8
+	// keysChance takes the place of doubtChance for an owner that fails KeysMin keys. It may have no more, so its streak cannot grow.
+	keysChance = 1e-2
 	// rescuedMin is how many of a node's failed records must succeed elsewhere.
 	rescuedMin = 2
 	// probesMin is how many probes must fail where a record has one attempt, so that none can succeed elsewhere.
@@ -37,6 +39,8 @@ const (
 	// lag is the time that peers get to fail alike, and alikeWithin is how much earlier their streak may have ended.
 	lag         = time.Second
 	alikeWithin = 5 * time.Second
+	// A peer's streak excuses one that is less than alikeFactor times as long. Short ones are common where some records fail.
+	alikeFactor = 4
 
 	// A write hangs after HungAfter if a peer has written meanwhile, and after hungAfterIdle if the peers had nothing to write.
 	// A probe gets hungProbe. In each case the write must also have lasted hungFactor times as long as the peer's slowest.
@@ -83,12 +87,14 @@ type Node struct {
 	Vitals
 	Name     string
 	Standing Standing
-	Probes   int // So many probes it has had during its streak.
-	Rescued  int // So many records that it failed alone during its streak have succeeded elsewhere.
+	Probes   int    // So many probes it has had during its streak.
+	Rescued  int    // So many records that it failed alone during its streak have succeeded elsewhere.
+	Longest  uint64 // This is its longest recent streak. A shorter one replaces it after alikeWithin.
 
 	FailingSince time.Time // Its streak began then.
 	StreakAt     time.Time // It was last known to have a streak of StreakMin.
 	BlamedAt     time.Time // It was last known to have such a streak, and to use attempts.
+	longestAt    time.Time // It was last known to have a streak of Longest.
 	PassedAt     time.Time
 	StoredAt     time.Time
 	Through      time.Time // It has handled all records that were sent before.
@@ -104,8 +110,12 @@ func (n *Node) Hear(v Vitals, now time.Time) {
 	if v.Passed > n.Passed || n.Streak == 0 {
 		n.FailingSince = now
 	}
-	if max(v.Streak, n.Streak) >= StreakMin {
+	if streak := max(v.Streak, n.Streak); streak >= StreakMin {
 		n.StreakAt = now
+		if streak >= n.Longest || now.Sub(n.longestAt) > alikeWithin {
+			n.Longest = streak
+			n.longestAt = now
+		}
 	}
 	if v.blames() || n.blames() {
 		n.BlamedAt = now
@@ -153,7 +163,7 @@ func Judge(n *Node, role []*Node, edge Edge, now time.Time) Verdict {
 			return Verdict{Out, Hung, evidence + n.because()}
 		}
 		chance := math.Pow(peer.Rate, float64(n.Streak))
-		if n.Streak < StreakMin || peer.Hung > 0 || chance >= doubtChance || edge.Keyed && failedAlike(n, peer, peer.StreakAt) {
+		if n.Streak < StreakMin || peer.Hung > 0 || chance >= n.doubtBelow(edge) || edge.Keyed && failedAlike(n, peer, peer.StreakAt) {
 			continue
 		}
 		verdict.Standing = Doubted
@@ -162,6 +172,14 @@ func Judge(n *Node, role []*Node, edge Edge, now time.Time) Verdict {
 		}
 	}
 	return verdict
+}
+
+// doubtBelow returns how unlikely the node's streak must be for a doubt.
+func (n *Node) doubtBelow(edge Edge) float64 {
+	if edge.Keyed && n.Streak >= KeysMin {
+		return keysChance
+	}
+	return doubtChance
 }
 
 // stuck reports whether the owner of keys has passed nothing for long. Its records wait for the verdict, so no more evidence will come.
@@ -199,12 +217,13 @@ func blamesAlone(n, peer *Node, edge Edge) bool {
 	if !n.blames() || peer.blames() || edge.Keyed && failedAlike(n, peer, peer.BlamedAt) {
 		return false
 	}
-	return math.Pow(peer.BlameRate, float64(n.Streak)) < doubtChance
+	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.doubtBelow(edge)
 }
 
 // failedAlike reports whether a peer's streak lasted until about the same time, as in a run of bad records, and it has not worked long since.
 func failedAlike(n, peer *Node, until time.Time) bool {
-	return until.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(until.Add(alikeWithin))
+	recent := until.After(n.FailingSince.Add(-alikeWithin)) && !peer.PassedAt.After(until.Add(alikeWithin))
+	return recent && n.Streak < alikeFactor*peer.Longest
 }
 
 // fails returns the evidence that a node is to blame for its streak, or "".
