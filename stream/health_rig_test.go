@@ -23,6 +23,7 @@ type ward struct {
 	dead   graves
 	keyed  bool
 	size   int
+	inlets []*Inlet // by node
 
 	mu       sync.Mutex
 	runs     map[int]int // by record
@@ -92,6 +93,7 @@ func (w *ward) route(node topology.NodeID, away bool) {
 
 // join links a node until the test ends. The nodes come 10 ms apart.
 func (w *ward) join(i int, in *Inlet) {
+	w.inlets = append(w.inlets, in)
 	w.group.Go(func() {
 		for pause := time.Duration(i) * 10 * time.Millisecond; wait.Sleep(w.ctx, pause) == nil; pause = 100 * time.Millisecond {
 			<-w.linkOf("n0", w.out, w.edge, in, wardNode(i)).drained

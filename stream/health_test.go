@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/topology"
 )
 
 var (
@@ -112,6 +113,26 @@ func TestMendedNodeReturns(t *testing.T) {
 		w.run(&dripping{numbers{n: 800}, 100 * time.Millisecond})
 		if w.takenOut() != "w0" || !w.findings[len(w.findings)-1].Over || len(w.dead.letters) > 0 || before > 30 || after < 80 {
 			t.Errorf("it failed %d records and handled %d, with %d letters: %+v", before, after, len(w.dead.letters), w.findings)
+		}
+	})
+}
+
+// A node obeys the worst verdict of its senders. So one that sends nothing must also hear that the node works again.
+func TestIdleSenderLearnsOfARecovery(t *testing.T) {
+	onBothEdges(t, "after 20 s", 3, func(t *testing.T, w *ward) {
+		mended := time.Now().Add(20 * time.Second)
+		w.workers(3, func(node, _ int) error { return errIf(node == 0 && time.Now().Before(mended), errNoModel) })
+		idle := NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: NewBudget(0)})
+		defer idle.Close()
+		idle.Revise([]topology.Edge{w.edge}, "")
+		w.source(w.out, w.budget, &dripping{numbers{n: 1000}, 100 * time.Millisecond})
+		time.Sleep(10 * time.Second) // The time is virtual.
+		for i, in := range w.inlets {
+			w.linkOf("n1", idle, w.edge, in, wardNode(i))
+		}
+		time.Sleep(80 * time.Second)
+		if got := w.inlets[0].standing(); got != health.Trusted {
+			t.Errorf("the standing is %d, a minute after the node was mended", got)
 		}
 	})
 }

@@ -268,8 +268,9 @@ func (r *Receiver) isNews(v health.Vitals) bool {
 	return (r.standing.Load() != uint32(health.Alone) || v.Troubled() || r.vitals.Troubled()) && v != r.vitals.Vitals
 }
 
-// owesVitals reports whether the ack writer must keep its timer for them.
+// owesVitals reports whether the ack writer must keep its timer for them. A sender that thinks ill of the node must hear of its recovery,
+// even if the records that show it come on another link.
 func (r *Receiver) owesVitals() bool {
 	v, writing := r.in.health()
-	return writing || r.isNews(v)
+	return writing || r.isNews(v) || r.standing.Load() >= uint32(health.Alike)
 }
