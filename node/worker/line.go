@@ -414,7 +414,7 @@ func sleeps(pid int, limit time.Duration) bool {
 		if left <= 0 {
 			return false
 		}
-		time.Sleep(min(pause, left))
+		paced.Nap(min(pause, left))
 	}
 	return true
 }

@@ -56,7 +56,13 @@ func (r *Reader) Unread() int { return platform.Unread(uintptr(r.fd)) }
 // Pause lets the program write for a while.
 func (r *Reader) Pause(d time.Duration) {
 	r.forget()
-	time.Sleep(d)
+	Nap(d)
+}
+
+// Nap blocks its thread for a short time, or until a signal comes. time.Sleep would round up to the next millisecond.
+func Nap(d time.Duration) {
+	limit := unix.NsecToTimeval(int64(d))
+	_, _ = unix.Select(0, nil, nil, nil, &limit) // An early end does no harm.
 }
 
 // Read returns what the pipe has, or waits for its next byte.
