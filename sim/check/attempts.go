@@ -99,7 +99,7 @@ func (r *attemptRules) letter(e *Event) {
 		return // the graph has no such path: recordRules says so
 	case fate.AtOnce:
 	case r.c.x.Whole[e.Text] && r.replays[e.Record]: // it may come after the end of the input
-	case r.inheritsLetter(e):
+	case r.inheritsLetter(e), r.broken.lacksEvidence(e, r.c.x.Keys):
 	case !fate.Hopeless() && r.blames(e, fate) < r.c.x.Attempts:
 		r.c.violated("I9", e.At, aboutRecord(e.Record), "record %s is a dead letter of %s, but its handler can handle it",
 			recordName(e.Record), e.Text)

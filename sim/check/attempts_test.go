@@ -65,6 +65,9 @@ func TestRulesOfAttempts(t *testing.T) {
 	for n := range uint64(3) {
 		givenUp = append(givenUp, handled(0, n+1), Event{Kind: EventFailed, Node: workNode, Text: "work", N: n + 1})
 	}
+	for _, otherKey := range []uint64{1, 2} {
+		givenUp = append(givenUp, Event{Kind: EventFailed, Node: workNode, Record: otherKey, Text: "work", N: 1})
+	}
 	givenUp = append(givenUp, read(0), letter(0, 3), acked(0))
 	for _, test := range []struct {
 		name  string

@@ -44,6 +44,8 @@ func (r *controlRules) see(e *Event) {
 	switch e.Kind {
 	case EventElected, EventLayout:
 		r.pending = append(r.pending, e)
+	case EventRecovered: // Its election belongs to the new log, whose state a node that is killed at this moment never reports.
+		r.pending = slices.DeleteFunc(r.pending, func(p *Event) bool { return p.Kind == EventElected && p.Node == e.Node })
 	case EventState:
 		r.logs[e.Node] = e.State.Index >> logBits
 		r.state(e)
