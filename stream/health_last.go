@@ -95,8 +95,8 @@ func (in *Inlet) leavePool(link *Receiver) bool {
 func (in *Inlet) provesSick(ctx context.Context, b *Batch, link *Receiver) bool {
 	failed := time.Now()
 	until := failed.Add(holdFor)
-	if in.standing() == health.Alike { // If all records are bad, only the first are held.
-		_, streakBegan := in.vitals.get()
+	// If all records are bad, only the first are held. The verdict on the first few of a keyed edge may be under way.
+	if v, streakBegan := in.vitals.get(); in.standing() == health.Alike && !(b.keyed && v.Streak < 2*health.KeysMin) {
 		until = streakBegan.Add(holdFor)
 	}
 	for {

@@ -71,7 +71,7 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 
 // An owner may have too few keys for a verdict. The records that follow its dead letters must add to the evidence.
 func TestStreakOutgrowsTheKeys(t *testing.T) {
-	for keys, want := range map[int]uint64{2: 2, 3: 3 + 2*3} {
+	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
 		in := &Inlet{cfg: InletConfig{Attempts: 2}}
 		in.vitals.now.Passed, in.vitals.manyUntil = 9, 40
 		for range 3 {

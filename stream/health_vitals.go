@@ -40,7 +40,7 @@ type vitals struct {
 	fit   time.Time // The newest call that has passed began then.
 
 	// A slot counts towards the streak once, and only if one of its records has had its first attempt during the streak.
-	// So the retries of a few bad records do not look like a broken node. From health.KeysMin on, it counts again after a last attempt.
+	// So the retries of a few bad records do not look like a broken node. From health.StreakMin on, it counts again after a last attempt.
 	fresh, counted [topology.Slots]bool
 	// The node has few keys unless health.KeysMin slots have had a record pass of late. served collects them.
 	served    []int
@@ -148,7 +148,7 @@ func (v *vitals) newSlot(b *Batch) (found bool) {
 			v.counted[e.slot] = true
 			found = true
 		}
-		if v.now.Streak >= health.KeysMin && b.Records[i].Attempt == b.in.cfg.Attempts && !v.now.Later { // The next record is new evidence.
+		if v.now.Streak >= health.StreakMin && b.Records[i].Attempt == b.in.cfg.Attempts && !v.now.Later { // The next record is new evidence.
 			v.fresh[e.slot] = false
 			v.counted[e.slot] = false
 		}
