@@ -299,7 +299,7 @@ func (sh *sharer) answer(returned bool) {
 	}
 	in := sh.in
 	free := min(sh.free(), sh.width()-(in.pool.loops-in.pool.idle)-in.pool.stuck-sh.errands)
-	if sh.hungry && in.pool.busy > 3*sh.width() && in.pool.busy < in.cfg.Capacity { // Its processes work on many records at once.
+	if sh.hasPlace() {
 		free = 1
 	}
 	idle := free > 0 && len(in.queue) == 0 && !in.paused && !in.rate.rests
@@ -315,6 +315,12 @@ func (sh *sharer) answer(returned bool) {
 		}
 		sh.owed = sh.owed || r.share.asked || r.share.recalled
 	}
+}
+
+// hasPlace reports whether the processes work on many records at once, and could take another.
+func (sh *sharer) hasPlace() bool {
+	busy := sh.in.pool.busy
+	return sh.hungry && busy > 3*sh.width() && busy < sh.in.cfg.Capacity
 }
 
 // shared reads a SHARE frame of the sender.
@@ -349,7 +355,7 @@ func (r *Receiver) shared(body []byte) error {
 func (sh *sharer) giveBack(r *Receiver) {
 	in := sh.in
 	count := r.next - r.taken
-	if count == 0 || in.paused || in.pool.busy == 0 {
+	if count == 0 || in.paused || in.pool.busy == 0 || sh.hasPlace() && !in.halted() {
 		return
 	}
 	in.unqueue(r)
