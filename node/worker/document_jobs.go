@@ -14,6 +14,10 @@ import (
 // must stay rare.
 const waryDocuments = 10_000
 
+// blindLineMax is the time for a document from which they go one by one, unless it is known when the program has finished them. A slower
+// program may wait for something, and then looks finished.
+const blindLineMax = time.Millisecond
+
 // ofDocuments is the handler of a program that stays and gets documents. Records that are one document each go to the program together,
 // so that it need not wait for weir after each answer.
 type ofDocuments struct {
@@ -66,7 +70,7 @@ func (h *ofDocuments) distrusts(r *stream.Record) bool {
 // fills reports whether so many documents are enough for a job of mode line. If that fails, the program gets them all again.
 func (h *ofDocuments) fills(documents int) bool {
 	took := time.Duration(h.lineTook.Load())
-	return took == 0 || time.Duration(documents+1)*took > sharedJobTarget
+	return took == 0 || took >= blindLineMax && !h.blocks.Load() || time.Duration(documents+1)*took > sharedJobTarget
 }
 
 // answerLines gives a group to a program of mode line. If one of several fails, it is not known which is to blame. An answer that is no

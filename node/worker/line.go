@@ -4,10 +4,8 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"io"
-	"os"
 	"sync/atomic"
 	"time"
 
@@ -23,11 +21,6 @@ const (
 	// probeTime is how long the first answer may take once the first line was read: sed -u needs
 	// milliseconds, and a person who forgot the -u should not wait.
 	probeTime = 2 * time.Second
-	// settleTime is how long we look for a second line after the first answer of a role. A prompt, or a second
-	// answer, follows at once. A role that comes into a running graph holds up its records for so long.
-	settleTime = 100 * time.Millisecond
-	// settleStep is how often we look meanwhile whether the process waits for its next line.
-	settleStep = 2 * time.Millisecond
 	// doubtMin is how long a program may be silent, at least, that has read all its lines. Then its input is closed, and
 	// it prints the answers that it still has. That costs a new process, so the time is never less than a process
 	// takes to its first answer.
@@ -87,6 +80,7 @@ type lineChild struct {
 	told []remark     // of read: stderr of the records that are answered
 	long []longAnswer // of read: answers that wait for the end of the job
 	busy bool         // of read: the process does not sleep when it has answered
+	ends uint64       // of read: It has given the last answer of so many jobs.
 
 	// The child's mu guards these.
 	asked    int           // lines
@@ -265,20 +259,6 @@ func (d *lineChild) line(br *bufio.Reader, r *paced.Reader, limit int) bool {
 	}
 }
 
-// silentBehind reports whether the program prints nothing behind the last answer that is due.
-func (d *lineChild) silentBehind(br *bufio.Reader, r *paced.Reader) bool {
-	if br.Buffered() > 0 || r.Unread() > 0 {
-		return false
-	}
-	if !d.l.proven.Load() && d.goesOn(r) {
-		return false
-	}
-	if !d.busy {
-		d.busy = !sleeps(d.cmd.Process.Pid, d.l.restless)
-	}
-	return r.Unread() == 0
-}
-
 func (d *lineChild) tooMany() error {
 	d.l.miscounted.Store(true)
 	if d.l.batched {
@@ -294,17 +274,6 @@ func (d *lineChild) due() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.answered < d.asked
-}
-
-// goesOn reports whether r brings more within settleTime after the first answer. It does not wait for a process that can only go on
-// when it gets another line.
-func (d *lineChild) goesOn(r *paced.Reader) bool {
-	for began := time.Now(); time.Since(began) < settleTime && !platform.AwaitsInput(d.cmd.Process.Pid); {
-		if n, err := r.ReadWithin(make([]byte, 1), settleStep); !errors.Is(err, os.ErrDeadlineExceeded) {
-			return n > 0
-		}
-	}
-	return r.Unread() > 0
 }
 
 // jobProgress says how far the process is with its job.
@@ -399,22 +368,4 @@ func (d *lineChild) ended() error {
 		d.l.doubt.Store(2 * int64(d.l.patience()))
 	}
 	return nil
-}
-
-// restless is how long we wait after the last answer for a process to sleep. One that can run gets a core sooner, even
-// on a busy machine.
-const restless = 100 * time.Millisecond
-
-// sleeps waits until a process and its children sleep, since they have no more to print; false: they work on after limit. Without
-// it, a program that printed two lines for one would seem done while it works on its last line.
-func sleeps(pid int, limit time.Duration) bool {
-	pause := 10 * time.Microsecond
-	for began := time.Now(); !platform.Asleep(pid); pause *= 2 {
-		left := limit - time.Since(began)
-		if left <= 0 {
-			return false
-		}
-		paced.Nap(min(pause, left))
-	}
-	return true
 }

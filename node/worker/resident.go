@@ -51,6 +51,7 @@ type resident struct {
 	speak      func(*child) dialect
 	proven     atomic.Bool // it has answered
 	miscounted atomic.Bool // It has left a line of mode line unanswered, or answered one twice.
+	blocks     atomic.Bool // Between two jobs of mode line it waits in a read of its input, so any other wait is work on a line.
 	jobs       chan job    // unbuffered: a process takes one when it has room
 	keyed      []chan job  // likewise, for each process the jobs of its keys
 

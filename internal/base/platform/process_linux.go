@@ -41,7 +41,25 @@ func Asleep(pid int) bool { return !running(pid) && !slices.ContainsFunc(Childre
 // AwaitsInput reports whether a process certainly does nothing until its standard input has more: it has one thread, which waits in
 // read(2), and no child.
 func AwaitsInput(pid int) bool {
-	return strings.HasPrefix(readProc(fmt.Sprintf("/proc/%d/syscall", pid)), fmt.Sprintf("%d 0x0 ", unix.SYS_READ)) && statOf(pid).NumThreads == 1 && len(Children(pid, pid)) == 0
+	return threadReadsInput(pid, strconv.Itoa(pid)) && statOf(pid).NumThreads == 1 && len(Children(pid, pid)) == 0
+}
+
+// ReadsInput reports whether some thread of a process waits in a read of its standard input, or else each of its children does.
+func ReadsInput(pid int) bool {
+	if threadReadsInput(pid, strconv.Itoa(pid)) {
+		return true
+	}
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // It may have ended.
+	if slices.ContainsFunc(threads, func(t os.DirEntry) bool { return threadReadsInput(pid, t.Name()) }) {
+		return true
+	}
+	children := Children(pid, pid)
+	return len(children) > 0 && !slices.ContainsFunc(children, func(child int) bool { return !ReadsInput(child) })
+}
+
+func threadReadsInput(pid int, thread string) bool {
+	call, args, _ := strings.Cut(readProc(fmt.Sprintf("/proc/%d/task/%s/syscall", pid, thread)), " ")
+	return (call == strconv.Itoa(unix.SYS_READ) || call == strconv.Itoa(unix.SYS_READV)) && strings.HasPrefix(args, "0x0 ")
 }
 
 // running reports whether a process works, or would if it had a core or its disk were faster (proc_pid_stat(5)).

@@ -79,6 +79,9 @@ func Parents() map[int]int {
 // AwaitsInput reports whether a process certainly does nothing until its standard input has more. Here that is never known.
 func AwaitsInput(int) bool { return false }
 
+// ReadsInput reports whether a process waits in a read of its standard input. Here that is never known.
+func ReadsInput(int) bool { return false }
+
 // Asleep reports whether a process and its children wait for something; true also where nobody knows.
 func Asleep(pid int) bool {
 	return !slices.ContainsFunc(Processes(), func(p Process) bool { return p.Running && (p.PID == pid || p.Parent == pid) })
