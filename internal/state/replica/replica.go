@@ -201,6 +201,10 @@ func (r *Replica) wantedLocked() Change {
 			return Change{Lost, g.Epoch, m}
 		}
 	}
+	// The log refuses this if it has gone on. If it has not, the owner of another log has written to the store, as after a recovery.
+	if g.Owner == r.self && g.Epoch < r.meta.Epoch {
+		return Change{Lost, g.Epoch, r.self}
+	}
 	if r.owner == nil {
 		return Change{}
 	}

@@ -130,6 +130,16 @@ func TestOutdatedOwnerYields(t *testing.T) {
 	})
 }
 
+// The owner of a recovered log greets a node that still follows the old one. That node can never lead again under the old log.
+func TestOwnerWithTheEpochOfAnotherLogYields(t *testing.T) {
+	var w world
+	w.run(t, 0, func() {
+		check(w.own("a").Commit(w.ctx, set("k", "1")))
+		must(w.nodes["a"].welcome(w.ctx, &session{end: func() {}}, frame{head: head{Type: frameHello, Number: 1 << 32}}))
+		w.until("the backup takes over", func() bool { return w.group().Owner.Node == "b" })
+	})
+}
+
 // TestEpochOutlastsARestart greets a replica that has not yet heard from the log.
 func TestEpochOutlastsARestart(t *testing.T) {
 	local := store.Memory()
