@@ -89,9 +89,25 @@ func (c *cluster) lacksShards(here *member) bool {
 	return slices.ContainsFunc(c.members, func(m *member) bool { return m.last != nil && newest(m) > newest(here) })
 }
 
+// firstLogEnd is how many indexes a recovery skips at least.
+const firstLogEnd = 1 << 32
+
+// hasOldLog reports whether a member follows a log that a recovery has replaced. Then it does not know which votes and copies count.
+func (c *cluster) hasOldLog(m *member) bool {
+	var own, newest uint64
+	for _, e := range c.history.All {
+		if e.Kind == check.EventState {
+			newest = max(newest, e.State.Index)
+			if e.Node == m.last.id {
+				own = e.State.Index
+			}
+		}
+	}
+	return newest-own >= firstLogEnd
+}
+
 // ledTwoLogs reports whether the old log has grown after a recovery. The lost voters have then had a leader of their own.
 func (c *cluster) ledTwoLogs() bool {
-	const firstLogEnd = 1 << 32 // A recovery skips at least so many indexes.
 	recovered, last := false, uint64(0)
 	for _, e := range c.history.All {
 		switch {

@@ -112,7 +112,7 @@ func (d *director) maySpare(m *member) bool {
 		return false
 	}
 	leader, view := c.leader()
-	if leader == nil || !view.Quorum {
+	if leader == nil || !view.Quorum || c.hasOldLog(leader) {
 		return false
 	}
 	// A node that is down returns if it has a disk. The view may still credit a reinstalled one with what its old disk had,
