@@ -11,7 +11,7 @@ import (
 	"weir/topology"
 )
 
-// partition is a partition of a tap on this node. The role's mu guards all fields but the names, former, lowWater, lag and aside.
+// partition is a partition of a tap on this node. The role's mu guards all fields but the names, former, lowWater, first, lag and aside.
 type partition struct {
 	name string // in the log; it begins with the owner's name if the tap is not shared
 	here string // in the tap
@@ -36,9 +36,24 @@ type partition struct {
 	counts fileCounts
 
 	lowWater wire.LowWater // the newest of any source here, which the log may lack; only the goroutine that reads uses it
+	first    wire.LowWater // likewise the position that identifies the input of its generation, while nothing is acked
 
 	lag   lagGauge
 	aside aside.Tally
+}
+
+// resumeAt returns where the reading of a claim begins. known is what the nodes downstream know. A recovered log may have got its
+// generation back without the first position. Another input would then be read as that generation, and dropped as duplicates.
+func (p *partition) resumeAt(c consensus.Claim, known wire.LowWater) wire.LowWater {
+	from := newest(c, known, p.lowWater)
+	switch {
+	case from.Next > 0:
+	case len(from.Position) > 0:
+		p.first = from
+	case p.first.Gen == c.Gen:
+		return p.first
+	}
+	return from
 }
 
 // stats returns the counts of this node under all claims.

@@ -51,7 +51,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 		return err
 	}
 	id := stream.SourceID(rr.key.Pipeline, rr.key.Role, run.part.name)
-	from := newest(c, t.known(run.ctx, c, id), run.part.lowWater)
+	from := run.part.resumeAt(c, t.known(run.ctx, c, id))
 	if run.acked = (wire.LowWater{Gen: c.Gen}); from.Next > 0 {
 		run.acked = from
 	}
@@ -194,6 +194,7 @@ func (t *tapRunner) first(ctx context.Context, run *sourceRun, end stream.Positi
 		}
 		return fmt.Errorf("%w: it began with another record", stream.ErrReset) // an earlier reading noted another input
 	}
+	run.part.first = wire.LowWater{Gen: c.Gen, Position: c.Position}
 	return nil
 }
 
