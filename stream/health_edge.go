@@ -136,6 +136,9 @@ func (h *edgeHealth) review(now time.Time) {
 		if !alone {
 			verdict = health.Judge(&n.Node, h.peers, h.kind(), now)
 		}
+		if verdict.Standing == health.Alike && e.keyed != nil && len(h.peers) < 2 && h.awaitsLinks() { // No peer has been heard yet.
+			verdict.Standing = health.Trusted
+		}
 		if verdict.Standing == health.Out {
 			h.takeOut(s, verdict, now)
 		} else if n.Standing != health.Out { // Only a success brings it back.

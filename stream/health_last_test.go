@@ -69,6 +69,25 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 	}
 }
 
+// After a pause a sender opens its links anew. While the first is the only one, nothing shows that the peers fail alike.
+func TestFirstLinkOfABrokenOwnerAwaitsItsPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWard(t, 3, true)
+		w.size = 1 // The links of the other two are wanted, but not open.
+		w.route("", false)
+		w.workers(3, func(_, n int) error { return errIf(n >= 50, errNoModel) })
+		w.source(w.out, w.budget, &dripping{numbers{n: 100}, 10 * time.Millisecond})
+		time.Sleep(graceMax / 2) // The time is virtual.
+		if letters := w.dead.all(); len(letters) > 0 {
+			t.Errorf("%d dead letters before any peer was heard", len(letters))
+		}
+		time.Sleep(10 * time.Minute)
+		if letters := w.dead.all(); len(letters) != 50 {
+			t.Errorf("%d dead letters of 50, though no peer has come", len(letters))
+		}
+	})
+}
+
 // An owner may have too few keys for a verdict. The records that follow its dead letters must add to the evidence.
 func TestStreakOutgrowsTheKeys(t *testing.T) {
 	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
