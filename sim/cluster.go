@@ -402,11 +402,12 @@ func (c *cluster) voters() (living []*member, all int) {
 }
 
 // mayLose reports whether the cluster survives that m's node loses its vote, which happens to nodes without disks. It does
-// if the node neither votes nor is to vote, or if there are at least three voters and all live.
+// if the node neither votes nor is to vote, or if there are at least three voters, all live, and no node drains.
 func (c *cluster) mayLose(m *member) bool {
 	if c.disks != "" {
 		return true
 	}
 	living, all := c.voters()
-	return !m.life.node.View().Stands || len(living) == all && all >= 3
+	drains := func(other *member) bool { return other.leaving != nil && !wait.Poll(other.leaving.ended) } // It may have just got a vote.
+	return !m.life.node.View().Stands || len(living) == all && all >= 3 && !slices.ContainsFunc(c.members, drains)
 }
