@@ -27,8 +27,6 @@ const (
 	filterBits = 10
 	// tableBytes is the size of a file. It keeps each file's filter much smaller than the cache.
 	tableBytes = 8 << 20
-	// overlapMax is how many flushed memtables may overlap before a compaction. With random keys each rewrites the whole next level.
-	overlapMax = 8
 	// openFilesMax leaves most of the usual 1,024 descriptors to the rest of the node.
 	openFilesMax = 256
 	// freeAfter is how soon the room of a deleted range begins to be freed, even if nothing more is written.
@@ -160,8 +158,6 @@ func (db *DB) options() *pebble.Options {
 		DisableWAL:            db.temporary,
 		CacheSize:             cacheBytes,
 		MemTableSize:          memtableBytes,
-		L0CompactionThreshold: 2 * overlapMax, // Pebble counts each layer twice.
-		L0StopWritesThreshold: 3 * overlapMax,
 		MaxOpenFiles:          openFilesMax,
 		MaxManifestFileSize:   1 << 20, // It lists every file that there ever was, until it is rewritten at this size.
 		FlushDelayDeleteRange: freeAfter,
