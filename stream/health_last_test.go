@@ -69,6 +69,23 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 	}
 }
 
+// The senders' verdict on a short streak may be under way. A long one beside peers that fail too is a run of bad records.
+func TestShortStreakOfKeysIsHeldAnew(t *testing.T) {
+	for streak, want := range map[uint64]bool{health.KeysMin: true, 2 * health.KeysMin: false} {
+		synctest.Test(t, func(t *testing.T) {
+			in := new(Inlet)
+			in.verdict.Store(uint32(health.Alike))
+			in.vitals.now = health.Vitals{Passed: 9, Streak: streak}
+			in.vitals.since = time.Now().Add(-holdFor)
+			verdict := time.AfterFunc(holdFor/2, func() { in.verdict.Store(uint32(health.Out)) })
+			defer verdict.Stop()
+			if got := in.provesSick(t.Context(), &Batch{keyed: true}, new(Receiver)); got != want {
+				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
+			}
+		})
+	}
+}
+
 // After a pause a sender opens its links anew. While the first is the only one, nothing shows that the peers fail alike.
 func TestFirstLinkOfABrokenOwnerAwaitsItsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"time"
 
 	"weir/stream"
 )
@@ -96,6 +97,27 @@ func TestSeveralDocuments(t *testing.T) {
 			if err != nil || !slices.Equal(got, tc.want) {
 				t.Errorf("%q in mode %s, answered by %q: %v\ngot  %q\nwant %q", tc.input, mode, tc.say, err, got, tc.want)
 			}
+		}
+	}
+}
+
+// A slow program may wait for a service, and then looks as if it had finished a group. A late surplus line would shift the answers.
+func TestSlowDocumentsGoAloneUnlessTheProgramIsSeenReading(t *testing.T) {
+	for _, c := range []struct {
+		took         time.Duration
+		reads, alone bool
+	}{
+		{0, true, true},
+		{blindLineMax / 2, false, false},
+		{blindLineMax, false, true},
+		{blindLineMax, true, false},
+		{sharedJobTarget, true, true},
+	} {
+		h := &ofDocuments{resident: new(resident)}
+		h.lineTook.Store(int64(c.took))
+		h.blocks.Store(c.reads)
+		if got := h.fills(1); got != c.alone {
+			t.Errorf("a document of %v, seen reading %t: goes alone = %t, want %t", c.took, c.reads, got, c.alone)
 		}
 	}
 }
