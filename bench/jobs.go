@@ -14,6 +14,8 @@ type job struct {
 	json   bool              // the result is JSON lines
 	tools  []tool            // the first is weir
 
+	special bool // It is no everyday job, and so no part of their mean beside DuckDB.
+
 	serve func(ctx context.Context, dir string) (stop func(), err error) // starts a server that it needs; nil: none
 }
 

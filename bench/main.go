@@ -88,7 +88,7 @@ func (b *bench) print(j job, costs [][]cost) {
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
 			share, target = fmt.Sprintf("%.2f", ratio), driver.AtMost(ratio, t.target, "")
-			if t.program == "duckdb" {
+			if t.program == "duckdb" && !j.special {
 				b.duckDB.add(j.name, ratio)
 			}
 		} else if t.program == "weir" {

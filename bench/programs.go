@@ -130,7 +130,7 @@ func calls(name, graph, roles string, target float64, paths ...string) job {
 // distinct is dedupe over five times the lines of the other jobs. keys is an expression of the shell.
 func distinct(name, keys string) job {
 	return job{
-		name: name, json: true, needs: "duckdb",
+		name: name, json: true, needs: "duckdb", special: true,
 		files: pipeline("in -> first -> out", `
   in:    {tap: {file: events.jsonl}}
   first: {dedupe: {key: .id}}
