@@ -35,8 +35,10 @@ pids[nginx]=$!
 psql -q "$BENCH_POSTGRES" -c 'drop table if exists weir_bench_users'
 (umask 077; weir cluster secret >secret)
 
+# The nodes outnumber the cores. So each runs one thread at a time, and does not preempt another when it wakes.
 node() {
-  weir start --id "$1" --role "$2" --file weir.yaml --data-dir "$1" --socket "$dir/$1.sock" --secret-file secret --log-level warn "${@:3}" &
+  GOMAXPROCS=1 chrt --batch 0 weir start --id "$1" --role "$2" --file weir.yaml --data-dir "$1" --socket "$dir/$1.sock" \
+    --secret-file secret --log-level warn "${@:3}" &
   pids[$1]=$!
 }
 # await polls the status until a filter of jq is true. A node that has ended is an error.
