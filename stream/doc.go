@@ -50,6 +50,7 @@
 // Goroutines: [Outlet.Serve] runs the writer and the ack reader of a link, [Inlet.Serve] the reader and the ack writer.
 // Each has one more, which ends blocked reads and writes. Across a network, another one writes the compressed parts.
 // [Inlet.Run] runs the handler loops, at most the role's capacity, started when there is work for them. One that holds a failure is replaced.
+// Where records come in groups, all but a few idle ones end.
 // [Source.Run] runs one that reads, one that sends low-water marks, and one that writes receipts.
 // Each of these functions returns when its goroutines have ended.
 //

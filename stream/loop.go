@@ -31,7 +31,7 @@ func (in *Inlet) oversee(ctx context.Context) {
 			in.pool.loops++
 			in.pool.idle++
 			in.group.Add(1)
-			go in.handlerLoop(ctx) // ended by closed
+			go in.handlerLoop(ctx) // ended by closed, or as surplus
 		}
 	}
 	timer := in.after(wait, in.more.Signal) // without mu it could come before Wait
@@ -124,7 +124,7 @@ func (in *Inlet) handlerLoop(ctx context.Context) {
 	}
 }
 
-// take waits for records and puts as many into b as one call of the handler gets; false when closed.
+// take waits for records and puts as many into b as one call of the handler gets. It reports false when the loop must end.
 func (in *Inlet) take(b *Batch) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -135,6 +135,9 @@ func (in *Inlet) take(b *Batch) bool {
 		}
 		if !in.halted() && !some && in.pool.busy == 0 {
 			in.starved()
+		}
+		if in.pool.removeSurplus(len(b.emitters)) {
+			return false
 		}
 		in.work.Wait()
 	}

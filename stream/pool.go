@@ -14,6 +14,9 @@ const (
 	// groupAfter is how many records in a row must have taken less than groupLatency each. A slow one would hold up its whole batch.
 	groupAfter   = 2048
 	groupLatency = 200 * time.Millisecond
+	// idleGroupsMax is how many idle loops may keep the buffers of a group: twice as many as fill the capacity. A role has a loop for
+	// each record until groups begin, and these take turns, so that in time each would have such buffers.
+	idleGroupsMax = 8
 )
 
 // pool counts the handler loops of an inlet and their records, and learns how fast the handler is. From that follow the size of a
@@ -49,6 +52,16 @@ func (p *pool) most() int {
 // spare reports whether a loop is idle, or another one may be started.
 func (p *pool) spare() bool {
 	return p.idle > 0 || p.loops < p.most() && p.loops+p.stuck < 2*p.most()
+}
+
+// removeSurplus takes an idle loop out of the counts if it must end, and reports that. Its largest batch had so many records.
+func (p *pool) removeSurplus(largest int) bool {
+	if !p.groups || largest <= 1 || p.idle <= idleGroupsMax {
+		return false
+	}
+	p.loops--
+	p.idle--
+	return true
 }
 
 // worthLoop reports whether so many waiting records are worth another handler loop.

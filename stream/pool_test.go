@@ -2,6 +2,7 @@ package stream
 
 import (
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -41,4 +42,30 @@ func TestSlowProcessesQueueFewRecords(t *testing.T) {
 			t.Errorf("with lines of %v the least credit is %d, want %d", step.line, got, step.want)
 		}
 	}
+}
+
+// Each loop keeps the buffers of its largest batch, and a role may have a thousand loops.
+func TestFewIdleLoopsKeepTheBuffersOfAGroup(t *testing.T) {
+	for _, c := range []struct {
+		groups        bool
+		largest, left int
+	}{{true, 100, idleGroupsMax}, {true, 1, 1000}, {false, 100, 1000}} {
+		p := pool{groups: c.groups, loops: 1004, idle: 1000}
+		for range 1000 {
+			p.removeSurplus(c.largest)
+		}
+		if p.idle != c.left || p.loops != c.left+4 {
+			t.Errorf("%+v: %d loops are left, of which %d are idle", c, p.loops, p.idle)
+		}
+	}
+}
+
+func TestSurplusLoopEndsInsteadOfWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // A wait is a deadlock here.
+		in := NewInlet(InletConfig{Capacity: 1000, Budget: NewBudget(0)})
+		in.pool.groups, in.pool.loops, in.pool.idle = true, 100, 100
+		if in.take(&Batch{emitters: make([]*emitter, 2)}) || in.pool.loops != 99 {
+			t.Errorf("%d of 100 loops are left", in.pool.loops)
+		}
+	})
 }
