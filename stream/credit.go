@@ -16,6 +16,8 @@ const (
 	creditAhead = time.Second
 	// creditHalveEvery keeps one slow batch from halving twice.
 	creditHalveEvery = 100 * time.Millisecond
+	// shareKept is how much of its equal part a link gets, whatever the others hold. They may take minutes to use a large share.
+	shareKept = 64
 )
 
 // credit is how many records the links of a role on a node may send together. It is pure: the caller has the clock and the
@@ -23,8 +25,8 @@ const (
 // which counts in the total.
 //
 // A link that has never sent has a share of one record. A link that has sent gets what the others leave of the total, or its
-// equal part. A link that falls silent keeps its share. So all unused shares together may reach twice the total, and one
-// record for each link.
+// equal part. A link that falls silent keeps its share. So all unused shares together may reach twice the total, and
+// shareKept records for each link.
 type credit struct {
 	min, total uint64 // records
 	unused     uint64 // sum over the links of limit - taken
@@ -64,7 +66,7 @@ func (c *credit) take(taken, limit, n uint64) uint64 {
 func (c *credit) grant(taken, limit uint64) uint64 {
 	others := c.unused - (limit - taken)
 	left := func(of uint64) uint64 { return of - min(of, others) }
-	share := max(left(c.total), min(c.total/c.links, left(2*c.total)), 1)
+	share := max(left(c.total), min(c.total/c.links, max(left(2*c.total), shareKept)), 1)
 	if raised := taken + share; raised > limit {
 		c.unused += raised - limit
 		return raised

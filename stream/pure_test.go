@@ -77,11 +77,28 @@ func TestCredit(t *testing.T) {
 			for _, l := range links {
 				unused += l.limit - l.taken
 			}
-			if unused != c.unused || unused > 2*creditFarMax+uint64(len(links)) || c.total > creditFarMax || c.total < c.min {
+			if unused != c.unused || unused > 2*creditFarMax+shareKept*uint64(len(links)) || c.total > creditFarMax || c.total < c.min {
 				t.Fatalf("unused %d, counted %d, total %d of %d to %d", unused, c.unused, c.total, c.min, creditFarMax)
 			}
 		}
 	})
+}
+
+// The first links to send get large shares. Those that come later must not be left with one record for each round trip.
+func TestLateLinksGetCredit(t *testing.T) {
+	for total, want := range map[int]uint64{creditMax: shareKept, 100: 5} {
+		c := newCredit(creditMax)
+		var limit uint64
+		for link := range 20 {
+			if link == 10 {
+				c.total = uint64(total)
+			}
+			limit = c.take(0, c.open(), 1)
+		}
+		if got := limit - 1; got != want {
+			t.Errorf("with a total of %d, the last of 20 links may send %d records, want %d", total, got, want)
+		}
+	}
 }
 
 // window against a plain map.
