@@ -33,6 +33,7 @@ func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTa
 	cfg.Flow = shard.Flow
 	cfg.DeadRow = deadRow(shard)
 	cfg.Hooks = shard.Hooks
+	cfg.SpillDir = b.DataDir
 	op, err := step.NewOperator(cfg)
 	if err != nil {
 		return nil, nil, &stream.ConfigError{Err: err}

@@ -110,7 +110,8 @@ func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind
 			if err != nil {
 				return nil, err
 			}
-			return newOrdered(cfg, p, k.Open(own, cfg.Endless)), nil
+			env := kind.Env{Endless: cfg.Endless, SpillDir: cfg.SpillDir, Log: cfg.Log.With("role", cfg.Role)}
+			return newOrdered(cfg, p, k.Open(own, env)), nil
 		},
 	}
 }

@@ -57,7 +57,7 @@ func TestKindWithoutField(t *testing.T) {
 		Type:    keys.Object[settings]{Keys: func(*settings) keys.Set { return nil }}.Type(),
 		Traits:  func(*settings) Traits { return Traits{Ports: []string{"edged", "edgeless"}} },
 		Filters: func(s *settings) []string { return []string{s.Order} },
-		Open:    func(*settings, bool) kind.Step[string] { return new(obeying) },
+		Open:    func(*settings, kind.Env) kind.Step[string] { return new(obeying) },
 	}, nil))
 	s := Settings{Other: others{"obey": &settings{".[]"}}}
 	if traits := TraitsOf(&s); traits.Name != "obey" || !traits.Stateful || !traits.ReadsJSON {

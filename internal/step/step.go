@@ -67,6 +67,8 @@ type Config struct {
 	Flow    func() *window.Flow                                    // The result says which lines are on their way to the role. It may be nil.
 	DeadRow func(ctx context.Context, row []byte, why error) error // stores a dead letter; nil: there is no place for it
 	Hooks   *stream.Hooks
+	// SpillDir is the directory for temporary files. If it is empty, they are in os.TempDir.
+	SpillDir string
 
 	traits Traits
 	fields field.Counter        // set by a kind that looks for fields, when it is compiled

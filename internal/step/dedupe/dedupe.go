@@ -82,6 +82,7 @@ type Set struct {
 	within int64 // in microseconds; 0: lines have no time
 	expiry expiry
 	sieve  sieve
+	spill  spill // It caches the sums that were evicted from keys.
 
 	// One of these has what was added or found in the store since it was last emptied, depending on the time limit.
 	keys  table[struct{}]
@@ -104,14 +105,15 @@ func NewSet(within time.Duration, endless bool) *Set {
 	return s
 }
 
-// Repeats reports whether memory alone shows that any further line with a key is a duplicate. Many goroutines may call it at once, while
-// no other method runs.
+// Repeats reports whether it is known without the store that any further line with a key is a duplicate. Many goroutines may call it at
+// once, while no other method runs.
 func (s *Set) Repeats(key Key) bool {
 	if s.within > 0 {
 		return false
 	}
-	_, found := s.keys.get(sumOf(key.bytes()))
-	return found
+	h := sumOf(key.bytes())
+	_, found := s.keys.get(h)
+	return found || s.sieve.mayHave(h.hi) && s.spill.has(h)
 }
 
 // Add reports whether a line of a source is the first with its key. t is its time in microseconds, or 0 without a time limit.
@@ -220,7 +222,10 @@ func (s *Set) Flush(tx Tx) error {
 		}
 	}
 	s.fresh = s.fresh[:0]
-	if s.keys.trim(s.most) || s.times.trim(s.most/2) {
+	keys := s.keys.trim(s.most)
+	times := s.times.trim(s.most / 2)
+	s.spill.add(keys)
+	if len(keys)+len(times) > 0 {
 		s.complete, s.most = false, min(s.most, recentMax)
 	}
 	s.expiry.save(tx)

@@ -43,9 +43,13 @@ var Kind = kind.Kind[Settings, found]{
 		s.Time = "" // Times compare whichever filter gives them.
 		return s
 	},
-	Open: func(s *Settings, endless bool) kind.Step[found] {
+	Open: func(s *Settings, env kind.Env) kind.Step[found] {
 		heap.Tighten() // Its sieve and the cache of the store will be most of the heap.
-		return &step{set: NewSet(s.Within, endless), timed: s.Time != "", wholeLine: strings.TrimSpace(s.Key) == "."}
+		set := NewSet(s.Within, env.Endless)
+		set.spill = spill{dir: env.SpillDir, onFail: func(err error) {
+			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
+		}}
+		return &step{set: set, timed: s.Time != "", wholeLine: strings.TrimSpace(s.Key) == "."}
 	},
 }
 

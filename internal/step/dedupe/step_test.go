@@ -38,7 +38,7 @@ func TestKeysOfLines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		got, err := Kind.Open(&Settings{Key: c.filter}, false).Read(t.Context(), doc)
+		got, err := Kind.Open(&Settings{Key: c.filter}, kind.Env{}).Read(t.Context(), doc)
 		switch {
 		case c.want == "" && (err == nil || !strings.HasPrefix(err.Error(), "its key is ")):
 			t.Errorf("%s of %s: got %v, want it to be no key", c.filter, c.line, err)

@@ -2,6 +2,7 @@ package dedupe
 
 import (
 	"math/rand/v2"
+	"slices"
 
 	"github.com/zeebo/xxh3"
 )
@@ -71,11 +72,12 @@ func (t *table[V]) put(s sum, value V) {
 	*at = slot[V]{value, s}
 }
 
-// trim empties the table if it has more than so many entries, and reports whether it did.
-func (t *table[V]) trim(most int) bool {
+// trim empties the table if it has more than so many entries, and returns these.
+func (t *table[V]) trim(most int) []slot[V] {
 	if t.used <= most {
-		return false
+		return nil
 	}
+	entries := slices.DeleteFunc(t.slots, func(at slot[V]) bool { return at.sum.lo == 0 })
 	*t = table[V]{}
-	return true
+	return entries
 }

@@ -9,6 +9,7 @@ package kind
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"strconv"
 	"strings"
 	"time"
@@ -31,8 +32,15 @@ type Kind[Settings, Found any] struct {
 	Filters func(*Settings) []string
 	// Lasting returns the settings without those that may change while the state stays. If it is nil, none may change.
 	Lasting func(Settings) Settings
-	// Open makes the step whenever a node becomes the owner of its state. endless says that a tap upstream never ends.
-	Open func(s *Settings, endless bool) Step[Found]
+	// Open makes the step whenever a node becomes the owner of its state.
+	Open func(*Settings, Env) Step[Found]
+}
+
+// Env is what a step knows of its pipeline and its node.
+type Env struct {
+	Endless  bool   // A tap upstream never ends.
+	SpillDir string // Temporary files go there, or to os.TempDir if it is empty.
+	Log      *slog.Logger
 }
 
 // A Refusal says why a step cannot have some keys, where a list of the roles that can would not help.
