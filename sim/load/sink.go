@@ -3,10 +3,12 @@ package load
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/node/sink"
 	"weir/sim/check"
@@ -73,8 +75,19 @@ func (w *Workload) swapUnsynced(id topology.NodeID, events []check.Event) []chec
 	return before
 }
 
+// Write succeeds if the file has the records, even where it is abandoned in the pause that follows. An error would say that they were
+// taken back.
 func (s *checkedSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	return s.pace.Work(ctx, func() error { return s.write(ctx, rs, seen) })
+	stored := false
+	err := s.pace.Work(ctx, func() error {
+		err := s.write(ctx, rs, seen)
+		stored = err == nil
+		return err
+	})
+	if stored && errors.Is(err, health.ErrAbandoned) {
+		return nil
+	}
+	return err
 }
 
 // write writes the bodies without the points that fill them up.

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
 
+	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
@@ -164,8 +166,10 @@ func (s *sink) Load(_ context.Context, source uint64) ([]byte, error) {
 	return bytes.Clone(st.seen[source]), nil
 }
 
+// Write succeeds if it is abandoned only after the store has the records, since it cannot take them back.
 func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
-	return s.pace.Work(ctx, func() error {
+	stored := false
+	err := s.pace.Work(ctx, func() error {
 		if t := s.traits(); cmp.Or(t.File, t.Directory, t.Database) != "" {
 			if err := s.touchDisk(); err != nil {
 				return stream.Retry(0, err)
@@ -175,8 +179,13 @@ func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.S
 		if err != nil {
 			return err
 		}
+		stored = true
 		return wait.Sleep(ctx, takes)
 	})
+	if stored && errors.Is(err, health.ErrAbandoned) {
+		return nil
+	}
+	return err
 }
 
 // touchDisk writes and syncs a byte, so that a full or slow disk holds the role up.
