@@ -61,6 +61,7 @@ func TestRulesOfAttempts(t *testing.T) {
 		return Event{Kind: EventFaultBegin, Node: id, Text: "break " + string(id)}
 	}
 	linked := func(l LifeID) Event { return Event{Kind: EventLinkOpen, Node: tapNode, Life: l} }
+	accepted, closed := Event{Kind: EventLinkAccept, Node: workNode, Life: toWork}, Event{Kind: EventLinkClose, Node: tapNode, Life: toWork}
 	givenUp := []any{linked(toWork), breaks(workNode), time.Minute}
 	for n := range uint64(3) {
 		givenUp = append(givenUp, handled(0, n+1), Event{Kind: EventFailed, Node: workNode, Text: "work", N: n + 1})
@@ -78,6 +79,8 @@ func TestRulesOfAttempts(t *testing.T) {
 		{"a poison record that does not say so", []any{read(2), handled(2, 1), handled(2, 2), handled(2, 3), letter(2, 3), acked(2), after}, nil},
 		{"it is given up too early", []any{read(2), handled(2, 1), handled(2, 2), letter(2, 2), acked(2), after}, []string{"I9"}},
 		{"the only node is broken", givenUp, nil},
+		{"and its link has ended only at the sender", []any{accepted, givenUp[:3], closed, givenUp[3:]}, nil},
+		{"and its link has ended at both ends", []any{accepted, givenUp[:3], closed, Event{Kind: EventLinkEnd, Node: workNode, Life: toWork}, givenUp[3:]}, []string{"I9"}},
 		{"one of two nodes is broken", []any{linked(toPeer), givenUp}, []string{"I9"}},
 		{"both nodes are broken", []any{linked(toPeer), breaks("work-2"), givenUp}, nil},
 		{"the sound node is out of reach", []any{linked(toPeer), Event{Kind: EventLinkClose, Node: tapNode, Life: toPeer}, givenUp}, nil},

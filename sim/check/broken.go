@@ -14,6 +14,7 @@ type brokenNodes struct {
 	h           *History
 	breaks      map[topology.NodeID]int      // the faults that break each node now
 	open        map[LifeID]topology.Link     // as their senders see them
+	accepted    map[LifeID]topology.Link     // as their receivers see them: records may arrive after the sender has ended a link
 	unavoidable map[*Event]bool              // failures on a node whose sender had no link to a sound one
 	failed      map[topology.NodeID][]uint64 // the records that each node has failed since it last broke, in order
 }
@@ -21,7 +22,7 @@ type brokenNodes struct {
 func newBrokenNodes(h *History) *brokenNodes {
 	return &brokenNodes{
 		h: h, breaks: make(map[topology.NodeID]int), open: make(map[LifeID]topology.Link), unavoidable: make(map[*Event]bool),
-		failed: make(map[topology.NodeID][]uint64),
+		accepted: make(map[LifeID]topology.Link), failed: make(map[topology.NodeID][]uint64),
 	}
 }
 
@@ -37,6 +38,11 @@ func (b *brokenNodes) see(e *Event) {
 	case e.Kind == EventKilled, e.Kind == EventStopped:
 		delete(b.breaks, e.Node)
 		maps.DeleteFunc(b.open, func(_ LifeID, l topology.Link) bool { return l.From == e.Node })
+		maps.DeleteFunc(b.accepted, func(_ LifeID, l topology.Link) bool { return l.From == e.Node || l.To == e.Node })
+	case e.Kind == EventLinkAccept:
+		b.accepted[e.Life] = b.h.Life(e.Life).Link
+	case e.Kind == EventLinkEnd:
+		delete(b.accepted, e.Life)
 	case e.Kind == EventLinkOpen:
 		b.open[e.Life] = b.h.Life(e.Life).Link
 	case e.Kind == EventLinkClose:
@@ -45,9 +51,11 @@ func (b *brokenNodes) see(e *Event) {
 		if !slices.Contains(b.failed[e.Node], e.Record) {
 			b.failed[e.Node] = append(b.failed[e.Node], e.Record)
 		}
-		for _, l := range b.open {
-			if l.To == e.Node && !b.hasChoice(l) {
-				b.unavoidable[e] = true
+		for _, links := range []map[LifeID]topology.Link{b.open, b.accepted} {
+			for _, l := range links {
+				if l.To == e.Node && !b.hasChoice(l) {
+					b.unavoidable[e] = true
+				}
 			}
 		}
 	}
