@@ -99,13 +99,19 @@ func (in *Inlet) provesSick(ctx context.Context, b *Batch, link *Receiver) bool 
 	if v, streakBegan := in.vitals.get(); in.standing() == health.Alike && !(b.keyed && v.Streak < 2*health.KeysMin) {
 		until = streakBegan.Add(holdFor)
 	}
+	broke := false // An owner may recover before the verdict. Its other keys have waited for that with their last attempts.
 	for {
 		standing := in.standing()
+		if v, _ := in.vitals.get(); b.keyed && standing == health.Doubted && v.FailsKeys() {
+			broke = true
+		}
 		switch {
 		case standing == health.Out || in.hasLost(link): // A sender ends a keyed link when it takes the node out.
 			return true
-		case standing == health.Alone || in.vitals.passedAfter(failed):
+		case standing == health.Alone:
 			return false
+		case in.vitals.passedAfter(failed):
+			return broke
 		case time.Now().Before(until):
 		case !b.keyed: // A node that is not doubted gets the record.
 			return standing == health.Doubted

@@ -86,6 +86,26 @@ func TestShortStreakOfKeysIsHeldAnew(t *testing.T) {
 	}
 }
 
+// An owner may be broken for less time than a verdict takes. The pass that ends its streak says nothing about a record that failed in it.
+func TestOwnerThatRecoversRefundsAHeldFailure(t *testing.T) {
+	for streak, want := range map[uint64]bool{health.KeysMin: true, health.KeysMin - 1: false} {
+		synctest.Test(t, func(t *testing.T) {
+			in := new(Inlet)
+			in.verdict.Store(uint32(health.Doubted))
+			in.vitals.now = health.Vitals{Passed: 9, Streak: streak}
+			time.AfterFunc(holdFor/2, func() {
+				in.vitals.mu.Lock()
+				defer in.vitals.mu.Unlock()
+				in.vitals.now.Streak, in.vitals.fit = 0, time.Now()
+				in.verdict.Store(uint32(health.Trusted))
+			})
+			if got := in.provesSick(t.Context(), &Batch{keyed: true}, new(Receiver)); got != want {
+				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
+			}
+		})
+	}
+}
+
 // After a pause a sender opens its links anew. While the first is the only one, nothing shows that the peers fail alike.
 func TestFirstLinkOfABrokenOwnerAwaitsItsPeers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -214,7 +214,9 @@ func hangs(n, peer *Node, second bool, now time.Time) string {
 // blamesAlone reports whether a node uses up attempts, and a peer does not. A peer that waits for a service proves nothing against the
 // node, but neither does it show that the records are bad.
 func blamesAlone(n, peer *Node, edge Edge) bool {
-	if !n.blames() || peer.blames() || edge.Keyed && failedAlike(n, peer, peer.BlamedAt) {
+	// On a keyed edge, a moment without the doubt would release all last attempts that wait for the verdict.
+	excused := peer.blames() && (!edge.Keyed || n.Streak < alikeFactor*peer.Streak)
+	if !n.blames() || excused || edge.Keyed && failedAlike(n, peer, peer.BlamedAt) {
 		return false
 	}
 	return math.Pow(peer.BlameRate, float64(n.Streak)) < n.doubtBelow(edge)

@@ -42,6 +42,8 @@ func TestJudge(t *testing.T) {
 		{"the peer has yet to reach the bad records", failing(9, 50, 0, 0), Node{PassedAt: now, Through: ago(9 * s)}, keyed, Doubted},
 		{"the peer is past the bad records", failing(9, 50, 0, 0), Node{PassedAt: now, Through: now, StreakAt: ago(4 * s), BlamedAt: ago(4 * s), Longest: 30}, keyed, Alike},
 		{"the peer had two bad records", failing(9, 50, 0, 0), Node{PassedAt: now, Through: now, StreakAt: ago(s), BlamedAt: ago(s), Longest: 2}, keyed, Out},
+		{"the peer has two bad records now", failing(9, 14, 0, 0), failing(400, 2, 0, 0), keyed, Doubted},
+		{"the peer begins to fail alike", failing(9, 14, 0, 0), failing(400, 4, 0, 0), keyed, Alike},
 		{"three keys beside a flaky peer", failing(9, 3, 0, 0), Node{Vitals: Vitals{Rate: 0.15, BlameRate: 0.15}}, keyed, Doubted},
 		{"three keys where many records fail", failing(9, 3, 0, 0), Node{Vitals: Vitals{Rate: 0.3, BlameRate: 0.3}}, keyed, Alike},
 		{"the peer waits for a service", failing(9, 50, 0, 0), Node{Vitals: Vitals{Streak: 9, Rate: 1, Later: true}}, keyed, Doubted},
