@@ -239,7 +239,7 @@ func (h *History) part(v *Violation) (part []Event) {
 
 func (s *subject) matches(e *Event) bool {
 	switch {
-	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged:
+	case e.Kind == EventReplayed, e.Kind == EventKept, e.Kind == EventFailed, e.Kind == EventSalvaged, e.Kind == EventGivenUp:
 		return s.record != nil && e.Record == *s.record
 	case e.Kind == EventWithdrawn:
 		return slices.Contains(s.lives, e.Life)

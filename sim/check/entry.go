@@ -33,7 +33,7 @@ var kindNames = map[EventKind]string{
 	EventPauseAsked: "pause_asked", EventPaused: "paused", EventResumed: "resumed", EventFaultBegin: "fault_begin",
 	EventFaultEnd: "fault_end", EventOver: "over", EventAppended: "appended", EventRecovered: "recovered",
 	EventReplayAsked: "replay_asked", EventReplayEnded: "replay_ended", EventReplayed: "replayed", EventKept: "kept",
-	EventWithdrawn: "withdrawn", EventFailed: "failed", EventSalvaged: "salvaged",
+	EventWithdrawn: "withdrawn", EventFailed: "failed", EventSalvaged: "salvaged", EventGivenUp: "given_up",
 }
 
 // Entries ranges over the events of the run, in order.
@@ -60,7 +60,7 @@ func seconds(d time.Duration) float64 { return float64(d) / float64(time.Second)
 func (e *Event) hasRecord() bool {
 	switch e.Kind {
 	case EventRead, EventAcked, EventHandled, EventLate, EventCrashed, EventSunk, EventLetter, EventStored, EventParts,
-		EventReplayed, EventKept, EventFailed, EventSalvaged:
+		EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
 		return true
 	}
 	return false

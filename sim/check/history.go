@@ -80,6 +80,7 @@ const (
 	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
 	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
 	EventSalvaged  // at its start, role Text found Record of an interrupted write in its file, and synced it
+	EventGivenUp   // role Text begins the last attempt of a hopeless Record; Leaf and M are those of its letter
 )
 
 // Event is one thing that happened at one place.

@@ -33,6 +33,11 @@ func newReplayRules(c *check, q *quiet) *replayRules {
 
 func (r *replayRules) see(e *Event) {
 	switch e.Kind {
+	case EventGivenUp: // Another node may store its letter, and this one die before it learns that.
+		if l := r.of(e); l.made[e.M] == nil {
+			l.allowed += len(r.calls)
+			l.made[e.M] = e
+		}
 	case EventLetter:
 		l := r.of(e)
 		if l.made[e.M] == nil || len(l.brought) > 0 {
@@ -71,6 +76,9 @@ func (r *replayRules) of(e *Event) *letterSeen {
 func (r *replayRules) complete(asked, ended time.Duration) {
 	for _, l := range r.letters {
 		maps.DeleteFunc(l.made, func(_ uint64, made *Event) bool {
+			if made.Kind == EventGivenUp {
+				return false
+			}
 			if made.At < asked && len(l.brought) == 0 {
 				r.c.violated("I23", ended, aboutRecord(made.Record), "a replay is reported as complete, and has not brought record %s to %s",
 					recordName(made.Record), made.Text)

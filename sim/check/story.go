@@ -35,6 +35,7 @@ var verbsOf = map[EventKind]string{
 	EventLetter: "(%s) makes record %s a dead letter, attempt %d", EventBroken: "finds: %s",
 	EventFailed:   "(%s) is broken, and fails record %s",
 	EventSalvaged: "(%s) keeps record %s of an interrupted write",
+	EventGivenUp:  "(%s) will give up record %s",
 	EventParts:    "was given %s",
 	EventLinkOpen: "opens %s, limit %d", EventLinkClose: "ends %s: its un-acked records go to other links",
 	EventSent: "sends on %s link seqs %d to %d, %d of them again", EventGranted: "learns on %s: taken %d, limit %d",
@@ -60,7 +61,7 @@ func (h *History) values(e *Event) []any {
 		return []any{e.Text, e.N}
 	case EventRead, EventAcked, EventReadAll, EventCrashed:
 		return []any{recordName(e.Record)}
-	case EventStored, EventLate, EventReplayed, EventKept, EventFailed, EventSalvaged:
+	case EventStored, EventLate, EventReplayed, EventKept, EventFailed, EventSalvaged, EventGivenUp:
 		return []any{e.Text, recordName(e.Record)}
 	case EventHandled, EventSunk, EventLetter:
 		return []any{e.Text, recordName(e.Record), e.N}

@@ -18,12 +18,19 @@ func hashOf(id stream.ID) uint64 {
 	return draw.Mix(draw.Mix(draw.Mix(id.Source, id.Gen), draw.Mix(id.Seq, id.Path)), id.Sum)
 }
 
-// meet returns the fate of a record that a role gets now. The path ends with the role. meet notes a record that is replayed.
+// meet returns the fate of a record that a role gets now. The path ends with the role. meet notes a record that is replayed, or
+// that will be given up.
 func (w *Workload) meet(id topology.NodeID, role Role, r *stream.Record, number uint64, path string) check.Fate {
 	f := w.fate(role, number, path)
-	if r.From == "" { // no role has sent it
-		w.history.Add(check.Event{Kind: check.EventReplayed, Node: id, Record: number, Leaf: letterOf(path), M: hashOf(r.ID), Text: role.Name})
+	note := func(kind check.EventKind) {
+		w.history.Add(check.Event{Kind: kind, Node: id, Record: number, Leaf: letterOf(path), M: hashOf(r.ID), Text: role.Name})
+	}
+	switch {
+	case r.From == "": // no role has sent it
+		note(check.EventReplayed)
 		f.Poison, f.Hangs, f.Kills = false, false, false
+	case f.AtOnce, f.Hopeless() && r.Attempt == attemptsMax:
+		note(check.EventGivenUp)
 	}
 	return f
 }
