@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Looks up so many users (default: ten million) at two endpoints, merges the answers, and stores them in Postgres. It runs 23 nodes on
-# loopback, checks the table, and prints the time and the peak memory of each node. make bench-users runs it; it needs Linux, nginx and jq.
+# loopback, checks the table, and prints the time and the peak memory of each node. make bench-users runs it; it needs Linux, chrt, nginx and jq.
 set -eu
 users=${1:-10000000}
 port=${BENCH_PORT:-17400} # It uses this one for nginx, and the next for the first node.
@@ -37,13 +37,13 @@ psql -q "$BENCH_POSTGRES" -c 'drop table if exists weir_bench_users'
 
 # The nodes outnumber the cores. So each runs one thread at a time, and does not preempt another when it wakes.
 node() {
-  GOMAXPROCS=1 chrt --batch 0 weir start --id "$1" --role "$2" --file weir.yaml --data-dir "$1" --socket "$dir/$1.sock" \
+  GOMAXPROCS=1 chrt --batch 0 weir start --id "$1" --role "$2" --file weir.yaml --socket "$dir/$1.sock" \
     --secret-file secret --log-level warn "${@:3}" &
   pids[$1]=$!
 }
 # await polls the status until a filter of jq is true. A node that has ended is an error.
 await() {
-  until weir status --json --addr "unix:$dir/store-1.sock" 2>/dev/null | jq -e "$1" >/dev/null; do
+  until [ "$(weir status --json --addr "unix:$dir/store-1.sock" 2>/dev/null | jq "$1")" = true ]; do
     for pid in "${pids[@]}"; do kill -0 "$pid"; done
     sleep 2
   done
