@@ -9,12 +9,19 @@ import (
 	"weir/stream"
 )
 
+// seenRowFull is the size from which a source's progress continues in a further row. An append rewrites a row, and behind a slow record
+// the progress grows to megabytes.
+const seenRowFull = 16 << 10
+
 // progress keeps what a sink has seen, in the transaction that writes the rows. Without it, a table would take a record's second result
 // after the death of the sink, since that has another ID. With upsert, a record that comes again would also overwrite the row of a later one.
 type progress struct {
 	role    string
 	kept    bool // false: the sink may not use the table
 	upserts bool // Otherwise the unique key skips the rows of a partly refused block that comes again.
+
+	// fullRows says by source how many rows an append can skip. It counts only committed rows, so it holds after a rollback.
+	fullRows map[uint64]int
 }
 
 // CreateProgress is the text that makes the table of progress. ofBytes is the type of a column of bytes.
@@ -22,11 +29,22 @@ func CreateProgress(ofBytes string) string {
 	return `CREATE TABLE IF NOT EXISTS weir_seen (sink TEXT NOT NULL, source TEXT NOT NULL, seen ` + ofBytes + ` NOT NULL, PRIMARY KEY (sink, source))`
 }
 
-func (p *progress) read(tx Transaction, source uint64) ([]byte, error) {
-	if !p.kept {
-		return nil, nil
+// rowKey returns the value of the column source for a row of a source's chain. The first row has the number 0.
+func rowKey(source uint64, row int) string {
+	if row == 0 {
+		return store.HexSource(source)
 	}
-	return tx.Query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source = $2`, p.role, store.HexSource(source))
+	return fmt.Sprintf("%s+%d", store.HexSource(source), row)
+}
+
+func (p *progress) read(tx Transaction, source uint64) (seen []byte, err error) {
+	for row := 0; p.kept; row++ {
+		part, err := p.get(tx, rowKey(source, row))
+		if seen = append(seen, part...); err != nil || len(part) < seenRowFull {
+			return seen, err
+		}
+	}
+	return nil, nil
 }
 
 func (p *progress) save(tx Transaction, seen stream.Seen) (err error) {
@@ -34,12 +52,33 @@ func (p *progress) save(tx Transaction, seen stream.Seen) (err error) {
 		return nil
 	}
 	var before []byte
-	if !seen.Whole {
-		if before, err = p.read(tx, seen.Source); err != nil {
-			return err
-		}
+	if seen.Whole {
+		delete(p.fullRows, seen.Source)
+	} else if before, err = p.readLast(tx, seen.Source); err != nil {
+		return err
 	}
-	return p.put(tx, store.HexSource(seen.Source), append(before, seen.Bytes...))
+	row, value := p.fullRows[seen.Source], append(before, seen.Bytes...)
+	if err := p.put(tx, rowKey(seen.Source, row), value); err != nil || len(value) < seenRowFull {
+		return err
+	}
+	// The next row is part of the chain from now on, and may be left from a longer one.
+	_, err = tx.Query(`UPDATE weir_seen SET seen = '' WHERE sink = $1 AND source = $2`, p.role, rowKey(seen.Source, row+1))
+	return err
+}
+
+// readLast returns the last row of a source's chain, and counts the full ones before it.
+func (p *progress) readLast(tx Transaction, source uint64) ([]byte, error) {
+	for {
+		part, err := p.get(tx, rowKey(source, p.fullRows[source]))
+		if err != nil || len(part) < seenRowFull {
+			return part, err
+		}
+		p.fullRows[source]++
+	}
+}
+
+func (p *progress) get(tx Transaction, key string) ([]byte, error) {
+	return tx.Query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source = $2`, p.role, key)
 }
 
 func (p *progress) put(tx Transaction, key string, value []byte) error {

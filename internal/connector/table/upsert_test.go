@@ -154,6 +154,7 @@ func TestSQLiteUpsert(t *testing.T) {
 	db, open := openSQL(t, "sqlite", path), func(cfg sink.TableConfig) stream.Sink { return sink.OpenSQLite(path, cfg) }
 	testUpsert(t, db, open)
 	testRefusedBlockAgain(t, db, open)
+	testLongProgress(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -170,6 +171,7 @@ func TestPostgresUpsert(t *testing.T) {
 	}
 	testUpsert(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 	testRefusedBlockAgain(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
+	testLongProgress(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 
 	// A user who has rights only on the table can load it, and is told what that risks.
 	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)

@@ -60,7 +60,7 @@ type Writer struct {
 func NewWriter(db Database, cfg Config) *Writer {
 	return &Writer{
 		Schema: schemaOf(cfg), db: db, patience: store.Patience{Endless: cfg.Endless},
-		progress: progress{role: cfg.Role, kept: true, upserts: len(cfg.Upsert) > 0},
+		progress: progress{role: cfg.Role, kept: true, upserts: len(cfg.Upsert) > 0, fullRows: make(map[uint64]int)},
 		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
