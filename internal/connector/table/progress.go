@@ -3,6 +3,7 @@ package table
 import (
 	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 
 	"weir/internal/connector/store"
@@ -20,8 +21,7 @@ type progress struct {
 	kept    bool // false: the sink may not use the table
 	upserts bool // Otherwise the unique key skips the rows of a partly refused block that comes again.
 
-	// fullRows says by source how many rows an append can skip. It counts only committed rows, so it holds after a rollback.
-	fullRows map[uint64]int
+	fullRows map[uint64]int // It says by source how many rows were full at the last append.
 }
 
 // CreateProgress is the text that makes the table of progress. ofBytes is the type of a column of bytes.
@@ -68,6 +68,9 @@ func (p *progress) save(tx Transaction, seen stream.Seen) (err error) {
 
 // readLast returns the last row of a source's chain, and counts the full ones before it.
 func (p *progress) readLast(tx Transaction, source uint64) ([]byte, error) {
+	if err := p.checkFullRows(tx, source); err != nil {
+		return nil, err
+	}
 	for {
 		part, err := p.get(tx, rowKey(source, p.fullRows[source]))
 		if err != nil || len(part) < seenRowFull {
@@ -75,6 +78,23 @@ func (p *progress) readLast(tx Transaction, source uint64) ([]byte, error) {
 		}
 		p.fullRows[source]++
 	}
+}
+
+// checkFullRows forgets the count of a source unless that many rows are still full. Another node may have begun the chain anew.
+func (p *progress) checkFullRows(tx Transaction, source uint64) error {
+	keys := make([]string, p.fullRows[source])
+	if len(keys) == 0 {
+		return nil
+	}
+	for row := range keys {
+		keys[row] = "'" + rowKey(source, row) + "'"
+	}
+	full, err := tx.Query(fmt.Sprintf(`SELECT CAST(count(*) AS TEXT) FROM weir_seen WHERE sink = $1 AND source IN (%s) AND length(seen) >= %d`,
+		strings.Join(keys, ", "), seenRowFull), p.role)
+	if string(full) != strconv.Itoa(len(keys)) {
+		delete(p.fullRows, source)
+	}
+	return err
 }
 
 func (p *progress) get(tx Transaction, key string) ([]byte, error) {

@@ -12,13 +12,15 @@ import (
 )
 
 // Behind a slow record, what a sink has seen grows to megabytes. A transaction must not rewrite all of it, and the next start must get
-// all of it, and nothing from before the last whole one.
+// all of it, and nothing from before the last whole one, also if another node wrote that.
 func testLongProgress(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
 	const writes, partBytes, rewrittenMax = 120, 6 << 10, 64 << 10
 	cfg := upserting("long_progress", "id")
 	cfg.Role = "p/long"
 	s := open(cfg)
 	defer func() { s.Close() }()
+	other := open(cfg)
+	defer other.Close()
 	source := rand.NewChaCha8([32]byte{56})
 	dice := rand.New(source)
 	var want []byte
@@ -29,7 +31,11 @@ func testLongProgress(t *testing.T, db *sql.DB, open func(sink.TableConfig) stre
 		}
 		source.Read(seen.Bytes)
 		want = append(want, seen.Bytes...)
-		if err := s.Write(t.Context(), block(fmt.Sprintf(`{"id":%d}`, i)), seen); err != nil {
+		writer := s
+		if i == 20 || i == 72 {
+			writer, seen.Whole, want = other, true, seen.Bytes
+		}
+		if err := writer.Write(t.Context(), block(fmt.Sprintf(`{"id":%d}`, i)), seen); err != nil {
 			t.Fatal(err)
 		}
 		var longest int
