@@ -1,5 +1,5 @@
-// Package heap tunes Go's collector. It spares a young process its first cycles, and keeps a heap that is mostly caches and filters from
-// doubling. These have no pointers, so collecting more often costs little.
+// Package heap tunes Go's collector. It spares a young process its first cycles, and keeps a heap that is mostly records, caches and
+// filters from doubling. These have no pointers, so collecting more often costs little.
 package heap
 
 import (
@@ -24,13 +24,13 @@ const (
 var once sync.Once
 
 // Postpone lets the heap reach roomMin before the next cycle, unless another setting was chosen. The three cycles on the way there
-// take a tenth of a short run.
+// take a tenth of a short run. After that cycle it calls Tighten.
 func Postpone() {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
 	replace(percentDefault, percentYoung)
-	runtime.AddCleanup(new(*byte), func(struct{}) { replace(percentYoung, percentDefault) }, struct{}{})
+	runtime.AddCleanup(new(*byte), func(struct{}) { Tighten() }, struct{}{})
 }
 
 // replace changes the setting if it is old.

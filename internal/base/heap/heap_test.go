@@ -1,6 +1,11 @@
 package heap
 
-import "testing"
+import (
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"testing"
+)
 
 func TestPercent(t *testing.T) {
 	for _, c := range []struct{ liveMiB, scannedMiB, want uint64 }{{0, 0, 100}, {20, 2, 100}, {96, 2, 25}, {900, 2, 20}, {900, 900, 100}} {
@@ -8,4 +13,21 @@ func TestPercent(t *testing.T) {
 			t.Errorf("%+v: got %d", c, got)
 		}
 	}
+}
+
+// Records that wait for their acks have no pointers either, so every node's heap is kept from doubling, not only one with state.
+func TestAHeapOfRecordsDoesNotDouble(t *testing.T) {
+	t.Setenv("GOGC", "")
+	debug.SetGCPercent(percentDefault)
+	Postpone()
+	records := make([]byte, 4*roomMin)
+	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+	for range 1000 {
+		runtime.GC()
+		if metrics.Read(setting); setting[0].Value.Uint64() <= 25 {
+			runtime.KeepAlive(records)
+			return
+		}
+	}
+	t.Fatalf("the collector's setting is still %d", setting[0].Value.Uint64())
 }
