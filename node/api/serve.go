@@ -135,7 +135,13 @@ type slowWriter struct {
 	root string // replaces the slash at the start of a Location; "": it stays
 }
 
+// statusClientLeft is what huma sets after the real status, if the client has given up meanwhile. net/http would log that as an error.
+const statusClientLeft = 499
+
 func (w slowWriter) WriteHeader(status int) {
+	if status == statusClientLeft {
+		return
+	}
 	if path, ok := strings.CutPrefix(w.Header().Get("Location"), "/"); ok && w.root != "" {
 		w.Header().Set("Location", w.root+path)
 	}
