@@ -474,4 +474,4 @@ func (n *Node) create(ctx context.Context) error {
 }
 
 // Version is the program's own, as gossip tells it.
-const Version = "0.5.0"
+const Version = "0.6.0"
