@@ -53,7 +53,7 @@ type cluster struct {
 	bootstrap *member   // its first start begins the cluster
 
 	mu   sync.Mutex
-	errs []error // of nodes that ended by themselves
+	errs []error // of nodes that ended by themselves, and of scans of their dead letters
 }
 
 // member is a place for a node: its name and address, and the node that is there now.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"io"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -295,6 +296,88 @@ func TestNothingPlanted(t *testing.T) {
 	for _, p := range planted {
 		t.Run(p.name, func(t *testing.T) { held(t, Run(Config{Scenario: plantedScenario(t, p.scenario), Seed: 1})) })
 	}
+}
+
+// unconfirmedLetters has a worker whose dead letters another node stores. After the stall, the request takes until 4.2 s and its
+// confirmation until 4.4 s. The worker dies in between, and so does the tap, which cannot read those records again. The replay comes
+// more than 10 s after both are back, so it must be complete.
+const unconfirmedLetters = `
+disks
+ephemeral work
+role source nodes 1 live 1
+role work nodes 1 poisons 30%
+role sink nodes 1
+bare 1
+rate 20
+length 20s
+at 3s stall work for 1s
+at 3990ms delay 200ms on bare -> work for 1s
+at 4300ms restart work source
+at 18s replay
+`
+
+// A replay must also deliver the dead letters whose makers died before the confirmation. No tap has an ack for their records, so only
+// I23 can notice that they are missing.
+func TestPlantedReplayLosesUnconfirmedLetters(t *testing.T) {
+	t.Parallel()
+	for name, loses := range map[string]bool{"planted": true, "nothing planted": false} {
+		t.Run(name, func(t *testing.T) {
+			watch := &unconfirmedWatch{loses: loses}
+			r := Run(Config{Scenario: parsed(t, "unconfirmed", unconfirmedLetters, Shape{}), Seed: 1, plant: watch.plant})
+			if watch.replayed.Load() == 0 {
+				t.Fatalf("no unconfirmed dead letter was replayed; the run's error is %v", r.Err)
+			}
+			if !loses {
+				held(t, r)
+				return
+			}
+			if r.Err != nil || len(r.Violations) == 0 {
+				t.Fatalf("%d lost dead letters were not noticed; the run's error is %v", watch.replayed.Load(), r.Err)
+			}
+			for i, v := range r.Violations {
+				if v.Rule != "I23" {
+					t.Errorf("want only violations of I23, got %s", r.History.Story(&v))
+				} else if i == 0 {
+					t.Log(r.History.Story(&v))
+				}
+			}
+		})
+	}
+}
+
+// unconfirmedWatch counts the replayed records whose dead letters no maker has seen confirmed.
+type unconfirmedWatch struct {
+	loses     bool     // the bug: such a record is acked, and never reaches its handler
+	confirmed sync.Map // by body
+	replayed  atomic.Int64
+}
+
+func (w *unconfirmedWatch) plant(_ *member, c *node.Config) {
+	report := c.Hooks.Letter
+	c.Hooks.Letter = func(l stream.Letter) {
+		w.confirmed.Store(string(l.Record.Body), true)
+		report(l)
+	}
+	for i := range c.Roles {
+		if h := c.Roles[i].Handler; h != nil {
+			c.Roles[i].Handler = unconfirmedHandler{h, w}
+		}
+	}
+}
+
+type unconfirmedHandler struct {
+	stream.Handler
+	watch *unconfirmedWatch
+}
+
+func (h unconfirmedHandler) Handle(ctx context.Context, b *stream.Batch) error {
+	r := &b.Records[0] // The workload's handlers get one record at a time.
+	if _, confirmed := h.watch.confirmed.Load(string(r.Body)); r.From == "" && !confirmed {
+		if h.watch.replayed.Add(1); h.watch.loses {
+			return nil
+		}
+	}
+	return h.Handler.Handle(ctx, b)
 }
 
 // plantedScenario is a small cluster with some lines of its own.

@@ -27,6 +27,9 @@ func (p *parser) checkReplay(words []string) error {
 }
 
 // replay asks a living node once to replay all dead letters. The run goes on until it has answered, or has ended.
+//
+// The checks need three scans of the stores: the one before the call finds what the replay must deliver, and those at its start and
+// its end find what it may deliver.
 func (d *director) replay(i int) {
 	up, h := d.cluster.up(), d.cluster.history
 	if len(up) == 0 {
@@ -34,7 +37,9 @@ func (d *director) replay(i int) {
 	}
 	m := up[draw.Mix(d.cluster.seed, uint64(i))%uint64(len(up))]
 	l := m.life
+	d.cluster.scanLetters()
 	h.Add(check.Event{Kind: check.EventReplayAsked, Node: l.id, N: uint64(i)})
+	d.cluster.scanLetters()
 	d.replays.Add(1)
 	m.lives.Go(func() { // ended by the answer or the end of the node; joined by cluster.close
 		defer d.replays.Add(-1)
@@ -46,8 +51,18 @@ func (d *director) replay(i int) {
 		} else if last.Partial || len(last.Silent)+len(last.Notes) > 0 {
 			ended.Text = fmt.Sprintf("%+v", last)
 		}
+		d.cluster.scanLetters()
 		h.Add(ended)
 	})
+}
+
+// scanLetters adds the dead letters that are stored now to the history. Any goroutine may call it. An error fails the run.
+func (c *cluster) scanLetters() {
+	if err := c.load.ScanLetters(c.disks); err != nil {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.errs = append(c.errs, err)
+	}
 }
 
 // kept adds the dead letters in the data dirs to the history. All nodes must have ended.

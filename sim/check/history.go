@@ -74,13 +74,17 @@ const (
 	EventRecovered   // the node has begun a new log
 	EventReplayAsked // the node is asked to replay all dead letters; N = which call
 	EventReplayEnded // call N has ended; Text = why it is not complete
-	EventReplayed    // role Text got Record by a replay; Leaf is that of its letter, M = a hash of its new ID
-	EventKept        // after the end of the run the node keeps Record as a dead letter of role Text
+	EventReplayed    // role Text got Record by a replay; Leaf and N are those of its EventKept, M = a hash of its new ID
+	EventKept        // a scan finds Record as dead letter N of role Text on the node; M = the dead letter whose replay made it, if any
 
 	EventWithdrawn // the sender takes link seqs [N, M) from the link without an ack
 	EventFailed    // a handler of role Text failed Record because its node is broken; N = attempt
 	EventSalvaged  // at its start, role Text found Record of an interrupted write in its file, and synced it
-	EventGivenUp   // role Text begins the last attempt of a hopeless Record; Leaf and M are those of its letter
+
+	// EventGivenUp says that role Text begins the last attempt of a hopeless Record.
+	//
+	// Deprecated: No run adds it, and no check reads it. [EventKept] shows which dead letters are stored.
+	EventGivenUp
 )
 
 // Event is one thing that happened at one place.

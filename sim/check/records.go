@@ -89,8 +89,10 @@ func (r *recordRules) see(e *Event) {
 	case EventOver:
 		r.over = e
 	case EventKept:
-		_, rec := r.find(e)
-		rec.letters = append(rec.letters, e.Leaf)
+		if r.over != nil { // A replay may drop the dead letters that earlier scans have found.
+			_, rec := r.find(e)
+			rec.letters = append(rec.letters, e.Leaf)
+		}
 	case EventReplayed:
 		if _, rec := r.find(e); !slices.Contains(rec.gens, e.M) {
 			rec.gens = append(rec.gens, e.M)

@@ -65,6 +65,9 @@ type Workload struct {
 	last       time.Time             // when the last record was read
 
 	unsynced map[topology.NodeID][]check.Event // by sink: the records of its last failed write
+
+	dataDirs       string          // the argument of the last ScanLetters; "" = there was none
+	scannedLetters map[uint64]bool // the IDs of the dead letters that it found
 }
 
 // Config describes a workload.
