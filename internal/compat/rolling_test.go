@@ -99,7 +99,8 @@ func programOf(t *testing.T, release string) string {
 	for _, args := range [][]string{
 		{"git", "-C", filepath.Join("..", ".."), "archive", "-o", sources, commits[release]},
 		{"tar", "-C", dir, "-xf", sources},
-		{"go", "-C", dir, "build", "-buildvcs=false", "-o", program, "./cmd/node"},
+		// Without -trimpath, the build cache has nothing for sources in a new directory.
+		{"go", "-C", dir, "build", "-buildvcs=false", "-trimpath", "-o", program, "./cmd/node"},
 	} {
 		if out, err := exec.Command(args[0], args[1:]...).CombinedOutput(); err != nil {
 			t.Fatalf("build %s from the history of git, or set %s: %s: %v\n%s", release, releasesEnv, args, err, out)
