@@ -163,7 +163,8 @@ func TestDataDirRefused(t *testing.T) {
 	}
 }
 
-// refused checks that a data dir is refused with an exit code, and with one line that begins with want. DIR stands for its path.
+// refused checks that a data dir is refused with an exit code, and with the one line want. DIR stands for its path.
+// If want ends with ": ", the words of a library follow.
 func refused(t *testing.T, cfg Config, code int, want string) {
 	t.Helper()
 	cfg.Listen = "127.0.0.1:0"
@@ -171,7 +172,9 @@ func refused(t *testing.T, cfg Config, code int, want string) {
 	_, err := New(cfg)
 	want = strings.ReplaceAll(want, "DIR", cfg.DataDir)
 	var coded interface{ ExitCode() int }
-	if !errors.As(err, &coded) || coded.ExitCode() != code || !strings.HasPrefix(err.Error(), want) || strings.Contains(err.Error(), "\n") {
+	rest, begins := strings.CutPrefix(fmt.Sprint(err), want)
+	matches := begins && (rest == "" || strings.HasSuffix(want, ": ")) && !strings.Contains(rest, "\n")
+	if !errors.As(err, &coded) || coded.ExitCode() != code || !matches {
 		t.Errorf("%v\nwant %d, %s", err, code, want)
 	}
 }
