@@ -204,6 +204,95 @@ func TestCompare(t *testing.T) {
 	}
 }
 
+// TestCompareMessages has the complete text of rejections: the edit, the harm, and the remedy.
+func TestCompareMessages(t *testing.T) {
+	const (
+		branching = `pipeline: p
+graph: in -> wrap -> count, out; count -> table
+roles:
+  in:    {tap: {file: in.txt}}
+  wrap:  {jq: '{i: .}'}
+  count: {aggregate: {by: {k: '1'}, into: {n: count}}}
+  table: {sink: {sqlite: {file: t.db, table: t, columns: {k: json:k, n: json:n}, upsert: [k]}}}
+  out:   {sink: {file: out.jsonl}}
+`
+		windowing = `pipeline: p
+graph: in -> sums -> out
+roles:
+  in:   {tap: {file: in.txt, follow: true, until: end}}
+  sums: {aggregate: {window: {size: 10s, time: .}, into: {n: count}}}
+  out:  {sink: {file: windows.txt}}
+`
+		generating = `pipeline: p
+graph: in -> work -> out
+roles:
+  in:   {tap: {generate: {rate: 20}}}
+  work: {exec: [cat]}
+  out:  {sink: discard}
+`
+	)
+	deduping := edited(t, copying, "-> out", "-> once -> out", "roles:", "roles:\n  once: {dedupe: {key: .id}}")
+	for _, c := range []struct {
+		name      string
+		file      string
+		ended     ending
+		edit      []string
+		rejection string // without the last remedy
+	}{
+		{
+			"renamed pipeline that appends", branching, finished, []string{": p\n", ": q\n", "out.jsonl", "out.jsonl, append: true"},
+			"pipeline p is now named q, so its input would be read again, and role out would have those lines twice: give it its old name",
+		},
+		{
+			"renamed tap", totalling, finished, []string{"in -> ", "log -> ", "  in: ", "  log: "},
+			"role log has taken the place of role in, so its input would be read again, and role count would have those lines twice: " +
+				"leave that input to a role named in",
+		},
+		{
+			"renamed sink", branching, finished, []string{", out;", ", log;", "  out:", "  log:"},
+			"role log has taken the place of role out, and would replace its file while role in continues: name the sink out",
+		},
+		{
+			"format", branching, finished, []string{"out.jsonl", "out.jsonl, csv: true"},
+			"role out has another sink.csv, and would add to output of the old format: undo that edit, write to another place",
+		},
+		{
+			"aggregate", branching, finished, []string{"n: count", "n: sum(.)"},
+			"role count has another aggregate.into, and its state was made with the old one: undo that edit",
+		},
+		{
+			"new aggregate for upsert", branching, finished,
+			[]string{"-> table", "-> table; in -> late -> table", "roles:", "roles:\n  late: {aggregate: {by: {k: '2'}, into: {n: count}}}"},
+			"role late is new while role in continues, so an upsert table would get the result of only a part of the input: undo that edit",
+		},
+		{
+			"key of a dedupe", deduping, finished, []string{"key: .id", "key: .typo"},
+			"role once has another dedupe.key, and its state was made with the old one: undo that edit",
+		},
+		{
+			"removed window", windowing, finished, []string{"-> sums ", "", "  sums:", "#", ", follow: true, until: end", "", "windows.txt", "plain.txt"},
+			"role sums has gone, and the lines that it has not emitted yet would be lost: put it back",
+		},
+		{
+			"window whose input now ends", windowing, finished, []string{", follow: true, until: end", ""},
+			"role sums no longer counts an endless input, and its open windows would be lost: undo that edit",
+		},
+		{
+			"new sink that needs lines", generating, killed,
+			[]string{"graph: ", "graph: in -> web; ", "roles:", "roles:\n  web: {sink: {http: 'http://127.0.0.1:1/'}}"},
+			"role in would have records: line instead of block, and begin its input again: write records: block there",
+		},
+	} {
+		for _, way := range []Way{{Place: OneNode, DataDir: true}, {Place: Processes, DataDir: true}, {DataDir: true}} {
+			was := basisOf(t, "p.yaml", c.file, way)
+			now := basisOf(t, "p.yaml", edited(t, c.file, c.edit...), way)
+			if got, want := Compare(was, c.ended.progress(was), now).Refusal, c.rejection+", or start over with --from-start"; got != want {
+				t.Errorf("%s, place %d: got the rejection %q, want %q", c.name, way.Place, got, want)
+			}
+		}
+	}
+}
+
 // Under weir run, all nodes of a role are one, and these edits mean nothing.
 func TestCompareStorage(t *testing.T) {
 	way := Way{Place: Processes, DataDir: true}
@@ -235,8 +324,10 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 		}
 		stored = v.Basis
 	}
-	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, "role more lost its position") {
-		t.Errorf("got the refusal %q, want one of role more", v.Refusal)
+	const want = "role more lost its position when it was removed, so its input would be read again, and role out would have those lines twice: " +
+		"keep role more from that input"
+	if v := Compare(stored, finished.progress(stored), both); !strings.HasPrefix(v.Refusal, want) {
+		t.Errorf("got the refusal %q, want %q", v.Refusal, want)
 	}
 }
 

@@ -1,0 +1,249 @@
+package datadir
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/base/caller"
+	"weir/internal/base/exit"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node"
+	"weir/node/api"
+)
+
+// The files that the cases edit.
+const (
+	summing = `pipeline: p
+graph: in -> work -> out, sum; sum -> sums
+roles:
+  in:   {tap: {file: in.txt}}
+  work: {exec: [cat]}
+  out:  {sink: {file: out.txt}}
+  sum:  {aggregate: {into: {lines: count}}}
+  sums: {sink: {file: sums.txt}}
+`
+	copying = `pipeline: p
+graph: in -> work -> out
+roles:
+  in:   {tap: {file: in.txt}, records: line}
+  work: {exec: [cat]}
+  out:  {sink: {file: out.txt}}
+`
+	generating = `pipeline: p
+graph: in -> work -> out
+roles:
+  in:   {tap: {generate: {rate: 20}}}
+  work: {exec: [cat]}
+  out:  {sink: discard}
+`
+)
+
+// The ways in which the earlier run may have ended.
+type ending int
+
+const (
+	finished ending = iota
+	stopped         // by Ctrl-C, with all records acked
+	killed
+)
+
+// TestEditAfterARun checks that weir plan (Preview) and the next run (TakeOver) decide alike, from what the earlier run has stored.
+func TestEditAfterARun(t *testing.T) {
+	const (
+		inFlight = " while records are in flight, so role out could get their lines twice: " +
+			"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C"
+		replaces = " with the results of only the new input: set append: true, move that file away"
+	)
+	newStep := []string{"work -> out", "work -> mark -> out", "roles:", "roles:\n  mark: {exec: [cat]}"}
+	newSink := []string{"graph: ", "graph: in -> copy; ", "roles:", "roles:\n  copy: {sink: {file: copy.txt}}"}
+	appendingSink := slices.Concat(newSink, []string{"copy.txt", "copy.txt, append: true"})
+	otherOutput := []string{"out.txt", "out.csv, csv: true"}
+	for _, c := range []struct {
+		name      string
+		place     plan.Place
+		file      string
+		ended     ending
+		edit      []string // pairs of old and new text
+		existing  string   // a file with text that no run has written
+		rejection string   // without the last remedy; "" = the edit is accepted
+	}{
+		{"nothing after a kill", plan.OneNode, summing, killed, nil, "", ""},
+		{"new step", plan.OneNode, copying, finished, newStep, "", ""},
+		{"new step after a kill", plan.OneNode, copying, killed, newStep, "", "role mark is new" + inFlight},
+		{"nothing after a kill on a cluster", plan.Cluster, copying, killed, nil, "", ""},
+		{"new step after a kill on a cluster", plan.Cluster, copying, killed, newStep, "", "role mark is new" + inFlight},
+		{
+			"aggregate after a kill", plan.OneNode, summing, killed, []string{"lines: count", "n: count"}, "",
+			"role sum has another aggregate.into, and its state was made with the old one: undo that edit",
+		},
+		{
+			"lines from an endless tap", plan.Processes, generating, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
+			"role in would have records: line instead of block, and begin its input again: write records: block there",
+		},
+		{"new sink", plan.OneNode, copying, finished, newSink, "", ""},
+		{"new sink whose file exists", plan.OneNode, copying, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
+		{"new sink that appends to its file", plan.OneNode, copying, finished, appendingSink, "copy.txt", ""},
+		{"other output", plan.OneNode, copying, finished, otherOutput, "old.csv", ""},
+		{"other output that exists", plan.OneNode, copying, finished, otherOutput, "out.csv", "role out would replace FOLDER/out.csv" + replaces},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			folder := t.TempDir()
+			path := filepath.Join(folder, "d")
+			writeFile(t, filepath.Join(folder, "in.txt"), "1\n")
+			simulateRun(t, path, planOf(t, folder, c.file, c.place), c.ended)
+			if c.existing != "" {
+				writeFile(t, filepath.Join(folder, c.existing), "old\n")
+			}
+			text := c.file
+			for pair := range slices.Chunk(c.edit, 2) {
+				if !strings.Contains(text, pair[0]) {
+					t.Fatalf("the file lacks %q", pair[0])
+				}
+				text = strings.Replace(text, pair[0], pair[1], 1)
+			}
+			var rejection, message string
+			if c.rejection != "" {
+				rejection = strings.ReplaceAll(c.rejection, "FOLDER", folder) + ", or start over with --from-start"
+				message = "the run in " + path + " cannot go on: " + rejection
+			}
+
+			if v, err := Preview(path, parse(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
+				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
+			}
+			d := lockDir(t, path, planOf(t, folder, text, c.place))
+			defer d.Unlock()
+			checkError(t, d.TakeOver(false, func(string) {}), exit.Config, message)
+		})
+	}
+}
+
+// A directory remembers a tap that an earlier run has removed, although no later file names it.
+func TestRemovedTapCannotReturn(t *testing.T) {
+	folder := t.TempDir()
+	path := filepath.Join(folder, "d")
+	otherTap := strings.NewReplacer("in ->", "other ->", "in: ", "other: ", "in.txt", "more.txt").Replace(copying)
+	simulateRun(t, path, planOf(t, folder, copying, plan.OneNode), finished)
+	simulateRun(t, path, planOf(t, folder, otherTap, plan.OneNode), finished)
+	d := lockDir(t, path, planOf(t, folder, copying, plan.OneNode))
+	defer d.Unlock()
+	checkError(t, d.TakeOver(false, func(string) {}), exit.Config, "the run in "+path+" cannot go on: role in lost its position when it was removed, "+
+		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start")
+}
+
+func TestDirBelongsToOneCommand(t *testing.T) {
+	commands := map[plan.Place]string{
+		plan.Standing: "start", plan.OneNode: "run", plan.Processes: "up", plan.Cluster: "run with --join or --on",
+	}
+	for owner, command := range commands {
+		for _, place := range []plan.Place{plan.OneNode, plan.Processes, plan.Cluster} {
+			t.Run(commands[place]+" after "+command, func(t *testing.T) {
+				path := t.TempDir()
+				writeNodeFiles(t, path, owner)
+				var message string
+				if place != owner {
+					message = "data dir " + path + " belongs to weir " + command + ": go on with that command, or choose another directory"
+				}
+				_, err := New(path, planOf(t, path, copying, place))
+				checkError(t, err, exit.Config, message)
+			})
+		}
+	}
+}
+
+var testMachine = plan.Machine{CPUs: 2, Threads: 2}
+
+func parse(t *testing.T, folder, text string) *pipefile.File {
+	t.Helper()
+	f, err := pipefile.Parse(filepath.Join(folder, "p.yaml"), []byte(text), nil, plan.Resolve)
+	if err != nil {
+		t.Fatalf("%v in\n%s", err, text)
+	}
+	return f
+}
+
+func planOf(t *testing.T, folder, text string, place plan.Place) *plan.Plan {
+	t.Helper()
+	return plan.New(parse(t, folder, text), plan.Way{Place: place, Machine: testMachine, DataDir: true})
+}
+
+func lockDir(t *testing.T, path string, p *plan.Plan) *Dir {
+	t.Helper()
+	d, err := New(path, p)
+	if err == nil {
+		err = d.Lock()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return d
+}
+
+// simulateRun leaves a directory as a run does in which a record has passed each edge. It starts no node.
+func simulateRun(t *testing.T, path string, p *plan.Plan, ended ending) {
+	t.Helper()
+	d := lockDir(t, path, p)
+	defer d.Unlock()
+	if err := d.TakeOver(false, func(string) {}); err != nil {
+		t.Fatal(err)
+	}
+	writeNodeFiles(t, path, p.Way().Place)
+	if ended == killed {
+		return
+	}
+	pipeline := p.Pipeline()
+	status := api.Status{Pipelines: []api.Pipeline{{Name: pipeline.Name, RecordsIn: 1}}}
+	for _, e := range pipeline.Graph.Edges {
+		status.Edges = append(status.Edges, api.Edge{Pipeline: pipeline.Name, From: e.From, To: e.To, DeliveriesTotal: 1})
+	}
+	var cause error
+	if ended == stopped {
+		cause = exit.ErrInterrupted
+	}
+	if err := d.Leave(End{Status: status, Complete: ended == finished}, cause); !errors.Is(err, cause) {
+		t.Fatal(err)
+	}
+}
+
+// writeNodeFiles writes the files by which a directory shows that nodes have run there.
+func writeNodeFiles(t *testing.T, path string, place plan.Place) {
+	t.Helper()
+	if place == plan.Cluster {
+		if err := os.MkdirAll(filepath.Join(path, caller.Node, caller.Positions), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		return
+	}
+	secret := make([]byte, 32)
+	nodeDir := map[plan.Place]string{plan.Standing: ".", plan.OneNode: RunNode, plan.Processes: "work-1"}[place]
+	writeFile(t, filepath.Join(path, "secret"), hex.EncodeToString(secret))
+	writeFile(t, filepath.Join(path, nodeDir, "node.json"), fmt.Sprintf(`{"cluster":%q}`, node.ClusterOf(secret)))
+	writeFile(t, filepath.Join(path, nodeDir, "lock"), "")
+}
+
+func writeFile(t *testing.T, path, text string) {
+	t.Helper()
+	if err := errors.Join(os.MkdirAll(filepath.Dir(path), 0o700), os.WriteFile(path, []byte(text), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// checkError checks that err has this exit code and this message, or is nil if the message is "".
+func checkError(t *testing.T, err error, code int, message string) {
+	t.Helper()
+	if message == "" {
+		if err != nil {
+			t.Errorf("got the error %q, want none", err)
+		}
+		return
+	}
+	if coded, ok := errors.AsType[*exit.Error](err); !ok || coded.Code != code || err.Error() != message {
+		t.Errorf("got the error %v, want %q with exit code %d", err, message, code)
+	}
+}
