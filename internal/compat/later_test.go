@@ -20,6 +20,7 @@ func TestStoredBacklog(t *testing.T) {
 	const jobs, delay = 32, 80_000 * time.Hour
 	for _, release := range stateReleases {
 		t.Run(release, func(t *testing.T) {
+			t.Parallel()
 			s := unpack(t, release+"-backlog")
 			p := s.start(current, startNode...)
 			s.await("the pipeline to run", func() bool { return state(s) == "running" })
@@ -59,6 +60,7 @@ func TestStoredSchedule(t *testing.T) {
 	r := storedRun{lines: 60}
 	for _, release := range stateReleases {
 		t.Run(release, func(t *testing.T) {
+			t.Parallel()
 			s := unpack(t, release+"-schedule")
 			p := s.start(current, startNode...)
 			var schedule api.Schedule

@@ -18,10 +18,10 @@ import (
 )
 
 // releases are those that users have, the oldest first.
-var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0"}
+var releases = []string{"0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0"}
 
 // commits are the sources of the releases.
-var commits = map[string]string{"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8"}
+var commits = map[string]string{"0.1.0": "e7801f5", "0.2.0": "f705d50", "0.3.0": "9a24762", "0.4.0": "1ff89cc8", "0.5.0": "1298d723"}
 
 // current is the program of this tree: TestMain puts it on the PATH.
 const current = "weir"

@@ -87,7 +87,7 @@ func TestStoredStateOfRun(t *testing.T) {
 				t.Parallel()
 				s := unpack(t, release+"-run-"+r.name)
 				for range 2 {
-					s.wait(s.start(current, "run", pipelineFile, "--data-dir", "d"))
+					s.wait(s.start(current, runPipeline...))
 					s.hasLines(r.want)
 				}
 				s.readNoneAgain(documents / 4)
@@ -130,6 +130,7 @@ func TestStoredWindow(t *testing.T) {
 	}
 	for _, release := range stateReleases {
 		t.Run(release, func(t *testing.T) {
+			t.Parallel()
 			s := unpack(t, release+"-window")
 			s.write("in.txt", s.read("in.txt")+`{"i":100}`+"\n")
 			p := s.start(current, slices.Concat(startNode, []string{"--role", "step", "--role", "gate"})...)

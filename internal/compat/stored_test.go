@@ -36,6 +36,9 @@ var startNode = []string{
 	"--role", "in", "--role", "work", "--role", "out",
 }
 
+// runPipeline is the command line of a fixture of weir run.
+var runPipeline = []string{"run", pipelineFile, "--data-dir", "d"}
+
 // storedRun is a run over numbered lines that was killed half way. Two lines are dead letters, the tap's position is before the
 // line in the middle, and lines behind that one have arrived unless the run is stalled.
 type storedRun struct {
@@ -216,6 +219,7 @@ func TestStoredJobs(t *testing.T) {
 	t.Parallel()
 	for _, release := range releases[1:] {
 		t.Run(release, func(t *testing.T) {
+			t.Parallel()
 			s := unpack(t, release+"-jobs")
 			addr := servertest.FreeAddr()
 			p := s.start(current, slices.Concat(startNode, []string{"--http", addr})...)
@@ -275,8 +279,22 @@ func letters(s *site, flags ...string) []dead.Letter {
 	return list.Letters
 }
 
-// unpack makes a site of a fixture.
+// unpack makes a site of a fixture, and deletes its receipts, as a user may. With them the tap would skip the acked records after its
+// checkpoint, and no test would notice a sink or a role with state that has forgotten those records.
 func unpack(t *testing.T, name string) *site {
+	s := unpackWithReceipts(t, name)
+	for _, pattern := range []string{"d/receipts", "d/*/receipts"} {
+		dirs, err := filepath.Glob(s.path(pattern))
+		must(t, err)
+		for _, dir := range dirs {
+			must(t, os.RemoveAll(dir))
+		}
+	}
+	return s
+}
+
+// unpackWithReceipts makes a site of all files of a fixture.
+func unpackWithReceipts(t *testing.T, name string) *site {
 	if _, err := os.Stat(filepath.Dir(pipelineFile)); err != nil {
 		t.Skipf("the fixtures name their files by a path of Linux: %v", err)
 	}

@@ -10,49 +10,91 @@ import (
 	"weir/node/api"
 )
 
-// The fixtures of this file have no stored plan. Their second run was killed half way, with lines in a file and totals in a table.
+// The second run of these fixtures was killed half way, with lines in a file and totals in a table. Those of 0.4.0 have no stored plan.
 
-// adopted is a refusal that only a stored plan can give.
-const adopted = "role sums has another aggregate.by"
+const (
+	// rejectedByPlan is a reason that only a stored plan can give.
+	rejectedByPlan = "role sums has another aggregate.by"
+	// rejectedByHashes is the reason in a data directory without a stored plan.
+	rejectedByHashes = "run the earlier file"
+)
 
 // TestStoredTotalOfRun finishes the second run of weir run, and adds a third.
 func TestStoredTotalOfRun(t *testing.T) {
 	tier.Need(t, "sqlite3")
 	t.Parallel()
-	s := unpack(t, "0.4.0-run-total")
-	s.checkInFlight()
-	s.refusesOtherSums("run the earlier file", "run", "other.yaml", "--data-dir", "d")
-	run := []string{"run", pipelineFile, "--data-dir", "d"}
-	s.wait(s.start(current, run...))
-	s.hasTotals(documents)
-	s.readNoneAgain(documents / 4)
+	for _, release := range stateReleases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpack(t, release+"-run-total")
+			s.checkInFlight()
+			if !slices.Contains(resultReleases, release) {
+				s.refusesOtherSums(rejectedByHashes, "run", "other.yaml", "--data-dir", "d")
+			}
+			s.wait(s.start(current, runPipeline...))
+			s.hasTotals(documents)
+			s.readNoneAgain(documents / 4)
 
-	s.refusesOtherSums(adopted, "run", "other.yaml", "--data-dir", "d")
-	s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
-	s.wait(s.start(current, run...))
-	s.hasTotals(documents + 1)
+			s.refusesOtherSums(rejectedByPlan, "run", "other.yaml", "--data-dir", "d")
+			s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
+			s.wait(s.start(current, runPipeline...))
+			s.hasTotals(documents + 1)
+		})
+	}
 }
 
 // TestStoredTotalOfCluster finishes the second run of a schedule, and triggers a third.
 func TestStoredTotalOfCluster(t *testing.T) {
 	tier.Need(t, "sqlite3")
 	t.Parallel()
-	s := unpack(t, "0.4.0-start-total")
-	s.checkInFlight()
-	p := s.start(current, slices.Concat(startNode, []string{"--role", "sums", "--role", "table"})...)
-	s.await("the end of the run", func() bool {
+	for _, release := range stateReleases {
+		t.Run(release, func(t *testing.T) {
+			t.Parallel()
+			s := unpack(t, release+"-start-total")
+			s.checkInFlight()
+			p := s.start(current, slices.Concat(startNode, []string{"--role", "sums", "--role", "table"})...)
+			s.awaitScheduledRuns()
+			s.hasTotals(documents)
+			s.readNoneAgain(documents / 4)
+
+			s.refusesOtherSums(rejectedByPlan, "apply", "other.yaml")
+			s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
+			s.run(current, "trigger", "p", "--wait")
+			s.stop(p)
+			s.hasTotals(documents + 1)
+		})
+	}
+}
+
+// TestStoredPlan gives the current program an edited file before it has seen the original, of which it would store a plan itself.
+// So only the release's plan can name the edit.
+func TestStoredPlan(t *testing.T) {
+	t.Parallel()
+	for _, release := range resultReleases {
+		t.Run(release+"-run", func(t *testing.T) {
+			t.Parallel()
+			s := unpack(t, release+"-run-total")
+			s.refusesOtherSums(rejectedByPlan, "run", "other.yaml", "--data-dir", "d")
+		})
+		t.Run(release+"-start", func(t *testing.T) {
+			t.Parallel()
+			s := unpack(t, release+"-start-total")
+			p := s.start(current, "start", "--listen", "127.0.0.1:0", "--secret-file", "secret", "--data-dir", "d")
+			s.await("a leader", func() bool { return state(s) != "" })
+			s.refusesOtherSums(rejectedByPlan, "apply", "other.yaml")
+			s.stop(p)
+		})
+	}
+}
+
+// awaitScheduledRuns waits until the cluster has a leader, and all runs of the one pipeline have ended.
+func (s *site) awaitScheduledRuns() {
+	s.t.Helper()
+	s.await("the end of the scheduled runs", func() bool {
 		st := s.status(current)
 		return st.Quorum && len(st.Pipelines) == 1 && st.Pipelines[0].Schedule != nil &&
 			!slices.ContainsFunc(st.Pipelines[0].Schedule.Runs, func(r api.Run) bool { return !r.Ended() })
 	})
-	s.hasTotals(documents)
-	s.readNoneAgain(documents / 4)
-
-	s.refusesOtherSums(adopted, "apply", "other.yaml")
-	s.write("in.txt", s.read("in.txt")+document(documents+1)+"\n")
-	s.run(current, "trigger", "p", "--wait")
-	s.stop(p)
-	s.hasTotals(documents + 1)
 }
 
 // checkInFlight checks that the file has lines behind the tap's position, and that the table has only the first run.

@@ -1,6 +1,6 @@
 #!/bin/sh
 # make.sh RELEASE PROGRAM [RUN...] has the program of a release begin some runs, kills each half way, and packs what it left as
-# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar and curl. Nothing that the program wrote is edited.
+# RELEASE-RUN.tar.gz beside this script. It needs Linux, GNU tar, curl and sqlite3. Nothing that the program wrote is edited.
 # The runs with a server also need Go, minio, kcat and Debian's pg_virtualenv.
 #
 # The log names inputs and outputs by their absolute paths. So the pipeline file is given as /proc/self/cwd/p.yaml, which is the
@@ -17,6 +17,7 @@ if [ $# = 0 ]; then
 	*)
 		set -- "$@" whole jobs ledger backup sums s3 kafka table query run-sums up-sums run-result up-result run-dedupe up-dedupe \
 			run-parts run-total start-total window schedule backlog
+		[ "$release" = 0.4.0 ] || set -- "$@" run-answers start-answers run-journal start-journal run-receipts run-chain
 		;;
 	esac
 fi
@@ -33,9 +34,9 @@ halt() {
 
 # await COMMAND... runs a command until it succeeds.
 await() {
-	for _ in $(seq 300); do
+	for _ in $(seq 1500); do
 		"$@" >/dev/null 2>&1 && return
-		sleep 1
+		sleep 0.2
 	done
 	echo "make.sh: $run: gave up on: $*" >&2
 	exit 1
@@ -94,6 +95,37 @@ stepped() {
 	rm bad
 }
 
+# signed N GRAPH WORK ROLE... writes the numbers up to N as input, and p.yaml. WORK is further keys of the role work, whose program
+# appends the word in the file author to each number. Tests change that word, so an output shows which run has computed it.
+# The program waits at number 1 while the file held exists, and takes 10 ms for each number above the one in the file slow.
+signed() {
+	seq "$1" >in.txt
+	printf 'pipeline: p\ngraph: %s\nroles:\n  work: {exec: [sh, work.sh], %s}\n' "$2" "$3" >p.yaml
+	shift 3
+	printf '  %s\n' "$@" >>p.yaml
+	cat >work.sh <<-'END'
+		read -r author <author
+		if test -e slow; then read -r slow <slow; fi
+		while read -r n; do
+		  echo "$n" >>worked
+		  while test "$n" = 1 && test -e held; do sleep 1; done
+		  if test "$n" -gt "${slow:-$n}"; then sleep 0.01; fi
+		  echo "$n $author"
+		done
+	END
+	echo release >author
+}
+
+# has_lines N FILE succeeds if the file has N lines.
+has_lines() {
+	[ "$(wc -l <"$2")" -eq "$1" ]
+}
+
+# has_chain succeeds if the progress in out.db is a chain of two full rows and at least one more.
+has_chain() {
+	[ "$(sqlite3 out.db "SELECT sum(length(seen) >= 16384) >= 2 AND sum(length(seen) > 0) >= 3 FROM weir_seen")" = 1 ]
+}
+
 # twice N COMMAND... has a run over N documents killed at the held line, and continued up to the late ones with a closed gate.
 # A store that is opened again writes its log into a table. So it then has both, and output that is not acked.
 twice() {
@@ -147,7 +179,7 @@ for run; do
 		SERVED=1 TMPDIR=$top go run -C "$here" weir/node/servertest/withservers sh "$here/make.sh" "$release" "$weir" "$run"
 		continue
 		;;
-	table | query)
+	table | query) # pg_virtualenv gives each server the same name, so make only one of these at a time
 		SERVED=1 pg_virtualenv -t -i --auth-local=scram-sha-256 sh "$here/make.sh" "$release" "$weir" "$run"
 		continue
 		;;
@@ -352,6 +384,48 @@ for run; do
 		snapshot
 		await sh -c 'ls d/log.backlog-*'
 		;;
+	run-answers) # the run has finished, and the data directory remembers the answer to each line
+		signed 20 'in -> work -> out' 'mode: line, remember: true' 'in: {tap: {file: in.txt}}' 'out: {sink: {file: out.txt}}'
+		begin run
+		wait "$pid"
+		pid=
+		;;
+	start-answers) # a standing node keeps the answers in a shard, which needs rules 5
+		signed 20 'in -> work -> out' 'mode: line, remember: true' 'in: {tap: {file: in.txt}}' 'out: {sink: {file: out.txt}}'
+		echo "schedule: '0 3 29 2 *'" >>p.yaml
+		start
+		await "$weir" trigger p --wait
+		settle
+		;;
+	run-journal | start-journal) # all outputs of work wait at the gate; the journal has chunks of a block under run, and lines under start
+		records=
+		[ "$run" = run-journal ] || records=', records: line'
+		signed 40 'in -> work -> gate -> out' 'mode: line, procs: 2' "in: {tap: {file: in.txt}$records}" 'out: {sink: {file: out.txt}}' \
+			"gate: {sh: 'while test -e closed; do sleep 1; done; cat', capacity: 64}"
+		echo 0 >slow
+		touch closed
+		if [ "$run" = run-journal ]; then begin run; else start --role gate; fi
+		await has_lines 40 worked
+		settle
+		;;
+	run-receipts) # line 1 holds back the checkpoint, and all other lines are acked
+		signed 20 'in -> work -> out' 'procs: 4' 'in: {tap: {file: in.txt}, records: line}' 'out: {sink: {file: out.txt}}'
+		touch held
+		begin run
+		await has_lines 19 out.txt
+		settle
+		;;
+	run-chain) # line 1 holds back the checkpoint, so the table's progress grows; receipts and the journal are left out for their size
+		signed 4000 'in -> work -> out' 'mode: line, procs: 2, deadline: 1h' 'in: {tap: {file: in.txt}, records: line}' \
+			'out: {sink: {sqlite: {file: out.db, table: t}}}'
+		echo 2000 >slow # Small transactions lengthen the chain most.
+		touch held
+		begin run
+		await has_chain
+		halt
+		has_chain # The sink rewrites its chain from time to time. If it has just done so, make this fixture again.
+		rm -r d/run/receipts d/answers
+		;;
 	*)
 		echo "make.sh: there is no run $run" >&2
 		exit 2
@@ -359,6 +433,6 @@ for run; do
 	esac
 	[ -z "$pid" ] || halt
 	# A glob is read anew if a file before its position has changed, as an unpacked one has by its ctime. Such a file may go.
-	rm -f bad held late closed gated worked in.aa
+	rm -f bad held late slow closed gated worked in.aa
 	tar --create --sort=name --owner=0 --group=0 --numeric-owner . | gzip -9n >"$here/$release-$run.tar.gz"
 done
