@@ -1,8 +1,9 @@
 package heap
 
 import (
+	"os"
+	"os/exec"
 	"runtime"
-	"runtime/debug"
 	"runtime/metrics"
 	"testing"
 )
@@ -17,8 +18,15 @@ func TestPercent(t *testing.T) {
 
 // Records that wait for their acks have no pointers either, so every node's heap is kept from doubling, not only one with state.
 func TestAHeapOfRecordsDoesNotDouble(t *testing.T) {
-	t.Setenv("GOGC", "")
-	debug.SetGCPercent(percentDefault)
+	const childEnv = "WEIR_TEST_HEAP"
+	if os.Getenv(childEnv) == "" { // Tighten works once in a process, and for the rest of it.
+		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
+		child.Env = append(os.Environ(), childEnv+"=1", "GOGC=")
+		if out, err := child.CombinedOutput(); err != nil {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return
+	}
 	Postpone()
 	records := make([]byte, 4*roomMin)
 	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
