@@ -88,11 +88,20 @@ func (v Survey) abandoned(p consensus.Pipeline, c consensus.Claim) bool {
 	})
 }
 
-// restarted reports whether a node has started again since it claimed a partition of a tap.
-func (v Survey) restarted(p consensus.Pipeline, tap string, id topology.NodeID) bool {
-	return slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool {
-		return c.Role == tap && c.Holder == id && c.Boot < v.Last[id].Boot
-	})
+// claimedSinceStart reports whether a node holds partitions of a tap, and has claimed none of them before the start of its last report.
+// Only then do finished claims prove that this start has read its input. Otherwise they may be those of an earlier run.
+func (v Survey) claimedSinceStart(p consensus.Pipeline, tap string, id topology.NodeID) bool {
+	holds := false
+	for _, c := range p.Claims {
+		if c.Role != tap || c.Holder != id {
+			continue
+		}
+		if c.Boot < v.Last[id].Boot {
+			return false
+		}
+		holds = true
+	}
+	return holds
 }
 
 // stranded says why partitions are not read.

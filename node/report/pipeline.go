@@ -50,7 +50,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		}
 		switch {
 		case !known:
-		case r.Tap && !works && !r.Done && v.restarted(p, r.Role, id): // It has yet to look for new input.
+		case r.Tap && !works && !r.Done && !v.claimedSinceStart(p, r.Role, id): // The node may have yet to look for new input.
 		case r.Tap && !r.Done && v.goneForGood(s, p, id): // Its input has not ended, though it is retired.
 		case r.Tap:
 			ends[r.Role] = true
