@@ -194,6 +194,51 @@ func TestConcurrentProgramGetsItsWindow(t *testing.T) {
 	}
 }
 
+// A recall bars a node until its next answer. If it took the queue of a program that is about to read it, that program would work below
+// its capacity for a whole round. TestConcurrentProgramGetsItsWindow meets such a recall only by chance.
+func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
+	for name, full := range map[string]bool{"free capacity": false, "full": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newRig(t)
+				defer r.stop()
+				b := NewBudget(0)
+				cfg := likeFrame
+				cfg.Role = "work"
+				cfg.Outlet = r.outlet("work", b, "", "end")
+				cfg.Handler = &crewNode{crew: &crew{pauses: []time.Duration{60_000}, concurrent: true}}
+				in := r.inlet(cfg)
+				in.Share(true)
+				tap := r.outlet("tap", b, "", "work")
+				r.link(tap, "tap", "work", in, "w0")
+				r.source(tap, b, &numbers{n: 256})
+
+				// recall takes effect once records wait for a program that works on many, and is full or not.
+				var returned bool
+				recall := func() bool {
+					in.mu.Lock()
+					defer in.mu.Unlock()
+					if len(in.queue) == 0 || in.pool.busy < cfg.Capacity/8 || (in.pool.busy == cfg.Capacity) != full {
+						return false
+					}
+					in.share.giveBack(in.queue[0].r)
+					returned = len(in.queue) == 0
+					return true
+				}
+				for deadline := time.Now().Add(time.Minute); !recall(); synctest.Wait() {
+					if time.Now().After(deadline) {
+						t.Fatal("no records wait for the program")
+					}
+					time.Sleep(shareEvery)
+				}
+				if returned != full {
+					t.Errorf("the recall has returned the queue: %t, want %t", returned, full)
+				}
+			})
+		})
+	}
+}
+
 func TestSlowNodeIsReported(t *testing.T) {
 	c := crew{cfg: likeLine, pauses: []time.Duration{300, 10, 10}, lines: 2000}
 	c.run(t)
