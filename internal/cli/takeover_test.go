@@ -47,7 +47,7 @@ func TestZombieTap(t *testing.T) {
 		first, second = second, first
 	}
 	h.until("both nodes of the role", func(st api.Status) bool { return len(st.Nodes) == 5 })
-	time.Sleep(1200 * time.Millisecond) // so that a mark is in the log
+	h.awaitCheckpoint(0)
 	stopped := time.Now()
 	if err := first.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)

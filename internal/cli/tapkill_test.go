@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"flag"
 	"fmt"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/consensus"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -42,8 +44,9 @@ func TestTapKilledAgainAndAgain(t *testing.T) {
 	h.flowing()
 	tap := h.place("in")
 	var took []time.Duration
+	var acked uint64
 	for range *tapKills {
-		time.Sleep(1200 * time.Millisecond) // so that some marks are in the log
+		acked = h.awaitCheckpoint(acked)
 		h.kill(tap)
 		start := time.Now()
 		tap.start()
@@ -60,6 +63,31 @@ func TestTapKilledAgainAndAgain(t *testing.T) {
 	if most := uint64(*tapKills * replayMax); again > most {
 		t.Errorf("%d records came again, at most %d in all windows", again, most)
 	}
+}
+
+// awaitCheckpoint waits until the log has a checkpoint of the only partition beyond so many records, and returns how many it covers.
+// No status has the checkpoints, so it reads them from a backup of the first node.
+func (h *hand) awaitCheckpoint(beyond uint64) (acked uint64) {
+	h.t.Helper()
+	h.waitFor(fmt.Sprint("a checkpoint beyond record ", beyond), func() bool {
+		var file bytes.Buffer
+		if _, err := api.CopyBackup(h.t.Context(), "unix:"+h.nodes[0].socket(), &file); err != nil {
+			return false
+		}
+		backup, err := api.ReadBackup(&file, "the backup")
+		if err != nil {
+			h.t.Fatal(err)
+		}
+		var state consensus.State
+		if err := json.Unmarshal(backup.State, &state); err != nil {
+			h.t.Fatal(err)
+		}
+		if len(state.Pipelines) == 1 && len(state.Pipelines[0].Claims) == 1 {
+			acked = state.Pipelines[0].Claims[0].Next
+		}
+		return acked > beyond
+	})
+	return acked
 }
 
 // checkOnce fails if a line is there twice.

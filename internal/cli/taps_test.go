@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"weir/internal/tier"
-	"weir/node/api"
 	"weir/node/servertest"
 )
 
@@ -97,8 +96,7 @@ func TestFileIsReplacedWhileDown(t *testing.T) {
 	}
 	h.flowing()
 	in := h.place("in")
-	h.until("a mark in the log", func(api.Status) bool { return in.read() > 3000 })
-	time.Sleep(1200 * time.Millisecond) // one a second
+	h.awaitCheckpoint(3000)
 	h.kill(in)
 	if err := os.WriteFile(h.path("in.txt"), []byte("1000001 is new\n1000002 is new\n"), 0o600); err != nil {
 		t.Fatal(err)
