@@ -51,10 +51,11 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, _ := io.ReadAll(r.Body)
 	var quick, refused, hangs bool
 	var from time.Time
+	var limit int
 	s.with(func() {
 		quick = s.quick
 		from = s.from
-		hangs = s.limit > 0 && s.count >= s.limit // The limit may be lifted while a killed caller's request sleeps.
+		limit = s.limit // The limit may be lifted while a killed caller's request sleeps.
 	})
 	if !quick {
 		time.Sleep(max(100*time.Millisecond, time.Until(from)))
@@ -62,7 +63,7 @@ func (s *slowService) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var answer []byte
 	s.with(func() {
 		refused = s.refuses && bytes.Contains(body, []byte(`"id":1}`))
-		hangs = hangs || s.limit > 0 && s.count >= s.limit
+		hangs = limit > 0 && s.count >= limit
 		for line := range bytes.Lines(body) {
 			var doc struct{ ID int }
 			if json.Unmarshal(line, &doc) == nil && !refused && !hangs {
@@ -194,6 +195,24 @@ func (r *paidRun) awaitAnswers(t *testing.T, n int) {
 	}
 }
 
+// awaitJournal waits until the write-ahead log of the journal has each answer after the earlier ones. The service numbers its answers.
+func (r *paidRun) awaitJournal(t *testing.T, earlier int) {
+	t.Helper()
+	for number := earlier + 1; number <= r.answers(); number++ {
+		answer := regexp.MustCompile(fmt.Sprintf(`"[ab]":%d\b`, number))
+		hasAnswer := func(path string) bool {
+			log, _ := os.ReadFile(path) // The store may have removed it.
+			return answer.Match(log)
+		}
+		if !eventually(func() bool {
+			logs, _ := filepath.Glob(filepath.Join(r.dir, "d", "answers", "*.log")) // The pattern is valid.
+			return slices.ContainsFunc(logs, hasAnswer)
+		}) {
+			t.Fatalf("the journal lacks answer %d", number)
+		}
+	}
+}
+
 // drainWarning matches what a node logs if it waits for records instead of halting their role.
 var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leave|given up) with records in flight|a pipeline fails)`)
 
@@ -212,6 +231,7 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 		r.with(func() { r.limit = some })
 		code = -1
 	}
+	earlier := r.answers()
 	cmd, said := r.start(t, "3", args...)
 	switch how {
 	case "interrupt":
@@ -219,7 +239,7 @@ func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 		_ = cmd.Process.Signal(syscall.SIGINT)
 	case "kill":
 		r.awaitAnswers(t, some)
-		time.Sleep(time.Second) // So much work may be lost.
+		r.awaitJournal(t, earlier)
 		_ = cmd.Process.Kill()
 	}
 	_ = cmd.Wait()
