@@ -10,10 +10,9 @@ import (
 // How an inlet tells a slow role from a cheap one. Only a slow role has a journal (journal.go), and only it halts (halt.go).
 
 const (
-	// slowLine is the time for a line from which a role is slow. A journal on its own node costs about a hundredth of it.
-	slowLine = time.Millisecond
-	// slowLineMax takes its place where lookups take that long, as on a busy cluster. A journal must not cost more than the calls.
-	slowLineMax = 10 * time.Millisecond
+	// slowLineFactorMax bounds the threshold, as a multiple of answer.SlowLine. The threshold rises with the time of a lookup, as on a
+	// busy cluster, since a journal must not cost more than the calls.
+	slowLineFactorMax = 10
 	// costWidth is the most calls that count as concurrent. The time of further ones is taken for a wait in a queue.
 	costWidth = 16
 	// costLines and costTime bound what the measure remembers. It takes far more than a busy machine's pause to make a cheap role slow.
@@ -30,7 +29,7 @@ type cost struct {
 	took    time.Duration  // The handler took so long for the latest lines.
 	lines   int
 	longest time.Duration // No batch has taken longer.
-	lookup  time.Duration // This is the smoothed time of the journal for a line, up to slowLineMax.
+	lookup  time.Duration // This is the smoothed time of the journal for a line. See slowLineFactorMax.
 
 	journalled int    // So many batches with a journal are in a handler.
 	hits       uint64 // The journal has answered so many records, or lines if the rate counts these.
@@ -89,7 +88,7 @@ func (in *Inlet) slow() bool {
 
 // threshold returns the time for a line from which the role is slow.
 func (c *cost) threshold() time.Duration {
-	return max(slowLine, c.lookup)
+	return max(answer.SlowLine, c.lookup)
 }
 
 // add notes the time for some lines.
@@ -104,7 +103,7 @@ func (c *cost) add(lines int, took time.Duration) {
 
 // calledLines returns how many lines the handler got of a batch that took so long. It does not count those of a quick one.
 func (b *Batch) calledLines(took time.Duration) (lines int) {
-	if !b.in.cost.watched || took < slowLine {
+	if !b.in.cost.watched || took < answer.SlowLine {
 		return b.Len() - b.call.replayed
 	}
 	for i := range b.Records {
@@ -116,12 +115,12 @@ func (b *Batch) calledLines(took time.Duration) (lines int) {
 // measure notes that the handler has finished so many lines of a batch. The caller has mu.
 func (in *Inlet) measure(b *Batch, lines int, took time.Duration) {
 	c := &in.cost
-	if !c.watched || lines == 0 || took >= slowLine && in.mayHaveWaited(b) {
+	if !c.watched || lines == 0 || took >= answer.SlowLine && in.mayHaveWaited(b) {
 		return
 	}
 	c.longest = max(c.longest, took)
 	if b.call.store != nil { // It rises slowly, since a few lookups wait whenever a node dies.
-		c.lookup += (min(b.call.lookup/time.Duration(lines), slowLineMax) - c.lookup) / 256
+		c.lookup += (min(b.call.lookup/time.Duration(lines), slowLineFactorMax*answer.SlowLine) - c.lookup) / 256
 	}
 	if width := min(in.share.width(), costWidth) * b.Len(); in.pool.busy > width {
 		took = took * time.Duration(width) / time.Duration(in.pool.busy)

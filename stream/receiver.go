@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"weir/internal/base/answer"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
@@ -260,7 +261,7 @@ func (r *Receiver) mayRead() bool {
 // arrives in parts should not be handled in parts. The caller has the inlet's mu.
 func (r *Receiver) fillsBatch() bool {
 	in := r.in
-	quick := in.pool.service > 0 && in.pool.service < slowLine
+	quick := in.pool.service > 0 && in.pool.service < answer.SlowLine
 	return quick && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.next-r.taken < batchRecordsMax && r.ahead < sinkAheadBytes
 }
 

@@ -71,6 +71,7 @@ func TestS3RemembersManyRecords(t *testing.T) {
 // checkFirstWins kills a run of version 1 of the script when all lines are stored, and runs another version.
 func (r *rig) checkFirstWins(read func() []arrival, lines, version int) {
 	r.t.Helper()
+	r.env = append(r.env, slowPath) // The journal has the first results, and must not replay them for the edited script.
 	r.appendLines("in.txt", inputLines(0, lines))
 	r.writeFile("work.pl", fmt.Sprintf(mendedScript, 1))
 	r.writeFile("brake.pl", brakeScript)
@@ -79,7 +80,7 @@ func (r *rig) checkFirstWins(read func() []arrival, lines, version int) {
 
 	r.must(os.Remove(r.path("brake")))
 	r.must(os.Remove(r.path("calls")))
-	r.writeFile("work.pl", fmt.Sprintf(mendedScript, version)+" # edited") // So the journal does not answer for it.
+	r.writeFile("work.pl", fmt.Sprintf(mendedScript, version)+" # edited")
 	said, code := r.weir("run", "weir.yaml", "--data-dir", "d")
 	if code != 0 || strings.Contains(said, "twice") {
 		r.t.Errorf("the second run has exit code %d:\n%s", code, said)

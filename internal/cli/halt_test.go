@@ -178,7 +178,7 @@ func (r *paidRun) start(t *testing.T, rate string, args ...string) (*exec.Cmd, *
 	r.write(t, "p.yaml", strings.ReplaceAll(r.file, "RATE", rate))
 	cmd, said := exec.Command("weir", args...), new(bytes.Buffer)
 	cmd.Dir, cmd.Stderr = r.dir, said
-	cmd.Env = append(os.Environ(), "URL="+r.URL, "HOME="+r.dir, secretEnv+"="+strings.Repeat("5a", 32))
+	cmd.Env = append(os.Environ(), slowPath, "URL="+r.URL, "HOME="+r.dir, secretEnv+"="+strings.Repeat("5a", 32))
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/rand"
 	"flag"
 	"fmt"
@@ -19,7 +20,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 
+	"weir/internal/base/answer"
 	"weir/internal/run/supervisor"
+	"weir/internal/tier"
 )
 
 // Environment variables that make the test binary something else. They do not begin with WEIR_,
@@ -28,9 +31,41 @@ const (
 	fakeEnv   = "TEST_FAKE_NODES"  // `weir start` is a fake node (fake_test.go)
 	markEnv   = "TEST_MARK"        // marks a test's processes and all that come from them
 	sampleEnv = "TEST_SAMPLE_ROWS" // the table of kinds has the connector sample
+	slowEnv   = "TEST_SLOW_LINE"   // replaces answer.SlowLine, as a duration
 )
 
+// A role that takes answer.SlowLine for a line has a journal, and halts at a signal. Many programs of the tests take about that long, so
+// the machine's load would choose their code path. Tests therefore take the quick path, unless they put slowPath into weir's environment.
+// On the quick path a role is still slow until its first measurement, and if it has a rate, remember or --limit.
+const (
+	quickLine = "1m" // longer than any line that a test waits for
+	quickPath = slowEnv + "=" + quickLine
+	slowPath  = slowEnv + "=0"
+)
+
+// pathOfSeed gives odd seeds the slow path. It uses no random number, so a seed keeps its other choices.
+func pathOfSeed(seed uint64) string {
+	if seed%2 == 1 {
+		return slowPath
+	}
+	return quickPath
+}
+
+// setSlowLine sets the threshold of this process. Figures are measured with the product's own.
+func setSlowLine() {
+	text := os.Getenv(slowEnv)
+	if text == "" && tier.Running == tier.Figures {
+		return
+	}
+	threshold, err := time.ParseDuration(cmp.Or(text, quickLine))
+	if err != nil {
+		panic(fmt.Sprintf("%s: %v", slowEnv, err))
+	}
+	answer.SlowLine = threshold
+}
+
 func TestMain(m *testing.M) {
+	setSlowLine()
 	if os.Getenv(sampleEnv) != "" {
 		addSampleRows()
 	}

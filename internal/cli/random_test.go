@@ -42,7 +42,7 @@ func TestRandomPipelines(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			sideBySide(t)
 			d := draw(t, seed)
-			if err := d.run(); err != nil {
+			if err := d.run(pathOfSeed(seed)); err != nil {
 				t.Errorf("%v\n%s\nrun it again: go test -tags soak ./internal/cli -run TestRandomPipelines -random-runs 1 -random-seed %d", err, d.yaml, seed)
 			}
 		})
@@ -301,13 +301,14 @@ func (d *drawn) table([]byte) ([]byte, error) {
 }
 
 // run runs the pipeline and says what is wrong with what it wrote.
-func (d *drawn) run() error {
+func (d *drawn) run(path string) error {
 	args := []string{"up", "weir.yaml", "--json"}
 	if d.bad > 0 || d.IntN(4) == 0 {
 		args = append(args, "--data-dir", "data") // else the first dead letter ends the run
 	}
 	cmd := exec.Command("weir", args...)
 	cmd.Dir = d.dir
+	cmd.Env = append(os.Environ(), path)
 	cmd.Stdin = bytes.NewReader(d.stdin)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr

@@ -55,6 +55,8 @@ func playEdits(t *testing.T, seed uint64, binary string) {
 		}
 	})
 	s.project = newProject(t, binary)
+	s.env = append(s.env, pathOfSeed(seed))
+	s.note("export %s", pathOfSeed(seed))
 	awaitAtEnd(t, s.mark)
 	s.Rand = rand.New(rand.NewPCG(seed, 2))
 	s.way = map[int]string{0: "up --voters 1", 1: "start"}[s.IntN(16)]
@@ -279,7 +281,7 @@ func (s *story) witnessed(o outcome) error {
 	return nil
 }
 
-// signed returns an error unless the program's results have reached the sinks. A signal halts a program that is slow, as on a busy machine.
+// signed returns an error unless the program's results have reached the sinks. On the slow path, a signal halts the program.
 func (s *story) signed(o outcome) error {
 	if s.design.mode == "" {
 		return nil

@@ -160,13 +160,14 @@ type execCluster struct {
 	secret string // as a variable
 }
 
-func startExecCluster(t *testing.T, binary string) execCluster {
+// startExecCluster starts a cluster whose roles take slowPath or quickPath.
+func startExecCluster(t *testing.T, binary, path string) execCluster {
 	c := execCluster{addr: servertest.FreeAddr(), secret: fmt.Sprintf("%s=%x", secretEnv, sha256.Sum256([]byte(rand.Text())))}
 	dir := shortDir(t)
 	for id, flags := range map[string][]string{"a": {"--listen", c.addr}, "b": {"--listen", servertest.FreeAddr(), "--join", c.addr}} {
 		cmd := exec.Command(binary, append([]string{"start", "--allow-exec", "--voters", "1", "--id", id, "--socket", filepath.Join(dir, id)}, flags...)...)
 		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), c.secret, "XDG_CACHE_HOME="+dir, "TMPDIR="+dir)
+		cmd.Env = append(os.Environ(), c.secret, path, "XDG_CACHE_HOME="+dir, "TMPDIR="+dir)
 		if err := platform.Start(cmd, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}

@@ -119,14 +119,16 @@ func drawFaults(t *testing.T, binary string, draws uint64) {
 	tapLots := lots(taps, "file", "file csv", "file csv", "file csv", "stdin", "kafka group")
 	sinkLots := lots(sinks, "file", "file", "file", "file", "sqlite upsert", "sqlite upsert")
 	pool := &serverPool{owner: t, servers: make(map[string]*servertest.Server)}
-	cluster := startExecCluster(t, binary)
+	clusters := map[string]execCluster{quickPath: startExecCluster(t, binary, quickPath), slowPath: startExecCluster(t, binary, slowPath)}
 	for seed := *situationSeed; seed < *situationSeed+draws; seed++ {
 		dice := rand.New(rand.NewPCG(seed, 0))
 		tap, sink := tapLots[dice.IntN(len(tapLots))], sinkLots[dice.IntN(len(sinkLots))]
 		t.Run(fmt.Sprintf("%d,%s,%s", seed, tap, sink), func(t *testing.T) {
-			s := &situation{rig: newRig(t, "unused"), Rand: dice, seed: seed, binary: binary, cluster: cluster}
+			s := &situation{rig: newRig(t, "unused"), Rand: dice, seed: seed, binary: binary, cluster: clusters[pathOfSeed(seed)]}
 			s.pool = pool
+			s.env = append(s.env, pathOfSeed(seed))
 			s.script = new(strings.Builder)
+			s.note("export %s", pathOfSeed(seed))
 			s.snapshot = tap == "postgres query"
 			defer s.report()
 			s.draw(taps[tap], sinks[sink])

@@ -8,7 +8,12 @@ package answer
 import (
 	"context"
 	"errors"
+	"time"
 )
+
+// SlowLine is the time for a line from which a role is slow. A journal on its own node costs about a hundredth of it.
+// Only tests change it, before any node starts, so that the machine's load does not decide which roles are slow.
+var SlowLine = time.Millisecond
 
 // BytesMax is the greatest size of an answer, and of the pieces of one record. It is that of the largest record.
 const BytesMax = 64 << 20
