@@ -5,12 +5,7 @@ import (
 	"iter"
 	"math"
 	"strings"
-
-	"github.com/google/btree"
 )
-
-// treeDegree keeps the nodes small, since each entry of the log copies the paths that it changes.
-const treeDegree = 16
 
 // Backlog holds the jobs that the tap has not been given: those that are scheduled, and those that wait for a worker. They have no Number.
 // It is immutable once published, and shares most of its memory with earlier versions. A nil Backlog is empty.
@@ -25,7 +20,7 @@ type Backlog struct {
 	sum     uint64 // of their checksums
 }
 
-type tree = *btree.BTreeG[*waiting]
+type tree = sortedSet[*waiting]
 
 // waiting is a Job of the backlog, in a third of the memory and two allocations. It is immutable.
 type waiting struct {
@@ -90,17 +85,17 @@ func (w *waiting) job() *Job {
 
 func newBacklog() *Backlog {
 	return &Backlog{
-		byID: btree.NewG(treeDegree, func(a, b *waiting) bool { return a.id() < b.id() }),
-		byAge: btree.NewG(treeDegree, func(a, b *waiting) bool {
+		byID: newSortedSet(func(a, b *waiting) bool { return a.id() < b.id() }),
+		byAge: newSortedSet(func(a, b *waiting) bool {
 			if a.scheduled() != b.scheduled() {
 				return b.scheduled()
 			}
 			return cmp.Or(cmp.Compare(a.acceptedMS, b.acceptedMS), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
-		ready: btree.NewG(treeDegree, func(a, b *waiting) bool {
+		ready: newSortedSet(func(a, b *waiting) bool {
 			return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.turn, b.turn)) < 0
 		}),
-		timers: btree.NewG(treeDegree, func(a, b *waiting) bool {
+		timers: newSortedSet(func(a, b *waiting) bool {
 			return cmp.Or(cmp.Compare(a.wakeMS(), b.wakeMS()), cmp.Compare(a.ticket, b.ticket)) < 0
 		}),
 	}
@@ -113,8 +108,7 @@ func (b *Backlog) edit() *Backlog {
 	}
 	next := *b
 	for _, t := range []*tree{&next.byID, &next.byAge, &next.ready, &next.timers} {
-		header := **t // Clone writes to its receiver, which other goroutines read.
-		*t = header.Clone()
+		*t = (*t).clone()
 	}
 	return &next
 }

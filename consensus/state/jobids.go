@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/google/btree"
 	"github.com/zeebo/xxh3"
 )
 
@@ -51,7 +50,7 @@ func (p *pastJob) expired(nowMS int64) bool { return p.endedMS+idKeptMS <= nowMS
 // JobIDs holds the IDs of jobs that have left the history. It is immutable, and shares most of its memory with earlier versions.
 // A nil JobIDs is empty.
 type JobIDs struct {
-	byKey, byAge *btree.BTreeG[*pastJob]
+	byKey, byAge sortedSet[*pastJob]
 	sum          uint64 // of their checksums
 }
 
@@ -59,14 +58,13 @@ type JobIDs struct {
 func (ids *JobIDs) edit() *JobIDs {
 	if ids == nil {
 		return &JobIDs{
-			byKey: btree.NewG(treeDegree, func(a, b *pastJob) bool { return a.key < b.key }),
-			byAge: btree.NewG(treeDegree, func(a, b *pastJob) bool {
+			byKey: newSortedSet(func(a, b *pastJob) bool { return a.key < b.key }),
+			byAge: newSortedSet(func(a, b *pastJob) bool {
 				return cmp.Or(cmp.Compare(a.endedMS, b.endedMS), cmp.Compare(a.key, b.key)) < 0
 			}),
 		}
 	}
-	byKey, byAge := *ids.byKey, *ids.byAge // Clone writes to its receiver, which other goroutines read.
-	return &JobIDs{byKey: byKey.Clone(), byAge: byAge.Clone(), sum: ids.sum}
+	return &JobIDs{byKey: ids.byKey.clone(), byAge: ids.byAge.clone(), sum: ids.sum}
 }
 
 // add takes the place of an earlier job with that ID.

@@ -12,25 +12,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"time"
 
-	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
-)
-
-const (
-	// cacheBytes is the memory of a DB. Up to three memtables count against it, and the rest holds the filters of 30 million keys.
-	cacheBytes    = 96 << 20
-	memtableBytes = 16 << 20
-	// filterBits for each key let one lookup of an absent key in a hundred read a block.
-	filterBits = 10
-	// tableBytes is the size of a file. It keeps each file's filter much smaller than the cache.
-	tableBytes = 8 << 20
-	// openFilesMax leaves most of the usual 1,024 descriptors to the rest of the node.
-	openFilesMax = 256
-	// freeAfter is how soon the room of a deleted range begins to be freed, even if nothing more is written.
-	freeAfter = 10 * time.Second
 )
 
 // Config says where a DB is.
@@ -51,7 +34,7 @@ type Config struct {
 
 // DB has all stores of a node. It is safe for concurrent use.
 type DB struct {
-	pebble    *pebble.DB
+	engine    engine
 	disk      *disk
 	temporary bool
 	users     sync.WaitGroup // counts the calls of Pebble that hold no lock
@@ -98,11 +81,6 @@ func (s space) bounds(from, to []byte) (lower, upper []byte) {
 	return s.append(nil, from), s.append(nil, to)
 }
 
-func (s space) options(from, to []byte) *pebble.IterOptions {
-	lower, upper := s.bounds(from, to)
-	return &pebble.IterOptions{LowerBound: lower, UpperBound: upper, UseL6Filters: true}
-}
-
 // OpenDB opens or creates a DB.
 func OpenDB(cfg Config) (*DB, error) {
 	db := &DB{temporary: cfg.Dir == "", mu: NewLock(), stores: make(map[string]*Local)}
@@ -132,7 +110,7 @@ func OpenDB(cfg Config) (*DB, error) {
 }
 
 func (db *DB) open() (err error) {
-	db.pebble, err = pebble.Open(db.disk.dir, db.options())
+	db.engine, err = openPebble(db.disk, db.temporary)
 	if err != nil {
 		return err
 	}
@@ -145,41 +123,9 @@ func (db *DB) open() (err error) {
 		return malformed == nil
 	})
 	if err := cmp.Or(err, malformed); err != nil {
-		return errors.Join(err, db.pebble.Close())
+		return errors.Join(err, db.engine.Close())
 	}
 	return nil
-}
-
-func (db *DB) options() *pebble.Options {
-	opt := &pebble.Options{
-		FS:                    db.disk,
-		Logger:                db.disk,
-		FormatMajorVersion:    pebble.FormatTableFormatV6,
-		DisableWAL:            db.temporary,
-		CacheSize:             cacheBytes,
-		MemTableSize:          memtableBytes,
-		MaxOpenFiles:          openFilesMax,
-		MaxManifestFileSize:   1 << 20, // It lists every file that there ever was, until it is rewritten at this size.
-		FlushDelayDeleteRange: freeAfter,
-		EventListener: &pebble.EventListener{
-			DataCorruption: func(info pebble.DataCorruptionInfo) {
-				db.disk.fail(errors.New(db.disk.PathBase(info.Path) + " is lost or damaged"))
-			},
-			BackgroundError: func(err error) {
-				if db.disk.failure() != nil {
-					db.disk.halt(err) // Pebble would retry without a pause.
-				}
-				db.disk.log.Debug("the store of state retries", "err", err)
-			},
-		},
-	}
-	opt.Experimental.ReadSamplingMultiplier = -1 // Reads cause no compactions, since the filters make them cheap.
-	opt.ApplyCompressionSettings(func() pebble.DBCompressionSettings { return pebble.DBCompressionNone })
-	for i := range opt.Levels {
-		opt.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)
-		opt.TargetFileSizes[i] = tableBytes
-	}
-	return opt
 }
 
 // Store returns the store of that name. If there is none, it creates one with a new ID.
@@ -239,7 +185,7 @@ func (db *DB) Close() error {
 	}
 	err := db.disk.doNow(func() error {
 		db.users.Wait()
-		return db.pebble.Close()
+		return db.engine.Close()
 	})
 	return errors.Join(err, db.removeTemporary())
 }
@@ -265,31 +211,7 @@ func erase(s space) part {
 
 // prepare copies parts, and returns a call that applies them atomically.
 func (db *DB) prepare(durable bool, parts ...part) func() error {
-	size := 0
-	for _, p := range parts {
-		size += p.batch.Size()
-	}
-	batch := db.pebble.NewBatchWithSize(size + size/4) // The spaces make short keys that much longer.
-	var full []byte
-	for _, p := range parts {
-		err := p.batch.each(func(o op, key, value []byte) error {
-			full = p.space.append(full[:0], key)
-			switch o {
-			case opSet:
-				return batch.Set(full, value, nil)
-			case opDelete:
-				return batch.Delete(full, nil)
-			}
-			lower, upper := p.space.bounds(key, value)
-			return batch.DeleteRange(lower, upper, nil)
-		})
-		if err != nil {
-			return func() error { return err }
-		}
-	}
-	return func() error {
-		return errors.Join(batch.Commit(&pebble.WriteOptions{Sync: durable && !db.temporary}), batch.Close())
-	}
+	return db.engine.prepare(durable && !db.temporary, parts)
 }
 
 // write applies parts atomically.
@@ -312,7 +234,7 @@ func (db *DB) refreshLocked() {
 
 // scan yields what was last written to a space, from a key on.
 func (db *DB) scan(s space, from []byte, yield func(key, value []byte) bool) error {
-	it, err := db.pebble.NewIter(s.options(from, nil))
+	it, err := db.engine.newIterator(s.bounds(from, nil))
 	if err != nil {
 		return err
 	}
@@ -320,7 +242,7 @@ func (db *DB) scan(s space, from []byte, yield func(key, value []byte) bool) err
 }
 
 // iterate yields the keys of an iterator without their space, and closes it.
-func iterate(it *pebble.Iterator, yield func(key, value []byte) bool) error {
+func iterate(it iterator, yield func(key, value []byte) bool) error {
 	for ok := it.First(); ok; ok = it.Next() {
 		value, err := it.ValueAndErr()
 		if err != nil || !yield(it.Key()[spaceBytes:], value) {

@@ -8,7 +8,6 @@ import (
 	"errors"
 	"sync"
 
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -21,8 +20,8 @@ type Local struct {
 
 	mu     sync.Mutex
 	header header
-	view   *pebble.Iterator // is what reads see; nil: the next read makes one
-	held   bool             // The view stays, whatever is written.
+	view   iterator // is what reads see; nil: the next read makes one
+	held   bool     // The view stays, whatever is written.
 	closed bool
 	key    []byte // is Get's buffer
 }
@@ -109,7 +108,7 @@ func (l *Local) Commit(ctx context.Context, b *Batch) error {
 func (l *Local) Bytes() int64 {
 	var size uint64
 	_ = l.use(func(h header) (err error) {
-		size, err = l.db.pebble.EstimateDiskUsage(h.Space.bounds(nil, nil))
+		size, err = l.db.engine.EstimateDiskUsage(h.Space.bounds(nil, nil))
 		return err
 	})
 	return int64(size)
@@ -188,17 +187,17 @@ func (l *Local) viewLocked() (err error) {
 	if err := l.errLocked(); err != nil || l.view != nil {
 		return err
 	}
-	l.view, err = l.db.pebble.NewIter(l.header.Space.options(nil, nil))
+	l.view, err = l.db.engine.newIterator(l.header.Space.bounds(nil, nil))
 	return err
 }
 
-func (l *Local) cloneView(from, to []byte) (*pebble.Iterator, error) {
+func (l *Local) cloneView(from, to []byte) (iterator, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if err := l.viewLocked(); err != nil {
 		return nil, err
 	}
-	return l.view.Clone(pebble.CloneOptions{IterOptions: l.header.Space.options(from, to)})
+	return l.view.clone(l.header.Space.bounds(from, to))
 }
 
 // refreshLocked lets reads see what was written, unless the view is held.

@@ -96,7 +96,7 @@ func TestLikeMaps(t *testing.T) {
 						t.Fatal("a removed store is back")
 					}
 				case 2, 3:
-					check(db.pebble.Flush())
+					check(db.engine.Flush())
 				case 4, 5, 6:
 					b.DeleteRange([]byte(from), []byte(to))
 					maps.DeleteFunc(model, within)
@@ -154,7 +154,7 @@ func TestDeletedRangesAreFreed(t *testing.T) {
 		for i := range 40 {
 			check(l.Commit(t.Context(), set(fmt.Sprint(i), strings.Repeat("x", 100_000))))
 		}
-		check(l.db.pebble.Flush())
+		check(l.db.engine.Flush())
 		before := l.Bytes()
 		check(l.Commit(t.Context(), erase(0).batch))
 		time.Sleep(2 * freeAfter) // virtual
@@ -262,7 +262,7 @@ func TestDamageIsAnError(t *testing.T) {
 	dir := t.TempDir()
 	l := must(Open(dir))
 	check(l.Commit(t.Context(), set("a", "precious")))
-	check(l.db.pebble.Flush())
+	check(l.db.engine.Flush())
 	check(l.Close())
 	for _, path := range must(filepath.Glob(filepath.Join(dir, "*.sst"))) {
 		check(os.WriteFile(path, bytes.ReplaceAll(must(os.ReadFile(path)), []byte("precious"), []byte("specious")), 0o600))
