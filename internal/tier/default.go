@@ -1,4 +1,4 @@
-//go:build !e2e && !soak && !figures
+//go:build !gate && !e2e && !soak && !figures
 
 package tier
 

@@ -1,12 +1,13 @@
 // Package tier sorts tests by what they need. Only tests import it.
 //
-//	go test ./...   pure tests, virtual time, fixed seeds, a few smoke scripts: Go and a shell
-//	make e2e        real clusters, the other scripts, the docs, a browser, Postgres and Redis
+//	go test ./...   pure tests, virtual time, fixed seeds, a few smoke scripts: Go and a shell. -short skips the slow ones.
+//	make gate       what -short skips, the README's examples, all stored data, one kill for each connector
+//	make e2e        real clusters under all faults, the other scripts and docs, a browser
 //	make soak       random seeds, mayhem, planted bugs, rolling upgrades
 //	make figures    every promise about time or memory, printed beside its target
 //
 // A build tag of the same name selects the tier. A test without a call of In is in the default tier.
-// All tests compile under every tag, so one run of a checker sees them all.
+// All tests compile under every one of these tags, so one run of a checker sees them all.
 package tier
 
 import (
@@ -25,21 +26,32 @@ type Tier = string
 // The tiers, by their build tags.
 const (
 	Default Tier = "default"
+	Gate    Tier = "gate"
 	E2E     Tier = "e2e"
 	Soak    Tier = "soak"
 	Figures Tier = "figures"
 )
 
-// In skips the test unless one of the tiers is running. Call it in the test function itself, on one line:
-// .ci/tier finds the tests of a tier by that line.
+// In skips the test unless one of the tiers is running. The gate tier includes the default one.
+// Call In in the test function itself, on one line: .ci/tier finds the tests of a tier by that line.
 func In(t testing.TB, tiers ...Tier) {
 	t.Helper()
 	test, _, _ := strings.Cut(t.Name(), "/")
 	if pc, _, _, _ := runtime.Caller(1); !strings.Contains(runtime.FuncForPC(pc).Name()+".", "."+test+".") {
 		t.Fatalf("call tier.In in %s itself, or no tier will find it", test)
 	}
-	if !slices.Contains(tiers, Running) {
-		t.Skipf("runs in another tier: make %s", tiers[len(tiers)-1])
+	included := slices.Contains(tiers, Running) || Running == Gate && slices.Contains(tiers, Default)
+	if !included {
+		t.Skipf("runs in another tier: make %s", tiers[0])
+	}
+}
+
+// Slow skips a test of the default tier under -short, which the README's test command has. Call it in a test that takes about half a
+// second or more. The gate tier runs these tests.
+func Slow(t testing.TB) {
+	t.Helper()
+	if testing.Short() {
+		t.Skip("too slow for -short")
 	}
 }
 
