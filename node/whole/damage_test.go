@@ -13,6 +13,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -36,6 +37,7 @@ func rest(ctx context.Context, r stream.Reader) (got []string, _ error) {
 
 // TestDamage does each harm to each file, at each stage of a run. The run is right, or it fails for good.
 func TestDamage(t *testing.T) {
+	tier.Slow(t)
 	edit := func(change func([]byte) []byte) func(string) error {
 		return func(path string) error {
 			b, err := os.ReadFile(path)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/internal/state/store"
+	"weir/internal/tier"
 	"weir/node/tap"
 	"weir/stream"
 )
@@ -61,6 +62,7 @@ func (f *failing) Commit(ctx context.Context, b *store.Batch) error {
 
 // TestStoredResultIsOfOneRun changes the owner after each commit, and in the middle of the result, of a program that never prints the same.
 func TestStoredResultIsOfOneRun(t *testing.T) {
+	tier.Slow(t)
 	for commits := range 5 {
 		var printed []string
 		runs := 0

@@ -161,6 +161,7 @@ func (r *role) journal(n int) string { return filepath.Join(r.dir, fmt.Sprintf("
 func (r *role) result(n int) string  { return filepath.Join(r.dir, fmt.Sprintf("result.%d", n)) }
 
 // New makes the two halves of a role. The tap is a stream.SpoolTap.
+// The example "wholeInput" of package node shows how to run them.
 func New(cfg Config) (stream.WholeTap, stream.Sink, error) {
 	if cfg.Dir != "" {
 		if err := os.MkdirAll(cfg.Dir, 0o700); err != nil {

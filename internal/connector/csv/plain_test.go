@@ -6,6 +6,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // plainForms returns forms of three columns. A pruned row has the first and the one named c.
@@ -51,6 +53,7 @@ func checkPlain(t *testing.T, f *Form, text []byte) bool {
 }
 
 func TestPlainRowsAgree(t *testing.T) {
+	tier.Slow(t)
 	draw := rand.New(rand.NewPCG(1, 2))
 	pieces := strings.Split("1|0|234|1|0|234|.|.|-|+|e|,|;| |!#|\t|\r|\n|\x00|\"|\"\"|\\|é|\xc3|\xa2|a_text_of_more_than_32_bytes_in_all", "|")
 	for _, f := range plainForms(t) {

@@ -17,6 +17,7 @@ import (
 
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -141,6 +142,7 @@ func rotate(t *testing.T, dir, script string) {
 
 // A followed file is written, rotated and truncated while it is read (live) and while it is not (down).
 func TestFollow(t *testing.T) {
+	tier.Slow(t)
 	const rotation = "rename log log.1;write log b1/b2/"
 	for _, tc := range []struct{ name, before, live, down, want string }{
 		{"it grows", "write log a1/a2/", "append log a3/;append log a4/", "append log a5/", "a1 a2 a3 a4 | a5"},
@@ -246,6 +248,7 @@ func TestFollowDeadHandle(t *testing.T) {
 
 // Files that were rotated long ago are read one after the other without a pause; only the last might still be written.
 func TestFollowCatchesUp(t *testing.T) {
+	tier.Slow(t)
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		const files = 100

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -47,6 +48,7 @@ func blocksOf(t *testing.T, path string, ledger []byte, acked, first stream.Posi
 
 // The first start reads two lines and a half. The second gets all that was not acked, and so does a third if nothing more was acked.
 func TestFollowBlocks(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct {
 		name   string
 		acked  bool

@@ -17,6 +17,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -169,6 +170,7 @@ func (n *tailNode) want(want string) {
 
 // Each change happens while the tap runs, while its records are not acked, and while it is down. The pattern may match rotated names.
 func TestFollowGlob(t *testing.T) {
+	tier.Slow(t)
 	const renamed, copied = "rename a.log a.log.1;write a.log ", "copy a.log a.log.1;wait;truncate a.log;append a.log "
 	for _, tc := range []struct{ name, change, want string }{
 		{"grow and appear", "append a.log a2/a;write d/e/c.log c1/;wait;append a.log 3/", "a1 a2 a3 b1 c1"},
@@ -225,6 +227,7 @@ func TestFollowGlobWhileItRuns(t *testing.T) {
 }
 
 func TestFollowedEventIsNotCut(t *testing.T) {
+	tier.Slow(t)
 	for _, pattern := range []string{"a.log", "*.log"} {
 		for _, between := range []string{
 			"look", "look;crash;start", "rename a.log a.log.1;write a.log", "copy a.log a.log.1;truncate a.log;look",
@@ -243,6 +246,7 @@ func TestFollowedEventIsNotCut(t *testing.T) {
 }
 
 func TestFollowFromEnd(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct{ before, down, want string }{
 		{"write a.log a0/a", "append a.log 1/", "a1 a2"},
 		{"write a.log a0/;hold", "append a.log a1/;rename a.log a.log.1;write a.log", "a1 a2"},

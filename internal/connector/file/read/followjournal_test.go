@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/glob"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -43,6 +44,7 @@ func TestFollowedBlocksAreRepeatedAfterACrash(t *testing.T) {
 
 // The journal drops what is acked. A checkpoint from before that still gives the later records their numbers.
 func TestJournalIsBounded(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		n := newTailNode(t, "*.log", text.Config{Block: true, LedgerDir: t.TempDir()})
 		n.do("write a.log first/;start;settle")
@@ -63,6 +65,7 @@ func TestJournalIsBounded(t *testing.T) {
 }
 
 func TestDamagedJournalLosesNothing(t *testing.T) {
+	tier.Slow(t)
 	for cut := range int64(12) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTailNode(t, "*.log", text.Config{LedgerDir: t.TempDir()})

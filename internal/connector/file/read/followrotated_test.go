@@ -25,6 +25,7 @@ var followers = map[string]struct {
 
 // A file is known by its text, whatever its times say. Only what may be lost or repeated gets a warning.
 func TestFollowByContent(t *testing.T) {
+	tier.Slow(t)
 	const up, again = "start;settle;", "read again"
 	const replace = "write .tmp %s;rename .tmp a.log;settle;"
 	for _, tc := range []struct{ name, script, want, warning string }{
@@ -182,6 +183,7 @@ func (l *drawnLog) rotate() {
 
 // A log grows and is rotated, maybe behind a link, while its tap runs, lags, holds records and crashes. The files get random times.
 func TestDrawnRotations(t *testing.T) {
+	tier.Slow(t)
 	ways := []string{"kubelet", "docker", "logrotate", "copytruncate", "log4j", "rsync"}
 	kinds := []string{"lines", "blocks", "glob"}
 	for seed := range tier.Size(72, 3600) {

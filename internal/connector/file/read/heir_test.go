@@ -14,6 +14,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -122,6 +123,7 @@ func (e *estate) change(script string) {
 
 // Each step is a change of the files, a tap, and the lines that it must read.
 func TestEditsReadEachLineOnce(t *testing.T) {
+	tier.Slow(t)
 	const two = "write a.x 1/2/;write b.y 3/"
 	for name, steps := range map[string][][3]string{
 		"wider, narrower and wider": {
@@ -199,6 +201,7 @@ func TestEditsReadEachLineOnce(t *testing.T) {
 
 // Each kind of tap sees a log through two rotations of each kind, before a wider pattern finds the rotated files.
 func TestRotatedFilesAreRemembered(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	var cases sync.WaitGroup // They mostly wait for a rotation to end, so all run at once.
 	defer cases.Wait()

@@ -8,10 +8,12 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 )
 
 // Each line is read once, whether the old or the new partition of a file has its pass first.
 func TestRenamesWithinASharedGlob(t *testing.T) {
+	tier.Slow(t)
 	for _, backward := range []bool{false, true} {
 		dir := t.TempDir()
 		if platform.Birth(dir) == 0 {

@@ -11,6 +11,7 @@ import (
 	"weir/internal/base/platform"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -39,6 +40,7 @@ func rotateLogs(t *testing.T, dir, script string) {
 
 // The first run reads app.log.1, which is empty, job-1, and app.log, or is killed after so many lines.
 func TestRotatedFilesAreReadOnce(t *testing.T) {
+	tier.Slow(t)
 	const shift = "rename app.log.1 app.log.2;"
 	for _, tc := range []struct {
 		name         string

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -169,6 +170,7 @@ func TestObjectsResume(t *testing.T) {
 
 // Ranges have each line once, wherever their bounds are, and a second run reads only what an object has gained.
 func TestObjectRanges(t *testing.T) {
+	tier.Slow(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range 40 {
 		s, content, want, ledgers := &shop{texts: map[string]string{}}, "", []string(nil), map[string][]byte{}

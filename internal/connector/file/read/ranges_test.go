@@ -49,6 +49,7 @@ func TestSpans(t *testing.T) {
 // The ranges of any file have each of its lines once, in blocks and from any mark too.
 func TestRanges(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		rng := rand.New(rand.NewPCG(rapid.Uint64().Draw(t, "seed"), 0))

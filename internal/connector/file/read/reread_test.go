@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -83,6 +84,7 @@ func (r *runs) run(records int, killed bool) (lines []string) {
 
 // The first run reads a, b and c, or acked lines of them. The second reads what is new, and the third nothing.
 func TestSecondRun(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct {
 		name, path string
 		acked      int

@@ -52,6 +52,7 @@ func changeFiles(t *testing.T, dir, script string) {
 // What became of the files between two starts decides whether the second goes on. Before is a, b, c of
 // three lines each; so many records were acked.
 func TestResume(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct {
 		name, path string
 		acked      int

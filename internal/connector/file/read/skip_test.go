@@ -18,6 +18,7 @@ import (
 	"weir/internal/base/aside"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -68,6 +69,7 @@ func watched(t *testing.T, onDisk bool, cfg text.Config, texts map[string]string
 
 // A watched tap continues after each kind of bad item. From any position it gives the same records, and then it has nothing left.
 func TestWatchSetsAside(t *testing.T) {
+	tier.Slow(t)
 	long := strings.Repeat("x", 300<<10)
 	cut := func(content string) string {
 		packed := taptest.Pack(t, ".gz", content)

@@ -23,6 +23,7 @@ import (
 
 // A packed file gives what its text does, with the same records and marks, from any mark on.
 func TestUnpack(t *testing.T) {
+	tier.Slow(t)
 	var b strings.Builder
 	for i := range 5000 {
 		fmt.Fprintf(&b, "line %d %s\n", i, strings.Repeat("x", i%70))

@@ -1,4 +1,4 @@
-package whole_test
+package node_test
 
 import (
 	"bufio"
@@ -24,8 +24,8 @@ func last(_ context.Context, stdin, stdout *os.File) error {
 	return lines.Err()
 }
 
-// A role in Go that needs its whole input has the two halves that New makes.
-func ExampleNew() {
+// A role in Go that needs its whole input has the two halves that whole.New makes.
+func Example_wholeInput() {
 	results, lines, err := whole.New(whole.Config{Node: "example", Run: last})
 	if err != nil {
 		fmt.Println(err)

@@ -1,4 +1,4 @@
-package csv_test
+package read_test
 
 import (
 	"bytes"
@@ -23,8 +23,6 @@ import (
 	"weir/internal/tier"
 	"weir/stream"
 )
-
-func init() { tier.SeedRapid() }
 
 func TestCSV(t *testing.T) {
 	const noQuotes = ": correct it, or write csv: {quotes: none} if quotes are ordinary characters in this file"
@@ -112,6 +110,7 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 // Rows are whole at the bounds of blocks, reads and files, and behind each position the same records follow.
 func TestCSVIsWhole(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "csv")
 		if err != nil {

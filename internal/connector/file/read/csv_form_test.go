@@ -1,4 +1,4 @@
-package csv_test
+package read_test
 
 import (
 	"bytes"
@@ -10,10 +10,12 @@ import (
 	"testing"
 	"testing/iotest"
 
+	"weir/internal/base/keys"
+	"weir/internal/connector/csv"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
-	"weir/node/spec"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -131,12 +133,14 @@ var forms = []struct{ name, in, want, set string }{
 // csvConfig returns the Config of a tap with the key csv, and its log.
 func csvConfig(t *testing.T, set string) (text.Config, *bytes.Buffer) {
 	t.Helper()
-	f, err := spec.Load(taptest.Write(t, t.TempDir(), "p.yaml", "pipeline: p\ngraph: a -> b\nroles:\n  a: {tap: {file: x, csv: "+set+"}}\n  b: {sink: stdout}\n"), nil)
+	dialect, err := keys.Parse("p.yaml", []byte("csv: "+set), func(d *keys.Decoder, n keys.Node) (*csv.Dialect, error) {
+		return csv.DialectType.Read(d, keys.ValueOf(n, "csv"), "csv")
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
 	log := new(bytes.Buffer)
-	return text.Config{CSV: true, Dialect: f.Roles["a"].Tap.Dialect, Log: slog.New(slog.NewTextHandler(log, nil))}, log
+	return text.Config{CSV: true, Dialect: dialect, Log: slog.New(slog.NewTextHandler(log, nil))}, log
 }
 
 // Each form is read right, or an error names the setting with which it is. That holds for files, for pipes and behind a position.
@@ -204,6 +208,7 @@ func TestCSVSays(t *testing.T) {
 
 // A pipe that stays open gives its rows, also if they are too few to be sure of their form.
 func TestCSVOfAnOpenPipe(t *testing.T) {
+	tier.Slow(t)
 	from, to, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
