@@ -1,3 +1,8 @@
+//go:build browser
+
+// The tests that drive a browser have a build tag, because chromedp takes long to compile. Their names begin with TestPage, by which
+// .ci/tier selects them.
+
 package cli
 
 import (
