@@ -3,22 +3,27 @@ package stream
 import (
 	"fmt"
 	"go/ast"
+	"go/build"
 	"go/importer"
 	"go/parser"
 	"go/token"
 	"go/types"
 	"maps"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // The package comment lists the locks in the order in which they may be taken. This test reads the code: which lock is
 // taken while which others are held, in a function or in one that it calls.
 func TestLockOrder(t *testing.T) {
+	tier.Slow(t)
 	text, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
@@ -85,6 +90,11 @@ func readLocks(t *testing.T) *lockReader {
 		}
 		files = append(files, f)
 	}
+	goroot, err := exec.Command("go", "env", "GOROOT").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	build.Default.GOROOT = strings.TrimSpace(string(goroot)) // The importer needs it, and -trimpath leaves it out of the binary.
 	config := types.Config{Importer: importer.ForCompiler(r.fset, "source", nil)}
 	if _, err := config.Check("weir/stream", r.fset, files, r.info); err != nil {
 		t.Fatal(err)
