@@ -173,7 +173,7 @@ type lineChan chan string
 func (c lineChan) Write(b []byte) (int, error) { c <- string(b); return len(b), nil }
 
 func TestJoin(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	t.Setenv("WEIR_SECRET", strings.Repeat("ab", 32))
 	out := make(lineChan, 1)
 	p := weir.Pipeline{Graph: "stdin -> quote -> stdout", Funcs: funcs, Stdin: strings.NewReader("a\n"), Stdout: out, Log: quiet}

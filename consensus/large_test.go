@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"weir/consensus/state"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -56,6 +57,7 @@ func backlogFiles(store string) []string {
 
 // One cluster takes each way that a State can go, since the backlog takes long to make.
 func TestBacklogLargerThanAFrame(t *testing.T) {
+	tier.Slow(t)
 	var backup []byte
 	var size int64
 	whole := func(s *State) bool { return s.BacklogBytes() == size }

@@ -20,6 +20,7 @@ import (
 
 // Checkpoints notify nobody, and watchers do not get them. The next holder of a claim gets the checkpoint.
 func TestCheckpointsNotifyNobody(t *testing.T) {
+	tier.Slow(t)
 	bubble(t, func(t *testing.T, net *fabric) {
 		ms := net.cluster(5, 3)
 		ctx, voter, watcher := ms[0].ctx, ms[1], ms[4]

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -30,6 +31,7 @@ func (m *member) allowFaults(c *Config) {
 
 // Node n1 leads n2 and n3, while the watcher n4 proposes commands.
 func TestSickLeader(t *testing.T) {
+	tier.Slow(t)
 	const slow = 700 * time.Millisecond
 	for _, c := range []struct {
 		name   string

@@ -10,6 +10,8 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
+
+	"weir/internal/tier"
 )
 
 // After the first failed write all writes fail, even if the disk has room again.
@@ -115,6 +117,7 @@ func TestStoreOnFullDisk(t *testing.T) {
 
 // A voter's reserve holds the checkpoints between two snapshots, so it lasts for as long as its disk is full.
 func TestVoterOutlastsFullDisk(t *testing.T) {
+	tier.Slow(t)
 	dir := t.TempDir()
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=20m")
 	if err != nil {

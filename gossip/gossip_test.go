@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -81,6 +82,7 @@ func TestHalvesMergeAfterAPartition(t *testing.T) {
 
 // After hours the halves have forgotten each other, and the seeds are all in one half. They find each other by the log's roster.
 func TestHalvesMergeAfterHours(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		l := newLAN(t)
 		nodes := []*lanNode{l.start(1, nil), l.start(2, nil), l.start(3, nil)}

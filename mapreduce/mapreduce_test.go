@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/mapreduce"
 )
 
@@ -49,6 +50,7 @@ func same(_ context.Context, line []byte, emit func([]byte) error) error { retur
 
 // Each line gives its results or a failure.
 func TestFailures(t *testing.T) {
+	tier.Slow(t)
 	results, failed := 0, make(map[string]string)
 	job := mapreduce.Job{
 		Input: numbers(200),

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/dead"
 	"weir/topology"
@@ -100,6 +101,7 @@ func (k *keepers) arrived(want int) {
 }
 
 func TestCopiesAreReplayedOnce(t *testing.T) {
+	tier.Slow(t)
 	for _, byID := range []bool{false, true} {
 		inKeepers(t, func(k *keepers) {
 			var p api.Pick
@@ -116,6 +118,7 @@ func TestCopiesAreReplayedOnce(t *testing.T) {
 }
 
 func TestCopiesOfTwoReplaysAtOnce(t *testing.T) {
+	tier.Slow(t)
 	inKeepers(t, func(k *keepers) {
 		k.copy()
 		var group sync.WaitGroup
@@ -148,6 +151,7 @@ func TestCopiesCountOnce(t *testing.T) {
 // A keeper is away while the other one replays or drops the letters. Its copies go when it is back, and the letters do not come again
 // when their records are given up once more.
 func TestCopiesOfAKeeperThatWasAway(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		away, stays string
 		arrive      int

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/post"
@@ -200,6 +201,7 @@ func startForCalls(t *testing.T, ill *atomic.Bool) (*node.Node, topology.Pipelin
 }
 
 func TestDeprecatedRoutes(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	var ill atomic.Bool
 	ill.Store(true)

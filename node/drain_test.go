@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/runner"
 	"weir/stream"
@@ -41,6 +42,7 @@ func (once) Replayable() bool { return false }
 // However long its work takes, a node that is told to leave ends: after the work that goes on, or when no record was
 // finished for as long as it waits.
 func TestDrainIsBounded(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		name     string
 		tap      stream.Tap

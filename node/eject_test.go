@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
 	"weir/topology"
@@ -34,6 +35,7 @@ func (c *cluster) untilEjected(nodes int) {
 }
 
 func TestKeysLeaveABrokenNodeAndReturnWithoutTheSender(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "tap -> work -> out", func(t *testing.T, c *cluster) {
 		c.keyFirstEdge()
 		out := newCollect()
@@ -81,6 +83,7 @@ func (s readOnlyBuffer) Flush(context.Context, bool) (int, error) {
 }
 
 func TestSinkThatCannotWorkLeavesItsRoleToOthers(t *testing.T) {
+	tier.Slow(t)
 	for name, sinkOn := range map[string]func(*readOnly) stream.Sink{
 		"file":   func(s *readOnly) stream.Sink { return readOnlyFile{s} },
 		"buffer": func(s *readOnly) stream.Sink { return readOnlyBuffer{s} },

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/peers"
@@ -17,6 +18,7 @@ import (
 
 // Followers at several nodes are served up to a limit, and refused beyond it. The cluster answers and changes its log meanwhile.
 func TestFollowersStarveNothing(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "a -> b", func(t *testing.T, c *cluster) {
 		const nodes, each, served = 3, 150, 128
 		book := admin.NewLogbook(slog.DiscardHandler)

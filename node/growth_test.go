@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -120,6 +121,7 @@ func grow(t testing.TB, dimension string, n int, done func(step string)) {
 
 // These graphs have 2^30 paths and more, so a walk along each path would not end.
 func TestGraphsWithManyPathsEnd(t *testing.T) {
+	tier.Slow(t)
 	for _, name := range []string{"forks", "nested", "branches"} {
 		grow(t, name, dimensions[name].size, func(string) {})
 	}

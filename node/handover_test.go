@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
 )
@@ -43,6 +44,7 @@ func TestDrainHandsLettersOver(t *testing.T) {
 }
 
 func TestKillDuringAHandOver(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct{ goes, killed string }{{"k1", "k1"}, {"k2", "k2"}, {"k1", "k2"}} {
 		inKeepers(t, func(k *keepers) {
 			k.stops[c.killed]()
@@ -70,6 +72,7 @@ func TestKillDuringAHandOver(t *testing.T) {
 
 // The heir dies when the drain has just been promised one.
 func TestDrainTellsOfStrandedLetters(t *testing.T) {
+	tier.Slow(t)
 	for _, heirDies := range []bool{false, true} {
 		inKeepers(t, func(k *keepers) {
 			k.stops["k2"]()

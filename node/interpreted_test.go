@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"weir/internal/run"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
 )
 
 func TestWhyNamesInterpretedPart(t *testing.T) {
+	tier.Slow(t)
 	const file = `
 pipeline: p
 graph: in -> slow -> out

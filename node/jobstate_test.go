@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -24,6 +25,7 @@ func (c *scheduled) finishJob(ctx context.Context, doc string) {
 }
 
 func TestJobWaitsForItsLineBehindDedupe(t *testing.T) {
+	tier.Slow(t)
 	c := newScheduled(t, "graph: in -> once -> slow -> out\n"+slowOutput+"  once: {dedupe: {key: .k}}\n")
 	c.start("a", "in", "once", "slow", "out")
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -35,6 +37,7 @@ func TestJobWaitsForItsLineBehindDedupe(t *testing.T) {
 }
 
 func TestFailedLineOfWindowOutlivesItsJob(t *testing.T) {
+	tier.Slow(t)
 	c := newScheduled(t, "graph: in -> sum -> out; sum.dead -> slow -> out\n"+slowOutput+
 		"  sum: {aggregate: {into: {n: count}, window: {size: 1m, time: .t}}}\n")
 	c.start("a", "in", "sum", "slow", "out")

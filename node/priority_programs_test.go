@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node/spec"
 	"weir/topology"
 )
@@ -62,6 +63,7 @@ func awaitJobs(t testing.TB, n *Node, done func(*consensus.Jobs) bool) *consensu
 // At each kind of worker few of 10,000 jobs are open, and an urgent job is the next one to open. A busy machine looks like a slow log
 // and raises the limit for a while, so this waits until few are open. TestWindowOfJobs has exact bounds.
 func TestUrgentJobAtPrograms(t *testing.T) {
+	tier.Slow(t)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		time.Sleep(300 * time.Millisecond)
 		_, _ = io.Copy(w, r.Body)
@@ -91,6 +93,7 @@ func TestUrgentJobAtPrograms(t *testing.T) {
 
 // A program that answers only when it has many jobs gets them.
 func TestWindowFillsAProgram(t *testing.T) {
+	tier.Slow(t)
 	for name, w := range map[string]string{
 		"frame": `{sh: 'head -n 40 | sed "s/,.*/,\"done\":true}/"; cat >/dev/null', mode: frame, procs: 1}`,
 		"batch": `{sh: 'read n; test $n = 40 && head -n 40; cat >/dev/null', mode: line, procs: 1, batch: {lines: 40, wait: 10s}}`,

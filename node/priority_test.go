@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/job"
 	"weir/sim/fault"
@@ -101,6 +102,7 @@ func submitUrgent(t *testing.T, n *Node) {
 
 // Behind many jobs the workers of the role w stay busy, and few jobs start there before an urgent one. Time is virtual.
 func TestWindowOfJobs(t *testing.T) {
+	tier.Slow(t)
 	const second, unbounded = time.Second, -1
 	s := new(starts)
 	every := func(n int, port, other string) func(int) string {
@@ -173,6 +175,7 @@ func TestWindowOfJobs(t *testing.T) {
 
 // Jobs that are stuck leave the other workers busy.
 func TestWindowBesideStuckJobs(t *testing.T) {
+	tier.Slow(t)
 	for name, harm := range map[string]func(*cluster){
 		"dead node": func(c *cluster) {
 			c.net.Impose(fault.Cut{}, fault.Scope{From: []string{c.nodes[3].Addr()}, Both: true})
@@ -203,6 +206,7 @@ func TestWindowBesideStuckJobs(t *testing.T) {
 
 // A job does not wait behind the jobs of another key while a worker is free.
 func TestWindowPassesAHotKey(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "in -> w -> out", func(t *testing.T, c *cluster) {
 		c.graph.Keys = []topology.EdgeKey{{Edge: c.graph.Graph.In("w")[0], Key: topology.Key{Kind: topology.KeyField, Field: 1}}}
 		s := new(starts)
@@ -220,6 +224,7 @@ func TestWindowPassesAHotKey(t *testing.T) {
 
 // weir why finds the slow role though nothing is blocked, and names a priority once it starves.
 func TestWhyOfABacklog(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "in -> a -> w -> out", func(t *testing.T, c *cluster) {
 		s := new(starts)
 		n := c.startJobs(s.step("a", 50, 0, nil), s.step("w", 1, time.Second, nil))

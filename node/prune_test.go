@@ -19,6 +19,7 @@ import (
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
 	"weir/internal/run"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -141,6 +142,7 @@ func (w *pruneWatch) config(t *testing.T, f *spec.File, opt node.AssembleOptions
 }
 
 func TestPruningNeverShows(t *testing.T) {
+	tier.Slow(t)
 	picks := []string{`select(.id >= 0)`, `select(.key != "k1" or .n == "many")`, `select((.n | tonumber) > 9)`}
 	lasts := []string{`jq: '{id, n: (.n | tonumber)}'`, `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`}
 	draw := rand.New(rand.NewPCG(1, 2))
@@ -188,6 +190,7 @@ func TestPruningNeverShows(t *testing.T) {
 
 // Pruned rows of Parquet make other blocks, so only the lines and the errors are compared.
 func TestParquetTapPrunes(t *testing.T) {
+	tier.Slow(t)
 	const sum = `aggregate: {by: {key: .key}, into: {n: sum(.n | tonumber)}}`
 	for _, c := range []struct {
 		flaw, edges, last, setting string

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/stream"
@@ -190,6 +191,7 @@ func (c *recovering) hasAllOnce() {
 }
 
 func TestRecoveryFromACurrentCopy(t *testing.T) {
+	tier.Slow(t)
 	inRecovering(t, func(c *recovering) {
 		c.recoverAtB(false)
 		c.start("ends")
@@ -201,6 +203,7 @@ func TestRecoveryFromACurrentCopy(t *testing.T) {
 }
 
 func TestRecoveryFromAnOutdatedCopyFails(t *testing.T) {
+	tier.Slow(t)
 	inRecovering(t, func(c *recovering) {
 		c.recoverAtB(true)
 		c.start("ends")
@@ -213,6 +216,7 @@ func TestRecoveryFromAnOutdatedCopyFails(t *testing.T) {
 
 // No node is left that knows better, but the sink has seen the numbers that the copy would use next.
 func TestRecoveryUsesNoNumberTwice(t *testing.T) {
+	tier.Slow(t)
 	inRecovering(t, func(c *recovering) {
 		c.recoverAtB(true)
 		c.in.skipTo = c.in.read.Load()

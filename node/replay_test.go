@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/sim/fault"
 	"weir/stream"
@@ -45,6 +46,7 @@ func (c *cluster) addKeeper(dir string) (n *Node, end func(cause error)) {
 
 // The keeper dies when one sink has all records of a replay and the other has none. Then the last letter is replayed alone, and then the rest.
 func TestReplayResumes(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "a -> work -> b\nwork -> gate -> c", func(t *testing.T, c *cluster) {
 		early := &keepers{cluster: c, got: newCollect()}
 		late := &keepers{cluster: c, got: newCollect()}
@@ -102,6 +104,7 @@ func TestCopiesOfKeepersThatAreApart(t *testing.T) {
 
 // Each answer names a keeper that is out of the roster, unless it has left without letters.
 func TestAbsentKeeperIsNamed(t *testing.T) {
+	tier.Slow(t)
 	for _, tt := range []struct {
 		cause   error
 		records int
@@ -138,6 +141,7 @@ func TestAbsentKeeperIsNamed(t *testing.T) {
 
 // A sink tells only a few generations of a source apart. However many replays follow an interrupted one, it still knows the records of that.
 func TestReplayResumesAfterManyOthers(t *testing.T) {
+	tier.Slow(t)
 	inCluster(t, "a -> work -> b\nwork -> gate -> c", func(t *testing.T, c *cluster) {
 		k := &keepers{cluster: c, got: newCollect()}
 		var open atomic.Bool

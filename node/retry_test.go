@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/sink"
 	"weir/node/worker"
@@ -91,6 +92,7 @@ func withEndpoint(t *testing.T, asSink bool, status statusOf) (taken, dead int, 
 
 // Trouble of an endpoint costs no record, and a record that it refuses holds up no run.
 func TestEndpointTrouble(t *testing.T) {
+	tier.Slow(t)
 	when := func(status int, f func(string, time.Duration) bool) statusOf {
 		return func(body string, since time.Duration) int {
 			if f(body, since) {

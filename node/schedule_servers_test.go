@@ -9,6 +9,7 @@ import (
 	"github.com/minio/minio-go/v7"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"weir/internal/tier"
 	"weir/node/servertest"
 )
 
@@ -31,6 +32,7 @@ func readsWhatIsAdded(t *testing.T, in string, add func(n int) error) {
 }
 
 func TestScheduledKafka(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	brokers := []string{servertest.KafkaFake(t).Addr}
 	topic, client := servertest.KafkaTopic(t, brokers), servertest.KafkaClient(t, brokers)
@@ -40,6 +42,7 @@ func TestScheduledKafka(t *testing.T) {
 }
 
 func TestScheduledS3(t *testing.T) {
+	tier.Slow(t)
 	server := servertest.MinIO(t, "bucket")
 	for _, variable := range server.Env() {
 		name, value, _ := strings.Cut(variable, "=")
@@ -54,6 +57,7 @@ func TestScheduledS3(t *testing.T) {
 }
 
 func TestScheduledPostgres(t *testing.T) {
+	tier.Slow(t)
 	server := servertest.Postgres(t)
 	t.Setenv("DATABASE", server.URL())
 	db, err := pgx.Connect(t.Context(), server.URL())

@@ -14,6 +14,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/internal/base/wait"
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/topology"
@@ -152,6 +153,7 @@ func chainOf(in, work string) string {
 }
 
 func TestScheduledRunsReadWhatIsNew(t *testing.T) {
+	tier.Slow(t)
 	for name, in := range map[string]string{
 		"file":        "{tap: {file: a.in}}",
 		"glob":        "{tap: {glob: '*.in'}}",
@@ -189,6 +191,7 @@ func TestScheduledRunsReadWhatIsNew(t *testing.T) {
 }
 
 func TestScheduledRolesWithState(t *testing.T) {
+	tier.Slow(t)
 	for name, tt := range map[string]struct{ work, want string }{
 		"whole":        {"{sh: wc -l, mode: whole}", "2 3 1"},
 		"copied whole": {"{sh: wc -l, mode: whole, copies: 2}", "2 3 1"},
@@ -216,6 +219,7 @@ func TestScheduledRolesWithState(t *testing.T) {
 }
 
 func TestScheduledWholeRoleNeedsDisk(t *testing.T) {
+	tier.Slow(t)
 	roles := chainOf("{tap: {sh: echo 1}}", "{dedupe: {key: .}}")
 	c := newScheduled(t, leapDay+roles)
 	if _, err := Adopting(c.file, "work", AssembleOptions{}); err == nil || !strings.Contains(err.Error(), "--data-dir") {
@@ -228,6 +232,7 @@ func TestScheduledWholeRoleNeedsDisk(t *testing.T) {
 }
 
 func TestScheduledRunsGoOnAfterFailures(t *testing.T) {
+	tier.Slow(t)
 	t.Run("no input", func(t *testing.T) {
 		c := newScheduled(t, leapDay+chainOf("{tap: {file: in}}", "{jq: . + 1}"))
 		c.start("a", "in", "work", "out")
@@ -277,6 +282,7 @@ func TestScheduledRunsGoOnAfterFailures(t *testing.T) {
 
 // The log has the second tap as done from the run before, which must not end the input of the whole role.
 func TestScheduledRunWaitsForAllTaps(t *testing.T) {
+	tier.Slow(t)
 	c := newScheduled(t, leapDay+strings.Replace(chainOf("{tap: {file: in}}", "{sh: wc -l, mode: whole}"), "in ->", "in, more ->", 1)+
 		"  more: {tap: {file: more}}\n")
 	c.write("in", "1\n")
@@ -296,6 +302,7 @@ func TestScheduledRunWaitsForAllTaps(t *testing.T) {
 }
 
 func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
+	tier.Slow(t)
 	c := newScheduled(t, leapDay+strings.Replace(chainOf("{tap: {file: in}}", "{jq: .}"), "in ->", "in, more ->", 1)+"  more: {tap: {file: more}}\n")
 	c.write("in", "bad\n")
 	c.start("a", "in", "work", "out") // Without its second tap, the run cannot end.
@@ -305,6 +312,7 @@ func TestScheduledRunLogsItsDeadLetters(t *testing.T) {
 }
 
 func TestScheduleChangesAndIsRemoved(t *testing.T) {
+	tier.Slow(t)
 	roles := chainOf("{tap: {sh: echo 1}}", "{jq: .}")
 	c := newScheduled(t, leapDay+roles)
 	c.start("a", "in", "work", "out")
@@ -318,6 +326,7 @@ func TestScheduleChangesAndIsRemoved(t *testing.T) {
 }
 
 func TestScheduleSubmitsItsDocument(t *testing.T) {
+	tier.Slow(t)
 	c := newScheduled(t, "graph: in -> out\nroles:\n  in: {tap: {jobs: {schedule: '@every 1s', document: {a: 1}}}}\n  out: {sink: result}\n")
 	c.start("a", "in", "out")
 	p := c.until("two runs start", func(p consensus.Pipeline) bool { return len(p.Runs.Last) >= 2 })

@@ -18,6 +18,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/base/wait"
 	"weir/internal/state/store"
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/spec"
 	"weir/node/whole"
@@ -206,6 +207,7 @@ func (c *sharded) failure() api.Pipeline {
 }
 
 func TestStateOutlivesAllItsNodes(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		c.start("a", "b")
 		c.settled("a", "b")
@@ -218,6 +220,7 @@ func TestStateOutlivesAllItsNodes(t *testing.T) {
 }
 
 func TestStateMovesWithoutDisks(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		c.dir = ""
 		c.start("a")
@@ -232,6 +235,7 @@ func TestStateMovesWithoutDisks(t *testing.T) {
 
 // Each node returns before it is missed. One has lost its stores, so it must not pass for the replica that it was.
 func TestStateAfterRestarts(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		c.start("a", "b")
 		c.settled("a", "b")
@@ -245,6 +249,7 @@ func TestStateAfterRestarts(t *testing.T) {
 }
 
 func TestStateIsEmittedWhenAllLeave(t *testing.T) {
+	tier.Slow(t)
 	for _, apart := range []time.Duration{0, 10 * time.Millisecond} {
 		inShardedFile(t, strings.Replace(shardedFile, "nodes: 3", "nodes: 2, every: 1h", 1), func(c *sharded) {
 			c.dir = ""
@@ -264,6 +269,7 @@ func TestStateIsEmittedWhenAllLeave(t *testing.T) {
 }
 
 func TestLostStateFailsTheRun(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		c.start("a")
 		c.settled("a")
@@ -277,6 +283,7 @@ func TestLostStateFailsTheRun(t *testing.T) {
 }
 
 func TestStateOnABrokenDisk(t *testing.T) {
+	tier.Slow(t)
 	startBroken := func(c *sharded) {
 		c.must(os.Mkdir(filepath.Dir(c.stateDir("a")), 0o700))
 		c.must(os.WriteFile(c.stateDir("a"), nil, 0o600))
@@ -302,6 +309,7 @@ func TestStateOnABrokenDisk(t *testing.T) {
 }
 
 func TestStoresEndWithTheirPipeline(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		stores := func() []string {
 			c.stops["a"](nil)

@@ -10,6 +10,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/answer"
+	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
 	"weir/topology"
@@ -55,6 +56,7 @@ func (c *sharded) untilSick(want ...string) {
 }
 
 func TestSickOwnerHandsOverAndReturns(t *testing.T) {
+	tier.Slow(t)
 	for cause, errno := range map[string]syscall.Errno{"full": syscall.ENOSPC, "hung": syscall.EAGAIN} {
 		inSharded(t, func(c *sharded) {
 			disks := map[topology.NodeID]*failingDisk{"a": c.diskOf("a"), "b": c.diskOf("b")}
@@ -79,6 +81,7 @@ func TestSickOwnerHandsOverAndReturns(t *testing.T) {
 }
 
 func TestStateWaitsWithoutAHealthyCopy(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		a, b := c.diskOf("a"), c.diskOf("b")
 		c.start("a", "b")
@@ -97,6 +100,7 @@ func TestStateWaitsWithoutAHealthyCopy(t *testing.T) {
 }
 
 func TestDiskIsFullBeforeTheFirstStore(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		a := c.diskOf("a")
 		a.set(syscall.ENOSPC)
@@ -111,6 +115,7 @@ func TestDiskIsFullBeforeTheFirstStore(t *testing.T) {
 }
 
 func TestAnswersLeaveAFullDisk(t *testing.T) {
+	tier.Slow(t)
 	inSharded(t, func(c *sharded) {
 		disks := map[topology.NodeID]*failingDisk{"a": c.diskOf("a"), "b": c.diskOf("b")}
 		c.start("a", "b")

@@ -80,6 +80,7 @@ func TestVirtuallyAtOnce(t *testing.T) {
 // Code that runs in virtual time must not have channels, timers, contexts or goroutines in package variables: two runs would
 // share them.
 func TestPackagesShareNothing(t *testing.T) {
+	tier.Slow(t)
 	forbidden := map[string]bool{
 		"time.NewTimer": true, "time.NewTicker": true, "time.After": true, "time.AfterFunc": true, "time.Tick": true,
 		"context.WithCancel": true, "context.WithCancelCause": true, "context.WithTimeout": true, "sync.NewCond": true,

@@ -208,6 +208,7 @@ func TestPauseOutlivesTheLeader(t *testing.T) {
 
 // Without a leader a call fails and says why. Records flow on.
 func TestCallsWithoutLeader(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		sink := newArrivals()
 		l.start("n1")
@@ -274,6 +275,7 @@ func TestStandsBeforeItVotes(t *testing.T) {
 
 // A call to another node drains a node. It leaves without an error, and no record is sent twice.
 func TestDrain(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		const n = 20_000
 		sink := newArrivals()

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/sim/check"
 )
@@ -26,6 +27,7 @@ func TestChurnMistakes(t *testing.T) {
 
 // The workers are the best choice for two of the votes. A node that ignores its flag takes one, which the checks must find.
 func TestEphemeralNodesNeverVote(t *testing.T) {
+	tier.Slow(t)
 	const text = "nodes 5\nbare 1\nrole sink nodes 1\nephemeral work\nrate 20\nlength 10s\nat 5s wipe random work"
 	res := Run(Config{Scenario: parsed(t, "ephemeral", text, Shape{}), Seed: 1})
 	allAcked(t, res)
@@ -41,6 +43,7 @@ func TestEphemeralNodesNeverVote(t *testing.T) {
 
 // The rows are exact, and records flow while the fault lasts.
 func TestStateInChurn(t *testing.T) {
+	tier.Slow(t)
 	for name, steps := range map[string]string{
 		"full":      "at 4s full owner\nat 8s expect 80% within 2s for 5s",
 		"hung":      "length 24s\nat 4s lag owner 1m\nat 18s expect 80% within 2s for 4s",

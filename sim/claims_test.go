@@ -157,6 +157,7 @@ func TestKilledTapReadsOn(t *testing.T) {
 
 // Each node of a tap reads partitions that only it sees. The run ends when all have finished.
 func TestTapsWithOwnPartitions(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.disks = t.TempDir()
 		sink := newArrivals()
@@ -278,6 +279,7 @@ func (s *silent) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 // All nodes die before the first checkpoint, and the sink has records on its disk. If the input is the same, none of them
 // arrives again. If the input was replaced, all records of the new one arrive.
 func TestInputReplacedBeforeTheFirstCheckpoint(t *testing.T) {
+	tier.Slow(t)
 	for _, replaced := range []bool{false, true} {
 		t.Run(fmt.Sprint("replaced ", replaced), func(t *testing.T) {
 			inLab(t, "tap -> a -> sink", func(l *lab) {

@@ -182,6 +182,7 @@ func TestKeyedEdgeEndsWhileStdinIsCutOff(t *testing.T) {
 
 // No node is cut off here. An edge is still leaving when its pipeline is removed, and its records arrive.
 func TestRemoveWhileAnEdgeLeaves(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		sink := l.stdinBeforeASlowRole(100)
 		l.apply("n1", "tap -> sink")

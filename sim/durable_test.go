@@ -42,6 +42,7 @@ func TestTornLog(t *testing.T) {
 // A record of a keyed edge becomes a dead letter, and later ones of its key reach the sink. Its worker and its tap start again, and the
 // tap reads it again, since the other branch has not acked it. The handler would take it now, but it stays a dead letter.
 func TestLetterOfAKeyOutlivesARestart(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const text = `
 graph source -> work -> sink; source -> other

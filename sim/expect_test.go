@@ -167,6 +167,7 @@ func TestExpectTooLow(t *testing.T) {
 // Nodes start in any order, while packets are lost and the network is split. A node dies when it has just written to its store, so that
 // others have not heard its answer, or rely on it.
 func TestExpectUnderFaults(t *testing.T) {
+	tier.Slow(t)
 	for seed := range *expectSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			dice := rand.New(rand.NewPCG(seed, 54))

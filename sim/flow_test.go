@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/fault"
@@ -19,6 +20,7 @@ import (
 
 // A tap that is far faster than the role downstream loses nothing, with one node of that role and with two.
 func TestFlood(t *testing.T) {
+	tier.Slow(t)
 	const n = 20_000
 	for _, workers := range []int{1, 2} {
 		t.Run(fmt.Sprint(workers), func(t *testing.T) {
@@ -106,6 +108,7 @@ func (l *lab) twoWorkers(n, capacity int, takes time.Duration) (counts *[2]atomi
 
 // Each of two equal nodes gets between 45 and 55 % of the records.
 func TestFairness(t *testing.T) {
+	tier.Slow(t)
 	const n = 10_000
 	inTidyLab(t, "tap -> a -> sink", func(t *testing.T, l *lab) {
 		counts, sink := l.twoWorkers(n, 10, 10*time.Millisecond)

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/job"
@@ -17,6 +18,7 @@ import (
 // The log is recovered from a voter that has missed many jobs, and the end of one. The node that has done them comes back. Each job of
 // the new log gets its own result.
 func TestJobsAfterTheLogWentBack(t *testing.T) {
+	tier.Slow(t)
 	t.Run("cut off", func(t *testing.T) { jobsAfterTheLogWentBack(t, false, false) })
 	t.Run("killed", func(t *testing.T) { jobsAfterTheLogWentBack(t, true, false) })
 	t.Run("before the claim", func(t *testing.T) { jobsAfterTheLogWentBack(t, false, true) })

@@ -380,6 +380,7 @@ func (j *jobSeen) broken() (why []string) {
 
 // Jobs are done while nothing happens, and when the node that reads them dies. Some have two branches, and a merge.
 func TestJobs(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(2) {
 		for _, why := range runJobs(t, seed, 100, nil, func(r *jobsRun) {
 			time.Sleep(3 * time.Second)
@@ -413,6 +414,7 @@ func TestSubmitIsNotLate(t *testing.T) {
 
 // A job has failed if a merge gets nothing of one branch, or of both.
 func TestJobLacksABranch(t *testing.T) {
+	tier.Slow(t)
 	for _, silent := range [][]string{{"a"}, {"a", "b"}} {
 		why := runJobs(t, 1, 1, func(r *jobsRun) { r.silent = silent }, func(*jobsRun) {})
 		want := "failed in role c, attempt 1: nothing to merge came from " + strings.Join(silent, " and ")

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/stream"
@@ -13,6 +14,7 @@ import (
 
 // Two sinks share the keys. One leaves and comes back, so its keys move twice. Each record is at one of the sinks, once.
 func TestKeysMoveBetweenSinks(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> sink", func(l *lab) {
 		const n = 10_000
 		key, err := topology.ParseKey("line")

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/runner"
@@ -24,6 +25,7 @@ func onItsWay(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipeline
 
 // A node that is stopped leaves without a redelivery, and its work goes on elsewhere.
 func TestLeave(t *testing.T) {
+	tier.Slow(t)
 	const n = 5_000
 	inTidyLab(t, "tap -> a -> sink", func(t *testing.T, l *lab) {
 		counts, sink := l.twoWorkers(n, 4, 2*time.Millisecond)
@@ -69,6 +71,7 @@ func TestNeighboursLeaveTogether(t *testing.T) {
 // A node leaves by itself though what it sent comes back to it by a node that stays, or leaves as well: when all is
 // acked, where it need not go before, else when nothing was for runner.DrainQuiet.
 func TestLeaveOfBothEnds(t *testing.T) {
+	tier.Slow(t)
 	const stays, soon = -1, 100 * time.Millisecond // soon: what a signal to a second machine takes longer
 	for _, c := range []struct {
 		first, second string // roles of two nodes
@@ -125,6 +128,7 @@ func rolesNamed(roles []node.Role, names string) []node.Role {
 // What a node that leaves has from others, and can send no further, goes back, though there is a new sink: others get
 // it, and all arrives.
 func TestLeaveOfAStrandedWorker(t *testing.T) {
+	tier.Slow(t)
 	const n = 2000 // five seconds of work
 	inTidyLab(t, "tap -> a -> b -> sink", func(t *testing.T, l *lab) {
 		var count atomic.Int64

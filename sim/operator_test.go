@@ -52,6 +52,7 @@ func TestOperatorMistakes(t *testing.T) {
 
 // Chaos high draws each of these steps often.
 func TestChaosDrawsOperatorSteps(t *testing.T) {
+	tier.Slow(t)
 	for _, words := range []string{
 		" rerun\n", " recover ", " replay\n", " full sort ", " 300x ", " break ", " lag leader ", " lag random sink ", " lose ", "\nephemeral ",
 		" reinstall ",

@@ -75,6 +75,7 @@ func tapStartsAgain(t *testing.T, shared bool) {
 // A tap reads without a leader under an old claim, because its node lost the newer one. It goes on when it learns of the
 // newer claim.
 func TestTapLearnsOfItsNewerClaim(t *testing.T) {
+	tier.Slow(t)
 	inLab(t, "tap -> sink", func(l *lab) {
 		l.disks = t.TempDir()
 		numbers, sink := &pool{partitions: []string{"x"}, each: 1_000_000}, newArrivals()
@@ -187,6 +188,7 @@ func TestDrainKeepsTheQuorum(t *testing.T) {
 
 // Two voters drain at the same time, or one drains right after another died. The last one has a quorum.
 func TestDrainInQuickSuccession(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct{ dies, leave, stays string }{
 		{"", "n1 n2", "n3"}, {"", "n2 n3", "n1"}, {"", "n3 n1", "n2"}, {"n3", "n2", "n1"}, {"n1", "n2", "n3"},
 	} {
@@ -222,6 +224,7 @@ func TestDrainInQuickSuccession(t *testing.T) {
 
 // A voter drains while gossip still calls a dead voter alive. The last one has a quorum.
 func TestDrainBeforeDeathIsKnown(t *testing.T) {
+	tier.Slow(t)
 	for _, order := range []string{"n1 n2 n3", "n1 n3 n2", "n2 n1 n3", "n2 n3 n1", "n3 n1 n2", "n3 n2 n1"} {
 		t.Run(order, func(t *testing.T) {
 			ids := strings.Fields(order)

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"weir/internal/run/model"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/spec"
 	"weir/sim/check"
@@ -64,6 +65,7 @@ func (c realCase) run(t *testing.T, plant func(*member, *node.Config)) *Result {
 
 // TestRealFlaws tells each flawed pipeline from its mended form.
 func TestRealFlaws(t *testing.T) {
+	tier.Slow(t)
 	const sum = "{aggregate: {by: {n: .n}, into: {lines: count}}}"
 	restart := func(node string) string { return "disks\nat 5s kill " + node + " for 1s" }
 	for name, c := range map[string]struct {
@@ -131,6 +133,7 @@ func (s faultySink) Write(ctx context.Context, records []stream.Record, seen str
 
 // TestRealViolations plants bugs, for which the losses that a stdin tap may have are no excuse.
 func TestRealViolations(t *testing.T) {
+	tier.Slow(t)
 	for want, change := range map[string]func(stream.Record) []stream.Record{
 		"4 lines lost":     func(stream.Record) []stream.Record { return nil },
 		"4 lines repeated": func(r stream.Record) []stream.Record { return []stream.Record{r, r} },
@@ -153,6 +156,7 @@ func TestRealViolations(t *testing.T) {
 
 // TestRealPromises plants bugs that only some settings forbid, or that a setting might seem to excuse.
 func TestRealPromises(t *testing.T) {
+	tier.Slow(t)
 	reverse := func(r stream.Record) []stream.Record {
 		lines := bytes.Split(r.Body, []byte("\n"))
 		slices.Reverse(lines)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/consensus"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/sink"
@@ -90,6 +91,7 @@ func filesOf(st api.Status) (files api.Files) {
 
 // Each start of the nodes reads what has come since the last one, also where other nodes get the partitions of a shared glob.
 func TestEachStartReadsWhatIsNew(t *testing.T) {
+	tier.Slow(t)
 	for _, taps := range [][]string{{"t1"}, {"t1", "t2"}} {
 		inFolder(t, tap.Config{Shared: len(taps) > 1}, func(f *folder) {
 			for _, day := range [][]string{{"m", "n", "o"}, {"a", "n", "z"}, {}, {"m", "b"}} {
@@ -111,6 +113,7 @@ func TestEachStartReadsWhatIsNew(t *testing.T) {
 }
 
 func TestWatchedFilesAreReadOnce(t *testing.T) {
+	tier.Slow(t)
 	inFolder(t, tap.Config{Watch: true}, func(f *folder) {
 		f.startSink()
 		f.startTap("t1")
@@ -130,6 +133,7 @@ func TestWatchedFilesAreReadOnce(t *testing.T) {
 
 // A tap without a vote has saved a State without checkpoints. Files that it has read are gone when it starts before the voters.
 func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
+	tier.Slow(t)
 	inFolder(t, tap.Config{}, func(f *folder) {
 		voters := []string{"n1", "n2", "n3"}
 		for _, id := range voters {
@@ -164,6 +168,7 @@ func TestOldPositionOfAGlobIsNotUsed(t *testing.T) {
 
 // The log is recovered from a voter that has missed the last generations. The tap gives them back to it, and reads no file again.
 func TestRecoveredLogLacksAGeneration(t *testing.T) {
+	tier.Slow(t)
 	inFolder(t, tap.Config{Watch: true}, func(f *folder) {
 		voters := []string{"n1", "n2", "n3"}
 		for _, id := range voters {
@@ -198,6 +203,7 @@ func TestRecoveredLogLacksAGeneration(t *testing.T) {
 
 // The leader moves partitions to a node that joins, which then opens the files that the first node had opened.
 func TestFileOfAMovedPartitionCountsOnce(t *testing.T) {
+	tier.Slow(t)
 	inFolder(t, tap.Config{Shared: true}, func(f *folder) {
 		names := strings.Fields("a b c d e f g h i j k l")
 		f.add(names...)

@@ -11,7 +11,7 @@ import (
 
 // Run ends with an error unless every living node has finished the rotation.
 func TestRotate(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	const small = "nodes 6\nrole work nodes 2\nrate 50\nlength 12s\n"
 	for name, text := range map[string]string{
 		"no link breaks":            small + "at 3s rotate\nat 6s rotate",
@@ -32,7 +32,7 @@ func TestRotate(t *testing.T) {
 }
 
 func TestRotationThatCannotFinish(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	r := Run(Config{Scenario: parsed(t, "stuck", "nodes 6\nrole work nodes 1\nrate 5\nlength 5s\nat 3s kill bare\nat 4s rotate", Shape{}), Seed: 1})
 	if r.Err == nil || !strings.Contains(r.Err.Error(), "the rotation has not finished") {
 		t.Errorf("got %v", r.Err)

@@ -62,6 +62,7 @@ func allAcked(t testing.TB, r *Result) {
 
 // `weir sim` runs this scenario by default. Its faults come at their times, and all promises hold.
 func TestTour(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	r := Run(Config{Scenario: builtin(t, DefaultScenario), Seed: 1})
 	allAcked(t, r)
@@ -91,6 +92,7 @@ func TestTour(t *testing.T) {
 
 // A short run with all steps that the tour does not have.
 func TestVerbs(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	r := Run(Config{Seed: 2, Scenario: parsed(t, "verbs", `
 nodes 9
@@ -171,6 +173,7 @@ func TestDifference(t *testing.T) {
 // The main scenarios besides the tour keep all promises with one seed. The soak tier runs every scenario, also with a fresh seed.
 func TestScenariosHold(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	var all []string
 	for _, b := range Builtins() {
 		if b.Lacks == "" {

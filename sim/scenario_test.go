@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/sim/load"
 	"weir/topology"
 )
@@ -235,6 +236,7 @@ func TestBuiltins(t *testing.T) {
 
 // A seed and a level always give the same text, without mistakes. Other seeds give other texts.
 func TestChaos(t *testing.T) {
+	tier.Slow(t)
 	for _, level := range []Level{LevelLow, LevelMedium, LevelHigh} {
 		texts := make(map[string]uint64)
 		for seed := range uint64(200) {

@@ -15,6 +15,7 @@ import (
 
 // The times 50 s and 80 s are missed: a run is still going on, and all nodes are down.
 func TestSchedule(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	r := Run(Config{Scenario: builtin(t, "schedule"), Seed: 1})
 	allAcked(t, r)

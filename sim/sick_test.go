@@ -54,6 +54,7 @@ func TestSickMachines(t *testing.T) {
 
 // A sink that dies between a write and its sync finds the records at its next start, and acks them without writing them again.
 func TestSinkDiesDuringASync(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	text := "graph source -> sink\nrole sink nodes 1\ndisks\nrate 50\nlength 10s\nat 4s lag sink 5s for 3s\nat 6s restart sink"
 	r := Run(Config{Scenario: parsed(t, "sync", text, Shape{}), Seed: 1})

@@ -74,6 +74,7 @@ func rowsDiffer(res *Result) bool {
 }
 
 func TestStateOutlivesItsNode(t *testing.T) {
+	tier.Slow(t)
 	for name, work := range map[string]string{
 		"window":         liveWindow,
 		"dedupe":         dedupeIDs,
@@ -94,6 +95,7 @@ func TestStateOutlivesItsNode(t *testing.T) {
 
 // TestStateFindings has the settings and faults under which the rows may differ.
 func TestStateFindings(t *testing.T) {
+	tier.Slow(t)
 	for name, c := range map[string]struct{ work, steps, finding string }{
 		"one copy":    {dedupeIDs + ", copies: 1", "at 5s wipe owner", "has its state only on the disk of .*copies: 2"},
 		"both copies": {liveWindow, "bare 3\nat 5s wipe b c", "has lost the last copy"},
@@ -117,6 +119,7 @@ var stateBugs = map[stream.Bug]string{
 }
 
 func TestPlantedStateBugs(t *testing.T) {
+	tier.Slow(t)
 	for bug, steps := range stateBugs {
 		t.Run(string(bug), func(t *testing.T) {
 			exact(t, runState(t, liveWindow, steps, ""))
@@ -141,6 +144,7 @@ func statefulChaos(t *testing.T, seed uint64) Scenario {
 }
 
 func TestStatefulSeedsDrawAllSteps(t *testing.T) {
+	tier.Slow(t)
 	drawn := make(map[string]bool)
 	done := make(map[string]bool) // by verb
 	for seed := range uint64(20) {

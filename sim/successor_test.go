@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/fault"
@@ -70,6 +71,7 @@ func (f *fleet) serves(n *labNode, other string) {
 
 // A node with an empty disk, or none, takes the name of one that has gone in any way.
 func TestSuccessor(t *testing.T) {
+	tier.Slow(t)
 	ways := map[string]func(f *fleet, name, other string){
 		"left":        func(f *fleet, name, _ string) { f.leave(name) },
 		"just killed": func(f *fleet, name, _ string) { f.kill(name) },
@@ -129,6 +131,7 @@ func TestNamesakeOfALivingNode(t *testing.T) {
 
 // A node that was cut off ends if it was evicted or replaced meanwhile.
 func TestNoNodeStaysUpAsDead(t *testing.T) {
+	tier.Slow(t)
 	inFormedFleet(t, func(f *fleet) {
 		cutOff := func() (lift func()) {
 			lift = f.net.Impose(fault.Cut{}, fault.Scope{From: []string{"n3"}, Both: true})

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/whole"
@@ -48,6 +49,7 @@ func acked(st api.Status) (n int) {
 
 // A node that leaves emits its open windows, whichever other roles it has.
 func TestLeaveEmitsTheWindow(t *testing.T) {
+	tier.Slow(t)
 	for _, leaves := range []string{"tap a b c sink", "a", "tap a", "a c", "a sink", "a b c sink"} {
 		for _, disks := range []string{"", t.TempDir()} {
 			t.Run(leaves, func(t *testing.T) {
@@ -83,6 +85,7 @@ func TestLeaveEmitsTheWindow(t *testing.T) {
 
 // A dead letter that is replayed after the end of the run passes a whole role, before and after a restart of its node.
 func TestReplayAfterTheEnd(t *testing.T) {
+	tier.Slow(t)
 	for _, every := range []time.Duration{0, time.Second} {
 		for _, restarts := range []bool{false, true} {
 			inLab(t, "tap -> b -> a -> sink", func(l *lab) {
@@ -118,6 +121,7 @@ func TestReplayAfterTheEnd(t *testing.T) {
 
 // The log goes back to a position whose results are removed. The role reads on where it was.
 func TestWholeAfterRecover(t *testing.T) {
+	tier.Slow(t)
 	const n = 300
 	inLab(t, "tap -> a -> sink", func(l *lab) {
 		l.disks = l.t.TempDir()

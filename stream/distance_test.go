@@ -18,6 +18,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/tier"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -148,6 +149,7 @@ func (f *farRun) run(s *samples) float64 {
 }
 
 func TestCompression(t *testing.T) {
+	tier.Slow(t)
 	const fast, slow = 3, 80 // ns a byte
 	for _, c := range []struct {
 		how         topology.Compression
@@ -226,6 +228,7 @@ func TestCompressedSizes(t *testing.T) {
 
 // With 50 ms of round trip, the limits of a LAN would allow 10 MB/s. An idle link gives its window back.
 func TestDistance(t *testing.T) {
+	tier.Slow(t)
 	for _, size := range []int{400, 16 << 10} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFarRun(t, 50*time.Millisecond, 5)
@@ -251,6 +254,7 @@ func (h takesTime) Handle(ctx context.Context, b *Batch) error {
 
 // A tap's window follows a far link downstream of its own, near one.
 func TestDistanceDownstream(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		r, b, s := newRig(t), NewBudget(0), newSamples(200_000, 100, false)
 		tap, mid := r.outlet("tap", b, "", "map"), r.outlet("map", b, "", "sink")

@@ -148,6 +148,7 @@ var graphs = flag.Uint64("graphs", 150, "how many graphs TestAnyGraph draws")
 // TestAnyGraph draws from all graphs that are valid. With delays, pauses and deaths, each sink must get the rows that it gets without.
 func TestAnyGraph(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	for seed := range seeds(*graphs) {
 		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
 			d := &dice{Rand: rand.New(rand.NewPCG(seed, 0))}
@@ -169,6 +170,7 @@ func TestAnyGraph(t *testing.T) {
 // row may be lost, and none may be made of two attempts.
 func TestFickleHandlers(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	for seed := range seeds(*graphs) {
 		t.Run(fmt.Sprint([]string{"Keyed", "", ""}[seed%3], seed), func(t *testing.T) {
 			d := &dice{Rand: rand.New(rand.NewPCG(seed, 1)), fickle: true}

@@ -11,6 +11,7 @@ import (
 
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -166,6 +167,7 @@ func TestOneAttemptOnABrokenNode(t *testing.T) {
 }
 
 func TestBadRecordsBlameNoNode(t *testing.T) {
+	tier.Slow(t)
 	const records = 400
 	for name, bad := range map[string]func(int) bool{
 		"all":         func(int) bool { return true },

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/internal/base/answer"
+	"weir/internal/tier"
 	"weir/stream/wire"
 )
 
@@ -115,6 +116,7 @@ func (p *paid) finish(t *testing.T) map[ID]Out {
 }
 
 func TestJournalReplaysOutputs(t *testing.T) {
+	tier.Slow(t)
 	for name, p := range map[string]*paid{
 		"slow":       {takes: 20 * time.Millisecond, cfg: InletConfig{Capacity: 4}},
 		"in batches": {takes: 2 * time.Millisecond, cfg: InletConfig{HandlerLoops: 1}},

@@ -340,6 +340,7 @@ func TestSlowKey(t *testing.T) {
 
 // While a node is away for long, the records of its slots wait, and the tap stops when as many wait as may.
 func TestOwnerAway(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		s := newShards(t, nil, func(topology.NodeID, Record) error { return nil })
 		s.budget.max = 1 << 20

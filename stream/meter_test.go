@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // timedReader is a Reader whose records take a time each, because reading is slow or because its input has no more.
@@ -40,6 +42,7 @@ func (s timedSink) Write(_ context.Context, rs []Record, _ Seen) error {
 
 // Whatever is slow is busy. What comes before it is blocked, and what comes after it is idle.
 func TestTimes(t *testing.T) {
+	tier.Slow(t)
 	const period = 20 * time.Second
 	for name, tt := range map[string]struct {
 		tap             timedReader

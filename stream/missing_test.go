@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -158,6 +159,7 @@ func (r *steady) Next(ctx context.Context) (Out, Position, error) {
 
 // A part that comes when its fork was merged without it makes no second row.
 func TestMergeLatePart(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		slow := Each(func(ctx context.Context, r Record, e Emitter) error {
 			if numberOf(string(r.Body)) == 5 {

@@ -14,6 +14,7 @@ import (
 
 func TestOrder(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	for _, graph := range []string{
 		"tap -> a -> sink", "tap -> a -> b -> sink", "tap -> a, b -> merge -> sink", "tap -> a, b -> c -> sink",
 		"tap -> a -> order -> b -> sink", "tap -> order -> a, b -> merge -> sink",

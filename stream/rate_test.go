@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -43,6 +44,7 @@ func (s *starts) handler(takes time.Duration) Handler {
 
 // Two nodes share a rate, and handle as many records together as it says, whether their handlers are fast or slow.
 func TestRate(t *testing.T) {
+	tier.Slow(t)
 	for _, takes := range []time.Duration{0, 150 * time.Millisecond} {
 		for _, rate := range []float64{1, 200, 20_000} { // a second
 			t.Run(fmt.Sprint(takes, rate), func(t *testing.T) {

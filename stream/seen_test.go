@@ -35,6 +35,7 @@ func (m *seenModel) outcome(id ID, pending, places map[ID]bool) outcome {
 // sink knows exactly what it has had.
 func TestSeen(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	for seed := range seeds(300) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()

@@ -16,6 +16,7 @@ import (
 
 	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -160,6 +161,7 @@ var (
 )
 
 func TestWorkFollowsSpeed(t *testing.T) {
+	tier.Slow(t)
 	for mode, cfg := range map[string]InletConfig{"line": likeLine, "blocks": likeLine, "each": likeEach, "frame": likeFrame} {
 		for _, want := range []struct {
 			pauses  []time.Duration

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -134,6 +135,7 @@ func claimsText(s *State) string {
 
 // A State with the longest positions fits into a frame.
 func TestPositionsAreBounded(t *testing.T) {
+	tier.Slow(t)
 	const each = 4 << 10
 	cmds := []Command{tapped("a")}
 	for k := range 2*positionsMax/each/CheckpointsMax + 1 { // two partitions of three find no room

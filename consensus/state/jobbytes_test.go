@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -56,6 +57,7 @@ func fullJobs(t testing.TB) *State {
 
 // Whatever jobs do, they leave 3 MiB of a frame to the rest of the State.
 func TestJobsFitAFrame(t *testing.T) {
+	tier.Slow(t)
 	s := fullJobs(t)
 	b, err := json.Marshal(s)
 	if t.Logf("the State has %d bytes", len(b)); err != nil || len(b) > frameBytesMax-3<<20 {

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -114,6 +115,7 @@ func (m *plainQueue) step(draw *rand.Rand, jobs *Jobs, now int64) Command {
 
 // TestBacklogAgreesWithLists also proposes each command twice, and stores the State now and then.
 func TestBacklogAgreesWithLists(t *testing.T) {
+	tier.Slow(t)
 	for seed := range uint64(2) {
 		draw := rand.New(rand.NewPCG(seed, 0))
 		s := jobsState(t, topology.Jobs{Max: 1000, History: 1000})

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
 // Stalled pipelines take all room that they get, for jobs of any size and for results. The last pipeline still runs the largest job.
 func TestStalledPipelinesStopNoOther(t *testing.T) {
+	tier.Slow(t)
 	large := make([]byte, JobBytesMax)
 	for _, docBytes := range []int{2000, 20_000, JobBytesMax} {
 		s := &State{}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -79,6 +80,7 @@ func TestWatcherRetiresTheSame(t *testing.T) {
 }
 
 func TestRetiredPartitionsCountAgainstNoLimit(t *testing.T) {
+	tier.Slow(t)
 	const rounds = 2
 	s := carriedOut(t, &State{}, tapped("a"), nil)
 	for round := range rounds {

@@ -15,6 +15,8 @@ import (
 	"weir/topology"
 )
 
+func init() { tier.SeedRapid() }
+
 // applied returns the State after cmds, and the last refusal.
 func applied(t testing.TB, cmds ...Command) (*State, error) {
 	t.Helper()

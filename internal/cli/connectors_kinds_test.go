@@ -181,7 +181,7 @@ func addSampleRows() {
 
 // TestNewConnector shows that lint, the schema, lag and the suites take up a connector by its rows.
 func TestNewConnector(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	r := newRig(t, "only=in gate out")
 	r.appendLines("in.txt", inputLines(0, 30))
 	r.writeFile("good.yaml", fmt.Sprintf(direct, "{tap: {sample: in.txt}}", "{sample: '127.0.0.1:1'}"))

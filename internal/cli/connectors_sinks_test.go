@@ -74,7 +74,7 @@ var sinkCases = map[string]sinkCase{
 // have every line. A line may be there again only if the sink's traits allow it for that fault, and it was not yet acked or, when the
 // tap's node dies, not yet in a checkpoint.
 func TestSinksUnderFaults(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Soak)
+	tier.In(t, tier.Gate, tier.E2E, tier.Soak)
 	sideBySide(t)
 	for name, open := range allSinkCases(t) {
 		t.Run(name, func(t *testing.T) {
@@ -93,7 +93,7 @@ func TestSinksUnderFaults(t *testing.T) {
 			r.run(fmt.Sprintf(braked, sink))
 			before := s.settle()
 			r.checkCounts("without a fault", before, func(int) int { return 1 })
-			for _, m := range r.upsets(tier.Size(anyUpset[1:], anyUpset)...) {
+			for _, m := range r.upsets(bothKilled, tier.Size(anyUpset[1:], anyUpset)) {
 				s.hit(m)
 				after := s.settle()
 				r.checkCounts(string(m), after, func(n int) int {

@@ -74,7 +74,7 @@ var tapCases = map[string]tapCase{
 // TestTapsUnderFaults kills the node of each tap that can go back, and kills and freezes its server. The file sink at the end must
 // have each line once, so the tap has lost none, and has given each the same ID every time. Only a tap without StableIDs may repeat lines.
 func TestTapsUnderFaults(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Soak)
+	tier.In(t, tier.Gate, tier.E2E, tier.Soak)
 	sideBySide(t)
 	for name, open := range allTapCases(t) {
 		t.Run(name, func(t *testing.T) {
@@ -84,7 +84,7 @@ func TestTapsUnderFaults(t *testing.T) {
 			if !traits.Resumes {
 				t.Skip("it cannot go back")
 			}
-			upsets := r.upsets(tapKilled, serverKilled, serverFrozen, tapKilled)
+			upsets := r.upsets(tapKilled, []upset{tapKilled, serverKilled, serverFrozen, tapKilled})
 			lines, added := (len(upsets)+1)*tapStage, 0
 			addUpTo := func(end int) {
 				for ; added < end; added += tapStage {

@@ -94,8 +94,11 @@ func (r *rig) note(format string, args ...any) {
 	}
 }
 
-// upsets returns the faults of all rounds, without those that the server cannot have.
-func (r *rig) upsets(round ...upset) []upset {
+// upsets returns the faults of all rounds, without those that the server cannot have. The gate tier has only one kill.
+func (r *rig) upsets(gateKill upset, round []upset) []upset {
+	if tier.Running == tier.Gate {
+		return []upset{gateKill}
+	}
 	return slices.DeleteFunc(slices.Repeat(round, *faultRounds), func(m upset) bool {
 		return m == serverKilled && (r.server == nil || r.volatile) || m == serverFrozen && r.server == nil
 	})

@@ -15,6 +15,7 @@ for (1 .. 200) { fork or exec "sleep", 1000; print "up\n" if $_ == 2 }
 sleep 1000`
 
 func TestKillTree(t *testing.T) {
+	tier.Slow(t)
 	tier.Need(t, "perl")
 	for name, command := range map[string][]string{
 		"two generations": {"sh", "-c", `sh -c 'sleep 1000 & sleep 1000' & echo up; wait`},

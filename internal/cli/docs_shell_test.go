@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -34,16 +35,32 @@ func snippetsOf(text string) (snippets []snippet) {
 	return snippets
 }
 
-// TestDocsShell runs the sh blocks of each page in a copy of the examples, and compares their output with the page's.
-// The README, the tutorial and each recipe of the cookbook are pasted into one bash each. Elsewhere each block has an sh of its own.
+// firstPages are the pages that a new user follows from top to bottom.
+var firstPages = []string{"README.md", "docs/learn/tutorial.md"}
+
+// TestFirstPagesShell pastes the sh blocks of each of firstPages into one bash, and compares their output with the page's.
+func TestFirstPagesShell(t *testing.T) {
+	tier.In(t, tier.Gate)
+	sideBySide(t)
+	all := pages(t)
+	for _, name := range firstPages {
+		snippets := snippetsOf(all[name])
+		if len(snippets) == 0 {
+			t.Fatalf("%s has no sh block", name)
+		}
+		t.Run(name, func(t *testing.T) { pasteTogether(t, snippets) })
+	}
+}
+
+// TestDocsShell runs the sh blocks of the other pages in a copy of the examples, and compares their output with the page's.
+// Each recipe of the cookbook is pasted into one bash. Elsewhere each block has an sh of its own.
 func TestDocsShell(t *testing.T) {
 	tier.In(t, tier.E2E)
 	sideBySide(t)
 	for name, page := range pages(t) {
-		switch filepath.Base(name) {
-		case "README.md", "tutorial.md":
-			t.Run(name, func(t *testing.T) { pasteTogether(t, snippetsOf(page)) })
-		case "cookbook.md":
+		switch {
+		case slices.Contains(firstPages, name):
+		case filepath.Base(name) == "cookbook.md":
 			for _, recipe := range strings.Split(page, "\n## ") {
 				if title, _, _ := strings.Cut(recipe, "\n"); len(snippetsOf(recipe)) > 0 {
 					t.Run(name+"/"+title, func(t *testing.T) {

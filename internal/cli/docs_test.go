@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/node/spec"
 )
 
@@ -240,6 +241,7 @@ func TestDocsLinks(t *testing.T) {
 
 // TestDocsMessages looks for the messages that docs/tasks/operate.md explains in the code. What changes in one is ... or in capitals.
 func TestDocsMessages(t *testing.T) {
+	tier.Slow(t)
 	var code strings.Builder
 	for _, s := range sources(t) {
 		if !s.test {

@@ -12,6 +12,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // notForUsers is in the first sentence of each public package that the table of docs/tasks/library.md lacks.
@@ -19,6 +21,7 @@ const notForUsers = "which programs that use weir do not need"
 
 // TestGodoc checks that go doc says which packages to skip, and names the fields that an alias of an internal type hides.
 func TestGodoc(t *testing.T) {
+	tier.Slow(t)
 	root := filepath.Join("..", "..")
 	library, err := os.ReadFile(filepath.Join(root, "docs", "tasks", "library.md"))
 	if err != nil {

@@ -389,7 +389,7 @@ func TestLeaveRepeatsNoCall(t *testing.T) {
 
 // The block that Ctrl-C has left in flight has more lines than the limit.
 func TestLimitAfterHalt(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	runtimeDir(t)
 	for name, first := range map[string][]string{"blocks": nil, "remember": {"--limit", "140"}} {
 		t.Run(name, func(t *testing.T) {

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // rooms says which package may import which: "An arrow never turns back. A test reads the
@@ -230,6 +232,7 @@ func TestRooms(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
+	tier.Slow(t)
 	for _, f := range sources(t) {
 		if f.lines > fileLinesMax {
 			t.Errorf("%s has %d lines: look for the second noun (%d)", f.path, f.lines, fileLinesMax)
@@ -387,6 +390,7 @@ func usersOf(table map[string][]string, imp string) ([]string, bool) {
 
 // TestOnlyPlanWalksAFile keeps the meaning of a file's graph in one package. Other packages walk only pipelines from the cluster's log.
 func TestOnlyPlanWalksAFile(t *testing.T) {
+	tier.Slow(t)
 	walk := regexp.MustCompile(`\.Pipeline(\(\))?\.(Index\(|Upstream\(|Graph\.(In|Out)\()|range .*\.Pipeline(\(\))?\.Graph\.Edges`)
 	knowsFiles := func(imp string) bool {
 		return imp == "weir/internal/pipefile" || imp == "weir/internal/plan" || imp == "weir/node/spec"

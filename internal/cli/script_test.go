@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -22,18 +21,34 @@ import (
 	"weir/node/servertest"
 )
 
-// smokeScripts are the scripts of the default tier.
-var smokeScripts = []string{"orchestrator", "start", "dead", "run", "up", "datadir", "jobs_state", "pipe", "batches", "sim"}
+// The scripts of testdata/script use the command line as a user does, and real nodes as real processes. A script that neither list names
+// runs in the e2e tier.
+var (
+	// smokeScripts run in the default tier. They are cheap, need only a POSIX shell and its utilities, and pass with the build tag portable too.
+	// With -short, only the first three run.
+	smokeScripts = []string{"start", "orchestrator", "sim", "run", "dead", "up", "datadir", "jobs_state", "pipe", "batches"}
+	// gateScripts run in the gate tier. They cover main paths that no other test of the gate reaches, as make coverage shows.
+	gateScripts = []string{
+		"bench", "edit-from-start-once", "edit-remedies-flight", "edit-start", "edit-totals", "http", "join", "judge", "lake", "merge_replay",
+		"remember", "run_dry", "slow_lines", "test", "verbs",
+	}
+)
 
-// TestSmoke runs a script of each main scenario. These scripts are cheap, need only a POSIX shell and its utilities, and pass with
-// the build tag portable too.
-func TestSmoke(t *testing.T) {
-	var files []string
-	for _, name := range smokeScripts {
+func scriptFiles(names []string) (files []string) {
+	for _, name := range names {
 		files = append(files, filepath.Join("testdata", "script", name+".txtar"))
 	}
-	// The only limit is that of go test. A script that hangs gives up before it, and says where.
-	runScripts(t, testscript.Params{Files: files}, func() time.Duration {
+	return files
+}
+
+// TestSmoke runs a script of each main scenario.
+func TestSmoke(t *testing.T) {
+	names := smokeScripts
+	if testing.Short() {
+		names = names[:3]
+	}
+	// The only limit is that of go test. A script that hangs gives up before it, and reports where.
+	runScripts(t, testscript.Params{Files: scriptFiles(names)}, func() time.Duration {
 		if end, ok := t.Deadline(); ok {
 			return time.Until(end) / 10 * 8
 		}
@@ -41,7 +56,14 @@ func TestSmoke(t *testing.T) {
 	})
 }
 
-// TestScripts runs the other scripts of testdata/script: the command line as a user has it, real nodes as real processes.
+// TestGateScripts runs a script for each of the other main paths.
+func TestGateScripts(t *testing.T) {
+	tier.In(t, tier.Gate)
+	sideBySide(t)
+	runScripts(t, testscript.Params{Files: scriptFiles(gateScripts)}, func() time.Duration { return patience })
+}
+
+// TestScripts runs all other scripts.
 func TestScripts(t *testing.T) {
 	tier.In(t, tier.E2E)
 	sideBySide(t)
@@ -49,9 +71,8 @@ func TestScripts(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no scripts: %v", err)
 	}
-	files = slices.DeleteFunc(files, func(file string) bool {
-		return slices.Contains(smokeScripts, strings.TrimSuffix(filepath.Base(file), ".txtar"))
-	})
+	listed := scriptFiles(slices.Concat(smokeScripts, gateScripts))
+	files = slices.DeleteFunc(files, func(file string) bool { return slices.Contains(listed, file) })
 	runScripts(t, testscript.Params{Files: files}, func() time.Duration { return patience })
 }
 

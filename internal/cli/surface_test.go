@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"weir/internal/tier"
 	"weir/node/spec"
 )
 
@@ -29,6 +30,7 @@ func (s surface) add(words ...string) { s[strings.Join(words, " ")] = true }
 // TestSurface holds the verbs, flags, file keys, JSON fields, routes and exported names against testdata/surface.txt.
 // -update adds what is new to that list, and never removes anything. .ci/api compares the Go API in depth.
 func TestSurface(t *testing.T) {
+	tier.Slow(t)
 	now := surface{}
 	now.addVerb(newRoot())
 	now.addKeys(t, nil, spec.Schema())

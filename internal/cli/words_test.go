@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 var (
@@ -26,6 +28,7 @@ var (
 
 // TestWords keeps out citations that nobody can follow, and names that have a better word.
 func TestWords(t *testing.T) {
+	tier.Slow(t)
 	for _, s := range sources(t) {
 		if s.path == filepath.Join("internal", "cli", "words_test.go") || filepath.Base(s.path) == "deprecated.go" {
 			continue
@@ -34,8 +37,9 @@ func TestWords(t *testing.T) {
 			if cited := citations.FindString(line); cited != "" {
 				t.Errorf("%s:%d cites %s, which is not in the repository: say the fact itself", s.path, i+1, cited)
 			}
+			lower := strings.ToLower(line)
 			for word, better := range dialect {
-				if strings.Contains(strings.ToLower(line), word) {
+				if strings.Contains(lower, word) {
 					t.Errorf("%s:%d says %s: say %s", s.path, i+1, word, better)
 				}
 			}

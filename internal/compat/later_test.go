@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/node/api"
 )
 
@@ -16,6 +17,7 @@ import (
 
 // TestStoredBacklog finishes jobs that are in a backlog file. Every tenth one has a delay of years.
 func TestStoredBacklog(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const jobs, delay = 32, 80_000 * time.Hour
 	for _, release := range stateReleases {
@@ -56,6 +58,7 @@ func TestStoredBacklog(t *testing.T) {
 
 // TestStoredSchedule finishes the second run of a schedule, and triggers a further one.
 func TestStoredSchedule(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	r := storedRun{lines: 60}
 	for _, release := range stateReleases {

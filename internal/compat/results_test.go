@@ -21,6 +21,7 @@ var resultReleases = releases[4:]
 // TestStoredAnswers appends the release's input once more, and one new line. Only the new line may cost a call. The appended records
 // have new IDs, so neither a journal nor a receipt can stand in for the remembered answers.
 func TestStoredAnswers(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const lines = 20
 	readNewInput := map[string]func(*site){
@@ -50,6 +51,7 @@ func TestStoredAnswers(t *testing.T) {
 
 // TestStoredJournal finishes runs in which a slow role had computed all outputs, and none had reached the sink.
 func TestStoredJournal(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const lines = 40
 	finishRun := map[string]func(*site){
@@ -78,6 +80,7 @@ func TestStoredJournal(t *testing.T) {
 
 // TestStoredReceipts finishes a run whose checkpoint is before line 1, and whose other lines are acked. The tap must send only line 1.
 func TestStoredReceipts(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const lines = 20
 	for _, release := range resultReleases {
@@ -96,6 +99,7 @@ func TestStoredReceipts(t *testing.T) {
 // TestStoredProgressChain finishes a run whose table sink has its progress in a chain of rows. The fixture has neither receipts nor a
 // journal, so every line gets a second result. The table's unique key would accept that, and only the chain makes the sink drop it.
 func TestStoredProgressChain(t *testing.T) {
+	tier.Slow(t)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	const lines, minChainRows = 4000, 3

@@ -12,7 +12,7 @@ import (
 
 // TestStoredPositions finishes runs whose taps read from servers.
 func TestStoredPositions(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	t.Parallel()
 	finishAll(t, []storedRun{
 		{name: "s3", releases: releases[2:], lines: 60, prepare: serveS3},

@@ -80,6 +80,7 @@ func partitions() map[string][]string {
 
 // TestStoredStateOfRun finishes runs of weir run. A third run must then find nothing to do.
 func TestStoredStateOfRun(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, release := range stateReleases {
 		for _, r := range append(slices.Clone(stateRuns), stateRun{name: "parts", want: partitions()}) {
@@ -99,7 +100,7 @@ func TestStoredStateOfRun(t *testing.T) {
 // TestStoredStateOfUp finishes runs of weir up, whose state is in shards on the nodes step-1 and step-2. Each shard has a copy,
 // so either node may have lost its store.
 func TestStoredStateOfUp(t *testing.T) {
-	tier.In(t, tier.E2E, tier.Soak)
+	tier.In(t, tier.Gate, tier.Soak)
 	t.Parallel()
 	for _, release := range stateReleases {
 		for _, r := range stateRuns {
@@ -120,6 +121,7 @@ func TestStoredStateOfUp(t *testing.T) {
 
 // TestStoredWindow continues a live window. The 60 documents are a second apart, and a further one closes their last window.
 func TestStoredWindow(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	var rows []string
 	for start := 0; start <= 60; start += 11 {

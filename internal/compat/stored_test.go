@@ -88,6 +88,7 @@ func (r storedRun) line(i int) string {
 }
 
 func TestStoredRuns(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	finishAll(t, storedRuns)
 }
@@ -148,7 +149,7 @@ func (r storedRun) finish(s *site) {
 // TestStoredUp finishes a run of weir up, whose records are blocks. The tap's node has no vote, so it may begin at an older position
 // while the voters elect a leader: then only the sink's journal keeps lines from being there twice.
 func TestStoredUp(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	t.Parallel()
 	r := storedRun{lines: 1000}
 	for _, release := range releases {
@@ -216,6 +217,7 @@ func (r storedRun) checkLetters(s *site, flags ...string) string {
 
 // TestStoredJobs opens jobs and tokens. Those whose names end in 1 are in a snapshot, and the others in entries behind it.
 func TestStoredJobs(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, release := range releases[1:] {
 		t.Run(release, func(t *testing.T) {

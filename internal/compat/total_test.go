@@ -21,6 +21,7 @@ const (
 
 // TestStoredTotalOfRun finishes the second run of weir run, and adds a third.
 func TestStoredTotalOfRun(t *testing.T) {
+	tier.Slow(t)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	for _, release := range stateReleases {
@@ -45,6 +46,7 @@ func TestStoredTotalOfRun(t *testing.T) {
 
 // TestStoredTotalOfCluster finishes the second run of a schedule, and triggers a third.
 func TestStoredTotalOfCluster(t *testing.T) {
+	tier.Slow(t)
 	tier.Need(t, "sqlite3")
 	t.Parallel()
 	for _, release := range stateReleases {
@@ -69,6 +71,7 @@ func TestStoredTotalOfCluster(t *testing.T) {
 // TestStoredPlan gives the current program an edited file before it has seen the original, of which it would store a plan itself.
 // So only the release's plan can name the edit.
 func TestStoredPlan(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, release := range resultReleases {
 		t.Run(release+"-run", func(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"weir/internal/pipefile"
+	"weir/internal/tier"
 )
 
 // The files that the cases edit.
@@ -99,6 +100,7 @@ func edited(t *testing.T, text string, pairs ...string) string {
 }
 
 func TestCompare(t *testing.T) {
+	tier.Slow(t)
 	const noUpsert = ", upsert: [user]"
 	summing := strings.Replace(totalling, noUpsert, "", 1)
 	lasting := strings.Replace(following, ", within: 1h, time: .time", "", 1)

@@ -9,6 +9,7 @@ import (
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"weir/internal/pipefile"
+	"weir/internal/tier"
 )
 
 // problemsOf returns what lint says of the graph and the roles of a file, and whether that refuses it.
@@ -23,6 +24,7 @@ func problemsOf(text string) (said string, refused bool) {
 
 // TestRemedies follows each remedy of testdata/remedies.txtar, which says how a case is written.
 func TestRemedies(t *testing.T) {
+	tier.Slow(t)
 	cases, err := txtar.ParseFile("testdata/remedies.txtar")
 	if err != nil || len(cases.Files) == 0 {
 		t.Fatalf("there are no cases: %v", err)

@@ -12,6 +12,8 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 var (
@@ -33,6 +35,7 @@ var (
 // TestNotesNameWhatExists checks each link of a note, and each path or name in backticks. A path starts at the note's folder or at the
 // root. Other text in backticks, such as a command, is not checked.
 func TestNotesNameWhatExists(t *testing.T) {
+	tier.Slow(t)
 	known := namesInCode(t)
 	for note, text := range readFiles(t, notePath) {
 		text = fencedBlock.ReplaceAllString(text, "")

@@ -17,6 +17,8 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
+
+	"weir/internal/tier"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -195,6 +197,7 @@ func TestRequestsRefused(t *testing.T) {
 }
 
 func TestHeadTooLong(t *testing.T) {
+	tier.Slow(t)
 	l := listenTCP(t)
 	serve(t, l, source{})
 	c, err := net.Dial("tcp", l.Addr().String())

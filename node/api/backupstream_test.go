@@ -6,9 +6,12 @@ import (
 	"io"
 	"reflect"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 func TestStreamedBackupIsItsJSON(t *testing.T) {
+	tier.Slow(t)
 	for _, size := range []int{1, 2, 3, backupBuffer, backupBytesMax * 3 / 4} {
 		b := Backup{Cluster: "c", TakenMS: 7, State: bytes.Repeat([]byte{0xfe}, size)}.Sealed()
 		var text bytes.Buffer

@@ -113,6 +113,7 @@ func (g *guarded) ask(route string, headers ...string) int {
 const bearer = "Authorization: Bearer secret-"
 
 func TestGuard(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		route, host string
 		headers     []string
@@ -160,6 +161,7 @@ func TestGuard(t *testing.T) {
 }
 
 func TestRevokedTokenEndsItsRequests(t *testing.T) {
+	tier.Slow(t)
 	g := newGuarded(t)
 	t.Setenv(TokenEnv, "secret-reader")
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -209,6 +211,7 @@ func TestSlowloris(t *testing.T) {
 
 // A body that does not say its length is read up to the limit only.
 func TestEndlessBody(t *testing.T) {
+	tier.Slow(t)
 	g := newGuarded(t)
 	c := g.dial("POST /body HTTP/1.1\r\nHost: localhost\r\n" + bearer + "admin\r\nTransfer-Encoding: chunked\r\n\r\n40000000\r\n")
 	sent := 0
@@ -223,6 +226,7 @@ func TestEndlessBody(t *testing.T) {
 }
 
 func TestAnonymousRequestsAreBounded(t *testing.T) {
+	tier.Slow(t)
 	g := newGuarded(t)
 	for range anonymousMax {
 		g.open("GET /open", "localhost")

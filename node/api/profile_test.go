@@ -10,9 +10,12 @@ import (
 	"net/http/httptest"
 	"runtime/pprof"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 func TestProfilesNeedAnAdmin(t *testing.T) {
+	tier.Slow(t)
 	g := newGuarded(t)
 	g.tokens.Store("secret-submitter", Token{Name: "submitter", Can: RightSubmit})
 	for _, route := range []string{"GET /debug/pprof/", "GET /debug/pprof/heap", "GET /debug/pprof/profile?seconds=1"} {

@@ -6,6 +6,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -17,6 +18,7 @@ func spot(id string, state gossip.State) gossip.Member {
 }
 
 func TestEphemeralNodesAreForgotten(t *testing.T) {
+	tier.Slow(t)
 	onBench(t, func(t *testing.T, b *bench) {
 		lasting := up("b")
 		b.set(up("a"), lasting, spot("dies", gossip.StateAlive), spot("leaves", gossip.StateAlive), spot("returns", gossip.StateAlive))

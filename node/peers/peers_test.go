@@ -9,11 +9,13 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream/mux"
 )
 
 // A node refuses calls above its limit, and does not queue them.
 func TestTooManyCalls(t *testing.T) {
+	tier.Slow(t)
 	ps := New(Config{Log: slog.New(slog.DiscardHandler)})
 	handle := ps.Handle(map[string]Answer{"wait": func(ctx context.Context, _ json.RawMessage, _ func(any) error) error {
 		<-ctx.Done()

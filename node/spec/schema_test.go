@@ -14,6 +14,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v4"
+
+	"weir/internal/tier"
 )
 
 func TestSchemaInDocs(t *testing.T) {
@@ -39,6 +41,7 @@ type shown struct {
 
 // The decoder's errors list the keys and the words that it knows at a place. The schema must have the same ones there.
 func TestSchemaHasTheKeysOfTheDecoder(t *testing.T) {
+	tier.Slow(t)
 	const unknown = "qqqqqqqqqqqqqqqq"
 	known := func(place, value, before, after string) []string {
 		text := strings.Replace(place, "@", value, 1)

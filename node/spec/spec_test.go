@@ -49,6 +49,7 @@ func golden(t *testing.T, name string, answer func(input string) string) {
 
 // TestErrors reads files with something wrong, and one without at the end.
 func TestErrors(t *testing.T) {
+	tier.Slow(t)
 	golden(t, "errors.txt", func(input string) string {
 		f, err := spec.Parse("f.yaml", []byte(input), nil)
 		if err == nil {

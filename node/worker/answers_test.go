@@ -56,6 +56,7 @@ func TestLineBadData(t *testing.T) {
 // A program that leaves a line out, or prints one too many, is believed nothing of what it said with it. The line that
 // it did so for is alone the next time, and the others are answered.
 func TestLineShifted(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const odd = ": in mode: line it must answer each line with one"
 	for _, tc := range []struct{ name, sh, why string }{
@@ -114,6 +115,7 @@ func TestLineErrPort(t *testing.T) {
 
 // A block loses only the lines that a program of mode: line does not answer, or ends for.
 func TestLineBlocks(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, tc := range []struct{ name, sh, want string }{
 		{"leaves lines out", `while read x; do case $x in bad*) ;; *) echo "$x";; esac; done`, `"a\n\nb"dead2:"bad1"dead4:"bad2"`},

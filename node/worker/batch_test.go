@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -82,6 +83,7 @@ func together(t *testing.T, h *batcher, records []stream.Record) []string {
 }
 
 func TestBatches(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct {
 		name, targets string
 		size          Batch

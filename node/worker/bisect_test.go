@@ -20,6 +20,7 @@ func numbers(n int) string { return strings.Join(seq(n), "\n") }
 // What fails of a block is found at its last attempt, or at once where the program says that it is
 // the data; the rest goes on as if it had not been there.
 func TestBisect(t *testing.T) {
+	tier.Slow(t)
 	const runs = `echo run >>$RUNS; `
 	for _, tc := range []struct {
 		name    string

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -107,6 +108,7 @@ func TestOnlyItsOwnDescendantsAreKilled(t *testing.T) {
 
 // The deadline ends long before the grace in which a daemon may hold stderr.
 func TestADaemonIsNoHungProgram(t *testing.T) {
+	tier.Slow(t)
 	p, ctx := start(t, Config{Sh: "sleep 600 >/dev/null &"})
 	cmd := p.command(ctx)
 	cmd.Stderr = io.Discard

@@ -257,6 +257,7 @@ func TestFrameDeadline(t *testing.T) {
 
 // A program that forgets one record is found out, though it goes on to answer others.
 func TestFrameForgets(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	s, ctx := startFrame(t, Config{Sh: `read -r a; ` + each(`sleep 0.3; echo "{\"id\":$id,\"done\":true}"`), Deadline: 2 * time.Second})
 	b := newFakeBatch(20)
@@ -381,6 +382,7 @@ for l in sys.stdin:
 
 // What a program that stays writes to stderr goes out with the record it has had longest.
 func TestResidentErrPort(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	frame, fctx := startFrame(t, Config{Sh: each(`echo "on $id" >&2; sleep 0.3; echo "{\"id\":$id,\"body\":\"$id\",\"done\":true}"`)})
 	line, lctx := startLine(t, Config{Sh: `while read x; do echo "on $x" >&2; sleep 0.3; echo "$x"; done`})
@@ -402,6 +404,7 @@ func TestResidentErrPort(t *testing.T) {
 
 // A program that ends again and again without an answer is started later each time.
 func TestFrameRestarts(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
 	s, ctx := startFrame(t, Config{Sh: `read -r line; exit 3`, Log: lines(&log)})

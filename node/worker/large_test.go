@@ -8,11 +8,13 @@ import (
 	"strings"
 	"testing"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
 // A block above the limit of records is one run, and all that comes of it is within that limit.
 func TestLargeBlock(t *testing.T) {
+	tier.Slow(t)
 	line := strings.Repeat("x", 1023)
 	block := strings.Repeat(line+"\n", 2047) + line
 	for _, tc := range []struct {

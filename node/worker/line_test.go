@@ -228,6 +228,7 @@ func TestLineSlowPrograms(t *testing.T) {
 
 // Much more than pipes hold goes through at once, in order, in lines and in blocks.
 func TestLineFlow(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	for _, procs := range []int{1, 3} {
 		l, ctx := startLine(t, Config{Exec: []string{"cat"}, Procs: procs, RecordMax: 8 << 20})
@@ -263,6 +264,7 @@ func TestLineFlow(t *testing.T) {
 
 // A process that ended is started again for the next record: at once where it answered something, else later each time.
 func TestLineRestarts(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	var log bytes.Buffer
 	broken := filepath.Join(t.TempDir(), "broken")
@@ -357,6 +359,7 @@ func TestFrameNextRecord(t *testing.T) {
 
 // A program that ends whenever it is started, and answers nothing, ends its run within seconds.
 func TestLineNeverAnswers(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	l, ctx := startLine(t, Config{Sh: `read x; echo "no module" >&2; exit 1`})
 	for starts := 1; ; starts++ {
@@ -380,6 +383,7 @@ func TestLineNeverAnswers(t *testing.T) {
 // When the role ends, the program's input does: it may end by itself; one that does not is killed,
 // with all that it started.
 func TestLineEnds(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct{ name, sh, says string }{
 		{"at the end of its input", `exec 3>$WATCH; while read x; do echo "$x"; done; echo bye >&3`, "bye"},
 		{"ignoring it", `exec 3>$WATCH; read x; echo "$x"; trap 'echo term >&3; exit' TERM; while :; do sleep 0.01; done`, "term"},

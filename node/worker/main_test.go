@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"go.uber.org/goleak"
+
+	"weir/internal/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -18,6 +20,7 @@ func TestMain(m *testing.M) {
 
 // Files and processes that were opened for a record are gone with it, however it went.
 func TestNothingStaysOpen(t *testing.T) {
+	tier.Slow(t)
 	open := func() int {
 		files, err := os.ReadDir("/proc/self/fd")
 		if err != nil {

@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 // watch is a named pipe that programs of a test hold open: its end is the end of the last of
@@ -72,6 +74,7 @@ func run(t *testing.T, ctx context.Context, sh string, em *fakeEmitter) (*watch,
 }
 
 func TestCancelEndsTheGroup(t *testing.T) {
+	tier.Slow(t)
 	for _, tc := range []struct{ name, sh, says string }{
 		{"a program that heeds SIGTERM", `exec 3>$WATCH; trap 'echo term >&3; exit 0' TERM; echo up >&3; while :; do sleep 0.01; done`, "term"},
 		{"a program that ignores SIGTERM", `exec 3>$WATCH; trap '' TERM; echo up >&3; sleep 600; sleep 600`, ""},
@@ -99,6 +102,7 @@ func TestCancelEndsTheGroup(t *testing.T) {
 }
 
 func TestDaemons(t *testing.T) {
+	tier.Slow(t)
 	const held = "sh: exited, but 2s later something it started still held its standard output: send that one's elsewhere"
 	for _, tc := range []struct{ name, sh, want, err string }{
 		{"holds stdout", `sleep 600 & echo hi`, "", held},

@@ -26,6 +26,7 @@ func records(bodies ...string) []stream.Record {
 
 // What a program does with a batch, and how it ends, says what becomes of it.
 func TestSinkProgram(t *testing.T) {
+	tier.Slow(t)
 	big := strings.Repeat("0123456789abcde\n", 200_000) + "end"
 	for _, tc := range []struct {
 		name string

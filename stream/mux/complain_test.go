@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go"
+
+	"weir/internal/tier"
 )
 
 // warnings is a log that keeps what people are shown.
@@ -43,6 +45,7 @@ func (w *warnings) set(c *Config) {
 // A node of another cluster that tries for ever costs one line a minute, on the side that it comes
 // to; the other side says it to its caller. The line names both clusters where they are known.
 func TestRefusalsAreSaidOnce(t *testing.T) {
+	tier.Slow(t)
 	logID := func(id uint64) func(*Config) { return func(c *Config) { c.LogID = func() uint64 { return id } } }
 	for _, test := range []struct {
 		name         string

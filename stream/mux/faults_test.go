@@ -22,6 +22,7 @@ import (
 
 // A connection full of stalled links delays neither one more link nor a heartbeat.
 func TestStalledLinks(t *testing.T) {
+	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
 		wire := newMemnet()
 		end := make(chan struct{})

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quic-go/quic-go"
 
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -123,6 +124,7 @@ func TestStrangeHandshakesLeft(t *testing.T) {
 // Whoever holds handshakes open at one address, as many as it likes, keeps only itself out. It answers when it is
 // asked to show that the address is its own.
 func TestStrangeHandshakesOfOneSource(t *testing.T) {
+	tier.Slow(t)
 	for _, test := range []struct {
 		name, joiner string
 		ports        int

@@ -70,6 +70,7 @@ func TestOutcome(t *testing.T) {
 // Nodes that dial each other at about one moment end with one connection of each class, dialled
 // by the lower id, and no stream opened meanwhile is lost without an error that a retry mends.
 func TestSimultaneousDials(t *testing.T) {
+	tier.Slow(t)
 	const rounds = 60
 	for round := range rounds {
 		synctest.Test(t, func(t *testing.T) {

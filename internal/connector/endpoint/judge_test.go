@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -20,6 +21,7 @@ func refusal() error { return Table{}.Outcome(&http.Response{StatusCode: 404, St
 
 // Records come in turn, at their last attempt, for an hour. Each letter of a case is one: the endpoint takes + and refuses -.
 func TestWhoIsToBlame(t *testing.T) {
+	tier.Slow(t)
 	many := strings.Repeat("-", 100)
 	for records, want := range map[string]int{
 		"+-+": 1, "-+": 1, "++-": 1, "+---": 3, "-": 1, many + "+": 100,

@@ -13,6 +13,7 @@ import (
 
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -53,6 +54,7 @@ func TestGenerate(t *testing.T) {
 
 // Lines of any size, larger than a read too, and the same ones from any mark.
 func TestGenerateSizes(t *testing.T) {
+	tier.Slow(t)
 	for _, size := range []int{12, 100, 4096, 100_000, 1 << 20} {
 		for _, block := range []bool{false, true} {
 			g := Lines{Records: 2<<20/size + 3, Size: size}

@@ -14,6 +14,7 @@ import (
 
 	"weir/internal/connector/store"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -143,6 +144,7 @@ func TestSinkAtOnce(t *testing.T) {
 
 // Each answer has its meaning, and none hangs or fills the sink.
 func TestSinkAnswers(t *testing.T) {
+	tier.Slow(t)
 	long := strings.Repeat("x", 4*answerBytesMax)
 	raw := func(text string) func(w http.ResponseWriter, _ string) bool {
 		return func(w http.ResponseWriter, _ string) bool {

@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"weir/internal/tier"
 )
 
 // carries checks that a sink writes to a topic, and that a tap reads that.
@@ -26,6 +28,7 @@ func carries(t *testing.T, topic KafkaTopic) {
 }
 
 func TestSASL(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	mechanisms, options := []string{"plain", "scram-sha-256", "scram-sha-512"}, []kfake.Opt{kfake.EnableSASL(), kfake.NumBrokers(1)}
 	for _, m := range mechanisms {

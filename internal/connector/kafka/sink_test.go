@@ -97,6 +97,7 @@ func TestRefusedLinesAreDeadAndOthersWrittenOnce(t *testing.T) {
 }
 
 func TestOrderThroughRetries(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	f := newFake(t, 1, nil)
 	var requests atomic.Int32
@@ -157,6 +158,7 @@ func TestSinkAfterTopicCreatedAgain(t *testing.T) {
 }
 
 func TestMissingTopicIsNotCreated(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	f := newFake(t, 1, nil, kfake.AllowAutoTopicCreation())
 	topic := KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}

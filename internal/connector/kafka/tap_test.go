@@ -19,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"weir/internal/connector"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -255,6 +256,7 @@ func TestEndedReadersHoldNothing(t *testing.T) {
 
 // Readers that are not read from stop the fetching, and all go on when they are.
 func TestFetchingIsBounded(t *testing.T) {
+	tier.Slow(t)
 	t.Parallel()
 	const partitions, each = 24, 3
 	f := newFake(t, partitions, nil, kfake.NumBrokers(1))

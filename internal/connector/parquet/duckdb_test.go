@@ -49,6 +49,7 @@ const mixed = `select i, i::int * -7 as small, i / 7 as f, 'text ' || i as s, 'k
 	case when i % 4 > 0 then range(i % 5) end as l, map {i: {x: nullif(i % 2, 0)}} as m from range`
 
 func TestReadsWhatDuckDBWrites(t *testing.T) {
+	tier.Slow(t)
 	t.Chdir(t.TempDir())
 	readsAlike(t, duckdb(t, `copy (select * exclude ("union") from test_all_types(), range(2) order by range) to 'f.parquet'`, "f.parquet"))
 	for i, codec := range []string{"uncompressed", "snappy", "gzip", "zstd", "brotli", "lz4_raw"} {
@@ -60,6 +61,7 @@ func TestReadsWhatDuckDBWrites(t *testing.T) {
 
 // These pages have no checksums, so the damage reaches the decoders.
 func TestDamagedPages(t *testing.T) {
+	tier.Slow(t)
 	t.Chdir(t.TempDir())
 	for _, options := range []string{"(compression uncompressed, parquet_version v2)", "(compression lz4_raw)"} {
 		survivesDamage(t, duckdb(t, "copy ("+mixed+"(30) t(i)) to 'f.parquet' "+options, "f.parquet"))

@@ -24,7 +24,7 @@ import (
 
 // TestServer runs all tests that need a Postgres on one. They run in turn, since the transaction of one would hold back another's tap.
 func TestServer(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Postgres(t)
 	connect(t, server).exec(`ALTER SYSTEM SET synchronous_commit = off`, `SELECT pg_reload_conf()`, `CREATE USER reader PASSWORD 'hidden'`,
 		`ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader`,

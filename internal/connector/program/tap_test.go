@@ -39,6 +39,7 @@ func openProgram(t *testing.T, sh string, cfg text.Config) stream.Reader {
 }
 
 func TestProgram(t *testing.T) {
+	tier.Slow(t)
 	dir := t.TempDir()
 	again := fmt.Sprintf("test -e %[1]s/$0 && exit 0; : >%[1]s/$0; ", dir) // the second time
 	for i, tc := range []struct{ name, sh, want, log string }{
@@ -113,6 +114,7 @@ func TestProgramIsReadSlowly(t *testing.T) {
 // SIGKILL, where it does not hear.
 func TestProgramIsEnded(t *testing.T) {
 	tier.In(t, tier.Default, tier.Figures)
+	tier.Slow(t)
 	for _, sh := range []string{"yes", "trap '' TERM; yes", "trap '' TERM; sleep 3600"} {
 		pidFile := t.TempDir() + "/pid"
 		r := openProgram(t, "echo $$ >"+pidFile+"; echo first; "+sh, text.Config{Block: true})

@@ -51,7 +51,7 @@ func openSink(t *testing.T, cfg SinkConfig) stream.Sink {
 }
 
 func TestSink(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	t.Parallel()
 	server := servertest.Redis(t)
 	storetest.Run(t, storetest.Store{
@@ -145,7 +145,7 @@ func TestSinkSeen(t *testing.T) {
 }
 
 func TestSinkMisconfigured(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t, "--requirepass", "right", "--appendfsync", "everysec")
 	at := "redis at " + server.Addr + ", stream "
 	url := func(password string) string { return "redis://:" + password + "@" + server.Addr }
@@ -378,7 +378,7 @@ func (p *sinkProxy) release() {
 
 // Each line of a record has the record's headers as fields, whatever their names; the record behind it has its own. A whole file is one entry.
 func TestSinkHeaders(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	s := openSink(t, SinkConfig{URL: server.URL(), Stream: "s"})
 	rs := []stream.Record{

@@ -56,7 +56,7 @@ func openRedis(t *testing.T, in Stream, cfg text.Config, at stream.Position) str
 
 // From the mark behind its first record a stream is read from its start, if it still begins with that.
 func TestRedisAgain(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for i, tc := range []struct{ name, change, want string }{
@@ -102,7 +102,7 @@ func TestRedisAgain(t *testing.T) {
 // The server is killed, and frozen, while a stream is read: every entry comes once, in order, and from
 // any mark those that follow it.
 func TestRedisAway(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	r := openRedis(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, nil)
@@ -145,7 +145,7 @@ func TestRedisAway(t *testing.T) {
 }
 
 func TestRedisBodies(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	for i, tc := range []struct{ field, entry, want string }{
@@ -260,7 +260,7 @@ func TestRedisRefuses(t *testing.T) {
 }
 
 func TestLagOfRedis(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	tp, _ := NewTap(Stream{URL: server.URL(), Stream: "s"}, text.Config{})

@@ -16,6 +16,7 @@ import (
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	"weir/internal/tier"
 )
 
 // listSigner answers a listing with one key, which is the access key of the request. It also lets anybody assume a role.
@@ -136,6 +137,7 @@ func readOddObject(t *testing.T, cfg text.Config, listed int, odd http.HandlerFu
 }
 
 func TestAnswersSayWhereAnObjectEnds(t *testing.T) {
+	tier.Slow(t)
 	content := strings.Repeat("a line\n", 1000) + "end"
 	for _, cfg := range []text.Config{{Block: true}, {Files: true}} {
 		for _, listed := range []int{0, 600, len(content), 2 * len(content)} {
@@ -165,6 +167,7 @@ func TestAnswersSayWhereAnObjectEnds(t *testing.T) {
 }
 
 func TestOneObjectDoesNotStopTheOthers(t *testing.T) {
+	tier.Slow(t)
 	for code, status := range map[string]int{"KMS.DisabledException": 400, "InvalidObjectState": 403, "NoSuchKey": 404, "": 451, "InternalError": 500} {
 		got, unreadable := readOddObject(t, text.Config{}, 1, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"weir/internal/connector/file/read"
+	"weir/internal/tier"
 )
 
 // mockStore returns a store whose settings lead only to a handler.
@@ -58,6 +59,7 @@ func downloadAll(ctx context.Context, d read.Download) (text string, err error) 
 
 // A download that breaks, freezes or is refused goes on with the first byte that is missing, and only in the same version.
 func TestDownloadResumes(t *testing.T) {
+	tier.Slow(t)
 	const text = "0123456789"
 	for _, last := range []string{"v1", "v2"} {
 		var requests atomic.Int32

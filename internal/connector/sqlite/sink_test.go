@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/health"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
+	"weir/internal/tier"
 	"weir/stream"
 )
 
@@ -108,6 +109,7 @@ func TestSinkDropped(t *testing.T) {
 
 // A database that another writes or reads is waited for.
 func TestSinkBusy(t *testing.T) {
+	tier.Slow(t)
 	for name, hold := range map[string]string{"writes": "BEGIN EXCLUSIVE", "reads": "BEGIN; SELECT * FROM t"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "x.db")

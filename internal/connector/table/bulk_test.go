@@ -93,7 +93,7 @@ func TestSQLiteBulk(t *testing.T) {
 }
 
 func TestPostgresBulk(t *testing.T) {
-	tier.In(t, tier.E2E)
+	tier.In(t, tier.Gate)
 	t.Parallel()
 	url := servertest.Postgres(t).URL()
 	db := openSQL(t, "pgx", url)

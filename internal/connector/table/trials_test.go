@@ -12,6 +12,7 @@ import (
 	"weir/internal/base/exit"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
+	"weir/internal/tier"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -94,6 +95,7 @@ func triggerTrials(name string, raise func(when string) string) []trial {
 }
 
 func TestSQLiteTrials(t *testing.T) {
+	tier.Slow(t)
 	path := filepath.Join(t.TempDir(), "x.db")
 	db := openSQL(t, "sqlite", path)
 	execSQL(t, db, "PRAGMA journal_mode = wal")

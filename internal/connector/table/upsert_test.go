@@ -150,6 +150,7 @@ func testRefusedBlockAgain(t *testing.T, db *sql.DB, open func(sink.TableConfig)
 }
 
 func TestSQLiteUpsert(t *testing.T) {
+	tier.Slow(t)
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, open := openSQL(t, "sqlite", path), func(cfg sink.TableConfig) stream.Sink { return sink.OpenSQLite(path, cfg) }
 	testUpsert(t, db, open)

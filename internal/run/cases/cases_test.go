@@ -14,6 +14,7 @@ import (
 	"weir/internal/base/keys"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
+	"weir/internal/tier"
 )
 
 // pipelines are the graphs and roles that the tables name. Their programs, files and servers for taps and sinks do not exist.
@@ -73,6 +74,7 @@ func try(t *testing.T, r Runner, pipeline, body string) (string, error) {
 }
 
 func TestVerdicts(t *testing.T) {
+	tier.Slow(t)
 	for _, c := range []struct{ name, pipeline, body, failure string }{
 		{"by value in any order", "copy", `input: {in: [x, '', '{"a":1,"b":2}']}, expect: {out: ['{"b": 2.0, "a": 1}', x, '']}`, ""},
 		{"a row with its time", "lake", `input: {in: ['{"t":1}']}, expect: {out: ['{"t":1}']}`, ""},

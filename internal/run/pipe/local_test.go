@@ -9,10 +9,12 @@ import (
 	"time"
 
 	"weir/internal/chain"
+	"weir/internal/tier"
 )
 
 // Large blocks have paced pipes, and use the buffers of earlier ones. With Spans, a failed block and those behind it are read again from these.
 func TestLargeBlocks(t *testing.T) {
+	tier.Slow(t)
 	input := strings.Repeat(numbers(1, 100_000), 40) + "[\n" + strings.Repeat(numbers(1, 100_000), 14) + "]"
 	for _, spans := range []bool{false, true} {
 		got, err := through(t, Config{Pure: true, Spans: spans, RecordMax: 1 << 20, Memory: 64 << 20}, input, func(in []byte) ([]byte, error) {
@@ -28,6 +30,7 @@ func TestLargeBlocks(t *testing.T) {
 }
 
 func TestExit75IsNoAttempt(t *testing.T) {
+	tier.Slow(t)
 	var runs atomic.Int32
 	got, err := through(t, Config{}, "a\n", func(in []byte) ([]byte, error) {
 		if runs.Add(1) <= 3 {

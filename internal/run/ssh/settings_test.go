@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"weir/internal/tier"
 )
 
 func TestOptionsKeepTheUsersTimeouts(t *testing.T) {
@@ -36,6 +38,7 @@ func TestHostsShareTheLoginsOfTheirJumpHost(t *testing.T) {
 }
 
 func TestDroppedLoginIsRetried(t *testing.T) {
+	tier.Slow(t)
 	f, err := newTrial(t).start("busy")
 	if err != nil {
 		t.Fatal(err)

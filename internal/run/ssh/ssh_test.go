@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"weir/internal/base/exit"
+	"weir/internal/tier"
 	"weir/topology"
 )
 
@@ -137,6 +138,7 @@ func (tr *trial) cached(host string) (names []string) {
 
 // Hosts that do not work are named once, the others get a node, and nothing but one copy of the program stays.
 func TestHosts(t *testing.T) {
+	tier.Slow(t)
 	tr := newTrial(t)
 	hash, _ := Hash()
 	copied := filepath.Join(cacheOf(t, "a"), hash, "weir")

@@ -145,6 +145,7 @@ func trySeed(t *testing.T, seed uint64, bugs Bugs) error {
 }
 
 func TestSeeds(t *testing.T) {
+	tier.Slow(t)
 	for seed := range tier.Size[uint64](40, 2000) {
 		if err := trySeed(t, seed, Bugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)

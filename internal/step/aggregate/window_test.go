@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"weir/internal/tier"
 )
 
 func compileWindow(t testing.TB, by, into string, w Window) *Aggregate {
@@ -20,6 +22,7 @@ func compileWindow(t testing.TB, by, into string, w Window) *Aggregate {
 }
 
 func TestWindowsAgreeWithJQ(t *testing.T) {
+	tier.Slow(t)
 	const row = ` | {window_start: (.[0].from | todate), window_end: (.[-1].to | todate), g: .[0].g} + (` + everyModel + ")"
 	for model, w := range map[string]Window{
 		`map(.from = (.time / 20 | floor) * 20 | .to = .from + 20) | group_by([.from, .g])[]`: {Size: 20 * time.Second},

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/internal/state/store"
+	"weir/internal/tier"
 )
 
 // rig runs a Set over a store, and is its Tx.
@@ -140,6 +141,7 @@ func TestTimingChangesNothing(t *testing.T) {
 }
 
 func TestExpiredKeysAreFreed(t *testing.T) {
+	tier.Slow(t)
 	for _, endless := range []bool{true, false} {
 		r := newRig(t, time.Minute, endless)
 		r.most = 1000
@@ -176,6 +178,7 @@ func TestPartitionThatIsGone(t *testing.T) {
 }
 
 func TestSieveSparesReadsAndForgetsNothing(t *testing.T) {
+	tier.Slow(t)
 	r := newRig(t, 0, false)
 	r.most = 5000
 	r.restart()

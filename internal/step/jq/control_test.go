@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // TestCompiledCodeAgreesWithGojq excuses filters that iterate over objects. For those of the input, the interpreter knows the order.
@@ -73,6 +75,7 @@ func TestALargeVariableIsNotDecodedForEachItem(t *testing.T) {
 
 // Compiled code that runs out of room makes no value, which nothing may then read.
 func TestGivingUpIsSafeAtAnyPoint(t *testing.T) {
+	tier.Slow(t)
 	g := generator{rand.New(rand.NewPCG(*seed, 5))}
 	for range *drawn / 3 {
 		filter, line := g.filter("ACE"[g.IntN(3)], 2), g.document()

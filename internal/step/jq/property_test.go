@@ -172,6 +172,7 @@ func byGojq(t testing.TB, code *gojq.Code, line string, variables ...any) (outpu
 }
 
 func TestCompiledCodeAgreesWithGojq(t *testing.T) {
+	tier.Slow(t)
 	for _, seed := range append(tier.FreshSeeds(t, 20), *seed) {
 		g := generator{rand.New(rand.NewPCG(seed, 0))}
 		var succeeded, fast, compiled, ordered int
@@ -263,6 +264,7 @@ func checkLoad(t testing.TB, m *Machine, line []byte) bool {
 }
 
 func TestScannerAgreesWithEncodingJSON(t *testing.T) {
+	tier.Slow(t)
 	g := generator{rand.New(rand.NewPCG(*seed, 2))}
 	m := machine(t, ".o.n, .s")
 	const likely = "{}[]\",:\\ 019.eE+-u\x00\x1f\x7f\x80\xc3\xff"

@@ -5,10 +5,13 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // A filter whose reads are known gives the same outputs and errors for a line that has only these fields.
 func TestKnownReadsSuffice(t *testing.T) {
+	tier.Slow(t)
 	leaves := strings.Fields(`.a .b ."c" .["d"] .e? .d.b .d[] .none {a} {"b"} 1 "b" null empty . .[] .[0] .. length keys tojson @json error`)
 	forms := []string{
 		`X | X`, `X | X`, `X, X`, `X + X`, `X * X`, `X == X`, `X // X`, `X and X`, `select(X)`, `select(X) | X`, `select(X).a`, `[X]`, `-X`,

@@ -63,6 +63,7 @@ func (g generator) textLine() string {
 
 // The reference is the whole filter in gojq, with this package's forms of times.
 func TestCompiledTextAgreesWithGojq(t *testing.T) {
+	tier.Slow(t)
 	result := func(m *Machine, line string) (text string, ok bool) {
 		if err := m.Load([]byte(line)); err != nil {
 			t.Fatal(line, err)

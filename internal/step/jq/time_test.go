@@ -3,10 +3,13 @@ package jq
 import (
 	"fmt"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 // Both engines give back the digits of a fraction, to the microsecond.
 func TestFractionsSurvive(t *testing.T) {
+	tier.Slow(t)
 	const format = `strftime("%FT%T.%fZ")`
 	var times []string
 	for n := range 1000 {

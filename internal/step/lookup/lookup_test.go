@@ -21,6 +21,7 @@ import (
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
 	"weir/internal/step/jq"
+	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/stream"
 )
@@ -291,6 +292,7 @@ func TestBlobOfSQLiteMatchesItsHex(t *testing.T) {
 }
 
 func TestRowsOfPostgres(t *testing.T) {
+	tier.Slow(t)
 	server := servertest.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), server.URL())
 	must(t, err)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"weir/internal/tier"
 )
 
 const accessLine = `10.0.169.162 - - [01/Oct/2026:12:00:00 +0000] "GET /api/v1/items/137 HTTP/1.1" 500 8271 "-" "Mozilla/5.0 (X11; Linux) Firefox/131.0"`
@@ -70,6 +72,7 @@ func randomPattern(random *rand.Rand, depth int) string {
 }
 
 func TestMatcherAgreesWithRegexp(t *testing.T) {
+	tier.Slow(t)
 	const patterns, texts = 10_000, 12
 	random := rand.New(rand.NewPCG(1, 2))
 	backtracked := 0

@@ -102,6 +102,7 @@ func TestRowsDependOnlyOnInput(t *testing.T) {
 }
 
 func TestRestartWithinAWindow(t *testing.T) {
+	tier.Slow(t)
 	for name, w := range shapes {
 		var lines []string
 		for i := range 12000 {

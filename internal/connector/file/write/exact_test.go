@@ -372,6 +372,7 @@ func (u *upstream) check(t *testing.T, text []byte, name string) {
 // A sink is killed, or loses power, at each step of its work, now and then on a full disk. Started again it has each line once.
 func TestFileIsExact(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	cases := 0
 	synctest.Test(t, func(t *testing.T) { // for the pauses while the disk is full
 		for seed := range tier.Size[uint64](10, 100) {

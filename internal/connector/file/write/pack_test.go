@@ -100,6 +100,7 @@ func TestPacked(t *testing.T) {
 // Wherever a file is torn, the run goes on behind the last part that is all there.
 func TestPackedGoesOnAfterTearing(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
+	tier.Slow(t)
 	for _, p := range packings {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "out"+p.ext)

@@ -134,6 +134,7 @@ func exactParts(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) 
 // A sink of partitions is killed, or loses power, at each step of its work, now and then on a full disk. It stores each line once.
 func TestPartsAreExact(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	for seed := range tier.Size[uint64](5, 300) {
 		synctest.Test(t, func(t *testing.T) {
 			for k := range exactParts(t, seed, 0, false) {

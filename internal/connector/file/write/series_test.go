@@ -116,6 +116,7 @@ func exactSeries(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int)
 // A series is killed, or loses power, at each step of its work, now and then on a full disk. Its files have each line once.
 func TestSeriesIsExact(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
+	tier.Slow(t)
 	cases := 0
 	for seed := range tier.Size[uint64](4, 100) {
 		synctest.Test(t, func(t *testing.T) {
