@@ -1,10 +1,13 @@
 # What is typed often. Nothing here is needed to build: CGO_ENABLED=0 go install ./cmd/weir
 # docs/tasks/testing.md explains the tiers of tests.
 
-.PHONY: build dist test race lint e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib ci
+.PHONY: build dist test race lint gate e2e soak figures bench bench-queues bench-links bench-sick bench-nexmark bench-users page-lib ci ci-full coverage
 
 # As in the README's commands, so that all share one build.
 export CGO_ENABLED ?= 0
+
+# As in .ci/run: with -trimpath, the build cache serves a clone at any path.
+export GOFLAGS := $(shell go env GOFLAGS) -trimpath
 
 # Where .ci/run installs MinIO and DuckDB.
 export PATH := $(PATH):$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/minio/bin:$(or $(XDG_CACHE_HOME),$(HOME)/.cache)/weir/duckdb/bin
@@ -26,6 +29,9 @@ race:
 lint:
 	go vet ./...
 	test -z "$$(gofmt -l .)"
+
+gate:
+	.ci/tier gate -timeout 20m
 
 e2e:
 	.ci/tier e2e -timeout 30m
@@ -87,3 +93,10 @@ page-lib:
 
 ci:
 	.ci/run
+
+ci-full:
+	.ci/run full
+
+# The share of each package's statements that the gate reaches, beside that of all tests of ci-full.
+coverage:
+	.ci/coverage
