@@ -29,7 +29,7 @@ type cost struct {
 	took    time.Duration  // The handler took so long for the latest lines.
 	lines   int
 	longest time.Duration // No batch has taken longer.
-	lookup  time.Duration // This is the smoothed time of the journal for a line. See slowLineFactorMax.
+	lookup  time.Duration // lookup is the smoothed time of the journal for a line. See slowLineFactorMax.
 
 	journalled int    // So many batches with a journal are in a handler.
 	hits       uint64 // The journal has answered so many records, or lines if the rate counts these.

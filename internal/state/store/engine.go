@@ -71,7 +71,7 @@ func pebbleOptions(d *disk, temporary bool) *pebble.Options {
 		CacheSize:             cacheBytes,
 		MemTableSize:          memtableBytes,
 		MaxOpenFiles:          openFilesMax,
-		MaxManifestFileSize:   1 << 20, // It lists every file that there ever was, until it is rewritten at this size.
+		MaxManifestFileSize:   1 << 20, // The manifest lists every file that ever existed, until it is rewritten at this size.
 		FlushDelayDeleteRange: freeAfter,
 		EventListener: &pebble.EventListener{
 			DataCorruption: func(info pebble.DataCorruptionInfo) {
