@@ -155,6 +155,12 @@ var goesWith = []struct{ keys, doers []string }{
 	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},
 }
 
+// endpointEquivalents says what an http role writes instead of a key that only programs have.
+var endpointEquivalents = map[string]string{
+	"procs":    ": for the number of concurrent requests, write capacity, as in {http: URL, capacity: 8}",
+	"deadline": ": for the time limit of a request, write {http: {url: URL, timeout: 2m}}",
+}
+
 // fits checks that the keys of a role go together.
 func fits(d *keys.Decoder, what string, at keys.Node, seen map[string]keys.Node) error {
 	var does []string
@@ -181,7 +187,11 @@ func fits(d *keys.Decoder, what string, at keys.Node, seen map[string]keys.Node)
 		}
 		for _, key := range only.keys {
 			if n := seen[key]; n != nil && (key != "attempts" || doer != "tap") { // see fitsTap
-				return d.Fail(n, "%s has %s, which goes with %s, not with %s", what, key, keys.Or(only.doers), doer)
+				hint := ""
+				if doer == "http" {
+					hint = endpointEquivalents[key]
+				}
+				return d.Fail(n, "%s has %s, which goes with %s, not with %s%s", what, key, keys.Or(only.doers), doer, hint)
 			}
 		}
 	}

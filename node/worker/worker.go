@@ -225,7 +225,7 @@ func (c Config) find(name string) (string, error) {
 			return path, nil
 		}
 	}
-	return "", fmt.Errorf("run %s: no program of that name on the PATH that env sets", name)
+	return "", fmt.Errorf("run %s: no program of that name on the PATH that env sets%s", name, notOnPathHint(name, c.Dir))
 }
 
 // lookUp finds the file to run. A name with a slash is relative to dir, any other is looked
@@ -235,7 +235,7 @@ func lookUp(name, dir string) (string, error) {
 	if !strings.Contains(name, "/") {
 		path, err := exec.LookPath(name)
 		if errors.Is(err, exec.ErrNotFound) {
-			return "", fmt.Errorf("run %s: no program of that name on PATH", base)
+			return "", fmt.Errorf("run %s: no program of that name on PATH%s", base, notOnPathHint(name, dir))
 		}
 		return path, err // exec.ErrDot says what it means itself
 	}
@@ -257,6 +257,21 @@ func lookUp(name, dir string) (string, error) {
 		return "", fmt.Errorf("run %s: %w", base, err)
 	}
 	return path, nil
+}
+
+// notOnPathHint returns the text to append to the error for a program that is not on PATH, or "". The name may be that of a file in
+// dir, or a whole command line.
+func notOnPathHint(name, dir string) string {
+	info, err := os.Stat(filepath.Join(dir, name))
+	switch isFile := err == nil && info.Mode().IsRegular(); {
+	case isFile && info.Mode()&0o111 != 0:
+		return fmt.Sprintf(": to run the file of that name, write ./%s", name)
+	case isFile:
+		return fmt.Sprintf(": to run the file of that name, write ./%s and chmod +x it, or put its interpreter before it", name)
+	case strings.Contains(name, " "):
+		return ": give the program and each argument separately, as in exec: [PROGRAM, ARG], or use sh: 'COMMAND'"
+	}
+	return ""
 }
 
 // environ is the environment of every program: ours without the cluster's secret and the user's token.

@@ -93,6 +93,9 @@ func (o Object[T]) read(d *Decoder, n Node, key string) (*T, error) {
 	if _, ok := Scalar(n); ok && o.Short != "" {
 		return &v, set[o.Short].Read(d, n, o.Short)
 	}
+	if !IsMapping(n) && o.Example != "" {
+		return &v, o.notMappingError(d, n, key, set)
+	}
 	if err := d.Mapping(n, key, set); err != nil {
 		return &v, err
 	}

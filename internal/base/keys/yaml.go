@@ -96,22 +96,6 @@ var belongs = map[string]string{
 	"compress": "with an edge, as in edges: {a -> b: {compress: zstd}}, and a file is compressed if its name ends in .gz or .zst",
 }
 
-// foreign has the words of other tools. Each has a hint for the mappings that have the key before it.
-var foreign = map[string][][2]string{
-	"retries": {
-		{"attempts", "write attempts, which counts the first try too"},
-		{"url", "write attempts with the role, as in {http: URL, attempts: 5}"},
-	},
-	"concurrency": {
-		{"procs", "write procs for the processes of a program, or capacity for the requests of an endpoint"},
-		{"url", "write capacity with the role, as in {http: URL, capacity: 8}"},
-	},
-	"rate":    {{"url", "it goes with a role, as in {http: URL, rate: 50/s}"}},
-	"cache":   {{"remember", "write remember: true, which stores each answer and asks once for each line"}},
-	"command": {{"exec", "write sh: 'COMMAND', or exec: [PROGRAM, ARG]"}},
-	"source":  {{"tap", "a source is a tap, as in {tap: {file: in.jsonl}}"}},
-}
-
 // Mapping reads n, which is what. Keys in later are known and refused.
 func (d *Decoder) Mapping(n Node, what string, known Set, later ...string) error {
 	return d.Each(n, what, func(key string, at, value Node) error {
@@ -125,17 +109,15 @@ func (d *Decoder) Mapping(n Node, what string, known Set, later ...string) error
 		if place := belongs[key]; place != "" {
 			return d.Fail(at, "%s has no key %q: it goes %s", what, key, place)
 		}
-		for _, hint := range foreign[key] {
-			if _, fits := known[hint[0]]; fits {
-				return d.Fail(at, "%s has no key %q: %s", what, key, hint[1])
-			}
-		}
 		if known["jq"].Read != nil && strings.ContainsAny(key, ".()|") {
 			return d.Fail(at, "%s has no key %q%s", what, key, QuoteHint)
 		}
+		if hint := foreignKeyHint(key, known); hint != "" {
+			return d.Fail(at, "%s has no key %q: %s", what, key, hint)
+		}
 		names := slices.Sorted(maps.Keys(known))
-		if near := spell.Nearest(key, names); near != "" {
-			return d.Fail(at, "%s has no key %q: did you mean %q?", what, key, near)
+		if meant := spell.Corrections(key, names); len(meant) > 0 {
+			return d.Fail(at, `%s has no key %q: did you mean "%s"?`, what, key, strings.Join(meant, `" or "`))
 		}
 		if known["graph"].Read != nil && value != nil && value.Anchor != "" {
 			return d.Fail(at, "%s has no key %q: to hold shared settings, call it x-%[2]s", what, key)
