@@ -73,11 +73,11 @@ var aliases = []string{
 }
 
 // FindBuiltin returns the text of a scenario that comes with the program. It also takes the numbered names, such as
-// f1-leader-dies for leader-dies.
+// f1-leader-dies for leader-dies, and "orchestrator" in place of "leader".
 func FindBuiltin(name string) (string, error) {
-	wanted := name
-	if slices.Contains(aliases, name) {
-		_, wanted, _ = strings.Cut(name, "-")
+	wanted := strings.ReplaceAll(name, leaderSynonym, "leader")
+	if slices.Contains(aliases, wanted) {
+		_, wanted, _ = strings.Cut(wanted, "-")
 	}
 	var names []string
 	for _, b := range Builtins() {

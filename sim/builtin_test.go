@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"reflect"
 	"strings"
 	"testing"
 )
@@ -36,5 +37,32 @@ func TestNumberedScenarioNames(t *testing.T) {
 		if _, err := FindBuiltin(name); err == nil || !strings.HasPrefix(err.Error(), "unknown scenario "+name+":") {
 			t.Errorf("%s: %v, want an unknown scenario", name, err)
 		}
+	}
+}
+
+func TestOrchestratorMeansLeader(t *testing.T) {
+	parse := func(text string) action {
+		t.Helper()
+		s, err := ParseScenario("test", text, Shape{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s.steps[0].act
+	}
+	for _, step := range []string{
+		"kill leader for 1s", "kill random leader", "partition leader | rest", "cut leader -> random follower", "loss 5% on leader",
+		"lag leader 700ms", "slow leader 10x", "rotate kill leader for 2s", "recover leader", "reinstall random leader for 2s",
+	} {
+		text := "disks\nat 5s " + step
+		if got, want := parse(strings.ReplaceAll(text, "leader", "orchestrator")), parse(text); !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: %+v, want %+v", step, got, want)
+		}
+	}
+	if got := parse("graph in -> orchestrator -> out\nat 5s stall orchestrator").groups[0][0].word; got != "orchestrator" {
+		t.Errorf("a role called orchestrator is taken for %s", got)
+	}
+	want, _ := FindBuiltin("leader-dies")
+	if got, err := FindBuiltin("orchestrator-dies"); err != nil || got != want {
+		t.Errorf("orchestrator-dies: %q, %v", got, err)
 	}
 }

@@ -69,7 +69,7 @@ func runReal(cfg Config) *Result {
 	defer cancel()
 	reference, err := s.Real.Reference(with.Load, func() (*model.Run, error) {
 		calm := &realRun{cfg: with}
-		if err := runWith(Config{Scenario: s.undisturbed(), Log: cfg.Log}, calm).Err; err != nil {
+		if err := runWith(Config{Scenario: s.undisturbed(), Log: cfg.Log, Progress: cfg.Progress}, calm).Err; err != nil {
 			why, _, _ := strings.Cut(err.Error(), "\n")
 			return nil, fmt.Errorf("%w: %s", ErrUndisturbed, strings.TrimSuffix(why, ":"))
 		}

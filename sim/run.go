@@ -43,6 +43,10 @@ type Config struct {
 	Realtime bool         // without virtual time
 	Log      *slog.Logger // of the nodes; nil = discard
 
+	// Progress, if set, is called a few times a second of real time with the simulated time so far, and never after Run returns.
+	// A scenario with real roles first runs without faults, and undisturbed is true during that run.
+	Progress func(simulated time.Duration, undisturbed bool)
+
 	plant func(*member, *node.Config) // of a test: plants a bug in a node before it starts, which the checks must find
 }
 
@@ -76,6 +80,7 @@ func Run(cfg Config) *Result {
 
 func runWith(cfg Config, real *realRun) *Result {
 	r := &run{cfg: cfg, real: real, result: &Result{Seed: cfg.Seed}}
+	defer r.reportProgress()()
 	start := time.Now()
 	if cfg.Realtime {
 		r.result.Err = guarded(r.run)

@@ -92,6 +92,9 @@ var (
 	votingClasses = []string{"leader", "follower", "voter"}
 )
 
+// leaderSynonym may stand for "leader" in a step, and in the name of a built-in scenario.
+const leaderSynonym = "orchestrator"
+
 // Defaults and limits of actions.
 const (
 	reorderBy      = 10 * time.Millisecond // ten round trips of a LAN
@@ -293,7 +296,7 @@ func (p *parser) paused(words []string) (roles []string, err error) {
 	switch {
 	case len(roles) > 0 && len(words) == 1:
 		return roles, nil
-	case len(words) > 1, p.known(target{word: word}) == nil:
+	case len(words) > 1, word == leaderSynonym, p.known(target{word: word}) == nil:
 		return nil, fmt.Errorf("pause %s: want one role, or none for the whole pipeline; use freeze to stop nodes", strings.Join(words, " "))
 	}
 	return nil, unknown("role", word, p.s.Graph.Roles()...)
@@ -382,6 +385,9 @@ func (p *parser) groups(words []string, sep string, least int) (groups [][]targe
 			t = target{random: true, word: words[i]}
 		}
 		t.word = p.s.resolve(t.word)
+		if t.word == leaderSynonym && p.known(t) != nil { // A role or a node may have that name.
+			t.word = "leader"
+		}
 		err := p.known(t)
 		t.replica = err != nil && p.s.Real != nil && (t.word == classOwner || t.word == classBackup)
 		if err != nil && !t.replica {

@@ -95,7 +95,7 @@ sim/check                        <- topology
 sim/load                         <- topology, stream, node, node/dead, node/sink, node/whole, sim/draw, sim/fault, sim/check
 internal/run/model               <- topology, stream, node, node/api, node/spec, node/whole, internal/connector, internal/connector/kinds, internal/run/cases, consensus, stream/wire, internal/state, internal/state/host, internal/state/operator, internal/state/store, sim/fault, sim/check, sim/load, internal/pipefile, internal/plan, internal/assemble
 sim                              <- internal/run/model, internal/connector/kinds, consensus, topology, stream, node, node/api, node/links, node/runner, node/spec, sim/draw, sim/fault, sim/check, sim/load, internal/plan
-internal/cli/simpage             <- internal/run/model, node/page, sim, sim/check
+internal/cli/simpage             <- internal/run/model, node/api, node/page, sim, sim/check
 internal/cli/benchmark           <- topology, node, node/api, node/bench
 internal/cli                     <- topology, internal/cli/*, internal/run, internal/run/*, internal/supervise, internal/chain, internal/ship, internal/pipefile/casefile, internal/connector, internal/connector/kinds, node, node/*, sim, sim/check, internal/pipefile, internal/plan, internal/assemble
 cmd/weir, cmd/node               <- internal/cli

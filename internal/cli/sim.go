@@ -77,7 +77,7 @@ no record was lost and that the other guarantees held. It exits 1 if one was vio
 With FILE it runs that pipeline's steps on the input of its tests, or on --input, and compares the sinks with those of
 an undisturbed run. Taps and sinks are modelled. Without input, all work is synthetic. The seed determines the load,
 the faults and the fate of each packet, but not Go's scheduler, so a failing seed is run again and reported as
-"fails k of K". A scenario has one step per line, such as "at 20s kill leader for 5s"; --print shows it.`,
+"fails k of K". A scenario has one step per line, such as "at 20s kill orchestrator for 5s"; --print shows it.`,
 		Example: "  weir sim\n  weir sim --list\n  weir sim examples/gosrc/weir.yaml --chaos medium --seeds 1..20",
 		Args:    cobra.MaximumNArgs(1),
 
@@ -90,7 +90,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 	flags.Uint64Var(&seed, "seed", 1, "the `NUMBER` that seeds all random choices")
 	flags.Var(&cfg.Seeds, "seeds", "run all seeds of the range `A..B`")
 	flags.IntVar(&cfg.Nodes, "nodes", 0, "`NUMBER` of nodes (default the scenario's)")
-	flags.BoolVar(&list, "list", false, "list the scenarios, and the faults that are not supported")
+	flags.BoolVar(&list, "list", false, "list the built-in scenarios")
 	flags.BoolVar(&cfg.Print, "print", false, "print the scenario's text and do not run it")
 	flags.BoolVar(&cfg.Check, "check", false, "run it twice and say where the runs first differ")
 	flags.BoolVar(&cfg.Realtime, "realtime", false, "run in real time")
@@ -110,6 +110,9 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 			return listScenarios(cmd.OutOrStdout())
 		}
 		cfg.File = strings.Join(args, "")
+		if _, err := os.Stat(cfg.File); err != nil && isBuiltinScenario(cfg.File) {
+			return exit.Errorf(exit.Usage, "%s is a scenario, not a pipeline file: use weir sim --scenario %[1]s", cfg.File)
+		}
 		cfg.Problems = cmd.ErrOrStderr()
 		if err := checkSimFiles(cfg); err != nil {
 			return err
@@ -155,10 +158,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 		if err != nil {
 			return err
 		}
-		run := func() *sim.Result {
-			log := slog.New(logHandler(stderr, cfg.LogLevel))
-			return sim.Run(sim.Config{Scenario: s, Seed: seed, Realtime: cfg.Realtime, Log: log})
-		}
+		run := func() *sim.Result { return r.runSeed(s, seed) }
 		if cfg.Check {
 			first, second := run(), run()
 			r.save(s, first)
@@ -308,14 +308,18 @@ func scenarioNames() (names []string) {
 	return names
 }
 
+func isBuiltinScenario(name string) bool {
+	_, err := sim.FindBuiltin(name)
+	return err == nil
+}
+
 // listScenarios lists what --scenario takes.
 func listScenarios(w io.Writer) error {
 	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {
-		if s.Lacks != "" {
-			s.About = "not yet: " + s.Lacks
+		if s.Lacks == "" {
+			t.Add(s.Name, s.About)
 		}
-		t.Add(s.Name, s.About)
 	}
 	_, err := io.WriteString(w, listText(t, "scenarios"))
 	return err

@@ -33,6 +33,7 @@ func TestPageOfSimulation(t *testing.T) {
 		page.until(fmt.Sprintf(`document.querySelectorAll(%q).length === %d`, selector, want))
 	}
 	page.shows(".verdict", "held")
+	page.shows(".headline", "All guarantees held")
 	page.shows(".faults .span", "kill leader")
 	page.shows(".leaders .span", res.Timeline.Elections[1].Leader)
 	page.shows(".properties", count(res.Acked)+" acks")
@@ -55,6 +56,7 @@ func TestPageOfSimulation(t *testing.T) {
 	page.do(chromedp.Navigate(urlOf(violatedRun(1))))
 	page.shows("h1", markup)
 	page.shows(".violation .record", markup)
+	page.shows(".violation .guarantee", "a merge gets all parts")
 	page.shows(".violation td", markup)
 	page.shows(".properties .failed", "1 violation")
 	counts("img", 0)

@@ -113,8 +113,8 @@ func (s *simSum) countOutcome(res *sim.Result) {
 
 // writeOutcome says how the sinks compare with those of the undisturbed run. It returns how many seeds have the worst outcome.
 func (s *simSum) writeOutcome(w io.Writer) (seeds int) {
-	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %d changes of leader\n",
-		count(s.RecordsRead), count(s.RecordsAcked), count(s.DeadLetters), s.LeaderChanges)
+	fmt.Fprintf(w, "%s lines read, %s acked, %s dead letters; %s of leader\n",
+		count(s.RecordsRead), count(s.RecordsAcked), count(s.DeadLetters), plural(uint64(s.LeaderChanges), "change"))
 	fmt.Fprintf(w, "against the %s lines of an undisturbed run: %s lost, %s repeated, %s changed, %s waiting\n",
 		count(s.Compared), count(s.Lost), count(s.Duplicates), count(s.Changed), count(s.Waiting))
 	if s.Compared == 0 && len(s.FailedSeeds) == 0 {

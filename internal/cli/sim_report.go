@@ -10,6 +10,7 @@ import (
 
 	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/cli/simpage"
 	"weir/internal/run/model"
 	"weir/sim"
 	"weir/sim/check"
@@ -72,8 +73,6 @@ func (r *simReport) add(s sim.Scenario, run func() *sim.Result) error {
 		if err := r.draw(s, res); err != nil {
 			return err
 		}
-	} else {
-		r.con.Show(fmt.Sprintf("seed %d of %s: %d run, %d failed", res.Seed, r.cfg.Seeds.String(), r.sum.Seeds, len(r.sum.FailedSeeds)))
 	}
 	r.save(s, res)
 	if res.Held() {
@@ -133,9 +132,9 @@ func (r *simReport) count(s sim.Scenario, res *sim.Result) {
 	r.sum.Violated = append(r.sum.Violated, first)
 }
 
-// draw shows one run on its time axis.
+// draw prints the result of one run, and shows the run on its time axis.
 func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
-	fmt.Fprintf(r.w, "%s: %s\n%d nodes, seed %d\n\n", s.Name, s.About, res.Nodes, res.Seed)
+	fmt.Fprintf(r.w, "%s\n\n%s: %s\n%d nodes, seed %d\n\n", simpage.Headline(res), s.Name, s.About, res.Nodes, res.Seed)
 	columns := 100
 	if terminal.Interactive(r.w) {
 		columns = terminal.NewConsole(r.w).Columns()
@@ -166,7 +165,8 @@ func (r *simReport) blame(res *sim.Result, fails string) error {
 			continue // the first of each rule tells most
 		}
 		rules[v.Rule] = true
-		fmt.Fprintf(b, "  %s", res.History.Story(v))
+		events := strings.TrimPrefix(res.History.Story(v), v.String())
+		fmt.Fprintf(b, "  at %.1f s: %s\n  the guarantee: %s%s", v.At.Seconds(), v.Text, simpage.Guarantee(res, v), events)
 	}
 	fmt.Fprintf(b, "  again: %s\n\n", r.command(res.Seed))
 	_, err := io.WriteString(r.w, b.String())
@@ -214,6 +214,9 @@ func (r *simReport) finish() error {
 	s.FailedSeeds = append([]uint64{}, s.FailedSeeds...)
 	s.Violated = append([]string{}, s.Violated...)
 	b := new(strings.Builder)
+	if s.Seeds > 1 { // draw has printed the headline of a single seed.
+		fmt.Fprintln(b, s.headline())
+	}
 	for _, line := range s.Model {
 		fmt.Fprintln(b, line)
 	}
@@ -238,16 +241,27 @@ func (r *simReport) finish() error {
 	return nil
 }
 
+// headline returns the result of a range of seeds as one plain sentence.
+func (s *simSum) headline() string {
+	switch {
+	case len(s.FailedSeeds) > 0:
+		return fmt.Sprintf("A guarantee was violated in %d of %d runs.", len(s.FailedSeeds), s.Seeds)
+	case len(s.AllowedSeeds) > 0:
+		return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result in %d of %d runs.", len(s.AllowedSeeds), s.Seeds)
+	}
+	return fmt.Sprintf("All guarantees held in all %d runs.", s.Seeds)
+}
+
 // writeTally says what has become of synthetic records.
 func (s *simSum) writeTally(b *strings.Builder) {
-	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s written twice, %s dead letters; %d changes of leader\n",
-		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), count(s.Duplicates), count(s.DeadLetters), s.LeaderChanges)
+	twice := count(s.Duplicates) + " written twice"
+	if s.Duplicates > 0 {
+		twice += " (by two sinks, or after a tap read them again: both are allowed)"
+	}
+	fmt.Fprintf(b, "%s records read, %s acked, %s lost, %s, %s dead letters; %s of leader\n",
+		count(s.RecordsRead), count(s.RecordsAcked), count(s.Lost), twice, count(s.DeadLetters), plural(uint64(s.LeaderChanges), "change"))
 	if s.Runs > 0 {
 		fmt.Fprintf(b, "the schedule started %s\n", plural(uint64(s.Runs), "run"))
-	}
-	if s.Duplicates > 0 {
-		b.WriteString("written twice counts records that two sinks wrote, or that a tap read anew: both are allowed; any other " +
-			"that one sink has twice is a violation\n")
 	}
 	if len(s.NeverReached) > 0 && s.Seeds > 1 {
 		fmt.Fprintf(b, "rare branches never taken: %s\n", strings.Join(s.NeverReached, ", "))

@@ -1,10 +1,15 @@
 package cli
 
 import (
+	"errors"
+	"io"
+	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/base/terminal"
+	"weir/internal/run/model"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -21,5 +26,65 @@ func TestSimReportExplainsDuplicates(t *testing.T) {
 		if strings.Contains(b.String(), "both are allowed") != (twice > 0) || !strings.Contains(b.String(), "held: 1 of 1 seeds") {
 			t.Errorf("%d written twice: %q", twice, b)
 		}
+	}
+}
+
+func TestSimReportLeadsWithResult(t *testing.T) {
+	loss := model.Finding{Counts: model.Counts{Lost: 3}, Text: "role in reads stdin"}
+	for want, runs := range map[string][]*sim.Result{
+		"All guarantees held: 1,200 records read, 0 lost.":                   {{Tally: check.Tally{Read: 1200}}},
+		"All guarantees held: the sinks have the same 7 lines as without":    {{Outcome: &model.Outcome{Compared: 7}}},
+		"No guarantee was violated, but this pipeline's settings allowed a ": {{Outcome: &model.Outcome{Findings: []model.Finding{loss}}}},
+		"No guarantee was violated, but role in waits.":                      {{Outcome: &model.Outcome{Findings: []model.Finding{{Text: "role in waits"}}}}},
+		"A guarantee was violated at 2.0 s: work-200 was given":              {violatedRun(1)},
+		"The simulation failed: stuck.":                                      {{Err: errors.New("stuck:\nstacks")}},
+		"All guarantees held in all 2 runs.":                                 {{}, {}},
+	} {
+		t.Setenv("TMPDIR", t.TempDir())
+		out := new(strings.Builder)
+		r := &simReport{cfg: simConfig{Seeds: seedRange{1, uint64(len(runs))}}, w: out, con: terminal.NewConsole(io.Discard)}
+		for _, res := range runs {
+			if err := r.add(sim.Scenario{}, func() *sim.Result { return res }); err != nil {
+				t.Fatal(err)
+			}
+		}
+		_ = r.finish() // It returns the exit code of a violation.
+		if !strings.HasPrefix(out.String(), want) || strings.Contains(out.String(), "  I20") {
+			t.Errorf("want %q first, and no line that begins with a rule:\n%s", want, out)
+		}
+	}
+}
+
+// Every listed scenario is accepted by --scenario. The soak tier of package sim runs each to its end.
+func TestSimListsOnlyScenariosThatRun(t *testing.T) {
+	list := new(strings.Builder)
+	execute(nil, []string{"sim", "--list"}, list, t.Output())
+	rows := strings.Split(strings.TrimSpace(list.String()), "\n")[1:]
+	if len(rows) != len(scenarioNames()) {
+		t.Errorf("%d scenarios are listed, want %d", len(rows), len(scenarioNames()))
+	}
+	for _, row := range rows {
+		if _, err := simScenario(simConfig{Scenario: strings.Fields(row)[0]}, 1, sim.Shape{}); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestSimShowsProgressOnlyOnTerminal(t *testing.T) {
+	s, err := sim.ParseScenario("short", "nodes 1\nrate 1\nlength 1s\ndisks off\n", sim.Shape{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, live := range []bool{false, true} {
+		stderr := new(strings.Builder)
+		r := &simReport{cfg: simConfig{LogLevel: slog.LevelError + 1}, con: &terminal.Console{Out: stderr, Live: live}}
+		r.runSeed(s, 7)
+		got := stderr.String()
+		if shownAndWiped := strings.HasPrefix(got, "seed 7: ") && strings.HasSuffix(got, "\r\x1b[K"); live && !shownAndWiped || !live && got != "" {
+			t.Errorf("on a terminal: %t, stderr: %q", live, got)
+		}
+	}
+	if got, want := simPhase(1250*time.Millisecond, time.Minute, true), "simulated 1.25 of 60 s without faults"; got != want {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -80,6 +80,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 		}
 	}
 	b := new(strings.Builder)
+	fmt.Fprintf(b, "%s\n\n", whatIfHeadline(rows))
 	writeWhatIf(b, &failures[0].Scenario, rows)
 	var verdict error
 	for i, row := range rows {
@@ -107,6 +108,26 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 		return fmt.Errorf("write the table: %w", err)
 	}
 	return verdict
+}
+
+// whatIfHeadline sums up the table in one plain sentence.
+func whatIfHeadline(rows []whatIfRow) string {
+	var violating, losing, stopping int
+	for _, row := range rows {
+		if row.violated != nil {
+			violating++
+		}
+		if slices.ContainsFunc(row.Findings, loses) {
+			losing++
+		}
+		if row.PauseSeconds == nil {
+			stopping++
+		}
+	}
+	if violating > 0 {
+		return fmt.Sprintf("A guarantee was violated in %d of %d failures.", violating, len(rows))
+	}
+	return fmt.Sprintf("No guarantee was violated. Of %d failures, %d can lose data, and %d would stop the pipeline.", len(rows), losing, stopping)
 }
 
 // whatIfFailures reads the pipeline file, and the scenario that describes its nodes.

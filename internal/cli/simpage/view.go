@@ -21,6 +21,7 @@ type view struct {
 	Run
 	Seed       uint64           `json:"seed,string"` // JavaScript's numbers have only 53 bits.
 	Verdict    string           `json:"verdict"`
+	Headline   string           `json:"headline"`
 	Outcome    *model.Outcome   `json:"outcome"` // nil = the work was synthetic
 	Error      string           `json:"error"`
 	Tally      check.Tally      `json:"tally"`
@@ -42,12 +43,14 @@ type view struct {
 
 type violation struct {
 	check.Entry
-	Path []check.Entry `json:"path,omitempty"`
+	Guarantee string        `json:"guarantee"`
+	Path      []check.Entry `json:"path,omitempty"`
 }
 
 func viewOf(run Run) *view {
 	res := run.Result
 	v := &view{Run: run, Seed: res.Seed, Verdict: res.Verdict(), Outcome: res.Outcome, Tally: res.Tally, Properties: res.Properties}
+	v.Headline = Headline(res)
 	if res.Outcome == nil && res.Held() {
 		v.Verdict = "held"
 	}
@@ -72,7 +75,9 @@ func viewOf(run Run) *view {
 	}
 	for i := range res.Violations {
 		found := &res.Violations[i]
-		v.Violations = append(v.Violations, violation{found.Entry(), res.History.Path(found)})
+		entry := found.Entry()
+		entry.Text = found.Text // without the rule's code
+		v.Violations = append(v.Violations, violation{entry, Guarantee(res, found), res.History.Path(found)})
 	}
 	return v
 }

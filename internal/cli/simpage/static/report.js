@@ -25,7 +25,7 @@ function Finding({ cause, example, remedy, ...counts }) {
 }
 
 function Violation() {
-  const { text, record, path = [], seconds: time } = chosen.value;
+  const { text, guarantee, record, path = [], seconds: time } = chosen.value;
   const title = record ? `Path of record ${record}` : "Events before it";
   const choose = (event) => (chosen.value = run.violations[event.target.selectedIndex]);
   function zoom() {
@@ -36,11 +36,12 @@ function Violation() {
   return html`<section class="detail violation" aria-label="Violation">
     <header><h2 class="bad">Violation at ${seconds(time)}</h2>
       ${run.violations.length > 1 && html`<select aria-label="Choose a violation" onChange=${choose}>
-        ${run.violations.map((v, i) => html`<option>${i + 1} of ${run.violations.length}: ${v.text.split(":")[0]} at ${seconds(v.seconds)}</option>`)}
+        ${run.violations.map((v, i) => html`<option>${i + 1} of ${run.violations.length}, at ${seconds(v.seconds)}</option>`)}
       </select>`}
       ${path.length > 0 && html`<button onClick=${zoom}>Show on the timeline</button>`}
     </header>
     <p class="record">${text}</p>
+    <p class="guarantee"><b>The guarantee:</b> ${guarantee}</p>
     ${path.length > 0 && html`<h3>${title}</h3><div class="scroll" tabindex="0" role="group" aria-label=${title}><table>
       <tr><th>#</th><th class="figure">time</th><th>node</th><th>event</th></tr>
       ${path.map((e, i) => html`<tr class=${record && !e.record ? "late" : ""}>
@@ -53,9 +54,9 @@ function Violation() {
 function Properties({ name, list }) {
   const result = (p) => (p.violations ? ["failed", plural(p.violations, "violation")] : p.checks ? ["done", "held"] : ["", "not checked"]);
   return html`<div class="scroll" tabindex="0" role="group" aria-label=${name}><table>
-    <tr><th>result</th><th>rule</th><th>property</th><th class="figure">checked</th></tr>
-    ${list.map((p) => html`<tr><td class="state ${result(p)[0]}">${result(p)[1]}</td><td>${p.rule}</td><td class="wide">${p.promise}</td>
-      <td class="figure">${plural(p.checks, p.unit || "time")}</td></tr>`)}
+    <tr><th>result</th><th>guarantee</th><th class="figure">checked</th><th>rule</th></tr>
+    ${list.map((p) => html`<tr><td class="state ${result(p)[0]}">${result(p)[1]}</td><td class="wide">${p.promise}</td>
+      <td class="figure">${plural(p.checks, p.unit || "time")}</td><td>${p.rule}</td></tr>`)}
   </table></div>`;
 }
 
@@ -68,14 +69,14 @@ function Report() {
       <code>${run.command}</code>
     </header>
     <main>
-      <section aria-label="Summary"><p>${run.about}</p>${checked.length > 0 && html`<${Totals} />`}
+      <section aria-label="Summary"><h2 class="headline">${run.headline}</h2><p>${run.about}</p>${checked.length > 0 && html`<${Totals} />`}
         ${run.outcome?.Findings?.map((f) => html`<${Finding} ...${f} />`)}
         ${run.notes?.length > 0 && html`<p class="why">${run.notes.map((note) => html`<span>${note}</span>`)}</p>`}
         ${run.error && html`<h2 class="bad">The run broke</h2><pre tabindex="0">${run.error}</pre>`}
       </section>
       ${run.violations.length > 0 && html`<${Violation} />`}
       <${Axis}><${Charts} /><${Faults} /><${Leaders} /><${Lanes} /><//>
-      <section class="properties" hidden=${checked.length === 0}><h2>Properties</h2><${Properties} name="Checked" list=${checked} />
+      <section class="properties" hidden=${checked.length === 0}><h2>Guarantees</h2><${Properties} name="Checked" list=${checked} />
         ${others.length > 0 && html`<details><summary>${others.length} more had no occasion to be checked</summary>
           <${Properties} name="Not checked" list=${others} />
         </details>`}
