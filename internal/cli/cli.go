@@ -78,7 +78,7 @@ func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code in
 	case err == nil:
 		return exit.OK
 	case !errors.As(err, &failure): // cobra's own: nothing has run
-		sayFailure(stderr, exit.Usage, fmt.Sprintf("%v\nSee %q.", err, cmd.CommandPath()+" --help"))
+		sayFailure(stderr, exit.Usage, fmt.Sprintf("%v%s\nSee %q.", err, usageHint(cmd, err), cmd.CommandPath()+" --help"))
 		return exit.Usage
 	case failure.Err != nil:
 		for _, err := range parts(failure.Err) {
@@ -107,9 +107,10 @@ an error.
 Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unreachable, 74 disk error, 75 busy
 (retry later), 77 not allowed by the token, 78 bad pipeline file or setting, 124 a run or pause timed out,
 130 interrupted, 141 stdout closed.`,
-		SilenceErrors:     true,
-		SilenceUsage:      true,
-		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
+		SilenceErrors:      true,
+		SilenceUsage:       true,
+		DisableSuggestions: true,                                             // usageHint makes them.
+		CompletionOptions:  cobra.CompletionOptions{DisableDefaultCmd: true}, // ours is in the groups
 		PersistentPreRunE: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash >= 0 { // a program's own may be empty
 				args = args[:dash]
@@ -127,6 +128,15 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 plan found changes, 65 bad data, 69 unr
 		return cmd.Help()
 	})
 	root.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return flagError("--%s %s", err) })
+	defaultHelp := root.HelpFunc()
+	root.SetHelpFunc(func(cmd *cobra.Command, args []string) {
+		if cmd.HasParent() {
+			defaultHelp(cmd, args)
+			return
+		}
+		// A newcomer looks for the commands, so they come before the description, which ends with the exit codes.
+		fmt.Fprintf(cmd.OutOrStdout(), "%s\n\n%s\n%s\n", cmd.Short, cmd.UsageString(), cmd.Long)
+	})
 	cobra.EnableCommandSorting = false // verbs stand in the order of their use
 	for _, g := range []struct {
 		title string

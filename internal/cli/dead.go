@@ -41,6 +41,7 @@ data directory stores the record with the reason, and the pipeline continues. Th
 letters of the whole cluster, through any node.`,
 		Example: "  weir dead list",
 		Args:    cobra.NoArgs,
+		RunE:    func(cmd *cobra.Command, _ []string) error { return cmd.Help() }, // Without it, cobra would not check Args.
 	}
 	cmd.AddCommand(newDeadList(), newDeadShow(), newDeadReplay(), newDeadDrop())
 	return cmd

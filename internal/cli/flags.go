@@ -195,8 +195,5 @@ func takes(least, most int, what string) cobra.PositionalArgs {
 	}
 }
 
-// The arguments that several verbs take.
-var (
-	oneFile   = takes(1, 1, "one pipeline file, not %d")
-	atMostOne = takes(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")
-)
+// atMostOne accepts an optional pipeline or role.
+var atMostOne = takes(0, 1, "one pipeline, or a role of one as PIPELINE/ROLE, not %d")

@@ -28,6 +28,8 @@ const (
 	secretFDEnv = secretEnv + "_FD"
 	// secretBytes is the length of the secret.
 	secretBytes = 32
+	// truncatedSecretMin is how many hex digits suggest a part of a secret, and not a password such as 123456.
+	truncatedSecretMin = 16
 	// secretFileMax is the most that is read of a secret's file, in bytes: any more is no secret.
 	secretFileMax = 4 << 10
 )
@@ -123,9 +125,12 @@ func parseSecret(from, text string) ([]byte, error) {
 		return secrets[0], nil
 	}
 	text = strings.TrimSpace(text)
-	if len(text) != hex.EncodedLen(secretBytes) {
-		return nil, exit.Errorf(exit.Usage, "%s has %d characters, a secret has %d: was it "+
-			"copied whole?", from, len(text), hex.EncodedLen(secretBytes))
+	if want := hex.EncodedLen(secretBytes); len(text) != want {
+		hint := "it cannot be a password, so generate one with weir cluster secret, and give the same one to every node"
+		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= truncatedSecretMin {
+			hint = "was it copied whole?"
+		}
+		return nil, exit.Errorf(exit.Usage, "%s has %d characters, a secret has %d: %s", from, len(text), want, hint)
 	}
 	return nil, exit.Errorf(exit.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", from)
 }

@@ -105,7 +105,7 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
   WEIR_SECRET=... weir start --join a:7411,b:7411,c:7411 --expect 3 --data-dir /var/lib/weir`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 0 && cmd.ArgsLenAtDash() != 0 {
-				return fmt.Errorf("start does not know what %q is: the program of a role comes after --", args[0])
+				return fmt.Errorf("start does not know what %q is: %s", args[0], startArgumentHint(args[0]))
 			}
 			return nil
 		},
@@ -173,6 +173,11 @@ func (cfg *startConfig) addFlags(cmd *cobra.Command) {
 
 // check looks at what does not go together.
 func (cfg *startConfig) check() error {
+	if cfg.File == "" && len(cfg.Program) == 0 {
+		if err := cfg.checkElectedRoles(nil); err != nil {
+			return err
+		}
+	}
 	distinct := slices.Compact(slices.Sorted(slices.Values(cfg.Roles)))
 	switch {
 	case len(cfg.Program) > 0 && cfg.File != "":
@@ -198,6 +203,16 @@ func (cfg *startConfig) check() error {
 			if err := topology.CheckName(part); err != nil {
 				return fmt.Errorf("--role: %w", err)
 			}
+		}
+	}
+	return nil
+}
+
+// checkElectedRoles rejects a --role that tries to appoint the orchestrator, unless a role of that name is defined.
+func (cfg *startConfig) checkElectedRoles(defined map[string]pipefile.Role) error {
+	for _, role := range cfg.Roles {
+		if _, ok := defined[role]; !ok && slices.Contains(electedRoles, role) {
+			return exit.Errorf(exit.Usage, "--role %s is no role of a pipeline: %s", role, electedHint)
 		}
 	}
 	return nil
@@ -326,6 +341,9 @@ func newNode(
 		return nil, nil, err
 	}
 	f, err := cfg.file()
+	if err == nil {
+		err = cfg.checkElectedRoles(f.Roles)
+	}
 	if err != nil {
 		return nil, nil, err
 	}

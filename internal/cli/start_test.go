@@ -112,6 +112,8 @@ func TestFindSecret(t *testing.T) {
 		{"environment", good + "\n", "", good, 0},
 		{"file", "", file(good + "\n"), good, 0},
 		{"truncated", good[:60], "", "WEIR_SECRET has 60 characters, a secret has 64: was it copied whole?", 2},
+		{"a password", "hunter2", "", "it cannot be a password, so generate one with weir cluster secret", 2},
+		{"a password of digits", "123456", "", "it cannot be a password", 2},
 		{"a line too much", "", file(good + "\n" + good), " has 129 characters, a secret has 64", 2},
 		{"an empty file", "", file(""), " has 0 characters, a secret has 64", 2},
 		{"a long file", "", file(strings.Repeat("x", 1<<20)), " has 4096 characters, a secret has 64", 2},
