@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/internal/tier"
 	"weir/node/servertest"
@@ -18,8 +19,9 @@ import (
 
 // A snippet is an sh block of a page. If the next block has the language "output", that is what the snippet must print to stdout.
 type snippet struct {
-	script string
-	output string // empty if the page shows none
+	script  string
+	output  string        // empty if the page shows none
+	timeMax time.Duration // the target for the time until its output is complete; 0 = none
 }
 
 func snippetsOf(text string) (snippets []snippet) {
@@ -38,15 +40,23 @@ func snippetsOf(text string) (snippets []snippet) {
 // firstPages are the pages that a new user follows from top to bottom.
 var firstPages = []string{"README.md", "docs/learn/tutorial.md"}
 
+// readmeBlockTimeMax is how long a new user waits for the result of a block of the README.
+const readmeBlockTimeMax = 30 * time.Second
+
 // TestFirstPagesShell pastes the sh blocks of each of firstPages into one bash, and compares their output with the page's.
 func TestFirstPagesShell(t *testing.T) {
-	tier.In(t, tier.Gate)
+	tier.In(t, tier.Gate, tier.Figures)
 	sideBySide(t)
 	all := pages(t)
 	for _, name := range firstPages {
 		snippets := snippetsOf(all[name])
 		if len(snippets) == 0 {
 			t.Fatalf("%s has no sh block", name)
+		}
+		if name == "README.md" {
+			for i := range snippets {
+				snippets[i].timeMax = readmeBlockTimeMax
+			}
 		}
 		t.Run(name, func(t *testing.T) { pasteTogether(t, snippets) })
 	}
@@ -155,12 +165,18 @@ func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
 	}
 	cmd := exec.Command("timeout", "5m", shell, "-eu", "-c", script)
 	cmd.Dir, cmd.Env = r.dir, r.env
+	previousEnd := time.Now()
 	stderr, failure := cmd.CombinedOutput()
 	var last, lastOutput string
 	for i, s := range snippets {
-		got, err := os.ReadFile(filepath.Join(outputs, strconv.Itoa(i)))
+		path := filepath.Join(outputs, strconv.Itoa(i))
+		got, err := os.ReadFile(path)
 		if err != nil {
 			break // the snippet before has failed
+		}
+		if info, err := os.Stat(path); err == nil && s.timeMax > 0 {
+			tier.AtMost(t, fmt.Sprintf("the output of block %d", i+1), info.ModTime().Sub(previousEnd).Round(time.Millisecond), s.timeMax)
+			previousEnd = info.ModTime()
 		}
 		last, lastOutput = s.script, string(got)
 		if s.output != "" && !shows(s.output, string(got)) {
@@ -172,9 +188,22 @@ func (r reader) paste(t *testing.T, shell, atExit string, snippets []snippet) {
 	}
 }
 
+// varying matches what a page shows as it was in one run, although chance decides it: the bars of a chart, which voter leads, and how
+// many calls were in flight. Each pattern must also match the real output in that place. A space is written as \x20, so that it
+// survives the widening of spaces in shows.
+var varying = []*regexp.Regexp{
+	regexp.MustCompile(`\x20[\x20▁-█▲─]*[▁-█▲─]`),
+	regexp.MustCompile(`square\x20+(leads|votes)`),
+	regexp.MustCompile(`leader:\x20worker-\d`),
+	regexp.MustCompile(`\x20[0-4]\x20calls\x20repeated`),
+}
+
 // shows reports whether a page's output fits the real one. There, "..." stands for any text within a line, and columns may differ in width.
 func shows(page, got string) bool {
 	pattern := strings.ReplaceAll(regexp.QuoteMeta(page), `\.\.\.`, `.*`)
+	for _, v := range varying {
+		pattern = v.ReplaceAllLiteralString(pattern, v.String())
+	}
 	pattern = regexp.MustCompile(` +`).ReplaceAllString(pattern, ` +`)
 	return regexp.MustCompile(`^` + pattern + `$`).MatchString(got)
 }
@@ -189,6 +218,11 @@ func TestDocsOutputMatching(t *testing.T) {
 		{"a\n", "b\na\n", false},
 		{"a.c\n", "abc\n", false},
 		{"a\n", "", false},
+		{"a, 2 calls repeated\n", "a, 5 calls repeated\n", false},
+		{"new leader: worker-3\n", "new leader: worker-2\n", true},
+		{"new leader: worker-3\n", "new leader: \n", false},
+		{"a  ▁█ ▂\n", "a ▃▃\n", true},
+		{"a  ▁█ ▂\n", "a\n", false},
 	} {
 		if got := shows(c.page, c.got); got != c.want {
 			t.Errorf("shows(%q, %q) = %v", c.page, c.got, got)

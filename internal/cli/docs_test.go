@@ -160,7 +160,7 @@ func lintText(t *testing.T, name, text string) {
 	}
 }
 
-// TestDocsConnectors checks that the page of each connector has the same sections, and that the README links to it.
+// TestDocsConnectors checks that the page of each connector has the same sections, and that the table of taps and sinks links to it.
 func TestDocsConnectors(t *testing.T) {
 	all := pages(t)
 	want := []string{"## Example", "## Keys", "## Guarantees", "## Limits"}
@@ -173,8 +173,8 @@ func TestDocsConnectors(t *testing.T) {
 		if got := regexp.MustCompile(`(?m)^## .*`).FindAllString(all[name], -1); !slices.Equal(got, want) {
 			t.Errorf("%s has the sections %q, want %q", name, got, want)
 		}
-		if !strings.Contains(all["README.md"], "("+name+")") {
-			t.Errorf("the README does not link to %s", name)
+		if !strings.Contains(all[filepath.Join("docs", "reference", "pipeline.md")], "(connectors/"+entry.Name()+")") {
+			t.Errorf("docs/reference/pipeline.md does not link to %s", name)
 		}
 	}
 }

@@ -13,14 +13,14 @@ import (
 	"weir/internal/tier"
 )
 
-// TestTestTime measures weir test of the README's pipeline, as a whole process.
+// TestTestTime measures weir test of a small pipeline of the manual, as a whole process.
 func TestTestTime(t *testing.T) {
 	tier.In(t, tier.Figures)
 	log, err := filepath.Abs(filepath.Join(root, "examples", "steps", "access.log"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	pipeline := regexp.MustCompile(`(?s)pipeline: errors\n.*?sink: stdout}\n`).FindString(pages(t)["README.md"])
+	pipeline := regexp.MustCompile(`(?s)pipeline: errors\n.*?sink: stdout}\n`).FindString(pages(t)[filepath.Join("docs", "learn", "access-log.md")])
 	text := fmt.Sprintf("%stests: [{name: errors, input: {log: {file: %q}}, expect: {out: {count: 1}}}]\n", pipeline, log)
 	path := filepath.Join(t.TempDir(), "errors.yaml")
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
@@ -35,5 +35,5 @@ func TestTestTime(t *testing.T) {
 		times[i] = time.Since(began)
 	}
 	slices.Sort(times)
-	tier.AtMost(t, "weir test of the README's pipeline, median of 11", times[len(times)/2], 300*time.Millisecond)
+	tier.AtMost(t, "weir test of a small pipeline, median of 11", times[len(times)/2], 300*time.Millisecond)
 }
