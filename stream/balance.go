@@ -286,6 +286,9 @@ func (b *linkBalancer) relay(m wire.Share, now time.Time) {
 	budget, size := b.link.o.cfg.Budget, int64(len(m.Data))
 	switch {
 	case !open:
+		if m.Kind == wire.ShareResult && m.Width > 0 {
+			b.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
+		}
 		return
 	case m.Kind == wire.ShareLoan && budget.admitLoan(size):
 		l.bytes += size
@@ -295,7 +298,7 @@ func (b *linkBalancer) relay(m wire.Share, now time.Time) {
 	case m.Kind == wire.ShareResult && int64(len(l.owner.frames)) <= budget.max/loanShare:
 		l.owner.tell(m)
 	case m.Kind != wire.ShareOver: // There is no memory for it, so the owner does the work.
-		l.owner.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID})
+		l.owner.tell(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
 		l.helper.failed = now
 	case b == l.owner: // It has nothing to lend, or needs the result no more.
 		l.helper.tell(m)
@@ -317,7 +320,7 @@ func (b *linkBalancer) endLoans() {
 	b.offers = 0
 	for id, l := range b.edge.loans {
 		if b == l.owner || b == l.helper {
-			b.relay(wire.Share{Kind: wire.ShareOver, ID: id}, time.Now())
+			b.relay(wire.Share{Kind: wire.ShareOver, ID: id, Count: peerLost}, time.Now())
 		}
 	}
 }

@@ -66,6 +66,8 @@
 //	Inlet.mu → group.mu
 //	Inlet.mu → meter.mu
 //	Inlet.mu → vitals.mu
+//	Inlet.mu → highWaters.mu
+//	watchdog.mu → Batch.mu → Outlet.mu → highWaters.mu
 //	buffer.mu → SinkHandler.mu
 //	buffer.mu → Batch.mu → Outlet.mu → stash.mu → Budget.mu
 //	buffer.mu → Receiver.mu → Source.mu

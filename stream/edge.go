@@ -61,6 +61,9 @@ type outEdge struct {
 	inflight                         int // This is the sum of window.records over the senders.
 	parked                           int // This is the sum of window.parked, so it is at most inflight.
 	waiting                          int // So many emitters wait for room.
+
+	blocked      time.Duration // how long waiting was above 0, without the present period
+	blockedSince time.Time     // the start of the present period
 }
 
 func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
@@ -130,9 +133,22 @@ func (e *outEdge) note(r *wire.Record, t *tree) {
 
 // wait counts an emitter as waiting for this edge during Outlet.wait.
 func (e *outEdge) wait(ctx context.Context, need int, freed uint64) error {
-	e.waiting++
-	defer func() { e.waiting-- }()
-	return e.o.wait(ctx, need, freed)
+	if e.waiting++; e.waiting == 1 {
+		e.blockedSince = time.Now()
+	}
+	err := e.o.wait(ctx, need, freed)
+	if e.waiting--; e.waiting == 0 {
+		e.blocked += time.Since(e.blockedSince)
+	}
+	return err
+}
+
+// blockedTime returns how long at least one emitter has waited for the edge.
+func (e *outEdge) blockedTime() time.Duration {
+	if e.waiting == 0 {
+		return e.blocked
+	}
+	return e.blocked + time.Since(e.blockedSince)
 }
 
 // resume gives waiting records to links, unless the run is over. Then it lets the outlet's emitters look for room again.

@@ -78,8 +78,11 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 		defer cancel()
 		defer in.cfg.Budget.lent.Add(-int64(len(m.Data)))
 		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" { // Otherwise the owner would wait for a restart.
-			if outputs, err := sh.aside(ctx, r, records); err == nil {
+			if outputs, calls, err := sh.aside(ctx, r, records); err == nil {
 				reply = carrying(wire.ShareResult, m.ID, outputs)
+				reply.Width = calls
+			} else {
+				in.repeats.AddDiscarded(calls)
 			}
 		}
 		in.mu.Lock()
@@ -96,25 +99,33 @@ func (sh *sharer) runErrand(r *Receiver, m wire.Share) error {
 }
 
 // aside gives records to the handler as if they had come on a link, and returns their outputs. It fails unless all were handled.
-// Only a piece of the node's own block may have dead letters among its outputs.
-func (sh *sharer) aside(ctx context.Context, r *Receiver, records []wire.Record) ([]wire.Record, error) {
+// Only a piece of the node's own block may have dead letters among its outputs. calls counts the calls whose only result they are.
+func (sh *sharer) aside(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
 	unacked := []*tree{{slab: &slab{owner: r}}}
 	b := sh.in.batchOf(records, slices.Repeat(unacked, len(records)), true) // A trailed batch keeps its outputs.
 	b.aside = true
 	defer b.close(nil)
-	if err := cmp.Or(b.handle(ctx), context.Cause(ctx)); err != nil {
-		return nil, err
+	sh.in.trackCalls(b)
+	ownPiece := ctx.Value(firstLineKey{}) != nil
+	discardIfOvertaken := func() {
+		if cause := context.Cause(ctx); cause == errOvertaken || cause != nil && !ownPiece {
+			sh.in.repeats.AddDiscarded(b.takeCalls())
+		}
 	}
-	outputs, err := b.outputs(ctx.Value(firstLineKey{}) != nil)
-	if err != nil {
-		return nil, err
+	defer context.AfterFunc(ctx, discardIfOvertaken)() // The run may end before the handler returns.
+	if err = cmp.Or(b.handle(ctx), context.Cause(ctx)); err == nil {
+		outputs, err = b.outputs(ownPiece)
+	}
+	discardIfOvertaken()
+	if calls = b.takeCalls(); err != nil {
+		return nil, calls, err
 	}
 	units := b.units()
 	sh.in.mu.Lock()
 	defer sh.in.mu.Unlock()
 	sh.learn(b, int(b.Records[0].lines()))
 	sh.time(r, units, b.bytes, b.began, time.Since(b.began))
-	return outputs, nil
+	return outputs, calls, nil
 }
 
 // batchOf makes a batch that no handler loop has taken.
@@ -123,6 +134,7 @@ func (in *Inlet) batchOf(records []wire.Record, trees []*tree, trailed bool) *Ba
 	for i := range records {
 		b.add(&records[i], trees[i])
 		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
+		b.shares[i].of.Redelivered = records[i].Suspect
 	}
 	return b
 }
@@ -136,6 +148,7 @@ func (b *Batch) inputs() []wire.Record {
 		records[i] = wire.Record{
 			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
 			Trail: b.emitters[i].trail, At: b.emitters[i].at, Key: r.Key, Body: r.Body, Header: r.Header,
+			Suspect: r.Calls.Redelivered(), // A loan has no lineage, which older nodes could not read.
 		}
 	}
 	return records

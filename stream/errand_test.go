@@ -46,7 +46,10 @@ func TestHelpersOutputsAreTheOwners(t *testing.T) {
 	}
 	in, owner := loanOfTwo(t, h)
 	lent := must(carried(carrying(wire.ShareLoan, 1, owner.inputs())))
-	made := must(in.share.aside(t.Context(), new(Receiver), lent))
+	made, _, asideErr := in.share.aside(t.Context(), new(Receiver), lent)
+	if asideErr != nil {
+		t.Fatal(asideErr)
+	}
 	done := task{pieces: []*piece{{outputs: must(carried(carrying(wire.ShareResult, 1, made)))}}}
 	_, alone := loanOfTwo(t, h)
 	if err := errors.Join(done.emit(t.Context(), owner), h(t.Context(), alone)); err != nil {
@@ -70,7 +73,7 @@ func TestHelperMakesNoLetter(t *testing.T) {
 		"a port without an edge": func(ctx context.Context, b *Batch) error { return b.To(1).Emit(ctx, Out{Port: "none"}) },
 	} {
 		in, owner := loanOfTwo(t, h)
-		if _, err := in.share.aside(t.Context(), new(Receiver), owner.inputs()); !errors.Is(err, errAside) {
+		if _, _, err := in.share.aside(t.Context(), new(Receiver), owner.inputs()); !errors.Is(err, errAside) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -174,7 +174,7 @@ func appendRecord(rs []Record, w *wire.Record, t *tree) []Record {
 	link, _ := t.link()
 	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = w.Source, w.Gen, w.Seq, w.Path
 	r.From, r.Attempt = link.key.edge.From, int(w.Attempt)
-	r.Repeated = w.Attempt > 1 || w.Suspect
+	r.Repeated = w.Attempt > 1 || w.Suspect || w.Lineage.Redelivered
 	if r.Body, r.Key = w.Body, w.Key; w.Header != nil {
 		r.Header = w.Header
 	}

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/internal/base/answer"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -123,6 +124,9 @@ type Inlet struct {
 	group     sync.WaitGroup
 
 	flushLater bool // a FLUSH waits until the handlers have nothing to do
+
+	repeats        answer.Repeats // atomic
+	sinkHighWaters highWaters     // used if the role has no outlet; has its own lock
 }
 
 // linkKey is what generations of a link share.

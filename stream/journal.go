@@ -37,6 +37,7 @@ type found struct {
 // beginCall decides about a batch that a handler loop has taken. The caller has mu.
 func (in *Inlet) beginCall(b *Batch) {
 	b.call = call{halted: in.halt.stops()}
+	in.trackCalls(b)
 	if in.cfg.Serial {
 		in.noteRoots(b)
 	}
@@ -138,11 +139,13 @@ func (b *Batch) journalPieces() (pieces []journalPiece) {
 }
 
 // addPiece adds the outputs of some lines of a batch's only record to the journal, unless one has failed. It does not block.
-func (b *Batch) addPiece(first, lines int, outputs []wire.Record) {
+func (b *Batch) addPiece(first, lines int, outputs []wire.Record) (added bool) {
 	dead := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
 	if c := &b.call; c.store != nil && !slices.ContainsFunc(outputs, dead) {
 		c.store.Add(c.found[0].key, answer.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
+		return true
 	}
+	return false
 }
 
 // encodeOutputs returns the number of the outputs, followed by these.
@@ -178,6 +181,7 @@ type Parts struct {
 	in     *Inlet
 	store  answer.Journal
 	key    answer.Record
+	calls  *answer.Attempt
 	pieces map[[2]int][]byte // by their first line and their size
 }
 
@@ -188,7 +192,7 @@ func PartsOf(ctx context.Context, r *Record) *Parts {
 	if store == nil || in == nil {
 		return nil
 	}
-	p := &Parts{in: in, store: store, key: journalKey(r, partsSalt), pieces: make(map[[2]int][]byte)}
+	p := &Parts{in: in, store: store, key: journalKey(r, partsSalt), calls: r.Calls, pieces: make(map[[2]int][]byte)}
 	for _, piece := range store.Find(ctx, p.key) {
 		p.pieces[[2]int{piece.First, piece.Lines}] = piece.Outputs
 	}
@@ -226,4 +230,7 @@ func (p *Parts) Add(first, lines int, outs []Out) {
 		outputs[i] = outputOf(&outs[i], nil)
 	}
 	p.store.Add(p.key, answer.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
+	if lines == 1 { // A call for several lines follows a failed one for their block, which a retry repeats.
+		p.calls.Take(1)
+	}
 }

@@ -26,9 +26,16 @@ type shares struct {
 	path  uint64 // This is the path of the output that got the latest one. An output that had no room asks again.
 }
 
+// inherited returns the record's lineage as an output inherits it.
+func (s *shares) inherited() wire.Lineage {
+	l := s.of
+	l.Redelivered, l.OutputsRedelivered = l.Redelivered || l.OutputsRedelivered, false
+	return l
+}
+
 // next returns the lineage of an output that is not the last.
 func (s *shares) next(path uint64, body []byte) wire.Lineage {
-	l := s.of
+	l := s.inherited()
 	l.Share = xxh3.HashSeed(body, l.Share^path^uint64(l.Origin))
 	if path != s.path {
 		s.path = path
@@ -42,7 +49,7 @@ func (s *shares) withhold() { s.given -= withheld }
 
 // rest returns the lineage of the last output.
 func (s *shares) rest() wire.Lineage {
-	l := s.of
+	l := s.inherited()
 	l.Share -= s.given
 	return l
 }
@@ -98,6 +105,7 @@ func mergedLineage(parts []part) (l wire.Lineage) {
 		case other.Share != l.Share:
 			l.Share = withheld
 		}
+		l.Redelivered = l.Redelivered || parts[i].rec.Lineage.Redelivered
 	}
 	return l
 }

@@ -209,16 +209,17 @@ func (p *piece) inputs() []wire.Record {
 	return records
 }
 
-// finish keeps the outputs of a piece, unless it has some.
-func (p *piece) finish(outputs []wire.Record) {
+// finish keeps the outputs of a piece, unless it has some. calls counts the calls whose only result they are.
+func (p *piece) finish(outputs []wire.Record, calls uint64) {
 	if p.done {
+		p.task.sharer.in.repeats.AddDiscarded(calls)
 		return
 	}
 	p.done = true
 	p.outputs = outputs
 	p.task.piecesDone++
-	if p.task.split && !p.recalled {
-		p.task.batch.addPiece(p.first, p.records, outputs)
+	if p.task.split && !p.recalled && !p.task.batch.addPiece(p.first, p.records, outputs) {
+		p.task.batch.Records[0].Calls.Add(calls)
 	}
 	for i := range outputs {
 		p.task.outputBytes += len(outputs[i].Body)
@@ -286,11 +287,17 @@ func (sh *sharer) endLoan(r *Receiver, m wire.Share) error {
 		cancel()
 	}
 	p := r.share.loans[m.ID]
+	if p == nil || m.Kind == wire.ShareOver {
+		sh.in.repeats.AddDiscarded(m.Width)
+	}
 	if p == nil {
 		return nil
 	}
 	sh.closeLoan(r, m.ID)
 	if m.Kind == wire.ShareOver {
+		if m.Count == peerLost {
+			sh.in.repeats.AddRedelivered(p.maxCalls())
+		}
 		return nil
 	}
 	outputs, err := carried(m)
@@ -301,12 +308,15 @@ func (sh *sharer) endLoan(r *Receiver, m wire.Share) error {
 	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(t.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
 		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
 	}
-	p.finish(outputs)
+	first := !p.done
+	p.finish(outputs, m.Width)
 	if t.complete() && t.batch.replaceable(true) {
 		t.end()
 		t.settled = make(chan struct{})
 		t.cancel(errOvertaken)
 		go t.overtake(sh.ctx) // The task's handler loop waits for it.
+	} else if first && !t.split { // The owner's handler has emitted meanwhile, so its result counts.
+		sh.in.repeats.AddDiscarded(m.Width)
 	}
 	return nil
 }
@@ -370,6 +380,7 @@ func (b *Batch) replaceable(seize bool) bool {
 func (t *task) overtake(ctx context.Context) {
 	defer close(t.settled)
 	in := t.sharer.in
+	t.batch.discardOvertaken() // The run may end before the handler returns.
 	b := in.batchOf(t.batch.inputs(), t.batch.trees, t.batch.trailed)
 	b.began = t.batch.began
 	for i := range b.shares {
@@ -389,6 +400,7 @@ func (t *task) overtake(ctx context.Context) {
 // overtaken is finish for a batch that overtake has settled.
 func (in *Inlet) overtaken(b *Batch) {
 	b.close(errOvertaken)
+	b.discardOvertaken()
 	b.release()
 	in.mu.Lock()
 	defer in.mu.Unlock()

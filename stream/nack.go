@@ -97,6 +97,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	u := o.copyOut(sl, n.Seq)
 	s.dropCopied(sl)
 	u.avoid = s.peer
+	u.rec.Lineage.OutputsRedelivered = u.rec.Lineage.OutputsRedelivered || n.OutputsSent
 	u.failure = s.health.failed(n, u.failure)
 	switch {
 	case isLocalStop(n) && s.e.keyed == nil && s.e.health.triesElsewhere(&u, pauseOf(n)):

@@ -162,6 +162,8 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 	if n.Code == wire.CodeStop {
 		t.stop(n)
 	} else {
+		rec.Calls.Discard()
+		n.OutputsSent = b.sentOutputs(i)
 		b.intake.retry(b, i, n)
 	}
 	return false
@@ -177,6 +179,7 @@ func (in *Inlet) peersMayWork() bool {
 func (in *Inlet) stopUnlessPeersWork(b *Batch, i int, n wire.Nack) {
 	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
 	n.After = uint64(localPause.Milliseconds())
+	b.Records[i].Calls.Discard()
 	b.trees[i].stop(n)
 	if b.emitters[i].keyed || in.gather != nil {
 		n.Code = wire.CodeStop

@@ -77,11 +77,13 @@ type Outlet struct {
 	pinned  int64           // bytes, by all senders and unassigned records
 	alarm   alarm           // calls ring
 	known   lowWaters       // what receivers knew of sources
-	routes  map[topology.Edge]topology.Route
-	wanted  map[topology.Edge]int // links that are open, or being opened
-	demand  demand
-	failed  bool // the run must stop: what was nacked stays here
-	closed  bool // un-acked records are forgotten
+
+	highWaters highWaters // has its own lock
+	routes     map[topology.Edge]topology.Route
+	wanted     map[topology.Edge]int // links that are open, or being opened
+	demand     demand
+	failed     bool // the run must stop: what was nacked stays here
+	closed     bool // un-acked records are forgotten
 
 	lacksMemory bool // at the last wait of an emitter
 }

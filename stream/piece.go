@@ -103,7 +103,7 @@ func (t *task) recall(found []journalPiece) {
 		p := t.begin(len(t.pieces)-1, f.lines)
 		p.workers--
 		p.recalled = true
-		p.finish(f.outputs)
+		p.finish(f.outputs, 0)
 		in.recalled(f.lines)
 		in.refund(f.lines)
 	}
@@ -156,15 +156,16 @@ func (t *task) failPiece(p *piece, err error) {
 // run handles a piece on this node.
 func (t *task) run(p *piece) {
 	sh := t.sharer
-	outputs, err := sh.aside(context.WithValue(t.ctx, firstLineKey{}, p.first), t.batch.link, p.inputs())
+	outputs, calls, err := sh.aside(context.WithValue(t.ctx, firstLineKey{}, p.first), t.batch.link, p.inputs())
 	if err != nil && t.ctx.Err() == nil {
 		outputs, err = p.judge(err)
 	}
 	sh.in.mu.Lock()
 	defer sh.in.mu.Unlock()
 	if err == nil {
-		p.finish(outputs)
+		p.finish(outputs, calls)
 	} else {
+		t.batch.Records[0].Calls.Add(calls)
 		t.failPiece(p, err)
 	}
 	t.running--

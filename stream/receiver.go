@@ -62,8 +62,8 @@ func Accept(conn net.Conn) (*Incoming, error) {
 	}
 	bytes.n.Store(uint64(r.Buffered())) // windows count from here
 	l := &Incoming{Hello: h, conn: conn, bytes: bytes, r: r}
-	if h.Min > wire.VersionLineage || h.Max < wire.Version {
-		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionLineage, h.Min, h.Max)
+	if h.Min > wire.VersionRepeats || h.Max < wire.Version {
+		text := fmt.Sprintf("this node speaks versions %d to %d of the link protocol, not %d to %d", wire.Version, wire.VersionRepeats, h.Min, h.Max)
 		return nil, errors.Join(&Refused{wire.CodeVersion, text}, l.Refuse(wire.CodeVersion, text))
 	}
 	return l, nil
@@ -124,7 +124,7 @@ type Receiver struct {
 func newReceiver(in *Inlet, l *Incoming, from topology.NodeID, stop context.CancelCauseFunc) *Receiver {
 	return &Receiver{
 		in: in, conn: l.conn, bytes: l.bytes, br: l.r, hello: l.Hello, key: linkKey{l.Edge(), from}, stop: stop,
-		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease, version: min(l.Max, wire.VersionLineage),
+		root: rootPath(l.Pipeline, l.From), first: l.FirstRelease, version: min(l.Max, wire.VersionRepeats),
 		room: make(chan struct{}, 1), wake: make(chan struct{}, 1),
 	}
 }
@@ -134,7 +134,7 @@ func (r *Receiver) run(ctx context.Context) error {
 	ok := wire.HelloOK{Version: r.version, Limit: r.limit, Capacity: uint64(r.in.cfg.Capacity),
 		Attempts: uint64(r.in.cfg.Attempts), Incarnation: r.in.incarnation, LowWater: r.in.lowWaters.latest()}
 	r.in.mu.Unlock()
-	if _, err := r.conn.Write(ok.Append(nil)); err != nil {
+	if _, err := r.conn.Write(r.in.highWaters().appendAll(ok.Append(nil))); err != nil {
 		return fmt.Errorf("answer hello: %w", err)
 	}
 	if err := r.conn.SetDeadline(time.Time{}); err != nil {
@@ -204,6 +204,8 @@ func (r *Receiver) control(t wire.Type, body []byte) error {
 		}
 		m.Position = slices.Clone(m.Position)
 		r.in.lowWater(m)
+	case t == wire.TypeHighWater:
+		return r.in.receiveHighWater(body)
 	case t == wire.TypeTakenAck:
 		c, err := wire.ParseTakenAck(body)
 		if err != nil {
@@ -333,6 +335,7 @@ func (r *Receiver) handled(lo, hi uint64) {
 
 // nack gives a record back to the sender.
 func (r *Receiver) nack(n wire.Nack) {
+	n.OutputsSent = n.OutputsSent && r.version >= wire.VersionRepeats
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()

@@ -53,6 +53,7 @@ type Sender struct {
 	peer        topology.NodeID
 	incarnation uint64 // of the peer's role: each of its starts has another
 	capacity    uint64 // the most records that the peer's handlers have at once
+	version     uint64 // of the link protocol
 	conn        net.Conn
 	out         *outflow
 	self        Hello         // what it said first
@@ -74,7 +75,8 @@ type Sender struct {
 	flushes      flushes
 	balancer     linkBalancer
 	health       linkHealth
-	quiet        int // looks at its records since the last one was acked, or the drain began
+	quiet        int     // looks at its records since the last one was acked, or the drain began
+	highWaterDue []genID // generations whose high-water mark is to be sent
 	draining     bool
 	idle         bool // listen does not look until it is stirred
 	spoke        bool // an ACK has come
@@ -113,7 +115,7 @@ func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan
 	s := &Sender{o: o, e: e, peer: h.Link.To, conn: conn, self: h, wake: make(chan struct{}, 1), stirred: make(chan struct{}, 1),
 		out:         newOutflow(conn, ok.Version, h.FirstRelease, &o.cfg.Budget.codecs),
 		evicted:     make(chan struct{}, 1),
-		incarnation: ok.Incarnation, capacity: ok.Capacity, limit: ok.Limit}
+		incarnation: ok.Incarnation, capacity: ok.Capacity, limit: ok.Limit, version: ok.Version}
 	o.connect(s, max(ok.Attempts, 1))
 	running := ctx
 	defer func() { o.disconnect(s, !s.ended && !s.silent && running.Err() == nil) }()
@@ -177,7 +179,7 @@ func (o *Outlet) greet(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK
 		return ok, err
 	}
 	hello := wire.Hello{
-		Min: wire.Version, Max: wire.VersionLineage,
+		Min: wire.Version, Max: wire.VersionRepeats,
 		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
 		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
 	}
@@ -217,6 +219,9 @@ func (o *Outlet) connect(s *Sender, attempts uint64) {
 	s.e.health.linked(s)
 	for m := range s.e.lowWaters.all {
 		s.lowWaterRose(m)
+	}
+	for _, id := range o.highWaters.generations() {
+		s.queueHighWater(id)
 	}
 	if s.e.keyed != nil {
 		s.e.keyed.reroute()
@@ -299,6 +304,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 		}
 	}
 	s.lowWaterDue = s.lowWaterDue[:0]
+	frames = s.appendHighWaters(frames)
 	frames = s.balancer.appendDue(frames)
 	if s.cancelDue {
 		frames = s.appendCancel(frames)

@@ -36,6 +36,12 @@ func (s *Sender) readAcks(r *bufio.Reader) error {
 			}
 			s.out.allow(w)
 			s.measure(w)
+		case wire.TypeHighWater:
+			m, err := wire.ParseLowWater(body)
+			if err != nil {
+				return fmt.Errorf("high-water: %w", err)
+			}
+			s.o.highWaters.raise(m)
 		case wire.TypeTrial:
 			if err := s.tried(body); err != nil {
 				return err

@@ -64,6 +64,9 @@ func (s *Sender) place(r *wire.Record, from parent, need int) {
 	if s.health.probeDue {
 		s.health.sendsProbe()
 	}
+	if s.version < wire.VersionRepeats {
+		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, false
+	}
 	bytes := s.pending.append(s.win.next, r)
 	en := s.win.at(s.win.add(from))
 	en.c, en.bytes, en.keyed, en.slot, en.trailed = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil

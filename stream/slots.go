@@ -238,6 +238,7 @@ func (q *slots) nextAttempt(b *Batch, i int, n wire.Nack) waiting {
 		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.trail, Key: rec.Key, Body: rec.Body, Header: rec.Header,
 		Lineage: b.lineage(i),
 	}, t)
+	w.rec.Lineage.OutputsRedelivered = w.rec.Lineage.OutputsRedelivered || n.OutputsSent
 	now := time.Now()
 	switch {
 	case n.Code == wire.CodeStop:

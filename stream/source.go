@@ -53,6 +53,12 @@ type SourceConfig struct {
 	ReceiptsDir string
 	// Quota has the lines that the tap may read in a run with a limit; nil: any number. The caller ends the reading when it is spent.
 	Quota *quota.Tap
+
+	// OnHighWater is told the first seq that the source has not sent, within a few milliseconds of each change. If it is nil, roles
+	// downstream are not told either, and do not count the calls that a crash of the tap repeats.
+	OnHighWater func(next uint64)
+	// HighWater is the last such value before a crash, or 0.
+	HighWater uint64
 }
 
 // Source reads one partition of a tap into an outlet, and knows up to where all records are acked.
@@ -74,6 +80,7 @@ type Source struct {
 	room  chan struct{} // a flag: the low-water mark rose
 	moved chan struct{} // a flag: the same, for sendLowWater
 
+	numbered chan struct{} // a flag for publishHighWater: roots.next has risen
 	fenced   chan struct{} // a flag: a newer claim reads the partition
 	returned atomic.Bool   // Run has returned, so nobody waits for acks
 }
@@ -126,6 +133,7 @@ func (r *roots) ack(lo, hi uint64) (rose bool) {
 // NewSource makes a source; it reads nothing before Run.
 func NewSource(cfg SourceConfig) *Source {
 	s := &Source{cfg: cfg, room: make(chan struct{}, 1), moved: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
+	s.numbered = make(chan struct{}, 1)
 	s.receipts = openReceipts(&cfg)
 	s.roots.low, s.roots.next = cfg.Next, cfg.Next
 	s.roots.position = cfg.Position
@@ -165,6 +173,9 @@ func (s *Source) Run(ctx, reading context.Context) error {
 	var writing sync.WaitGroup
 	if s.receipts != nil {
 		writing.Go(func() { s.receipts.run(ctx) }) // ended by ctx, so by Wait at the latest
+	}
+	if s.cfg.OnHighWater != nil {
+		writing.Go(func() { s.publishHighWater(ctx) }) // likewise
 	}
 	err := g.Wait()
 	if writing.Wait(); err == nil && s.receipts != nil {
@@ -259,7 +270,7 @@ func (s *Source) read(ctx, reading context.Context) (err error) {
 			sl, used = s.cfg.Budget.slabs.get(rootsPerSlab, s, seq), 0
 		}
 		it.rec.Seq, it.rec.Key, it.rec.Body, it.rec.Header = seq, out.Key, out.Body, out.Header
-		it.rec.Lineage.Origin = originOf(sum)
+		it.rec.Lineage = wire.Lineage{Origin: originOf(sum), Redelivered: seq < s.cfg.HighWater}
 		it.port, it.t, it.at = out.Port, &sl.trees[used], place{}
 		if gathered {
 			it.at = place{of: rootTrail, root: true, none: gone, tombstone: tombstoneNothing, last: true}
@@ -327,6 +338,7 @@ func (s *Source) number(position Position, receipt uint64, out *Out, gap bool) (
 		s.bytes += uint64(len(out.Body)) + 1
 	}
 	seq = s.roots.push(position, receipt)
+	wait.Raise(s.numbered)
 	return seq, s.roots.next - s.roots.low
 }
 

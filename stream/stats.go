@@ -36,6 +36,8 @@ type EdgeStats struct {
 	WireBytes        uint64   // what compression left of these
 	Cramped          *Cramped // nil: memory limits no far link
 
+	Blocked time.Duration // how long at least one emitter has waited for the edge
+
 	Sick []health.Finding // about the nodes downstream, sorted by node
 }
 
@@ -51,7 +53,7 @@ func (o *Outlet) Stats() []EdgeStats {
 			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
 			FirstRedelivered: e.firstRedelivered, Latency: e.latency.counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
 		}
-		st.Sick = e.health.findings()
+		st.Sick, st.Blocked = e.health.findings(), e.blockedTime()
 		if e.keyed != nil {
 			st.NoKey, st.KeyLines, st.NearKey = e.keyed.found.Missing, e.keyed.found.Lines, e.keyed.found.Near
 			st.WaitingSlots = len(e.keyed.queued)

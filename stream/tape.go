@@ -52,6 +52,7 @@ func (b *Batch) handleTaped(ctx context.Context) error {
 		t.mu.Lock()
 		if !t.spoiled {
 			c.store.Add(c.found[t.i].key, answer.Piece{Outputs: encodeOutputs(t.outputs)})
+			t.calls.Take(answer.AllCalls)
 		}
 		t.mu.Unlock()
 	}

@@ -52,6 +52,10 @@ func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 		return
 	}
 	ended := s.e.quarantine.ended(s, died)
+	mayHaveBegun := s.sent() // The peer may have worked on after its last ACK, unless it has closed the link itself.
+	if s.ended {
+		mayHaveBegun = s.taken
+	}
 	for seq := s.win.base; seq < s.win.next; seq++ {
 		c := s.win.at(seq).c
 		if c == nil {
@@ -59,7 +63,9 @@ func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 		}
 		c.each(func(seq uint64, r *wire.Record) bool { // all of it at once: it is decoded in order
 			if en, ok := s.remove(seq); ok {
-				keep(unassigned{parent: en.parent, c: c, rec: *r, suspicion: ended.classify(&en, seq)})
+				u := unassigned{parent: en.parent, c: c, rec: *r, suspicion: ended.classify(&en, seq)}
+				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < mayHaveBegun
+				keep(u)
 				s.e.inflight--
 			}
 			return true

@@ -5,6 +5,6 @@ package api
 type RoleCalls struct {
 	Role       string `json:"role"`
 	Made       uint64 `json:"made"`
-	Repeated   uint64 `json:"repeated" doc:"those of the calls made that followed one which failed, or whose node was lost"`
+	Repeated   uint64 `json:"repeated" doc:"calls beyond the first for the same input; exact unless a node was lost, and then an upper bound"`
 	Remembered uint64 `json:"remembered" doc:"calls that were not made, since their answers were stored"`
 }

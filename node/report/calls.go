@@ -25,17 +25,19 @@ func (v Survey) calls(p topology.Pipeline) (all []api.RoleCalls) {
 	for _, name := range p.Graph.Roles() {
 		role, _ := p.Role(name)
 		sum := sums[name]
-		if !makesCalls(role.Kind) {
+		if !MakesCalls(role.Kind) {
 			continue
 		}
 		slow := sum.Made > 0 && busy[name] >= max(slowBusy, time.Duration(sum.Made)*slowCall)
 		if slow || sum.Remembered > 0 || role.Settings["remember"] != "" || role.Settings["rate"] != "" {
-			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: sum.Repeated, Remembered: sum.Remembered})
+			repeated := min(sum.Repeated-sum.Reused, sum.Made)
+			all = append(all, api.RoleCalls{Role: name, Made: sum.Made, Repeated: repeated, Remembered: sum.Remembered})
 		}
 	}
 	return all
 }
 
-func makesCalls(k topology.Kind) bool {
+// MakesCalls reports whether a role of this kind calls a program or an endpoint.
+func MakesCalls(k topology.Kind) bool {
 	return k == topology.KindEach || k == topology.KindLine || k == topology.KindFrame || k == topology.KindHTTP
 }

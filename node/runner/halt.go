@@ -169,14 +169,14 @@ func (rr *roleRun) watchCalls() {
 	rr.inlet.WatchCalls(journal, rr.cfg.Remembers || quota != nil)
 	if quota != nil {
 		rr.inlet.LimitCalls(func() int64 {
-			calls := callsOf(handler)
-			return quota.Left(int64(calls.Made - calls.Repeated))
+			return quota.Left(int64(callsOf(handler).Made) - int64(rr.inlet.Repeats().Certain()))
 		})
 	}
 }
 
 // reportHalt adds what a run must know at its end to the report of a role with an inlet.
 func (rr *roleRun) reportHalt(out *report.Role) {
+	out.Calls = out.Calls.Plus(rr.inlet.Repeats().Calls())
 	out.Calls.Remembered += rr.inlet.Recalled()
 	out.Halted = rr.inlet.Halted()
 	out.Ahead = rr.inlet.Ahead()

@@ -117,6 +117,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 		guard.Reader = cfg.Reader
 		cfg.Reader = guard
 	}
+	defer rr.trackHighWater(&cfg)()
 	s := stream.NewSource(cfg)
 	rr.mu.Lock()
 	s.Pause(rr.paused || rr.lapsed)

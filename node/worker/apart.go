@@ -40,6 +40,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 		}
 		return l.handErrs(ctx, &whole.said, r, em)
 	}
+	r.Calls.Discard()
 	b := bisection{p: l.program, r: r, em: em, out: new(output)}
 	answers := lone{errKeeper: l.keepErrs()}
 	for text, n := r.Body, stream.FirstLine(ctx); text != nil; n++ {

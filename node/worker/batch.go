@@ -111,13 +111,11 @@ func (h *batcher) try(ctx context.Context, process int, lines []*batchLine) (sus
 	}
 	for _, l := range lines {
 		l.lineResult = lineResult{errKeeper: h.keepErrs()}
-		h.calls.count(&l.record, "", 1)
+		h.calls.count(&l.record, 1, l.sent)
+		l.sent = true
 	}
 	h.target.send(ctx, process, lines)
 	for _, l := range lines {
-		if l.err != nil {
-			h.calls.fail(&l.record, "")
-		}
 		if l.err == nil {
 			l.parts.Add(l.number, 1, l.outs)
 		}

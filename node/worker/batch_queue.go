@@ -115,6 +115,7 @@ type batchLine struct {
 	number  int             // within its block, from 1
 	due     time.Time       // It waits for no other line after this.
 	alone   bool            // It has failed an earlier attempt.
+	sent    bool            // The target has had the line in this attempt.
 	suspect bool            // Its last batch has failed as a whole.
 	pace    func(lines int) // waits until the role's rate allows so many lines again
 	halted  func() error    // returns an error if the role begins no call

@@ -69,6 +69,7 @@ func (w *lineWaiter) renew(ctx context.Context, lines []*batchLine) (fresh []*ba
 		l := newBatchLine(ctx, old.record)
 		l.number = old.number
 		l.parts = old.parts
+		l.sent = old.sent
 		if stream.IsDeferred(old.err) { // An endpoint blames a line only at its last attempt.
 			l.record.Attempt = max(l.record.Attempt, w.attempts)
 		}

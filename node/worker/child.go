@@ -313,6 +313,9 @@ func (c *child) abandon(err error) {
 	c.mu.Lock()
 	left := c.sent
 	c.sent = nil
+	if d, ok := c.d.(*lineChild); ok && len(left) > 0 {
+		d.countUnfinished(&left[0])
+	}
 	c.useful = c.useful || len(left) > 0 && (left[0].record().Attempt > 1 || c.s.batched)
 	c.mu.Unlock()
 	if exit, ok := errors.AsType[*ExitError](err); ok && exit.Code == exitData && len(left) == 1 && left[0].meant() {

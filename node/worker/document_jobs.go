@@ -64,7 +64,7 @@ func (h *ofDocuments) Handle(ctx context.Context, b *stream.Batch) error {
 // distrusts reports whether a document must go alone. A program that has once miscounted may also leave one answer out and add another,
 // which no count of a group would show.
 func (h *ofDocuments) distrusts(r *stream.Record) bool {
-	return h.miscounted.Load() || h.wary.Load() > 0 || h.calls.hasFailed(callID{record: r.ID})
+	return h.miscounted.Load() || h.wary.Load() > 0 || h.calls.hasFailed(r.ID)
 }
 
 // fills reports whether so many documents are enough for a job of mode line. If that fails, the program gets them all again.
@@ -94,7 +94,7 @@ func (h *ofDocuments) answerLines(ctx context.Context, g *lineGroup) error {
 		if stateful := g.records[i].KeySlot != 0; stateful && (c.err == nil || stream.IsPoison(c.err)) {
 			continue // Its process lives on, and would count the document twice.
 		}
-		h.calls.fail(&g.records[i], "")
+		h.calls.fail(g.records[i].ID)
 		if _, stops := errors.AsType[*stream.ConfigError](c.err); !stops {
 			c.err = again
 		}

@@ -68,12 +68,7 @@ func (e saidError) Unwrap() error       { return e.error }
 func (e saidError) StderrLines() []byte { return e.lines }
 
 // run runs one process for a record, or a part of its body, to its end. It leaves what the process printed in out.
-func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *output, said *errLines) (err error) {
-	defer func() {
-		if err != nil {
-			p.calls.fail(r, "")
-		}
-	}()
+func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadline time.Duration, out *output, said *errLines) error {
 	ctx, kill := context.WithCancelCause(ctx)
 	defer kill(nil)
 	errs := p.tails.Get().(*tail)
@@ -95,9 +90,9 @@ func (p *program) run(ctx context.Context, r *stream.Record, body []byte, deadli
 	if err := p.startWatched(cmd); err != nil {
 		return err
 	}
-	p.calls.countLines(r, body)
+	p.calls.count(r, callsFor(r, body), len(body) < len(r.Body))
 	stop := cmd.guard(deadline, func() int64 { return in.read() + out.n.Load() + errs.n.Load() }, kill)
-	err = p.wait(ctx, cmd)
+	err := p.wait(ctx, cmd)
 	stop()
 	errs.end()
 	if ctx.Err() != nil {

@@ -207,7 +207,6 @@ func (d *frameChild) take(ctx context.Context, a *frameAnswer) error {
 	case err != nil:
 	case a.Error != nil:
 		err = a.failure(d.s.name)
-		d.s.calls.fail(j.record(), "")
 	case ends:
 		err = d.s.handErrs(ctx, &said, j.record(), j.batch.To(j.next))
 	}

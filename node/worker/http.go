@@ -131,15 +131,8 @@ func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter)
 }
 
 // count notes a request. The halves of a block repeat its request, while the lines for a URL with fields have one each.
-func (h *poster) count(q *endpoint.Request, succeeded bool) {
-	part := ""
-	if strings.Contains(h.cfg.URL, "{json:") {
-		part = q.Part
-	}
-	h.limits.calls.count(q.Record, part, 1)
-	if !succeeded {
-		h.limits.calls.fail(q.Record, part)
-	}
+func (h *poster) count(q *endpoint.Request) {
+	h.limits.calls.count(q.Record, 1, q.Part != "" && !strings.Contains(h.cfg.URL, "{json:"))
 }
 
 // post makes a request, and returns the body of a 2xx.
@@ -159,7 +152,7 @@ func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 	}
 	resp, connected, err := h.client.Do(ctx, q)
 	if connected && h.cfg.Batch == nil { // A batcher counts lines.
-		h.count(q, err == nil && resp.StatusCode/100 == 2)
+		h.count(q)
 	}
 	if err != nil {
 		if !connected && stream.ExitCode(err) == 0 { // no record is to blame

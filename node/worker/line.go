@@ -82,6 +82,8 @@ type lineChild struct {
 	busy bool         // of read: the process does not sleep when it has answered
 	ends uint64       // of read: It has given the last answer of so many jobs.
 
+	counted int // of read: lines of all answered records
+
 	// The child's mu guards these.
 	asked    int           // lines
 	answered int           // lines
@@ -212,6 +214,7 @@ func (d *lineChild) read(ctx context.Context, r *paced.Reader) {
 		} else if said := d.heard(); len(said.text)+said.lost > 0 {
 			d.told = append(d.told, remark{at, said})
 		}
+		d.countAnswered(&j, at)
 		if d.at++; at == j.to-1 {
 			d.finish(ctx, &j)
 		}

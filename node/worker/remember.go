@@ -275,6 +275,9 @@ func (h *rememberer) askAll(ctx context.Context, lines iter.Seq[*askedLine], tak
 // ask gets the result of a line, from the memory or by a call.
 func (h *rememberer) ask(ctx context.Context, l *askedLine) {
 	l.errKeeper = h.keepErrs()
+	ofRecord := l.record.Calls
+	l.record.Calls = ofRecord.ForLine()
+	defer func() { ofRecord.Add(l.record.Calls.Take(answer.AllCalls)) }()
 	if h.editions == nil {
 		l.err = h.callInTurn(ctx, l)
 	} else {
@@ -314,6 +317,7 @@ func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
 		return err
 	}
 	e.noteReply()
+	l.record.Calls.Take(answer.AllCalls)          // A retry finds the answer.
 	l.outs, err = decodeAnswer(stored, &l.record) // Another node may have been first.
 	return err
 }
@@ -326,7 +330,7 @@ func (h *rememberer) callInTurn(ctx context.Context, l *askedLine) error {
 			return err
 		}
 		l.lineResult = lineResult{errKeeper: h.keepErrs()}
-		l.record.Repeated = true
+		l.record.Calls.Discard()
 	}
 	if err := wait.Acquire(ctx, h.turns); err != nil {
 		return err

@@ -118,7 +118,7 @@ func TestRememberAsksOnceForEachLine(t *testing.T) {
 				t.Errorf("%q gave %s, want %s", step[0], got, step[1])
 			}
 		}
-		if got := h.Calls(); got.Made != 4 || got.Remembered != 3 || got.Repeated > 2 {
+		if got := h.Calls(); got.Made != 4 || got.Remembered != 3 {
 			t.Errorf("got %+v, want 4 made and 3 remembered", got)
 		}
 	}
@@ -171,7 +171,7 @@ func TestRememberKeepsTheOtherLinesOfAFailedBlock(t *testing.T) {
 	made := h.Calls().Made
 	r.Attempt++
 	const want = `"1\n2\n3\n4\n5"dead1:"bad"`
-	if got := answerOf(t, h, r); first != "failed" || made != 6 || got != want || h.Calls() != (answer.Calls{Made: 7, Repeated: 1, Remembered: 5}) {
+	if got := answerOf(t, h, r); first != "failed" || made != 6 || got != want || h.Calls() != (answer.Calls{Made: 7, Remembered: 5}) {
 		t.Errorf("got %s after %d calls, and then %s with %+v; want a failure after 6, and then %s with one more", first, made, got, h.Calls(), want)
 	}
 }

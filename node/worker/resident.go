@@ -146,8 +146,12 @@ func (s *resident) submit(ctx context.Context, queue chan<- job, records []strea
 			done.Done()
 			return context.Cause(ctx)
 		}
+		if s.alone { // lineChild counts the other lines as the process reaches them.
+			s.calls.count(&records[from], 1, false)
+			from = j.to
+		}
 		for ; from < j.to; from++ {
-			s.calls.countLines(&records[from], records[from].Body)
+			s.calls.count(&records[from], callsFor(&records[from], records[from].Body), false)
 		}
 	}
 	return nil

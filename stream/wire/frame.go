@@ -25,6 +25,8 @@ const (
 	VersionFar = 2
 	// VersionLineage adds the [Lineage] of a record.
 	VersionLineage = 3
+	// VersionRepeats adds the fields that mark repeated work to [Lineage] and [Nack].
+	VersionRepeats = 4
 )
 
 // Type is a frame's first byte.
@@ -49,6 +51,7 @@ const (
 	TypeTrial     Type = 0x83
 	TypeVitals    Type = 0x84
 	TypeStanding  Type = 0x85
+	TypeHighWater Type = 0x86
 )
 
 // Skippable reports whether a reader that does not know the type may go on.
@@ -254,6 +257,12 @@ func (m LowWater) append(b []byte) []byte {
 	return appendBytes(b, m.Position)
 }
 
+// AppendHighWater appends m as a HIGH-WATER frame, which says that the source has sent no root from Next on under this claim. The frame
+// goes in both directions, and ParseLowWater reads its body.
+func (m LowWater) AppendHighWater(b []byte) []byte {
+	return frame(b, TypeHighWater, m.append)
+}
+
 // ParseLowWater reads the body of a LOW-WATER; Position is a part of it.
 func ParseLowWater(body []byte) (LowWater, error) {
 	d := decoder{b: body}
@@ -332,6 +341,9 @@ type Nack struct {
 	Exit   uint64 // the exit code a run that stops for this should have; 0 = 1
 	After  uint64 // milliseconds that the record is to be kept at least; a CodeStop has them if another node may do better
 	Reason string
+
+	// OutputsSent says that the failed attempt has already sent outputs. It needs VersionRepeats.
+	OutputsSent bool
 }
 
 // Append appends the frame; a longer reason is cut.
@@ -340,7 +352,10 @@ func (n Nack) Append(b []byte) []byte {
 		for _, v := range []uint64{n.Seq, uint64(n.Code), n.Exit, n.After} {
 			b = binary.AppendUvarint(b, v)
 		}
-		return appendBytes(b, cut(n.Reason))
+		if b = appendBytes(b, cut(n.Reason)); n.OutputsSent {
+			b = append(b, 1)
+		}
+		return b
 	})
 }
 
@@ -348,6 +363,11 @@ func (n Nack) Append(b []byte) []byte {
 func ParseNack(body []byte) (Nack, error) {
 	d := decoder{b: body}
 	n := Nack{Seq: d.uvarint(), Code: Code(d.uvarint()), Exit: d.uvarint(), After: d.uvarint(), Reason: d.string(reasonBytesMax)}
+	if len(d.b) > 0 {
+		if n.OutputsSent = d.byte() == 1; !n.OutputsSent {
+			d.fail(ErrBad)
+		}
+	}
 	return n, d.end()
 }
 

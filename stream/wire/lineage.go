@@ -14,6 +14,10 @@ type Lineage struct {
 	Way uint32
 	// Share is 0 if the record is all that became of the root on that way. Otherwise the shares of all those records add up to 0.
 	Share uint64
+
+	// Redelivered says that a handler may have had the record before, in an attempt that nobody has reported. Outputs inherit the flag.
+	// OutputsRedelivered sets it only for the outputs. Both need VersionRepeats, and sinks ignore them.
+	Redelivered, OutputsRedelivered bool
 }
 
 // A lineage travels before the headers of a record. These bits announce its fields, and are added to the number of the headers.
@@ -21,7 +25,11 @@ const (
 	hasOrigin = 1 << 6 // 4 bytes
 	hasWay    = 1 << 7 // 4 bytes
 	hasShare  = 1 << 8 // 8 bytes
-	hasAny    = hasOrigin | hasWay | hasShare
+
+	isRedelivered      = 1 << 9
+	outputsRedelivered = 1 << 10
+
+	hasAny = hasOrigin | hasWay | hasShare | isRedelivered | outputsRedelivered
 
 	lineageBytesMax = 2 + 4 + 4 + 8
 )
@@ -37,6 +45,12 @@ func (l *Lineage) append(b []byte, headers int) []byte {
 	}
 	if l.Share != 0 {
 		count |= hasShare
+	}
+	if l.Redelivered {
+		count |= isRedelivered
+	}
+	if l.OutputsRedelivered {
+		count |= outputsRedelivered
 	}
 	b = binary.BigEndian.AppendUint32(binary.AppendUvarint(b, count|hasOrigin), l.Origin)
 	if l.Way != 0 {
@@ -64,6 +78,7 @@ func (d *decoder) lineage(l *Lineage) (headers uint64) {
 	if count&hasShare != 0 {
 		l.Share = d.uint64()
 	}
+	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
 	return count &^ hasAny
 }
 

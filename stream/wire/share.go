@@ -29,8 +29,8 @@ const (
 // The kinds that a sender passes from one receiver to another.
 const (
 	ShareLoan   ShareKind = 8  // Data has the Count records of loan ID.
-	ShareResult ShareKind = 9  // Data has the Count outputs of loan ID.
-	ShareOver   ShareKind = 10 // Loan ID ends without a result.
+	ShareResult ShareKind = 9  // Data has the Count outputs of loan ID, which took Width calls.
+	ShareOver   ShareKind = 10 // Loan ID ends without a result. That of Width calls was dropped. Count is 1 if the peer is lost.
 )
 
 const (

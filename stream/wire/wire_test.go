@@ -36,7 +36,10 @@ func genRecord(t *rapid.T) Record {
 		r.Header = map[string]string{rapid.String().Draw(t, "k"): rapid.String().Draw(t, "v"), "x": ""}
 	}
 	if origin := rapid.Uint32Max(3).Draw(t, "origin"); origin != 0 {
-		r.Lineage = Lineage{origin, rapid.Uint32Max(1).Draw(t, "way"), rapid.Uint64Max(1).Draw(t, "share")}
+		r.Lineage = Lineage{
+			origin, rapid.Uint32Max(1).Draw(t, "way"), rapid.Uint64Max(1).Draw(t, "share"),
+			rapid.Bool().Draw(t, "redelivered"), rapid.Bool().Draw(t, "outputs redelivered"),
+		}
 	}
 	return r
 }
@@ -103,7 +106,7 @@ func TestControlRoundTrip(t *testing.T) {
 	refuse := HelloErr{CodeStale, "behind"}
 	low := LowWater{1, 2, 3, 4, []byte("pos")}
 	taken := TakenAck{1 << 40}
-	nack := Nack{5, CodeStop, 78, 1500, "no such program"}
+	nack := Nack{5, CodeStop, 78, 1500, "no such program", false}
 	ack := Ack{7, 9, []Range{{0, 3}}, []Range{{4, 5}, {7, 100}}, false}
 	check := func(name string, frame []byte, parse func([]byte) (any, error), want any) {
 		t.Helper()
@@ -172,7 +175,7 @@ func TestLengthsBeforeAllocation(t *testing.T) {
 func FuzzDecode(f *testing.F) {
 	var c Coder
 	r := Record{Source: 1, Seq: 3, Attempt: 2, Key: []byte("k"), Header: map[string]string{"a": "b"}, Body: []byte("body")}
-	r.Lineage = Lineage{1, 2, 3}
+	r.Lineage = Lineage{1, 2, 3, true, true}
 	b := c.Append(make([]byte, BatchPrefix), &r)
 	FinishBatch(b, 0, 1, false)
 	f.Add(b[HeaderBytes:])

@@ -145,12 +145,16 @@ func (d *delivery) part(ctx context.Context, lo, hi int) ([]byte, error) {
 	}
 	res, known := d.done.of[part]
 	if known {
+		if res.discarded {
+			d.r.Calls.Reuse()
+		}
 		return res.answer, res.err
 	}
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
 		return outs[0].Body, nil
 	}
 	res.answer, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
+	res.discarded = d.url.HasFields() && res.err == nil && d.journal == nil && !d.r.Calls.Redelivered()
 	d.done.note(part, res)
 	if res.err == nil && part != "" { // The inlet adds a whole record.
 		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.answer}})
@@ -216,6 +220,8 @@ func (d *delivery) eachLine(ctx context.Context) error {
 type result struct {
 	answer []byte
 	err    error
+	// discarded says that the request counts as repeated if its block is retried, which may happen on another node.
+	discarded bool
 }
 
 // results are the parts of a block that are done with.

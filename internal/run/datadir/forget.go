@@ -39,7 +39,7 @@ var (
 	forgottenOfRun = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", totals.DirName, blocksFile, blocksFile + ".new"}
 	// node.json is last, since it marks the directory as that of a node.
 	forgottenOfNode = []string{
-		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "postgres", "uploads", "ship",
+		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
 		"secrets.json", "secrets.json.new", caller.Positions, "node.json.new", "node.json",
 	}
 	keptOfRun = []string{"secret", "pipeline.json", forgetMark, answers.DirName}

@@ -1,0 +1,173 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"strconv"
+	"sync"
+	"testing"
+	"time"
+
+	"weir/internal/base/answer"
+	"weir/internal/base/wait"
+	"weir/internal/tier"
+	"weir/node/api"
+	"weir/stream"
+	"weir/topology"
+)
+
+// bill counts the calls for each body, on all nodes.
+type bill struct {
+	mu    sync.Mutex
+	calls map[string]int
+}
+
+func (b *bill) add(body []byte) (calls int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.calls[string(body)]++
+	return b.calls[string(body)]
+}
+
+func (b *bill) repeated() (n uint64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, calls := range b.calls {
+		n += uint64(calls - 1)
+	}
+	return n
+}
+
+// billedHandler counts its calls as the handlers of programs do.
+type billedHandler struct {
+	stream.Handler
+	mu   sync.Mutex
+	made uint64
+}
+
+func (h *billedHandler) Calls() answer.Calls {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return answer.Calls{Made: h.made}
+}
+
+// billedRole takes 100 ms for a call. The first call for every tenth record ends with firstErr.
+func billedRole(b *bill, firstErr error) Role {
+	h := new(billedHandler)
+	h.Handler = stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+		h.mu.Lock()
+		h.made++
+		h.mu.Unlock()
+		r.Calls.Add(1)
+		first := b.add(r.Body) == 1
+		if err := wait.Sleep(ctx, 100*time.Millisecond); err != nil {
+			return err
+		}
+		if first && r.ID.Seq%10 == 0 && firstErr != nil {
+			return firstErr
+		}
+		return e.Emit(ctx, r.Out)
+	})
+	return Role{Name: "call", Handler: h, Capacity: 2, Version: func() [16]byte { return [16]byte{} }}
+}
+
+// resumableTap is a shared Tap of 100 records that resumes at a position.
+type resumableTap struct{ numbered }
+
+func (resumableTap) Shared() bool { return true }
+
+func (resumableTap) Open(_ context.Context, _ string, at stream.Position) (stream.Reader, error) {
+	read, _ := strconv.Atoi(string(at)) // nil is 0.
+	return &numberedReader{n: 100, at: read}, nil
+}
+
+// gatedSink writes nothing until open is closed.
+type gatedSink struct {
+	collect
+	open chan struct{}
+}
+
+func (s *gatedSink) Write(ctx context.Context, _ []stream.Record, _ stream.Seen) error {
+	return wait.For(ctx, s.open)
+}
+
+// TestRepeatedCalls compares the reported count with a bill. The sink holds back its acks, so a lost node has finished, unacked records.
+func TestRepeatedCalls(t *testing.T) {
+	tier.Slow(t)
+	for name, tc := range map[string]struct {
+		firstErr    error
+		kill, drain string // roles that lose a node
+		partial     bool   // the role upstream fails once, after one of its outputs has left
+	}{
+		"no fault":       {},
+		"failed calls":   {firstErr: errors.New("failed")},
+		"deferred calls": {firstErr: stream.Retry(0, io.ErrUnexpectedEOF)},
+		"drained worker": {drain: "call"},
+		"drained tap":    {drain: "tap"},
+		"lost worker":    {kill: "call"},
+		"lost upstream":  {kill: "pass"},
+		"lost tap":       {kill: "tap"},
+		"partial output": {partial: true},
+		"lost sink":      {kill: "sink"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, "tap -> pass -> call -> sink", func(t *testing.T, c *cluster) {
+				for i, r := range c.graph.Roles {
+					c.graph.Roles[i].Shared = r.Name == "tap"
+					if r.Name == "call" {
+						c.graph.Roles[i].Kind = topology.KindFrame
+					}
+				}
+				calls, open := &bill{calls: make(map[string]int)}, make(chan struct{})
+				pass := stream.Each(func(ctx context.Context, r stream.Record, e stream.Emitter) error {
+					if tc.partial && r.ID.Seq == 5 {
+						_ = e.Emit(ctx, stream.Out{Body: []byte("extra")}) // The next call fails too.
+						if r.Attempt == 1 {
+							return cmp.Or(e.Emit(ctx, r.Out), io.ErrUnexpectedEOF)
+						}
+					}
+					return e.Emit(ctx, r.Out)
+				})
+				roleOf := map[string]func() Role{
+					"tap":  func() Role { return Role{Name: "tap", Tap: resumableTap{}} },
+					"pass": func() Role { return Role{Name: "pass", Handler: pass} },
+					"call": func() Role { return billedRole(calls, tc.firstErr) },
+					"sink": func() Role { return Role{Name: "sink", Sink: &gatedSink{open: open}} },
+				}
+				oneVoter := func(cfg *Config) { cfg.Voters = 1 }
+				c.add(Role{}, oneVoter, func(cfg *Config) { cfg.Roles = nil })
+				stop := make(map[string]context.CancelCauseFunc)
+				for _, role := range []string{"sink", "call", "call", "pass", "tap"} {
+					cfg := c.config(roleOf[role]())
+					oneVoter(&cfg)
+					n, err := New(cfg)
+					if err != nil {
+						t.Fatal(err)
+					}
+					var ctx context.Context
+					ctx, stop[role] = context.WithCancelCause(c.ctx)
+					c.group.Go(func() { _ = n.Run(ctx) }) // A killed node returns an error.
+				}
+				c.until("calls are made", func(st api.Status) bool {
+					return len(st.Pipelines) == 1 && len(st.Pipelines[0].Calls) == 1 && st.Pipelines[0].Calls[0].Made >= 40
+				})
+				if tc.kill != "" {
+					stop[tc.kill](ErrKilled)
+					c.add(roleOf[tc.kill](), oneVoter)
+					time.Sleep(20 * time.Second) // virtual: another node takes over
+				} else if tc.drain != "" {
+					stop[tc.drain](nil)
+					c.add(roleOf[tc.drain](), oneVoter)
+				}
+				close(open)
+				got, want := c.until("the end", finished).Pipelines[0].Calls[0].Repeated, calls.repeated()
+				t.Logf("%d calls were repeated, and %d reported", want, got)
+				if exact := tc.kill == "" && !tc.partial || tc.kill == "sink"; got < want || exact && got != want {
+					t.Fail()
+				}
+			})
+		})
+	}
+}
