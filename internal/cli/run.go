@@ -37,7 +37,7 @@ positions, state and the offsets of a Kafka group, and replaces the files that t
 A summary goes to stderr. A pipeline with sink: stdout prints one only if there are dead letters. FILE may be a
 pipe; its paths are then relative to the current directory.
 
-A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs one job, prints the result and exits.
+A pipeline with tap: jobs runs until Ctrl-C. With --submit it runs a job, prints the result, and exits when no job is left.
 
 With --limit, each tap reads only its next lines, and the next run with that --data-dir continues there.
 

@@ -76,7 +76,7 @@ func (v *runVerb) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&v.DataDir, "data-dir", "", "keep dead letters, read positions and answers in `DIR` (default nothing is kept)")
 	flags.Var(&v.Memory, "memory", "the most memory that a node uses for records")
 	flags.BoolVar(&v.JSON, "json", false, "print the figures of the run as one JSON object, the last line of stdout")
-	flags.StringVar(&v.Submit, "submit", "", "run one job with the document `JSON`, print its result, and exit")
+	flags.StringVar(&v.Submit, "submit", "", "run a job with the document `JSON`, print its result, and exit when no job is left")
 	flags.BoolVar(&v.ReplayDead, "replay-dead", false, "also replay the dead letters that earlier runs have left in --data-dir")
 	addFromStart(flags, &v.FromStart)
 	addForget(flags, &v.Forget)
@@ -185,7 +185,8 @@ func usesStdio(f *pipefile.File) (prints, typed bool) {
 	return prints, typed
 }
 
-// runJob submits the job of --submit once the cluster has the pipeline, waits for its end, and prints the result.
+// runJob submits the job of --submit once the cluster has the pipeline, and prints its result. It then waits for all other jobs that were
+// accepted meanwhile, such as those that the first one has submitted.
 func (v *runVerb) runJob(ctx context.Context) error {
 	s := v.watchdog.Session()
 	node, cfg := &jobNode{addr: "unix:" + s.Socket}, submitConfig{}
@@ -198,14 +199,28 @@ func (v *runVerb) runJob(ctx context.Context) error {
 	if err == nil {
 		job, err = node.await(ctx, job)
 	}
-	if err = cmp.Or(err, failureOf(job)); err != nil {
+	if err != nil {
 		return err
 	}
+	failure := failureOf(job)
+	if failure == nil {
+		if err := v.printResult(job); err != nil {
+			return err
+		}
+	}
+	err = awaitOtherJobs(ctx, node, job)
+	if failure != nil && err != nil {
+		return fmt.Errorf("%w\n%w", failure, err)
+	}
+	return cmp.Or(failure, err)
+}
+
+func (v *runVerb) printResult(job api.Job) error {
 	v.con.Show("")
 	if job.Partial {
 		v.Say(partialOf(job))
 	}
-	_, err = fmt.Fprintf(v.stdout, "%s\n", job.Result)
+	_, err := fmt.Fprintf(v.stdout, "%s\n", job.Result)
 	return err
 }
 

@@ -1,0 +1,81 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"weir/internal/base/exit"
+	"weir/internal/base/wait"
+	"weir/internal/run"
+	"weir/node/api"
+)
+
+// unfinishedJobsShown is how many jobs of each state an error names.
+const unfinishedJobsShown = 20
+
+// awaitOtherJobs waits until no job of first's pipeline runs or is ready to run. It returns an error that names the other jobs that have
+// not succeeded, and those that are scheduled for later.
+func awaitOtherJobs(ctx context.Context, node *jobNode, first api.Job) error {
+	for {
+		var list api.Jobs
+		if err := node.persist(ctx, api.Path("GET /v1/jobs?pipeline=%s&limit=1", first.Pipeline), nil, &list); err != nil {
+			return err
+		}
+		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
+			if err := wait.Sleep(ctx, run.PollEvery); err != nil {
+				return err
+			}
+			continue
+		}
+		var lines []string
+		for _, state := range []string{"failed", "timed out", "scheduled"} {
+			if list.Counts[state] == 0 {
+				continue
+			}
+			ids, err := otherJobIDs(ctx, node, first, state)
+			if err != nil {
+				return err
+			}
+			if state == "scheduled" && len(ids) == 0 { // They have just become due.
+				return awaitOtherJobs(ctx, node, first)
+			}
+			lines = appendJobIDs(lines, state, ids)
+		}
+		if len(lines) == 0 {
+			return nil
+		}
+		return exit.Errorf(exit.Failed, "some jobs that this run accepted are not done; only --data-dir keeps them for a run without --submit\n%s",
+			strings.Join(lines, "\n"))
+	}
+}
+
+// otherJobIDs lists the jobs in a state, except first and those that ended in an earlier run.
+func otherJobIDs(ctx context.Context, node *jobNode, first api.Job, state string) (ids []string, err error) {
+	for after := ""; ; {
+		var list api.Jobs
+		params := query(map[string]string{"pipeline": first.Pipeline, "state": state, "limit": "1000", "after": after})
+		if err := node.persist(ctx, "GET /v1/jobs"+params, nil, &list); err != nil {
+			return nil, err
+		}
+		for _, job := range list.Jobs {
+			if job.ID != first.ID && (!job.Ended() || job.EndedMS >= first.AcceptedMS) {
+				ids = append(ids, job.ID)
+			}
+		}
+		if after = list.Next; after == "" {
+			return ids, nil
+		}
+	}
+}
+
+func appendJobIDs(lines []string, state string, ids []string) []string {
+	if len(ids) == 0 {
+		return lines
+	}
+	line := fmt.Sprintf("%s %s: %s", plural(uint64(len(ids)), "job"), state, strings.Join(ids[:min(len(ids), unfinishedJobsShown)], ", "))
+	if len(ids) > unfinishedJobsShown {
+		line += ", ..."
+	}
+	return append(lines, line)
+}
