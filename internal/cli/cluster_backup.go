@@ -24,8 +24,9 @@ func newClusterBackup() *cobra.Command {
 processors. Run it on any node, also while records flow. Over TCP it needs a token with the right admin. FILE is
 replaced atomically and has mode 0600; - writes to stdout. It has a format version and a checksum.
 
-A backup does not have the secret, dead letters, the spools of mode: whole and of aggregates, the files of sinks,
-shipped files, pipeline files or the input of taps.`,
+A backup does not contain the state of dedupe, windows, aggregates and mode: whole, remembered answers, dead letters
+or shipped files. backup warns about each pipeline that has any of these. Nor does it contain the secret, pipeline
+files, the input of taps or the files of sinks.`,
 		Example: "  weir cluster backup weir.backup\n  weir cluster backup - | gzip >weir.backup.gz",
 		Args:    takes(1, 1, "a file, not %d arguments"),
 	}
@@ -38,12 +39,26 @@ shipped files, pipeline files or the input of taps.`,
 		if b.Stale {
 			printWarnings(cmd, "no leader answers, so the backup has this node's state, which may be old")
 		}
+		warnOfOmissions(cmd, client.addr)
 		if info, err := os.Stat(args[0]); args[0] == "-" || err != nil || !info.Mode().IsRegular() {
 			return nil // It may be stdout under another name.
 		}
 		return printf(cmd, "the state of cluster %s is in %s\n", b.Cluster, args[0])
 	})
 	return cmd
+}
+
+// warnOfOmissions names the state that a backup lacks. If the node cannot tell, as an older one cannot, the warning is general.
+func warnOfOmissions(cmd *cobra.Command, addr string) {
+	var omissions []string
+	addr, err := nodeAt(cmd.Context(), addr)
+	if err == nil {
+		err = api.Do(cmd.Context(), addr, "GET /v1/cluster/backup/omissions", nil, &omissions)
+	}
+	if err != nil {
+		omissions = []string{"the backup does not contain the state of dedupe, windows and aggregates, remembered answers or dead letters"}
+	}
+	printWarnings(cmd, omissions...)
 }
 
 // saveBackup copies a node's backup to a file or to stdout, and returns it without its state.

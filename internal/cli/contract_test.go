@@ -271,6 +271,7 @@ func (c *contract) askNodes() {
 	c.ask("GET /v1/tokens", "", 200, `"name":"test"`)
 	c.ask("DELETE /v1/tokens/other", "", 204, "")
 	c.ask("GET /v1/cluster/backup", "", 200, `^{"weir_backup":1,`)
+	c.ask("GET /v1/cluster/backup/omissions", "", 200, `^\[`)
 	// These five are for a cluster that is not well. The scripts of the command line have them succeed.
 	c.ask("POST /v1/cluster/restore", "{}", 422, "is not a file of weir cluster backup")
 	c.ask("POST /v1/cluster", "", 409, "detail")

@@ -5,10 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
 	"time"
 
 	"weir/consensus"
@@ -17,6 +20,7 @@ import (
 	"weir/internal/base/wholefile"
 	"weir/internal/proposal"
 	"weir/node/api"
+	"weir/topology"
 )
 
 // restoreWait is how long a restore may take: it asks the seeds, writes up to 16 MiB, and waits for an election with one voter.
@@ -26,6 +30,11 @@ const restoreWait = 15 * time.Second
 func (a *Admin) backupRoutes(t *api.Table) {
 	type file struct{ api.Feed }
 	api.AddBackup(t, a.checkBackup, a.backup)
+	api.Add(t, api.RightAdmin, "GET /v1/cluster/backup/omissions", "List the state that a backup does not contain",
+		func(ctx context.Context, _ *struct{}) (*api.Answer[[]string], error) {
+			st, err := a.Status(ctx)
+			return api.Reply(backupOmissions(a.cfg.Consensus.State(), st), err)
+		})
 	api.AddStream(t, api.RightAdmin, "POST /v1/cluster/restore", "Make a cluster from a backup",
 		func(ctx context.Context, in *file, tell func(...api.Restored) error) error {
 			r, err := a.restore(ctx, &in.Feed, func() { _ = tell() }) // ctx ends if the client has gone.
@@ -46,6 +55,48 @@ func (a *Admin) checkBackup() error {
 func (a *Admin) backup(ctx context.Context, w io.Writer) error {
 	state, stale := a.cfg.Consensus.StreamBackup(ctx)
 	return api.Backup{Cluster: a.cfg.cluster(), TakenMS: time.Now().UnixMilli(), Stale: stale}.Stream(w, state)
+}
+
+// backupOmissions returns a sentence for each pipeline that has state outside the cluster's log. st supplies the dead letters.
+func backupOmissions(s *consensus.State, st api.Status) []string {
+	sentences := []string{}
+	for _, p := range s.Pipelines {
+		var missing []string
+		for _, r := range p.Roles {
+			if r.Kind == topology.KindWhole {
+				missing = append(missing, fmt.Sprintf("the state of role %s%s", r.Name, stateKind(r)))
+			}
+			if remember := r.Settings["remember"]; remember != "" && remember != "false" {
+				missing = append(missing, "the remembered answers of role "+r.Name)
+			}
+		}
+		if i := slices.IndexFunc(st.Pipelines, func(o api.Pipeline) bool { return o.Name == p.Name }); i >= 0 {
+			for _, d := range st.Pipelines[i].Dead {
+				missing = append(missing, fmt.Sprintf("%s of role %s", api.Plural(d.Letters, "dead letter"), d.Role))
+			}
+		}
+		if p.Bundle != "" {
+			missing = append(missing, "its shipped files")
+		}
+		switch {
+		case p.Removed:
+		case p.Owner != "":
+			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain it, since it belongs to a running command", p.Name))
+		case len(missing) > 0:
+			sentences = append(sentences, fmt.Sprintf("pipeline %s: the backup does not contain %s", p.Name, strings.Join(missing, ", ")))
+		}
+	}
+	return sentences
+}
+
+// stateKind names the step of a role with state, in parentheses, or returns "".
+func stateKind(r topology.Role) string {
+	for _, step := range []string{"dedupe", "window", "aggregate"} {
+		if r.Settings[step] != "" {
+			return " (" + step + ")"
+		}
+	}
+	return ""
 }
 
 // restore calls takesLong if the client might otherwise give up.
