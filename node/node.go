@@ -225,7 +225,7 @@ func (n *Node) wire() error {
 		Self: n.self, ClusterNow: n.mux.ClusterID, Consensus: n.consensus, Gossip: n.gossip, Peers: n.peers, Runner: n.runner, Letters: n.letters,
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.simulated(), Paths: n.mux.Paths, Slack: n.slack.extra,
-		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral,
+		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{

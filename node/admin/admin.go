@@ -45,6 +45,8 @@ type Config struct {
 	Slack     func() time.Duration // how much longer than usual to wait for peers
 	Log       *slog.Logger
 
+	Supervised bool // weir run or weir up has started the node, and prints the failure of its pipeline itself
+
 	ClusterNow func() string // returns the name, which changes with the secret; nil = it is Cluster
 }
 
@@ -163,7 +165,8 @@ func (a *Admin) Recover(ctx context.Context, ask api.Recover) (api.Recovery, err
 func (a *Admin) WatchEvents(ctx context.Context, before *consensus.State) error {
 	var group sync.WaitGroup
 	defer group.Wait()
-	group.Go(func() { a.announce(ctx) }) // ended by ctx
+	group.Go(func() { a.announce(ctx) })    // ended by ctx
+	group.Go(func() { a.logFailures(ctx) }) // likewise
 	return a.events.watch(ctx, before)
 }
 
