@@ -31,7 +31,7 @@ const statusHelp = `
   PARTITION, READ BY  a part of a tap's input whose read position the cluster stores, and the node that reads it
   READ, ACKED         records of the partition since the nodes started: read, and acknowledged end to end
   CALLS               lines or requests that a costly role has given its program or endpoint
-  REPEATED            how many of these calls followed one that failed, or whose node was lost
+  REPEATED            calls beyond the first for the same input; after the loss of a node, an upper bound
   REMEMBERED          calls that were not made, since their answers were stored
   LINKS               pairs of nodes that the edge connects
   RECORDS             records handed to the edge
@@ -223,6 +223,7 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))
 			}
 		}
+		writeCountedSince(b, p)
 		writeIdle(b, p)
 		for _, d := range p.Dead {
 			name := p.Name + "/" + d.Role
@@ -237,6 +238,20 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		if len(p.Ending) > 0 {
 			fmt.Fprintf(b, "%s: ending, with what is in flight there: %s\n", p.Name, strings.Join(p.Ending, ", "))
 		}
+	}
+}
+
+// writeCountedSince explains totals that a restart has made incomplete.
+func writeCountedSince(b *strings.Builder, p api.Pipeline) {
+	var parts []string
+	if p.InSinceMS != 0 {
+		parts = append(parts, "IN since "+when(p.InSinceMS))
+	}
+	if p.OutSinceMS != 0 {
+		parts = append(parts, "OUT since "+when(p.OutSinceMS))
+	}
+	if len(parts) > 0 {
+		fmt.Fprintf(b, "%s: counts begin again when a node restarts, and are complete for %s\n", p.Name, strings.Join(parts, ", and for "))
 	}
 }
 

@@ -159,6 +159,9 @@ type Pipeline struct {
 	Taps             []Tap         `json:"taps"`
 	Missing          []Missing     `json:"missing,omitempty"`
 
+	InSinceMS  int64 `json:"in_since_ms,omitempty" doc:"after a restart: since when the counts of its taps are complete"`
+	OutSinceMS int64 `json:"out_since_ms,omitempty" doc:"after a restart: since when the counts of its sinks are complete"`
+
 	Lag      []Lag     `json:"lag,omitempty" doc:"the sum over its taps, one for each unit; absent if no tap knows its lag"`
 	RoleLags []RoleLag `json:"role_lags,omitempty" doc:"one for each tap that measures its lag"`
 	Behind   bool      `json:"behind,omitempty" doc:"a tap is far behind its input, whatever the state is"`

@@ -23,6 +23,7 @@ type Limit struct {
 	Role     string `json:"role,omitempty" doc:"that limits, or to which the edge leads that does"`
 	Text     string `json:"text" doc:"what limits, with the figures"`
 	Advice   string `json:"advice,omitempty" doc:"what to do"`
+	Lags     string `json:"lags,omitempty" doc:"the part of text about lags and watermarks, which the status has too"`
 }
 
 // Cause is a kind of Limit.

@@ -81,6 +81,7 @@ func (v Survey) Pipeline(s *consensus.State, p consensus.Pipeline, silent []stri
 		out.Reason = cmp.Or(v.absent(s, lossy), strings.Join(harmless, "; "), v.unfit(s, p), v.longWrites(s, p.Name),
 			v.atRate(p), v.gathering(p), v.buffering(p))
 	}
+	out.InSinceMS, out.OutSinceMS = v.countedSince(p)
 	addLags(&out)
 	v.addProgress(&out, p.Pipeline)
 	return out

@@ -111,6 +111,9 @@ type Role struct {
 
 	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
 
+	StartedMS int64 `json:"started_ms,omitempty"` // when its counts began
+	Resumed   bool  `json:"resumed,omitempty"`    // the pipeline had already acked input then
+
 	Past bool `json:"-"` // from earlier starts of the node: only the counts are valid
 }
 
@@ -131,6 +134,8 @@ type Edge struct {
 	Keys    field.Count    `json:"keys,omitzero"`     // of the lines of a keyed edge
 	Cramped Cramped        `json:"cramped,omitzero"`
 	Sick    []api.SickNode `json:"sick_nodes,omitempty"` // of the role downstream
+
+	Blocked time.Duration `json:"blocked,omitempty"` // how long at least one emitter has waited for the edge
 }
 
 // Cramped is a far link that could carry more if a node had more memory. The zero value means that there is none.
@@ -149,6 +154,7 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 		SuspectRecords: int64(st.Suspects), RetryRecords: int64(st.Retries),
 		NoKeyLines: st.NoKey, WaitingSlots: st.WaitingSlots, BatchBytesTotal: st.BatchBytes, WireBytesTotal: st.WireBytes,
 	}}
+	e.Blocked = st.Blocked
 	if st.Cramped != nil {
 		e.Cramped = Cramped(*st.Cramped)
 	}

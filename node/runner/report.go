@@ -42,7 +42,7 @@ type interpreter interface{ Interpreted() []string }
 func (rr *roleRun) report() report.Role {
 	out := report.Role{
 		Pipeline: rr.key.Pipeline, Role: rr.key.Role, Tap: rr.cfg.Tap != nil, DeadWaits: rr.DeadWaits(rr.key.Pipeline, rr.key.Role),
-		Round: rr.round, Remembers: rr.cfg.Remembers,
+		Round: rr.round, Remembers: rr.cfg.Remembers, StartedMS: rr.startedAt.UnixMilli(), Resumed: rr.resumed,
 	}
 	if rr.outlet != nil {
 		stats := rr.outlet.Stats()

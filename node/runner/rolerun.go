@@ -10,6 +10,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -62,6 +63,9 @@ type roleRun struct {
 	version uint64   // of the pipeline, for which outlet has the edges; only Runner.Run uses it
 	routes  routesOf // that outlet has; likewise
 
+	startedAt time.Time
+	resumed   bool // the pipeline had already acked input at startedAt
+
 	premises premises // Only Runner.Run uses them.
 	costly   costly
 	halt     halt
@@ -92,6 +96,8 @@ func blockMax(h stream.Handler) int {
 func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.Pipeline, r topology.Role, cfg Role) *roleRun {
 	rr := &roleRun{common: c, key: Key{p.Name, r.Name}, cfg: cfg, created: p.Created, ended: make(chan struct{}), begun: make(chan struct{})}
 	rr.round = p.Round()
+	rr.startedAt = time.Now()
+	rr.resumed = !p.Schedule.Reads() && slices.ContainsFunc(p.Claims, func(c consensus.Claim) bool { return c.Next > 0 })
 	rr.began = s.Began
 	rr.openState(p, r)
 	cfg = rr.cfg

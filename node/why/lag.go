@@ -26,11 +26,12 @@ func withLags(limit api.Limit, status api.Pipeline) api.Limit {
 	for _, r := range status.RoleLags {
 		grows := r.Lag.GrowthPerSecond > 0 && limit.Cause != api.CauseNone || limit.Cause == api.CausePaused
 		if r.Lag.Far || r.Error != "" || grows && r.Lag.Behind > 0 {
-			limit.Text += " " + strings.ToUpper(r.Text[:1]) + r.Text[1:] + "."
+			limit.Lags += " " + strings.ToUpper(r.Text[:1]) + r.Text[1:] + "."
 		}
 	}
 	for _, w := range status.Watermarks {
-		limit.Text += " " + strings.ToUpper(w.Text[:1]) + w.Text[1:] + "."
+		limit.Lags += " " + strings.ToUpper(w.Text[:1]) + w.Text[1:] + "."
 	}
+	limit.Text += limit.Lags
 	return limit
 }

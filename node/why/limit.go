@@ -52,7 +52,7 @@ func (p *pipeline) limit(status api.Pipeline) api.Limit {
 	case "finished":
 		return api.Limit{Cause: api.CauseNone, Text: "nothing limits it: it has finished."}
 	}
-	pressed := p.where((*role).pressed)
+	pressed := p.where(func(r *role) bool { return r.pressed() && !r.onlySeemsBusy() })
 	for _, step := range []struct {
 		roles []*role
 		rules []rule
@@ -106,10 +106,12 @@ func (p *pipeline) idle() *api.Limit {
 	return nil
 }
 
-// buffersFor reports whether the acks of a role wait for an open object, its own or that of a sink downstream.
+// buffersFor reports whether the acks of a role wait for an open object, its own or that of a sink downstream, or for a batch
+// that is being written in good time.
 func (p *pipeline) buffersFor(r *role) bool {
 	return slices.ContainsFunc(p.roles, func(sink *role) bool {
-		return sink.buffered() > 0 && (sink == r || slices.Contains(sink.upstream(), r))
+		writes := sink.busy() >= saturated && sink.onlySeemsBusy()
+		return (sink.buffered() > 0 || writes) && (sink == r || slices.Contains(sink.upstream(), r))
 	})
 }
 

@@ -59,6 +59,8 @@ type edge struct {
 	retries, suspects int64  // records, at the end of the window
 	waitingSlots      int    // whose records wait for their node
 
+	blockedTime time.Duration // in the window, summed over the senders
+
 	cramped     report.Cramped  // a link that lacks memory at the end of the window
 	crampedFrom topology.NodeID // its sender
 }
@@ -125,6 +127,7 @@ func (e *edge) addSender(p part) {
 	e.DroppedTotal += after.DroppedTotal
 	e.drops = e.drops || after.DroppedTotal > before.DroppedTotal
 	e.waitingSlots += after.WaitingSlots
+	e.blockedTime += max(after.Blocked-before.Blocked, 0)
 	e.acked += int64(after.Acked - before.Acked)
 	e.stayed += max(before.InflightRecords-int64(after.Acked-before.Acked), 0)
 	e.retries += max(before.RetryRecords, after.RetryRecords)

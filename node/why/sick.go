@@ -65,6 +65,9 @@ func hungWrite(r *role) *api.Limit {
 	}
 	lasts := fmt.Sprintf("A write on node %s has lasted %s", p.id(), short(p.after.Hung))
 	peer, differs := find(r.parts, func(at part) bool { return at.before.Hung == 0 && at.after.Hung == 0 })
+	if !differs && p.after.Hung < longBatchWrite && r.onlySeemsBusy() && slices.ContainsFunc(r.upstream(), (*role).setsPace) {
+		return nil
+	}
 	if !differs {
 		limit := slowSink(r)
 		if limit != nil {

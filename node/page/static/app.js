@@ -63,7 +63,7 @@ function Pipeline({ pipeline: p, limits }) {
     ${p.no_copy?.map((text) => html`<p class="reason">${text}</p>`)}
     <${Sick} pipeline=${p} />
     ${p.reason && p.state !== "scheduled" && !limits.length && html`<p class="reason">${p.reason}</p>`}
-    ${limits.map((l) => html`<p class="why">${l.text} <span class="quiet">${l.advice}</span></p>`)}
+    ${limits.map((l) => html`<p class="why">${l.text.replace(l.lags ?? "", "")} <span class="quiet">${l.advice}</span></p>`)}
     <${Graph} pipeline=${p} />
     ${owner === p.name && html`<${Role} pipeline=${p} role=${role} />`}
     ${p.shards?.filter((s) => owner === p.name && s.role === role && s.owner).map((s) =>
