@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -62,16 +63,20 @@ func randomTree(rng *rand.Rand) string {
 func TestWhyNamesTheSlowRole(t *testing.T) {
 	tier.Slow(t)
 	const slowPerRecord, handlers = 20 * time.Millisecond, 4
-	for seed := range tier.Size[uint64](6, 200) {
+	for seed := range tier.Size[uint64](8, 200) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(seed, 0))
 			graph := randomTree(rng)
 			inCluster(t, graph, func(t *testing.T, c *cluster) {
-				slow := c.graph.Roles[rng.IntN(len(c.graph.Roles))].Name
+				kind, byRate := []string{"tap", "work", "sink", "work"}[seed%4], seed%4 == 3
+				candidates := slices.DeleteFunc(c.graph.Graph.Roles(), func(name string) bool { return !strings.HasPrefix(name, kind) })
+				slow := candidates[rng.IntN(len(candidates))]
 				var roles []Role
 				for _, r := range c.graph.Roles {
 					role, perRecord := Role{Name: r.Name}, time.Duration(0)
-					if r.Name == slow {
+					if r.Name == slow && byRate {
+						role.Rate.PerSecond = 1 / slowPerRecord.Seconds()
+					} else if r.Name == slow {
 						perRecord = slowPerRecord
 					}
 					switch {
