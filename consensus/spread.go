@@ -67,5 +67,5 @@ func (c *Consensus) spread(to raft.ServerID) {
 	in := raft.AppendEntriesRequest{
 		RPCHeader: v.trans.timeoutNow().RPCHeader, Term: s.Term, PrevLogTerm: s.Term, PrevLogEntry: index, LeaderCommitIndex: index,
 	}
-	_ = v.trans.AppendEntries(to, "", &in, new(raft.AppendEntriesResponse)) // raft tells the voter later
+	_ = v.trans.sendAppend(to, &in, new(raft.AppendEntriesResponse)) // raft tells the voter later
 }

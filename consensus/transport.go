@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -74,6 +75,7 @@ type transport struct {
 	slack func() time.Duration // as in Config
 
 	trial trial
+	raft  atomic.Pointer[raft.Raft] // the user of this transport; nil until it has started
 
 	stirred chan struct{} // a flag: a rest has ended
 
@@ -157,6 +159,15 @@ func (t *transport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (ra
 func (t *transport) AppendEntries(
 	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
 ) error {
+	err := t.sendAppend(id, in, out)
+	if err != nil && !isHeartbeat(in) {
+		t.awaitVoterReturn(id, in.Term)
+	}
+	return err
+}
+
+// sendAppend makes one AppendEntries call.
+func (t *transport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
 	wait := callWait + t.slack()
 	if len(in.Entries) > 0 {
 		wait = appendWait
