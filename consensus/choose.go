@@ -128,7 +128,8 @@ func decideWithout(s *State, id topology.NodeID, silent map[topology.NodeID]bool
 }
 
 // rank returns the living nodes that may vote, the best voters first. Nodes with a data dir are best, because they keep their votes over a
-// restart. Then a low burden decides, then whether the node votes already; with keep, the present vote comes before the burden.
+// restart. Then a low burden decides, then whether the node votes already; with keep, the present vote comes before the burden, and
+// voters that are the only node of a role are the first to lose theirs. So a vote that was added to get a better leader stays.
 func rank(s *State, alive map[topology.NodeID]bool, keep bool) []topology.NodeID {
 	var list []topology.NodeID
 	burden, disk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
@@ -136,6 +137,9 @@ func rank(s *State, alive map[topology.NodeID]bool, keep bool) []topology.NodeID
 		if alive[n.ID] && !n.Ephemeral() {
 			list = append(list, n.ID)
 			burden[n.ID], disk[n.ID] = burdenOf(n, s, alive), n.Disk
+			if keep && s.Votes(n.ID) && isSoleNode(n, s, alive) {
+				burden[n.ID] += 2
+			}
 		}
 	}
 	slices.SortFunc(list, func(a, b topology.NodeID) int {
@@ -221,6 +225,15 @@ func burdenOf(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
 		}
 	}
 	return burden
+}
+
+// isSoleNode reports whether n is the only living node of any role.
+func isSoleNode(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
+		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+			return !r.Put && p.ServedBy(n, r.Name) && !othersServe(n.ID, p, r.Name, s, alive)
+		})
+	})
 }
 
 // othersServe reports whether a living node other than id serves the role.

@@ -109,7 +109,9 @@ func (c *cable) start(t *testing.T, b *bench, i int, roles ...string) *wired {
 	c.nodes[n.node.Addr] = n
 	c.mu.Unlock()
 	never := func() <-chan struct{} { return nil }
-	o := New(Config{Self: n.node.ID, Members: b, Ledger: n.log, Electorate: n.log, Log: log, Together: c.together, MembersChanged: never})
+	o := New(Config{
+		Self: n.node.ID, Members: b, Reports: healthyReports, Ledger: n.log, Electorate: n.log, Log: log, Together: c.together, MembersChanged: never,
+	})
 	c.group.Go(func() {
 		if err := n.log.Run(n.ctx); err != nil {
 			t.Errorf("%s: %v", n.node.ID, err)

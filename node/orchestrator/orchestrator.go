@@ -1,6 +1,7 @@
 // Package orchestrator, which programs that use weir do not need, makes the decisions of the leader. It keeps the roster in step with
-// gossip, chooses voters, assigns shared partitions (assign.go) and shards (placement.go), ends roles and edges that a new version of a
-// pipeline lacks (settle.go), removes the pipelines of callers that are gone (owner.go), and forgets ephemeral nodes (forget.go).
+// gossip, chooses voters (departed.go) and their leader (leader.go), assigns shared partitions (assign.go) and shards (placement.go), ends
+// roles and edges that a new version of a pipeline lacks (settle.go), removes the pipelines of callers that are gone (owner.go), and forgets
+// ephemeral nodes (forget.go).
 //
 // Run starts a goroutine for each node that it probes, and waits for all of them.
 package orchestrator
@@ -18,6 +19,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/base/wait"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -102,6 +104,10 @@ type Orchestrator struct {
 
 	ephemerals map[topology.NodeID]ephemeral // see forget.go
 
+	// Leader placement does not act before nextPlacementAt. Both fields outlast a term, so that they limit the rate of elections.
+	nextPlacementAt time.Time
+	placementPause  wait.Backoff
+
 	takenOver uint64 // the term in which takeOverJobs has run
 
 	runReports report.History // of the nodes of scheduled runs
@@ -117,7 +123,7 @@ func New(cfg Config) *Orchestrator {
 		cfg.Places = func() map[topology.NodeID]topology.Place { return nil }
 	}
 	cfg.Voters = cmp.Or(cfg.Voters, votersDefault)
-	o := &Orchestrator{cfg: cfg, began: time.Now()}
+	o := &Orchestrator{cfg: cfg, began: time.Now(), placementPause: wait.Backoff{Min: minPlacementPause, Max: maxPlacementPause}}
 	o.countSteps()
 	return o
 }
@@ -127,6 +133,7 @@ type member struct {
 	node  topology.Node
 	state gossip.State
 	rules int
+	since time.Time // when state began
 }
 
 // Run makes the decisions while this node leads, until ctx is done.
@@ -255,7 +262,11 @@ func (o *Orchestrator) vote(ctx context.Context, members map[topology.NodeID]mem
 	for range 2 * consensus.VotersMax { // enough to replace all of them
 		o.steps.Add(1)
 		s := o.cfg.Ledger.State()
-		switch c := o.nextVoters(s, members, now); {
+		c := o.nextVoters(s, members, now)
+		if len(c.Add) == 0 && c.Remove == "" && len(c.Transfer) == 0 {
+			c = o.placeLeader(ctx, s, members, now)
+		}
+		switch {
 		case len(c.Add) > 0:
 			if lags, err := o.cfg.Electorate.AddVoters(ctx, c.Add, s.ConfigIndex); err != nil {
 				o.cfg.Log.Info("voters not added, trying again", "nodes", c.Add, "err", err)
@@ -276,13 +287,18 @@ func (o *Orchestrator) vote(ctx context.Context, members map[topology.NodeID]mem
 	}
 }
 
-// nextVoters returns the next change of voters. Nodes that start together are those of one run on one machine.
+// nextVoters returns the next change of voters.
 func (o *Orchestrator) nextVoters(s *consensus.State, members map[topology.NodeID]member, now time.Time) consensus.Change {
 	alive, left, lost, silent := o.presence(s, members, now)
+	return o.chooseVoters(s, alive, releasedVotes(s, members, left, now), lost, silent, voterTarget(s, members, alive, left, o.cfg.Voters))
+}
+
+// chooseVoters applies the policy that suits the cluster. Nodes that start together are those of one run on one machine.
+func (o *Orchestrator) chooseVoters(s *consensus.State, alive, released, lost, silent map[topology.NodeID]bool, target int) consensus.Change {
 	if o.cfg.Together > 0 {
-		return consensus.ChooseVoters(s, o.cfg.Self, alive, left, lost, silent, o.cfg.Voters)
+		return consensus.ChooseVoters(s, o.cfg.Self, alive, released, lost, silent, target)
 	}
-	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, left, lost, silent, o.cfg.Voters)
+	return consensus.SpreadVoters(s, o.cfg.Self, o.cfg.Places(), alive, released, lost, silent, target)
 }
 
 // handOver makes the first of these nodes the leader that accepts.
@@ -305,8 +321,11 @@ func (o *Orchestrator) presence(s *consensus.State, members map[topology.NodeID]
 	alive, left = map[topology.NodeID]bool{o.cfg.Self: true}, make(map[topology.NodeID]bool)
 	lost, silent = make(map[topology.NodeID]bool), make(map[topology.NodeID]bool)
 	for id, m := range members {
-		switch {
-		case m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot):
+		known, _ := s.Node(id)
+		switch departed := m.state == gossip.StateLeft || s.HasLeft(id, m.node.Boot); {
+		case departed && known.Boot > m.node.Boot: // The last leader has admitted a restart that gossip has not reported here yet.
+			alive[id] = s.Votes(id)
+		case departed:
 			left[id] = true
 		case m.state == gossip.StateAlive || now.Sub(o.answered[id]) < probeAgain:
 			alive[id] = s.Votes(id) || now.Sub(o.refused[id]) >= probeAgain && !owns(s, id)
@@ -330,7 +349,7 @@ func ours(all []gossip.Member, logID uint64) map[topology.NodeID]member {
 	for _, m := range all {
 		if m.LogID == 0 || m.LogID == logID {
 			node := topology.Node{ID: m.ID, Boot: m.Boot, Addr: m.Addr, Roles: m.Roles, Tags: m.Tags, Disk: m.Disk}
-			members[m.ID] = member{node, m.State, m.Rules}
+			members[m.ID] = member{node, m.State, m.Rules, m.Since}
 		}
 	}
 	return members

@@ -188,7 +188,7 @@ func onBenchWith(t *testing.T, together int, f func(t *testing.T, b *bench)) {
 		b := &bench{leads: true, gossiped: make(chan struct{}, 1), elected: make(chan struct{}, 1), answers: make(map[topology.NodeID]bool)}
 		b.state.LogID, b.state.Voters = 7, []topology.NodeID{"a"}
 		o := New(Config{
-			Self: "a", Members: b, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
+			Self: "a", Members: b, Reports: healthyReports, Ledger: b, Electorate: b, Log: slog.New(slog.DiscardHandler),
 			Together: together, MembersChanged: func() <-chan struct{} { return b.gossiped },
 		})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -261,7 +261,7 @@ func TestVotersChangeOnceNodesHaveSettled(t *testing.T) {
 		b.said = nil
 		b.mu.Unlock()
 		time.Sleep(4 * time.Second)
-		b.expect(t, "admit [d]", "cannot add bad", "add [b c]")
+		b.expect(t, "admit [d]", "cannot add bad", "add [b c]", "transfer b")
 	})
 	onBench(t, func(t *testing.T, b *bench) {
 		b.set(up("a"), up("bad"), up("good"), up("ok"))
@@ -273,7 +273,7 @@ func TestVotersChangeOnceNodesHaveSettled(t *testing.T) {
 func TestToEvictWaitsForGossip(t *testing.T) {
 	s := &consensus.State{Roster: []topology.Node{{ID: "a", Boot: 1}, {ID: "b", Boot: 2}, {ID: "c", Boot: 1}}}
 	members := map[topology.NodeID]member{
-		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0}, // its former start
+		"b": {topology.Node{ID: "b", Boot: 1}, gossip.StateLeft, 0, time.Time{}}, // its former start
 	}
 	s.Pipelines = []consensus.Pipeline{{Shards: []consensus.Shard{{Owner: consensus.Replica{Node: "c"}, Backup: consensus.Replica{Node: "a"}}}}}
 	for led, want := range map[time.Duration]string{restartMax: "[]", unseenMax: "[c]", time.Minute: "[b c]"} {
