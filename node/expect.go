@@ -52,7 +52,7 @@ func (n *Node) form(ctx context.Context) {
 func (n *Node) candidates(ctx context.Context) []string {
 	addrs := lookUpSeeds(ctx, n.cfg.Join)
 	for _, m := range n.gossip.Members() {
-		if m.State == gossip.StateAlive {
+		if m.State == gossip.StateAlive && !n.ignoresLogOf(m) {
 			addrs = append(addrs, m.Addr)
 		}
 	}

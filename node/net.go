@@ -53,7 +53,7 @@ func (n *Node) addrOf(id topology.NodeID) string {
 // withLog returns the nodes that are alive and have a log.
 func (n *Node) withLog() (ids []topology.NodeID) {
 	for _, m := range n.gossip.Members() {
-		if m.State == gossip.StateAlive && m.LogID != 0 {
+		if m.State == gossip.StateAlive && m.LogID != 0 && !n.ignoresLogOf(m) {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -89,6 +89,7 @@ type Node struct {
 	listens    atomic.Bool                     // this node has made its Unix socket
 	leaving    chan struct{}                   // closed when Run is to leave
 	allDrained atomic.Pointer[<-chan struct{}] // the channel of Config.Drained, once that is called
+	replaced   atomic.Pointer[error]           // the last result of watchForReplacement
 }
 
 // New validates the config and binds the socket; it starts no goroutine.
@@ -226,6 +227,7 @@ func (n *Node) wire() error {
 		Budget: n.budget, Logbook: n.cfg.Logbook, Leave: n.beginLeave, Log: n.log,
 		Version: Version, DataDir: n.cfg.DataDir, Simulated: n.simulated(), Paths: n.mux.Paths, Slack: n.slack.extra,
 		Expects: n.cfg.Expect > 0 && !n.cfg.Ephemeral, Supervised: n.cfg.FixedSecret,
+		Voters: cmp.Or(n.cfg.Voters, votersDefault), ClusterReplaced: n.clusterReplaced,
 	})
 	n.processors = processor.New(processor.Config{Self: n.self.ID, Log: n.consensus, Jobs: n.Admin, Peers: n.peers, Slog: n.log})
 	n.orchestrator = orchestrator.New(orchestrator.Config{
@@ -348,6 +350,7 @@ func (n *Node) startRooms(work context.Context, rooms *errgroup.Group, first *co
 	rooms.Go(func() error { return n.awaitLaterStart(work) })
 	rooms.Go(func() error { return n.awaitLockOut(work) })
 	rooms.Go(func() error { return n.checkVoters(work) })
+	rooms.Go(func() error { return n.watchForReplacement(work) })
 	rooms.Go(func() error { n.rotator.Run(work); return nil })
 	rooms.Go(func() error { n.dir.watch(work, n.log); return nil })
 	rooms.Go(func() error { return ended("events", n.WatchEvents(work, first)) })

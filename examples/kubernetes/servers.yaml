@@ -33,8 +33,6 @@ spec:
   # --expect must be more than half of this number at the first start.
   replicas: 3
   podManagementPolicy: Parallel
-  # A node is ready without a leader. This gives it time to catch up before a rollout stops the next one.
-  minReadySeconds: 10
   selector:
     matchLabels: {app.kubernetes.io/name: weir, app.kubernetes.io/component: server}
   template:
@@ -83,6 +81,7 @@ spec:
           ports:
             - {name: cluster, containerPort: 7411, protocol: UDP}
             - {name: http, containerPort: 8080}
+          # A restarted server is ready when it has its vote back, so a rollout can then stop the next one.
           readinessProbe:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 2

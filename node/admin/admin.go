@@ -48,6 +48,9 @@ type Config struct {
 	Supervised bool // weir run or weir up has started the node, and prints the failure of its pipeline itself
 
 	ClusterNow func() string // returns the name, which changes with the secret; nil = it is Cluster
+
+	Voters          int          // how many voters the cluster should have
+	ClusterReplaced func() error // returns the evidence that the node's cluster no longer exists, or nil; may be nil
 }
 
 // cluster returns the name of the cluster.
