@@ -31,7 +31,7 @@ lint:
 	test -z "$$(gofmt -l .)"
 
 gate:
-	.ci/tier gate -timeout 20m
+	.ci/tier gate -timeout 40m
 
 e2e:
 	.ci/tier e2e -timeout 30m

@@ -1,7 +1,7 @@
 // Package tier sorts tests by what they need. Only tests import it.
 //
 //	go test ./...   pure tests, virtual time, fixed seeds, a few smoke scripts: Go and a shell. -short skips the slow ones.
-//	make gate       what -short skips, the README's examples, all stored data, one kill for each connector
+//	make gate       the default tier, the README's examples, all stored data, one kill for each connector
 //	make e2e        real clusters under all faults, the other scripts and docs, a browser
 //	make soak       random seeds, mayhem, planted bugs, rolling upgrades
 //	make figures    every promise about time or memory, printed beside its target
