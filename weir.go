@@ -74,15 +74,15 @@ func (p Pipeline) Run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	alone := plan.New((*pipefile.File)(f), plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), Memory: runMemory, Prune: true})
-	if err := alone.CheckRemembered(alone.Roles()...); err != nil {
+	alone := plan.New((*pipefile.File)(f), plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), Memory: runMemory, Prune: true})
+	if err := alone.CheckResponseCache(alone.Roles()...); err != nil {
 		return &stream.ConfigError{Err: err}
 	}
-	n, err := p.node(alone, run.Alone(alone.Pipeline(), Config{ID: "run", Memory: runMemory}), alone.Roles(), assemble.Role)
+	n, err := p.node(alone, run.StandaloneConfig(alone.Pipeline(), Config{ID: "run", Memory: runMemory}), alone.Roles(), assemble.BuildRole)
 	if err != nil {
 		return err
 	}
-	return run.Run(ctx, run.Config{Plan: alone}, run.Here{Node: n})
+	return run.Run(ctx, run.Config{Plan: alone}, run.InProcess{Node: n})
 }
 
 // Join runs the node that [Pipeline.Node] makes. When ctx is done, the node finishes what is in flight and leaves the cluster.
@@ -102,7 +102,7 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	standing := plan.New((*pipefile.File)(f), plan.Way{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
+	standing := plan.New((*pipefile.File)(f), plan.RunMode{Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true})
 	if len(roles) == 0 {
 		roles = standing.GoRoles()
 	}
@@ -117,9 +117,9 @@ func (p Pipeline) Node(cfg Config, roles ...string) (*node.Node, error) {
 	}
 	cfg.ID, cfg.DeadLetters = cmp.Or(cfg.ID, kept, node.NewID(f.Pipeline.Name)), true
 	logged := f.Pipeline
-	logged.Basis = standing.Basis().Text()
+	logged.Basis = standing.Fingerprint().Encode()
 	cfg.Pipelines = append(slices.Clone(cfg.Pipelines), logged)
-	return p.node(standing, cfg, roles, assemble.Adopting)
+	return p.node(standing, cfg, roles, assemble.BuildAdoptingRole)
 }
 
 // node assembles roles of a plan with build, and makes their node.
@@ -145,7 +145,7 @@ func (p Pipeline) node(of *plan.Plan, cfg Config, roles []string, build func(*pl
 const logPatience = 5 * time.Second
 
 // stderr keeps a stalled reader of the default log from blocking a node.
-var stderr = &terminal.Queue{Out: currentStderr{}}
+var stderr = &terminal.LogQueue{Out: currentStderr{}}
 
 // currentStderr writes to os.Stderr, which a program may replace.
 type currentStderr struct{}

@@ -22,7 +22,7 @@ import (
 // bench is one run of the command.
 type bench struct {
 	lines, runs int
-	jobs, tools driver.Filter
+	jobs, tools driver.NameFilter
 	inputs      string
 
 	dir    string // It has the inputs, and the commands run there.
@@ -32,10 +32,10 @@ type bench struct {
 
 func main() {
 	var b bench
-	driver.Count(&b.lines, "lines", 600_000, 100_000_000, "lines of each input")
-	driver.Runs(&b.runs, 5)
-	b.jobs.Flag("jobs")
-	b.tools.Flag("tools")
+	driver.CountFlag(&b.lines, "lines", 600_000, 100_000_000, "lines of each input")
+	driver.RunsFlag(&b.runs, 5)
+	b.jobs.RegisterFlag("jobs")
+	b.tools.RegisterFlag("tools")
 	flag.StringVar(&b.inputs, "inputs", "", "keep the inputs below this directory, and use them again")
 	driver.Main("bench", b.all)
 }
@@ -49,10 +49,10 @@ func (b *bench) all(ctx context.Context, scratch string) error {
 	b.table = driver.NewTable(os.Stdout, "job", "tool", "wall", "CPU", "peak RSS", "weir's wall time, as a share of this", "target")
 	var errs []error
 	for _, j := range allJobs() {
-		if !b.jobs.Has(j.name) || ctx.Err() != nil {
+		if !b.jobs.Matches(j.name) || ctx.Err() != nil {
 			continue
 		}
-		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.tools.Has(t.name) || !b.installed(j, t) })
+		j.tools = slices.DeleteFunc(slices.Clone(j.tools), func(t tool) bool { return !b.tools.Matches(t.name) || !b.installed(j, t) })
 		costs, err := j.run(ctx, b.dir, b.runs)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", j.name, err))
@@ -69,12 +69,12 @@ func (b *bench) all(ctx context.Context, scratch string) error {
 // installed reports whether a tool can run, and says why not.
 func (b *bench) installed(j job, t tool) bool {
 	if j.env != "" && os.Getenv(j.env) == "" {
-		b.table.Row(j.name, t.name, "not run: "+j.env+" is not set")
+		b.table.PrintRow(j.name, t.name, "not run: "+j.env+" is not set")
 		return false
 	}
 	for _, program := range []string{t.program, j.needs} {
 		if _, err := exec.LookPath(program); program != "" && err != nil {
-			b.table.Row(j.name, t.name, "not run: "+program+" is not on PATH")
+			b.table.PrintRow(j.name, t.name, "not run: "+program+" is not on PATH")
 			return false
 		}
 	}
@@ -87,14 +87,14 @@ func (b *bench) print(j job, costs [][]cost) {
 		c, share, target := median(costs[i]), "", ""
 		if i > 0 && j.tools[0].program == "weir" {
 			ratio := median(costs[0]).wall.Seconds() / c.wall.Seconds()
-			share, target = fmt.Sprintf("%.2f", ratio), driver.AtMost(ratio, t.target, "")
+			share, target = fmt.Sprintf("%.2f", ratio), driver.FormatMaxTarget(ratio, t.target, "")
 			if t.program == "duckdb" && !j.special {
 				b.duckDB.add(j.name, ratio)
 			}
 		} else if t.program == "weir" {
-			target = driver.AtMost(c.wall.Seconds(), t.target, " s")
+			target = driver.FormatMaxTarget(c.wall.Seconds(), t.target, " s")
 		}
-		b.table.Row(j.name, t.name, fmt.Sprintf("%.2f s", c.wall.Seconds()), fmt.Sprintf("%.2f s", c.cpu.Seconds()), fmt.Sprint(c.rss>>20, " MiB"), share, target)
+		b.table.PrintRow(j.name, t.name, fmt.Sprintf("%.2f s", c.wall.Seconds()), fmt.Sprintf("%.2f s", c.cpu.Seconds()), fmt.Sprint(c.rss>>20, " MiB"), share, target)
 	}
 }
 
@@ -120,7 +120,7 @@ func (j job) run(ctx context.Context, dir string, runs int) ([][]cost, error) {
 	}
 	var want digest
 	var first string
-	return driver.Turns(ctx, runs, j.tools, func(t tool, _ int) (cost, error) {
+	return driver.RunInterleaved(ctx, runs, j.tools, func(t tool, _ int) (cost, error) {
 		c, got, err := j.once(dir, t)
 		switch {
 		case err != nil:

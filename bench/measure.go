@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // cost is what a command and its children took. A server's work is only in wall.
@@ -44,9 +44,9 @@ func shell(dir, command string) (cost, error) {
 // median has the median of each figure.
 func median(costs []cost) cost {
 	return cost{
-		wall: harness.Median(costs, func(c cost) time.Duration { return c.wall }),
-		cpu:  harness.Median(costs, func(c cost) time.Duration { return c.cpu }),
-		rss:  harness.Median(costs, func(c cost) int64 { return c.rss }),
+		wall: benchharness.Median(costs, func(c cost) time.Duration { return c.wall }),
+		cpu:  benchharness.Median(costs, func(c cost) time.Duration { return c.cpu }),
+		rss:  benchharness.Median(costs, func(c cost) int64 { return c.rss }),
 	}
 }
 
@@ -102,5 +102,5 @@ func (s *summary) add(job string, ratio float64) {
 func (s *summary) String() string {
 	mean := math.Exp(s.logSum / float64(s.jobs))
 	return fmt.Sprintf("Beside DuckDB on %d jobs: geometric mean %.2f (target %s), worst %.2f on %q (target %s).",
-		s.jobs, mean, driver.AtMost(mean, meanTarget, ""), s.worst, s.worstJob, driver.AtMost(s.worst, worstRatio, ""))
+		s.jobs, mean, driver.FormatMaxTarget(mean, meanTarget, ""), s.worst, s.worstJob, driver.FormatMaxTarget(s.worst, worstRatio, ""))
 }

@@ -61,7 +61,7 @@ func loadForming(id topology.NodeID, s *Store) (*forming, error) {
 func (f *forming) set(p pledge) {
 	f.pledge.Store(&p)
 	if p.Accepted.Chosen {
-		wait.Raise(f.chosen)
+		wait.Notify(f.chosen)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 )
 
 // To open a store, the program checks all values and copies them into a new file. So it never uses bbolt's own data from the old file,
@@ -61,7 +61,7 @@ func openFile(c StoreConfig) (*bbolt.DB, error) {
 		err = copyFrom(c.Path, db)
 	}
 	if err == nil {
-		err = wholefile.Rename(fresh, c.Path, !c.NoSync)
+		err = atomicfile.Rename(fresh, c.Path, !c.NoSync)
 	}
 	if err != nil {
 		return nil, errors.Join(err, db.Close())

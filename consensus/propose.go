@@ -200,7 +200,7 @@ func (c *Consensus) proposeHere(b []byte) error {
 			return Refusal(refused.Error())
 		}
 		if isAwaited(b) {
-			wait.Raise(c.committed)
+			wait.Notify(c.committed)
 		}
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):

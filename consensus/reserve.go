@@ -29,14 +29,14 @@ func (s *Store) reserve() {
 		votes = first != nil
 		return nil
 	})
-	if votes && s.reservedBytes < voterBytes && freeBytes(s.path) >= voterShare*voterBytes && platform.Reserve(s.path, voterBytes) {
+	if votes && s.reservedBytes < voterBytes && freeBytes(s.path) >= voterShare*voterBytes && platform.Preallocate(s.path, voterBytes) {
 		s.reservedBytes = voterBytes
 	}
 	if err != nil || size+reserveBytes <= s.reservedBytes {
 		return
 	}
 	size += 2 * reserveBytes
-	if platform.Reserve(s.path, size) {
+	if platform.Preallocate(s.path, size) {
 		s.reservedBytes = size
 	}
 }

@@ -11,13 +11,13 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/topology"
 )
 
 // Raft keeps a leader as long as it sends heartbeats, and these need neither the disk nor the orchestrator. So the leader watches both,
-// and resigns when health.Leader names a successor.
+// and resigns when health.LeaderStats names a successor.
 
 const (
 	// judgeEvery is how often a leader judges itself, unless it rests.
@@ -47,7 +47,7 @@ func (c *Consensus) resignLoop(ctx context.Context) {
 		var steps uint64
 		var stalled time.Duration // It counts pauses, so a process that was frozen has not stalled.
 		for v := c.vote(); v != nil && leads(); v = c.vote() {
-			if next, evidence := c.examine(v, stalled).Successor(); next != "" {
+			if next, evidence := c.examine(v, stalled).ChooseSuccessor(); next != "" {
 				c.resign(v, raft.ServerID(next), evidence)
 				_ = wait.Sleep(ctx, again.Next()) // The outer loop looks at ctx.
 				break
@@ -68,18 +68,18 @@ func (c *Consensus) resignLoop(ctx context.Context) {
 }
 
 // examine collects what the leader knows of its work.
-func (c *Consensus) examine(v *voter, stalled time.Duration) health.Leader {
+func (c *Consensus) examine(v *voter, stalled time.Duration) health.LeaderStats {
 	c.mu.Lock()
 	s, last := c.state, c.resignation
 	c.mu.Unlock()
 	own := v.writes.read()
-	hangs := own.pending >= health.HungWrite
+	hangs := own.pending >= health.HungWriteThreshold
 	var tested map[raft.ServerID]time.Duration
 	if hangs {
 		tested = v.callOthers(s, callWait, request{TestDisk: true})
 		own.pending = min(own.pending, v.writes.read().pending) // A shared disk may just have come back for all.
 	}
-	l := health.Leader{Write: own.low, Pending: own.pending, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
+	l := health.LeaderStats{Write: own.low, Pending: own.pending, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
 	for _, server := range s.Servers {
 		id := raft.ServerID(server)
 		answer := v.trans.answered(id)
@@ -87,7 +87,7 @@ func (c *Consensus) examine(v *voter, stalled time.Duration) health.Leader {
 		if id == v.id || answer.lost || time.Since(answer.at) > callWait || hangs && !passed {
 			continue
 		}
-		l.Followers = append(l.Followers, health.Follower{
+		l.Followers = append(l.Followers, health.FollowerStats{
 			Node: string(id), Write: max(took, v.trans.meterOf(id).read().high),
 			Resigned: last.leader == server.Node() && last.elections+1 == s.Elections,
 		})

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 )
 
 // A cluster whose log stands still rests: its nodes send each other less, and wake up less often. DESIGN.md has the reasons.
@@ -51,7 +51,7 @@ func (c *Consensus) resting() bool {
 // waitsForDisks reports whether a write is under way, or this voter's disk is slow. The calls that replace heartbeats at rest wait for
 // writes, so the leader would lose its lease.
 func (v *voter) waitsForDisks() bool {
-	if own := v.writes.read(); own.pending > 0 || own.low >= health.SlowWrite {
+	if own := v.writes.read(); own.pending > 0 || own.low >= health.SlowWriteThreshold {
 		return true
 	}
 	v.trans.mu.Lock()
@@ -79,7 +79,7 @@ func (t *transport) calm() bool {
 func (t *transport) stirLocked(d time.Duration) {
 	now := time.Now()
 	if now.After(t.restless) {
-		wait.Raise(t.stirred)
+		wait.Notify(t.stirred)
 	}
 	if until := now.Add(d); until.After(t.restless) {
 		t.restless = until

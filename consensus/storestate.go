@@ -16,7 +16,7 @@ import (
 	"go.etcd.io/bbolt"
 
 	"weir/consensus/state"
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 )
 
 // A store has two States: the saved one and raft's snapshot. The JSON of each is a value. Its backlogs are a second value, or if they are
@@ -223,7 +223,7 @@ func (s *Store) writeFile(encoded *state.Encoded) error {
 	file := &syncedFile{store: s, file: f}
 	err = errors.Join(encoded.StreamBacklogs(file), file.sync(), f.Close())
 	if err == nil {
-		err = wholefile.Rename(f.Name(), path, !s.db.NoSync)
+		err = atomicfile.Rename(f.Name(), path, !s.db.NoSync)
 	}
 	return s.failOn(err)
 }

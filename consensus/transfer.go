@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/internal/base/heap"
+	"weir/internal/base/gctune"
 )
 
 // A State may have gigabytes, so its transfer has no time limit. It only must not stall.
@@ -33,7 +33,7 @@ func StoreTime(s *State) time.Duration {
 // boundHeap keeps the collector from doubling the memory of backlogs of that size.
 func boundHeap(bytes int64) {
 	if bytes > tightBytes {
-		heap.Tighten()
+		gctune.LimitHeapGrowth()
 	}
 }
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/topology"
 )
 
@@ -294,7 +294,7 @@ func (c *Consensus) replicating() bool {
 // stored, so this node's roles and watchers would lag. No other node will do, since that one may watch this node.
 func (c *Consensus) leaderToWatch() topology.NodeID {
 	v := c.vote()
-	if v == nil || v.elected() || c.WriteTime() < health.SlowWrite && !v.catchUp.underWay() {
+	if v == nil || v.elected() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.underWay() {
 		return ""
 	}
 	_, leader := v.raft.LeaderWithID()

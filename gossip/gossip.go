@@ -257,7 +257,7 @@ func (g *Gossip) Announce(logID uint64, voter bool, roster []string) {
 	g.self.LogID, g.self.Voter, g.roster = logID, voter, roster
 	g.mu.Unlock()
 	if !same {
-		wait.Raise(g.announced)
+		wait.Notify(g.announced)
 	}
 }
 
@@ -389,7 +389,7 @@ func (g *Gossip) set(m Member) {
 	case known && old.Boot == m.Boot && !old.unlisted:
 		m.setLists(old.Roles, old.Tags)
 	default:
-		wait.Raise(g.unlisted)
+		wait.Notify(g.unlisted)
 	}
 	g.members[m.ID] = m
 	g.notifyLocked()

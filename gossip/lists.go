@@ -21,7 +21,7 @@ func listsOf(m Member) ([]byte, error) {
 	if err != nil || b[0] != metaVersionApart {
 		return nil, err
 	}
-	b = varint.AppendText(nil, nameOf(m.ID, m.Boot))
+	b = varint.AppendBytes(nil, nameOf(m.ID, m.Boot))
 	b = appendTexts(appendTexts(b, m.Roles), m.Tags)
 	if len(b) > listsBytesMax {
 		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip, %d is the most: have fewer or shorten their names",
@@ -39,7 +39,7 @@ func (d *delegate) MergeRemoteState(b []byte, _ bool) {
 		return
 	}
 	r := varint.Reader{Rest: b}
-	name := string(r.Text())
+	name := string(r.Bytes())
 	roles := readTexts(&r)
 	tags := readTexts(&r)
 	d.g.mu.Lock()

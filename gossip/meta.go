@@ -54,7 +54,7 @@ func (m meta) encode() ([]byte, error) {
 	}
 	b = binary.BigEndian.AppendUint64(b, m.LogID)
 	b = binary.AppendUvarint(b, m.Boot)
-	b = varint.AppendText(b, m.program())
+	b = varint.AppendBytes(b, m.program())
 	b = appendTexts(appendTexts(b, m.Roles), m.Tags)
 	if len(b) <= metaBytesMax {
 		return b, nil
@@ -94,8 +94,8 @@ func decodeMeta(b []byte) (meta, error) {
 	m.Rules = int(b[1] >> rulesShift)
 	m.unlisted = b[0] == metaVersionApart
 	r := varint.Reader{Rest: b[10:]}
-	m.Boot = r.Number()
-	version, place, _ := strings.Cut(string(r.Text()), " ")
+	m.Boot = r.Uvarint()
+	version, place, _ := strings.Cut(string(r.Bytes()), " ")
 	m.Version = version
 	m.Zone, m.Host, _ = strings.Cut(place, " ")
 	m.Roles = readTexts(&r)
@@ -111,14 +111,14 @@ func decodeMeta(b []byte) (meta, error) {
 func appendTexts(b []byte, list []string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(list)))
 	for _, text := range list {
-		b = varint.AppendText(b, text)
+		b = varint.AppendBytes(b, text)
 	}
 	return b
 }
 
 func readTexts(r *varint.Reader) (list []string) {
-	for n := r.Number(); n > 0 && !r.Short; n-- {
-		list = append(list, string(r.Text()))
+	for n := r.Uvarint(); n > 0 && !r.Short; n-- {
+		list = append(list, string(r.Bytes()))
 	}
 	return list
 }

@@ -58,7 +58,7 @@ func Run(ctx context.Context, job Job) error {
 		case <-over.Done():
 		}
 	})
-	var here run.Here
+	var here run.InProcess
 	if err == nil {
 		here.Node, err = run.NewNode(cfg) // Reduce must not begin if this fails.
 	}
@@ -107,7 +107,7 @@ func (job Job) config(result func(header map[string]string, body []byte)) (run.C
 		handler := stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
 			return do(ctx, r.Body, func(result []byte) error { return out.Emit(ctx, stream.Out{Body: result}) })
 		})
-		workers := cmp.Or(job.Workers, platform.CPUs())
+		workers := cmp.Or(job.Workers, platform.AvailableCPUs())
 		roles = append(roles, node.Role{Name: role, Capacity: workers, HandlerLoops: workers, Handler: handler})
 		kinds = append(kinds, topology.Role{Name: role, Kind: topology.KindGo})
 	}

@@ -45,7 +45,7 @@ func listen(addr string) (*net.UDPConn, error) {
 	conn, err := net.ListenUDP("udp", udp)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		holder := platform.PortHolder(udp.Port)
+		holder := platform.DescribePortOwner(udp.Port)
 		return nil, fmt.Errorf("UDP port %d is in use%s: choose another with --listen :PORT: %w", udp.Port, holder, syscall.EADDRINUSE)
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		return nil, &usageError{fmt.Sprintf("--listen %s: this machine does not have that address", addr)}

@@ -68,7 +68,7 @@ func TestPortInUse(t *testing.T) {
 	if err == nil || !strings.HasPrefix(err.Error(), want) || !strings.Contains(err.Error(), "choose another with --listen") {
 		t.Errorf("New: %v, want %q and what to do", err, want)
 	}
-	if who := platform.PortHolder(0); who != "" {
+	if who := platform.DescribePortOwner(0); who != "" {
 		t.Errorf("port 0 is in use%s", who)
 	}
 	if _, err := New(Config{Listen: "192.0.2.1:7411"}); err == nil || err.Error() != "--listen 192.0.2.1:7411: this machine does not have that address" {

@@ -8,16 +8,16 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/answers"
+	"weir/internal/responsecache/cachestore"
 	"weir/node/orchestrator"
 	"weir/stream/mux"
 	"weir/topology"
 )
 
 // newAnswers makes this node's access to stored answers, and serves the streams that lead to it.
-func (n *Node) newAnswers() *answers.Service {
-	s := answers.New(answers.Config{
-		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, answers.In(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
+func (n *Node) newAnswers() *cachestore.Service {
+	s := cachestore.New(cachestore.Config{
+		Self: n.self.ID, Dir: cmp.Or(n.cfg.AnswersDir, cachestore.DirPath(n.cfg.DataDir)), OfRun: n.cfg.AnswersDir != "", NoSync: n.dir.noSync,
 		Ledger: n.consensus, Stores: n.stores, Log: n.log,
 		Upgraded: func() bool {
 			return orchestrator.AllKnow(consensus.NewestRules(), n.consensus.State(), n.gossip.Members(), false)

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/answer"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
 	"weir/topology"
 )
 
@@ -65,12 +65,12 @@ func (c *remembering) check(when string) {
 	defer cancel()
 	memory := c.caller.answers.Memory("p", "model", [16]byte{1}, 0)
 	for line := range c.stored + 1 {
-		text, found, err := memory.Recall(ctx, answer.Key{line})
+		text, found, err := memory.Recall(ctx, responsecache.Key{line})
 		if err != nil || found != (line < c.stored) || found && string(text) != fmt.Sprint(line) {
 			c.t.Fatalf("%s: line %d of %d has %q, %t, %v", when, line, c.stored, text, found, err)
 		}
 	}
-	_, err := memory.Store(ctx, answer.Key{c.stored}, fmt.Append(nil, c.stored))
+	_, err := memory.Store(ctx, responsecache.Key{c.stored}, fmt.Append(nil, c.stored))
 	c.must(err)
 	c.stored++
 }

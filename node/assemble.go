@@ -47,17 +47,17 @@ type AssembleOptions struct {
 // When Assemble returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
 // The Role of an aggregate has its total in With. A pipeline with a schedule needs Adopting, since a tap lists its input only once.
 func Assemble(f *spec.File, role string, opt AssembleOptions) (Role, error) {
-	return assemble.Role(opt.plan(f), role, opt.env())
+	return assemble.BuildRole(opt.plan(f), role, opt.env())
 }
 
 // Adopting is Assemble for a role that behaves as the cluster's pipeline says, whatever f says: see spec.File.Adopt. The node may
 // assemble such a role again, so changes that the caller makes to the Role do not last. It does so for each run of a schedule.
 func Adopting(f *spec.File, role string, opt AssembleOptions) (Role, error) {
-	return assemble.Adopting(opt.plan(f), role, opt.env())
+	return assemble.BuildAdoptingRole(opt.plan(f), role, opt.env())
 }
 
 func (opt AssembleOptions) plan(f *spec.File) *plan.Plan {
-	return plan.New((*pipefile.File)(f), plan.Way{
+	return plan.New((*pipefile.File)(f), plan.RunMode{
 		Machine: assemble.ThisMachine(), DataDir: opt.DataDir != "", Keep: opt.Keep,
 		Memory: opt.Memory, Spread: opt.Spread != nil, Prune: opt.Prune, Together: opt.Together,
 	})

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/caller"
+	"weir/internal/callerdir"
 	"weir/node/admin"
 	"weir/node/api"
 	"weir/node/runner"
@@ -65,7 +65,7 @@ type Config struct {
 	DeadLetters bool
 
 	// Caller is set by weir run --join --data-dir, in the place of DataDir. Other programs leave it out.
-	Caller caller.Dir
+	Caller callerdir.Dir
 	// AnswersDir is for weir's own verbs: it keeps the answers of one run's slow roles. Several nodes of a machine may share it.
 	AnswersDir string
 

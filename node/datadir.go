@@ -18,11 +18,11 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/caller"
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/base/wholefile"
+	"weir/internal/callerdir"
 	"weir/node/dead"
-	"weir/node/internal/rotation"
+	"weir/node/internal/secretrotation"
 	"weir/topology"
 )
 
@@ -41,16 +41,16 @@ const (
 //	node.json  is the identity of the node, written at each start before the socket opens
 //	log        is what the node must not forget of the log (consensus.Store)
 //	dead.db    is the dead letters that the node keeps
-//	state/     is its replicas of keyed state (host.Host)
+//	state/     is its replicas of keyed state (shardhost.Host)
 //
-// After a rotation it also has the cluster's secret (rotation.Store).
+// After a rotation it also has the cluster's secret (secretrotation.Store).
 type dataDir struct {
 	path    string
 	noSync  bool
 	lock    *os.File         // nil without a path
 	store   *consensus.Store // nil without a path
 	letters *dead.Store      // likewise
-	secrets *rotation.Store
+	secrets *secretrotation.Store
 	identity
 }
 
@@ -206,7 +206,7 @@ func (d *dataDir) openLetters() (err error) {
 }
 
 // openCallerLetters opens the dead letters of a caller. They outlast the name that its pipeline has in the cluster.
-func openCallerLetters(of caller.Dir) (*dead.Store, error) {
+func openCallerLetters(of callerdir.Dir) (*dead.Store, error) {
 	d := &dataDir{path: of.Path}
 	if err := d.openLetters(); err != nil {
 		return nil, err
@@ -217,7 +217,7 @@ func openCallerLetters(of caller.Dir) (*dead.Store, error) {
 
 // openSecrets finds the secrets that the node has kept. Node.checkSecret refuses the directory of another cluster.
 func (d *dataDir) openSecrets(cfg Config) (err error) {
-	d.secrets, err = rotation.OpenStore(rotation.StoreConfig{
+	d.secrets, err = secretrotation.OpenStore(secretrotation.StoreConfig{
 		Given: cfg.Secret, File: cfg.SecretFile, Dir: d.path, First: d.Cluster, NoSync: d.noSync,
 	})
 	if err != nil {
@@ -295,7 +295,7 @@ func (d *dataDir) read() (known bool, err error) {
 // write replaces node.json. The old file stays until the new one is on the disk.
 func (d *dataDir) write() error {
 	b, _ := json.Marshal(d.identity) // It has only texts, bytes and numbers.
-	if err := wholefile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync); err != nil {
+	if err := atomicfile.Replace(d.file("node.json"), []byte(string(b)+"\n"+checksum(string(b))), !d.noSync); err != nil {
 		return d.disk("write it", err)
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
@@ -66,14 +66,14 @@ func RunToEnd(ctx context.Context, n runnable, pipeline string, every time.Durat
 		defer close(ended)
 		ran = n.Run(ctx)
 	}()
-	place := supervise.Place{Status: n.Status, Ended: ended}
+	place := runmonitor.StatusSource{Status: n.Status, Ended: ended}
 	place.Pause = func(quiet time.Duration) time.Duration { return min(max(quiet/lookShare, lookMin), every) }
 	if n, ok := n.(*Node); ok {
 		place.Changed = n.consensus.Changed
 	}
-	p, err := supervise.Watch(ctx, place, pipeline, look)
+	p, err := runmonitor.Watch(ctx, place, pipeline, look)
 	switch {
-	case errors.Is(err, supervise.ErrCutShort): // The node has ended by itself, or drains since ctx is done.
+	case errors.Is(err, runmonitor.ErrStoppedEarly): // The node has ended by itself, or drains since ctx is done.
 		<-ended
 		return errors.Join(ran, context.Cause(ctx))
 	case p.State == "failed":

@@ -6,8 +6,8 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 )
 
 // checkVoters ends an ephemeral node that finds a voter of an older release. Such a leader would give it state, and wait for it for ever.
@@ -22,7 +22,7 @@ func (n *Node) checkVoters(ctx context.Context) error {
 	})
 	for _, m := range voters {
 		if m.Rules <= consensus.RulesQueue {
-			return exit.Errorf(exit.Config, "--ephemeral needs release 0.5.0 on all voters, and node %s has an older one: upgrade it first", m.ID)
+			return exitcode.Errorf(exitcode.Config, "--ephemeral needs release 0.5.0 on all voters, and node %s has an older one: upgrade it first", m.ID)
 		}
 	}
 	return nil

@@ -33,13 +33,13 @@ const (
 type halting struct {
 	*Node
 	ask       quiesce.Halt
-	all, here quiesce.HaltJudge
+	all, here quiesce.HaltDetector
 }
 
 func (n *Node) newHalting(pipeline string, ends bool) *halting {
 	return &halting{
 		Node: n, ask: quiesce.Halt{Pipeline: pipeline, Ends: ends},
-		all: quiesce.HaltJudge{Still: haltStill + n.slack.extra()}, here: quiesce.HaltJudge{Still: haltStillHere},
+		all: quiesce.HaltDetector{Still: haltStill + n.slack.extra()}, here: quiesce.HaltDetector{Still: haltStillHere},
 	}
 }
 
@@ -53,8 +53,8 @@ func (h *halting) round(ctx context.Context) (calls, over bool) {
 		return false, false
 	}
 	own, _ := h.runner.Halt(ctx, h.ask) // It never fails.
-	here := h.here.Round(map[topology.NodeID]quiesce.Halted{h.self.ID: own}, true, time.Now())
-	all := quiesce.Verdict{Begun: here.Begun, Stores: here.Stores, Longest: here.Longest}
+	here := h.here.Observe(map[topology.NodeID]quiesce.Halted{h.self.ID: own}, true, time.Now())
+	all := quiesce.HaltResult{Begun: here.Begun, Stores: here.Stores, Longest: here.Longest}
 	if (h.runner.Reads(p.Name) || p.Owner == h.self.ID) && (h.ask.Ends || here.Begun) {
 		theirs := h.ask
 		if !theirs.Ends {
@@ -62,13 +62,13 @@ func (h *halting) round(ctx context.Context) (calls, over bool) {
 		}
 		answers, silent := peers.AskAll[quiesce.Halted](ctx, h.peers, h.working(s, whole), callHalt, theirs, haltAnswerWait+h.slack.extra())
 		answers[h.self.ID] = own
-		all = h.all.Round(answers, len(silent) == 0, time.Now())
+		all = h.all.Observe(answers, len(silent) == 0, time.Now())
 	}
 	h.ask.Begun = all.Begun
 	h.ask.Stores = all.Stores
-	blocked := quiesce.Blocked(whole, all.Held)
+	blocked := quiesce.BlockedRoles(whole, all.Held)
 	kept := slices.DeleteFunc(here.Held, func(role string) bool { return !slices.Contains(own.Holding, role) })
-	h.runner.Block(p.Name, blocked, quiesce.Blocked(whole, kept), all.Longest)
+	h.runner.Block(p.Name, blocked, quiesce.BlockedRoles(whole, kept), all.Longest)
 	return all.Calls, len(all.Held) > 0 && !slices.ContainsFunc(all.Reading, func(role string) bool { return !blocked[role] })
 }
 

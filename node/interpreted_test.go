@@ -48,7 +48,7 @@ roles:
 	defer running.Wait()
 	ctx, kill := context.WithCancelCause(t.Context())
 	defer kill(node.ErrKilled)
-	running.Go(func() { kill(run.Run(ctx, run.Config{Pipeline: f.Pipeline, Node: cfg}, run.Here{})) })
+	running.Go(func() { kill(run.Run(ctx, run.Config{Pipeline: f.Pipeline, Node: cfg}, run.InProcess{})) })
 	asking, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	var why api.Why

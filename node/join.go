@@ -211,7 +211,7 @@ func sentence(err error) string {
 // knock sends a bare packet to a seed from a socket of its own. Its error tells more than silence does: nobody listens there,
 // there is no way there, or the one who answers is no node. nil: no answer came.
 func knock(ctx context.Context, seed string) error {
-	conn, err := (&net.Dialer{Control: platform.ReportErrors}).DialContext(ctx, "udp", seed)
+	conn, err := (&net.Dialer{Control: platform.EnableICMPErrors}).DialContext(ctx, "udp", seed)
 	if err != nil {
 		return err
 	}

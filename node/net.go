@@ -69,7 +69,7 @@ func (n *Node) handle() {
 	n.mux.Handle(mux.KindPropose, onlyID(n.consensus.HandlePropose))
 	answers := n.Answers()
 	maps.Copy(answers, n.processors.Answers())
-	maps.Copy(answers, n.rotator.Answers())
+	maps.Copy(answers, n.rotator.PeerHandlers())
 	answers[callHalt] = peers.Once(n.runner.Halt)
 	answers[callLoads] = peers.Once(n.runner.AnswerLoads)
 	answers[callLastBoot] = peers.Once(n.answerLastBoot)

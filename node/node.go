@@ -38,13 +38,13 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/answers"
 	"weir/internal/base/wait"
 	"weir/internal/jobs/processor"
-	"weir/internal/state/host"
+	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/shardhost"
 	"weir/node/admin"
 	"weir/node/api"
-	"weir/node/internal/rotation"
+	"weir/node/internal/secretrotation"
 	"weir/node/letters"
 	"weir/node/links"
 	"weir/node/orchestrator"
@@ -74,13 +74,13 @@ type Node struct {
 	gossip    *gossip.Gossip
 	consensus *consensus.Consensus
 	peers     *peers.Peers
-	stores    *host.Host
-	answers   *answers.Service
+	stores    *shardhost.Host
+	answers   *cachestore.Service
 	runner    *runner.Runner
 	letters   *letters.Letters
 	shipping  *shipping
 
-	rotator    *rotation.Rotator
+	rotator    *secretrotation.Rotator
 	processors *processor.Processors
 	*admin.Admin
 	orchestrator *orchestrator.Orchestrator
@@ -374,7 +374,7 @@ func (n *Node) table(ctx context.Context) *api.Table {
 	t := api.NewTable(ctx, api.Config{Version: Version, Source: n, TokenOf: n.TokenOf, Log: n.log})
 	n.Routes(t)
 	n.processors.Routes(t)
-	n.rotator.Routes(t)
+	n.rotator.RegisterRoutes(t)
 	n.shipping.routes(t)
 	for _, pattern := range []string{"GET /{$}", "GET /page/"} {
 		t.Plain(pattern, page.Handler(n.graph))

@@ -5,7 +5,7 @@ import (
 	"context"
 
 	"weir/internal/base/platform"
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 	"weir/internal/pipefile"
 	"weir/node/runner"
 	"weir/node/worker"
@@ -28,14 +28,14 @@ func (sh *shipping) receivePipe(ctx context.Context, p topology.Pipeline, r topo
 
 // pipeRole makes that role. Its commands run in dir.
 func (sh *shipping) pipeRole(p topology.Pipeline, r topology.Role, dir string) (Role, error) {
-	work, err := chain.ParseWork(r.Spec)
+	work, err := cmdchain.ParsePipeSpec(r.Spec)
 	if err != nil {
 		return Role{}, err
 	}
-	steps, err := work.Steps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.logOf(sh.Node, p)})
-	procs := min(cmp.Or(max(work.Procs, 0), platform.CPUs()), pipefile.CapacityMax)
+	steps, err := work.NewSteps(worker.Config{Dir: dir, Pipeline: p.Name, Node: string(sh.self.ID), Log: sh.warnings.logOf(sh.Node, p)})
+	procs := min(cmp.Or(max(work.Procs, 0), platform.AvailableCPUs()), pipefile.MaxCapacity)
 	return Role{
 		Name: p.Name + "/" + r.Name, Capacity: procs, Procs: procs,
-		Handler: &chain.Handler{Commands: steps, Spans: work.Spans, RecordMax: p.RecordMax},
+		Handler: &cmdchain.Handler{Commands: steps, Spans: work.Spans, RecordMax: p.RecordMax},
 	}, err
 }

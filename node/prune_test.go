@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
+	"weir/internal/fieldprune"
 	"weir/internal/run"
 	"weir/internal/tier"
 	"weir/node"
@@ -44,7 +44,7 @@ var pruneInputs = []pruneInput{
 
 func asParquet(t *testing.T, text []byte) []byte {
 	columns := []connector.Column{{Name: "id", Type: "bigint"}, {Name: "unread", Type: "text"}, {Name: "key", Type: "text"}, {Name: "n", Type: "text"}}
-	rows := parquet.NewEncoding(columns).NewRows()
+	rows := parquet.NewEncoding(columns).NewRowBuffer()
 	for line := range bytes.Lines(text) {
 		if err := rows.Add(bytes.TrimSpace(line)); err != nil {
 			t.Fatal(err)
@@ -172,7 +172,7 @@ func TestPruningNeverShows(t *testing.T) {
 				if c.keeps {
 					opt.DataDir = t.TempDir()
 				}
-				err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.Here{})
+				err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.InProcess{})
 				if err != nil && c.flaw != "" {
 					return err.Error()
 				}
@@ -220,8 +220,8 @@ func TestParquetTapPrunes(t *testing.T) {
 			if c.keeps {
 				opt.DataDir = t.TempDir()
 			}
-			err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.Here{})
-			if err != nil && c.flaw == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), prune.Header) {
+			err := run.Run(t.Context(), run.Config{Pipeline: f.Pipeline, Node: w.config(t, f, opt)}, run.InProcess{})
+			if err != nil && c.flaw == "" || w.pruned != (prunes && c.prunes) || strings.Contains(fmt.Sprint(w.shown), fieldprune.Header) {
 				t.Errorf("%+v: pruned is %v, the error %v, and the output %.200s", c, w.pruned, err, w.shown)
 			}
 			return fmt.Sprint(err, slices.Sorted(slices.Values(w.lines)))
@@ -293,7 +293,7 @@ func lookAtPruning(t *testing.T, in pruneInput) {
 			held, release := make(chan struct{}), make(chan struct{})
 			role("pick").Handler = heldHandler{role("pick").Handler, sync.OnceFunc(func() { close(held) }), release}
 			cfg.Socket = filepath.Join(dir, name, "socket")
-			n, err := node.New(run.Alone(f.Pipeline, cfg))
+			n, err := node.New(run.StandaloneConfig(f.Pipeline, cfg))
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"

@@ -10,8 +10,8 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -42,7 +42,7 @@ func (n *Node) watchForReplacement(ctx context.Context) error {
 				reason = fmt.Errorf("its cluster has no leader, and %s belongs to a new cluster with the same secret: "+
 					"to join that one, restart this node with --join and without its old data", addr)
 				if n.cfg.Ephemeral && n.cfg.DataDir == "" {
-					return exit.Errorf(exit.Busy, "node %s cannot continue: %v", n.self.ID, reason)
+					return exitcode.Errorf(exitcode.Busy, "node %s cannot continue: %v", n.self.ID, reason)
 				}
 			} else if allVotesLost(s, n.gossip.Members()) {
 				reason = errAllVotesLost

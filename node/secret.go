@@ -10,7 +10,7 @@ import (
 
 	"weir/internal/base/wait"
 	"weir/node/api"
-	"weir/node/internal/rotation"
+	"weir/node/internal/secretrotation"
 	"weir/stream/mux"
 )
 
@@ -37,15 +37,15 @@ func ClusterOf(secret []byte) string {
 
 // Rotate has the cluster change to a secret of 32 bytes, and returns before that is done. It may be called again at any time.
 func (n *Node) Rotate(ctx context.Context, secret []byte) (api.Rotation, error) {
-	return n.rotator.Begin(ctx, api.Rotate{Secret: hex.EncodeToString(secret)})
+	return n.rotator.Start(ctx, api.Rotate{Secret: hex.EncodeToString(secret)})
 }
 
 // wireRotator gives the mux and gossip the secrets that the node has kept.
 func (n *Node) wireRotator() (err error) {
-	if n.dir.secrets.Foreign() && len(n.vouchers()) == 0 {
+	if n.dir.secrets.IsUnknownSecret() && len(n.vouchers()) == 0 {
 		return n.dir.otherCluster(n.cfg.Secret, "")
 	}
-	n.rotator, err = rotation.New(rotation.Config{
+	n.rotator, err = secretrotation.New(secretrotation.Config{
 		Self: n.self.ID, Fixed: n.cfg.FixedSecret, Store: n.dir.secrets,
 		Mux: n.mux, Gossip: n.gossip, Log: n.consensus, Peers: n.peers, Slack: n.slack.extra, Slog: n.log,
 	})
@@ -69,7 +69,7 @@ func (n *Node) vouchers() []string {
 // checkSecret refuses a secret that the data dir has never had, unless the node has missed a rotation. It has if a node with the same
 // log answers under that secret: the mux refuses one with another log.
 func (n *Node) checkSecret(ctx context.Context) error {
-	if !n.dir.secrets.Foreign() {
+	if !n.dir.secrets.IsUnknownSecret() {
 		return nil
 	}
 	asking, stop := context.WithTimeout(ctx, vouchWait)
@@ -80,7 +80,7 @@ func (n *Node) checkSecret(ctx context.Context) error {
 		group.Go(func() { // ended by stop or vouchWait
 			for ; asking.Err() == nil; _ = wait.Sleep(asking, seedsEvery) {
 				if id, _ := n.mux.LogAt(asking, addr); id != 0 {
-					wait.Raise(vouched)
+					wait.Notify(vouched)
 					stop()
 				}
 			}
@@ -94,7 +94,7 @@ func (n *Node) checkSecret(ctx context.Context) error {
 	default:
 		return n.dir.otherCluster(n.cfg.Secret, "; if this secret comes from weir cluster rotate, start the node while another one runs")
 	}
-	if err := n.rotator.Adopt(); err != nil {
+	if err := n.rotator.AdoptSecret(); err != nil {
 		return &DirError{n.dir.path, err, 74}
 	}
 	n.log.Info("the secret was changed while this node was down, and the data dir has the new one now")
@@ -104,7 +104,7 @@ func (n *Node) checkSecret(ctx context.Context) error {
 // otherCluster says that a secret is not that of the data dir.
 func (d *dataDir) otherCluster(secret []byte, more string) error {
 	return &DirError{d.path, fmt.Errorf("it belongs to cluster %s, and the secret is that of cluster %s: "+
-		"start with the other secret, or choose another directory%s", d.secrets.Last(), ClusterOf(secret), more), 78}
+		"start with the other secret, or choose another directory%s", d.secrets.LastClusterName(), ClusterOf(secret), more), 78}
 }
 
 // awaitLockOut ends the node when a peer proves that the cluster has dropped its secret.

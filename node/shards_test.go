@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/internal/state/store"
 	"weir/internal/tier"
 	"weir/node/api"
@@ -291,7 +291,7 @@ func TestStateOnABrokenDisk(t *testing.T) {
 	}
 	inSharded(t, func(c *sharded) {
 		startBroken(c)
-		if p := c.failure(); p.ExitCode != exit.Disk || !strings.Contains(p.Reason, c.stateDir("a")) {
+		if p := c.failure(); p.ExitCode != exitcode.Disk || !strings.Contains(p.Reason, c.stateDir("a")) {
 			c.t.Errorf("alone, the run fails with %d: %s", p.ExitCode, p.Reason)
 		}
 	})

@@ -12,7 +12,7 @@ import (
 
 	"weir/internal/assemble"
 	"weir/internal/base/wait"
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/ship"
@@ -119,7 +119,7 @@ func newShipping(n *Node) *shipping {
 
 // receive is runner.Config.Receive.
 func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology.Role) (runner.Maker, func(), error) {
-	if chain.IsWork(r.Spec) {
+	if cmdchain.IsPipeSpec(r.Spec) {
 		return sh.receivePipe(ctx, p, r)
 	}
 	own, release, err := sh.unpack(ctx, p, r)
@@ -133,22 +133,22 @@ func (sh *shipping) receive(ctx context.Context, p topology.Pipeline, r topology
 	switch own.Kind(r.Name) { // Whether the role can start must show now. One with state opens that only when it starts.
 	case plan.KindOperator, plan.KindTotal:
 	case plan.KindWhole:
-		_, err = assemble.WholeRun(own, r.Name, env)
+		_, err = assemble.WholeProgramRunner(own, r.Name, env)
 	default:
-		_, err = assemble.Role(own, r.Name, env)
+		_, err = assemble.BuildRole(own, r.Name, env)
 	}
 	if err != nil {
 		release()
 		return nil, nil, withoutRole(err)
 	}
 	return func(topology.Pipeline, topology.Role) (Role, error) {
-		made, err := assemble.Role(own, p.Name+"/"+r.Name, env)
-		made.Premises = assemble.Premises(own, r.Name)
+		made, err := assemble.BuildRole(own, p.Name+"/"+r.Name, env)
+		made.Premises = assemble.StartupDependencies(own, r.Name)
 		return made, err
 	}, release, nil
 }
 
-// withoutRole returns the cause of an error of assemble.Role: who shows it names the role.
+// withoutRole returns the cause of an error of assemble.BuildRole: who shows it names the role.
 func withoutRole(err error) error {
 	if cause, ok := errors.AsType[*stream.ConfigError](err); ok {
 		return cause
@@ -162,13 +162,13 @@ func (sh *shipping) unpack(ctx context.Context, p topology.Pipeline, r topology.
 	if err != nil {
 		return nil, nil, err
 	}
-	f, err := pipefile.Shipped(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.variables(ctx, p, r.Name, names) })
+	f, err := pipefile.FromShippedRole(p, r.Name, dir, func(names []string) (map[string]string, error) { return sh.variables(ctx, p, r.Name, names) })
 	if err != nil {
 		release()
 		return nil, nil, err
 	}
 	// Only weir's own commands make files in Go, which have no settings. Their sinks keep the records of each source together.
-	way := plan.Way{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
+	way := plan.RunMode{Machine: assemble.ThisMachine(), DataDir: p.Owner == "" && sh.cfg.DataDir != "", Together: r.Settings == nil}
 	return plan.New(f, way), release, nil
 }
 
@@ -226,7 +226,7 @@ func (sh *shipping) newest(began topology.Pipeline, as topology.Role) whole.Run 
 			return stream.Retry(time.Second, err)
 		}
 		defer release()
-		run, err := assemble.WholeRun(own, r.Name, assemble.Env{Node: sh.self.ID, Log: sh.log})
+		run, err := assemble.WholeProgramRunner(own, r.Name, assemble.Env{Node: sh.self.ID, Log: sh.log})
 		if err != nil {
 			return stream.Retry(time.Second, errors.New(err.Error())) // as a ConfigError it would fail the pipeline
 		}

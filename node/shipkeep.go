@@ -34,7 +34,7 @@ func (sh *shipping) routes(t *api.Table) {
 	}
 	api.Add(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files/known", "List the files that the node already has, which need no upload",
 		func(_ context.Context, in *asked) (*api.Answer[api.FileHashes], error) {
-			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.Has(in.Body.Hashes)...)}, nil)
+			return api.Reply(api.FileHashes{Hashes: append([]string{}, sh.store.CachedHashes(in.Body.Hashes)...)}, nil)
 		})
 	api.AddStream(t, api.RightAdmin, "POST /v1/pipelines/{pipeline}/files", "Upload the files that a pipeline ships", sh.upload)
 }
@@ -42,8 +42,8 @@ func (sh *shipping) routes(t *api.Table) {
 // upload takes a bundle, and answers when other nodes have it too.
 func (sh *shipping) upload(ctx context.Context, in *api.Upload, tell func(...api.Uploaded) error) error {
 	stop := context.AfterFunc(ctx, in.Stop)
-	hash, release, err := sh.store.Take(ctx, in)
-	if stop(); errors.Is(err, ship.ErrRefused) {
+	hash, release, err := sh.store.Import(ctx, in)
+	if stop(); errors.Is(err, ship.ErrRejected) {
 		return api.BadConfig.Errorf("node %s: %v", sh.self.ID, err)
 	} else if err != nil {
 		return api.Unavailable.Errorf("node %s: %v", sh.self.ID, err)
@@ -90,7 +90,7 @@ func (sh *shipping) answerKeep(ctx context.Context, hash string) (struct{}, erro
 	if !sh.cfg.AllowExec {
 		return struct{}{}, errors.New("it runs without --allow-exec")
 	}
-	release, err := sh.store.Keep(ctx, hash)
+	release, err := sh.store.Pin(ctx, hash)
 	if err == nil {
 		time.AfterFunc(uploadKept, release)
 	}
@@ -138,10 +138,10 @@ func (sh *shipping) hold(ctx context.Context, hash string) {
 		store = sh.store
 	}
 	for pause := (wait.Backoff{Min: keepRetryMin, Max: keepRetryMax}); ctx.Err() == nil; _ = wait.Sleep(ctx, pause.Next()) {
-		if !sh.cfg.AllowExec && len(store.Has([]string{hash})) == 0 { // Keep would make a cache
+		if !sh.cfg.AllowExec && len(store.CachedHashes([]string{hash})) == 0 { // Keep would make a cache
 			continue
 		}
-		if release, err := store.Keep(ctx, hash); err == nil {
+		if release, err := store.Pin(ctx, hash); err == nil {
 			<-ctx.Done()
 			release()
 		}

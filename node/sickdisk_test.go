@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/stream"
@@ -132,7 +132,7 @@ func TestAnswersLeaveAFullDisk(t *testing.T) {
 		c.until("the answers have a copy", copied)
 		memory := c.nodes[1].answers.Memory("p", "ask", [16]byte{}, 0)
 		store := func(key byte) {
-			_, err := memory.Store(c.ctx, answer.Key{key}, []byte{key})
+			_, err := memory.Store(c.ctx, responsecache.Key{key}, []byte{key})
 			c.must(err)
 		}
 		store(1)
@@ -145,7 +145,7 @@ func TestAnswersLeaveAFullDisk(t *testing.T) {
 		c.until("they have a copy again", copied)
 		c.stops[sh.Owner.Node](ErrKilled)
 		for key := range byte(2) {
-			_, found, err := memory.Recall(c.ctx, answer.Key{key + 1})
+			_, found, err := memory.Recall(c.ctx, responsecache.Key{key + 1})
 			if !found || err != nil {
 				t.Errorf("answer %d: found %v, %v", key+1, found, err)
 			}

@@ -4,14 +4,14 @@ import (
 	"context"
 	"net"
 
-	"weir/internal/state/host"
+	"weir/internal/state/shardhost"
 	"weir/stream/mux"
 	"weir/topology"
 )
 
 // newStores makes what keeps this node's replicas of keyed state.
-func (n *Node) newStores() *host.Host {
-	cfg := host.Config{
+func (n *Node) newStores() *shardhost.Host {
+	cfg := shardhost.Config{
 		Self: n.self, NoSync: n.dir.noSync, Ledger: n.consensus, Hooks: n.cfg.Hooks.ofStream(), Log: n.log, AskFlow: n.askFlow,
 		Dial: func(ctx context.Context, id topology.NodeID) (net.Conn, error) {
 			return n.mux.Open(ctx, id, n.addrOf(id), mux.KindReplica)
@@ -23,7 +23,7 @@ func (n *Node) newStores() *host.Host {
 	if n.cfg.Hooks != nil {
 		cfg.Fault = n.cfg.Hooks.StateDisk
 	}
-	return host.New(cfg)
+	return shardhost.New(cfg)
 }
 
 // runStores runs the replicas until stop is called. They outlast ctx, since no store may close under a role that is still ending.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/stream/mux"
 	"weir/topology"
 )
@@ -140,7 +140,7 @@ func (n *Node) outdated(s *consensus.State) error {
 func (n *Node) evicted() error {
 	err := &DuplicateError{ID: n.self.ID, Kept: n.cfg.DataDir != "", Evicted: true}
 	if n.cfg.Ephemeral {
-		return exit.With(exit.Busy, err)
+		return exitcode.Wrap(exitcode.Busy, err)
 	}
 	return err
 }
@@ -153,5 +153,5 @@ func (n *Node) startAfter(boot uint64) error {
 			return err
 		}
 	}
-	return exit.With(exit.Busy, &DuplicateError{ID: n.self.ID})
+	return exitcode.Wrap(exitcode.Busy, &DuplicateError{ID: n.self.ID})
 }

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node/spec"
 	"weir/sim/draw"
 )
@@ -68,13 +68,13 @@ func StatefulShape(ctx context.Context, seed uint64) (Shape, error) {
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}
-	opt := model.Options{Samples: make(map[string][]model.Sample), Exact: true}
+	opt := simmodel.Options{Samples: make(map[string][]simmodel.Sample), Exact: true}
 	for _, name := range f.Pipeline.Graph.Roles() {
 		if f.Roles[name].Tap != nil {
-			opt.Samples[name] = []model.Sample{{Text: drawEvents(r, name)}}
+			opt.Samples[name] = []simmodel.Sample{{Text: drawEvents(r, name)}}
 		}
 	}
-	p, err := model.New(ctx, f, opt)
+	p, err := simmodel.New(ctx, f, opt)
 	if err != nil {
 		return Shape{}, fmt.Errorf("the pipeline of seed %d: %w", seed, err)
 	}

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node"
 	"weir/sim/check"
 	"weir/sim/draw"
@@ -38,7 +38,7 @@ type cluster struct {
 	seed     uint64
 	net      *fault.Network
 	load     *load.Workload
-	world    *model.Run // It makes the roles in place of load; nil = they are synthetic.
+	world    *simmodel.Run // It makes the roles in place of load; nil = they are synthetic.
 	history  *check.History
 	log      *slog.Logger
 	secret   []byte                      // that a new node gets

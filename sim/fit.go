@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node/spec"
 	"weir/sim/check"
 	"weir/sim/load"
@@ -117,9 +117,9 @@ func classOf(kind topology.Kind) string {
 // read numbered records. If an edge has a key, all have one. A merge takes what there is, since dead letters need disks. Each
 // route of a step gets all records, and the total of an aggregate has nodes of its own.
 func ShapeOf(f *spec.File) Shape {
-	s := Shape{About: model.DescribeSynthetic(f)}
-	p := model.PlanOf(f)
-	s.Graph, s.Lossy = p.Outline()
+	s := Shape{About: simmodel.DescribeSynthetic(f)}
+	p := simmodel.PlanOf(f)
+	s.Graph, s.Lossy = p.StubGraph()
 	if len(f.Pipeline.Keys) > 0 {
 		s.Keys = keysDefault
 	}

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
@@ -345,8 +345,8 @@ func TestWorkerOfAReplacedCluster(t *testing.T) {
 				}
 				f.until("n1", "a worker that has exited", func(api.Status) bool { return len(n.done) > 0 })
 				err := <-n.done
-				if ended, ok := errors.AsType[*exit.Error](err); !ok || ended.Code != exit.Busy {
-					f.t.Errorf("the worker has ended with %v, want exit code %d", err, exit.Busy)
+				if ended, ok := errors.AsType[*exitcode.Error](err); !ok || ended.Code != exitcode.Busy {
+					f.t.Errorf("the worker has ended with %v, want exit code %d", err, exitcode.Busy)
 				}
 			})
 		})

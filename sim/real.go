@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node/api"
 	"weir/sim/check"
 )
@@ -48,17 +48,17 @@ func (r *Result) Verdict() string {
 
 // realRun is what a run has besides if it has real roles.
 type realRun struct {
-	cfg   model.Config
-	world *model.Run
-	end   model.Ending
+	cfg   simmodel.Config
+	world *simmodel.Run
+	end   simmodel.Ending
 }
 
 // runReal is Run for a scenario with real roles.
 func runReal(cfg Config) *Result {
 	s := &cfg.Scenario
 	start := time.Now()
-	with := model.Config{Roles: s.Roles, RealTime: model.NewRealTime()}
-	with.Load = model.Load{Rate: s.Rate, Length: s.Length, Nodes: make(map[string][]string)}
+	with := simmodel.Config{Roles: s.Roles, RealTime: simmodel.NewRealTime()}
+	with.Load = simmodel.Load{Rate: s.Rate, Length: s.Length, Nodes: make(map[string][]string)}
 	for _, r := range s.Roles {
 		with.Nodes[r.Name] = s.nodeNames(r.Name)
 	}
@@ -67,7 +67,7 @@ func runReal(cfg Config) *Result {
 	programs.Go(func() { with.RealTime.Run(ctx) }) // ended by cancel
 	defer programs.Wait()
 	defer cancel()
-	reference, err := s.Real.Reference(with.Load, func() (*model.Run, error) {
+	reference, err := s.Real.Reference(with.Load, func() (*simmodel.Run, error) {
 		calm := &realRun{cfg: with}
 		if err := runWith(Config{Scenario: s.undisturbed(), Log: cfg.Log, Progress: cfg.Progress}, calm).Err; err != nil {
 			why, _, _ := strings.Cut(err.Error(), "\n")
@@ -104,7 +104,7 @@ func (r *run) playReal(ctx context.Context, d *director) error {
 func (r *run) settleReal(ctx context.Context, d *director) error {
 	c, now := d.cluster, d.net.Now()
 	p, led := c.state(ctx)
-	r.real.end = model.Ending{Leaderless: !led, Shards: c.shards(), Anew: c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1}
+	r.real.end = simmodel.Ending{Leaderless: !led, Shards: c.shards(), Anew: c.disks == "" && len(c.members) == 1 && c.bootstrap.boots > 1}
 	r.real.end.Rewound = d.rewound
 	r.real.end.Split = p.State == "failed" && c.ledTwoLogs()
 	if p.State != "finished" {

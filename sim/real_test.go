@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/spec"
@@ -46,8 +46,8 @@ func (c realCase) scenario(t *testing.T) (Scenario, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sample := model.Sample{Text: []byte(`{"n":1}` + "\n" + `{"n":2}` + "\n" + `{"n":3}` + "\n")}
-	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {sample}}, Programs: true})
+	sample := simmodel.Sample{Text: []byte(`{"n":1}` + "\n" + `{"n":2}` + "\n" + `{"n":3}` + "\n")}
+	p, err := simmodel.New(t.Context(), f, simmodel.Options{Samples: map[string][]simmodel.Sample{"in": {sample}}, Programs: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -103,7 +103,7 @@ func TestRealFlaws(t *testing.T) {
 			case o.Compared == 0:
 				t.Error("no line was compared")
 			case c.finding == "":
-				if res.Verdict() != VerdictExact || o.Counts != (model.Counts{}) || res.Acked != 240 {
+				if res.Verdict() != VerdictExact || o.Counts != (simmodel.Counts{}) || res.Acked != 240 {
 					t.Errorf("%d lines acked, %v, findings %v; want an exact run", res.Acked, o.Counts, o.Findings)
 				}
 			case res.Verdict() != VerdictAllowed || len(o.Findings) != 1 || !regexp.MustCompile(c.finding).MatchString(o.Findings[0].String()):
@@ -207,7 +207,7 @@ func TestRealMiscast(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {{Text: []byte("no JSON")}}}})
+	p, err := simmodel.New(t.Context(), f, simmodel.Options{Samples: map[string][]simmodel.Sample{"in": {{Text: []byte("no JSON")}}}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node"
 	"weir/node/api"
 	"weir/sim/check"
@@ -56,8 +56,8 @@ type Result struct {
 	Seed          uint64
 	Violations    []check.Violation
 	Properties    []check.Property
-	Outcome       *model.Outcome // nil = the work was synthetic
-	Runs          []api.Run      // of the schedule, the oldest first
+	Outcome       *simmodel.Outcome // nil = the work was synthetic
+	Runs          []api.Run         // of the schedule, the oldest first
 	LeaderChanges int
 	Nodes         int
 	Packets       uint64 // sent, of any node

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/cron"
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim/load"
 	"weir/topology"
 )
@@ -92,7 +92,7 @@ type Scenario struct {
 	Schedule string // a cron line; "" = none
 	Machines int    // that the nodes share; 0 = each node fails by itself
 
-	Real *model.Pipeline // as Shape has it
+	Real *simmodel.Pipeline // as Shape has it
 
 	steps  []step   // by time
 	placed []placed // nil = each node has one role at most, and is named after it
@@ -163,8 +163,8 @@ type Shape struct {
 	Keys  int            // how many keys records have, if the text does not say; 0 = the edges have none
 	Lossy []topology.EdgeLossy
 
-	Real  *model.Pipeline // Its roles run on its input; nil = the work is synthetic.
-	About []string        // says which roles of a pipeline file are real, and which are modelled
+	Real  *simmodel.Pipeline // Its roles run on its input; nil = the work is synthetic.
+	About []string           // says which roles of a pipeline file are real, and which are modelled
 
 	drawn string // the pipeline file that StatefulShape has drawn
 }

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/internal/plan"
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim/load"
 	"weir/topology"
 )
@@ -22,19 +22,19 @@ var (
 )
 
 // RealShape returns the cluster of a pipeline that runs with its own roles. An aggregate is one role, as in the file.
-func RealShape(p *model.Pipeline) Shape {
+func RealShape(p *simmodel.Pipeline) Shape {
 	s := Shape{Real: p, About: p.Describe(), Keys: keysDefault} // Lint has checked the real keys.
-	own := model.PlanOf(p.File)
-	s.Graph, _ = own.Written()
+	own := simmodel.PlanOf(p.File)
+	s.Graph, _ = own.DeclaredGraph()
 	for _, name := range s.Graph.Roles() {
 		of := p.File.Roles[name]
-		r := load.Role{Name: name, Kind: topology.KindGo, Nodes: of.Nodes, Takes: model.HandlerTakes}
+		r := load.Role{Name: name, Kind: topology.KindGo, Nodes: of.Nodes, Takes: simmodel.DefaultHandlerTime}
 		switch {
 		case of.Tap != nil:
 			r.Kind = topology.KindTap
 		case of.Sink != nil:
 			r.Kind = topology.KindSink
-			r.Takes = model.SinkTakes
+			r.Takes = simmodel.DefaultSinkTime
 		case p.HasState(name):
 			r.Kind = topology.KindWhole
 			if p.Copied(name) && (own.Kind(name) == plan.KindOperator || of.Copies > 1) {
@@ -65,7 +65,7 @@ func syntheticWord(words []string) string {
 }
 
 // fitReal takes from a fitted text what is about synthetic work, and gives the nodes disks.
-func fitReal(text string, p *model.Pipeline) string {
+func fitReal(text string, p *simmodel.Pipeline) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {
 		switch words := strings.Fields(line); {

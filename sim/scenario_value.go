@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/size"
+	"weir/internal/base/bytesize"
 	"weir/node/spec"
 )
 
@@ -41,7 +41,7 @@ func share(word string) (float64, error) {
 
 // bytesOf reads a size, such as 1500 or 64KiB.
 func bytesOf(word string) (int, error) {
-	if n, ok := size.Parse(word); ok && n > 0 && n <= 1<<30 {
+	if n, ok := bytesize.Parse(word); ok && n > 0 && n <= 1<<30 {
 		return int(n), nil
 	}
 	return 0, fmt.Errorf("%q is not a size, such as 64KiB or 1500", word)

@@ -61,7 +61,7 @@ func (s *Scenario) checkSchedule() error {
 // runWatch checks the runs of a schedule against samples of what the nodes know. It keeps its own account of the due times.
 // A nil runWatch is that of a scenario without a schedule.
 type runWatch struct {
-	times       cron.Times
+	times       cron.Schedule
 	undelivered func(before time.Time) string // as in load.Workload
 	began       time.Time
 

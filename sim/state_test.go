@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/run/model"
-	"weir/internal/state/host"
+	"weir/internal/simmodel"
+	"weir/internal/state/shardhost"
 	"weir/internal/step/window"
 	"weir/internal/tier"
 	"weir/node"
@@ -43,8 +43,8 @@ func runState(t *testing.T, work, steps string, bug stream.Bug) *Result {
 	if err != nil {
 		t.Fatal(err)
 	}
-	sample := model.Sample{Text: drawEvents(rand.New(rand.NewPCG(1, 1)), "in")}
-	p, err := model.New(t.Context(), f, model.Options{Samples: map[string][]model.Sample{"in": {sample}}})
+	sample := simmodel.Sample{Text: drawEvents(rand.New(rand.NewPCG(1, 1)), "in")}
+	p, err := simmodel.New(t.Context(), f, simmodel.Options{Samples: map[string][]simmodel.Sample{"in": {sample}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -113,9 +113,9 @@ func TestStateFindings(t *testing.T) {
 
 // stateBugs has the faults that expose each planted bug. The old owner still reaches the tap and the sink, but not the voters.
 var stateBugs = map[stream.Bug]string{
-	host.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
-	host.BugOldOwnerEmits: "bare 3\nlength 20s\nat 5s partition a owner | rest",
-	window.BugAhead:       "",
+	shardhost.BugAckBeforeCopy: "at 5s cut owner -> backup for 1s\nat 5.9s wipe owner",
+	shardhost.BugOldOwnerEmits: "bare 3\nlength 20s\nat 5s partition a owner | rest",
+	window.BugWatermarkAhead:   "",
 }
 
 func TestPlantedStateBugs(t *testing.T) {
@@ -184,7 +184,7 @@ func TestStatefulSeeds(t *testing.T) {
 // Random faults must expose planted bugs too, or seeds that hold would show little. The old owner needs a longer partition than they draw.
 func TestStatefulSeedsFindBugs(t *testing.T) {
 	tier.In(t, tier.Soak)
-	for _, bug := range []stream.Bug{host.BugAckBeforeCopy, window.BugAhead} {
+	for _, bug := range []stream.Bug{shardhost.BugAckBeforeCopy, window.BugWatermarkAhead} {
 		t.Run(string(bug), func(t *testing.T) {
 			for seed := uint64(1); seed <= 100; seed++ {
 				if rowsDiffer(Run(Config{Scenario: statefulChaos(t, seed), Seed: seed, plant: planting(bug)})) {

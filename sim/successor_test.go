@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node"
 	"weir/node/api"
@@ -48,7 +48,7 @@ func (f *fleet) ends(i, code int) {
 			f.t.Fatalf("the node ends with %v", err)
 		}
 		got := duplicate.ExitCode()
-		if tagged, ok := errors.AsType[*exit.Error](err); ok {
+		if tagged, ok := errors.AsType[*exitcode.Error](err); ok {
 			got = tagged.Code
 		}
 		if got != code {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim/check"
 	"weir/topology"
 )
@@ -124,7 +124,7 @@ func (s *Scenario) singleFailures() (all []singleFailure) {
 
 // A Cost is what a failure does to a pipeline.
 type Cost struct {
-	model.Outcome
+	simmodel.Outcome
 	MayRepeat bool          // The traits allow duplicates.
 	Killed    []string      // the nodes that have died
 	Pause     time.Duration // It has no meaning if the pipeline is stuck.
@@ -154,7 +154,7 @@ func (f *Failure) Cost(res *Result) (c Cost) {
 				continue
 			}
 			c.MayRepeat = c.MayRepeat || !risk.Loses
-			if !slices.ContainsFunc(c.Findings, func(other model.Finding) bool { return other.Text == risk.Text }) {
+			if !slices.ContainsFunc(c.Findings, func(other simmodel.Finding) bool { return other.Text == risk.Text }) {
 				c.Findings = append(c.Findings, risk)
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim/check"
 )
 
@@ -57,8 +57,8 @@ func TestCostOfALuckyRun(t *testing.T) {
 		h := new(check.History)
 		h.Add(check.Event{Kind: check.EventKilled, Node: "a"})
 		h.Add(check.Event{Kind: check.EventKilled, Node: "c"})
-		cost := (&Failure{Scenario: s}).Cost(&Result{History: h, Outcome: new(model.Outcome)})
-		loses := slices.ContainsFunc(cost.Findings, func(f model.Finding) bool { return f.Loses })
+		cost := (&Failure{Scenario: s}).Cost(&Result{History: h, Outcome: new(simmodel.Outcome)})
+		loses := slices.ContainsFunc(cost.Findings, func(f simmodel.Finding) bool { return f.Loses })
 		if loses != c.loses || cost.MayRepeat != c.repeats {
 			t.Errorf("%+v: %+v", c, cost)
 		}

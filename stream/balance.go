@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 
@@ -53,7 +53,7 @@ type linkBalancer struct {
 
 	reader   wire.ShareReader // Only the link's ack reader uses it, without the lock.
 	frames   []byte           // The writer has yet to send these.
-	speed    health.Speed
+	speed    health.SpeedTracker
 	asked    time.Time // It is zero unless a ShareAsk is unanswered.
 	offers   uint64    // The node offers these sorts of work.
 	offered  time.Time // It last said so then.
@@ -74,7 +74,7 @@ type linkBalancer struct {
 // tell has the writer send a message.
 func (b *linkBalancer) tell(m wire.Share) {
 	b.frames = m.Append(b.frames)
-	wait.Raise(b.link.wake)
+	wait.Notify(b.link.wake)
 }
 
 // appendDue hands the writer the messages that tell has collected.
@@ -172,15 +172,15 @@ func (b *linkBalancer) askIdle(now time.Time) {
 
 // relieve has the node answer lines of a lagging owner between its own.
 func (b *linkBalancer) relieve(owner *linkBalancer, now time.Time) {
-	known := b.speed.Latest() > 0
-	if owner.speed.Lags() && known && b.borrowed == 0 && b.able(now) {
+	known := b.speed.LatestMean() > 0
+	if owner.speed.IsLagging() && known && b.borrowed == 0 && b.able(now) {
 		b.borrow(owner, offersLines, now)
 	}
 }
 
 // findWork finds work for a node with so many free handlers: the longest queue, or else lines, or else work to repeat.
 func (b *linkBalancer) findWork(free uint64, now time.Time) {
-	if !b.able(now) || b.speed.Lags() {
+	if !b.able(now) || b.speed.IsLagging() {
 		return
 	}
 	var longest *linkBalancer
@@ -246,18 +246,18 @@ func (b *linkBalancer) timed(m wire.Share, now time.Time) {
 			b.edge.began = began
 		}
 		b.edge.last = now
-		peers := make([]*health.Speed, 0, peersMax)
+		peers := make([]*health.SpeedTracker, 0, peersMax)
 		for _, other := range b.link.e.senders {
 			if other != b.link && !other.health.sick() && len(peers) < peersMax {
 				peers = append(peers, &other.balancer.speed)
 			}
 		}
 		before := b.speed.Evidence()
-		b.speed.Note(health.Sample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
+		b.speed.AddSample(health.SpeedSample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
 		if evidence := b.speed.Evidence(); evidence != before {
 			b.link.health.noteSlow(evidence)
 		}
-		b.rests = now.Add(b.speed.Rest(now.Sub(b.edge.began)))
+		b.rests = now.Add(b.speed.CoolDown(now.Sub(b.edge.began)))
 	}
 	if !b.waits(now) {
 		b.link.e.resume()
@@ -267,7 +267,7 @@ func (b *linkBalancer) timed(m wire.Share, now time.Time) {
 // borrow asks an owner for work of one sort for this node, and reports whether it did.
 func (b *linkBalancer) borrow(owner *linkBalancer, sort uint64, now time.Time) bool {
 	e := b.edge
-	if owner.offers&sort == 0 || len(e.loans) == loansMax || b.speed.Lags() || now.Sub(b.failed) < shunFor {
+	if owner.offers&sort == 0 || len(e.loans) == loansMax || b.speed.IsLagging() || now.Sub(b.failed) < shunFor {
 		return false
 	}
 	if e.loans == nil {
@@ -276,7 +276,7 @@ func (b *linkBalancer) borrow(owner *linkBalancer, sort uint64, now time.Time) b
 	e.lastLoan++
 	e.loans[e.lastLoan] = loan{owner: owner, helper: b, began: now}
 	b.borrowed++
-	owner.tell(wire.Share{Kind: wire.ShareBorrow, ID: e.lastLoan, Count: sort, Mean: b.speed.Latest()})
+	owner.tell(wire.Share{Kind: wire.ShareBorrow, ID: e.lastLoan, Count: sort, Mean: b.speed.LatestMean()})
 	return true
 }
 
@@ -310,7 +310,7 @@ func (b *linkBalancer) relay(m wire.Share, now time.Time) {
 	budget.lent.Add(-l.bytes)
 	delete(b.edge.loans, m.ID)
 	l.helper.borrowed--
-	wait.Raise(l.helper.link.wake) // It may be drained now.
+	wait.Notify(l.helper.link.wake) // It may be drained now.
 	l.helper.relieve(l.owner, now)
 	l.helper.askIdle(now)
 }

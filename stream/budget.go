@@ -61,7 +61,7 @@ func (b *Budget) pin(bytes int64) {
 	defer b.mu.Unlock()
 	b.frees++
 	for _, ready := range b.waiters {
-		wait.Raise(ready)
+		wait.Notify(ready)
 	}
 	b.waiters = b.waiters[:0]
 }
@@ -90,7 +90,7 @@ func (b *Budget) awaitFreed(ready chan struct{}, size int64, freed uint64) {
 	defer b.mu.Unlock()
 	switch {
 	case b.frees != freed:
-		wait.Raise(ready)
+		wait.Notify(ready)
 	case b.held.Load()+size > b.max:
 		b.waiters = append(b.waiters, ready)
 	}

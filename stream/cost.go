@@ -4,13 +4,13 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 )
 
 // How an inlet tells a slow role from a cheap one. Only a slow role has a journal (journal.go), and only it halts (halt.go).
 
 const (
-	// slowLineFactorMax bounds the threshold, as a multiple of answer.SlowLine. The threshold rises with the time of a lookup, as on a
+	// slowLineFactorMax bounds the threshold, as a multiple of responsecache.SlowLineThreshold. The threshold rises with the time of a lookup, as on a
 	// busy cluster, since a journal must not cost more than the calls.
 	slowLineFactorMax = 10
 	// costWidth is the most calls that count as concurrent. The time of further ones is taken for a wait in a queue.
@@ -22,11 +22,11 @@ const (
 
 // cost measures the calls of a role. The inlet's mu guards it.
 type cost struct {
-	watched bool           // The role's calls may be costly. It is constant once the inlet runs.
-	always  bool           // They count as slow without a measure.
-	left    func() int64   // It returns how many more records may get a call. It is nil if there is no limit.
-	store   answer.Journal // It is nil if there is no journal.
-	took    time.Duration  // The handler took so long for the latest lines.
+	watched bool                  // The role's calls may be costly. It is constant once the inlet runs.
+	always  bool                  // They count as slow without a measure.
+	left    func() int64          // It returns how many more records may get a call. It is nil if there is no limit.
+	store   responsecache.Journal // It is nil if there is no journal.
+	took    time.Duration         // The handler took so long for the latest lines.
 	lines   int
 	longest time.Duration // No batch has taken longer.
 	lookup  time.Duration // lookup is the smoothed time of the journal for a line. See slowLineFactorMax.
@@ -41,7 +41,7 @@ type cost struct {
 
 // WatchCalls says that the handler's calls may be costly. While they are slow, the inlet obeys Halt, and keeps their outputs in j, unless
 // that is nil. With always, they count as slow whatever their time. Call it before Run, and again for a new handler.
-func (in *Inlet) WatchCalls(j answer.Journal, always bool) {
+func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	if !in.cost.watched {
@@ -88,7 +88,7 @@ func (in *Inlet) slow() bool {
 
 // threshold returns the time for a line from which the role is slow.
 func (c *cost) threshold() time.Duration {
-	return max(answer.SlowLine, c.lookup)
+	return max(responsecache.SlowLineThreshold, c.lookup)
 }
 
 // add notes the time for some lines.
@@ -103,7 +103,7 @@ func (c *cost) add(lines int, took time.Duration) {
 
 // calledLines returns how many lines the handler got of a batch that took so long. It does not count those of a quick one.
 func (b *Batch) calledLines(took time.Duration) (lines int) {
-	if !b.in.cost.watched || took < answer.SlowLine {
+	if !b.in.cost.watched || took < responsecache.SlowLineThreshold {
 		return b.Len() - b.call.replayed
 	}
 	for i := range b.Records {
@@ -115,12 +115,12 @@ func (b *Batch) calledLines(took time.Duration) (lines int) {
 // measure notes that the handler has finished so many lines of a batch. The caller has mu.
 func (in *Inlet) measure(b *Batch, lines int, took time.Duration) {
 	c := &in.cost
-	if !c.watched || lines == 0 || took >= answer.SlowLine && in.mayHaveWaited(b) {
+	if !c.watched || lines == 0 || took >= responsecache.SlowLineThreshold && in.mayHaveWaited(b) {
 		return
 	}
 	c.longest = max(c.longest, took)
 	if b.call.store != nil { // It rises slowly, since a few lookups wait whenever a node dies.
-		c.lookup += (min(b.call.lookup/time.Duration(lines), slowLineFactorMax*answer.SlowLine) - c.lookup) / 256
+		c.lookup += (min(b.call.lookup/time.Duration(lines), slowLineFactorMax*responsecache.SlowLineThreshold) - c.lookup) / 256
 	}
 	if width := min(in.share.width(), costWidth) * b.Len(); in.pool.busy > width {
 		took = took * time.Duration(width) / time.Duration(in.pool.busy)

@@ -10,7 +10,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -26,8 +26,8 @@ type cutter struct {
 	parts []wire.Record // their bodies are parts of the record's or of buf
 	lines []uint8       // the slot of each line
 	buf   []byte
-	path  field.Path // of the last key of JSON
-	key   []byte     // the last value of such a key
+	path  fieldpath.Path // of the last key of JSON
+	key   []byte         // the last value of such a key
 
 	// Of the last record. Empty lines do not count.
 	seen, noKey uint64 // lines, and those without a key
@@ -129,7 +129,7 @@ func inLines(k *topology.Key, body []byte) bool {
 		return false
 	}
 	first, _, more := bytes.Cut(body, newline)
-	return more && (k.Kind != topology.KeyJSON || json.Valid(field.Trim(first)) || !json.Valid(field.Trim(body)))
+	return more && (k.Kind != topology.KeyJSON || json.Valid(fieldpath.TrimLine(first)) || !json.Valid(fieldpath.TrimLine(body)))
 }
 
 // slot returns the slot and the lane that the key of a line falls into.
@@ -137,7 +137,7 @@ func (c *cutter) slot(k *topology.Key, r *wire.Record, line []byte) (slot, lane 
 	key := c.keyOf(k, r, line)
 	if len(key) > 0 {
 		c.seen++
-	} else if k.Kind == topology.KeyHeader || !field.Blank(line) {
+	} else if k.Kind == topology.KeyHeader || !fieldpath.IsBlank(line) {
 		c.seen, c.noKey, c.sample = c.seen+1, c.noKey+1, line
 	}
 	hash := xxh3.Hash(key) // all nodes and versions must agree on it
@@ -148,19 +148,19 @@ func (c *cutter) slot(k *topology.Key, r *wire.Record, line []byte) (slot, lane 
 func (c *cutter) keyOf(k *topology.Key, r *wire.Record, line []byte) []byte {
 	switch k.Kind {
 	case topology.KeyField:
-		return fieldOf(field.Trim(line), k.Field, k.Sep)
+		return fieldOf(fieldpath.TrimLine(line), k.Field, k.Sep)
 	case topology.KeyJSON:
 		if c.path.String() != k.Name {
-			c.path = field.Parse(k.Name)
+			c.path = fieldpath.Parse(k.Name)
 		}
-		c.key = field.AppendKey(c.key[:0], c.path.Find(line))
+		c.key = fieldpath.AppendCanonicalKey(c.key[:0], c.path.Find(line))
 		return c.key
 	case topology.KeyHeader:
-		return field.Trim([]byte(r.Header[k.Name]))
+		return fieldpath.TrimLine([]byte(r.Header[k.Name]))
 	case topology.KeyRecord:
 		return idOf(r, r.Path)
 	}
-	return field.Trim(line)
+	return fieldpath.TrimLine(line)
 }
 
 // count adds the lines of the last record, r, to the count of its edge.
@@ -176,12 +176,12 @@ func (c *cutter) count(k *keyedEdge, r *wire.Record) {
 func nearKey(k topology.Key, r *wire.Record, line []byte) string {
 	switch k.Kind {
 	case topology.KeyJSON:
-		k.Name = field.Near(k.Name, line)
+		k.Name = fieldpath.SuggestPath(k.Name, line)
 	case topology.KeyHeader:
-		k.Name = field.NearHeader(k.Name, r.Header)
+		k.Name = fieldpath.SuggestHeader(k.Name, r.Header)
 	case topology.KeyField:
 		for _, sep := range []string{"\t", ",", ";", "|"} {
-			if len(fieldOf(field.Trim(line), k.Field, sep)) > 0 {
+			if len(fieldOf(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
 				return fmt.Sprintf("field:%d with the separator %q", k.Field, sep)
 			}
 		}

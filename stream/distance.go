@@ -71,8 +71,8 @@ func (s *Sender) measure(w wire.Window) {
 	o.measure()
 	s.e.resume()
 	if s.buffered() {
-		wait.Raise(s.wake)
-		wait.Raise(s.stirred)
+		wait.Notify(s.wake)
+		wait.Notify(s.stirred)
 	}
 }
 

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
 	"weir/stream/wire"
 	"weir/topology"
@@ -37,10 +37,10 @@ type keyedEdge struct {
 	key    topology.Key
 	owners *topology.Owners
 	slots  [topology.Slots]outSlot
-	queued []uint8     // the slots with a queue, first come first served
-	held   int         // records in queues
-	bytes  int         // of these records
-	found  field.Count // of lines with and without a key
+	queued []uint8         // the slots with a queue, first come first served
+	held   int             // records in queues
+	bytes  int             // of these records
+	found  fieldpath.Count // of lines with and without a key
 }
 
 // outSlot is the un-acked records of a slot.
@@ -237,7 +237,7 @@ func (k *keyedEdge) reroute() {
 			s.cancel(seq)
 		}
 		k.requeue(back)
-		wait.Raise(s.wake) // it may be drained now
+		wait.Notify(s.wake) // it may be drained now
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
 
@@ -44,7 +44,7 @@ type emitter struct {
 	unrouted      []Out // outputs for ports without an edge: dead letters, once the record is handled
 	unroutedBytes int
 
-	calls answer.Attempt // Record.Calls points here
+	calls responsecache.Attempt // Record.Calls points here
 }
 
 // unroutedMax is how many outputs of one record may be for ports without an edge. All lines of a block may be, and a

@@ -58,7 +58,7 @@ func (s *Sender) ask() {
 	if s.flushes.asked <= s.win.base {
 		s.flushes.asked = s.win.next
 	}
-	wait.Raise(s.wake)
+	wait.Notify(s.wake)
 }
 
 // awaited reports whether something other than an emitter waits for the acks of the link.
@@ -107,7 +107,7 @@ func (o *Outlet) stall(need int) {
 	o.eachBuffered(func(s *Sender) {
 		if s.win.full() || s.overdrawn || !s.fits(pendingBytes(need)) {
 			s.flushes.stalled = s.win.next
-			wait.Raise(s.wake)
+			wait.Notify(s.wake)
 		}
 	})
 }
@@ -117,7 +117,7 @@ func (o *Outlet) count(d demand) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.demand = demand{o.demand.running + d.running, o.demand.ended + d.ended, o.demand.blocked + d.blocked}
-	o.eachBuffered(func(s *Sender) { wait.Raise(s.wake) })
+	o.eachBuffered(func(s *Sender) { wait.Notify(s.wake) })
 }
 
 // flush passes on a FLUSH, to the sink or by the outlet. A role that gathers says that records are handled when it has only taken them.
@@ -146,7 +146,7 @@ func (in *Inlet) tellAhead() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	for _, r := range in.links {
-		wait.Raise(r.wake)
+		wait.Notify(r.wake)
 	}
 }
 

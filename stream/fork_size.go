@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
 // forkSize tells a merge how many lines a block had at its fork, and how many of them were not blank. It travels in the trail, as a step
@@ -28,7 +28,7 @@ func forkSizeOf(body []byte) (size forkSize) {
 	}
 	for line := range bytes.SplitSeq(body, newline) {
 		size.lines++
-		if !field.Blank(line) {
+		if !fieldpath.IsBlank(line) {
 			size.filled++
 		}
 	}

@@ -50,7 +50,7 @@ func (s *ackGroup) ackedOnOtherWay() *outputSet {
 func (s *Sender) scan() {
 	s.quiet++
 	if s.cancelDue = s.cancelDue || s.cancelCut; s.cancelDue || s.draining {
-		wait.Raise(s.wake)
+		wait.Notify(s.wake)
 	}
 	followed := s.orphansUnderWay()
 	for seq := s.win.base; seq < s.win.next; seq++ {

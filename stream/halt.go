@@ -72,7 +72,7 @@ func (in *Inlet) renewHalt() {
 	if stops && h.stopped.Err() == nil {
 		h.stop()
 		for _, t := range in.share.tasks {
-			wait.Raise(t.changed)
+			wait.Notify(t.changed)
 		}
 	}
 }

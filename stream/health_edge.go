@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/topology"
 )
 
@@ -28,12 +28,12 @@ var errSick = errors.New("the node is taken out of its role")
 type edgeHealth struct {
 	e     *outEdge
 	nodes map[topology.NodeID]*nodeHealth
-	peers []*health.Node // review reuses it.
+	peers []*health.NodeState // review reuses it.
 }
 
 // nodeHealth is what an edge knows about one node. It outlasts the node's links.
 type nodeHealth struct {
-	health.Node
+	health.NodeState
 	incarnation uint64
 	finding     health.Finding // Its Cause is "" while there is none.
 	pause       time.Duration  // It precedes the next probe.
@@ -74,7 +74,7 @@ func (h *edgeHealth) linked(s *Sender) {
 	}
 	if n.incarnation != s.incarnation {
 		h.bringBack(n, now)
-		*n = nodeHealth{Node: health.Node{Name: string(s.peer)}, incarnation: s.incarnation, finding: n.finding}
+		*n = nodeHealth{NodeState: health.NodeState{Name: string(s.peer)}, incarnation: s.incarnation, finding: n.finding}
 	}
 	n.left = time.Time{}
 	s.health = linkHealth{nodeHealth: n, link: s, edge: h}
@@ -90,8 +90,8 @@ func (h *edgeHealth) forget(now time.Time) {
 	maps.DeleteFunc(h.nodes, func(_ topology.NodeID, n *nodeHealth) bool { return !n.left.IsZero() && now.Sub(n.left) > forgetAfter })
 }
 
-func (h *edgeHealth) kind() health.Edge {
-	return health.Edge{Keyed: h.e.keyed != nil, Once: h.e.quarantine.attempts == 1}
+func (h *edgeHealth) kind() health.EdgeTraits {
+	return health.EdgeTraits{Keyed: h.e.keyed != nil, Once: h.e.quarantine.attempts == 1}
 }
 
 func (h *edgeHealth) ownsSlots(id topology.NodeID) bool {
@@ -112,14 +112,14 @@ func (h *edgeHealth) review(now time.Time) {
 	if e.o.closed {
 		return
 	}
-	doubts := slices.ContainsFunc(e.senders, func(s *Sender) bool { return s.health.Standing == health.Doubted })
+	doubts := slices.ContainsFunc(e.senders, func(s *Sender) bool { return s.health.Standing == health.Suspect })
 	h.peers = h.peers[:0]
 	for _, s := range e.senders {
 		if doubts {
 			s.health.noteThrough(now)
 		}
 		if !s.draining {
-			h.peers = append(h.peers, &s.health.Node)
+			h.peers = append(h.peers, &s.health.NodeState)
 		}
 	}
 	alone := len(e.senders) < 2 && !h.awaitsLinks()
@@ -128,20 +128,20 @@ func (h *edgeHealth) review(now time.Time) {
 		alone = true
 	case h.hasStandby():
 		alone = false
-		h.peers = append(h.peers, &health.Node{Name: "its standby", Through: now})
+		h.peers = append(h.peers, &health.NodeState{Name: "its standby", Through: now})
 	}
 	for _, s := range e.senders {
 		n := s.health.nodeHealth
-		verdict := health.Verdict{Standing: health.Alone}
+		verdict := health.Evaluation{Standing: health.Unrated}
 		if !alone {
-			verdict = health.Judge(&n.Node, h.peers, h.kind(), now)
+			verdict = health.Evaluate(&n.NodeState, h.peers, h.kind(), now)
 		}
-		if verdict.Standing == health.Alike && e.keyed != nil && len(h.peers) < 2 && h.awaitsLinks() { // No peer has been heard yet.
-			verdict.Standing = health.Trusted
+		if verdict.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.awaitsLinks() { // No peer has been heard yet.
+			verdict.Standing = health.Healthy
 		}
-		if verdict.Standing == health.Out {
+		if verdict.Standing == health.Ejected {
 			h.takeOut(s, verdict, now)
-		} else if n.Standing != health.Out { // Only a success brings it back.
+		} else if n.Standing != health.Ejected { // Only a success brings it back.
 			n.Standing = verdict.Standing
 		}
 		s.health.followStanding(now)
@@ -156,7 +156,7 @@ func (h *edgeHealth) hasStandby() bool {
 		return false
 	}
 	for id, n := range h.nodes {
-		if id != k.owners[0] && n.Standing == health.Out {
+		if id != k.owners[0] && n.Standing == health.Ejected {
 			return false
 		}
 	}
@@ -164,10 +164,10 @@ func (h *edgeHealth) hasStandby() bool {
 }
 
 // takeOut acts on a verdict against the node of a link.
-func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
+func (h *edgeHealth) takeOut(s *Sender, verdict health.Evaluation, now time.Time) {
 	n := s.health.nodeHealth
-	hung := verdict.Cause == health.Hung
-	news := n.Standing != health.Out
+	hung := verdict.Cause == health.CauseHung
+	news := n.Standing != health.Ejected
 	n.overdue = n.overdue || hung
 	// A receiver that retries keyed records may read its link no further. A new link begins with the verdict.
 	if hung || news && h.e.keyed != nil {
@@ -180,7 +180,7 @@ func (h *edgeHealth) takeOut(s *Sender, verdict health.Verdict, now time.Time) {
 	if hung {
 		verdict.Evidence += "; its records may be stored twice"
 	}
-	n.Standing = health.Out
+	n.Standing = health.Ejected
 	n.finding = health.Finding{Node: n.Name, Cause: verdict.Cause, Evidence: verdict.Evidence, Since: now, Out: true,
 		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
 	h.report(n)
@@ -197,8 +197,8 @@ func (h *edgeHealth) bringBack(n *nodeHealth, now time.Time) {
 	if n.finding.Cause == "" || n.finding.Over {
 		return
 	}
-	if n.Standing == health.Out {
-		n.Standing = health.Trusted
+	if n.Standing == health.Ejected {
+		n.Standing = health.Healthy
 		n.returned = now
 	}
 	n.finding.Out = false

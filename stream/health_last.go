@@ -6,8 +6,8 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 )
 
 // A node may break just before the last attempt of a record, so that no sender knows it yet. Such a failure is therefore held until the
@@ -52,7 +52,7 @@ func (in *Inlet) holdFailure(ctx context.Context, b *Batch, err error) (held boo
 // They cannot where a sink keeps the order of keys, or where the node has few keys.
 func (in *Inlet) mayBeToBlame(b *Batch) bool {
 	attempt := b.Records[0].Attempt
-	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.standing() == health.Alone {
+	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.standing() == health.Unrated {
 		return false
 	}
 	return !b.keyed || !in.cfg.Serial && in.vitals.hasManyKeys()
@@ -96,25 +96,25 @@ func (in *Inlet) provesSick(ctx context.Context, b *Batch, link *Receiver) bool 
 	failed := time.Now()
 	until := failed.Add(holdFor)
 	// If all records are bad, only the first are held. The verdict on the first few of a keyed edge may be under way.
-	if v, streakBegan := in.vitals.get(); in.standing() == health.Alike && !(b.keyed && v.Streak < 2*health.KeysMin) {
+	if v, streakBegan := in.vitals.get(); in.standing() == health.FailingLikePeers && !(b.keyed && v.Streak < 2*health.MinFailedKeys) {
 		until = streakBegan.Add(holdFor)
 	}
 	broke := false // An owner may recover before the verdict. Its other keys have waited for that with their last attempts.
 	for {
 		standing := in.standing()
-		if v, _ := in.vitals.get(); b.keyed && standing == health.Doubted && v.FailsKeys() {
+		if v, _ := in.vitals.get(); b.keyed && standing == health.Suspect && v.FailsKeys() {
 			broke = true
 		}
 		switch {
-		case standing == health.Out || in.hasLost(link): // A sender ends a keyed link when it takes the node out.
+		case standing == health.Ejected || in.hasLost(link): // A sender ends a keyed link when it takes the node out.
 			return true
-		case standing == health.Alone:
+		case standing == health.Unrated:
 			return false
 		case in.vitals.passedAfter(failed):
 			return broke
 		case time.Now().Before(until):
 		case !b.keyed: // A node that is not doubted gets the record.
-			return standing == health.Doubted
+			return standing == health.Suspect
 		case !in.awaitsVerdict():
 			return false
 		}

@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 )
 
 // flaky is the record that fails twice on sound nodes.
@@ -48,13 +48,13 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 		age      time.Duration
 		want     bool
 	}{
-		"a young streak":                      {health.Trusted, health.Vitals{Passed: 9, Streak: 1}, 0, true},
-		"one bad key":                         {health.Trusted, health.Vitals{Passed: 9, Streak: 1}, graceMin, false},
-		"many keys fail":                      {health.Doubted, health.Vitals{Passed: 9, Streak: health.KeysMin}, graceMin, true},
-		"the peers fail too":                  {health.Alike, health.Vitals{Passed: 9, Streak: 10}, 0, false},
-		"a new node, and a verdict that lags": {health.Alike, health.Vitals{Streak: 10}, 0, true},
-		"a new node, and only bad records":    {health.Alike, health.Vitals{Streak: 10}, holdFor, false},
-		"no peer":                             {health.Alone, health.Vitals{Streak: 10}, 0, false},
+		"a young streak":                      {health.Healthy, health.Vitals{Passed: 9, Streak: 1}, 0, true},
+		"one bad key":                         {health.Healthy, health.Vitals{Passed: 9, Streak: 1}, graceMin, false},
+		"many keys fail":                      {health.Suspect, health.Vitals{Passed: 9, Streak: health.MinFailedKeys}, graceMin, true},
+		"the peers fail too":                  {health.FailingLikePeers, health.Vitals{Passed: 9, Streak: 10}, 0, false},
+		"a new node, and a verdict that lags": {health.FailingLikePeers, health.Vitals{Streak: 10}, 0, true},
+		"a new node, and only bad records":    {health.FailingLikePeers, health.Vitals{Streak: 10}, holdFor, false},
+		"no peer":                             {health.Unrated, health.Vitals{Streak: 10}, 0, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -71,13 +71,13 @@ func TestLastAttemptOfAKeyAwaitsTheVerdict(t *testing.T) {
 
 // The senders' verdict on a short streak may be under way. A long one beside peers that fail too is a run of bad records.
 func TestShortStreakOfKeysIsHeldAnew(t *testing.T) {
-	for streak, want := range map[uint64]bool{health.KeysMin: true, 2 * health.KeysMin: false} {
+	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, 2 * health.MinFailedKeys: false} {
 		synctest.Test(t, func(t *testing.T) {
 			in := new(Inlet)
-			in.verdict.Store(uint32(health.Alike))
+			in.verdict.Store(uint32(health.FailingLikePeers))
 			in.vitals.now = health.Vitals{Passed: 9, Streak: streak}
 			in.vitals.since = time.Now().Add(-holdFor)
-			verdict := time.AfterFunc(holdFor/2, func() { in.verdict.Store(uint32(health.Out)) })
+			verdict := time.AfterFunc(holdFor/2, func() { in.verdict.Store(uint32(health.Ejected)) })
 			defer verdict.Stop()
 			if got := in.provesSick(t.Context(), &Batch{keyed: true}, new(Receiver)); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
@@ -88,16 +88,16 @@ func TestShortStreakOfKeysIsHeldAnew(t *testing.T) {
 
 // An owner may be broken for less time than a verdict takes. The pass that ends its streak says nothing about a record that failed in it.
 func TestOwnerThatRecoversRefundsAHeldFailure(t *testing.T) {
-	for streak, want := range map[uint64]bool{health.KeysMin: true, health.KeysMin - 1: false} {
+	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, health.MinFailedKeys - 1: false} {
 		synctest.Test(t, func(t *testing.T) {
 			in := new(Inlet)
-			in.verdict.Store(uint32(health.Doubted))
+			in.verdict.Store(uint32(health.Suspect))
 			in.vitals.now = health.Vitals{Passed: 9, Streak: streak}
 			time.AfterFunc(holdFor/2, func() {
 				in.vitals.mu.Lock()
 				defer in.vitals.mu.Unlock()
 				in.vitals.now.Streak, in.vitals.fit = 0, time.Now()
-				in.verdict.Store(uint32(health.Trusted))
+				in.verdict.Store(uint32(health.Healthy))
 			})
 			if got := in.provesSick(t.Context(), &Batch{keyed: true}, new(Receiver)); got != want {
 				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)

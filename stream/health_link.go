@@ -3,8 +3,8 @@ package stream
 import (
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 
@@ -40,7 +40,7 @@ type treatment struct {
 }
 
 // sick reports whether the peer gets only probes.
-func (h *linkHealth) sick() bool { return h.Standing >= health.Doubted }
+func (h *linkHealth) sick() bool { return h.Standing >= health.Suspect }
 
 // noteSlow reports that the peer is far slower than the others, or without evidence that it no longer is.
 func (h *linkHealth) noteSlow(evidence string) {
@@ -49,10 +49,10 @@ func (h *linkHealth) noteSlow(evidence string) {
 	case n.finding.Out:
 	case evidence == "":
 		h.edge.bringBack(n, time.Now())
-	case n.finding.Cause == health.Slow && !n.finding.Over:
+	case n.finding.Cause == health.CauseSlow && !n.finding.Over:
 		n.finding.Evidence = evidence
 	default:
-		n.finding = health.Finding{Node: n.Name, Cause: health.Slow, Evidence: evidence, Since: time.Now(), Times: n.finding.Times}
+		n.finding = health.Finding{Node: n.Name, Cause: health.CauseSlow, Evidence: evidence, Since: time.Now(), Times: n.finding.Times}
 		h.edge.report(n)
 	}
 }
@@ -64,13 +64,13 @@ func (h *linkHealth) heardVitals(v health.Vitals) {
 	n := h.nodeHealth
 	now := time.Now()
 	works := v.Passed > n.Passed
-	if n.finding.Cause == health.Hung {
+	if n.finding.Cause == health.CauseHung {
 		works = v.Stored > n.Stored && !n.overdue
 	}
 	n.overdue = n.overdue && v.Hung >= n.Hung && v.Hung > 0
-	n.Hear(v, now)
+	n.Update(v, now)
 	h.heard = true
-	if n.Standing == health.Out && works && !v.Troubled() {
+	if n.Standing == health.Ejected && works && !v.Troubled() {
 		h.edge.bringBack(n, now)
 	}
 	h.edge.review(now)
@@ -91,7 +91,7 @@ func (h *linkHealth) noteThrough(now time.Time) {
 // followStanding decides whether the link takes records, and tells the receiver where it stands.
 func (h *linkHealth) followStanding(now time.Time) {
 	if h.told != h.Standing {
-		wait.Raise(h.link.wake)
+		wait.Notify(h.link.wake)
 	}
 	switch {
 	case h.link.e.keyed != nil:
@@ -118,9 +118,9 @@ func (h *linkHealth) rested(now time.Time) bool {
 		return false
 	}
 	if h.probeAt.IsZero() {
-		h.pause = health.NextPause(h.pause, h.edge.kind())
+		h.pause = health.NextProbeDelay(h.pause, h.edge.kind())
 		h.probeAt = now.Add(h.pause)
-		if took := now.Sub(h.probeSent); probing && h.Standing == health.Out {
+		if took := now.Sub(h.probeSent); probing && h.Standing == health.Ejected {
 			h.probeAt = now.Add(max(h.pause, probeShare*(took-reviewEvery)))
 		}
 		h.probeSent = time.Time{}
@@ -155,24 +155,24 @@ func (h *linkHealth) evict(now time.Time) {
 		h.baseAt = now
 	}
 	givesUp := h.edge.kind().Once && h.Hung == 0 && h.link.win.at(h.link.win.base).failure == nil
-	if stuck := h.baseAt.Add(health.HungAfter); givesUp && now.Before(stuck) {
+	if stuck := h.baseAt.Add(health.HungWriteTimeout); givesUp && now.Before(stuck) {
 		h.edge.reviewAt(stuck, now)
 		return
 	}
-	wait.Raise(h.link.evicted)
+	wait.Notify(h.link.evicted)
 }
 
 // followOwners is followStanding on a keyed edge, where only the cluster can move work. A node's probe is the return of its slots.
 func (h *linkHealth) followOwners(now time.Time) {
-	out := h.Standing == health.Out
-	if h.Standing == health.Doubted && h.link.win.records > 0 {
+	out := h.Standing == health.Ejected
+	if h.Standing == health.Suspect && h.link.win.records > 0 {
 		h.edge.reviewAt(now.Add(reviewEvery), now)
 	}
-	if !out && !h.FailsKeys() && h.Hung < health.HungAfter {
+	if !out && !h.FailsKeys() && h.Hung < health.HungWriteTimeout {
 		return
 	}
 	owns := h.edge.ownsSlots(h.link.peer)
-	if !owns && h.Standing != health.Alone { // The new owners would wait for its acks.
+	if !owns && h.Standing != health.Unrated { // The new owners would wait for its acks.
 		h.evict(now)
 	}
 	if h.link.win.records == 0 {

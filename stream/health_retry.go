@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 
@@ -87,7 +87,7 @@ func (h *linkHealth) rescued(f *failure, now time.Time) {
 func (h *edgeHealth) backOff(u *unassigned, pause time.Duration) {
 	f := u.failure
 	f.skipped = min(f.skipped+pause, retryAfterMax)
-	broken := f.node.Streak >= health.StreakMin || f.node.Streak > 0 && f.node.Passed == 0
+	broken := f.node.Streak >= health.MinFailureStreak || f.node.Streak > 0 && f.node.Passed == 0
 	better := func(s *Sender) bool { return f.rank(s) <= rankFresh }
 	if f.skipped == 0 || broken && u.rec.Attempt < h.e.quarantine.attempts && slices.ContainsFunc(h.e.senders, better) {
 		return
@@ -99,13 +99,13 @@ func (h *edgeHealth) backOff(u *unassigned, pause time.Duration) {
 // excuse handles a record that has failed on a node which is out. If there is no other node, it lets another record be the next probe.
 func (h *edgeHealth) excuse(u *unassigned) {
 	if !h.anyWell() {
-		h.e.plain.retryAfter(u, health.NextPause(u.failure.node.pause, h.kind())+2*reviewEvery)
+		h.e.plain.retryAfter(u, health.NextProbeDelay(u.failure.node.pause, h.kind())+2*reviewEvery)
 	}
 }
 
 // triesElsewhere reports whether a record goes on although a node has asked to stop the run.
 func (h *edgeHealth) triesElsewhere(u *unassigned, pause time.Duration) bool {
-	if u.failure.node.Standing == health.Out {
+	if u.failure.node.Standing == health.Ejected {
 		h.excuse(u)
 		return true
 	}
@@ -127,13 +127,13 @@ func (h *linkHealth) ownerMayMove(seq uint64) bool {
 	en := h.link.win.at(seq)
 	en.failure = h.failed(wire.Nack{Code: wire.CodeStop, After: 1}, en.failure)
 	switch h.Standing {
-	case health.Alone:
+	case health.Unrated:
 		return false
-	case health.Alike:
+	case health.FailingLikePeers:
 		return h.edge.awaitsLinks() && en.failure.stops < localTries
-	case health.Trusted:
+	case health.Healthy:
 		return en.failure.stops < localTries
-	case health.Doubted:
+	case health.Suspect:
 		return en.failure.stops < doubtedTries
 	}
 	return true
@@ -192,7 +192,7 @@ func (h *edgeHealth) prepareRetry(u *unassigned) ranking {
 	for f := u.failure; f != nil; f = f.before {
 		tries++
 		onlyFresh = onlyFresh && f.node.Passed == 0 && f.node.Streak > 0
-		if f.node.Standing == health.Out {
+		if f.node.Standing == health.Ejected {
 			u.refund(f)
 		}
 	}

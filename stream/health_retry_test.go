@@ -7,14 +7,14 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 )
 
 func TestBegunRecordWithOneAttemptRunsOnce(t *testing.T) {
 	const records = 200
 	for _, c := range []struct{ nodes, broken int }{{3, 1}, {3, 3}, {1, 1}} {
 		onBothEdges(t, fmt.Sprint(c), c.nodes, func(t *testing.T, w *ward) {
-			w.workers(1, func(node, _ int) error { return errIf(node < c.broken, health.Begun(errNoProgram)) })
+			w.workers(1, func(node, _ int) error { return errIf(node < c.broken, health.MarkWorkStarted(errNoProgram)) })
 			_, stopped := w.run(&dripping{numbers{n: records}, 50 * time.Millisecond})
 			if (stopped != "") != (c.broken == c.nodes) || stopped == "" && len(w.done)+len(w.dead.letters) != records {
 				t.Errorf("%d records and %d letters; stopped: %q", len(w.done), len(w.dead.letters), stopped)

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/topology"
 )
 
@@ -52,7 +52,7 @@ func newWard(t *testing.T, size int, keyed bool) *ward {
 }
 
 func (w *ward) found(_ topology.Edge, f health.Finding) {
-	if f.Cause == health.Slow {
+	if f.Cause == health.CauseSlow {
 		return
 	}
 	w.mu.Lock()

@@ -9,15 +9,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/internal/tier"
 	"weir/topology"
 )
 
 var (
 	errNoModel   = errors.New("cannot open the model")
-	errNoProgram = &ConfigError{health.Local(errors.New("program not found"))}
+	errNoProgram = &ConfigError{health.MarkLocal(errors.New("program not found"))}
 )
 
 // onBothEdges runs a test on a plain edge and on a keyed one.
@@ -132,7 +132,7 @@ func TestIdleSenderLearnsOfARecovery(t *testing.T) {
 			w.linkOf("n1", idle, w.edge, in, wardNode(i))
 		}
 		time.Sleep(80 * time.Second)
-		if got := w.inlets[0].standing(); got != health.Trusted {
+		if got := w.inlets[0].standing(); got != health.Healthy {
 			t.Errorf("the standing is %d, a minute after the node was mended", got)
 		}
 	})
@@ -239,7 +239,7 @@ func TestHungWriteGoesElsewhere(t *testing.T) {
 	const records = 700
 	for name, write := range map[string]func(context.Context) error{
 		"it hangs":         func(ctx context.Context) error { return wait.Sleep(ctx, time.Hour) },
-		"the disk is full": func(context.Context) error { return Retry(0, health.Local(errors.New("no space"))) },
+		"the disk is full": func(context.Context) error { return Retry(0, health.MarkLocal(errors.New("no space"))) },
 	} {
 		onBothEdges(t, name, 2, func(t *testing.T, w *ward) {
 			began := time.Now()
@@ -253,7 +253,7 @@ func TestHungWriteGoesElsewhere(t *testing.T) {
 			if len(w.done) != records || w.takenOut() != "w0" {
 				t.Fatalf("%d records: %+v", len(w.done), w.findings)
 			}
-			if f := w.findings[len(w.findings)-1]; f.Cause != health.Hung || f.Since.Sub(began) > 13*time.Second || !f.Over {
+			if f := w.findings[len(w.findings)-1]; f.Cause != health.CauseHung || f.Since.Sub(began) > 13*time.Second || !f.Over {
 				t.Errorf("%+v", w.findings)
 			}
 		})

@@ -8,8 +8,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -40,9 +40,9 @@ type vitals struct {
 	fit   time.Time // The newest call that has passed began then.
 
 	// A slot counts towards the streak once, and only if one of its records has had its first attempt during the streak.
-	// So the retries of a few bad records do not look like a broken node. From health.StreakMin on, it counts again after a last attempt.
+	// So the retries of a few bad records do not look like a broken node. From health.MinFailureStreak on, it counts again after a last attempt.
 	fresh, counted [topology.Slots]bool
-	// The node has few keys unless health.KeysMin slots have had a record pass of late. served collects them.
+	// The node has few keys unless health.MinFailedKeys slots have had a record pass of late. served collects them.
 	served    []int
 	manyUntil uint64
 }
@@ -67,7 +67,7 @@ func (v *vitals) note(b *Batch) {
 	}
 	v.now.Rate = average(v.now.Rate, weight, failure != nil)
 	v.now.BlameRate = average(v.now.BlameRate, weight, failure != nil && !v.now.Later)
-	if b.in.standing() == health.Out { // Its failures say nothing about the records, so they must not excuse a peer later.
+	if b.in.standing() == health.Ejected { // Its failures say nothing about the records, so they must not excuse a peer later.
 		v.now.Rate = 0
 		v.now.BlameRate = 0
 	}
@@ -95,7 +95,7 @@ func (v *vitals) note(b *Batch) {
 	}
 	for _, t := range b.trees {
 		r, _ := t.link()
-		wait.Raise(r.wake)
+		wait.Notify(r.wake)
 	}
 }
 
@@ -111,12 +111,12 @@ func average(rate, weight float64, counts bool) float64 {
 }
 
 func (v *vitals) noteServed(b *Batch) {
-	for i := 0; b.keyed && i < len(b.Records) && len(v.served) < health.KeysMin; i++ {
+	for i := 0; b.keyed && i < len(b.Records) && len(v.served) < health.MinFailedKeys; i++ {
 		if slot := int(b.emitters[i].slot); !slices.Contains(v.served, slot) {
 			v.served = append(v.served, slot)
 		}
 	}
-	if len(v.served) == health.KeysMin {
+	if len(v.served) == health.MinFailedKeys {
 		v.served = v.served[:0]
 		v.manyUntil = v.now.Passed + rateCalls/2
 	}
@@ -148,7 +148,7 @@ func (v *vitals) newSlot(b *Batch) (found bool) {
 			v.counted[e.slot] = true
 			found = true
 		}
-		if v.now.Streak >= health.StreakMin && b.Records[i].Attempt == b.in.cfg.Attempts && !v.now.Later { // The next record is new evidence.
+		if v.now.Streak >= health.MinFailureStreak && b.Records[i].Attempt == b.in.cfg.Attempts && !v.now.Later { // The next record is new evidence.
 			v.fresh[e.slot] = false
 			v.counted[e.slot] = false
 		}
@@ -197,16 +197,16 @@ func (in *Inlet) health() (v health.Vitals, writing bool) {
 func (in *Inlet) standing() health.Standing { return health.Standing(in.verdict.Load()) }
 
 // Probe reports whether the senders take this node for sick. They pace its records then, so a handler need not back off.
-func (b *Batch) Probe() bool { return b.in != nil && b.in.standing() >= health.Doubted }
+func (b *Batch) Probe() bool { return b.in != nil && b.in.standing() >= health.Suspect }
 
 // noteStanding applies a STANDING.
 func (r *Receiver) noteStanding(s health.Standing) {
 	in := r.in
 	r.standing.Store(uint32(s))
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 	in.mu.Lock()
 	in.sumStandings()
-	if s == health.Out {
+	if s == health.Ejected {
 		clear(in.blames)
 	}
 	in.mu.Unlock()
@@ -215,14 +215,14 @@ func (r *Receiver) noteStanding(s health.Standing) {
 
 // abandonWrite ends a sink's Write if the sender has taken this node out. Such a sender ends its link to take the records back.
 func (r *Receiver) abandonWrite() {
-	if sink, ok := r.in.cfg.Handler.(*SinkHandler); ok && r.standing.Load() == uint32(health.Out) {
+	if sink, ok := r.in.cfg.Handler.(*SinkHandler); ok && r.standing.Load() == uint32(health.Ejected) {
 		sink.writes.abandon()
 	}
 }
 
 // sumStandings finds the worst verdict. The caller has mu.
 func (in *Inlet) sumStandings() {
-	worst := uint32(health.Alone)
+	worst := uint32(health.Unrated)
 	for _, r := range in.links {
 		worst = max(worst, r.standing.Load())
 	}
@@ -234,9 +234,9 @@ func (in *Inlet) awaitsVerdict() bool {
 	v, since := in.vitals.get()
 	age := time.Since(since)
 	switch in.standing() {
-	case health.Trusted, health.Doubted:
+	case health.Healthy, health.Suspect:
 		return v.Streak > 0 && age < graceMin || v.FailsKeys() && age < graceMax
-	case health.Alike: // The first two failures of a new node are too few to be doubted, and the verdict on the next ones may be under way.
+	case health.FailingLikePeers: // The first two failures of a new node are too few to be doubted, and the verdict on the next ones may be under way.
 		return v.Passed == 0 && age < holdFor
 	}
 	return false
@@ -256,7 +256,7 @@ func (r *Receiver) appendVitals(frames []byte) []byte {
 	}
 	sent := &r.vitals
 	now := time.Now()
-	urgent := v.Failed != sent.Failed || v.Streak != sent.Streak || sent.Passed == 0 || r.standing.Load() >= uint32(health.Doubted)
+	urgent := v.Failed != sent.Failed || v.Streak != sent.Streak || sent.Passed == 0 || r.standing.Load() >= uint32(health.Suspect)
 	if !urgent && now.Sub(sent.at) < vitalsEvery {
 		return frames
 	}
@@ -265,12 +265,12 @@ func (r *Receiver) appendVitals(frames []byte) []byte {
 }
 
 func (r *Receiver) isNews(v health.Vitals) bool {
-	return (r.standing.Load() != uint32(health.Alone) || v.Troubled() || r.vitals.Troubled()) && v != r.vitals.Vitals
+	return (r.standing.Load() != uint32(health.Unrated) || v.Troubled() || r.vitals.Troubled()) && v != r.vitals.Vitals
 }
 
 // owesVitals reports whether the ack writer must keep its timer for them. A sender that thinks ill of the node must hear of its recovery,
 // even if the records that show it come on another link.
 func (r *Receiver) owesVitals() bool {
 	v, writing := r.in.health()
-	return writing || r.isNews(v) || r.standing.Load() >= uint32(health.Alike)
+	return writing || r.isNews(v) || r.standing.Load() >= uint32(health.FailingLikePeers)
 }

@@ -111,7 +111,7 @@ type counted struct {
 func (c *counted) Read(p []byte) (int, error) {
 	n, err := c.Reader.Read(p)
 	if c.n.Add(uint64(n)) >= c.tellAt.Load() {
-		wait.Raise(c.told)
+		wait.Notify(c.told)
 	}
 	return n, err
 }
@@ -119,6 +119,6 @@ func (c *counted) Read(p []byte) (int, error) {
 // tell sets the mark.
 func (c *counted) tell(at uint64) {
 	if c.tellAt.Store(at); c.n.Load() >= at {
-		wait.Raise(c.told)
+		wait.Notify(c.told)
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -125,8 +125,8 @@ type Inlet struct {
 
 	flushLater bool // a FLUSH waits until the handlers have nothing to do
 
-	repeats        answer.Repeats // atomic
-	sinkHighWaters highWaters     // used if the role has no outlet; has its own lock
+	repeats        responsecache.Repeats // atomic
+	sinkHighWaters highWaters            // used if the role has no outlet; has its own lock
 }
 
 // linkKey is what generations of a link share.

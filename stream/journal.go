@@ -9,8 +9,8 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/base/answer"
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
 
@@ -19,18 +19,18 @@ import (
 
 // call is what the journal knows of a batch.
 type call struct {
-	halted        bool           // The records go back to their senders.
-	store         answer.Journal // It is nil if the batch has no journal.
-	found         []found        // It has an entry for each record, if there is a store.
-	replayed      int            // So many records need no call.
+	halted        bool                  // The records go back to their senders.
+	store         responsecache.Journal // It is nil if the batch has no journal.
+	found         []found               // It has an entry for each record, if there is a store.
+	replayed      int                   // So many records need no call.
 	replayedLines int
 	lookup        time.Duration // The journal took so long. That is no cost of the role, or a slow journal would keep a cheap role slow.
 }
 
 // found is what the journal has of a record.
 type found struct {
-	key      answer.Record
-	pieces   []answer.Piece
+	key      responsecache.Record
+	pieces   []responsecache.Piece
 	replayed bool
 }
 
@@ -48,17 +48,17 @@ func (in *Inlet) beginCall(b *Batch) {
 }
 
 // journalKey returns the key of a record. Its sum covers all that a handler sees, and the salt.
-func journalKey(r *Record, salt uint64) answer.Record {
+func journalKey(r *Record, salt uint64) responsecache.Record {
 	sum := xxh3.HashSeed(r.Key, r.ID.Sum^salt)
 	for i := range r.Parts {
 		sum = xxh3.HashSeed(r.Parts[i].Body, sum)
 	}
 	for name, value := range r.Header {
-		if !strings.HasPrefix(name, broker.HeaderJobStep) { // Its times differ in each run.
+		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) { // Its times differ in each run.
 			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
 		}
 	}
-	return answer.Record{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path, Sum: sum}
+	return responsecache.Record{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path, Sum: sum}
 }
 
 // recall emits the outputs of those records that the journal has whole, and gives their tokens back. It reports whether all are done.
@@ -74,7 +74,7 @@ func (in *Inlet) recall(ctx context.Context, b *Batch) bool {
 		room, _ := e.NoteRoom() // After an edit downstream, a merge may need notes that the entry lacks.
 		f.key = journalKey(&b.Records[i], uint64(room))
 		f.pieces = c.store.Find(ctx, f.key)
-		whole := slices.IndexFunc(f.pieces, func(p answer.Piece) bool { return p.Lines == 0 })
+		whole := slices.IndexFunc(f.pieces, func(p responsecache.Piece) bool { return p.Lines == 0 })
 		if whole < 0 {
 			continue
 		}
@@ -142,7 +142,7 @@ func (b *Batch) journalPieces() (pieces []journalPiece) {
 func (b *Batch) addPiece(first, lines int, outputs []wire.Record) (added bool) {
 	dead := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
 	if c := &b.call; c.store != nil && !slices.ContainsFunc(outputs, dead) {
-		c.store.Add(c.found[0].key, answer.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
+		c.store.Add(c.found[0].key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
 		return true
 	}
 	return false
@@ -179,15 +179,15 @@ type journalOfKey struct{}
 // the handler has finished it. A nil Parts finds and keeps nothing. Add may be called concurrently.
 type Parts struct {
 	in     *Inlet
-	store  answer.Journal
-	key    answer.Record
-	calls  *answer.Attempt
+	store  responsecache.Journal
+	key    responsecache.Record
+	calls  *responsecache.Attempt
 	pieces map[[2]int][]byte // by their first line and their size
 }
 
 // PartsOf returns the Parts of a record, or nil if the role keeps no journal now. ctx is the handler's.
 func PartsOf(ctx context.Context, r *Record) *Parts {
-	store, _ := ctx.Value(journalOfKey{}).(answer.Journal)
+	store, _ := ctx.Value(journalOfKey{}).(responsecache.Journal)
 	in, _ := ctx.Value(paceKey{}).(*Inlet)
 	if store == nil || in == nil {
 		return nil
@@ -229,7 +229,7 @@ func (p *Parts) Add(first, lines int, outs []Out) {
 	for i := range outs {
 		outputs[i] = outputOf(&outs[i], nil)
 	}
-	p.store.Add(p.key, answer.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
+	p.store.Add(p.key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
 	if lines == 1 { // A call for several lines follows a failed one for their block, which a retry repeats.
 		p.calls.Take(1)
 	}

@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/internal/tier"
 	"weir/stream/wire"
 )
@@ -21,22 +21,24 @@ import (
 // mapJournal is a Journal in memory.
 type mapJournal struct {
 	mu     sync.Mutex
-	pieces map[answer.Record][]answer.Piece
+	pieces map[responsecache.Record][]responsecache.Piece
 	finds  int
 	takes  time.Duration // for each lookup
 }
 
-func newMapJournal() *mapJournal { return &mapJournal{pieces: make(map[answer.Record][]answer.Piece)} }
+func newMapJournal() *mapJournal {
+	return &mapJournal{pieces: make(map[responsecache.Record][]responsecache.Piece)}
+}
 
-func (j *mapJournal) Find(_ context.Context, r answer.Record) []answer.Piece {
+func (j *mapJournal) Find(_ context.Context, r responsecache.Record) []responsecache.Piece {
 	time.Sleep(j.takes)
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.finds++
-	return slices.SortedFunc(slices.Values(j.pieces[r]), func(a, b answer.Piece) int { return a.First - b.First })
+	return slices.SortedFunc(slices.Values(j.pieces[r]), func(a, b responsecache.Piece) int { return a.First - b.First })
 }
 
-func (j *mapJournal) Add(r answer.Record, p answer.Piece) {
+func (j *mapJournal) Add(r responsecache.Record, p responsecache.Piece) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.pieces[r] = append(j.pieces[r], p)
@@ -129,7 +131,7 @@ func TestJournalReplaysOutputs(t *testing.T) {
 				p.journal = newMapJournal()
 				p.start(t, &numbers{n: n})
 				first := p.finish(t)
-				maps.DeleteFunc(p.journal.pieces, func(r answer.Record, _ []answer.Piece) bool { return r.Seq%1000 == 7 })
+				maps.DeleteFunc(p.journal.pieces, func(r responsecache.Record, _ []responsecache.Piece) bool { return r.Seq%1000 == 7 })
 
 				began := time.Now()
 				p.start(t, &numbers{n: n})

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/linecut"
 	"weir/internal/base/wait"
+	"weir/internal/outputsplit"
 	"weir/stream/wire"
 )
 
@@ -266,7 +266,7 @@ func (sh *sharer) lendable(r *Receiver, m wire.Share) *piece {
 		case sh.in.halt.stops():
 		case t.batch.link != r || !t.lends:
 		case i >= 0 && sh.in.cfg.Sharing.Blocks:
-			return t.begin(i, sh.sizer.Lines(t.pieces[i].records, 2*sh.width()))
+			return t.begin(i, sh.sizer.NextSize(t.pieces[i].records, 2*sh.width()))
 		case i >= 0 && m.Mean == 0:
 			return t.begin(i, 1)
 		case i >= 0:
@@ -327,7 +327,7 @@ func (sh *sharer) closeLoan(r *Receiver, id uint64) {
 	delete(r.share.loans, id)
 	sh.loans--
 	p.workers--
-	wait.Raise(p.task.changed)
+	wait.Notify(p.task.changed)
 }
 
 // endLoans ends the loans and errands of a link that has ended.
@@ -421,9 +421,9 @@ func (t *task) emit(ctx context.Context, b *Batch) error {
 			}
 		}
 	}
-	cut := linecut.Records
+	cut := outputsplit.Records
 	if b.in.cfg.Sharing.Blocks {
-		cut = linecut.Full
+		cut = outputsplit.FullRecords
 	}
 	for body := range cut(answers, b.outlet.cfg.RecordMax) {
 		if err := b.To(0).Emit(ctx, Out{Body: body, Key: b.Records[0].Key, Header: b.Records[0].Header}); err != nil {

@@ -222,7 +222,7 @@ func (in *Inlet) takeFrom(bl *block, b *Batch, now time.Time) bool {
 		r.ahead -= cap(bl.c.buf)
 		bl.c.stashed.evict()
 		bl.release(in.cfg.Budget) // its buffer may be another's from here on
-		wait.Raise(r.room)
+		wait.Notify(r.room)
 	}
 	return more
 }

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 
@@ -104,7 +104,7 @@ func (s *Sender) giveBack(n wire.Nack) (stop bool) {
 	case n.Code == wire.CodeStop:
 		stop = !o.failed
 		o.failed = true
-	case s.health.Standing == health.Out:
+	case s.health.Standing == health.Ejected:
 		s.e.health.excuse(&u)
 	case n.Code == wire.CodeRetry:
 		o.cfg.Hooks.Sometimes("a record is to be tried later")

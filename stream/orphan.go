@@ -42,7 +42,7 @@ func (s *Sender) cancel(seq uint64) {
 	s.drop(en.c, 1, int(en.bytes))
 	s.watch(EventWithdrawn, seq, seq+1)
 	s.cancelDue = true
-	wait.Raise(s.wake)
+	wait.Notify(s.wake)
 }
 
 // appendCancel appends a CANCEL of all link seqs that have left the window. So neither end has to remember the earlier frames.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 
@@ -127,12 +127,12 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 	switch {
 	case ctx.Err() != nil: // the end of its link gives it back
 		return false
-	case errors.As(err, &config) && health.IsLocal(err) && !health.IsBegun(err):
+	case errors.As(err, &config) && health.IsLocal(err) && !health.IsWorkStarted(err):
 		in.stopUnlessPeersWork(b, i, n)
 		return false
-	case config != nil && !(health.IsBegun(err) && in.peersMayWork()):
+	case config != nil && !(health.IsWorkStarted(err) && in.peersMayWork()):
 		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
-	case in.standing() == health.Out && in.cfg.Attempts > 1 && !IsPoison(err):
+	case in.standing() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err):
 		n.Code = wire.CodeRetry
 	case errors.As(err, &retry) && !(retry.counts && rec.Attempt < in.cfg.Attempts):
 		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
@@ -172,7 +172,7 @@ func (in *Inlet) refused(ctx context.Context, b *Batch, i int, err error) (lette
 // peersMayWork reports whether the role has other nodes that are not known to fail alike.
 func (in *Inlet) peersMayWork() bool {
 	s := in.standing()
-	return s != health.Alone && s != health.Alike
+	return s != health.Unrated && s != health.FailingLikePeers
 }
 
 // stopUnlessPeersWork leaves it to the sender whether the run stops. A keyed record keeps its place meanwhile, and is retried.

@@ -68,7 +68,7 @@ func newOutflow(conn net.Conn, version uint64, first bool, codecs *codecs) *outf
 // allow takes the receiver's newest window.
 func (f *outflow) allow(w wire.Window) {
 	f.limit.Store(w.Read + w.Size)
-	wait.Raise(f.raised)
+	wait.Notify(f.raised)
 }
 
 // write writes all of p, after the parts that are queued.
@@ -179,7 +179,7 @@ func (f *outflow) run(ctx context.Context) error {
 			}
 			f.codecs.put(p.codec)
 			f.queued.Add(-1)
-			wait.Raise(f.sent)
+			wait.Notify(f.sent)
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -252,7 +252,7 @@ func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
 // wake lets all waiting emitters look again.
 func (o *Outlet) wake() {
 	for _, ready := range o.waiters {
-		wait.Raise(ready)
+		wait.Notify(ready)
 	}
 	o.waiters = o.waiters[:0]
 }

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"time"
 
-	"weir/internal/base/portion"
 	"weir/internal/base/wait"
+	"weir/internal/chunksize"
 	"weir/stream/wire"
 )
 
@@ -43,7 +43,7 @@ func (sh *sharer) divides() bool {
 func (sh *sharer) splits(b *Batch, lines int) bool {
 	measured := sh.pieceLines > 0
 	if sh.in.cfg.Sharing.Blocks {
-		measured = sh.sizer.Known()
+		measured = sh.sizer.HasSamples()
 	}
 	return sh.divides() && (measured || b.Records[0].Attempt == 1) && sh.pieceSize(lines) < lines
 }
@@ -52,7 +52,7 @@ func (sh *sharer) splits(b *Batch, lines int) bool {
 func (sh *sharer) pieceSize(left int) int {
 	switch {
 	case sh.in.cfg.Sharing.Blocks:
-		return sh.sizer.Lines(left, sh.width())
+		return sh.sizer.NextSize(left, sh.width())
 	case sh.pieceLines >= cheapPieceLines && !sh.on, sh.pieceLines > 1 && left <= 2*sh.pieceLines:
 		return left
 	}
@@ -112,12 +112,12 @@ func (t *task) recall(found []journalPiece) {
 // work returns when all pieces of a block are done. After a failure it returns when none runs here any more.
 func (t *task) work(ctx context.Context) error {
 	sh := t.sharer
-	spread := sh.in.after(portion.SpreadAfter, func() {
+	spread := sh.in.after(chunksize.ParallelizeDelay, func() {
 		t.spreads = true
 		sh.dispatch()
 	})
 	defer spread.Stop()
-	defer context.AfterFunc(ctx, func() { wait.Raise(t.changed) })()
+	defer context.AfterFunc(ctx, func() { wait.Notify(t.changed) })()
 	for {
 		sh.in.mu.Lock()
 		if ctx.Err() != nil {
@@ -141,7 +141,7 @@ func (t *task) work(ctx context.Context) error {
 func (t *task) fail(err error) {
 	if t.err == nil {
 		t.err = err
-		wait.Raise(t.changed)
+		wait.Notify(t.changed)
 	}
 }
 
@@ -149,7 +149,7 @@ func (t *task) fail(err error) {
 func (t *task) failPiece(p *piece, err error) {
 	if t.err == nil || t.failed != nil && p.first < t.failed.first {
 		t.err, t.failed = err, p
-		wait.Raise(t.changed)
+		wait.Notify(t.changed)
 	}
 }
 
@@ -171,7 +171,7 @@ func (t *task) run(p *piece) {
 	t.running--
 	sh.running--
 	sh.answer(true)
-	wait.Raise(t.changed)
+	wait.Notify(t.changed)
 }
 
 // judge returns the dead letter of a piece that has failed for good, and its stderr. Any other failure is that of the block.
@@ -220,6 +220,6 @@ type saidError interface {
 // learn notes how long a program that starts for each record has taken for a batch.
 func (sh *sharer) learn(b *Batch, lines int) {
 	if sh.in.cfg.Sharing.Blocks && b.Len() == 1 {
-		sh.sizer.Learn(lines, time.Since(b.began))
+		sh.sizer.Observe(lines, time.Since(b.began))
 	}
 }

@@ -5,7 +5,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/base/quota"
+	"weir/internal/linelimit"
 )
 
 // next returns the next record of the reader, or errStopped if the tap's quota has no room for it. Such a record gets no number.
@@ -22,9 +22,9 @@ func (s *Source) next(reading context.Context) (Out, Position, error) {
 	}
 	verdict, err := s.quota.Take(int64(out.lines()))
 	switch verdict {
-	case quota.Send:
+	case linelimit.Send:
 		return out, position, err
-	case quota.Stop:
+	case linelimit.Stop:
 		<-reading.Done()
 	}
 	return Out{}, nil, errStopped

@@ -87,7 +87,7 @@ func (r *receipts) add(lo uint64, all []uint64) {
 		}
 		u.bytes = binary.LittleEndian.AppendUint64(u.bytes, receipt)
 	}
-	wait.Raise(r.some)
+	wait.Notify(r.some)
 }
 
 // run writes receipts until ctx is done, and then the rest.

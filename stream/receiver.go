@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -263,7 +263,7 @@ func (r *Receiver) mayRead() bool {
 // arrives in parts should not be handled in parts. The caller has the inlet's mu.
 func (r *Receiver) fillsBatch() bool {
 	in := r.in
-	quick := in.pool.service > 0 && in.pool.service < answer.SlowLine
+	quick := in.pool.service > 0 && in.pool.service < responsecache.SlowLineThreshold
 	return quick && in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 && r.next-r.taken < batchRecordsMax && r.ahead < sinkAheadBytes
 }
 
@@ -310,7 +310,7 @@ func (r *Receiver) grant() {
 	r.mu.Lock()
 	r.credit.Taken, r.credit.Limit = r.taken, r.limit
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }
 
 // ack has the ack writer send that these records are acked.
@@ -319,7 +319,7 @@ func (r *Receiver) ack(lo, hi uint64) {
 	r.mu.Lock()
 	r.ackedSeqs.add(lo, hi)
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }
 
 // fence does nothing: only sources are fenced.
@@ -330,7 +330,7 @@ func (r *Receiver) handled(lo, hi uint64) {
 	r.mu.Lock()
 	r.handledSeqs.add(lo, hi)
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }
 
 // nack gives a record back to the sender.
@@ -339,7 +339,7 @@ func (r *Receiver) nack(n wire.Nack) {
 	r.mu.Lock()
 	r.nacks = append(r.nacks, n)
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }
 
 // writeAcks writes all that there is to ack in one write. While that blocks, the acks of the next write gather. An idle link has no timer.

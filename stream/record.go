@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 )
 
 // ID names a record. It is comparable. It is the same on every attempt in which the handler made the same body from the same
@@ -55,7 +55,7 @@ type Record struct {
 	// Repeated says that a handler may have had the record before: an attempt has failed, or a node was lost with it.
 	Repeated bool
 	// Calls is where weir's own handlers count their calls of a program or an endpoint. It may be nil.
-	Calls *answer.Attempt
+	Calls *responsecache.Attempt
 }
 
 // Letter is a dead letter: a record that its role cannot handle, and why.

@@ -7,12 +7,12 @@ import (
 	"slices"
 	"sync"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
 
-// This file tells answer.Repeats which records are redelivered, that is, may have had calls that no node will report.
+// This file tells responsecache.Repeats which records are redelivered, that is, may have had calls that no node will report.
 //
 // A sender flags the records of a link that has ended (Sender.takeBack), and their outputs inherit the flag. A lost tap leaves no sender
 // behind, so it publishes in advance how far it has read:
@@ -25,7 +25,7 @@ import (
 const peerLost = 1
 
 // Repeats returns the counter of the role's repeated calls on this node. Its methods take no lock.
-func (in *Inlet) Repeats() *answer.Repeats { return &in.repeats }
+func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
 
 // trackCalls gives each record of a batch its Calls, if the role's calls may be costly.
 func (in *Inlet) trackCalls(b *Batch) {
@@ -50,7 +50,7 @@ func (in *Inlet) trackCalls(b *Batch) {
 // takeCalls removes the pending calls of all records, and returns their number.
 func (b *Batch) takeCalls() (calls uint64) {
 	for i := range b.Records {
-		calls += b.Records[i].Calls.Take(answer.AllCalls)
+		calls += b.Records[i].Calls.Take(responsecache.AllCalls)
 	}
 	return calls
 }
@@ -190,7 +190,7 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 func (s *Sender) queueHighWater(id genID) {
 	if s.version >= wire.VersionRepeats && !slices.Contains(s.highWaterDue, id) {
 		s.highWaterDue = append(s.highWaterDue, id)
-		wait.Raise(s.wake)
+		wait.Notify(s.wake)
 	}
 }
 

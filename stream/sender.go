@@ -154,7 +154,7 @@ func (s *Sender) drain() {
 	defer s.o.mu.Unlock()
 	s.draining, s.quiet = true, 0
 	s.e.health.review(time.Now())
-	wait.Raise(s.wake)
+	wait.Notify(s.wake)
 }
 
 func (o *Outlet) edge(edge topology.Edge) *outEdge {
@@ -251,7 +251,7 @@ func (s *Sender) lowWaterRose(m wire.LowWater) {
 	if id := (genID{m.Source, m.Gen}); !slices.Contains(s.lowWaterDue, id) {
 		s.lowWaterDue = append(s.lowWaterDue, id)
 	}
-	wait.Raise(s.wake)
+	wait.Notify(s.wake)
 }
 
 // untaken is the records sent that no handler has taken yet.
@@ -328,7 +328,7 @@ func (s *Sender) takePending(frames []byte) (*chunk, topology.Compression, []byt
 		s.watchSent(c)
 		if s.idle {
 			s.idle = false
-			wait.Raise(s.stirred)
+			wait.Notify(s.stirred)
 		}
 		s.e.resume() // there is room for a new chunk
 	}

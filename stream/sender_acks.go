@@ -100,7 +100,7 @@ func (s *Sender) acked(a *wire.Ack, trees []*tree) ([]*tree, error) {
 	}
 	s.e.resume()
 	if s.suspects.clears(s.taken) || s.draining && s.win.records == s.win.parked || s.buffered() {
-		wait.Raise(s.wake)
+		wait.Notify(s.wake)
 	}
 	o.mu.Unlock()
 

@@ -59,7 +59,7 @@ func (s *Sender) place(r *wire.Record, from parent, need int) {
 	if s.pending == nil {
 		s.pending = s.o.cfg.Budget.chunks.get(max(wire.BatchPrefix+need, wire.BatchBytes))
 		s.charge(int64(cap(s.pending.buf)))
-		wait.Raise(s.wake)
+		wait.Notify(s.wake)
 	}
 	if s.health.probeDue {
 		s.health.sendsProbe()

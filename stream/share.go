@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/base/portion"
 	"weir/internal/base/wait"
+	"weir/internal/chunksize"
 	"weir/stream/wire"
 )
 
@@ -64,8 +64,8 @@ type sharer struct {
 	pieceLines int // The handler answers so many lines in pieceTarget.
 	running    int // So many pieces of the tasks run on this node.
 
-	sizer portion.Sizer // It takes the place of pieceLines with Sharing.Blocks.
-	bulky bool          // The outputs of a block were too large to hold, so no more blocks are divided.
+	sizer chunksize.Sizer // It takes the place of pieceLines with Sharing.Blocks.
+	bulky bool            // The outputs of a block were too large to hold, so no more blocks are divided.
 
 	handled  [2]uint64 // This is pool.handled at the last two looks, the older first.
 	hungry   bool      // The feeder was so at the last look.
@@ -221,7 +221,7 @@ func (sh *sharer) offer(r *Receiver, since, now time.Time) {
 		return
 	}
 	r.share.offered = now
-	wait.Raise(r.room) // It may read ahead now.
+	wait.Notify(r.room) // It may read ahead now.
 	var sorts uint64
 	if r.taken < r.next {
 		sorts = offersQueue
@@ -374,5 +374,5 @@ func (r *Receiver) tell(m wire.Share) {
 	r.mu.Lock()
 	r.trials = m.Append(r.trials)
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }

@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -244,7 +244,7 @@ func TestRecallSparesProgramWithFreeCapacity(t *testing.T) {
 func TestSlowNodeIsReported(t *testing.T) {
 	c := crew{cfg: likeLine, pauses: []time.Duration{300, 10, 10}, lines: 2000}
 	c.run(t)
-	if sick := c.stats.Sick; len(sick) != 1 || sick[0].Node != "w0" || sick[0].Cause != health.Slow {
+	if sick := c.stats.Sick; len(sick) != 1 || sick[0].Node != "w0" || sick[0].Cause != health.CauseSlow {
 		t.Errorf("findings: %+v", sick)
 	}
 	varied := crew{cfg: likeLine, pauses: []time.Duration{10, 10, 10}, lines: 2000, before: func(_ int, line string) error {

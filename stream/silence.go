@@ -77,7 +77,7 @@ func (s *Sender) due() (due, busy bool) {
 	due, buffered := s.sent() > s.taken, s.buffered() && s.win.records > 0
 	if buffered {
 		s.o.wake()
-		wait.Raise(s.wake)
+		wait.Notify(s.wake)
 	}
 	s.idle = !due && !buffered
 	return due, !s.idle

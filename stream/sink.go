@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 )
 

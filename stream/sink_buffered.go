@@ -67,7 +67,7 @@ func (h *SinkHandler) OnFlush() func() {
 	}
 	return func() {
 		u.wanted.Store(u.batches.Load())
-		wait.Raise(u.changed)
+		wait.Notify(u.changed)
 	}
 }
 
@@ -76,7 +76,7 @@ func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
 	u := h.buffer
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	defer wait.Raise(u.changed)
+	defer wait.Notify(u.changed)
 	u.budget = b.in.cfg.Budget
 	if err := h.flushDue(ctx); err != nil { // The batch belongs to the next period.
 		return err

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/stream/wire"
 	"weir/topology"
 )
@@ -128,14 +128,14 @@ func (q *slots) countLine(w *waiting, sign int) {
 		w.r.inLines += sign * w.bytes()
 		q.cfg.Budget.pin(int64(sign * w.bytes()))
 		q.cfg.Hooks.watchHeld(q.cfg.Budget)
-		wait.Raise(w.r.room)
+		wait.Notify(w.r.room)
 		return
 	}
 	was := q.full()
 	q.gathered += sign * w.bytes()
 	if was && !q.full() {
 		for _, r := range q.links {
-			wait.Raise(r.room)
+			wait.Notify(r.room)
 		}
 	}
 }
@@ -243,7 +243,7 @@ func (q *slots) nextAttempt(b *Batch, i int, n wire.Nack) waiting {
 	switch {
 	case n.Code == wire.CodeStop:
 		w.due = now.Add(pauseOf(n))
-	case n.Code == wire.CodeRetry && b.in.standing() == health.Out:
+	case n.Code == wire.CodeRetry && b.in.standing() == health.Ejected:
 		w.due = now.Add(outPause)
 	case n.Code == wire.CodeRetry:
 		b.in.mu.Lock()

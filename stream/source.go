@@ -14,8 +14,8 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/quota"
 	"weir/internal/base/wait"
+	"weir/internal/linelimit"
 	"weir/stream/wire"
 )
 
@@ -52,7 +52,7 @@ type SourceConfig struct {
 	// "": it notes nothing.
 	ReceiptsDir string
 	// Quota has the lines that the tap may read in a run with a limit; nil: any number. The caller ends the reading when it is spent.
-	Quota *quota.Tap
+	Quota *linelimit.Tap
 
 	// OnHighWater is told the first seq that the source has not sent, within a few milliseconds of each change. If it is nil, roles
 	// downstream are not told either, and do not count the calls that a crash of the tap repeats.
@@ -65,8 +65,8 @@ type SourceConfig struct {
 type Source struct {
 	cfg      SourceConfig
 	gate     gate
-	receipts *receipts     // nil: it keeps none
-	quota    *quota.Source // nil: it has none; of the reading goroutine
+	receipts *receipts         // nil: it keeps none
+	quota    *linelimit.Source // nil: it has none; of the reading goroutine
 
 	mu    sync.Mutex
 	roots roots
@@ -138,7 +138,7 @@ func NewSource(cfg SourceConfig) *Source {
 	s.roots.low, s.roots.next = cfg.Next, cfg.Next
 	s.roots.position = cfg.Position
 	if cfg.Next > 0 {
-		wait.Raise(s.moved) // the first mark says where it goes on
+		wait.Notify(s.moved) // the first mark says where it goes on
 	}
 	return s
 }
@@ -200,7 +200,7 @@ func (s *Source) lowWater() wire.LowWater {
 var ErrFenced = errors.New("the partition is another's now")
 
 // fence ends Run with ErrFenced. It may be called by any goroutine and under any lock.
-func (s *Source) fence() { wait.Raise(s.fenced) }
+func (s *Source) fence() { wait.Notify(s.fenced) }
 
 // read numbers what the reader returns and emits it.
 func (s *Source) read(ctx, reading context.Context) (err error) {
@@ -338,7 +338,7 @@ func (s *Source) number(position Position, receipt uint64, out *Out, gap bool) (
 		s.bytes += uint64(len(out.Body)) + 1
 	}
 	seq = s.roots.push(position, receipt)
-	wait.Raise(s.numbered)
+	wait.Notify(s.numbered)
 	return seq, s.roots.next - s.roots.low
 }
 
@@ -388,8 +388,8 @@ func (s *Source) ack(lo, hi uint64) {
 		lo += n
 	}
 	if rose {
-		wait.Raise(s.room)
-		wait.Raise(s.moved)
+		wait.Notify(s.room)
+		wait.Notify(s.moved)
 	}
 }
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/topology"
 )
 

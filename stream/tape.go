@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream/wire"
 )
 
@@ -51,8 +51,8 @@ func (b *Batch) handleTaped(ctx context.Context) error {
 	for _, t := range view.tapes {
 		t.mu.Lock()
 		if !t.spoiled {
-			c.store.Add(c.found[t.i].key, answer.Piece{Outputs: encodeOutputs(t.outputs)})
-			t.calls.Take(answer.AllCalls)
+			c.store.Add(c.found[t.i].key, responsecache.Piece{Outputs: encodeOutputs(t.outputs)})
+			t.calls.Take(responsecache.AllCalls)
 		}
 		t.mu.Unlock()
 	}

@@ -123,5 +123,5 @@ func (r *Receiver) announce(t wire.Trial) {
 	r.mu.Lock()
 	r.trials = t.Append(r.trials)
 	r.mu.Unlock()
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }

@@ -45,7 +45,7 @@ func TestKillerWhereRolesGather(t *testing.T) {
 				crash := make(chan struct{}, 1)
 				meet := func(ctx context.Context, r Record) error {
 					if r.ID.Seq == fatal && string(r.Body) != "77b" && ctx.Err() == nil {
-						wait.Raise(crash)
+						wait.Notify(crash)
 						<-ctx.Done()
 					}
 					return ctx.Err()

@@ -76,7 +76,7 @@ func (s *Sender) takeBack(died bool, keep func(unassigned)) {
 		s.freeUnused(c)
 	}
 	for _, other := range s.e.senders {
-		wait.Raise(other.wake) // it may be drained now
+		wait.Notify(other.wake) // it may be drained now
 	}
 }
 
@@ -127,6 +127,6 @@ func (s *Sender) reassign(r wire.Range, thief *Sender, wants uint64) {
 			e.plain.unassigned = append(e.plain.unassigned, u)
 		}
 	}
-	wait.Raise(s.wake) // It may be drained now.
+	wait.Notify(s.wake) // It may be drained now.
 	e.resume()
 }

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
 // Keyed edges. One node of the role behind such an edge gets all records of a key. A hash of the key gives the record one of
@@ -62,7 +62,7 @@ func ParseKey(text string) (Key, error) {
 		if rest == "" || strings.HasSuffix("."+rest, ".*") && !strings.HasSuffix(rest, `\.*`) { // a path has no wildcards
 			return Key{}, fmt.Errorf("the key %q has no path of a JSON member: write json:id, or json:user.id for one within another", text)
 		}
-		if field.Parse(rest).Odd() {
+		if fieldpath.Parse(rest).IsLikelyTypo() {
 			return Key{}, fmt.Errorf(`the key %q has an empty name, or a quote or bracket that is not closed: write json:a.b, or json:."a name"`, text)
 		}
 		return k, nil

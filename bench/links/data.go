@@ -24,7 +24,7 @@ import (
 	"github.com/klauspost/compress/s2"
 	"github.com/klauspost/compress/zstd"
 
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // The files in the scratch directory, and the name in the certificate.
@@ -39,8 +39,8 @@ const chunkBytes = 128 << 10
 
 // corpus asks weir for the bytes that it cuts records of a size from, and writes them to the file that the other tools cut theirs from.
 func (b bench) corpus(ctx context.Context, data string, size int) ([]byte, error) {
-	question, _ := json.Marshal(harness.Seat{Corpus: true, Data: data, Size: size}) // A seat can be encoded.
-	cmd := exec.CommandContext(ctx, b.weir, harness.Verb)
+	question, _ := json.Marshal(benchharness.ChildConfig{Corpus: true, Data: data, Size: size}) // A seat can be encoded.
+	cmd := exec.CommandContext(ctx, b.weir, benchharness.ChildSubcommand)
 	cmd.Stdin, cmd.Stderr = bytes.NewReader(question), os.Stderr
 	corpus, err := cmd.Output()
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // Each record that gRPC or raw QUIC sends is counted once at the receiver, and is timed.
@@ -27,19 +27,19 @@ func TestPeers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, tool := range []tool{grpcTLS, rawQUIC} {
-		to := &peer{seat: seat{Seat: harness.Seat{Index: 1, Size: 100, Host: "127.0.0.1"}, Tool: tool, Dir: dir, Light: true}}
+		to := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Index: 1, Size: 100, Host: "127.0.0.1"}, Tool: tool, Dir: dir, Light: true}}
 		addr, err := to.open()
 		if err != nil {
 			t.Fatal(err)
 		}
-		from := &peer{seat: seat{Seat: harness.Seat{Size: 100, Join: addr}, Tool: tool, Dir: dir, Light: true}}
+		from := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Size: 100, Join: addr}, Tool: tool, Dir: dir, Light: true}}
 		if _, err := from.open(); err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
-			sent, err := from.records(harness.Order{For: 10 * time.Millisecond, Every: time.Millisecond})
+			sent, err := from.records(benchharness.Request{For: 10 * time.Millisecond, Every: time.Millisecond})
 			got := to.await(sent.Records, time.Minute)
-			lags, _ := to.do(harness.Order{Do: harness.DoLags})
+			lags, _ := to.do(benchharness.Request{Do: benchharness.OpLatencies})
 			if err != nil || got.Records == 0 || got.Records != sent.Records || lags.P50 <= 0 || lags.P99 > time.Hour {
 				t.Errorf("%s: %d of %d records arrived, after %s to %s: %v", tool, got.Records, sent.Records, lags.P50, lags.P99, err)
 			}
@@ -48,7 +48,7 @@ func TestPeers(t *testing.T) {
 }
 
 func TestOnlyWholeRecordsCount(t *testing.T) {
-	p := &peer{seat: seat{Seat: harness.Seat{Size: 2}}}
+	p := &peer{seat: seat{ChildConfig: benchharness.ChildConfig{Size: 2}}}
 	p.take([]byte("ab"))
 	p.take([]byte("a"))
 	if got := p.await(2, time.Millisecond); got.Records != 1 || got.Took != 0 {

@@ -20,12 +20,12 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // bench is one run of the command.
 type bench struct {
-	cases, tools driver.Filter
+	cases, tools driver.NameFilter
 	runs         int
 	length       time.Duration // of a run on loopback
 	weir, before string        // programs
@@ -35,16 +35,16 @@ type bench struct {
 
 func main() {
 	runtime.LockOSThread() // The children are killed when the thread that started them ends.
-	if len(os.Args) == 2 && os.Args[1] == harness.Verb {
+	if len(os.Args) == 2 && os.Args[1] == benchharness.ChildSubcommand {
 		if err := serve(os.Stdin, os.Stdout); err != nil {
 			log.Fatal(err)
 		}
 		return
 	}
 	var b bench
-	b.cases.Flag("cases")
-	b.tools.Flag("tools")
-	driver.Runs(&b.runs, 5)
+	b.cases.RegisterFlag("cases")
+	b.tools.RegisterFlag("tools")
+	driver.RunsFlag(&b.runs, 5)
 	seconds := flag.Float64("seconds", 1, "length of a run on loopback; a run on another path takes four times as long")
 	list := flag.Bool("list", false, "print the cases and their tools, and run nothing")
 	flag.StringVar(&b.weir, "weir", "weir", "the weir `program` to measure")
@@ -82,9 +82,9 @@ func (b bench) run(ctx context.Context, list bool) error {
 func (b bench) choose() (chosen []benchCase) {
 	for _, c := range allCases() {
 		c.tools = slices.DeleteFunc(slices.Clone(c.tools), func(t tool) bool {
-			return !b.tools.Has(string(t)) || t == weirBefore && b.before == ""
+			return !b.tools.Matches(string(t)) || t == weirBefore && b.before == ""
 		})
-		if b.cases.Has(c.name) && len(c.tools) > 0 {
+		if b.cases.Matches(c.name) && len(c.tools) > 0 {
 			chosen = append(chosen, c)
 		}
 	}
@@ -134,7 +134,7 @@ func (b bench) one(ctx context.Context, c benchCase, table driver.Table) (err er
 	if err != nil {
 		return err
 	}
-	results, err := driver.Turns(ctx, b.runs, c.tools, func(t tool, run int) (result, error) {
+	results, err := driver.RunInterleaved(ctx, b.runs, c.tools, func(t tool, run int) (result, error) {
 		r, err := b.measure(ctx, c, t, ends, run)
 		if err != nil {
 			return r, fmt.Errorf("%s: %w", t, err)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 const (
@@ -33,7 +33,7 @@ type team struct {
 
 // measure starts the processes of a tool, warms them up, and measures one run. No process of another tool runs meanwhile.
 func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run int) (r result, err error) {
-	o := harness.Order{Do: harness.DoRecords, For: b.length, Wait: drainMax}
+	o := benchharness.Request{Do: benchharness.OpRecords, For: b.length, Wait: drainMax}
 	if c.path != loopback {
 		o.For *= pathFactor
 	}
@@ -48,7 +48,7 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	defer cancel()
 	m := &team{tool: t}
 	defer m.stop()
-	s := seat{Seat: harness.Seat{Hops: 1, Size: size, Bulk: c.bulk, Data: c.data}, Tool: t, Dir: b.dir, Light: c.light}
+	s := seat{ChildConfig: benchharness.ChildConfig{Hops: 1, Size: size, Bulk: c.bulk, Data: c.data}, Tool: t, Dir: b.dir, Light: c.light}
 	if err := m.start(ctx, b, s, at); err != nil {
 		return r, err
 	}
@@ -65,7 +65,7 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	before, beforeErr := m.cpu()
 	sent, got, err := m.records(o)
 	after, afterErr := m.cpu()
-	lags, lagsErr := m.receiver.ask(harness.Order{Do: harness.DoLags})
+	lags, lagsErr := m.receiver.ask(benchharness.Request{Do: benchharness.OpLatencies})
 	if err := errors.Join(beforeErr, err, afterErr, lagsErr); err != nil {
 		return r, err
 	}
@@ -74,8 +74,8 @@ func (b bench) measure(ctx context.Context, c benchCase, t tool, at ends, run in
 	}
 	bytes := float64(got.Records) * float64(size)
 	r = result{
-		bytes: bytes / got.Took.Seconds(), cpu: harness.Micros(after-before) / bytes * float64(c.size),
-		lost: 100 * (1 - float64(got.Records)/float64(sent)), p50: harness.Micros(lags.P50), p99: harness.Micros(lags.P99),
+		bytes: bytes / got.Took.Seconds(), cpu: benchharness.Micros(after-before) / bytes * float64(c.size),
+		lost: 100 * (1 - float64(got.Records)/float64(sent)), p50: benchharness.Micros(lags.P50), p99: benchharness.Micros(lags.P99),
 	}
 	if c.bulk > 0 {
 		r.bytes = float64(got.Bulk) * float64(c.bulk) / got.BulkTook.Seconds()
@@ -104,7 +104,7 @@ func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
 	}
 	var both [2]*process
 	for _, i := range indexes {
-		if both[i], err = start(ctx, at.namespaces[i], program, harness.Verb); err != nil {
+		if both[i], err = start(ctx, at.namespaces[i], program, benchharness.ChildSubcommand); err != nil {
 			return err
 		}
 		m.all = append(m.all, both[i])
@@ -122,30 +122,30 @@ func (m *team) start(ctx context.Context, b bench, s seat, at ends) error {
 }
 
 // warm waits until records arrive, and then sends for half of a run, so that windows and heaps have grown.
-func (m *team) warm(o harness.Order) error {
+func (m *team) warm(o benchharness.Request) error {
 	o.For /= 2
-	for _, o := range []harness.Order{{Do: harness.DoRecords, For: 20 * time.Millisecond, Every: lightEvery, Wait: o.Wait}, o} {
+	for _, o := range []benchharness.Request{{Do: benchharness.OpRecords, For: 20 * time.Millisecond, Every: lightEvery, Wait: o.Wait}, o} {
 		if _, _, err := m.records(o); err != nil {
 			return err
 		}
 	}
-	_, err := m.receiver.ask(harness.Order{Do: harness.DoLags})
+	_, err := m.receiver.ask(benchharness.Request{Do: benchharness.OpLatencies})
 	return err
 }
 
 // records carries out an order to send. It returns how many records were sent, how many arrived, and how long it took until the last did.
-func (m *team) records(o harness.Order) (sent uint64, got harness.Answer, err error) {
+func (m *team) records(o benchharness.Request) (sent uint64, got benchharness.Response, err error) {
 	got, err = m.sender.ask(o)
 	if err != nil || m.tool.isWeir() { // weir's tap counts only what the sink has acked.
 		return got.Records, got, err
 	}
-	rest, err := m.receiver.ask(harness.Order{Do: harness.DoArrived, Records: got.Records})
-	return got.Records, harness.Answer{Records: rest.Records, Took: got.Took + rest.Took}, err
+	rest, err := m.receiver.ask(benchharness.Request{Do: benchharness.OpArrived, Records: got.Records})
+	return got.Records, benchharness.Response{Records: rest.Records, Took: got.Took + rest.Took}, err
 }
 
 func (m *team) profile(sender, receiver string) error {
-	_, senderErr := m.sender.ask(harness.Order{Do: harness.DoProfile, File: sender})
-	_, receiverErr := m.receiver.ask(harness.Order{Do: harness.DoProfile, File: receiver})
+	_, senderErr := m.sender.ask(benchharness.Request{Do: benchharness.OpProfile, File: sender})
+	_, receiverErr := m.receiver.ask(benchharness.Request{Do: benchharness.OpProfile, File: receiver})
 	return errors.Join(senderErr, receiverErr)
 }
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // path is the network between the sender and the receiver. It has either a delay or a rate.
@@ -83,7 +83,7 @@ func (e *ends) startRelay(ctx context.Context, p path) error {
 	if err := errors.Join(err, commands(near+" link delete near")); err != nil {
 		return err
 	}
-	r, err := start(ctx, e.namespaces[0], self, harness.Verb)
+	r, err := start(ctx, e.namespaces[0], self, benchharness.ChildSubcommand)
 	if err != nil {
 		return err
 	}

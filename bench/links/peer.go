@@ -15,7 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // quietMax is how long a receiver waits for one more record before it takes the rest for lost.
@@ -51,8 +51,8 @@ func serve(stdin io.Reader, stdout io.Writer) error {
 		return err
 	}
 	addr, err := p.open()
-	for a := (harness.Answer{Addr: addr}); err == nil; {
-		var o harness.Order
+	for a := (benchharness.Response{Addr: addr}); err == nil; {
+		var o benchharness.Request
 		if out.Encode(a) != nil || in.Decode(&o) != nil {
 			return nil // The parent is done.
 		}
@@ -88,16 +88,16 @@ func (p *peer) open() (addr string, err error) {
 	return "", err
 }
 
-func (p *peer) do(o harness.Order) (a harness.Answer, err error) {
+func (p *peer) do(o benchharness.Request) (a benchharness.Response, err error) {
 	switch o.Do {
-	case harness.DoRecords:
+	case benchharness.OpRecords:
 		return p.records(o)
-	case harness.DoArrived:
+	case benchharness.OpArrived:
 		return p.await(o.Records, quietMax), nil
-	case harness.DoLags:
+	case benchharness.OpLatencies:
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		a = harness.Lags(p.lags)
+		a = benchharness.LatencyResponse(p.lags)
 		p.lags = nil
 		return a, nil
 	}
@@ -105,7 +105,7 @@ func (p *peer) do(o harness.Order) (a harness.Answer, err error) {
 }
 
 // records cuts records from the corpus as weir's tap does, and sends at least one.
-func (p *peer) records(o harness.Order) (a harness.Answer, err error) {
+func (p *peer) records(o benchharness.Request) (a benchharness.Response, err error) {
 	var over atomic.Bool
 	began := time.Now()
 	time.AfterFunc(o.For, func() { over.Store(true) })
@@ -147,7 +147,7 @@ func (p *peer) take(body []byte) uint64 {
 }
 
 // await waits until want records have arrived since the last call, or none has for quiet. The quiet time does not count.
-func (p *peer) await(want uint64, quiet time.Duration) harness.Answer {
+func (p *peer) await(want uint64, quiet time.Duration) benchharness.Response {
 	began := time.Now()
 	last, seen := began, p.arrived.Load()
 	for seen-p.told < want && time.Since(last) < quiet {
@@ -156,7 +156,7 @@ func (p *peer) await(want uint64, quiet time.Duration) harness.Answer {
 			last, seen = time.Now(), n
 		}
 	}
-	a := harness.Answer{Records: seen - p.told, Took: last.Sub(began)}
+	a := benchharness.Response{Records: seen - p.told, Took: last.Sub(began)}
 	p.told = seen
 	return a
 }

@@ -13,12 +13,12 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // seat adds the fields that only this program reads.
 type seat struct {
-	harness.Seat
+	benchharness.ChildConfig
 	Tool  tool
 	Dir   string
 	Light bool // records start with the time at which they were sent
@@ -27,7 +27,7 @@ type seat struct {
 
 // process is a child of this program.
 type process struct {
-	harness.Child
+	benchharness.Child
 	cmd    *exec.Cmd
 	stderr bytes.Buffer
 }
@@ -46,9 +46,9 @@ func start(ctx context.Context, namespace string, args ...string) (*process, err
 }
 
 // ask sends a seat or an order, and waits for the answer.
-func (p *process) ask(question any) (a harness.Answer, err error) {
-	a, err = p.Ask(question)
-	if errors.Is(err, harness.ErrEnded) {
+func (p *process) ask(question any) (a benchharness.Response, err error) {
+	a, err = p.Call(question)
+	if errors.Is(err, benchharness.ErrChildExited) {
 		p.stop()
 		err = fmt.Errorf("%w, or was not done in time: %s", err, bytes.TrimSpace(p.stderr.Bytes()))
 	}

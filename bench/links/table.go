@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 var columns = []string{"case", "tool", "records/s", "MB/s (least to most)", "CPU per record", "latency: p50, p99", "weir auto / this", "target"}
@@ -21,7 +21,7 @@ type result struct {
 
 // medians returns the median of each figure, and the upper one of two.
 func medians(rs []result) result {
-	of := func(figure func(result) float64) float64 { return harness.Median(rs, figure) }
+	of := func(figure func(result) float64) float64 { return benchharness.Median(rs, figure) }
 	return result{
 		bytes: of(func(r result) float64 { return r.bytes }), cpu: of(func(r result) float64 { return r.cpu }),
 		lost: of(func(r result) float64 { return r.lost }),
@@ -33,7 +33,7 @@ func medians(rs []result) result {
 func (c benchCase) print(table driver.Table, results map[tool][]result) {
 	for _, t := range c.tools {
 		if len(results[t]) == 0 {
-			table.Row(c.name, string(t), "failed")
+			table.PrintRow(c.name, string(t), "failed")
 			continue
 		}
 		m := medians(results[t])
@@ -46,18 +46,18 @@ func (c benchCase) print(table driver.Table, results map[tool][]result) {
 		if m.lost > 0 {
 			records += fmt.Sprintf(" (%.2g %% lost)", m.lost)
 		}
-		if rates := harness.Sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
+		if rates := benchharness.Sorted(results[t], func(r result) float64 { return r.bytes / 1e6 }); !c.light || c.bulk > 0 {
 			rate = fmt.Sprintf("%.1f (%.1f to %.1f)", m.bytes/1e6, rates[0], rates[len(rates)-1])
 		}
 		switch auto := results[weirAuto]; {
 		case t == weirAuto:
-			target = driver.AtLeast(m.bytes/1e6, c.rate/1e6, " MB/s")
+			target = driver.FormatMinTarget(m.bytes/1e6, c.rate/1e6, " MB/s")
 		case len(auto) > 0 && c.light:
 			ratio = fmt.Sprintf("%.2f of its p50", medians(auto).p50/m.p50)
 		case len(auto) > 0:
 			share := medians(auto).bytes / m.bytes
-			ratio, target = fmt.Sprintf("%.2f", share), driver.AtLeast(share, c.ratios[t], "")
+			ratio, target = fmt.Sprintf("%.2f", share), driver.FormatMinTarget(share, c.ratios[t], "")
 		}
-		table.Row(c.name, string(t), records, rate, cpu, latency, ratio, target)
+		table.PrintRow(c.name, string(t), records, rate, cpu, latency, ratio, target)
 	}
 }

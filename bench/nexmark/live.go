@@ -16,7 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 )
 
 const (
@@ -106,7 +106,7 @@ func (s site) follow(ctx context.Context, q query, from source, want rows) (took
 		}
 	}
 	ended := cmd.Wait()
-	if cmd.ProcessState.ExitCode() == exit.Interrupted {
+	if cmd.ProcessState.ExitCode() == exitcode.Interrupted {
 		ended = nil
 	}
 	if err := errors.Join(err, lines.Err(), ended, got.check(want)); err != nil {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // target is the most that the geometric mean of weir's wall times, relative to DuckDB's, should be.
@@ -31,8 +31,8 @@ type config struct {
 
 func main() {
 	var c config
-	driver.Count(&c.events, "events", 1_000_000, 1_000_000_000, "events")
-	driver.Runs(&c.runs, 3)
+	driver.CountFlag(&c.events, "events", 1_000_000, 1_000_000_000, "events")
+	driver.RunsFlag(&c.runs, 3)
 	flag.StringVar(&c.only, "queries", ".*", "run only the queries whose whole names match this regular expression")
 	flag.BoolVar(&c.live, "live", true, "also run the queries with windows over endless inputs")
 	flag.StringVar(&c.weir, "weir", "weir", "the program to measure: a name on PATH, or an absolute path")
@@ -80,14 +80,14 @@ func (c config) printBounded(ctx context.Context, w io.Writer, chosen []query) (
 		cpu := weir.cpu.Seconds() / duckdb.cpu.Seconds()
 		wallLogs += math.Log(wall)
 		cpuLogs += math.Log(cpu)
-		table.Row(q.name+" "+q.title, fmt.Sprint(weir.rows.count), cell(weir.wall.Seconds()), cell(duckdb.wall.Seconds()), cell(wall), cell(cpu))
+		table.PrintRow(q.name+" "+q.title, fmt.Sprint(weir.rows.count), cell(weir.wall.Seconds()), cell(duckdb.wall.Seconds()), cell(wall), cell(cpu))
 	}
 	if len(errs) > 0 {
 		return nil, errors.Join(errs...)
 	}
 	n := float64(len(chosen))
 	mean := math.Exp(wallLogs / n)
-	table.Row("geometric mean", "", "", "", cell(mean), cell(math.Exp(cpuLogs/n)))
+	table.PrintRow("geometric mean", "", "", "", cell(mean), cell(math.Exp(cpuLogs/n)))
 	if mean > target {
 		fmt.Fprintf(w, "\nThe target of %g is missed.\n", target)
 	}
@@ -98,7 +98,7 @@ func cell(figure float64) string { return fmt.Sprintf("%.2f", figure) }
 
 // medians measures a query in both tools. Each run of DuckDB is compared with the run of weir before it.
 func (c config) medians(ctx context.Context, q query) (weir, duckdb result, err error) {
-	runs, err := driver.Turns(ctx, c.runs, []query{q}, func(q query, _ int) (both [2]result, err error) {
+	runs, err := driver.RunInterleaved(ctx, c.runs, []query{q}, func(q query, _ int) (both [2]result, err error) {
 		both[0], both[1], err = c.compare(q)
 		return both, err
 	})
@@ -111,8 +111,8 @@ func (c config) medians(ctx context.Context, q query) (weir, duckdb result, err 
 func median(runs [][2]result, tool int) result {
 	return result{
 		rows: runs[0][tool].rows,
-		wall: harness.Median(runs, func(r [2]result) time.Duration { return r[tool].wall }),
-		cpu:  harness.Median(runs, func(r [2]result) time.Duration { return r[tool].cpu }),
+		wall: benchharness.Median(runs, func(r [2]result) time.Duration { return r[tool].wall }),
+		cpu:  benchharness.Median(runs, func(r [2]result) time.Duration { return r[tool].cpu }),
 	}
 }
 
@@ -134,7 +134,7 @@ func (c config) printLive(ctx context.Context, w io.Writer, chosen []query, answ
 			}
 			row = append(row, cell(took.Seconds()))
 		}
-		table.Row(row...)
+		table.PrintRow(row...)
 	}
 	return nil
 }

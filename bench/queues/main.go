@@ -12,14 +12,14 @@ import (
 	"slices"
 
 	"weir/bench/internal/driver"
-	"weir/internal/base/harness"
+	"weir/internal/benchharness"
 )
 
 // options are the flags.
 type options struct {
 	jobs, batch, clients, runs, conns int
 	weir, step, profiles              string
-	only                              driver.Filter
+	only                              driver.NameFilter
 }
 
 // tool is a row of the table.
@@ -42,12 +42,12 @@ func (o options) tools() []tool {
 
 func main() {
 	var o options
-	driver.Count(&o.jobs, "jobs", 20_000, 1_000_000, "jobs of a run")
-	driver.Count(&o.clients, "clients", 64, 1000, "concurrent clients")
-	driver.Count(&o.batch, "batch", 1, 1000, "jobs that a client submits in one call; asynq has no such call")
-	driver.Count(&o.conns, "conns", 8, 1000, "connections in River's pool")
-	driver.Runs(&o.runs, 5)
-	o.only.Flag("tools")
+	driver.CountFlag(&o.jobs, "jobs", 20_000, 1_000_000, "jobs of a run")
+	driver.CountFlag(&o.clients, "clients", 64, 1000, "concurrent clients")
+	driver.CountFlag(&o.batch, "batch", 1, 1000, "jobs that a client submits in one call; asynq has no such call")
+	driver.CountFlag(&o.conns, "conns", 8, 1000, "connections in River's pool")
+	driver.RunsFlag(&o.runs, 5)
+	o.only.RegisterFlag("tools")
 	flag.StringVar(&o.weir, "weir", "weir", "the `program` to measure")
 	flag.StringVar(&o.step, "step", `{jq: ., capacity: 1000}`, "the `role` that does the jobs in weir")
 	flag.StringVar(&o.profiles, "profiles", "", "save CPU profiles of weir's nodes in this `directory`, one for each second")
@@ -60,7 +60,7 @@ func (o options) run(ctx context.Context) error {
 	}
 	var tools []tool
 	for _, t := range o.tools() {
-		if !o.only.Has(t.name) {
+		if !o.only.Matches(t.name) {
 			continue
 		}
 		if _, err := exec.LookPath(t.needs); t.needs != "" && err != nil {
@@ -77,7 +77,7 @@ func (o options) run(ctx context.Context) error {
 
 // compare runs the tools in turn. A missed target is printed, and a job that is not done is an error.
 func (o options) compare(ctx context.Context, tools []tool) error {
-	rates, err := driver.Turns(ctx, o.runs, tools, func(t tool, _ int) (float64, error) {
+	rates, err := driver.RunInterleaved(ctx, o.runs, tools, func(t tool, _ int) (float64, error) {
 		took, err := o.measure(ctx, t.new())
 		if err != nil {
 			return 0, fmt.Errorf("%s: %w", t.name, err)
@@ -99,13 +99,13 @@ func (o options) compare(ctx context.Context, tools []tool) error {
 		rate := median(rates[i])
 		row := []string{t.name, fmt.Sprintf("%.0f", rate), fmt.Sprintf("%.0f to %.0f", slices.Min(rates[i]), slices.Max(rates[i]))}
 		if best > 0 {
-			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.AtLeast(rate/best, t.target, ""))
+			row = append(row, fmt.Sprintf("%.2f", rate/best), driver.FormatMinTarget(rate/best, t.target, ""))
 		}
-		table.Row(row...)
+		table.PrintRow(row...)
 	}
 	return nil
 }
 
 func median(rates []float64) float64 {
-	return harness.Median(rates, func(r float64) float64 { return r })
+	return benchharness.Median(rates, func(r float64) float64 { return r })
 }

@@ -46,9 +46,9 @@ var trials = []trial{
 func main() {
 	program := flag.String("weir", "weir", "the `program` to measure")
 	var lines int
-	driver.Count(&lines, "lines", 6000, 1_000_000, "lines of a batch")
-	var cases driver.Filter
-	cases.Flag("cases")
+	driver.CountFlag(&lines, "lines", 6000, 1_000_000, "lines of a batch")
+	var cases driver.NameFilter
+	cases.RegisterFlag("cases")
 	if text := os.Getenv(workerVariable); text != "" {
 		if err := work(text); err != nil {
 			log.Fatal(err)
@@ -66,17 +66,17 @@ func main() {
 }
 
 // compare runs the first trial, and those that cases selects. A missed target is printed, and a wrong or missing result is an error.
-func compare(ctx context.Context, weir string, lines int, cases driver.Filter) error {
+func compare(ctx context.Context, weir string, lines int, cases driver.NameFilter) error {
 	table := driver.NewTable(os.Stdout, "workers", "batch", "relative to", "target")
 	var alone time.Duration
 	var errs []error
 	for i, t := range trials {
-		if i > 0 && !cases.Has(t.name) {
+		if i > 0 && !cases.Matches(t.name) {
 			continue
 		}
 		took, err := measure(ctx, weir, t.workers, lines)
 		if err != nil {
-			table.Row(t.name, "failed")
+			table.PrintRow(t.name, "failed")
 			errs = append(errs, fmt.Errorf("%s: %w", t.name, err))
 			if i == 0 || ctx.Err() != nil {
 				break
@@ -86,7 +86,7 @@ func compare(ctx context.Context, weir string, lines int, cases driver.Filter) e
 		if i == 0 {
 			alone = took
 		}
-		table.Row(t.row(took, alone, lines)...)
+		table.PrintRow(t.row(took, alone, lines)...)
 	}
 	return errors.Join(errs...)
 }
@@ -103,5 +103,5 @@ func (t trial) row(took, alone time.Duration, lines int) []string {
 		base = "ideal"
 		ratio = took.Seconds() * rate / float64(lines)
 	}
-	return []string{t.name, fmt.Sprintf("%.1f s", took.Seconds()), fmt.Sprintf("%s: %.2f", base, ratio), driver.AtMost(ratio, t.target, "")}
+	return []string{t.name, fmt.Sprintf("%.1f s", took.Seconds()), fmt.Sprintf("%s: %.2f", base, ratio), driver.FormatMaxTarget(ratio, t.target, "")}
 }

@@ -116,7 +116,7 @@ func (p Pipeline) spooling() string {
 
 // keeping returns a whole role that has begun, and needs its state even after it has given all results; "" = none.
 func (p Pipeline) keeping() string {
-	var basis struct { // This is a part of plan.Basis.
+	var basis struct { // This is a part of plan.Fingerprint.
 		Roles map[string]struct{ Keeps string }
 	}
 	_ = json.Unmarshal([]byte(p.Basis), &basis) // The graph decides without it.

@@ -5,7 +5,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/split"
+	"weir/internal/sendsplit"
 	"weir/topology"
 )
 
@@ -119,7 +119,7 @@ func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]
 	}
 	routes := make(map[topology.Edge]topology.Route)
 	for _, e := range whole.Graph.Out(role) {
-		route := topology.Route{Trail: trails[e], Lossy: whole.LossyOf(e), Compress: whole.CompressOf(e), ByID: split.ByID(p.Pipeline, e)}
+		route := topology.Route{Trail: trails[e], Lossy: whole.LossyOf(e), Compress: whole.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
 		if key, keyed := whole.Key(e); keyed {
 			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
 		}

@@ -10,8 +10,8 @@ import (
 	"log/slog"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/platform"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/node/runner"
 	"weir/node/tap"
@@ -40,9 +40,9 @@ type Env struct {
 	WholeRun whole.Run
 }
 
-// ThisMachine returns the size of this machine, for a plan.Way.
+// ThisMachine returns the size of this machine, for a plan.RunMode.
 func ThisMachine() plan.Machine {
-	return plan.Machine{CPUs: platform.CPUs(), Threads: platform.Workers()}
+	return plan.Machine{CPUs: platform.AvailableCPUs(), Threads: platform.WorkerCount()}
 }
 
 // usageError says that a node was given a role which it cannot have.
@@ -51,7 +51,7 @@ type usageError string
 func (e usageError) Error() string { return string(e) }
 
 // ExitCode is what stream.ExitCode finds.
-func (usageError) ExitCode() int { return exit.Usage }
+func (usageError) ExitCode() int { return exitcode.Usage }
 
 // builder makes one role.
 type builder struct {
@@ -61,25 +61,25 @@ type builder struct {
 	made runner.Role
 }
 
-// Role makes a role of a plan, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
+// BuildRole makes a role of a plan, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
 // When Role returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
 // The role of an aggregate has its total in With.
-func Role(p *plan.Plan, role string, env Env) (runner.Role, error) {
+func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
 	f, name := p.File(), nameIn(p, role)
 	r, ok := f.Roles[name]
 	if !ok {
-		have := strings.Join(p.WrittenRoles(), ", ")
+		have := strings.Join(p.DeclaredRoles(), ", ")
 		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, have))
 	}
-	if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
+	if err := cmp.Or(f.CheckVariables(name), readsOutput(f, r)); err != nil {
 		return runner.Role{}, err
 	}
-	load := p.Load(name)
+	load := p.LoadLimits(name)
 	b := &builder{Env: env, plan: p, name: name, made: runner.Role{
-		Name: role, Dir: f.Dir, Program: f.Program(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
+		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
 		Capacity: load.Capacity, HandlerLoops: load.HandlerLoops, Procs: load.Procs,
 		Patience: load.Patience, Pauses: load.Pauses, Rate: load.Rate, Gather: load.Gather, Sharing: load.Sharing,
-		Linger: load.Linger, Remembers: p.Remembers(name),
+		Linger: load.Linger, Remembers: p.CachesResponses(name),
 	}}
 	b.made.Version = version(p, name)
 	if err := b.build(); err != nil {
@@ -101,9 +101,9 @@ func (b *builder) build() (err error) {
 	case plan.KindSink:
 		b.made.Sink, err = b.sink()
 	case plan.KindEndpoint:
-		b.made.Handler, err = worker.HTTP(p.Endpoint(b.name))
+		b.made.Handler, err = worker.HTTP(p.EndpointConfig(b.name))
 	case plan.KindMerge:
-		b.made.Handler = worker.Merge(p.Merge(b.name))
+		b.made.Handler = worker.Merge(p.MergeConfig(b.name))
 	case plan.KindProgram:
 		b.made.Handler, err = worker.New(b.program())
 	case plan.KindStep:
@@ -117,7 +117,7 @@ func (b *builder) build() (err error) {
 }
 
 func (b *builder) program() worker.Config {
-	cfg := b.plan.Program(b.name)
+	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
 	return cfg

@@ -12,10 +12,10 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
 	"weir/internal/connector/text"
+	"weir/internal/fieldprune"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/stream"
@@ -33,18 +33,18 @@ func (b *builder) where() connector.Env {
 
 func (b *builder) tap() error {
 	r := b.plan.File().Roles[b.name]
-	if kinds.OfTap(r.Tap).Unserved {
+	if kinds.TapTraits(r.Tap).Unserved {
 		return usageError("no node serves it: weir put brings its records")
 	}
-	own := b.plan.Tap(b.name, r.Records)
+	own := b.plan.TapConfig(b.name, r.Records)
 	b.made.Counted = own.Env.Counted
 	if own.Pruned.Last != "" || own.Columns.Last != "" {
-		b.made.Pruning = prune.NewGate()
+		b.made.Pruning = fieldprune.NewGate()
 	}
 	return b.cuts(func(records string) (stream.Tap, stream.Sink, error) {
 		t := own
 		if records != r.Records {
-			t = b.plan.Tap(b.name, records)
+			t = b.plan.TapConfig(b.name, records)
 		}
 		t.Env.Env = b.where()
 		t.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
@@ -58,15 +58,15 @@ func (b *builder) tap() error {
 }
 
 // text completes the settings by which a tap reads text.
-func (b *builder) text(t plan.Tap) text.Config {
+func (b *builder) text(t plan.TapConfig) text.Config {
 	f, cfg := b.plan.File(), t.Env.Text
 	cfg.Log = b.Log
-	cfg = text.WarningOnce(cfg)
+	cfg = text.WithSharedWarnings(cfg)
 	if t.Pruned.Last != "" {
 		cfg = text.WithPruning(cfg, b.made.Pruning, t.Pruned.Fields)
 	}
 	if t.Columns.Last != "" {
-		cfg = text.WithReadColumns(cfg, prune.Columns{Gate: b.made.Pruning, Fields: t.Columns.Fields, Merges: t.Columns.Merges})
+		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.made.Pruning, Fields: t.Columns.Fields, Merges: t.Columns.Merges})
 	}
 	if b.DataDir != "" {
 		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name)
@@ -79,10 +79,10 @@ func (b *builder) text(t plan.Tap) text.Config {
 		cfg.Origin = &text.Origin{Host: host}
 	}
 	if t.NamesFiles {
-		cfg.Origin = text.Naming(cfg.Origin, f.Dir)
+		cfg.Origin = text.WithFileNames(cfg.Origin, f.Dir)
 	}
 	if t.ListsFiles {
-		cfg.Origin = text.Listing(cfg.Origin, f.Dir)
+		cfg.Origin = text.WithFileListing(cfg.Origin, f.Dir)
 	}
 	for _, other := range f.Roles {
 		cfg.Outputs = append(cfg.Outputs, outputs(other)...)
@@ -91,7 +91,7 @@ func (b *builder) text(t plan.Tap) text.Config {
 }
 
 func (b *builder) sink() (stream.Sink, error) {
-	env := b.plan.Sink(b.name)
+	env := b.plan.SinkConfig(b.name)
 	env.Env = b.where()
 	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
 	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
@@ -103,7 +103,7 @@ func (b *builder) sink() (stream.Sink, error) {
 
 // outputs are the paths of the files that a sink writes, on any node.
 func outputs(r pipefile.Role) []string {
-	s := kinds.OfSink(r.Sink)
+	s := kinds.SinkTraits(r.Sink)
 	path := cmp.Or(s.File, s.Database)
 	if !strings.Contains(path, "{node}") {
 		return []string{path}
@@ -112,7 +112,7 @@ func outputs(r pipefile.Role) []string {
 	for i, part := range parts {
 		parts[i] = glob.Quote(part)
 	}
-	return glob.In("", strings.Join(parts, "*"))
+	return glob.FindIn("", strings.Join(parts, "*"))
 }
 
 // readsOutput refuses a tap of a file that the pipeline writes, under any name: the sink would empty the file under the tap. It looks
@@ -122,7 +122,7 @@ func readsOutput(f *pipefile.File, own pipefile.Role) error {
 		return nil
 	}
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
-		t := kinds.OfTap(f.Roles[name].Tap)
+		t := kinds.TapTraits(f.Roles[name].Tap)
 		if t.File == "" || own.Tap != nil && f.Roles[name].Tap != own.Tap {
 			continue
 		}

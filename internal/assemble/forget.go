@@ -7,31 +7,31 @@ import (
 	"os"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/node/runner"
 	"weir/stream"
 	"weir/topology"
 )
 
-// Leftovers is what the taps and sinks of a pipeline have outside the data directory, and --from-start takes back.
-type Leftovers struct {
+// ExternalState is what the taps and sinks of a pipeline have outside the data directory, and --from-start takes back.
+type ExternalState struct {
 	taps, sinks []leftover
 }
 
 type leftover struct {
-	connector.Forgetter
+	connector.StateClearer
 	role string
 	sink stream.Sink // nil for a tap
 }
 
-// OpenLeftovers opens the taps that commit offsets, and locks the files of the sinks, as nodes with these names would. It destroys
+// OpenExternalState opens the taps that commit offsets, and locks the files of the sinks, as nodes with these names would. It destroys
 // nothing, and refuses what would keep a run from starting.
-func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (_ *Leftovers, err error) {
-	l, f := new(Leftovers), p.File()
+func OpenExternalState(p *plan.Plan, nodes func(role string) []string) (_ *ExternalState, err error) {
+	l, f := new(ExternalState), p.File()
 	defer func() {
 		if err != nil {
 			l.Close()
@@ -39,12 +39,12 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (_ *Leftovers
 	}()
 	for _, name := range p.Roles() {
 		r := f.Roles[name]
-		tap, sink := kinds.OfTap(r.Tap), kinds.OfSink(r.Sink)
-		if err := cmp.Or(f.Unset(name), readsOutput(f, r)); err != nil {
+		tap, sink := kinds.TapTraits(r.Tap), kinds.SinkTraits(r.Sink)
+		if err := cmp.Or(f.CheckVariables(name), readsOutput(f, r)); err != nil {
 			return nil, err
 		}
 		if err := missingInput(tap); err != nil {
-			return nil, exit.Errorf(exit.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+			return nil, exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
 		}
 		if !tap.Commits && sink.File == "" {
 			continue
@@ -57,7 +57,7 @@ func OpenLeftovers(p *plan.Plan, nodes func(role string) []string) (_ *Leftovers
 			ids = []string{""}
 		}
 		for _, id := range ids {
-			made, err := Role(p, name, Env{Node: topology.NodeID(id)})
+			made, err := BuildRole(p, name, Env{Node: topology.NodeID(id)})
 			if err != nil {
 				return nil, err
 			}
@@ -76,40 +76,40 @@ func missingInput(tap connector.TapTraits) error {
 		_, err := os.Stat(tap.File)
 		return err
 	}
-	return read.Unmatched(tap.Globs)
+	return read.CheckPatternsMatch(tap.Globs)
 }
 
-func (l *Leftovers) add(name string, made runner.Role) {
-	if tap, ok := made.Tap.(connector.Forgetter); ok {
+func (l *ExternalState) add(name string, made runner.Role) {
+	if tap, ok := made.Tap.(connector.StateClearer); ok {
 		l.taps = append(l.taps, leftover{tap, name, nil})
 	}
-	if sink, ok := made.Sink.(connector.Forgetter); ok {
+	if sink, ok := made.Sink.(connector.StateClearer); ok {
 		l.sinks = append(l.sinks, leftover{sink, name, made.Sink})
 	}
 }
 
-// Inherit has the sinks count as their own what the pipeline has written under its former name.
-func (l *Leftovers) Inherit(former string) {
+// ClaimPreviousOutput has the sinks count as their own what the pipeline has written under its former name.
+func (l *ExternalState) ClaimPreviousOutput(former string) {
 	for _, s := range l.sinks {
-		if heir, ok := s.sink.(interface{ Inherit(pipeline string) }); ok {
-			heir.Inherit(former)
+		if heir, ok := s.sink.(interface{ ClaimPreviousOutput(pipeline string) }); ok {
+			heir.ClaimPreviousOutput(former)
 		}
 	}
 }
 
-// ForgetOffsets forgets the positions that taps have committed.
-func (l *Leftovers) ForgetOffsets(ctx context.Context, say func(string)) error {
+// ResetOffsets forgets the positions that taps have committed.
+func (l *ExternalState) ResetOffsets(ctx context.Context, say func(string)) error {
 	return forget(ctx, l.taps, say)
 }
 
-// ForgetFiles takes back what sinks have written to files.
-func (l *Leftovers) ForgetFiles(ctx context.Context, say func(string)) error {
+// ResetFiles takes back what sinks have written to files.
+func (l *ExternalState) ResetFiles(ctx context.Context, say func(string)) error {
 	return forget(ctx, l.sinks, say)
 }
 
 func forget(ctx context.Context, all []leftover, say func(string)) error {
 	for _, l := range all {
-		if err := l.Forget(ctx, func(sentence string) { say("role " + l.role + " " + sentence) }); err != nil {
+		if err := l.ClearState(ctx, func(sentence string) { say("role " + l.role + " " + sentence) }); err != nil {
 			return fmt.Errorf("role %s: %w", l.role, err)
 		}
 	}
@@ -117,7 +117,7 @@ func forget(ctx context.Context, all []leftover, say func(string)) error {
 }
 
 // Close unlocks the files.
-func (l *Leftovers) Close() {
+func (l *ExternalState) Close() {
 	for _, s := range l.sinks {
 		_ = s.sink.Close() // It has written nothing.
 	}

@@ -10,8 +10,8 @@ import (
 	"weir/consensus"
 	"weir/internal/connector/file/read"
 	"weir/internal/plan"
-	"weir/internal/state/host"
 	"weir/internal/state/operator"
+	"weir/internal/state/shardhost"
 	"weir/internal/step/window"
 	"weir/stream"
 	"weir/topology"
@@ -19,7 +19,7 @@ import (
 
 // windowInputs reads from the cluster's log which partitions lead to a step with state. One goroutine at a time may use it.
 type windowInputs struct {
-	shard host.Shard
+	shard shardhost.Shard
 	plan  *plan.Plan
 	ends  bool
 
@@ -44,7 +44,7 @@ type followedList struct {
 	files   []string
 }
 
-func newWindowInputs(shard host.Shard, p *plan.Plan, ends bool) *windowInputs {
+func newWindowInputs(shard shardhost.Shard, p *plan.Plan, ends bool) *windowInputs {
 	return &windowInputs{shard: shard, plan: p, ends: ends, lists: make(map[uint64]followedList)}
 }
 
@@ -59,13 +59,13 @@ func (w *windowInputs) get() *window.Inputs {
 	above := x.Upstream(nil, w.shard.Role)
 	if graph := (loggedGraph{p.Version, p.Basis, len(whole.Graph.Edges)}); graph != w.graph {
 		w.graph = graph
-		w.feeds = w.plan.FeedsIn(whole, w.shard.Role)
+		w.feeds = w.plan.LoggedFeeds(whole, w.shard.Role)
 	}
 	w.state = s
 	w.inputs = &window.Inputs{
 		Ends:        w.ends,
 		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return above[role] || role == w.shard.Role }),
-		FeedsWindow: host.FeedsState(whole, w.shard.Role),
+		FeedsWindow: shardhost.HasStatefulStepDownstream(whole, w.shard.Role),
 	}
 	w.inputs.Partitions = w.partitions(p, x, w.shard.Role)
 	live := func(part window.Partition) bool { return !part.Done && !part.Retired }
@@ -92,16 +92,16 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 			unclaimed := len(w.inputs.Unclaimed)
 			for _, part := range w.partitions(p, x, name) {
 				part.Legs = append(part.Legs, leg)
-				part.Source = window.Through(dedupe.Source, part.Source)
+				part.Source = window.SourceViaDedupe(dedupe.Source, part.Source)
 				for i, former := range part.Formers {
-					part.Formers[i] = window.Through(dedupe.Source, former)
+					part.Formers[i] = window.SourceViaDedupe(dedupe.Source, former)
 				}
 				part.Awaited = part.Awaited || dedupe.Awaited
-				if part.Kind == window.Stream { // Its acks are not held, so its last lines may still be in the dedupe.
+				if part.Kind == window.KindStream { // Its acks are not held, so its last lines may still be in the dedupe.
 					part.Done = part.Done && dedupe.Done
 				}
-				if part.Kind == window.Rows { // Promises end at a dedupe.
-					part.Kind = window.Stream
+				if part.Kind == window.KindWindowRows { // Promises end at a dedupe.
+					part.Kind = window.KindStream
 				}
 				all = append(all, part)
 			}
@@ -127,7 +127,7 @@ func (w *windowInputs) partitions(p consensus.Pipeline, x *topology.Index, to st
 // claimed returns the partitions of a role. There is at least one, which may be awaited.
 func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []window.Partition) {
 	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
-	suspends := w.plan.KeepsOpen() && w.feeds[role.Name].Suspends
+	suspends := w.plan.PersistsOpenWindows() && w.feeds[role.Name].Suspends
 	w.inputs.Suspends = w.inputs.Suspends || suspends
 	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
 	for _, c := range p.Claims {
@@ -138,18 +138,18 @@ func (w *windowInputs) claimed(p consensus.Pipeline, role topology.Role) (all []
 			continue
 		}
 		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
-		if kind == window.Rows && suspends {
+		if kind == window.KindWindowRows && suspends {
 			part.Stamp = operator.StampOf(c.Position)
 		}
 		if role.Kind == topology.KindTap {
 			part.Name = "partition " + c.Partition + " of " + name
 		}
 		for _, former := range p.Claims {
-			if succeeds(kind, c, former) && (kind == window.Followed || path.Base(c.Partition) == path.Base(former.Partition)) {
+			if succeeds(kind, c, former) && (kind == window.KindFollowed || path.Base(c.Partition) == path.Base(former.Partition)) {
 				part.Formers = append(part.Formers, stream.SourceID(p.Name, c.Role, former.Partition))
 			}
 		}
-		if kind == window.Followed {
+		if kind == window.KindFollowed {
 			list := w.listOf(part.Source, c.Ledger)
 			part.FileVersion = list.version
 			part.Files = list.files
@@ -182,7 +182,7 @@ func abandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool
 
 // succeeds reports whether a claim has taken the place of another, after a move or an edit of a tap that has all its files in one partition.
 func succeeds(kind window.Kind, c, former consensus.Claim) bool {
-	single := kind == window.Stream || kind == window.Followed || kind == window.Watched && !c.Shared
+	single := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
 	owner, _, _ := strings.Cut(c.Partition, "/")
 	isPath := strings.Contains(c.Partition, "/") && (c.Shared && owner == "" || !c.Shared && strings.HasSuffix(owner, ":") && strings.Count(owner, ":") == 1)
 	return single && isPath && c.Role == former.Role && c.Number > former.Number && strings.HasPrefix(former.Partition, owner+"/")

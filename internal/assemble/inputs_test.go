@@ -6,7 +6,7 @@ import (
 	"weir/consensus"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/state/host"
+	"weir/internal/state/shardhost"
 	"weir/node/spec"
 )
 
@@ -27,8 +27,8 @@ roles:
 	for _, emitted := range []bool{false, true} {
 		claims := []consensus.Claim{{Role: "fresh", Done: emitted}, {Role: "log", Shared: true, Done: true}}
 		s := &consensus.State{Pipelines: []consensus.Pipeline{{Pipeline: f.Pipeline, Claims: claims}}}
-		shard := host.Shard{Pipeline: "p", Role: "count", State: func() *consensus.State { return s }}
-		if got := newWindowInputs(shard, plan.New((*pipefile.File)(f), plan.Way{}), false).get().Partitions; len(got) != 1 || got[0].Done != emitted {
+		shard := shardhost.Shard{Pipeline: "p", Role: "count", State: func() *consensus.State { return s }}
+		if got := newWindowInputs(shard, plan.New((*pipefile.File)(f), plan.RunMode{}), false).get().Partitions; len(got) != 1 || got[0].Done != emitted {
 			t.Errorf("the dedupe is done: %v; the window sees %+v", emitted, got)
 		}
 	}

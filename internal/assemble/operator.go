@@ -11,8 +11,8 @@ import (
 
 	"weir/internal/jobs"
 	"weir/internal/plan"
-	"weir/internal/state/host"
 	"weir/internal/state/operator"
+	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
 	"weir/stream"
@@ -21,14 +21,14 @@ import (
 
 // openOperator runs a step with state over the store of its shard. The graph may have changed since the node read its file, so what
 // depends on that comes from the cluster's log.
-func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+func (b *builder) openOperator(st store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
 	inputs := newWindowInputs(shard, b.plan, b.plan.EndsWithStdin() && isRegular(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
 	logged, _ := shard.State().Pipeline(shard.Pipeline)
-	cfg := b.plan.Step(b.name)
+	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
 	cfg.OneToOne = shard.Records == plan.Lines
-	cfg.Endless = b.plan.ExpiresIn(logged.Whole(), b.name) && !inputs.ends
+	cfg.Endless = b.plan.LoggedKeysExpire(logged.Whole(), b.name) && !inputs.ends
 	cfg.Inputs = inputs.get
 	cfg.Flow = shard.Flow
 	cfg.DeadRow = deadRow(shard)
@@ -40,13 +40,13 @@ func (b *builder) openOperator(st store.Store, shard host.Shard) (stream.SpoolTa
 	}
 	oc := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept,
-		HoldAcks: b.plan.HoldsAcksIn(logged.Whole(), b.name),
+		HoldAcks: b.plan.LoggedHoldsAcks(logged.Whole(), b.name),
 		HasEdge: func(port string) bool {
 			p, known := shard.State().Pipeline(shard.Pipeline)
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	if plan.JobsReach(logged.Whole(), b.name) { // An ack may end the job, and later roles drop the records of a job that has ended.
+	if plan.ReceivesJobsIn(logged.Whole(), b.name) { // An ack may end the job, and later roles drop the records of a job that has ended.
 		oc.UntilAck = jobs.HeaderJob
 	}
 	return operator.New(st, op, oc)
@@ -63,7 +63,7 @@ func isRegular(r io.Reader) bool {
 }
 
 // deadRow returns step.Config.DeadRow. The ID follows from the row, so a repeated attempt makes the same letter.
-func deadRow(shard host.Shard) func(context.Context, []byte, error) error {
+func deadRow(shard shardhost.Shard) func(context.Context, []byte, error) error {
 	if shard.Dead == nil {
 		return nil
 	}

@@ -25,7 +25,7 @@ func (Lines) Handle(context.Context, *stream.Batch) error {
 
 // step gives a role the handler of a built-in step or of Go code. An aggregate also gets the role that adds up its partial sums.
 func (b *builder) step() (err error) {
-	cfg, made := b.plan.Step(b.name), &b.made
+	cfg, made := b.plan.StepConfig(b.name), &b.made
 	cfg.Log = b.Log
 	if b.plan.StepTraits(b.name).Func != "" {
 		code, err := findFunc(b.plan, b.name, b.Funcs)
@@ -41,14 +41,14 @@ func (b *builder) step() (err error) {
 		cfg.Func = lines
 	}
 	made.Handler, err = step.New(cfg)
-	if r := b.plan.File().Roles[b.name]; b.plan.Way().Place == plan.Processes && r.Records == plan.Lines && r.AnyRecords {
+	if r := b.plan.File().Roles[b.name]; b.plan.RunMode().Place == plan.LocalProcesses && r.Records == plan.Lines && r.AnyRecords {
 		made.Adopt = b.adoptCut
 	}
-	total := b.plan.File().Total(b.name)
+	total := b.plan.File().TotalOf(b.name)
 	if err != nil || total == "" {
 		return err
 	}
-	with, err := Role(b.plan, strings.TrimSuffix(made.Name, b.name)+total, b.Env)
+	with, err := BuildRole(b.plan, strings.TrimSuffix(made.Name, b.name)+total, b.Env)
 	made.With = []runner.Role{with}
 	return err
 }
@@ -59,7 +59,7 @@ func (b *builder) adoptCut(_ topology.Pipeline, logged topology.Role) (runner.Ro
 	if logged.Records != plan.Blocks {
 		return b.made, nil
 	}
-	return Role(b.plan.KeepingCuts(map[string]string{b.name: logged.Records}, true), b.made.Name, b.Env)
+	return BuildRole(b.plan.WithOriginalFraming(map[string]string{b.name: logged.Records}, true), b.made.Name, b.Env)
 }
 
 // CheckFuncs returns a *stream.ConfigError if a role of a plan is Go code that funcs cannot serve.
@@ -81,7 +81,7 @@ func findFunc(p *plan.Plan, role string, funcs map[string]stream.Handler) (_ str
 	case funcs[name] == nil:
 		err = fmt.Errorf("this program has no Go function %s: it has %s", name, strings.Join(slices.Sorted(maps.Keys(funcs)), ", "))
 	case overLines:
-		err = p.CheckLineFunc(role)
+		err = p.CheckLineFuncPorts(role)
 	}
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}

@@ -19,7 +19,7 @@ func version(p *plan.Plan, name string) func() [16]byte {
 	return func() [16]byte {
 		r, sum := p.File().Roles[name], sha256.New()
 		document, _ := json.Marshal(r.Document) // It can be encoded.
-		fmt.Fprintln(sum, p.File().Decider(name).Digest, string(document), r.OK)
+		fmt.Fprintln(sum, p.File().RoleFingerprint(name).Digest, string(document), r.OK)
 		if inGo {
 			fmt.Fprintln(sum, p.StepTraits(name).Func, thisBuild())
 		}

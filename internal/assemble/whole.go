@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 	"weir/internal/plan"
-	"weir/internal/state/host"
+	"weir/internal/state/shardhost"
 	"weir/internal/state/store"
 	"weir/internal/step"
 	"weir/node/sink"
@@ -25,7 +25,7 @@ import (
 
 // whole gives a role that needs all its input its spool files. One with shards has these too, since it may have begun without shards.
 func (b *builder) whole() error {
-	if b.plan.Storage(b.name) == plan.Shards {
+	if b.plan.Storage(b.name) == plan.StorageShards {
 		b.made.Shard = b.openWholeShard
 	}
 	return b.cuts(func(records string) (stream.Tap, stream.Sink, error) {
@@ -38,7 +38,7 @@ func (b *builder) whole() error {
 }
 
 // openWholeShard runs a whole role over the store of one of its shards.
-func (b *builder) openWholeShard(st store.Store, shard host.Shard) (stream.SpoolTap, stream.Sink, error) {
+func (b *builder) openWholeShard(st store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 	cfg, err := b.wholeConfig(fmt.Sprint(b.name, "@", shard.Index), cmp.Or(shard.Records, b.plan.File().Roles[b.name].Records))
 	if err != nil {
 		return nil, nil, err
@@ -54,13 +54,13 @@ func (b *builder) wholeConfig(dir, records string) (whole.Config, error) {
 	if err != nil {
 		return whole.Config{}, &stream.ConfigError{Err: err}
 	}
-	late := b.plan.LateLines(b.name)
+	late := b.plan.LateInputPolicy(b.name)
 	cfg := whole.Config{
 		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
 		Tap:      tap.Config{Block: records == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
-		Replaces: late != plan.Apart, Accumulates: late == plan.Added,
+		Replaces: late != plan.RerunSeparateResult, Accumulates: late == plan.RerunCumulativeResult,
 	}
-	cfg.Exact, cfg.Beside = b.plan.ToBytes(b.name)
+	cfg.Exact, cfg.Beside = b.plan.ByteExactOutput(b.name)
 	if b.DataDir != "" {
 		cfg.Dir = filepath.Join(b.DataDir, "whole", f.Pipeline.Name, dir)
 	}
@@ -81,8 +81,8 @@ func (b *builder) wholeConfig(dir, records string) (whole.Config, error) {
 	return cfg, nil
 }
 
-// WholeRun returns what runs the program of a whole role once.
-func WholeRun(p *plan.Plan, name string, env Env) (whole.Run, error) {
+// WholeProgramRunner returns what runs the program of a whole role once.
+func WholeProgramRunner(p *plan.Plan, name string, env Env) (whole.Run, error) {
 	return worker.Reads((&builder{Env: env, plan: p, name: name}).program())
 }
 
@@ -110,18 +110,18 @@ func (b *builder) addUp(cfg *whole.Config, of *step.Settings) error {
 
 // watchingWindows returns an AddUp that warns of windows which an earlier result had too. It keeps them beside the role's directory.
 func (b *builder) watchingWindows(total step.Total) func(context.Context, io.Reader, io.Writer, string) error {
-	log := b.where().Log.With("role", b.plan.File().WrittenName(b.name))
+	log := b.where().Log.With("role", b.plan.File().DeclaredName(b.name))
 	return func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error {
 		path := dir + ".windows"
 		stored, _ := os.ReadFile(path) // Without it, no window is known.
-		emitted := step.ParseEmitted(stored)
+		emitted := step.ParseEmittedWindows(stored)
 		if err := total.AddUpWindows(ctx, partials, rows, dir, emitted); err != nil {
 			return err
 		}
-		if n := emitted.Continued(); n > 0 {
+		if n := emitted.NumRepeated(); n > 0 {
 			log.Warn("new lines continue windows that an earlier run has emitted: each gets another row, of the new lines only",
 				"windows", n, "remedy", "for a file that grows, set follow: true, until: end, and run once with --from-start")
 		}
-		return wholefile.Write(path, emitted.Bytes())
+		return atomicfile.Write(path, emitted.Bytes())
 	}
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/session"
@@ -44,7 +44,7 @@ travel to those nodes. Apply again to roll out a changed script; no record is lo
 			if err := upload(cmd, addr, r.Pipeline.Name, files); err != nil {
 				return api.Plan{}, err
 			}
-			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.MissedIn) // upload has named the nodes that still lack them
+			plan.Lacks = slices.DeleteFunc(plan.Lacks, files.IsUnavailableMessage) // upload has named the nodes that still lack them
 		}
 		if err := forgetAnswers(cmd, addr, f, forget); err != nil {
 			return api.Plan{}, err
@@ -84,17 +84,17 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 				return err
 			}
 		}
-		r := session.Revision(f)
+		r := session.NewRevision(f)
 		for name := range f.Roles {
-			for file, digest := range f.Digests(name) {
+			for file, digest := range f.FileDigests(name) {
 				r.Programs[name+"/"+file] = digest
 			}
 		}
-		r.Pipeline.Basis = plan.LoggedBasis(f)
+		r.Pipeline.Basis = plan.EncodedFingerprint(f)
 		plan, asked := ask(cmd, client.addr, f, r, files)
 		if asked != nil && strings.Contains(asked.Error(), "basis: unexpected property") { // the node runs a release that stores none
 			if remembers(f) {
-				return exit.Errorf(exit.Config, "the node runs a release that lacks remember: upgrade all nodes first")
+				return exitcode.Errorf(exitcode.Config, "the node runs a release that lacks remember: upgrade all nodes first")
 			}
 			r.Pipeline.Basis = ""
 			plan, asked = ask(cmd, client.addr, f, r, files)
@@ -106,13 +106,13 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 			plan, asked = ask(cmd, client.addr, f, r, files)
 		}
 		if asked != nil && strings.Contains(asked.Error(), "compress: unexpected property") {
-			return exit.Errorf(exit.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks compress: upgrade all nodes first")
 		}
 		if asked != nil && strings.Contains(asked.Error(), "schedule: unexpected property") {
-			return exit.Errorf(exit.Failed, "the node runs a release that lacks schedule: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks schedule: upgrade all nodes first")
 		}
 		if asked != nil && *ships && strings.Contains(asked.Error(), ": unexpected property") {
-			return exit.Errorf(exit.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
+			return exitcode.Errorf(exitcode.Failed, "the node runs a release that lacks --ship: upgrade all nodes first")
 		}
 		if plan.Pipeline == "" {
 			return asked
@@ -121,9 +121,9 @@ func revising(cmd *cobra.Command, ask func(*cobra.Command, string, *pipefile.Fil
 		case err != nil:
 			return err
 		case plan.Unsafe:
-			return exit.Errorf(exit.Config, "%s", plan.Refused)
+			return exitcode.Errorf(exitcode.Config, "%s", plan.Refused)
 		case plan.Refused != "":
-			return exit.Errorf(exit.Failed, "%s", plan.Refused)
+			return exitcode.Errorf(exitcode.Failed, "%s", plan.Refused)
 		}
 		return asked
 	})

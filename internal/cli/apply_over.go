@@ -17,8 +17,8 @@ import (
 // startOver is what --from-start does before apply creates the pipeline: it removes the pipeline, has the nodes forget their files
 // and offsets, and drops the dead letters if their lines come again.
 func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
-	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.Way{})
-	say := func(sentence string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Printable(sentence)) }
+	ctx, name, p := cmd.Context(), f.Pipeline.Name, plan.New(f, plan.RunMode{})
+	say := func(sentence string) { fmt.Fprintln(cmd.ErrOrStderr(), "weir:", terminal.Sanitize(sentence)) }
 	at, err := nodeAt(ctx, addr)
 	if err != nil {
 		return err
@@ -30,7 +30,7 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 			Roles    []string          `json:"roles"`
 			Check    bool              `json:"check"`
 			Programs map[string]string `json:"programs"`
-		}{ends, check, session.Revision(f).Programs}
+		}{ends, check, session.NewRevision(f).Programs}
 		return api.Do(ctx, at, api.Path("POST /v1/pipelines/%s/forget", name), body, &forgotten)
 	}
 	if err := forget(true); err != nil {
@@ -44,20 +44,20 @@ func startOver(cmd *cobra.Command, addr string, f *pipefile.File) error {
 		return err
 	}
 	var dropped api.Dropped
-	if err = forget(false); err == nil && !p.KeepsLetters() {
+	if err = forget(false); err == nil && !p.RetainsDeadLetters() {
 		err = api.Do(ctx, at, "DELETE /v1/dead"+pickQuery(api.Pick{Name: name}), nil, &dropped)
 		if statusOf(err) == http.StatusNotFound { // Only its dead letters would know the name by now.
 			err = nil
 		}
 	}
-	for _, sentence := range slices.Concat(forgotten.Said, p.Stays()) {
+	for _, sentence := range slices.Concat(forgotten.Said, p.IrreversibleOutputs()) {
 		say(sentence)
 	}
 	if err != nil {
 		return fmt.Errorf("%w; pipeline %s is removed: when that is mended, apply it with --from-start again", err, name)
 	}
-	if dropped.Letters > 0 || p.KeepsLetters() {
-		say(p.LettersFate(dropped.Letters))
+	if dropped.Letters > 0 || p.RetainsDeadLetters() {
+		say(p.DeadLetterNotice(dropped.Letters))
 	}
 	tellSilent(cmd.ErrOrStderr(), dropped.Silent, "dead letters that are kept there are not dropped, and must not be replayed")
 	return nil

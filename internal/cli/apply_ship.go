@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/ship"
 	"weir/node/api"
@@ -26,7 +26,7 @@ func packFiles(f *pipefile.File) (*ship.Bundle, error) {
 	}
 	b, err := ship.Pack(f.Dir, patterns)
 	if err != nil {
-		return nil, exit.With(exit.Config, err)
+		return nil, exitcode.Wrap(exitcode.Config, err)
 	}
 	f.Pipeline.Bundle = b.Hash
 	return b, nil
@@ -35,7 +35,7 @@ func packFiles(f *pipefile.File) (*ship.Bundle, error) {
 // upload sends the node at addr those files of a bundle that it lacks. It returns when other nodes have them too.
 func upload(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
 	var known []string
-	for hashes := range slices.Chunk(b.Files(), hashesAsked) {
+	for hashes := range slices.Chunk(b.FileHashes(), hashesAsked) {
 		var has api.FileHashes
 		if err := call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/files/known", pipeline), api.FileHashes{Hashes: hashes}, &has); err != nil {
 			return err
@@ -45,11 +45,11 @@ func upload(cmd *cobra.Command, addr, pipeline string, b *ship.Bundle) error {
 	kept, err := sendFiles(cmd.Context(), addr, pipeline, b, known)
 	switch {
 	case b.Err() != nil:
-		return exit.With(exit.Config, b.Err())
+		return exitcode.Wrap(exitcode.Config, b.Err())
 	case err != nil:
 		return err
 	case kept.Bundle != b.Hash:
-		return exit.Errorf(exit.Unreachable, "the node has not confirmed the files: apply again")
+		return exitcode.Errorf(exitcode.Unreachable, "the node has not confirmed the files: apply again")
 	}
 	for _, fault := range kept.Faults {
 		fmt.Fprintf(cmd.ErrOrStderr(), "weir: %s\n", fault)

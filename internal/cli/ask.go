@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -54,7 +54,7 @@ func onlySocket(paths []string, err error) (addr string, _ error) {
 	case len(paths) == 0:
 		return serviceNode()
 	case len(paths) > 1:
-		return "", exit.Errorf(exit.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
+		return "", exitcode.Errorf(exitcode.Usage, "several nodes of yours run here; choose one:\n  --addr unix:%s",
 			strings.Join(paths, "\n  --addr unix:"))
 	}
 	return "unix:" + filepath.Clean(paths[0]), nil

@@ -9,7 +9,7 @@ import (
 )
 
 func newBench() *cobra.Command {
-	cfg := benchmark.Config{Size: benchmark.SizeDefault}
+	cfg := benchmark.Config{Size: benchmark.DefaultRecordSize}
 	cmd := &cobra.Command{
 		Use:   "bench",
 		Short: "Measure records per second between processes, beside raw QUIC and TLS",
@@ -27,11 +27,11 @@ CPU is that of all processes together while records went as fast as they could. 
 		Args:    cobra.NoArgs,
 	}
 	flags := cmd.Flags()
-	flags.IntVar(&cfg.Hops, "hops", 1, fmt.Sprintf("`NUMBER` of links that a record goes over, 1 to %d", benchmark.HopsMax))
+	flags.IntVar(&cfg.Hops, "hops", 1, fmt.Sprintf("`NUMBER` of links that a record goes over, 1 to %d", benchmark.MaxHops))
 	flags.Var(&cfg.Size, "size", "bytes of a record's body, up to 16MiB")
 	flags.StringVar(&cfg.Data, "data", benchmark.DataRandom, "`KIND` of data in the records: random bytes, or text like that of logs")
 	flags.StringVar(&cfg.Compress, "compress", "auto", "`CODEC` of the links: auto, off, s2 or zstd")
-	flags.IntVar(&cfg.Rounds, "rounds", benchmark.RoundsDefault, fmt.Sprintf("`NUMBER` of rounds of 1.5 s each, 1 to %d", benchmark.RoundsMax))
+	flags.IntVar(&cfg.Rounds, "rounds", benchmark.DefaultRounds, fmt.Sprintf("`NUMBER` of rounds of 1.5 s each, 1 to %d", benchmark.MaxRounds))
 	flags.StringVar(&cfg.HTTP, "http", "", "serve the page and metrics on loopback `HOST:PORT`, to measure what watching costs")
 	flags.BoolVar(&cfg.JSON, "json", false, "print the figures as one JSON object")
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) error {

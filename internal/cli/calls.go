@@ -23,7 +23,7 @@ func writeWhatIfCalls(b *strings.Builder, rows []whatIfRow) {
 	for _, row := range rows {
 		label := row.label()
 		for _, c := range row.Calls {
-			t.Add(label, c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
+			t.AddRow(label, c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
 			label = ""
 		}
 	}
@@ -35,7 +35,7 @@ func writeCalls(b *strings.Builder, ps []api.Pipeline) {
 	t := terminal.NewTable("ROLE", ">CALLS", ">REPEATED", ">REMEMBERED")
 	for _, p := range ps {
 		for _, c := range p.Calls {
-			t.Add(p.Name+"/"+c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
+			t.AddRow(p.Name+"/"+c.Role, count(c.Made), count(c.Repeated), count(c.Remembered))
 		}
 	}
 	writeTable(b, t)

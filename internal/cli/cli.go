@@ -14,7 +14,7 @@
 //	weir bench                  how fast records go, beside raw QUIC and TLS
 //
 // A file is named for its verb. internal/run and its packages run pipelines, and internal/cli/benchmark has the processes of `bench`.
-// internal/base/terminal draws tables and progress, and internal/base/exit has the exit codes.
+// internal/base/terminal draws tables and progress, and internal/exitcode has the exit codes.
 package cli
 
 import (
@@ -29,10 +29,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/heap"
+	"weir/internal/base/gctune"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node"
 )
 
@@ -44,10 +44,10 @@ func MainWith(funcs node.Funcs) {
 	// A child gets its Pdeathsig when the thread ends that started it, not the process (prctl(2)). The main goroutine starts all
 	// children. Locked here, it stays on the main thread, which lives as long as the process.
 	runtime.LockOSThread()
-	heap.Postpone()
+	gctune.DelayFirstCycle()
 	if err := hideSecret(); err != nil {
 		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
-		os.Exit(exit.Failed)
+		os.Exit(exitcode.Failed)
 	}
 	if os.Getpid() == 1 {
 		os.Exit(runAsFirst(os.Stderr))
@@ -56,15 +56,15 @@ func MainWith(funcs node.Funcs) {
 	// (os/signal).
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	code := execute(funcs, os.Args[1:], os.Stdout, os.Stderr)
-	platform.KillFamilies()
+	platform.KillAllTrees()
 	os.Exit(code)
 }
 
 // execute is Main with its surroundings as arguments; it returns the exit code.
 func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code int) {
 	root := newWeir(funcs)
-	stdout, stderr = terminal.OnScreen(stdout), stderrFor(root, args, terminal.OnScreen(stderr))
-	if logsJSON(stderr) || terminal.Bare(stderr) == stderrQueue { // libraries write to the standard logger
+	stdout, stderr = terminal.WrapIfTerminal(stdout), stderrFor(root, args, terminal.WrapIfTerminal(stderr))
+	if logsJSON(stderr) || terminal.Unwrap(stderr) == stderrQueue { // libraries write to the standard logger
 		defer log.SetOutput(log.Writer())
 		log.SetOutput(stderr)
 	}
@@ -73,16 +73,16 @@ func execute(funcs node.Funcs, args []string, stdout, stderr io.Writer) (code in
 	root.SetErr(stderr)
 	cmd, err := root.ExecuteC()
 	defer func() { flushStderr(cmd, code) }()
-	var failure *exit.Error
+	var failure *exitcode.Error
 	switch {
 	case err == nil:
-		return exit.OK
+		return exitcode.OK
 	case !errors.As(err, &failure): // cobra's own: nothing has run
-		sayFailure(stderr, exit.Usage, fmt.Sprintf("%v%s\nSee %q.", err, usageHint(cmd, err), cmd.CommandPath()+" --help"))
-		return exit.Usage
+		sayFailure(stderr, exitcode.Usage, fmt.Sprintf("%v%s\nSee %q.", err, usageHint(cmd, err), cmd.CommandPath()+" --help"))
+		return exitcode.Usage
 	case failure.Err != nil:
 		for _, err := range parts(failure.Err) {
-			sayFailure(stderr, failure.Code, terminal.Printable(err.Error()))
+			sayFailure(stderr, failure.Code, terminal.Sanitize(err.Error()))
 		}
 	default: // the verb has said why, but a collector still needs an error with the code
 		if j, ok := stderr.(*jsonLog); ok && !j.ofUp {

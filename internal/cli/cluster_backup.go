@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
+	"weir/internal/exitcode"
 	"weir/node/admin"
 	"weir/node/api"
 )
@@ -69,12 +69,12 @@ func saveBackup(cmd *cobra.Command, addr, path string) (b api.Backup, err error)
 	if path == "-" {
 		return api.CopyBackup(cmd.Context(), addr, cmd.OutOrStdout())
 	}
-	unwritten := wholefile.Stream(path, func(w io.Writer) error {
+	unwritten := atomicfile.WriteFunc(path, func(w io.Writer) error {
 		b, err = api.CopyBackup(cmd.Context(), addr, w)
 		return err
 	})
 	if _, ofFile := errors.AsType[*os.PathError](err); ofFile || err == nil && unwritten != nil {
-		return b, exit.Errorf(exit.Disk, "%w", unwritten)
+		return b, exitcode.Errorf(exitcode.Disk, "%w", unwritten)
 	}
 	return b, err
 }
@@ -116,7 +116,7 @@ A damaged file is refused, and so is a cluster or a directory that has state. No
 	cmd.Flags().StringVar(&dir, "data-dir", "", "restore into `DIR`, the data directory of a node that has not started yet")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if dir != "" && cmd.Flags().Changed("addr") {
-			return exit.Errorf(exit.Usage, "--addr names a node that runs, and --data-dir one that does not: give one of them")
+			return exitcode.Errorf(exitcode.Usage, "--addr names a node that runs, and --data-dir one that does not: give one of them")
 		}
 		b, err := readBackup(cmd.InOrStdin(), args[0])
 		if err != nil {
@@ -151,7 +151,7 @@ func readBackup(stdin io.Reader, path string) (api.Backup, error) {
 		b, err = api.ReadBackup(f, path)
 	}
 	if _, unread := errors.AsType[*os.PathError](err); unread {
-		err = exit.Errorf(exit.Usage, "%w", err)
+		err = exitcode.Errorf(exitcode.Usage, "%w", err)
 	}
 	return b, err
 }

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -57,7 +57,7 @@ moment, are lost. A pipeline fails if a node that returns shows that a role's st
 		if id == "" {
 			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
 			if id = strings.TrimSpace(line); id == "" {
-				return exit.Errorf(exit.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
+				return exitcode.Errorf(exitcode.Usage, "no id was typed: nothing is changed; in scripts say --yes ID (%w)", cmp.Or(err, io.EOF))
 			}
 		}
 		if err := call(cmd.Context(), at, api.Path("POST /v1/cluster/recovery?cluster=%s", id), nil, &left); err != nil {
@@ -85,7 +85,7 @@ func writeLeft(b *strings.Builder, r api.Recovery) {
 		case n.Answers:
 			answers, age = "yes", (time.Duration(n.AgeMS)*time.Millisecond).Round(time.Second).String()+" old"
 		}
-		t.Add(n.ID, vote, answers, age)
+		t.AddRow(n.ID, vote, answers, age)
 	}
 	t.Render(b, "")
 }

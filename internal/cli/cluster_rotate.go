@@ -16,10 +16,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/secretfile"
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/base/wholefile"
+	"weir/internal/exitcode"
+	"weir/internal/secretfile"
 	"weir/node"
 	"weir/node/api"
 )
@@ -69,13 +69,13 @@ func newClusterRotate() *cobra.Command {
 	cmd.RunE = verb(func(cmd *cobra.Command, _ []string) (err error) {
 		switch {
 		case *status && r.file != "":
-			return exit.Errorf(exit.Usage, "--status changes nothing: leave out --new-secret-file")
+			return exitcode.Errorf(exitcode.Usage, "--status changes nothing: leave out --new-secret-file")
 		case r.json && !*status && r.file == "":
-			return exit.Errorf(exit.Usage, "--json needs --new-secret-file, since the secret would go to stdout too")
+			return exitcode.Errorf(exitcode.Usage, "--json needs --new-secret-file, since the secret would go to stdout too")
 		case r.timeout <= 0:
-			return exit.Errorf(exit.Usage, "--timeout %v: it must be more than 0", r.timeout)
+			return exitcode.Errorf(exitcode.Usage, "--timeout %v: it must be more than 0", r.timeout)
 		case !*status && inTheClear(r.addr):
-			return exit.Errorf(exit.Usage, "--addr %s would carry the new secret unencrypted: use https://, or run this on a node", r.addr)
+			return exitcode.Errorf(exitcode.Usage, "--addr %s would carry the new secret unencrypted: use https://, or run this on a node", r.addr)
 		}
 		var now api.Rotation
 		if r.at, err = nodeAt(cmd.Context(), r.addr); err != nil {
@@ -103,7 +103,7 @@ func statusOf(err error) int {
 // lacking explains the error of a node that does not know a route. Any other error stays as it is.
 func lacking(err error, action string) error {
 	if statusOf(err) == http.StatusNotFound {
-		return exit.Errorf(exit.Failed, "the node runs an older release, which cannot %s: upgrade all nodes first", action)
+		return exitcode.Errorf(exitcode.Failed, "the node runs an older release, which cannot %s: upgrade all nodes first", action)
 	}
 	return err
 }
@@ -119,7 +119,7 @@ func inTheClear(addr string) bool {
 
 func (r *rotator) rotate(ctx context.Context, before api.Rotation) error {
 	if before.Obstacle != "" {
-		return exit.Errorf(exit.Failed, "%s", before.Obstacle)
+		return exitcode.Errorf(exitcode.Failed, "%s", before.Obstacle)
 	}
 	secret, err := r.secret()
 	if err != nil {
@@ -154,7 +154,7 @@ func (r *rotator) secret() ([]byte, error) {
 		if out, ok := r.cmd.OutOrStdout().(*os.File); ok {
 			here, _ := out.Stat()
 			if null, _ := os.Stat(os.DevNull); os.SameFile(here, null) {
-				return nil, exit.Errorf(exit.Usage, "the new secret would be lost in %s: name a --new-secret-file", os.DevNull)
+				return nil, exitcode.Errorf(exitcode.Usage, "the new secret would be lost in %s: name a --new-secret-file", os.DevNull)
 			}
 			defer out.Sync() // fails for all but a file
 		}
@@ -162,13 +162,13 @@ func (r *rotator) secret() ([]byte, error) {
 	}
 	if _, err := os.Lstat(r.file); errors.Is(err, fs.ErrNotExist) {
 		if err := writeSecret(r.file); err != nil {
-			return nil, exit.Errorf(exit.Disk, "--new-secret-file: %w", err)
+			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
-		if err := wholefile.SyncDir(filepath.Dir(r.file)); err != nil {
-			return nil, exit.Errorf(exit.Disk, "--new-secret-file: %w", err)
+		if err := atomicfile.SyncDir(filepath.Dir(r.file)); err != nil {
+			return nil, exitcode.Errorf(exitcode.Disk, "--new-secret-file: %w", err)
 		}
 	}
-	if both := secretfile.Peek(r.file); len(both) == 2 { // it is a node's file, too
+	if both := secretfile.TryLoad(r.file); len(both) == 2 { // it is a node's file, too
 		return both[1], nil
 	}
 	return findSecret("", r.file, r.cmd.ErrOrStderr())
@@ -201,7 +201,7 @@ func (r *rotator) await(ctx context.Context, secret []byte) (now api.Rotation, _
 		case now.Cluster == name && (now.Phase == "done" || now.Phase == "none"):
 			return now, nil
 		case begun && now.To != name:
-			return now, exit.Errorf(exit.Failed, "somebody else changes the secret now: this one is not the cluster's")
+			return now, exitcode.Errorf(exitcode.Failed, "somebody else changes the secret now: this one is not the cluster's")
 		default:
 			begun, why = now.To == name && len(now.Nodes) > 0, strings.Join(append(now.Waiting, "the phase is "+now.Phase), "; ")
 		}
@@ -209,7 +209,7 @@ func (r *rotator) await(ctx context.Context, secret []byte) (now api.Rotation, _
 	if ctx.Err() != nil {
 		return now, context.Cause(ctx)
 	}
-	return now, exit.Errorf(exit.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, why)
+	return now, exitcode.Errorf(exitcode.Failed, "the rotation is not done after %v (%s): keep both secrets, and run this again", r.timeout, why)
 }
 
 // show prints how far the last rotation is.

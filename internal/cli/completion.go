@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -37,7 +37,7 @@ and nodes of the running cluster.`,
 		case "fish":
 			return root.GenFishCompletion(w, true)
 		}
-		return exit.Errorf(exit.Usage, "completion for %s is not there: choose bash, zsh or fish", args[0])
+		return exitcode.Errorf(exitcode.Usage, "completion for %s is not there: choose bash, zsh or fish", args[0])
 	})
 	return cmd
 }

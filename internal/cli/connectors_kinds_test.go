@@ -84,7 +84,7 @@ func (r *rig) traits(tapRole, sink string) (connector.TapTraits, connector.SinkT
 	r.t.Helper()
 	f, err := spec.Parse(r.path("weir.yaml"), fmt.Appendf(nil, direct, tapRole, sink), nil)
 	r.must(err)
-	return kinds.OfTap(f.Roles["in"].Tap), kinds.OfSink(f.Roles["out"].Sink)
+	return kinds.TapTraits(f.Roles["in"].Tap), kinds.SinkTraits(f.Roles["out"].Sink)
 }
 
 func scriptedTap(path string) tapCase {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -92,12 +92,12 @@ func checkRefused(t *testing.T, m misfit, server *rig) {
 	r.appendLines("in.txt", inputLines(0, 3))
 	r.run(fmt.Sprintf("pipeline: p\ngraph: in -> out\nroles:\n  in: {%s}\n  out: {%s}\n", in, out))
 	p := r.until("the failure", func(st api.Status) bool { return len(st.Pipelines) == 1 && st.Pipelines[0].State == "failed" }).Pipelines[0]
-	if p.ExitCode != exit.Config || strings.Contains(p.Reason, "\n") || !regexp.MustCompile(m.words).MatchString(p.Reason) {
-		t.Errorf("the status has exit code %d and %q, want %d and one line with %s", p.ExitCode, p.Reason, exit.Config, m.words)
+	if p.ExitCode != exitcode.Config || strings.Contains(p.Reason, "\n") || !regexp.MustCompile(m.words).MatchString(p.Reason) {
+		t.Errorf("the status has exit code %d and %q, want %d and one line with %s", p.ExitCode, p.Reason, exitcode.Config, m.words)
 	}
 	r.checkShown()
 	for _, args := range [][]string{{"status"}, {"why"}, {"plan", "weir.yaml"}} {
-		if said, code := r.weir(append(args, "--addr", "unix:"+r.nodes[0].socket())...); code == exit.Usage || code == exit.Unreachable {
+		if said, code := r.weir(append(args, "--addr", "unix:"+r.nodes[0].socket())...); code == exitcode.Usage || code == exitcode.Unreachable {
 			t.Errorf("weir %s: exit code %d: %s", args[0], code, said)
 		}
 	}
@@ -106,7 +106,7 @@ func checkRefused(t *testing.T, m misfit, server *rig) {
 
 	said, code := r.weir("run", "weir.yaml")
 	t.Log(said)
-	if code != exit.Config || strings.Count(said, "\n") != 1 || !regexp.MustCompile(m.words).MatchString(said) {
-		t.Errorf("weir run ends with %d and %q, want %d and one line with %s", code, said, exit.Config, m.words)
+	if code != exitcode.Config || strings.Count(said, "\n") != 1 || !regexp.MustCompile(m.words).MatchString(said) {
+		t.Errorf("weir run ends with %d and %q, want %d and one line with %s", code, said, exitcode.Config, m.words)
 	}
 }

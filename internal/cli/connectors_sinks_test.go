@@ -50,7 +50,7 @@ var (
 )
 
 // repeating has the faults that may repeat lines, by the trait of the sink. Any other repeats none.
-var repeating = map[connector.Repeats][]upset{connector.RepeatsAfterAnyFault: anyUpset, connector.RepeatsAfterCrash: nodeKills}
+var repeating = map[connector.DuplicateRisk][]upset{connector.DuplicatesAfterAnyFailure: anyUpset, connector.DuplicatesAfterCrash: nodeKills}
 
 // The name of a case begins with its kind.
 var sinkCases = map[string]sinkCase{
@@ -85,7 +85,7 @@ func TestSinksUnderFaults(t *testing.T) {
 				t.Skip("its output ends with its node")
 			}
 			// Without a server, a second node would take the records that are to stay in flight.
-			if traits.Repeats != connector.RepeatsNever || traits.Clash != "" || r.server == nil {
+			if traits.Repeats != connector.DuplicatesNever || traits.Clash != "" || r.server == nil {
 				r.nodes = r.nodes[:2]
 			}
 			s := &sinkRig{rig: r, read: read}

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 	"weir/node/dead"
@@ -61,10 +61,10 @@ func newDeadList() *cobra.Command {
 	cmd.Flags().IntVar(&limit, "limit", limit, "show at most `NUMBER`")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 1 || limit > listMax {
-			return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", limit, listMax)
+			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 to %d", limit, listMax)
 		}
 		pick := api.Pick{Name: strings.Join(args, ""), Limit: limit}
-		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*datadir.Shelf).List)
+		ls, err := askDead(client, *dir, "GET /v1/dead"+pickQuery(pick), pick, (*datadir.DeadLetters).List)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ byte for byte. Any unique prefix of an id will do.`,
 	dir := addDataDirFlag(cmd)
 	cmd.Flags().BoolVar(&body, "body", false, "print the record and nothing else")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		l, err := askDead(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*datadir.Shelf).Show)
+		l, err := askDead(client, *dir, api.Path("GET /v1/dead/%s", args[0]), api.Pick{IDs: args}, (*datadir.DeadLetters).Show)
 		if err != nil {
 			return err
 		}
@@ -125,13 +125,13 @@ If no node is running, add --replay-dead to the weir run or weir up that left th
 		defer stop()
 		err := flow(ctx, client.addr, "POST /v1/dead/replay"+pickQuery(picked(*all, args)), nil, func(now api.Replayed) error {
 			progress = now
-			con.Show(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
+			con.SetProgress(fmt.Sprintf("%d of %d replayed", progress.Letters, progress.Of))
 			return nil
 		})
-		con.Show("")
+		con.SetProgress("")
 		if ctx.Err() != nil {
 			// What arrived since the last word of the node is not in progress.
-			return exit.Errorf(exit.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
+			return exitcode.Errorf(exitcode.Interrupted, "interrupted: at least %d replayed; weir dead list shows those "+
 				"that are left", progress.Letters)
 		}
 		return endReplay(cmd.OutOrStdout(), con, progress, client.json, err)
@@ -151,20 +151,20 @@ func endReplay(w io.Writer, con *terminal.Console, progress api.Replayed, asJSON
 		}
 	}
 	for _, note := range progress.Notes {
-		con.Line("weir: " + note)
+		con.PrintLine("weir: " + note)
 	}
 	if err := incomplete(progress.Silent, "are not replayed"); err != nil {
-		con.Line("weir: " + err.Error())
+		con.PrintLine("weir: " + err.Error())
 	}
 	switch {
 	case err != nil:
 		return err
 	case progress.Again > 0:
-		return exit.Errorf(exit.Data, "%s came of that: weir dead list", letters(progress.Again))
+		return exitcode.Errorf(exitcode.Data, "%s came of that: weir dead list", letters(progress.Again))
 	case progress.Partial || len(progress.Silent) > 0:
-		return exit.With(exit.Unreachable, nil)
+		return exitcode.Wrap(exitcode.Unreachable, nil)
 	case progress.Letters < progress.Of:
-		return exit.With(exit.Failed, nil)
+		return exitcode.Wrap(exitcode.Failed, nil)
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func newDeadDrop() *cobra.Command {
 	dir := addDataDirFlag(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		pick := picked(*all, args)
-		d, err := askDead(client, *dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*datadir.Shelf).Drop)
+		d, err := askDead(client, *dir, "DELETE /v1/dead"+pickQuery(pick), pick, (*datadir.DeadLetters).Drop)
 		if err != nil {
 			return err
 		}
@@ -190,7 +190,7 @@ func newDeadDrop() *cobra.Command {
 		}
 		if d.Busy > 0 {
 			tellSilent(cmd.ErrOrStderr(), d.Silent, "dead letters that are kept there are not dropped")
-			return exit.Errorf(exit.Busy, "not dropped, because they are being replayed: %s", letters(d.Busy))
+			return exitcode.Errorf(exitcode.Busy, "not dropped, because they are being replayed: %s", letters(d.Busy))
 		}
 		return incomplete(d.Silent, "are not dropped")
 	})
@@ -230,7 +230,7 @@ func incomplete(silent []string, so string) error {
 	if len(silent) == 0 {
 		return nil
 	}
-	return exit.Errorf(exit.Unreachable, "%s, so dead letters that are kept there %s: start %s again, or run weir cluster evict %[3]s "+
+	return exitcode.Errorf(exitcode.Unreachable, "%s, so dead letters that are kept there %s: start %s again, or run weir cluster evict %[3]s "+
 		"if it is gone for good", silentText(silent), so, silent[0])
 }
 
@@ -254,7 +254,7 @@ func letters(n int) string { return plural(uint64(n), "dead letter") }
 func lettersText(ls api.Letters) string {
 	t := terminal.NewTable("ID", "TIME", "ROLE", ">TRIES", ">BYTES", "KEPT BY", "REASON")
 	for _, l := range ls.Letters {
-		t.Add(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
+		t.AddRow(shortID(l.ID, ls.Letters), when(l.TimeMS), l.Of(), strconv.Itoa(l.Attempts), count(uint64(l.Bytes)), l.Keeper,
 			oneLine(l.Reason, reasonShown))
 	}
 	things := "dead letters"
@@ -267,7 +267,7 @@ func lettersText(ls api.Letters) string {
 // listText is a table of things, or a line that says that there are none.
 func listText(t *terminal.Table, things string) string {
 	b := new(strings.Builder)
-	if t.Empty() {
+	if t.IsEmpty() {
 		fmt.Fprintf(b, "no %s\n", things)
 	} else {
 		t.Render(b, "")
@@ -305,7 +305,7 @@ func oneLine(text string, most int) string {
 	if len(line) > most {
 		line = append(line[:most-1], '…')
 	}
-	return terminal.Printable(string(line))
+	return terminal.Sanitize(string(line))
 }
 
 // letterText shows one letter to a person.
@@ -340,7 +340,7 @@ func letterText(l api.Letter) string {
 func indented(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(strings.TrimRight(text, "\n")) {
-		b.WriteString("  " + terminal.Printable(strings.TrimRight(line, "\r\n")) + "\n")
+		b.WriteString("  " + terminal.Sanitize(strings.TrimRight(line, "\r\n")) + "\n")
 	}
 	return b.String()
 }
@@ -360,11 +360,11 @@ func pickQuery(p api.Pick) string {
 }
 
 // askDead asks for a route, at the client's node or, where dir is given, on what is in it.
-func askDead[Out any](c *client, dir, route string, p api.Pick, on func(*datadir.Shelf, api.Pick) (Out, error)) (out Out, err error) {
+func askDead[Out any](c *client, dir, route string, p api.Pick, on func(*datadir.DeadLetters, api.Pick) (Out, error)) (out Out, err error) {
 	if dir == "" {
 		return out, c.call(route, nil, &out)
 	}
-	s, err := datadir.OpenShelf(dir)
+	s, err := datadir.OpenDeadLetters(dir)
 	if err != nil {
 		return out, err
 	}

@@ -36,7 +36,7 @@ func TestDedupeFigure(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var f session.Figures
+	var f session.RunStats
 	if err := json.Unmarshal(out, &f); err != nil || f.LinesOut != 20_000_000 {
 		t.Fatalf("%d lines have passed: %v", f.LinesOut, err)
 	}

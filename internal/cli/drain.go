@@ -58,7 +58,7 @@ Without a quorum, drain refuses a voter and the last node of a role, unless you 
 		}
 		var exited func() bool
 		if pid, err := api.PID(at); err == nil {
-			if ended, unwatch, err := platform.Watch(pid); err == nil {
+			if ended, unwatch, err := platform.WatchProcess(pid); err == nil {
 				defer unwatch()
 				exited = ended
 			}
@@ -86,14 +86,14 @@ func watchEnd(ctx context.Context, addr, name string) (watching context.Context,
 	seen := make(chan struct{}, 1) // a flag
 	var group sync.WaitGroup
 	group.Go(func() { // ended by stop
-		defer wait.Raise(seen)
+		defer wait.Notify(seen)
 		defer cancel()
 		// The call that drains the node reports any error.
 		_ = flow(watching, addr, api.Path("GET /v1/nodes/%s/end", name), nil, func(news api.Ending) error {
 			if news.Failure != "" {
 				failure = errors.New(news.Failure)
 			}
-			wait.Raise(seen)
+			wait.Notify(seen)
 			return nil
 		})
 	})
@@ -119,18 +119,18 @@ func awaitLeft(ctx, watching context.Context, con *terminal.Console, addr string
 		left := err == nil && (i < 0 || st.Nodes[i].State == "left")
 		switch {
 		case d.Self && gone, left && !d.Self && watching.Err() != nil:
-			con.Show("")
-			con.Line(d.Node + " has left")
+			con.SetProgress("")
+			con.PrintLine(d.Node + " has left")
 			return nil
 		case err != nil && !d.Self:
 			return fmt.Errorf("%w; %s was told to drain, and may have left by now", err, d.Node)
 		case err != nil, left:
-			con.Show(d.Node + " has left, and its process is about to end")
+			con.SetProgress(d.Node + " has left, and its process is about to end")
 		case st.Nodes[i].State == "dead":
-			con.Show("")
+			con.SetProgress("")
 			return fmt.Errorf("node %s died while it drained: what it had in flight is sent again", d.Node)
 		default:
-			con.Show(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
+			con.SetProgress(fmt.Sprintf("%s drains, %s held, %.0fs", d.Node, api.Size(st.Nodes[i].HeldBytes), time.Since(start).Seconds()))
 		}
 		if wait.Sleep(ctx, drainLook) != nil {
 			return context.Cause(ctx)

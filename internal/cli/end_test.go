@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node"
 	"weir/node/api"
 )
@@ -63,11 +63,11 @@ func TestRunToEnd(t *testing.T) {
 		{name: "finished", node: endingNode{after: time.Second, state: api.Pipeline{State: "finished"}}, took: time.Second},
 		{name: "failed", node: endingNode{after: time.Second, state: api.Pipeline{State: "failed", Reason: "grep: exit 2", ExitCode: 2}},
 			code: 2, text: "grep: exit 2", took: time.Second},
-		{name: "reader gone", node: endingNode{state: api.Pipeline{State: "failed", Reason: "x", ExitCode: exit.ReaderGone}},
-			code: exit.ReaderGone, text: "exit", took: 2 * time.Millisecond},
-		{name: "the node breaks", node: endingNode{after: time.Hour, stopAt: time.Minute, err: boom}, code: exit.Failed, text: "mux: boom", took: time.Minute},
-		{name: "interrupted", node: endingNode{after: time.Hour}, interrupt: time.Second, code: exit.Interrupted, text: "exit", took: time.Second},
-		{name: "finished, then it breaks", node: endingNode{state: api.Pipeline{State: "finished"}, err: boom}, code: exit.Failed, text: "mux: boom", took: 2 * time.Millisecond},
+		{name: "reader gone", node: endingNode{state: api.Pipeline{State: "failed", Reason: "x", ExitCode: exitcode.BrokenPipe}},
+			code: exitcode.BrokenPipe, text: "exit", took: 2 * time.Millisecond},
+		{name: "the node breaks", node: endingNode{after: time.Hour, stopAt: time.Minute, err: boom}, code: exitcode.Failed, text: "mux: boom", took: time.Minute},
+		{name: "interrupted", node: endingNode{after: time.Hour}, interrupt: time.Second, code: exitcode.Interrupted, text: "exit", took: time.Second},
+		{name: "finished, then it breaks", node: endingNode{state: api.Pipeline{State: "finished"}, err: boom}, code: exitcode.Failed, text: "mux: boom", took: 2 * time.Millisecond},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -77,11 +77,11 @@ func TestRunToEnd(t *testing.T) {
 				ctx, cancel := context.WithCancelCause(t.Context())
 				defer cancel(nil)
 				if tt.interrupt > 0 {
-					time.AfterFunc(tt.interrupt, func() { cancel(exit.ErrInterrupted) })
+					time.AfterFunc(tt.interrupt, func() { cancel(exitcode.ErrInterrupted) })
 				}
 				err := withCode(node.RunToEnd(ctx, n, "p", 20*time.Millisecond, nil))
-				code, text := exit.OK, ""
-				var coded *exit.Error
+				code, text := exitcode.OK, ""
+				var coded *exitcode.Error
 				if errors.As(err, &coded) {
 					code, text = coded.Code, coded.Error()
 				}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -23,11 +23,11 @@ func verb(f func(cmd *cobra.Command, args []string) error) func(*cobra.Command, 
 // withCode gives err the exit code that its kind has.
 func withCode(err error) error {
 	var (
-		tagged      *exit.Error
+		tagged      *exitcode.Error
 		coded       interface{ ExitCode() int } // of a tap, a sink or a program
 		unreachable *api.UnreachableError
-		badFile     *keys.Error
-		notYet      *keys.NotYetError
+		badFile     *configkey.Error
+		notYet      *configkey.NotYetError
 		path        *fs.PathError
 	)
 	switch {
@@ -35,24 +35,24 @@ func withCode(err error) error {
 		return nil
 	case errors.As(err, &tagged):
 		return tagged
-	case errors.As(err, &coded) && coded.ExitCode() == exit.ReaderGone:
-		return exit.With(exit.ReaderGone, nil)
+	case errors.As(err, &coded) && coded.ExitCode() == exitcode.BrokenPipe:
+		return exitcode.Wrap(exitcode.BrokenPipe, nil)
 	case errors.As(err, &coded) && coded.ExitCode() > 0:
-		return exit.With(coded.ExitCode(), err)
+		return exitcode.Wrap(coded.ExitCode(), err)
 	case errors.Is(err, syscall.EPIPE) && !errors.As(err, &unreachable): // stdout's reader has gone, as after `| head`
-		return exit.With(exit.ReaderGone, nil)
+		return exitcode.Wrap(exitcode.BrokenPipe, nil)
 	case errors.As(err, &path) && path.Op == "write": // stdout is full
-		return exit.With(exit.Disk, err)
+		return exitcode.Wrap(exitcode.Disk, err)
 	case errors.Is(err, syscall.EADDRINUSE):
-		return exit.With(exit.Busy, err)
-	case errors.Is(err, exit.ErrInterrupted), errors.Is(err, context.Canceled):
-		return exit.With(exit.Interrupted, nil)
+		return exitcode.Wrap(exitcode.Busy, err)
+	case errors.Is(err, exitcode.ErrInterrupted), errors.Is(err, context.Canceled):
+		return exitcode.Wrap(exitcode.Interrupted, nil)
 	case errors.As(err, &unreachable):
-		return exit.With(exit.Unreachable, err)
+		return exitcode.Wrap(exitcode.Unreachable, err)
 	case errors.As(err, &badFile), errors.As(err, &notYet):
-		return exit.With(exit.Config, err)
+		return exitcode.Wrap(exitcode.Config, err)
 	case errors.Is(err, api.ErrAddress):
-		return exit.With(exit.Usage, err)
+		return exitcode.Wrap(exitcode.Usage, err)
 	}
-	return exit.With(exit.Failed, err)
+	return exitcode.Wrap(exitcode.Failed, err)
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/spf13/pflag"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
 )
@@ -47,7 +47,7 @@ func fakeNode(args []string) int {
 	if err := flags.Parse(args); err != nil {
 		return 99
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, supervisor.ParentGone)
+	ctx, stop := signal.NotifyContext(context.Background(), syscall.SIGTERM, syscall.SIGINT, supervisor.ParentDeathSignal)
 	defer stop()
 	if err := os.WriteFile(filepath.Join(cfg.Dir, *id), []byte(strconv.Itoa(os.Getpid())), 0o600); err != nil {
 		return 99
@@ -56,8 +56,8 @@ func fakeNode(args []string) int {
 	does := cfg.Nodes[*id]
 	switch does {
 	case "refuse":
-		_ = supervisor.SendHello(out, "", exit.Error{Code: exit.Config, Err: errors.New("run nosuch: no program of that name on PATH")})
-		return exit.Config
+		_ = supervisor.SendHello(out, "", exitcode.Error{Code: exitcode.Config, Err: errors.New("run nosuch: no program of that name on PATH")})
+		return exitcode.Config
 	case "mute":
 		fmt.Fprintln(os.Stderr, "panic: a bug")
 		return 2
@@ -76,7 +76,7 @@ func fakeNode(args []string) int {
 			return 97
 		}
 	}
-	_ = supervisor.SendHello(out, addr, exit.Error{})
+	_ = supervisor.SendHello(out, addr, exitcode.Error{})
 	switch {
 	case does == "die":
 		fmt.Fprintf(os.Stderr, "weir: disk full: /x\n")

@@ -81,13 +81,13 @@ func (r *running) until(what string, f func(api.Status) bool) api.Status {
 }
 
 // end waits for the run and returns its figures.
-func (r *running) end() session.Figures {
+func (r *running) end() session.RunStats {
 	r.t.Helper()
 	if err := r.cmd.Wait(); err != nil {
 		r.t.Fatalf("weir up: %v\n%s", err, &r.stderr)
 	}
 	lines := strings.Split(strings.TrimSpace(r.stdout.String()), "\n")
-	var f session.Figures
+	var f session.RunStats
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil {
 		r.t.Fatal(err)
 	}

@@ -48,7 +48,7 @@ func TestFigures(t *testing.T) {
 }
 
 // upFigures runs `weir up --json` with args and returns its figures.
-func upFigures(t *testing.T, args ...string) session.Figures {
+func upFigures(t *testing.T, args ...string) session.RunStats {
 	t.Helper()
 	cmd := exec.Command("weir", append([]string{"up", "--json"}, args...)...)
 	stderr := new(bytes.Buffer)
@@ -58,7 +58,7 @@ func upFigures(t *testing.T, args ...string) session.Figures {
 		t.Fatalf("weir up %q: %v\n%s", args, err, stderr)
 	}
 	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	var f session.Figures
+	var f session.RunStats
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil {
 		t.Fatalf("weir up %q: %v", args, err)
 	}

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/platform"
+	"weir/internal/exitcode"
 )
 
 // runAsFirst is the main function of process 1 of a container. It runs this program once more as its child, passes signals on, and
@@ -20,7 +20,7 @@ func runAsFirst(stderr io.Writer) int {
 	exe, err := os.Executable()
 	if err != nil {
 		fmt.Fprintf(stderr, "weir: find this program, to start it below process 1: %v\n", err)
-		return exit.Failed
+		return exitcode.Failed
 	}
 	got := make(chan os.Signal, 4) // as many as are handed on: none waits for another
 	for _, s := range []os.Signal{syscall.SIGHUP, syscall.SIGINT, syscall.SIGQUIT, syscall.SIGTERM} {
@@ -37,7 +37,7 @@ func runAsFirst(stderr io.Writer) int {
 	child, err := syscall.ForkExec(exe, os.Args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: sys})
 	if err != nil {
 		fmt.Fprintf(stderr, "weir: start %s below process 1: %v\n", exe, err)
-		return exit.Failed
+		return exitcode.Failed
 	}
 	go func() { // ends with this process
 		for s := range got {
@@ -51,7 +51,7 @@ func runAsFirst(stderr io.Writer) int {
 		case err == syscall.EINTR || err == nil && pid != child:
 		case err != nil:
 			fmt.Fprintf(stderr, "weir: wait for process %d: %v\n", child, err)
-			return exit.Failed
+			return exitcode.Failed
 		case status.Signaled():
 			return 128 + int(status.Signal())
 		default:

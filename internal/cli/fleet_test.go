@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -83,8 +83,8 @@ type fakeFleet struct {
 }
 
 // run returns the figures and the error of the run.
-func (f *fakeFleet) run(t *testing.T, signals chan os.Signal) (figs session.Figures, _ error) {
-	err := f.verb.inProcesses(t.Context(), f.file, run.Processes{Config: f.Config, Signals: signals})
+func (f *fakeFleet) run(t *testing.T, signals chan os.Signal) (figs session.RunStats, _ error) {
+	err := f.verb.inProcesses(t.Context(), f.file, run.LocalProcesses{Config: f.Config, Signals: signals})
 	if err := json.Unmarshal(f.stdout.Bytes(), &figs); err != nil {
 		t.Fatalf("figures %q: %v", &f.stdout, err)
 	}
@@ -100,31 +100,31 @@ func TestFleetEnds(t *testing.T) {
 		err    string // a regular expression
 		stderr string // another
 	}{
-		{"finished", fakes{EndAt: 3}, exit.OK, ``, `^$`},
+		{"finished", fakes{EndAt: 3}, exitcode.OK, ``, `^$`},
 		{"a pipeline that fails", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "grep: exit 2: bad", ExitCode: 65}},
 			65, `^grep: exit 2: bad$`, `^$`},
-		{"a failure without a code", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "why"}}, exit.Failed, `^why$`, `^$`},
-		{"the reader has gone", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "broken pipe", ExitCode: exit.ReaderGone}},
-			exit.ReaderGone, `^exit$`, `^$`},
+		{"a failure without a code", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "why"}}, exitcode.Failed, `^why$`, `^$`},
+		{"the reader has gone", fakes{EndAt: 2, Fail: &api.Pipeline{Reason: "broken pipe", ExitCode: exitcode.BrokenPipe}},
+			exitcode.BrokenPipe, `^exit$`, `^$`},
 		{"a program that is not there", fakes{Nodes: map[string]string{"work-2": "refuse"}},
-			exit.Config, `^run nosuch: no program of that name on PATH$`, `^$`},
-		{"a first node that refuses", fakes{Nodes: map[string]string{"in-1": "refuse"}}, exit.Config, `^run nosuch`, `^$`},
+			exitcode.Config, `^run nosuch: no program of that name on PATH$`, `^$`},
+		{"a first node that refuses", fakes{Nodes: map[string]string{"in-1": "refuse"}}, exitcode.Config, `^run nosuch`, `^$`},
 		{"a first node without a hello", fakes{Nodes: map[string]string{"in-1": "mute"}},
 			2, `^role in has no node left: in-1 ended: exit status 2: panic: a bug$`, `in-1    \| panic: a bug\n`},
 		{"the only node of a role dies", fakes{Nodes: map[string]string{"out-1": "die"}},
 			74, `^node out-1: disk full: /x$`, `^$`},
 		{"the only node of a role is drained", fakes{Nodes: map[string]string{"out-1": "leave"}},
-			exit.Failed, `^role out has no node left: out-1 was drained$`, `^out-1   \| a log line\n$`},
+			exitcode.Failed, `^role out has no node left: out-1 was drained$`, `^out-1   \| a log line\n$`},
 		{"one of two nodes dies", fakes{EndAt: 6, Nodes: map[string]string{"work-2": "die"}},
-			exit.OK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exitcode.OK, ``, `(?m)^weir: node work-2 ended: exit status 74: disk full: /x; the run goes on without it$`},
 		{"a voter dies", fakes{EndAt: 6, Nodes: map[string]string{"voter-1": "die"}},
-			exit.OK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run goes on without it$`},
+			exitcode.OK, ``, `(?m)^weir: node voter-1 ended: exit status 74: disk full: /x; the run goes on without it$`},
 		{"both nodes of a role die", fakes{Nodes: map[string]string{"work-1": "die", "work-2": "die"}},
 			74, `^node work-[12]: disk full: /x$`, `the run goes on without it`},
 		{"a node that talks", fakes{EndAt: 6, Nodes: map[string]string{"work-1": "chatter"}},
-			exit.OK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
+			exitcode.OK, ``, `^work-1  \| one\nwork-1  \| two\nwork-1  \| x+\nwork-1  \| last\n$`},
 		{"a node that will not end", fakes{EndAt: 2, Nodes: map[string]string{"work-1": "deaf"}},
-			exit.OK, ``, `some nodes did not end in time and were killed`},
+			exitcode.OK, ``, `some nodes did not end in time and were killed`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -134,8 +134,8 @@ func TestFleetEnds(t *testing.T) {
 			}
 			_, err := f.run(t, nil)
 			err = withCode(err)
-			code, text := exit.OK, ""
-			var coded *exit.Error
+			code, text := exitcode.OK, ""
+			var coded *exitcode.Error
 			if errors.As(err, &coded) {
 				code, text = coded.Code, coded.Error()
 			}
@@ -187,7 +187,7 @@ func TestFleetInterrupted(t *testing.T) {
 				}
 			}()
 			figs, err := f.run(t, signals)
-			if !errors.Is(err, exit.ErrInterrupted) || figs.State != "interrupted" {
+			if !errors.Is(err, exitcode.ErrInterrupted) || figs.State != "interrupted" {
 				t.Errorf("run: %v", err)
 			}
 			if sure := tt.signals == 1; figs.AtLeast == sure {

@@ -101,7 +101,7 @@ func (p *podLog) copy(from, to string) {
 	content, err := os.ReadFile(from)
 	p.must(err)
 	if filepath.Ext(to) == ".gz" {
-		content = []byte(taptest.Pack(p.t, ".gz", string(content)))
+		content = []byte(taptest.Compress(p.t, ".gz", string(content)))
 	}
 	p.must(os.WriteFile(to, content, 0o600))
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"
@@ -22,14 +22,14 @@ func addForget(flags *pflag.FlagSet, roles *[]string) {
 
 // checkForget refuses --forget for a role that cannot have answers. One that no longer has remember may still have some.
 func checkForget(f *pipefile.File, roles []string) error {
-	p := plan.New(f, plan.Way{})
+	p := plan.New(f, plan.RunMode{})
 	for _, role := range roles {
 		switch p.Kind(role) {
 		case plan.KindProgram, plan.KindEndpoint:
 		case "":
-			return exit.Errorf(exit.Usage, "--forget: the pipeline has no role %q", role)
+			return exitcode.Errorf(exitcode.Usage, "--forget: the pipeline has no role %q", role)
 		default:
-			return exit.Errorf(exit.Usage, "--forget: role %s has no answers: only a program or an endpoint with remember has", role)
+			return exitcode.Errorf(exitcode.Usage, "--forget: role %s has no answers: only a program or an endpoint with remember has", role)
 		}
 	}
 	return nil
@@ -38,7 +38,7 @@ func checkForget(f *pipefile.File, roles []string) error {
 // forgetAnswers is what --forget does before apply changes the pipeline.
 func forgetAnswers(cmd *cobra.Command, addr string, f *pipefile.File, roles []string) error {
 	for _, role := range roles {
-		decider := f.Decider(role).Digest
+		decider := f.RoleFingerprint(role).Digest
 		query := url.Values{"role": {role}, "decider": {hex.EncodeToString(decider[:])}}
 		route := api.Path("DELETE /v1/pipelines/%s/answers", f.Pipeline.Name) + "?" + query.Encode()
 		if err := call(cmd.Context(), addr, route, nil, new(struct{})); err != nil {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/node/api"
 	"weir/topology"
@@ -43,7 +43,7 @@ func newGraph() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			graph, keyed := plan.New(f, plan.Way{}).Written()
+			graph, keyed := plan.New(f, plan.RunMode{}).DeclaredGraph()
 			keys := make(topology.Keys)
 			for _, k := range keyed {
 				keys[k.Edge.String()] = k.Key.String()
@@ -69,9 +69,9 @@ func drawStatus(w io.Writer, format, only string, st api.Status) error {
 	case len(names) == 0:
 		return errors.New("the cluster has no pipeline yet: weir apply FILE makes one")
 	case len(st.Pipelines) == 0:
-		return exit.Errorf(exit.Usage, "the cluster has no pipeline %s: it has %s", only, strings.Join(names, ", "))
+		return exitcode.Errorf(exitcode.Usage, "the cluster has no pipeline %s: it has %s", only, strings.Join(names, ", "))
 	case len(st.Pipelines) > 1 && format != "ascii":
-		return exit.Errorf(exit.Usage, "the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))
+		return exitcode.Errorf(exitcode.Usage, "the cluster has several pipelines: choose one with --pipeline: %s", strings.Join(names, ", "))
 	}
 	for i, p := range st.Pipelines {
 		g, err := topology.Parse(p.Graph)

@@ -20,7 +20,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 )
 
@@ -219,14 +219,14 @@ var drainWarning = regexp.MustCompile(`WARN msg="(still draining|(leave|given up
 // stop begins a run, and stops it in one of four ways.
 func (r *paidRun) stop(t *testing.T, how string, args ...string) {
 	const some = 10
-	code := exit.Interrupted
+	code := exitcode.Interrupted
 	switch how {
 	case "first-call": // The timeout comes long before any answer.
 		r.with(func() { r.from = time.Now().Add(11 * time.Second) })
 		args = append(args, "--timeout", "4s")
-		code = exit.TimedOut
+		code = exitcode.TimedOut
 	case "timeout":
-		args, code = append(args, "--timeout", "2s"), exit.TimedOut
+		args, code = append(args, "--timeout", "2s"), exitcode.TimedOut
 	case "kill":
 		r.with(func() { r.limit = some })
 		code = -1
@@ -345,7 +345,7 @@ func TestEditAfterHalt(t *testing.T) {
 			if refuses {
 				cmd, said := r.start(t, "1", args...)
 				_ = cmd.Wait()
-				if cmd.ProcessState.ExitCode() != exit.Config || !strings.Contains(said.String(), "run the earlier file until it ends") {
+				if cmd.ProcessState.ExitCode() != exitcode.Config || !strings.Contains(said.String(), "run the earlier file until it ends") {
 					t.Fatalf("got exit code %d, want a refusal:\n%s", cmd.ProcessState.ExitCode(), said)
 				}
 				r.file = earlier

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/base/spell"
+	"weir/internal/base/spellcheck"
 )
 
 // A guessHint tells a user who typed one of some words what to type instead.
@@ -154,7 +154,7 @@ func commandHint(cmd *cobra.Command, guess string) string {
 			names = append(names, sub.Name())
 		}
 	}
-	if meant := spell.Corrections(guess, names); len(meant) > 0 {
+	if meant := spellcheck.Corrections(guess, names); len(meant) > 0 {
 		return "\n\nDid you mean this?\n\t" + strings.Join(meant, "\n\t") + "\n"
 	}
 	return ""
@@ -174,7 +174,7 @@ func flagHint(cmd *cobra.Command, unknown *pflag.NotExistError) string {
 			names = append(names, f.Name)
 		}
 	})
-	if meant := spell.Corrections(guess, names); len(meant) > 0 {
+	if meant := spellcheck.Corrections(guess, names); len(meant) > 0 {
 		return ": did you mean --" + strings.Join(meant, " or --") + "?"
 	}
 	return ""

@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -50,7 +50,7 @@ Name a job by its id, or as PIPELINE/ID.`,
 	cmd.Flags().StringVar(&pick.After, "after", "", "show the page after this `CURSOR`, which the previous page gave")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if pick.State != "" && !slices.Contains(jobStates, pick.State) {
-			return exit.Errorf(exit.Usage, "--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))
+			return exitcode.Errorf(exitcode.Usage, "--state %s: choose %s", pick.State, strings.Join(jobStates, ", "))
 		}
 		pick.Pipeline = strings.Join(args, "")
 		var list api.Jobs
@@ -175,7 +175,7 @@ func jobsText(list api.Jobs) string {
 		if j.Ended() {
 			took = micros(max(0, j.EndedMS-max(j.AcceptedMS, j.AtMS)) * 1000)
 		}
-		t.Add(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(cmp.Or(reasonOf(j), waitText(j)), reasonShown))
+		t.AddRow(j.ID, j.Pipeline, jobState(j), strconv.Itoa(j.Attempt), when(j.AcceptedMS), took, oneLine(cmp.Or(reasonOf(j), waitText(j)), reasonShown))
 	}
 	if list.Next != "" {
 		return listText(t, "jobs") + fmt.Sprintf("and %s more: --after %s shows the next page\n", count(uint64(list.More)), list.Next)
@@ -226,7 +226,7 @@ func jobText(j api.Job) string {
 		b.WriteString("steps\n")
 		t := terminal.NewTable("ROLE", "NODE", "STARTED", ">TOOK")
 		for _, s := range j.Steps {
-			t.Add(s.Role, s.Node, when(s.StartMS), strconv.FormatInt(s.TookMS, 10)+" ms")
+			t.AddRow(s.Role, s.Node, when(s.StartMS), strconv.FormatInt(s.TookMS, 10)+" ms")
 		}
 		t.Render(b, "  ")
 	}

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -65,12 +65,12 @@ func (v bulkVerb) run(cmd *cobra.Command, client *client, pipeline, state string
 	route := api.Path("POST /v1/pipelines/%s/jobs/%s?state=%s", pipeline, cmd.Name(), state)
 	err = api.Stream(cmd.Context(), at, route, nil, func(line json.RawMessage) error {
 		err := json.Unmarshal(line, &last)
-		con.Show(text())
+		con.SetProgress(text())
 		return err
 	})
-	con.Show("")
+	con.SetProgress("")
 	if err == nil && !last.Done {
-		err = exit.Errorf(exit.Unreachable, "the node has left before the end: run the command again")
+		err = exitcode.Errorf(exitcode.Unreachable, "the node has left before the end: run the command again")
 	}
 	if err != nil && last.Changed == 0 {
 		return explainOlder(err, "retry and cancel by state")

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/platform"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -153,7 +153,7 @@ func TestFirstProcessReaps(t *testing.T) {
 	}
 	// Its SIGTERM reaches the node, which drains. unshare does not hand signals on.
 	var inner int
-	for pid, parent := range platform.Parents() {
+	for pid, parent := range platform.ParentPIDs() {
 		if parent == n.cmd.Process.Pid {
 			inner = pid
 		}
@@ -161,7 +161,7 @@ func TestFirstProcessReaps(t *testing.T) {
 	if err := syscall.Kill(inner, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exit.OK {
+	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exitcode.OK {
 		t.Error(err)
 	}
 }

@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 )
@@ -22,12 +22,12 @@ import (
 // explained has the ways to run that --explain can show.
 var explained = map[string]struct {
 	command string
-	way     plan.Way
+	way     plan.RunMode
 }{
-	"run":   {"weir run --data-dir DIR", plan.Way{Place: plan.OneNode, DataDir: true}},
-	"up":    {"weir up --data-dir DIR", plan.Way{Place: plan.Processes, DataDir: true}},
-	"start": {"weir start --data-dir DIR", plan.Way{Place: plan.Standing, DataDir: true, Keep: true}},
-	"join":  {"weir run --join", plan.Way{Place: plan.Cluster}},
+	"run":   {"weir run --data-dir DIR", plan.RunMode{Place: plan.SingleNode, DataDir: true}},
+	"up":    {"weir up --data-dir DIR", plan.RunMode{Place: plan.LocalProcesses, DataDir: true}},
+	"start": {"weir start --data-dir DIR", plan.RunMode{Place: plan.LongRunning, DataDir: true, Keep: true}},
+	"join":  {"weir run --join", plan.RunMode{Place: plan.RemoteCluster}},
 }
 
 func newLint() *cobra.Command {
@@ -55,12 +55,12 @@ With --as join, lint also warns of each role whose state --data-dir cannot resum
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		chosen, known := explained[as]
 		switch {
-		case !explain && cmd.Flags().Changed("as") && chosen.way.Place != plan.Cluster:
-			return exit.Errorf(exit.Usage, "--as chooses the plan to print: add --explain")
+		case !explain && cmd.Flags().Changed("as") && chosen.way.Place != plan.RemoteCluster:
+			return exitcode.Errorf(exitcode.Usage, "--as chooses the plan to print: add --explain")
 		case explain && !known:
-			return exit.Errorf(exit.Usage, "--as %s: choose run, up, start or join", as)
+			return exitcode.Errorf(exitcode.Usage, "--as %s: choose run, up, start or join", as)
 		case explain && asJSON:
-			return exit.Errorf(exit.Usage, "--explain does not go with --json: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--explain does not go with --json: leave one out")
 		}
 		f, problems := lint(args[0], set)
 		if f != nil {
@@ -104,12 +104,12 @@ it next to the pipeline file, and begin that file with this line:
 func lint(path string, set map[string]string) (*pipefile.File, []plan.Problem) {
 	f, err := pipefile.Load(path, set, plan.Resolve)
 	if err == nil {
-		err = f.Unset()
+		err = f.CheckVariables()
 	}
 	if err != nil {
 		return nil, problemsOf(path, err)
 	}
-	return f, plan.Judge(f)
+	return f, plan.CheckFile(f)
 }
 
 // absent warns of inputs and programs that are not on this machine; they may be on that of the node.
@@ -120,11 +120,11 @@ func absent(f *pipefile.File) (problems []plan.Problem) {
 		switch {
 		case len(r.Exec) > 0 && strings.Contains(r.Exec[0], "/"):
 			path = r.Exec[0]
-		case !kinds.OfTap(r.Tap).Follows:
-			path = kinds.OfTap(r.Tap).File
+		case !kinds.TapTraits(r.Tap).Follows:
+			path = kinds.TapTraits(r.Tap).File
 		}
 		if _, err := os.Stat(path); path != "" && errors.Is(err, fs.ErrNotExist) {
-			problems = append(problems, plan.Problem{Pos: f.Place(name), Severity: plan.SeverityWarning, Role: name,
+			problems = append(problems, plan.Problem{Pos: f.Position(name), Severity: plan.SeverityWarning, Role: name,
 				Text: fmt.Sprintf("role %s needs %s, which is not on this machine", name, path)})
 		}
 	}
@@ -132,9 +132,9 @@ func absent(f *pipefile.File) (problems []plan.Problem) {
 }
 
 // unresumable warns of the roles that a data directory could not resume in a way to run.
-func unresumable(f *pipefile.File, way plan.Way) []plan.Problem {
+func unresumable(f *pipefile.File, way plan.RunMode) []plan.Problem {
 	way.DataDir = true
-	problems := plan.New(f, way).Unresumable()
+	problems := plan.New(f, way).ResumeProblems()
 	for i := range problems {
 		problems[i].Severity = plan.SeverityWarning
 	}
@@ -144,10 +144,10 @@ func unresumable(f *pipefile.File, way plan.Way) []plan.Problem {
 // problemsOf is what an error of reading a pipeline file says.
 func problemsOf(path string, err error) (problems []plan.Problem) {
 	for _, err := range parts(err) {
-		p := plan.Problem{Pos: keys.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
-		if bad, ok := errors.AsType[*keys.Error](err); ok {
+		p := plan.Problem{Pos: configkey.Pos{File: path}, Severity: plan.SeverityError, Text: err.Error()}
+		if bad, ok := errors.AsType[*configkey.Error](err); ok {
 			p.Pos, p.Text = bad.Pos, bad.Text
-		} else if later, ok := errors.AsType[*keys.NotYetError](err); ok {
+		} else if later, ok := errors.AsType[*configkey.NotYetError](err); ok {
 			p.Pos, p.Text = later.Pos, fmt.Sprintf("%q is not there yet", later.What)
 		}
 		problems = append(problems, p)
@@ -169,7 +169,7 @@ func tell(w io.Writer, problems []plan.Problem) error {
 	var err error
 	for _, p := range problems {
 		if p.Severity == plan.SeverityError {
-			err = exit.With(exit.Config, nil)
+			err = exitcode.Wrap(exitcode.Config, nil)
 		}
 		fmt.Fprintf(w, "weir: %s\n", p) // stderr is gone if it fails: the code says it
 	}
@@ -208,5 +208,5 @@ func loadDraft(path string, w io.Writer) (*pipefile.File, error) {
 	if err != nil {
 		return nil, tell(w, problemsOf(path, err))
 	}
-	return f, tell(w, plan.Judge(f))
+	return f, tell(w, plan.CheckFile(f))
 }

@@ -30,15 +30,15 @@ func stderrFor(root *cobra.Command, args []string, stderr io.Writer) io.Writer {
 	flags.SetOutput(io.Discard)
 	format := flags.String("log-format", os.Getenv("WEIR_LOG_FORMAT"), "")
 	ofUp := flags.String("hello-fd", "", "")
-	_ = flags.Parse(args)                                                // cobra reports what is wrong
-	if terminal.Bare(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would change a simulated run.
+	_ = flags.Parse(args)                                                  // cobra reports what is wrong
+	if terminal.Unwrap(stderr) == stderrQueue.Out && cmd.Name() != "sim" { // The queue's timers would change a simulated run.
 		stderrQueue.JSON = *format == "json"
-		stderr = terminal.OnScreen(stderrQueue)
+		stderr = terminal.WrapIfTerminal(stderrQueue)
 	}
 	if *format != "json" {
 		return stderr
 	}
-	return &jsonLog{out: terminal.Bare(stderr), ofUp: *ofUp != ""}
+	return &jsonLog{out: terminal.Unwrap(stderr), ofUp: *ofUp != ""}
 }
 
 // jsonLog is stderr under --log-format json. It passes on the lines of logHandler, and makes an object of every other message,
@@ -61,12 +61,12 @@ func (j *jsonLog) Write(p []byte) (int, error) {
 	text := strings.TrimRight(string(message), "\n")
 	switch {
 	case text == "":
-	case j.ofUp, strings.HasPrefix(text, supervisor.JSONPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
+	case j.ofUp, strings.HasPrefix(text, supervisor.JSONLogPrefix) && !strings.Contains(text, "\n") && json.Valid(message):
 		if _, err := io.WriteString(j.out, text+"\n"); err != nil {
 			return 0, err
 		}
-	case strings.HasPrefix(text, supervisor.ReasonPrefix):
-		j.say(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.ReasonPrefix):], "warning: "))
+	case strings.HasPrefix(text, supervisor.FatalErrorPrefix):
+		j.say(slog.LevelWarn, strings.TrimPrefix(text[len(supervisor.FatalErrorPrefix):], "warning: "))
 	default:
 		j.say(slog.LevelInfo, text)
 	}
@@ -115,5 +115,5 @@ func sayFailure(stderr io.Writer, code int, reason string) {
 		j.say(slog.LevelError, reason, "exit", code)
 		return
 	}
-	fmt.Fprintf(stderr, "%s%s\n", supervisor.ReasonPrefix, reason)
+	fmt.Fprintf(stderr, "%s%s\n", supervisor.FatalErrorPrefix, reason)
 }

@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -40,7 +40,7 @@ programs wrote to stderr. Each node keeps its last 2,048 lines in memory, for al
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		route := api.Path("GET /v1/logs?role=%s&last=%s&follow=%s", args[0], strconv.Itoa(last), strconv.FormatBool(on))
 		if last < 0 {
-			return exit.Errorf(exit.Usage, "--last %d: choose 0 or more", last)
+			return exitcode.Errorf(exitcode.Usage, "--last %d: choose 0 or more", last)
 		}
 		show := func(l api.LogLine) error { return writeLogLine(cmd.OutOrStdout(), l, client.json) }
 		if on {
@@ -95,7 +95,7 @@ func writeLogLine(w io.Writer, l api.LogLine, asJSON bool) error {
 		_, err := fmt.Fprintf(w, "%s of %s are missing here\n", plural(uint64(l.Missed), "line"), l.Node)
 		return err
 	}
-	_, err := fmt.Fprintf(w, "%s %s %-4s %s\n", clock(l.Time), l.Node, l.Level, terminal.Printable(strings.ReplaceAll(l.Text, "\n", " ")))
+	_, err := fmt.Fprintf(w, "%s %s %-4s %s\n", clock(l.Time), l.Node, l.Level, terminal.Sanitize(strings.ReplaceAll(l.Text, "\n", " ")))
 	return err
 }
 

@@ -20,7 +20,7 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/internal/run/supervisor"
 	"weir/internal/tier"
 )
@@ -31,10 +31,10 @@ const (
 	fakeEnv   = "TEST_FAKE_NODES"  // `weir start` is a fake node (fake_test.go)
 	markEnv   = "TEST_MARK"        // marks a test's processes and all that come from them
 	sampleEnv = "TEST_SAMPLE_ROWS" // the table of kinds has the connector sample
-	slowEnv   = "TEST_SLOW_LINE"   // replaces answer.SlowLine, as a duration
+	slowEnv   = "TEST_SLOW_LINE"   // replaces responsecache.SlowLineThreshold, as a duration
 )
 
-// A role that takes answer.SlowLine for a line has a journal, and halts at a signal. Many programs of the tests take about that long, so
+// A role that takes responsecache.SlowLineThreshold for a line has a journal, and halts at a signal. Many programs of the tests take about that long, so
 // the machine's load would choose their code path. Tests therefore take the quick path, unless they put slowPath into weir's environment.
 // On the quick path a role is still slow until its first measurement, and if it has a rate, remember or --limit.
 const (
@@ -61,7 +61,7 @@ func setSlowLine() {
 	if err != nil {
 		panic(fmt.Sprintf("%s: %v", slowEnv, err))
 	}
-	answer.SlowLine = threshold
+	responsecache.SlowLineThreshold = threshold
 }
 
 func TestMain(m *testing.M) {
@@ -106,7 +106,7 @@ func killAtTimeout() {
 	if limit := flag.Lookup("test.timeout").Value.(flag.Getter).Get().(time.Duration); limit > 0 {
 		time.AfterFunc(limit-time.Second, func() {
 			syscall.ForkLock.Lock() // nothing new is started
-			supervisor.KillBelow(os.Getpid())
+			supervisor.KillDescendants(os.Getpid())
 		})
 	}
 }

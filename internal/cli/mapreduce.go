@@ -14,13 +14,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/base/exit"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/glob"
 	"weir/internal/base/platform"
-	"weir/internal/base/shell"
-	"weir/internal/base/size"
+	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -63,8 +63,8 @@ type mapReduceConfig struct {
 	Workers       int      // processes of each map at once, and reducers where there is a key
 	Ordered       bool
 	AllowFailures bool
-	RecordMax     size.Bytes
-	Memory        size.Bytes
+	RecordMax     bytesize.Bytes
+	Memory        bytesize.Bytes
 	LogLevel      slog.Level
 
 	procs int // of each map on each node; 0: one for each of its CPUs
@@ -77,7 +77,7 @@ func (cfg mapReduceConfig) direct() bool {
 
 func newMapReduce() *cobra.Command {
 	cfg := mapReduceConfig{
-		Workers: platform.CPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Workers: platform.AvailableCPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "mapreduce --map 'CMD' --reduce 'CMD' [FILE ...]",
@@ -111,22 +111,22 @@ the exit code is 1.`,
 		cfg.Files = args
 		switch {
 		case cfg.Reduce == "":
-			return exit.Errorf(exit.Usage, "mapreduce needs --reduce: without one, weir pipe does the same")
+			return exitcode.Errorf(exitcode.Usage, "mapreduce needs --reduce: without one, weir pipe does the same")
 		case cfg.Ordered && cfg.Key != "":
-			return exit.Errorf(exit.Usage, "--ordered and --key: several reducers have no common order, so leave one of both out")
+			return exitcode.Errorf(exitcode.Usage, "--ordered and --key: several reducers have no common order, so leave one of both out")
 		case cfg.Sep != "" && !strings.HasPrefix(cfg.Key, "field:"):
-			return exit.Errorf(exit.Usage, "--sep parts the fields of a key: give --key field:N with it")
+			return exitcode.Errorf(exitcode.Usage, "--sep parts the fields of a key: give --key field:N with it")
 		case strings.Contains(cfg.Sep, "\n"):
-			return exit.Errorf(exit.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
+			return exitcode.Errorf(exitcode.Usage, "--sep must be the text between two fields of a line, such as , or \\t")
 		case cfg.Workers < 1 || cfg.Workers > procsMax:
-			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
+			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Workers, procsMax)
 		}
 		if cfg.elsewhere() == "" || flags.Changed("workers") {
 			cfg.procs = cfg.Workers
 		}
 		f, err := mapReduceFile(cfg)
 		if err != nil {
-			return exit.With(exit.Config, err)
+			return exitcode.Wrap(exitcode.Config, err)
 		}
 		return mapReduce(cmd, cfg, f)
 	})
@@ -137,19 +137,19 @@ the exit code is 1.`,
 func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error {
 	con, began := terminal.NewConsole(cmd.ErrOrStderr()), time.Now()
 	var failed failures
-	output := pipe.NewTogether()
+	output := pipe.NewConcatSink()
 	work := run.Config{Hasty: true}
 	work.Node = node.Config{Memory: int64(cfg.Memory), Log: slog.New(logHandler(con, cfg.LogLevel))}
-	way := plan.Way{Place: plan.Cluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
+	way := plan.RunMode{Place: plan.RemoteCluster, Machine: assemble.ThisMachine(), Together: true, Spread: true}
 	if cfg.elsewhere() == "" { // Each reducer is a node in this process.
 		work.Node.Secret, work.Node.Memory = newSecret(), max(work.Node.Memory/int64(f.Roles["reduce"].Nodes), memoryLeast)
-		way = plan.Way{Place: plan.Standing, Machine: way.Machine, Together: true, Memory: work.Node.Memory, Prune: true}
+		way = plan.RunMode{Place: plan.LongRunning, Machine: way.Machine, Together: true, Memory: work.Node.Memory, Prune: true}
 	}
 	work.Plan = plan.New(f, way)
 	work.Adapt = func(name string, role *node.Role) {
 		switch {
 		case name == "input" && cfg.direct():
-			role.Tap, role.Cut = pipe.NewPieces(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault))), nil
+			role.Tap, role.Cut = pipe.NewChunkTap(os.Stdin, cmp.Or(f.Pipeline.RecordMax, int(recordMaxDefault))), nil
 		case name == "output":
 			role.Sink = output
 		case name == lettersRole:
@@ -167,10 +167,10 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error 
 		if p.State != "" { // A cluster forgets the pipeline at its end.
 			missing = p.Missing
 		}
-		if con.Live && time.Since(shown) >= run.PollEvery {
+		if con.Live && time.Since(shown) >= run.MaxPollInterval {
 			shown = time.Now()
 			p.PerSecond = float64(p.LinesIn) / p.Took.Seconds()
-			con.Show(p.line(con.Columns() - 1))
+			con.SetProgress(p.line(con.Columns() - 1))
 		}
 		return nil
 	}
@@ -179,19 +179,19 @@ func mapReduce(cmd *cobra.Command, cfg mapReduceConfig, f *pipefile.File) error 
 	defer stop()
 	err := cfg.onCluster(ctx, con, func(at *run.Cluster) error {
 		if at == nil {
-			return run.Run(ctx, work, run.Here{})
+			return run.Run(ctx, work, run.InProcess{})
 		}
 		at.Fit = func(p *topology.Pipeline, st api.Status) error { return cfg.fit(f, p, st) }
 		return run.Run(ctx, work, *at)
 	})
-	con.Show("")
+	con.SetProgress("")
 	if err == nil {
 		err = output.Flush()
 	}
 	warnMissing(cmd.ErrOrStderr(), missing)
 	failed.write(cmd.ErrOrStderr())
 	if err == nil && failed.lines > 0 && !cfg.AllowFailures {
-		return exit.Errorf(exit.Failed, "%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
+		return exitcode.Errorf(exitcode.Failed, "%s failed, and the result lacks what would have come of them: --allow-failures takes that for success",
 			plural(uint64(failed.lines), "record"))
 	}
 	return err
@@ -206,8 +206,8 @@ func (cfg mapReduceConfig) fit(f *pipefile.File, p *topology.Pipeline, st api.St
 		}
 	}
 	reduce, _ := p.Role("reduce")
-	if have := len(run.Serving(reduce, st)); cfg.procs > 0 && have < reduce.Nodes {
-		return exit.Errorf(exit.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",
+	if have := len(run.EligibleNodes(reduce, st)); cfg.procs > 0 && have < reduce.Nodes {
+		return exitcode.Errorf(exitcode.Failed, "%s of the cluster may run commands, and -j %d with --key needs as many reducers: choose a lower -j",
 			plural(uint64(have), "node"), reduce.Nodes)
 	}
 	return nil
@@ -216,16 +216,16 @@ func (cfg mapReduceConfig) fit(f *pipefile.File, p *topology.Pipeline, st api.St
 // warnMaps warns of each program of the maps that does not treat each line alone, or does not print lines.
 func warnMaps(w io.Writer, maps []string) {
 	for i, command := range maps {
-		for _, c := range shell.Commands(nil, command) {
+		for _, c := range shellcmd.Commands(nil, command) {
 			if c.Across || c.Concat {
 				fmt.Fprintf(w, "weir: warning: --map %d runs %s on one block of lines at a time, but %s: move it to --reduce\n",
-					i+1, terminal.Printable(c.Name), terminal.Printable(mapFault(c)))
+					i+1, terminal.Sanitize(c.Name), terminal.Sanitize(mapFault(c)))
 			}
 		}
 	}
 }
 
-func mapFault(c shell.Command) string {
+func mapFault(c shellcmd.Command) string {
 	switch {
 	case c.Concat:
 		return "it does not print lines"
@@ -277,7 +277,7 @@ func mapReduceFile(cfg mapReduceConfig) (*pipefile.File, error) {
 		f.Roles["reduce"] = pipefile.Role{Sh: cfg.Reduce, Mode: topology.KindWhole, Nodes: min(cfg.Workers, reducersMax), Local: cfg.elsewhere() == ""}
 	}
 	if cfg.elsewhere() != "" {
-		f.Pipeline.Name, f.Files = run.Name(mapReduceName), cfg.Ship
+		f.Pipeline.Name, f.Files = run.UniquePipelineName(mapReduceName), cfg.Ship
 	}
 	if err := plan.Resolve(f); err != nil {
 		return nil, err
@@ -317,14 +317,14 @@ type failures struct {
 // add notes a dead letter.
 func (f *failures) add(role, reason string, record []byte) {
 	if f.lines++; len(f.first) < failuresMax {
-		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, terminal.Cut(string(record), failureShown)))
+		f.first = append(f.first, fmt.Sprintf("%s: %s: %s", role, reason, terminal.Truncate(string(record), failureShown)))
 	}
 }
 
 // write lists the failures.
 func (f *failures) write(w io.Writer) {
 	for _, text := range f.first {
-		fmt.Fprintln(w, terminal.Printable(text))
+		fmt.Fprintln(w, terminal.Sanitize(text))
 	}
 	if more := f.lines - len(f.first); more > 0 {
 		fmt.Fprintf(w, "and %s more\n", count(uint64(more)))

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/run/ssh"
 	"weir/internal/tier"
 )
@@ -89,7 +89,7 @@ func (l *sshLab) hold(hosts string) (cmd *exec.Cmd, busy string, stderr *strings
 func (l *sshLab) killNode(host string) {
 	l.t.Helper()
 	for pid, line := range l.processes(host) {
-		if strings.HasSuffix(line, "/weir "+ssh.Verb+" ") && syscall.Kill(pid, syscall.SIGKILL) == nil {
+		if strings.HasSuffix(line, "/weir "+ssh.Subcommand+" ") && syscall.Kill(pid, syscall.SIGKILL) == nil {
 			return
 		}
 	}
@@ -121,7 +121,7 @@ func (l *sshLab) prints(command, want string, sentences ...string) {
 	if err := cmd.Start(); err != nil {
 		l.t.Fatal(err)
 	}
-	if l.ends(cmd, &stderr, exit.OK, sentences...); stdout.String() != want {
+	if l.ends(cmd, &stderr, exitcode.OK, sentences...); stdout.String() != want {
 		l.t.Errorf("it prints %q, want %q", &stdout, want)
 	}
 }
@@ -134,7 +134,7 @@ var onCases = map[string]func(l *sshLab){
 		l.killNode(busy)
 		l.awaitIdle(busy)
 		l.sh(`rm "$LAB/hold"`)
-		l.ends(cmd, stderr, exit.OK, "host "+busy+" is lost")
+		l.ends(cmd, stderr, exitcode.OK, "host "+busy+" is lost")
 		l.checkFiles("out", onFiles)
 	},
 	"the run is ended": func(l *sshLab) {
@@ -145,13 +145,13 @@ var onCases = map[string]func(l *sshLab){
 		cmd, _, stderr = l.hold("a")
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGINT)
 		l.sh(`rm "$LAB/hold"`)
-		if l.ends(cmd, stderr, exit.Interrupted); strings.Contains(stderr.String(), "is lost") {
+		if l.ends(cmd, stderr, exitcode.Interrupted); strings.Contains(stderr.String(), "is lost") {
 			l.t.Errorf("Ctrl-C has ended the node before the run:\n%s", stderr)
 		}
 
 		cmd, _, stderr = l.hold("a")
 		l.killNode("a")
-		l.ends(cmd, stderr, exit.Unreachable, "no host of --on is left: host a is lost")
+		l.ends(cmd, stderr, exitcode.Unreachable, "no host of --on is left: host a is lost")
 	},
 	"hosts do not work": func(l *sshLab) {
 		l.sh(`ip netns exec $NET-c nft 'add table inet t; add chain inet t in { type filter hook input priority 0; }; add rule inet t in meta l4proto udp drop'`)
@@ -166,7 +166,7 @@ var onCases = map[string]func(l *sshLab){
 		cmd, busy, stderr := l.hold("a,behind") // behind is b, through the jump host a
 		l.killNode(busy)
 		l.sh(`rm "$LAB/hold"`)
-		l.ends(cmd, stderr, exit.OK)
+		l.ends(cmd, stderr, exitcode.OK)
 		l.checkFiles("out", onFew)
 	},
 }
@@ -205,7 +205,7 @@ func TestOnCutOff(t *testing.T) {
 		t.Errorf("processes are left: %v", l.processes("a"))
 	}
 	l.sh(`ip -n $NET-caller link set to-a up`)
-	l.ends(cmd, stderr, exit.Unreachable, "no host of --on is left: host a is lost")
+	l.ends(cmd, stderr, exitcode.Unreachable, "no host of --on is left: host a is lost")
 }
 
 // TestOnFigures measures the first result, with the copy of the program and without, and the whole run beside GNU parallel.
@@ -224,7 +224,7 @@ func TestOnFigures(t *testing.T) {
 		}
 		eventually(func() bool { out, _ := filepath.Glob(l.path("caller", "out", "[^.]*.out")); return len(out) > 0 })
 		tier.AtMost(t, "the first result of --on, with "+caches+" caches", time.Since(began).Round(time.Millisecond), 3*time.Second)
-		l.ends(cmd, stderr, exit.OK)
+		l.ends(cmd, stderr, exitcode.OK)
 		took = append(took, time.Since(began).Round(time.Millisecond))
 		l.checkFiles("out", onFiles)
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -70,7 +70,7 @@ type idleWait struct {
 
 func (w idleWait) check() error {
 	if !w.on && w.timeout != 0 && os.Getenv("WEIR_TIMEOUT") == "" { // The variable may be meant for other verbs.
-		return exit.Errorf(exit.Usage, "--timeout limits a wait: add --wait")
+		return exitcode.Errorf(exitcode.Usage, "--timeout limits a wait: add --wait")
 	}
 	return checkTimeout(w.timeout)
 }
@@ -93,10 +93,10 @@ func (w idleWait) await(c *client, target string) error {
 		case err != nil || got.Idle:
 			return err
 		case w.timeout > 0 && time.Now().After(end):
-			return exit.Errorf(exit.TimedOut, "%s is paused, but not idle after %s: %s", target, w.timeout, got.Reason)
+			return exitcode.Errorf(exitcode.TimedOut, "%s is paused, but not idle after %s: %s", target, w.timeout, got.Reason)
 		case got.Reason != said:
 			said = got.Reason
-			fmt.Fprintln(c.cmd.ErrOrStderr(), "weir: waiting: "+terminal.Printable(said))
+			fmt.Fprintln(c.cmd.ErrOrStderr(), "weir: waiting: "+terminal.Sanitize(said))
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -27,7 +27,7 @@ redelivered record is shown only once.`,
 	cmd.Flags().IntVar(&limit, "limit", 0, "stop after `NUMBER` lines (default: at Ctrl-C)")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if limit < 0 {
-			return exit.Errorf(exit.Usage, "--limit %d: choose 1 or more", limit)
+			return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", limit)
 		}
 		pipeline, from := splitName(args[0])
 		_, to := splitName(args[1])

@@ -15,12 +15,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
-	"weir/internal/base/shell"
-	"weir/internal/base/size"
+	"weir/internal/base/shellcmd"
 	"weir/internal/base/terminal"
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
+	"weir/internal/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/pipe"
 	"weir/topology"
@@ -29,11 +29,11 @@ import (
 // pipeConfig is what `pipe` was asked to do.
 type pipeConfig struct {
 	joinConfig
-	pipe.Line
+	pipe.CommandLine
 	Procs     int // of each command at once
 	Explain   bool
-	RecordMax size.Bytes
-	Memory    size.Bytes
+	RecordMax bytesize.Bytes
+	Memory    bytesize.Bytes
 	LogLevel  slog.Level
 
 	nodeProcs int // Procs on each node of a cluster; 0: one for each of its CPUs
@@ -44,14 +44,14 @@ type pipeConfig struct {
 const pipeGrace = 3 * time.Second
 
 // recordMaxDefault is the most a line may hold, in bytes.
-const recordMaxDefault size.Bytes = 1 << 20
+const recordMaxDefault bytesize.Bytes = 1 << 20
 
 // procsMax is the most processes of a command at once: as many as a file may ask for (spec).
 const procsMax = 4096
 
 func newPipe() *cobra.Command {
 	cfg := pipeConfig{
-		Procs: platform.CPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
+		Procs: platform.AvailableCPUs(), RecordMax: recordMaxDefault, Memory: memoryDefault, LogLevel: slog.LevelWarn,
 	}
 	cmd := &cobra.Command{
 		Use:   "pipe 'CMD' ['CMD' ...]",
@@ -94,17 +94,17 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		cfg.Commands = args
 		if cfg.Procs < 1 || cfg.Procs > procsMax {
-			return exit.Errorf(exit.Usage, "-j %d: choose 1 to %d", cfg.Procs, procsMax)
+			return exitcode.Errorf(exitcode.Usage, "-j %d: choose 1 to %d", cfg.Procs, procsMax)
 		}
 		if *ordered && cfg.Unordered {
-			return exit.Errorf(exit.Usage, "--ordered and --unordered: leave one of both out")
+			return exitcode.Errorf(exitcode.Usage, "--ordered and --unordered: leave one of both out")
 		}
 		if cfg.RecordMax > topology.RecordBytesCeiling {
-			return exit.Errorf(exit.Config, "record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)
+			return exitcode.Errorf(exitcode.Config, "record-max is %d bytes, it can be up to %d", cfg.RecordMax, topology.RecordBytesCeiling)
 		}
-		parts, err := pipe.Split(cfg.Line)
+		parts, err := pipe.SplitIntoParts(cfg.CommandLine)
 		if err != nil {
-			return exit.With(exit.Usage, err)
+			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		if cfg.Explain {
 			return explainPipe(cmd.OutOrStdout(), cfg, parts)
@@ -123,19 +123,19 @@ by relative paths are sent along. Commands that run once stay on this machine.`,
 func runPipe(ctx context.Context, stderr io.Writer, cfg pipeConfig, c *run.Cluster, parts []pipe.Part) error {
 	each := pipe.Config{Procs: cfg.Procs, RecordMax: int(cfg.RecordMax), Memory: max(int64(cfg.Memory), memoryLeast)}
 	each.Log = slog.New(logHandler(stderr, cfg.LogLevel))
-	var steps []chain.Step
-	if _, typed := terminal.OnScreen(os.Stdin).(terminal.Screen); typed && parts[0].Once() {
-		steps = append(steps, chain.Copy())
+	var steps []cmdchain.Step
+	if _, typed := terminal.WrapIfTerminal(os.Stdin).(terminal.SafeWriter); typed && parts[0].RunsOnce() {
+		steps = append(steps, cmdchain.CopyStep())
 	}
 	for _, part := range parts {
-		step, err := part.Step(each, c, cfg.nodeProcs, cfg.Ship)
+		step, err := part.NewStep(each, c, cfg.nodeProcs, cfg.Ship)
 		if err != nil {
 			return err
 		}
 		steps = append(steps, step)
 	}
-	ended := make(chan error, 1)                                           // length 1: nobody may wait any more
-	go func() { ended <- chain.Run(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
+	ended := make(chan error, 1)                                              // length 1: nobody may wait any more
+	go func() { ended <- cmdchain.Run(ctx, os.Stdin, os.Stdout, steps...) }() // ended by ctx, or with this process
 	select {
 	case err := <-ended:
 		return err
@@ -153,17 +153,17 @@ func explainPipe(w io.Writer, cfg pipeConfig, parts []pipe.Part) error {
 	table := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	for _, part := range parts {
 		how := "parallel"
-		if part.Once() {
+		if part.RunsOnce() {
 			how = "once"
 		} else if part.Unordered {
 			how = "parallel, unordered"
 		}
 		for _, st := range part.Stages {
 			why := cmp.Or(st.Why, "it treats each line alone")
-			if st.Scope == shell.Unknown && !slices.Contains(cfg.Each, st.Number) {
+			if st.Scope == shellcmd.Unknown && !slices.Contains(cfg.Each, st.Number) {
 				why = fmt.Sprintf("%s; give --whole %d if it needs all lines", cmp.Or(st.Why, "weir does not know it"), st.Number)
 			}
-			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", st.Number, how, terminal.Printable(strings.Join(strings.Fields(st.Text), " ")), terminal.Printable(why))
+			fmt.Fprintf(table, "%d\t%s\t%s\t# %s\n", st.Number, how, terminal.Sanitize(strings.Join(strings.Fields(st.Text), " ")), terminal.Sanitize(why))
 		}
 	}
 	return table.Flush()

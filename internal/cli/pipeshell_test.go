@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 )
 
@@ -132,10 +132,10 @@ func pipeEqualsShell(t *testing.T, seed, number uint64) {
 	if compressed {
 		want, got = gunzipped(t, want), gunzipped(t, got)
 	}
-	if cs := shell.Commands(nil, text); wantCode == 1 && cs[len(cs)-1].Name == "grep" {
+	if cs := shellcmd.Commands(nil, text); wantCode == 1 && cs[len(cs)-1].Name == "grep" {
 		wantCode = 0 // To find nothing is no failure of weir pipe.
 	} else if wantCode != 0 {
-		wantCode = exit.Failed
+		wantCode = exitcode.Failed
 	}
 	if code != wantCode || !bytes.Equal(got, want) {
 		at := 0

@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/run/datadir"
 	"weir/internal/ship"
@@ -34,7 +34,7 @@ file, and exits 0 or 78.`,
 	revising(cmd, func(cmd *cobra.Command, addr string, _ *pipefile.File, r api.Revision, _ *ship.Bundle) (plan api.Plan, err error) {
 		err = call(cmd.Context(), addr, api.Path("POST /v1/pipelines/%s/plan", r.Pipeline.Name), r, &plan)
 		if err == nil && plan.Refused == "" && (plan.Version != plan.Next || len(plan.Changes)+len(plan.Lacks) > 0) {
-			err = exit.With(exit.WouldChange, nil)
+			err = exitcode.Wrap(exitcode.WouldChange, nil)
 		}
 		return plan, err
 	})
@@ -52,13 +52,13 @@ file, and exits 0 or 78.`,
 // planRun shows the verdict that a run of a file would get in a data directory.
 func planRun(cmd *cobra.Command, path, dataDir string, set map[string]string) error {
 	if dataDir == "" {
-		return exit.Errorf(exit.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
+		return exitcode.Errorf(exitcode.Usage, "--set goes with --data-dir: in a cluster, each node has its own variables")
 	}
 	f, err := loadOnce(path, set, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	v, err := datadir.Preview(dataDir, f, assemble.ThisMachine())
+	v, err := datadir.PreviewResume(dataDir, f, assemble.ThisMachine())
 	if err != nil {
 		return err
 	}
@@ -68,7 +68,7 @@ func planRun(cmd *cobra.Command, path, dataDir string, set map[string]string) er
 	}
 	if v.Refusal != "" {
 		text = ""
-		err = exit.Errorf(exit.Config, "the run in %s cannot go on: %s", dataDir, v.Refusal)
+		err = exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", dataDir, v.Refusal)
 	}
 	answer := api.Plan{Pipeline: f.Pipeline.Name, Changes: []string{}, Lacks: []string{}, Notes: v.Notes}
 	answer.Refused = v.Refusal

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 )
@@ -103,8 +103,8 @@ func TestSignalsLeaveNothing(t *testing.T) {
 				n.signal(t, signals[1])
 			}
 			_ = n.cmd.Wait() // its code is looked at next
-			if code := n.cmd.ProcessState.ExitCode(); code != exit.Interrupted {
-				t.Errorf("exit code %d, want %d", code, exit.Interrupted)
+			if code := n.cmd.ProcessState.ExitCode(); code != exitcode.Interrupted {
+				t.Errorf("exit code %d, want %d", code, exitcode.Interrupted)
 			}
 			if _, err := os.Lstat(n.socket); err == nil {
 				t.Error("it left its socket")
@@ -123,7 +123,7 @@ func TestNohup(t *testing.T) {
 	n.signal(t, syscall.SIGHUP)
 	n.awaitLines(t, len(n.awaitLines(t, 1))+50) // a second later
 	n.signal(t, syscall.SIGTERM)
-	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exit.OK {
+	if err := n.cmd.Wait(); n.cmd.ProcessState.ExitCode() != exitcode.OK {
 		t.Error(err)
 	}
 }

@@ -10,7 +10,7 @@ import (
 	"weir/internal/base/terminal"
 	"weir/internal/pipefile"
 	"weir/internal/run"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/node/tap"
 )
@@ -83,7 +83,7 @@ func heldBytes(st api.Status) int64 {
 // plural and count write figures as the nodes do.
 var plural, count = api.Plural[uint64], api.Count
 
-var pipelineOf = supervise.PipelineOf
+var pipelineOf = runmonitor.PipelineOf
 
 // micros writes microseconds in the unit a reader expects.
 func micros(us int64) string {
@@ -146,7 +146,7 @@ func (m *meter) add(st api.Status, p api.Pipeline, took time.Duration) {
 	}
 	m.Status, m.Pipeline, m.Took = st, p, took
 	m.Input = inputLag(p)
-	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/run.PollEvery)):], st)
+	m.recent = append(m.recent[max(0, len(m.recent)-int(time.Second/run.MaxPollInterval)):], st)
 }
 
 // draw shows the progress on a console.
@@ -155,5 +155,5 @@ func (m *meter) draw(con *terminal.Console) {
 	if con.Live && m.bars && m.RecordsIn > 0 {
 		text += roleBars(m.recent[0], m.Status, m.Pipeline)
 	}
-	con.Show(text)
+	con.SetProgress(text)
 }

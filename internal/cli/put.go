@@ -17,8 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 	"weir/node/tap"
 )
@@ -70,7 +70,7 @@ func openAll(paths []string) (files []*os.File, err error) {
 			}
 		}
 		if err != nil {
-			return nil, exit.With(exit.Usage, err)
+			return nil, exitcode.Wrap(exitcode.Usage, err)
 		}
 		files = append(files, f)
 	}
@@ -108,7 +108,7 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 			select {
 			case <-signals:
 				if p.interrupted.Swap(true) {
-					cancel(exit.ErrInterrupted)
+					cancel(exitcode.ErrInterrupted)
 				}
 				feed.Close()
 			case <-done:
@@ -120,13 +120,13 @@ func (p *putRun) run(ctx context.Context, addr, name string, files []*os.File) e
 	err := flow(ctx, addr, putRoute(name, files), body, func(now api.Put) error {
 		if p.interrupted.Load() && !said {
 			said = true
-			p.con.Line("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
+			p.con.PrintLine("weir: interrupted: waiting for what is under way; interrupt again to stop at once")
 		}
 		p.progress = now
-		p.con.Show(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, plural(p.progress.ReadL, "line"), count(p.progress.Lines)))
+		p.con.SetProgress(fmt.Sprintf("%s: %s read, %s arrived", p.progress.Name, plural(p.progress.ReadL, "line"), count(p.progress.Lines)))
 		return nil
 	})
-	p.con.Show("")
+	p.con.SetProgress("")
 	select {
 	case p.read = <-fed:
 		if errors.Is(p.read, io.ErrClosedPipe) { // we have closed it
@@ -166,14 +166,14 @@ func (p *putRun) end(w io.Writer, asJSON bool, err error) error {
 		return fmt.Errorf("%w: %s", p.read, arrived)
 	case progress.Name == "": // nothing has begun
 		return err
-	case errors.Is(err, exit.ErrInterrupted), err == nil && p.interrupted.Load():
-		return exit.Errorf(exit.Interrupted, "interrupted: %s", arrived)
+	case errors.Is(err, exitcode.ErrInterrupted), err == nil && p.interrupted.Load():
+		return exitcode.Errorf(exitcode.Interrupted, "interrupted: %s", arrived)
 	case gone:
-		return exit.Errorf(exit.Unreachable, "%w: %s", err, arrived)
+		return exitcode.Errorf(exitcode.Unreachable, "%w: %s", err, arrived)
 	case err != nil:
 		return fmt.Errorf("%w: %s", err, arrived)
 	case progress.Letters > 0:
-		return exit.Errorf(exit.Data, "%s put, of which came %s: weir dead list %s",
+		return exitcode.Errorf(exitcode.Data, "%s put, of which came %s: weir dead list %s",
 			plural(progress.Lines, "line"), plural(uint64(progress.Letters), "dead letter"), strings.Split(progress.Name, "/")[0])
 	case asJSON:
 		return nil

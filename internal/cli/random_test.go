@@ -323,7 +323,7 @@ func (d *drawn) run(path string) error {
 	}
 	text := stdout.Bytes()
 	at := bytes.LastIndexByte(bytes.TrimSuffix(text, []byte("\n")), '\n') + 1
-	var f session.Figures
+	var f session.RunStats
 	if err := json.Unmarshal(text[at:], &f); err != nil {
 		return fmt.Errorf("figures %q: %w", text[at:], err)
 	}
@@ -335,7 +335,7 @@ func (d *drawn) run(path string) error {
 }
 
 // compare says where the lines that were written are not those wanted.
-func (d *drawn) compare(got [][]byte, f session.Figures, failed bool) error {
+func (d *drawn) compare(got [][]byte, f session.RunStats, failed bool) error {
 	want := slices.Clone(d.want)
 	inOrder := slices.EqualFunc(got, want, bytes.Equal)
 	slices.SortFunc(got, bytes.Compare)

@@ -105,7 +105,7 @@ roles:
 		p.write("p.yaml", text)
 		before, calls := rows(), service.count()
 		said := p.wait(p.start(step.words + " p.yaml --data-dir data --from-start --json")).said()
-		var figures session.Figures
+		var figures session.RunStats
 		_ = json.Unmarshal([]byte(regexp.MustCompile(`(?m)^\{.*`).FindString(said)), &figures) // Without figures, it differs.
 		want := []api.RoleCalls{{Role: regexp.MustCompile("model|renamed").FindString(text), Made: step.calls, Remembered: lines - step.calls}}
 		if calls = service.count() - calls; calls != int(step.calls) || !slices.Equal(figures.Calls, want) {

@@ -60,13 +60,13 @@ func remove(cmd *cobra.Command, at string, what api.Remove) (api.Removed, error)
 	}
 	con := terminal.NewConsole(cmd.ErrOrStderr())
 	if r.Partitions > 0 {
-		con.Line(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
+		con.PrintLine(fmt.Sprintf("weir: how far %s is read will be forgotten", plural(uint64(r.Partitions), "input")))
 	}
 	if r.Jobs > 0 {
-		con.Line(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
+		con.PrintLine(fmt.Sprintf("weir: %s will be dropped", plural(uint64(r.Jobs), "waiting job")))
 	}
 	for _, role := range r.Lose {
-		con.Line(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
+		con.PrintLine(fmt.Sprintf("weir: role %s loses the lines and state that it has stored", role))
 	}
 	return r, awaitRemoved(cmd.Context(), con, status, r.Name)
 }
@@ -98,7 +98,7 @@ const lastStatusWait = 5 * time.Second
 
 // awaitRemoved watches a pipeline end until the cluster has forgotten it.
 func awaitRemoved(ctx context.Context, con *terminal.Console, status func() (api.Status, error), name string) error {
-	defer con.Show("")
+	defer con.SetProgress("")
 	for start := time.Now(); ; {
 		st, err := status()
 		if err != nil {
@@ -108,7 +108,7 @@ func awaitRemoved(ctx context.Context, con *terminal.Console, status func() (api
 		if p.State == "" {
 			return nil
 		}
-		con.Show(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
+		con.SetProgress(fmt.Sprintf("%s ends, %.0fs: %s", name, time.Since(start).Seconds(), p.Reason))
 		if wait.Sleep(ctx, drainLook) != nil {
 			return context.Cause(ctx)
 		}

@@ -10,8 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -62,10 +62,10 @@ can resume on any cluster.`,
 		}
 		v.Limit = int64(dry.limit)
 		if dry.on && v.FromStart {
-			return exit.Errorf(exit.Usage, "--dry does not go with --from-start: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --from-start: leave one out")
 		}
 		if dry.on && len(v.Forget) > 0 {
-			return exit.Errorf(exit.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
+			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --forget, since it uses no remembered answers: leave one out")
 		}
 		return v.guard(cmd, args[0], func(ctx context.Context) error {
 			if machines.elsewhere() != "" {
@@ -100,21 +100,21 @@ func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 	if err != nil {
 		return err
 	}
-	way := plan.Way{Place: plan.OneNode, Machine: assemble.ThisMachine(), DataDir: v.DataDir != "", Memory: int64(v.Memory), Prune: true}
-	own := plan.Node{ID: datadir.RunNode}
+	way := plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: v.DataDir != "", Memory: int64(v.Memory), Prune: true}
+	own := plan.LocalNode{ID: datadir.RunNodeID}
 	if flag := machines.elsewhere(); flag != "" {
 		if err := v.checkElsewhere(f, flag); err != nil {
 			return err
 		}
-		way = plan.Way{Place: plan.Cluster, Machine: way.Machine, DataDir: way.DataDir}
-		own.ID = caller.Node
+		way = plan.RunMode{Place: plan.RemoteCluster, Machine: way.Machine, DataDir: way.DataDir}
+		own.ID = callerdir.NodeName
 		if !way.DataDir {
-			way.RunName, way.Spread = run.Name(f.Pipeline.Name), true
+			way.RunName, way.Spread = run.UniquePipelineName(f.Pipeline.Name), true
 			own.ID = way.RunName
 		}
 	}
-	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: []plan.Node{own}, Began: began}
-	if err := tell(v.con.Out, cfg.Plan.Unresumable()); err != nil {
+	cfg := session.Config{Plan: plan.New(f, way), Name: f.Pipeline.Name, Nodes: []plan.LocalNode{own}, Began: began}
+	if err := tell(v.con.Out, cfg.Plan.ResumeProblems()); err != nil {
 		return err
 	}
 	return v.inSession(cfg, func(s *session.Session) error {
@@ -123,11 +123,11 @@ func (v *runVerb) run(ctx context.Context, machines joinConfig) error {
 		v.con.Live = v.con.Live && !typed && (!prints || isRegular(v.stdout))
 		ctx, stop := drainOnSignal(ctx, false, v.abandon)
 		defer stop()
-		if way.Place == plan.OneNode {
-			return s.Here(ctx, v.ownNode())
+		if way.Place == plan.SingleNode {
+			return s.RunInProcess(ctx, v.ownNode())
 		}
-		defer s.SayInterrupt(ctx)()
-		return machines.onCluster(ctx, v.con, func(at *run.Cluster) error { return s.OnCluster(ctx, v.ownNode(), *at) })
+		defer s.NotifyOnInterrupt(ctx)()
+		return machines.onCluster(ctx, v.con, func(at *run.Cluster) error { return s.RunOnCluster(ctx, v.ownNode(), *at) })
 	})
 }
 
@@ -147,11 +147,11 @@ func (v *runVerb) ownNode() run.Config {
 // checkElsewhere refuses flags and taps that need a pipeline which stays in its cluster. flag names the other machines.
 func (v *runVerb) checkElsewhere(f *pipefile.File, flag string) error {
 	if v.Submit != "" {
-		return exit.Errorf(exit.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
+		return exitcode.Errorf(exitcode.Usage, "--submit does not go with %s: use weir apply --ship, and then weir submit", flag)
 	}
 	for _, r := range f.Pipeline.Roles {
 		if r.Jobs != nil || r.Put {
-			return exit.Errorf(exit.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
+			return exitcode.Errorf(exitcode.Usage, "role %s takes what others send to the pipeline, which has no lasting name with %s: use weir apply --ship",
 				r.Name, flag)
 		}
 	}

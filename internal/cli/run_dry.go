@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
-	"weir/internal/run/dry"
+	"weir/internal/exitcode"
+	"weir/internal/run/dryrun"
 )
 
 // dryLimit is how many lines of each tap a dry run reads by default.
@@ -31,14 +31,14 @@ func (d *dryFlags) check(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed("limit"); {
 	case d.on && !given:
 		d.limit = dryLimit
-	case d.on && (d.limit < 1 || d.limit > dry.LimitMax):
-		return exit.Errorf(exit.Usage, "--limit %d: choose 1 to %d", d.limit, dry.LimitMax)
+	case d.on && (d.limit < 1 || d.limit > dryrun.MaxLimit):
+		return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 to %d", d.limit, dryrun.MaxLimit)
 	case given && d.limit < 1:
-		return exit.Errorf(exit.Usage, "--limit %d: choose 1 or more", d.limit)
+		return exitcode.Errorf(exitcode.Usage, "--limit %d: choose 1 or more", d.limit)
 	}
 	for _, flag := range []string{"join", "on", "submit", "replay-dead", "http", "json"} {
 		if d.on && cmd.Flags().Changed(flag) {
-			return exit.Errorf(exit.Usage, "--dry does not go with --%s: leave one out", flag)
+			return exitcode.Errorf(exitcode.Usage, "--dry does not go with --%s: leave one out", flag)
 		}
 	}
 	return nil
@@ -53,15 +53,15 @@ func (d *dryFlags) run(ctx context.Context, cfg *runVerb) error {
 	ctx, stop := drainOnSignal(ctx, false, func() {})
 	defer stop()
 	log := slog.New(logHandler(cfg.con, cfg.LogLevel))
-	report, err := dry.Run(ctx, f, dry.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
+	report, err := dryrun.Run(ctx, f, dryrun.Config{Limit: d.limit, Memory: int64(cfg.Memory), Funcs: cfg.Funcs, Log: log})
 	if report == nil {
 		return err
 	}
 	_, unwritten := io.WriteString(cfg.stdout, report.String())
 	if cfg.DataDir != "" {
 		fmt.Fprintf(cfg.con.Out, "weir: a dry run does not open --data-dir %s, so it may show records that earlier runs have read\n", cfg.DataDir)
-	} else if failed := report.Failed(); err == nil && len(failed) > 0 {
-		err = exit.Errorf(exit.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
+	} else if failed := report.FailedRoles(); err == nil && len(failed) > 0 {
+		err = exitcode.Errorf(exitcode.Data, "role %s cannot process some records, which would stop a run without --data-dir", failed[0])
 	}
 	return cmp.Or(err, unwritten)
 }

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/size"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/ssh"
 	"weir/internal/run/supervisor"
@@ -69,7 +69,7 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 	if cfg.elsewhere() == "" {
 		return do(nil)
 	}
-	c := &run.Cluster{Say: func(sentence string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Printable(sentence)) }}
+	c := &run.Cluster{Say: func(sentence string) { fmt.Fprintf(stderr, "weir: %s\n", terminal.Sanitize(sentence)) }}
 	c.Sick = func(n api.SickNode) { c.Say(sickSummary(n, "")) }
 	if len(cfg.On) > 0 {
 		return cfg.onHosts(ctx, stderr, c, do)
@@ -79,7 +79,7 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 		return err
 	}
 	if secret == nil {
-		return exit.Errorf(exit.Usage, "--join needs the secret of the cluster, in %s or with --secret-file", secretEnv)
+		return exitcode.Errorf(exitcode.Usage, "--join needs the secret of the cluster, in %s or with --secret-file", secretEnv)
 	}
 	c.Seeds, c.Secret = strings.Split(cfg.Join, ","), secret
 	return do(c)
@@ -88,13 +88,13 @@ func (cfg joinConfig) onCluster(ctx context.Context, stderr io.Writer, do func(*
 // onHosts starts nodes on the hosts, calls do with their cluster, and ends them.
 func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, c *run.Cluster, do func(*run.Cluster) error) error {
 	if cfg.Join != "" {
-		return exit.Errorf(exit.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
+		return exitcode.Errorf(exitcode.Usage, "--on makes a cluster, and --join uses one that runs: leave one of both out")
 	}
 	c.Secret = newSecret()
 	var err error
 	c.Hosts, err = ssh.Start(ctx, ssh.Config{
-		Hosts: cfg.On, Secret: c.Secret, Warn: c.Say, Log: func(text string) { fmt.Fprintln(stderr, terminal.Printable(text)) },
-		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*size.Bytes)),
+		Hosts: cfg.On, Secret: c.Secret, Warn: c.Say, Log: func(text string) { fmt.Fprintln(stderr, terminal.Sanitize(text)) },
+		Memory:   int64(*cfg.flags.Lookup("memory").Value.(*bytesize.Bytes)),
 		LogLevel: *cfg.flags.Lookup("log-level").Value.(logLevel).Level,
 	})
 	if err != nil {
@@ -107,16 +107,16 @@ func (cfg joinConfig) onHosts(ctx context.Context, stderr io.Writer, c *run.Clus
 
 // newOnNode is what --on starts on each host.
 func newOnNode() *cobra.Command {
-	return &cobra.Command{Use: ssh.Verb + " [hash]", Hidden: true, RunE: verb(func(cmd *cobra.Command, args []string) error {
+	return &cobra.Command{Use: ssh.Subcommand + " [hash]", Hidden: true, RunE: verb(func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			hash, err := ssh.Hash()
+			hash, err := ssh.ExecutableHash()
 			fmt.Fprintln(cmd.OutOrStdout(), hash)
 			return err
 		}
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGTERM, syscall.SIGHUP)
 		defer stop()
 		_ = ssh.Serve(ctx, os.Stdin, os.Stdout) // the caller has been told
-		supervisor.ExitWithAll(exit.OK)
+		supervisor.KillDescendantsAndExit(exitcode.OK)
 		return nil
 	})}
 }

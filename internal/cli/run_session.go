@@ -16,12 +16,12 @@ import (
 	"github.com/spf13/pflag"
 
 	"weir/internal/assemble"
-	"weir/internal/base/exit"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/size"
 	"weir/internal/base/terminal"
 	"weir/internal/base/wait"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
@@ -43,7 +43,7 @@ type runVerb struct {
 	DataDir   string        // "": nothing is kept
 	KillAfter time.Duration // 0: nobody is killed
 	Voters    int
-	Memory    size.Bytes // of each node
+	Memory    bytesize.Bytes // of each node
 	LogLevel  slog.Level
 	JSON      bool
 	Submit    string // the document of the one job to do; "": the run ends with its taps
@@ -102,7 +102,7 @@ func (v *runVerb) guard(cmd *cobra.Command, file string, do func(context.Context
 
 func checkTimeout(timeout time.Duration) error {
 	if timeout < 0 {
-		return exit.Errorf(exit.Usage, "--timeout %s: choose a time from 0 on", timeout)
+		return exitcode.Errorf(exitcode.Usage, "--timeout %s: choose a time from 0 on", timeout)
 	}
 	return nil
 }
@@ -114,31 +114,31 @@ func (v *runVerb) abort(ctx context.Context, err error, took time.Duration) {
 		defer reported()
 		s := v.watchdog.Session()
 		if s != nil {
-			v.con.Show("")
+			v.con.SetProgress("")
 			defer v.abandon()
 		}
-		sayFailure(v.con.Out, exit.TimedOut, terminal.Printable(err.Error()))
+		sayFailure(v.con.Out, exitcode.TimedOut, terminal.Sanitize(err.Error()))
 		if s != nil && v.JSON {
 			ctx, cancel := context.WithTimeout(ctx, reportWait/2)
 			defer cancel()
-			_ = writeJSON(v.stdout, s.LastFigures(ctx, err, took), false) // The exit code tells of the failure.
+			_ = writeJSON(v.stdout, s.StatsOfHungRun(ctx, err, took), false) // The exit code tells of the failure.
 		}
 	}()
 	<-ctx.Done()
-	exitAtOnce(exit.TimedOut)
+	exitAtOnce(exitcode.TimedOut)
 }
 
 // abandon tidies up before the process ends at once. Any goroutine may call it while the session is open.
 func (v *runVerb) abandon() {
 	_ = os.Remove(v.watchdog.Session().Socket) // it may not be there yet
-	v.con.Show("")
+	v.con.SetProgress("")
 }
 
 // inSession holds the flags against the pipeline, and calls do in a session. cfg has the plan and the nodes.
 func (v *runVerb) inSession(cfg session.Config, do func(*session.Session) error) error {
 	if v.Submit != "" {
 		if !slices.ContainsFunc(cfg.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Jobs != nil }) {
-			return exit.Errorf(exit.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", cfg.Name)
+			return exitcode.Errorf(exitcode.Usage, "--submit: pipeline %s takes no jobs: no role of it has tap: jobs", cfg.Name)
 		}
 		if err := (api.Submit{Doc: jsonl.Trim([]byte(v.Submit))}).Check(); err != nil {
 			return err
@@ -170,7 +170,7 @@ func (v *runVerb) secret(dir *datadir.Dir) ([]byte, error) {
 	}
 	if !dir.Again { // After --from-start, the old secret stays.
 		if err := writeSecret(dir.SecretFile()); err != nil {
-			return nil, exit.Errorf(exit.Disk, "--data-dir: %w", err)
+			return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 		}
 	}
 	return findSecret("", dir.SecretFile(), v.con.Out)
@@ -179,8 +179,8 @@ func (v *runVerb) secret(dir *datadir.Dir) ([]byte, error) {
 // usesStdio reports whether a role writes records to stdout, and whether one reads them from a terminal.
 func usesStdio(f *pipefile.File) (prints, typed bool) {
 	for _, role := range f.Roles {
-		prints = prints || kinds.OfSink(role.Sink).Stdout
-		typed = typed || kinds.OfTap(role.Tap).Stdin && terminal.Interactive(terminal.OnScreen(os.Stdin))
+		prints = prints || kinds.SinkTraits(role.Sink).Stdout
+		typed = typed || kinds.TapTraits(role.Tap).Stdin && terminal.IsInteractive(terminal.WrapIfTerminal(os.Stdin))
 	}
 	return prints, typed
 }
@@ -193,7 +193,7 @@ func (v *runVerb) runJob(ctx context.Context) error {
 	cfg.Pipeline, cfg.Doc, cfg.ID = s.Name, json.RawMessage(v.Submit), api.NewJobID()
 	cfg.RandomID = true
 	job, err := cfg.submit(ctx, node.persist)
-	for statusOf(err) == http.StatusNotFound && wait.Sleep(ctx, run.PollEvery) == nil {
+	for statusOf(err) == http.StatusNotFound && wait.Sleep(ctx, run.MaxPollInterval) == nil {
 		job, err = cfg.submit(ctx, node.persist)
 	}
 	if err == nil {
@@ -216,16 +216,16 @@ func (v *runVerb) runJob(ctx context.Context) error {
 }
 
 func (v *runVerb) printResult(job api.Job) error {
-	v.con.Show("")
+	v.con.SetProgress("")
 	if job.Partial {
-		v.Say(partialOf(job))
+		v.Notify(partialOf(job))
 	}
 	_, err := fmt.Fprintf(v.stdout, "%s\n", job.Result)
 	return err
 }
 
-// Say writes a line above the progress.
-func (v *runVerb) Say(sentence string) { v.con.Line("weir: " + sentence) }
+// Notify writes a line above the progress.
+func (v *runVerb) Notify(sentence string) { v.con.PrintLine("weir: " + sentence) }
 
 // Progress draws a status.
 func (v *runVerb) Progress(st api.Status, p api.Pipeline, nodes int, took time.Duration) {
@@ -235,8 +235,8 @@ func (v *runVerb) Progress(st api.Status, p api.Pipeline, nodes int, took time.D
 }
 
 // Summary tells how the run went.
-func (v *runVerb) Summary(figs session.Figures, st api.Status, kill supervisor.Kill) error {
-	v.con.Show("")
+func (v *runVerb) Summary(figs session.RunStats, st api.Status, kill supervisor.LeaderKill) error {
+	v.con.SetProgress("")
 	switch s := v.watchdog.Session(); {
 	case v.JSON:
 		if err := json.NewEncoder(v.stdout).Encode(figs); err != nil {

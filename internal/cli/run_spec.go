@@ -27,7 +27,7 @@ func loadOnce(path string, set map[string]string, w io.Writer) (*pipefile.File, 
 		return nil, tell(w, problemsOf(name, err))
 	}
 	runOnce(f, w)
-	return f, tell(w, plan.Judge(f))
+	return f, tell(w, plan.CheckFile(f))
 }
 
 // runOnce takes the schedule from a file that a command runs to its end, and says so. That of a tap of jobs stays.
@@ -56,11 +56,11 @@ func parsePipe(path, name string, set map[string]string) (*pipefile.File, error)
 	own, _ := pipe.Stat()
 	stdin, _ := os.Stdin.Stat() // without one, SameFile is false
 	for role, r := range f.Roles {
-		if kinds.OfTap(r.Tap).Stdin && os.SameFile(own, stdin) {
+		if kinds.TapTraits(r.Tap).Stdin && os.SameFile(own, stdin) {
 			return nil, fmt.Errorf("role %s reads stdin, which has brought the pipeline file: give that as <(COMMAND), or write it to a file", role)
 		}
 	}
-	return f, f.Unset()
+	return f, f.CheckVariables()
 }
 
 // isStream reports whether path names something that can be read only once, such as a pipe.

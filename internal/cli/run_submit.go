@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/internal/run"
 	"weir/node/api"
 )
@@ -23,7 +23,7 @@ func awaitOtherJobs(ctx context.Context, node *jobNode, first api.Job) error {
 			return err
 		}
 		if list.Counts["accepted"]+list.Counts[api.JobRunning] > 0 {
-			if err := wait.Sleep(ctx, run.PollEvery); err != nil {
+			if err := wait.Sleep(ctx, run.MaxPollInterval); err != nil {
 				return err
 			}
 			continue
@@ -45,7 +45,7 @@ func awaitOtherJobs(ctx context.Context, node *jobNode, first api.Job) error {
 		if len(lines) == 0 {
 			return nil
 		}
-		return exit.Errorf(exit.Failed, "some jobs that this run accepted are not done; only --data-dir keeps them for a run without --submit\n%s",
+		return exitcode.Errorf(exitcode.Failed, "some jobs that this run accepted are not done; only --data-dir keeps them for a run without --submit\n%s",
 			strings.Join(lines, "\n"))
 	}
 }

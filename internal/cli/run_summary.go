@@ -27,7 +27,7 @@ func readsFiles(f *pipefile.File) bool {
 }
 
 // writeSummary tells a person how a run went.
-func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Kill, cfg *runVerb) {
+func writeSummary(w io.Writer, f session.RunStats, st api.Status, k supervisor.LeaderKill, cfg *runVerb) {
 	b := new(strings.Builder)
 	atLeast := ""
 	if f.AtLeast {
@@ -75,7 +75,7 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 	t := terminal.NewTable("edge", ">records", ">redelivered", ">p99")
 	for _, e := range st.Edges {
 		if e.Pipeline == f.Pipeline {
-			t.Add(e.From+" -> "+e.To, count(e.RecordsTotal), count(e.RedeliveredTotal), micros(e.P99US))
+			t.AddRow(e.From+" -> "+e.To, count(e.RecordsTotal), count(e.RedeliveredTotal), micros(e.P99US))
 		}
 	}
 	t.Render(b, "  ")
@@ -92,7 +92,7 @@ func writeSummary(w io.Writer, f session.Figures, st api.Status, k supervisor.Ki
 }
 
 // filesRead says which files a run has read that is not the first in its data dir, and how many it has passed over.
-func filesRead(f session.Figures) string {
+func filesRead(f session.RunStats) string {
 	passed := "passed over, which an earlier run has read"
 	if f.State != "finished" {
 		passed = "not read by this run"
@@ -107,9 +107,9 @@ func filesRead(f session.Figures) string {
 }
 
 // writeResults says where the sinks have written, as far as that is a file.
-func writeResults(w io.Writer, f *pipefile.File, nodes []plan.Node) {
+func writeResults(w io.Writer, f *pipefile.File, nodes []plan.LocalNode) {
 	for _, name := range f.Pipeline.Graph.Roles() {
-		path := kinds.OfSink(f.Roles[name].Sink).Shown
+		path := kinds.SinkTraits(f.Roles[name].Sink).Shown
 		if path == "" {
 			continue
 		}
@@ -126,7 +126,7 @@ func writeResults(w io.Writer, f *pipefile.File, nodes []plan.Node) {
 }
 
 // deadSummary is the lines of a summary about dead letters.
-func deadSummary(f session.Figures, cfg *runVerb) (text string) {
+func deadSummary(f session.RunStats, cfg *runVerb) (text string) {
 	switch r := f.Replayed; {
 	case r == nil:
 	case r.Of == 0:
@@ -145,9 +145,9 @@ func deadSummary(f session.Figures, cfg *runVerb) (text string) {
 }
 
 // stranded counts the dead letters that no replay can merge again. Before a run has finished, their parts may still be in flight.
-func (v *runVerb) stranded(f session.Figures) int {
+func (v *runVerb) stranded(f session.RunStats) int {
 	if s := v.watchdog.Session(); s != nil && f.State == "finished" {
-		return s.Stranded()
+		return s.CountUnmergeable()
 	}
 	return 0
 }

@@ -18,7 +18,7 @@ func writeWaits(w io.Writer, p *plan.Plan, status api.Pipeline) {
 	}
 	for _, mark := range status.Watermarks {
 		switch {
-		case !p.Suspended(mark.Role), mark.HeldBy == "":
+		case !p.SuspendsAtEnd(mark.Role), mark.HeldBy == "":
 		case mark.Time == "":
 			say("all windows of role %s, for later lines of %s", mark.Role, mark.HeldBy)
 		default:

@@ -14,10 +14,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/secretfile"
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
+	"weir/internal/exitcode"
 	"weir/internal/run/supervisor"
+	"weir/internal/secretfile"
 )
 
 const (
@@ -46,7 +46,7 @@ func writeSecret(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
 	}
-	return wholefile.Create(path, []byte(hex.EncodeToString(newSecret())+"\n"))
+	return atomicfile.CreateIfAbsent(path, []byte(hex.EncodeToString(newSecret())+"\n"))
 }
 
 // hideSecret removes the secret from the environment that /proc shows of this process, where its own programs could read it. To do so
@@ -96,7 +96,7 @@ func givenSecret(fd int) (string, error) {
 func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	switch {
 	case env != "" && file != "":
-		return nil, exit.Errorf(exit.Usage, "the secret comes from %s or from --secret-file, not from both", secretEnv)
+		return nil, exitcode.Errorf(exitcode.Usage, "the secret comes from %s or from --secret-file, not from both", secretEnv)
 	case env != "":
 		return parseSecret(secretEnv, env)
 	case file == "":
@@ -104,7 +104,7 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	}
 	f, err := os.Open(file)
 	if err != nil {
-		return nil, exit.Errorf(exit.Config, "secret file: %w", err)
+		return nil, exitcode.Errorf(exitcode.Config, "secret file: %w", err)
 	}
 	defer f.Close()
 	if fi, err := f.Stat(); err == nil && fi.Mode().IsRegular() && fi.Mode().Perm()&0o077 != 0 {
@@ -113,7 +113,7 @@ func findSecret(env, file string, stderr io.Writer) ([]byte, error) {
 	}
 	text, err := secretfile.Read(f)
 	if err != nil {
-		return nil, exit.Errorf(exit.Config, "secret file: %w", err)
+		return nil, exitcode.Errorf(exitcode.Config, "secret file: %w", err)
 	}
 	return parseSecret("secret file "+file, text)
 }
@@ -130,7 +130,7 @@ func parseSecret(from, text string) ([]byte, error) {
 		if isHex := strings.Trim(text, "0123456789abcdefABCDEF \r\n") == ""; isHex && len(text) >= truncatedSecretMin {
 			hint = "was it copied whole?"
 		}
-		return nil, exit.Errorf(exit.Usage, "%s has %d characters, a secret has %d: %s", from, len(text), want, hint)
+		return nil, exitcode.Errorf(exitcode.Usage, "%s has %d characters, a secret has %d: %s", from, len(text), want, hint)
 	}
-	return nil, exit.Errorf(exit.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", from)
+	return nil, exitcode.Errorf(exitcode.Usage, "%s has a character that is no hex digit: a secret is what weir cluster secret prints", from)
 }

@@ -8,7 +8,7 @@ import (
 	"runtime/pprof"
 	"syscall"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/run/supervisor"
 )
 
@@ -25,7 +25,7 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 		}
 	}
 	if ofUp {
-		signal.Notify(got, supervisor.ParentGone)
+		signal.Notify(got, supervisor.ParentDeathSignal)
 	}
 	quit, done := make(chan struct{}), make(chan struct{})
 	go func() { // ends with the returned function
@@ -43,10 +43,10 @@ func drainOnSignal(ctx context.Context, ofUp bool, abandon func()) (context.Cont
 				}
 				if draining || s != syscall.SIGINT && s != syscall.SIGTERM {
 					abandon()
-					exitAtOnce(exit.Interrupted)
+					exitAtOnce(exitcode.Interrupted)
 				}
 				draining = true
-				cancel(exit.ErrInterrupted)
+				cancel(exitcode.ErrInterrupted)
 			case <-quit:
 				return
 			}

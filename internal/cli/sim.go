@@ -14,8 +14,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node"
@@ -111,7 +111,7 @@ the faults and the fate of each packet, but not Go's scheduler, so a failing see
 		}
 		cfg.File = strings.Join(args, "")
 		if _, err := os.Stat(cfg.File); err != nil && isBuiltinScenario(cfg.File) {
-			return exit.Errorf(exit.Usage, "%s is a scenario, not a pipeline file: use weir sim --scenario %[1]s", cfg.File)
+			return exitcode.Errorf(exitcode.Usage, "%s is a scenario, not a pipeline file: use weir sim --scenario %[1]s", cfg.File)
 		}
 		cfg.Problems = cmd.ErrOrStderr()
 		if err := checkSimFiles(cfg); err != nil {
@@ -184,7 +184,7 @@ func simulate(cfg simConfig, stdout, stderr io.Writer) error {
 // simShape is the cluster of the pipeline file, if there is one.
 func simShape(cfg simConfig) (sim.Shape, error) {
 	if cfg.Nodes < 0 {
-		return sim.Shape{}, exit.Errorf(exit.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--nodes %d: choose a number above 0", cfg.Nodes)
 	}
 	if cfg.Stateful {
 		return statefulShape(cfg, cfg.Seeds.first)
@@ -193,16 +193,16 @@ func simShape(cfg simConfig) (sim.Shape, error) {
 	if cfg.File != "" {
 		f, err := spec.Load(cfg.File, cfg.Set)
 		if err != nil {
-			return shape, exit.With(exit.Config, err)
+			return shape, exitcode.Wrap(exitcode.Config, err)
 		}
-		if err := tell(cmp.Or(cfg.Problems, io.Discard), plan.Judge((*pipefile.File)(f))); err != nil {
+		if err := tell(cmp.Or(cfg.Problems, io.Discard), plan.CheckFile((*pipefile.File)(f))); err != nil {
 			return shape, err
 		}
 		if shape, err = scenarioShape(cfg, f); err != nil {
 			return shape, err
 		}
 	} else if words := cfg.inputWords(); len(words) > 0 {
-		return shape, exit.Errorf(exit.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", words[0])
+		return shape, exitcode.Errorf(exitcode.Usage, "%s needs a pipeline file, as in weir sim weir.yaml --input sample.log", words[0])
 	}
 	shape.Nodes = cfg.Nodes
 	return shape, nil
@@ -219,7 +219,7 @@ func scenarioShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 		return shape, err
 	}
 	if len(cfg.Inputs) > 0 || cfg.Programs || cfg.WhatIf {
-		return sim.Shape{}, exit.Errorf(exit.Usage, "a scenario with a schedule has synthetic work: leave out --input, --programs and --what-if")
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "a scenario with a schedule has synthetic work: leave out --input, --programs and --what-if")
 	}
 	shape := sim.ShapeOf(f)
 	shape.About = []string{"modelled: all roles, on numbered records and the scenario's schedule"}
@@ -234,11 +234,11 @@ func simScenario(cfg simConfig, seed uint64, shape sim.Shape) (sim.Scenario, err
 	}
 	s, err := sim.ParseScenario(name, text, shape)
 	if err != nil {
-		code := exit.Config
+		code := exitcode.Config
 		if !strings.Contains(name, "/") && cfg.Nodes > 0 { // a built-in one is right, but not for so many
-			code = exit.Usage
+			code = exitcode.Usage
 		}
-		return s, exit.With(code, err)
+		return s, exitcode.Wrap(code, err)
 	}
 	return s, nil
 }
@@ -248,7 +248,7 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 	if cfg.Chaos != "" {
 		text, err = sim.ChaosFor(sim.Level(cfg.Chaos), seed, shape)
 		if err != nil {
-			return "", "", exit.With(exit.Usage, err)
+			return "", "", exitcode.Wrap(exitcode.Usage, err)
 		}
 		return "chaos " + cfg.Chaos, text, nil
 	}
@@ -260,14 +260,14 @@ func simText(cfg simConfig, seed uint64, shape sim.Shape) (name, text string, er
 	f, openErr := os.Open(name)
 	switch {
 	case openErr != nil && strings.ContainsAny(name, "./"):
-		return "", "", exit.Errorf(exit.Usage, "read scenario: %w", openErr)
+		return "", "", exitcode.Errorf(exitcode.Usage, "read scenario: %w", openErr)
 	case openErr != nil:
-		return "", "", exit.With(exit.Usage, err)
+		return "", "", exitcode.Wrap(exitcode.Usage, err)
 	}
 	defer f.Close()
 	b, err := io.ReadAll(io.LimitReader(f, simFileMax))
 	if err != nil {
-		return "", "", exit.Errorf(exit.Usage, "read scenario: %w", err)
+		return "", "", exitcode.Errorf(exitcode.Usage, "read scenario: %w", err)
 	}
 	return name, string(b), nil
 }
@@ -318,7 +318,7 @@ func listScenarios(w io.Writer) error {
 	t := terminal.NewTable("SCENARIO", "WHAT HAPPENS")
 	for _, s := range sim.Builtins() {
 		if s.Lacks == "" {
-			t.Add(s.Name, s.About)
+			t.AddRow(s.Name, s.About)
 		}
 	}
 	_, err := io.WriteString(w, listText(t, "scenarios"))

@@ -9,7 +9,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/internal/tier"
 	"weir/sim"
 )
@@ -68,8 +68,8 @@ func TestPageOfSimulation(t *testing.T) {
 	counts(".lane:not(.thin)", 300)
 	page.until(`performance.getEntriesByType("resource").length === 0`)
 
-	finding := model.Finding{Counts: model.Counts{Lost: 3}, Text: "role in reads stdin", Example: markup, Remedy: "read a file"}
-	page.do(chromedp.Navigate(urlOf(&sim.Result{Outcome: &model.Outcome{Findings: []model.Finding{finding}}})))
+	finding := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin", Example: markup, Remedy: "read a file"}
+	page.do(chromedp.Navigate(urlOf(&sim.Result{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{finding}}})))
 	page.shows(".verdict", "allowed")
 	page.shows(".banner", "3 lines lost: role in reads stdin")
 	page.shows(".banner code", markup)

@@ -17,9 +17,9 @@ func (r *simReport) runSeed(s sim.Scenario, seed uint64) *sim.Result {
 	start := time.Now()
 	cfg.Log = slog.New(logHandler(r.con, r.cfg.LogLevel)) // The console keeps log lines above the progress.
 	cfg.Progress = func(simulated time.Duration, undisturbed bool) {
-		r.con.Show(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed), simPhase(simulated, s.Length, undisturbed), time.Since(start).Seconds()))
+		r.con.SetProgress(fmt.Sprintf("%s: %s, %.0f s elapsed", r.seedLabel(seed), simPhase(simulated, s.Length, undisturbed), time.Since(start).Seconds()))
 	}
-	defer r.con.Show("")
+	defer r.con.SetProgress("")
 	return sim.Run(cfg)
 }
 

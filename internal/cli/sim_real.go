@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
-	"weir/internal/run/cases"
-	"weir/internal/run/model"
+	"weir/internal/run/testcases"
+	"weir/internal/simmodel"
 	"weir/node/spec"
 	"weir/sim"
 )
@@ -29,31 +29,31 @@ func addSimInput(cmd *cobra.Command, cfg *simConfig) {
 
 // fileShape returns the cluster of a pipeline file. Its roles are real if there is input for them.
 func fileShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
-	opt := model.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
-	tests, err := cases.Load(cfg.File, (*pipefile.File)(f))
+	opt := simmodel.Options{Programs: cfg.Programs, Funcs: cfg.Funcs}
+	tests, err := testcases.Load(cfg.File, (*pipefile.File)(f))
 	if err != nil {
-		return sim.Shape{}, exit.With(exit.Config, err)
+		return sim.Shape{}, exitcode.Wrap(exitcode.Config, err)
 	}
-	opt.Samples, opt.Replies = model.OfCases(f, tests)
+	opt.Samples, opt.Replies = simmodel.SamplesFromTests(f, tests)
 	if len(cfg.Inputs) > 0 {
 		if opt.Samples, err = inputSamples(f, cfg.Inputs); err != nil {
 			return sim.Shape{}, err
 		}
 	} else {
-		opt.Notes = model.Skipped(f, tests)
+		opt.Notes = simmodel.DescribeSkippedInputs(f, tests)
 	}
 	switch {
 	case len(opt.Samples) > 0:
 	case cfg.Programs:
-		return sim.Shape{}, exit.Errorf(exit.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--programs needs lines for them: add --input FILE, or a test with input for a tap")
 	case !cfg.AnyInput:
 		shape := sim.ShapeOf(f)
 		shape.About = append(shape.About, opt.Notes...)
 		return shape, nil
 	}
-	p, err := model.New(context.Background(), f, opt) // It reads only regular files.
+	p, err := simmodel.New(context.Background(), f, opt) // It reads only regular files.
 	if err != nil {
-		return sim.Shape{}, exit.With(exit.Config, err)
+		return sim.Shape{}, exitcode.Wrap(exitcode.Config, err)
 	}
 	return sim.RealShape(p), nil
 }
@@ -61,7 +61,7 @@ func fileShape(cfg simConfig, f *spec.File) (sim.Shape, error) {
 // statefulShape returns the cluster of the pipeline that a seed draws.
 func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
 	if cfg.File != "" || len(cfg.inputWords()) > 0 {
-		return sim.Shape{}, exit.Errorf(exit.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
+		return sim.Shape{}, exitcode.Errorf(exitcode.Usage, "--stateful draws its own pipeline and input: leave it out to simulate yours")
 	}
 	shape, err := sim.StatefulShape(context.Background(), seed) // It reads only from memory.
 	shape.Nodes = cfg.Nodes
@@ -69,9 +69,9 @@ func statefulShape(cfg simConfig, seed uint64) (sim.Shape, error) {
 }
 
 // inputSamples reads the values of --input.
-func inputSamples(f *spec.File, inputs []string) (map[string][]model.Sample, error) {
+func inputSamples(f *spec.File, inputs []string) (map[string][]simmodel.Sample, error) {
 	all := slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.Roles[name].Tap == nil })
-	samples := make(map[string][]model.Sample)
+	samples := make(map[string][]simmodel.Sample)
 	for _, input := range inputs {
 		taps, path := all, input
 		tap, rest, named := strings.Cut(input, "=")
@@ -80,14 +80,14 @@ func inputSamples(f *spec.File, inputs []string) (map[string][]model.Sample, err
 		}
 		switch info, err := os.Stat(path); {
 		case err != nil && named && path == input:
-			return nil, exit.Errorf(exit.Usage, "--input %s: there is no such file, and no tap %s: the taps are %s", input, tap, strings.Join(all, ", "))
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file, and no tap %s: the taps are %s", input, tap, strings.Join(all, ", "))
 		case err != nil:
-			return nil, exit.Errorf(exit.Usage, "--input %s: there is no such file", input)
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s: there is no such file", input)
 		case !info.Mode().IsRegular():
-			return nil, exit.Errorf(exit.Usage, "--input %s is no regular file: save some lines in one", input)
+			return nil, exitcode.Errorf(exitcode.Usage, "--input %s is no regular file: save some lines in one", input)
 		}
 		for _, tap := range taps {
-			samples[tap] = append(samples[tap], model.Sample{File: path})
+			samples[tap] = append(samples[tap], simmodel.Sample{File: path})
 		}
 	}
 	return samples, nil
@@ -103,7 +103,7 @@ func (s *simSum) countOutcome(res *sim.Result) {
 		s.AllowedSeeds = append(s.AllowedSeeds, res.Seed)
 	}
 	for _, f := range res.Outcome.Findings {
-		if i := slices.IndexFunc(s.Findings, func(other model.Finding) bool { return other.Text == f.Text }); i >= 0 {
+		if i := slices.IndexFunc(s.Findings, func(other simmodel.Finding) bool { return other.Text == f.Text }); i >= 0 {
 			s.Findings[i].Add(f.Counts)
 		} else {
 			s.Findings = append(s.Findings, f)

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/cli/simpage"
-	"weir/internal/run/model"
+	"weir/internal/exitcode"
+	"weir/internal/simmodel"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -53,13 +53,13 @@ type simSum struct {
 	Model []string `json:"model,omitempty"` // which roles of the file were real
 
 	// These are set if the roles were real. All counts are of lines then.
-	Outcome      string          `json:"outcome,omitempty"` // exact, allowed or violated
-	AllowedSeeds []uint64        `json:"allowed_seeds,omitempty"`
-	Compared     uint64          `json:"compared,omitempty"`
-	Unused       uint64          `json:"unused,omitempty"` // of the input
-	Changed      uint64          `json:"changed,omitempty"`
-	Waiting      uint64          `json:"waiting,omitempty"`
-	Findings     []model.Finding `json:"findings,omitempty"`
+	Outcome      string             `json:"outcome,omitempty"` // exact, allowed or violated
+	AllowedSeeds []uint64           `json:"allowed_seeds,omitempty"`
+	Compared     uint64             `json:"compared,omitempty"`
+	Unused       uint64             `json:"unused,omitempty"` // of the input
+	Changed      uint64             `json:"changed,omitempty"`
+	Waiting      uint64             `json:"waiting,omitempty"`
+	Findings     []simmodel.Finding `json:"findings,omitempty"`
 }
 
 // add runs a seed and counts it; one that fails is run again to see how often it does.
@@ -136,7 +136,7 @@ func (r *simReport) count(s sim.Scenario, res *sim.Result) {
 func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
 	fmt.Fprintf(r.w, "%s\n\n%s: %s\n%d nodes, seed %d\n\n", simpage.Headline(res), s.Name, s.About, res.Nodes, res.Seed)
 	columns := 100
-	if terminal.Interactive(r.w) {
+	if terminal.IsInteractive(r.w) {
 		columns = terminal.NewConsole(r.w).Columns()
 	}
 	if err := res.Timeline.Write(r.w, columns); err != nil {
@@ -148,7 +148,7 @@ func (r *simReport) draw(s sim.Scenario, res *sim.Result) error {
 
 // blame says what a failed seed violated, and how to see it again.
 func (r *simReport) blame(res *sim.Result, fails string) error {
-	r.con.Show("")
+	r.con.SetProgress("")
 	b := new(strings.Builder)
 	fmt.Fprintf(b, "VIOLATED by seed %d", res.Seed)
 	if fails != "" {
@@ -203,7 +203,7 @@ func (r *simReport) command(seed uint64) string {
 
 // finish says the verdict.
 func (r *simReport) finish() error {
-	r.con.Show("")
+	r.con.SetProgress("")
 	s := &r.sum
 	judged := s.Seeds
 	s.Verdict = "held"
@@ -236,7 +236,7 @@ func (r *simReport) finish() error {
 		return fmt.Errorf("write the report: %w", err)
 	}
 	if s.Verdict == "violated" {
-		return exit.With(exit.Failed, nil) // it is said
+		return exitcode.Wrap(exitcode.Failed, nil) // it is said
 	}
 	return nil
 }
@@ -285,7 +285,7 @@ func (r *simReport) twice(a, b *sim.Result) error {
 		return fmt.Errorf("write the difference: %w", err)
 	}
 	if promised != "" || !a.Held() || !b.Held() {
-		return exit.With(exit.Failed, nil)
+		return exitcode.Wrap(exitcode.Failed, nil)
 	}
 	return nil
 }

@@ -15,8 +15,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/cli/simpage"
+	"weir/internal/exitcode"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -52,7 +52,7 @@ func checkSimFiles(cfg simConfig) error {
 		default:
 			continue
 		}
-		return exit.Errorf(exit.Usage, "%s %s: %s", out.flag, out.path, problem)
+		return exitcode.Errorf(exitcode.Usage, "%s %s: %s", out.flag, out.path, problem)
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (r *simReport) save(s sim.Scenario, res *sim.Result) {
 			saved = r.saved.check(saveFile(path, file.write))
 		}
 		if saved {
-			r.con.Show("")
+			r.con.SetProgress("")
 			fmt.Fprintf(r.w, "%s of seed %d: %s\n", file.what, res.Seed, path)
 		}
 	}
@@ -117,7 +117,7 @@ func (r *simReport) save(s sim.Scenario, res *sim.Result) {
 // check keeps the first error, and reports whether err is nil.
 func (s *simSaved) check(err error) bool {
 	if err != nil && s.err == nil {
-		s.err = exit.Errorf(exit.Disk, "save the run: %w", err)
+		s.err = exitcode.Errorf(exitcode.Disk, "save the run: %w", err)
 	}
 	return err == nil
 }
@@ -133,7 +133,7 @@ func (s *simSaved) makeDir() bool {
 // outcome adds a failed save to the result of the report. A violation keeps its exit code.
 func (s *simSaved) outcome(reported error) error {
 	if s.err != nil && s.violation {
-		return exit.Errorf(exit.Failed, "%v", s.err)
+		return exitcode.Errorf(exitcode.Failed, "%v", s.err)
 	}
 	return cmp.Or(s.err, reported)
 }

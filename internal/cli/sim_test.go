@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/internal/base/terminal"
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -30,12 +30,12 @@ func TestSimReportExplainsDuplicates(t *testing.T) {
 }
 
 func TestSimReportLeadsWithResult(t *testing.T) {
-	loss := model.Finding{Counts: model.Counts{Lost: 3}, Text: "role in reads stdin"}
+	loss := simmodel.Finding{Counts: simmodel.Counts{Lost: 3}, Text: "role in reads stdin"}
 	for want, runs := range map[string][]*sim.Result{
 		"All guarantees held: 1,200 records read, 0 lost.":                   {{Tally: check.Tally{Read: 1200}}},
-		"All guarantees held: the sinks have the same 7 lines as without":    {{Outcome: &model.Outcome{Compared: 7}}},
-		"No guarantee was violated, but this pipeline's settings allowed a ": {{Outcome: &model.Outcome{Findings: []model.Finding{loss}}}},
-		"No guarantee was violated, but role in waits.":                      {{Outcome: &model.Outcome{Findings: []model.Finding{{Text: "role in waits"}}}}},
+		"All guarantees held: the sinks have the same 7 lines as without":    {{Outcome: &simmodel.Outcome{Compared: 7}}},
+		"No guarantee was violated, but this pipeline's settings allowed a ": {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{loss}}}},
+		"No guarantee was violated, but role in waits.":                      {{Outcome: &simmodel.Outcome{Findings: []simmodel.Finding{{Text: "role in waits"}}}}},
 		"A guarantee was violated at 2.0 s: work-200 was given":              {violatedRun(1)},
 		"The simulation failed: stuck.":                                      {{Err: errors.New("stuck:\nstacks")}},
 		"All guarantees held in all 2 runs.":                                 {{}, {}},

@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
-	"weir/internal/run/model"
+	"weir/internal/exitcode"
+	"weir/internal/simmodel"
 	"weir/node/api"
 	"weir/sim"
 	"weir/topology"
@@ -38,10 +38,10 @@ type whatIfRow struct {
 	Killed       []string `json:"killed"`
 	Outcome      string   `json:"outcome"`       // exact, allowed or violated
 	PauseSeconds *float64 `json:"pause_seconds"` // null = the pipeline has not finished
-	model.Counts
-	MayRepeat bool            `json:"may_repeat"`
-	Findings  []model.Finding `json:"findings"`
-	Calls     []api.RoleCalls `json:"calls,omitempty"`
+	simmodel.Counts
+	MayRepeat bool               `json:"may_repeat"`
+	Findings  []simmodel.Finding `json:"findings"`
+	Calls     []api.RoleCalls    `json:"calls,omitempty"`
 
 	compared uint64 // lines of the undisturbed run
 	violated *sim.Result
@@ -97,7 +97,7 @@ func reportWhatIf(cfg simConfig, failures []sim.Failure, rows []whatIfRow, stdou
 			fmt.Fprintf(b, "To run this failure alone, save it as %s:\n%s\n", r.cfg.Scenario, failures[i].Text)
 		}
 		r.save(failures[i].Scenario, row.violated)
-		verdict = cmp.Or(r.blame(row.violated, ""), r.saved.outcome(verdict), exit.With(exit.Failed, nil))
+		verdict = cmp.Or(r.blame(row.violated, ""), r.saved.outcome(verdict), exitcode.Wrap(exitcode.Failed, nil))
 	}
 	if cfg.JSON {
 		if err := writeJSON(b, whatIfSum{rows}, false); err != nil {
@@ -133,7 +133,7 @@ func whatIfHeadline(rows []whatIfRow) string {
 // whatIfFailures reads the pipeline file, and the scenario that describes its nodes.
 func whatIfFailures(cfg simConfig) ([]sim.Failure, error) {
 	if cfg.File == "" {
-		return nil, exit.Errorf(exit.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
+		return nil, exitcode.Errorf(exitcode.Usage, "--what-if needs a pipeline file, as in: weir sim weir.yaml --what-if")
 	}
 	cfg.AnyInput = true
 	shape, err := simShape(cfg)
@@ -141,16 +141,16 @@ func whatIfFailures(cfg simConfig) ([]sim.Failure, error) {
 		return nil, err
 	}
 	name, text := "what-if", ""
-	code := exit.Usage
+	code := exitcode.Usage
 	if cfg.Scenario != "" {
-		code = exit.Config
+		code = exitcode.Config
 		if name, text, err = simText(cfg, 0, shape); err != nil {
 			return nil, err
 		}
 	}
 	failures, err := sim.Failures(name, text, shape)
 	if err != nil {
-		return nil, exit.With(code, err)
+		return nil, exitcode.Wrap(code, err)
 	}
 	return failures, nil
 }
@@ -160,7 +160,7 @@ func tryFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []what
 	debug.SetGCPercent(simGC)
 	useHugePages()
 	con := terminal.NewConsole(stderr)
-	defer con.Show("")
+	defer con.SetProgress("")
 	log := slog.New(logHandler(stderr, cfg.LogLevel))
 	rows := make([]whatIfRow, len(failures))
 	slots := make(chan struct{}, min(runtime.GOMAXPROCS(0), whatIfAtOnce))
@@ -171,7 +171,7 @@ func tryFailures(cfg simConfig, failures []sim.Failure, stderr io.Writer) []what
 		if hopeless.Load() {
 			break
 		}
-		con.Show(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About))
+		con.SetProgress(fmt.Sprintf("failure %d of %d: %s", i+1, len(failures), f.About))
 		runs.Go(func() { // It ends with its run.
 			res := sim.Run(sim.Config{Scenario: f.Scenario, Seed: cfg.Seeds.first, Realtime: cfg.Realtime, Log: log})
 			rows[i] = newWhatIfRow(&f, res)
@@ -194,7 +194,7 @@ func newWhatIfRow(f *sim.Failure, res *sim.Result) whatIfRow {
 		Outcome:   res.Verdict(),
 		Counts:    cost.Counts,
 		MayRepeat: cost.MayRepeat || cost.Repeated > 0,
-		Findings:  append([]model.Finding{}, cost.Findings...),
+		Findings:  append([]simmodel.Finding{}, cost.Findings...),
 		Calls:     cost.Calls,
 	}
 	if res.Err == nil && cost.Stuck == "" {
@@ -221,16 +221,16 @@ func writeWhatIf(b *strings.Builder, s *sim.Scenario, rows []whatIfRow) {
 			cells[1] = fmt.Sprintf("%.1f s", *row.PauseSeconds)
 		}
 		if row.violated != nil {
-			t.Add(row.label(), "?", "?", "?", "VIOLATED: see below")
+			t.AddRow(row.label(), "?", "?", "?", "VIOLATED: see below")
 			continue
 		}
 		if len(row.Findings) == 0 {
-			t.Add(cells...)
+			t.AddRow(cells...)
 		}
 		for _, f := range lossesFirst(row.Findings) {
 			cells[3] = cmp.Or(lossOf(f, s.Real), cells[3])
 			cells[4] = cmp.Or(f.Role, "cluster") + ": " + f.Remedy
-			t.Add(cells...)
+			t.AddRow(cells...)
 			cells = make([]string, len(cells))
 			if !slices.Contains(causes, f.Text) {
 				causes = append(causes, f.Text)
@@ -270,15 +270,15 @@ func (r *whatIfRow) repeated() string {
 	return count(r.Repeated)
 }
 
-func loses(f model.Finding) bool { return f.Loses || f.Lost > 0 }
+func loses(f simmodel.Finding) bool { return f.Loses || f.Lost > 0 }
 
-func lossesFirst(all []model.Finding) []model.Finding {
-	losses := slices.DeleteFunc(slices.Clone(all), func(f model.Finding) bool { return !loses(f) })
+func lossesFirst(all []simmodel.Finding) []simmodel.Finding {
+	losses := slices.DeleteFunc(slices.Clone(all), func(f simmodel.Finding) bool { return !loses(f) })
 	return append(losses, slices.DeleteFunc(slices.Clone(all), loses)...)
 }
 
 // lossOf says what a finding can lose, and how many lines the run has lost by it; "" = nothing.
-func lossOf(f model.Finding, p *model.Pipeline) string {
+func lossOf(f simmodel.Finding, p *simmodel.Pipeline) string {
 	what := "lines of "
 	switch {
 	case !loses(f):

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/servertest"
 )
 
@@ -233,7 +233,7 @@ func (s *story) kill() {
 	s.wait(c)
 	s.must(awaitNone(s.mark, *faultPatience))
 	s.remove("held")
-	if c.code != exitSignalled && c.code != exit.Interrupted {
+	if c.code != exitSignalled && c.code != exitcode.Interrupted {
 		s.judge(c, s.next())
 		return
 	}
@@ -262,8 +262,8 @@ func (s *story) complete(flags string, candidates ...[]pass) *command {
 		return s.wait(c)
 	}
 	s.signal(c, syscall.SIGTERM)
-	if s.wait(c).code == exit.Interrupted {
-		c.code = exit.OK
+	if s.wait(c).code == exitcode.Interrupted {
+		c.code = exitcode.OK
 	}
 	return c
 }
@@ -340,7 +340,7 @@ func (s *story) run(ed edit, old design) bool {
 	if verdict != nil && verdict.code != c.code && len(outcomeOf(s.next()).stale) == 0 {
 		s.t.Errorf("weir plan exits %d, but the run %d", verdict.code, c.code)
 	}
-	if c.code == exit.Config {
+	if c.code == exitcode.Config {
 		s.checkRefusal(c, ed, old, before)
 		return false
 	}
@@ -353,7 +353,7 @@ func (s *story) checkRefusal(c *command, ed edit, old design, before map[string]
 	if !s.mayRefuse(ed, old) {
 		s.t.Fatalf("weir refuses what it must continue: %s", c.said())
 	}
-	if c.code != exit.Config || !strings.Contains(c.said(), "--from-start") {
+	if c.code != exitcode.Config || !strings.Contains(c.said(), "--from-start") {
 		s.t.Fatalf("the refusal has not both exit code 78 and the remedy: %s", c.said())
 	}
 	// Only the totals show that a row should go, and other rows may be written by then.
@@ -372,7 +372,7 @@ func (s *story) fromStart() {
 
 // judge checks a run that weir has not refused. Its result must be that of one of the histories.
 func (s *story) judge(c *command, candidates ...[]pass) {
-	if c.code != exit.OK {
+	if c.code != exitcode.OK {
 		s.t.Fatalf("exit code %d: %s", c.code, c.said())
 	}
 	var errs []error
@@ -425,7 +425,7 @@ func (s *story) standingRound(ed edit, old design) {
 	s.history = s.next()
 	s.note("sleep 3")
 	s.await(s.first, func() error { return outcomeOf(s.history).differs(s.design, s.stored(s.design)) })
-	s.ask("pause p --wait", exit.OK)
+	s.ask("pause p --wait", exitcode.OK)
 	s.must(outcomeOf(s.history).differs(s.design, s.stored(s.design)))
 }
 
@@ -455,18 +455,18 @@ func (s *story) applyEdit(ed edit, old design) {
 	history := s.anew()
 	anew := ed.name == startAnew
 	if !anew {
-		c := s.ask("apply weir.yaml", exit.OK, exit.Config)
-		anew = c.code != exit.OK
+		c := s.ask("apply weir.yaml", exitcode.OK, exitcode.Config)
+		anew = c.code != exitcode.OK
 		// Running roles cannot follow each change of the paths to an order.
 		needsRestart := ed.keys != "jq" && strings.Contains(c.said(), "stop the nodes")
 		if anew && !needsRestart {
 			s.checkRefusal(c, ed, old, before)
 		}
 	}
-	s.ask("resume p", exit.OK)
+	s.ask("resume p", exitcode.OK)
 	if anew {
 		s.history = history
-		s.ask("apply weir.yaml --from-start", exit.OK)
+		s.ask("apply weir.yaml --from-start", exitcode.OK)
 	}
 }
 

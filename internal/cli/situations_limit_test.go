@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector"
+	"weir/internal/exitcode"
 )
 
 // takePortions may play runs with --limit, of which some are killed. They have dice of their own, so the rest of a situation does not
@@ -20,7 +20,7 @@ func (s *situation) takePortions() {
 	if s.way != "run" || !s.dataDir || !s.tap.Resumes || s.tap.Endless || forgets || dice.IntN(2) == 0 {
 		return
 	}
-	recognized := s.tap.StableIDs && s.sink.Repeats >= connector.RepeatsOnOtherNode
+	recognized := s.tap.StableIDs && s.sink.Repeats >= connector.DuplicatesOnOtherNode
 	for range 1 + dice.IntN(2) {
 		p := s.start(s.lines, fmt.Sprint("--limit ", 1+dice.IntN(linesMin)))
 		if recognized && dice.IntN(3) == 0 {
@@ -28,9 +28,9 @@ func (s *situation) takePortions() {
 			s.note("sleep %.3f", time.Since(p.began).Seconds())
 			s.signal(p, syscall.SIGKILL)
 		}
-		codes := []int{exit.OK, exitKilled}
+		codes := []int{exitcode.OK, exitKilled}
 		if strings.Contains(s.wait(p), "weir: --limit") { // Blocks in flight cannot be cut, and some roles cannot pause.
-			codes = append(codes, exit.Config)
+			codes = append(codes, exitcode.Config)
 		}
 		s.expect(p, codes...)
 	}

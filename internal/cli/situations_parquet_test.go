@@ -11,7 +11,7 @@ import (
 func parquetTap(r *rig) (string, func(int, int)) {
 	encoding := parquet.NewEncoding([]connector.Column{{Name: "pad", Type: "text"}, {Name: "other", Type: "date"}, {Name: "n", Type: "bigint"}})
 	return "{tap: {glob: 'in*.parquet', columns: [n, pad]}}", func(first, end int) {
-		rows := encoding.NewRows()
+		rows := encoding.NewRowBuffer()
 		for _, line := range inputLines(first, end) {
 			r.must(rows.Add([]byte(line)))
 		}

@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector"
+	"weir/internal/exitcode"
 )
 
 // This file plays a situation, and has the rules for what each run may do.
@@ -80,12 +80,12 @@ func (s *situation) interrupt(i interruption, line int) {
 	case badInput: // A row of CSV gets a field too many, and any other line exceeds record-max.
 		s.sh(`cp in.txt good; perl -pe '$more = /^\d/ ? ",x" : "x" x 2**21, s/$/$more/ if /^\D*%d,/' good >in.txt`, line)
 		p = s.start(s.lines)
-		s.expect(p, exit.Data)
+		s.expect(p, exitcode.Data)
 		s.sh("cat good >in.txt")
 	case badLine:
 		s.sh("touch bad-%d", line)
 		p = s.start(s.lines)
-		s.expect(p, exit.Data, exit.Failed)
+		s.expect(p, exitcode.Data, exitcode.Failed)
 		s.sh("rm bad-%d", line)
 	case killedEarly:
 		p = s.killEarly()
@@ -94,7 +94,7 @@ func (s *situation) interrupt(i interruption, line int) {
 	}
 	// Records come again that were not acked. Only a data directory lets them keep their IDs.
 	abrupt := p.code == exitKilled || i == badLine
-	recognized := s.dataDir && s.tap.StableIDs && s.sink.Repeats >= connector.RepeatsOnOtherNode
+	recognized := s.dataDir && s.tap.StableIDs && s.sink.Repeats >= connector.DuplicatesOnOtherNode
 	if abrupt && !recognized && !s.startsEmpty() {
 		s.allowed.copies++
 	}
@@ -113,7 +113,7 @@ func (s *situation) killEarly() *weirProcess {
 	}
 	s.note("sleep %.3f", time.Since(p.began).Seconds())
 	s.signal(p, syscall.SIGKILL)
-	s.expect(p, exitKilled, exit.OK)
+	s.expect(p, exitKilled, exitcode.OK)
 	return p
 }
 
@@ -128,12 +128,12 @@ func (s *situation) stopMidway(i interruption, line int) *weirProcess {
 	if i == killedMidway {
 		s.signal(p, syscall.SIGKILL)
 		s.sh("rm hold-%d", line)
-		s.expect(p, exitKilled, exit.OK)
+		s.expect(p, exitKilled, exitcode.OK)
 		return p
 	}
 	s.signal(p, []syscall.Signal{syscall.SIGTERM, syscall.SIGINT}[s.IntN(2)])
 	s.sh("rm hold-%d", line)
-	s.expect(p, exit.OK, exit.Interrupted, exitSignalled)
+	s.expect(p, exitcode.OK, exitcode.Interrupted, exitSignalled)
 	return p
 }
 
@@ -162,7 +162,7 @@ func (s *situation) complete(flags ...string) bool {
 		s.allowed.earlier = before
 	}
 	p := s.start(s.lines, flags...)
-	codes := []int{exit.OK}
+	codes := []int{exitcode.OK}
 	if s.tap.Endless {
 		want := s.wanted()
 		s.note("sleep 5 # until the sink has %d lines", len(want))
@@ -171,7 +171,7 @@ func (s *situation) complete(flags ...string) bool {
 			return len(linesBeyond(want, s.stored())) == 0
 		})
 		s.signal(p, syscall.SIGTERM)
-		codes = []int{exit.Interrupted}
+		codes = []int{exitcode.Interrupted}
 		if len(linesBeyond(want, before)) == 0 { // A replayed line was filtered out, so the signal came at once.
 			codes = append(codes, exitSignalled)
 		}
@@ -204,7 +204,7 @@ func (s *situation) expect(p *weirProcess, codes ...int) bool {
 	if slices.Contains(codes, p.code) {
 		return true
 	}
-	if p.code == exit.OK || !s.cannotKnow() || !remedy.MatchString(said) {
+	if p.code == exitcode.OK || !s.cannotKnow() || !remedy.MatchString(said) {
 		s.t.Fatalf("exit code %d, want one of %d", p.code, codes)
 	}
 	s.t.Logf("refused: %s", said)

@@ -93,7 +93,7 @@ func (s *situation) start(stdinLines int, flags ...string) *weirProcess {
 	}()
 	s.t.Cleanup(func() {
 		if !p.hasEnded() {
-			supervisor.KillBelow(p.cmd.Process.Pid)
+			supervisor.KillDescendants(p.cmd.Process.Pid)
 			_ = p.cmd.Process.Kill() // It may have ended meanwhile.
 			<-p.ended
 		}

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/internal/tier"
@@ -90,8 +90,8 @@ func drawEdits(t *testing.T, binary string, draws uint64) {
 
 // TestEachClassOfEditIsDrawn fails if TestSituations changes no key of some class.
 func TestEachClassOfEditIsDrawn(t *testing.T) {
-	classes := pipefile.Edits()
-	drawn := map[keys.Edit]bool{keys.Groups: true} // Such a key only holds others.
+	classes := pipefile.EditEffects()
+	drawn := map[configkey.EditEffect]bool{configkey.GroupsKeys: true} // Such a key only holds others.
 	for _, ed := range edits {
 		for key := range strings.FieldsSeq(ed.keys) {
 			class := cmp.Or(classes[key], classes["roles.*."+key])
@@ -273,7 +273,7 @@ func (s *situation) drawJob() {
 	case s.sink.Upserts && s.tap.Ordered:
 		s.job = append(s.job, folding)
 	default:
-		s.allowed.anyOrder = s.oneIn(2) || !s.tap.Ordered || !s.sink.Bytes() || strings.Contains(s.sink.File, "{json:")
+		s.allowed.anyOrder = s.oneIn(2) || !s.tap.Ordered || !s.sink.WritesByteStream() || strings.Contains(s.sink.File, "{json:")
 	}
 }
 

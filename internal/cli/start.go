@@ -17,9 +17,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/base/exit"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/platform"
-	"weir/internal/base/size"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run/supervisor"
@@ -34,7 +34,7 @@ const (
 	votersDefault = 3 // survive the loss of one
 	votersMax     = 5 // more make elections slower and nothing safer
 
-	memoryDefault size.Bytes = 64 << 20 // per node
+	memoryDefault bytesize.Bytes = 64 << 20 // per node
 
 	// capacityMax is the most records a node works on at once: as many as a file may ask for (spec).
 	capacityMax = 4096
@@ -63,8 +63,8 @@ type startConfig struct {
 	AnswersDir string // All nodes of up share it.
 	Letters    bool   // records that cannot be handled become dead letters
 	SecretFile string
-	Memory     size.Bytes
-	ShipCache  size.Bytes
+	Memory     bytesize.Bytes
+	ShipCache  bytesize.Bytes
 	Voters     int
 	Funcs      node.Funcs
 	LogLevel   slog.Level
@@ -72,12 +72,12 @@ type startConfig struct {
 	SecretFD   int // 0: the secret comes from the environment or from SecretFile
 	Together   int // how many nodes up starts; 0: this is none of them
 
-	manager platform.Manager // "": no service manager waits for this node
-	refuse  func(why error)  // It ends the node, whose file cannot continue the pipeline; nil: the node stays up.
+	manager platform.ServiceManager // "": no service manager waits for this node
+	refuse  func(why error)         // It ends the node, whose file cannot continue the pipeline; nil: the node stays up.
 }
 
 func newStart(funcs node.Funcs) *cobra.Command {
-	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, ShipCache: ship.CacheBytes, LogLevel: slog.LevelInfo}
+	cfg := startConfig{Funcs: funcs, Memory: memoryDefault, ShipCache: ship.DefaultCacheBytes, LogLevel: slog.LevelInfo}
 	cmd := &cobra.Command{
 		Use:   "start [--role ROLE]... [--file FILE] [--join HOST:PORT]... [-- PROGRAM ARG...]",
 		Short: "Run one node of a cluster of machines",
@@ -112,12 +112,12 @@ systemd with Type=notify, the node reports that it is ready as soon as its API a
 	}
 	cfg.addFlags(cmd)
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
-		cfg.Program, cfg.manager = args, platform.TakeManager()
+		cfg.Program, cfg.manager = args, platform.TakeServiceManager()
 		if cmd.Flags().Changed("expect") && cfg.Expect == 0 {
-			return exit.Errorf(exit.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
+			return exitcode.Errorf(exitcode.Usage, "--expect 0: give the number of nodes that form the cluster, or leave it out")
 		}
 		if err := cfg.check(); err != nil {
-			return exit.With(exit.Usage, err)
+			return exitcode.Wrap(exitcode.Usage, err)
 		}
 		var running atomic.Pointer[node.Node]
 		ctx, stop := drainOnSignal(cmd.Context(), cfg.HelloFD != 0, func() { running.Load().Abandon() })
@@ -212,7 +212,7 @@ func (cfg *startConfig) check() error {
 func (cfg *startConfig) checkElectedRoles(defined map[string]pipefile.Role) error {
 	for _, role := range cfg.Roles {
 		if _, ok := defined[role]; !ok && slices.Contains(electedRoles, role) {
-			return exit.Errorf(exit.Usage, "--role %s is no role of a pipeline: %s", role, electedHint)
+			return exitcode.Errorf(exitcode.Usage, "--role %s is no role of a pipeline: %s", role, electedHint)
 		}
 	}
 	return nil
@@ -229,7 +229,7 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 		defer end(nil)
 		if !cfg.AwaitApply {
 			cfg.refuse = func(why error) {
-				end(exit.Errorf(exit.Config, "%w; for weir apply, start this node with --await-apply", why))
+				end(exitcode.Errorf(exitcode.Config, "%w; for weir apply, start this node with --await-apply", why))
 			}
 		}
 		kept, _ := node.KeptID(cfg.DataDir) // newNode reports the error
@@ -259,12 +259,12 @@ func start(ctx context.Context, cfg startConfig, stderr io.Writer, running *atom
 	defer out.Close()
 	n, _, err := newNode(cfg, stderr, book, running)
 	if err != nil {
-		coded, _ := errors.AsType[*exit.Error](withCode(err))
+		coded, _ := errors.AsType[*exitcode.Error](withCode(err))
 		_ = supervisor.SendHello(out, "", *coded) // if up has gone nobody wants to know
-		return exit.With(coded.Code, nil)         // it is said
+		return exitcode.Wrap(coded.Code, nil)     // it is said
 	}
-	if err := supervisor.SendHello(out, n.Addr(), exit.Error{}); err != nil {
-		return exit.With(exit.Interrupted, nil) // up died before drainOnSignal could see parentGone
+	if err := supervisor.SendHello(out, n.Addr(), exitcode.Error{}); err != nil {
+		return exitcode.Wrap(exitcode.Interrupted, nil) // up died before drainOnSignal could see parentGone
 	}
 	return n.Run(ctx)
 }
@@ -351,7 +351,7 @@ func newNode(
 		runOnce(f, io.Discard) // up has said it
 	}
 	if cfg.File != "" && cfg.HelloFD == 0 { // The data directory of up has the basis.
-		f.Pipeline.Basis = plan.LoggedBasis(f)
+		f.Pipeline.Basis = plan.EncodedFingerprint(f)
 	}
 	if cfg.File != "" {
 		nc.Pipelines = []topology.Pipeline{f.Pipeline}
@@ -388,15 +388,15 @@ func (cfg *startConfig) role(f *pipefile.File, name string, env assemble.Env) (n
 		f.Roles[inFile] = r
 	}
 	if cfg.HelloFD != 0 {
-		way := plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
-		return assemble.Role(plan.New(f, way), name, env)
+		way := plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != ""}
+		return assemble.BuildRole(plan.New(f, way), name, env)
 	}
-	return assemble.Adopting(plan.New(f, cfg.standing()), name, env)
+	return assemble.BuildAdoptingRole(plan.New(f, cfg.standing()), name, env)
 }
 
 // standing is the way in which a node runs its file, unless it belongs to up.
-func (cfg *startConfig) standing() plan.Way {
-	return plan.Way{Place: plan.Standing, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
+func (cfg *startConfig) standing() plan.RunMode {
+	return plan.RunMode{Place: plan.LongRunning, Machine: assemble.ThisMachine(), DataDir: cfg.DataDir != "", Keep: true}
 }
 
 // secret finds the secret of the cluster. A node that belongs to none yet, and joins none, makes one: then made has it too.
@@ -418,7 +418,7 @@ func (cfg *startConfig) secret(belongs bool, stderr io.Writer) (secret, made []b
 		made = newSecret()
 		return made, made, nil
 	}
-	return nil, nil, exit.With(exit.Usage, err)
+	return nil, nil, exitcode.Wrap(exitcode.Usage, err)
 }
 
 // machine is the name of this machine for a node that has another name at each start; "": it has the same, or there is
@@ -446,8 +446,8 @@ func (cfg *startConfig) serves(f *pipefile.File, role string) string {
 // exitBroken ends the process when its data dir can no longer be written. It does not wait for calls that hang in the kernel, since
 // other nodes take this one for alive until the process is gone.
 func exitBroken(stderr io.Writer, err error) {
-	sayFailure(stderr, exit.Disk, err.Error())
-	exitAtOnce(exit.Disk)
+	sayFailure(stderr, exitcode.Disk, err.Error())
+	exitAtOnce(exitcode.Disk)
 }
 
 // file says what the roles are: the one that was named, or one made of the program after --,
@@ -456,7 +456,7 @@ func (cfg *startConfig) file() (*pipefile.File, error) {
 	if cfg.File != "" {
 		f, err := pipefile.Load(cfg.File, cfg.Set, plan.Resolve)
 		if err != nil {
-			return nil, exit.With(exit.Config, err)
+			return nil, exitcode.Wrap(exitcode.Config, err)
 		}
 		return f, nil
 	}
@@ -468,5 +468,5 @@ func (cfg *startConfig) file() (*pipefile.File, error) {
 	if !of {
 		pipeline, role = "", pipeline
 	}
-	return pipefile.Command(pipeline, role, cfg.Program, cfg.Capacity), nil
+	return pipefile.FromCommand(pipeline, role, cfg.Program, cfg.Capacity), nil
 }

@@ -29,7 +29,7 @@ func (cfg *startConfig) judge(f *pipefile.File, pipelines []topology.Pipeline) {
 			if _, inFile := f.Roles[name]; !inFile || logged.Name != f.Pipeline.Name {
 				continue
 			}
-			if err := p.CheckStart(logged, name); err != nil {
+			if err := p.CheckLocalFileAtStart(logged, name); err != nil {
 				cfg.refuse(fmt.Errorf("pipeline %s cannot go on: %w", logged.Name, err))
 				return
 			}
@@ -48,18 +48,18 @@ func (cfg *startConfig) goOn(ctx context.Context, n *node.Node, log *slog.Logger
 	if err != nil {
 		return func() {} // it has changed since the roles were made
 	}
-	ctx, cancel := context.WithTimeout(ctx, session.GoOnWait)
+	ctx, cancel := context.WithTimeout(ctx, session.ResumeTimeout)
 	var wg sync.WaitGroup
 	wg.Go(func() { // ended by ctx
-		for ; ctx.Err() == nil; time.Sleep(run.PollEvery) {
+		for ; ctx.Err() == nil; time.Sleep(run.MaxPollInterval) {
 			st, err := n.Status(ctx)
 			p := pipelineOf(st, f.Pipeline.Name)
 			switch {
-			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.Stores(st, f):
+			case err != nil || !st.Quorum || len(st.Nodes) == 1 && !session.CanStoreEdges(st, f):
 			case p.State == "failed" && len(st.Nodes) == 1 && p.RecordsIn == 0 && p.GoesOn:
-				r := session.Revision(f)
+				r := session.NewRevision(f)
 				r.Version = p.Version
-				r.Pipeline.Basis = plan.LoggedBasis(f)
+				r.Pipeline.Basis = plan.EncodedFingerprint(f)
 				switch change, err := n.Apply(ctx, r); {
 				case change.NeedsFromStart && cfg.refuse != nil:
 					cfg.refuse(errors.New(change.Refused))

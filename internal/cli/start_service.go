@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/api"
@@ -33,11 +33,11 @@ func serviceNode() (addr string, _ error) {
 		case err == nil:
 			return "unix:" + serviceSocket, nil
 		case errors.Is(err, fs.ErrPermission):
-			return "", exit.Errorf(exit.Unreachable, "no node of yours runs here, and only root and the user weir may ask the "+
+			return "", exitcode.Errorf(exitcode.Unreachable, "no node of yours runs here, and only root and the user weir may ask the "+
 				"node of the service: use sudo, or name a node with --addr")
 		}
 	}
-	return "", exit.Errorf(exit.Unreachable, "no node of yours runs here: there is no socket in %s; name one with --addr", api.Dir())
+	return "", exitcode.Errorf(exitcode.Unreachable, "no node of yours runs here: there is no socket in %s; name one with --addr", api.Dir())
 }
 
 // tellManager tells the service manager, if there is one, when the node is ready, how it is, and when it stops: at the end of ctx, or
@@ -60,7 +60,7 @@ func (cfg *startConfig) tellManager(ctx context.Context, n *node.Node, log *slog
 	wg.Go(func() { // ended by ctx
 		defer tell("STOPPING=1\nSTATUS=stopping")
 		for !answersHere(ctx, addr) {
-			if wait.Sleep(ctx, run.PollEvery) != nil {
+			if wait.Sleep(ctx, run.MaxPollInterval) != nil {
 				return
 			}
 		}

@@ -18,7 +18,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 )
 
@@ -50,7 +50,7 @@ func TestServiceSettings(t *testing.T) {
 	if len(cfg.Roles) != 2 || len(cfg.Tags) != 2 || len(cfg.Join) != 3 || len(cfg.Set) != 2 || cfg.Socket != serviceSocket {
 		t.Errorf("the lists are not split, or the socket is not where the commands look: %+v", cfg)
 	}
-	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exit.Usage, exit.Config); !strings.Contains(unit, want) {
+	if want := fmt.Sprintf("\nRestartPreventExitStatus=%d %d\n", exitcode.Usage, exitcode.Config); !strings.Contains(unit, want) {
 		t.Errorf("the unit lacks %q", want)
 	}
 	if !strings.Contains(unit, "\nEnvironment=GOTRACEBACK=crash\n") {
@@ -131,12 +131,12 @@ func TestServiceWithoutCluster(t *testing.T) {
 	}
 	defer func() { _ = first.Process.Kill(); _ = first.Wait() }()
 	m.await(t, "READY=1\nSTATUS=waiting for a cluster")
-	if code := execute(nil, []string{"cluster", "init"}, io.Discard, t.Output()); code != exit.OK {
+	if code := execute(nil, []string{"cluster", "init"}, io.Discard, t.Output()); code != exitcode.OK {
 		t.Fatalf("weir cluster init exits %d", code)
 	}
 	m.await(t, "STATUS=in a cluster of 1 node")
 
-	if out, err := exec.Command("weir", args...).CombinedOutput(); exit.OfProcess(err) != exit.Busy {
+	if out, err := exec.Command("weir", args...).CombinedOutput(); exitcode.FromProcessError(err) != exitcode.Busy {
 		t.Fatalf("a second node at the socket: %v\n%s", err, out)
 	}
 	if said := m.await(t, "STOPPING=1"); strings.Contains(said, "READY") {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/topology"
 )
@@ -121,7 +121,7 @@ func TestFindSecret(t *testing.T) {
 		{"no file", "", "/nosuch/secret", "secret file: open /nosuch/secret: no such file or directory", 78},
 	} {
 		got, err := findSecret(tt.env, tt.file, io.Discard)
-		var coded *exit.Error
+		var coded *exitcode.Error
 		switch {
 		case tt.code == 0:
 			if want, _ := hex.DecodeString(tt.want); err != nil || !bytes.Equal(got, want) {

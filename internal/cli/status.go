@@ -17,8 +17,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -178,7 +178,7 @@ func flowing(st api.Status) string {
 
 // writeTable writes a table below a blank line, unless it has no rows.
 func writeTable(b *strings.Builder, t *terminal.Table) {
-	if !t.Empty() {
+	if !t.IsEmpty() {
 		b.WriteByte('\n')
 		t.Render(b, "")
 	}
@@ -200,12 +200,12 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 		row := []string{
 			p.Name, state, count(p.LinesIn), count(p.LinesOut), count(p.RecordsIn), count(p.RecordsOut), count(p.Duplicates), lagText(p.Lag),
 		}
-		t.Add(row[:len(columns)]...)
+		t.AddRow(row[:len(columns)]...)
 	}
 	writeTable(b, t)
 	for _, p := range ps {
 		if p.Reason != "" {
-			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Printable(p.Reason))
+			fmt.Fprintf(b, "%s %s: %s\n", p.Name, p.State, terminal.Sanitize(p.Reason))
 		}
 		if p.State == "failed" && p.GoesOn && p.Schedule != nil && len(p.Schedule.Runs) > 0 && p.Schedule.Runs[0].Job == "" {
 			fmt.Fprintf(b, "%s: its next run tries again, and weir trigger %[1]s starts one now\n", p.Name)
@@ -215,12 +215,12 @@ func writePipelines(b *strings.Builder, ps []api.Pipeline) {
 			fmt.Fprintf(b, "%s: when that is mended, weir apply FILE starts it again; its taps read from the start\n", p.Name)
 		}
 		for _, w := range p.Watermarks {
-			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(w.Text))
+			fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(w.Text))
 		}
 		for _, r := range p.RoleLags {
 			unfinished := r.Lag.Total > 0 && r.Lag.Behind > 0
 			if r.Lag.Far || unfinished || r.Error != "" {
-				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Printable(r.Text))
+				fmt.Fprintf(b, "%s: %s\n", p.Name, terminal.Sanitize(r.Text))
 			}
 		}
 		writeCountedSince(b, p)
@@ -289,7 +289,7 @@ func writeTaps(b *strings.Builder, ps []api.Pipeline) {
 				state = "waits"
 			}
 			row := []string{p.Name + "/" + tap.Role + " " + tap.Partition, cmp.Or(tap.Node, "-"), count(tap.Read), count(tap.Acked), state}
-			t.Add(append(row, tap.Lag.Amount())[:len(columns)]...)
+			t.AddRow(append(row, tap.Lag.Amount())[:len(columns)]...)
 		}
 	}
 	writeTable(b, t)
@@ -310,7 +310,7 @@ func writeEdges(b *strings.Builder, es []api.Edge) {
 			fmt.Sprintf("%s/%s -> %s", e.Pipeline, e.From, e.To), strconv.Itoa(e.Links), count(e.RecordsTotal), count(e.RedeliveredTotal),
 			strconv.FormatInt(e.InflightRecords, 10), micros(e.P99US), ratio,
 		}
-		t.Add(row[:len(columns)]...)
+		t.AddRow(row[:len(columns)]...)
 	}
 	writeTable(b, t)
 	for _, e := range es {
@@ -386,7 +386,7 @@ func writeNodes(b *strings.Builder, st api.Status, withHashes bool) {
 		if hashed {
 			row = append(row, fmt.Sprintf("%.8s", cmp.Or(n.StateHash, "-")))
 		}
-		t.Add(row...)
+		t.AddRow(row...)
 	}
 	b.WriteByte('\n')
 	t.Render(b, "")
@@ -423,7 +423,7 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 	switch {
 	case v.json:
 		between = ""
-	case terminal.Interactive(w):
+	case terminal.IsInteractive(w):
 		before, between = clearScreen, clearScreen
 	}
 	for ; ; before = between {
@@ -431,7 +431,7 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 		refused, _ := errors.AsType[*api.Error](err)
 		switch {
 		case ctx.Err() != nil:
-			return exit.ErrInterrupted
+			return exitcode.ErrInterrupted
 		case errors.Is(err, api.ErrAddress), refused != nil && refused.Status < http.StatusInternalServerError && !refused.Temporary():
 			return err
 		case err != nil && v.json:
@@ -439,17 +439,17 @@ func (v view) watch(ctx context.Context, w, errs io.Writer) error {
 		case err != nil:
 			text = fmt.Sprintf("%v; asking again\n", err)
 		}
-		if _, ok := w.(terminal.Screen); ok {
-			text = terminal.Printable(text)
+		if _, ok := w.(terminal.SafeWriter); ok {
+			text = terminal.Sanitize(text)
 		}
 		// One write for each block: whoever reads a pipe gets it whole, and a terminal does not flicker.
-		if _, err := io.WriteString(terminal.Bare(w), before+text); err != nil {
+		if _, err := io.WriteString(terminal.Unwrap(w), before+text); err != nil {
 			return err
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return exit.ErrInterrupted
+			return exitcode.ErrInterrupted
 		}
 	}
 }

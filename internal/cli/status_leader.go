@@ -7,7 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -38,7 +38,7 @@ func newStatusLeader() *cobra.Command {
 func writeLeader(w io.Writer, st api.Status, pid bool) error {
 	i := slices.IndexFunc(st.Nodes, func(n api.Node) bool { return n.ID == st.Leader })
 	if i < 0 || !st.Quorum || !slices.Contains(st.VotersThere, st.Leader) {
-		return exit.Errorf(exit.Busy, "no node leads at the moment: try again, or see weir status")
+		return exitcode.Errorf(exitcode.Busy, "no node leads at the moment: try again, or see weir status")
 	}
 	if pid {
 		_, err := fmt.Fprintln(w, st.Nodes[i].PID)

@@ -20,7 +20,7 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 	if s == nil {
 		return
 	}
-	zone, err := cron.Zone(s.Zone)
+	zone, err := cron.LoadZone(s.Zone)
 	if err != nil { // The node knows a newer zone than this program.
 		zone = time.UTC
 	}
@@ -41,9 +41,9 @@ func writeSchedule(b *strings.Builder, p api.Pipeline) {
 		if run.Job != "" {
 			note = "weir jobs show " + run.Job
 		}
-		t.Add(strconv.FormatUint(run.Number, 10), string(run.State), at(run.DueMS, "triggered"), at(run.StartedMS, "-"), took, oneLine(note, 2*reasonShown))
+		t.AddRow(strconv.FormatUint(run.Number, 10), string(run.State), at(run.DueMS, "triggered"), at(run.StartedMS, "-"), took, oneLine(note, 2*reasonShown))
 	}
-	if !t.Empty() {
+	if !t.IsEmpty() {
 		t.Render(b, "")
 	}
 }

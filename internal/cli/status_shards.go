@@ -14,7 +14,7 @@ func writeShards(b *strings.Builder, ps []api.Pipeline) {
 	t := terminal.NewTable("STATE OF", "OWNER", "COPY ON", "COPYING TO")
 	for _, p := range ps {
 		for _, sh := range p.Shards {
-			t.Add(fmt.Sprintf("%s/%s %s", p.Name, sh.Role, sh.Partition), cmp.Or(sh.Owner, "-"), cmp.Or(sh.Backup, "-"), cmp.Or(sh.Candidate, "-"))
+			t.AddRow(fmt.Sprintf("%s/%s %s", p.Name, sh.Role, sh.Partition), cmp.Or(sh.Owner, "-"), cmp.Or(sh.Backup, "-"), cmp.Or(sh.Candidate, "-"))
 		}
 	}
 	writeTable(b, t)
@@ -25,6 +25,6 @@ func writeShards(b *strings.Builder, ps []api.Pipeline) {
 
 func writeNoCopy(b *strings.Builder, pipeline string, notes []string) {
 	for _, note := range notes {
-		fmt.Fprintf(b, "%s: %s\n", pipeline, terminal.Printable(note))
+		fmt.Fprintf(b, "%s: %s\n", pipeline, terminal.Sanitize(note))
 	}
 }

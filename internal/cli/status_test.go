@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -71,8 +71,8 @@ func TestStatusLeader(t *testing.T) {
 		c.change(&st)
 		for pid, want := range map[bool]string{false: c.id, true: c.pid} {
 			b := new(strings.Builder)
-			failure, failed := errors.AsType[*exit.Error](writeLeader(b, st, pid))
-			if b.String() != want || failed != (want == "") || failed && failure.Code != exit.Busy {
+			failure, failed := errors.AsType[*exitcode.Error](writeLeader(b, st, pid))
+			if b.String() != want || failed != (want == "") || failed && failure.Code != exitcode.Busy {
 				t.Errorf("%s, --pid=%t: printed %q with the error %v, want %q", c.name, pid, b, failure, want)
 			}
 		}
@@ -163,7 +163,7 @@ func TestWatch(t *testing.T) {
 			start := time.Now()
 			cfg := statusConfig{Watch: true, JSON: asJSON}
 			var errs strings.Builder
-			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exit.ErrInterrupted) {
+			if err := (view{cfg.text, cfg.JSON}).watch(ctx, b, &errs); !errors.Is(err, exitcode.ErrInterrupted) {
 				t.Errorf("it ends with %v", err)
 			}
 			text := strings.Join(b.texts, "")

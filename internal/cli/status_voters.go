@@ -11,7 +11,7 @@ import (
 // writeHandover says why the last leader handed over, if it worked badly.
 func writeHandover(b *strings.Builder, elections []api.Election) {
 	if n := len(elections); n > 0 && elections[n-1].Reason != "" {
-		fmt.Fprintln(b, terminal.Printable(elections[n-1].Reason))
+		fmt.Fprintln(b, terminal.Sanitize(elections[n-1].Reason))
 	}
 }
 
@@ -26,6 +26,6 @@ func writeRisks(b *strings.Builder, risks []api.Risk) {
 		if r.Quorum {
 			stops = append([]string{"the quorum"}, stops...)
 		}
-		fmt.Fprintf(b, "losing %s would stop %s\n", terminal.Printable(place), strings.Join(stops, ", "))
+		fmt.Fprintf(b, "losing %s would stop %s\n", terminal.Sanitize(place), strings.Join(stops, ", "))
 	}
 }

@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/run/supervisor"
 )
 
@@ -21,13 +21,13 @@ const (
 )
 
 // stderrQueue is the stderr of this process while it runs nodes.
-var stderrQueue = &terminal.Queue{Out: os.Stderr}
+var stderrQueue = &terminal.LogQueue{Out: os.Stderr}
 
 // flushStderr waits for the reader of stderr before a verb exits with code. The summary of a run is a part of its result, so it waits
 // as long as a pager does. A service must be able to stop while its log is stuck.
 func flushStderr(cmd *cobra.Command, code int) {
 	patience := time.Duration(math.MaxInt64)
-	if cmd.Name() == "start" || code == exit.Interrupted || code == exit.TimedOut {
+	if cmd.Name() == "start" || code == exitcode.Interrupted || code == exitcode.TimedOut {
 		patience = readerPatience
 	}
 	stderrQueue.Flush(context.Background(), patience)
@@ -38,5 +38,5 @@ func exitAtOnce(code int) {
 	ctx, cancel := context.WithTimeout(context.Background(), lastWordsWait)
 	defer cancel()
 	stderrQueue.Flush(ctx, lastWordsWait)
-	supervisor.ExitWithAll(code)
+	supervisor.KillDescendantsAndExit(code)
 }

@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -150,8 +150,8 @@ func (cfg submitConfig) options() string {
 // checkJob is Check, with a hint at what a bad document may be.
 func checkJob(job api.Submit) error {
 	err := job.Check()
-	if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exit.Data {
-		refused.Text += jsonl.Hint(job.Doc)
+	if refused, _ := errors.AsType[*api.Error](err); refused != nil && refused.Exit == exitcode.Data {
+		refused.Text += jsonl.ErrorHint(job.Doc)
 	}
 	return err
 }
@@ -183,16 +183,16 @@ func (cfg submitConfig) submit(ctx context.Context, by jobCall) (job api.Job, er
 // writeEnd waits until a job has ended, and prints its result. The error says why the job has none.
 func writeEnd(cmd *cobra.Command, node *jobNode, job api.Job, asJSON bool) error {
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	con.Show(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
+	con.SetProgress(fmt.Sprintf("waiting for job %s, which goes on after Ctrl-C", job.ID))
 	existed := job.Existed
 	job, err := node.await(cmd.Context(), job)
 	job.Existed = existed
-	con.Show("")
+	con.SetProgress("")
 	if err != nil {
 		return err
 	}
 	if job.Partial {
-		con.Line("weir: " + partialOf(job))
+		con.PrintLine("weir: " + partialOf(job))
 	}
 	return cmp.Or(writeOutcome(cmd.OutOrStdout(), job, string(job.Result), asJSON), failureOf(job))
 }
@@ -275,12 +275,12 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 	}()
 	out := cmd.OutOrStdout()
 	con := terminal.NewConsole(cmd.ErrOrStderr())
-	con.Live = con.Live && !terminal.Interactive(out) // there the lines of stdout show how it goes
-	defer con.Show("")
+	con.Live = con.Live && !terminal.IsInteractive(out) // there the lines of stdout show how it goes
+	defer con.SetProgress("")
 	lines, failed, shown := 0, 0, time.Time{}
 	for line := range order {
 		if now := time.Now(); now.Sub(shown) > jobAgain {
-			con.Show(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
+			con.SetProgress(fmt.Sprintf("%s: %s so far", cfg.Pipeline, plural(uint64(lines), "job")))
 			shown = now
 		}
 		<-line.done
@@ -296,20 +296,20 @@ func (cfg submitConfig) submitLines(cmd *cobra.Command) error {
 		return err
 	}
 	if warning != "" {
-		con.Line(warning)
+		con.PrintLine(warning)
 	}
 	if failed > 0 {
-		return exit.Errorf(exit.Failed, "%d of %s failed", failed, plural(uint64(lines), "job"))
+		return exitcode.Errorf(exitcode.Failed, "%d of %s failed", failed, plural(uint64(lines), "job"))
 	}
 	return nil
 }
 
 // writeLine prints the outcome of a line, and reports whether the line did well. An error says that later lines cannot do well either.
 func (cfg submitConfig) writeLine(out io.Writer, con *terminal.Console, line *jobLine) (ok bool, err error) {
-	say := func(what any) { con.Line(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
+	say := func(what any) { con.PrintLine(fmt.Sprintf("weir: line %d: %v", line.number, what)) }
 	refused, _ := errors.AsType[*api.Error](line.err)
 	switch job := line.job; {
-	case refused != nil && (refused.Exit == exit.Data || refused.Status == http.StatusNotFound && job.ID != ""):
+	case refused != nil && (refused.Exit == exitcode.Data || refused.Status == http.StatusNotFound && job.ID != ""):
 		say(line.err)
 		return false, nil
 	case line.err != nil:
@@ -337,17 +337,17 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	name := strings.Replace(r.Name(), os.Stdin.Name(), "stdin", 1)
 	_, _ = in.Peek(1) // one read, since a pipe may wait for the first result; an error comes again
 	head, _ := in.Peek(in.Buffered())
-	if why := jsonl.Unfit(head); why != "" {
-		return exit.Errorf(exit.Data, "%s %s", name, why)
+	if why := jsonl.DiagnoseInput(head); why != "" {
+		return exitcode.Errorf(exitcode.Data, "%s %s", name, why)
 	}
-	list, jobs := jsonl.IsList(head), 0
+	list, jobs := jsonl.IsArrayOfObjects(head), 0
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, jobLineMax)
 	var ids lineIDs
 	number := 0
 	for lines.Scan() {
 		number++
-		if jsonl.Blank(lines.Bytes()) {
+		if jsonl.IsBlank(lines.Bytes()) {
 			continue
 		}
 		jobs++
@@ -368,9 +368,9 @@ func (cfg submitConfig) startLines(ctx context.Context, r *os.File, order chan<-
 	const split = "jq -c '.[]' makes a line, and so a job, of each element"
 	switch tooLong := errors.Is(lines.Err(), bufio.ErrTooLong); {
 	case tooLong && list && jobs == 0:
-		return exit.Errorf(exit.Data, "%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)
+		return exitcode.Errorf(exitcode.Data, "%s is a JSON array of more than %d bytes: %s", name, jobLineMax, split)
 	case tooLong:
-		return exit.Errorf(exit.Data, "line %d has more than %d bytes", number+1, jobLineMax)
+		return exitcode.Errorf(exitcode.Data, "line %d has more than %d bytes", number+1, jobLineMax)
 	case list && jobs == 1:
 		warn(fmt.Sprintf("weir: warning: %s is one JSON array, and so one job: %s", name, split))
 	}

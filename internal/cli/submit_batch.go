@@ -8,9 +8,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -132,7 +132,7 @@ func (b *batcher) send(ctx context.Context, most int) (tried, settled int, err e
 			continue
 		}
 		refused := &api.Error{Status: outcome.Error.Status, Exit: outcome.Error.Exit, Text: outcome.Error.Detail}
-		if refused.Exit == exit.Data {
+		if refused.Exit == exitcode.Data {
 			line.finish(api.Job{}, refused)
 			continue
 		}
@@ -148,7 +148,7 @@ func (b *batcher) send(ctx context.Context, most int) (tried, settled int, err e
 // accept finishes a line whose job the cluster has, at once or when the job ends.
 func (b *batcher) accept(ctx context.Context, line *jobLine, job api.Job) {
 	if b.cfg.asJSON {
-		job.Doc = jsonl.Strict(line.doc)
+		job.Doc = jsonl.FixUnicode(line.doc)
 	}
 	if !b.cfg.wait {
 		line.finish(job, nil)

@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -57,13 +57,13 @@ func (n *jobNode) persist(ctx context.Context, route string, body, out any) erro
 			err = api.Do(ctx, at, route, body, out)
 		}
 		refused, _ := errors.AsType[*api.Error](err)
-		code, _ := errors.AsType[*exit.Error](withCode(err))
+		code, _ := errors.AsType[*exitcode.Error](withCode(err))
 		switch {
 		case err == nil:
 			return nil
 		case refused != nil && refused.Temporary():
 			heard = time.Now()
-		case refused != nil, code.Code != exit.Unreachable, time.Since(heard) > jobLost:
+		case refused != nil, code.Code != exitcode.Unreachable, time.Since(heard) > jobLost:
 			return err
 		default:
 			gone = at

@@ -69,30 +69,30 @@ func sampleStatus() api.Status {
 	}
 }
 
-var sampleKill = supervisor.Kill{Node: "names-1", Term: 2, At: time.UnixMilli(10_000)}
+var sampleKill = supervisor.LeaderKill{Node: "names-1", Term: 2, At: time.UnixMilli(10_000)}
 
 func TestFiguresOf(t *testing.T) {
 	gap, first := int64(612), int64(1_050)
-	want := session.Figures{
+	want := session.RunStats{
 		Pipeline: "gosrc", RecordsIn: 1_204, RecordsOut: 1_180, LinesIn: 2_853_112, LinesOut: 223_980,
 		Deliveries: 2_410, Redelivered: 4, Duplicates: 2, LeaderChanges: 2, LeaderGapMS: &gap, FirstRedeliveryMS: &first,
 		P99US: map[string]int64{"files -> code": 85_300, "code -> names": 840},
 	}
-	if diff := cmp.Diff(want, session.FiguresOf(sampleStatus(), "gosrc", sampleKill)); diff != "" {
+	if diff := cmp.Diff(want, session.StatsFromStatus(sampleStatus(), "gosrc", sampleKill)); diff != "" {
 		t.Errorf("figures (-want +got):\n%s", diff)
 	}
-	calm := session.FiguresOf(sampleStatus(), "gosrc", supervisor.Kill{})
+	calm := session.StatsFromStatus(sampleStatus(), "gosrc", supervisor.LeaderKill{})
 	if calm.LeaderGapMS != nil || calm.FirstRedeliveryMS != nil {
 		t.Errorf("nobody was killed, yet gap %v and first redelivery %v", calm.LeaderGapMS, calm.FirstRedeliveryMS)
 	}
-	none := session.FiguresOf(api.Status{}, "gosrc", supervisor.Kill{Node: "a", Term: 1, At: time.UnixMilli(5)})
+	none := session.StatsFromStatus(api.Status{}, "gosrc", supervisor.LeaderKill{Node: "a", Term: 1, At: time.UnixMilli(5)})
 	if none.LeaderGapMS != nil || none.LeaderChanges != 0 || none.FirstRedeliveryMS != nil {
 		t.Errorf("figures of nothing: %+v", none)
 	}
 }
 
 func TestFiguresJSON(t *testing.T) {
-	f := session.FiguresOf(sampleStatus(), "gosrc", sampleKill)
+	f := session.StatsFromStatus(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
 	b, err := json.MarshalIndent(f, "", "  ")
 	if err != nil {
@@ -103,14 +103,14 @@ func TestFiguresJSON(t *testing.T) {
 
 func TestSummary(t *testing.T) {
 	b := new(strings.Builder)
-	f := session.FiguresOf(sampleStatus(), "gosrc", sampleKill)
+	f := session.StatsFromStatus(sampleStatus(), "gosrc", sampleKill)
 	f.State, f.Seconds, f.Nodes, f.HeldBytesMax = "finished", 9.812, 9, 7_654_321
 	writeSummary(b, f, sampleStatus(), sampleKill, &runVerb{DataDir: "d"})
 	b.WriteString("\n---\n\n")
-	f = session.Figures{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
-	writeSummary(b, f, api.Status{}, supervisor.Kill{}, &runVerb{})
+	f = session.RunStats{Pipeline: "p", State: "interrupted", LinesIn: 1, LinesOut: 1, RecordsIn: 1, RecordsOut: 1, Nodes: 1, AtLeast: true}
+	writeSummary(b, f, api.Status{}, supervisor.LeaderKill{}, &runVerb{})
 	b.WriteString("\n---\n\n")
-	writeSummary(b, session.Figures{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.Kill{}, &runVerb{DataDir: "d", again: true})
+	writeSummary(b, session.RunStats{Pipeline: "p", State: "finished", Nodes: 1}, api.Status{}, supervisor.LeaderKill{}, &runVerb{DataDir: "d", again: true})
 	golden(t, "summary.txt", b.String())
 }
 

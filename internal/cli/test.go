@@ -15,11 +15,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/run/cases"
+	"weir/internal/run/testcases"
 	"weir/node"
 )
 
@@ -28,19 +28,19 @@ const caseTimeout = 30 * time.Second
 
 // testConfig is what `test` was asked to do.
 type testConfig struct {
-	cases.Runner
+	testcases.Runner
 	Set   map[string]string
 	JUnit string
 }
 
 // loadedCase is a case with its pipeline.
 type loadedCase struct {
-	cases.Case
+	testcases.Case
 	file *pipefile.File
 }
 
 func newTest(funcs node.Funcs) *cobra.Command {
-	cfg := testConfig{Runner: cases.Runner{Funcs: funcs}}
+	cfg := testConfig{Runner: testcases.Runner{Funcs: funcs}}
 	level := slog.LevelError
 	cmd := &cobra.Command{
 		Use:   "test [FILE...]",
@@ -62,16 +62,16 @@ file. A failure prints a diff and exits 1.`,
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		switch ext := filepath.Ext(cfg.JUnit); {
 		case cfg.Timeout <= 0:
-			return exit.Errorf(exit.Usage, "--timeout must be above 0, as in 2m")
+			return exitcode.Errorf(exitcode.Usage, "--timeout must be above 0, as in 2m")
 		case ext == ".yaml" || ext == ".yml":
-			return exit.Errorf(exit.Usage, "--junit would overwrite %s: name the report, as in --junit report.xml", cfg.JUnit)
+			return exitcode.Errorf(exitcode.Usage, "--junit would overwrite %s: name the report, as in --junit report.xml", cfg.JUnit)
 		case len(args) == 0:
 			args = []string{"."}
 		}
 		cfg.Log = slog.New(logHandler(terminal.NewConsole(cmd.ErrOrStderr()), level))
 		all, err := cfg.load(args, cmd.ErrOrStderr())
 		if err != nil { // The report of an earlier run must not stand for this one.
-			return cmp.Or(err, cfg.writeReport([]cases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
+			return cmp.Or(err, cfg.writeReport([]testcases.Result{{File: "weir test", Name: "read the tests", Failures: []string{err.Error()}}}))
 		}
 		ctx, stop := drainOnSignal(cmd.Context(), false, func() {})
 		defer stop()
@@ -83,30 +83,30 @@ file. A failure prints a diff and exits 1.`,
 
 // load reads and checks all cases, so that none runs if one is wrong.
 func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, err error) {
-	paths, err := cases.Find(args)
+	paths, err := testcases.Find(args)
 	if err != nil {
 		return nil, err
 	}
 	for _, path := range paths {
 		set := maps.Clone(cfg.Set)
 		maps.DeleteFunc(set, func(name, _ string) bool { // A file refuses a variable that it does not use, but another may use it.
-			uses := func(path string) bool { return cases.Names(path, name) }
+			uses := func(path string) bool { return testcases.ReferencesVariable(path, name) }
 			return !uses(path) && slices.ContainsFunc(paths, uses)
 		})
 		f, err := pipefile.Load(path, set, plan.Resolve)
 		if err != nil {
 			return nil, err
 		}
-		if err := tell(stderr, plan.Judge(f)); err != nil {
+		if err := tell(stderr, plan.CheckFile(f)); err != nil {
 			return nil, err
 		}
-		some, err := cases.Load(path, f)
+		some, err := testcases.Load(path, f)
 		if err != nil {
 			return nil, err
 		}
 		if len(some) == 0 {
 			name := strings.TrimSuffix(path, filepath.Ext(path))
-			return nil, exit.Errorf(exit.Config, "%s has no tests: add the key tests to it, or to %s.test.yaml", path, name)
+			return nil, exitcode.Errorf(exitcode.Config, "%s has no tests: add the key tests to it, or to %s.test.yaml", path, name)
 		}
 		for _, c := range some {
 			if err := cfg.Check(path, f, c); err != nil {
@@ -119,7 +119,7 @@ func (cfg *testConfig) load(args []string, stderr io.Writer) (all []loadedCase, 
 }
 
 // runAll runs the cases, and prints each result when it is there.
-func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.Writer) (results []cases.Result, err error) {
+func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.Writer) (results []testcases.Result, err error) {
 	failed := 0
 	for _, c := range all {
 		res := cfg.Run(ctx, c.file, c.Case)
@@ -137,35 +137,35 @@ func (cfg *testConfig) runAll(ctx context.Context, all []loadedCase, stdout io.W
 			lines = append(lines, "updated "+path)
 		}
 		text := strings.ReplaceAll(strings.Join(lines, "\n"), "\n", "\n      ")
-		if _, err := fmt.Fprintln(stdout, terminal.Printable(text)); err != nil {
+		if _, err := fmt.Fprintln(stdout, terminal.Sanitize(text)); err != nil {
 			return results, err
 		}
 	}
 	if failed > 0 {
 		fmt.Fprintf(stdout, "%d passed, %d failed\n", len(all)-failed, failed) // The exit code says it too.
-		return results, exit.With(exit.Failed, nil)
+		return results, exitcode.Wrap(exitcode.Failed, nil)
 	}
 	_, err = fmt.Fprintf(stdout, "%d passed\n", len(all))
 	return results, err
 }
 
-func (cfg *testConfig) writeReport(results []cases.Result) error {
+func (cfg *testConfig) writeReport(results []testcases.Result) error {
 	if cfg.JUnit == "" {
 		return nil
 	}
 	err := os.MkdirAll(filepath.Dir(cfg.JUnit), 0o777)
 	if err == nil {
-		err = os.WriteFile(cfg.JUnit, cases.JUnit(results), 0o666)
+		err = os.WriteFile(cfg.JUnit, testcases.FormatJUnit(results), 0o666)
 	}
 	if err != nil {
-		return exit.Errorf(exit.Disk, "--junit: %v", err)
+		return exitcode.Errorf(exitcode.Disk, "--junit: %v", err)
 	}
 	return nil
 }
 
 // lintTests returns what is wrong with the cases of a file. It is a warning, since the pipeline can run.
 func lintTests(path string, f *pipefile.File) []plan.Problem {
-	_, err := cases.Load(path, f)
+	_, err := testcases.Load(path, f)
 	if err == nil {
 		return nil
 	}

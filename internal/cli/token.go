@@ -7,8 +7,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -51,12 +51,12 @@ func newTokenCreate() *cobra.Command {
 	flags.DurationVar(&ttl, "ttl", 0, "let the token expire after this `TIME`, as 720h (default never)")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		if flags.Changed("ttl") && ttl < time.Millisecond {
-			return exit.Errorf(exit.Usage, "--ttl %s: choose a time from 1ms on", ttl)
+			return exitcode.Errorf(exitcode.Usage, "--ttl %s: choose a time from 1ms on", ttl)
 		}
 		for _, name := range can {
 			switch right := api.Right(name); {
 			case !slices.Contains(api.Rights, right):
-				return exit.Errorf(exit.Usage, "--can %s: choose read, submit or admin", name)
+				return exitcode.Errorf(exitcode.Usage, "--can %s: choose read, submit or admin", name)
 			case right.Includes(asked.Can):
 				asked.Can = right
 			}
@@ -93,7 +93,7 @@ func tokensText(tokens []api.Token) string {
 		} else if token.ExpiresMS <= time.Now().UnixMilli() {
 			expires = "expired"
 		}
-		t.Add(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
+		t.AddRow(token.Name, string(token.Can), cmp.Or(token.Pipeline, "-"), when(token.CreatedMS), expires)
 	}
 	return listText(t, "tokens")
 }

@@ -13,8 +13,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -44,7 +44,7 @@ weir status --help explains the other columns.`,
 	cmd.Flags().BoolVar(&once, "once", false, "show it once, and end")
 	cmd.RunE = verb(func(cmd *cobra.Command, args []string) error {
 		w := cmd.OutOrStdout()
-		live := terminal.Interactive(w) && !once && !client.json
+		live := terminal.IsInteractive(w) && !once && !client.json
 		v := view{json: client.json, text: func(ctx context.Context) (string, error) {
 			why, err := askWhy(ctx, client.addr, args)
 			if err != nil {
@@ -55,7 +55,7 @@ weir status --help explains the other columns.`,
 			case client.json:
 				err = writeJSON(b, why, false)
 			case live:
-				b.WriteString(terminal.FirstLines(terminal.Wrap(limitsText(why), columns)+loadText(why), rows-1) + "q quits")
+				b.WriteString(terminal.FirstLines(terminal.WordWrap(limitsText(why), columns)+loadText(why), rows-1) + "q quits")
 			default:
 				b.WriteString(limitsText(why) + loadText(why))
 			}
@@ -67,9 +67,9 @@ weir status --help explains the other columns.`,
 		ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGINT, syscall.SIGTERM)
 		defer stop()
 		if live {
-			defer terminal.TakeScreen(terminal.Bare(w), stop)()
+			defer terminal.EnterFullScreen(terminal.Unwrap(w), stop)()
 		}
-		if err := v.watch(ctx, w, cmd.ErrOrStderr()); !errors.Is(err, exit.ErrInterrupted) {
+		if err := v.watch(ctx, w, cmd.ErrOrStderr()); !errors.Is(err, exitcode.ErrInterrupted) {
 			return err
 		}
 		return nil
@@ -92,7 +92,7 @@ func loadText(why api.Why) string {
 	roles := terminal.NewTable(columns...)
 	for _, r := range why.Roles {
 		if r.Nodes == 0 {
-			roles.Add(named(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
+			roles.AddRow(named(r.Pipeline, r.Role), "0", "-", "-", "-", "-")
 			continue
 		}
 		row := []string{
@@ -102,16 +102,16 @@ func loadText(why api.Why) string {
 		if r.Lag.Known() {
 			row = append(row, r.Lag.Amount())
 		}
-		roles.Add(row...)
+		roles.AddRow(row...)
 	}
 	edges := terminal.NewTable("EDGE", ">RECORDS/S", ">IN FLIGHT", ">CREDIT", ">REDELIVERED", ">DROPPED")
 	for _, e := range why.Edges {
-		edges.Add(named(e.Pipeline, e.From+" -> "+e.To), count(uint64(math.Round(e.PerSecond))), count(uint64(e.InflightRecords)),
+		edges.AddRow(named(e.Pipeline, e.From+" -> "+e.To), count(uint64(math.Round(e.PerSecond))), count(uint64(e.InflightRecords)),
 			fmt.Sprintf("%d/%d", e.CreditUsed, e.CreditLimit), count(e.RedeliveredTotal), count(e.DroppedTotal))
 	}
 	nodes := terminal.NewTable("NODE", ">CPU", ">RSS", ">HELD", ">OF")
 	for _, n := range why.Nodes {
-		nodes.Add(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
+		nodes.AddRow(n.ID, api.Percent(n.CPU), api.Size(n.RSSBytes), api.Size(n.HeldBytes), api.Size(n.MemoryBytes))
 	}
 	b := new(strings.Builder)
 	writeTable(b, roles)
@@ -144,7 +144,7 @@ func roleBars(before, now api.Status, p api.Pipeline) string {
 		if all := busy + blocked + idle; all > 0 {
 			busy, blocked = busy/all, blocked/all
 		}
-		t.Add(name, bar(busy, blocked), fmt.Sprintf("busy %5s", api.Percent(busy)), fmt.Sprintf("blocked %5s", api.Percent(blocked)))
+		t.AddRow(name, bar(busy, blocked), fmt.Sprintf("busy %5s", api.Percent(busy)), fmt.Sprintf("blocked %5s", api.Percent(blocked)))
 	}
 	b := new(strings.Builder)
 	t.Render(b, "  ")

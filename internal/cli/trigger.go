@@ -6,7 +6,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 )
 
@@ -46,7 +46,7 @@ func trigger(c *client, pipeline string, wait bool) error {
 	if err := c.print(run, ""); err != nil {
 		return err
 	}
-	return exit.Errorf(run.ExitCode, "%s has failed: %s", name, run.Reason)
+	return exitcode.Errorf(run.ExitCode, "%s has failed: %s", name, run.Reason)
 }
 
 func scheduledNames(st api.Status) (names []string) {

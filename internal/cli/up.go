@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"weir/internal/assemble"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/internal/run"
@@ -52,11 +52,11 @@ every node reads it.`,
 func (v *runVerb) up(ctx context.Context) error {
 	switch {
 	case v.Voters < 1 || v.Voters > votersMax:
-		return exit.Errorf(exit.Usage, "--voters %d: choose 1 to %d", v.Voters, votersMax)
+		return exitcode.Errorf(exitcode.Usage, "--voters %d: choose 1 to %d", v.Voters, votersMax)
 	case v.KillAfter < 0:
-		return exit.Errorf(exit.Usage, "--kill-orchestrator %s: choose a time from 0 on", v.KillAfter)
+		return exitcode.Errorf(exitcode.Usage, "--kill-orchestrator %s: choose a time from 0 on", v.KillAfter)
 	case isStream(v.File):
-		return exit.Errorf(exit.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", v.File)
+		return exitcode.Errorf(exitcode.Usage, "%s can be read once only, and each node reads the pipeline file: write it to a file", v.File)
 	}
 	f, err := loadSpec(v.File, v.Set, v.con.Out)
 	if err != nil {
@@ -69,17 +69,17 @@ func (v *runVerb) up(ctx context.Context) error {
 	signals := make(chan os.Signal, 2) // length 2: the second Ctrl-C must not get lost behind the first
 	defer signal.Stop(signals)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	return v.inProcesses(ctx, f, run.Processes{Config: v.fleet(exe), Signals: signals})
+	return v.inProcesses(ctx, f, run.LocalProcesses{Config: v.fleet(exe), Signals: signals})
 }
 
-func (v *runVerb) inProcesses(ctx context.Context, f *pipefile.File, at run.Processes) error {
-	p := plan.New(f, plan.Way{Place: plan.Processes, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
-	return v.inSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.Nodes(v.Voters)}, func(s *session.Session) error {
+func (v *runVerb) inProcesses(ctx context.Context, f *pipefile.File, at run.LocalProcesses) error {
+	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses, Machine: assemble.ThisMachine(), DataDir: v.DataDir != ""})
+	return v.inSession(session.Config{Plan: p, Name: f.Pipeline.Name, Nodes: p.LocalNodes(v.Voters)}, func(s *session.Session) error {
 		prints, typed := usesStdio(p.File())
 		v.meter.bars = !prints && !typed // records on the terminal would be wiped with the bars
 		v.meter.draw(v.con)
-		defer v.con.Show("")
-		return s.InProcesses(ctx, at)
+		defer v.con.SetProgress("")
+		return s.RunInChildProcesses(ctx, at)
 	})
 }
 

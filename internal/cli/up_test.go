@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/api"
 	"weir/node/servertest"
@@ -87,8 +87,8 @@ func TestUpInterruptedTwice(t *testing.T) {
 		}
 	}
 	_ = cmd.Wait() // its code is looked at next
-	if code := cmd.ProcessState.ExitCode(); code != exit.Interrupted {
-		t.Errorf("exit code %d, want %d", code, exit.Interrupted)
+	if code := cmd.ProcessState.ExitCode(); code != exitcode.Interrupted {
+		t.Errorf("exit code %d, want %d", code, exitcode.Interrupted)
 	}
 	if err := awaitNone(m, patience); err != nil { // they were killed, and end in their own time
 		t.Error(err)
@@ -133,8 +133,8 @@ roles:
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // its code is looked at next
-	if code := cmd.ProcessState.ExitCode(); code != exit.Interrupted {
-		t.Errorf("exit code %d, want %d", code, exit.Interrupted)
+	if code := cmd.ProcessState.ExitCode(); code != exitcode.Interrupted {
+		t.Errorf("exit code %d, want %d", code, exitcode.Interrupted)
 	}
 	if got, err := os.ReadFile(filepath.Join(dir, "out.txt")); string(got) != "a\nb\n" {
 		t.Errorf("written: %q, %v", got, err)

@@ -23,7 +23,7 @@ func writeSick(w io.Writer, pipeline string, nodes []api.SickNode) {
 // writeSickDisks writes a line for each node whose disk takes no state.
 func writeSickDisks(w io.Writer, disks []api.SickDisk) {
 	for _, d := range disks {
-		fmt.Fprintf(w, "sick: %s\n", terminal.Printable(d.Text))
+		fmt.Fprintf(w, "sick: %s\n", terminal.Sanitize(d.Text))
 	}
 }
 
@@ -57,7 +57,7 @@ func writeAside(w io.Writer, prefix string, p api.Pipeline) {
 		}
 		if sum.SetAside > 0 {
 			fmt.Fprintf(w, "%s%s/%s: %s set aside, such as: %s\n",
-				prefix, p.Name, t.Role, plural(sum.SetAside, "item"), terminal.Printable(sum.SetAsideReason))
+				prefix, p.Name, t.Role, plural(sum.SetAside, "item"), terminal.Sanitize(sum.SetAsideReason))
 		}
 		sum = api.Tap{}
 	}
@@ -68,7 +68,7 @@ func writeIdle(w io.Writer, p api.Pipeline) {
 	said := ""
 	for _, t := range p.Taps {
 		if t.Idle != "" && t.Role != said {
-			fmt.Fprintf(w, "%s/%s: %s\n", p.Name, t.Role, terminal.Printable(t.Idle))
+			fmt.Fprintf(w, "%s/%s: %s\n", p.Name, t.Role, terminal.Sanitize(t.Idle))
 			said = t.Role
 		}
 	}

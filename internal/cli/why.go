@@ -45,7 +45,7 @@ func limitsText(why api.Why) string {
 		b.WriteString("no pipeline yet\n")
 	}
 	for _, l := range why.Limits {
-		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Printable(strings.TrimSpace(l.Text+" "+l.Advice)))
+		fmt.Fprintf(b, "%s: %s\n", l.Pipeline, terminal.Sanitize(strings.TrimSpace(l.Text+" "+l.Advice)))
 		writeSick(b, l.Pipeline, why.Sick[l.Pipeline])
 		writeNoCopy(b, l.Pipeline, why.NoCopy[l.Pipeline])
 	}

@@ -7,10 +7,10 @@ import (
 	"weir/stream"
 )
 
-// Abilities is what an open tap can do beyond [stream.Tap]. A tap gets an ability by having the method of the field's name, or the
+// TapCapabilities is what an open tap can do beyond [stream.Tap]. A tap gets an ability by having the method of the field's name, or the
 // methods of the field's interface. Every ability is optional, and its field is zero if the tap lacks it. A tap with none reads a fixed
 // set of its node's own partitions, and can read them again from any position.
-type Abilities struct {
+type TapCapabilities struct {
 	// Shared says that all nodes of the role see the same partitions, so the leader assigns each to one of them.
 	Shared bool
 	// ReadsOnce says that the tap cannot read a record again: it is a [stream.ReplayableTap] that answers false. It makes no claims,
@@ -26,7 +26,7 @@ type Abilities struct {
 	Comparer stream.Comparer        // It can tell that an input was replaced, without being opened twice.
 	Rereads  stream.RereadTap       // A finished partition may get more input.
 	Lags     stream.LagTap          // It knows how far behind it is.
-	Heir     Heir                   // It continues what its role has read under another name. The tap has a method that returns it.
+	Heir     PositionMigrator       // It continues what its role has read under another name. The tap has a method that returns it.
 
 	// Conform tells a shared tap, before it names its partitions, which ones the log has for its role, and whether a release before 0.4.0
 	// serves that role too.
@@ -48,9 +48,9 @@ type Abilities struct {
 	Replaced func(partition string) int
 }
 
-// AbilitiesOf returns the abilities of a tap. A nil tap has none.
-func AbilitiesOf(tap stream.Tap) Abilities {
-	var can Abilities
+// TapCapabilitiesOf returns the abilities of a tap. A nil tap has none.
+func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
+	var can TapCapabilities
 	if t, ok := tap.(stream.SharedTap); ok {
 		can.Shared = t.Shared()
 	}
@@ -76,7 +76,7 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	}); ok && can.Growing != nil {
 		can.Deleted = t.Deleted
 	}
-	if t, ok := tap.(interface{ Heir() Heir }); ok {
+	if t, ok := tap.(interface{ Heir() PositionMigrator }); ok {
 		can.Heir = t.Heir()
 	}
 	if t, ok := tap.(interface{ Waits() string }); ok {
@@ -102,8 +102,8 @@ func AbilitiesOf(tap stream.Tap) Abilities {
 	return can
 }
 
-// ReaderAbilities is what a reader can do beyond [stream.Reader]. A field is nil if the reader lacks its methods.
-type ReaderAbilities struct {
+// ReaderCapabilities is what a reader can do beyond [stream.Reader]. A field is nil if the reader lacks its methods.
+type ReaderCapabilities struct {
 	Acks   stream.AckedReader  // It is told up to which position all records are acked.
 	Ledger stream.LedgerReader // It knows what it has read, which the next generation leaves out.
 	Files  FileCounter         // It counts files for status.
@@ -114,13 +114,13 @@ type ReaderAbilities struct {
 
 // FileCounter may be implemented by the reader of a [stream.RereadTap].
 type FileCounter interface {
-	// Counted is called after Close. It returns the files that the reader has counted, and that one which resumes at a position counts again.
-	Counted(at stream.Position) stream.Input
+	// CountedFiles is called after Close. It returns the files that the reader has counted, and that one which resumes at a position counts again.
+	CountedFiles(at stream.Position) stream.Input
 }
 
-// ReaderAbilitiesOf returns the abilities of a reader.
-func ReaderAbilitiesOf(r stream.Reader) ReaderAbilities {
-	var can ReaderAbilities
+// ReaderCapabilitiesOf returns the abilities of a reader.
+func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
+	var can ReaderCapabilities
 	can.Acks, _ = r.(stream.AckedReader)
 	can.Ledger, _ = r.(stream.LedgerReader)
 	can.Files, _ = r.(FileCounter)
@@ -143,8 +143,8 @@ func (RoutineReset) Unwrap() error { return stream.ErrReset }
 // Routine says that nobody has to be warned.
 func (RoutineReset) Routine() bool { return true }
 
-// IsRoutine reports whether a [stream.ErrReset] is part of a tap's normal work, and no sign of a changed input. The error of a
+// IsRoutineReset reports whether a [stream.ErrReset] is part of a tap's normal work, and no sign of a changed input. The error of a
 // [stream.RereadTap] says so by having the method Routine.
-func IsRoutine(err error) bool {
+func IsRoutineReset(err error) bool {
 	return errors.As(err, new(interface{ Routine() bool }))
 }

@@ -11,27 +11,27 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
 
 // A Kind is a kind of tap or sink: see Tap and Sink.
-type Kind[Settings, Options, Traits, Env, End any] struct {
-	Name string              // the key that selects it, as in tap: {kafka: ...}
-	Doc  string              // describes that key to users
-	Type keys.Type[Settings] // reads the value of that key. Its JSON is part of the program hash.
-	Bare func() Settings     // returns the settings if the name stands alone, as in tap: stdin; nil: it cannot
+type Kind[Settings, Options, Traits, Env, Instance any] struct {
+	Name string                   // the key that selects it, as in tap: {kafka: ...}
+	Doc  string                   // describes that key to users
+	Type configkey.Type[Settings] // reads the value of that key. Its JSON is part of the program hash.
+	Bare func() Settings          // returns the settings if the name stands alone, as in tap: stdin; nil: it cannot
 
 	Options []string // the keys that may stand beside Name
 	Ignores []string // options without effect, which a release has accepted
 	// Check refuses options that do not fit the settings, and fills in their defaults. n is the whole mapping. It may be nil.
-	Check func(d *keys.Decoder, n keys.Node, s Settings, o *Options) error
+	Check func(d *configkey.Decoder, n configkey.Node, s Settings, o *Options) error
 
 	// Traits does no I/O, since lint calls it.
 	Traits func(Settings, Options) Traits
 	// Open makes the tap or sink on the node that serves its role. It must not wait for a server.
-	Open func(Settings, Env) (End, error)
+	Open func(Settings, Env) (Instance, error)
 }
 
 type (
@@ -41,7 +41,7 @@ type (
 	Sink[S any] = Kind[S, SinkOptions, SinkTraits, SinkEnv, stream.Sink]
 )
 
-// NoSettings is the Bare of a kind whose Type is keys.Flag.
+// NoSettings is the Bare of a kind whose Type is configkey.Flag.
 func NoSettings() bool { return true }
 
 // Env says where a tap or a sink runs.
@@ -54,11 +54,11 @@ type Env struct {
 	Log     *slog.Logger // never nil
 }
 
-// OnNode puts the node's ID in place of {node}.
-func (e Env) OnNode(name string) string { return strings.ReplaceAll(name, "{node}", e.Node) }
+// ExpandNode puts the node's ID in place of {node}.
+func (e Env) ExpandNode(name string) string { return strings.ReplaceAll(name, "{node}", e.Node) }
 
-// FullRole names the role among all pipelines.
-func (e Env) FullRole() string { return e.Pipeline + "/" + e.Role }
+// QualifiedRole names the role among all pipelines.
+func (e Env) QualifiedRole() string { return e.Pipeline + "/" + e.Role }
 
 // TapEnv is what a tap gets beside its settings.
 type TapEnv struct {
@@ -85,7 +85,7 @@ type SinkEnv struct {
 	Env
 	SinkOptions
 	Stdout io.Writer
-	Feed   Feed
+	Feed   UpstreamTaps
 
 	Keep     bool          // The file of an earlier run is renamed, and not replaced.
 	Endless  bool          // A tap of the pipeline never ends.
@@ -94,8 +94,8 @@ type SinkEnv struct {
 	Deadline time.Duration // of a program; 0 = the default
 }
 
-// Feed says where the taps upstream of a sink begin when weir has no positions for them.
-type Feed struct {
+// UpstreamTaps says where the taps upstream of a sink begin when weir has no positions for them.
+type UpstreamTaps struct {
 	Continues bool // One may continue from a position that it has committed outside weir.
 	Restarts  bool // One gives all of its input again.
 	Fleeting  bool // One does not give again what the sink has got, so the output may be the only copy.

@@ -10,12 +10,12 @@ import (
 type Encoding interface {
 	// Schema returns the columns in a form for Restore, or nil while they are not known.
 	Schema() []byte
-	// Learn takes the columns from the first lines of a sink. It is called only while Schema is nil, which it stays if no line is a row.
-	Learn(lines [][]byte)
-	// Restore takes the columns that an earlier process has learned. It is called only while Schema is nil.
-	Restore(schema []byte) error
-	// NewRows returns empty Rows. A sink may have thousands, so they must start small. While Schema is nil, they refuse each line.
-	NewRows() Rows
+	// InferSchema takes the columns from the first lines of a sink. It is called only while Schema is nil, which it stays if no line is a row.
+	InferSchema(lines [][]byte)
+	// RestoreSchema takes the columns that an earlier process has learned. It is called only while Schema is nil.
+	RestoreSchema(schema []byte) error
+	// NewRowBuffer returns empty Rows. A sink may have thousands, so they must start small. While Schema is nil, they refuse each line.
+	NewRowBuffer() RowBuffer
 }
 
 // A SeriesEncoding is an Encoding that can continue the files of an earlier run.
@@ -23,15 +23,15 @@ type SeriesEncoding interface {
 	Encoding
 	// SchemaOf returns the columns of a file in the form of Schema, or nil if it tells none.
 	SchemaOf(name string, file *io.SectionReader) ([]byte, error)
-	// Has reports whether there is a column of that name.
-	Has(column string) bool
+	// HasColumn reports whether there is a column of that name.
+	HasColumn(column string) bool
 }
 
-// FirstRows is in the reason of each line that does not fit columns which were guessed. A run knows such dead letters by it.
-const FirstRows = "the first rows"
+// InferredSchemaPhrase is in the reason of each line that does not fit columns which were guessed. A run knows such dead letters by it.
+const InferredSchemaPhrase = "the first rows"
 
-// Rows collects the rows of one file in memory.
-type Rows interface {
+// RowBuffer collects the rows of one file in memory.
+type RowBuffer interface {
 	// Add copies a line, which is not blank. If that does not fit the columns, it adds nothing, and returns the reason for a dead letter.
 	// Different Rows of an Encoding are made and filled at the same time.
 	Add(line []byte) error
@@ -41,13 +41,13 @@ type Rows interface {
 	Finish() ([]byte, error)
 }
 
-// PieceRows are Rows that several cores can fill: each fills a piece, which is Rows of the same Encoding.
-type PieceRows interface {
-	Rows
-	// Pack does now what it can of the work of Finish. Size stays the same, and more rows may follow.
-	Pack()
-	// Take moves the rows of a piece to the end of these. The piece is then empty, and can be filled again.
-	Take(piece PieceRows)
+// ChunkedRowBuffer are Rows that several cores can fill: each fills a piece, which is Rows of the same Encoding.
+type ChunkedRowBuffer interface {
+	RowBuffer
+	// EncodePending does now what it can of the work of Finish. Size stays the same, and more rows may follow.
+	EncodePending()
+	// MoveFrom moves the rows of a piece to the end of these. The piece is then empty, and can be filled again.
+	MoveFrom(piece ChunkedRowBuffer)
 }
 
 // A FileEncoding is an Encoding whose Rows finish as a complete file, to which no other can simply be appended.
@@ -55,25 +55,25 @@ type FileEncoding interface {
 	Encoding
 	// Join writes one file with the rows of all files. It fails if their columns differ, and it cannot convert them.
 	Join(w io.Writer, files []*io.SectionReader) error
-	// Extension returns the bytes that, appended to a file, add the rows of more files to it. The file is unreadable until all of them
+	// AppendableSuffix returns the bytes that, appended to a file, add the rows of more files to it. The file is unreadable until all of them
 	// are there. If the result is nil, Join is the better way.
-	Extension(file *io.SectionReader, more []*io.SectionReader) ([]byte, error)
+	AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error)
 }
 
 // A Column is one of a Parquet file.
 type Column struct{ Name, Type string }
 
-// A Refuser is a stream.BufferedSink whose Write succeeds without the lines that it cannot store. So their record counts as seen, and
+// LineRejecter is a stream.BufferedSink whose Write succeeds without the lines that it cannot store. So their record counts as seen, and
 // its other lines are stored once.
-type Refuser interface {
+type LineRejecter interface {
 	// Refused returns the lines that are to be dead letters. It is called for each record of a batch, between Write and Flush. That
 	// includes duplicates, whose letters may not have been kept.
 	Refused(r *stream.Record) stream.FailedLines
 }
 
-// Refused is the method of that name for the wrapper of a sink, which need not be a Refuser.
-func Refused(sink stream.BufferedSink, r *stream.Record) stream.FailedLines {
-	if s, ok := sink.(Refuser); ok {
+// RejectedLines is the method of that name for the wrapper of a sink, which need not be a Refuser.
+func RejectedLines(sink stream.BufferedSink, r *stream.Record) stream.FailedLines {
+	if s, ok := sink.(LineRejecter); ok {
 		return s.Refused(r)
 	}
 	return nil

@@ -8,12 +8,12 @@ import (
 	"weir/stream"
 )
 
-// Refusals tells which lines of a record a sink would refuse without asking its server or its disk. It stores nothing, and one goroutine
+// RejectFunc tells which lines of a record a sink would refuse without asking its server or its disk. It stores nothing, and one goroutine
 // at a time calls it. A record that is refused as a whole is one line.
-type Refusals func(*stream.Record) stream.FailedLines
+type RejectFunc func(*stream.Record) stream.FailedLines
 
-// RefuseWhole returns the Refusals of a sink that takes or refuses each record as a whole.
-func RefuseWhole(check func(*stream.Record) error) Refusals {
+// RejectWholeRecord returns the Refusals of a sink that takes or refuses each record as a whole.
+func RejectWholeRecord(check func(*stream.Record) error) RejectFunc {
 	return func(r *stream.Record) stream.FailedLines {
 		if err := check(r); err != nil {
 			return stream.FailedLines{{Body: r.Body, Err: err}}
@@ -22,8 +22,8 @@ func RefuseWhole(check func(*stream.Record) error) Refusals {
 	}
 }
 
-// RefuseLines returns the lines of a record that fail a check.
-func RefuseLines(r *stream.Record, check func(line []byte) error) (failed stream.FailedLines) {
+// RejectLines returns the lines of a record that fail a check.
+func RejectLines(r *stream.Record, check func(line []byte) error) (failed stream.FailedLines) {
 	for i, line := range bytes.Split(r.Body, newline) {
 		if err := check(line); err != nil {
 			failed = append(failed, stream.FailedLine{Index: i, Body: line, Err: err})
@@ -34,9 +34,9 @@ func RefuseLines(r *stream.Record, check func(line []byte) error) (failed stream
 
 var newline = []byte{'\n'}
 
-// Guard returns a sink that gives up the refused lines as the real sink would, and writes the others to a stand-in. A nil Refusals
+// WrapStub returns a sink that gives up the refused lines as the real sink would, and writes the others to a stand-in. A nil Refusals
 // refuses nothing.
-func (refusals Refusals) Guard(standIn stream.Sink) stream.Sink {
+func (refusals RejectFunc) WrapStub(standIn stream.Sink) stream.Sink {
 	if refusals == nil {
 		return standIn
 	}
@@ -45,7 +45,7 @@ func (refusals Refusals) Guard(standIn stream.Sink) stream.Sink {
 
 type guarded struct {
 	stream.Sink
-	refusals Refusals
+	refusals RejectFunc
 }
 
 func (g guarded) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 	"weir/topology"
 )
 
@@ -54,8 +54,8 @@ type TapTraits struct {
 
 // SinkTraits are the properties of a sink that follow from its settings.
 type SinkTraits struct {
-	Repeats   Repeats
-	Stores    Stores
+	Repeats   DuplicateRisk
+	Stores    StorageUnit
 	HoldsAcks bool // It collects records, and acks them much later than it takes them.
 	Upserts   bool // A later line replaces an earlier one, so it needs its input in order.
 	ByLine    bool // It names or encodes each line, so its output is not the bytes that it gets.
@@ -92,36 +92,36 @@ type SinkTraits struct {
 	Topic   string   // it writes this topic, which may have placeholders.
 }
 
-// HiddenFrom reports whether a tap with this word of a glob leaves out all files that fit the sink's name. One like {json:app}.jsonl also
+// IsHiddenFromGlob reports whether a tap with this word of a glob leaves out all files that fit the sink's name. One like {json:app}.jsonl also
 // fits in-1.jsonl, so it counts only if the tap would read the file of any value.
-func (t SinkTraits) HiddenFrom(word string) bool {
-	if series.HasField(t.File) && !t.Rotates {
-		return series.Series{Name: t.File}.Typical().Meets(glob.Regexp(word))
+func (t SinkTraits) IsHiddenFromGlob(word string) bool {
+	if fileseries.HasField(t.File) && !t.Rotates {
+		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(word))
 	}
 	return t.File != "" && (t.Rotates || t.ByLine)
 }
 
-// Bytes reports whether the sink writes one stream of bytes, which can equal the output of a program exactly.
-func (t SinkTraits) Bytes() bool { return t.Stdout || t.File != "" }
+// WritesByteStream reports whether the sink writes one stream of bytes, which can equal the output of a program exactly.
+func (t SinkTraits) WritesByteStream() bool { return t.Stdout || t.File != "" }
 
-// Repeats says when a sink may store a record twice that it gets twice with the same ID.
-type Repeats int
+// DuplicateRisk says when a sink may store a record twice that it gets twice with the same ID.
+type DuplicateRisk int
 
 const (
-	RepeatsAfterAnyFault Repeats = iota // also after a fault of its server
-	RepeatsAfterCrash                   // only after a node has died
-	RepeatsOnOtherNode                  // only if the record comes to another node of its role
-	RepeatsNever
+	DuplicatesAfterAnyFailure DuplicateRisk = iota // also after a fault of its server
+	DuplicatesAfterCrash                           // only after a node has died
+	DuplicatesOnOtherNode                          // only if the record comes to another node of its role
+	DuplicatesNever
 )
 
-// Stores says what a sink makes of a record.
-type Stores int
+// StorageUnit says what a sink makes of a record.
+type StorageUnit int
 
 const (
-	StoresRecords  Stores = iota // It takes each record as one thing, so by default it gets no blocks.
-	StoresText                   // It writes the lines one after another, without keys and headers.
-	StoresRows                   // It makes a row of each line, and names a line that fails by its number.
-	StoresMessages               // It makes a message of each line, with the key and headers of its record.
+	StoresRecords  StorageUnit = iota // It takes each record as one thing, so by default it gets no blocks.
+	StoresText                        // It writes the lines one after another, without keys and headers.
+	StoresRows                        // It makes a row of each line, and names a line that fails by its number.
+	StoresMessages                    // It makes a message of each line, with the key and headers of its record.
 )
 
 // A Program is a command line, or the text of sh -c.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/urls"
+	"weir/internal/configkey"
+	"weir/internal/urltemplate"
 )
 
 // URL is an address that may hold a password. Only string(u) shows the password.
@@ -39,7 +39,7 @@ func (u URL) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
 
 // URLType is a URL of one of the schemes.
 func URLType(schemes ...string) keys.Type[URL] {
-	return keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (URL, error) { return readURL(d, n, schemes...) })
+	return keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (URL, error) { return readURL(d, n, schemes...) })
 }
 
 // readURL reads an address of one of the schemes. What is in it may be secret: no error repeats it.
@@ -50,17 +50,17 @@ func readURL(d *keys.Decoder, n keys.Node, schemes ...string) (URL, error) {
 	case err != nil:
 	case postgres && hasKeywords(written):
 		if found := keywordPassword.FindStringSubmatch(written); found != nil && !strings.Contains(found[2], "${") {
-			return "", d.Fail(n, "url has a password that others could read: take it from a variable, as in password=${PASSWORD}")
+			return "", d.Errorf(n, "url has a password that others could read: take it from a variable, as in password=${PASSWORD}")
 		}
-		s, err = d.ExpandBy(n, written, escapeKeyword)
+		s, err = d.ExpandFunc(n, written, escapeKeyword)
 	default:
-		s, err = d.ExpandBy(n, written, new(escaper).escape)
+		s, err = d.ExpandFunc(n, written, new(escaper).escape)
 	}
-	if err != nil || strings.Contains(s, "${") || strings.Contains(s, keys.Mark) || postgres && hasKeywords(s) {
+	if err != nil || strings.Contains(s, "${") || strings.Contains(s, keys.Placeholder) || postgres && hasKeywords(s) {
 		return URL(s), err // a variable without a value, or keywords, which the sink checks
 	}
-	if _, err := urls.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
-		return "", d.Fail(n, "%v", err)
+	if _, err := urltemplate.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
+		return "", d.Errorf(n, "%v", err)
 	}
 	u, err := url.Parse(s)
 	if postgres {
@@ -69,13 +69,13 @@ func readURL(d *keys.Decoder, n keys.Node, schemes ...string) (URL, error) {
 	socket := err == nil && schemes[0] == "redis" && (u.Scheme == "unix" || u.Scheme == "redis+unix") && u.Host == "" && u.Path != ""
 	switch {
 	case s == "":
-		return "", d.Fail(n, "url has no value: %s is empty", written)
+		return "", d.Errorf(n, "url has no value: %s is empty", written)
 	case err != nil, !socket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
-		return "", d.Fail(n, "url cannot be read: special characters of a password are written as %%XX")
+		return "", d.Errorf(n, "url cannot be read: special characters of a password are written as %%XX")
 	case !socket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
-		return "", d.Fail(n, "url must begin with %s:// and a host", strings.Join(schemes, ":// or "))
+		return "", d.Errorf(n, "url must begin with %s:// and a host", strings.Join(schemes, ":// or "))
 	case u.Query().Has("password"):
-		return "", d.Fail(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
+		return "", d.Errorf(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
 	}
 	if u.User != nil { // others find the end of a password by its first @
 		scheme, rest, _ := strings.Cut(s, "://")
@@ -138,7 +138,7 @@ func (e *escaper) escape(before, value, after string) string {
 	if !e.path {
 		_, rest, inside = strings.Cut(before, "://")
 	}
-	if !inside || strings.Contains(value, keys.Mark) {
+	if !inside || strings.Contains(value, keys.Placeholder) {
 		return value
 	}
 	e.path = e.path || authority(rest) < len(rest)

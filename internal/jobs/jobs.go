@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/broker"
 	"weir/internal/base/wait"
+	"weir/internal/brokermsg"
 	"weir/stream"
 	"weir/topology"
 )
@@ -25,7 +25,7 @@ import (
 const (
 	HeaderJob    = "weir-job"            // its ID
 	headerNumber = HeaderJob + "-number" // of its attempt
-	headerStep   = broker.HeaderJobStep
+	headerStep   = brokermsg.HeaderJobStepPrefix
 )
 
 // partition is the only one: a sink writes records of one partition at a time, and each Write waits for the log.
@@ -38,13 +38,13 @@ type Log interface {
 	Propose(context.Context, consensus.Command) error
 }
 
-// TakenBy reports whether a pipeline takes jobs.
-func TakenBy(p topology.Pipeline) bool {
+// HasJobTap reports whether a pipeline takes jobs.
+func HasJobTap(p topology.Pipeline) bool {
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool { return r.Jobs != nil })
 }
 
-// Waiting returns how many jobs of a pipeline its tap has not been given. They never start once the tap is gone.
-func Waiting(p consensus.Pipeline) int {
+// BacklogLen returns how many jobs of a pipeline its tap has not been given. They never start once the tap is gone.
+func BacklogLen(p consensus.Pipeline) int {
 	if p.Jobs == nil {
 		return 0
 	}
@@ -126,8 +126,8 @@ func fit(news []consensus.News) (n int) {
 	return n
 }
 
-// Without returns a copy of a State that has no jobs. It may be kept for long, since it pins no backlog.
-func Without(s *consensus.State) *consensus.State {
+// StripJobs returns a copy of a State that has no jobs. It may be kept for long, since it pins no backlog.
+func StripJobs(s *consensus.State) *consensus.State {
 	kept := *s
 	kept.Pipelines = slices.Clone(s.Pipelines)
 	for i := range kept.Pipelines {

@@ -108,7 +108,7 @@ func (r *releaser) resize(ctx context.Context, p consensus.Pipeline) time.Durati
 // size looks at the workers.
 func (r *releaser) size(ctx context.Context, p consensus.Pipeline) {
 	gap := min(commitsPerJob*r.commit, aheadMax)
-	look := admit.Look{At: time.Now(), Pipeline: p.Whole(), Ended: r.acked.Load(), Ahead: max(gap, aheadMin)}
+	look := admit.Sample{At: time.Now(), Pipeline: p.Whole(), Ended: r.acked.Load(), Ahead: max(gap, aheadMin)}
 	look.Waiting = p.Jobs.Backlog.Ready() > 0
 	sent := r.sent.Load()
 	for _, job := range p.Jobs.Open {

@@ -43,11 +43,11 @@ func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) err
 			return stream.Poison(fmt.Errorf("the result has %d bytes, at most %d are allowed: keep it in a file or a store, and give its place",
 				len(r.Body), consensus.JobBytesMax))
 		case !utf8.Valid(r.Body):
-			return stream.Poison(errors.New("the result is no JSON, since it is not UTF-8" + jsonl.Hint(r.Body)))
+			return stream.Poison(errors.New("the result is no JSON, since it is not UTF-8" + jsonl.ErrorHint(r.Body)))
 		}
 		values, ok := jsonl.Values(r.Body)
 		if !ok {
-			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.Hint(r.Body)))
+			return stream.Poison(fmt.Errorf("the result is no JSON: %.80q%s", r.Body, jsonl.ErrorHint(r.Body)))
 		}
 		steps, role := stepsOf(&r), ""
 		if len(steps) > 0 {

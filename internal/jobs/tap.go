@@ -83,7 +83,7 @@ func (r *reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 		jobs := r.tap.jobs()
 		switch job := jobs.OpenAt(r.last + 1); {
 		case job != nil && overdue(job, time.Now()):
-			wait.Raise(r.some) // It must end first: a job that is stepped over counts as done.
+			wait.Notify(r.some) // It must end first: a job that is stepped over counts as done.
 		case r.last < jobs.Last:
 			r.last++
 			binary.BigEndian.PutUint64(r.position[:], r.last)
@@ -112,7 +112,7 @@ func (r *reader) Done(p stream.Position, _ error) {
 	r.mu.Lock()
 	r.ended = append(r.ended, binary.BigEndian.Uint64(p))
 	r.mu.Unlock()
-	wait.Raise(r.some)
+	wait.Notify(r.some)
 }
 
 // tellEnded brings the ends of jobs to the log, many in one command, until ctx is done.

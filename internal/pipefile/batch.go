@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/node/worker"
 )
 
@@ -20,11 +20,11 @@ const (
 )
 
 // batchType reads the key batch. A node must be able to hold a record for each line.
-var batchType = keys.Object[worker.Batch]{
-	Keys: func(b *worker.Batch) keys.Set {
-		return keys.Set{
-			"lines": keys.Count(CapacityMax).Into(&b.Lines, keys.Tunes, "The most lines of a batch."),
-			"wait":  keys.Duration(batchWaitMax).Into(&b.Wait, keys.Tunes, "How long a line waits for its batch to fill (default: 50ms)."),
+var batchType = configkey.Object[worker.Batch]{
+	Keys: func(b *worker.Batch) configkey.Set {
+		return configkey.Set{
+			"lines": configkey.Count(MaxCapacity).Bind(&b.Lines, configkey.TuningOnly, "The most lines of a batch."),
+			"wait":  configkey.Duration(batchWaitMax).Bind(&b.Wait, configkey.TuningOnly, "How long a line waits for its batch to fill (default: 50ms)."),
 		}
 	},
 	Default: worker.Batch{Wait: batchWaitDefault},

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/pipefile/casefile"
 	"weir/topology"
 )
@@ -35,8 +35,10 @@ func Parse(name string, text []byte, set map[string]string, resolve Resolver) (*
 	return keys.Parse(name, text, func(d *keys.Decoder, doc keys.Node) (*File, error) { return readFile(d, doc, set, resolve) })
 }
 
-// Edits returns what a change of each key of a file means, by the key's path.
-func Edits() map[string]keys.Edit { return (&decoder{f: new(File)}).keys().Schema().Edits() }
+// EditEffects returns what a change of each key of a file means, by the key's path.
+func EditEffects() map[string]keys.EditEffect {
+	return (&decoder{f: new(File)}).keys().Schema().EditEffects()
+}
 
 // Schema returns the JSON Schema of pipeline files, for editors. A file that it accepts may still be wrong: Parse has the last word.
 func Schema() []byte {
@@ -66,9 +68,9 @@ func readFile(d *keys.Decoder, doc keys.Node, set map[string]string, resolve Res
 	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
 		inCommand := func(r Role) bool { return strings.Contains(r.Sh+strings.Join(r.Exec, " "), "${"+names[0]+"}") }
 		if slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), inCommand) {
-			return nil, d.Fail(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
+			return nil, d.Errorf(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
 		}
-		return nil, d.Fail(doc, "--set %s: the file has no ${%s}", names[0], names[0])
+		return nil, d.Errorf(doc, "--set %s: the file has no ${%s}", names[0], names[0])
 	}
 	f.set = maps.Clone(set)
 	return f, nil
@@ -100,24 +102,24 @@ func variable(set map[string]string, name string) (string, bool) {
 // keys declares the sections.
 func (d *decoder) keys() keys.Set {
 	p := &d.f.Pipeline
-	name := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) { return validName(d, n, key, "") })
+	name := keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) { return validName(d, n, key, "") })
 	return keys.Set{
-		"pipeline":   name.Into(&p.Name, keys.Rereads, "The name of the pipeline: letters, digits, - and _."),
-		"graph":      keys.Reading(keys.TextSchema, readGraph).Into(&p.Graph, keys.Cuts, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
-		"record-max": keys.Size(topology.RecordBytesCeiling).Into(&p.RecordMax, keys.Tunes, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
-		"schedule":   keys.Cron.Into(&p.Schedule.Cron, keys.Tunes, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
-		"zone":       keys.Zone.Into(&p.Schedule.Zone, keys.Tunes, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
-		"files":      keys.Reading(keys.OneOrMore, readFiles).Into(&d.f.Files, keys.Tunes, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
-		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Edit: keys.Groups, Doc: "What each role of the graph does."},
-		"tests":      casefile.Key(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
-		"edges":      keys.Later(keys.MapOf(new(edgeSettings).keys().Schema())).Into(&d.edges, keys.Groups, "How records pass an edge, which is named as in a -> b."),
+		"pipeline":   name.Bind(&p.Name, keys.ResetsPosition, "The name of the pipeline: letters, digits, - and _."),
+		"graph":      keys.NewType(keys.TextSchema, readGraph).Bind(&p.Graph, keys.ChangesRecordIDs, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+		"record-max": keys.Size(topology.RecordBytesCeiling).Bind(&p.RecordMax, keys.TuningOnly, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"schedule":   keys.Cron.Bind(&p.Schedule.Cron, keys.TuningOnly, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
+		"zone":       keys.Zone.Bind(&p.Schedule.Zone, keys.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
+		"files":      keys.NewType(keys.TextOrListSchema, readFiles).Bind(&d.f.Files, keys.TuningOnly, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"roles":      {Schema: keys.MapOf(new(Role).keys().Schema()), Read: d.roles, Edit: keys.GroupsKeys, Doc: "What each role of the graph does."},
+		"tests":      casefile.TestsKey(new([]casefile.Case)), // Only their form is checked here, and a File keeps nothing of them.
+		"edges":      keys.Deferred(keys.MapOf(new(edgeSettings).keys().Schema())).Bind(&d.edges, keys.GroupsKeys, "How records pass an edge, which is named as in a -> b."),
 	}
 }
 
 // roles reads each role twice: with the values of its variables, and as it is written, for its program hash.
 func (d *decoder) roles(_ *keys.Decoder, n keys.Node, key string) error {
-	asWritten := d.Marking()
-	return d.Each(n, key, func(name string, at, v keys.Node) error {
+	asWritten := d.WithPlaceholders()
+	return d.ForEachPair(n, key, func(name string, at, v keys.Node) error {
 		d.Unset = nil
 		d.Used = nil
 		r, err := readRole(d.Decoder, name, at, v)
@@ -127,7 +129,7 @@ func (d *decoder) roles(_ *keys.Decoder, n keys.Node, key string) error {
 		d.f.Roles[name] = r
 		d.f.places[name] = d.Pos(at)
 		d.f.unset[name] = d.Unset
-		d.f.sections[name] = section{v, keys.Distinct(d.Used)}
+		d.f.sections[name] = section{v, keys.SortedUnique(d.Used)}
 		d.f.written[name], _ = readRole(asWritten, name, at, v) // A mark that fails a check is no fault of the file.
 		d.settings[name] = settingsOf(v)
 		return nil
@@ -140,16 +142,16 @@ func (d *decoder) file(doc keys.Node, resolve Resolver) (*File, error) {
 	d.f = f
 	d.settings = make(map[string]map[string]string)
 	p := &f.Pipeline
-	err := d.Mapping(doc, "the file", d.keys())
+	err := d.DecodeMapping(doc, "the file", d.keys())
 	switch {
 	case err != nil:
 		return nil, err
 	case p.Name == "":
-		return nil, d.Fail(doc, "the key pipeline is missing: it names the pipeline")
+		return nil, d.Errorf(doc, "the key pipeline is missing: it names the pipeline")
 	case keys.ValueOf(doc, "graph") == nil:
-		return nil, d.Fail(doc, "the key graph is missing: it says what flows where, as in a -> b")
+		return nil, d.Errorf(doc, "the key graph is missing: it says what flows where, as in a -> b")
 	case len(f.Roles) == 0:
-		return nil, d.Fail(doc, "the key roles is missing: it says what each role of the graph does")
+		return nil, d.Errorf(doc, "the key roles is missing: it says what each role of the graph does")
 	}
 	if d.edges != nil {
 		if err := readEdges(d.Decoder, d.edges, p); err != nil {
@@ -163,7 +165,7 @@ func (d *decoder) file(doc keys.Node, resolve Resolver) (*File, error) {
 		return nil, d.place(doc, err)
 	}
 	for name := range f.Roles {
-		if total := f.Total(name); total != "" {
+		if total := f.TotalOf(name); total != "" {
 			d.settings[name], d.settings[total] = splitSettings(f.Roles[name].step().Name, d.settings[name])
 		}
 	}
@@ -181,7 +183,7 @@ func validName(d *keys.Decoder, n keys.Node, what, prefix string) (string, error
 		return "", err
 	}
 	if err := topology.CheckName(s); err != nil {
-		return "", d.Fail(n, "%s%v", prefix, err)
+		return "", d.Errorf(n, "%s%v", prefix, err)
 	}
 	return s, nil
 }
@@ -193,7 +195,7 @@ func readGraph(d *keys.Decoder, n keys.Node, _ string) (topology.Graph, error) {
 	}
 	g, err := topology.Parse(s)
 	if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-		return topology.Graph{}, &keys.Error{Pos: d.Offset(n, p.Line, p.Col), Text: keys.Clip(p.Err.Error())}
+		return topology.Graph{}, &keys.Error{Pos: d.PosInScalar(n, p.Line, p.Col), Text: keys.Truncate(p.Err.Error())}
 	}
 	return g, err
 }
@@ -205,9 +207,9 @@ func (d *decoder) place(doc keys.Node, err error) error {
 		return err
 	}
 	var errs []error
-	roles := keys.Of(keys.ValueOf(doc, "roles"))
+	roles := keys.KeyNodes(keys.ValueOf(doc, "roles"))
 	for _, p := range problems {
-		errs = append(errs, d.Fail(cmp.Or(roles[p.Role], keys.ValueOf(doc, "graph")), "%s", p.Text))
+		errs = append(errs, d.Errorf(cmp.Or(roles[p.Role], keys.ValueOf(doc, "graph")), "%s", p.Text))
 	}
 	return errors.Join(errs...)
 }

@@ -15,16 +15,16 @@ import (
 // systemDirs hold the programs that may differ from machine to machine.
 var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
 
-// Digests returns a hash for each entry of Needs, and for a program or script of the user's that the role names by another path. What is
+// FileDigests returns a hash for each entry of Needs, and for a program or script of the user's that the role names by another path. What is
 // missing or cannot be read has none.
-func (f *File) Digests(role string) map[string]string {
+func (f *File) FileDigests(role string) map[string]string {
 	digests, r := make(map[string]string), f.Roles[role]
 	add := func(key string, names []string) {
 		if digest, ok := f.digest(names); ok {
 			digests[key] = digest
 		}
 	}
-	for _, pattern := range f.Needs(role) {
+	for _, pattern := range f.RequiredFiles(role) {
 		add(pattern, slices.DeleteFunc(f.matches(pattern), func(name string) bool { return strings.Contains(name, "__pycache__/") }))
 	}
 	named := r.Exec[:min(len(r.Exec), 2)] // the second may be the script of an interpreter

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/topology"
 )
@@ -21,25 +21,25 @@ type edgeSettings struct {
 	by       string
 }
 
-var compressions = keys.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
+var compressions = configkey.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
 
-func (s *edgeSettings) keys() keys.Set {
-	compression := keys.Reading(keys.AnyOf(compressions.Schema, keys.Schema{"const": false}), readCompression)
-	return keys.Set{
-		"by":       keys.OneOf("any", "record", "key").Into(&s.by, keys.Cuts, "Which node downstream gets a record (default: any)."),
-		"key":      connector.RecordKey(&s.key, keys.Cuts),
-		"lossy":    keys.OneOf(topology.LossyNewest, topology.LossyOldest).Into(&s.lossy, keys.Cuts, "Which record the edge drops instead of applying backpressure."),
-		"compress": compression.Into(&s.compress, keys.Tunes, "How records are compressed between nodes (default: auto)."),
+func (s *edgeSettings) keys() configkey.Set {
+	compression := configkey.NewType(configkey.AnyOf(compressions.Schema, configkey.Schema{"const": false}), readCompression)
+	return configkey.Set{
+		"by":       configkey.OneOf("any", "record", "key").Bind(&s.by, configkey.ChangesRecordIDs, "Which node downstream gets a record (default: any)."),
+		"key":      connector.RecordKey(&s.key, configkey.ChangesRecordIDs),
+		"lossy":    configkey.OneOf(topology.LossyNewest, topology.LossyOldest).Bind(&s.lossy, configkey.ChangesRecordIDs, "Which record the edge drops instead of applying backpressure."),
+		"compress": compression.Bind(&s.compress, configkey.TuningOnly, "How records are compressed between nodes (default: auto)."),
 	}
 }
 
 // readEdges reads the section edges, whose keys are edges of the graph.
-func readEdges(d *keys.Decoder, n keys.Node, p *topology.Pipeline) error {
+func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) error {
 	graph, before := p.Index(), make(map[topology.Edge]edgeSettings)
-	err := d.Each(n, "edges", func(name string, at, v keys.Node) error {
+	err := d.ForEachPair(n, "edges", func(name string, at, v configkey.Node) error {
 		named, err := topology.Parse(name)
 		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-			return d.Fail(at, "%q is no edge: %v", name, p.Err)
+			return d.Errorf(at, "%q is no edge: %v", name, p.Err)
 		}
 		s, err := readEdge(d, name, at, v)
 		if err != nil {
@@ -50,20 +50,20 @@ func readEdges(d *keys.Decoder, n keys.Node, p *topology.Pipeline) error {
 			had := before[e]
 			switch {
 			case !graph.Has(e):
-				return d.Fail(at, "the graph has no edge %s", e)
+				return d.Errorf(at, "the graph has no edge %s", e)
 			case routes && had.key != topology.Key{}:
-				return d.Fail(at, "the edge %s has a key already", e)
+				return d.Errorf(at, "the edge %s has a key already", e)
 			case routes && had.lossy != "":
-				return d.Fail(at, "the edge %s is lossy already", e)
+				return d.Errorf(at, "the edge %s is lossy already", e)
 			case s.compress != "" && had.compress != "":
-				return d.Fail(at, "the edge %s has compress already", e)
+				return d.Errorf(at, "the edge %s has compress already", e)
 			}
 			before[e] = edgeSettings{key: cmp.Or(had.key, s.key), lossy: cmp.Or(had.lossy, s.lossy), compress: cmp.Or(had.compress, s.compress)}
 			s.addTo(p, e)
 		}
 		return nil
 	})
-	SortEdges(p)
+	SortEdgeSettings(p)
 	return err
 }
 
@@ -80,22 +80,22 @@ func (s edgeSettings) addTo(p *topology.Pipeline, e topology.Edge) {
 	}
 }
 
-// SortEdges sorts the settings of the edges.
-func SortEdges(p *topology.Pipeline) {
+// SortEdgeSettings sorts the settings of the edges.
+func SortEdgeSettings(p *topology.Pipeline) {
 	slices.SortFunc(p.Keys, func(a, b topology.EdgeKey) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 	slices.SortFunc(p.Lossy, func(a, b topology.EdgeLossy) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 	slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 }
 
 // readEdge reads one entry.
-func readEdge(d *keys.Decoder, name string, at, n keys.Node) (s edgeSettings, err error) {
-	err = d.Mapping(n, "the edge "+name, s.keys())
-	switch keyAt := keys.Of(n)["key"]; {
+func readEdge(d *configkey.Decoder, name string, at, n configkey.Node) (s edgeSettings, err error) {
+	err = d.DecodeMapping(n, "the edge "+name, s.keys())
+	switch keyAt := configkey.KeyNodes(n)["key"]; {
 	case err != nil:
 	case s.by == "key" && keyAt == nil:
-		err = d.Fail(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
+		err = d.Errorf(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
 	case s.by != "key" && keyAt != nil:
-		err = d.Fail(keyAt, "the edge %s has a key, which goes with by: key", name)
+		err = d.Errorf(keyAt, "the edge %s has a key, which goes with by: key", name)
 	case s.by == "record":
 		s.key.Kind = topology.KeyRecord
 	}
@@ -103,8 +103,8 @@ func readEdge(d *keys.Decoder, name string, at, n keys.Node) (s edgeSettings, er
 }
 
 // readCompression reads the value of compress. A tool that follows YAML 1.1 reads off as false, and writes it back so.
-func readCompression(d *keys.Decoder, n keys.Node, _ string) (topology.Compression, error) {
-	if text, _ := keys.Scalar(n); strings.EqualFold(text, "false") {
+func readCompression(d *configkey.Decoder, n configkey.Node, _ string) (topology.Compression, error) {
+	if text, _ := configkey.Scalar(n); strings.EqualFold(text, "false") {
 		return topology.CompressOff, nil
 	}
 	return compressions.Read(d, n, "compress")

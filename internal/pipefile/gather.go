@@ -5,7 +5,7 @@ package pipefile
 import (
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 
@@ -28,19 +28,19 @@ const mergeParts = "parts"
 func (r *Role) gatherKeys() keys.Set {
 	m := &Merge{Sep: "\n"}
 	forms := keys.OneOf("object", "array", "text", mergeParts)
-	anyText := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) {
+	anyText := keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (string, error) {
 		if text, ok := keys.Scalar(n); ok {
 			return text, nil
 		}
 		return d.Text(n, key) // It says what is wrong.
 	})
 	return keys.Set{
-		"order":    keys.Is("source", "source").Into(&r.Order, keys.Computes, "The role gets records in the order in which the tap read them."),
-		"merge":    forms.Into(&m.As, keys.Computes, "How the parts of a record from several branches become one.").Then(func() { r.Merge = m }),
-		"conflict": keys.Is("fail", "last", "fail").Into(&m.Conflict, keys.Computes, "What a merge does where two branches change one field (default: last)."),
-		"wait":     keys.Is("any", "all", "any").Into(&m.Any, keys.Computes, "Whether a merge needs a part from every branch (default: all)."),
-		"sep":      anyText.Into(&m.Sep, keys.Computes, "The text between the parts of merge: text (default: a newline)."),
-		"timeout":  keys.Duration(waitMax).Into(&m.Timeout, keys.Tunes, "How long a merge waits for a branch after the first one, as in 30s."),
+		"order":    keys.EnumBool("source", "source").Bind(&r.Order, keys.ChangesResults, "The role gets records in the order in which the tap read them."),
+		"merge":    forms.Bind(&m.As, keys.ChangesResults, "How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
+		"conflict": keys.EnumBool("fail", "last", "fail").Bind(&m.Conflict, keys.ChangesResults, "What a merge does where two branches change one field (default: last)."),
+		"wait":     keys.EnumBool("any", "all", "any").Bind(&m.Any, keys.ChangesResults, "Whether a merge needs a part from every branch (default: all)."),
+		"sep":      anyText.Bind(&m.Sep, keys.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
+		"timeout":  keys.Duration(waitMax).Bind(&m.Timeout, keys.TuningOnly, "How long a merge waits for a branch after the first one, as in 30s."),
 	}
 }
 
@@ -49,27 +49,27 @@ func fitsGather(d *keys.Decoder, what string, r Role, seen map[string]keys.Node)
 	switch n := seen["timeout"]; {
 	case n == nil || r.Merge != nil:
 	case r.HTTP != nil:
-		return d.Fail(n, "%s has timeout, which goes within http, as in {http: {url: URL, timeout: 2m}}", what)
+		return d.Errorf(n, "%s has timeout, which goes within http, as in {http: {url: URL, timeout: 2m}}", what)
 	case r.program():
-		return d.Fail(n, "%s has timeout, which goes with merge: a program has a deadline, as in deadline: 2m", what)
+		return d.Errorf(n, "%s has timeout, which goes with merge: a program has a deadline, as in deadline: 2m", what)
 	}
 	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
 		if n := seen[key]; n != nil && r.Merge == nil {
-			return d.Fail(n, "%s has %s, which goes with merge", what, key)
+			return d.Errorf(n, "%s has %s, which goes with merge", what, key)
 		}
 	}
 	switch m := r.Merge; {
 	case m == nil:
 	case r.Order && r.program():
-		return d.Fail(seen["order"], "%s has merge and order: let a role behind it keep the order", what)
+		return d.Errorf(seen["order"], "%s has merge and order: let a role behind it keep the order", what)
 	case m.As == mergeParts && r.Mode != topology.KindFrame:
-		return d.Fail(seen["merge"], "%s has merge: parts, which goes with a program of mode: frame", what)
+		return d.Errorf(seen["merge"], "%s has merge: parts, which goes with a program of mode: frame", what)
 	case m.As != mergeParts && r.program():
-		return d.Fail(seen["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", what, m.As)
+		return d.Errorf(seen["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", what, m.As)
 	case seen["conflict"] != nil && m.As != "object":
-		return d.Fail(seen["conflict"], "%s has conflict, which goes with merge: object", what)
+		return d.Errorf(seen["conflict"], "%s has conflict, which goes with merge: object", what)
 	case seen["sep"] != nil && m.As != "text":
-		return d.Fail(seen["sep"], "%s has sep, which goes with merge: text", what)
+		return d.Errorf(seen["sep"], "%s has sep, which goes with merge: text", what)
 	}
 	return nil
 }

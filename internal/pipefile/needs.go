@@ -11,37 +11,37 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 )
 
 // readFiles reads the key files.
-func readFiles(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
-	return keys.Items(d, keys.AsList(n), "files", "[model.bin, 'lib/**']", func(v keys.Node) (string, error) {
+func readFiles(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	return configkey.DecodeList(d, configkey.AsList(n), "files", "[model.bin, 'lib/**']", func(v configkey.Node) (string, error) {
 		pattern, err := d.Text(v, "a name of files")
 		switch {
 		case err != nil:
 			return "", err
 		case strings.Contains(pattern, "${"):
-			return "", d.Fail(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
+			return "", d.Errorf(v, "files takes no variable: write the name as it is in the directory of the pipeline file")
 		case !filepath.IsLocal(pattern) || slices.Contains(strings.Split(pattern, "/"), ".."):
-			return "", d.Fail(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..", keys.Clip(pattern))
+			return "", d.Errorf(v, "files has %s, which is not within the directory of the pipeline file: write a relative name without ..", configkey.Truncate(pattern))
 		}
-		if err := glob.Check(pattern); err != nil {
-			return "", d.Fail(v, "files: %v", err)
+		if err := glob.Validate(pattern); err != nil {
+			return "", d.Errorf(v, "files: %v", err)
 		}
 		return pattern, nil
 	})
 }
 
-// Needs returns the patterns, relative to Dir, of the files that the program of a role needs: those of the key files, and each file that
+// RequiredFiles returns the patterns, relative to Dir, of the files that the program of a role needs: those of the key files, and each file that
 // its command or env names by a relative path. What a tap reads or a sink writes is never among them. A lookup needs its table.
-func (f *File) Needs(role string) (patterns []string) {
+func (f *File) RequiredFiles(role string) (patterns []string) {
 	r := f.Roles[role]
 	if !r.program() {
 		return f.tableFiles(r)
 	}
-	for _, pattern := range keys.Distinct(slices.Concat(f.Files, r.Files, f.named(role))) {
+	for _, pattern := range configkey.SortedUnique(slices.Concat(f.Files, r.Files, f.named(role))) {
 		names := f.matches(pattern)
 		if !slices.ContainsFunc(names, f.isData) {
 			patterns = append(patterns, pattern)
@@ -51,7 +51,7 @@ func (f *File) Needs(role string) (patterns []string) {
 			patterns = append(patterns, glob.Quote(name))
 		}
 	}
-	return keys.Distinct(patterns)
+	return configkey.SortedUnique(patterns)
 }
 
 var (
@@ -76,13 +76,13 @@ func (f *File) named(role string) (patterns []string) {
 	for _, word := range quoted.FindAllString(text, -1) {
 		words = append(words, word[1:len(word)-1])
 	}
-	for _, c := range shell.Commands(r.Exec, r.Sh) {
+	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
 		words = append(words, c.Words...)
 	}
 	for _, value := range r.Env {
 		words = append(words, string(value))
 	}
-	for _, word := range keys.Distinct(words) {
+	for _, word := range configkey.SortedUnique(words) {
 		if len(word) > 2 && word[0] == '-' { // as in -fprog.awk
 			word = word[2:]
 		}
@@ -102,8 +102,8 @@ func (f *File) named(role string) (patterns []string) {
 // isPattern reports whether a shell would expand a word, as tables/*.txt. A word without a directory may well be a regular expression.
 func (f *File) isPattern(r Role, word string) bool {
 	dir, _, found := strings.Cut(filepath.Clean(word), "/")
-	_, literal := glob.Prefix(dir)
-	return r.Sh != "" && found && literal && dir != ".." && strings.Contains(word, "*") && glob.Check(word) == nil && len(f.matches(word)) > 0
+	_, literal := glob.LiteralPrefix(dir)
+	return r.Sh != "" && found && literal && dir != ".." && strings.Contains(word, "*") && glob.Validate(word) == nil && len(f.matches(word)) > 0
 }
 
 // relativeProgram returns the program of exec, if the file names it by a relative path.
@@ -114,8 +114,8 @@ func (f *File) relativeProgram(role string) string {
 	}
 	program := r.Exec[0]
 	if s, parsed := f.sections[role]; parsed { // Exec has it joined to Dir
-		d := &keys.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}
-		if argv := keys.ValueOf(s.node, "exec"); argv != nil {
+		d := &configkey.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}
+		if argv := configkey.ValueOf(s.node, "exec"); argv != nil {
 			program, _ = d.Expand(argv, argv.Content[0].Value) // It was read before.
 		}
 		if len(d.Unset) > 0 {
@@ -131,8 +131,8 @@ func (f *File) relativeProgram(role string) string {
 // matches returns the files that a pattern stands for, relative to Dir. A directory stands for all files below it.
 func (f *File) matches(pattern string) (names []string) {
 	dir, _ := filepath.Abs(f.Dir) // without a working directory nothing matches
-	for _, word := range Words([]string{glob.Quote(dir) + "/" + pattern}) {
-		for _, path := range glob.In("", word) {
+	for _, word := range ExpandBraces([]string{glob.Quote(dir) + "/" + pattern}) {
+		for _, path := range glob.FindIn("", word) {
 			_ = filepath.WalkDir(path, func(path string, entry fs.DirEntry, err error) error { // who reads the files says what is wrong
 				if name, relErr := filepath.Rel(dir, path); err == nil && relErr == nil && !entry.IsDir() {
 					names = append(names, name)
@@ -141,7 +141,7 @@ func (f *File) matches(pattern string) (names []string) {
 			})
 		}
 	}
-	return keys.Distinct(names)
+	return configkey.SortedUnique(names)
 }
 
 // isData reports whether a tap reads a file, or a sink writes it.
@@ -150,7 +150,7 @@ func (f *File) isData(name string) bool {
 	matches := func(word string) bool { return glob.Match(word, path) }
 	for _, r := range f.Roles {
 		switch t, s := r.tap(), r.sink(); {
-		case t.File == path, slices.ContainsFunc(Words(t.Globs), matches),
+		case t.File == path, slices.ContainsFunc(ExpandBraces(t.Globs), matches),
 			s.File != "" && matches(anyFor(s.File)),
 			s.Database != "" && matches(anyFor(s.Database)+"*"), // with its journal
 			s.Directory != "" && s.Directory != f.Dir && matches(anyFor(s.Directory)+"/**"):
@@ -172,10 +172,10 @@ func anyFor(path string) string {
 	return strings.Join(parts, "*")
 }
 
-// Words returns the patterns with their braces expanded.
-func Words(patterns []string) (all []string) {
+// ExpandBraces returns the patterns with their braces expanded.
+func ExpandBraces(patterns []string) (all []string) {
 	for _, pattern := range patterns {
-		some, _ := glob.Words(pattern) // a wrong pattern is refused before
+		some, _ := glob.ExpandBraces(pattern) // a wrong pattern is refused before
 		all = append(all, some...)
 	}
 	return all

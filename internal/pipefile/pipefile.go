@@ -3,9 +3,9 @@
 // It never runs or opens anything the file names. Load reads the one file and variables of the environment, and Needs lists
 // files. It starts no goroutine and keeps no state.
 //
-//	enrich.yaml ── Load ──> File ── plan.New ──> Plan ── assemble.Role ──> the roles of a node
+//	enrich.yaml ── Load ──> File ── plan.New ──> Plan ── assemble.BuildRole ──> the roles of a node
 //
-// It refuses with a *keys.Error, which has file, line and column. Package node/spec exports File and Role to Go programs, so their
+// It refuses with a *configkey.Error, which has file, line and column. Package node/spec exports File and Role to Go programs, so their
 // fields and the methods of Role stay for good.
 package pipefile
 
@@ -22,8 +22,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kinds"
 	"weir/internal/step"
@@ -119,7 +119,7 @@ func Load(path string, set map[string]string, resolve Resolver) (*File, error) {
 	if info, err := f.Stat(); err == nil && info.IsDir() {
 		return nil, &keys.Error{Pos: keys.Pos{File: path}, Text: "this is a directory: name the pipeline file in it"}
 	}
-	text, err := io.ReadAll(io.LimitReader(f, keys.FileBytesMax+1))
+	text, err := io.ReadAll(io.LimitReader(f, keys.MaxFileBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("read pipeline file: %w", err)
 	}
@@ -135,8 +135,8 @@ func (f *File) Clone() *File {
 	return &c
 }
 
-// With returns a copy in which r stands in for a role. r needs none of the file's variables.
-func (f *File) With(name string, r Role) *File {
+// WithRole returns a copy in which r stands in for a role. r needs none of the file's variables.
+func (f *File) WithRole(name string, r Role) *File {
 	c := f.Clone()
 	c.Roles[name] = r
 	c.written = nil
@@ -158,25 +158,25 @@ func (f *File) FillDefaults() {
 	}
 }
 
-// WrittenRoles returns the roles that the user has written, in the order of the graph.
-func (f *File) WrittenRoles() []string {
-	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.WrittenName(name) != name })
+// DeclaredRoles returns the roles that the user has written, in the order of the graph.
+func (f *File) DeclaredRoles() []string {
+	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.DeclaredName(name) != name })
 }
 
 // AsWritten returns a role without its defaults and the values of variables. A File made in Go has only the zero Role.
 func (f *File) AsWritten(role string) Role { return f.written[role] }
 
-// Place is where the file names a role; the zero value where there is no text.
-func (f *File) Place(role string) keys.Pos { return f.places[role] }
+// Position is where the file names a role; the zero value where there is no text.
+func (f *File) Position(role string) keys.Pos { return f.places[role] }
 
-// Oddities returns what YAML reads in another way than it looks.
-func (f *File) Oddities() []keys.Error { return f.odd }
+// Warnings returns what YAML reads in another way than it looks.
+func (f *File) Warnings() []keys.Error { return f.odd }
 
-// Unset returns an error for each variable without a value in the named roles, or in all if none is named. Such a role
+// CheckVariables returns an error for each variable without a value in the named roles, or in all if none is named. Such a role
 // cannot run here, but its pipeline can be drawn, and other nodes can serve the role.
-func (f *File) Unset(roles ...string) error {
+func (f *File) CheckVariables(roles ...string) error {
 	if len(roles) == 0 {
-		roles = f.WrittenRoles()
+		roles = f.DeclaredRoles()
 	}
 	var errs []error
 	for _, role := range roles {
@@ -194,16 +194,16 @@ func (r *Role) setMode() {
 		r.Mode = topology.KindEach
 	}
 	if (r.Mode == topology.KindEach || r.Mode == topology.KindWhole) && r.OK == nil {
-		r.OK = shell.DefaultOK(r.Exec, r.Sh)
+		r.OK = shellcmd.DefaultOKCodes(r.Exec, r.Sh)
 	}
 }
 
-// Program is a hash of what the log does not hold of a role: its program, step, tap or sink, and how a program is run. It is
+// ProgramHash is a hash of what the log does not hold of a role: its program, step, tap or sink, and how a program is run. It is
 // 16 hex digits, or "" where the file has no such role.
 //
 // It is made of the file as written, without the values of variables and the file's directory. So machines that keep
 // their files in other places have the same hash.
-func (f *File) Program(role string) string {
+func (f *File) ProgramHash(role string) string {
 	r, ok := f.written[role]
 	if !ok {
 		if r, ok = f.Roles[role]; !ok {

@@ -15,9 +15,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/answer"
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
+	"weir/internal/responsecache"
 	"weir/topology"
 )
 
@@ -29,8 +29,8 @@ type Remember struct {
 	MaxAge time.Duration `json:",omitempty"` // 0 = for ever
 }
 
-func readRemember(d *keys.Decoder, n keys.Node, key string) (*Remember, error) {
-	text, _ := keys.Scalar(n)
+func readRemember(d *configkey.Decoder, n configkey.Node, key string) (*Remember, error) {
+	text, _ := configkey.Scalar(n)
 	switch text {
 	case "true":
 		return new(Remember), nil
@@ -38,20 +38,20 @@ func readRemember(d *keys.Decoder, n keys.Node, key string) (*Remember, error) {
 		return nil, nil
 	}
 	if _, err := time.ParseDuration(text); err != nil {
-		return nil, d.Fail(n, "%s must be true, false, or the time after which an answer expires, as in 30m or 720h", key)
+		return nil, d.Errorf(n, "%s must be true, false, or the time after which an answer expires, as in 30m or 720h", key)
 	}
 	maxAge, err := d.Duration(n, key, rememberMax)
 	return &Remember{maxAge}, err
 }
 
 // fitsRemember checks the keys of a role with remember.
-func fitsRemember(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
+func fitsRemember(d *configkey.Decoder, what string, r Role, seen map[string]configkey.Node) error {
 	switch n := seen["remember"]; {
 	case r.Remember == nil:
 	case r.Mode == topology.KindWhole:
-		return d.Fail(n, "%s has remember, which keeps an answer for each line: a program of mode: whole gives one for all lines", what)
+		return d.Errorf(n, "%s has remember, which keeps an answer for each line: a program of mode: whole gives one for all lines", what)
 	case r.Speculate:
-		return d.Fail(n, "%s has remember, which asks once for each line, and speculate, which asks twice: leave one out", what)
+		return d.Errorf(n, "%s has remember, which asks once for each line, and speculate, which asks twice: leave one out", what)
 	}
 	return nil
 }
@@ -64,8 +64,8 @@ var (
 	interpreter = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|deno|bun|ruby|perl|php|lua|Rscript|julia)$`)
 )
 
-// Decider returns what decides the answers of a program or an endpoint now. The digest is the same on each machine and in each release.
-func (f *File) Decider(role string) answer.Decider {
+// RoleFingerprint returns what decides the answers of a program or an endpoint now. The digest is the same on each machine and in each release.
+func (f *File) RoleFingerprint(role string) answer.Decider {
 	r := f.withoutCredentials(role)
 	sum := sha256.New()
 	fmt.Fprintf(sum, "%q %q %q\n", f.Roles[role].Mode, r.Exec, r.Sh)
@@ -132,12 +132,12 @@ func anonymous(url string) string {
 // decidingFiles returns the files of Needs, and the programs and scripts of the user's that the command names by an absolute path.
 // It leaves out what programs are known to write.
 func (f *File) decidingFiles(role string) (names []string) {
-	for _, pattern := range f.Needs(role) {
+	for _, pattern := range f.RequiredFiles(role) {
 		names = append(names, f.matches(pattern)...)
 	}
 	r := f.Roles[role]
 	commands := [][]string{r.Exec}
-	for _, c := range shell.Commands(r.Exec, r.Sh) {
+	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
 		commands = append(commands, c.Words)
 	}
 	for _, words := range commands {
@@ -149,7 +149,7 @@ func (f *File) decidingFiles(role string) (names []string) {
 			}
 		}
 	}
-	return slices.DeleteFunc(keys.Distinct(names), func(name string) bool {
+	return slices.DeleteFunc(configkey.SortedUnique(names), func(name string) bool {
 		return strings.Contains(name, "__pycache__/") || filepath.Ext(name) == ".log"
 	})
 }

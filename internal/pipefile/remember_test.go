@@ -70,8 +70,8 @@ func TestWhatDecidesAnAnswer(t *testing.T) {
 		{role("http: {url: 'http://h', method: PUT}"), role("http: 'http://h'"), false},
 	} {
 		f := c.a.file(t)
-		digest := f.Decider("m").Digest
-		if same := digest == c.b.file(t).Decider("m").Digest; same != c.same {
+		digest := f.RoleFingerprint("m").Digest
+		if same := digest == c.b.file(t).RoleFingerprint("m").Digest; same != c.same {
 			t.Errorf("%v and %v have the same decider: %v, want %v", c.a, c.b, same, c.same)
 		}
 		if err := plan.Ship(f); err != nil {
@@ -80,8 +80,8 @@ func TestWhatDecidesAnAnswer(t *testing.T) {
 		if m, _ := f.Pipeline.Role("m"); json.Valid([]byte(m.Spec)) {
 			t.Errorf("a node of 0.4.0 would run %v without remember", c.a)
 		}
-		shipped, err := pipefile.Shipped(f.Pipeline, "m", c.a.file(t).Dir, func([]string) (map[string]string, error) { return c.a.set, nil })
-		if err != nil || shipped.Decider("m").Digest != digest {
+		shipped, err := pipefile.FromShippedRole(f.Pipeline, "m", c.a.file(t).Dir, func([]string) (map[string]string, error) { return c.a.set, nil })
+		if err != nil || shipped.RoleFingerprint("m").Digest != digest {
 			t.Errorf("%v has another decider when it is shipped (%v)", c.a, err)
 		}
 	}
@@ -89,7 +89,7 @@ func TestWhatDecidesAnAnswer(t *testing.T) {
 
 func TestADeciderNoticesAnEdit(t *testing.T) {
 	f := remembering{role: "sh: python3 m.py"}.file(t)
-	decider := f.Decider("m")
+	decider := f.RoleFingerprint("m")
 	if got := fmt.Sprintf("%x", decider.Digest); got != "3012a5c9260cd3b336e16b750c7c501f" {
 		t.Errorf("the digest is %s: another one than in the last release loses all answers", got)
 	}

@@ -13,8 +13,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 	"weir/internal/step"
 	"weir/node/worker"
 	"weir/topology"
@@ -28,9 +28,9 @@ var notSettings = []string{
 }
 
 // settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
-func settingsOf(role keys.Node) map[string]string {
+func settingsOf(role configkey.Node) map[string]string {
 	settings := make(map[string]string)
-	for key, value := range keys.Pairs(role) {
+	for key, value := range configkey.Pairs(role) {
 		if !slices.Contains(notSettings, key.Value) {
 			settings[key.Value] = flowText(key.Value, value)
 		}
@@ -45,16 +45,16 @@ var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
 var ordered = []string{"route", "by", "into"}
 
 // flowText writes the value of a key as one line of YAML.
-func flowText(key string, n keys.Node) string {
+func flowText(key string, n configkey.Node) string {
 	var parts []string
 	switch {
-	case keys.IsList(n):
+	case configkey.IsList(n):
 		for _, v := range n.Content {
 			parts = append(parts, flowText(key, v))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
-	case keys.IsMapping(n):
-		for k, v := range keys.Pairs(n) {
+	case configkey.IsMapping(n):
+		for k, v := range configkey.Pairs(n) {
 			parts = append(parts, flowText("", k)+": "+flowText(k.Value, v))
 		}
 		if !slices.Contains(ordered, key) {
@@ -62,22 +62,22 @@ func flowText(key string, n keys.Node) string {
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	}
-	text, _ := keys.Scalar(n)
+	text, _ := configkey.Scalar(n)
 	if plain.MatchString(text) && !strings.EqualFold(text, "null") {
 		return text
 	}
 	return strconv.Quote(text)
 }
 
-// Command returns a File of one role that runs a program and has no settings of its own: see Adopt.
-func Command(pipeline, role string, argv []string, procs int) *File {
+// FromCommand returns a File of one role that runs a program and has no settings of its own: see Adopt.
+func FromCommand(pipeline, role string, argv []string, procs int) *File {
 	written := slices.Clone(argv)
 	if strings.Contains(argv[0], "/") {
-		written[0] = (&keys.Decoder{Dir: keys.Mark}).Join(argv[0])
+		written[0] = (&configkey.Decoder{Dir: configkey.Placeholder}).ResolvePath(argv[0])
 	}
 	return &File{
 		Pipeline: topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling},
-		Roles:    map[string]Role{role: {Exec: argv, Mode: topology.KindEach, Procs: procs, OK: shell.DefaultOK(argv, "")}},
+		Roles:    map[string]Role{role: {Exec: argv, Mode: topology.KindEach, Procs: procs, OK: shellcmd.DefaultOKCodes(argv, "")}},
 		written:  map[string]Role{role: {Exec: written}},
 	}
 }
@@ -92,7 +92,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	own := f.Roles[name]
 	theirs, _ := p.Role(name)
 	mine, inFile := f.Pipeline.Role(name)
-	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs) && (!CutsOutput(own) || mine.Records == theirs.Records)) {
+	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs) && (!IsFramingStep(own) || mine.Records == theirs.Records)) {
 		return f, nil
 	}
 	if (own.Kind() == topology.KindMerge) != (theirs.Kind == topology.KindMerge) || (own.Tap != nil) != (theirs.Kind == topology.KindTap) ||
@@ -105,7 +105,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	if theirs.Settings == nil && theirs.Kind == topology.KindWhole {
 		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
 	}
-	set, err := readSettings(&keys.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
+	set, err := readSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
 	if err != nil {
 		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
@@ -118,7 +118,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 	next := *f
 	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
 	if written, ok := f.written[name]; ok {
-		asWritten, _ := readSettings(new(keys.Decoder).Marking(), own, theirs) // it was read above
+		asWritten, _ := readSettings(new(configkey.Decoder).WithPlaceholders(), own, theirs) // it was read above
 		next.written[name] = written.with(asWritten)
 	}
 	if !inFile {
@@ -126,7 +126,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 		adopted.Records, adopted.AnyRecords = theirs.Records, true
 		adopted.Nodes = theirs.Nodes
 	}
-	if CutsOutput(adopted) {
+	if IsFramingStep(adopted) {
 		adopted.Records = theirs.Records // the cluster's graph decides
 	}
 	next.Roles[name] = adopted
@@ -135,7 +135,7 @@ func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
 
 // stepsDiffer returns an error if a node with the role mine cannot take the place of the cluster's step, or has a step in place of another role.
 func stepsDiffer(mine, theirs topology.Role) error {
-	switch own, other := step.Logged(mine).Name, step.Logged(theirs).Name; {
+	switch own, other := step.KindOfRole(mine).Name, step.KindOfRole(theirs).Name; {
 	case own == "" && other != "":
 		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", other)
 	case own != "" && other == "":
@@ -143,26 +143,26 @@ func stepsDiffer(mine, theirs topology.Role) error {
 			"or weir apply this one", own)
 	}
 	for _, k := range slices.Backward(step.Kinds) {
-		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] && !SameState(mine, theirs) {
+		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] && !HaveCompatibleState(mine, theirs) {
 			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}
 	return nil
 }
 
-// OperatorOf returns the step with state that a role of the cluster's log is. Its variables stay as they are written.
-func OperatorOf(logged topology.Role) (Role, error) {
-	r, err := readSettings(new(keys.Decoder).Marking(), Role{}, logged)
+// OperatorFromLog returns the step with state that a role of the cluster's log is. Its variables stay as they are written.
+func OperatorFromLog(logged topology.Role) (Role, error) {
+	r, err := readSettings(new(configkey.Decoder).WithPlaceholders(), Role{}, logged)
 	r.makeStateful()
 	return r, err
 }
 
-// SameState reports whether two logged roles are a window or a dedupe, and one can continue with the state of the other. They may differ
+// HaveCompatibleState reports whether two logged roles are a window or a dedupe, and one can continue with the state of the other. They may differ
 // in late and idle, for example.
-func SameState(a, b topology.Role) bool {
+func HaveCompatibleState(a, b topology.Role) bool {
 	var formats []string
 	for _, logged := range []topology.Role{a, b} {
-		r, err := OperatorOf(logged)
+		r, err := OperatorFromLog(logged)
 		if t := r.step(); err != nil || t.Window == nil && !t.Stateful {
 			return false
 		}
@@ -172,7 +172,7 @@ func SameState(a, b topology.Role) bool {
 }
 
 // readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.
-func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error) {
+func readSettings(d *configkey.Decoder, own Role, theirs topology.Role) (Role, error) {
 	var text strings.Builder
 	switch {
 	case own.Tap != nil:
@@ -192,11 +192,11 @@ func readSettings(d *keys.Decoder, own Role, theirs topology.Role) (Role, error)
 	}
 	var r Role
 	d.Source = text.String()
-	doc, err := d.Document()
+	doc, err := d.ParseDocument()
 	if err == nil {
 		r, err = readRole(d, theirs.Name, doc, doc)
 	}
-	if bad, ok := errors.AsType[*keys.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
+	if bad, ok := errors.AsType[*configkey.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
 		err = errors.New(bad.Text) // its place is in no file
 	}
 	if own.IsTotal() && r.step().Sums {

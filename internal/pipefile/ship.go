@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/step"
 	"weir/topology"
@@ -37,8 +37,8 @@ type shipped struct {
 // shippedAsText are the keys whose values may have variables and paths.
 var shippedAsText = slices.Concat([]string{"exec", "sh", "http", "env"}, builtInKeys)
 
-// Spec returns the topology.Role.Spec of a role that Travels. writers are the sinks that may get its result to the byte.
-func (f *File) Spec(name string, writers []string) (string, error) {
+// EncodeSpec returns the topology.Role.Spec of a role that Travels. writers are the sinks that may get its result to the byte.
+func (f *File) EncodeSpec(name string, writers []string) (string, error) {
 	s := f.shipped(name)
 	s.Writers = writers
 	text, err := json.Marshal(s)
@@ -51,11 +51,11 @@ func (f *File) Spec(name string, writers []string) (string, error) {
 // rememberPrefix makes a node of 0.4.0 refuse a role with remember. It would ignore the key, and repeat the calls.
 const rememberPrefix = "remember "
 
-// ShipsRemember reports whether a role of the cluster is shipped, and has remember.
-func ShipsRemember(r topology.Role) bool { return strings.HasPrefix(r.Spec, rememberPrefix) }
+// IsShippedWithCache reports whether a role of the cluster is shipped, and has remember.
+func IsShippedWithCache(r topology.Role) bool { return strings.HasPrefix(r.Spec, rememberPrefix) }
 
-// Travels reports whether other nodes can make a role from its Spec.
-func (f *File) Travels(name string) bool {
+// IsShippable reports whether other nodes can make a role from its Spec.
+func (f *File) IsShippable(name string) bool {
 	r := f.Roles[name]
 	return r.Tap == nil && r.Sink == nil && r.step().Func == "" && (r.HTTP == nil || f.sections != nil)
 }
@@ -65,7 +65,7 @@ func (f *File) shipped(name string) shipped {
 	s := shipped{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
 	s.Role.Exec, s.Role.Sh, s.Role.HTTP, s.Role.Env, s.Role.Files = nil, "", nil, nil, nil
 	if r.Remember != nil { // They decide its answers.
-		s.Role.Files = f.Needs(name)
+		s.Role.Files = f.RequiredFiles(name)
 	}
 	if f.sections == nil {
 		s.Sh, s.Env = []byte(r.Sh), s.Variables
@@ -74,20 +74,20 @@ func (f *File) shipped(name string) shipped {
 		}
 		return s
 	}
-	s.Role.Step, s.Variables = nil, f.sections[f.WrittenName(name)].variables
+	s.Role.Step, s.Variables = nil, f.sections[f.DeclaredName(name)].variables
 	var lines []string
-	for key, value := range keys.Pairs(f.sections[f.WrittenName(name)].node) {
+	for key, value := range configkey.Pairs(f.sections[f.DeclaredName(name)].node) {
 		if slices.Contains(shippedAsText, key.Value) {
 			lines = append(lines, key.Value+": "+flowText(key.Value, value)+"\n")
 		}
 	}
-	s.Text = strings.Join(keys.Distinct(lines), "")
+	s.Text = strings.Join(configkey.SortedUnique(lines), "")
 	return s
 }
 
 // section is what a file has written for a role.
 type section struct {
-	node      keys.Node
+	node      configkey.Node
 	variables []string // the names that it uses, sorted
 }
 
@@ -99,7 +99,7 @@ func (f *File) Variables(role string) map[string]string {
 			values[name] = string(value)
 		}
 	}
-	for _, name := range f.sections[f.WrittenName(role)].variables {
+	for _, name := range f.sections[f.DeclaredName(role)].variables {
 		if value, ok := variable(f.set, name); ok {
 			values[name] = value
 		}
@@ -107,9 +107,9 @@ func (f *File) Variables(role string) map[string]string {
 	return values
 }
 
-// Shipped returns a File by which a role with a Spec can be assembled. Its programs run in dir. Of the other roles it has only the kind
+// FromShippedRole returns a File by which a role with a Spec can be assembled. Its programs run in dir. Of the other roles it has only the kind
 // and what else the role depends on. If the role has variables, Shipped calls values for them once.
-func Shipped(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
+func FromShippedRole(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
 	role, _ := p.Role(name)
 	var s shipped
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(role.Spec, rememberPrefix)), &s); err != nil {
@@ -135,7 +135,7 @@ func Shipped(p topology.Pipeline, name, dir string, values func(names []string) 
 	}
 	own.Records, own.AnyRecords = role.Records, role.AnyRecords // the log may keep those that the pipeline began with
 	if p.Owner != "" {                                          // A run on a cluster outlives a node also where a role has only one.
-		own.Copies = cmp.Or(own.Copies, CopiesMax)
+		own.Copies = cmp.Or(own.Copies, MaxCopies)
 	}
 	f.Roles[name] = own
 	return f, nil
@@ -149,23 +149,23 @@ func (s shipped) role(name, dir string, set map[string]string) (Role, error) {
 		}
 	}
 	r := s.Role
-	r.Sh, r.Env = string(s.Sh), make(map[string]keys.Secret)
+	r.Sh, r.Env = string(s.Sh), make(map[string]configkey.Secret)
 	for _, arg := range s.Exec {
 		r.Exec = append(r.Exec, string(arg))
 	}
 	for _, variable := range s.Env {
-		r.Env[variable] = keys.Secret(set[variable])
+		r.Env[variable] = configkey.Secret(set[variable])
 	}
 	if s.Text == "" {
 		return r, nil
 	}
-	d := &keys.Decoder{Dir: dir, Source: s.Text, Lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
+	d := &configkey.Decoder{Dir: dir, Source: s.Text, Lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
 	var read Role
-	doc, err := d.Document()
+	doc, err := d.ParseDocument()
 	if err == nil {
 		read, err = readRole(d, name, doc, doc)
 	}
-	if bad, ok := errors.AsType[*keys.Error](err); ok {
+	if bad, ok := errors.AsType[*configkey.Error](err); ok {
 		err = errors.New(bad.Text) // its place is in no file
 	}
 	r.Exec, r.Sh, r.HTTP, r.Step, r.Env = read.Exec, read.Sh, read.HTTP, read.Step, read.Env
@@ -186,7 +186,7 @@ func outline(role topology.Role, writes bool) Role {
 	default:
 		r.Mode = role.Kind
 	}
-	if role.Kind == topology.KindWhole && role.Gather == topology.GatherOrder && step.Logged(role).Name != "" {
+	if role.Kind == topology.KindWhole && role.Gather == topology.GatherOrder && step.KindOfRole(role).Name != "" {
 		r.Step = new(step.Settings)
 		r.makeStateful()
 	}

@@ -13,8 +13,8 @@ import (
 const (
 	// TotalSuffix ends the name of the role that adds up the partial sums of an aggregate.
 	TotalSuffix = "-total"
-	// CopiesMax is the most copies of a role's state: an owner and a backup.
-	CopiesMax = 2
+	// MaxCopies is the most copies of a role's state: an owner and a backup.
+	MaxCopies = 2
 )
 
 // Stateful reports whether the role is a step that keeps state and emits while its input still comes, such as dedupe.
@@ -29,12 +29,12 @@ func (r Role) IsTotal() bool { return r.Mode == topology.KindWhole && !r.Statefu
 // Sharded reports whether an aggregate's total or a program of mode: whole keeps its input in shards, which other nodes can take over.
 // Otherwise it keeps spool files on one node.
 func (r Role) Sharded() bool {
-	sharded, _ := Shards(r)
+	sharded, _ := WantsShards(r)
 	return r.Mode == topology.KindWhole && sharded
 }
 
-// Shards reports whether the keys of a role with mode: whole ask for shards, and why or why not.
-func Shards(r Role) (sharded bool, why string) {
+// WantsShards reports whether the keys of a role with mode: whole ask for shards, and why or why not.
+func WantsShards(r Role) (sharded bool, why string) {
 	switch {
 	case r.Local:
 		return false, "all nodes are in one process, where a copy would protect nothing"
@@ -50,8 +50,8 @@ func Shards(r Role) (sharded bool, why string) {
 	return false, "it has one node and asks for no copy"
 }
 
-// CutsOutput reports whether a role is a step that can emit its output as blocks, or as a record for each line.
-func CutsOutput(r Role) bool { return r.Step != nil && !r.Stateful() && !r.step().Sums }
+// IsFramingStep reports whether a role is a step that can emit its output as blocks, or as a record for each line.
+func IsFramingStep(r Role) bool { return r.Step != nil && !r.Stateful() && !r.step().Sums }
 
 // makeStateful has a step run on the owner of its state, in the order of its input.
 func (r *Role) makeStateful() {
@@ -69,8 +69,8 @@ func (f *File) MakeStateful(name string) {
 	}
 }
 
-// Total returns the role that adds up the partial sums of an aggregate; "" where the role is no aggregate.
-func (f *File) Total(role string) string {
+// TotalOf returns the role that adds up the partial sums of an aggregate; "" where the role is no aggregate.
+func (f *File) TotalOf(role string) string {
 	if total := role + TotalSuffix; f.Roles[total].IsTotal() {
 		return total
 	}
@@ -113,8 +113,8 @@ func splitSettings(kind string, settings map[string]string) (partial, total map[
 	return partial, total
 }
 
-// WrittenName is the name that the file has for a role.
-func (f *File) WrittenName(role string) string {
+// DeclaredName is the name that the file has for a role.
+func (f *File) DeclaredName(role string) string {
 	if f.Roles[role].IsTotal() {
 		return strings.TrimSuffix(role, TotalSuffix)
 	}

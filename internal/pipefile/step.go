@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step"
 )
 
@@ -25,39 +25,39 @@ var stepKinds, builtInKeys = func() (names, builtIn []string) {
 func (r Role) step() step.Traits { return step.TraitsOf(r.Step) }
 
 // stepKeys declares the keys of all steps.
-func (r *Role) stepKeys() keys.Set {
+func (r *Role) stepKeys() configkey.Set {
 	var s step.Settings
-	set := make(keys.Set)
+	set := make(configkey.Set)
 	for _, k := range step.Kinds {
 		set.With(k.Keys(&s))
-		set[k.Name] = set[k.Name].Then(func() { r.Step = &s })
+		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s })
 	}
 	return set
 }
 
 // notOfBuiltIns are the keys that no built-in step can have.
-var notOfBuiltIns = []step.Refusal{
+var notOfBuiltIns = []step.RejectedKeys{
 	{Keys: []string{"attempts", "backoff"}, Why: "a line that a built-in step fails on is a dead letter at once"},
 	{Keys: []string{"procs", "mode", "ok"}, Why: "a built-in step runs no program, and uses every core"},
 }
 
 // fitsStep refuses the keys of another step than doer, and those that doer cannot have if it is a step.
-func fitsStep(d *keys.Decoder, what, doer string, seen map[string]keys.Node) error {
-	var refusals []step.Refusal
+func fitsStep(d *configkey.Decoder, what, doer string, seen map[string]configkey.Node) error {
+	var refusals []step.RejectedKeys
 	for _, k := range step.Kinds {
 		if k.Name == doer && !k.UserCode {
 			refusals = slices.Concat(notOfBuiltIns, k.Refuses)
 		}
 		for _, key := range slices.Sorted(maps.Keys(k.Keys(new(step.Settings)))) {
 			if seen[key] != nil && k.Name != doer {
-				return d.Fail(seen[key], "%s has %s, which goes with %s, not with %s", what, key, k.Name, doer)
+				return d.Errorf(seen[key], "%s has %s, which goes with %s, not with %s", what, key, k.Name, doer)
 			}
 		}
 	}
 	for _, not := range refusals {
 		for _, key := range not.Keys {
 			if seen[key] != nil {
-				return d.Fail(seen[key], "%s has %s, which does not go with %s: %s", what, key, doer, not.Why)
+				return d.Errorf(seen[key], "%s has %s, which does not go with %s: %s", what, key, doer, not.Why)
 			}
 		}
 	}

@@ -7,22 +7,22 @@ import (
 	"strings"
 	"sync"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
-// A Use is a key that a role has.
-type Use struct {
+// KeyValue is a key that a role has.
+type KeyValue struct {
 	Path string // It is dotted, as in tap.kafka.topic.
-	Edit keys.Edit
+	Edit configkey.EditEffect
 	// Written is its value as one line of YAML, and Value is the same with the values of variables. Of a key named url, both have only
 	// the host and the path. Any other may be secret.
 	Written, Value string
 }
 
-var roleSchema = sync.OnceValue(func() keys.Schema { return new(Role).keys().Schema() })
+var roleSchema = sync.OnceValue(func() configkey.Schema { return new(Role).keys().Schema() })
 
-// RoleEdits returns what a change of each key of a role means, by its path. The caller must not change the map.
-var RoleEdits = sync.OnceValue(func() map[string]keys.Edit { return roleSchema().Edits() })
+// RoleEditEffects returns what a change of each key of a role means, by its path. The caller must not change the map.
+var RoleEditEffects = sync.OnceValue(func() map[string]configkey.EditEffect { return roleSchema().EditEffects() })
 
 var (
 	variables = regexp.MustCompile(`\$\{\w+\}`)
@@ -30,15 +30,15 @@ var (
 	access = regexp.MustCompile(`^\w+://([^/]*@)?|\?.*`)
 )
 
-// Uses returns the keys of a role, sorted by path. A File made in Go has none.
-func (f *File) Uses(role string) (uses []Use) {
-	section := f.sections[f.WrittenName(role)]
+// KeyValues returns the keys of a role, sorted by path. A File made in Go has none.
+func (f *File) KeyValues(role string) (uses []KeyValue) {
+	section := f.sections[f.DeclaredName(role)]
 	if section.node == nil {
 		return nil
 	}
 	values := f.Variables(role)
-	for _, u := range roleSchema().Uses(section.node) {
-		use := Use{Path: u.Path, Edit: u.Edit}
+	for _, u := range roleSchema().PresentKeys(section.node) {
+		use := KeyValue{Path: u.Path, Edit: u.Edit}
 		if u.Value != nil {
 			use.Written = valueText(u)
 		}
@@ -52,8 +52,8 @@ func (f *File) Uses(role string) (uses []Use) {
 	return uses
 }
 
-func valueText(u keys.Use) string {
-	if text, ok := keys.Scalar(u.Value); ok {
+func valueText(u configkey.PresentKey) string {
+	if text, ok := configkey.Scalar(u.Value); ok {
 		return text
 	}
 	return flowText(u.Path[strings.LastIndex(u.Path, ".")+1:], u.Value)

@@ -8,7 +8,7 @@ import (
 	"time"
 	_ "time/tzdata" // A machine may have no zone files.
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 
@@ -21,10 +21,10 @@ type Backoff struct {
 }
 
 // readBackoff reads two times, as 1s..10m, or one for all pauses.
-func readBackoff(d *keys.Decoder, n keys.Node, _ string) (Backoff, error) {
-	s, ok := keys.Scalar(n)
+func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, error) {
+	s, ok := configkey.Scalar(n)
 	if !ok {
-		return Backoff{}, d.Fail(n, "backoff must be the first pause and the longest, as 1s..10m, not %s", keys.Shape(n))
+		return Backoff{}, d.Errorf(n, "backoff must be the first pause and the longest, as 1s..10m, not %s", configkey.DescribeNode(n))
 	}
 	first, longest, both := strings.Cut(s, "..")
 	if !both {
@@ -34,11 +34,11 @@ func readBackoff(d *keys.Decoder, n keys.Node, _ string) (Backoff, error) {
 	most, errMax := time.ParseDuration(strings.TrimSpace(longest))
 	switch {
 	case errMin != nil || errMax != nil || strings.HasPrefix(longest, "."):
-		return Backoff{}, d.Fail(n, "backoff is %q: write the first pause and the longest, as 1s..10m, or one for all, as 5s", keys.Clip(s))
+		return Backoff{}, d.Errorf(n, "backoff is %q: write the first pause and the longest, as 1s..10m, or one for all, as 5s", configkey.Truncate(s))
 	case least > most:
-		return Backoff{}, d.Fail(n, "backoff is %s: the first pause is longer than the longest", keys.Clip(s))
+		return Backoff{}, d.Errorf(n, "backoff is %s: the first pause is longer than the longest", configkey.Truncate(s))
 	case least < time.Millisecond || most > backoffMax:
-		return Backoff{}, d.Fail(n, "backoff is %s, a pause can be 1ms to %gh", keys.Clip(s), backoffMax.Hours())
+		return Backoff{}, d.Errorf(n, "backoff is %s, a pause can be 1ms to %gh", configkey.Truncate(s), backoffMax.Hours())
 	}
 	return Backoff{least, most}, nil
 }
@@ -47,51 +47,51 @@ func readBackoff(d *keys.Decoder, n keys.Node, _ string) (Backoff, error) {
 var rateSeconds = map[string]float64{"s": 1, "m": 60, "h": 3600}
 
 // readRate reads a rate, as 200/s, 10/m or 1000/h, and returns it a second.
-func readRate(d *keys.Decoder, n keys.Node, _ string) (float64, error) {
-	s, ok := keys.Scalar(n)
+func readRate(d *configkey.Decoder, n configkey.Node, _ string) (float64, error) {
+	s, ok := configkey.Scalar(n)
 	if !ok {
-		return 0, d.Fail(n, "rate must be a number in a time, as 200/s, 10/m or 1000/h, not %s", keys.Shape(n))
+		return 0, d.Errorf(n, "rate must be a number in a time, as 200/s, 10/m or 1000/h, not %s", configkey.DescribeNode(n))
 	}
 	number, time, _ := strings.Cut(s, "/")
 	count, err := strconv.ParseUint(strings.TrimSpace(number), 10, 32)
 	seconds := rateSeconds[strings.TrimSpace(time)]
 	if err != nil || count == 0 || seconds == 0 {
-		return 0, d.Fail(n, "rate is %q: write it as 200/s, 10/m or 1000/h, with a whole number from 1 on", s)
+		return 0, d.Errorf(n, "rate is %q: write it as 200/s, 10/m or 1000/h, with a whole number from 1 on", s)
 	}
 	return float64(count) / seconds, nil
 }
 
 // readZone reads the name of a time zone. Local is none: nodes would disagree on it.
-func readZone(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 	name, err := d.Text(n, "zone")
 	if err != nil {
 		return "", err
 	}
 	if _, err := time.LoadLocation(name); err != nil || name == "Local" || name == "" {
-		return "", d.Fail(n, "zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
+		return "", d.Errorf(n, "zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
 	}
 	return name, nil
 }
 
 // readTakeover reads how long the nodes of a shared tap wait for one that is gone.
-func readTakeover(d *keys.Decoder, n keys.Node, _ string) (time.Duration, error) {
-	if s, ok := keys.Scalar(n); ok && s == "never" {
+func readTakeover(d *configkey.Decoder, n configkey.Node, _ string) (time.Duration, error) {
+	if s, ok := configkey.Scalar(n); ok && s == "never" {
 		return topology.TakeoverNever, nil
 	}
 	return d.Duration(n, "takeover", takeoverMax)
 }
 
 // readCodes reads further exit codes that ack; 0 always does.
-func readCodes(d *keys.Decoder, n keys.Node, _ string) ([]int, error) {
-	codes, err := keys.Items(d, n, "ok", "[0, 1]", func(v keys.Node) (int, error) { return d.Number(v, "an exit code", 0, 255) })
-	return keys.Distinct(append(codes, 0)), err
+func readCodes(d *configkey.Decoder, n configkey.Node, _ string) ([]int, error) {
+	codes, err := configkey.DecodeList(d, n, "ok", "[0, 1]", func(v configkey.Node) (int, error) { return d.Int(v, "an exit code", 0, 255) })
+	return configkey.SortedUnique(append(codes, 0)), err
 }
 
 // readTags reads the tags that a node must have.
-func readTags(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
-	if n = keys.AsList(n); len(n.Content) > topology.TagsMax {
-		return nil, d.Fail(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
+func readTags(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	if n = configkey.AsList(n); len(n.Content) > topology.TagsMax {
+		return nil, d.Errorf(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
 	}
-	tags, err := keys.Items(d, n, "needs", "[gpu]", func(v keys.Node) (string, error) { return validName(d, v, "a tag", "a tag: ") })
-	return keys.Distinct(tags), err
+	tags, err := configkey.DecodeList(d, n, "needs", "[gpu]", func(v configkey.Node) (string, error) { return validName(d, v, "a tag", "a tag: ") })
+	return configkey.SortedUnique(tags), err
 }

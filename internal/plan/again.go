@@ -7,88 +7,88 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/topology"
 )
 
-// Again says what a role does in a second run. It completes a sentence about the role.
-type Again string
+// RerunBehavior says what a role does in a second run. It completes a sentence about the role.
+type RerunBehavior string
 
 const (
-	Nothing Again = "" // The role keeps nothing from run to run.
+	RerunStateless RerunBehavior = "" // The role keeps nothing from run to run.
 
-	Continues   Again = "continues after what it has read"
-	StartsOver  Again = "starts over"
-	TakesNew    Again = "takes only what arrives while it runs"
-	KeepsState  Again = "continues with its state"
-	KeepsClosed Again = "continues with its open windows, and closed ones stay closed"
-	BeginsEmpty Again = "begins empty"
+	RerunResumes      RerunBehavior = "continues after what it has read"
+	RerunStartsOver   RerunBehavior = "starts over"
+	RerunReadsOnlyNew RerunBehavior = "takes only what arrives while it runs"
+	RerunKeepsState   RerunBehavior = "continues with its state"
+	RerunKeepsWindows RerunBehavior = "continues with its open windows, and closed ones stay closed"
+	RerunStartsEmpty  RerunBehavior = "begins empty"
 
 	// These are for a role with one result of all its input. They also hold for the lines of a replay.
-	Apart   Again = "gives a result of the new lines"
-	Added   Again = "gives a result of all lines so far"
-	Refused Again = "refuses new lines" // Neither result would be right in all sinks.
+	RerunSeparateResult   RerunBehavior = "gives a result of the new lines"
+	RerunCumulativeResult RerunBehavior = "gives a result of all lines so far"
+	RerunRejectsInput     RerunBehavior = "refuses new lines" // Neither result would be right in all sinks.
 
-	Appends      Again = "appends"
-	Replaces     Again = "replaces its file"
-	ReplacesSome Again = "replaces the files for which it has lines, and keeps the others"
-	Renames      Again = "renames its old file, and writes a new one"
-	AddsFiles    Again = "adds files, or replaces those of the same name"
-	Upserts      Again = "replaces rows by their key"
+	RerunAppends           RerunBehavior = "appends"
+	RerunReplacesFile      RerunBehavior = "replaces its file"
+	RerunReplacesSomeFiles RerunBehavior = "replaces the files for which it has lines, and keeps the others"
+	RerunRenamesFile       RerunBehavior = "renames its old file, and writes a new one"
+	RerunAddsFiles         RerunBehavior = "adds files, or replaces those of the same name"
+	RerunUpserts           RerunBehavior = "replaces rows by their key"
 )
 
-func (p *Plan) again(name string) Again {
+func (p *Plan) again(name string) RerunBehavior {
 	r := p.of(name)
 	switch {
 	case r.tap.Listens, r.tap.Unserved, r.tap.Jobs != nil:
-		return TakesNew
+		return RerunReadsOnlyNew
 	case r.kind == KindTap && (r.tap.Resumes && p.way.DataDir || p.commits(name)):
-		return Continues
+		return RerunResumes
 	case r.tap.SkipsOld:
-		return TakesNew
+		return RerunReadsOnlyNew
 	case r.kind == KindTap:
-		return StartsOver
+		return RerunStartsOver
 	case r.kind.HasState() && !p.way.DataDir:
-		return BeginsEmpty
+		return RerunStartsEmpty
 	case r.kind == KindOperator && r.step.Window != nil:
-		return KeepsClosed
+		return RerunKeepsWindows
 	case r.kind == KindOperator:
-		return KeepsState
+		return RerunKeepsState
 	case r.kind.HasState():
-		return p.LateLines(name)
+		return p.LateInputPolicy(name)
 	case r.sink.Upserts:
-		return Upserts
+		return RerunUpserts
 	case r.kind != KindSink, r.Sink.Discard, r.sink.Results:
-		return Nothing
+		return RerunStateless
 	case r.sink.RecordName != "":
-		return AddsFiles
+		return RerunAddsFiles
 	case r.sink.File == "", r.sink.Rotates, r.Sink.Append, p.way.DataDir:
-		return Appends
+		return RerunAppends
 	case p.way.Keep:
-		return Renames
+		return RerunRenamesFile
 	case p.feedOf(name).Continues:
-		return Appends
-	case series.HasField(r.sink.File):
-		return ReplacesSome
+		return RerunAppends
+	case fileseries.HasField(r.sink.File):
+		return RerunReplacesSomeFiles
 	}
-	return Replaces
+	return RerunReplacesFile
 }
 
-// MayRepeat reports whether a role is a tap that keeps no position, and may give the same lines at its next start.
-func (p *Plan) MayRepeat(name string) bool {
+// MayRepeatInput reports whether a role is a tap that keeps no position, and may give the same lines at its next start.
+func (p *Plan) MayRepeatInput(name string) bool {
 	r := p.of(name)
 	return r.kind == KindTap && !r.tap.Resumes && !r.tap.Endless
 }
 
-// Totals reports whether a role makes one result of all its input.
-func (p *Plan) Totals(name string) bool {
+// IsTotaling reports whether a role makes one result of all its input.
+func (p *Plan) IsTotaling(name string) bool {
 	r := p.of(name)
 	return (r.kind == KindTotal || r.kind == KindWhole) && r.Every == 0
 }
 
-// FeedsWhole reports whether a role downstream of a role acks its input before it has a result.
-func (p *Plan) FeedsWhole(name string) bool {
+// FeedsWholeInputRole reports whether a role downstream of a role acks its input before it has a result.
+func (p *Plan) FeedsWholeInputRole(name string) bool {
 	for after := range p.Downstream(name) {
 		if r := p.of(after); r.kind.HasState() && !r.step.Stateful {
 			return true
@@ -98,13 +98,13 @@ func (p *Plan) FeedsWhole(name string) bool {
 }
 
 // volatileAcks reports whether a crash can lose lines of a tap after they are acked. The tap then commits nothing outside weir.
-func (p *Plan) volatileAcks(tap string) bool { return !p.way.DataDir && p.FeedsWhole(tap) }
+func (p *Plan) volatileAcks(tap string) bool { return !p.way.DataDir && p.FeedsWholeInputRole(tap) }
 
 // commits reports whether a tap stores its position outside weir.
 func (p *Plan) commits(tap string) bool { return p.of(tap).tap.Commits && !p.volatileAcks(tap) }
 
 // feedOf describes the taps of a sink.
-func (p *Plan) feedOf(sink string) (feed connector.Feed) {
+func (p *Plan) feedOf(sink string) (feed connector.UpstreamTaps) {
 	feed.Fleeting = p.fleeting(sink)
 	for name := range p.Upstream(sink) {
 		switch t := p.of(name).tap; {
@@ -117,10 +117,10 @@ func (p *Plan) feedOf(sink string) (feed connector.Feed) {
 	return feed
 }
 
-// LateLines decides what a whole role does with lines that come after its first result: Apart, Added or Refused.
-func (p *Plan) LateLines(name string) Again {
-	if !p.Totals(name) {
-		return Apart
+// LateInputPolicy decides what a whole role does with lines that come after its first result: Apart, Added or Refused.
+func (p *Plan) LateInputPolicy(name string) RerunBehavior {
+	if !p.IsTotaling(name) {
+		return RerunSeparateResult
 	}
 	var upserts, appends, chained bool
 	for after := range p.along(name, carriesResults) {
@@ -134,7 +134,7 @@ func (p *Plan) LateLines(name string) Again {
 		}
 	}
 	if !upserts {
-		return Apart
+		return RerunSeparateResult
 	}
 	allAgain := true // Each run brings the whole input.
 	onlyNew := true  // A second run brings only lines that no run had, or its tap notices.
@@ -145,7 +145,7 @@ func (p *Plan) LateLines(name string) Again {
 		case r.kind.HasState():
 			chained = true
 		case r.kind == KindTap:
-			allAgain = allAgain && p.MayRepeat(before)
+			allAgain = allAgain && p.MayRepeatInput(before)
 			onlyNew = onlyNew && (r.tap.Rereadable || r.tap.Commits)
 		}
 	}
@@ -153,11 +153,11 @@ func (p *Plan) LateLines(name string) Again {
 	sessions := window != nil && window.Sessions // A further line may join two, and upsert cannot remove the row of the second.
 	switch {
 	case allAgain:
-		return Apart
+		return RerunSeparateResult
 	case appends, chained, !onlyNew, sessions:
-		return Refused
+		return RerunRejectsInput
 	}
-	return Added
+	return RerunCumulativeResult
 }
 
 // carriesResults reports whether an edge is not one for dead letters or stderr.
@@ -168,14 +168,14 @@ func carriesResults(e topology.Edge) bool {
 // countedOf says what whole roles keep of the lines of a tap.
 func (p *Plan) countedOf(tap string) (c connector.Counted) {
 	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
-		if p.Totals(name) && !c.ForEver {
+		if p.IsTotaling(name) && !c.ForEver {
 			c.By = name
-			c.ForEver = p.LateLines(name) == Added
+			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult
 		}
 		if p.of(tap).tap.Commits && p.Kind(name).HasState() {
 			c.Keeper = p.written(name)
 		}
-		if p.of(tap).tap.Commits && p.LateLines(name) != Apart {
+		if p.of(tap).tap.Commits && p.LateInputPolicy(name) != RerunSeparateResult {
 			c.Replaces = p.written(name)
 		}
 	}
@@ -190,8 +190,8 @@ func (p *Plan) written(keeper string) string {
 	return keeper
 }
 
-// CountsAgain reports whether a role would count the lines of a tap twice if that started over. A dedupe between them prevents it.
-func (p *Plan) CountsAgain(tap, name string) bool {
+// WouldCountTwice reports whether a role would count the lines of a tap twice if that started over. A dedupe between them prevents it.
+func (p *Plan) WouldCountTwice(tap, name string) bool {
 	dropsRepeats := func(role string) bool { return p.of(role).step.DropsRepeats }
 	return p.of(name).kind.HasState() && !dropsRepeats(name) && p.index.Downstream(dropsRepeats, tap)[name]
 }
@@ -201,17 +201,17 @@ func (p *Plan) CheckSchedule() error {
 	if !p.file.Pipeline.Schedule.Reads() {
 		return nil
 	}
-	for _, name := range p.file.WrittenRoles() {
-		whole := p.Keeper(name)
-		if !p.Totals(whole) {
+	for _, name := range p.file.DeclaredRoles() {
+		whole := p.StateOwner(name)
+		if !p.IsTotaling(whole) {
 			continue
 		}
-		if p.LateLines(whole) == Refused {
+		if p.LateInputPolicy(whole) == RerunRejectsInput {
 			return fmt.Errorf("role %s cannot have a schedule, since a run's result would replace the totals of earlier runs: "+
 				"leave out upsert, so that each run adds its own rows", name)
 		}
 		for _, tap := range p.names {
-			if p.MayRepeat(tap) && p.CountsAgain(tap, whole) {
+			if p.MayRepeatInput(tap) && p.WouldCountTwice(tap, whole) {
 				return fmt.Errorf("role %s cannot have a schedule, since role %s starts over after a failed run, and its lines would count twice: "+
 					"put a dedupe between them, or read files", name, tap)
 			}
@@ -220,9 +220,9 @@ func (p *Plan) CheckSchedule() error {
 	return nil
 }
 
-// CheckScheduled refuses a role at the start of its node that would fail a run of the schedule, perhaps at night.
-func (p *Plan) CheckScheduled(name string) error {
-	if p.file.Pipeline.Schedule.Reads() && !p.way.DataDir && p.Kind(p.Keeper(name)).HasState() {
+// CheckScheduledRole refuses a role at the start of its node that would fail a run of the schedule, perhaps at night.
+func (p *Plan) CheckScheduledRole(name string) error {
+	if p.file.Pipeline.Schedule.Reads() && !p.way.DataDir && p.Kind(p.StateOwner(name)).HasState() {
 		return fmt.Errorf("role %s keeps its input from run to run of the schedule, so its node needs --data-dir", name)
 	}
 	return p.CheckSchedule()

@@ -6,42 +6,42 @@ import (
 	"weir/internal/connector"
 )
 
-func planOf(t *testing.T, graph string) *Plan { return New(parse(t, textOf(graph)), Way{}) }
+func planOf(t *testing.T, graph string) *Plan { return New(parse(t, textOf(graph)), RunMode{}) }
 
 func TestLateLines(t *testing.T) {
-	for graph, want := range map[string]Again{
-		"file -> sort -> out":                              Apart,
-		"stdin -> sort -> upsert":                          Apart,
-		"file -> sort -> upsert":                           Added,
-		"group -> sort -> upsert":                          Added,
-		"file -> sort -> step -> upsert; step.dead -> out": Added,
-		"file -> sort -> upsert, out":                      Refused,
-		"file, stdin -> sort -> upsert":                    Refused,
-		"file -> sort -> uniq -> upsert":                   Refused,
-		"file -> uniq -> sort -> upsert":                   Refused,
+	for graph, want := range map[string]RerunBehavior{
+		"file -> sort -> out":                              RerunSeparateResult,
+		"stdin -> sort -> upsert":                          RerunSeparateResult,
+		"file -> sort -> upsert":                           RerunCumulativeResult,
+		"group -> sort -> upsert":                          RerunCumulativeResult,
+		"file -> sort -> step -> upsert; step.dead -> out": RerunCumulativeResult,
+		"file -> sort -> upsert, out":                      RerunRejectsInput,
+		"file, stdin -> sort -> upsert":                    RerunRejectsInput,
+		"file -> sort -> uniq -> upsert":                   RerunRejectsInput,
+		"file -> uniq -> sort -> upsert":                   RerunRejectsInput,
 	} {
-		if got := planOf(t, graph).LateLines("sort"); got != want {
+		if got := planOf(t, graph).LateInputPolicy("sort"); got != want {
 			t.Errorf("%s: %s, want %s", graph, got, want)
 		}
 	}
 }
 
 func TestUpsertCannotRenewSessions(t *testing.T) {
-	for role, want := range map[string]Again{"hourly": Added, "visits": Refused} {
-		if got := planOf(t, "file -> "+role+" -> upsert").LateLines(role + "-total"); got != want {
+	for role, want := range map[string]RerunBehavior{"hourly": RerunCumulativeResult, "visits": RerunRejectsInput} {
+		if got := planOf(t, "file -> "+role+" -> upsert").LateInputPolicy(role + "-total"); got != want {
 			t.Errorf("%s: %s, want %s", role, got, want)
 		}
 	}
 }
 
 func TestFeedOf(t *testing.T) {
-	for graph, want := range map[string]connector.Feed{
+	for graph, want := range map[string]connector.UpstreamTaps{
 		"group -> step -> out":         {Continues: true},
 		"group -> sort -> out":         {Restarts: true},
 		"group, file -> out":           {Continues: true, Restarts: true},
 		"group -> upsert; file -> out": {Restarts: true},
 	} {
-		if got := planOf(t, graph).Sink("out").Feed; got != want {
+		if got := planOf(t, graph).SinkConfig("out").Feed; got != want {
 			t.Errorf("%s: %+v, want %+v", graph, got, want)
 		}
 	}
@@ -58,7 +58,7 @@ func TestCheckSchedule(t *testing.T) {
 	} {
 		f := parse(t, textOf(graph))
 		f.Pipeline.Schedule.Cron = "@daily"
-		if err := New(f, Way{}).CheckSchedule(); (err != nil) != refused {
+		if err := New(f, RunMode{}).CheckSchedule(); (err != nil) != refused {
 			t.Errorf("%s: %v", graph, err)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 func splitAggregates(f *pipefile.File) (ps topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+pipefile.TotalSuffix
-		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.Total(name) != "" {
+		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.TotalOf(name) != "" {
 			continue
 		}
 		if _, taken := f.Roles[total]; taken || slices.Contains(f.Pipeline.Graph.Roles(), total) {
@@ -67,20 +67,20 @@ func split(f *pipefile.File, name, total string) {
 	if f.Roles[total].Nodes > 1 {
 		p.Keys = append(p.Keys, topology.EdgeKey{Edge: inner, Key: topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t"}})
 	}
-	pipefile.SortEdges(p)
+	pipefile.SortEdgeSettings(p)
 }
 
-// Written returns the graph and the keys of its edges as the file has them, where an aggregate is one role.
-func (p *Plan) Written() (g topology.Graph, keys []topology.EdgeKey) {
+// DeclaredGraph returns the graph and the keys of its edges as the file has them, where an aggregate is one role.
+func (p *Plan) DeclaredGraph() (g topology.Graph, keys []topology.EdgeKey) {
 	for _, e := range p.file.Pipeline.Graph.Edges {
 		if p.of(e.To).kind != KindTotal {
-			e.From = p.file.WrittenName(e.From)
+			e.From = p.file.DeclaredName(e.From)
 			g.Edges = append(g.Edges, e)
 		}
 	}
 	for _, k := range p.file.Pipeline.Keys {
 		if p.of(k.To).kind != KindTotal {
-			k.From = p.file.WrittenName(k.From)
+			k.From = p.file.DeclaredName(k.From)
 			keys = append(keys, k)
 		}
 	}
@@ -93,9 +93,9 @@ var totalName = regexp.MustCompile(`[\w-]+` + pipefile.TotalSuffix + `[\w-]*`)
 // asWritten rewords a sentence about roles, so that it names only those of the file.
 func (p *Plan) asWritten(text string) string {
 	for _, name := range totalName.FindAllString(text, -1) {
-		if own := p.file.WrittenName(name); own != name {
+		if own := p.file.DeclaredName(name); own != name {
 			text = strings.NewReplacer(own+" -> "+name, own, "role "+name+" has mode: whole", "role "+own+" is an aggregate").Replace(text)
 		}
 	}
-	return totalName.ReplaceAllStringFunc(text, p.file.WrittenName)
+	return totalName.ReplaceAllStringFunc(text, p.file.DeclaredName)
 }

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/kinds"
 	"weir/internal/pipefile"
 	"weir/internal/step"
@@ -18,19 +18,19 @@ import (
 	"weir/topology"
 )
 
-// A Basis is all that the positions, the state and the output of a pipeline depend on. Data directories and the cluster's log store it,
+// Fingerprint is all that the positions, the state and the output of a pipeline depend on. Data directories and the cluster's log store it,
 // so its JSON may only gain fields. It has digests in place of values, since those may be secret.
-type Basis struct {
-	Pipeline string               `json:"pipeline"`
-	Roles    map[string]RoleBasis `json:"roles"`
+type Fingerprint struct {
+	Pipeline string                `json:"pipeline"`
+	Roles    map[string]StoredRole `json:"roles"`
 	// Retired has the inputs of taps that an edit has removed. Their positions are gone, and their lines are still in the output.
 	Retired []RetiredTap `json:"retired,omitempty"`
 	// LeftFiles has the files that sinks have written before an edit gave them another.
-	LeftFiles []LeftFile `json:"left_files,omitempty"`
+	LeftFiles []AbandonedFile `json:"left_files,omitempty"`
 }
 
-// RoleBasis is the part of a Basis for one role.
-type RoleBasis struct {
+// StoredRole is the part of a Basis for one role.
+type StoredRole struct {
 	Kind Kind `json:"kind"`
 	// Keys has a digest of each key on which a result depends, by its path.
 	Keys map[string]string `json:"keys,omitempty"`
@@ -48,7 +48,7 @@ type RoleBasis struct {
 	// Splits says that the content of a line decides whether it comes to this role, to which node of it, or into which file.
 	Splits bool `json:"splits,omitempty"`
 
-	Keeps Keeps `json:"keeps,omitempty"`
+	Keeps Retention `json:"keeps,omitempty"`
 	// Upserts says that it is a live window whose rows go to an upsert table.
 	Upserts bool `json:"upserts,omitempty"`
 	// Forgets says that it lacks the keys of some earlier lines, since they expire or came before the role did.
@@ -66,8 +66,8 @@ type RoleBasis struct {
 	Feed *window.Feed `json:"feed,omitempty"`
 
 	// Output is a digest of where a sink writes, and Writes says what it does with what is there.
-	Output string `json:"output,omitempty"`
-	Writes Writes `json:"writes,omitempty"`
+	Output string    `json:"output,omitempty"`
+	Writes WriteMode `json:"writes,omitempty"`
 }
 
 // A RetiredTap is a tap that has read input, and is no longer in the pipeline.
@@ -76,68 +76,68 @@ type RetiredTap struct {
 	Inputs []string `json:"inputs"`
 }
 
-// A LeftFile is the Output that a sink had.
-type LeftFile struct {
+// A AbandonedFile is the Output that a sink had.
+type AbandonedFile struct {
 	Role   string `json:"role"`
 	Output string `json:"output"`
 }
 
-// Keeps is what a role with state carries from run to run.
-type Keeps string
+// Retention is what a role with state carries from run to run.
+type Retention string
 
 const (
-	KeepsPeriod  Keeps = "period"  // It keeps the input of the present period of every, and emits that when it stops.
-	KeepsPending Keeps = "pending" // It keeps its input until it has emitted the result.
-	KeepsFinal   Keeps = "final"   // It is like KeepsPending, and then refuses new lines, since an upsert table has its result.
-	KeepsAll     Keeps = "all"     // It keeps all input, since each result replaces the last one in an upsert table.
-	KeepsKeys    Keeps = "keys"    // It keeps the keys by which it drops lines that it has seen.
-	KeepsCounts  Keeps = "counts"  // It keeps the effect of each line, as a live window does.
+	RetainPeriod       Retention = "period"  // It keeps the input of the present period of every, and emits that when it stops.
+	RetainUntilEmitted Retention = "pending" // It keeps its input until it has emitted the result.
+	RetainUntilFinal   Retention = "final"   // It is like RetainUntilEmitted, and then refuses new lines, since an upsert table has its result.
+	RetainAllInput     Retention = "all"     // It keeps all input, since each result replaces the last one in an upsert table.
+	RetainDedupeKeys   Retention = "keys"    // It keeps the keys by which it drops lines that it has seen.
+	RetainRunningState Retention = "counts"  // It keeps the effect of each line, as a live window does.
 )
 
-// Writes is what a sink does with the output of earlier runs.
-type Writes string
+// WriteMode is what a sink does with the output of earlier runs.
+type WriteMode string
 
 const (
-	// WritesOver says that a line which comes again replaces itself, or that nothing is kept.
-	WritesOver Writes = ""
-	// WritesMore says that the sink adds to what is there.
-	WritesMore Writes = "more"
-	// WritesOwn says that the sink adds to a file which its role has begun, and replaces any other.
-	WritesOwn Writes = "own"
+	// WriteIdempotent says that a line which comes again replaces itself, or that nothing is kept.
+	WriteIdempotent WriteMode = ""
+	// WriteAppend says that the sink adds to what is there.
+	WriteAppend WriteMode = "more"
+	// WriteOwnedFile says that the sink adds to a file which its role has begun, and replaces any other.
+	WriteOwnedFile WriteMode = "own"
 )
 
-// Basis returns what the progress of the pipeline depends on. The nodes of a standing cluster may each have other values for the
+// Fingerprint returns what the progress of the pipeline depends on. The nodes of a standing cluster may each have other values for the
 // variables, so for these it is made of the file as written.
-func (p *Plan) Basis() Basis {
-	b := Basis{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]RoleBasis, len(p.names))}
+func (p *Plan) Fingerprint() Fingerprint {
+	b := Fingerprint{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]StoredRole, len(p.names))}
 	for _, name := range p.names {
 		b.Roles[name] = p.roleBasis(name)
 	}
 	return b
 }
 
-func (p *Plan) roleBasis(name string) RoleBasis {
+func (p *Plan) roleBasis(name string) StoredRole {
 	r := p.of(name)
-	b := RoleBasis{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.keeps(name)}
+	b := StoredRole{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.keeps(name)}
 	b.LinesFor = p.linesFor(name)
 	b.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.gets(name), Blocks)
 	var place []string
-	for _, use := range p.file.Uses(name) {
+	for _, use := range p.file.KeyValues(name) {
 		value := use.Value
-		if p.way.Place == Standing || use.Edit == keys.Rereads { // Another value of a variable names other input.
+		if p.way.Place == LongRunning || use.Edit == configkey.ResetsPosition { // Another value of a variable names other input.
 			value = use.Written
 		}
 		switch use.Edit {
-		case keys.Tunes, keys.Groups:
+		case configkey.TuningOnly, configkey.GroupsKeys:
 			continue
-		case keys.Formats:
+		case configkey.ChangesFormat:
 			if r.sink.Rotates && !r.Sink.CSV { // Each file of such a series is complete by itself.
 				continue
 			}
-		case keys.Locates:
+		case configkey.ChangesLocation:
 			value = p.relative(value)
 			place = append(place, use.Path, value)
-		case keys.Rereads:
+		case configkey.ResetsPosition:
 			place = append(place, use.Path, value)
 		}
 		b.Keys[use.Path] = digest(value)
@@ -150,10 +150,10 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 	switch {
 	case r.kind.HasState():
 		b.State = p.stateDigest(name)
-		b.Upserts = b.Keeps == KeepsCounts && p.reachesUpsert(name)
+		b.Upserts = b.Keeps == RetainRunningState && p.reachesUpsert(name)
 		b.Forgets = r.step.Forgets
 		b.Nodes = r.Nodes
-		b.Sharded = p.Storage(name) == Shards
+		b.Sharded = p.Storage(name) == StorageShards
 	case r.kind == KindTap && r.tap.Resumes && r.tap.Jobs == nil:
 		b.Inputs = p.inputs(name)
 		if len(b.Inputs) == 0 {
@@ -168,7 +168,7 @@ func (p *Plan) roleBasis(name string) RoleBasis {
 }
 
 // addEdges fills in what the graph says of a role.
-func (p *Plan) addEdges(name string, b *RoleBasis) {
+func (p *Plan) addEdges(name string, b *StoredRole) {
 	var edges []string
 	for _, e := range p.index.In(name) {
 		key, _ := p.index.Key(e)
@@ -186,24 +186,24 @@ func (p *Plan) addEdges(name string, b *RoleBasis) {
 	b.Edges = digest(edges...)
 }
 
-func (p *Plan) keeps(name string) Keeps {
+func (p *Plan) keeps(name string) Retention {
 	switch r := p.of(name); {
 	case !r.kind.HasState():
 		return ""
 	case r.step.DropsRepeats:
-		return KeepsKeys
+		return RetainDedupeKeys
 	case r.kind == KindOperator:
-		return KeepsCounts
-	case !p.Totals(name):
-		return KeepsPeriod
+		return RetainRunningState
+	case !p.IsTotaling(name):
+		return RetainPeriod
 	}
-	switch p.LateLines(name) {
-	case Added:
-		return KeepsAll
-	case Refused:
-		return KeepsFinal
+	switch p.LateInputPolicy(name) {
+	case RerunCumulativeResult:
+		return RetainAllInput
+	case RerunRejectsInput:
+		return RetainUntilFinal
 	}
-	return KeepsPending
+	return RetainUntilEmitted
 }
 
 func (p *Plan) reachesUpsert(name string) bool {
@@ -218,7 +218,7 @@ func (p *Plan) reachesUpsert(name string) bool {
 // stateDigest returns the State of a role. A program's input is stored as it came, so that has none.
 func (p *Plan) stateDigest(name string) string {
 	settings := p.of(name).Step
-	if written := p.file.AsWritten(name).Step; p.way.Place == Standing && written != nil {
+	if written := p.file.AsWritten(name).Step; p.way.Place == LongRunning && written != nil {
 		settings = written
 	}
 	switch {
@@ -234,8 +234,8 @@ func (p *Plan) stateDigest(name string) string {
 // inputs returns the paths, patterns and topics of a tap. Each begins with its kind, so that a file is never taken for a topic.
 func (p *Plan) inputs(name string) (inputs []string) {
 	t := p.of(name).tap
-	if written := p.file.AsWritten(name).Tap; p.way.Place == Standing && written != nil {
-		t = kinds.OfTap(written)
+	if written := p.file.AsWritten(name).Tap; p.way.Place == LongRunning && written != nil {
+		t = kinds.TapTraits(written)
 	}
 	for _, path := range append(slices.Clip(t.Globs), t.File) {
 		if path != "" {
@@ -257,20 +257,20 @@ func (p *Plan) inputs(name string) (inputs []string) {
 // relative returns a path in one spelling, which does not change when the folder of the file moves.
 func (p *Plan) relative(path string) string {
 	path = filepath.Clean(path)
-	for _, dir := range []string{p.file.Dir, keys.Mark} {
+	for _, dir := range []string{p.file.Dir, configkey.Placeholder} {
 		path = strings.TrimPrefix(path, dir+"/")
 	}
 	return path
 }
 
-func (r *role) writes() Writes {
+func (r *role) writes() WriteMode {
 	switch s := r.sink; {
 	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
-		return WritesOver
+		return WriteIdempotent
 	case s.File != "" && !s.Rotates && !r.Sink.Append:
-		return WritesOwn
+		return WriteOwnedFile
 	}
-	return WritesMore
+	return WriteAppend
 }
 
 func digest(texts ...string) string {
@@ -278,8 +278,8 @@ func digest(texts ...string) string {
 	return fmt.Sprintf("%x", sum[:6])
 }
 
-// Text returns the basis as topology.Pipeline has it, or "" if it is too long for that.
-func (b Basis) Text() string {
+// Encode returns the basis as topology.Pipeline has it, or "" if it is too long for that.
+func (b Fingerprint) Encode() string {
 	text, _ := json.Marshal(b) // It has only texts and flags.
 	if len(text) > topology.BasisBytesMax {
 		return ""
@@ -287,11 +287,11 @@ func (b Basis) Text() string {
 	return string(text)
 }
 
-// ParseBasis reads what Text has returned. It reports false for "", and for anything else that is no basis.
-func ParseBasis(text string) (b Basis, ok bool) {
+// ParseFingerprint reads what Text has returned. It reports false for "", and for anything else that is no basis.
+func ParseFingerprint(text string) (b Fingerprint, ok bool) {
 	err := json.Unmarshal([]byte(text), &b)
 	return b, err == nil && len(b.Roles) > 0
 }
 
-// LoggedBasis returns the Basis of a file on standing nodes, as topology.Pipeline has it.
-func LoggedBasis(f *pipefile.File) string { return New(f, Way{}).Basis().Text() }
+// EncodedFingerprint returns the Basis of a file on standing nodes, as topology.Pipeline has it.
+func EncodedFingerprint(f *pipefile.File) string { return New(f, RunMode{}).Fingerprint().Encode() }

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
 	"weir/internal/connector/text"
 	"weir/stream"
 	"weir/topology"
@@ -38,7 +38,7 @@ func (p *Plan) blocks(name string) (workers, blockMax int) {
 	if large {
 		// The tap's share of the memory holds a block for each worker, and one more that waits for a worker or for its ack.
 		block := p.way.Memory / int64((len(p.roles)+1)*(workers+1))
-		blockMax = int(min(max(block-block/32, 1), text.BlockBytesMax)) // its buffer is a little larger
+		blockMax = int(min(max(block-block/32, 1), text.MaxPlannedBlockBytes)) // its buffer is a little larger
 	}
 	if paced {
 		workers = 0
@@ -53,16 +53,16 @@ func (p *Plan) dividesBlocks(name string) bool {
 	if r.Mode != topology.KindEach || r.Document != nil || !slices.Equal(p.gets(name), []string{Blocks}) {
 		return false
 	}
-	commands := shell.Commands(r.Exec, r.Sh)
-	across := slices.ContainsFunc(commands, func(c shell.Command) bool { return c.Across && !c.Doubt })
-	return !across && slices.ContainsFunc(commands, func(c shell.Command) bool { return c.Scope != shell.Each })
+	commands := shellcmd.Commands(r.Exec, r.Sh)
+	across := slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Across && !c.Doubt })
+	return !across && slices.ContainsFunc(commands, func(c shellcmd.Command) bool { return c.Scope != shellcmd.PerLine })
 }
 
 // largeBlocks returns the BlockMax of a worker.Config.
 func (p *Plan) largeBlocks(name string) int {
 	for _, e := range p.index.In(name) {
 		if _, blockMax := p.blocks(e.From); blockMax > 0 {
-			return text.BlockBytesMax
+			return text.MaxPlannedBlockBytes
 		}
 	}
 	return 0

@@ -19,9 +19,9 @@ func TestBlocksFitTheMemory(t *testing.T) {
 		{"{sh: cat, rate: 5/s}", "{sink: discard}", "", 1 << 40, 0, 4 << 20},
 	} {
 		f := parse(t, "pipeline: p\ngraph: in -> w -> out\n"+tc.more+"\nroles:\n  in: {tap: stdin, records: block}\n  w: "+tc.work+"\n  out: "+tc.sink)
-		p := New(f, Way{Machine: twoCores, Memory: tc.memory})
+		p := New(f, RunMode{Machine: twoCores, Memory: tc.memory})
 		workers, blockMax := p.blocks("in")
-		if takes := p.Program("w").BlockMax; workers != tc.workers || blockMax != tc.blockMax || takes < blockMax || blockMax == 0 && takes > 0 {
+		if takes := p.ProgramConfig("w").BlockMax; workers != tc.workers || blockMax != tc.blockMax || takes < blockMax || blockMax == 0 && takes > 0 {
 			t.Errorf("%+v: %d workers, blocks of %d, and the program takes %d", tc, workers, blockMax, takes)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
 )
 
@@ -21,8 +21,8 @@ type Progress struct {
 	InFlight []string // These may have stored records that are not acked, and so will come again.
 }
 
-// A Verdict is the result of Compare.
-type Verdict struct {
+// CompareResult is the result of Compare.
+type CompareResult struct {
 	// Refusal names an edit, what would go wrong, and the remedy. If it is "", the pipeline continues.
 	Refusal string
 	// Notes say which edits hold only for new input. Those that may surprise begin with "warning: ".
@@ -30,13 +30,13 @@ type Verdict struct {
 	// BeginFiles lists the sinks that would replace a file with the results of only the new input.
 	BeginFiles []string
 	// Basis is what to store if the pipeline continues.
-	Basis Basis
+	Basis Fingerprint
 }
 
 // Compare decides whether a pipeline that has made progress under was gives a right result if it continues under now.
-func Compare(was Basis, progress Progress, now Basis) Verdict {
+func Compare(was Fingerprint, progress Progress, now Fingerprint) CompareResult {
 	c := newRevision(was, progress, now)
-	v := Verdict{Basis: now}
+	v := CompareResult{Basis: now}
 	for _, name := range slices.Sorted(maps.Keys(was.Roles)) {
 		v.Refusal = cmp.Or(v.Refusal, c.losesState(name))
 	}
@@ -50,7 +50,7 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 		}
 	}
 	if v.Refusal != "" {
-		return Verdict{Refusal: v.Refusal + ", or start over with --from-start"}
+		return CompareResult{Refusal: v.Refusal + ", or start over with --from-start"}
 	}
 	v.Basis.Roles = c.rolesAfter()
 	v.Basis.Retired = c.retired()
@@ -61,13 +61,13 @@ func Compare(was Basis, progress Progress, now Basis) Verdict {
 // A revision is the step from one Basis to the next. Its methods are the rules of Compare.
 // Each returns a refusal without the last remedy, or "".
 type revision struct {
-	was, now Basis
+	was, now Fingerprint
 	progress Progress
 	names    []string            // They are those of now, sorted.
 	to       map[string][]string // It has the roles directly downstream of each role of now.
 }
 
-func newRevision(was Basis, progress Progress, now Basis) *revision {
+func newRevision(was Fingerprint, progress Progress, now Fingerprint) *revision {
 	c := &revision{was: was, now: now, progress: progress, names: slices.Sorted(maps.Keys(now.Roles)), to: make(map[string][]string)}
 	for _, name := range c.names {
 		for _, from := range now.Roles[name].From {
@@ -90,10 +90,10 @@ func (c *revision) used(name string) bool { return slices.Contains(c.progress.Us
 func (c *revision) continues(name string) bool { return c.stays(name) && c.used(name) }
 
 // changed returns the path of the first key of a role that has changed and has one of these meanings; "": there is none.
-func (c *revision) changed(name string, meanings ...keys.Edit) string {
+func (c *revision) changed(name string, meanings ...configkey.EditEffect) string {
 	was, now := c.was.Roles[name].Keys, c.now.Roles[name].Keys
 	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))))) {
-		if was[path] != now[path] && slices.Contains(meanings, pipefile.RoleEdits()[path]) {
+		if was[path] != now[path] && slices.Contains(meanings, pipefile.RoleEditEffects()[path]) {
 			return path
 		}
 	}
@@ -152,7 +152,7 @@ func (c *revision) readsAll(name string) bool {
 func never(string) bool { return false }
 
 // written returns the name that the file has for a role.
-func (b Basis) written(name string) string {
+func (b Fingerprint) written(name string) string {
 	if b.Roles[name].Kind == KindTotal {
 		return strings.TrimSuffix(name, pipefile.TotalSuffix)
 	}
@@ -165,8 +165,8 @@ func (c *revision) note(name string) string {
 	now, written, tap := c.now.Roles[name], c.now.written(name), c.resumingTap(name)
 	isNew := !c.stays(name) || c.was.Roles[name].Keeps == "" && now.Keeps != ""
 	switch {
-	case c.continues(name) && c.changed(name, keys.Begins) != "":
-		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, c.changed(name, keys.Begins), again)
+	case c.continues(name) && c.changed(name, configkey.ChangesStartPosition) != "":
+		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, c.changed(name, configkey.ChangesStartPosition), again)
 	case tap == "":
 		return ""
 	case c.mayRepeat(name):
@@ -179,8 +179,8 @@ func (c *revision) note(name string) string {
 		return "" // The first half of its aggregate has the same keys.
 	case now.Kind == KindSink && (isNew || now.Output != c.was.Roles[name].Output):
 		return fmt.Sprintf("role %s gets only the results of new input; %s", name, again)
-	case !isNew && c.changed(name, keys.Computes, keys.Defines) != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", c.changed(name, keys.Computes, keys.Defines), name, again)
+	case !isNew && c.changed(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
+		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", c.changed(name, configkey.ChangesResults, configkey.InvalidatesState), name, again)
 	}
 	return ""
 }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/window"
 	"weir/topology"
 )
@@ -19,11 +19,11 @@ const retiredMax = 32
 
 const orApply = "or weir apply that file, which may need --from-start"
 
-// CheckOwn returns an error if a tap or a sink cannot continue as the file of its node has it. The cluster's pipeline has only a
+// CheckLocalFile returns an error if a tap or a sink cannot continue as the file of its node has it. The cluster's pipeline has only a
 // Basis of these, so a node may start with an edit that nobody has applied.
-func (p *Plan) CheckOwn(logged topology.Pipeline, name string) error {
-	was, stored := ParseBasis(logged.Basis)
-	if kind := p.Kind(name); !stored || kind != was.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.Uses(name) == nil {
+func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
+	was, stored := ParseFingerprint(logged.Basis)
+	if kind := p.Kind(name); !stored || kind != was.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.KeyValues(name) == nil {
 		return nil
 	}
 	own, now := p.roleBasis(name), was
@@ -37,14 +37,14 @@ func (p *Plan) CheckOwn(logged topology.Pipeline, name string) error {
 	return nil
 }
 
-// CheckStart is CheckOwn for a node that starts. It also refuses a tap that cannot cut its input as its position requires.
-func (p *Plan) CheckStart(logged topology.Pipeline, name string) error {
+// CheckLocalFileAtStart is CheckLocalFile for a node that starts. It also refuses a tap that cannot cut its input as its position requires.
+func (p *Plan) CheckLocalFileAtStart(logged topology.Pipeline, name string) error {
 	r := p.of(name)
 	if r.kind == KindTap && r.tap.Resumes && r.Records == Lines && !r.AnyRecords && roleIn(logged, name).Records == Blocks {
 		return fmt.Errorf("in this node's file, role %s has begun with records: block, and would now need lines: write records: block there, %s",
 			name, orApply)
 	}
-	return p.CheckOwn(logged, name)
+	return p.CheckLocalFile(logged, name)
 }
 
 // rereads refuses a tap that would read input again which a role downstream has counted or stored.
@@ -55,9 +55,9 @@ func (c *revision) rereads(tap string) string {
 	}
 	for _, name := range walk(tap, c.next, c.dropsAllRepeats) {
 		r := c.now.Roles[name]
-		counts := c.stays(name) && c.holds(name) && r.Keeps != KeepsKeys
+		counts := c.stays(name) && c.holds(name) && r.Keeps != RetainDedupeKeys
 		former := c.formerSink(name)
-		stores := former != "" && (r.Writes == WritesMore || r.Writes == WritesOwn && c.stays(former) && former == name)
+		stores := former != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && c.stays(former) && former == name)
 		if counts || stores {
 			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, c.now.written(name), remedy)
 		}
@@ -69,7 +69,7 @@ func (c *revision) rereads(tap string) string {
 // whether they have stopped in the middle of their input.
 func (c *revision) recuts(tap string) string {
 	was, now := c.was.Roles[tap], c.now.Roles[tap]
-	endless := was.Feed != nil && !was.Feed.Suspends && (was.Feed.Kind == window.Stream || was.Feed.Kind == window.Followed)
+	endless := was.Feed != nil && !was.Feed.Suspends && (was.Feed.Kind == window.KindStream || was.Feed.Kind == window.KindFollowed)
 	midway := endless && len(was.Inputs) > 0 && c.continues(tap) && slices.Contains(c.progress.Pending, tap)
 	if !midway || now.Kind != KindTap || was.Records == now.Records || now.AnyRecords {
 		return ""
@@ -80,7 +80,7 @@ func (c *revision) recuts(tap string) string {
 // losesPosition names the edit after which a tap reads what has been read before, and the remedy. edit is "" if there is none.
 func (c *revision) losesPosition(tap string) (edit, remedy string) {
 	now := c.now.Roles[tap]
-	if key := c.changed(tap, keys.Rereads); key != "" && c.continues(tap) && c.changed(tap, keys.Locates) == "" {
+	if key := c.changed(tap, configkey.ResetsPosition); key != "" && c.continues(tap) && c.changed(tap, configkey.ChangesLocation) == "" {
 		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
 	}
 	var own []string
@@ -108,7 +108,7 @@ func (c *revision) losesPosition(tap string) (edit, remedy string) {
 
 // dropsAllRepeats reports whether a role continues with the keys of all lines that its taps have read.
 func (c *revision) dropsAllRepeats(name string) bool {
-	return c.continues(name) && c.now.Roles[name].Keeps == KeepsKeys && !c.now.Roles[name].Forgets && !c.was.Roles[name].Forgets
+	return c.continues(name) && c.now.Roles[name].Keeps == RetainDedupeKeys && !c.now.Roles[name].Forgets && !c.was.Roles[name].Forgets
 }
 
 // overlap reports whether two lists of inputs may have one in common. It compares what precedes and follows the wildcards of patterns.
@@ -149,15 +149,15 @@ func (c *revision) retired() []RetiredTap {
 }
 
 // leftFiles returns the files that no sink writes any more under its old name, the oldest first.
-func (c *revision) leftFiles() []LeftFile {
+func (c *revision) leftFiles() []AbandonedFile {
 	files := slices.Clone(c.was.LeftFiles)
 	for _, name := range slices.Sorted(maps.Keys(c.was.Roles)) {
 		was := c.was.Roles[name]
-		if left := (LeftFile{name, was.Output}); was.Writes == WritesOwn && c.used(name) && !slices.Contains(files, left) {
+		if left := (AbandonedFile{name, was.Output}); was.Writes == WriteOwnedFile && c.used(name) && !slices.Contains(files, left) {
 			files = append(files, left)
 		}
 	}
-	files = slices.DeleteFunc(files, func(f LeftFile) bool {
+	files = slices.DeleteFunc(files, func(f AbandonedFile) bool {
 		return c.was.Pipeline != c.now.Pipeline || c.now.Roles[f.Role].Output == f.Output
 	})
 	return files[max(len(files)-retiredMax, 0):]
@@ -166,8 +166,8 @@ func (c *revision) leftFiles() []LeftFile {
 // beginsFile reports whether a sink would replace its file, if that exists, with the results of only the new input.
 func (c *revision) beginsFile(name string) bool {
 	now := c.now.Roles[name]
-	continues := c.stays(name) && c.was.Roles[name].Output == now.Output || slices.Contains(c.was.LeftFiles, LeftFile{name, now.Output})
-	return now.Writes == WritesOwn && !continues && c.resumingTap(name) != ""
+	continues := c.stays(name) && c.was.Roles[name].Output == now.Output || slices.Contains(c.was.LeftFiles, AbandonedFile{name, now.Output})
+	return now.Writes == WriteOwnedFile && !continues && c.resumingTap(name) != ""
 }
 
 // formerSink returns the role of was that has written to where a sink of now writes; "": none has.
@@ -189,7 +189,7 @@ func (c *revision) formerSink(name string) string {
 func (c *revision) spoilsOutput(name string) string {
 	now, former := c.now.Roles[name], c.formerSink(name)
 	if former == name && c.stays(name) {
-		key := c.changed(name, keys.Formats)
+		key := c.changed(name, configkey.ChangesFormat)
 		guessed := key == "sink.columns" && c.was.Roles[name].Keys[key] == "" // Naming them is the remedy for rows that do not fit.
 		if key != "" && !guessed {
 			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
@@ -200,7 +200,7 @@ func (c *revision) spoilsOutput(name string) string {
 			former = left.Role
 		}
 	}
-	if tap := c.resumingTap(name); former != "" && former != name && tap != "" && now.Writes == WritesOwn {
+	if tap := c.resumingTap(name); former != "" && former != name && tap != "" && now.Writes == WriteOwnedFile {
 		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
 			name, former, tap)
 	}

@@ -8,14 +8,14 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
 // renumbers refuses an edit after which the records in flight reach a sink or a role with state under other IDs.
 func (c *revision) renumbers(end string) string {
 	now, former := c.now.Roles[end], cmp.Or(c.formerSink(end), end)
 	if !slices.Contains(c.progress.InFlight, former) || !c.stays(end) && former == end || c.dropsAllRepeats(end) ||
-		now.Kind == KindSink && (now.Writes == WritesOver || now.Output != c.was.Roles[former].Output) {
+		now.Kind == KindSink && (now.Writes == WriteIdempotent || now.Output != c.was.Roles[former].Output) {
 		return ""
 	}
 	hasState := func(name string) bool { return c.now.Roles[name].Keeps != "" }
@@ -41,9 +41,9 @@ func (c *revision) renumbers(end string) string {
 	return ""
 }
 
-// CheckCuts adds to a verdict that a role must keep blocks which lose an order. kept returns how a role will cut. The verdict is a
+// CheckFraming adds to a verdict that a role must keep blocks which lose an order. kept returns how a role will cut. The verdict is a
 // refusal if the edit has brought that about, and a warning if the pipeline has run so before. was is zero if none was stored.
-func (v Verdict) CheckCuts(was Basis, kept func(role string) string) Verdict {
+func (v CompareResult) CheckFraming(was Fingerprint, kept func(role string) string) CompareResult {
 	for _, name := range slices.Sorted(maps.Keys(v.Basis.Roles)) {
 		why := v.Basis.Roles[name].LinesFor
 		if why == "" || kept(name) != Blocks {
@@ -51,7 +51,7 @@ func (v Verdict) CheckCuts(was Basis, kept func(role string) string) Verdict {
 		}
 		text := fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", v.Basis.written(name), why)
 		if before, known := was.Roles[name]; known && before.LinesFor == "" {
-			return Verdict{Refusal: text + ": undo the edit, or start over with --from-start"}
+			return CompareResult{Refusal: text + ": undo the edit, or start over with --from-start"}
 		}
 		v.Notes = append(v.Notes, "warning: "+text+"; --from-start gives the right order")
 	}
@@ -73,17 +73,17 @@ func (c *revision) mayRepeat(name string) bool {
 // recomputes reports whether a role has another step or another command. A sink drops the second result of a line only if it has the first.
 func (c *revision) recomputes(name string) bool {
 	was, now := c.was.Roles[name], c.now.Roles[name]
-	return now.Kind == KindStep && c.changed(name, keys.Computes) != "" ||
+	return now.Kind == KindStep && c.changed(name, configkey.ChangesResults) != "" ||
 		now.Kind == KindProgram && (was.Keys["exec"] != now.Keys["exec"] || was.Keys["sh"] != now.Keys["sh"])
 }
 
 // otherIDs names the edit of a role after which its records have other IDs on their way to end; "": there is none.
 func (c *revision) otherIDs(name, end string) string {
 	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
-	meanings := []keys.Edit{keys.Cuts}
+	meanings := []configkey.EditEffect{configkey.ChangesRecordIDs}
 	switch {
 	case now.Kind == KindTap:
-		meanings = append(meanings, keys.Locates, keys.Rereads)
+		meanings = append(meanings, configkey.ChangesLocation, configkey.ResetsPosition)
 	case name == end:
 		meanings = nil
 	}

@@ -30,7 +30,7 @@ func TestCompareRemedies(t *testing.T) {
 		{routing, killed, []string{"'.bad'", "'.worse'"}, "run the earlier file until it ends", nil, finished},
 		{routing, killed, []string{"'.bad'", "'.worse'"}, "you stop it with Ctrl-C", nil, stopped},
 	} {
-		way := Way{Place: Processes, DataDir: true}
+		way := RunMode{Place: LocalProcesses, DataDir: true}
 		was := basisOf(t, "p.yaml", c.file, way)
 		text := edited(t, c.file, c.edit...)
 		if v := Compare(was, c.ended.progress(was), basisOf(t, "p.yaml", text, way)); !strings.Contains(v.Refusal, c.remedy) {

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
 )
 
@@ -17,9 +17,9 @@ func (c *revision) holds(name string) bool {
 	switch c.was.Roles[name].Keeps {
 	case "":
 		return false
-	case KeepsPeriod:
+	case RetainPeriod:
 		return c.used(name) && slices.Contains(c.progress.InFlight, name)
-	case KeepsPending, KeepsFinal:
+	case RetainUntilEmitted, RetainUntilFinal:
 		return c.used(name) && slices.Contains(c.progress.Pending, name)
 	}
 	return c.used(name)
@@ -32,7 +32,7 @@ func (c *revision) losesState(name string) string {
 	}
 	was, now, written := c.was.Roles[name], c.now.Roles[name], c.was.written(name)
 	if c.stays(name) && now.Kind == was.Kind {
-		if key := c.changed(name, keys.Defines); key != "" && now.State != was.State {
+		if key := c.changed(name, configkey.InvalidatesState); key != "" && now.State != was.State {
 			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", written, key)
 		}
 		return ""
@@ -45,9 +45,9 @@ func (c *revision) losesState(name string) string {
 		}
 	}
 	switch finished := !slices.Contains(c.progress.Pending, name); {
-	case finished && (was.Keeps == KeepsKeys || was.Keeps == KeepsAll):
+	case finished && (was.Keeps == RetainDedupeKeys || was.Keeps == RetainAllInput):
 		return ""
-	case was.Keeps == KeepsKeys:
+	case was.Keeps == RetainDedupeKeys:
 		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", written)
 	case !c.stays(written):
 		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", written)
@@ -76,9 +76,9 @@ func (c *revision) movesState(name string) string {
 // replacesTotal refuses a role that would write the result of a part of the input over that of all.
 func (c *revision) replacesTotal(name string) string {
 	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
-	upserts := now.Keeps == KeepsAll || now.Keeps == KeepsFinal || now.Upserts
+	upserts := now.Keeps == RetainAllInput || now.Keeps == RetainUntilFinal || now.Upserts
 	total := name + pipefile.TotalSuffix
-	wasTotal := now.Keeps == KeepsCounts && c.used(total) && slices.Contains([]Keeps{KeepsAll, KeepsFinal}, c.was.Roles[total].Keeps)
+	wasTotal := now.Keeps == RetainRunningState && c.used(total) && slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, c.was.Roles[total].Keeps)
 	tap := c.resumingTap(name)
 	var edit string
 	switch {
@@ -91,9 +91,9 @@ func (c *revision) replacesTotal(name string) string {
 	case c.addedTap(name) != "":
 		tap = c.addedTap(name)
 		edit = "has another input"
-	case !c.used(name) || was.Keeps == KeepsAll || was.Keeps == now.Keeps:
+	case !c.used(name) || was.Keeps == RetainAllInput || was.Keeps == now.Keeps:
 		return ""
-	case was.Keeps == KeepsPeriod || slices.Contains(c.progress.Emitted, name):
+	case was.Keeps == RetainPeriod || slices.Contains(c.progress.Emitted, name):
 		edit = "has not kept the lines of earlier runs"
 	default:
 		return ""
@@ -110,7 +110,7 @@ func (c *revision) hasOtherWindows(name string) bool {
 	}
 	was, now := c.was.Roles[name].Keys, c.now.Roles[name].Keys
 	for path := range now {
-		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEdits()[path] == keys.Defines && was[path] != now[path] {
+		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEditEffects()[path] == configkey.InvalidatesState && was[path] != now[path] {
 			return true
 		}
 	}
@@ -118,10 +118,10 @@ func (c *revision) hasOtherWindows(name string) bool {
 }
 
 // rolesAfter returns the roles of the new basis. A dedupe that has missed earlier lines lacks their keys for good.
-func (c *revision) rolesAfter() map[string]RoleBasis {
+func (c *revision) rolesAfter() map[string]StoredRole {
 	roles := maps.Clone(c.now.Roles)
 	for name, r := range roles {
-		if r.Keeps == KeepsKeys && (c.addedTap(name) != "" || c.stays(name) && c.was.Roles[name].Forgets) {
+		if r.Keeps == RetainDedupeKeys && (c.addedTap(name) != "" || c.stays(name) && c.was.Roles[name].Forgets) {
 			r.Forgets = true
 			roles[name] = r
 		}

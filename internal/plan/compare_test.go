@@ -61,7 +61,7 @@ const (
 	unread // before it had a line
 )
 
-func (e ending) progress(b Basis) Progress {
+func (e ending) progress(b Fingerprint) Progress {
 	all := slices.Collect(maps.Keys(b.Roles))
 	switch e {
 	case finished:
@@ -74,13 +74,13 @@ func (e ending) progress(b Basis) Progress {
 	return Progress{}
 }
 
-func basisOf(t *testing.T, path, text string, way Way) Basis {
+func basisOf(t *testing.T, path, text string, way RunMode) Fingerprint {
 	t.Helper()
 	f, err := pipefile.Parse(path, []byte(text), nil, Resolve)
 	if err != nil {
 		t.Fatalf("%v in\n%s", err, text)
 	}
-	b, ok := ParseBasis(New(f, way).Basis().Text())
+	b, ok := ParseFingerprint(New(f, way).Fingerprint().Encode())
 	if !ok {
 		t.Fatal("the basis cannot be read back")
 	}
@@ -188,7 +188,7 @@ func TestCompare(t *testing.T) {
 		{"another table", exporting, finished, []string{"orders", "users", "[id]", "[at]"}, "", ""},
 		{"another host under another name", exporting, finished, append(renameTap, "@db", "@other"), "", ""},
 	} {
-		for _, way := range []Way{{Place: OneNode, DataDir: true}, {Place: Processes, DataDir: true}, {}} {
+		for _, way := range []RunMode{{Place: SingleNode, DataDir: true}, {Place: LocalProcesses, DataDir: true}, {}} {
 			was := basisOf(t, "/here/p.yaml", c.file, way)
 			now := basisOf(t, "/moved/p.yaml", edited(t, c.file, c.edit...), way)
 			v := Compare(was, c.ended.progress(was), now)
@@ -285,7 +285,7 @@ roles:
 			"role in would have records: line instead of block, and begin its input again: write records: block there",
 		},
 	} {
-		for _, way := range []Way{{Place: OneNode, DataDir: true}, {Place: Processes, DataDir: true}, {DataDir: true}} {
+		for _, way := range []RunMode{{Place: SingleNode, DataDir: true}, {Place: LocalProcesses, DataDir: true}, {DataDir: true}} {
 			was := basisOf(t, "p.yaml", c.file, way)
 			now := basisOf(t, "p.yaml", edited(t, c.file, c.edit...), way)
 			if got, want := Compare(was, c.ended.progress(was), now).Refusal, c.rejection+", or start over with --from-start"; got != want {
@@ -297,8 +297,8 @@ roles:
 
 // Under weir run, all nodes of a role are one, and these edits mean nothing.
 func TestCompareStorage(t *testing.T) {
-	way := Way{Place: Processes, DataDir: true}
-	with := func(keys string) Basis {
+	way := RunMode{Place: LocalProcesses, DataDir: true}
+	with := func(keys string) Fingerprint {
 		return basisOf(t, "p.yaml", edited(t, totalling, "{n: count}}", "{n: count}}"+keys), way)
 	}
 	for _, c := range []struct{ was, now, refusal string }{
@@ -316,7 +316,7 @@ func TestCompareStorage(t *testing.T) {
 
 // A tap loses its position when it is removed, so it cannot simply come back.
 func TestCompareRemembersRemovedTaps(t *testing.T) {
-	way := Way{Place: OneNode, DataDir: true}
+	way := RunMode{Place: SingleNode, DataDir: true}
 	both := basisOf(t, "p.yaml", edited(t, copying, "graph: ", "graph: more -> out; ", "roles:", "roles:\n  more: {tap: {file: more.txt}}"), way)
 	stored := both
 	for range 2 {
@@ -335,7 +335,7 @@ func TestCompareRemembersRemovedTaps(t *testing.T) {
 
 // A dedupe that came late does not know the lines before it, so it does not protect from a second reading of these.
 func TestCompareRemembersLateDedupe(t *testing.T) {
-	way := Way{Place: OneNode, DataDir: true}
+	way := RunMode{Place: SingleNode, DataDir: true}
 	deduping := edited(t, copying, "-> out", "-> once -> out", "roles:", "roles:\n  once: {dedupe: {key: .id}}")
 	first := basisOf(t, "p.yaml", copying, way)
 	stored := Compare(first, finished.progress(first), basisOf(t, "p.yaml", deduping, way)).Basis
@@ -347,7 +347,7 @@ func TestCompareRemembersLateDedupe(t *testing.T) {
 
 // A sink continues only a file that its own role has begun, however long ago that was.
 func TestCompareRemembersFiles(t *testing.T) {
-	way := Way{Place: OneNode, DataDir: true}
+	way := RunMode{Place: SingleNode, DataDir: true}
 	first := basisOf(t, "p.yaml", copying, way)
 	stored := Compare(first, finished.progress(first), basisOf(t, "p.yaml", edited(t, copying, "out.jsonl", "other.jsonl"), way)).Basis
 	if v := Compare(stored, finished.progress(stored), first); v.Refusal != "" || len(v.Basis.LeftFiles) != 1 {
@@ -362,13 +362,13 @@ func TestCompareRemembersFiles(t *testing.T) {
 func TestBasisHasNoSecret(t *testing.T) {
 	t.Setenv("TOKEN", "hunter2")
 	text := edited(t, exporting, "ann:one", "ann:${TOKEN}", "{file: out.jsonl}", "{http: 'http://hooks/${TOKEN}'}")
-	run := basisOf(t, "p.yaml", text, Way{Place: OneNode}).Text()
-	standing := basisOf(t, "p.yaml", text, Way{}).Text()
+	run := basisOf(t, "p.yaml", text, RunMode{Place: SingleNode}).Encode()
+	standing := basisOf(t, "p.yaml", text, RunMode{}).Encode()
 	if strings.Contains(run+standing, "hunter2") {
 		t.Errorf("the value of a variable is in %s or %s", run, standing)
 	}
 	t.Setenv("TOKEN", "other")
-	if other := basisOf(t, "p.yaml", text, Way{}).Text(); other != standing {
+	if other := basisOf(t, "p.yaml", text, RunMode{}).Encode(); other != standing {
 		t.Errorf("on standing nodes, the basis depends on a variable:\n%s\n%s", standing, other)
 	}
 }
@@ -379,17 +379,17 @@ func TestCheckOwn(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return New(f, Way{DataDir: true})
+		return New(f, RunMode{DataDir: true})
 	}
 	logged := planOf(exporting).Pipeline()
-	logged.Basis = planOf(exporting).Basis().Text()
+	logged.Basis = planOf(exporting).Fingerprint().Encode()
 	for _, c := range []struct{ role, old, new, want string }{
 		{"in", "ann:one", "ann:two", ""},
 		{"in", "[id]", "[at]", "role in has another tap.postgres.cursor"},
 		{"out", "[id]", "[at]", ""},
 		{"out", "out.jsonl", "out.jsonl, csv: true", "role out has another sink.csv"},
 	} {
-		err := planOf(edited(t, exporting, c.old, c.new)).CheckOwn(logged, c.role)
+		err := planOf(edited(t, exporting, c.old, c.new)).CheckLocalFile(logged, c.role)
 		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
 			t.Errorf("role %s with %s: got %v, want %q", c.role, c.new, err, c.want)
 		}
@@ -402,8 +402,8 @@ func FuzzBasis(f *testing.F) {
 	f.Add(loop, strings.ReplaceAll(loop, `"a"`, `"c"`))
 	f.Add(loop, strings.ReplaceAll(loop, "*]", "}{"))
 	f.Fuzz(func(t *testing.T, before, after string) {
-		was, _ := ParseBasis(before)
-		now, _ := ParseBasis(after)
+		was, _ := ParseFingerprint(before)
+		now, _ := ParseFingerprint(after)
 		if v := Compare(was, killed.progress(was), now); v.Refusal != "" && !strings.HasSuffix(v.Refusal, "--from-start") {
 			t.Errorf("the refusal %q has no remedy", v.Refusal)
 		}

@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/pipefile"
 	"weir/topology"
@@ -39,7 +39,7 @@ func (p *Plan) setRecords() {
 	}
 }
 
-func (r *role) cutsOutput() bool { return pipefile.CutsOutput(r.Role) }
+func (r *role) cutsOutput() bool { return pipefile.IsFramingStep(r.Role) }
 
 // whyRecords says why a role cuts as it does; "": it does not cut.
 func (p *Plan) whyRecords(name string) string {
@@ -69,7 +69,7 @@ func (p *Plan) gets(name string) (all []string) {
 			}
 		}
 	}
-	return keys.Distinct(all)
+	return configkey.SortedUnique(all)
 }
 
 // defaultCut is how a tap, a whole role or a step cuts by default. Releases up to 0.4.0 cut blocks for a rejoin, and a pipeline that has
@@ -185,10 +185,10 @@ func (p *Plan) refusesBlocks(e topology.Edge) string {
 // posts reports whether the role makes an HTTP request of each record, also of a block.
 func (r *role) posts() bool { return r.HTTP != nil || r.sink.Posts }
 
-// Numbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
+// EmitsLineNumbers reports whether the records of a tap or a step are to say where in the input they begin. A built-in step that follows names
 // a line that fails by that, and so does a table without an order that gets the blocks of a tap. They do not if a step could be misled: by a
 // key that takes blocks apart, or by a program that hands the header on.
-func (p *Plan) Numbers(role string) (numbers bool) {
+func (p *Plan) EmitsLineNumbers(role string) (numbers bool) {
 	for _, e := range p.index.Out(role) {
 		key, _ := p.index.Key(e)
 		switch to := p.of(e.To); {

@@ -9,30 +9,30 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/pipefile"
 )
 
 // editRows are the rows of the manual's table of edits.
 var editRows = []struct {
-	edit    keys.Edit
+	edit    configkey.EditEffect
 	verdict string
 }{
-	{keys.Tunes, "It continues, since no result depends on the key. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
-	{keys.Computes, "It continues, and the edit applies to new input."},
-	{keys.Locates, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
+	{configkey.TuningOnly, "It continues, since no result depends on the key. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
+	{configkey.ChangesResults, "It continues, and the edit applies to new input."},
+	{configkey.ChangesLocation, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
 		"A tap's key cannot change while records are in flight."},
-	{keys.Cuts, "It continues, unless records are in flight."},
-	{keys.Begins, "It continues with a warning, since a tap that has a position ignores the key."},
-	{keys.Rereads, "It is refused if a role downstream would get the old input twice."},
-	{keys.Defines, "It is refused while the role has state."},
-	{keys.Formats, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns, and guessed ones may be named."},
+	{configkey.ChangesRecordIDs, "It continues, unless records are in flight."},
+	{configkey.ChangesStartPosition, "It continues with a warning, since a tap that has a position ignores the key."},
+	{configkey.ResetsPosition, "It is refused if a role downstream would get the old input twice."},
+	{configkey.InvalidatesState, "It is refused while the role has state."},
+	{configkey.ChangesFormat, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns, and guessed ones may be named."},
 }
 
 // Each key declares what a change of it means, and the manual lists it there.
 func TestEditsInManual(t *testing.T) {
-	edits := pipefile.Edits()
-	listed := map[keys.Edit][]string{keys.Groups: nil}
+	edits := pipefile.EditEffects()
+	listed := map[configkey.EditEffect][]string{configkey.GroupsKeys: nil}
 	for _, row := range editRows {
 		listed[row.edit] = nil
 	}

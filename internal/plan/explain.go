@@ -18,7 +18,7 @@ func (p *Plan) Explain() string {
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "ROLE\tKIND\tGETS\tSTATE\tACKS END AT\tORDER\tIN A SECOND RUN IT")
 	for _, name := range p.Roles() {
-		r := p.Role(name)
+		r := p.Summary(name)
 		var gets []string
 		for _, records := range r.Gets {
 			gets = append(gets, plurals[records])
@@ -36,7 +36,7 @@ func (p *Plan) Explain() string {
 		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep { // A step with blocks passes on the cut that it gets.
 			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, plurals[r.Emits], r.EmitsWhy)
 		}
-		if r.State != Stateless {
+		if r.State != StorageNone {
 			fmt.Fprintf(&reasons, "Role %s keeps its state in %s, since %s.\n", name, r.State, r.StateWhy)
 		}
 		if r.Order != AnyOrder {
@@ -55,7 +55,7 @@ func (p *Plan) Explain() string {
 func (p *Plan) kindInWords(name string) string {
 	switch r := p.of(name); {
 	case r.kind == KindTotal:
-		return "total of " + p.file.WrittenName(name)
+		return "total of " + p.file.DeclaredName(name)
 	case r.kind == KindOperator && r.step.Window != nil:
 		return "live window"
 	case r.kind == KindStep && r.step.Sums:

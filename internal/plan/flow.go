@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 	"weir/topology"
 )
 
@@ -45,7 +45,7 @@ func (p *Plan) findFlow() {
 		if path := r.sink.Sample; path != "" {
 			fl.sinks = append(fl.sinks, written{path, name})
 		}
-		if s := r.sink; (s.Rotates || s.ByLine) && series.HasTime(s.File) {
+		if s := r.sink; (s.Rotates || s.ByLine) && fileseries.HasTime(s.File) {
 			fl.dated = append(fl.dated, written{s.File, name})
 		}
 		if len(r.tap.Brokers) > 0 {
@@ -141,8 +141,8 @@ func (p *Plan) blocksFrom(role string) string {
 // reads reports whether records begin at a role.
 func (p *Plan) reads(role string) bool { return p.of(role).Kind().Reads() }
 
-// MergesLines reports whether blocks of lines come to a merge.
-func (p *Plan) MergesLines(merge string) bool {
+// MergeReceivesBlocks reports whether blocks of lines come to a merge.
+func (p *Plan) MergeReceivesBlocks(merge string) bool {
 	for role := range p.index.Upstream(p.reads, merge) {
 		if p.reads(role) && p.of(role).Records == Blocks {
 			return true

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 
@@ -23,10 +23,10 @@ const (
 
 // Problem is something in a File that is valid and works badly.
 type Problem struct {
-	keys.Pos // of the role's name; the zero value where there is no text
-	Severity Severity
-	Role     string
-	Text     string // one sentence, which names the role
+	configkey.Pos // of the role's name; the zero value where there is no text
+	Severity      Severity
+	Role          string
+	Text          string // one sentence, which names the role
 }
 
 func (p Problem) String() string {
@@ -42,7 +42,7 @@ func (p Problem) String() string {
 
 // Lint returns the problems, sorted by role.
 func (p *Plan) Lint() (ps []Problem) {
-	for _, odd := range p.file.Oddities() {
+	for _, odd := range p.file.Warnings() {
 		ps = append(ps, Problem{Pos: odd.Pos, Severity: SeverityWarning, Text: odd.Text})
 	}
 	writers := make(map[string]string) // path of a sink -> role
@@ -50,7 +50,7 @@ func (p *Plan) Lint() (ps []Problem) {
 	for _, name := range p.names {
 		r := p.of(name)
 		add := func(s Severity, format string, args ...any) {
-			ps = append(ps, Problem{p.file.Place(name), s, p.file.WrittenName(name), p.asWritten("role " + name + " " + fmt.Sprintf(format, args...))})
+			ps = append(ps, Problem{p.file.Position(name), s, p.file.DeclaredName(name), p.asWritten("role " + name + " " + fmt.Sprintf(format, args...))})
 		}
 		t, s := r.tap, r.sink
 		switch {
@@ -89,7 +89,7 @@ func (p *Plan) Lint() (ps []Problem) {
 	}
 	for _, name := range p.names {
 		if t := p.of(name).tap; writers[t.File] != "" {
-			ps = append(ps, Problem{p.file.Place(name), SeverityError, name,
+			ps = append(ps, Problem{p.file.Position(name), SeverityError, name,
 				fmt.Sprintf("role %s reads the file that role %s writes: give each its own", name, writers[t.File])})
 		}
 	}
@@ -122,11 +122,11 @@ func (p *Plan) lintWhole(name string) (texts []string) {
 func (p *Plan) lintAcross(name string) (texts []string) {
 	r := p.of(name)
 	if p := r.sink.Program; p.IsSet() {
-		if file := shell.Overwritten(p.Exec, p.Sh); file != "" {
+		if file := shellcmd.OverwrittenFile(p.Exec, p.Sh); file != "" {
 			return []string{fmt.Sprintf("overwrites %s for each batch of lines, so only the last batch stays: append, as >> and "+
 				"tee -a do, or write sink: {file: %s}", file, file)}
 		}
-		for _, c := range shell.Commands(p.Exec, p.Sh) {
+		for _, c := range shellcmd.Commands(p.Exec, p.Sh) {
 			if c.Across && !c.Doubt && c.Name != "dd" { // It appends, or it would have overwritten.
 				return []string{fmt.Sprintf("runs %s for each batch of lines, not for all of them (%s): move it to a role of "+
 					"mode: whole upstream", c.Name, c.Why)}
@@ -137,7 +137,7 @@ func (p *Plan) lintAcross(name string) (texts []string) {
 	if p.onlyFiles(name) || r.Mode == topology.KindWhole {
 		return nil
 	}
-	for _, c := range shell.Commands(r.Exec, r.Sh) {
+	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
 		text, why := "", " ("+c.Why+")"
 		if c.Always {
 			why = ""
@@ -165,27 +165,27 @@ func (p *Plan) lintAcross(name string) (texts []string) {
 func (r *role) lint() []string {
 	var texts []string
 	stays := r.Mode == topology.KindLine || r.Mode == topology.KindFrame
-	if !strings.Contains(r.Sh, "\n") && shell.EndsInQuotes(r.Sh) {
+	if !strings.Contains(r.Sh, "\n") && shellcmd.HasUnclosedQuote(r.Sh) {
 		texts = append(texts, "has an sh that ends within quotes: in YAML a # behind a space begins a comment, so write the text below sh: |")
 	}
 	if !stays {
 		return texts
 	}
-	cs := shell.Commands(r.Exec, r.Sh)
+	cs := shellcmd.Commands(r.Exec, r.Sh)
 	var dropping []string
 	for _, c := range cs {
 		if len(c.OK) > 0 && !slices.Contains(dropping, c.Name) {
 			dropping = append(dropping, c.Name)
 		}
 	}
-	if r.Mode == topology.KindLine && shell.SilentJQ(cs) {
+	if r.Mode == topology.KindLine && shellcmd.HasJQThatMaySkipLines(cs) {
 		texts = append(texts, "runs jq, which answers nothing to a line that its filter fails on or leaves out: write try (FILTER) "+
 			"catch null with no select or empty in it, or use mode: each")
 	}
 	for _, name := range dropping {
 		texts = append(texts, fmt.Sprintf("runs %s, which drops lines: a program of mode: %s answers each, so it needs mode: each", name, r.Mode))
 	}
-	if fix := shell.Unbuffered(r.Exec, r.Sh); fix != "" && len(dropping) == 0 {
+	if fix := shellcmd.UnbufferedHint(r.Exec, r.Sh); fix != "" && len(dropping) == 0 {
 		texts = append(texts, fmt.Sprintf("runs a program that holds its answers back: mode: %s needs %s", r.Mode, fix))
 	}
 	return texts

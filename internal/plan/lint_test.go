@@ -20,7 +20,7 @@ func TestRefusals(t *testing.T) {
 		f, err := pipefile.Parse("/p/weir.yaml", file.Data, nil, Resolve)
 		got := fmt.Sprint(err)
 		if err == nil {
-			got = fmt.Sprint(slices.DeleteFunc(New(f, Way{}).Lint(), func(p Problem) bool { return p.Severity != SeverityError }))
+			got = fmt.Sprint(slices.DeleteFunc(New(f, RunMode{}).Lint(), func(p Problem) bool { return p.Severity != SeverityError }))
 		}
 		if !strings.Contains(got, file.Name) {
 			t.Errorf("%s\n got %s\nwant %s", file.Data, got, file.Name)

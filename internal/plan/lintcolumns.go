@@ -11,7 +11,7 @@ import (
 // lintGuess warns of a sink whose first rows cannot stand for all.
 func (p *Plan) lintGuess(name string) []string {
 	r := p.of(name)
-	key := kinds.Guesses(r.Sink)
+	key := kinds.ColumnDeclarationKey(r.Sink)
 	if key == "" {
 		return nil
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/keys"
-	"weir/internal/base/series"
+	"weir/internal/configkey"
+	"weir/internal/connector/fileseries"
 	"weir/internal/pipefile"
 	"weir/topology"
 )
@@ -76,8 +76,8 @@ func (p *Plan) onlyFiles(role string) bool {
 // oneDirectory reports whether all files that the patterns match are in one directory.
 func oneDirectory(patterns []string) bool {
 	dirs := make(map[string]bool)
-	for _, word := range pipefile.Words(patterns) {
-		dir, plain := glob.Prefix(filepath.Dir(word))
+	for _, word := range pipefile.ExpandBraces(patterns) {
+		dir, plain := glob.LiteralPrefix(filepath.Dir(word))
 		if dirs[dir] = true; !plain || filepath.Base(word) == "**" {
 			return false
 		}
@@ -101,8 +101,8 @@ func (p *Plan) sameNames(role string) string {
 
 // sinksMatched returns the sinks whose files one of the patterns matches, sorted.
 func (p *Plan) sinksMatched(globs []string) (sinks []string) {
-	for _, word := range pipefile.Words(globs) {
-		literal, _ := glob.Prefix(word)
+	for _, word := range pipefile.ExpandBraces(globs) {
+		literal, _ := glob.LiteralPrefix(word)
 		literal = strings.TrimSuffix(literal, "/") // a/** matches a
 		i, _ := slices.BinarySearchFunc(p.sinks, literal, func(w written, path string) int { return strings.Compare(w.path, path) })
 		for ; i < len(p.sinks) && strings.HasPrefix(p.sinks[i].path, literal); i++ {
@@ -111,7 +111,7 @@ func (p *Plan) sinksMatched(globs []string) (sinks []string) {
 			}
 		}
 		for _, w := range p.dated {
-			names := series.Series{Name: w.path}.Typical()
+			names := fileseries.Series{Name: w.path}.Typical()
 			near := strings.HasPrefix(literal, names.Prefix()) || strings.HasPrefix(names.Prefix(), literal)
 			if near && names.Meets(glob.Regexp(word)) {
 				sinks = append(sinks, w.role)
@@ -125,10 +125,10 @@ func (p *Plan) sinksMatched(globs []string) (sinks []string) {
 // sinksAmongInputs returns the sinks whose lines may name a file or an object like an input of r, sorted. A tap leaves out what has the
 // name of an output, so it would lose that input.
 func (p *Plan) sinksAmongInputs(r *role) (sinks []string) {
-	for _, word := range pipefile.Words(slices.Concat(r.tap.Globs, r.tap.Objects)) {
+	for _, word := range pipefile.ExpandBraces(slices.Concat(r.tap.Globs, r.tap.Objects)) {
 		for _, role := range p.byLine {
 			s := p.of(role).sink
-			files := s.File != "" && namesAmong(word, s.File) && s.HiddenFrom(word)
+			files := s.File != "" && namesAmong(word, s.File) && s.IsHiddenFromGlob(word)
 			objects := strings.Contains(s.Objects, "{n}") && !matchesObjects(word, s.Objects) // A plain match has its own message.
 			if files || objects && namesAmong(word, s.Objects) {
 				sinks = append(sinks, role)
@@ -141,8 +141,8 @@ func (p *Plan) sinksAmongInputs(r *role) (sinks []string) {
 
 // namesAmong reports whether a pattern matches something that fits a sink's name, and no fixed start of that name sets it apart.
 func namesAmong(word, name string) bool {
-	literal, _ := glob.Prefix(word)
-	names := series.Series{Name: name}
+	literal, _ := glob.LiteralPrefix(word)
+	names := fileseries.Series{Name: name}
 	return strings.HasPrefix(literal, names.Prefix()) && names.Meets(glob.Regexp(word))
 }
 
@@ -151,20 +151,20 @@ var wildcards = regexp.MustCompile(`\*+|\?|\{[^}]*\}`)
 
 // objectSinksMatched returns the sinks whose objects one of the patterns matches, sorted.
 func (p *Plan) objectSinksMatched(patterns []string) (sinks []string) {
-	for _, pattern := range pipefile.Words(patterns) {
+	for _, pattern := range pipefile.ExpandBraces(patterns) {
 		for role, r := range p.roles {
 			if address := r.sink.Objects; address != "" && matchesObjects(pattern, address) {
 				sinks = append(sinks, role)
 			}
 		}
 	}
-	return keys.Distinct(sinks)
+	return configkey.SortedUnique(sinks)
 }
 
 // matchesObjects reports whether a pattern matches an object that a sink might write today, also of an object that the pattern has read.
 func matchesObjects(pattern, address string) bool {
 	name := wildcards.ReplaceAllString(path.Base(pattern), "x")
-	like := series.Sample(address, time.Now())
+	like := fileseries.SampleName(address, time.Now())
 	return slices.ContainsFunc([]string{"", "x/"}, func(dir string) bool {
 		named := strings.NewReplacer("{dir}/", dir, "{name}", name, "{stem}", strings.TrimSuffix(name, path.Ext(name))).Replace(like)
 		return glob.Match(pattern, wildcards.ReplaceAllString(named, "x"))
@@ -178,7 +178,7 @@ func (p *Plan) topicLoops(sink string, sure bool) (taps []string) {
 	if s.Topic == "" {
 		return nil
 	}
-	topics := series.Series{Name: s.Topic}
+	topics := fileseries.Series{Name: s.Topic}
 	if sure || topics.Prefix() == "" { // A name that begins with a field could be nearly any.
 		topics = topics.Typical()
 	}
@@ -187,7 +187,7 @@ func (p *Plan) topicLoops(sink string, sure bool) (taps []string) {
 		if !slices.ContainsFunc(t.Brokers, func(broker string) bool { return slices.Contains(s.Brokers, broker) }) {
 			continue
 		}
-		named := !sure && slices.ContainsFunc(t.Topics, series.Matcher(topics.Name))
+		named := !sure && slices.ContainsFunc(t.Topics, fileseries.Matcher(topics.Name))
 		if (named || slices.ContainsFunc(t.TopicPatterns, topics.Meets)) && p.index.Downstream(nil, tap)[sink] {
 			taps = append(taps, tap)
 		}

@@ -108,7 +108,7 @@ func (p *Plan) lintDedupe(name string) (texts []string) {
 	case len(sources) > 1:
 		texts = append(texts, fmt.Sprintf("gets lines from roles %s and %s, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], sources[1], timing))
-	case len(sources) == 1 && p.file.Divides(sources[0]) && p.Kind(sources[0]) != KindOperator:
+	case len(sources) == 1 && p.file.PartitionsInput(sources[0]) && p.Kind(sources[0]) != KindOperator:
 		texts = append(texts, fmt.Sprintf("gets the parts of role %s side by side, %s: if these lines differ, choose one with min_by in an aggregate",
 			sources[0], timing))
 	}

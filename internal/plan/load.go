@@ -17,8 +17,8 @@ const stepRecords = 512
 // lineRecords is the default capacity for each process of mode line: a full batch. Only quick lines fill one.
 const lineRecords = 256
 
-// Load says how much work a node takes for a role, and how long it waits. Each field is that of the same name in runner.Role.
-type Load struct {
+// LoadLimits says how much work a node takes for a role, and how long it waits. Each field is that of the same name in runner.Role.
+type LoadLimits struct {
 	Capacity     int
 	HandlerLoops int
 	Procs        int
@@ -31,9 +31,9 @@ type Load struct {
 }
 
 // plainLoad returns the load that a role has without remember.
-func (p *Plan) plainLoad(name string) Load {
+func (p *Plan) plainLoad(name string) LoadLimits {
 	r := p.of(name)
-	l := Load{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
+	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
 	for _, other := range p.roles { // A record may be with each of them.
 		l.Patience = max(l.Patience, other.Deadline)
 		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
@@ -52,13 +52,13 @@ func (p *Plan) plainLoad(name string) Load {
 		l.Linger = p.linger(name)
 	case KindStep:
 		l.HandlerLoops = cmp.Or(r.Procs, p.way.Threads)
-		l.Capacity = cmp.Or(r.Capacity, min(stepRecords*l.HandlerLoops, pipefile.CapacityMax))
+		l.Capacity = cmp.Or(r.Capacity, min(stepRecords*l.HandlerLoops, pipefile.MaxCapacity))
 	case KindProgram:
 		l.Procs = p.procs(r)
 		window := l.Procs
 		switch r.Mode {
 		case topology.KindLine:
-			window = min(l.Procs*lineRecords, pipefile.CapacityMax)
+			window = min(l.Procs*lineRecords, pipefile.MaxCapacity)
 			l.HandlerLoops = l.Procs // A process has one batch at a time.
 		case topology.KindFrame:
 			window *= worker.WindowRecords
@@ -92,12 +92,12 @@ func (p *Plan) linger(name string) time.Duration {
 func (p *Plan) procs(r *role) int { return cmp.Or(r.Procs, p.way.CPUs) }
 
 // fitBatches lets a role with the key batch take enough records to fill its batches, even if each record is one line.
-func (l *Load) fitBatches(r *role) {
+func (l *LoadLimits) fitBatches(r *role) {
 	const ahead = 2 // One batch fills while another is worked on.
 	if r.kind == KindEndpoint {
-		l.Capacity = min(ahead*r.Batch.Lines*r.Requests(), pipefile.CapacityMax)
+		l.Capacity = min(ahead*r.Batch.Lines*r.Requests(), pipefile.MaxCapacity)
 	} else {
-		l.Capacity = max(cmp.Or(r.Capacity, min(ahead*r.Batch.Lines*l.Procs, pipefile.CapacityMax)), r.Batch.Lines)
+		l.Capacity = max(cmp.Or(r.Capacity, min(ahead*r.Batch.Lines*l.Procs, pipefile.MaxCapacity)), r.Batch.Lines)
 	}
 	// Records wait for their batch inside the handler, so neither its calls nor the credit may be limited by the processes.
 	l.HandlerLoops, l.Procs = 0, 0

@@ -13,12 +13,12 @@ import (
 	"weir/topology"
 )
 
-// FeedsIn returns a Feed for each role of a logged pipeline whose lines reach a step with state, directly or through a dedupe.
-func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.Feed {
+// LoggedFeeds returns a Feed for each role of a logged pipeline whose lines reach a step with state, directly or through a dedupe.
+func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
 	x := logged.Index()
-	basis, _ := ParseBasis(logged.Basis) // Without one, only the node's file tells of the taps.
+	basis, _ := ParseFingerprint(logged.Basis) // Without one, only the node's file tells of the taps.
 	reads := func(role string) bool { return roleIn(logged, role).Kind.Reads() }
-	makesLines := func(role string) bool { return reads(role) && !step.Logged(roleIn(logged, role)).Stateful }
+	makesLines := func(role string) bool { return reads(role) && !step.KindOfRole(roleIn(logged, role)).Stateful }
 	feeds := make(map[string]window.Feed)
 	maps.Copy(feeds, p.of(name).Feeds)
 	for from := range x.Upstream(makesLines, name) {
@@ -31,9 +31,9 @@ func (p *Plan) FeedsIn(logged topology.Pipeline, name string) map[string]window.
 		case !makesLines(from):
 			feed.Dedupes = true
 		case isOperator(r) && sendsOnlyRows(x, reads, from, name):
-			feed.Kind = window.Rows
+			feed.Kind = window.KindWindowRows
 		case !isOperator(r) && r.Settings["every"] == "":
-			feed.Kind = window.Bounded
+			feed.Kind = window.KindBounded
 		}
 		own, known := p.of(name).Feeds[from]
 		theirs, logs := basis.suspends(x, from)
@@ -50,11 +50,11 @@ func roleIn(logged topology.Pipeline, name string) topology.Role {
 }
 
 func isOperator(r topology.Role) bool {
-	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.Logged(r).Name != ""
+	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.KindOfRole(r).Name != ""
 }
 
 // suspends reports whether a role is a tap with until: end, or downstream of one, and whether the basis knows any of its taps.
-func (b Basis) suspends(x *topology.Index, name string) (suspends, known bool) {
+func (b Fingerprint) suspends(x *topology.Index, name string) (suspends, known bool) {
 	roles := x.Upstream(nil, name)
 	roles[name] = true
 	for role := range roles {
@@ -68,48 +68,48 @@ func (b Basis) suspends(x *topology.Index, name string) (suspends, known bool) {
 
 // tapFeedIn returns the Feed of a tap for a role downstream. The node's file and the basis may differ, and either may be the newer one.
 // Then it returns the one that cannot stall a window.
-func (p *Plan) tapFeedIn(basis Basis, tap topology.Role, to string) window.Feed {
+func (p *Plan) tapFeedIn(basis Fingerprint, tap topology.Role, to string) window.Feed {
 	own, known := p.of(to).Feeds[tap.Name]
 	if t := p.of(tap.Name); !known && (t.tap.Resumes || t.tap.Endless || t.mayStream()) {
 		own = p.TapFeed(tap.Name)
 		known = true
 	}
 	switch theirs := basis.Roles[tap.Name].Feed; {
-	case known && (theirs == nil || theirs.Kind == window.Bounded || own.Kind == window.Followed):
+	case known && (theirs == nil || theirs.Kind == window.KindBounded || own.Kind == window.KindFollowed):
 		return own
 	case theirs != nil:
 		return *theirs
 	}
-	return window.Feed{Kind: window.Stream, Unclaimed: tap.Put}
+	return window.Feed{Kind: window.KindStream, Unclaimed: tap.Put}
 }
 
-// ExpiresIn is Role.Expires in a logged pipeline.
-func (p *Plan) ExpiresIn(logged topology.Pipeline, name string) bool {
-	basis, _ := ParseBasis(logged.Basis)
+// LoggedKeysExpire is Role.Expires in a logged pipeline.
+func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
+	basis, _ := ParseFingerprint(logged.Basis)
 	for from := range logged.Index().Upstream(nil, name) {
 		r := roleIn(logged, from)
 		isNew := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]
-		if isNew && p.of(name).step.Stateful && p.tapFeedIn(basis, r, name).Kind != window.Bounded {
+		if isNew && p.of(name).step.Stateful && p.tapFeedIn(basis, r, name).Kind != window.KindBounded {
 			return true
 		}
 	}
 	return p.of(name).Expires
 }
 
-// HoldsAcksIn is HoldsAcks in a logged pipeline. A window concludes from a tap's acks that it has got a whole file. So a dedupe in between
+// LoggedHoldsAcks is HoldsAcks in a logged pipeline. A window concludes from a tap's acks that it has got a whole file. So a dedupe in between
 // must ack no earlier than that window.
-func (p *Plan) HoldsAcksIn(logged topology.Pipeline, name string) bool {
+func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
 	below := logged.Index().Downstream(nil, name)
 	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
 		return below[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
 	})
-	return p.HoldsAcks(name, JobsReach(logged, name) || feedsWindow && ofFiles(p.FeedsIn(logged, name)))
+	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && ofFiles(p.LoggedFeeds(logged, name)))
 }
 
-// Feeding returns the plan in which a tap of several files serves the steps with state that a logged pipeline has for it. It returns p
+// WithLoggedOperators returns the plan in which a tap of several files serves the steps with state that a logged pipeline has for it. It returns p
 // itself if the tap already gives them what they need.
-func (p *Plan) Feeding(logged topology.Pipeline, tap string) *Plan {
-	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.Followed && kind != window.Watched {
+func (p *Plan) WithLoggedOperators(logged topology.Pipeline, tap string) *Plan {
+	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.KindFollowed && kind != window.KindWatched {
 		return p
 	}
 	with := p
@@ -117,10 +117,10 @@ func (p *Plan) Feeding(logged topology.Pipeline, tap string) *Plan {
 		if !isOperator(theirs) {
 			continue
 		}
-		r, err := pipefile.OperatorOf(theirs)
-		r.Feeds = p.FeedsIn(logged, theirs.Name)
+		r, err := pipefile.OperatorFromLog(theirs)
+		r.Feeds = p.LoggedFeeds(logged, theirs.Name)
 		if err == nil && r.Feeds[tap] != (window.Feed{}) {
-			with = with.With(theirs.Name, r)
+			with = with.WithRole(theirs.Name, r)
 		}
 	}
 	if with.fileHeaders(tap) == p.fileHeaders(tap) {
@@ -130,22 +130,22 @@ func (p *Plan) Feeding(logged topology.Pipeline, tap string) *Plan {
 }
 
 func (p *Plan) fileHeaders(tap string) [2]bool {
-	t := p.Tap(tap, p.of(tap).Records)
+	t := p.TapConfig(tap, p.of(tap).Records)
 	return [2]bool{t.NamesFiles, t.ListsFiles}
 }
 
-// Premises returns all that a step with state or a tap takes from a logged pipeline only when it starts, as a text to compare.
-func (p *Plan) Premises(logged topology.Pipeline, name string) string {
+// StartupDependencies returns all that a step with state or a tap takes from a logged pipeline only when it starts, as a text to compare.
+func (p *Plan) StartupDependencies(logged topology.Pipeline, name string) string {
 	switch p.Kind(name) {
 	case KindOperator:
-		return fmt.Sprint(roleIn(logged, name).Settings, p.ExpiresIn(logged, name), p.HoldsAcksIn(logged, name), JobsReach(logged, name))
+		return fmt.Sprint(roleIn(logged, name).Settings, p.LoggedKeysExpire(logged, name), p.LoggedHoldsAcks(logged, name), ReceivesJobsIn(logged, name))
 	case KindTap:
-		return fmt.Sprint(p.Feeding(logged, name).fileHeaders(name))
+		return fmt.Sprint(p.WithLoggedOperators(logged, name).fileHeaders(name))
 	}
 	return ""
 }
 
 // ofFiles reports whether a window downstream learns from acks that some of this input has ended.
 func ofFiles(feeds map[string]window.Feed) bool {
-	return slices.ContainsFunc(slices.Collect(maps.Values(feeds)), func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.Stream })
+	return slices.ContainsFunc(slices.Collect(maps.Values(feeds)), func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.KindStream })
 }

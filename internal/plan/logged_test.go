@@ -13,7 +13,7 @@ func TestRolesFollowTheLoggedGraph(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return New(f, Way{DataDir: true})
+		return New(f, RunMode{DataDir: true})
 	}
 	old := parse(`
 graph: batch -> once -> out; logs -> out
@@ -34,21 +34,21 @@ roles:
   out:   {sink: discard}
 `)
 	was, now := old.Pipeline(), applied.Pipeline()
-	now.Basis = applied.Basis().Text()
-	if got := old.FeedsIn(now, "once")["drops"].Kind; got != window.Watched {
+	now.Basis = applied.Fingerprint().Encode()
+	if got := old.LoggedFeeds(now, "once")["drops"].Kind; got != window.KindWatched {
 		t.Errorf("the new tap has the kind %d, want Watched", got)
 	}
-	if old.ExpiresIn(was, "once") || !old.ExpiresIn(now, "once") {
+	if old.LoggedKeysExpire(was, "once") || !old.LoggedKeysExpire(now, "once") {
 		t.Error("the keys of the dedupe must expire only behind the endless tap")
 	}
-	if old.HoldsAcksIn(was, "once") || !old.HoldsAcksIn(now, "once") {
+	if old.LoggedHoldsAcks(was, "once") || !old.LoggedHoldsAcks(now, "once") {
 		t.Error("the dedupe must hold acks only before the window")
 	}
-	if !old.Feeding(now, "logs").Tap("logs", Lines).ListsFiles {
+	if !old.WithLoggedOperators(now, "logs").TapConfig("logs", Lines).ListsFiles {
 		t.Error("the glob does not list its files for the new window")
 	}
 	for role, changes := range map[string]bool{"batch": false, "logs": true, "once": true} {
-		if got := old.Premises(was, role) != old.Premises(now, role); got != changes {
+		if got := old.StartupDependencies(was, role) != old.StartupDependencies(now, role); got != changes {
 			t.Errorf("role %s starts again: %v, want %v", role, got, changes)
 		}
 	}

@@ -56,7 +56,7 @@ func (p *Plan) mixesMessages(tap string) string {
 	hides := func(name string) bool { return p.reads(name) && p.of(name).kind != KindOperator } // It runs no filter on these lines.
 	below := p.index.Downstream(p.makesLines, tap)
 	names := slices.Sorted(maps.Keys(below))
-	readers := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return hides(name) || !step.Uses(p.of(name).Step).Meta })
+	readers := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return hides(name) || !step.SourceUsage(p.of(name).Step).Meta })
 	above := p.index.Upstream(p.makesLines, readers...)
 	for _, name := range names {
 		if hides(name) || !above[name] && !slices.Contains(readers, name) {
@@ -81,7 +81,7 @@ func (p *Plan) lintMeta(tap string) []string {
 
 // checkMeta refuses a step that begins to read $meta while the taps run, since these would not send it.
 func (p *Plan) checkMeta(name string, adopted pipefile.Role) error {
-	if !step.Uses(adopted.Step).Meta || step.Uses(p.of(name).Step).Meta {
+	if !step.SourceUsage(adopted.Step).Meta || step.SourceUsage(p.of(name).Step).Meta {
 		return nil
 	}
 	for tap := range p.index.Upstream(p.makesLines, name) {

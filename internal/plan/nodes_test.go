@@ -39,7 +39,7 @@ func TestNodesOfUp(t *testing.T) {
 				t.Fatal(err)
 			}
 			var got []string
-			for _, n := range New(f, Way{Place: Processes}).Nodes(tt.voters) {
+			for _, n := range New(f, RunMode{Place: LocalProcesses}).LocalNodes(tt.voters) {
 				got = append(got, n.ID+":"+n.Role)
 			}
 			if s := strings.Join(got, " "); s != tt.want {

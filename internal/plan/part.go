@@ -5,12 +5,12 @@ package plan
 import (
 	"slices"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/topology"
 )
 
-// A Part is what gets records when input enters at some roles of a pipeline.
-type Part struct {
+// Subgraph is what gets records when input enters at some roles of a pipeline.
+type Subgraph struct {
 	// Pipeline has these roles and their edges. No edge stays lossy, since its drops would differ from run to run.
 	Pipeline topology.Pipeline
 	// Reached has the names of these roles.
@@ -20,14 +20,14 @@ type Part struct {
 }
 
 // Emits reports whether a role sends records on in the part.
-func (part Part) Emits(name string) bool {
+func (part Subgraph) Emits(name string) bool {
 	logged, _ := part.Pipeline.Role(name)
 	return part.Reached[name] && logged.Kind != topology.KindSink
 }
 
-// PartFrom returns the part that begins at these roles.
-func (p *Plan) PartFrom(entries ...string) Part {
-	part := Part{Starved: make(map[string]bool)}
+// SubgraphFrom returns the part that begins at these roles.
+func (p *Plan) SubgraphFrom(entries ...string) Subgraph {
+	part := Subgraph{Starved: make(map[string]bool)}
 	for _, entry := range entries {
 		downstream := p.Downstream(entry)
 		unfed := func(e topology.Edge) bool { return e.From != entry && !downstream[e.From] }
@@ -59,8 +59,8 @@ func (p *Plan) PartFrom(entries ...string) Part {
 	return part
 }
 
-// Entry returns how input enters at a role: its cut, and the key of the role's first edge, if the file gives it one.
-func (p *Plan) Entry(name string) (records string, key topology.Key, keyed bool) {
+// InjectedInput returns how input enters at a role: its cut, and the key of the role's first edge, if the file gives it one.
+func (p *Plan) InjectedInput(name string) (records string, key topology.Key, keyed bool) {
 	in := p.index.In(name)
 	if len(in) == 0 {
 		return p.of(name).Records, key, false
@@ -69,7 +69,7 @@ func (p *Plan) Entry(name string) (records string, key topology.Key, keyed bool)
 	keyed = keyed && !key.Gathers()
 	records = p.of(in[0].From).Records
 	if !p.reads(in[0].From) && records != Lines {
-		records, _, _ = p.Entry(in[0].From)
+		records, _, _ = p.InjectedInput(in[0].From)
 	}
 	return records, key, keyed
 }
@@ -89,24 +89,24 @@ func (p *Plan) Ports(name string) (ports []string) {
 			ports = append(ports, e.Port)
 		}
 	}
-	return keys.Distinct(append(ports, topology.PortDead))
+	return configkey.SortedUnique(append(ports, topology.PortDead))
 }
 
-// KeepsOrder reports whether the lines of each source are in order: those that a sink stores, or those that another role emits.
-func (p *Plan) KeepsOrder(name string) bool {
+// PreservesOrder reports whether the lines of each source are in order: those that a sink stores, or those that another role emits.
+func (p *Plan) PreservesOrder(name string) bool {
 	r, in := p.of(name), p.index.In(name)
 	if r.kind == KindSink {
-		return r.Order || r.sink.Bytes() && r.Nodes == 1 && len(in) == 1 && !p.keyed(name) && p.KeepsOrder(in[0].From)
+		return r.Order || r.sink.WritesByteStream() && r.Nodes == 1 && len(in) == 1 && !p.keyed(name) && p.PreservesOrder(in[0].From)
 	}
 	return r.kind == KindWhole && !p.keyed(name) // weir passes the output of one run of one program on byte for byte.
 }
 
-// Splits reports whether one more edge at a port would take records away from the others.
-func (p *Plan) Splits(name, port string) bool {
-	return p.of(name).Send == topology.SendSplit && len(p.Beyond(name, port)) > 0
+// SplitsAtPort reports whether one more edge at a port would take records away from the others.
+func (p *Plan) SplitsAtPort(name, port string) bool {
+	return p.of(name).Send == topology.SendSplit && len(p.DownstreamOfPort(name, port)) > 0
 }
 
-// Beyond returns the roles that get what leaves a role by a port.
-func (p *Plan) Beyond(name, port string) map[string]bool {
+// DownstreamOfPort returns the roles that get what leaves a role by a port.
+func (p *Plan) DownstreamOfPort(name, port string) map[string]bool {
 	return p.along(name, func(e topology.Edge) bool { return e.From != name || e.Port == port })
 }

@@ -5,7 +5,7 @@
 // Resolve decides what holds for each way to run, and writes that into the File, since the cluster's log must have it: which
 // aggregates are split, which windows are live, and who emits blocks. New fits a copy of that File to one Way.
 //
-// Plan.Role is the summary that weir lint --explain prints. Methods such as Load, Tap, Step and Program have the settings from which
+// Plan.Summary is the summary that weir lint --explain prints. Methods such as Load, Tap, Step and Program have the settings from which
 // package assemble makes a role. To add a decision, add a field to one of these, and to the records in testdata.
 package plan
 
@@ -25,7 +25,7 @@ import (
 // It walks the graph only when it is asked, since a node needs few of a file's roles.
 type Plan struct {
 	file  *pipefile.File
-	way   Way
+	way   RunMode
 	index *topology.Index
 	roles map[string]*role
 	names []string // of all roles, sorted
@@ -45,41 +45,41 @@ type role struct {
 }
 
 // New returns the plan of a file for a way to run. It leaves f as it is.
-func New(f *pipefile.File, way Way) *Plan {
+func New(f *pipefile.File, way RunMode) *Plan {
 	f = f.Clone()
 	way.fit(f)
 	return analyse(f, way)
 }
 
 // analyse returns the plan of a file that fits its way. The graph need not be valid.
-func analyse(f *pipefile.File, way Way) *Plan {
+func analyse(f *pipefile.File, way RunMode) *Plan {
 	p := &Plan{
 		file: f, way: way, index: f.Pipeline.Index(), names: slices.Sorted(maps.Keys(f.Roles)),
 		roles: make(map[string]*role, len(f.Roles)), firsts: make(map[question]map[string]string),
 	}
 	for name, r := range f.Roles {
-		p.roles[name] = &role{Role: r, kind: kindOf(r), tap: kinds.OfTap(r.Tap), sink: kinds.OfSink(r.Sink), step: step.TraitsOf(r.Step)}
+		p.roles[name] = &role{Role: r, kind: kindOf(r), tap: kinds.TapTraits(r.Tap), sink: kinds.SinkTraits(r.Sink), step: step.TraitsOf(r.Step)}
 	}
 	p.findFlow()
 	return p
 }
 
-// With returns the plan in which r stands in for a role, as a mock does. r is taken as it is. A new role comes with its edges.
-func (p *Plan) With(name string, r pipefile.Role, edges ...topology.Edge) *Plan {
-	f := p.file.With(name, r)
+// WithRole returns the plan in which r stands in for a role, as a mock does. r is taken as it is. A new role comes with its edges.
+func (p *Plan) WithRole(name string, r pipefile.Role, edges ...topology.Edge) *Plan {
+	f := p.file.WithRole(name, r)
 	f.Pipeline.Graph.Edges = slices.Concat(f.Pipeline.Graph.Edges, edges)
 	return analyse(f, p.way)
 }
 
-// Discarding returns the plan in which a sink drops what it gets.
-func (p *Plan) Discarding(sink string) *Plan {
+// WithDiscardSink returns the plan in which a sink drops what it gets.
+func (p *Plan) WithDiscardSink(sink string) *Plan {
 	r := p.of(sink).Role
 	r.Sink = &kinds.Sink{Discard: true}
-	return p.With(sink, r)
+	return p.WithRole(sink, r)
 }
 
-// Way returns how the pipeline runs.
-func (p *Plan) Way() Way { return p.way }
+// RunMode returns how the pipeline runs.
+func (p *Plan) RunMode() RunMode { return p.way }
 
 // File returns the file as it fits the way to run. To change it, Clone it first.
 func (p *Plan) File() *pipefile.File { return p.file }
@@ -90,8 +90,8 @@ func (p *Plan) Pipeline() topology.Pipeline { return p.file.Clone().Pipeline }
 // Roles returns the names of all roles, in the order of the graph.
 func (p *Plan) Roles() []string { return p.file.Pipeline.Graph.Roles() }
 
-// WrittenRoles returns the roles that the user has written, sorted.
-func (p *Plan) WrittenRoles() []string {
+// DeclaredRoles returns the roles that the user has written, sorted.
+func (p *Plan) DeclaredRoles() []string {
 	return slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.Kind(name) == KindTotal })
 }
 

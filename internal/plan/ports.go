@@ -45,8 +45,8 @@ func (p *Plan) losesJobs(name string) string {
 	return "has " + s.Name + ", whose lines belong to no job, and leads to sink: result: use a jq filter within the job's document"
 }
 
-// CheckLineFunc refuses the edges of a Go function over lines that start at a port which it cannot have.
-func (p *Plan) CheckLineFunc(name string) error {
+// CheckLineFuncPorts refuses the edges of a Go function over lines that start at a port which it cannot have.
+func (p *Plan) CheckLineFuncPorts(name string) error {
 	for _, e := range p.index.Out(name) {
 		if e.Port != "" && e.Port != topology.PortDead {
 			return fmt.Errorf("a function over lines has no port %s: it has dead", e.Port)

@@ -9,12 +9,12 @@ import (
 	"weir/topology"
 )
 
-// A Chain leads from a tap to a step that reads known fields, and no other role gets its lines. The zero value is no chain.
-type Chain struct {
+// PruningChain leads from a tap to a step that reads known fields, and no other role gets its lines. The zero value is no chain.
+type PruningChain struct {
 	pruner string   // the first role that writes JSON
 	Fields []string // what the roles after that read
 	Last   string
-	Merges bool // see prune.Columns
+	Merges bool // see fieldprune.Columns
 }
 
 // mayPrune reports whether a role is a tap of files in a run that keeps neither dead letters, which need whole lines, nor positions.
@@ -23,10 +23,10 @@ func (p *Plan) mayPrune(r *role) bool {
 }
 
 // prunedChain returns the chain that begins at a role.
-func (p *Plan) prunedChain(name string) (c Chain) {
+func (p *Plan) prunedChain(name string) (c PruningChain) {
 	from := p.of(name)
 	if !p.mayPrune(from) {
-		return Chain{}
+		return PruningChain{}
 	}
 	if from.Tap.CSV {
 		c.pruner = name
@@ -37,7 +37,7 @@ func (p *Plan) prunedChain(name string) (c Chain) {
 			c.pruner = name
 			continue
 		}
-		reads := step.Reads(p.of(name).Step)
+		reads := step.FieldsRead(p.of(name).Step)
 		if c.pruner == "" && reads.Known && reads.Passes {
 			c.pruner, nested = name, true
 			continue
@@ -51,19 +51,19 @@ func (p *Plan) prunedChain(name string) (c Chain) {
 			return c
 		}
 	}
-	return Chain{}
+	return PruningChain{}
 }
 
 // columnChain returns the chain of a tap for those of its files that turn out to be Parquet. There is none where pruned rows would
 // show: in the offsets of origin, or in errors, which quote the unnumbered lines of shared ranges and of blocks that span files.
-func (p *Plan) columnChain(name string) Chain {
+func (p *Plan) columnChain(name string) PruningChain {
 	from := p.of(name)
 	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
-		return Chain{}
+		return PruningChain{}
 	}
-	c := Chain{pruner: name}
+	c := PruningChain{pruner: name}
 	for name = p.soleStepAfter(name); name != ""; name = p.soleStepAfter(name) {
-		reads := step.Reads(p.of(name).Step)
+		reads := step.FieldsRead(p.of(name).Step)
 		if !reads.Known {
 			break
 		}
@@ -74,7 +74,7 @@ func (p *Plan) columnChain(name string) Chain {
 			return c
 		}
 	}
-	return Chain{}
+	return PruningChain{}
 }
 
 // soleStepAfter returns the step that gets all blocks of a role as they are, gets no others, and has no edge for failed lines; else "".

@@ -8,16 +8,16 @@ import (
 	"weir/topology"
 )
 
-// ReadsJSON reports whether a role directly downstream of a role takes each of its lines for a JSON document.
-func (p *Plan) ReadsJSON(role string) bool {
+// FeedsJSONReader reports whether a role directly downstream of a role takes each of its lines for a JSON document.
+func (p *Plan) FeedsJSONReader(role string) bool {
 	return slices.ContainsFunc(p.index.Out(role), func(e topology.Edge) bool {
 		return e.Port != topology.PortDead && p.of(e.To).readsJSON()
 	})
 }
 
-// SkipsBlanks reports whether a blank line of a role is data to nobody, and would be in the way of a merge of JSON: some branches
+// SkipsBlankLines reports whether a blank line of a role is data to nobody, and would be in the way of a merge of JSON: some branches
 // would give nothing for it, and others something.
-func (p *Plan) SkipsBlanks(role string) bool {
+func (p *Plan) SkipsBlankLines(role string) bool {
 	var merges []string
 	for name, r := range p.roles {
 		if r.mergesJSON() {

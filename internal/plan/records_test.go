@@ -48,17 +48,17 @@ func golden(t *testing.T, name, got string) {
 // verbs are the ways to run. "+dir" stands for --data-dir.
 var verbs = []struct {
 	name string
-	way  Way
+	way  RunMode
 }{
-	{"run", Way{Place: OneNode, Memory: 64 << 20, Prune: true}},
-	{"run+dir", Way{Place: OneNode, Memory: 64 << 20, Prune: true, DataDir: true}},
-	{"test", Way{Place: OneNode, Memory: 64 << 20}},
-	{"dry", Way{Place: OneNode, Memory: 64 << 20, DataDir: true}},
-	{"up", Way{Place: Processes}},
-	{"up+dir", Way{Place: Processes, DataDir: true}},
-	{"start", Way{DataDir: true, Keep: true}},
-	{"sim", Way{DataDir: true}},
-	{"join", Way{Place: Cluster, Spread: true}},
+	{"run", RunMode{Place: SingleNode, Memory: 64 << 20, Prune: true}},
+	{"run+dir", RunMode{Place: SingleNode, Memory: 64 << 20, Prune: true, DataDir: true}},
+	{"test", RunMode{Place: SingleNode, Memory: 64 << 20}},
+	{"dry", RunMode{Place: SingleNode, Memory: 64 << 20, DataDir: true}},
+	{"up", RunMode{Place: LocalProcesses}},
+	{"up+dir", RunMode{Place: LocalProcesses, DataDir: true}},
+	{"start", RunMode{DataDir: true, Keep: true}},
+	{"sim", RunMode{DataDir: true}},
+	{"join", RunMode{Place: RemoteCluster, Spread: true}},
 }
 
 // TestRecords holds each decision for each example and recipe under each verb against testdata/records.txt. Most of these decisions
@@ -88,7 +88,7 @@ func TestRecords(t *testing.T) {
 // record lists what the plans of a file say. Verbs that agree on a role share a line.
 func record(f *pipefile.File) string {
 	var b strings.Builder
-	p := New(f, Way{})
+	p := New(f, RunMode{})
 	for _, problem := range p.Lint() {
 		fmt.Fprintln(&b, problem)
 	}
@@ -96,7 +96,7 @@ func record(f *pipefile.File) string {
 		fmt.Fprintln(&b, err)
 	}
 	fmt.Fprintf(&b, "graph: %s\nnodes of up:", strings.ReplaceAll(f.Pipeline.Graph.String(), "\n", "; "))
-	for _, n := range p.Nodes(3) {
+	for _, n := range p.LocalNodes(3) {
 		b.WriteString(" " + n.ID)
 	}
 	b.WriteString("\n")
@@ -133,10 +133,10 @@ func (fs *facts) add(name string, value any) {
 }
 
 func factsOf(p *Plan, name string) (fs facts) {
-	r, load := p.File().Roles[name], p.Load(name)
+	r, load := p.File().Roles[name], p.LoadLimits(name)
 	fs.add("logged", r.Kind())
 	fs.add("nodes", r.Nodes)
-	fs.add("emits", p.Role(name).Emits)
+	fs.add("emits", p.Summary(name).Emits)
 	fs.add("capacity", load.Capacity)
 	fs.add("loops", load.HandlerLoops)
 	fs.add("procs", load.Procs)
@@ -147,32 +147,32 @@ func factsOf(p *Plan, name string) (fs facts) {
 	fs.add("speculates", load.Sharing.Speculate)
 	fs.add("ordered", load.Gather != nil && load.Gather.Order)
 	fs.add("merges", load.Gather != nil && !load.Gather.Order)
-	fs.add("state", map[Storage]string{Spool: "spool", Shards: "shards"}[p.Role(name).State])
+	fs.add("state", map[Storage]string{StorageSpool: "spool", StorageShards: "shards"}[p.Summary(name).State])
 	switch p.Kind(name) {
 	case KindTap:
-		fs.addTap(p.Tap(name, r.Records))
-		fs.add("starts-over", p.MayRepeat(name))
+		fs.addTap(p.TapConfig(name, r.Records))
+		fs.add("starts-over", p.MayRepeatInput(name))
 	case KindSink:
-		sink := p.Sink(name)
+		sink := p.SinkConfig(name)
 		fs.add("feed-continues", sink.Feed.Continues)
 		fs.add("feed-restarts", sink.Feed.Restarts)
 		fs.add("endless", sink.Endless)
 	case KindEndpoint:
-		fs.add("requests", p.Endpoint(name).Capacity)
-		fs.add("tombstones", p.Endpoint(name).Tombstones)
+		fs.add("requests", p.EndpointConfig(name).Capacity)
+		fs.add("tombstones", p.EndpointConfig(name).Tombstones)
 	case KindMerge:
-		fs.add("merges-lines", p.Merge(name).Lines)
-		fs.add("tombstones", p.Merge(name).Tombstones)
+		fs.add("merges-lines", p.MergeConfig(name).Lines)
+		fs.add("tombstones", p.MergeConfig(name).Tombstones)
 	case KindProgram:
-		fs.add("block-max", p.Program(name).BlockMax)
-		fs.add("tombstones", p.Program(name).Tombstones)
+		fs.add("block-max", p.ProgramConfig(name).BlockMax)
+		fs.add("tombstones", p.ProgramConfig(name).Tombstones)
 	case KindTotal, KindWhole:
-		exact, beside := p.ToBytes(name)
-		fs.add("late", map[Again]string{Apart: "apart", Added: "added", Refused: "refused"}[p.LateLines(name)])
+		exact, beside := p.ByteExactOutput(name)
+		fs.add("late", map[RerunBehavior]string{RerunSeparateResult: "apart", RerunCumulativeResult: "added", RerunRejectsInput: "refused"}[p.LateInputPolicy(name)])
 		fs.add("exact", exact)
 		fs.add("beside", beside)
 	case KindStep, KindOperator:
-		step := p.Step(name)
+		step := p.StepConfig(name)
 		fs.add("numbered", !step.Unnumbered)
 		fs.add("tombstone-ports", strings.Trim(fmt.Sprintf("%q", step.Tombstones), "[]"))
 		fs.add("expires", step.Endless)
@@ -187,7 +187,7 @@ func factsOf(p *Plan, name string) (fs facts) {
 	return fs
 }
 
-func (fs *facts) addTap(t Tap) {
+func (fs *facts) addTap(t TapConfig) {
 	fs.add("numbered", t.Env.Text.Numbered)
 	fs.add("json", t.Env.Text.JSON)
 	fs.add("skips-blanks", t.Env.Text.SkipBlank)

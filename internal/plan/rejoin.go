@@ -169,9 +169,9 @@ func (p *Plan) sharesSource(a, b string) bool {
 	return false
 }
 
-// KeepingCuts returns the plan in which each role that may cut either way cuts as it has begun. Its records then keep their IDs. Taps
+// WithOriginalFraming returns the plan in which each role that may cut either way cuts as it has begun. Its records then keep their IDs. Taps
 // and whole roles have positions, which hold for one cut only. So they keep theirs always, and steps only with records in flight.
-func (p *Plan) KeepingCuts(begun map[string]string, inFlight bool) *Plan {
+func (p *Plan) WithOriginalFraming(begun map[string]string, inFlight bool) *Plan {
 	f := p.file.Clone()
 	for i, logged := range f.Pipeline.Roles {
 		if was := begun[logged.Name]; logged.AnyRecords && (was == Lines || was == Blocks) && (inFlight || p.reads(logged.Name)) {

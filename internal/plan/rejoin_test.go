@@ -42,7 +42,7 @@ func rejoinPlan(t *testing.T, graph string) *Plan {
 	if err != nil {
 		t.Fatalf("%s: %v", graph, err)
 	}
-	return New(f, Way{})
+	return New(f, RunMode{})
 }
 
 func TestRejoins(t *testing.T) {
@@ -68,7 +68,7 @@ func TestRejoins(t *testing.T) {
 		{"blocks -> a, b -> both -> out", "", ""},
 	} {
 		p := rejoinPlan(t, tc.graph)
-		lines := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Role(name).Emits != Lines })
+		lines := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Summary(name).Emits != Lines })
 		interleaves := slices.DeleteFunc(p.Roles(), func(name string) bool { return !p.interleaves(name) })
 		if got := strings.Join(lines, " "); got != tc.lines {
 			t.Errorf("%s: lines are emitted by %q, want %q", tc.graph, got, tc.lines)
@@ -96,9 +96,9 @@ func TestKeepingCuts(t *testing.T) {
 		{"in -> a, b -> out", "in", false, Blocks},
 		{"lines -> a, b -> out", "lines", true, Lines},
 	} {
-		kept := rejoinPlan(t, tc.graph).KeepingCuts(map[string]string{tc.role: Blocks}, tc.inFlight)
+		kept := rejoinPlan(t, tc.graph).WithOriginalFraming(map[string]string{tc.role: Blocks}, tc.inFlight)
 		logged, _ := kept.Pipeline().Role(tc.role)
-		if logged.Records != tc.want || kept.Role(tc.role).Emits != tc.want || tc.want == Blocks && kept.interleaves(tc.role) {
+		if logged.Records != tc.want || kept.Summary(tc.role).Emits != tc.want || tc.want == Blocks && kept.interleaves(tc.role) {
 			t.Errorf("%s, in flight %v: role %s emits %s, want %s", tc.graph, tc.inFlight, tc.role, logged.Records, tc.want)
 		}
 	}
@@ -115,11 +115,11 @@ func TestCheckCuts(t *testing.T) {
 		{apart, forks, Blocks, "refusal"},
 		{"", "lines -> kind -> out; kind.x -> out", Blocks, ""},
 	} {
-		var was Basis
+		var was Fingerprint
 		if tc.was != "" {
-			was = rejoinPlan(t, tc.was).Basis()
+			was = rejoinPlan(t, tc.was).Fingerprint()
 		}
-		v := Verdict{Basis: rejoinPlan(t, tc.now).Basis()}.CheckCuts(was, func(string) string { return tc.kept })
+		v := CompareResult{Basis: rejoinPlan(t, tc.now).Fingerprint()}.CheckFraming(was, func(string) string { return tc.kept })
 		got := ""
 		switch {
 		case v.Refusal != "":

@@ -18,7 +18,7 @@ func problemsOf(text string) (said string, refused bool) {
 	if err != nil {
 		return err.Error(), true
 	}
-	problems := Judge(f)
+	problems := CheckFile(f)
 	return fmt.Sprint(problems), slices.ContainsFunc(problems, func(p Problem) bool { return p.Severity == SeverityError })
 }
 

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"fmt"
 
-	"weir/internal/base/answer"
 	"weir/internal/pipefile"
+	"weir/internal/responsecache"
 	"weir/node/worker"
 	"weir/stream"
 	"weir/topology"
@@ -15,9 +15,9 @@ import (
 // second, that covers a write of 64 ms.
 const storeWaiters = 64
 
-// Remembers reports whether a role stores its answers in this way to run. A trial, a test and a simulation store none.
+// CachesResponses reports whether a role stores its answers in this way to run. A trial, a test and a simulation store none.
 // The node of a shipped role needs no data directory, since the answers are elsewhere.
-func (p *Plan) Remembers(name string) bool {
+func (p *Plan) CachesResponses(name string) bool {
 	return p.of(name).remembers() && !p.way.Trial && (p.way.DataDir || p.file.IsShipped())
 }
 
@@ -25,10 +25,10 @@ func (r *role) remembers() bool {
 	return r.Remember != nil && (r.kind == KindProgram || r.kind == KindEndpoint)
 }
 
-// CheckRemembered refuses the first of these roles that has remember and could store nothing.
-func (p *Plan) CheckRemembered(names ...string) error {
+// CheckResponseCache refuses the first of these roles that has remember and could store nothing.
+func (p *Plan) CheckResponseCache(names ...string) error {
 	for _, name := range names {
-		if p.of(name).remembers() && !p.Remembers(name) {
+		if p.of(name).remembers() && !p.CachesResponses(name) {
 			return fmt.Errorf("role %s has remember, which needs a place for its answers: add --data-dir DIR", name)
 		}
 	}
@@ -42,14 +42,14 @@ func (p *Plan) remember(name string) *worker.Remember {
 		return nil
 	}
 	cfg := &worker.Remember{Calls: r.callsAtOnce(p.plainLoad(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
-	if p.Remembers(name) {
-		cfg.Decide = func() answer.Decider { return p.file.Decider(name) }
+	if p.CachesResponses(name) {
+		cfg.Decide = func() answer.Decider { return p.file.RoleFingerprint(name) }
 	}
 	return cfg
 }
 
 // callsAtOnce is how many lines a role with remember gives its program or endpoint at once. l is its load without remember.
-func (r *role) callsAtOnce(l Load) int {
+func (r *role) callsAtOnce(l LoadLimits) int {
 	switch {
 	case r.Batch != nil, r.Mode == topology.KindFrame:
 		return l.Capacity
@@ -59,19 +59,19 @@ func (r *role) callsAtOnce(l Load) int {
 	return min(l.Procs, l.Capacity)
 }
 
-// Load returns the load of a role.
-func (p *Plan) Load(name string) Load {
+// LoadLimits returns the load of a role.
+func (p *Plan) LoadLimits(name string) LoadLimits {
 	r, l := p.of(name), p.plainLoad(name)
 	if !r.remembers() {
 		return l
 	}
 	l.Rate.Lines = true
 	l.Sharing = stream.Sharing{} // It asks for the lines of a block at once by itself.
-	if !p.Remembers(name) {
+	if !p.CachesResponses(name) {
 		return l
 	}
 	calls := r.callsAtOnce(l)
-	l.Capacity = min(calls+max(calls, storeWaiters), pipefile.CapacityMax)
+	l.Capacity = min(calls+max(calls, storeWaiters), pipefile.MaxCapacity)
 	l.HandlerLoops = 0
 	l.Rate.Paced = true
 	if r.Batch == nil {

@@ -11,7 +11,7 @@ import (
 // Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate.
 // Its error is topology.Problems.
 func Resolve(f *pipefile.File) error {
-	for _, name := range analyse(f, Way{}).liveWindows() {
+	for _, name := range analyse(f, RunMode{}).liveWindows() {
 		f.MakeStateful(name)
 	}
 	if ps := splitAggregates(f); len(ps) > 0 {
@@ -19,7 +19,7 @@ func Resolve(f *pipefile.File) error {
 	}
 	f.FillDefaults()
 	f.Pipeline.Roles = nil
-	p := analyse(f, Way{})
+	p := analyse(f, RunMode{})
 	p.setRecords()
 	for i, k := range f.Pipeline.Keys {
 		f.Pipeline.Keys[i].Key.Whole = p.of(k.From).Records == Files || p.onlyFiles(k.From)
@@ -61,7 +61,7 @@ func (p *Plan) validate() error {
 	invalid, _ := errors.AsType[topology.Problems](p.file.Pipeline.Validate())
 	var all topology.Problems
 	for _, problem := range slices.Concat(invalid, p.checkPorts()) {
-		problem = topology.Problem{Role: p.file.WrittenName(problem.Role), Text: p.asWritten(problem.Text)}
+		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.asWritten(problem.Text)}
 		if !slices.Contains(all, problem) {
 			all = append(all, problem)
 		}

@@ -9,8 +9,8 @@ import (
 	"weir/topology"
 )
 
-// Role sums up what the plan says of one role. Each reason completes a sentence after "since".
-type Role struct {
+// RoleSummary sums up what the plan says of one role. Each reason completes a sentence after "since".
+type RoleSummary struct {
 	Kind Kind
 
 	// Gets says what its records are: Lines, Blocks, Files, or the name of the port dead or err. It has several of these
@@ -29,7 +29,7 @@ type Role struct {
 	Order    Order
 	OrderWhy string
 
-	Again Again
+	Again RerunBehavior
 }
 
 // A Kind says how a role runs.
@@ -76,9 +76,9 @@ func (k Kind) HasState() bool { return k == KindOperator || k == KindTotal || k 
 type Storage string
 
 const (
-	Stateless Storage = ""
-	Spool     Storage = "spool files" // They are on one node.
-	Shards    Storage = "shards"      // They are in a node's store, and a second node may have a copy.
+	StorageNone   Storage = ""
+	StorageSpool  Storage = "spool files" // They are on one node.
+	StorageShards Storage = "shards"      // They are in a node's store, and a second node may have a copy.
 )
 
 // Order is the order in which a role needs its records.
@@ -90,17 +90,17 @@ const (
 	SourceOrder Order = "of the source"
 )
 
-// Role returns the summary of a role.
-func (p *Plan) Role(name string) Role {
+// Summary returns the summary of a role.
+func (p *Plan) Summary(name string) RoleSummary {
 	r := p.of(name)
-	sum := Role{Kind: r.kind, Gets: p.gets(name), Emits: r.Records, EmitsWhy: p.whyRecords(name), AcksEnd: p.acksEnd(name), Again: p.again(name)}
+	sum := RoleSummary{Kind: r.kind, Gets: p.gets(name), Emits: r.Records, EmitsWhy: p.whyRecords(name), AcksEnd: p.acksEnd(name), Again: p.again(name)}
 	sum.State, sum.StateWhy = p.storage(name)
 	sum.Order, sum.OrderWhy = p.order(name)
 	return sum
 }
 
-// Keeper returns the role that has the state of one that the user has written. That of an aggregate is its total.
-func (p *Plan) Keeper(name string) string { return cmp.Or(p.file.Total(name), name) }
+// StateOwner returns the role that has the state of one that the user has written. That of an aggregate is its total.
+func (p *Plan) StateOwner(name string) string { return cmp.Or(p.file.TotalOf(name), name) }
 
 // Storage returns where a role has its state.
 func (p *Plan) Storage(name string) Storage {
@@ -112,17 +112,17 @@ func (p *Plan) storage(name string) (_ Storage, why string) {
 	r := p.of(name)
 	switch {
 	case !r.kind.HasState():
-		return Stateless, ""
+		return StorageNone, ""
 	case r.kind == KindOperator:
-		return Shards, "it stores its state and its output in one commit"
-	case p.way.Place == Cluster && r.Copies == 0 && !r.Local: // pipefile.Shipped gives it two copies.
-		return Shards, "a run on a cluster outlives the loss of a node"
+		return StorageShards, "it stores its state and its output in one commit"
+	case p.way.Place == RemoteCluster && r.Copies == 0 && !r.Local: // pipefile.FromShippedRole gives it two copies.
+		return StorageShards, "a run on a cluster outlives the loss of a node"
 	}
-	sharded, why := pipefile.Shards(r.Role)
+	sharded, why := pipefile.WantsShards(r.Role)
 	if sharded {
-		return Shards, why
+		return StorageShards, why
 	}
-	return Spool, why
+	return StorageSpool, why
 }
 
 // HoldsAcks reports whether a step with state acks a line only when the roles downstream have. One such as dedupe must do so without a
@@ -135,7 +135,7 @@ func (p *Plan) HoldsAcks(name string, awaited bool) bool {
 // awaitsAcks is the argument of HoldsAcks for the graph of the file.
 func (p *Plan) awaitsAcks(name string) bool {
 	feedsWindow := p.index.Upstream(nil, p.windows...)[name]
-	return p.GetsJobs(name) || feedsWindow && ofFiles(p.of(name).Feeds)
+	return p.ReceivesJobs(name) || feedsWindow && ofFiles(p.of(name).Feeds)
 }
 
 // endsAcks reports whether a role acks a record without waiting for any other role.
@@ -171,11 +171,11 @@ func (p *Plan) keyed(name string) bool {
 	return slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
 }
 
-// GetsJobs reports whether a role is a tap of jobs, or downstream of one.
-func (p *Plan) GetsJobs(name string) bool { return JobsReach(p.file.Pipeline, name) }
+// ReceivesJobs reports whether a role is a tap of jobs, or downstream of one.
+func (p *Plan) ReceivesJobs(name string) bool { return ReceivesJobsIn(p.file.Pipeline, name) }
 
-// JobsReach is GetsJobs for a pipeline in the cluster's log, which may have changed since the node read its file.
-func JobsReach(logged topology.Pipeline, name string) bool {
+// ReceivesJobsIn is ReceivesJobs for a pipeline in the cluster's log, which may have changed since the node read its file.
+func ReceivesJobsIn(logged topology.Pipeline, name string) bool {
 	above := logged.Index().Upstream(nil, name)
 	return slices.ContainsFunc(logged.Roles, func(r topology.Role) bool { return r.Jobs != nil && (r.Name == name || above[r.Name]) })
 }

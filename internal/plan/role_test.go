@@ -50,14 +50,14 @@ func textOf(graph string) string {
 
 func TestRole(t *testing.T) {
 	var (
-		run    = Way{Place: OneNode}
-		runDir = Way{Place: OneNode, DataDir: true}
-		upDir  = Way{Place: Processes, DataDir: true}
-		join   = Way{Place: Cluster}
+		run    = RunMode{Place: SingleNode}
+		runDir = RunMode{Place: SingleNode, DataDir: true}
+		upDir  = RunMode{Place: LocalProcesses, DataDir: true}
+		join   = RunMode{Place: RemoteCluster}
 	)
 	for _, tc := range []struct {
 		graph, role string
-		way         Way
+		way         RunMode
 		want        string // kind | gets | state | acks end at | order | second run
 	}{
 		{"file -> step -> out", "file", run, "tap | [] |  | [out] | any | starts over"},
@@ -67,8 +67,8 @@ func TestRole(t *testing.T) {
 		{"group -> sort -> out", "group", run, "tap | [] |  | [sort] | any | starts over"},
 		{"tail -> step -> out", "tail", run, "tap | [] |  | [out] | any | takes only what arrives while it runs"},
 		{"tail -> step -> out", "tail", runDir, "tap | [] |  | [out] | any | continues after what it has read"},
-		{"file -> out", "file", Way{Keep: true}, "tap | [] |  | [out] | any | starts over"},
-		{"file -> out", "out", Way{Keep: true}, "sink | [block] |  | [out] | any | renames its old file, and writes a new one"},
+		{"file -> out", "file", RunMode{Keep: true}, "tap | [] |  | [out] | any | starts over"},
+		{"file -> out", "out", RunMode{Keep: true}, "sink | [block] |  | [out] | any | renames its old file, and writes a new one"},
 		{"group -> out", "out", run, "sink | [block] |  | [out] | any | appends"},
 		{"jobs -> step -> out", "jobs", runDir, "tap | [] |  | [out] | any | takes only what arrives while it runs"},
 		{"file -> step -> out", "step", run, "step | [block] |  | [out] | any | "},
@@ -98,7 +98,7 @@ func TestRole(t *testing.T) {
 		{"file -> folder", "folder", run, "sink | [line] |  | [folder] | any | adds files, or replaces those of the same name"},
 		{"file -> upsert", "upsert", run, "sink | [block] |  | [upsert] | of the source | replaces rows by their key"},
 	} {
-		r := New(parse(t, textOf(tc.graph)), tc.way).Role(tc.role)
+		r := New(parse(t, textOf(tc.graph)), tc.way).Summary(tc.role)
 		if got := fmt.Sprintf("%s | %v | %s | %v | %s | %s", r.Kind, r.Gets, r.State, r.AcksEnd, r.Order, r.Again); got != tc.want {
 			t.Errorf("role %s of %s, %+v:\n got %s\nwant %s", tc.role, tc.graph, tc.way, got, tc.want)
 		}
@@ -106,8 +106,8 @@ func TestRole(t *testing.T) {
 }
 
 func TestNothingWaitsForALossyEdge(t *testing.T) {
-	p := New(parse(t, textOf("file -> out, archive")+"edges: {file -> archive: {lossy: newest}}"), Way{})
-	if diff := cmp.Diff([]string{"out"}, p.Role("file").AcksEnd); diff != "" {
+	p := New(parse(t, textOf("file -> out, archive")+"edges: {file -> archive: {lossy: newest}}"), RunMode{})
+	if diff := cmp.Diff([]string{"out"}, p.Summary("file").AcksEnd); diff != "" {
 		t.Error(diff)
 	}
 	if text := p.Explain(); !strings.Contains(text, "The edge file -> archive is lossy") {
@@ -120,11 +120,11 @@ func TestPlanIsImmutable(t *testing.T) {
 	text := textOf("follow -> each -> fresh -> hourly -> upsert") + "edges: {follow -> each: {by: key, key: line}}"
 	f := parse(t, text)
 	before := f.Clone()
-	p := New(f, Way{Place: OneNode, RunName: "other"})
+	p := New(f, RunMode{Place: SingleNode, RunName: "other"})
 	if !reflect.DeepEqual(f, before) {
 		t.Error("New has changed its file")
 	}
-	want := New(before, p.Way()).Explain()
+	want := New(before, p.RunMode()).Explain()
 	clear(f.Roles)
 	clear(p.Pipeline().Keys)
 	var askers sync.WaitGroup
@@ -141,7 +141,7 @@ func TestPlanIsImmutable(t *testing.T) {
 func TestExplain(t *testing.T) {
 	var all strings.Builder
 	for _, graph := range []string{"file -> step -> post -> out", "file -> sum -> upsert", "follow -> fresh -> hourly -> stays -> out"} {
-		fmt.Fprintf(&all, "== %s\n%s\n", graph, New(parse(t, textOf(graph)), Way{Place: OneNode, DataDir: true}).Explain())
+		fmt.Fprintf(&all, "== %s\n%s\n", graph, New(parse(t, textOf(graph)), RunMode{Place: SingleNode, DataDir: true}).Explain())
 	}
 	golden(t, "explain.txt", all.String())
 }
@@ -149,13 +149,13 @@ func TestExplain(t *testing.T) {
 // An order implies a key, which a test must neither copy to its input nor take for one that divides the lines.
 func TestImpliedKeys(t *testing.T) {
 	p := New(parse(t, strings.Replace(textOf("file -> each -> fresh -> sort -> out"), "whole", "whole, order: source", 1)+
-		"edges: {file -> each: {by: record}}"), Way{})
+		"edges: {file -> each: {by: record}}"), RunMode{})
 	for role, want := range map[string]bool{"each": true, "fresh": false, "sort": false} {
-		if _, _, keyed := p.Entry(role); keyed != want {
+		if _, _, keyed := p.InjectedInput(role); keyed != want {
 			t.Errorf("the input of role %s is keyed: %v, want %v", role, keyed, want)
 		}
 	}
-	if !p.KeepsOrder("sort") || !p.KeepsOrder("out") || p.KeepsOrder("each") {
+	if !p.PreservesOrder("sort") || !p.PreservesOrder("out") || p.PreservesOrder("each") {
 		t.Error("only the result of the whole program has an order")
 	}
 }

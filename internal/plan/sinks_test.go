@@ -15,7 +15,7 @@ func TestSinkRefusals(t *testing.T) {
 	const lines = "{\"id\":1,\"k\":\"a\"}\n{\"k\":\"b\"}\nnot JSON\n\n{\"id\":5,\"k\":\"c\"}"
 	for _, tc := range []struct {
 		sink    string
-		headers kinds.Headers
+		headers kinds.HeaderFidelity
 		want    string
 	}{
 		{"{sqlite: {file: db, table: t}}", kinds.RealHeaders, "[]"},
@@ -46,7 +46,7 @@ func TestSinkRefusals(t *testing.T) {
 			t.Error(err)
 			continue
 		}
-		refusals, err := kinds.RefusalsOf(f.Roles["out"].Sink, tc.headers)
+		refusals, err := kinds.RejectFuncOf(f.Roles["out"].Sink, tc.headers)
 		var indices []int
 		if err == nil && refusals != nil {
 			for _, l := range refusals(&stream.Record{Out: stream.Out{Body: []byte(lines)}}) {
@@ -61,7 +61,7 @@ func TestSinkRefusals(t *testing.T) {
 
 // A sink keeps the columns of its first rows, so a later record may not fit though it would alone.
 func TestSinkRefusalsKeepColumns(t *testing.T) {
-	refusals, err := kinds.RefusalsOf(&kinds.Sink{File: "out.csv", CSV: true}, kinds.RealHeaders)
+	refusals, err := kinds.RejectFuncOf(&kinds.Sink{File: "out.csv", CSV: true}, kinds.RealHeaders)
 	if err != nil {
 		t.Fatal(err)
 	}

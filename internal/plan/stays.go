@@ -11,8 +11,8 @@ import (
 	"weir/internal/pipefile"
 )
 
-// Stays says what --from-start cannot take back: a sentence for each sink that keeps its output elsewhere than in files of lines.
-func (p *Plan) Stays() (sentences []string) {
+// IrreversibleOutputs says what --from-start cannot take back: a sentence for each sink that keeps its output elsewhere than in files of lines.
+func (p *Plan) IrreversibleOutputs() (sentences []string) {
 	const twice = "so it gets the same lines again"
 	for _, name := range p.Roles() {
 		var stays string
@@ -20,9 +20,9 @@ func (p *Plan) Stays() (sentences []string) {
 		case r.kind != KindSink, r.sink.File != "", r.sink.Stdout, r.sink.Results, r.Sink.Discard:
 			continue
 		case r.sink.Upserts:
-			stays = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.PlaceOf(r.Sink))
+			stays = fmt.Sprintf("the rows in %s: this run replaces those with the same key, and no others", kinds.DescribeDestination(r.Sink))
 		case r.sink.Stores == connector.StoresRows:
-			stays = fmt.Sprintf("the rows in %s, %s", kinds.PlaceOf(r.Sink), twice)
+			stays = fmt.Sprintf("the rows in %s, %s", kinds.DescribeDestination(r.Sink), twice)
 		case r.sink.Topic != "":
 			stays = fmt.Sprintf("the records in topic %s, %s", r.sink.Topic, twice)
 		case r.sink.RecordName != "" && r.sink.Objects != "":
@@ -32,7 +32,7 @@ func (p *Plan) Stays() (sentences []string) {
 		case r.sink.Objects != "":
 			stays = fmt.Sprintf("the objects at %s, %s", r.sink.Objects, twice)
 		default:
-			stays = fmt.Sprintf("what it has sent to %s, %s", kinds.PlaceOf(r.Sink), twice)
+			stays = fmt.Sprintf("what it has sent to %s, %s", kinds.DescribeDestination(r.Sink), twice)
 		}
 		sentences = append(sentences, "role "+name+" cannot take back "+stays)
 	}
@@ -52,19 +52,19 @@ func (p *Plan) fleeting(sink string) bool {
 	return false
 }
 
-// KeepsLetters reports whether --from-start leaves the dead letters, since some may be the only copy of their lines.
-func (p *Plan) KeepsLetters() bool { return slices.ContainsFunc(p.names, p.fleeting) }
+// RetainsDeadLetters reports whether --from-start leaves the dead letters, since some may be the only copy of their lines.
+func (p *Plan) RetainsDeadLetters() bool { return slices.ContainsFunc(p.names, p.fleeting) }
 
-// LettersFate says what --from-start has done with so many dead letters.
-func (p *Plan) LettersFate(count int) string {
-	if p.KeepsLetters() {
+// DeadLetterNotice says what --from-start has done with so many dead letters.
+func (p *Plan) DeadLetterNotice(count int) string {
+	if p.RetainsDeadLetters() {
 		return "the dead letters of earlier runs stay, since a tap cannot give its lines again: drop those whose lines do come again"
 	}
 	return fmt.Sprintf("the dead letters of earlier runs are dropped, %d in all, since their lines are read again", count)
 }
 
-// Rewriters returns the sinks whose several files or objects are meant to hold just one run over all input, if that run has no positions.
-func (p *Plan) Rewriters() []string {
+// MultiFileSnapshotSinks returns the sinks whose several files or objects are meant to hold just one run over all input, if that run has no positions.
+func (p *Plan) MultiFileSnapshotSinks() []string {
 	return slices.DeleteFunc(p.Roles(), func(name string) bool {
 		r := p.of(name)
 		byRecord := r.sink.Directory != "" || r.sink.Objects != "" && !r.sink.Rotates
@@ -75,10 +75,10 @@ func (p *Plan) Rewriters() []string {
 	})
 }
 
-// Reads reports whether a tap names a local file, or has a pattern that matches it.
-func (p *Plan) Reads(path string) bool {
+// ReadsFile reports whether a tap names a local file, or has a pattern that matches it.
+func (p *Plan) ReadsFile(path string) bool {
 	return slices.ContainsFunc(p.names, func(name string) bool {
 		t := p.of(name).tap
-		return t.File == path || slices.ContainsFunc(pipefile.Words(t.Globs), func(word string) bool { return glob.Match(word, path) })
+		return t.File == path || slices.ContainsFunc(pipefile.ExpandBraces(t.Globs), func(word string) bool { return glob.Match(word, path) })
 	})
 }

@@ -10,9 +10,9 @@ import (
 	"slices"
 )
 
-// Hashes returns a hash of all that the IDs of records follow from, and one of the aggregates that emit at the end of their input, if
+// ResumeHashes returns a hash of all that the IDs of records follow from, and one of the aggregates that emit at the end of their input, if
 // there are any. ways has for each sink and each role with state a hash of all that makes its records. Data directories store these.
-func (p *Plan) Hashes() (flow, sums string, ways map[string]string) {
+func (p *Plan) ResumeHashes() (flow, sums string, ways map[string]string) {
 	all, totals := []any{p.file.Pipeline.Graph.String()}, []any{}
 	ways = make(map[string]string)
 	for _, logged := range p.file.Pipeline.Roles {
@@ -55,23 +55,23 @@ func hashJSON(values []any) string {
 	return fmt.Sprintf("%x", sha256.Sum256(text))
 }
 
-// Repeaters returns the taps that may repeat their lines, in the order of the graph.
-func (p *Plan) Repeaters() []string {
-	return slices.DeleteFunc(p.Roles(), func(name string) bool { return !p.MayRepeat(name) })
+// RepeatingTaps returns the taps that may repeat their lines, in the order of the graph.
+func (p *Plan) RepeatingTaps() []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool { return !p.MayRepeatInput(name) })
 }
 
-// UpToTotals returns the roles that the lines of a tap reach before a role has made one result of them, sorted.
-func (p *Plan) UpToTotals(tap string) []string {
-	return slices.Sorted(maps.Keys(p.index.Downstream(p.Totals, tap)))
+// DownstreamUntilTotals returns the roles that the lines of a tap reach before a role has made one result of them, sorted.
+func (p *Plan) DownstreamUntilTotals(tap string) []string {
+	return slices.Sorted(maps.Keys(p.index.Downstream(p.IsTotaling, tap)))
 }
 
-// CountsLive reports whether a role adds each line to its state as it comes, as a live window does.
-func (p *Plan) CountsLive(name string) bool {
+// CountsIncrementally reports whether a role adds each line to its state as it comes, as a live window does.
+func (p *Plan) CountsIncrementally(name string) bool {
 	return p.Kind(name) == KindOperator && !p.of(name).step.DropsRepeats
 }
 
-// CutOff reports whether each path from a tap to a sink has one of these roles.
-func (p *Plan) CutOff(roles []string) bool {
+// AllPathsPassThrough reports whether each path from a tap to a sink has one of these roles.
+func (p *Plan) AllPathsPassThrough(roles []string) bool {
 	cuts := func(name string) bool { return slices.Contains(roles, name) }
 	taps := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Kind(name) != KindTap })
 	for name := range p.index.Downstream(cuts, taps...) {

@@ -23,13 +23,13 @@ roles:
   copy: {sink: discard}
 `
 
-func forkedPlan(t *testing.T, place Place) *Plan {
+func forkedPlan(t *testing.T, place ExecutionTarget) *Plan {
 	t.Helper()
 	f, err := pipefile.Parse("p.yaml", []byte(forked), nil, Resolve)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(f, Way{Place: place, DataDir: true})
+	return New(f, RunMode{Place: place, DataDir: true})
 }
 
 // Release 0.4.0 has stored these hashes. With others, an unfinished run could not continue after an upgrade.
@@ -44,25 +44,25 @@ func TestHashesStay(t *testing.T) {
 		"out":       "4af1e314825b1811495bdf78619b19ff7fc82a42a51a70d04964a16f893a5c79",
 		"sum-total": "1bd66fa297212c85da59afbb8dd4fe1ba044ee4e8865c7618d489440c8d01990",
 	}
-	for _, place := range []Place{OneNode, Processes} {
-		if flow, sums, ways := forkedPlan(t, place).Hashes(); flow != wantFlow || sums != wantSums || !maps.Equal(ways, wantWays) {
+	for _, place := range []ExecutionTarget{SingleNode, LocalProcesses} {
+		if flow, sums, ways := forkedPlan(t, place).ResumeHashes(); flow != wantFlow || sums != wantSums || !maps.Equal(ways, wantWays) {
 			t.Errorf("place %d: flow %s, sums %s, ways %v", place, flow, sums, ways)
 		}
 	}
 }
 
 func TestRepeatedLinesEndAtTotals(t *testing.T) {
-	p := forkedPlan(t, OneNode)
-	if got := p.Repeaters(); !slices.Equal(got, []string{"in"}) {
+	p := forkedPlan(t, SingleNode)
+	if got := p.RepeatingTaps(); !slices.Equal(got, []string{"in"}) {
 		t.Errorf("the repeaters are %q, want in", got)
 	}
-	if got := p.UpToTotals("in"); !slices.Contains(got, "copy") || slices.Contains(got, "out") {
+	if got := p.DownstreamUntilTotals("in"); !slices.Contains(got, "copy") || slices.Contains(got, "out") {
 		t.Errorf("the lines reach %q, want copy and not out", got)
 	}
 }
 
 func TestCutOff(t *testing.T) {
-	p := forkedPlan(t, OneNode)
+	p := forkedPlan(t, SingleNode)
 	for _, tt := range []struct {
 		roles []string
 		want  bool
@@ -72,7 +72,7 @@ func TestCutOff(t *testing.T) {
 		{[]string{"pick"}, true},
 		{[]string{"work", "out"}, true},
 	} {
-		if got := p.CutOff(tt.roles); got != tt.want {
+		if got := p.AllPathsPassThrough(tt.roles); got != tt.want {
 			t.Errorf("%q: got %t, want %t", tt.roles, got, tt.want)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"weir/topology"
 )
 
-// Upserted describes a sink with upsert that gets results of totals.
-type Upserted struct {
+// UpsertInputs describes a sink with upsert that gets results of totals.
+type UpsertInputs struct {
 	// Totals are the roles whose results reach the sink. Each result is meant to be of all input so far.
 	Totals []string
 	// Repeaters are the taps that must give all input again for that. It is empty unless all taps of the sink start over.
@@ -19,31 +19,31 @@ type Upserted struct {
 	MayLose bool
 }
 
-// Upserted returns the zero value for any other role.
-func (p *Plan) Upserted(sink string) (u Upserted) {
+// UpsertInputs returns the zero value for any other role.
+func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
 	if !p.of(sink).sink.Upserts {
 		return u
 	}
 	allAgain := true
-	for _, name := range slices.Sorted(maps.Keys(p.index.Upstream(p.Totals, sink))) {
+	for _, name := range slices.Sorted(maps.Keys(p.index.Upstream(p.IsTotaling, sink))) {
 		switch {
-		case p.Totals(name) && p.along(name, carriesResults)[sink]:
+		case p.IsTotaling(name) && p.along(name, carriesResults)[sink]:
 			u.Totals = append(u.Totals, name)
 			u.MayLose = u.MayLose || p.Kind(name) == KindWhole || slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return e.To != sink })
-			allAgain = allAgain && p.LateLines(name) == Apart
+			allAgain = allAgain && p.LateInputPolicy(name) == RerunSeparateResult
 		case p.Kind(name) == KindTap: // Its lines come past the totals.
 			allAgain = false
 		}
 	}
 	if allAgain && u.Totals != nil {
 		above := p.Upstream(sink)
-		u.Repeaters = slices.DeleteFunc(p.Repeaters(), func(tap string) bool { return !above[tap] })
+		u.Repeaters = slices.DeleteFunc(p.RepeatingTaps(), func(tap string) bool { return !above[tap] })
 		u.MayLose = true
 	}
 	return u
 }
 
-// Samples reports whether a role is among the Repeaters of a sink.
-func (p *Plan) Samples(tap string) bool {
-	return p.MayRepeat(tap) && slices.ContainsFunc(p.names, func(sink string) bool { return slices.Contains(p.Upserted(sink).Repeaters, tap) })
+// NeedsInputSample reports whether a role is among the Repeaters of a sink.
+func (p *Plan) NeedsInputSample(tap string) bool {
+	return p.MayRepeatInput(tap) && slices.ContainsFunc(p.names, func(sink string) bool { return slices.Contains(p.UpsertInputs(sink).Repeaters, tap) })
 }

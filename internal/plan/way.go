@@ -9,23 +9,23 @@ import (
 	"weir/topology"
 )
 
-// A Place is where the roles of a pipeline run.
-type Place int
+// ExecutionTarget is where the roles of a pipeline run.
+type ExecutionTarget int
 
 const (
-	// Standing nodes each serve the roles that they were started with, as under weir start, apply and sim. The file holds as it is.
-	Standing Place = iota
-	// OneNode serves all roles in this process, as under weir run, test and --dry.
-	OneNode
-	// Processes on this machine each serve one role, as under weir up.
-	Processes
-	// A Cluster serves the roles that travel, and a node in this process serves the others, as under --join and --on.
-	Cluster
+	// LongRunning nodes each serve the roles that they were started with, as under weir start, apply and sim. The file holds as it is.
+	LongRunning ExecutionTarget = iota
+	// SingleNode serves all roles in this process, as under weir run, test and --dry.
+	SingleNode
+	// LocalProcesses on this machine each serve one role, as under weir up.
+	LocalProcesses
+	// RemoteCluster serves the roles that travel, and a node in this process serves the others, as under --join and --on.
+	RemoteCluster
 )
 
-// A Way says how a pipeline runs. The zero value is standing nodes without data directories.
-type Way struct {
-	Place Place
+// RunMode says how a pipeline runs. The zero value is standing nodes without data directories.
+type RunMode struct {
+	Place ExecutionTarget
 	Machine
 	// RunName replaces the name of the pipeline, since a cluster may have several runs of one file; "": it stays.
 	RunName string
@@ -54,32 +54,32 @@ type Machine struct {
 }
 
 // fit changes a file so that it can run in this way.
-func (w Way) fit(f *pipefile.File) {
+func (w RunMode) fit(f *pipefile.File) {
 	f.Pipeline.Name = cmp.Or(w.RunName, f.Pipeline.Name)
-	if w.Place != Standing && f.Pipeline.Schedule.Reads() { // It runs once, now.
+	if w.Place != LongRunning && f.Pipeline.Schedule.Reads() { // It runs once, now.
 		f.Pipeline.Schedule = topology.Schedule{}
 	}
 	switch w.Place {
-	case OneNode:
-		FitOneNode(f, w.CPUs)
-	case Cluster:
+	case SingleNode:
+		AdaptToSingleNode(f, w.CPUs)
+	case RemoteCluster:
 		fitCaller(f)
 	}
 }
 
-// FitOneNode changes a file so that one node with so many CPUs can serve it all. A program or an endpoint may spend its time waiting, so
+// AdaptToSingleNode changes a file so that one node with so many CPUs can serve it all. A program or an endpoint may spend its time waiting, so
 // its role gets the processes and the capacity of all its nodes together. The exception is a program that stays and has keys: it may
 // rely on getting all records of a key. The program of a whole role runs once, over all keys.
-func FitOneNode(f *pipefile.File, cpus int) {
+func AdaptToSingleNode(f *pipefile.File, cpus int) {
 	for name, r := range f.Roles {
 		keyed := slices.ContainsFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
 		switch kind := kindOf(r); {
 		case r.Nodes < 2:
 		case kind == KindEndpoint:
-			r.Capacity = min(r.Nodes*r.Requests(), pipefile.CapacityMax)
+			r.Capacity = min(r.Nodes*r.Requests(), pipefile.MaxCapacity)
 		case kind == KindProgram && (r.Mode == topology.KindEach || !keyed):
-			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.ProcsMax)
-			r.Capacity = min(r.Nodes*r.Capacity, pipefile.CapacityMax)
+			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.MaxProcs)
+			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
 		}
 		r.Nodes, r.Needs = 1, nil
 		r.Local = true
@@ -96,7 +96,7 @@ func FitOneNode(f *pipefile.File, cpus int) {
 // fitCaller makes the node in this process the only one of each role that does not travel.
 func fitCaller(f *pipefile.File) {
 	for i, logged := range f.Pipeline.Roles {
-		if r := f.Roles[logged.Name]; !f.Travels(logged.Name) {
+		if r := f.Roles[logged.Name]; !f.IsShippable(logged.Name) {
 			r.Nodes, r.Needs = 1, nil
 			f.Roles[logged.Name] = r
 			f.Pipeline.Roles[i].Needs = nil
@@ -104,23 +104,23 @@ func fitCaller(f *pipefile.File) {
 	}
 }
 
-// FitServers gives each whole role no more nodes than a cluster has for it. servers counts these.
-func FitServers(p *topology.Pipeline, servers func(topology.Role) int) {
+// CapNodeCounts gives each whole role no more nodes than a cluster has for it. servers counts these.
+func CapNodeCounts(p *topology.Pipeline, servers func(topology.Role) int) {
 	for i, r := range p.Roles {
 		p.Roles[i].Nodes = min(r.Nodes, max(servers(r), 1))
 	}
 }
 
-// Node is one process that weir up runs.
-type Node struct {
+// LocalNode is one process that weir up runs.
+type LocalNode struct {
 	ID   string
 	Role string // "" = none: a member that may vote
 }
 
-// Nodes lists the processes of the pipeline: `nodes` of each role, taps first. Then it adds nodes without a role until there are
+// LocalNodes lists the processes of the pipeline: `nodes` of each role, taps first. Then it adds nodes without a role until there are
 // enough good voters. A good voter serves no role, or a program's role that has another node, so its death stops no role.
-func (p *Plan) Nodes(voters int) []Node {
-	var taps, rest []Node
+func (p *Plan) LocalNodes(voters int) []LocalNode {
+	var taps, rest []LocalNode
 	good := 0
 	taken := make(map[string]bool)
 	for _, name := range p.Roles() {
@@ -130,7 +130,7 @@ func (p *Plan) Nodes(voters int) []Node {
 		}
 		n := max(r.Nodes, 1)
 		for i := range n {
-			node := Node{ID: fmt.Sprintf("%s-%d", name, i+1), Role: name}
+			node := LocalNode{ID: fmt.Sprintf("%s-%d", name, i+1), Role: name}
 			taken[node.ID] = true
 			if r.kind == KindTap {
 				taps = append(taps, node)
@@ -145,7 +145,7 @@ func (p *Plan) Nodes(voters int) []Node {
 	nodes := append(taps, rest...)
 	for i := 1; good < voters; i++ {
 		if id := fmt.Sprintf("voter-%d", i); !taken[id] {
-			nodes = append(nodes, Node{ID: id})
+			nodes = append(nodes, LocalNode{ID: id})
 			good++
 		}
 	}

@@ -17,8 +17,8 @@ func (r *role) live() bool { return r.kind == KindOperator && r.step.Window != n
 // continues reports whether the role is a tap whose input has no end, though a run may stop reading it.
 func (r *role) continues() bool { return r.tap.Endless || r.tap.Suspends }
 
-// Suspended reports whether a role is a tap with until: end, or downstream of one.
-func (p *Plan) Suspended(name string) bool {
+// SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one.
+func (p *Plan) SuspendsAtEnd(name string) bool {
 	return p.of(name).tap.Suspends || p.tapAbove(name, "suspends", func(tap string) bool { return p.of(tap).tap.Suspends }) != ""
 }
 
@@ -41,7 +41,7 @@ func (p *Plan) liveWindows() []string {
 		}
 	}
 	return slices.DeleteFunc(slices.AppendSeq(endless, maps.Keys(p.Downstream(endless...))), func(name string) bool {
-		return p.of(name).step.Window == nil || p.Kind(name) == KindTotal || p.file.Total(name) != ""
+		return p.of(name).step.Window == nil || p.Kind(name) == KindTotal || p.file.TotalOf(name) != ""
 	})
 }
 
@@ -52,22 +52,22 @@ func (p *Plan) expires(name string) bool {
 		return false
 	}
 	streams := func(tap string) bool { return p.of(tap).mayStream() }
-	return p.endlessAbove(name) != "" || p.Suspended(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+	return p.endlessAbove(name) != "" || p.SuspendsAtEnd(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
 }
 
-// KeepsOpen reports whether a window leaves its open rows to the next run, if a tap upstream has until: end. Otherwise there is no next
+// PersistsOpenWindows reports whether a window leaves its open rows to the next run, if a tap upstream has until: end. Otherwise there is no next
 // run, as in a test.
-func (p *Plan) KeepsOpen() bool { return p.way.DataDir && !p.way.Trial }
+func (p *Plan) PersistsOpenWindows() bool { return p.way.DataDir && !p.way.Trial }
 
 // MaySplitWindows reports whether a total has windows over local files, and gives a second row to one that a later run continues.
 func (p *Plan) MaySplitWindows(name string) bool {
 	local := func(tap string) bool { return p.of(tap).tap.File != "" || len(p.of(tap).tap.Globs) > 0 }
-	return p.of(name).step.Window != nil && p.Totals(name) && p.LateLines(name) == Apart && p.tapAbove(name, "local", local) != ""
+	return p.of(name).step.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult && p.tapAbove(name, "local", local) != ""
 }
 
-// CheckKept refuses a role with state on a node that could not keep it for the next run of a tap with until: end.
-func (p *Plan) CheckKept(name string) error {
-	if !p.way.DataDir && p.Kind(p.Keeper(name)).HasState() && p.Suspended(name) {
+// CheckStatePersists refuses a role with state on a node that could not keep it for the next run of a tap with until: end.
+func (p *Plan) CheckStatePersists(name string) error {
+	if !p.way.DataDir && p.Kind(p.StateOwner(name)).HasState() && p.SuspendsAtEnd(name) {
 		return fmt.Errorf("role %s keeps its state for the next run, since a tap has until: end, so its node needs --data-dir", name)
 	}
 	return nil
@@ -85,7 +85,7 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 	for from := range p.index.Upstream(p.makesLines, name) {
 		if p.reads(from) {
 			feed := p.feed(from, name)
-			feed.Suspends = p.Suspended(from)
+			feed.Suspends = p.SuspendsAtEnd(from)
 			feeds[from] = feed
 		}
 	}
@@ -101,26 +101,26 @@ func (p *Plan) feed(from, to string) window.Feed {
 	case r.step.Stateful:
 		return window.Feed{Dedupes: true}
 	case r.live() && sendsOnlyRows(p.index, p.reads, from, to):
-		return window.Feed{Kind: window.Rows}
+		return window.Feed{Kind: window.KindWindowRows}
 	case r.kind == KindOperator, r.Every > 0:
-		return window.Feed{Kind: window.Stream}
+		return window.Feed{Kind: window.KindStream}
 	}
-	return window.Feed{Kind: window.Bounded}
+	return window.Feed{Kind: window.KindBounded}
 }
 
 // TapFeed says how time advances in the records of a tap.
 func (p *Plan) TapFeed(name string) window.Feed {
 	r := p.of(name)
-	feed := window.Feed{Kind: window.Stream, Suspends: r.tap.Suspends}
+	feed := window.Feed{Kind: window.KindStream, Suspends: r.tap.Suspends}
 	switch {
 	case !r.tap.Resumes:
 		feed.Unclaimed = true
 	case !r.continues():
-		feed.Kind = window.Bounded
+		feed.Kind = window.KindBounded
 	case r.Tap.Watch:
-		feed.Kind = window.Watched
+		feed.Kind = window.KindWatched
 	case len(r.tap.Globs) > 0:
-		feed.Kind = window.Followed
+		feed.Kind = window.KindFollowed
 	}
 	return feed
 }
@@ -144,7 +144,7 @@ func (p *Plan) forkedWindow(from string) string {
 		if !above[from] {
 			continue
 		}
-		if kind := p.feed(from, name).Kind; kind == window.Rows || kind == window.Bounded {
+		if kind := p.feed(from, name).Kind; kind == window.KindWindowRows || kind == window.KindBounded {
 			continue
 		}
 		below := p.index.Downstream(p.makesLines, from)
@@ -184,7 +184,7 @@ func (p *Plan) lintWindow(name string) (texts []string) {
 		texts = append(texts, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
 	}
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
-		if r.Feeds[from].Kind == window.Watched && p.file.Divides(from) && r.step.Window.Idle == 0 {
+		if r.Feeds[from].Kind == window.KindWatched && p.file.PartitionsInput(from) && r.step.Window.Idle == 0 {
 			texts = append(texts, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
 				"take shared away there, or give the window idle", from))
 		}
@@ -203,7 +203,7 @@ func (p *Plan) endlessTap() string {
 // lintIdle warns of a window that one finished file would hold for ever.
 func (r *role) lintIdle() (texts []string) {
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
-		if r.live() && r.step.Window.Idle == 0 && r.Feeds[from].Kind == window.Followed {
+		if r.live() && r.step.Window.Idle == 0 && r.Feeds[from].Kind == window.KindFollowed {
 			texts = append(texts, fmt.Sprintf("has a window that waits for each file of role %s, so one that is rotated or finished, "+
 				"and still matches, stops all rows: give the window idle, as in idle: 1m", from))
 		}
@@ -211,7 +211,7 @@ func (r *role) lintIdle() (texts []string) {
 	return texts
 }
 
-// Follows reports whether the input of a tap of the pipeline is meant to change, since it never ends or has until: end.
-func (p *Plan) Follows() bool {
+// ExpectsGrowingInput reports whether the input of a tap of the pipeline is meant to change, since it never ends or has until: end.
+func (p *Plan) ExpectsGrowingInput() bool {
 	return slices.ContainsFunc(p.names, func(name string) bool { return p.of(name).continues() })
 }

@@ -13,19 +13,19 @@ import (
 	"weir/topology"
 )
 
-// Step returns the plan of a built-in step, with or without state. It lacks what only a node has: Go code, a log and a store.
-func (p *Plan) Step(name string) step.Config {
+// StepConfig returns the plan of a built-in step, with or without state. It lacks what only a node has: Go code, a log and a store.
+func (p *Plan) StepConfig(name string) step.Config {
 	r := p.of(name)
 	return step.Config{
 		Role: name, Dir: p.file.Dir, Settings: *r.Step,
 		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
-		OneToOne: r.Records == Lines, Unnumbered: !p.Numbers(name), Tombstones: p.tombstonePorts(name),
+		OneToOne: r.Records == Lines, Unnumbered: !p.EmitsLineNumbers(name), Tombstones: p.tombstonePorts(name),
 		Interleaves: p.interleaves(name), Endless: r.Expires, Pruning: p.pruning(name),
 	}
 }
 
-// Program returns the plan of a role's program. It lacks the node's name and its log.
-func (p *Plan) Program(name string) worker.Config {
+// ProgramConfig returns the plan of a role's program. It lacks the node's name and its log.
+func (p *Plan) ProgramConfig(name string) worker.Config {
 	r := p.of(name)
 	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
 	if r.kind == KindWhole {
@@ -45,8 +45,8 @@ func (p *Plan) Program(name string) worker.Config {
 	return cfg
 }
 
-// Endpoint returns the plan of a role that makes HTTP requests.
-func (p *Plan) Endpoint(name string) worker.HTTPConfig {
+// EndpointConfig returns the plan of a role that makes HTTP requests.
+func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
 	r := p.of(name)
 	return worker.HTTPConfig{
 		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
@@ -55,18 +55,18 @@ func (p *Plan) Endpoint(name string) worker.HTTPConfig {
 	}
 }
 
-// Merge returns the plan of a merge without a program.
-func (p *Plan) Merge(name string) worker.MergeConfig {
+// MergeConfig returns the plan of a merge without a program.
+func (p *Plan) MergeConfig(name string) worker.MergeConfig {
 	m := p.of(name).Merge
 	return worker.MergeConfig{
 		Object: m.As == "object", Array: m.As == "array", Conflict: m.Conflict, Sep: m.Sep,
-		Lines: p.MergesLines(name), Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax,
+		Lines: p.MergeReceivesBlocks(name), Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax,
 	}
 }
 
-// ToBytes returns Exact and Beside of a whole.Config: whether only files and stdout get the results of a role, each in one piece, and
+// ByteExactOutput returns Exact and Beside of a whole.Config: whether only files and stdout get the results of a role, each in one piece, and
 // whether they get several results.
-func (p *Plan) ToBytes(name string) (exact, beside bool) {
+func (p *Plan) ByteExactOutput(name string) (exact, beside bool) {
 	r := p.of(name)
 	divides := func(e topology.Edge) bool {
 		key, keyed := p.index.Key(e)
@@ -84,13 +84,13 @@ func (p *Plan) ToBytes(name string) (exact, beside bool) {
 }
 
 // writesBytes reports whether the role is a sink that writes one stream, with the very bytes that it gets.
-func (r *role) writesBytes() bool { return r.sink.Bytes() && !r.sink.ByLine && r.Nodes < 2 }
+func (r *role) writesBytes() bool { return r.sink.WritesByteStream() && !r.sink.ByLine && r.Nodes < 2 }
 
 // Ship makes f a pipeline for the nodes with --allow-exec. It sets topology.Role.Spec for each program, built-in step, endpoint and merge.
 func Ship(f *pipefile.File) error {
-	p := analyse(f, Way{})
+	p := analyse(f, RunMode{})
 	for i, logged := range f.Pipeline.Roles {
-		if !f.Travels(logged.Name) {
+		if !f.IsShippable(logged.Name) {
 			continue
 		}
 		var writers []string
@@ -100,7 +100,7 @@ func Ship(f *pipefile.File) error {
 			}
 		}
 		slices.Sort(writers)
-		text, err := f.Spec(logged.Name, writers)
+		text, err := f.EncodeSpec(logged.Name, writers)
 		if err != nil {
 			return fmt.Errorf("role %s: %w", logged.Name, err)
 		}

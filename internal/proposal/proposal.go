@@ -13,8 +13,8 @@ import (
 	"weir/node/api"
 )
 
-// NoCluster is why a node without a log refuses a request.
-const NoCluster = "this node belongs to no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
+// NoClusterMessage is why a node without a log refuses a request.
+const NoClusterMessage = "this node belongs to no cluster yet: it waits for one of its seeds, for all nodes of --expect, or else for weir cluster init"
 
 // Log is what a Proposer needs of the cluster's log.
 type Log interface {
@@ -53,14 +53,14 @@ func New(log *consensus.Consensus, members *gossip.Gossip) Proposer {
 		case errors.Is(err, consensus.ErrBusy):
 			return api.ErrBusy
 		case errors.Is(err, consensus.ErrNoLeader):
-			return Leaderless(log, members)
+			return NoLeaderError(log, members)
 		}
 		return err
 	}}
 }
 
-// Leaderless says at once why nothing can be changed while nobody leads. It counts the voters as gossip knows them.
-func Leaderless(log *consensus.Consensus, members *gossip.Gossip) error {
+// NoLeaderError says at once why nothing can be changed while nobody leads. It counts the voters as gossip knows them.
+func NoLeaderError(log *consensus.Consensus, members *gossip.Gossip) error {
 	s := log.State()
 	there := 0
 	for _, m := range members.Members() {
@@ -70,7 +70,7 @@ func Leaderless(log *consensus.Consensus, members *gossip.Gossip) error {
 	}
 	switch {
 	case s.LogID == 0:
-		return api.Unavailable.Errorf(NoCluster)
+		return api.Unavailable.Errorf(NoClusterMessage)
 	case log.Quorum() || there > len(s.Voters)/2:
 		return api.Unavailable.Errorf("there is no leader at this moment: try again")
 	}

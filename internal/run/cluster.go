@@ -11,13 +11,13 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run/ssh"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/spec"
@@ -46,8 +46,8 @@ const (
 // errOldCluster refuses a run whose roles or files must travel.
 var errOldCluster = errors.New("the cluster has nodes of a release that takes no programs from others: upgrade all nodes first")
 
-// Name returns a name for one run of a pipeline on a cluster, which may have several.
-func Name(pipeline string) string {
+// UniquePipelineName returns a name for one run of a pipeline on a cluster, which may have several.
+func UniquePipelineName(pipeline string) string {
 	return string(node.NewID(pipeline[:min(len(pipeline), nameBytesMax)]))
 }
 
@@ -103,7 +103,7 @@ func (at Cluster) run(ctx context.Context, cfg Config) (err error) {
 	own := &cfg.Node
 	own.ID, own.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
 	if own.Caller.Path != "" {
-		own.ID, own.Machine = node.NewID(topology.FirstPass(own.Caller.Pass)), caller.Node
+		own.ID, own.Machine = node.NewID(topology.FirstPass(own.Caller.Pass)), callerdir.NodeName
 		own.Tags = append(own.Tags, topology.TagKeeps)
 	}
 	own.Listen, own.Join, own.JoinWait, own.Secret = ":0", at.Seeds, joinWait, at.Secret
@@ -141,7 +141,7 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 			break
 		}
 		if v.Leader != "" && !v.Quorum && time.Since(began) > joinWait {
-			return exit.Errorf(exit.Busy, "there is no leader: weir status on a node of the cluster names the voters that are away")
+			return exitcode.Errorf(exitcode.Busy, "there is no leader: weir status on a node of the cluster names the voters that are away")
 		}
 		if err := cmp.Or(wait.Sleep(ctx, admitEvery), alive.Err()); err != nil {
 			return err
@@ -163,7 +163,7 @@ func (r *clusterRun) begin(ctx, alive context.Context) error {
 	if err != nil {
 		return err
 	}
-	plan.FitServers(&r.pipeline, func(role topology.Role) int { return len(Serving(role, st)) })
+	plan.CapNodeCounts(&r.pipeline, func(role topology.Role) int { return len(EligibleNodes(role, st)) })
 	if st.Rules > 0 {
 		r.pipeline.Owner = self
 	} else if r.pipeline.Ships() {
@@ -193,7 +193,7 @@ func (r *clusterRun) removeEarlier(ctx context.Context, st api.Status) error {
 			continue
 		}
 		if r.node.Dismiss(ctx, p.Name, true) != nil {
-			return exit.Errorf(exit.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
+			return exitcode.Errorf(exitcode.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
 		}
 	}
 	return nil
@@ -247,7 +247,7 @@ func (r *clusterRun) watch(ctx, alive context.Context) error {
 	halting, stop := context.WithCancel(alive)
 	defer stop()
 	var halted atomic.Bool
-	err := watch(ctx, supervise.Place{
+	err := watch(ctx, runmonitor.StatusSource{
 		Status: func(context.Context) (api.Status, error) {
 			r.halted = halted.Load()
 			return r.node.Status(alive)
@@ -269,7 +269,7 @@ func (r *clusterRun) watch(ctx, alive context.Context) error {
 			return err == nil
 		},
 	}, r.pipeline.Name, func(st api.Status) error { return r.look(ctx, alive, st) })
-	if err == nil || errors.Is(err, supervise.ErrCutShort) {
+	if err == nil || errors.Is(err, runmonitor.ErrStoppedEarly) {
 		return r.stopped
 	}
 	return err
@@ -281,7 +281,7 @@ func (r *clusterRun) look(ctx, alive context.Context, st api.Status) error {
 	if time.Since(r.warnedAt) >= warningsEvery {
 		r.logWarnings(alive, false)
 	}
-	p := supervise.PipelineOf(st, r.pipeline.Name)
+	p := runmonitor.PipelineOf(st, r.pipeline.Name)
 	if p.State == "" {
 		if r.stopped != nil && r.Drained != nil {
 			r.Drained()
@@ -291,8 +291,8 @@ func (r *clusterRun) look(ctx, alive context.Context, st api.Status) error {
 	r.spread(st)
 	switch err := r.cfg.Look(st); {
 	case r.Shipment.Err() != nil:
-		return exit.With(exit.Config, r.Shipment.Err())
-	case err != nil, supervise.Over(p):
+		return exitcode.Wrap(exitcode.Config, r.Shipment.Err())
+	case err != nil, runmonitor.IsTerminal(p):
 		return err
 	case r.halted:
 		if r.Drained != nil {
@@ -317,7 +317,7 @@ func (r *clusterRun) logWarnings(ctx context.Context, last bool) {
 		return
 	}
 	var ids []topology.NodeID
-	for _, n := range Serving(topology.Role{}, r.last) {
+	for _, n := range EligibleNodes(topology.Role{}, r.last) {
 		if last || n.State == "alive" {
 			ids = append(ids, topology.NodeID(n.ID))
 		}
@@ -334,7 +334,7 @@ func (r *clusterRun) tellSick(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	cancel()
 	st, _ := r.node.Status(ctx) // The only error is that of ctx.
-	for _, n := range supervise.PipelineOf(st, r.pipeline.Name).Sick {
+	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Sick {
 		r.Sick(n)
 	}
 }
@@ -346,14 +346,14 @@ func (r *clusterRun) spread(st api.Status) {
 		if !travels(role) || role.Kind == topology.KindWhole {
 			continue
 		}
-		nodes, started, handlers := len(Serving(role, st)), 0, 0
+		nodes, started, handlers := len(EligibleNodes(role, st)), 0, 0
 		for _, on := range st.Roles {
 			if on.Pipeline == r.pipeline.Name && on.Role == role.Name && on.Handlers > 0 {
 				started, handlers = started+1, handlers+on.Handlers
 			}
 		}
 		if started == 0 {
-			started, handlers = 1, platform.CPUs()
+			started, handlers = 1, platform.AvailableCPUs()
 		}
 		workers = max(workers, nodes*handlers/started)
 	}

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/topology"
@@ -19,14 +19,14 @@ import (
 // and an answer costs about 0.1 ms.
 const hereEvery = 20 * time.Millisecond
 
-// Here is this process. Its first node serves every role, and is the only voter. A role that has several nodes gets them all here.
-type Here struct {
+// InProcess is this process. Its first node serves every role, and is the only voter. A role that has several nodes gets them all here.
+type InProcess struct {
 	Node  *node.Node    // The first node, if the caller needs it and so has made it. Otherwise Run calls NewNode.
 	Every time.Duration // The longest time between two statuses; 0 means hereEvery.
 }
 
-// Alone completes cfg for a node that creates a cluster on loopback for a pipeline. Without an ID, it has the pipeline's name.
-func Alone(p topology.Pipeline, cfg node.Config) node.Config {
+// StandaloneConfig completes cfg for a node that creates a cluster on loopback for a pipeline. Without an ID, it has the pipeline's name.
+func StandaloneConfig(p topology.Pipeline, cfg node.Config) node.Config {
 	cfg.ID = cmp.Or(cfg.ID, topology.NodeID(p.Name))
 	cfg.Pipelines = []topology.Pipeline{p}
 	cfg.Listen = "127.0.0.1:0"
@@ -36,12 +36,12 @@ func Alone(p topology.Pipeline, cfg node.Config) node.Config {
 
 // NewNode makes the first node of a run in this process.
 func NewNode(cfg Config) (*node.Node, error) {
-	cfg.Node = Alone(cfg.pipeline(), cfg.Node)
+	cfg.Node = StandaloneConfig(cfg.pipeline(), cfg.Node)
 	n, _, err := cfg.newNode(1)
 	return n, err
 }
 
-func (at Here) run(ctx context.Context, cfg Config) (err error) {
+func (at InProcess) run(ctx context.Context, cfg Config) (err error) {
 	if at.Node == nil {
 		if at.Node, err = NewNode(cfg); err != nil {
 			return err
@@ -58,13 +58,13 @@ func (at Here) run(ctx context.Context, cfg Config) (err error) {
 	for _, name := range cfg.roles() {
 		nodes = max(nodes, cfg.Plan.File().Roles[name].Nodes)
 	}
-	cfg.Node = Alone(p, cfg.Node)
+	cfg.Node = StandaloneConfig(p, cfg.Node)
 	cfg.Node.Pipelines, cfg.Node.Join = nil, []string{at.Node.Addr()} // The further nodes join the first.
 	others, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	var g errgroup.Group
-	// RunToEnd is supervise.Watch for a node. It alone hears of changes in the node's log.
+	// RunToEnd is runmonitor.Watch for a node. It alone hears of changes in the node's log.
 	err = node.RunToEnd(running, at.Node, p.Name, cmp.Or(at.Every, hereEvery), func(st api.Status) error {
-		for ; started < nodes && supervise.PipelineOf(st, p.Name).State != ""; started++ { // not before there is a cluster to join
+		for ; started < nodes && runmonitor.PipelineOf(st, p.Name).State != ""; started++ { // not before there is a cluster to join
 			cfg.Node.ID = topology.NodeID(fmt.Sprintf("%s-%d", at.Node.ID(), started+1))
 			n, _, err := cfg.newNode(started + 1)
 			if err != nil {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/idle"
-	"weir/internal/supervise"
+	"weir/internal/exitcode"
+	"weir/internal/idlereason"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -23,9 +23,9 @@ const hitchWait = 3 * time.Second
 // travels reports whether the nodes with --allow-exec serve a role.
 func travels(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
 
-// Serving returns the living nodes that may serve a role that travels. A node that is late with one answer counts while there is a leader,
+// EligibleNodes returns the living nodes that may serve a role that travels. A node that is late with one answer counts while there is a leader,
 // who evicts the dead.
-func Serving(r topology.Role, st api.Status) []api.Node {
+func EligibleNodes(r topology.Role, st api.Status) []api.Node {
 	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
 		lives := n.State == "alive" || n.State == "suspect" && st.Quorum
 		return !lives || !slices.Contains(n.Tags, topology.TagExec) || r.Lacks(topology.Node{Tags: n.Tags}) != ""
@@ -36,11 +36,11 @@ func Serving(r topology.Role, st api.Status) []api.Node {
 func checkServed(p topology.Pipeline, st api.Status) error {
 	for _, r := range p.Roles {
 		switch {
-		case !travels(r) || len(Serving(r, st)) > 0:
-		case len(Serving(topology.Role{}, st)) == 0:
-			return exit.Errorf(exit.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
+		case !travels(r) || len(EligibleNodes(r, st)) > 0:
+		case len(EligibleNodes(topology.Role{}, st)) == 0:
+			return exitcode.Errorf(exitcode.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
 		default:
-			return exit.Errorf(exit.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
+			return exitcode.Errorf(exitcode.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
 				r.Name, strings.Join(r.Needs, " and "), strings.Join(r.Needs, " --tag "))
 		}
 	}
@@ -74,9 +74,9 @@ func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
 		h.say("the run continues")
 	case what == "" || now.Sub(h.since) < hitchWait:
 	case lost != "":
-		return exit.Errorf(exit.Failed, "%s: run this again", lost)
+		return exitcode.Errorf(exitcode.Failed, "%s: run this again", lost)
 	case refused != "":
-		return exit.Errorf(exit.Config, "%s", refused)
+		return exitcode.Errorf(exitcode.Config, "%s", refused)
 	case what != h.said:
 		h.told, h.said = true, what
 		h.say("waiting: " + what)
@@ -87,14 +87,14 @@ func (h *hitch) check(p topology.Pipeline, st api.Status, now time.Time) error {
 // refusedByAll names a role that none of its nodes can start, with the reason of the first; "": there is none.
 func refusedByAll(p topology.Pipeline, st api.Status) string {
 	for _, r := range p.Roles {
-		if len(shardsOf(supervise.PipelineOf(st, p.Name), r.Name)) > 0 { // A node can start it, and those that own no shard stand by.
+		if len(shardsOf(runmonitor.PipelineOf(st, p.Name), r.Name)) > 0 { // A node can start it, and those that own no shard stand by.
 			continue
 		}
-		nodes, key := Serving(r, st), p.Name+"/"+r.Name
+		nodes, key := EligibleNodes(r, st), p.Name+"/"+r.Name
 		if !travels(r) {
 			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
 		}
-		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idle.Final(n.NotRunning[key]) }) {
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idlereason.IsPermanent(n.NotRunning[key]) }) {
 			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
 		}
 	}
@@ -107,7 +107,7 @@ func shardsOf(p api.Pipeline, role string) []api.Shard {
 
 // lostInput names a whole role that cannot finish, since all nodes that had a part of its input are gone; "": there is none.
 func lostInput(p topology.Pipeline, st api.Status) string {
-	now := supervise.PipelineOf(st, p.Name)
+	now := runmonitor.PipelineOf(st, p.Name)
 	gone := func(id string) bool {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == id && n.State != "dead" && n.State != "left" })
 	}
@@ -125,7 +125,7 @@ func lostInput(p topology.Pipeline, st api.Status) string {
 				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
 			}
 		}
-		if left := len(Serving(r, st)); len(shards) == 0 && claims > 0 && max(claims, left) < r.Nodes {
+		if left := len(EligibleNodes(r, st)); len(shards) == 0 && claims > 0 && max(claims, left) < r.Nodes {
 			return fmt.Sprintf("role %s has %d of its %d nodes", r.Name, left, r.Nodes)
 		}
 	}
@@ -136,14 +136,14 @@ func lostInput(p topology.Pipeline, st api.Status) string {
 func waitsFor(p topology.Pipeline, st api.Status) string {
 	for _, r := range p.Roles {
 		switch {
-		case !travels(r) || len(Serving(r, st)) > 0:
+		case !travels(r) || len(EligibleNodes(r, st)) > 0:
 		case st.Quorum:
 			return "all nodes of role " + r.Name + " are gone: start one with weir start --allow-exec, or interrupt this run"
 		default:
 			return "all nodes of role " + r.Name + " are gone, and the cluster has no leader: start its voters again, or interrupt this run"
 		}
 	}
-	if now := supervise.PipelineOf(st, p.Name); now.State == "waiting" {
+	if now := runmonitor.PipelineOf(st, p.Name); now.State == "waiting" {
 		return now.Reason
 	}
 	return ""

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -41,7 +41,7 @@ func TestRunEndsWithoutItsLastCopy(t *testing.T) {
 
 func TestRunEndsOnlyOnAFinalReason(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "reduce", Kind: topology.KindWhole, Nodes: 1, Spec: "x"}}}
-	for why, want := range map[string]bool{idle.Arriving: false, idle.Unplaced: false, idle.Older: true, "there is no python3": true} {
+	for why, want := range map[string]bool{idlereason.AwaitingFiles: false, idlereason.AwaitingPlacement: false, idlereason.NeedsUpgrade: true, "there is no python3": true} {
 		n := api.Node{ID: "a", State: "alive", Tags: []string{topology.TagExec}, NotRunning: map[string]string{"p/reduce": why}}
 		st := api.Status{Quorum: true, Nodes: []api.Node{n}}
 		h, now := new(hitch), time.Now()

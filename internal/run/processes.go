@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"weir/internal/run/supervisor"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
 const (
-	// PollEvery is the longest time between two statuses: short enough for a display to look alive, and to find who leads now.
-	PollEvery = 150 * time.Millisecond
+	// MaxPollInterval is the longest time between two statuses: short enough for a display to look alive, and to find who leads now.
+	MaxPollInterval = 150 * time.Millisecond
 	// pollShare is the part of a young run's time that may pass before its end is seen: a 16th.
 	pollShare = 16
 	// pollPerNode is the shortest time between two statuses, for each node. A node's answer takes about a tenth of it in CPU time.
@@ -26,30 +26,30 @@ const (
 	drainWait = 4 * time.Second
 )
 
-// Processes is this machine, with a process for each node. Call Run on the main thread: see supervisor.Run.
-type Processes struct {
+// LocalProcesses is this machine, with a process for each node. Call Run on the main thread: see supervisor.Run.
+type LocalProcesses struct {
 	supervisor.Config                // Run fills in Plan and Watch.
 	Signals           chan os.Signal // The first signal drains the nodes, and the second one kills them.
 
-	Seen    supervisor.Seen    // Run sets it before each call of Look.
-	Outcome supervisor.Outcome // Run sets it before it returns.
+	Seen    supervisor.ProcessInfo // Run sets it before each call of Look.
+	Outcome supervisor.Outcome     // Run sets it before it returns.
 }
 
-func (at *Processes) run(ctx context.Context, cfg Config) error {
+func (at *LocalProcesses) run(ctx context.Context, cfg Config) error {
 	defer context.AfterFunc(ctx, func() {
 		at.signal()
-		timedOut, _ := errors.AsType[TimedOut](context.Cause(ctx))
+		timedOut, _ := errors.AsType[TimeoutError](context.Cause(ctx))
 		time.AfterFunc(drainWait+timedOut.CallWait, at.signal)
 	})()
 	at.Plan = cfg.Plan
-	at.Watch = func(ctx context.Context, fleet *supervisor.Fleet) error {
+	at.Watch = func(ctx context.Context, fleet *supervisor.Supervisor) error {
 		return watch(ctx, at.place(fleet), cfg.pipeline().Name, cfg.Look)
 	}
 	at.Outcome = supervisor.Run(at.Config, at.Signals)
 	return at.Outcome.Err
 }
 
-func (at *Processes) signal() {
+func (at *LocalProcesses) signal() {
 	select {
 	case at.Signals <- syscall.SIGTERM:
 	default: // The user has sent enough.
@@ -57,12 +57,12 @@ func (at *Processes) signal() {
 }
 
 // place asks the first node for the status. The fleet itself drains at a signal, since that node may not answer.
-func (at *Processes) place(fleet *supervisor.Fleet) supervise.Place {
+func (at *LocalProcesses) place(fleet *supervisor.Supervisor) runmonitor.StatusSource {
 	began, finished := time.Now(), false
 	var pause time.Duration
 	status := func(ctx context.Context) (api.Status, error) {
 		age := time.Since(began)
-		pause = min(max(age/pollShare, time.Duration(len(at.Nodes))*pollPerNode), PollEvery)
+		pause = min(max(age/pollShare, time.Duration(len(at.Nodes))*pollPerNode), MaxPollInterval)
 		asking, cancel := ctx, func() {}
 		if age < earlyFor {
 			asking, cancel = context.WithTimeout(ctx, earlyWait)
@@ -74,13 +74,13 @@ func (at *Processes) place(fleet *supervisor.Fleet) supervise.Place {
 		}
 		at.Seen, err = fleet.Observe(ctx, st)
 		before := finished
-		finished = supervise.PipelineOf(st, at.Plan.File().Pipeline.Name).State == "finished"
+		finished = runmonitor.PipelineOf(st, at.Plan.File().Pipeline.Name).State == "finished"
 		if finished && at.Seen.Missing { // A node that is still to come may have more to read.
-			pause = PollEvery
+			pause = MaxPollInterval
 		} else if finished && !before { // The next status has the final counts.
 			pause = 0
 		}
 		return st, err
 	}
-	return supervise.Place{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pause }}
+	return runmonitor.StatusSource{Status: status, Ready: true, Pause: func(time.Duration) time.Duration { return pause }}
 }

@@ -1,5 +1,5 @@
 // Package run runs a pipeline to its end at a place: in this process, in processes on this machine, or on a cluster. Each place starts
-// its nodes, has supervise.Watch watch them, and stops them. The package prints nothing. DESIGN.md lists its clients.
+// its nodes, has runmonitor.Watch watch them, and stops them. The package prints nothing. DESIGN.md lists its clients.
 package run
 
 import (
@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"weir/internal/assemble"
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
+	"weir/internal/callerdir"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/tap"
@@ -21,13 +21,13 @@ import (
 )
 
 // ErrTimedOut is the cause of an interrupt that nobody will repeat. A place then does not wait long for the records in flight.
-var ErrTimedOut = fmt.Errorf("%w", exit.ErrInterrupted)
+var ErrTimedOut = fmt.Errorf("%w", exitcode.ErrInterrupted)
 
-// TimedOut is an ErrTimedOut after which the calls in flight may still take some time.
-type TimedOut struct{ CallWait time.Duration }
+// TimeoutError is an ErrTimedOut after which the calls in flight may still take some time.
+type TimeoutError struct{ CallWait time.Duration }
 
-func (TimedOut) Error() string { return ErrTimedOut.Error() }
-func (TimedOut) Unwrap() error { return ErrTimedOut }
+func (TimeoutError) Error() string { return ErrTimedOut.Error() }
+func (TimeoutError) Unwrap() error { return ErrTimedOut }
 
 // Config says what to run.
 type Config struct {
@@ -46,17 +46,17 @@ type Config struct {
 	// Hasty says that a part of the result is of no use, so an interrupt does not wait for the records in flight.
 	Hasty bool
 	// Look is given each status. It may be nil.
-	Look supervise.Look
+	Look runmonitor.StatusHandler
 }
 
-// A Place is where a pipeline runs: Here, *Processes or Cluster.
-type Place interface {
+// Target is where a pipeline runs: Here, *Processes or Cluster.
+type Target interface {
 	run(context.Context, Config) error
 }
 
 // Run runs a pipeline until it has finished or failed, or Look ends it. The end of ctx is an interrupt. Run then returns its cause, or
-// for Processes exit.ErrInterrupted. The error of a failed pipeline is a *node.FailedError. Run returns with nothing running.
-func Run(ctx context.Context, cfg Config, at Place) error {
+// for Processes exitcode.ErrInterrupted. The error of a failed pipeline is a *node.FailedError. Run returns with nothing running.
+func Run(ctx context.Context, cfg Config, at Target) error {
 	if cfg.Look == nil {
 		cfg.Look = func(api.Status) error { return nil }
 	}
@@ -78,9 +78,9 @@ func (cfg Config) roles() []string {
 	return cfg.Plan.Roles()
 }
 
-// watch is supervise.Watch with an error for a failed pipeline.
-func watch(ctx context.Context, at supervise.Place, pipeline string, look supervise.Look) error {
-	p, err := supervise.Watch(ctx, at, pipeline, look)
+// watch is runmonitor.Watch with an error for a failed pipeline.
+func watch(ctx context.Context, at runmonitor.StatusSource, pipeline string, look runmonitor.StatusHandler) error {
+	p, err := runmonitor.Watch(ctx, at, pipeline, look)
 	if p.State == "failed" {
 		return &node.FailedError{Pipeline: p}
 	}
@@ -93,23 +93,23 @@ func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err 
 	own, env := cfg.Node, cfg.Env
 	env.Node, env.DataDir, env.Log = own.ID, own.DataDir, own.Log
 	if own.Caller.Path != "" {
-		env.Node, env.DataDir = caller.Node, own.Caller.Path
+		env.Node, env.DataDir = callerdir.NodeName, own.Caller.Path
 	}
 	for _, name := range cfg.roles() {
-		f, onCluster := cfg.Plan.File(), cfg.Plan.Way().Place == plan.Cluster
+		f, onCluster := cfg.Plan.File(), cfg.Plan.RunMode().Place == plan.RemoteCluster
 		r := f.Roles[name]
-		if r.Nodes < number || onCluster && f.Travels(name) || kinds.OfTap(r.Tap).Unserved {
+		if r.Nodes < number || onCluster && f.IsShippable(name) || kinds.TapTraits(r.Tap).Unserved {
 			continue
 		}
-		if onCluster && r.Tap != nil && cfg.Plan.Way().Spread {
+		if onCluster && r.Tap != nil && cfg.Plan.RunMode().Spread {
 			size := tap.Size(r.Tap)
-			if kinds.OfTap(r.Tap).Stdin {
+			if kinds.TapTraits(r.Tap).Stdin {
 				size = tap.Unread(os.Stdin)
 			}
 			env.Spread = tap.NewSpread(size)
 			spreads = append(spreads, env.Spread)
 		}
-		role, err := assemble.Role(cfg.Plan, f.Pipeline.Name+"/"+name, env)
+		role, err := assemble.BuildRole(cfg.Plan, f.Pipeline.Name+"/"+name, env)
 		if err != nil {
 			return nil, nil, err
 		}

@@ -34,22 +34,22 @@ type origin struct {
 }
 
 // Err is nil until a node needs a file that has changed since Pack, and has found it on no other node. Then it names the file in one
-// sentence, and matches ErrRefused.
+// sentence, and matches ErrRejected.
 func (b *Bundle) Err() error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.err
 }
 
-// Files returns the hashes of the files, for Store.Has.
-func (b *Bundle) Files() (hashes []string) {
+// FileHashes returns the hashes of the files, for Store.CachedHashes.
+func (b *Bundle) FileHashes() (hashes []string) {
 	for _, e := range b.manifest.files {
 		hashes = append(hashes, e.hash)
 	}
 	return hashes
 }
 
-// WriteWithout writes the bundle for Store.Take, without the files that Store.Has has named. If a file has changed, the error is that of Err.
+// WriteWithout writes the bundle for Store.Import, without the files that Store.CachedHashes has named. If a file has changed, the error is that of Err.
 func (b *Bundle) WriteWithout(w io.Writer, hashes []string) (int64, error) {
 	omitted := make(map[string]bool)
 	for _, hash := range hashes {
@@ -125,7 +125,7 @@ func (b *Bundle) unchanged(hash string) bool {
 func (b *Bundle) looksAs(o origin) bool {
 	now, err := os.Lstat(filepath.Join(b.dir, o.name))
 	return err == nil && os.SameFile(now, o.info) && now.Size() == o.info.Size() && now.ModTime().Equal(o.info.ModTime()) &&
-		platform.Ctime(now) == platform.Ctime(o.info)
+		platform.ChangeTime(now) == platform.ChangeTime(o.info)
 }
 
 // check hashes a file again, and fails the bundle if the content is another. A file that was only touched is good again.

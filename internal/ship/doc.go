@@ -14,7 +14,7 @@
 //	m.Handle(mux.KindShip, func(ctx context.Context, _ mux.Peer, c net.Conn) { store.Handle(ctx, c) })
 //
 // A caller that stays calls Pack and Store.Offer, and watches Bundle.Err. A caller that leaves sends Bundle.WriteWithout to a node's
-// Store.Take, and nodes call Store.Keep for as long as the pipeline exists. A node that runs a role calls Store.Fetch.
+// Store.Import, and nodes call Store.Pin for as long as the pipeline exists. A node that runs a role calls Store.Fetch.
 //
 // Fetch and Keep start goroutines that ask the peers, and wait for them. DESIGN.md has the formats and the locks.
 package ship
@@ -24,13 +24,13 @@ import (
 	"fmt"
 )
 
-// ErrRefused matches the errors that no retry mends: a bad name or manifest, a file that has changed, a bundle above the bound of the
+// ErrRejected matches the errors that no retry mends: a bad name or manifest, a file that has changed, a bundle above the bound of the
 // cache. Each is one sentence for the user. After any other error, a later try may succeed.
-var ErrRefused = errors.New("the files cannot be shipped")
+var ErrRejected = errors.New("the files cannot be shipped")
 
 type refusal string
 
 func (r refusal) Error() string        { return string(r) }
-func (r refusal) Is(target error) bool { return target == ErrRefused }
+func (r refusal) Is(target error) bool { return target == ErrRejected }
 
 func refuse(format string, args ...any) error { return refusal(fmt.Sprintf(format, args...)) }

@@ -95,8 +95,8 @@ func (d *download) fill(ctx context.Context) error {
 	return d.c.putManifest(ctx, d.lease.m, false)
 }
 
-// MissedIn reports whether a text has the sentence of a node that could get the bundle from no other.
-func (b *Bundle) MissedIn(text string) bool {
+// IsUnavailableMessage reports whether a text has the sentence of a node that could get the bundle from no other.
+func (b *Bundle) IsUnavailableMessage(text string) bool {
 	return strings.Contains(text, fmt.Sprintf("the shipped files %.12s: ", b.Hash))
 }
 
@@ -113,7 +113,7 @@ func (d *download) round(ctx context.Context) error {
 	d.bad = make(map[topology.NodeID][]want)
 	for id := range d.sources(ctx) {
 		err := d.from(ctx, id)
-		if _, local := errors.AsType[diskError](err); local || errors.Is(err, ErrRefused) {
+		if _, local := errors.AsType[diskError](err); local || errors.Is(err, ErrRejected) {
 			return err
 		}
 		if err != nil && ctx.Err() == nil {
@@ -126,7 +126,7 @@ func (d *download) round(ctx context.Context) error {
 	}
 	for id, wants := range d.bad {
 		for batch := range slices.Chunk(wants, wantsMax) {
-			if err := d.ask(ctx, id, opCheck, batch, readVerdict); errors.Is(err, ErrRefused) {
+			if err := d.ask(ctx, id, opCheck, batch, readVerdict); errors.Is(err, ErrRejected) {
 				return err
 			}
 		}
@@ -222,7 +222,7 @@ func (d *download) from(ctx context.Context, id topology.NodeID) error {
 func (d *download) begin(ctx context.Context, id topology.NodeID) error {
 	var text []byte
 	err := d.ask(ctx, id, opManifest, nil, func(in *bufio.Reader) (err error) {
-		if text, err = readText(in); errors.Is(err, ErrRefused) || err == nil && hashOf(text) != d.hash {
+		if text, err = readText(in); errors.Is(err, ErrRejected) || err == nil && hashOf(text) != d.hash {
 			return errMismatch
 		}
 		return err

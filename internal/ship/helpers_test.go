@@ -82,7 +82,7 @@ func must(t testing.TB, err error) {
 
 func wantRefusal(t testing.TB, err error, text string) {
 	t.Helper()
-	if !errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), "\n") {
+	if !errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), text) || strings.Contains(err.Error(), "\n") {
 		t.Errorf("got %v, want a refusal of one line with %q", err, text)
 	}
 }

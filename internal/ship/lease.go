@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/size"
+	"weir/internal/base/bytesize"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 )
 
 // Pack reads and hashes what the patterns name below dir. A pattern is a relative name or a glob. A directory brings all that it
-// holds, and a link brings what it leads to. Each error is one sentence, and matches ErrRefused.
+// holds, and a link brings what it leads to. Each error is one sentence, and matches ErrRejected.
 func Pack(dir string, patterns []string) (*Bundle, error) {
 	abs, err := filepath.Abs(dir)
 	if err == nil {
@@ -63,10 +63,10 @@ func (p packer) addPattern(pattern string) error {
 	if err := checkName(pattern); err != nil {
 		return err
 	}
-	if err := glob.Check(pattern); err != nil {
+	if err := glob.Validate(pattern); err != nil {
 		return refuse("cannot ship %q: %v", pattern, err)
 	}
-	texts, _ := glob.Words(pattern) // Check has seen its error
+	texts, _ := glob.ExpandBraces(pattern) // Check has seen its error
 	for _, text := range texts {
 		if err := checkName(text); err != nil {
 			return err

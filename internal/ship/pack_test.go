@@ -95,7 +95,7 @@ func TestBadManifestsWriteNothing(t *testing.T) {
 		for _, entries := range lists {
 			var sent bytes.Buffer
 			must(t, (&manifest{text: encode(entries)}).writeTo(&sent))
-			_, _, err := s.Take(t.Context(), &sent)
+			_, _, err := s.Import(t.Context(), &sent)
 			wantRefusal(t, err, want)
 		}
 	}

@@ -17,15 +17,15 @@ import (
 	"weir/topology"
 )
 
-// CacheBytes is the default bound of a cache: room for two versions of a model of 4 GB.
-const CacheBytes = 10 << 30
+// DefaultCacheBytes is the default bound of a cache: room for two versions of a model of 4 GB.
+const DefaultCacheBytes = 10 << 30
 
 // Config says where a Store keeps files, and how it reaches other nodes.
 type Config struct {
 	// Dir is a directory for the cache alone. Stores of any process of the user may share it. "" = weir/ship in the user's cache
 	// directory, or a directory of the user in os.TempDir if that cannot be made.
 	Dir      string
-	BytesMax int64                                                    // 0 = CacheBytes
+	BytesMax int64                                                    // 0 = DefaultCacheBytes
 	Peers    func() []topology.NodeID                                 // the nodes to ask, this one included; nil = none
 	Open     func(context.Context, topology.NodeID) (net.Conn, error) // a stream to the Handle of a node's Store
 	Patience time.Duration                                            // how long Fetch and Keep try without progress; 0 = 15 s
@@ -43,7 +43,7 @@ type Store struct {
 
 // New makes a Store. It touches no file.
 func New(cfg Config) *Store {
-	cfg.BytesMax, cfg.Patience = cmp.Or(cfg.BytesMax, CacheBytes), cmp.Or(cfg.Patience, 15*time.Second)
+	cfg.BytesMax, cfg.Patience = cmp.Or(cfg.BytesMax, DefaultCacheBytes), cmp.Or(cfg.Patience, 15*time.Second)
 	if cfg.Peers == nil {
 		cfg.Peers = func() []topology.NodeID { return nil }
 	}
@@ -88,9 +88,9 @@ func (s *Store) Fetch(ctx context.Context, hash string) (dir string, release fun
 	return l.dir, sync.OnceFunc(l.release), nil
 }
 
-// Keep brings into the cache what that lacks of a bundle, from any nodes that have it. The bundle is not evicted until release is
-// called or the process ends. See ErrRefused for the errors.
-func (s *Store) Keep(ctx context.Context, hash string) (release func(), err error) {
+// Pin brings into the cache what that lacks of a bundle, from any nodes that have it. The bundle is not evicted until release is
+// called or the process ends. See ErrRejected for the errors.
+func (s *Store) Pin(ctx context.Context, hash string) (release func(), err error) {
 	l, err := s.download(ctx, hash, false)
 	if err != nil {
 		return nil, err
@@ -98,9 +98,9 @@ func (s *Store) Keep(ctx context.Context, hash string) (release func(), err erro
 	return sync.OnceFunc(l.release), nil
 }
 
-// Take is Keep for a bundle that Bundle.WriteWithout has written to r. It returns the bundle's hash when the files are on the disk. The
+// Import is Keep for a bundle that Bundle.WriteWithout has written to r. It returns the bundle's hash when the files are on the disk. The
 // caller ends a Read that blocks.
-func (s *Store) Take(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
+func (s *Store) Import(ctx context.Context, r io.Reader) (hash string, release func(), err error) {
 	defer func() {
 		if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 			err = errors.New("the shipped files end too early: send them again")
@@ -172,8 +172,8 @@ func (c cache) take(ctx context.Context, in *bufio.Reader, e entry) error {
 	return c.sync(e.hash)
 }
 
-// Has returns those of the hashes whose files are in the cache, for Bundle.WriteWithout.
-func (s *Store) Has(hashes []string) (has []string) {
+// CachedHashes returns those of the hashes whose files are in the cache, for Bundle.WriteWithout.
+func (s *Store) CachedHashes(hashes []string) (has []string) {
 	c, err := s.cache(false)
 	for _, hash := range hashes {
 		if err == nil && isHash(hash) && c.size(hash) >= 0 {

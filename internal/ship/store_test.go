@@ -70,13 +70,13 @@ func TestAnotherSourceGoesOnWhereOneDied(t *testing.T) {
 
 func TestNoSource(t *testing.T) {
 	s := newCluster(t).add("a", Config{})
-	if _, err := s.Keep(t.Context(), hashOf(nil)); err == nil || errors.Is(err, ErrRefused) || !strings.Contains(err.Error(), "no node") {
+	if _, err := s.Pin(t.Context(), hashOf(nil)); err == nil || errors.Is(err, ErrRejected) || !strings.Contains(err.Error(), "no node") {
 		t.Errorf("got %v", err)
 	}
 	s.cfg.Patience = time.Hour
 	ctx, cancel := context.WithCancel(t.Context())
 	s.cfg.Peers = func() []topology.NodeID { cancel(); return nil }
-	if _, err := s.Keep(ctx, hashOf(nil)); !errors.Is(err, context.Canceled) {
+	if _, err := s.Pin(ctx, hashOf(nil)); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -145,10 +145,10 @@ func TestDamageIsRepaired(t *testing.T) {
 
 	withdraw()
 	damage("3")
-	if _, err := c.add("b", Config{}).Keep(t.Context(), b.Hash); err == nil {
+	if _, err := c.add("b", Config{}).Pin(t.Context(), b.Hash); err == nil {
 		t.Error("a damaged file was accepted from a peer")
 	}
-	if has := s.Has(b.Files()); len(has) != 2 {
+	if has := s.CachedHashes(b.FileHashes()); len(has) != 2 {
 		t.Errorf("the source still has %d files, want the 2 sound ones", len(has))
 	}
 }
@@ -202,11 +202,11 @@ func TestEviction(t *testing.T) {
 	}
 	keep := func(name rune, want string) func() {
 		t.Helper()
-		release, err := s.Keep(t.Context(), bundles[name].Hash)
+		release, err := s.Pin(t.Context(), bundles[name].Hash)
 		must(t, err)
 		got := ""
 		for _, name := range "abcde" {
-			got += strings.Repeat(string(name), len(s.Has(bundles[name].Files())))
+			got += strings.Repeat(string(name), len(s.CachedHashes(bundles[name].FileHashes())))
 		}
 		if got != want {
 			t.Errorf("after %c the cache has %s, want %s", name, got, want)
@@ -219,12 +219,12 @@ func TestEviction(t *testing.T) {
 	keep('b', "abc")()
 	defer keep('d', "abd")()
 	defer keep('e', "ade")()
-	if _, err := s.Keep(t.Context(), bundles['b'].Hash); err == nil || errors.Is(err, ErrRefused) {
+	if _, err := s.Pin(t.Context(), bundles['b'].Hash); err == nil || errors.Is(err, ErrRejected) {
 		t.Errorf("with all files in use: got %v, want an error that may pass", err)
 	}
 	large := tree{"model": strings.Repeat(model("l"), 4)}.pack(t)
 	s.Offer(large)
-	_, err := s.Keep(t.Context(), large.Hash)
+	_, err := s.Pin(t.Context(), large.Hash)
 	wantRefusal(t, err, "take 5MiB, but the node caches at most 3584KiB")
 }
 
@@ -235,12 +235,12 @@ func TestAFullDisk(t *testing.T) {
 	s.Offer(b)
 	fetch(t, s, old, tree{"model": model("a")})
 	s.freeBytes = func(string) int64 { return 0 }
-	if _, _, err := s.Fetch(t.Context(), b.Hash); !errors.Is(err, syscall.ENOSPC) || len(s.Has(old.Files())) != 1 {
+	if _, _, err := s.Fetch(t.Context(), b.Hash); !errors.Is(err, syscall.ENOSPC) || len(s.CachedHashes(old.FileHashes())) != 1 {
 		t.Errorf("got %v, want a full disk and no eviction in vain", err)
 	}
 	s.freeBytes = func(string) int64 { return modelBytes + modelBytes/2 }
 	fetch(t, s, b, files)
-	if len(s.Has(old.Files())) != 0 {
+	if len(s.CachedHashes(old.FileHashes())) != 0 {
 		t.Error("no room was made on the disk")
 	}
 }
@@ -252,13 +252,13 @@ func TestTake(t *testing.T) {
 	if n, err := b.WriteWithout(&whole, nil); err != nil || n != int64(whole.Len()) {
 		t.Fatalf("wrote %d of %d bytes: %v", n, whole.Len(), err)
 	}
-	if _, _, err := s.Take(t.Context(), bytes.NewReader(whole.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
+	if _, _, err := s.Import(t.Context(), bytes.NewReader(whole.Bytes()[:modelBytes/2])); err == nil || !strings.Contains(err.Error(), "too early") {
 		t.Errorf("half a bundle: got %v", err)
 	}
-	_, _, err := s.Take(t.Context(), bytes.NewReader(bytes.Replace(whole.Bytes(), []byte("mmmm"), []byte("mmmx"), 1)))
+	_, _, err := s.Import(t.Context(), bytes.NewReader(bytes.Replace(whole.Bytes(), []byte("mmmm"), []byte("mmmx"), 1)))
 	wantRefusal(t, err, "changed")
 	take := func(r io.Reader) {
-		hash, release, err := s.Take(t.Context(), r)
+		hash, release, err := s.Import(t.Context(), r)
 		if must(t, err); hash != b.Hash {
 			t.Errorf("took %s, want %s", hash, b.Hash)
 		}
@@ -266,7 +266,7 @@ func TestTake(t *testing.T) {
 	}
 	take(bytes.NewReader(whole.Bytes()))
 	take(&whole)
-	if n, err := b.WriteWithout(&rest, s.Has(b.Files())); err != nil || n > 1000 {
+	if n, err := b.WriteWithout(&rest, s.CachedHashes(b.FileHashes())); err != nil || n > 1000 {
 		t.Errorf("wrote %d bytes to a node that has all files: %v", n, err)
 	}
 	take(&rest)

@@ -2,9 +2,9 @@ package state
 
 import "weir/stream"
 
-// Spool returns the state of a role that has its input and its results in files of its node. in writes to the sink that belongs to the
+// NewSpoolRole returns the state of a role that has its input and its results in files of its node. in writes to the sink that belongs to the
 // tap. These two are the halves that node/whole makes, or wrappers of them.
-func Spool(in Input, tap stream.WholeTap) Role {
+func NewSpoolRole(in Input, tap stream.WholeTap) Role {
 	if tap, ok := tap.(stream.SpoolTap); ok {
 		return spool{in, tap}
 	}

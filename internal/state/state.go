@@ -12,7 +12,7 @@ import (
 	"context"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -30,7 +30,7 @@ type Input interface {
 	// Handlers returns one for each partition, for their counts. There may be none until Begin has returned.
 	Handlers() []*stream.SinkHandler
 	// Missing counts the lines that lack a field.
-	Missing() []field.Count
+	Missing() []fieldpath.Count
 	// Close ends both halves. What is stored stays.
 	Close() error
 }
@@ -68,10 +68,10 @@ type Watermark struct {
 	Late   uint64    // lines
 }
 
-// Step is what the sink of an operator has beside the methods of any sink. A wrapper of that sink embeds it.
-type Step interface {
+// StepSink is what the sink of an operator has beside the methods of any sink. A wrapper of that sink embeds it.
+type StepSink interface {
 	stream.HandlerRunner // Run works beside the sink, and its error fails the pipeline.
-	field.Counter
+	fieldpath.MissingCounter
 	// LowWater gets each new mark, and does not block.
 	LowWater(wire.LowWater)
 	// Watermark is that of Role.

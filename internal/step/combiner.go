@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/base/heap"
-	"weir/internal/base/keys"
+	"weir/internal/base/gctune"
+	"weir/internal/configkey"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
@@ -17,9 +17,9 @@ import (
 var aggregateKind = Kind{
 	Name: "aggregate",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"aggregate": aggregateType.Into(&s.Aggregate, keys.Defines, "Groups lines and gives a row for each group.")}
+		return keys.Set{"aggregate": aggregateType.Bind(&s.Aggregate, keys.InvalidatesState, "Groups lines and gives a row for each group.")}
 	},
-	Refuses: []Refusal{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
+	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
 	Keeps:   "windows",
 	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
 	traits:  aggregateTraits,
@@ -53,8 +53,8 @@ var aggregateKind = Kind{
 		}
 		a.WarnTo(cfg.Log.With("role", cfg.Role))
 		cfg.fields = a
-		heap.Tighten() // This node also adds up the partial results, and their table may be most of the heap.
-		return func() taker { return &combiner{Combiner: a.Combiner()} }, nil
+		gctune.LimitHeapGrowth() // This node also adds up the partial results, and their table may be most of the heap.
+		return func() taker { return &combiner{Combiner: a.NewCombiner()} }, nil
 	},
 }
 
@@ -70,18 +70,18 @@ func aggregateTraits(s *Settings) Traits {
 	return t
 }
 
-var aggregateType = keys.Reading(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
+var aggregateType = keys.NewType(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
 
 // aggregateKeys keep the fields in the order of the file. They note the expression of each in written, by the field's name.
 func aggregateKeys(a *aggregate.Spec, written map[string]kind.Expression) keys.Set {
 	fields := func(example string) keys.Type[[]aggregate.Field] {
-		return keys.Reading(keys.MapOf(keys.TextSchema), func(d *keys.Decoder, n keys.Node, key string) (all []aggregate.Field, err error) {
+		return keys.NewType(keys.MapOf(keys.TextSchema), func(d *keys.Decoder, n keys.Node, key string) (all []aggregate.Field, err error) {
 			if !keys.IsMapping(n) {
-				return nil, d.Fail(n, "%s must give each field a name, as in %s, not %s", key, example, keys.Shape(n))
+				return nil, d.Errorf(n, "%s must give each field a name, as in %s, not %s", key, example, keys.DescribeNode(n))
 			}
-			err = d.Each(n, key, func(name string, at, v keys.Node) error {
+			err = d.ForEachPair(n, key, func(name string, at, v keys.Node) error {
 				if _, twice := written[name]; twice {
-					return d.Fail(at, "%s is in by and in into, and a row can have it only once: rename one", name)
+					return d.Errorf(at, "%s is in by and in into, and a row can have it only once: rename one", name)
 				}
 				e, err := kind.ReadExpression(d, v, key+" "+name)
 				written[name] = e
@@ -93,37 +93,37 @@ func aggregateKeys(a *aggregate.Spec, written map[string]kind.Expression) keys.S
 		})
 	}
 	return keys.Set{
-		"by":     fields("{url: .url}").Into(&a.By, keys.Defines, "The fields of a group and their jq filters, as in {url: .url}."),
-		"into":   fields("{hits: count}").Into(&a.Into, keys.Defines, "The fields that are computed for each group, as in {hits: count}."),
-		"window": windowType(written).Into(&a.Window, keys.Defines, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
+		"by":     fields("{url: .url}").Bind(&a.By, keys.InvalidatesState, "The fields of a group and their jq filters, as in {url: .url}."),
+		"into":   fields("{hits: count}").Bind(&a.Into, keys.InvalidatesState, "The fields that are computed for each group, as in {hits: count}."),
+		"window": windowType(written).Bind(&a.Window, keys.InvalidatesState, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
 	}
 }
 
 // windowType notes the expression of the time in written.
 func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window] {
-	filter := keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (string, error) {
+	filter := keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (string, error) {
 		e, err := kind.ReadExpression(d, n, aggregate.TimeField)
 		written[aggregate.TimeField] = e
 		return e.Text, err
 	})
 	windowKeys := func(w *aggregate.Window) keys.Set {
-		length := kind.Span(time.Millisecond)
+		length := kind.SpanType(time.Millisecond)
 		return keys.Set{
-			"time": filter.Into(&w.Time, keys.Defines, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
-			"size": calendarSpan(w, &w.Months).Into(&w.Size, keys.Defines, "The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
-			"step": calendarSpan(w, &w.StepMonths).Into(&w.Step, keys.Defines, "The time between the starts of overlapping windows. It must divide size (default: size)."),
-			"gap":  length.Into(&w.Gap, keys.Defines, "In place of size: a session ends when its group has had no line for so long."),
-			"zone": keys.Text.Into(&w.Zone, keys.Defines, "The time zone by whose clock windows begin (default: UTC)."),
-			"late": kind.Span(0).Into(&w.Late, keys.Computes, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
-			"idle": length.Into(&w.Idle, keys.Computes, "A partition that is silent for so long holds no window open (default: it does)."),
+			"time": filter.Bind(&w.Time, keys.InvalidatesState, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
+			"size": calendarSpan(w, &w.Months).Bind(&w.Size, keys.InvalidatesState, "The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
+			"step": calendarSpan(w, &w.StepMonths).Bind(&w.Step, keys.InvalidatesState, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"gap":  length.Bind(&w.Gap, keys.InvalidatesState, "In place of size: a session ends when its group has had no line for so long."),
+			"zone": keys.Text.Bind(&w.Zone, keys.InvalidatesState, "The time zone by whose clock windows begin (default: UTC)."),
+			"late": kind.SpanType(0).Bind(&w.Late, keys.ChangesResults, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"idle": length.Bind(&w.Idle, keys.ChangesResults, "A partition that is silent for so long holds no window open (default: it does)."),
 		}
 	}
-	return keys.Reading(windowKeys(new(aggregate.Window)).Schema(), func(d *keys.Decoder, n keys.Node, key string) (*aggregate.Window, error) {
+	return keys.NewType(windowKeys(new(aggregate.Window)).Schema(), func(d *keys.Decoder, n keys.Node, key string) (*aggregate.Window, error) {
 		if !keys.IsMapping(n) {
-			return nil, d.Fail(n, "%s needs a size and a time, as in {size: 1m, time: .time}, not %s", key, keys.Shape(n))
+			return nil, d.Errorf(n, "%s needs a size and a time, as in {size: 1m, time: .time}, not %s", key, keys.DescribeNode(n))
 		}
-		w := aggregate.Window{HasLate: keys.Of(n)["late"] != nil}
-		err := d.Mapping(n, key, windowKeys(&w))
+		w := aggregate.Window{HasLate: keys.KeyNodes(n)["late"] != nil}
+		err := d.DecodeMapping(n, key, windowKeys(&w))
 		if err == nil {
 			warnOfThursday(d, n, &w)
 		}
@@ -135,17 +135,17 @@ func windowType(written map[string]kind.Expression) keys.Type[*aggregate.Window]
 func readAggregate(d *keys.Decoder, n keys.Node, key string) (*aggregate.Spec, error) {
 	var a aggregate.Spec
 	written := make(map[string]kind.Expression)
-	if err := d.Mapping(n, key, aggregateKeys(&a, written)); err != nil || !d.Checks() {
+	if err := d.DecodeMapping(n, key, aggregateKeys(&a, written)); err != nil || !d.ShouldValidate() {
 		return &a, err
 	}
 	_, err := aggregate.Compile(a)
 	if bad, ok := errors.AsType[*aggregate.FieldError](err); ok {
 		if e, known := written[bad.Name]; known {
-			return nil, e.Mistake(d, bad.Offset, bad.Text)
+			return nil, e.ErrorAt(d, bad.Offset, bad.Text)
 		}
 	}
 	if err != nil {
-		return nil, d.Fail(n, "aggregate: %v", err)
+		return nil, d.Errorf(n, "aggregate: %v", err)
 	}
 	return &a, nil
 }

@@ -24,24 +24,24 @@ func (s span) compare(other span) int {
 	return cmp.Or(cmp.Compare(s.Group, other.Group), cmp.Compare(s.Start, other.Start))
 }
 
-// Emitted is the windows that the results of a total have had. It is pure.
-type Emitted struct {
+// EmittedWindows is the windows that the results of a total have had. It is pure.
+type EmittedWindows struct {
 	earlier []span // sorted
 	added   []span
 
 	continued int
 }
 
-// ParseEmitted reads what Bytes has returned. It takes damaged bytes for fewer windows, which can only cost a warning.
-func ParseEmitted(stored []byte) *Emitted {
-	e := &Emitted{earlier: make([]span, min(len(stored)/spanBytes, spansMax))}
+// ParseEmittedWindows reads what Bytes has returned. It takes damaged bytes for fewer windows, which can only cost a warning.
+func ParseEmittedWindows(stored []byte) *EmittedWindows {
+	e := &EmittedWindows{earlier: make([]span, min(len(stored)/spanBytes, spansMax))}
 	_, _ = binary.Decode(stored, binary.BigEndian, e.earlier) // The length fits.
 	slices.SortFunc(e.earlier, span.compare)
 	return e
 }
 
 // add notes the window of a row.
-func (e *Emitted) add(s span) {
+func (e *EmittedWindows) add(s span) {
 	if len(e.added) > 0 && e.added[len(e.added)-1] == s {
 		return
 	}
@@ -62,11 +62,11 @@ func latest(spans []span) []span {
 	return spans[:min(len(spans), spansMax)]
 }
 
-// Continued returns how many windows of the last result an earlier one had too.
-func (e *Emitted) Continued() int { return e.continued }
+// NumRepeated returns how many windows of the last result an earlier one had too.
+func (e *EmittedWindows) NumRepeated() int { return e.continued }
 
 // Bytes returns the stored form: the fields of each span, each as 8 bytes, big-endian.
-func (e *Emitted) Bytes() []byte {
+func (e *EmittedWindows) Bytes() []byte {
 	stored, _ := binary.Append(nil, binary.BigEndian, latest(slices.Concat(e.earlier, e.added))) // Its size is fixed.
 	return stored
 }

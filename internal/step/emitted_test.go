@@ -3,7 +3,7 @@ package step
 import "testing"
 
 func TestEmittedFindsContinuedWindows(t *testing.T) {
-	first := ParseEmitted(nil)
+	first := ParseEmittedWindows(nil)
 	first.add(span{1, 10, 20})
 	for _, c := range []struct {
 		next span
@@ -14,10 +14,10 @@ func TestEmittedFindsContinuedWindows(t *testing.T) {
 		{span{1, 20, 30}, 0},
 		{span{2, 10, 20}, 0},
 	} {
-		second := ParseEmitted(first.Bytes())
+		second := ParseEmittedWindows(first.Bytes())
 		second.add(c.next)
-		if second.Continued() != c.want {
-			t.Errorf("%+v continues %d windows, want %d", c.next, second.Continued(), c.want)
+		if second.NumRepeated() != c.want {
+			t.Errorf("%+v continues %d windows, want %d", c.next, second.NumRepeated(), c.want)
 		}
 	}
 }
@@ -25,7 +25,7 @@ func TestEmittedFindsContinuedWindows(t *testing.T) {
 func FuzzParseEmitted(f *testing.F) {
 	f.Add(make([]byte, spanBytes+1))
 	f.Fuzz(func(t *testing.T, stored []byte) {
-		e := ParseEmitted(stored)
+		e := ParseEmittedWindows(stored)
 		e.add(span{1, 2, 3})
 		if got := len(e.Bytes()); got > spansMax*spanBytes {
 			t.Errorf("it stores %d bytes", got)

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )
@@ -13,11 +13,11 @@ var jqKind = Kind{
 	Name: "jq",
 	Keys: func(s *Settings) keys.Set {
 		return keys.Set{
-			"jq":  kind.Filter.Into(&s.JQ, keys.Computes, "A jq filter for each line. Put it in single quotes."),
-			"raw": keys.Bool.Into(&s.Raw, keys.Computes, "Whether jq writes strings without quotes, as jq -r does."),
+			"jq":  kind.Filter.Bind(&s.JQ, keys.ChangesResults, "A jq filter for each line. Put it in single quotes."),
+			"raw": keys.Bool.Bind(&s.Raw, keys.ChangesResults, "Whether jq writes strings without quotes, as jq -r does."),
 		}
 	},
-	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a filter adds fields by itself, as in '. + {n: (.items | length)}'"}},
 	isSet:   func(s *Settings) bool { return s.JQ != "" },
 	traits:  func(s *Settings) Traits { return Traits{ReadsJSON: true, Filters: s.JQ} },
 	uses:    func(s *Settings) jq.Uses { return usesOf(s.JQ) },
@@ -29,7 +29,7 @@ var jqKind = Kind{
 	},
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := cfg.compileFilters(cfg.JQ)
-		return func() taker { return filter{p.Machine(cfg.outputsMax()), cfg.Raw} }, err
+		return func() taker { return filter{p.NewMachine(cfg.outputsMax()), cfg.Raw} }, err
 	},
 }
 

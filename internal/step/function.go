@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"runtime/debug"
 
-	"weir/internal/base/keys"
 	"weir/internal/base/wait"
+	"weir/internal/configkey"
 	"weir/stream"
 )
 
@@ -17,8 +17,8 @@ type Func = func(ctx context.Context, line []byte, emit func(out []byte)) error
 
 var goKind = Kind{
 	Name: "go",
-	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"go": keys.Text.Into(&s.Go, keys.Computes, "The name of a Go function. Only a program that has it can serve the role.")}
+	Keys: func(s *Settings) configkey.Set {
+		return configkey.Set{"go": configkey.Text.Bind(&s.Go, configkey.ChangesResults, "The name of a Go function. Only a program that has it can serve the role.")}
 	},
 	UserCode: true,
 	isSet:    func(s *Settings) bool { return s.Go != "" },

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/sqlite"
@@ -30,9 +30,9 @@ const refreshMax = 7 * 24 * time.Hour
 var lookupKind = Kind{
 	Name: "lookup",
 	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"lookup": lookupType.Into(&s.Lookup, keys.Computes, "Adds the matching row of a file or a table to each line.")}
+		return keys.Set{"lookup": lookupType.Bind(&s.Lookup, keys.ChangesResults, "Adds the matching row of a file or a table to each line.")}
 	},
-	Refuses: []Refusal{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
 	isSet:   func(s *Settings) bool { return s.Lookup != nil },
 	traits: func(s *Settings) Traits {
 		return Traits{ReadsJSON: true, Ports: []string{portMissing}, Table: &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}}
@@ -47,7 +47,7 @@ var lookupKind = Kind{
 		cfg.runner = table
 		name, _ := json.Marshal(cfg.Lookup.Into) // A text can be encoded.
 		return func() taker {
-			return &joiner{table: table, machine: match.Machine(cfg.outputsMax()), opening: "{" + string(name) + ":"}
+			return &joiner{table: table, machine: match.NewMachine(cfg.outputsMax()), opening: "{" + string(name) + ":"}
 		}, err
 	},
 }
@@ -55,14 +55,14 @@ var lookupKind = Kind{
 var lookupType = keys.Object[lookup.Spec]{
 	Keys: func(s *lookup.Spec) keys.Set {
 		return keys.Set{
-			"file":     keys.Expanded.Into(&s.File, keys.Computes, "A file of JSON Lines, Parquet or CSV."),
-			"csv":      csv.DialectType.Into(&s.Dialect, keys.Computes, "Reads the file as CSV.").Then(func() { s.CSV = true }),
-			"postgres": postgres.LookupType.Into(&s.Postgres, keys.Computes, "A table of Postgres."),
-			"sqlite":   sqlite.LookupType.Into(&s.SQLite, keys.Computes, "A table of SQLite."),
-			"key":      kind.Filter.Into(&s.Key, keys.Computes, "A jq filter that gives the key of a row, as in .id."),
-			"match":    kind.Filter.Into(&s.Match, keys.Computes, "A jq filter that gives the key that a line asks for (default: the same as key)."),
-			"into":     keys.Text.Into(&s.Into, keys.Computes, "The field of the line that gets the row."),
-			"refresh":  keys.Duration(refreshMax).Into(&s.Refresh, keys.Tunes, "How often a changed file is read again, or cached rows are dropped (default: never)."),
+			"file":     keys.ExpandedText.Bind(&s.File, keys.ChangesResults, "A file of JSON Lines, Parquet or CSV."),
+			"csv":      csv.DialectType.Bind(&s.Dialect, keys.ChangesResults, "Reads the file as CSV.").OnPresent(func() { s.CSV = true }),
+			"postgres": postgres.LookupType.Bind(&s.Postgres, keys.ChangesResults, "A table of Postgres."),
+			"sqlite":   sqlite.LookupType.Bind(&s.SQLite, keys.ChangesResults, "A table of SQLite."),
+			"key":      kind.Filter.Bind(&s.Key, keys.ChangesResults, "A jq filter that gives the key of a row, as in .id."),
+			"match":    kind.Filter.Bind(&s.Match, keys.ChangesResults, "A jq filter that gives the key that a line asks for (default: the same as key)."),
+			"into":     keys.Text.Bind(&s.Into, keys.ChangesResults, "The field of the line that gets the row."),
+			"refresh":  keys.Duration(refreshMax).Bind(&s.Refresh, keys.TuningOnly, "How often a changed file is read again, or cached rows are dropped (default: never)."),
 		}
 	},
 	Needs:   []string{"key", "into"},
@@ -72,19 +72,19 @@ var lookupType = keys.Object[lookup.Spec]{
 
 func checkLookup(d *keys.Decoder, n keys.Node, s *lookup.Spec) error {
 	s.Match = cmp.Or(s.Match, s.Key)
-	seen := keys.Of(n)
+	seen := keys.KeyNodes(n)
 	sources := slices.DeleteFunc([]string{"file", "postgres", "sqlite"}, func(key string) bool { return seen[key] == nil })
 	switch {
 	case len(sources) != 1:
-		return d.Fail(n, "lookup needs exactly one of file, postgres and sqlite")
+		return d.Errorf(n, "lookup needs exactly one of file, postgres and sqlite")
 	case strings.Contains(s.File, "://"):
-		return d.Fail(seen["file"], "the file of a lookup must be local: download it first")
+		return d.Errorf(seen["file"], "the file of a lookup must be local: download it first")
 	case s.CSV && s.File == "":
-		return d.Fail(seen["csv"], "lookup has csv, which goes with file")
-	case s.File == "" && d.Checks() && s.Column() == "":
-		return d.Fail(seen["key"], "the key of a table must be one column, as in .id: compute others in a view")
+		return d.Errorf(seen["csv"], "lookup has csv, which goes with file")
+	case s.File == "" && d.ShouldValidate() && s.Column() == "":
+		return d.Errorf(seen["key"], "the key of a table must be one column, as in .id: compute others in a view")
 	case strings.HasPrefix(s.Into, "."):
-		return d.Fail(seen["into"], "into is the name of a field, not a filter: leave out the dot")
+		return d.Errorf(seen["into"], "into is the name of a field, not a filter: leave out the dot")
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (j *joiner) take(ctx context.Context, w *worker, line []byte) error {
 	case w.previews:
 		return nil
 	case row == "" && j.diverts && w.file:
-		w.add(&w.outputs[0], append(append(w.outputs[0].text, jsonl.InLine(line)...), '\n'), 1)
+		w.add(&w.outputs[0], append(append(w.outputs[0].text, jsonl.ToSingleLine(line)...), '\n'), 1)
 		return nil
 	case row == "" && j.diverts:
 		w.pass(&w.outputs[0], line)
@@ -137,7 +137,7 @@ func (j *joiner) take(ctx context.Context, w *worker, line []byte) error {
 	}
 	j.added = append(j.added[:0], j.opening...)
 	j.added = append(append(j.added, cmp.Or(row, "null")...), '}')
-	text, err := j.machine.AppendSum(w.plain.text, j.added)
+	text, err := j.machine.AppendMerged(w.plain.text, j.added)
 	if err != nil {
 		return err
 	}

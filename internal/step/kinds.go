@@ -3,7 +3,7 @@ package step
 import (
 	"encoding/json"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/dedupe"
@@ -44,17 +44,17 @@ type others map[string]any
 
 // These types are declared in the packages below.
 type (
-	Traits  = kind.Traits
-	Table   = kind.Table
-	Window  = kind.Window
-	Refusal = kind.Refusal
+	Traits       = kind.Traits
+	Table        = kind.Table
+	Window       = kind.Window
+	RejectedKeys = kind.RejectedKeys
 )
 
 // A Kind is a row of Kinds. Its exported fields hold whatever the settings are, so they are known of a role in the cluster's log too.
 type Kind struct {
 	Name    string                   // the key of a role that selects it
 	Keys    func(*Settings) keys.Set // Name, and the keys that go beside it
-	Refuses []Refusal                // These keys of a role make no sense with it.
+	Refuses []RejectedKeys           // These keys of a role make no sense with it.
 
 	UserCode bool   // It is compiled into the user's program, so it cannot travel to other nodes.
 	Stateful bool   // It always runs as an operator.
@@ -84,7 +84,7 @@ func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind
 		Name: k.Name,
 		Keys: func(s *Settings) keys.Set {
 			var own *S
-			return keys.Set{k.Name: k.Type.Into(&own, keys.Defines, k.Doc).Then(func() { set(s, own) })}
+			return keys.Set{k.Name: k.Type.Bind(&own, keys.InvalidatesState, k.Doc).OnPresent(func() { set(s, own) })}
 		},
 		Refuses:  k.Refuses,
 		Stateful: true,
@@ -126,8 +126,8 @@ func kindOf(s *Settings) Kind {
 	return Kind{}
 }
 
-// Logged returns the kind of a role in the cluster's log. It returns the zero Kind if the role is no step.
-func Logged(r topology.Role) Kind {
+// KindOfRole returns the kind of a role in the cluster's log. It returns the zero Kind if the role is no step.
+func KindOfRole(r topology.Role) Kind {
 	for _, k := range Kinds {
 		if r.Settings[k.Name] != "" {
 			return k
@@ -145,16 +145,16 @@ func TraitsOf(s *Settings) (t Traits) {
 	return t
 }
 
-// Uses returns what the filters of a step, which may be nil, ask about where their lines come from.
-func Uses(s *Settings) jq.Uses {
+// SourceUsage returns what the filters of a step, which may be nil, ask about where their lines come from.
+func SourceUsage(s *Settings) jq.Uses {
 	if k := kindOf(s); k.uses != nil {
 		return k.uses(s)
 	}
 	return jq.Uses{}
 }
 
-// Reads returns what a step needs of its lines.
-func Reads(s *Settings) jq.Reads {
+// FieldsRead returns what a step needs of its lines.
+func FieldsRead(s *Settings) jq.Reads {
 	if k := kindOf(s); k.reads != nil {
 		return k.reads(s)
 	}

@@ -8,7 +8,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/state/operator"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
@@ -19,7 +19,7 @@ import (
 // ordered is the operator of a kind.Step. It goes over its records twice: all cores read the lines, and then one takes them in order.
 type ordered[Found any] struct {
 	kind.Step[Found]
-	field.Counter
+	fieldpath.MissingCounter
 	readers  crew
 	readings []reading[Found] // by record
 	second   *secondPass[Found]
@@ -37,9 +37,9 @@ type readLine[Found any] struct {
 }
 
 func newOrdered[Found any](cfg *Config, p *jq.Program, s kind.Step[Found]) *ordered[Found] {
-	o := &ordered[Found]{Step: s, Counter: p, second: &secondPass[Found]{step: s}}
+	o := &ordered[Found]{Step: s, MissingCounter: p, second: &secondPass[Found]{step: s}}
 	o.readers = newCrew(cfg, func() taker {
-		return &firstPass[Found]{step: s, doc: kind.Document{Machine: p.Machine(cfg.outputsMax())}}
+		return &firstPass[Found]{step: s, doc: kind.Document{Machine: p.NewMachine(cfg.outputsMax())}}
 	})
 	o.second.worker = newWorker(cfg, o.second)
 	o.second.line.Output = &o.second.lineOutput
@@ -52,7 +52,7 @@ func (o *ordered[Found]) Apply(ctx context.Context, tx *operator.Tx, rs []stream
 	}
 	for i := range rs {
 		for _, l := range o.readings[i].failed {
-			tx.Fail(i, l)
+			tx.FailLine(i, l)
 		}
 	}
 	p, cfg := o.second, o.second.worker.cfg
@@ -78,7 +78,7 @@ func (o *ordered[Found]) Apply(ctx context.Context, tx *operator.Tx, rs []stream
 	if err != nil {
 		return err
 	}
-	tx.Drop(p.dropped)
+	tx.CountDropped(p.dropped)
 	return o.Flush(tx)
 }
 

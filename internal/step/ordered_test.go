@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/state/store"
@@ -54,7 +54,7 @@ func TestKindWithoutField(t *testing.T) {
 	t.Cleanup(func() { Kinds = released })
 	Kinds = append(slices.Clone(Kinds), newRow(kind.Kind[settings, string]{
 		Name:    "obey",
-		Type:    keys.Object[settings]{Keys: func(*settings) keys.Set { return nil }}.Type(),
+		Type:    configkey.Object[settings]{Keys: func(*settings) configkey.Set { return nil }}.Type(),
 		Traits:  func(*settings) Traits { return Traits{Ports: []string{"edged", "edgeless"}} },
 		Filters: func(s *settings) []string { return []string{s.Order} },
 		Open:    func(*settings, kind.Env) kind.Step[string] { return new(obeying) },
@@ -82,7 +82,7 @@ func TestKindWithoutField(t *testing.T) {
 // operate gives an operator one record. It returns the port, the body and the reason of its first n outputs.
 func operate(t *testing.T, op operator.Operator, in stream.Out, n int) (outputs []string) {
 	t.Helper()
-	st := store.Memory()
+	st := store.OpenInMemory()
 	defer st.Close()
 	tap, sink, err := operator.New(st, op, operator.Config{HasEdge: func(port string) bool { return port != "edgeless" }})
 	if err != nil {
@@ -92,8 +92,8 @@ func operate(t *testing.T, op operator.Operator, in stream.Out, n int) (outputs 
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer cancel(nil)
-	group.Go(func() { cancel(sink.(state.Step).Run(ctx)) }) // ended by cancel
-	sink.(state.Step).Prepare([]string{in.Header[stream.HeaderAt]}, true)
+	group.Go(func() { cancel(sink.(state.StepSink).Run(ctx)) }) // ended by cancel
+	sink.(state.StepSink).Prepare([]string{in.Header[stream.HeaderAt]}, true)
 	if err := sink.Write(ctx, []stream.Record{{Out: in}}, stream.Seen{}); err != nil {
 		t.Fatal(context.Cause(ctx))
 	}
@@ -120,14 +120,14 @@ func TestStateFormats(t *testing.T) {
 			`"Into":[{"Name":"n","Expr":"count"}],"Window":{"Size":1000000000,"Time":".t"}}}`,
 	} {
 		var s Settings
-		set := make(keys.Set)
+		set := make(configkey.Set)
 		for _, k := range Kinds {
 			set.With(k.Keys(&s))
 		}
-		d := &keys.Decoder{Source: text, Lookup: func(string) (string, bool) { return "", false }}
-		n, err := d.Document()
+		d := &configkey.Decoder{Source: text, Lookup: func(string) (string, bool) { return "", false }}
+		n, err := d.ParseDocument()
 		if err == nil {
-			err = d.Mapping(n, "role", set)
+			err = d.DecodeMapping(n, "role", set)
 		}
 		if err != nil {
 			t.Fatal(err)

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -124,9 +124,9 @@ func (w *worker) emit(ctx context.Context, o *output, all bool) error {
 		if w.combiner == nil { // partial results are of many lines
 			out.Key, out.Header = w.record.Key, w.headerOf(numbers[:lines])
 		}
-		if out.Header[broker.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
+		if out.Header[brokermsg.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
 			out.Header = maps.Clone(out.Header)
-			delete(out.Header, broker.HeaderValue) // Each output is a message of its own.
+			delete(out.Header, brokermsg.HeaderValue) // Each output is a message of its own.
 		}
 		if err := w.to.emit(ctx, w.i, out); err != nil || end == len(text) {
 			return err
@@ -172,10 +172,10 @@ func (w *worker) headerOf(numbers []uint64) map[string]string {
 	if !w.numbered {
 		return w.record.Header
 	}
-	if w.messages.ByLine() {
+	if w.messages.IsPerLine() {
 		clear(w.header)
 		maps.Copy(w.header, w.record.Header)
-		w.header[broker.HeaderMessages] = w.messages.Header(numbers)
+		w.header[brokermsg.HeaderMessages] = w.messages.HeaderForLines(numbers)
 		return w.header
 	}
 	at := w.place.header(numbers)

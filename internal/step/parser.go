@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/internal/step/parse"
@@ -20,8 +20,8 @@ import (
 
 var parseKind = Kind{
 	Name: "parse",
-	Keys: func(s *Settings) keys.Set {
-		return keys.Set{"parse": formatType.Into(&s.Parse, keys.Computes, "How a line of text becomes a JSON object.")}
+	Keys: func(s *Settings) configkey.Set {
+		return configkey.Set{"parse": formatType.Bind(&s.Parse, configkey.ChangesResults, "How a line of text becomes a JSON object.")}
 	},
 	isSet: func(s *Settings) bool { return s.Parse != nil },
 	traits: func(s *Settings) Traits {
@@ -34,48 +34,48 @@ var parseKind = Kind{
 			return func() taker { return shared }, err
 		}
 		from, err := jq.Compile(cfg.Parse.From)
-		return func() taker { return &fieldParser{parser: shared, machine: from.Machine(cfg.outputsMax())} }, err
+		return func() taker { return &fieldParser{parser: shared, machine: from.NewMachine(cfg.outputsMax())} }, err
 	},
 }
 
-var formatType = keys.Object[parse.Spec]{
-	Keys: func(f *parse.Spec) keys.Set {
-		return keys.Set{
-			"format":  keys.Text.Into(&f.Format, keys.Computes, "combined, logfmt, syslog or json."),
-			"from":    keys.Reading(keys.TextSchema, readFrom).Into(&f.From, keys.Computes, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
-			"zone":    keys.Expanded.Into(&f.Zone, keys.Computes, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
-			"regex":   keys.Reading(keys.TextSchema, readRegex).Into(&f.Regex, keys.Computes, "A regular expression whose named groups become fields."),
-			"fields":  keys.Names.Into(&f.Fields, keys.Computes, "The names of the fields of a line, in order."),
-			"sep":     keys.Separator.Into(&f.Sep, keys.Computes, "The text between two fields."),
-			"numbers": keys.Names.Into(&f.Numbers, keys.Computes, "The fields that become numbers."),
+var formatType = configkey.Object[parse.Spec]{
+	Keys: func(f *parse.Spec) configkey.Set {
+		return configkey.Set{
+			"format":  configkey.Text.Bind(&f.Format, configkey.ChangesResults, "combined, logfmt, syslog or json."),
+			"from":    configkey.NewType(configkey.TextSchema, readFrom).Bind(&f.From, configkey.ChangesResults, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+			"zone":    configkey.ExpandedText.Bind(&f.Zone, configkey.ChangesResults, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
+			"regex":   configkey.NewType(configkey.TextSchema, readRegex).Bind(&f.Regex, configkey.ChangesResults, "A regular expression whose named groups become fields."),
+			"fields":  configkey.FieldNames.Bind(&f.Fields, configkey.ChangesResults, "The names of the fields of a line, in order."),
+			"sep":     configkey.Separator.Bind(&f.Sep, configkey.ChangesResults, "The text between two fields."),
+			"numbers": configkey.FieldNames.Bind(&f.Numbers, configkey.ChangesResults, "The fields that become numbers."),
 		}
 	},
 	Short: "format",
-}.Type().Checked(checkFormat)
+}.Type().WithCheck(checkFormat)
 
 // readFrom reads the path of a field, in the language of jq.
-func readFrom(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	if text, _ := keys.Scalar(n); !strings.HasPrefix(text, ".") {
-		return "", d.Fail(n, "from must be the path of a field, as in .message")
+func readFrom(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	if text, _ := configkey.Scalar(n); !strings.HasPrefix(text, ".") {
+		return "", d.Errorf(n, "from must be the path of a field, as in .message")
 	}
 	return kind.Filter.Read(d, n, key)
 }
 
 // readRegex reads a regular expression, in which the value of a variable is plain text.
-func readRegex(d *keys.Decoder, n keys.Node, key string) (string, error) {
+func readRegex(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	text, err := d.Text(n, key)
 	if err != nil {
 		return "", err
 	}
-	return d.ExpandBy(n, text, func(_, value, _ string) string { return regexp.QuoteMeta(value) })
+	return d.ExpandFunc(n, text, func(_, value, _ string) string { return regexp.QuoteMeta(value) })
 }
 
-func checkFormat(d *keys.Decoder, n keys.Node, f *parse.Spec) error {
-	if !d.Checks() || d.Unresolved(f.Regex) || d.Unresolved(f.Zone) {
+func checkFormat(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error {
+	if !d.ShouldValidate() || d.IsUnresolved(f.Regex) || d.IsUnresolved(f.Zone) {
 		return nil
 	}
 	if _, err := parse.Compile(*f); err != nil {
-		return d.Fail(cmp.Or(keys.ValueOf(n, "regex"), n), "parse: %v", err)
+		return d.Errorf(cmp.Or(configkey.ValueOf(n, "regex"), n), "parse: %v", err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ type parser struct {
 }
 
 func (p parser) take(ctx context.Context, w *worker, line []byte) error {
-	if !w.file && p.EndsInCR(ctx, line) {
+	if !w.file && p.HasCRLineEndings(ctx, line) {
 		return errors.New(`it is several lines that end in CR alone: convert the input first, as with tr '\r' '\n'`)
 	}
 	text, err := p.Append(ctx, w.plain.text, line)
@@ -131,7 +131,7 @@ func (p *fieldParser) take(ctx context.Context, w *worker, line []byte) error {
 	if err := p.find(ctx, w); err != nil {
 		return fmt.Errorf("from %s: %w", w.cfg.Parse.From, err)
 	}
-	text, err := p.machine.AppendSum(w.plain.text, p.found)
+	text, err := p.machine.AppendMerged(w.plain.text, p.found)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func (p *fieldParser) find(ctx context.Context, w *worker) error {
 		return fmt.Errorf("it is a JSON %s, not a string", values[0].Kind())
 	}
 	p.text = values[0].AppendText(p.text[:0])
-	if jsonl.Blank(p.text) {
+	if jsonl.IsBlank(p.text) {
 		p.found = append(p.found[:0], "{}"...)
 		return nil
 	}

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 )
 
 // This file is pure. It reads and writes stream.HeaderAt, whose forms are
@@ -17,7 +17,7 @@ import (
 
 // placeBitsMax is how many bits a header may have: 3 KiB in base64, of the 4 KiB that all headers have. That is enough for any choice of
 // the lines of a block of 512 KiB, if they have 57 bytes or more.
-const placeBitsMax = 2 * prune.LinesMax
+const placeBitsMax = 2 * fieldprune.MaxNumberedLines
 
 // place is where the lines of a record are in the input.
 type place struct {

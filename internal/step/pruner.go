@@ -8,7 +8,7 @@ import (
 	"maps"
 	"strings"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -62,16 +62,16 @@ func (c *Config) withPruning(newTaker func() taker) func() taker {
 
 // beginPruning looks at the mark of the worker's record.
 func (w *worker) beginPruning() {
-	marked := w.record.Header[prune.Header] != ""
+	marked := w.record.Header[fieldprune.Header] != ""
 	if p, ok := w.taker.(*pruner); ok {
 		p.narrows = false
 		// The next step quotes a line that has no number, and a header has room for so many numbers.
-		p.probing = marked && w.numbered && stream.Lines(w.record.Body) <= prune.LinesMax
+		p.probing = marked && w.numbered && stream.Lines(w.record.Body) <= fieldprune.MaxNumberedLines
 	}
 	if marked && w.cfg.Pruning.Ends {
 		w.record = new(*w.record) // The original is only lent.
 		w.record.Header = maps.Clone(w.record.Header)
-		delete(w.record.Header, prune.Header)
+		delete(w.record.Header, fieldprune.Header)
 		if len(w.record.Header) == 0 {
 			w.record.Header = nil
 		}
@@ -85,7 +85,7 @@ func (p *pruner) take(ctx context.Context, w *worker, line []byte) error {
 	err := p.whole.take(ctx, w, line)
 	if p.probing && len(w.plain.text) > 0 {
 		p.probing = false
-		p.narrows = prune.HasAll(w.plain.text, w.cfg.Pruning.Fields)
+		p.narrows = fieldprune.HasAllFields(w.plain.text, w.cfg.Pruning.Fields)
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 	"weir/topology"
@@ -17,8 +17,8 @@ type Route struct{ Port, Filter string }
 var routeKind = Kind{
 	Name: "route",
 	Keys: func(s *Settings) keys.Set {
-		routes := keys.Reading(keys.MapOf(keys.TextSchema), readRoutes)
-		return keys.Set{"route": routes.Into(&s.Routes, keys.Computes, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
+		routes := keys.NewType(keys.MapOf(keys.TextSchema), readRoutes)
+		return keys.Set{"route": routes.Bind(&s.Routes, keys.ChangesResults, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
 	},
 	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
 	traits: func(s *Settings) Traits {
@@ -33,7 +33,7 @@ var routeKind = Kind{
 	uses: func(s *Settings) jq.Uses { return usesOf(filtersOf(s.Routes)...) },
 	compile: func(cfg *Config) (func() taker, error) {
 		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
-		return func() taker { return router{p.Machine(cfg.outputsMax()), cfg.Routes} }, err
+		return func() taker { return router{p.NewMachine(cfg.outputsMax()), cfg.Routes} }, err
 	},
 }
 
@@ -47,21 +47,21 @@ func filtersOf(routes []Route) (filters []string) {
 // readRoutes reads ports and their filters, in the order of the file.
 func readRoutes(d *keys.Decoder, n keys.Node, _ string) (routes []Route, err error) {
 	if !keys.IsMapping(n) {
-		return nil, d.Fail(n, "route must name ports and their filters, as in {errors: '.status >= 500'}, not %s", keys.Shape(n))
+		return nil, d.Errorf(n, "route must name ports and their filters, as in {errors: '.status >= 500'}, not %s", keys.DescribeNode(n))
 	}
-	err = d.Each(n, "route", func(port string, at, v keys.Node) error {
+	err = d.ForEachPair(n, "route", func(port string, at, v keys.Node) error {
 		if port == topology.PortDead || port == topology.PortErr {
-			return d.Fail(at, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
+			return d.Errorf(at, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
 		}
 		if err := topology.CheckName(port); err != nil {
-			return d.Fail(at, "a route: %v%s", err, kind.CommaHint(v))
+			return d.Errorf(at, "a route: %v%s", err, kind.CommaHint(v))
 		}
 		filter, err := kind.Filter.Read(d, v, "route "+port)
 		routes = append(routes, Route{port, filter})
 		return err
 	})
 	if err == nil && len(routes) == 0 {
-		err = d.Fail(n, "route is empty: name a port and its filter, as in {errors: '.status >= 500'}")
+		err = d.Errorf(n, "route is empty: name a port and its filter, as in {errors: '.status >= 500'}")
 	}
 	return routes, err
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -30,13 +30,13 @@ func usesOf(filters ...string) jq.Uses {
 func (w *worker) locate() {
 	w.place.parse(w.to.At(w.i))
 	w.numbered = w.place.first > 0 && !w.file && !w.cfg.Unnumbered && w.combiner == nil
-	header := w.record.Header[broker.HeaderMessages]
+	header := w.record.Header[brokermsg.HeaderMessages]
 	if header == "" {
-		w.messages = broker.Messages{}
+		w.messages = brokermsg.LineIndex{}
 		return
 	}
 	w.messages.Parse(header, int(stream.Lines(w.record.Body)))
-	if w.messages.ByLine() { // The outputs then note the numbers that their lines have within the record.
+	if w.messages.IsPerLine() { // The outputs then note the numbers that their lines have within the record.
 		w.place.parse("1")
 		w.numbered = w.combiner == nil
 	}
@@ -44,7 +44,7 @@ func (w *worker) locate() {
 
 // Filename implements jq.Source. A tap that was started before a filter asked for the name may still give it in other headers.
 func (w *worker) Filename() string {
-	name := w.record.Header[broker.HeaderFile]
+	name := w.record.Header[brokermsg.HeaderFile]
 	if name == "" && w.place.first > 0 {
 		name = w.place.file
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
 	"weir/internal/step/parse"
@@ -20,7 +20,7 @@ func through(t *testing.T, s Settings, records ...stream.Out) *rig {
 }
 
 func TestFiltersSeeTheSource(t *testing.T) {
-	in := stream.Out{Body: []byte("1"), Key: []byte("k\xff"), Header: map[string]string{broker.HeaderFile: `a "b".log`, "h": "\n"}}
+	in := stream.Out{Body: []byte("1"), Key: []byte("k\xff"), Header: map[string]string{brokermsg.HeaderFile: `a "b".log`, "h": "\n"}}
 	for filter, want := range map[string]string{
 		`input_filename`:                 `"a \"b\".log"`,
 		`def f: input_filename; f`:       `"a \"b\".log"`,
@@ -39,7 +39,7 @@ func TestUses(t *testing.T) {
 		{Meta: true}:     {Routes: []Route{{"a", "true"}, {"b", `{$meta}`}}},
 		{Filename: true}: {Aggregate: &aggregate.Spec{By: []aggregate.Field{{Name: "f", Expr: "input_filename"}}}},
 	} {
-		if got := Uses(&s); got != want {
+		if got := SourceUsage(&s); got != want {
 			t.Errorf("%+v: got %+v, want %+v", s, got, want)
 		}
 	}
@@ -48,10 +48,10 @@ func TestUses(t *testing.T) {
 func TestLinesOfABlockKeepTheirMessages(t *testing.T) {
 	header := []byte("t/3")
 	for i, key := range []string{"a", "b\t", "c"} {
-		header = broker.Message{Lines: 1 + i%2, Offset: int64(10 + i), Time: time.UnixMilli(1500), Key: []byte(key)}.Append(header)
+		header = brokermsg.Metadata{Lines: 1 + i%2, Offset: int64(10 + i), Time: time.UnixMilli(1500), Key: []byte(key)}.AppendEntry(header)
 	}
 	in := block("", "[]", "[1,2]", "3", "[4]")
-	in.Header = map[string]string{broker.HeaderMessages: string(header)}
+	in.Header = map[string]string{brokermsg.HeaderMessages: string(header)}
 	show := Settings{JQ: "[., $meta.offset, $meta.key]"}
 	r := newRig(t)
 	r.run(r.step(Config{Settings: Settings{JQ: ".[]"}}, plain(r.step(Config{Settings: show}, r.sinks("")))), in)

@@ -47,7 +47,7 @@ func (t toTx) emit(_ context.Context, _ int, out stream.Out) error {
 }
 
 func (t toTx) PoisonLine(_ context.Context, i int, l stream.FailedLine) error {
-	t.Fail(i, l)
+	t.FailLine(i, l)
 	return nil
 }
 
@@ -55,7 +55,7 @@ func (t toTx) PoisonLine(_ context.Context, i int, l stream.FailedLine) error {
 type crew []*worker
 
 func newCrew(cfg *Config, newTaker func() taker) crew {
-	c := make(crew, platform.Workers())
+	c := make(crew, platform.WorkerCount())
 	for i := range c {
 		c[i] = newWorker(cfg, newTaker())
 	}

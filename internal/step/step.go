@@ -21,14 +21,14 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/window"
 	"weir/stream"
 )
 
 const (
-	// DeadlineDefault is how long a line may take by default. Lines take microseconds, and an endless filter may fill memory meanwhile.
-	DeadlineDefault = 10 * time.Second
+	// DefaultDeadline is how long a line may take by default. Lines take microseconds, and an endless filter may fill memory meanwhile.
+	DefaultDeadline = 10 * time.Second
 	// lineOutputsMin is how many bytes the outputs of one line may have together, or one record's worth if that is more. They are all
 	// in memory at once, since a line that fails must leave none.
 	lineOutputsMin = 16 << 20
@@ -45,7 +45,7 @@ type Config struct {
 	Backoff  stream.Backoff // between these
 	Log      *slog.Logger   // gets warnings, and the panics of Func; nil = discard
 
-	Deadline  time.Duration // for one line; 0 = DeadlineDefault, or none for Func. The role needs no Deadline of its own
+	Deadline  time.Duration // for one line; 0 = DefaultDeadline, or none for Func. The role needs no Deadline of its own
 	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
 
 	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
@@ -71,14 +71,14 @@ type Config struct {
 	SpillDir string
 
 	traits Traits
-	fields field.Counter        // set by a kind that looks for fields, when it is compiled
-	runner stream.HandlerRunner // set by one that also has work between records
+	fields fieldpath.MissingCounter // set by a kind that looks for fields, when it is compiled
+	runner stream.HandlerRunner     // set by one that also has work between records
 }
 
 func (c *Config) setDefaults() {
 	c.traits = TraitsOf(&c.Settings)
 	if c.Func == nil {
-		c.Deadline = cmp.Or(c.Deadline, DeadlineDefault)
+		c.Deadline = cmp.Or(c.Deadline, DefaultDeadline)
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	c.RecordMax = cmp.Or(c.RecordMax, stream.RecordBytesMax)
@@ -122,7 +122,7 @@ func New(cfg Config) (stream.Handler, error) {
 // counting is a step that also counts the lines that lack its fields.
 type counting struct {
 	*step
-	field.Counter
+	fieldpath.MissingCounter
 }
 
 // running is a step that also has work between records.

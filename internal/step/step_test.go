@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/parse"
 	"weir/stream"
@@ -48,11 +48,11 @@ var steps = map[string]struct {
 }{
 	"jq": {Config{Settings: Settings{JQ: ".a[]"}}, block("", `{"a":[1,"x"]}`, `{"a":[]}`, `{"a":[{}]}`), ports{"": {"1\n\"x\"\n{}"}}, nil},
 	"a tombstone": {
-		Config{Settings: Settings{Routes: bySize}, Tombstones: []string{"", "big"}}, stream.Out{Header: map[string]string{broker.HeaderValue: broker.Null}},
+		Config{Settings: Settings{Routes: bySize}, Tombstones: []string{"", "big"}}, stream.Out{Header: map[string]string{brokermsg.HeaderValue: brokermsg.ValueNull}},
 		ports{"": {""}, "big": {""}, "some": nil}, nil,
 	},
 	"documents in a message": {
-		Config{Settings: Settings{JQ: "."}}, stream.Out{Body: []byte("1\n[\n2\n]"), Header: map[string]string{broker.HeaderValue: broker.Lines}},
+		Config{Settings: Settings{JQ: "."}}, stream.Out{Body: []byte("1\n[\n2\n]"), Header: map[string]string{brokermsg.HeaderValue: brokermsg.ValueMultiline}},
 		ports{"": {"1\n[2]"}}, nil,
 	},
 	"blank lines and marks": {
@@ -271,8 +271,8 @@ func (s *slow) take(ctx context.Context, w *worker, line []byte) error {
 func TestDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t)
-		const slowly = DeadlineDefault - time.Millisecond
-		s := &step{cfg: Config{Deadline: DeadlineDefault, RecordMax: 100}}
+		const slowly = DefaultDeadline - time.Millisecond
+		s := &step{cfg: Config{Deadline: DefaultDeadline, RecordMax: 100}}
 		k := &slow{[]time.Duration{time.Hour, 1, slowly, slowly, time.Hour, time.Hour, 1}}
 		s.workers.New = func() any { return newWorker(&s.cfg, k) }
 		in := r.inlet(stream.InletConfig{Handler: s, Outlet: r.outlet("step", r.sinks("")), Dead: r.keep})

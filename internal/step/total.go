@@ -20,7 +20,7 @@ type Total struct {
 	// AddUp makes rows of partial sums. What does not fit into memory goes to files in dir.
 	AddUp func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error
 	// AddUpWindows is AddUp for a step with a window. It adds the windows of the rows to those of earlier results.
-	AddUpWindows func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error
+	AddUpWindows func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *EmittedWindows) error
 }
 
 // NewTotal compiles the second half of a step. A row may have recordMax bytes; 0 = stream.RecordBytesMax.
@@ -29,11 +29,11 @@ func NewTotal(s *Settings, recordMax int) (Total, error) {
 	if err != nil {
 		return Total{}, err
 	}
-	a.LimitRows(cmp.Or(recordMax, stream.RecordBytesMax))
+	a.SetMaxRowBytes(cmp.Or(recordMax, stream.RecordBytesMax))
 	format, _ := json.Marshal(s.Aggregate) // Texts can be encoded.
-	windows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *Emitted) error {
+	windows := func(ctx context.Context, partials io.Reader, rows io.Writer, dir string, to *EmittedWindows) error {
 		name := fnv.New64a()
-		return a.ReduceSeen(ctx, partials, rows, dir, func(group []byte, start, end int64) {
+		return a.ReduceWindows(ctx, partials, rows, dir, func(group []byte, start, end int64) {
 			name.Reset()
 			name.Write(group)
 			to.add(span{name.Sum64(), start, end})

@@ -8,8 +8,8 @@ import (
 	"maps"
 	"time"
 
-	"weir/internal/base/broker"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
+	"weir/internal/brokermsg"
 	"weir/internal/state"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
@@ -23,7 +23,7 @@ const rowBlockBytes = 64 << 10
 // windower is the step aggregate with a window, where the input does not end. It is also the taker of its only worker.
 type windower struct {
 	*window.Windows
-	field.Counter
+	fieldpath.MissingCounter
 	cfg    *Config
 	worker *worker
 	routed bool // The port late has an edge.
@@ -36,7 +36,7 @@ func newWindower(cfg *Config) (operator.Operator, error) {
 	}
 	a.WarnTo(cfg.Log.With("role", cfg.Role))
 	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
-	x := &windower{Windows: windows, Counter: a, cfg: cfg}
+	x := &windower{Windows: windows, MissingCounter: a, cfg: cfg}
 	x.worker = newWorker(cfg, x)
 	return x, nil
 }
@@ -45,7 +45,7 @@ func (x *windower) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Recor
 	x.routed = tx.HasEdge(portLate)
 	x.SetNow(time.Now())
 	err := crew{x.worker}.each(ctx, len(rs), func(w *worker, i int) error {
-		x.Begin(ctx, &rs[i])
+		x.BeginRecord(ctx, &rs[i])
 		return w.apply(ctx, toLate{toTx{tx}}, rs, i)
 	})
 	if err != nil {
@@ -64,8 +64,8 @@ func (x *windower) take(ctx context.Context, w *worker, line []byte) error {
 }
 
 func (x *windower) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
-	e := window.Event{Now: time.Now(), Ended: tx.Ended(), Stamps: make(map[uint64][]byte)}
-	for _, m := range tx.Marks() {
+	e := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
+	for _, m := range tx.LowWaterMarks() {
 		e.Stamps[m.Source] = operator.StampOf(m.Position)
 	}
 	if x.cfg.Flow != nil && x.cfg.Aggregate.Window.Idle > 0 {
@@ -112,7 +112,7 @@ type rowCutter struct {
 	header string
 }
 
-func (c *rowCutter) Row(line []byte, header string, tooLarge error) error {
+func (c *rowCutter) EmitRow(line []byte, header string, tooLarge error) error {
 	row := bytes.TrimSuffix(line, newline)
 	if tooLarge == nil && len(row) > c.cfg.RecordMax {
 		tooLarge = fmt.Errorf("the row that begins %.120s has %d bytes, and a record at most %d: raise record-max", row, len(row), c.cfg.RecordMax)
@@ -128,7 +128,7 @@ func (c *rowCutter) Row(line []byte, header string, tooLarge error) error {
 	return nil
 }
 
-func (c *rowCutter) Stamp(note []byte) {
+func (c *rowCutter) Annotate(note []byte) {
 	c.flush()
 	c.tx.Stamp(note)
 }
@@ -139,7 +139,7 @@ func (c *rowCutter) flush() {
 	}
 	out := stream.Out{Body: c.text[:len(c.text)-1]}
 	if c.header != "" {
-		out.Header = map[string]string{broker.HeaderWindow: c.header}
+		out.Header = map[string]string{brokermsg.HeaderWindow: c.header}
 	}
 	c.tx.Emit(out)
 	c.text = c.text[:0]
@@ -150,7 +150,7 @@ type toLate struct{ toTx }
 
 func (t toLate) emit(ctx context.Context, i int, out stream.Out) error {
 	out.Header = maps.Clone(out.Header)
-	maps.DeleteFunc(out.Header, func(name, _ string) bool { return broker.Locates(name) && name != broker.HeaderFile })
+	maps.DeleteFunc(out.Header, func(name, _ string) bool { return brokermsg.IsOriginHeader(name) && name != brokermsg.HeaderFile })
 	return t.toTx.emit(ctx, i, out)
 }
 
@@ -164,7 +164,7 @@ type toWindow struct {
 func (t *toWindow) emit(ctx context.Context, i int, out stream.Out) error {
 	clear(t.header)
 	maps.Copy(t.header, out.Header)
-	t.header[broker.HeaderSource] = window.SourceHeader(&t.records[i])
+	t.header[brokermsg.HeaderSource] = window.SourceHeader(&t.records[i])
 	if !hasRoom(t.header, 0, 0) {
 		delete(t.header, stream.HeaderAt)
 	}

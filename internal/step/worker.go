@@ -9,10 +9,10 @@ import (
 	"strconv"
 	"unicode/utf8"
 
-	"weir/internal/base/broker"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/prune"
+	"weir/internal/brokermsg"
+	"weir/internal/fieldprune"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -20,7 +20,7 @@ import (
 var newline = []byte{'\n'}
 
 // excerptBytes is how much of a line a reason quotes where the line's number is not known.
-const excerptBytes = prune.QuotedBytes
+const excerptBytes = fieldprune.ExcerptBytes
 
 // taker is what a step does with a line. It belongs to one worker.
 type taker interface {
@@ -50,7 +50,7 @@ type worker struct {
 	record   *stream.Record
 	file     bool // it is one document, whatever newlines it has
 	place    place
-	messages broker.Messages
+	messages brokermsg.LineIndex
 	numbered bool    // its outputs say where their lines come from
 	failed   []int   // the indices of its lines that a combiner has given up, in order
 	run      *output // It has the newest lines, if the step interleaves.
@@ -123,7 +123,7 @@ func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, 
 	w.record = &rs[i]
 	w.failed = w.failed[:0]
 	w.run = w.plain
-	if len(w.cfg.Tombstones) > 0 && broker.IsTombstone(w.record.Body, w.record.Header) {
+	if len(w.cfg.Tombstones) > 0 && brokermsg.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
 		return w.passTombstone(ctx)
 	}
@@ -150,8 +150,8 @@ func (w *worker) lines(ctx context.Context) error {
 	if docs := w.documents(); docs != nil {
 		return w.eachDocument(ctx, docs)
 	}
-	if w.record.Header[broker.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
-		body = broker.InLines(body)
+	if w.record.Header[brokermsg.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
+		body = brokermsg.FlattenDocuments(body)
 	}
 	exact := bytes.Equal(body, w.record.Body) // This costs nothing for the same slice.
 	for w.index, w.offset = 0, 0; w.offset <= len(body); w.index++ {
@@ -175,7 +175,7 @@ func (w *worker) documents() [][]byte {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
-	if !more || !jsonl.Opens(first) {
+	if !more || !jsonl.IsDocumentStart(first) {
 		return nil
 	}
 	docs, _ := jsonl.Values(w.record.Body)
@@ -190,7 +190,7 @@ func (w *worker) eachDocument(ctx context.Context, docs [][]byte) error {
 		start := cap(body) - cap(doc) // doc is a part of body
 		w.index += bytes.Count(body[w.offset:start], newline)
 		w.offset, w.exact = start, false
-		if err := w.line(ctx, jsonl.InLine(doc)); err != nil {
+		if err := w.line(ctx, jsonl.ToSingleLine(doc)); err != nil {
 			return err
 		}
 	}
@@ -204,9 +204,9 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 		w.skip = w.skip[1:]
 		return nil
 	}
-	text := field.Trim(line)
+	text := fieldpath.TrimLine(line)
 	for size := len(line); len(text) < size; { // an empty file leaves its mark before that of the next one
-		size, text = len(text), field.Trim(text)
+		size, text = len(text), fieldpath.TrimLine(text)
 	}
 	if w.blank(text) {
 		return nil
@@ -218,9 +218,9 @@ func (w *worker) line(ctx context.Context, line []byte) error {
 	case w.previews:
 		return nil
 	case err != nil && w.cfg.traits.ReadsJSON && !w.file && !utf8.Valid(text):
-		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.Hint(text)))
+		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.ErrorHint(text)))
 	case err != nil && w.cfg.traits.ReadsJSON:
-		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.Hint(text)))
+		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.ErrorHint(text)))
 	case err != nil:
 		return w.fail(ctx, line, err)
 	}
@@ -250,7 +250,7 @@ func (w *worker) take(ctx context.Context, line []byte) error {
 
 // blank reports whether a line is only white space, and is to be skipped. Tabs between empty fields are not, and a function gets all lines.
 func (w *worker) blank(line []byte) bool {
-	if w.cfg.Func != nil || !jsonl.Blank(line) {
+	if w.cfg.Func != nil || !jsonl.IsBlank(line) {
 		return false
 	}
 	p := w.cfg.Parse
@@ -264,9 +264,9 @@ func (w *worker) fail(ctx context.Context, line []byte, why error) error {
 	}
 	l := stream.FailedLine{Index: w.index, Body: line}
 	number := w.place.number(w.index)
-	if w.messages.ByLine() {
+	if w.messages.IsPerLine() {
 		number = 0 // It counts only within the record.
-		l.Header = map[string]string{broker.HeaderMessages: w.messages.Only(w.index)}
+		l.Header = map[string]string{brokermsg.HeaderMessages: w.messages.HeaderForLine(w.index)}
 	}
 	switch path := w.record.Header["path"]; {
 	case w.file && path != "":

@@ -91,7 +91,7 @@ func (a *Admin) Answers() map[string]peers.Answer {
 	answers := map[string]peers.Answer{
 		"status": a.monitor.answerStatus, "sample": peers.Once(a.monitor.answerSample), "node": peers.Once(a.monitor.answerNode),
 		"state": a.recovery.answerState, "drain": a.answerDrain, "end": a.answerEnd, "peek": a.follower.answerPeek, "logs": a.follower.answerLogs,
-		"jobs/work": peers.Once(a.jobs.AnswerWork), "digests": peers.Once(a.answerDigests), kindHealth: peers.Once(a.events.answerHealth),
+		"jobs/work": peers.Once(a.jobs.HandleWorkQuery), "digests": peers.Once(a.answerDigests), kindHealth: peers.Once(a.events.answerHealth),
 		"quiesce": peers.Once(a.answerQuiesce), "forget": peers.Once(a.answerForget),
 	}
 	maps.Copy(answers, a.cfg.Letters.Answers())

@@ -16,8 +16,8 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/base/wholefile"
 	"weir/internal/proposal"
 	"weir/node/api"
 	"weir/topology"
@@ -47,7 +47,7 @@ func (a *Admin) backupRoutes(t *api.Table) {
 
 func (a *Admin) checkBackup() error {
 	if a.cfg.Consensus.State().LogID == 0 {
-		return api.Conflict.Errorf(proposal.NoCluster)
+		return api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	return nil
 }
@@ -136,12 +136,12 @@ func RestoreDir(dir string, b api.Backup) (api.Restored, error) {
 	}
 	const staged = "log" + consensus.StagedSuffix
 	for _, pattern := range []string{"node.json", "log", staged, "*/node.json"} { // weir up has a directory for each node.
-		if len(glob.In(dir, pattern)) > 0 {
+		if len(glob.FindIn(dir, pattern)) > 0 {
 			return r, api.Conflict.Errorf("data dir %s is not changed: it has state already, so choose an empty directory", dir)
 		}
 	}
 	if err = os.MkdirAll(dir, 0o700); err == nil {
-		err = wholefile.Write(filepath.Join(dir, staged), b.State)
+		err = atomicfile.Write(filepath.Join(dir, staged), b.State)
 	}
 	if err != nil {
 		return r, api.Errorf(http.StatusInternalServerError, 74, "%v", err)

@@ -53,7 +53,7 @@ func (l *eventLog) watch(ctx context.Context, before *consensus.State) error {
 		}
 		l.events.Add(events...)
 		l.index.Store(now.Index)
-		before = jobs.Without(now)
+		before = jobs.StripJobs(now)
 		return false
 	})
 	return nil

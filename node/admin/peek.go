@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 	"weir/node/api"
 	"weir/node/names"
 	"weir/node/peers"
@@ -46,7 +46,7 @@ func (f follower) answerPeek(ctx context.Context, in json.RawMessage, tell func(
 		lastTold = time.Now()
 		told := make([]api.Peeked, 0, len(seen)+1)
 		for _, r := range seen {
-			if pruned && r.Header[prune.Header] != "" { // It was in flight when the peek began.
+			if pruned && r.Header[fieldprune.Header] != "" { // It was in flight when the peek began.
 				missed++
 				continue
 			}

@@ -53,7 +53,7 @@ func (a *Admin) Remove(ctx context.Context, r api.Remove) (api.Removed, error) {
 		return api.Removed{}, api.Conflict.Errorf(
 			"%s is paused: weir resume it first, so that what is in flight can end", strings.Join(paused, " and "))
 	}
-	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.Waiting(p)}
+	out := api.Removed{Name: p.Name, Partitions: len(p.Claims), Files: len(p.Opened), Lose: p.Unfinished(), Jobs: jobs.BacklogLen(p)}
 	for _, r := range a.monitor.survey(ctx, s).Last {
 		for role, letters := range r.Dead {
 			if strings.HasPrefix(role, p.Name+"/") {

@@ -39,7 +39,7 @@ func (a *Admin) Plan(ctx context.Context, r api.Revision) (api.Plan, error) {
 	}
 	s := a.cfg.Consensus.State()
 	if s.LogID == 0 {
-		return api.Plan{}, proposal.Leaderless(a.cfg.Consensus, a.cfg.Gossip)
+		return api.Plan{}, proposal.NoLeaderError(a.cfg.Consensus, a.cfg.Gossip)
 	}
 	if err := checkRemember(r.Pipeline, s, a.cfg.Gossip.Members()); err != nil {
 		return api.Plan{}, err
@@ -76,10 +76,10 @@ func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.N
 	for _, r := range p.Roles {
 		was, _ := old.Role(r.Name)
 		served := slices.ContainsFunc(roster, func(n topology.Node) bool { return n.Serves(p.Name, r.Name) || receives(n, was) })
-		k := step.Logged(was)
+		k := step.KindOfRole(was)
 		switch {
 		case k.Keeps == "" || was.Settings[k.Name] == r.Settings[k.Name] || !served || old.Failed != nil:
-		case pipefile.SameState(was, r):
+		case pipefile.HaveCompatibleState(was, r):
 		case was.Kind == topology.KindWhole: // It keeps its state when its nodes stop.
 			return state.UnsafeError(fmt.Sprintf("pipeline %s: the %s of role %s cannot change while it has its %s: give them up with --from-start",
 				p.Name, k.Name, r.Name, k.Keeps))
@@ -93,7 +93,7 @@ func keepsState(old consensus.Pipeline, p topology.Pipeline, roster []topology.N
 
 // kindOf names the kind of a role. A built-in step has that of a role in Go, and a setting that says what it does.
 func kindOf(r topology.Role) string {
-	if k := step.Logged(r); k.Name != "" && !k.UserCode {
+	if k := step.KindOfRole(r); k.Name != "" && !k.UserCode {
 		return k.Name
 	}
 	return string(r.Kind)
@@ -185,7 +185,7 @@ func changes(old consensus.Pipeline, p topology.Pipeline) []string {
 			add("- role %s", r.Name)
 		}
 	}
-	if waiting := jobs.Waiting(old); waiting > 0 && jobs.TakenBy(old.Pipeline) && !jobs.TakenBy(p) {
+	if waiting := jobs.BacklogLen(old); waiting > 0 && jobs.HasJobTap(old.Pipeline) && !jobs.HasJobTap(p) {
 		add("- waiting jobs (%d): they do not start until the pipeline has a tap: jobs again", waiting)
 	}
 	list = append(list, reordered(old.Pipeline, p)...)
@@ -296,7 +296,7 @@ func takeover(t time.Duration) string {
 // applyChangesProgram reports whether running nodes get another hash of a role's program from its new settings alone. Then the present
 // hash says nothing about their files. Roles of mode: whole take no settings while they run, unless they are live windows or dedupes.
 func applyChangesProgram(was, r topology.Role) bool {
-	k := step.Logged(r)
+	k := step.KindOfRole(r)
 	live := r.Gather == topology.GatherOrder && k.Name != ""
 	if was.Settings == nil || r.Settings == nil || was.Kind != r.Kind || (r.Kind.Reads() || r.Kind.Ends()) && !live {
 		return false

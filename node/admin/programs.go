@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/node/report"
@@ -60,7 +60,7 @@ func receives(n topology.Node, r topology.Role) bool {
 func cannotStart(stored consensus.Pipeline, p topology.Pipeline, r topology.Role, id topology.NodeID, last report.Node) string {
 	was, _ := stored.Role(r.Name)
 	why := last.Idle[p.Name+"/"+r.Name]
-	if !idle.Final(why) || was.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
+	if !idlereason.IsPermanent(why) || was.Spec != r.Spec || stored.Bundle != p.Bundle || stored.MayServe(r, id) != nil {
 		return ""
 	}
 	return why

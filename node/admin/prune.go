@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -14,7 +14,7 @@ import (
 const prunedWait = 5 * time.Second
 
 // stopPruning has the node's taps leave all further lines whole, and returns their gates.
-func stopPruning(cfg *Config) (gates []*prune.Gate) {
+func stopPruning(cfg *Config) (gates []*fieldprune.Gate) {
 	for _, r := range cfg.Runner.Roles {
 		if r.Pruning != nil {
 			r.Pruning.Close()

@@ -51,7 +51,7 @@ func (a *Admin) postQuiesce(ctx context.Context, in *quiesceRequest) (*api.Answe
 
 // awaitIdle returns what is in flight when ctx ends; "": nothing. It completes two rounds in any case, since fewer prove nothing.
 func (a *Admin) awaitIdle(ctx context.Context, target string) (left string, err error) {
-	var judge quiesce.Judge
+	var judge quiesce.Detector
 	asking := context.WithoutCancel(ctx)
 	for first := true; ; first = false {
 		s := a.cfg.Consensus.State()
@@ -65,7 +65,7 @@ func (a *Admin) awaitIdle(ctx context.Context, target string) (left string, err 
 		}
 		answers, _ := peers.AskAll[quiesce.Answer](asking, a.cfg.Peers, others, "quiesce", q, quiesceAnswerWait+a.cfg.Slack())
 		answers[a.cfg.Self.ID] = a.cfg.Runner.Quiesce(q)
-		if left = judge.Round(append(others, a.cfg.Self.ID), answers); left == "" {
+		if left = judge.Observe(append(others, a.cfg.Self.ID), answers); left == "" {
 			_, err = quiesceQuestion(a.cfg.Consensus.State(), target) // A failure empties the roles too.
 			return "", err
 		}

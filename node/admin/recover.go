@@ -35,7 +35,7 @@ type recovery struct {
 func (r *recovery) run(ctx context.Context, ask api.Recover) (api.Recovery, error) {
 	s := r.cfg.Consensus.State()
 	if s.LogID == 0 {
-		return api.Recovery{}, api.Conflict.Errorf(proposal.NoCluster)
+		return api.Recovery{}, api.Conflict.Errorf(proposal.NoClusterMessage)
 	}
 	out := api.Recovery{Cluster: r.cfg.cluster(), Node: string(r.cfg.Self.ID)}
 	if ask.Cluster != "" {

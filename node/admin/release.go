@@ -13,7 +13,7 @@ import (
 // checkRemember refuses to ship a role with remember while a living node runs an older release, since no node could run that role.
 // A pipeline with an Owner is exempt: that node stores the answers.
 func checkRemember(p topology.Pipeline, s *consensus.State, members []gossip.Member) error {
-	i := slices.IndexFunc(p.Roles, pipefile.ShipsRemember)
+	i := slices.IndexFunc(p.Roles, pipefile.IsShippedWithCache)
 	if i < 0 || p.Owner != "" || s.Answers != nil {
 		return nil
 	}

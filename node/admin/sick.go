@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/node/peers"
 )
 
@@ -63,7 +63,7 @@ func (h *healthNews) events(pipeline string, found []api.SickNode, index uint64,
 	maps.DeleteFunc(h.last, func(_ placement, n news) bool { return now.Sub(n.at) >= sameNews })
 	for _, n := range found {
 		if n.State == api.SickMoving { // Else each probe of an owner of keys would be two events.
-			n = sick.In(api.SickOut, n)
+			n = healthreport.WithState(api.SickOut, n)
 		}
 		if at := (placement{pipeline, n.Role, n.Node}); h.last[at].state != n.State {
 			h.last[at] = news{n.State, now}

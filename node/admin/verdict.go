@@ -10,30 +10,30 @@ import (
 
 // verdict says whether a pipeline gives a right result if it continues as p, and what the log should store as its basis then.
 // It refuses nothing unless both versions have a basis. It is pure.
-func verdict(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (v plan.Verdict, basis string) {
-	was, stored := plan.ParseBasis(old.Basis)
-	now, given := plan.ParseBasis(p.Basis)
+func verdict(s *consensus.State, old consensus.Pipeline, p topology.Pipeline) (v plan.CompareResult, basis string) {
+	was, stored := plan.ParseFingerprint(old.Basis)
+	now, given := plan.ParseFingerprint(p.Basis)
 	switch {
 	case !given:
 		return v, ""
 	case !s.GoesOn(old):
-		return v, now.Text()
+		return v, now.Encode()
 	case !stored:
 		v.Basis = now
 	default:
 		v = plan.Compare(was, progressOf(old, was), now)
 	}
 	next, _ := s.Revise(p) // The caller reports its error.
-	v = v.CheckCuts(was, func(role string) string {
+	v = v.CheckFraming(was, func(role string) string {
 		r, _ := next.Role(role)
 		return r.Records
 	})
-	return v, v.Basis.Text()
+	return v, v.Basis.Encode()
 }
 
 // progressOf returns what the log shows of the progress of a pipeline. No record counts as in flight, since edges that end stay open
 // until their records are acked.
-func progressOf(p consensus.Pipeline, basis plan.Basis) (progress plan.Progress) {
+func progressOf(p consensus.Pipeline, basis plan.Fingerprint) (progress plan.Progress) {
 	claimed, read := make(map[string]bool), make(map[string]bool)
 	for _, c := range slices.Concat(p.Claims, p.Retired.Claims) {
 		claimed[c.Role] = true

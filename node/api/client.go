@@ -15,7 +15,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/reach"
+	"weir/internal/base/dialerror"
 	"weir/topology"
 )
 
@@ -40,9 +40,9 @@ type UnreachableError struct {
 
 func (e *UnreachableError) Error() string {
 	if op, ok := errors.AsType[*net.OpError](e.Err); ok && op.Op == "dial" {
-		return fmt.Sprintf("no node answers at %s (%s): check the address, and that the node runs", e.Addr, reach.Cause(op.Err))
+		return fmt.Sprintf("no node answers at %s (%s): check the address, and that the node runs", e.Addr, dialerror.Cause(op.Err))
 	}
-	return fmt.Sprintf("no node answers at %s: %s", e.Addr, reach.Cause(e.Err))
+	return fmt.Sprintf("no node answers at %s: %s", e.Addr, dialerror.Cause(e.Err))
 }
 
 func (e *UnreachableError) Unwrap() error { return e.Err }

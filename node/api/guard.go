@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"weir/internal/base/access"
+	"weir/internal/base/serverauth"
 	"weir/internal/base/wait"
 )
 
@@ -67,7 +67,7 @@ func (g *routeGuard) serve(w http.ResponseWriter, r *http.Request, pipeline stri
 		next(r.Context())
 		return
 	}
-	secret := access.Bearer(r)
+	secret := serverauth.BearerToken(r)
 	if secret == "" {
 		g.serveAnonymous(w, r, next)
 		return

@@ -66,7 +66,7 @@ func PID(addr string) (int, error) {
 // was killed.
 func Sockets() ([]string, error) {
 	dir := Dir()
-	paths := glob.In(dir, "*.sock")
+	paths := glob.FindIn(dir, "*.sock")
 	if len(paths) == 0 {
 		return nil, nil
 	}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"weir/internal/base/access"
+	"weir/internal/base/serverauth"
 )
 
 const (
@@ -91,7 +91,7 @@ func (e *Error) GetHeaders() http.Header {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		return http.Header{"Retry-After": {"1"}}
 	case http.StatusUnauthorized:
-		return http.Header{"Www-Authenticate": {access.Challenge}}
+		return http.Header{"Www-Authenticate": {serverauth.BearerChallenge}}
 	}
 	return nil
 }

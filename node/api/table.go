@@ -76,7 +76,7 @@ func NewTable(ctx context.Context, of Config) *Table {
 // decodeBody reads the body of a request, which may begin with a byte order mark.
 func decodeBody(body []byte, v any) error {
 	if err := json.Unmarshal(jsonl.Trim(body), v); err != nil {
-		return fmt.Errorf("%w%s", err, jsonl.Hint(body))
+		return fmt.Errorf("%w%s", err, jsonl.ErrorHint(body))
 	}
 	return nil
 }

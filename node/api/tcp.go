@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/access"
+	"weir/internal/base/serverauth"
 )
 
 // TCP says where and how a node serves the API over TCP. The zero value serves nothing.
@@ -39,7 +39,7 @@ func (c TCP) Check() error {
 		return usage("--http %s: a port is a number from 1 to 65535", c.Addr)
 	case (c.Cert == "") != (c.Key == ""):
 		return usage("TLS needs both --http-cert and --http-key")
-	case c.Cert == "" && !c.Insecure && !access.Loopback(host):
+	case c.Cert == "" && !c.Insecure && !serverauth.IsLoopback(host):
 		return usage("--http %s would take tokens over the network unencrypted: write 127.0.0.1:%s, "+
 			"or add --http-cert and --http-key, or --http-insecure", c.Addr, port)
 	}
@@ -48,7 +48,7 @@ func (c TCP) Check() error {
 
 // Listen opens the port, for Serve. It reads the certificate once.
 func (c TCP) Listen() (net.Listener, error) {
-	pair, err := access.Load(c.Cert, c.Key)
+	pair, err := serverauth.LoadCertificate(c.Cert, c.Key)
 	if err != nil {
 		return nil, Errorf(http.StatusBadRequest, 78, "--http-cert %s with --http-key %s: %v", c.Cert, c.Key, err)
 	}
@@ -56,7 +56,7 @@ func (c TCP) Listen() (net.Listener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("serve the API: %w", err)
 	}
-	return namedListener{pair.Secure(l), append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
+	return namedListener{pair.WrapListener(l), append(slices.Clone(c.Names), c.Addr), pair.Leaf}, nil
 }
 
 // namedListener is a listener that knows the names of its node. The zero value knows only localhost.
@@ -71,7 +71,7 @@ type namedListener struct {
 func (l namedListener) check(r *http.Request) error {
 	host := hostOf(r.Host)
 	same := func(name string) bool { return host != "" && hostOf(name) == host }
-	if !access.Loopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
+	if !serverauth.IsLoopback(host) && !same(localAddr(r).String()) && !slices.ContainsFunc(l.names, same) &&
 		(l.cert == nil || l.cert.VerifyHostname(host) != nil) {
 		return Errorf(http.StatusMisdirectedRequest, exitDenied,
 			"host %.100q is no name of this node: ask for its address, or start the node with --http-name", host)

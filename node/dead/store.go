@@ -19,7 +19,7 @@ import (
 	"go.etcd.io/bbolt"
 	bbolterrors "go.etcd.io/bbolt/errors"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 )
 
 const (
@@ -117,7 +117,7 @@ func create(path string, options *bbolt.Options) error {
 	if err = errors.Join(err, db.Close()); err != nil {
 		return err
 	}
-	return wholefile.Rename(fresh, path, !options.NoSync)
+	return atomicfile.Rename(fresh, path, !options.NoSync)
 }
 
 // read checks the version and reads all letters.

@@ -44,6 +44,6 @@ func MeasureCPU(d time.Duration) (used float64, spent bool) {
 	took := time.Since(began)
 	used = max(treeCPU()-own, 0) / took.Seconds()
 	busyNow, idleNow := machineCPU()
-	quota := float64(platform.Workers()) // Go takes it from the cgroup
+	quota := float64(platform.WorkerCount()) // Go takes it from the cgroup
 	return used, idleNow-idle < idleLeast*(busyNow-busy+idleNow-idle) || used > (1-idleLeast)*quota
 }

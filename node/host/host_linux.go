@@ -83,11 +83,11 @@ func tree() (all []procfs.ProcStat) {
 
 func children(p procfs.ProcStat) (pids []int) {
 	if p.NumThreads == 1 {
-		return platform.Children(p.PID, p.PID)
+		return platform.ChildPIDs(p.PID, p.PID)
 	}
 	threads, _ := procfs.AllThreads(p.PID) // the process has ended
 	for _, thread := range threads {
-		pids = append(pids, platform.Children(p.PID, thread.PID)...)
+		pids = append(pids, platform.ChildPIDs(p.PID, thread.PID)...)
 	}
 	return pids
 }

@@ -86,7 +86,7 @@ func (ls *Letters) note(ids ...string) {
 	ls.mu.Lock()
 	ls.changed = append(ls.changed, ids...)
 	ls.mu.Unlock()
-	wait.Raise(ls.backlog.some)
+	wait.Notify(ls.backlog.some)
 }
 
 // retire removes letters for good, here at once and then on the other nodes. It returns how many were here.

@@ -180,5 +180,5 @@ func (fr *forkReader) Done(m stream.Position, _ error) {
 	fr.r.acked = append(fr.r.acked, f.letters...)
 	fr.r.spent = append(fr.r.spent, f.parts...)
 	fr.r.mu.Unlock()
-	wait.Raise(fr.r.wake)
+	wait.Notify(fr.r.wake)
 }

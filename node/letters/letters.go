@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/batch"
+	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
 	"weir/node/dead"
 	"weir/node/peers"
@@ -63,9 +63,9 @@ type Letters struct {
 	// yielding has length 1. It is held while copies are dropped, and while a replay takes its letters: so no replay has a copy that
 	// yields. It is no mutex, since a drop waits for a timer, and virtual time stands while a goroutine waits for a mutex.
 	yielding chan struct{}
-	queue    *batch.Queue[*queued] // letters that wait to be stored
-	giving   chan struct{}         // length 1: held during a hand-over
-	replays  atomic.Int64          // So many replays that were asked of this node are under way, on any keeper.
+	queue    *groupcommit.Queue[*queued] // letters that wait to be stored
+	giving   chan struct{}               // length 1: held during a hand-over
+	replays  atomic.Int64                // So many replays that were asked of this node are under way, on any keeper.
 
 	heirExpected atomic.Bool   // A client waits for this node's drain, and counts on the hand-over.
 	stranded     chan struct{} // It is closed when that hand-over has failed.
@@ -89,7 +89,7 @@ type Letters struct {
 func New(cfg Config) *Letters {
 	return &Letters{
 		Config: cfg, backlog: backlog{some: make(chan struct{}, 1), turn: make(chan struct{}, 1)}, yielding: make(chan struct{}, 1),
-		queue: batch.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
+		queue: groupcommit.NewQueue(nextGroup), waits: make(map[*stream.Letter]string), locked: make(map[string]bool),
 		replaying: make(map[string]bool), giving: make(chan struct{}, 1), stamp: stamp{Boot: cfg.Boot}, stranded: make(chan struct{}),
 		keepers: keepers{
 			boots: make(map[topology.NodeID]uint64), roles: make(map[topology.NodeID][]string),

@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/broker"
 	"weir/internal/base/wait"
+	"weir/internal/brokermsg"
 	"weir/internal/jobs"
 	"weir/internal/step"
 	"weir/node/api"
@@ -124,7 +124,7 @@ func (ls *Letters) answerReplay(ctx context.Context, in json.RawMessage, tell fu
 func (r *replay) run(ctx context.Context, key runner.Key, ids []string) {
 	p, _ := r.ls.State().Pipeline(key.Pipeline)
 	ids = slices.DeleteFunc(ids, func(id string) bool { return ctx.Err() != nil || !r.replayable(id, p.RecordMax) })
-	if role, _ := p.Role(key.Role); step.Logged(role).Stateful { // Its result depends on the order of its lines.
+	if role, _ := p.Role(key.Role); step.KindOfRole(role).Stateful { // Its result depends on the order of its lines.
 		r.sortByLine(ids)
 	}
 	r.inject(ctx, key, ids, func(lr *letterReader) stream.Reader { return lr })
@@ -266,16 +266,16 @@ func (lr *letterReader) Next(ctx context.Context) (stream.Out, stream.Position, 
 
 // withID adds the letter's id to the headers if there is room.
 func withID(h map[string]string, id string) map[string]string {
-	bytes := len(broker.HeaderDead) + len(id)
+	bytes := len(brokermsg.HeaderDeadLetterID) + len(id)
 	for k, v := range h {
 		bytes += len(k) + len(v)
 	}
-	if _, has := h[broker.HeaderDead]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
+	if _, has := h[brokermsg.HeaderDeadLetterID]; !has && (len(h) >= headersMax || bytes > headerBytesMax) {
 		return h
 	}
 	with := make(map[string]string, len(h)+1)
 	maps.Copy(with, h)
-	with[broker.HeaderDead] = id
+	with[brokermsg.HeaderDeadLetterID] = id
 	return with
 }
 
@@ -287,7 +287,7 @@ func (lr *letterReader) Done(m stream.Position, _ error) {
 	lr.r.mu.Lock()
 	lr.r.acked = append(lr.r.acked, lr.ids[at])
 	lr.r.mu.Unlock()
-	wait.Raise(lr.r.wake)
+	wait.Notify(lr.r.wake)
 }
 
 func (lr *letterReader) Close() error { return nil }

@@ -129,7 +129,7 @@ func (op *Opener) whyNot(to topology.NodeID, err error) string {
 // PathHint says how large the packets are that QUIC needs on the path to an address, and what the kernel knows of the path.
 func PathHint(addr string) string {
 	need := mux.PathBytesMin(addr)
-	if size := platform.PathBytes(addr); size > 0 && size < need {
+	if size := platform.PathMTU(addr); size > 0 && size < need {
 		return fmt.Sprintf("the path carries packets of %d bytes, and QUIC needs %d: raise its MTU", size, need)
 	}
 	return fmt.Sprintf("does every part of the path carry packets of %d bytes (MTU)?", need)
@@ -137,6 +137,6 @@ func PathHint(addr string) string {
 
 // TooNarrow reports whether the kernel knows that the path is too small for QUIC's packets.
 func TooNarrow(addr string) bool {
-	size := platform.PathBytes(addr)
+	size := platform.PathMTU(addr)
 	return size > 0 && size < mux.PathBytesMin(addr)
 }

@@ -17,7 +17,7 @@ import (
 	"weir/consensus"
 	"weir/gossip"
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/node/report"
 	"weir/stream"
 	"weir/topology"
@@ -205,7 +205,7 @@ func (out samples) node(s *consensus.State, n report.Node) {
 		out.role(id, r)
 		out.lag(id, r)
 		for _, e := range r.Edges {
-			found[r.Pipeline] = sick.Merge(found[r.Pipeline], e.Sick)
+			found[r.Pipeline] = healthreport.Merge(found[r.Pipeline], e.Sick)
 		}
 	}
 	for pipeline, peers := range found {

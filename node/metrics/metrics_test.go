@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/topology"
@@ -42,7 +42,7 @@ func TestBacklogAndSchedule(t *testing.T) {
 
 // A role is reported twice while its pipeline changes. One that makes no calls has no samples.
 func TestCalls(t *testing.T) {
-	model := report.Role{Pipeline: "p", Role: "model", Calls: answer.Calls{Made: 7, Repeated: 2, Remembered: 3}}
+	model := report.Role{Pipeline: "p", Role: "model", Calls: responsecache.Calls{Made: 7, Repeated: 2, Remembered: 3}}
 	node := report.Node{ID: "a", Roles: []report.Role{model, model, {Pipeline: "p", Role: "out"}}}
 	text, err := Scrape{State: new(state.State), Reports: map[topology.NodeID]report.Node{"a": node}}.Text()
 	if err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/topology"
 )
 
@@ -161,7 +161,7 @@ func (o *Orchestrator) placeLeader(ctx context.Context, s *consensus.State, memb
 	reports := o.cfg.Reports(ctx, targets)
 	unfit := func(id topology.NodeID) bool {
 		r, answered := reports[id]
-		return !answered || r.Draining || r.LogWrite >= health.SlowWrite
+		return !answered || r.Draining || r.LogWrite >= health.SlowWriteThreshold
 	}
 	c.Add, c.Transfer = slices.DeleteFunc(c.Add, unfit), slices.DeleteFunc(c.Transfer, unfit)
 	if now.Sub(o.nextPlacementAt) > placementPauseResetAfter {

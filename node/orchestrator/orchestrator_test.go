@@ -142,7 +142,7 @@ func (b *bench) set(ms ...gossip.Member) {
 	for _, m := range ms {
 		b.members = append(slices.DeleteFunc(b.members, func(o gossip.Member) bool { return o.ID == m.ID }), m)
 	}
-	wait.Raise(b.gossiped)
+	wait.Notify(b.gossiped)
 }
 
 // lead makes this node the leader, or no longer.
@@ -150,7 +150,7 @@ func (b *bench) lead(yes bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.leads = yes
-	wait.Raise(b.elected)
+	wait.Notify(b.elected)
 }
 
 // answer sets whether a node answers probes.

@@ -9,7 +9,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/topology"
 )
 
@@ -96,7 +96,7 @@ func (o *Orchestrator) unstartable(ctx context.Context, s *consensus.State, p co
 		}
 		reports := o.cfg.Reports(ctx, ids)
 		why := func(id topology.NodeID) string { return reports[id].Idle[p.Name+"/"+r.Name] }
-		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !idle.Final(why(id)) }) {
+		if !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !idlereason.IsPermanent(why(id)) }) {
 			return fmt.Sprintf("no node can start role %s: on %s: %s", r.Name, ids[0], why(ids[0]))
 		}
 	}

@@ -51,7 +51,7 @@ func CheckRelease(p topology.Pipeline, s *consensus.State, members []gossip.Memb
 // rulesDue returns the version of the rules that the cluster should have. A pipeline of jobs needs RulesQueue. Its first job would raise
 // them too, but by then a voter may be dead, and nobody may remember its release. Pipelines that crowd each other out need newer rules.
 func rulesDue(s *consensus.State, members map[topology.NodeID]member) int {
-	takesJobs := func(p consensus.Pipeline) bool { return jobs.TakenBy(p.Pipeline) }
+	takesJobs := func(p consensus.Pipeline) bool { return jobs.HasJobTap(p.Pipeline) }
 	switch {
 	case s.NeedsReserves() && allKnow(consensus.NewestRules(), s, members):
 		return consensus.NewestRules()

@@ -37,7 +37,7 @@ func (f *followed[T]) add(v T) {
 		f.missed++
 	}
 	f.mu.Unlock()
-	wait.Raise(f.some)
+	wait.Notify(f.some)
 }
 
 func (f *followed[T]) take() (told []T, missed uint64) {

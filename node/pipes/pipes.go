@@ -25,7 +25,7 @@ func Grow(f any) {
 	if info, err := file.Stat(); err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return
 	}
-	if release := platform.TakeSlot("weir-stream-pipes", slots); release != nil {
+	if release := platform.TryAcquireSlot("weir-stream-pipes", slots); release != nil {
 		runtime.AddCleanup(file, func(release func()) { release() }, release)
 		GrowTo(f, Size)
 	}
@@ -38,7 +38,7 @@ func GrowTo(f any, size int) {
 
 // Unread is how many bytes the pipe f holds; 0 if it is not known.
 func Unread(f any) (n int) {
-	control(f, func(fd uintptr) { n = platform.Unread(fd) })
+	control(f, func(fd uintptr) { n = platform.UnreadPipeBytes(fd) })
 	return n
 }
 
@@ -59,7 +59,7 @@ type Lease struct{ release func() }
 
 // Take returns a Lease, or nil if none is free. Release it when its process has ended.
 func Take() *Lease {
-	if release := platform.TakeSlot("weir-program-pipes", slots); release != nil {
+	if release := platform.TryAcquireSlot("weir-program-pipes", slots); release != nil {
 		return &Lease{release}
 	}
 	return nil

@@ -3,7 +3,7 @@ package report
 import (
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -16,7 +16,7 @@ const (
 
 // calls returns the counts of the costly roles, in the order of the graph.
 func (v Survey) calls(p topology.Pipeline) (all []api.RoleCalls) {
-	sums := make(map[string]answer.Calls)
+	sums := make(map[string]responsecache.Calls)
 	busy := make(map[string]time.Duration)
 	for _, r := range v.rolesOf(p.Name) {
 		sums[r.Role] = sums[r.Role].Plus(r.Calls)

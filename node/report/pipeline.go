@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -214,9 +214,9 @@ func (v Survey) atRate(p consensus.Pipeline) string {
 
 // missing lists the keys, columns and fields of aggregates that most lines lacked, over all nodes.
 func (v Survey) missing(p topology.Pipeline) (most []api.Missing) {
-	var sums []field.Count
+	var sums []fieldpath.Count
 	for _, r := range v.rolesOf(p.Name) {
-		sums = field.Sum(sums, r.counts(p))
+		sums = fieldpath.SumCounts(sums, r.counts(p))
 	}
 	for _, c := range sums {
 		if c.Most() {
@@ -228,7 +228,7 @@ func (v Survey) missing(p topology.Pipeline) (most []api.Missing) {
 }
 
 // counts returns the counts of the role's fields and of its edges' keys, under names that are unique in the pipeline.
-func (r Role) counts(p topology.Pipeline) (counts []field.Count) {
+func (r Role) counts(p topology.Pipeline) (counts []fieldpath.Count) {
 	for _, c := range r.Fields {
 		c.What += " of role " + r.Role
 		counts = append(counts, c)

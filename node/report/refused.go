@@ -2,7 +2,7 @@ package report
 
 import (
 	"weir/consensus"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 )
 
 // Refused returns why a node refuses roles that it was given, by "pipeline/role". A failed pipeline runs nowhere, and the pipeline of
@@ -17,7 +17,7 @@ func Refused(s *consensus.State, n Node) map[string]string {
 		for _, r := range p.Roles {
 			name := p.Name + "/" + r.Name
 			given := logged.Serves(p.Name, r.Name) || r.Lacks(logged) == "" // A command is sent to nodes without its tags too.
-			if given && idle.Refusal(n.Idle[name]) {
+			if given && idlereason.IsNodeFault(n.Idle[name]) {
 				refused[name] = n.Idle[name]
 			}
 		}

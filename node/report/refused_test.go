@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/gossip"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/topology"
 )
 
@@ -21,7 +21,7 @@ func TestRefused(t *testing.T) {
 	}}
 	const fault = "a fault"
 	n := Node{ID: "a", Idle: map[string]string{
-		"p/given": fault, "p/shipped": fault, "p/unplaced": idle.Unplaced, "p/other": fault, "run/shipped": fault, "failed/given": fault,
+		"p/given": fault, "p/shipped": fault, "p/unplaced": idlereason.AwaitingPlacement, "p/other": fault, "run/shipped": fault, "failed/given": fault,
 	}}
 	got, want := slices.Sorted(maps.Keys(Refused(s, n))), []string{"p/given", "p/shipped"}
 	if !slices.Equal(got, want) {

@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/answer"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
+	"weir/internal/responsecache"
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/stream"
 	"weir/stream/mux"
 	"weir/topology"
@@ -95,7 +95,7 @@ type Role struct {
 
 	Watermark *api.Watermark `json:"watermark,omitempty"` // without Role and Text
 
-	Fields []field.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
+	Fields []fieldpath.Count `json:"fields,omitempty"` // of its columns, or of its aggregate
 
 	Interpreted []string `json:"interpreted,omitempty"` // parts of its jq filters that are not compiled
 
@@ -106,8 +106,8 @@ type Role struct {
 	NoSuccess   bool         `json:"no_success,omitempty"`   // it knows that no line has succeeded
 	LacksMemory bool         `json:"lacks_memory,omitempty"` // its last wait was for memory
 
-	Calls     answer.Calls `json:"calls,omitzero"`      // of a program or an endpoint
-	Remembers bool         `json:"remembers,omitempty"` // it makes no call whose answer cannot be stored
+	Calls     responsecache.Calls `json:"calls,omitzero"`      // of a program or an endpoint
+	Remembers bool                `json:"remembers,omitempty"` // it makes no call whose answer cannot be stored
 
 	Round uint64 `json:"round,omitempty"` // of its pipeline, when it started
 
@@ -128,12 +128,12 @@ func (r Role) Taken() uint64 {
 // Edge is the report of an edge on one node.
 type Edge struct {
 	api.Edge
-	Acked   uint64         `json:"acked"` // records
-	Nacked  uint64         `json:"nacked,omitempty"`
-	Latency map[int]uint64 `json:"latency,omitempty"` // records by bucket of stream's histogram
-	Keys    field.Count    `json:"keys,omitzero"`     // of the lines of a keyed edge
-	Cramped Cramped        `json:"cramped,omitzero"`
-	Sick    []api.SickNode `json:"sick_nodes,omitempty"` // of the role downstream
+	Acked   uint64          `json:"acked"` // records
+	Nacked  uint64          `json:"nacked,omitempty"`
+	Latency map[int]uint64  `json:"latency,omitempty"` // records by bucket of stream's histogram
+	Keys    fieldpath.Count `json:"keys,omitzero"`     // of the lines of a keyed edge
+	Cramped Cramped         `json:"cramped,omitzero"`
+	Sick    []api.SickNode  `json:"sick_nodes,omitempty"` // of the role downstream
 
 	Blocked time.Duration `json:"blocked,omitempty"` // how long at least one emitter has waited for the edge
 }
@@ -159,9 +159,9 @@ func NewEdge(pipeline string, st stream.EdgeStats) Edge {
 		e.Cramped = Cramped(*st.Cramped)
 	}
 	for _, f := range st.Sick {
-		e.Sick = append(e.Sick, sick.Of(st.Edge.To, f))
+		e.Sick = append(e.Sick, healthreport.FromFinding(st.Edge.To, f))
 	}
-	e.Keys = field.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
+	e.Keys = fieldpath.Count{Lines: st.KeyLines, Missing: st.NoKey, Near: st.NearKey}
 	if !st.FirstRedelivered.IsZero() {
 		e.FirstRedeliveredMS = st.FirstRedelivered.UnixMilli()
 	}
@@ -185,7 +185,7 @@ func (e *Edge) add(o Edge, present bool) {
 		e.WaitingSlots = max(e.WaitingSlots, o.WaitingSlots) // each sender has the same slots
 		e.Cramped = cmp.Or(e.Cramped, o.Cramped)
 	}
-	e.Sick = sick.Merge(e.Sick, o.Sick)
+	e.Sick = healthreport.Merge(e.Sick, o.Sick)
 	e.Acked += o.Acked
 	e.Nacked += o.Nacked
 	e.NoKeyLines += o.NoKeyLines
@@ -220,7 +220,7 @@ func (r Role) Plus(o Role) Role {
 	r.Calls = r.Calls.Plus(o.Calls)
 	r.FailedLines += o.FailedLines
 	r.NoSuccess = r.NoSuccess && o.NoSuccess
-	r.Fields = field.Sum(r.Fields, o.Fields)
+	r.Fields = fieldpath.SumCounts(r.Fields, o.Fields)
 	r.Times = r.Times.Plus(o.Times)
 	r.Edges = slices.Clone(r.Edges)
 	for _, e := range o.Edges {

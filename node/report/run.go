@@ -8,7 +8,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -71,11 +71,11 @@ func (v Survey) RunLacks(s *consensus.State, p consensus.Pipeline) consensus.Fai
 	sum := v.Pipeline(s, p, nil)
 	for _, t := range sum.Taps {
 		if t.Files.Unreadable > 0 {
-			return consensus.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exit.Failed}
+			return consensus.Failure{Reason: fmt.Sprintf("role %s cannot read %s", t.Role, t.Unreadable), ExitCode: exitcode.Failed}
 		}
 	}
 	if sum.FailedLines > 0 {
-		return consensus.Failure{Reason: api.Plural(sum.FailedLines, "line") + " failed: see weir dead list", ExitCode: exit.Data}
+		return consensus.Failure{Reason: api.Plural(sum.FailedLines, "line") + " failed: see weir dead list", ExitCode: exitcode.Data}
 	}
 	return consensus.Failure{}
 }

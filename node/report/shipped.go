@@ -6,19 +6,19 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/topology"
 )
 
 // Arriving is why a role with a Spec does not run on a node yet, in Node.Idle.
-const Arriving = idle.Arriving
+const Arriving = idlereason.AwaitingFiles
 
 // unfit says which nodes cannot start a role that is shipped to them, and why; "": all can.
 func (v Survey) unfit(s *consensus.State, p consensus.Pipeline) string {
 	var reasons []string
 	for _, r := range p.Roles {
 		for _, n := range s.Roster {
-			if why := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idle.Final(why) && p.MayServe(r, n.ID) == nil {
+			if why := v.Last[n.ID].Idle[p.Name+"/"+r.Name]; r.Spec != "" && idlereason.IsPermanent(why) && p.MayServe(r, n.ID) == nil {
 				reasons = append(reasons, fmt.Sprintf("role %s does not run on %s: %s", r.Name, n.ID, why))
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/topology"
 )
 
@@ -24,15 +24,15 @@ func (v Survey) sickNodes(s *consensus.State, p consensus.Pipeline) []api.SickNo
 	for _, e := range p.Ejected {
 		// A node that cannot start a role ejects itself, so no sender may know of it. Any finding of a sender prevails over this one.
 		why := cmp.Or(v.Last[e.Node].Idle[p.Name+"/"+e.Role], "weir logs "+e.Role+" says why")
-		all = append(all, sick.Of(e.Role, health.Finding{Node: string(e.Node), Cause: health.Failing, Evidence: why, Over: true, Times: 1}))
+		all = append(all, healthreport.FromFinding(e.Role, health.Finding{Node: string(e.Node), Cause: health.CauseFailing, Evidence: why, Over: true, Times: 1}))
 	}
-	all = sick.Merge(all)
+	all = healthreport.Merge(all)
 	for i, n := range all {
 		id := topology.NodeID(n.Node)
 		if _, admitted := s.Node(id); !admitted {
-			all[i] = sick.In(api.SickGone, n)
+			all[i] = healthreport.WithState(api.SickGone, n)
 		} else if _, ejected := p.Ejection(n.Role, id); ejected {
-			all[i] = sick.In(api.SickOut, n)
+			all[i] = healthreport.WithState(api.SickOut, n)
 		}
 	}
 	return all
@@ -52,7 +52,7 @@ func (v Survey) findings(s *consensus.State, pipeline string) (all []api.SickNod
 		_, admitted := s.Node(id)
 		for _, e := range r.Edges {
 			if !admitted {
-				e.Sick = sick.Ended(e.Sick)
+				e.Sick = healthreport.MarkRecovered(e.Sick)
 			}
 			all = append(all, e.Sick...)
 		}

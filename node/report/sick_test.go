@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream"
 	"weir/topology"
 )
@@ -15,13 +15,13 @@ import (
 func TestSickNodes(t *testing.T) {
 	type bySender = map[topology.NodeID]health.Finding
 	early := time.Unix(1, 0)
-	out := health.Finding{Node: "d", Cause: health.Failing, Evidence: "no model", Since: early, Out: true, Times: 1}
+	out := health.Finding{Node: "d", Cause: health.CauseFailing, Evidence: "no model", Since: early, Out: true, Times: 1}
 	moving := out
 	moving.Move = true
 	gone := out
 	gone.Node = "x"
-	back := health.Finding{Node: "d", Cause: health.Hung, Evidence: "no disk", Since: early.Add(time.Second), Over: true, Times: 3}
-	slow := health.Finding{Node: "d", Cause: health.Slow, Evidence: "3 s"}
+	back := health.Finding{Node: "d", Cause: health.CauseHung, Evidence: "no disk", Since: early.Add(time.Second), Over: true, Times: 3}
+	slow := health.Finding{Node: "d", Cause: health.CauseSlow, Evidence: "3 s"}
 	const isOut = "node d is taken out of role w, and gets only probes: "
 	for name, c := range map[string]struct {
 		found   bySender

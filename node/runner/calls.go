@@ -1,7 +1,7 @@
 package runner
 
 import (
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 

@@ -55,9 +55,9 @@ func (cs *checkpoints) add(x consensus.Checkpoint) {
 	cs.mu.Lock()
 	cs.newest[checkpointKey{x.Pipeline, x.Role, x.Partition}] = cs.mergedLocked(x)
 	cs.mu.Unlock()
-	wait.Raise(cs.some)
+	wait.Notify(cs.some)
 	if x.Done {
-		wait.Raise(cs.last)
+		wait.Notify(cs.last)
 	}
 }
 
@@ -86,7 +86,7 @@ func (cs *checkpoints) restore(batch []consensus.Checkpoint) {
 			cs.newest[key] = cs.mergedLocked(x)
 		}
 	}
-	wait.Raise(cs.some)
+	wait.Notify(cs.some)
 }
 
 // run proposes checkpoints until ctx is done.

@@ -29,7 +29,7 @@ const (
 type situation struct {
 	self  topology.Node
 	state *consensus.State
-	can   connector.Abilities
+	can   connector.TapCapabilities
 	part  *partition
 	input stream.Input
 	claim consensus.Claim

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"weir/consensus"
-	"weir/internal/base/idle"
-	"weir/internal/state/host"
+	"weir/internal/idlereason"
+	"weir/internal/state/shardhost"
 	"weir/topology"
 )
 
@@ -37,7 +37,7 @@ const (
 func decideFate(st standing) (fate, error) {
 	switch {
 	case st.moved:
-		return renews, host.ErrMoved
+		return renews, shardhost.ErrMoved
 	case st.nextRun:
 		return renews, errNextRun
 	case st.stranded:
@@ -78,8 +78,8 @@ const (
 
 // Why a role with shards does not run.
 var (
-	errUnplaced = errors.New(idle.Unplaced)
-	errOlder    = errors.New(idle.Older)
+	errUnplaced = errors.New(idlereason.AwaitingPlacement)
+	errOlder    = errors.New(idlereason.NeedsUpgrade)
 	errStorage  = errors.New("it has begun with another kind of state: start this node with the earlier file, or start over with --from-start")
 )
 

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"weir/internal/state/host"
+	"weir/internal/state/shardhost"
 )
 
 func TestDecideFate(t *testing.T) {
@@ -15,8 +15,8 @@ func TestDecideFate(t *testing.T) {
 		why      error
 	}{
 		"nothing has changed":         {standing{}, continues, nil},
-		"its shards have moved":       {standing{moved: true}, renews, host.ErrMoved},
-		"its last shard has moved":    {standing{moved: true, refused: taken}, renews, host.ErrMoved},
+		"its shards have moved":       {standing{moved: true}, renews, shardhost.ErrMoved},
+		"its last shard has moved":    {standing{moved: true, refused: taken}, renews, shardhost.ErrMoved},
 		"the next run begins":         {standing{nextRun: true}, renews, errNextRun},
 		"others were first":           {standing{refused: taken}, yields, taken},
 		"it has missed a version":     {standing{stranded: true}, restarts, errStranded},

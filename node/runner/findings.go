@@ -3,10 +3,10 @@ package runner
 import (
 	"context"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/topology"
 )
 
@@ -24,7 +24,7 @@ type finding struct {
 func (c *common) onHealth(pipeline string) func(topology.Edge, health.Finding) {
 	return func(e topology.Edge, f health.Finding) {
 		if f.Move {
-			wait.Raise(c.again)
+			wait.Notify(c.again)
 		}
 		select {
 		case c.findings <- finding{f, pipeline, e}:
@@ -41,7 +41,7 @@ func (rn *Runner) NextFindings(ctx context.Context) map[string][]api.SickNode {
 		select {
 		case f := <-rn.findings:
 			rn.tell(f)
-			found[f.pipeline] = append(found[f.pipeline], sick.Of(f.edge.To, f.Finding))
+			found[f.pipeline] = append(found[f.pipeline], healthreport.FromFinding(f.edge.To, f.Finding))
 		case <-ctx.Done():
 		}
 	}

@@ -18,8 +18,8 @@ import (
 // of the claims tell which reading is the later one.
 
 // readingOf returns what a claim has read.
-func readingOf(c consensus.Claim) connector.Reading {
-	r := connector.Reading{Partition: c.Partition, Ledger: c.Ledger}
+func readingOf(c consensus.Claim) connector.PartitionProgress {
+	r := connector.PartitionProgress{Partition: c.Partition, Ledger: c.Ledger}
 	if !c.Shared {
 		_, r.Partition, _ = strings.Cut(c.Partition, ":")
 	}
@@ -42,8 +42,8 @@ func (t *tapRunner) formers(p consensus.Pipeline) (claims []consensus.Claim) {
 		if c.Role != rr.key.Role || !seen {
 			continue
 		}
-		kin := rr.can.Heir.Kin(connector.Reading{Partition: readingOf(c).Partition})
-		if kin == connector.KinFormer || kin == connector.KinOwn && c.Shared != rr.can.Shared {
+		kin := rr.can.Heir.Classify(connector.PartitionProgress{Partition: readingOf(c).Partition})
+		if kin == connector.RelationPrevious || kin == connector.RelationCurrent && c.Shared != rr.can.Shared {
 			claims = append(claims, c)
 		}
 	}
@@ -71,8 +71,8 @@ func (t *tapRunner) addFormerLocked(s *consensus.State, p consensus.Pipeline) (w
 }
 
 // readingAt returns what a run's claim has read up to a low water.
-func readingAt(run *sourceRun, m wire.LowWater) connector.Reading {
-	return connector.Reading{Partition: run.part.here, Ledger: run.claim.Ledger, Position: m.Position, Acked: m.Next > 0}
+func readingAt(run *sourceRun, m wire.LowWater) connector.PartitionProgress {
+	return connector.PartitionProgress{Partition: run.part.here, Ledger: run.claim.Ledger, Position: m.Position, Acked: m.Next > 0}
 }
 
 // tapAt returns the tap that reads a claim's generation from a low water on. It returns nil for a former generation that cannot go on.
@@ -81,16 +81,16 @@ func (t *tapRunner) tapAt(run *sourceRun, from wire.LowWater) (stream.Tap, error
 	if heir == nil || t.rr.inlet != nil {
 		return t.tapFor(run, begun)
 	}
-	kin := heir.Kin(readingAt(run, from))
-	run.former = run.part.former || begun && kin == connector.KinFormer
+	kin := heir.Classify(readingAt(run, from))
+	run.former = run.part.former || begun && kin == connector.RelationPrevious
 	switch {
 	case run.former && run.alone:
 		return nil, errUnconfirmed
 	case run.former && (!begun || run.claim.Shared || t.rr.can.Shared):
 		return nil, nil
 	case run.former:
-		return heir.Resume(run.ctx, t.rr.cfg.Dir, readingAt(run, from)), nil
-	case begun || len(run.claim.Ledger) > 0 && kin == connector.KinOwn:
+		return heir.ResumePrevious(run.ctx, t.rr.cfg.Dir, readingAt(run, from)), nil
+	case begun || len(run.claim.Ledger) > 0 && kin == connector.RelationCurrent:
 		return t.tapFor(run, begun)
 	}
 	ledger, err := t.succeed(run, run.claim.Ledger)
@@ -113,22 +113,22 @@ func (t *tapRunner) succeed(run *sourceRun, ledger []byte) ([]byte, error) {
 		return ledger, nil
 	}
 	p, _ := s.Pipeline(t.rr.key.Pipeline)
-	var later []connector.Reading
+	var later []connector.PartitionProgress
 	for _, c := range t.formers(p) {
 		if len(ledger) == 0 || c.Number > run.claim.Number {
 			later = append(later, readingOf(c))
 		}
 	}
-	own := connector.Reading{Partition: run.part.here, Ledger: ledger}
-	if len(later) == 0 && heir.Kin(own) != connector.KinFormer {
+	own := connector.PartitionProgress{Partition: run.part.here, Ledger: ledger}
+	if len(later) == 0 && heir.Classify(own) != connector.RelationPrevious {
 		return ledger, nil
 	}
-	return heir.Succeed(run.ctx, t.rr.cfg.Dir, own, later)
+	return heir.MergeHistories(run.ctx, t.rr.cfg.Dir, own, later)
 }
 
 // settle ends a former generation at a low water.
 func (t *tapRunner) settle(run *sourceRun, at wire.LowWater) error {
-	ledger, err := t.rr.can.Heir.Settle(run.ctx, readingAt(run, at))
+	ledger, err := t.rr.can.Heir.AckedHistory(run.ctx, readingAt(run, at))
 	if err != nil {
 		return err
 	}

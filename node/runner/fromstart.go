@@ -24,9 +24,9 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		if i < 0 {
 			continue
 		}
-		end, ok := rn.Roles[i].Sink.(connector.Forgetter)
+		end, ok := rn.Roles[i].Sink.(connector.StateClearer)
 		if !ok {
-			end, ok = rn.Roles[i].Tap.(connector.Forgetter)
+			end, ok = rn.Roles[i].Tap.(connector.StateClearer)
 		}
 		inUse := func(p consensus.Pipeline) bool {
 			r, has := p.Whole().Role(name)
@@ -37,7 +37,7 @@ func (rn *Runner) ForgetOutput(ctx context.Context, pipeline string, roles []str
 		case slices.ContainsFunc(rn.Consensus.State().Pipelines, inUse):
 			return said, fmt.Errorf("role %s is at work for a pipeline, so its output stays", name)
 		default:
-			if err := end.Forget(ctx, func(sentence string) { said = append(said, "role "+name+" "+sentence) }); err != nil {
+			if err := end.ClearState(ctx, func(sentence string) { said = append(said, "role "+name+" "+sentence) }); err != nil {
 				return said, fmt.Errorf("role %s: %w", name, err)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/answer"
 	"weir/internal/jobs"
+	"weir/internal/responsecache"
 	"weir/node/internal/quiesce"
 	"weir/node/report"
 	"weir/stream"
@@ -38,7 +38,7 @@ type halt struct {
 func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	whole := p.Whole()
 	hasState := slices.ContainsFunc(whole.Roles, func(r topology.Role) bool { return r.Kind == topology.KindWhole })
-	takesJobs := jobs.TakenBy(whole)
+	takesJobs := jobs.HasJobTap(whole)
 	hasDisk := rn.Self.Disk || slices.ContainsFunc(rn.Consensus.State().Roster, func(n topology.Node) bool { return n.Disk })
 	switch {
 	case p.Failed != nil:
@@ -48,7 +48,7 @@ func (rn *Runner) Haltable(p consensus.Pipeline) []string {
 	case takesJobs && !hasDisk: // The jobs are only in memory.
 		return nil
 	}
-	return quiesce.Haltable(whole, func(r topology.Role) bool {
+	return quiesce.HaltableRoles(whole, func(r topology.Role) bool {
 		claimed := len(p.Partitions(r.Name)) > 0 // A tap that cannot read again makes no claims.
 		return claimed && (r.Kind != topology.KindWhole || rn.Self.Disk)
 	})
@@ -160,7 +160,7 @@ func (rr *roleRun) watchCalls() {
 	if rr.costly.version == nil || rr.costly.journalled {
 		return
 	}
-	var journal answer.Journal
+	var journal responsecache.Journal
 	if !rr.cfg.Remembers && rr.Answers != nil && rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, [16]byte{}) != nil {
 		journal = rr.Answers.Journal(rr.key.Pipeline, rr.key.Role, rr.costly.version()) // That reads the role's files.
 	}

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/topology"
 )
 
@@ -28,8 +28,8 @@ func TestIdleKnowsTheReasons(t *testing.T) {
 		{errStorage, true, true},
 	} {
 		why := c.why.Error()
-		if idle.Final(why) != c.final || idle.Refusal(why) != c.refusal {
-			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, idle.Final(why), idle.Refusal(why), c.final, c.refusal)
+		if idlereason.IsPermanent(why) != c.final || idlereason.IsNodeFault(why) != c.refusal {
+			t.Errorf("%s: final %t, a refusal %t; want %t, %t", why, idlereason.IsPermanent(why), idlereason.IsNodeFault(why), c.final, c.refusal)
 		}
 	}
 }

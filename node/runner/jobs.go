@@ -12,7 +12,7 @@ import (
 	"weir/topology"
 )
 
-// jobTap is a jobs.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.Abilities.
+// jobTap is a jobs.Tap, or a tap that wraps one. It stands for the tap that In makes, so it has no place in connector.TapCapabilities.
 type jobTap interface {
 	In(log jobs.Log, pipeline string) stream.Tap
 }
@@ -30,7 +30,7 @@ func (rn *Runner) withJobs(p consensus.Pipeline, cfg Role) Role {
 
 // stamp returns what notes the steps of the jobs of a pipeline; nil: the pipeline has no jobs.
 func (c *common) stamp(p consensus.Pipeline, role string) func(*stream.Record, map[string]string, time.Time) map[string]string {
-	if !jobs.TakenBy(p.Pipeline) {
+	if !jobs.HasJobTap(p.Pipeline) {
 		return nil
 	}
 	return jobs.Stamp(role, string(c.Self.ID))
@@ -38,7 +38,7 @@ func (c *common) stamp(p consensus.Pipeline, role string) func(*stream.Record, m
 
 // handler returns the handler of a role, which may work on jobs.
 func (c *common) handler(p consensus.Pipeline, role string, h stream.Handler) stream.Handler {
-	if h == nil || !jobs.TakenBy(p.Pipeline) {
+	if h == nil || !jobs.HasJobTap(p.Pipeline) {
 		return h
 	}
 	return c.Jobs.Handler(c.Consensus, p.Name, role, h)
@@ -50,13 +50,13 @@ const statefulBatchBytes = 1 << 20
 // batchOf returns the limits of a role's batches; 0: the default. A job cannot end before its whole batch is handed on, and the log has
 // room for few results of open jobs. So a handler gets one job at a time, and the result sink as many as one command holds.
 func batchOf(p consensus.Pipeline, r topology.Role, cfg Role) (records, bytes int) {
-	if step.Logged(r).Stateful {
+	if step.KindOfRole(r).Stateful {
 		return 0, statefulBatchBytes
 	}
 	if _, results := cfg.Sink.(*jobs.Sink); results {
 		return consensus.NewsMax, jobs.WriteBytes
 	}
-	if cfg.Handler != nil && jobs.TakenBy(p.Pipeline) {
+	if cfg.Handler != nil && jobs.HasJobTap(p.Pipeline) {
 		return 1, 0
 	}
 	return 0, 0
@@ -71,7 +71,7 @@ func (c *common) deadOf(p consensus.Pipeline) func(context.Context, stream.Lette
 		}
 		return nil
 	}
-	if jobs.TakenBy(p.Pipeline) {
+	if jobs.HasJobTap(p.Pipeline) {
 		return jobs.Failed(c.Consensus, string(c.Self.ID), c.Dead)
 	}
 	return c.Dead

@@ -110,7 +110,7 @@ func (m *lagMeter) ask(fresh, patience time.Duration) <-chan struct{} {
 	case !m.runs:
 	case m.ended == nil && age >= max(fresh, min(lagShare*m.took, lagRestMax)):
 		m.began, m.ended = time.Now(), make(chan struct{})
-		wait.Raise(m.asked)
+		wait.Notify(m.asked)
 	case age >= patience:
 		return nil
 	}
@@ -143,7 +143,7 @@ func (t *tapRunner) measureLags(ctx context.Context) error {
 	for part, c := range calls {
 		lags := rr.can.Lags
 		if rr.can.Rereads != nil {
-			lags = connector.AbilitiesOf(rr.can.Rereads.Beyond(c.Ledger)).Lags
+			lags = connector.TapCapabilitiesOf(rr.can.Rereads.Beyond(c.Ledger)).Lags
 		}
 		if lags == nil {
 			continue

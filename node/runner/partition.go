@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"weir/consensus"
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/stream/wire"
@@ -39,7 +39,7 @@ type partition struct {
 	first    wire.LowWater // likewise the position that identifies the input of its generation, while nothing is acked
 
 	lag   lagGauge
-	aside aside.Tally
+	aside badinput.Counter
 }
 
 // resumeAt returns where the reading of a claim begins. known is what the nodes downstream know. A recovered log may have got its
@@ -79,7 +79,7 @@ type sourceRun struct {
 	alone  bool           // no leader has confirmed the claim, so its position may be old
 
 	// The goroutine that reads sets these.
-	former bool          // the generation is of a connector.KinFormer
+	former bool          // the generation is of a connector.RelationPrevious
 	acked  wire.LowWater // how far the generation is acked
 	ledger []byte        // for the log; empty: it has the newest
 	done   bool          // the partition is read to its end, and acked
@@ -90,7 +90,7 @@ type sourceRun struct {
 // reopen opens a partition at its start. It returns an error if the first record does not end at first, as it did before: then the
 // input is another one.
 func reopen(ctx context.Context, tap stream.Tap, name string, first stream.Position) (stream.Reader, error) {
-	if t := connector.AbilitiesOf(tap).Comparer; t != nil {
+	if t := connector.TapCapabilitiesOf(tap).Comparer; t != nil {
 		return t.Again(ctx, name, first)
 	}
 	r, err := tap.Open(ctx, name, nil) // before the check, so that an input which is replaced in between is found

@@ -12,7 +12,7 @@ import (
 // keepParts has a merge store the parts that a replay of its branches' dead letters needs. A job is retried as a whole instead.
 func (rr *roleRun) keepParts(p consensus.Pipeline) {
 	store := rr.deadOf(p)
-	if rr.inlet == nil || store == nil || jobs.TakenBy(p.Pipeline) {
+	if rr.inlet == nil || store == nil || jobs.HasJobTap(p.Pipeline) {
 		return
 	}
 	rr.inlet.KeepParts(func(role string) bool {

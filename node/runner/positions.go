@@ -14,9 +14,9 @@ import (
 	"sync"
 
 	"weir/consensus"
-	"weir/internal/base/exit"
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/base/wholefile"
+	"weir/internal/exitcode"
 	"weir/topology"
 )
 
@@ -81,10 +81,10 @@ func (ps *positions) read(p consensus.Pipeline) (kept keptPositions, _ error) {
 		err = json.Unmarshal(text, &kept)
 	}
 	if err != nil {
-		return kept, exit.Errorf(exit.Disk, "read %s: %w: put it back, or start over with --from-start", ps.path, err)
+		return kept, exitcode.Errorf(exitcode.Disk, "read %s: %w: put it back, or start over with --from-start", ps.path, err)
 	}
 	if kept.Version > positionsVersion {
-		return kept, exit.Errorf(exit.Config, "%s was written by a newer weir", ps.path)
+		return kept, exitcode.Errorf(exitcode.Config, "%s was written by a newer weir", ps.path)
 	}
 	kept.Claims = slices.DeleteFunc(kept.Claims, func(c consensus.Claim) bool {
 		r, stays := p.Role(c.Role)
@@ -150,7 +150,7 @@ func (ps *positions) proposeClaim(ctx context.Context, old consensus.Claim) erro
 		err = claim()
 	}
 	if err == nil && (!bytes.Equal(now.Position, old.Position) || !bytes.Equal(now.Ledger, old.Ledger)) {
-		return exit.Errorf(exit.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
+		return exitcode.Errorf(exitcode.Busy, "the cluster has no room for its position: run this again when other pipelines have ended")
 	}
 	return err
 }
@@ -223,8 +223,8 @@ func (ps *positions) save() error {
 	if text == nil || bytes.Equal(text, ps.written) {
 		return nil
 	}
-	if err := wholefile.Replace(ps.path, text, true); err != nil {
-		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+	if err := atomicfile.Replace(ps.path, text, true); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	ps.written = text
 	return nil

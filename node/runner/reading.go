@@ -62,7 +62,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 	if cfg.Quota != nil {
 		defer cfg.Quota.AfterSpent(rr.stopReading)()
 	}
-	var reader connector.ReaderAbilities // It is set when the partition is open.
+	var reader connector.ReaderCapabilities // It is set when the partition is open.
 	if !rr.can.ReadsOnce {
 		cfg.OnLowWater = func(m wire.LowWater) {
 			run.part.lowWater, run.acked = m, m
@@ -112,7 +112,7 @@ func (t *tapRunner) read(run *sourceRun) error {
 		rr.Log.Info("a partition is read on", "role", rr.key.Role, "partition", run.part.name, "next", cfg.Next)
 	}
 	run.part.lag.note(run.acked)
-	reader = connector.ReaderAbilitiesOf(cfg.Reader)
+	reader = connector.ReaderCapabilitiesOf(cfg.Reader)
 	if guard != nil {
 		guard.Reader = cfg.Reader
 		cfg.Reader = guard
@@ -123,13 +123,13 @@ func (t *tapRunner) read(run *sourceRun) error {
 	s.Pause(rr.paused || rr.lapsed)
 	run.source = s
 	rr.mu.Unlock()
-	reading := run.part.aside.Context(rr.reading, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
+	reading := run.part.aside.NewContext(rr.reading, rr.Log.With("pipeline", rr.key.Pipeline, "role", rr.key.Role))
 	err = errors.Join(s.Run(run.ctx, t.whileStored(reading, run)), cfg.Reader.Close())
 	if err == nil && rr.owesGeneration(run.part.name) {
 		return t.renumber(run)
 	}
 	if reader.Files != nil {
-		run.open = reader.Files.Counted(run.acked.Position)
+		run.open = reader.Files.CountedFiles(run.acked.Position)
 	}
 	if run.former {
 		return t.concludeFormer(run, reader.Ledger, err)
@@ -257,7 +257,7 @@ func (t *tapRunner) renew(run *sourceRun, gen uint64, why error) error {
 		ledger = run.ledger
 	}
 	rr.Hooks.Sometimes("a partition begins again")
-	routine := rr.can.Rereads != nil && connector.IsRoutine(why)
+	routine := rr.can.Rereads != nil && connector.IsRoutineReset(why)
 	if routine { // from its start, the partition would come to the same place again
 		if err := t.awaitLedgers(run); err != nil {
 			return err

@@ -4,8 +4,8 @@ import (
 	"context"
 	"sync"
 
-	"weir/internal/base/answer"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 
@@ -15,7 +15,7 @@ type relay struct {
 	mu   sync.Mutex
 	legs []*leg // the oldest first; the last one gets the batches
 
-	endedCalls answer.Calls // of the legs that have ended
+	endedCalls responsecache.Calls // of the legs that have ended
 }
 
 // leg is one handler of a relay.
@@ -115,9 +115,9 @@ func (r *relay) ErrLost() uint64 {
 	return 0
 }
 
-// Missing implements field.Counter.
-func (r *relay) Missing() []field.Count {
-	if h, ok := r.oldest().Handler.(field.Counter); ok {
+// Missing implements fieldpath.MissingCounter.
+func (r *relay) Missing() []fieldpath.Count {
+	if h, ok := r.oldest().Handler.(fieldpath.MissingCounter); ok {
 		return h.Missing()
 	}
 	return nil

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 )
 
 var errNoPlace = errors.New("it has remember, which needs a node with --data-dir, and none of an older release")

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/node/api"
-	"weir/node/internal/sick"
+	"weir/node/internal/healthreport"
 	"weir/node/report"
 	"weir/stream"
 )
@@ -68,7 +68,7 @@ func (rr *roleRun) report() report.Role {
 		out.ErrLost = h.ErrLost()
 	}
 	out.Calls = callsOf(rr.cfg.Handler)
-	if c, ok := rr.cfg.Handler.(field.Counter); ok {
+	if c, ok := rr.cfg.Handler.(fieldpath.MissingCounter); ok {
 		out.Fields = c.Missing()
 	}
 	if rr.inlet != nil {
@@ -153,7 +153,7 @@ func (rr *roleRun) reportTap(out *report.Role) {
 		if rr.can.OpenBytes != nil && p.done {
 			t.OpenBytes = rr.can.OpenBytes()
 		}
-		t.SetAside, t.SetAsideReason = p.aside.Items()
+		t.SetAside, t.SetAsideReason = p.aside.Stats()
 		t.Lag, t.LagError = p.lag.lag(st, p.done)
 		if t.Lag.Far && rr.outlet.FeedsBuffer() && p.lag.inFlight(st) {
 			t.Lag.Far = false
@@ -184,7 +184,7 @@ func (is *injections) count(in *Injection) {
 	for i := range r.Edges {
 		r.Edges[i].Links, r.Edges[i].InflightRecords, r.Edges[i].CreditUsed, r.Edges[i].CreditLimit = 0, 0, 0, 0
 		r.Edges[i].SuspectRecords, r.Edges[i].RetryRecords, r.Edges[i].WaitingSlots, r.Edges[i].Cramped = 0, 0, 0, report.Cramped{}
-		r.Edges[i].Sick = sick.Ended(r.Edges[i].Sick)
+		r.Edges[i].Sick = healthreport.MarkRecovered(r.Edges[i].Sick)
 	}
 	key := Key{in.Pipeline, in.Tap}
 	is.mu.Lock()

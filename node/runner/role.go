@@ -3,10 +3,10 @@ package runner
 import (
 	"time"
 
-	"weir/internal/base/prune"
-	"weir/internal/base/quota"
 	"weir/internal/connector"
-	"weir/internal/state/host"
+	"weir/internal/fieldprune"
+	"weir/internal/linelimit"
+	"weir/internal/state/shardhost"
 	"weir/stream"
 	"weir/topology"
 )
@@ -49,11 +49,11 @@ type Role struct {
 	// Counted says what the whole roles downstream of a Tap keep of its lines. Assemble sets it.
 	Counted connector.Counted
 	// Pruning lets the blocks of a Tap lose their unread fields; nil: they stay whole. Assemble sets it.
-	Pruning *prune.Gate
+	Pruning *fieldprune.Gate
 	// Quota has the lines that a Tap may read in a run with --limit; nil: any number.
-	Quota *quota.Tap
+	Quota *linelimit.Tap
 	// CallQuota has the lines for which a Handler may make calls in such a run; nil: any number. The caller ends the run when it is spent.
-	CallQuota *quota.Calls
+	CallQuota *linelimit.Calls
 	// With are roles that each node of this role serves too, such as the one that adds up the partial sums of an aggregate.
 	With []Role
 	// Dir is the directory of the pipeline file. A Sink continues its file there when the directory has moved. Assemble sets it.
@@ -66,13 +66,13 @@ type Role struct {
 	Cut func(records string) (stream.Tap, stream.Sink, error)
 	// Shard opens the role over a store of keyed state, which may have a copy. Tap and Sink are then optional, and used only where the role
 	// has begun without a store or runs beside older nodes. Assemble sets it.
-	Shard host.Open
+	Shard shardhost.Open
 }
 
 // cutAs has a tap cut its input as the log says, whatever the file of this node says. A merge relies on the lines of the log, and
 // positions on either cut.
 func (c *Role) cutAs(r topology.Role) (err error) {
-	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.AbilitiesOf(c.Tap).ReadsOnce) {
+	if c.Cut != nil && (r.Records == "line" || r.Records == "block" && !connector.TapCapabilitiesOf(c.Tap).ReadsOnce) {
 		c.Tap, c.Sink, err = c.Cut(r.Records)
 	}
 	return err

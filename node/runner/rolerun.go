@@ -16,7 +16,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/connector"
-	"weir/internal/split"
+	"weir/internal/sendsplit"
 	"weir/internal/state"
 	"weir/stream"
 	"weir/topology"
@@ -34,13 +34,13 @@ type roleRun struct {
 	*common
 	key    Key
 	cfg    Role
-	can    connector.Abilities // of cfg.Tap
-	parcel *parcel             // what its newest handler was made from, if it has a Spec; only Runner.Run uses it
-	outlet *stream.Outlet      // nil: a sink
-	inlet  *stream.Inlet       // nil: a tap
-	input  state.Input         // nil: a tap or a handler
-	state  state.Role          // nil: it is no whole role
-	lag    *lagMeter           // nil: it has no tap that knows its lag
+	can    connector.TapCapabilities // of cfg.Tap
+	parcel *parcel                   // what its newest handler was made from, if it has a Spec; only Runner.Run uses it
+	outlet *stream.Outlet            // nil: a sink
+	inlet  *stream.Inlet             // nil: a tap
+	input  state.Input               // nil: a tap or a handler
+	state  state.Role                // nil: it is no whole role
+	lag    *lagMeter                 // nil: it has no tap that knows its lag
 
 	moved func(consensus.Pipeline) bool // It reports whether the log gives this node other shards than the role runs with.
 
@@ -101,7 +101,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	rr.began = s.Began
 	rr.openState(p, r)
 	cfg = rr.cfg
-	can := connector.AbilitiesOf(cfg.Tap)
+	can := connector.TapCapabilitiesOf(cfg.Tap)
 	rr.can = can
 	if can.ReadsOnce {
 		rr.cfg.Patience = max(cfg.Patience, DrainLost) + cfg.Pauses
@@ -115,7 +115,7 @@ func newRoleRun(ctx context.Context, c *common, s *consensus.State, p consensus.
 	if cfg.Sink == nil || cfg.Tap != nil {
 		rr.outlet = stream.NewOutlet(stream.OutletConfig{
 			Slack:    c.Slack,
-			Pipeline: p.Name, Role: r.Name, Twin: split.FirstTwin(p.Pipeline, r.Name), Budget: c.Budget,
+			Pipeline: p.Name, Role: r.Name, Twin: sendsplit.CanonicalRole(p.Pipeline, r.Name), Budget: c.Budget,
 			Share: rr.share(), RecordMax: p.RecordMax, BlockMax: can.BlockMax, Hooks: c.Hooks, Stamp: c.stamp(p, r.Name),
 			Awaited: can.Awaited || r.Jobs != nil, Fail: rr.fail, OnHealth: c.onHealth(p.Name),
 		})

@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/answers"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/jobs/admit"
-	"weir/internal/state/host"
+	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/shardhost"
 	"weir/node/links"
 	"weir/stream"
 	"weir/topology"
@@ -33,7 +33,7 @@ type Config struct {
 	Roles     []Role
 	Consensus *consensus.Consensus
 	Links     *links.Opener
-	Stores    *host.Host // nil: no role has a Shard
+	Stores    *shardhost.Host // nil: no role has a Shard
 	Budget    *stream.Budget
 	Slack     func() time.Duration
 	Dead      func(context.Context, stream.Letter) error // stores a dead letter; nil: the pipeline fails instead
@@ -46,7 +46,7 @@ type Config struct {
 	// PositionsFile is where the node of a caller keeps the positions of OwnPipeline; "": only the log has them.
 	PositionsFile, OwnPipeline string
 	// Answers has the remembered answers and the journals of roles. It may be nil.
-	Answers *answers.Service
+	Answers *cachestore.Service
 	// Expected is as in node.Config.
 	Expected map[string]int
 	// Older reports whether a node runs a release before 0.4.0. nil: none does.
@@ -140,7 +140,7 @@ func New(cfg Config) *Runner {
 		retire: make(chan Key), roles: make(map[Key]*roleRun), changed: make(chan struct{}), idle: make(map[Key]string),
 		adopted: make(map[Key]adoption), parcels: make(map[Key]*parcel), unable: make(map[Key]bool), probations: make(map[Key]probation),
 		offers: make(map[Key]uint64), offerDue: make(chan struct{}, 1), tried: make(map[Key]uint64),
-		last: jobs.Without(cfg.Consensus.State()),
+		last: jobs.StripJobs(cfg.Consensus.State()),
 	}
 }
 
@@ -159,7 +159,7 @@ func (rn *Runner) Run(ctx context.Context) (err error) {
 	for {
 		changed := rn.Consensus.Changed()
 		s, old := rn.Consensus.State(), rn.last
-		rn.last = jobs.Without(s)
+		rn.last = jobs.StripJobs(s)
 		if s.Began != old.Began {
 			rn.witness(ctx, old)
 			rn.checkpoints.resend()
@@ -328,7 +328,7 @@ func (rn *Runner) StopReading() bool {
 		}
 	}
 	rn.injections.stop()
-	wait.Raise(rn.offerDue)
+	wait.Notify(rn.offerDue)
 	return first
 }
 

@@ -7,7 +7,7 @@ import (
 
 	"weir/consensus"
 	"weir/consensus/state"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node/report"
 	"weir/topology"
 )
@@ -53,7 +53,7 @@ func (rr *roleRun) flawRun(ctx context.Context) error {
 		return nil
 	}
 	p, _ := rr.Consensus.State().Pipeline(rr.key.Pipeline)
-	flaw := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exit.Data})
+	flaw := state.FlawRun(p, consensus.Failure{Reason: "lines failed: see weir dead list", ExitCode: exitcode.Data})
 	return rr.Consensus.ProposeUntil(ctx, flaw, func(s *consensus.State) bool {
 		now, _ := s.Pipeline(p.Name)
 		return now.Round() != rr.round || !now.Runs.Running() || now.Runs.Flaw.Reason != ""

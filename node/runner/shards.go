@@ -9,7 +9,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/wait"
 	"weir/internal/state"
-	"weir/internal/state/host"
+	"weir/internal/state/shardhost"
 	"weir/stream"
 	"weir/topology"
 )
@@ -43,7 +43,7 @@ func (rn *Runner) chooseStorage(s *consensus.State, p consensus.Pipeline, r topo
 		rn.mu.Lock()
 		rn.offers[Key{p.Name, r.Name}] = p.Version
 		rn.mu.Unlock()
-		wait.Raise(rn.offerDue)
+		wait.Notify(rn.offerDue)
 	}
 	return err
 }
@@ -84,7 +84,7 @@ func (rn *Runner) offer(ctx context.Context) {
 		if !rn.upgraded(s) {
 			due = nil
 			rn.offerOverdue.Store(time.Since(since) > releaseWait+rn.Slack())
-			wait.Raise(rn.again) // Gossip may have told of an older node.
+			wait.Notify(rn.again) // Gossip may have told of an older node.
 		}
 		for _, cmd := range due {
 			if rn.Consensus.Propose(ctx, cmd) != nil {
@@ -170,15 +170,15 @@ func (rr *roleRun) openState(p consensus.Pipeline, r topology.Role) {
 			rr.input = newSinkInput(rr)
 		}
 		if tap, ok := rr.cfg.Tap.(stream.WholeTap); ok {
-			rr.state = state.Spool(rr.input, tap)
+			rr.state = state.NewSpoolRole(rr.input, tap)
 		}
 		return
 	}
-	shards := rr.Stores.Role(host.RoleConfig{
+	shards := rr.Stores.Role(shardhost.RoleConfig{
 		Pipeline: p, Role: r, Open: rr.cfg.Shard, Misrouted: rr.resetLinks, Dead: rr.countFailed(rr.deadOf(p)),
 		Moved: func() {
-			rr.cancel(host.ErrMoved)
-			wait.Raise(rr.again)
+			rr.cancel(shardhost.ErrMoved)
+			wait.Notify(rr.again)
 		},
 	})
 	rr.moved = func(p consensus.Pipeline) bool { return !shards.Current(p) }

@@ -112,7 +112,7 @@ func (rn *Runner) order(ctx context.Context, p consensus.Pipeline, r topology.Ro
 				release = sync.OnceFunc(release)
 			}
 			pc.got.Store(&received{maker, release, err})
-			wait.Raise(rn.again)
+			wait.Notify(rn.again)
 			if r.Kind != topology.KindWhole {
 				rn.tellFit(ctx, key, err == nil)
 			}

@@ -21,13 +21,13 @@ func (rn *Runner) watchDisk(ctx context.Context) {
 		rest.extend(time.Now())
 		rn.Log.Warn("the disk takes no state: other nodes take over where they have a copy", "cause", rn.Stores.Trouble())
 		rn.diskRests.Store(true)
-		wait.Raise(rn.offerDue)
+		wait.Notify(rn.offerDue)
 		if wait.Sleep(ctx, time.Until(rest.until)) != nil || wait.Until(ctx, rn.Stores.Changed, works) != nil {
 			return
 		}
 		rn.Log.Info("the disk takes state again")
 		rn.diskRests.Store(false)
-		wait.Raise(rn.offerDue)
+		wait.Notify(rn.offerDue)
 	}
 }
 
@@ -42,11 +42,11 @@ func (rn *Runner) sickDisk() api.SickDisk {
 	}
 	disk := api.SickDisk{Node: string(rn.Self.ID), Cause: string(trouble)}
 	switch trouble {
-	case store.Full:
+	case store.DiskFull:
 		disk.Text = fmt.Sprintf("the disk of node %s is full", disk.Node)
-	case store.Hung:
+	case store.DiskHung:
 		disk.Text = fmt.Sprintf("the disk of node %s hangs", disk.Node)
-	case store.Failed:
+	case store.DiskFailed:
 		disk.Text = fmt.Sprintf("the disk of node %s has failed: %v", disk.Node, rn.Stores.Broken())
 	default:
 		return api.SickDisk{}

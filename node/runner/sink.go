@@ -8,7 +8,7 @@ import (
 	"syscall"
 
 	"weir/consensus"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/stream"
 )
 
@@ -46,8 +46,8 @@ func (in sinkInput) Run(ctx context.Context) error {
 
 func (in sinkInput) Handlers() []*stream.SinkHandler { return []*stream.SinkHandler{in.SinkHandler} }
 
-func (in sinkInput) Missing() []field.Count {
-	if counter, ok := in.rr.cfg.Sink.(field.Counter); ok {
+func (in sinkInput) Missing() []fieldpath.Count {
+	if counter, ok := in.rr.cfg.Sink.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
 	}
 	return nil

@@ -267,7 +267,7 @@ func (t *tapRunner) follow(ctx context.Context) {
 			claim: c, whole: rr.state != nil, known: known, alone: alone, stopped: rr.reading.Err() != nil,
 		}
 		if part.former {
-			now.can = connector.Abilities{Shared: c.Shared}
+			now.can = connector.TapCapabilities{Shared: c.Shared}
 		}
 		if c, wanted := t.stepLocked(ctx, now); wanted {
 			want = append(want, c)

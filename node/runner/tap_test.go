@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/consensus"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/stream"
 	"weir/topology"
 )
@@ -31,7 +31,7 @@ func TestFirstGenerationIsGuarded(t *testing.T) {
 		t.Fatal("a partition without a ledger has no guard")
 	}
 	g.Reader = r
-	if _, _, err := g.Next(t.Context()); stream.ExitCode(err) != exit.Config {
+	if _, _, err := g.Next(t.Context()); stream.ExitCode(err) != exitcode.Config {
 		t.Errorf("an input that starts over gives %v", err)
 	}
 }
@@ -52,7 +52,7 @@ func TestOlderNodeDividesOrderedInput(t *testing.T) {
 		p := consensus.Pipeline{Claims: []consensus.Claim{{Role: "in", Partition: c.reads}, {Role: "in", Partition: c.logged}}}
 		p.Name = "p"
 		s := &consensus.State{Roster: []topology.Node{{ID: "a", Roles: []string{"in"}}}, Pipelines: []consensus.Pipeline{p}}
-		if err := newTapRunner(rr).checkForm(s); (stream.ExitCode(err) == exit.Config) != c.stops {
+		if err := newTapRunner(rr).checkForm(s); (stream.ExitCode(err) == exitcode.Config) != c.stops {
 			t.Errorf("%+v: got %v", c, err)
 		}
 	}

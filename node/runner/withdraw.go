@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
 	"weir/internal/connector"
+	"weir/internal/health"
 	"weir/stream"
 )
 
@@ -49,7 +49,7 @@ func (rr *roleRun) withdraw(err error) {
 	if ejected {
 		rr.Log.Warn("role is left to other nodes", "pipeline", rr.key.Pipeline, "role", rr.key.Role, "err", err)
 		rr.cancel(&withdrawal{error: err})
-		wait.Raise(rr.again)
+		wait.Notify(rr.again)
 	}
 }
 
@@ -89,11 +89,11 @@ type localFlush struct {
 func (s localFlush) Flush(ctx context.Context, all bool) (int, error) {
 	left, err := s.BufferedSink.Flush(ctx, all)
 	if _, retry := stream.RetryAfter(err); err != nil && !retry {
-		err = health.Local(err)
+		err = health.MarkLocal(err)
 	}
 	return left, err
 }
 
 func (s localFlush) Refused(r *stream.Record) stream.FailedLines {
-	return connector.Refused(s.BufferedSink, r)
+	return connector.RejectedLines(s.BufferedSink, r)
 }

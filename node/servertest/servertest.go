@@ -285,7 +285,7 @@ func (s *Server) signal(sig syscall.Signal) {
 	pid := s.cmd.Process.Pid
 	pids := []int{pid}
 	s.frozen = sig == syscall.SIGSTOP
-	for child, parent := range platform.Parents() {
+	for child, parent := range platform.ParentPIDs() {
 		if parent == pid {
 			pids = append(pids, child)
 		}

@@ -57,10 +57,10 @@ type (
 )
 
 // HeaderUnended marks a record after which a file and a Writer put no newline.
-const HeaderUnended = write.HeaderUnended
+const HeaderUnended = write.HeaderNoNewline
 
 // Unended returns the header of such a record.
-func Unended() map[string]string { return write.Unended() }
+func Unended() map[string]string { return write.NoNewlineHeader() }
 
 // OpenFile opens or creates a file, and locks it until Close. A record that comes twice is written once.
 func OpenFile(cfg FileConfig) (stream.Sink, error) { return write.OpenFile(cfg) }
@@ -78,7 +78,7 @@ func Writer(w io.Writer, name string) stream.Sink { return write.Writer(w, name)
 func Discard() stream.Sink { return write.Discard() }
 
 // DiskFailed returns the error of a Write to path: a stream.Retry if the disk is full, or else a *DiskError that stops the run.
-func DiskFailed(path string, err error) error { return write.DiskFailed(path, err) }
+func DiskFailed(path string, err error) error { return write.ClassifyDiskError(path, err) }
 
 // Postgres returns a sink that makes each line a row of a table, and acks it when it is committed.
 func Postgres(url, table string, columns ...Column) (stream.Sink, error) {
@@ -98,7 +98,7 @@ func OpenSQLite(path string, of TableConfig) stream.Sink { return sqlite.NewSink
 
 // WarnMissing wraps s, and warns about columns that are NULL in most rows. The log may be nil.
 func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
-	return table.WarnMissing(s, columns, log)
+	return table.WarnOfNullColumns(s, columns, log)
 }
 
 // Redis returns a sink that appends each line to a stream of Redis, once.
@@ -122,7 +122,7 @@ func DeadLetters(do func(role, reason string, body []byte)) stream.Sink {
 }
 
 type function struct {
-	store.Unseen
+	store.NoDedup
 	do func(header map[string]string, body []byte)
 }
 

@@ -29,7 +29,7 @@ func BenchmarkStores(b *testing.B) {
 				}
 				defer s.Close()
 				seq := uint64(0)
-				rs := storetest.Numbered(0, n)
+				rs := storetest.NumberedRecords(0, n)
 				for i := range rs {
 					rs[i].Body = fmt.Appendf(nil, "%0100d", i)
 				}

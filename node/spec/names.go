@@ -2,9 +2,9 @@ package spec
 
 import (
 	"weir/internal/base/glob"
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
-	"weir/internal/base/spell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/base/spellcheck"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/file"
@@ -97,38 +97,38 @@ type (
 
 // Values and errors.
 type (
-	URL         = connector.URL    // an address that is printed without its password
-	Secret      = keys.Secret      // a text that is never printed
-	Pos         = keys.Pos         // a place in a pipeline File: its Line and Col
-	Error       = keys.Error       // what is wrong at a Pos, in the sentence Text
-	NotYetError = keys.NotYetError // What the file asks for at a Pos is not in this version.
+	URL         = connector.URL         // an address that is printed without its password
+	Secret      = configkey.Secret      // a text that is never printed
+	Pos         = configkey.Pos         // a place in a pipeline File: its Line and Col
+	Error       = configkey.Error       // what is wrong at a Pos, in the sentence Text
+	NotYetError = configkey.NotYetError // What the file asks for at a Pos is not in this version.
 )
 
 // Nearest returns the candidate that is most like word, or "".
-func Nearest(word string, candidates []string) string { return spell.Nearest(word, candidates) }
+func Nearest(word string, candidates []string) string { return spellcheck.Nearest(word, candidates) }
 
 // Literal is a pattern of a glob that matches only this path.
 func Literal(path string) string { return glob.Quote(path) }
 
 // CheckGlob returns what is wrong with the pattern of a glob, on any machine.
-func CheckGlob(pattern string) error { return glob.Check(pattern) }
+func CheckGlob(pattern string) error { return glob.Validate(pattern) }
 
 // OwnStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it.
-func OwnStream(path string) bool { return file.OwnStream(path) }
+func OwnStream(path string) bool { return file.IsPerProcessStream(path) }
 
 // CheckFileName returns what is wrong with the name of the files of a sink.
 func CheckFileName(name string) error { return write.CheckFileName(name) }
 
 // FillFileName calls word for what stands in braces in a name, until that returns an error, and text for what stands between.
 func FillFileName(name string, word func(string) error, text func(string)) error {
-	return write.FillFileName(name, word, text)
+	return write.WalkNameTemplate(name, word, text)
 }
 
 // SplitObjectKey returns the directories at the start of a key that no record names, and the rest.
 func SplitObjectKey(key string) (prefix, name string) { return s3.SplitObjectKey(key) }
 
 // DefaultOK returns the exit codes that ack by default: 0, and also 1 for a program such as grep.
-func DefaultOK(exec []string, sh string) []int { return shell.DefaultOK(exec, sh) }
+func DefaultOK(exec []string, sh string) []int { return shellcmd.DefaultOKCodes(exec, sh) }
 
 // Unbuffered returns what to write so that a command does not buffer its output, such as "sed -u"; "" if it is not known to buffer.
-func Unbuffered(exec []string, sh string) string { return shell.Unbuffered(exec, sh) }
+func Unbuffered(exec []string, sh string) string { return shellcmd.UnbufferedHint(exec, sh) }

@@ -187,7 +187,7 @@ func outputOf(t *testing.T, filter, line string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := p.Machine(1 << 10)
+	m := p.NewMachine(1 << 10)
 	if err := m.Load([]byte(line)); err != nil {
 		t.Fatal(err)
 	}

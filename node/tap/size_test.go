@@ -9,8 +9,8 @@ import (
 
 func TestSize(t *testing.T) {
 	dir := t.TempDir()
-	a, packed := taptest.Write(t, dir, "a.txt", "12345\n"), taptest.Write(t, dir, "b.txt.gz", "no size")
-	taptest.Write(t, dir, "c.txt", "123\n")
+	a, packed := taptest.WriteFile(t, dir, "a.txt", "12345\n"), taptest.WriteFile(t, dir, "b.txt.gz", "no size")
+	taptest.WriteFile(t, dir, "c.txt", "123\n")
 	for want, tps := range map[int64][]spec.Tap{
 		6:  {{File: a}},
 		10: {{Glob: []string{dir + "/*.txt"}}, {Generate: &spec.Generate{Records: 2, Size: 4}}},

@@ -37,13 +37,13 @@ type Config = text.Config
 
 // These types configure taps.
 type (
-	Origin      = text.Origin    // Records get headers with this Host, and with Path if it is set, or else the name of their source.
-	Spread      = text.Spread    // It keeps blocks small enough for all workers of a cluster to be busy. NewSpread makes one.
-	Store       = read.Store     // It holds what Objects reads, and has the methods List, Stat, Open and Away.
-	Generated   = generate.Lines // Generate makes so many Records (0: no end) of Size bytes, at a Rate a second (0: no limit).
-	HTTPListen  = http.Listen    // HTTP serves Path at the address Listen. Token is a bearer token, and Cert and Key are PEM files for TLS.
-	RedisStream = redis.Stream   // Redis reads the Stream at URL. Field names the body; by default it is the only field, or all as JSON.
-	RunProgram  = program.Run    // A func(ctx context.Context, stdout *os.File, rest func() (held bool)) error runs a program once.
+	Origin      = text.Origin     // Records get headers with this Host, and with Path if it is set, or else the name of their source.
+	Spread      = text.Spread     // It keeps blocks small enough for all workers of a cluster to be busy. NewSpread makes one.
+	Store       = read.Store      // It holds what Objects reads, and has the methods List, Stat, Open and Away.
+	Generated   = generate.Lines  // Generate makes so many Records (0: no end) of Size bytes, at a Rate a second (0: no limit).
+	HTTPListen  = http.Listen     // HTTP serves Path at the address Listen. Token is a bearer token, and Cert and Key are PEM files for TLS.
+	RedisStream = redis.Stream    // Redis reads the Stream at URL. Field names the body; by default it is the only field, or all as JSON.
+	RunProgram  = program.RunFunc // A func(ctx context.Context, stdout *os.File, rest func() (held bool)) error runs a program once.
 )
 
 // These errors say that the input is wrong, so that reading it again does not help.
@@ -60,28 +60,28 @@ type (
 type Cutter = text.Cutter
 
 // BlockBytesMax is the most that Config.BlockMax may be, in bytes.
-const BlockBytesMax = text.BlockBytesMax
+const BlockBytesMax = text.MaxPlannedBlockBytes
 
 // ErrNoLines says that the input of a Cutter has a zero byte, or a line that is too long.
 var ErrNoLines = text.ErrNoLines
 
 // File is a tap that reads one file to its end.
-func File(path string, cfg Config) (stream.Tap, error) { return read.File(path, cfg) }
+func File(path string, cfg Config) (stream.Tap, error) { return read.NewFileTap(path, cfg) }
 
 // Follow is a tap that reads the lines of a file as they are written, and through rotation, like `tail -n +1 -F`.
-func Follow(path string, cfg Config) (stream.Tap, error) { return read.Follow(path, cfg) }
+func Follow(path string, cfg Config) (stream.Tap, error) { return read.NewFollowTap(path, cfg) }
 
 // Glob is a tap that reads the files that patterns match.
-func Glob(patterns []string, cfg Config) (stream.Tap, error) { return read.Glob(patterns, cfg) }
+func Glob(patterns []string, cfg Config) (stream.Tap, error) { return read.NewGlobTap(patterns, cfg) }
 
 // Objects is Glob for the objects of a store.
 func Objects(store Store, patterns []string, cfg Config) (stream.Tap, error) {
-	return read.Objects(store, patterns, cfg)
+	return read.NewObjectsTap(store, patterns, cfg)
 }
 
 // Versions returns the version of each object that Objects would read now, by path.
 func Versions(ctx context.Context, store Store, patterns []string, cfg Config) (map[string]string, error) {
-	return read.Versions(ctx, store, patterns, cfg)
+	return read.ObjectVersions(ctx, store, patterns, cfg)
 }
 
 // Stdin is a tap that reads r once, and never closes it. What was not acked when the process ends is lost.
@@ -108,14 +108,14 @@ func NewCutter(f *os.File, cfg Config) *Cutter { return text.NewCutter(f, cfg) }
 func NewSpread(size int64) *Spread { return text.NewSpread(size) }
 
 // Text reads the text of a file, and decompresses it if its name ends in .gz or .zst.
-func Text(f *os.File) io.Reader { return text.Unpacked(f) }
+func Text(f *os.File) io.Reader { return text.Decompress(f) }
 
 // Unread returns how many bytes of f are left to read, or 0 unless it is a regular file.
-func Unread(f *os.File) int64 { return text.Unread(f) }
+func Unread(f *os.File) int64 { return text.RemainingBytes(f) }
 
 // Size returns how many bytes a tap has to read. It returns 0 if the tap has no end, or if that is not known, as for compressed files and CSV.
 func Size(t *spec.Tap) int64 {
-	if traits := kinds.OfTap(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
+	if traits := kinds.TapTraits(t); traits.Size != nil && !traits.Endless && !t.CSV && t.Events == nil && t.JSON == "" {
 		return traits.Size()
 	}
 	return 0

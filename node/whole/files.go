@@ -31,7 +31,7 @@ func (r files) writeLocked(ctx context.Context, rs []stream.Record, seen stream.
 }
 
 func (r files) nextLocked() error {
-	if err := r.sum.save(r.input(r.number), r.Kept()); err != nil {
+	if err := r.sum.save(r.input(r.number), r.IsDurable()); err != nil {
 		return err
 	}
 	return r.spool.Next(r.input(r.number + 1))
@@ -53,7 +53,7 @@ func (r files) openInput(n int) (source, error) {
 }
 
 func (r files) inputBytes() (bytes int64) {
-	for _, path := range glob.In(r.dir, "input.*") {
+	for _, path := range glob.FindIn(r.dir, "input.*") {
 		if info, err := os.Stat(path); err == nil {
 			bytes += info.Size()
 		}
@@ -61,7 +61,9 @@ func (r files) inputBytes() (bytes int64) {
 	return bytes
 }
 
-func (r files) keepResult(_ context.Context, _ int, res *result) error { return res.keep(r.Kept()) }
+func (r files) keepResult(_ context.Context, _ int, res *result) error {
+	return res.keep(r.IsDurable())
+}
 
 func (r files) findResult(_ context.Context, n int) (bool, error) {
 	_, err := os.Stat(r.result(n))
@@ -82,8 +84,8 @@ func (r files) dropResult(n int) {
 	_, _ = os.Remove(r.result(n)), os.Remove(sumPath(r.result(n))) // an earlier start of the node may have done so
 }
 
-// Kept reports whether the next start of the node uses the same directory.
-func (r files) Kept() bool { return r.cfg.Dir != "" }
+// IsDurable reports whether the next start of the node uses the same directory.
+func (r files) IsDurable() bool { return r.cfg.Dir != "" }
 
 // fileSource reads the file of an input.
 type fileSource struct {

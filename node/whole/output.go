@@ -35,7 +35,7 @@ func (out *output) Ending() func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.over = r.over || r.writes.Load() == writes
-		wait.Raise(r.wake)
+		wait.Notify(r.wake)
 	}
 }
 
@@ -66,17 +66,17 @@ func (out *output) Cut() {
 	r.shown.Lock()
 	defer r.shown.Unlock()
 	r.force = r.open && r.cfg.Every > 0
-	wait.Raise(r.wake)
+	wait.Notify(r.wake)
 }
 
 // Kept reports whether the input outlasts this start of the node.
-func (out *output) Kept() bool { return out.role.keeper.Kept() }
+func (out *output) Kept() bool { return out.role.keeper.IsDurable() }
 
 // Note keeps a note for as long as the input.
-func (out *output) Note(note []byte) error { return out.role.keeper.Note(note) }
+func (out *output) Note(note []byte) error { return out.role.keeper.SaveNote(note) }
 
 // Noted returns the last note; nil: there is none.
-func (out *output) Noted() []byte { return out.role.keeper.Noted() }
+func (out *output) Noted() []byte { return out.role.keeper.LoadNote() }
 
 // Forget removes the results before a position, but not those that the reader has yet to read: it may have begun at an older position.
 func (out *output) Forget(at stream.Position) {

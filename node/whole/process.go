@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -42,7 +42,7 @@ func (r *role) run(ctx context.Context, n int) error {
 		if _, config := errors.AsType[*stream.ConfigError](err); config {
 			return err
 		}
-		if r.cfg.Print != nil && stream.ExitCode(err) == exit.Data { // The same input would fail again.
+		if r.cfg.Print != nil && stream.ExitCode(err) == exitcode.Data { // The same input would fail again.
 			return err
 		}
 		if failed == r.cfg.Attempts {

@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"time"
 
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/wait"
-	"weir/internal/base/wholefile"
 	"weir/node/pipes"
 	"weir/node/sink"
 	"weir/stream"
@@ -150,7 +150,7 @@ func (res *result) keep(durable bool) error {
 		err = res.file.Sync()
 	}
 	if err = errors.Join(err, res.file.Close()); err == nil {
-		err = wholefile.Rename(res.path+".new", res.path, durable)
+		err = atomicfile.Rename(res.path+".new", res.path, durable)
 	}
 	if err != nil {
 		_ = os.Remove(res.path) // its input must not go

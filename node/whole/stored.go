@@ -104,7 +104,7 @@ func passing(err error) error {
 // checkRoom tells the store of a shard that a file beside it has found no room. It may have nothing to write itself, and would not move.
 func (r *role) checkRoom(err error) {
 	s, sharded := r.keeper.(*stored)
-	if !sharded || !store.LacksRoom(err) {
+	if !sharded || !store.IsDiskFull(err) {
 		return
 	}
 	checker, checks := s.store.(interface{ CheckRoom() })
@@ -156,7 +156,7 @@ func (s *stored) Load(_ context.Context, source uint64) ([]byte, error) {
 func (s *stored) loadLocked(source uint64) (seen []byte, err error) {
 	prefix := below([]byte{keySeen}, source)
 	var keys uint64
-	err = s.store.Scan(prefix, store.After(prefix), func(_, value []byte) bool {
+	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, value []byte) bool {
 		seen = append(seen, value...)
 		keys++
 		return true
@@ -336,9 +336,9 @@ func (s *stored) dropResult(n int) {
 	files{s.role}.dropResult(n)
 }
 
-func (s *stored) Kept() bool { return s.kept() }
+func (s *stored) IsDurable() bool { return s.kept() }
 
-func (s *stored) Note(note []byte) error {
+func (s *stored) SaveNote(note []byte) error {
 	var b store.Batch
 	b.Set([]byte{keyNote}, note)
 	if err := s.commit(&b); err != nil {
@@ -350,7 +350,7 @@ func (s *stored) Note(note []byte) error {
 	return nil
 }
 
-func (s *stored) Noted() []byte {
+func (s *stored) LoadNote() []byte {
 	s.role.shown.Lock()
 	defer s.role.shown.Unlock()
 	return bytes.Clone(s.note)
@@ -380,7 +380,7 @@ type storedText struct {
 
 func (t *storedText) Read(p []byte) (int, error) {
 	if t.buf.Len() == 0 {
-		err := t.store.Scan(below(t.prefix, t.offset), store.After(t.prefix), func(_, value []byte) bool {
+		err := t.store.Scan(below(t.prefix, t.offset), store.PrefixEnd(t.prefix), func(_, value []byte) bool {
 			t.buf.Write(value)
 			t.offset += uint64(len(value))
 			return t.buf.Len() < moveBytes

@@ -18,7 +18,7 @@ import (
 )
 
 func memory(t *testing.T) store.Store {
-	st := store.Memory()
+	st := store.OpenInMemory()
 	t.Cleanup(func() { st.Close() })
 	return st
 }

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 	"weir/node/sink"
 	"weir/stream"
 )
@@ -100,7 +100,7 @@ func overwrite(path string, b []byte, durable bool) error {
 	if err != nil {
 		return sink.DiskFailed(path, err)
 	}
-	if err := wholefile.Fill(f, b, durable); err != nil {
+	if err := atomicfile.WriteAndClose(f, b, durable); err != nil {
 		return sink.DiskFailed(path, err)
 	}
 	return nil
@@ -109,8 +109,8 @@ func overwrite(path string, b []byte, durable bool) error {
 // noteBytes is the size of the file of a note: its CRC-32 (4), its length (2), the note, and zeros.
 const noteBytes = 512
 
-// Note keeps a note beside the files.
-func (r files) Note(note []byte) error {
+// SaveNote keeps a note beside the files.
+func (r files) SaveNote(note []byte) error {
 	if len(note) > noteBytes-6 {
 		return fmt.Errorf("keep a note of %d bytes: at most %d fit", len(note), noteBytes-6)
 	}
@@ -118,11 +118,11 @@ func (r files) Note(note []byte) error {
 	binary.BigEndian.PutUint32(b, crc32.ChecksumIEEE(note))
 	binary.BigEndian.PutUint16(b[4:], uint16(len(note)))
 	copy(b[6:], note)
-	return overwrite(r.notePath(), b, r.Kept())
+	return overwrite(r.notePath(), b, r.IsDurable())
 }
 
-// Noted returns the last note; nil: there is none that is whole.
-func (r files) Noted() []byte {
+// LoadNote returns the last note; nil: there is none that is whole.
+func (r files) LoadNote() []byte {
 	b, _ := os.ReadFile(r.notePath())
 	if len(b) != noteBytes {
 		return nil

@@ -34,9 +34,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/stamp"
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/timeparse"
 	"weir/internal/base/wait"
-	"weir/internal/base/wholefile"
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
@@ -135,9 +135,9 @@ type keeper interface {
 	dropResult(n int)
 
 	// These are the methods of the tap.
-	Kept() bool
-	Note([]byte) error
-	Noted() []byte
+	IsDurable() bool
+	SaveNote([]byte) error
+	LoadNote() []byte
 }
 
 // source reads an input. After io.EOF it continues with what has been added since.
@@ -332,7 +332,7 @@ func (r *role) write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	r.showLocked()
 	if r.writes.Add(1); r.over {
 		r.over = false
-		wait.Raise(r.late)
+		wait.Notify(r.late)
 	}
 	r.feedLocked(ctx)
 	return nil
@@ -384,7 +384,9 @@ func (r *role) cutLocked(now time.Time) error {
 	return r.nextLocked()
 }
 
-func (r *role) periodEnd(t time.Time) time.Time { return stamp.PeriodEnd(t, r.cfg.Every, r.cfg.Zone) }
+func (r *role) periodEnd(t time.Time) time.Time {
+	return timeparse.PeriodEnd(t, r.cfg.Every, r.cfg.Zone)
+}
 
 // nextLocked has what comes from now on go to another input.
 func (r *role) nextLocked() error {
@@ -393,7 +395,7 @@ func (r *role) nextLocked() error {
 		r.number++
 		r.last, r.sum = time.Time{}, sum{}
 		r.showLocked()
-		wait.Raise(r.wake)
+		wait.Notify(r.wake)
 	}
 	return err
 }
@@ -452,7 +454,7 @@ func (r *role) checkFormat() error {
 			return &stream.ConfigError{Err: errFormat}
 		}
 	}
-	if err := wholefile.Replace(path, []byte(r.cfg.Format), true); err != nil {
+	if err := atomicfile.Replace(path, []byte(r.cfg.Format), true); err != nil {
 		return sink.DiskFailed(path, err)
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/consensus"
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/node/api"
 	"weir/node/report"
 	"weir/stream"

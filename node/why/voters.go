@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/consensus"
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/node/api"
 	"weir/topology"
 )
@@ -22,13 +22,13 @@ func slowVoters(limit api.Limit, s *consensus.State, p consensus.Pipeline, sampl
 	var slow []string
 	fast := 0
 	for _, id := range s.Voters {
-		if sample, answered := samples[id]; sample.After.LogWrite >= health.SlowWrite {
+		if sample, answered := samples[id]; sample.After.LogWrite >= health.SlowWriteThreshold {
 			slow = append(slow, fmt.Sprintf("%s on %s", short(sample.After.LogWrite), id))
 		} else if answered {
 			fast++
 		}
 	}
-	if len(slow) == 0 || samples[s.Leader].After.LogWrite < health.SlowWrite && 2*fast > len(s.Voters) {
+	if len(slow) == 0 || samples[s.Leader].After.LogWrite < health.SlowWriteThreshold && 2*fast > len(s.Voters) {
 		return limit
 	}
 	return api.Limit{

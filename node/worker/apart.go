@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 
-	"weir/internal/base/linecut"
+	"weir/internal/outputsplit"
 	"weir/stream"
 )
 
@@ -70,7 +70,7 @@ func (l *line) apart(ctx context.Context, r *stream.Record, em stream.Emitter) e
 
 // emitAnswers hands on the answers to a block. It cuts them as apart does, so both ways give the same records.
 func (l *line) emitAnswers(ctx context.Context, text []byte, r *stream.Record, em stream.Emitter) error {
-	for body := range linecut.Records(text, l.outputMax-1) {
+	for body := range outputsplit.Records(text, l.outputMax-1) {
 		if err := em.Emit(ctx, stream.Out{Body: body, Key: r.Key, Header: r.Header}); err != nil {
 			return err
 		}

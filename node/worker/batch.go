@@ -182,7 +182,7 @@ func (h *batcher) handle(ctx context.Context, r stream.Record, em stream.Emitter
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
 		return h.handleBlock(ctx, &r, em)
 	}
-	if h.json && h.document == nil && jsonl.Blank(r.Body) {
+	if h.json && h.document == nil && jsonl.IsBlank(r.Body) {
 		return nil
 	}
 	var lines []*batchLine
@@ -238,7 +238,7 @@ func (h *batcher) handleBlock(ctx context.Context, r *stream.Record, em stream.E
 			one := *r
 			one.Body, text = cutLines(text, 1)
 			one.ID.Sum += uint64(number) // An endpoint tells requests apart by their IDs.
-			if !h.json || !jsonl.Blank(one.Body) {
+			if !h.json || !jsonl.IsBlank(one.Body) {
 				l := newBatchLine(ctx, one)
 				l.number = number
 				lines = append(lines, l)

@@ -47,7 +47,7 @@ func (q *batchQueue) add(lines []*batchLine) {
 	}
 	for process, wake := range q.wake {
 		if n := len(q.shared) + len(q.keyed[process]); n > 0 && n <= len(lines) || n >= q.size.Lines {
-			wait.Raise(wake) // It has its first line to time, or a full batch.
+			wait.Notify(wake) // It has its first line to time, or a full batch.
 		}
 	}
 }

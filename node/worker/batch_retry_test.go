@@ -80,7 +80,7 @@ func TestRefusedLinesOfABlockAreJudgedInOnePass(t *testing.T) {
 		p.limits = &program{outputMax: p.cfg.RecordMax + 1, attempts: p.cfg.Attempts}
 		post := func(_ context.Context, q *endpoint.Request) ([]byte, error) {
 			if strings.Contains(string(q.Record.Body), "bad") {
-				return nil, &endpoint.Doubtful{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
+				return nil, &endpoint.AmbiguousError{Err: errors.New("403 Forbidden"), Pause: pause, Alone: time.Hour}
 			}
 			return q.Record.Body, nil
 		}

@@ -10,7 +10,7 @@ import (
 	"hash/fnv"
 	"sync"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/stream"
 )
 
@@ -98,7 +98,7 @@ func (h *poster) request(lines []*batchLine) *stream.Record {
 	for _, l := range lines {
 		body := l.record.Body
 		if h.json {
-			body = field.Trim(body)
+			body = fieldpath.TrimLine(body)
 		}
 		r.Body = append(append(r.Body, body...), '\n')
 		r.Attempt = max(r.Attempt, l.record.Attempt)

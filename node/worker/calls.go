@@ -4,7 +4,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 
 	"github.com/zeebo/xxh3"
 )
@@ -245,19 +245,19 @@ const plainDepthMax = 100
 func appendPlain(dst, value []byte, depth int) []byte {
 	switch first := value[0]; {
 	case first == '"':
-		return append(append(append(dst, '"'), quoted.Replace(string(field.AppendText(nil, value)))...), '"')
+		return append(append(append(dst, '"'), quoted.Replace(string(fieldpath.AppendUnquoted(nil, value)))...), '"')
 	case first == '-', first-'0' <= 9:
 		return append(dst, plainNumber(string(value))...)
 	case first == '[' && depth > 0:
 		dst = append(dst, '[')
-		for _, item := range field.Members(value) {
+		for _, item := range fieldpath.Members(value) {
 			dst = append(appendPlain(dst, item, depth-1), ',')
 		}
 		return append(dst, ']')
 	case first == '{' && depth > 0:
 		type pair struct{ name, value []byte }
 		pairs := make([]pair, 0, usualMembers)
-		for name, value := range field.Members(value) {
+		for name, value := range fieldpath.Members(value) {
 			pairs = append(pairs, pair{name, value})
 		}
 		slices.SortStableFunc(pairs, func(a, b pair) int { return bytes.Compare(a.name, b.name) })

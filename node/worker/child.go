@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
@@ -82,7 +82,7 @@ func (c *child) run(ctx context.Context, first job) error {
 		defer c.close() // it has to end now
 		defer close(c.ended)
 		lease.Grow(r, pipes.Size)
-		answers, err := paced.Take(r.(paced.Pipe), c.s.grace/looks, c.outlasted())
+		answers, err := pipereader.New(r.(pipereader.Pipe), c.s.grace/looks, c.outlasted())
 		if err != nil {
 			kill(stream.Retry(0, fmt.Errorf("read the output of %s: %w", c.s.name, err)))
 			return
@@ -207,7 +207,7 @@ func (c *child) remove(i int) {
 	c.sent[i].done.Done()
 	c.said.max = c.s.outputMax
 	c.sent = slices.Delete(c.sent, i, i+1)
-	wait.Raise(c.room)
+	wait.Notify(c.room)
 }
 
 // hear keeps a line of stderr for the oldest record of the process, or for its next one.

@@ -35,7 +35,7 @@ func documents(d *Document, role string, handle handler) handler {
 	}
 	one := func(ctx context.Context, doc *document, r stream.Record, em stream.Emitter, sent []byte, alone bool) error {
 		if d.Merge || !r.IsFile() || !alone {
-			r.Body = jsonl.InLine(doc.text)
+			r.Body = jsonl.ToSingleLine(doc.text)
 		}
 		em = doc.begin(d, role, r.Out, sent, em)
 		if err := handle(ctx, r, em); err != nil {

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream"
 )
 
@@ -129,4 +129,4 @@ func (p *program) startError(err error) error {
 }
 
 // unusable says that the program does not work on this node. That stops the run, unless it works on another.
-func unusable(err error) error { return &stream.ConfigError{Err: health.Local(err)} }
+func unusable(err error) error { return &stream.ConfigError{Err: health.MarkLocal(err)} }

@@ -13,9 +13,9 @@ import (
 	"sync/atomic"
 	"unicode/utf8"
 
-	"weir/internal/base/broker"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -130,10 +130,10 @@ func textsOrBytes(header map[string]string) (map[string]string, map[string][]byt
 	return header, rest
 }
 
-func (d *frameChild) read(ctx context.Context, r *paced.Reader) {
+func (d *frameChild) read(ctx context.Context, r *pipereader.Reader) {
 	br := bufio.NewReaderSize(afterStderr{r, d.errs}, outputMin)
 	for d.line(br) {
-		if jsonl.Blank(d.out) {
+		if jsonl.IsBlank(d.out) {
 			continue
 		}
 		a, err := parseAnswer(jsonl.Trim(d.out))
@@ -246,7 +246,7 @@ func (d *frameChild) emit(ctx context.Context, j *job, a *frameAnswer) error {
 	if a.Header != nil {
 		out.Header = a.Header
 		for name, value := range r.Header {
-			if broker.Locates(name) {
+			if brokermsg.IsOriginHeader(name) {
 				out.Header[name] = value
 			}
 		}

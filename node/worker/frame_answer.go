@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 )
 
@@ -42,15 +42,15 @@ func usualAnswer(text []byte) *frameAnswer {
 		return nil
 	}
 	var a frameAnswer
-	for name, value := range field.Members(text) {
+	for name, value := range fieldpath.Members(text) {
 		switch {
 		case string(name) == "id" && a.ID == 0:
 			id, err := strconv.ParseUint(string(value), 10, 64)
 			if a.ID = id; err != nil || id == 0 {
 				return nil
 			}
-		case string(name) == "body" && a.Body == nil && value[0] == '"' && bytes.Equal(jsonl.Strict(value), value):
-			a.Body = new(string(field.AppendText(make([]byte, 0, len(value)), value)))
+		case string(name) == "body" && a.Body == nil && value[0] == '"' && bytes.Equal(jsonl.FixUnicode(value), value):
+			a.Body = new(string(fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value)))
 		case string(name) == "done" && !a.Done && string(value) == "true":
 			a.Done = true
 		default:

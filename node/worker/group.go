@@ -45,7 +45,7 @@ func (g *lineGroup) free() {
 // add takes record i of the batch. It reports false for any other kind of record, and for a document that the role refuses.
 func (g *lineGroup) add(i int) bool {
 	r := &g.of.Records[i]
-	if r.IsFile() || jsonl.Blank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // A tombstone is blank too.
+	if r.IsFile() || jsonl.IsBlank(r.Body) || bytes.IndexByte(r.Body, '\n') >= 0 { // A tombstone is blank too.
 		return false
 	}
 	given, to := *r, g.of.To(i)
@@ -56,7 +56,7 @@ func (g *lineGroup) add(i int) bool {
 		}
 		doc := docs[len(g.docs)]
 		g.docs = docs
-		given.Body = jsonl.InLine(doc.text)
+		given.Body = jsonl.ToSingleLine(doc.text)
 		to = doc.begin(g.document, g.role, given.Out, r.Body, to)
 	}
 	g.records = append(g.records, given)

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector/endpoint"
 	"weir/stream"
@@ -100,10 +100,10 @@ func (h *poster) Run(ctx context.Context) error {
 // handle posts a record. The answers to the parts of a block are one output, or several if they are too large.
 func (h *poster) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.json && !r.IsFile() {
-		if jsonl.Blank(r.Body) {
+		if jsonl.IsBlank(r.Body) {
 			return nil
 		}
-		r.Body = field.Trim(r.Body)
+		r.Body = fieldpath.TrimLine(r.Body)
 	}
 	var text []byte
 	some := false
@@ -162,7 +162,7 @@ func (h *poster) post(ctx context.Context, q *endpoint.Request) ([]byte, error) 
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode/100 != 2 {
-		return nil, h.client.Outcome(resp)
+		return nil, h.client.ClassifyResponse(resp)
 	}
 	most := h.answerMax(r)
 	body, err := io.ReadAll(io.LimitReader(resp.Body, int64(most)+2))

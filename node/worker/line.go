@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
 	"weir/internal/base/platform"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
 	"weir/internal/base/wait"
 	"weir/node/pipes"
 	"weir/stream"
@@ -41,7 +41,7 @@ type line struct {
 }
 
 func newLine(p *program, cfg Config) *line {
-	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: shell.Unbuffered(cfg.Exec, cfg.Sh)}
+	l := &line{resident: newResident(p), probe: probeTime, restless: restless, fix: shellcmd.UnbufferedHint(cfg.Exec, cfg.Sh)}
 	l.alone = true
 	l.tombstones = cfg.Tombstones
 	l.doubt.Store(int64(doubtMin))
@@ -179,7 +179,7 @@ func (d *lineChild) expect() {
 	d.wait(limit)
 }
 
-func (d *lineChild) read(ctx context.Context, r *paced.Reader) {
+func (d *lineChild) read(ctx context.Context, r *pipereader.Reader) {
 	br := bufio.NewReaderSize(&pacedAnswers{Reader: r, progress: d.jobProgress}, outputMin)
 	for {
 		d.out = d.out[:0]
@@ -225,7 +225,7 @@ func (d *lineChild) read(ctx context.Context, r *paced.Reader) {
 }
 
 // line reads one answer behind out, which may then have limit bytes; r is what br reads from.
-func (d *lineChild) line(br *bufio.Reader, r *paced.Reader, limit int) bool {
+func (d *lineChild) line(br *bufio.Reader, r *pipereader.Reader, limit int) bool {
 	if _, err := br.Peek(1); err != nil {
 		return false
 	}
@@ -247,7 +247,7 @@ func (d *lineChild) line(br *bufio.Reader, r *paced.Reader, limit int) bool {
 			}
 			if !last || d.silentBehind(br, r) {
 				d.l.proven.Store(true)
-				wait.Raise(d.room)
+				wait.Notify(d.room)
 				return true
 			}
 			err := d.tooMany()
@@ -340,9 +340,9 @@ func (d *lineChild) late() error {
 		}
 		if !d.over && !d.stateful && d.whole && !unread && d.silent >= d.l.patience() {
 			d.over = true
-			wait.Raise(d.room)
+			wait.Notify(d.room)
 		}
-	case (unread || !platform.Asleep(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
+	case (unread || !platform.IsSleeping(d.cmd.Process.Pid)) && time.Since(d.began) < d.l.deadline, d.unread && !unread: // or it may have read just now
 		d.unread = unread
 	case unread:
 		return unusable(fmt.Errorf("%s has not read a line for %v: raise deadline if it is "+

@@ -6,7 +6,7 @@ import (
 	"os"
 	"time"
 
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
 	"weir/internal/base/platform"
 )
 
@@ -28,37 +28,37 @@ const (
 )
 
 // silentBehind reports whether the program prints nothing behind the last answer that is due.
-func (d *lineChild) silentBehind(br *bufio.Reader, r *paced.Reader) bool {
-	if br.Buffered() > 0 || r.Unread() > 0 {
+func (d *lineChild) silentBehind(br *bufio.Reader, r *pipereader.Reader) bool {
+	if br.Buffered() > 0 || r.UnreadBytes() > 0 {
 		return false
 	}
 	if !d.l.proven.Load() && d.goesOn(r) {
 		return false
 	}
 	pid := d.cmd.Process.Pid
-	returned := func() bool { return platform.ReadsInput(pid) || r.Unread() > 0 || d.cmd.exited() }
+	returned := func() bool { return platform.IsReadingStdin(pid) || r.UnreadBytes() > 0 || d.cmd.exited() }
 	if d.l.blocks.Load() && !within(returnFactor*d.l.restless, returned) {
 		d.l.blocks.Store(false)
 	}
 	if !d.busy {
-		d.busy = !within(d.l.restless, func() bool { return platform.Asleep(pid) })
+		d.busy = !within(d.l.restless, func() bool { return platform.IsSleeping(pid) })
 	}
 	d.ends++
-	if rarely := d.ends&(d.ends-1) == 0; rarely && !d.l.blocks.Load() && platform.ReadsInput(pid) { // An event loop never does.
+	if rarely := d.ends&(d.ends-1) == 0; rarely && !d.l.blocks.Load() && platform.IsReadingStdin(pid) { // An event loop never does.
 		d.l.blocks.Store(true)
 	}
-	return r.Unread() == 0
+	return r.UnreadBytes() == 0
 }
 
 // goesOn reports whether r brings more within settleTime after the first answer. It does not wait for a process that can only go on
 // when it gets another line.
-func (d *lineChild) goesOn(r *paced.Reader) bool {
-	for began := time.Now(); time.Since(began) < settleTime && !platform.AwaitsInput(d.cmd.Process.Pid); {
-		if n, err := r.ReadWithin(make([]byte, 1), settleStep); !errors.Is(err, os.ErrDeadlineExceeded) {
+func (d *lineChild) goesOn(r *pipereader.Reader) bool {
+	for began := time.Now(); time.Since(began) < settleTime && !platform.IsIdleOnStdin(d.cmd.Process.Pid); {
+		if n, err := r.ReadWithTimeout(make([]byte, 1), settleStep); !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n > 0
 		}
 	}
-	return r.Unread() > 0
+	return r.UnreadBytes() > 0
 }
 
 // within reports whether something becomes true within a limit.
@@ -68,7 +68,7 @@ func within(limit time.Duration, happened func() bool) bool {
 		if time.Since(began) >= limit {
 			return false
 		}
-		paced.Nap(pause)
+		pipereader.PreciseSleep(pause)
 	}
 	return true
 }

@@ -57,7 +57,7 @@ func (cfg MergeConfig) ofJSON() bool { return cfg.Object || cfg.Array }
 
 // allBlank reports whether parts are what branches have passed on of a blank line.
 func allBlank(parts []stream.Record) bool {
-	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.Blank(p.Body) })
+	return !slices.ContainsFunc(parts, func(p stream.Record) bool { return !jsonl.IsBlank(p.Body) })
 }
 
 // merge returns what the parts become, and its note. It has all their headers, and the first key. noter may be nil.
@@ -111,7 +111,7 @@ func values(parts []stream.Record) ([]byte, error) {
 		}
 		all = append(all, texts...)
 	}
-	return jsonl.InLine(slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))), nil
+	return jsonl.ToSingleLine(slices.Concat([]byte("["), bytes.Join(all, []byte(",")), []byte("]"))), nil
 }
 
 // objects merges what the branches have changed. noter has the notes of the parts, or is nil. The note is for a merge further on.
@@ -174,7 +174,7 @@ func (cfg MergeConfig) aligned(parts []stream.Record, fork forked) ([]column, er
 	}
 	if cfg.ofJSON() && (sent == 0 || filled < sent) { // Some branches skip blank lines, and others pass them on.
 		for i := range columns {
-			columns[i].lines = slices.DeleteFunc(columns[i].lines, jsonl.Blank)
+			columns[i].lines = slices.DeleteFunc(columns[i].lines, jsonl.IsBlank)
 		}
 	}
 	i := other(cmp.Or(filled, len(columns[0].lines)))

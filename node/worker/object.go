@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/stream"
 )
@@ -49,7 +49,7 @@ func objectsIn(r *stream.Record) ([][]byte, error) {
 }
 
 func noJSON(r *stream.Record, what string) error {
-	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, what, r.Body, jsonl.Hint(r.Body))
+	return fmt.Errorf("role %s gave no JSON %s: %.80q%s", r.From, what, r.Body, jsonl.ErrorHint(r.Body))
 }
 
 // objectOf returns the members of all JSON objects of a part. Objects that disagree are documents of their own, and an error.
@@ -102,9 +102,9 @@ func (o *object) scan(text []byte, valid func([]byte) bool) bool {
 	}
 	value := func() string {
 		skip()
-		size := field.ScalarLength(text[at:])
+		size := fieldpath.ScalarLength(text[at:])
 		if size == 0 {
-			if first := field.First(text[at:]); valid(first) {
+			if first := fieldpath.FirstValue(text[at:]); valid(first) {
 				size = len(first)
 			}
 		}
@@ -124,7 +124,7 @@ func (o *object) scan(text []byte, valid func([]byte) bool) bool {
 			return false
 		}
 		if m.key = m.name[1 : len(m.name)-1]; strings.IndexByte(m.key, '\\') >= 0 {
-			m.key = string(field.AppendText(nil, []byte(m.name)))
+			m.key = string(fieldpath.AppendUnquoted(nil, []byte(m.name)))
 		}
 		o.put(m)
 		if c := skip(); c != ',' {
@@ -192,7 +192,7 @@ func (o *object) appendText(out []byte) []byte {
 		}
 		out = append(append(append(out, o.members[i].name...), ':'), o.members[i].value...)
 	}
-	return jsonl.InLine(append(out, '}'))
+	return jsonl.ToSingleLine(append(out, '}'))
 }
 
 // decode returns the value of valid JSON. Numbers stay as they are written, so none is rounded.

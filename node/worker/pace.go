@@ -3,7 +3,7 @@ package worker
 import (
 	"time"
 
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
 )
 
 const (
@@ -22,7 +22,7 @@ type jobProgress struct {
 
 // pacedAnswers reads the answers of a quick program many at a time. It pauses until those that are due should be there.
 type pacedAnswers struct {
-	*paced.Reader
+	*pipereader.Reader
 	progress func() jobProgress
 	pace     pace
 	full     bool // The last read has taken much, so the pipe may have more.

@@ -48,7 +48,7 @@ func (p *program) start(cmd *process) error {
 	cmd.started.Store(true)
 	// By group, as the program may have forked already. A refusal leaves it at our niceness.
 	_ = syscall.Setpriority(syscall.PRIO_PGRP, cmd.Process.Pid, niceness)
-	platform.KillFirst(cmd.Process.Pid) // the node lives to say why it died
+	platform.RaiseOOMScore(cmd.Process.Pid) // the node lives to say why it died
 	return nil
 }
 

@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/urls"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -24,7 +24,7 @@ type Remember struct {
 	// Rated says that the role has a rate, so each line is sent when its token is there.
 	Rated bool
 	// Decide looks at the role's files. If it is nil, nothing is stored, and the inlet takes the tokens of the rate as usual.
-	Decide func() answer.Decider
+	Decide func() responsecache.Decider
 }
 
 // storeShare is the part of a call's time for which its turn waits for the store. So a slow call is in flight until its answer is stored,
@@ -108,7 +108,7 @@ func newRememberer(p *program, cfg Remember, d *Document, log *slog.Logger) *rem
 }
 
 // Remember gives the handler its store, before each start of its role.
-func (h *rememberer) Remember(open answer.Opener) { h.editions.begin(open) }
+func (h *rememberer) Remember(open responsecache.Opener) { h.editions.begin(open) }
 
 // Run runs the processes or the connections until ctx is done.
 func (h *rememberer) Run(ctx context.Context) error {
@@ -180,10 +180,10 @@ type askedLine struct {
 // handle returns when the outputs of a record are handed on. It goes through the record's documents twice, as a batcher does.
 func (h *rememberer) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
 	if h.document == nil && !r.IsFile() && bytes.Contains(r.Body, newline) {
-		if !h.sees.headers || h.batched || !urls.IsDocument(r.Body) { // The first two get a record as lines in any case.
+		if !h.sees.headers || h.batched || !urltemplate.IsMultilineDocument(r.Body) { // The first two get a record as lines in any case.
 			return h.handleBlock(ctx, &r, em)
 		}
-		r.Body = jsonl.InLine(r.Body)
+		r.Body = jsonl.ToSingleLine(r.Body)
 	}
 	var lines []*askedLine
 	collect := documents(h.document, h.role, func(_ context.Context, r stream.Record, _ stream.Emitter) error {
@@ -277,7 +277,7 @@ func (h *rememberer) ask(ctx context.Context, l *askedLine) {
 	l.errKeeper = h.keepErrs()
 	ofRecord := l.record.Calls
 	l.record.Calls = ofRecord.ForLine()
-	defer func() { ofRecord.Add(l.record.Calls.Take(answer.AllCalls)) }()
+	defer func() { ofRecord.Add(l.record.Calls.Take(responsecache.AllCalls)) }()
 	if h.editions == nil {
 		l.err = h.callInTurn(ctx, l)
 	} else {
@@ -310,14 +310,14 @@ func (h *rememberer) recallOrCall(ctx context.Context, l *askedLine) error {
 		return err
 	}
 	stored, err = e.memory.Store(ctx, key, encodeAnswer(l.outs, &l.record))
-	if errors.Is(err, answer.ErrTooLarge) {
+	if errors.Is(err, responsecache.ErrTooLarge) {
 		return stream.Poison(err)
 	}
 	if err != nil {
 		return err
 	}
 	e.noteReply()
-	l.record.Calls.Take(answer.AllCalls)          // A retry finds the answer.
+	l.record.Calls.Take(responsecache.AllCalls)   // A retry finds the answer.
 	l.outs, err = decodeAnswer(stored, &l.record) // Another node may have been first.
 	return err
 }

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/answer"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 
@@ -27,8 +27,8 @@ var errNoMemory = errors.New("it has remember, which needs a node with --data-di
 
 // edition is a role's files between two edits, with the answers that these have given.
 type edition struct {
-	answer.Decider
-	memory answer.Memory
+	responsecache.Decider
+	memory responsecache.Memory
 	heard  atomic.Pointer[time.Time] // The memory has last replied then.
 }
 
@@ -41,7 +41,7 @@ func (e *edition) awaitMemory(ctx context.Context) error {
 	if time.Since(*e.heard.Load()) < replyFresh {
 		return nil
 	}
-	var probe answer.Key
+	var probe responsecache.Key
 	_, _ = rand.Read(probe[:]) // It never fails.
 	if _, _, err := e.memory.Recall(ctx, probe); err != nil {
 		return err
@@ -60,7 +60,7 @@ type editions struct {
 	stays *resident // nil: each call reads the files anew
 
 	mu        sync.Mutex // It is held while the files are read, since no call may go on meanwhile.
-	open      answer.Opener
+	open      responsecache.Opener
 	newest    *edition  // nil until the first line
 	looked    time.Time // The last look at the files began then,
 	processes uint64    // when so many processes had answered.
@@ -69,7 +69,7 @@ type editions struct {
 }
 
 // begin takes the store for a start of the role.
-func (e *editions) begin(open answer.Opener) {
+func (e *editions) begin(open responsecache.Opener) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.open = open

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/varint"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 
@@ -20,19 +20,19 @@ import (
 type sight struct{ headers, key bool }
 
 // keyOf hashes all of a record that may decide its answer. Lines come from strangers, so the hash must resist collisions.
-func (s sight) keyOf(r *stream.Record) answer.Key {
+func (s sight) keyOf(r *stream.Record) responsecache.Key {
 	text := s.appendContent(make([]byte, 0, len(r.Body)+16), &r.Out)
 	for i := range r.Parts {
-		text = s.appendContent(varint.AppendText(text, r.Parts[i].From), &r.Parts[i].Out)
+		text = s.appendContent(varint.AppendBytes(text, r.Parts[i].From), &r.Parts[i].Out)
 	}
 	sum := sha256.Sum256(text)
-	return answer.Key(sum[:])
+	return responsecache.Key(sum[:])
 }
 
 func (s sight) appendContent(b []byte, o *stream.Out) []byte {
-	b = varint.AppendText(b, o.Body)
+	b = varint.AppendBytes(b, o.Body)
 	if s.key {
-		b = varint.AppendText(b, o.Key)
+		b = varint.AppendBytes(b, o.Key)
 	}
 	header := maps.Clone(o.Header)
 	maps.DeleteFunc(header, func(name, _ string) bool { return name != stream.HeaderRecord && (!s.headers || isIncidental(name)) })
@@ -47,7 +47,7 @@ func isIncidental(name string) bool {
 func appendHeader(b []byte, header map[string]string) []byte {
 	b = binary.AppendUvarint(b, uint64(len(header)))
 	for _, name := range slices.Sorted(maps.Keys(header)) {
-		b = varint.AppendText(varint.AppendText(b, name), header[name])
+		b = varint.AppendBytes(varint.AppendBytes(b, name), header[name])
 	}
 	return b
 }
@@ -68,14 +68,14 @@ func encodeAnswer(outs []stream.Out, r *stream.Record) []byte {
 	b := []byte{}
 	for _, o := range outs {
 		at := len(b)
-		b = varint.AppendText(append(b, 0), o.Body)
+		b = varint.AppendBytes(append(b, 0), o.Body)
 		if o.Port != "" {
 			b[at] |= hasPort
-			b = varint.AppendText(b, o.Port)
+			b = varint.AppendBytes(b, o.Port)
 		}
 		if !bytes.Equal(o.Key, r.Key) {
 			b[at] |= hasKey
-			b = varint.AppendText(b, o.Key)
+			b = varint.AppendBytes(b, o.Key)
 		}
 		if !maps.Equal(o.Header, r.Header) {
 			b[at] |= hasHeader
@@ -103,13 +103,13 @@ func headerChanges(before, after map[string]string) (removed, set map[string]str
 func decodeAnswer(stored []byte, r *stream.Record) (outs []stream.Out, err error) {
 	in := varint.Reader{Rest: stored}
 	for len(in.Rest) > 0 {
-		flags := in.Number()
-		o := stream.Out{Body: in.Text(), Key: r.Key, Header: r.Header}
+		flags := in.Uvarint()
+		o := stream.Out{Body: in.Bytes(), Key: r.Key, Header: r.Header}
 		if flags&hasPort != 0 {
-			o.Port = string(in.Text())
+			o.Port = string(in.Bytes())
 		}
 		if flags&hasKey != 0 {
-			o.Key = in.Text()
+			o.Key = in.Bytes()
 		}
 		if flags&hasHeader != 0 {
 			o.Header = make(map[string]string)
@@ -126,7 +126,7 @@ func decodeAnswer(stored []byte, r *stream.Record) (outs []stream.Out, err error
 }
 
 func readHeader(in *varint.Reader, each func(name, value string)) {
-	for n := in.Number(); n > 0 && !in.Short; n-- {
-		each(string(in.Text()), string(in.Text()))
+	for n := in.Uvarint(); n > 0 && !in.Short; n-- {
+		each(string(in.Bytes()), string(in.Bytes()))
 	}
 }

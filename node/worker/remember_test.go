@@ -15,12 +15,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/answer"
 	"weir/internal/base/wait"
+	"weir/internal/responsecache"
 	"weir/stream"
 )
 
-// mapMemory is an answer.Memory.
+// mapMemory is an responsecache.Memory.
 type mapMemory struct {
 	storing func() // It is called before each Store, unless it is nil.
 

@@ -11,9 +11,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/health"
-	"weir/internal/base/paced"
+	"weir/internal/base/pipereader"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/node/pipes"
 	"weir/stream"
 )
@@ -77,7 +77,7 @@ type dialect interface {
 	// put writes a job; false: nothing more can be written.
 	put(ctx context.Context, w io.Writer, j job) bool
 	// read reads answers until the program has ended its output, or does what it may not.
-	read(ctx context.Context, r *paced.Reader)
+	read(ctx context.Context, r *pipereader.Reader)
 	// late says, under the child's mu and as its timer is up, why the process is to be killed; nil:
 	// it is not, and the timer is set anew where it must be.
 	late() error

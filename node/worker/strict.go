@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"slices"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 )
 
@@ -31,9 +31,9 @@ func strict(text []byte) error {
 		case ':':
 			isKey = false
 		case '"':
-			s := field.First(text[i:])
+			s := fieldpath.FirstValue(text[i:])
 			i += len(s) - 1
-			if !bytes.Equal(jsonl.Strict(s), s) {
+			if !bytes.Equal(jsonl.FixUnicode(s), s) {
 				return errors.New("it has half of a surrogate pair, which is no UTF-8: such bytes go into body64")
 			}
 			if !isKey {

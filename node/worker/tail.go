@@ -128,7 +128,7 @@ func (t *tail) catchUp() {
 		return
 	}
 	_ = rc.Control(func(fd uintptr) {
-		left := platform.Unread(fd)
+		left := platform.UnreadPipeBytes(fd)
 		for n := 1; n > 0; left -= n {
 			if n, _ = t.readNow(fd); n >= left { // once at least: it waits for who reads at this moment
 				return

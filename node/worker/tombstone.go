@@ -6,7 +6,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -18,11 +18,11 @@ func bypassed(tombstones bool, handle handler) handler {
 	return func(ctx context.Context, r stream.Record, em stream.Emitter) error {
 		out := r.Out
 		for _, part := range r.Parts {
-			if broker.IsTombstone(part.Body, part.Header) {
+			if brokermsg.IsTombstone(part.Body, part.Header) {
 				out = part.Out
 			}
 		}
-		if broker.IsTombstone(out.Body, out.Header) {
+		if brokermsg.IsTombstone(out.Body, out.Header) {
 			return em.Emit(ctx, stream.Out{Key: out.Key, Header: out.Header})
 		}
 		return handle(ctx, r, em)
@@ -31,12 +31,12 @@ func bypassed(tombstones bool, handle handler) handler {
 
 // handleValues hands the tombstones of a batch on, and gives the other records to the program.
 func (l *line) handleValues(ctx context.Context, records []stream.Record, b batch) error {
-	if !l.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return broker.IsTombstone(r.Body, r.Header) }) {
+	if !l.tombstones || !slices.ContainsFunc(records, func(r stream.Record) bool { return brokermsg.IsTombstone(r.Body, r.Header) }) {
 		return l.handle(ctx, records, b)
 	}
 	values := share{of: b}
 	for i, r := range records {
-		if !broker.IsTombstone(r.Body, r.Header) {
+		if !brokermsg.IsTombstone(r.Body, r.Header) {
 			values.records = append(values.records, r)
 			values.places = append(values.places, i)
 		} else if err := b.To(i).Emit(ctx, stream.Out{Key: r.Key, Header: r.Header}); err != nil {

@@ -3,13 +3,13 @@ package worker
 import (
 	"testing"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 )
 
 func TestTombstonesBypassPrograms(t *testing.T) {
 	cfg := Config{Sh: `while read -r line; do echo "<$line>"; done`, Tombstones: true}
 	records := batchOf("a", "", "")
-	records[1].Header = map[string]string{broker.HeaderValue: broker.Null}
+	records[1].Header = map[string]string{brokermsg.HeaderValue: brokermsg.ValueNull}
 	ofLine, ofEach := newFakeBatch(3), newFakeBatch(3)
 	l, ctx := startLine(t, cfg)
 	if err := l.handleValues(ctx, records, ofLine); err != nil {

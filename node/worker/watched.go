@@ -5,7 +5,7 @@ import (
 	"io"
 	"os"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/node/pipes"
 )
 
@@ -59,7 +59,7 @@ func (in *watchedInput) end() bool {
 // failure returns the error for the records of a process that has ended with err.
 func (cmd *process) failure(err error) error {
 	if cmd.begun && health.IsLocal(err) {
-		return health.Begun(err)
+		return health.MarkWorkStarted(err)
 	}
 	return err
 }

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream"
 )
 
@@ -26,11 +26,11 @@ func TestOneAttemptIsUsedByReading(t *testing.T) {
 		p, ctx := start(t, cfg)
 		l, _ := startLine(t, cfg)
 		for mode, handle := range map[string]func(context.Context, stream.Record, stream.Emitter) error{"each": p.handle, "line": l.one} {
-			if err := handle(ctx, record(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsBegun(err) != tc.begun {
+			if err := handle(ctx, record(tc.body), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) != tc.begun {
 				t.Errorf("%q in mode %s with %d attempts: %#v", tc.sh, mode, tc.attempts, err)
 			}
 		}
-		if err := l.one(ctx, record("next"), new(fakeEmitter)); !health.IsLocal(err) || health.IsBegun(err) {
+		if err := l.one(ctx, record("next"), new(fakeEmitter)); !health.IsLocal(err) || health.IsWorkStarted(err) {
 			t.Errorf("%q, for a record that no process got: %#v", tc.sh, err)
 		}
 	}

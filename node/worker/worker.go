@@ -208,7 +208,7 @@ func newProgram(cfg Config) (*program, error) {
 		p.ok[code] = true
 	}
 	p.stderr = &limiter{log: cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)).With("role", cfg.Role)}
-	p.slots = make(chan struct{}, cmp.Or(cfg.Procs, platform.CPUs()))
+	p.slots = make(chan struct{}, cmp.Or(cfg.Procs, platform.AvailableCPUs()))
 	p.outputs.New = func() any { return new(output) }
 	p.tails.New = func() any { return new(tail) }
 	return p, nil

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/topology"
 )
 
@@ -65,14 +65,14 @@ func (b *brokenNodes) see(e *Event) {
 // three keys since. Nothing tells that from two bad records.
 func (b *brokenNodes) lacksEvidence(letter *Event, keys uint64) bool {
 	failed := b.failed[letter.Node]
-	if keys == 0 || !slices.Contains(failed[:min(len(failed), health.KeysMin-1)], letter.Record) {
+	if keys == 0 || !slices.Contains(failed[:min(len(failed), health.MinFailedKeys-1)], letter.Record) {
 		return false
 	}
 	had := make(map[uint64]bool)
 	for _, record := range failed {
 		had[KeyOf(record, keys)] = true
 	}
-	return len(had) < health.KeysMin
+	return len(had) < health.MinFailedKeys
 }
 
 // hasChoice reports whether the sender of a link has another one on that edge, to a node that is not broken.

@@ -124,7 +124,7 @@ func (n *Network) arrive(p *packet) {
 	to.in = append(to.in, p)
 	to.inBytes += len(p.b)
 	if !to.frozen {
-		wait.Raise(to.ready)
+		wait.Notify(to.ready)
 	}
 }
 
@@ -195,7 +195,7 @@ func (n *Network) push(p *packet) {
 	heap.Push(&n.queue, p)
 	if p.due < n.next {
 		n.next = p.due
-		wait.Raise(n.wake)
+		wait.Notify(n.wake)
 	}
 }
 

@@ -110,7 +110,7 @@ func (p *Port) SetReadDeadline(t time.Time) error {
 	p.net.mu.Lock()
 	p.deadline = t
 	p.net.mu.Unlock()
-	wait.Raise(p.ready)
+	wait.Notify(p.ready)
 	return nil
 }
 
@@ -155,7 +155,7 @@ func (p *Port) Thaw() {
 		p.net.send(p, h.b, h.to)
 	}
 	p.held = nil
-	wait.Raise(p.ready)
+	wait.Notify(p.ready)
 }
 
 // hold keeps a packet of a frozen node until Thaw.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strconv"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/node/dead"
 	"weir/sim/check"
 	"weir/sim/draw"
@@ -39,7 +39,7 @@ func (w *Workload) meet(id topology.NodeID, role Role, r *stream.Record, number 
 	if r.From != "" {
 		return f
 	}
-	letter := letterNumber(r.Header[broker.HeaderDead])
+	letter := letterNumber(r.Header[brokermsg.HeaderDeadLetterID])
 	w.mu.Lock()
 	dataDirs, scanned := w.dataDirs, w.scannedLetters[letter]
 	w.mu.Unlock()
@@ -140,7 +140,7 @@ func (w *Workload) readLetters(id topology.NodeID, path string) (kept []check.Ev
 		}
 		e := check.Event{Kind: check.EventKept, Node: id, Record: number, Leaf: letterOf(way + ">" + l.Role), N: letterNumber(l.ID), Text: l.Role}
 		if l.From == "" { // Downstream roles inherit the header, but their records come from a role.
-			e.M = letterNumber(content.Header[broker.HeaderDead])
+			e.M = letterNumber(content.Header[brokermsg.HeaderDeadLetterID])
 		}
 		kept = append(kept, e)
 	}

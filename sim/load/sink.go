@@ -8,8 +8,8 @@ import (
 	"io"
 	"slices"
 
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/health"
 	"weir/node/sink"
 	"weir/sim/check"
 	"weir/sim/draw"

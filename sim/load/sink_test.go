@@ -5,7 +5,7 @@ import (
 	"errors"
 	"testing"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream"
 )
 

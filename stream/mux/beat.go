@@ -127,7 +127,7 @@ func (m *Mux) beatOn(ctx context.Context, s *stream, resting func() <-chan struc
 	defer tick.Stop()
 	p := pulse{last: time.Now()}
 	for {
-		wait.Raise(b.ask)
+		wait.Notify(b.ask)
 		select {
 		case <-tick.C:
 		case err := <-b.lost:
@@ -178,7 +178,7 @@ func (b *beater) run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		wait.Raise(b.broke)
+		wait.Notify(b.broke)
 		if left(err) {
 			b.lost <- fmt.Errorf("%w: it stopped", ErrDead)
 			return
@@ -215,7 +215,7 @@ func (b *beater) exchange(ctx context.Context) error {
 		case <-b.ask:
 		case <-b.s.c.beaten:
 			beaten = true
-			wait.Raise(b.heard)
+			wait.Notify(b.heard)
 			continue
 		case err := <-broken:
 			return err
@@ -243,7 +243,7 @@ func (b *beater) hear(answered *atomic.Uint64) error {
 			return err
 		}
 		answered.Store(one.number())
-		wait.Raise(b.heard)
+		wait.Notify(b.heard)
 	}
 }
 
@@ -281,7 +281,7 @@ func echo(_ context.Context, _ Peer, c net.Conn) {
 		}
 		if remote && one.answered() > last {
 			last = one.answered()
-			wait.Raise(s.c.beaten)
+			wait.Notify(s.c.beaten)
 		}
 	}
 }

@@ -127,7 +127,7 @@ func (m *Mux) shakeHands(ctx context.Context, to target, addr *net.UDPAddr) (*qu
 		return q, nil
 	}
 	if t.retiredBy(err) && t == m.trust.Load() {
-		wait.Raise(m.lockedOut)
+		wait.Notify(m.lockedOut)
 		return nil, ErrOldSecret
 	}
 	if err = dialError(err); errors.Is(err, ErrOtherCluster) {
@@ -142,7 +142,7 @@ func (m *Mux) introduce(ctx context.Context, h handshaken, to target) (c *conn, 
 		if c, err = m.greet(ctx, h.q, to); err == nil {
 			err = m.register(ctx, c)
 		} else if errors.Is(err, ErrOldBoot) && m.oldBoot.extend(time.Now()) > supersededAfter {
-			wait.Raise(m.superseded)
+			wait.Notify(m.superseded)
 		}
 	}
 	if err == nil {

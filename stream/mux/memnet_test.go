@@ -116,7 +116,7 @@ func (p *memport) SetReadDeadline(t time.Time) error {
 	p.mu.Lock()
 	p.deadline = t
 	p.mu.Unlock()
-	wait.Raise(p.moved)
+	wait.Notify(p.moved)
 	return nil
 }
 

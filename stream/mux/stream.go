@@ -82,7 +82,7 @@ func (s *stream) end() bool {
 		return false
 	}
 	if s.c.active.Add(-1) == 0 {
-		wait.Raise(s.c.used)
+		wait.Notify(s.c.used)
 	}
 	if s.ours {
 		s.c.opened.Add(-1)

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 )
 
 // rateUnit is the resolution of a rate in VITALS.
@@ -46,7 +46,7 @@ func (d *decoder) milliseconds() time.Duration {
 	return time.Duration(min(d.uvarint(), math.MaxUint32)) * time.Millisecond
 }
 
-// AppendStanding appends a STANDING, by which a sender tells its verdict on the receiver. A link begins with health.Alone.
+// AppendStanding appends a STANDING, by which a sender tells its verdict on the receiver. A link begins with health.Unrated.
 func AppendStanding(b []byte, s health.Standing) []byte {
 	return append(b, byte(TypeStanding), 0, 0, 0, 1, byte(s))
 }
@@ -55,7 +55,7 @@ func AppendStanding(b []byte, s health.Standing) []byte {
 func ParseStanding(body []byte) (health.Standing, error) {
 	d := decoder{b: body}
 	s := health.Standing(d.byte())
-	if s > health.Out {
+	if s > health.Ejected {
 		d.fail(ErrBad)
 	}
 	return s, d.end()

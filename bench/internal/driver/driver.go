@@ -39,22 +39,22 @@ func inScratch(name string, run func(context.Context, string) error) error {
 	return run(ctx, scratch)
 }
 
-// Filter selects rows by a regular expression. Its zero value selects all.
-type Filter struct{ names *regexp.Regexp }
+// NameFilter selects rows by a regular expression. Its zero value selects all.
+type NameFilter struct{ names *regexp.Regexp }
 
-// Flag defines the flag that sets f. what is its name, and says what it selects, such as jobs.
-func (f *Filter) Flag(what string) {
+// RegisterFlag defines the flag that sets f. what is its name, and says what it selects, such as jobs.
+func (f *NameFilter) RegisterFlag(what string) {
 	flag.Func(what, "run only the "+what+" whose names match this regular `expression`", func(text string) (err error) {
 		f.names, err = regexp.Compile(text)
 		return err
 	})
 }
 
-// Has reports whether a name is selected.
-func (f Filter) Has(name string) bool { return f.names == nil || f.names.MatchString(name) }
+// Matches reports whether a name is selected.
+func (f NameFilter) Matches(name string) bool { return f.names == nil || f.names.MatchString(name) }
 
-// Count defines a flag for a number from 1 to most, and gives n its default.
-func Count(n *int, name string, value, most int, usage string) {
+// CountFlag defines a flag for a number from 1 to most, and gives n its default.
+func CountFlag(n *int, name string, value, most int, usage string) {
 	*n = value
 	flag.Func(name, fmt.Sprintf("the `number` of %s (default %d)", usage, value), func(text string) (err error) {
 		if *n, err = strconv.Atoi(text); err != nil || *n < 1 || *n > most {
@@ -64,12 +64,14 @@ func Count(n *int, name string, value, most int, usage string) {
 	})
 }
 
-// Runs defines the flag -runs.
-func Runs(n *int, value int) { Count(n, "runs", value, 1000, "runs of each tool, whose median counts") }
+// RunsFlag defines the flag -runs.
+func RunsFlag(n *int, value int) {
+	CountFlag(n, "runs", value, 1000, "runs of each tool, whose median counts")
+}
 
-// Turns lets the tools take turns, so that a machine whose speed drifts slows all of them alike. It returns the results of each tool. One
+// RunInterleaved lets the tools take turns, so that a machine whose speed drifts slows all of them alike. It returns the results of each tool. One
 // that fails has none, and gets no further turn.
-func Turns[Tool, Result any](ctx context.Context, runs int, tools []Tool, measure func(t Tool, run int) (Result, error)) ([][]Result, error) {
+func RunInterleaved[Tool, Result any](ctx context.Context, runs int, tools []Tool, measure func(t Tool, run int) (Result, error)) ([][]Result, error) {
 	results, errs := make([][]Result, len(tools)), make([]error, len(tools))
 	for run := range runs {
 		for i, t := range tools {
@@ -98,23 +100,23 @@ type Table struct {
 // NewTable prints the head of a table.
 func NewTable(w io.Writer, columns ...string) Table {
 	t := Table{w, len(columns)}
-	t.Row(columns...)
+	t.PrintRow(columns...)
 	fmt.Fprintln(w, strings.Repeat("|---", len(columns))+"|")
 	return t
 }
 
-// Row prints a row. The cells that it lacks are empty.
-func (t Table) Row(cells ...string) {
+// PrintRow prints a row. The cells that it lacks are empty.
+func (t Table) PrintRow(cells ...string) {
 	fmt.Fprintf(t.w, "| %s |%s\n", strings.Join(cells, " | "), strings.Repeat(" |", t.columns-len(cells)))
 }
 
-// AtMost says whether a figure stays within its target. A target of 0 is none.
-func AtMost(figure, target float64, unit string) string {
+// FormatMaxTarget says whether a figure stays within its target. A target of 0 is none.
+func FormatMaxTarget(figure, target float64, unit string) string {
 	return verdict(figure <= target, target, unit)
 }
 
-// AtLeast says whether a figure reaches its target. A target of 0 is none.
-func AtLeast(figure, target float64, unit string) string {
+// FormatMinTarget says whether a figure reaches its target. A target of 0 is none.
+func FormatMinTarget(figure, target float64, unit string) string {
 	return verdict(figure >= target, target, unit)
 }
 

@@ -10,7 +10,7 @@ import (
 func TestFailedToolGetsNoFurtherTurn(t *testing.T) {
 	var order []string
 	failure := errors.New("it broke")
-	results, err := Turns(t.Context(), 3, []string{"a", "b"}, func(tool string, run int) (int, error) {
+	results, err := RunInterleaved(t.Context(), 3, []string{"a", "b"}, func(tool string, run int) (int, error) {
 		order = append(order, fmt.Sprint(tool, run))
 		if tool == "a" && run == 1 {
 			return 0, failure
@@ -25,8 +25,8 @@ func TestFailedToolGetsNoFurtherTurn(t *testing.T) {
 func TestTable(t *testing.T) {
 	var got strings.Builder
 	table := NewTable(&got, "job", "time", "rate")
-	table.Row("a", AtMost(2, 1.5, " s"), AtLeast(2, 1.5, ""))
-	table.Row("b")
+	table.PrintRow("a", FormatMaxTarget(2, 1.5, " s"), FormatMinTarget(2, 1.5, ""))
+	table.PrintRow("b")
 	if want := "| job | time | rate |\n|---|---|---|\n| a | 1.5 s: missed | 1.5 |\n| b | | |\n"; got.String() != want {
 		t.Errorf("got\n%swant\n%s", &got, want)
 	}

@@ -22,31 +22,31 @@ const (
 	allHours     = 1<<24 - 1
 )
 
-// Times are the due times of a line.
-type Times struct {
+// Schedule are the due times of a line.
+type Schedule struct {
 	fields *robfig.SpecSchedule // It gets wall-clock times as if they were UTC, since it would drop skipped times.
 	every  time.Duration        // It is set in place of fields.
 	zone   *time.Location
 }
 
 // Parse reads five fields, a word such as @daily, or @every with a duration. The zone "" is UTC.
-func Parse(line, zone string) (Times, error) {
-	location, err := Zone(zone)
+func Parse(line, zone string) (Schedule, error) {
+	location, err := LoadZone(zone)
 	if err != nil {
-		return Times{}, err
+		return Schedule{}, err
 	}
 	if len(line) > lineBytesMax {
-		return Times{}, fmt.Errorf("schedule has %d bytes, it can have %d", len(line), lineBytesMax)
+		return Schedule{}, fmt.Errorf("schedule has %d bytes, it can have %d", len(line), lineBytesMax)
 	}
-	t := Times{zone: location}
+	t := Schedule{zone: location}
 	if err := t.read(strings.Fields(line)); err != nil {
-		return Times{}, fmt.Errorf("schedule %q %w", line, err)
+		return Schedule{}, fmt.Errorf("schedule %q %w", line, err)
 	}
 	return t, nil
 }
 
-// Zone returns a zone of the IANA database. It refuses names that only some machines have, such as localtime and right/UTC.
-func Zone(name string) (*time.Location, error) {
+// LoadZone returns a zone of the IANA database. It refuses names that only some machines have, such as localtime and right/UTC.
+func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
 	named, _ := regexp.MatchString(`^([A-Z][\w+-]*(/[A-Z][\w+-]*)*)?$`, name) // The pattern is valid.
 	if err != nil || !named || name == "Local" {
@@ -55,7 +55,7 @@ func Zone(name string) (*time.Location, error) {
 	return zone, nil
 }
 
-func (t *Times) read(words []string) error {
+func (t *Schedule) read(words []string) error {
 	switch {
 	case len(words) > 0 && strings.Contains(words[0], "TZ="):
 		return errors.New("names a time zone: give that in the key zone")
@@ -96,7 +96,7 @@ func withSundayZero(weekdays string) string {
 }
 
 // Next returns the first due time after a time.
-func (t Times) Next(after time.Time) (next time.Time) {
+func (t Schedule) Next(after time.Time) (next time.Time) {
 	if t.every > 0 {
 		return after.Truncate(t.every).Add(t.every)
 	}
@@ -117,7 +117,7 @@ func (t Times) Next(after time.Time) (next time.Time) {
 }
 
 // Latest returns the last due time up to now. due is one that has passed.
-func (t Times) Latest(due, now time.Time) time.Time {
+func (t Schedule) Latest(due, now time.Time) time.Time {
 	for step := now.Sub(due); step >= time.Second/2; {
 		if later := t.Next(due.Add(step)); later.After(now) {
 			step /= 2
@@ -129,7 +129,7 @@ func (t Times) Latest(due, now time.Time) time.Time {
 }
 
 // nextWall returns the next wall-clock time that fits the fields, or zero.
-func (t Times) nextWall(wall time.Time) time.Time {
+func (t Schedule) nextWall(wall time.Time) time.Time {
 	if next := t.fields.Next(wall); !next.IsZero() {
 		return next
 	}
@@ -137,7 +137,7 @@ func (t Times) nextWall(wall time.Time) time.Time {
 }
 
 // instants returns when the clocks show a time first and last. If they skip it, both are the moment of the change.
-func (t Times) instants(wall time.Time) (first, last time.Time) {
+func (t Schedule) instants(wall time.Time) (first, last time.Time) {
 	before, after := t.offset(wall.Add(-day)), t.offset(wall.Add(day))
 	first, last = wall.Add(-before), wall.Add(-after)
 	switch early, late := t.offset(first) == before, t.offset(last) == after; {
@@ -152,7 +152,7 @@ func (t Times) instants(wall time.Time) (first, last time.Time) {
 	return change.UTC(), change.UTC()
 }
 
-func (t Times) offset(at time.Time) time.Duration {
+func (t Schedule) offset(at time.Time) time.Duration {
 	_, seconds := at.In(t.zone).Zone()
 	return time.Duration(seconds) * time.Second
 }

@@ -85,7 +85,7 @@ func TestDoubts(t *testing.T) {
 		if _, err := Parse(line, ""); err != nil {
 			t.Fatal(err)
 		}
-		got := Doubts(line)
+		got := Warnings(line)
 		if len(got) != min(len(want), 1) || !strings.Contains(strings.Join(got, ""), want) {
 			t.Errorf("%s: got %q, want %q", line, got, want)
 		}
@@ -97,7 +97,7 @@ func TestZoneDoubt(t *testing.T) {
 		line, zone string
 		warns      bool
 	}{{"@every 24h", "Asia/Tokyo", true}, {"@every 24h", "UTC", false}, {"@every 24h", "", false}, {"@daily", "Asia/Tokyo", false}} {
-		if got := ZoneDoubt(c.line, c.zone); (got != "") != c.warns {
+		if got := ZoneWarning(c.line, c.zone); (got != "") != c.warns {
 			t.Errorf("%+v: got %q", c, got)
 		}
 	}
@@ -109,7 +109,7 @@ func FuzzParse(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, line string, seconds uint32) {
 		after := time.Unix(int64(seconds), 0)
-		Doubts(line)
+		Warnings(line)
 		if times, err := Parse(line, "Europe/Berlin"); err == nil && !times.Next(after).After(after) {
 			t.Errorf("after %v comes %v", after, times.Next(after))
 		}

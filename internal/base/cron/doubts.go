@@ -21,8 +21,8 @@ const dayField, weekdayField = 2, 4
 // fieldNames has what the values of each field are.
 var fieldNames = [...]string{"minutes", "hours", "days", "months", "weekdays"}
 
-// Doubts returns a sentence for each part of a line that means something other than in crontab(5), or than it seems to.
-func Doubts(line string) (doubts []string) {
+// Warnings returns a sentence for each part of a line that means something other than in crontab(5), or than it seems to.
+func Warnings(line string) (doubts []string) {
 	words := strings.Fields(line)
 	t, err := Parse(line, "")
 	if err != nil || len(words) != len(fieldNames) {
@@ -86,8 +86,8 @@ func daysDoubt(s *robfig.SpecSchedule, words []string) string {
 		"write * for one of them, or a range such as 1-31/2 if either is meant"
 }
 
-// ZoneDoubt returns a sentence if a zone has no effect on a line, or else "".
-func ZoneDoubt(line, zone string) string {
+// ZoneWarning returns a sentence if a zone has no effect on a line, or else "".
+func ZoneWarning(line, zone string) string {
 	t, err := Parse(line, zone)
 	if err != nil || t.every == 0 || zone == "" || zone == "UTC" {
 		return ""

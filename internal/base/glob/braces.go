@@ -17,8 +17,8 @@ const (
 	bracesMax = 64
 )
 
-// Words expands the braces of a pattern, from left to right. Braces without a comma or a range are text, as in {node}.
-func Words(pattern string) (words []string, err error) {
+// ExpandBraces expands the braces of a pattern, from left to right. Braces without a comma or a range are text, as in {node}.
+func ExpandBraces(pattern string) (words []string, err error) {
 	if strings.Count(pattern, "{") > bracesMax {
 		return nil, fmt.Errorf("it has more than %d braces: use a wildcard, or a list of patterns", bracesMax)
 	}

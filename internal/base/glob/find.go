@@ -26,12 +26,12 @@ type Word struct {
 
 // Find returns the matches of each word of a pattern. A shell leaves a pattern that matches nothing as it is. So in that case
 // a file or directory that is itself called a[1] matches.
-func Find(pattern string) ([]Word, error) { return Visit(pattern, nil) }
+func Find(pattern string) ([]Word, error) { return FindFunc(pattern, nil) }
 
-// Visit is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing. It skips the directory
+// FindFunc is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing. It skips the directory
 // if visit returns false.
-func Visit(pattern string, visit func(dir string) bool) ([]Word, error) {
-	texts, err := Words(pattern)
+func FindFunc(pattern string, visit func(dir string) bool) ([]Word, error) {
+	texts, err := ExpandBraces(pattern)
 	if err != nil {
 		return nil, err
 	}
@@ -54,8 +54,8 @@ func Visit(pattern string, visit func(dir string) bool) ([]Word, error) {
 	return words, nil
 }
 
-// In returns the sorted paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
-func In(dir, pattern string) []string {
+// FindIn returns the sorted paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
+func FindIn(dir, pattern string) []string {
 	w, _ := find(join(Quote(dir), pattern), false, nil)
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
@@ -88,7 +88,7 @@ func (w *walker) walk(dir string, segs []string) error {
 		return w.add(dir)
 	}
 	seg, rest := segs[0], segs[1:]
-	name, plain := Prefix(seg)
+	name, plain := LiteralPrefix(seg)
 	if plain && len(rest) == 0 && !w.enter(dir) {
 		return nil
 	}

@@ -30,12 +30,12 @@ func Quote(path string) string {
 	return quoted
 }
 
-// Check returns what is wrong with a pattern, on any machine.
-func Check(pattern string) error {
+// Validate returns what is wrong with a pattern, on any machine.
+func Validate(pattern string) error {
 	if pattern == "" {
 		return errors.New("the pattern is empty")
 	}
-	words, err := Words(pattern)
+	words, err := ExpandBraces(pattern)
 	for _, word := range words {
 		for seg := range strings.SplitSeq(word, "/") {
 			if _, err := compile(seg); err != nil {
@@ -46,8 +46,8 @@ func Check(pattern string) error {
 	return err
 }
 
-// Prefix returns the text of a word before its first wildcard, and whether that is all of it. A word is one of Words.
-func Prefix(word string) (text string, all bool) {
+// LiteralPrefix returns the text of a word before its first wildcard, and whether that is all of it. A word is one of Words.
+func LiteralPrefix(word string) (text string, all bool) {
 	var b []byte
 	for i := 0; i < len(word); i++ {
 		if strings.IndexByte("*?[", word[i]) >= 0 {
@@ -124,8 +124,8 @@ func runes(text string) string {
 	return replaceInvalid(text, func(c byte) string { return string(0x10ff00 + rune(c)) })
 }
 
-// Text returns a path as valid UTF-8, which JSON keeps: other bytes are written as \xe9. A valid path stays as it is.
-func Text(path string) string {
+// EscapeInvalidUTF8 returns a path as valid UTF-8, which JSON keeps: other bytes are written as \xe9. A valid path stays as it is.
+func EscapeInvalidUTF8(path string) string {
 	return replaceInvalid(path, func(c byte) string { return fmt.Sprintf(`\x%02x`, c) })
 }
 

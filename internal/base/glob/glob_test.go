@@ -19,7 +19,7 @@ func tree(t *testing.T, names string) {
 
 func found(t *testing.T, pattern string) string {
 	words, err := Find(pattern)
-	if err = errors.Join(err, Check(pattern)); err != nil {
+	if err = errors.Join(err, Validate(pattern)); err != nil {
 		t.Errorf("%s: %v", pattern, err)
 	}
 	var paths []string
@@ -51,7 +51,7 @@ func TestInvalidBytesDiffer(t *testing.T) {
 			t.Errorf("%q matches %q, want %q", pattern, got, want)
 		}
 	}
-	if got := Text("é\xe9\ufffd"); got != "é\\xe9\ufffd" {
+	if got := EscapeInvalidUTF8("é\xe9\ufffd"); got != "é\\xe9\ufffd" {
 		t.Errorf("the text is %q", got)
 	}
 }
@@ -60,7 +60,7 @@ func TestQuote(t *testing.T) {
 	const dirs = `r[1] r1 r* r? r\1 {r1,x} {1..2} 1 r{ r} r[ {node}`
 	tree(t, strings.ReplaceAll(dirs+" ", " ", "/f "))
 	for dir := range strings.FieldsSeq(dirs) {
-		if got := found(t, Quote(dir)+"/{f,g}*"); got != dir+"/f" || !Match(Quote(dir)+"/**", got) || len(In(dir, "*")) != 1 {
+		if got := found(t, Quote(dir)+"/{f,g}*"); got != dir+"/f" || !Match(Quote(dir)+"/**", got) || len(FindIn(dir, "*")) != 1 {
 			t.Errorf("%s has %q", dir, got)
 		}
 	}
@@ -75,7 +75,7 @@ func TestCheck(t *testing.T) {
 		"[[=a=]]":                   "no class",
 		strings.Repeat("{a,b}", 40): "more than 10000 words", "{1..999999999999}": "more than 10000 words", strings.Repeat("{", 99): "64 braces",
 	} {
-		if err := Check(pattern); err == nil || !strings.Contains(err.Error(), want) {
+		if err := Validate(pattern); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: error %v, want %q", pattern, err, want)
 		}
 	}

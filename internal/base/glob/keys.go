@@ -6,12 +6,12 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// Keys returns a function that reports whether Find would match a path with a word, for stores that have a list of keys and no
+// KeyMatcher returns a function that reports whether Find would match a path with a word, for stores that have a list of keys and no
 // directories. deep says that a match may have a slash behind the word's Prefix. The word has passed Check.
-func Keys(word string) (match func(key string) bool, deep bool) {
+func KeyMatcher(word string) (match func(key string) bool, deep bool) {
 	var segs []segment
 	for text := range strings.SplitSeq(word, "/") {
-		name, _ := Prefix(text)
+		name, _ := LiteralPrefix(text)
 		pattern, _ := compile(text)
 		if n := len(segs); text != "**" || n == 0 || segs[n-1].pattern != "**" {
 			segs = append(segs, segment{pattern, hidden(name)})
@@ -20,7 +20,7 @@ func Keys(word string) (match func(key string) bool, deep bool) {
 	if segs[len(segs)-1].pattern == "**" {
 		segs = append(segs, segment{pattern: "*"})
 	}
-	prefix, _ := Prefix(word)
+	prefix, _ := LiteralPrefix(word)
 	return func(key string) bool { return matches(segs, strings.Split(key, "/")) }, len(segs) > strings.Count(prefix, "/")+1
 }
 

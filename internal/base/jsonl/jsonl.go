@@ -36,8 +36,8 @@ func skip(text []byte) []byte {
 	return nil
 }
 
-// Blank reports whether a text has only white space and byte order marks.
-func Blank(text []byte) bool { return len(skip(text)) == 0 }
+// IsBlank reports whether a text has only white space and byte order marks.
+func IsBlank(text []byte) bool { return len(skip(text)) == 0 }
 
 // Trim returns a text without the byte order marks before it and the white space around it.
 func Trim(text []byte) []byte { return bytes.TrimRight(skip(text), space) }
@@ -82,8 +82,8 @@ func valueEnd(text []byte) (int, error) {
 	return int(d.InputOffset()), err
 }
 
-// Opens reports whether a line can only be the start of a document, judging by its ends.
-func Opens(line []byte) bool {
+// IsDocumentStart reports whether a line can only be the start of a document, judging by its ends.
+func IsDocumentStart(line []byte) bool {
 	line = Trim(line)
 	if len(line) == 0 || line[0] != '{' && line[0] != '[' {
 		return false
@@ -91,8 +91,8 @@ func Opens(line []byte) bool {
 	return line[len(line)-1] != line[0]+2 // the closing bracket, in ASCII
 }
 
-// InLine returns valid JSON as one line.
-func InLine(text []byte) []byte {
+// ToSingleLine returns valid JSON as one line.
+func ToSingleLine(text []byte) []byte {
 	if bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(text, '\r') < 0 {
 		return text
 	}
@@ -101,9 +101,9 @@ func InLine(text []byte) []byte {
 	return line.Bytes()
 }
 
-// Strict returns JSON that package json takes as JSON that every parser takes (RFC 7493 section 2.1). Bytes that are not UTF-8 and
+// FixUnicode returns JSON that package json takes as JSON that every parser takes (RFC 7493 section 2.1). Bytes that are not UTF-8 and
 // halves of surrogate pairs become U+FFFD. All else stays as it is written. It does not write to text.
-func Strict(text []byte) []byte {
+func FixUnicode(text []byte) []byte {
 	if !utf8.Valid(text) {
 		text = bytes.ToValidUTF8(text, []byte("\ufffd"))
 	}

@@ -38,7 +38,7 @@ func TestStrict(t *testing.T) {
 		"\"Jos\xe9\"":                "\"Jos\ufffd\"",
 	} {
 		in := []byte(text)
-		if got := Strict(in); string(got) != want || string(in) != text {
+		if got := FixUnicode(in); string(got) != want || string(in) != text {
 			t.Errorf("%s becomes %s, and leaves %s; want %s", text, got, in, want)
 		}
 	}
@@ -49,23 +49,23 @@ func TestCauses(t *testing.T) {
 		why        func([]byte) string
 		text, want string // "" = no cause
 	}{
-		{Unfit, "\ufeff\r\n{\"a\":1}\r\r\n{}", ""},
-		{Unfit, "[1]\n[2]\n", ""},
-		{Unfit, "{\"a\":\n{}\n", ""},
-		{Unfit, "{\"a\":\n" + strings.Repeat("{}\n", HeadBytes), ""},
-		{Unfit, "[" + strings.Repeat("{},", HeadBytes), ""},
-		{Unfit, "{}\r{}\r", "CR alone"},
-		{Unfit, "\ufeff{\r\n \"a\": 1\r\n}", "jq -c ."},
-		{Unfit, "[" + strings.Repeat("{},\n", HeadBytes), "jq -c '.[]'"},
-		{Unfit, "\xff\xfe{\x00", "-f UTF-16 "},
-		{Unfit, "{\x00}\x00", "-f UTF-16LE"},
-		{Unfit, "\x00{\x00}", "-f UTF-16BE"},
-		{Hint, `{"a":1}`, ""},
-		{Hint, `{"a":`, ""},
-		{Hint, `[{"a":1}]`, ".[]"},
-		{Hint, "{}\ufeff{}", "share the line"},
-		{Hint, "\"\xe9\"", "iconv"},
-		{Hint, "\x00{\x00}", "UTF-16"},
+		{DiagnoseInput, "\ufeff\r\n{\"a\":1}\r\r\n{}", ""},
+		{DiagnoseInput, "[1]\n[2]\n", ""},
+		{DiagnoseInput, "{\"a\":\n{}\n", ""},
+		{DiagnoseInput, "{\"a\":\n" + strings.Repeat("{}\n", HeadBytes), ""},
+		{DiagnoseInput, "[" + strings.Repeat("{},", HeadBytes), ""},
+		{DiagnoseInput, "{}\r{}\r", "CR alone"},
+		{DiagnoseInput, "\ufeff{\r\n \"a\": 1\r\n}", "jq -c ."},
+		{DiagnoseInput, "[" + strings.Repeat("{},\n", HeadBytes), "jq -c '.[]'"},
+		{DiagnoseInput, "\xff\xfe{\x00", "-f UTF-16 "},
+		{DiagnoseInput, "{\x00}\x00", "-f UTF-16LE"},
+		{DiagnoseInput, "\x00{\x00}", "-f UTF-16BE"},
+		{ErrorHint, `{"a":1}`, ""},
+		{ErrorHint, `{"a":`, ""},
+		{ErrorHint, `[{"a":1}]`, ".[]"},
+		{ErrorHint, "{}\ufeff{}", "share the line"},
+		{ErrorHint, "\"\xe9\"", "iconv"},
+		{ErrorHint, "\x00{\x00}", "UTF-16"},
 	} {
 		if got := tc.why([]byte(tc.text)); !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
 			t.Errorf("%.40q: %q; want %q", tc.text, got, tc.want)

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// PathBytesMax is the length of the longest Path.
-const PathBytesMax = 1 << 10
+// MaxPathBytes is the length of the longest Path.
+const MaxPathBytes = 1 << 10
 
 // A Path selects values of a document, as .Records[] does in jq. The empty one selects the document.
 type Path []step
@@ -28,7 +28,7 @@ func ParsePath(text string) (Path, error) {
 	if text == "." {
 		return nil, nil
 	}
-	if !strings.HasPrefix(text, ".") || len(text) > PathBytesMax {
+	if !strings.HasPrefix(text, ".") || len(text) > MaxPathBytes {
 		return nil, wrong
 	}
 	var path Path

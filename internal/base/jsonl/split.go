@@ -11,7 +11,7 @@ const (
 	// depthMax is how deeply values may nest, as in package json.
 	depthMax = 10_000
 	// tokenBytesMax is the longest number, and the longest key that can be on a Path, where a byte may be written as \u0000.
-	tokenBytesMax = 6 * PathBytesMax
+	tokenBytesMax = 6 * MaxPathBytes
 	// betweenDocuments are the bytes that may separate documents beside white space. RS is of RFC 7464.
 	betweenDocuments = mark + "\x1a\x1e"
 )
@@ -99,8 +99,8 @@ func (s *Splitter) Append(dst, piece []byte) ([]byte, error) {
 	return dst, nil
 }
 
-// End appends the output for the end of the stream.
-func (s *Splitter) End(dst []byte) ([]byte, error) {
+// Finish appends the output for the end of the stream.
+func (s *Splitter) Finish(dst []byte) ([]byte, error) {
 	if len(s.open) > 0 || s.state == inString || s.state == inEscape {
 		return dst, fmt.Errorf("ends within a JSON document, in line %d: it was cut short", s.line)
 	}

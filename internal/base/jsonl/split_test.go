@@ -20,7 +20,7 @@ func split(path, text string, size, lineMax int) string {
 		}
 	}
 	if err == nil {
-		out, err = s.End(out)
+		out, err = s.Finish(out)
 	}
 	return fmt.Sprint(string(out[:bytes.LastIndexByte(out, '\n')+1]), err)
 }

@@ -15,9 +15,9 @@ const (
 	provenBytes = 4 << 10
 )
 
-// Unfit says why no line of an input is a document, and what helps, as the rest of a sentence that begins with the input's name.
+// DiagnoseInput says why no line of an input is a document, and what helps, as the rest of a sentence that begins with the input's name.
 // It judges by the head of the input. "": the input may be JSON Lines, perhaps with bad lines.
-func Unfit(head []byte) string {
+func DiagnoseInput(head []byte) string {
 	head = head[:min(len(head), HeadBytes)]
 	if encoding := wide(head); encoding != "" {
 		return "is in " + encoding + ": set encoding: " + strings.ToLower(encoding) + " on its tap, or convert it first, as with iconv -f " +
@@ -28,7 +28,7 @@ func Unfit(head []byte) string {
 	end, err := valueEnd(head)
 	if err == nil && end < len(line) {
 		rest := bytes.TrimLeft(line[end:], " \t")
-		if len(rest) > 0 && rest[0] == '\r' && !Blank(rest) {
+		if len(rest) > 0 && rest[0] == '\r' && !IsBlank(rest) {
 			return `has lines that end in CR alone: convert it first, as with tr '\r' '\n'`
 		}
 	}
@@ -58,9 +58,9 @@ func wide(text []byte) string {
 	return ""
 }
 
-// Hint returns what to append to the error about a text that is not the JSON that was expected: the likely cause, and what helps.
+// ErrorHint returns what to append to the error about a text that is not the JSON that was expected: the likely cause, and what helps.
 // "": none is known.
-func Hint(text []byte) string {
+func ErrorHint(text []byte) string {
 	if wide(text) != "" {
 		return ": it is in UTF-16: write it in UTF-8, as with Out-File -Encoding utf8 in PowerShell"
 	}
@@ -81,14 +81,14 @@ func Hint(text []byte) string {
 	case err != nil:
 	case len(rest) > 0 && rest[0] == text[0] && !bytes.Contains(text, []byte("\n")):
 		return ": several documents share the line: give each its own, as jq -c . does, or json: '.' on a tap"
-	case len(rest) == 0 && IsList(text):
+	case len(rest) == 0 && IsArrayOfObjects(text):
 		return ": it is an array: the filter .[] of jq makes a document of each element"
 	}
 	return ""
 }
 
-// IsList reports whether a text begins like an array of objects.
-func IsList(text []byte) bool {
+// IsArrayOfObjects reports whether a text begins like an array of objects.
+func IsArrayOfObjects(text []byte) bool {
 	rest, is := bytes.CutPrefix(skip(text), []byte("["))
 	return is && bytes.HasPrefix(skip(rest), []byte("{"))
 }

@@ -9,27 +9,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Changes tells which files and directories have changed, by inotify(7). It never waits, and one goroutine uses it. The caller polls
+// FileWatcher tells which files and directories have changed, by inotify(7). It never waits, and one goroutine uses it. The caller polls
 // whatever cannot be watched.
-type Changes struct {
+type FileWatcher struct {
 	fd  int // negative: the system's limit is reached
 	buf [16 << 10]byte
 }
 
-// NewChanges returns one that watches nothing yet.
-func NewChanges() *Changes {
+// NewFileWatcher returns one that watches nothing yet.
+func NewFileWatcher() *FileWatcher {
 	fd, _ := unix.InotifyInit1(unix.IN_NONBLOCK | unix.IN_CLOEXEC) // With -1, each watch fails.
-	return &Changes{fd: fd}
+	return &FileWatcher{fd: fd}
 }
 
 // WatchFile returns the number by which Drain says that a file was written, renamed or deleted, or 0 if it cannot.
-func (c *Changes) WatchFile(path string) int {
+func (c *FileWatcher) WatchFile(path string) int {
 	watch, _ := c.watch(path, unix.IN_MODIFY|unix.IN_ATTRIB|unix.IN_MOVE_SELF)
 	return watch
 }
 
 // WatchDir is WatchFile for new names in a directory. For one that is missing, it watches the parent.
-func (c *Changes) WatchDir(path string) int {
+func (c *FileWatcher) WatchDir(path string) int {
 	watch, err := c.watch(path, unix.IN_ONLYDIR|unix.IN_CREATE|unix.IN_MOVED_TO|unix.IN_ATTRIB|unix.IN_MOVE_SELF)
 	if parent := filepath.Dir(path); parent != path && (err == unix.ENOENT || err == unix.ENOTDIR) {
 		return c.WatchDir(parent)
@@ -37,7 +37,7 @@ func (c *Changes) WatchDir(path string) int {
 	return watch
 }
 
-func (c *Changes) watch(path string, mask uint32) (int, error) {
+func (c *FileWatcher) watch(path string, mask uint32) (int, error) {
 	var fs unix.Statfs_t
 	if err := unix.Statfs(path, &fs); err != nil {
 		return 0, err
@@ -49,8 +49,8 @@ func (c *Changes) watch(path string, mask uint32) (int, error) {
 	return max(watch, 0), err
 }
 
-// Forget ends the watch of a file.
-func (c *Changes) Forget(watch int) {
+// Unwatch ends the watch of a file.
+func (c *FileWatcher) Unwatch(watch int) {
 	_, _ = unix.InotifyRmWatch(c.fd, uint32(watch)) // That of a deleted file has ended by itself.
 }
 
@@ -58,7 +58,7 @@ func (c *Changes) Forget(watch int) {
 const drainReadsMax = 64
 
 // Drain names the watches with changes since the last call. It reports false if the kernel has dropped some.
-func (c *Changes) Drain(changed func(watch int)) (complete bool) {
+func (c *FileWatcher) Drain(changed func(watch int)) (complete bool) {
 	complete = true
 	for range drainReadsMax {
 		n, _ := unix.Read(c.fd, c.buf[:])
@@ -77,7 +77,7 @@ func (c *Changes) Drain(changed func(watch int)) (complete bool) {
 }
 
 // Close ends all watches.
-func (c *Changes) Close() {
+func (c *FileWatcher) Close() {
 	_ = unix.Close(c.fd) // Nothing was written.
 	c.fd = -1
 }

@@ -13,11 +13,11 @@ import (
 	"sync/atomic"
 )
 
-// CPUs is how many CPUs this process may keep busy: those that it may run on, or its container's quota, rounded up.
+// AvailableCPUs is how many AvailableCPUs this process may keep busy: those that it may run on, or its container's quota, rounded up.
 // runtime.GOMAXPROCS follows the quota too, but never goes below 2, and users set it for other reasons.
-var CPUs = sync.OnceValue(func() int { return int(min(float64(runtime.NumCPU()), math.Ceil(cpuQuota(os.DirFS("/"))))) })
+var AvailableCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.NumCPU()), math.Ceil(cpuQuota(os.DirFS("/"))))) })
 
-// cpuQuota returns the lowest quota of the process's cgroup and those above it, in CPUs. It is infinite where there is none.
+// cpuQuota returns the lowest quota of the process's cgroup and those above it, in AvailableCPUs. It is infinite where there is none.
 func cpuQuota(root fs.FS) float64 {
 	read := func(names ...string) string {
 		b, _ := fs.ReadFile(root, path.Join(names...)) // a missing file sets no quota
@@ -48,8 +48,8 @@ const spareProcs = 2
 
 var spare atomic.Int32
 
-// Workers is how many goroutines should compute at once.
-func Workers() int { return max(runtime.GOMAXPROCS(0)-int(spare.Load()), 1) }
+// WorkerCount is how many goroutines should compute at once.
+func WorkerCount() int { return max(runtime.GOMAXPROCS(0)-int(spare.Load()), 1) }
 
 // AddSpareProcs raises GOMAXPROCS but not Workers, unless the user has set it. A goroutine keeps its processor for the first part
 // of a blocking system call, so on a small machine each fsync would leave the cores idle.

@@ -16,9 +16,9 @@ func GrowPipe(fd uintptr, bytes int) bool {
 	return err == nil
 }
 
-// TakeSlot takes one of n slots that all processes of this user share, and returns what gives it back; nil: none is free.
+// TryAcquireSlot takes one of n slots that all processes of this user share, and returns what gives it back; nil: none is free.
 // A slot is the name of an abstract socket, so it leaves no file behind, and the kernel frees it when its process dies.
-func TakeSlot(name string, n int) (release func()) {
+func TryAcquireSlot(name string, n int) (release func()) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return nil
@@ -33,8 +33,8 @@ func TakeSlot(name string, n int) (release func()) {
 	return nil
 }
 
-// Alarm returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
-func Alarm() (fd uintptr, ring, free func(), err error) {
+// NewWakeupFD returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
+func NewWakeupFD() (fd uintptr, ring, free func(), err error) {
 	event, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
 	if err != nil {
 		return 0, nil, nil, fmt.Errorf("eventfd: %w", err)

@@ -11,11 +11,11 @@ import (
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
 func GrowPipe(uintptr, int) bool { return false }
 
-// TakeSlot finds no slot free. Slots only ration large pipes, which only Linux has.
-func TakeSlot(string, int) (release func()) { return nil }
+// TryAcquireSlot finds no slot free. Slots only ration large pipes, which only Linux has.
+func TryAcquireSlot(string, int) (release func()) { return nil }
 
-// Alarm returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
-func Alarm() (fd uintptr, ring, free func(), err error) {
+// NewWakeupFD returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
+func NewWakeupFD() (fd uintptr, ring, free func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return 0, nil, nil, err

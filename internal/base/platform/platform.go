@@ -31,8 +31,8 @@ func Wait(cmd *exec.Cmd) error {
 	return cmd.Wait()
 }
 
-// StopStarting makes every later Start block for good. It is for a process that is about to exit.
-func StopStarting() { starting.Lock() }
+// BlockFurtherStarts makes every later Start block for good. It is for a process that is about to exit.
+func BlockFurtherStarts() { starting.Lock() }
 
 // PeakResidentBytes is the most memory that this process has had resident.
 func PeakResidentBytes() int64 { return int64(usage().Maxrss) * maxrssBytes }

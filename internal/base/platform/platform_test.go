@@ -73,18 +73,18 @@ func TestAProcessIsSeenUntilItEnds(t *testing.T) {
 	defer Wait(cmd)
 	defer cmd.Process.Kill()
 	pid := cmd.Process.Pid
-	ended, stop, err := Watch(pid)
+	ended, stop, err := WatchProcess(pid)
 	must(t, err)
 	defer stop()
-	await(func() bool { return Asleep(pid) })
-	if parent := Parents()[pid]; parent != os.Getpid() || ended() {
+	await(func() bool { return IsSleeping(pid) })
+	if parent := ParentPIDs()[pid]; parent != os.Getpid() || ended() {
 		t.Errorf("a living child has the parent %d, and ended is %t", parent, ended())
 	}
 	in.Close()
-	await(func() bool { return !Asleep(pid) })
+	await(func() bool { return !IsSleeping(pid) })
 	must(t, cmd.Process.Kill())
 	AwaitExit(pid)
-	if _, listed := Parents()[pid]; listed || !ended() {
+	if _, listed := ParentPIDs()[pid]; listed || !ended() {
 		t.Errorf("of a zombie, listed is %t and ended is %t", listed, ended())
 	}
 }
@@ -95,7 +95,7 @@ func TestPipes(t *testing.T) {
 	defer r.Close()
 	defer w.Close()
 	for _, text := range []string{"", "abc"} { // the alarm ends the first wait, the text the second
-		alarm, ring, free, err := Alarm()
+		alarm, ring, free, err := NewWakeupFD()
 		must(t, err)
 		defer free()
 		if _, err = w.WriteString(text); text == "" {
@@ -106,7 +106,7 @@ func TestPipes(t *testing.T) {
 			err = AwaitReadable(r.Fd(), alarm)
 		}
 		must(t, err)
-		if a, b := Unread(r.Fd()), Unread(w.Fd()); a != len(text) || b != len(text) {
+		if a, b := UnreadPipeBytes(r.Fd()), UnreadPipeBytes(w.Fd()); a != len(text) || b != len(text) {
 			t.Errorf("with %q in the pipe its ends hold %d and %d bytes", text, a, b)
 		}
 	}

@@ -13,8 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Parents maps each living process of this machine to its parent.
-func Parents() map[int]int {
+// ParentPIDs maps each living process of this machine to its parent.
+func ParentPIDs() map[int]int {
 	all := make(map[int]int)
 	processes, _ := procfs.AllProcs() // without /proc nothing is known
 	for _, p := range processes {
@@ -25,8 +25,8 @@ func Parents() map[int]int {
 	return all
 }
 
-// Children lists the processes that one thread of a process has started. The first thread has the number of its process.
-func Children(pid, thread int) (pids []int) {
+// ChildPIDs lists the processes that one thread of a process has started. The first thread has the number of its process.
+func ChildPIDs(pid, thread int) (pids []int) {
 	for field := range strings.FieldsSeq(readProc(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread))) {
 		if child, err := strconv.Atoi(field); err == nil {
 			pids = append(pids, child)
@@ -35,17 +35,19 @@ func Children(pid, thread int) (pids []int) {
 	return pids
 }
 
-// Asleep reports whether a process and its children wait for something; true also where nobody knows.
-func Asleep(pid int) bool { return !running(pid) && !slices.ContainsFunc(Children(pid, pid), running) }
-
-// AwaitsInput reports whether a process certainly does nothing until its standard input has more: it has one thread, which waits in
-// read(2), and no child.
-func AwaitsInput(pid int) bool {
-	return threadReadsInput(pid, strconv.Itoa(pid)) && statOf(pid).NumThreads == 1 && len(Children(pid, pid)) == 0
+// IsSleeping reports whether a process and its children wait for something; true also where nobody knows.
+func IsSleeping(pid int) bool {
+	return !running(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), running)
 }
 
-// ReadsInput reports whether some thread of a process waits in a read of its standard input, or else each of its children does.
-func ReadsInput(pid int) bool {
+// IsIdleOnStdin reports whether a process certainly does nothing until its standard input has more: it has one thread, which waits in
+// read(2), and no child.
+func IsIdleOnStdin(pid int) bool {
+	return threadReadsInput(pid, strconv.Itoa(pid)) && statOf(pid).NumThreads == 1 && len(ChildPIDs(pid, pid)) == 0
+}
+
+// IsReadingStdin reports whether some thread of a process waits in a read of its standard input, or else each of its children does.
+func IsReadingStdin(pid int) bool {
 	if threadReadsInput(pid, strconv.Itoa(pid)) {
 		return true
 	}
@@ -53,8 +55,8 @@ func ReadsInput(pid int) bool {
 	if slices.ContainsFunc(threads, func(t os.DirEntry) bool { return threadReadsInput(pid, t.Name()) }) {
 		return true
 	}
-	children := Children(pid, pid)
-	return len(children) > 0 && !slices.ContainsFunc(children, func(child int) bool { return !ReadsInput(child) })
+	children := ChildPIDs(pid, pid)
+	return len(children) > 0 && !slices.ContainsFunc(children, func(child int) bool { return !IsReadingStdin(child) })
 }
 
 func threadReadsInput(pid int, thread string) bool {
@@ -88,8 +90,8 @@ func readProc(path string) string {
 	}
 }
 
-// Halted reports whether each of the processes has stopped or ended, with all its threads.
-func Halted(pids []int) bool {
+// AllStopped reports whether each of the processes has stopped or ended, with all its threads.
+func AllStopped(pids []int) bool {
 	for _, pid := range pids {
 		threads, _ := procfs.AllThreads(pid) // it has ended
 		for _, thread := range threads {
@@ -109,8 +111,8 @@ func statOf(pid int) (stat procfs.ProcStat) {
 	return stat
 }
 
-// Watch begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
-func Watch(pid int) (ended func() bool, stop func(), err error) {
+// WatchProcess begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
+func WatchProcess(pid int) (ended func() bool, stop func(), err error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("watch process %d: %w", pid, err)

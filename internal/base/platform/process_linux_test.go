@@ -15,7 +15,7 @@ import (
 )
 
 func TestThisProcessIsFound(t *testing.T) {
-	if parent := Parents()[os.Getpid()]; parent != os.Getppid() || ResidentBytes() == 0 {
+	if parent := ParentPIDs()[os.Getpid()]; parent != os.Getppid() || ResidentBytes() == 0 {
 		t.Errorf("its parent is %d, want %d; it has %d bytes", parent, os.Getppid(), ResidentBytes())
 	}
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -23,7 +23,7 @@ func TestThisProcessIsFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	if holder := PortHolder(conn.LocalAddr().(*net.UDPAddr).Port); !strings.Contains(holder, " pid "+strconv.Itoa(os.Getpid())+" ") {
+	if holder := DescribePortOwner(conn.LocalAddr().(*net.UDPAddr).Port); !strings.Contains(holder, " pid "+strconv.Itoa(os.Getpid())+" ") {
 		t.Errorf("its port is held%s", holder)
 	}
 }
@@ -39,7 +39,7 @@ func TestAwaitsInput(t *testing.T) {
 		t.Cleanup(func() { _ = errors.Join(in.Close(), cmd.Wait()) }) // Its exit code does not matter.
 		_, err = out.Read(make([]byte, 1))
 		must(t, err)
-		for !Asleep(cmd.Process.Pid) {
+		for !IsSleeping(cmd.Process.Pid) {
 			runtime.Gosched()
 		}
 		return cmd.Process.Pid
@@ -48,11 +48,11 @@ func TestAwaitsInput(t *testing.T) {
 	if readProc(fmt.Sprintf("/proc/%d/syscall", reader)) == "" {
 		t.Skip("this kernel does not show the system call of a process")
 	}
-	for !AwaitsInput(reader) {
+	for !IsIdleOnStdin(reader) {
 		runtime.Gosched()
 	}
 	for _, script := range []string{"exec 3<&0; cat <&3 & echo; read line", "exec 3<&0; echo; exec cat /dev/fd/3"} {
-		if AwaitsInput(start(script)) {
+		if IsIdleOnStdin(start(script)) {
 			t.Errorf("%s can only go on by its standard input", script)
 		}
 	}

@@ -67,8 +67,8 @@ func parseTime(text string) (d time.Duration) {
 	return d
 }
 
-// Parents maps each living process of this machine to its parent.
-func Parents() map[int]int {
+// ParentPIDs maps each living process of this machine to its parent.
+func ParentPIDs() map[int]int {
 	all := make(map[int]int)
 	for _, p := range Processes() {
 		all[p.PID] = p.Parent
@@ -76,29 +76,29 @@ func Parents() map[int]int {
 	return all
 }
 
-// AwaitsInput reports whether a process certainly does nothing until its standard input has more. Here that is never known.
-func AwaitsInput(int) bool { return false }
+// IsIdleOnStdin reports whether a process certainly does nothing until its standard input has more. Here that is never known.
+func IsIdleOnStdin(int) bool { return false }
 
-// ReadsInput reports whether a process waits in a read of its standard input. Here that is never known.
-func ReadsInput(int) bool { return false }
+// IsReadingStdin reports whether a process waits in a read of its standard input. Here that is never known.
+func IsReadingStdin(int) bool { return false }
 
-// Asleep reports whether a process and its children wait for something; true also where nobody knows.
-func Asleep(pid int) bool {
+// IsSleeping reports whether a process and its children wait for something; true also where nobody knows.
+func IsSleeping(pid int) bool {
 	return !slices.ContainsFunc(Processes(), func(p Process) bool { return p.Running && (p.PID == pid || p.Parent == pid) })
 }
 
-// Halted reports whether each of the processes has stopped or ended.
-func Halted(pids []int) bool {
+// AllStopped reports whether each of the processes has stopped or ended.
+func AllStopped(pids []int) bool {
 	return !slices.ContainsFunc(Processes(), func(p Process) bool { return !p.Stopped && slices.Contains(pids, p.PID) })
 }
 
-// Watch begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
-func Watch(pid int) (ended func() bool, stop func(), err error) {
-	if _, ok := Parents()[pid]; !ok {
+// WatchProcess begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
+func WatchProcess(pid int) (ended func() bool, stop func(), err error) {
+	if _, ok := ParentPIDs()[pid]; !ok {
 		return nil, nil, fmt.Errorf("watch process %d: ps does not show it", pid)
 	}
 	return func() bool { // not by signal 0, which a zombie takes too
-		all := Parents()
+		all := ParentPIDs()
 		_, lives := all[pid]
 		return len(all) > 0 && !lives
 	}, func() {}, nil

@@ -4,9 +4,9 @@ package platform
 
 import "golang.org/x/sys/unix"
 
-// Reserve allocates the disk space for the first size bytes of a file, and leaves its length as it is (fallocate(2)). It reports
+// Preallocate allocates the disk space for the first size bytes of a file, and leaves its length as it is (fallocate(2)). It reports
 // whether that has worked. A file system that copies on write may need more space to write there all the same.
-func Reserve(path string, size int64) bool {
+func Preallocate(path string, size int64) bool {
 	fd, err := unix.Open(path, unix.O_WRONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false

@@ -2,5 +2,5 @@
 
 package platform
 
-// Reserve allocates the disk space for the first bytes of a file. This system cannot.
-func Reserve(string, int64) bool { return false }
+// Preallocate allocates the disk space for the first bytes of a file. This system cannot.
+func Preallocate(string, int64) bool { return false }

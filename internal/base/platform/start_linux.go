@@ -25,7 +25,7 @@ func start(cmd *exec.Cmd, sig syscall.Signal) error {
 
 func forget(*exec.Cmd) {}
 
-// KillFirst has the kernel kill a process before this one when memory runs out. A refusal leaves the choice to the kernel.
-func KillFirst(pid int) {
+// RaiseOOMScore has the kernel kill a process before this one when memory runs out. A refusal leaves the choice to the kernel.
+func RaiseOOMScore(pid int) {
 	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte(oomScore), 0)
 }

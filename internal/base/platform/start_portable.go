@@ -89,5 +89,5 @@ func tell(line string) error {
 	return err
 }
 
-// KillFirst does nothing: only Linux lets a process say whom to kill when memory runs out.
-func KillFirst(int) {}
+// RaiseOOMScore does nothing: only Linux lets a process say whom to kill when memory runs out.
+func RaiseOOMScore(int) {}

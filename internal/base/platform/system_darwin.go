@@ -16,11 +16,11 @@ const (
 // maxrssBytes is the unit of Rusage.Maxrss (getrusage(2)).
 const maxrssBytes = 1
 
-// Ctime is when a file was last written, renamed or otherwise changed, in ns since 1970.
-func Ctime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctimespec.Nano() }
+// ChangeTime is when a file was last written, renamed or otherwise changed, in ns since 1970.
+func ChangeTime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctimespec.Nano() }
 
-// Birth is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
-func Birth(path string) int64 {
+// BirthTime is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
+func BirthTime(path string) int64 {
 	var s syscall.Stat_t
 	if syscall.Stat(path, &s) != nil {
 		return 0
@@ -28,8 +28,8 @@ func Birth(path string) int64 {
 	return max(s.Birthtimespec.Nano(), 0)
 }
 
-// Unread is how many bytes a pipe holds, of which fd is either end; 0: unknown. FIONREAD would tell of the reading end only.
-func Unread(fd uintptr) int {
+// UnreadPipeBytes is how many bytes a pipe holds, of which fd is either end; 0: unknown. FIONREAD would tell of the reading end only.
+func UnreadPipeBytes(fd uintptr) int {
 	var stat unix.Stat_t
 	if unix.Fstat(int(fd), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFIFO {
 		return 0

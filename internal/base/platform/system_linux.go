@@ -17,11 +17,11 @@ const (
 // maxrssBytes is the unit of Rusage.Maxrss (getrusage(2)).
 const maxrssBytes = 1 << 10
 
-// Ctime is when a file was last written, renamed or otherwise changed, in ns since 1970.
-func Ctime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctim.Nano() }
+// ChangeTime is when a file was last written, renamed or otherwise changed, in ns since 1970.
+func ChangeTime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctim.Nano() }
 
-// Birth is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
-func Birth(path string) int64 {
+// BirthTime is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
+func BirthTime(path string) int64 {
 	var s unix.Statx_t
 	if unix.Statx(unix.AT_FDCWD, path, 0, unix.STATX_BTIME, &s) != nil || s.Mask&unix.STATX_BTIME == 0 {
 		return 0
@@ -29,8 +29,8 @@ func Birth(path string) int64 {
 	return s.Btime.Sec*1e9 + int64(s.Btime.Nsec)
 }
 
-// Unread is how many bytes a pipe holds, of which fd is either end; 0: unknown.
-func Unread(fd uintptr) int {
+// UnreadPipeBytes is how many bytes a pipe holds, of which fd is either end; 0: unknown.
+func UnreadPipeBytes(fd uintptr) int {
 	n, _ := unix.IoctlGetUint32(int(fd), unix.TIOCINQ) // FIONREAD
 	return int(n)
 }

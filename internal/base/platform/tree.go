@@ -100,8 +100,8 @@ func (f *ProcessTree) Kill() {
 	}
 }
 
-// KillFamilies kills what is left of all trees. It is for a process that is about to exit: else they end a moment after it.
-func KillFamilies() {
+// KillAllTrees kills what is left of all trees. It is for a process that is about to exit: else they end a moment after it.
+func KillAllTrees() {
 	if trees.Load() > 0 {
 		new(ProcessTree).Kill()
 	}

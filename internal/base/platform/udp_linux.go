@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// ReportErrors has a socket report unreachable addresses as errors (IP_RECVERR, ip(7)).
-func ReportErrors(network, _ string, raw syscall.RawConn) error {
+// EnableICMPErrors has a socket report unreachable addresses as errors (IP_RECVERR, ip(7)).
+func EnableICMPErrors(network, _ string, raw syscall.RawConn) error {
 	level, option := syscall.IPPROTO_IP, syscall.IP_RECVERR
 	if network == "udp6" {
 		level, option = syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR
@@ -23,8 +23,8 @@ func ReportErrors(network, _ string, raw syscall.RawConn) error {
 	return errors.Join(err, refused)
 }
 
-// PathBytes is the size of the longest packet that the kernel expects to reach an address, in bytes; 0: unknown.
-func PathBytes(addr string) int {
+// PathMTU is the size of the longest packet that the kernel expects to reach an address, in bytes; 0: unknown.
+func PathMTU(addr string) int {
 	conn, err := net.Dial("udp", addr) // sends nothing
 	if err != nil {
 		return 0
@@ -44,8 +44,8 @@ func PathBytes(addr string) int {
 	return size
 }
 
-// PortHolder names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
-func PortHolder(port int) string {
+// DescribePortOwner names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
+func DescribePortOwner(port int) string {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return ""

@@ -4,11 +4,11 @@ package platform
 
 import "syscall"
 
-// ReportErrors does nothing. A connected socket reports a closed port without it, but not an unreachable host.
-func ReportErrors(_, _ string, _ syscall.RawConn) error { return nil }
+// EnableICMPErrors does nothing. A connected socket reports a closed port without it, but not an unreachable host.
+func EnableICMPErrors(_, _ string, _ syscall.RawConn) error { return nil }
 
-// PathBytes is 0, for unknown: only Linux tells the MTU of a path.
-func PathBytes(string) int { return 0 }
+// PathMTU is 0, for unknown: only Linux tells the MTU of a path.
+func PathMTU(string) int { return 0 }
 
-// PortHolder is "", for unknown: POSIX does not tell which process has a port.
-func PortHolder(int) string { return "" }
+// DescribePortOwner is "", for unknown: POSIX does not tell which process has a port.
+func DescribePortOwner(int) string { return "" }

@@ -4,9 +4,9 @@ package platform
 
 import "golang.org/x/sys/unix"
 
-// BeingWritten reports whether a process of this machine has a file open for writing. It returns false where that cannot be told, as
+// IsOpenForWriting reports whether a process of this machine has a file open for writing. It returns false where that cannot be told, as
 // of a file of another user. The kernel refuses a read lease on such a file (fcntl(2)).
-func BeingWritten(path string) bool {
+func IsOpenForWriting(path string) bool {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return false

@@ -12,10 +12,10 @@ func TestBeingWritten(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !BeingWritten(f.Name()) {
+	if !IsOpenForWriting(f.Name()) {
 		t.Error("a file that is open for writing is not being written")
 	}
-	if err := f.Close(); err != nil || BeingWritten(f.Name()) {
+	if err := f.Close(); err != nil || IsOpenForWriting(f.Name()) {
 		t.Errorf("a file that is closed is being written: %v", err)
 	}
 }

@@ -2,5 +2,5 @@
 
 package platform
 
-// BeingWritten reports whether a process of this machine has a file open for writing. This system does not tell.
-func BeingWritten(string) bool { return false }
+// IsOpenForWriting reports whether a process of this machine has a file open for writing. This system does not tell.
+func IsOpenForWriting(string) bool { return false }

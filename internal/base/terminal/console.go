@@ -20,12 +20,12 @@ type Console struct {
 
 // NewConsole returns a console that shows progress if w is a terminal.
 func NewConsole(w io.Writer) *Console {
-	return &Console{Out: w, Live: Interactive(w)}
+	return &Console{Out: w, Live: IsInteractive(w)}
 }
 
 // Write writes a line of the log of a node in this process.
 func (c *Console) Write(line []byte) (int, error) {
-	c.Line(strings.TrimSuffix(string(line), "\n"))
+	c.PrintLine(strings.TrimSuffix(string(line), "\n"))
 	return len(line), nil
 }
 
@@ -35,8 +35,8 @@ func (c *Console) Columns() int {
 	return columns
 }
 
-// Line writes a line of our own.
-func (c *Console) Line(text string) {
+// PrintLine writes a line of our own.
+func (c *Console) PrintLine(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.wipe()
@@ -44,8 +44,8 @@ func (c *Console) Line(text string) {
 	c.draw()
 }
 
-// Show replaces the lines of progress; "" takes them away.
-func (c *Console) Show(text string) {
+// SetProgress replaces the lines of progress; "" takes them away.
+func (c *Console) SetProgress(text string) {
 	if !c.Live {
 		return
 	}
@@ -55,7 +55,7 @@ func (c *Console) Show(text string) {
 	columns, rows := Size(c.Out) // what wraps or scrolls away cannot be wiped
 	lines := strings.Split(FirstLines(text, rows/2), "\n")
 	for i, line := range lines {
-		lines[i] = Cut(line, columns-1)
+		lines[i] = Truncate(line, columns-1)
 	}
 	c.progress = strings.Join(lines, "\n")
 	c.draw()
@@ -63,7 +63,7 @@ func (c *Console) Show(text string) {
 
 func (c *Console) wipe() {
 	if c.progress != "" {
-		fmt.Fprint(Bare(c.Out), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
+		fmt.Fprint(Unwrap(c.Out), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
 	}
 }
 
@@ -73,14 +73,14 @@ func (c *Console) draw() {
 	}
 }
 
-// Lines is a writer that splits a log into lines. One goroutine uses it.
-type Lines struct {
+// LineWriter is a writer that splits a log into lines. One goroutine uses it.
+type LineWriter struct {
 	BytesMax int          // The rest of a longer line is dropped.
 	Each     func(string) // It gets each line without its newline.
 	open     []byte
 }
 
-func (l *Lines) Write(b []byte) (int, error) {
+func (l *LineWriter) Write(b []byte) (int, error) {
 	for part := range bytes.Lines(b) {
 		text, whole := bytes.CutSuffix(part, []byte{'\n'})
 		l.open = append(l.open, text[:min(len(text), l.BytesMax-len(l.open))]...)
@@ -93,7 +93,7 @@ func (l *Lines) Write(b []byte) (int, error) {
 }
 
 // Close hands on a last line that has no newline.
-func (l *Lines) Close() {
+func (l *LineWriter) Close() {
 	if len(l.open) > 0 {
 		l.Each(string(l.open))
 	}

@@ -19,9 +19,9 @@ const (
 	stalledAfter = time.Second
 )
 
-// Queue is a log whose reader may stall. When it is full, a Write waits for a reader that still reads, and otherwise drops the oldest
+// LogQueue is a log whose reader may stall. When it is full, a Write waits for a reader that still reads, and otherwise drops the oldest
 // lines. It has a goroutine while lines wait. Its methods may be called concurrently.
-type Queue struct {
+type LogQueue struct {
 	Out  io.Writer
 	JSON bool // The notice of dropped lines is a JSON object.
 
@@ -34,7 +34,7 @@ type Queue struct {
 }
 
 // Write queues a message. It never fails, since a log has nowhere to report that.
-func (q *Queue) Write(p []byte) (int, error) {
+func (q *LogQueue) Write(p []byte) (int, error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.bytes > 0 && q.bytes+len(p) > queueBytesMax {
@@ -56,7 +56,7 @@ func (q *Queue) Write(p []byte) (int, error) {
 }
 
 // Flush waits until all is written, the reader has taken nothing for the time of patience, or ctx is done.
-func (q *Queue) Flush(ctx context.Context, patience time.Duration) {
+func (q *LogQueue) Flush(ctx context.Context, patience time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for q.moved != nil && time.Since(q.since) < patience && ctx.Err() == nil {
@@ -65,7 +65,7 @@ func (q *Queue) Flush(ctx context.Context, patience time.Duration) {
 }
 
 // await gives up mu until the present write has ended, done is closed, or the time is over.
-func (q *Queue) await(done <-chan struct{}, most time.Duration) {
+func (q *LogQueue) await(done <-chan struct{}, most time.Duration) {
 	moved := q.moved
 	q.mu.Unlock()
 	defer q.mu.Lock()
@@ -76,7 +76,7 @@ func (q *Queue) await(done <-chan struct{}, most time.Duration) {
 	}
 }
 
-func (q *Queue) pop() []byte {
+func (q *LogQueue) pop() []byte {
 	oldest := q.waiting[0]
 	q.waiting[0] = nil
 	q.waiting = q.waiting[1:]
@@ -85,7 +85,7 @@ func (q *Queue) pop() []byte {
 }
 
 // drain writes all that waits.
-func (q *Queue) drain() {
+func (q *LogQueue) drain() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for len(q.waiting) > 0 {
@@ -105,7 +105,7 @@ func (q *Queue) drain() {
 }
 
 // notice takes the place of dropped lines.
-func (q *Queue) notice(dropped int) {
+func (q *LogQueue) notice(dropped int) {
 	var h slog.Handler = slog.NewTextHandler(q.Out, nil)
 	if q.JSON {
 		h = slog.NewJSONHandler(q.Out, nil)

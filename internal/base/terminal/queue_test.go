@@ -21,7 +21,7 @@ func (r *reader) Write(p []byte) (int, error) {
 }
 
 // overflow writes the lines 0 to 9, of which a queue holds four.
-func overflow(q *Queue) {
+func overflow(q *LogQueue) {
 	for i := range 10 {
 		fmt.Fprintf(q, "%d%s\n", i, strings.Repeat(" ", queueBytesMax/4-2))
 	}
@@ -30,7 +30,7 @@ func overflow(q *Queue) {
 func TestQueueKeepsUpWithAPromptReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{pause: time.Millisecond}
-		overflow(&Queue{Out: r})
+		overflow(&LogQueue{Out: r})
 		if len(r.got) != 10 {
 			t.Errorf("without a flush the reader has %v", r.got)
 		}
@@ -40,7 +40,7 @@ func TestQueueKeepsUpWithAPromptReader(t *testing.T) {
 func TestQueueLosesNothingOfASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &reader{pause: stalledAfter / 2}
-		q := &Queue{Out: r}
+		q := &LogQueue{Out: r}
 		overflow(q)
 		q.Flush(t.Context(), stalledAfter)
 		if got := strings.Join(r.got, ""); got != "0123456789" {
@@ -53,7 +53,7 @@ func TestQueueDropsTheOldestLinesOfAStalledReader(t *testing.T) {
 	for asJSON, notice := range map[bool]string{false: "lines=5", true: `"lines":5}`} {
 		synctest.Test(t, func(t *testing.T) {
 			r := &reader{pause: time.Minute}
-			q := &Queue{Out: r, JSON: asJSON}
+			q := &LogQueue{Out: r, JSON: asJSON}
 			began := time.Now()
 			overflow(q)
 			q.Flush(t.Context(), stalledAfter)

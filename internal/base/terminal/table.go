@@ -13,11 +13,11 @@ type Table struct {
 // NewTable returns a table with a head and no rows.
 func NewTable(head ...string) *Table { return &Table{rows: [][]string{head}} }
 
-// Empty reports whether the table has only its head.
-func (t *Table) Empty() bool { return len(t.rows) == 1 }
+// IsEmpty reports whether the table has only its head.
+func (t *Table) IsEmpty() bool { return len(t.rows) == 1 }
 
-// Add adds a row.
-func (t *Table) Add(cells ...string) { t.rows = append(t.rows, cells) }
+// AddRow adds a row.
+func (t *Table) AddRow(cells ...string) { t.rows = append(t.rows, cells) }
 
 // Render sets the table with two spaces between columns, each line behind indent.
 func (t *Table) Render(b *strings.Builder, indent string) {

@@ -17,20 +17,20 @@ import (
 // enterScreen switches a terminal to its other screen, without a cursor and without wrapping lines. leaveScreen switches back.
 const enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
 
-// Screen is a terminal that only shows text. Control characters in a record, in a program's output or in a name must not reach the
+// SafeWriter is a terminal that only shows text. Control characters in a record, in a program's output or in a name must not reach the
 // terminal. Our own go to the file itself (Bare).
-type Screen struct{ file io.Writer }
+type SafeWriter struct{ file io.Writer }
 
 // Write writes text, printable.
-func (s Screen) Write(text []byte) (int, error) {
-	if _, err := io.WriteString(s.file, Printable(string(text))); err != nil {
+func (s SafeWriter) Write(text []byte) (int, error) {
+	if _, err := io.WriteString(s.file, Sanitize(string(text))); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
-// OnScreen is w, or where that is a terminal a screen.
-func OnScreen(w io.Writer) io.Writer {
+// WrapIfTerminal is w, or where that is a terminal a screen.
+func WrapIfTerminal(w io.Writer) io.Writer {
 	f, ok := fileOf(w)
 	if !ok {
 		return w
@@ -38,35 +38,35 @@ func OnScreen(w io.Writer) io.Writer {
 	if _, err := unix.IoctlGetTermios(int(f.Fd()), platform.GetTermios); err != nil {
 		return w
 	}
-	return Screen{w}
+	return SafeWriter{w}
 }
 
 // fileOf returns the file that w is, or that it is the queue of.
 func fileOf(w io.Writer) (*os.File, bool) {
-	if q, ok := w.(*Queue); ok {
+	if q, ok := w.(*LogQueue); ok {
 		w = q.Out
 	}
 	f, ok := w.(*os.File)
 	return f, ok
 }
 
-// Bare is w, or of a screen its file.
-func Bare(w io.Writer) io.Writer {
-	if s, ok := w.(Screen); ok {
+// Unwrap is w, or of a screen its file.
+func Unwrap(w io.Writer) io.Writer {
+	if s, ok := w.(SafeWriter); ok {
 		return s.file
 	}
 	return w
 }
 
-// Interactive reports whether w is a terminal that moves its cursor when told to.
-func Interactive(w io.Writer) bool {
-	_, ok := w.(Screen)
+// IsInteractive reports whether w is a terminal that moves its cursor when told to.
+func IsInteractive(w io.Writer) bool {
+	_, ok := w.(SafeWriter)
 	return ok && os.Getenv("TERM") != "dumb"
 }
 
 // Size is the size of a terminal, 80 by 24 where it does not say.
 func Size(w io.Writer) (columns, rows int) {
-	if f, ok := fileOf(Bare(w)); ok {
+	if f, ok := fileOf(Unwrap(w)); ok {
 		if ws, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && ws.Col > 0 && ws.Row > 0 {
 			return int(ws.Col), int(ws.Row)
 		}
@@ -74,8 +74,8 @@ func Size(w io.Writer) (columns, rows int) {
 	return 80, 24
 }
 
-// TakeScreen switches to the terminal's other screen, and calls quit when q is typed. The function that it returns undoes all that.
-func TakeScreen(w io.Writer, quit func()) (leave func()) {
+// EnterFullScreen switches to the terminal's other screen, and calls quit when q is typed. The function that it returns undoes all that.
+func EnterFullScreen(w io.Writer, quit func()) (leave func()) {
 	before, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTermios)
 	if err != nil { // there is no keyboard
 		return func() {}
@@ -99,9 +99,9 @@ func TakeScreen(w io.Writer, quit func()) (leave func()) {
 	}
 }
 
-// Printable is text with all but tabs and ends of lines that cannot be printed replaced: what a program or an
+// Sanitize is text with all but tabs and ends of lines that cannot be printed replaced: what a program or an
 // endpoint said must not tell a terminal what to do.
-func Printable(text string) string {
+func Sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) || r == '\t' || r == '\n' {
 			return r
@@ -110,16 +110,16 @@ func Printable(text string) string {
 	}, text)
 }
 
-// Cut is the first n characters of text.
-func Cut(text string, n int) string {
+// Truncate is the first n characters of text.
+func Truncate(text string, n int) string {
 	if r := []rune(text); len(r) > n {
 		return string(r[:n])
 	}
 	return text
 }
 
-// Wrap breaks the lines of a text between words, so that they fit so many columns.
-func Wrap(text string, columns int) string {
+// WordWrap breaks the lines of a text between words, so that they fit so many columns.
+func WordWrap(text string, columns int) string {
 	b := new(strings.Builder)
 	for line := range strings.Lines(text) {
 		at := 0

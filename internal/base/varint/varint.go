@@ -9,8 +9,8 @@ type Reader struct {
 	Short bool   // The input has ended early, or has a number of more than 64 bits.
 }
 
-// Number reads a uvarint.
-func (r *Reader) Number() uint64 {
+// Uvarint reads a uvarint.
+func (r *Reader) Uvarint() uint64 {
 	v, n := binary.Uvarint(r.Rest)
 	if n <= 0 {
 		*r = Reader{Short: true}
@@ -20,9 +20,9 @@ func (r *Reader) Number() uint64 {
 	return v
 }
 
-// Text reads what AppendText wrote. The result is a part of the input.
-func (r *Reader) Text() []byte {
-	n := r.Number()
+// Bytes reads what AppendBytes wrote. The result is a part of the input.
+func (r *Reader) Bytes() []byte {
+	n := r.Uvarint()
 	if n > uint64(len(r.Rest)) {
 		*r = Reader{Short: true}
 		return nil
@@ -32,7 +32,7 @@ func (r *Reader) Text() []byte {
 	return text
 }
 
-// AppendText appends the length of a text, and the text.
-func AppendText[T ~string | ~[]byte](b []byte, text T) []byte {
+// AppendBytes appends the length of a text, and the text.
+func AppendBytes[T ~string | ~[]byte](b []byte, text T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
 }

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// Raise sets a flag, which is a channel of length 1, for a goroutine that waits for it now or later.
-func Raise(flag chan<- struct{}) {
+// Notify sets a flag, which is a channel of length 1, for a goroutine that waits for it now or later.
+func Notify(flag chan<- struct{}) {
 	select {
 	case flag <- struct{}{}:
 	default:

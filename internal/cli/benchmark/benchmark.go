@@ -14,19 +14,19 @@ import (
 	"weir/node/api"
 	"weir/topology"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/harness"
-	"weir/internal/base/size"
+	"weir/internal/base/bytesize"
 	"weir/internal/base/terminal"
+	"weir/internal/benchharness"
+	"weir/internal/exitcode"
 )
 
 // The defaults and limits of a Config.
 const (
-	SizeDefault   size.Bytes = 128 // the size that docs and notes measure with
-	sizeMax       size.Bytes = 16 << 20
-	HopsMax                  = 8
-	RoundsDefault            = 10
-	RoundsMax                = 100
+	DefaultRecordSize bytesize.Bytes = 128 // the size that docs and notes measure with
+	sizeMax           bytesize.Bytes = 16 << 20
+	MaxHops                          = 8
+	DefaultRounds                    = 10
+	MaxRounds                        = 100
 )
 
 // The parts of a round, and the time before the first one. A round is short, so that other work of the machine disturbs all parts
@@ -46,7 +46,7 @@ const (
 // Config is what `bench` was asked to do.
 type Config struct {
 	Hops     int
-	Size     size.Bytes
+	Size     bytesize.Bytes
 	Data     string // DataRandom or DataText; "" = DataRandom
 	Compress string // of all edges; "" = auto
 	Rounds   int
@@ -57,16 +57,16 @@ type Config struct {
 // validate refuses what cannot be measured.
 func (c Config) validate() error {
 	switch {
-	case c.Hops < 1 || c.Hops > HopsMax:
-		return exit.Errorf(exit.Usage, "--hops %d: choose 1 to %d", c.Hops, HopsMax)
+	case c.Hops < 1 || c.Hops > MaxHops:
+		return exitcode.Errorf(exitcode.Usage, "--hops %d: choose 1 to %d", c.Hops, MaxHops)
 	case c.Size > sizeMax:
-		return exit.Errorf(exit.Usage, "--size %s: a record holds at most %s", c.Size, sizeMax)
+		return exitcode.Errorf(exitcode.Usage, "--size %s: a record holds at most %s", c.Size, sizeMax)
 	case !slices.Contains([]string{"", DataRandom, DataText}, c.Data):
-		return exit.Errorf(exit.Usage, "--data %s: choose random or text", c.Data)
+		return exitcode.Errorf(exitcode.Usage, "--data %s: choose random or text", c.Data)
 	case !slices.Contains([]topology.Compression{"", topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd}, topology.Compression(c.Compress)):
-		return exit.Errorf(exit.Usage, "--compress %s: choose auto, off, s2 or zstd", c.Compress)
-	case c.Rounds < 1 || c.Rounds > RoundsMax:
-		return exit.Errorf(exit.Usage, "--rounds %d: choose 1 to %d", c.Rounds, RoundsMax)
+		return exitcode.Errorf(exitcode.Usage, "--compress %s: choose auto, off, s2 or zstd", c.Compress)
+	case c.Rounds < 1 || c.Rounds > MaxRounds:
+		return exitcode.Errorf(exitcode.Usage, "--rounds %d: choose 1 to %d", c.Rounds, MaxRounds)
 	}
 	return api.TCP{Addr: c.HTTP}.Check()
 }
@@ -102,7 +102,9 @@ func (r rounds) figures(cfg Config) benchFigures {
 	}
 }
 
-func median(xs []float64) float64 { return harness.Median(xs, func(x float64) float64 { return x }) }
+func median(xs []float64) float64 {
+	return benchharness.Median(xs, func(x float64) float64 { return x })
+}
 
 // rounded is x as a multiple of 1/parts.
 func rounded(x, parts float64) float64 { return math.Round(x*parts) / parts }
@@ -125,7 +127,7 @@ func (f benchFigures) write(w io.Writer, asJSON bool) error {
 		{"raw QUIC", f.QUICBytesPerSecond, fmt.Sprintf("weir has %.2f of it", f.BytesPerSecond/f.QUICBytesPerSecond)},
 		{"raw TLS", f.TLSBytesPerSecond, fmt.Sprintf("weir has %.2f of it", f.BytesPerSecond/f.TLSBytesPerSecond)},
 	} {
-		t.Add(row.name, fmt.Sprintf("%.1f", row.bytes/1e6), row.note)
+		t.AddRow(row.name, fmt.Sprintf("%.1f", row.bytes/1e6), row.note)
 	}
 	t.Render(b, "  ")
 	fmt.Fprintf(b, "at light load from tap to sink: p50 %.0f µs, p99 %.0f µs\n", f.P50Micros, f.P99Micros)

@@ -16,9 +16,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/harness"
 	"weir/internal/base/platform"
+	"weir/internal/benchharness"
+	"weir/internal/exitcode"
 	"weir/node"
 	"weir/node/api"
 	"weir/node/bench"
@@ -34,7 +34,7 @@ const (
 )
 
 // seat is what a process of a benchmark is.
-type seat harness.Seat
+type seat benchharness.ChildConfig
 
 // role is the name of the seat's role.
 func (s seat) role() string {
@@ -52,14 +52,14 @@ func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
 	in, out := json.NewDecoder(stdin), json.NewEncoder(stdout)
 	var s seat
 	if err := in.Decode(&s); err != nil {
-		return exit.Errorf(exit.Usage, "bench-node is what bench starts: use weir bench")
+		return exitcode.Errorf(exitcode.Usage, "bench-node is what bench starts: use weir bench")
 	}
 	if s.Corpus {
 		_, err := stdout.Write(corpus(s.Data, s.Size))
 		return err
 	}
 	if err := s.run(ctx, in, out); err != nil {
-		_ = out.Encode(harness.Answer{Error: err.Error()}) // the parent reports it, or has gone
+		_ = out.Encode(benchharness.Response{Error: err.Error()}) // the parent reports it, or has gone
 	}
 	return nil
 }
@@ -94,9 +94,9 @@ func (s seat) run(ctx context.Context, in *json.Decoder, out *json.Encoder) erro
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error { return n.Run(ctx) })
 	g.Go(func() error { return raw.Run(ctx) })
-	err = out.Encode(harness.Answer{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
+	err = out.Encode(benchharness.Response{Addr: n.Addr(), QUIC: raw.QUIC(), TLS: raw.TLS()})
 	for err == nil {
-		var o harness.Order
+		var o benchharness.Request
 		if err = in.Decode(&o); err == nil {
 			err = out.Encode(b.do(ctx, o))
 		}
@@ -170,22 +170,22 @@ func pipeline(s seat) topology.Pipeline {
 }
 
 // do carries out an order.
-func (b worker) do(ctx context.Context, o harness.Order) (a harness.Answer) {
+func (b worker) do(ctx context.Context, o benchharness.Request) (a benchharness.Response) {
 	ctx, cancel := context.WithTimeoutCause(ctx, o.For+cmp.Or(o.Wait, orderWait), errLate)
 	defer cancel()
 	var err error
 	switch o.Do {
-	case harness.DoCPU:
+	case benchharness.OpCPU:
 		a.CPU = platform.CPUTime()
-	case harness.DoRecords:
+	case benchharness.OpRecords:
 		a, err = b.records(ctx, o)
-	case harness.DoProfile:
+	case benchharness.OpProfile:
 		err = profile(o.File)
-	case harness.DoLags:
-		a = harness.Lags(b.sink.Lags())
-	case harness.DoQUIC:
+	case benchharness.OpLatencies:
+		a = benchharness.LatencyResponse(b.sink.Lags())
+	case benchharness.OpQUIC:
 		a.BytesPerSecond, err = bench.PourQUIC(ctx, o.Addr, o.For)
-	case harness.DoTLS:
+	case benchharness.OpTLS:
 		a.BytesPerSecond, err = bench.PourTLS(ctx, o.Addr, o.For)
 	default:
 		err = fmt.Errorf("unknown order %q", o.Do)
@@ -197,7 +197,7 @@ func (b worker) do(ctx context.Context, o harness.Order) (a harness.Answer) {
 }
 
 // records runs the tap, and that of the second edge at full load beside it.
-func (b worker) records(ctx context.Context, o harness.Order) (a harness.Answer, err error) {
+func (b worker) records(ctx context.Context, o benchharness.Request) (a benchharness.Response, err error) {
 	var g errgroup.Group
 	if b.bulk != nil {
 		g.Go(func() (err error) { // It ends with ctx at the latest.

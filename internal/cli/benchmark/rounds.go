@@ -9,8 +9,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/harness"
 	"weir/internal/base/platform"
+	"weir/internal/benchharness"
 )
 
 // processes is the processes of a bench, tap first, sink last. Each is asked one thing at a time.
@@ -42,7 +42,7 @@ func measure(cfg Config, secret []byte, stderr io.Writer) (f benchFigures, err e
 	if err != nil {
 		return f, err
 	}
-	if _, err := team.tap().ask(harness.Order{Do: harness.DoRecords, For: warmTime}); err != nil {
+	if _, err := team.tap().ask(harness.Request{Do: harness.OpRecords, For: warmTime}); err != nil {
 		return f, err
 	}
 	var all rounds
@@ -51,21 +51,21 @@ func measure(cfg Config, secret []byte, stderr io.Writer) (f benchFigures, err e
 			return f, err
 		}
 	}
-	light, err := team.sink().ask(harness.Order{Do: harness.DoLags})
+	light, err := team.sink().ask(harness.Request{Do: harness.OpLatencies})
 	f = all.figures(cfg)
 	f.P50Micros, f.P99Micros = rounded(harness.Micros(light.P50), 1), rounded(harness.Micros(light.P99), 1)
 	return f, err
 }
 
 // startAll starts the processes; hello is the sink's, with the addresses of the raw streams.
-func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hello harness.Answer, err error) {
+func startAll(cfg Config, secret []byte, stderr io.Writer) (team processes, hello harness.Response, err error) {
 	exe, err := os.Executable()
 	if err != nil {
 		return nil, hello, fmt.Errorf("find the program to run nodes with: %w", err)
 	}
 	seat := seat{Hops: cfg.Hops, Size: int(cfg.Size), Data: cfg.Data, Compress: cfg.Compress, Secret: secret, HTTP: cfg.HTTP}
 	for ; seat.Index <= cfg.Hops; seat.Index++ {
-		m := &process{role: seat.role(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", harness.Verb}, Stderr: stderr}}
+		m := &process{role: seat.role(), cmd: &exec.Cmd{Path: exe, Args: []string{"weir", harness.ChildSubcommand}, Stderr: stderr}}
 		if err = m.Attach(m.cmd); err == nil {
 			err = platform.Start(m.cmd, syscall.SIGKILL)
 		}
@@ -101,8 +101,8 @@ func (t processes) stop() error {
 }
 
 // round measures each thing once.
-func (t processes) round(all *rounds, raw harness.Answer) error {
-	quic, err := t.tap().ask(harness.Order{Do: harness.DoQUIC, Addr: raw.QUIC, For: quicTime})
+func (t processes) round(all *rounds, raw harness.Response) error {
+	quic, err := t.tap().ask(harness.Request{Do: harness.OpQUIC, Addr: raw.QUIC, For: quicTime})
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (t processes) round(all *rounds, raw harness.Answer) error {
 	if err != nil {
 		return err
 	}
-	records, err := t.tap().ask(harness.Order{Do: harness.DoRecords, For: recordsTime})
+	records, err := t.tap().ask(harness.Request{Do: harness.OpRecords, For: recordsTime})
 	if err != nil {
 		return err
 	}
@@ -121,12 +121,12 @@ func (t processes) round(all *rounds, raw harness.Answer) error {
 	if records.Records == 0 {
 		return fmt.Errorf("no record went in %s: the machine is too busy to measure", recordsTime)
 	}
-	tls, err := t.tap().ask(harness.Order{Do: harness.DoTLS, Addr: raw.TLS, For: tlsTime})
+	tls, err := t.tap().ask(harness.Request{Do: harness.OpTLS, Addr: raw.TLS, For: tlsTime})
 	if err != nil {
 		return err
 	}
 	light := max(lightEvery, lightPart*records.Took/time.Duration(records.Records))
-	if _, err := t.tap().ask(harness.Order{Do: harness.DoRecords, For: lightTime, Every: light}); err != nil {
+	if _, err := t.tap().ask(harness.Request{Do: harness.OpRecords, For: lightTime, Every: light}); err != nil {
 		return err
 	}
 	all.quic = append(all.quic, quic.BytesPerSecond)
@@ -140,7 +140,7 @@ func (t processes) round(all *rounds, raw harness.Answer) error {
 // cpu is the processor time that all processes have used.
 func (t processes) cpu() (sum time.Duration, err error) {
 	for _, m := range t {
-		a, err := m.ask(harness.Order{Do: harness.DoCPU})
+		a, err := m.ask(harness.Request{Do: harness.OpCPU})
 		if err != nil {
 			return 0, err
 		}
@@ -150,9 +150,9 @@ func (t processes) cpu() (sum time.Duration, err error) {
 }
 
 // ask is Ask with the role in its errors.
-func (m *process) ask(question any) (harness.Answer, error) {
-	a, err := m.Ask(question)
-	if errors.Is(err, harness.ErrEnded) {
+func (m *process) ask(question any) (harness.Response, error) {
+	a, err := m.Call(question)
+	if errors.Is(err, harness.ErrChildExited) {
 		err = fmt.Errorf("the process of %s ended early", m.role)
 	} else if err != nil {
 		err = fmt.Errorf("%s: %w", m.role, err)

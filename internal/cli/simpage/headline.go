@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/node/api"
 	"weir/sim"
 	"weir/sim/check"
@@ -24,11 +24,11 @@ func Headline(res *sim.Result) string {
 	case len(res.Outcome.Findings) == 0:
 		return fmt.Sprintf("All guarantees held: the sinks have the same %s as without faults.", api.Plural(res.Outcome.Compared, "line"))
 	}
-	var cost model.Counts
+	var cost simmodel.Counts
 	for _, f := range res.Outcome.Findings {
 		cost.Add(f.Counts)
 	}
-	if cost == (model.Counts{}) {
+	if cost == (simmodel.Counts{}) {
 		return fmt.Sprintf("No guarantee was violated, but %s.", res.Outcome.Findings[0].Text)
 	}
 	return fmt.Sprintf("No guarantee was violated, but this pipeline's settings allowed a different result: %v.", cost)

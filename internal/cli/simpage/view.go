@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/run/model"
+	"weir/internal/simmodel"
 	"weir/sim"
 	"weir/sim/check"
 )
@@ -19,14 +19,14 @@ const (
 // view is what the page's script gets. Times are in seconds, and each series has one value for each step.
 type view struct {
 	Run
-	Seed       uint64           `json:"seed,string"` // JavaScript's numbers have only 53 bits.
-	Verdict    string           `json:"verdict"`
-	Headline   string           `json:"headline"`
-	Outcome    *model.Outcome   `json:"outcome"` // nil = the work was synthetic
-	Error      string           `json:"error"`
-	Tally      check.Tally      `json:"tally"`
-	Properties []check.Property `json:"properties,omitempty"`
-	Violations []violation      `json:"violations,omitempty"`
+	Seed       uint64            `json:"seed,string"` // JavaScript's numbers have only 53 bits.
+	Verdict    string            `json:"verdict"`
+	Headline   string            `json:"headline"`
+	Outcome    *simmodel.Outcome `json:"outcome"` // nil = the work was synthetic
+	Error      string            `json:"error"`
+	Tally      check.Tally       `json:"tally"`
+	Properties []check.Property  `json:"properties,omitempty"`
+	Violations []violation       `json:"violations,omitempty"`
 
 	End     float64   `json:"end"`
 	Step    float64   `json:"step"`

@@ -14,15 +14,15 @@ const trailMax = 1 << 10
 
 // These errors of Append say why a row is left out. The caller warns, and continues with the next row.
 var (
-	ErrNoValues   = errors.New("a CSV file has rows without any value: they are left out")
-	ErrNamesAgain = errors.New("a CSV file repeats the row of its names: that is left out")
-	ErrRagged     = errors.New("a row of CSV has another number of fields: it is left out")
+	ErrNoValues       = errors.New("a CSV file has rows without any value: they are left out")
+	ErrRepeatedHeader = errors.New("a CSV file repeats the row of its names: that is left out")
+	ErrRagged         = errors.New("a row of CSV has another number of fields: it is left out")
 )
 
 // Append appends the first row of text to body as a JSON object, unless it is left out. It returns the bytes of the row, or 0 if it needs
 // more text. line is the number of the row's line, or 0 if that is not known. ended says that the file has no more text, and final that the
 // caller has no room for more. The error of a wrong row continues the sentence "the row at line 3 ...".
-func (f *Form) Append(body, text []byte, line int, ended, final bool) (_ []byte, n int, err error) {
+func (f *FileFormat) Append(body, text []byte, line int, ended, final bool) (_ []byte, n int, err error) {
 	if n, err = f.split(&f.row, text, ended); err != nil {
 		return body, 0, errors.New(badQuotes(err, text[:n], f.set))
 	}
@@ -46,7 +46,7 @@ func (f *Form) Append(body, text []byte, line int, ended, final bool) (_ []byte,
 	case len(f.row.text) == 0:
 		return body, n, ErrNoValues
 	case bytes.Equal(text[:n], f.header):
-		return body, n, ErrNamesAgain
+		return body, n, ErrRepeatedHeader
 	}
 	if fields < f.least || fields > len(f.columns) {
 		switch f.set.Ragged {
@@ -61,7 +61,7 @@ func (f *Form) Append(body, text []byte, line int, ended, final bool) (_ []byte,
 }
 
 // members appends so many fields of the row as a JSON object.
-func (f *Form) members(body []byte, fields int) (_ []byte, err error) {
+func (f *FileFormat) members(body []byte, fields int) (_ []byte, err error) {
 	body = append(body, '{')
 	for i, start := 0, len(body); i < fields; i++ {
 		c := column{unnamed: true}
@@ -94,7 +94,7 @@ func (f *Form) members(body []byte, fields int) (_ []byte, err error) {
 var thousands = regexp.MustCompile(`^-?[1-9]\d{0,2}\.\d{3}$`)
 
 // appendNumber appends a value of a column of numbers. Separators of thousands are refused, since 1.234 may be either.
-func (f *Form) appendNumber(body, value []byte, name string) ([]byte, error) {
+func (f *FileFormat) appendNumber(body, value []byte, name string) ([]byte, error) {
 	set, text := f.set, value
 	if set.Decimal == "," {
 		text = bytes.Replace(bytes.ReplaceAll(value, []byte("."), []byte("?")), []byte(","), []byte("."), 1)
@@ -115,7 +115,7 @@ func (f *Form) appendNumber(body, value []byte, name string) ([]byte, error) {
 }
 
 // ragged is the error of a row with another number of fields than the file has columns.
-func (f *Form) ragged(line int) error {
+func (f *FileFormat) ragged(line int) error {
 	set := f.set
 	cause := fmt.Sprintf("has %d instead of %d fields", len(f.row.ends), len(f.columns))
 	fill, skip := set, set

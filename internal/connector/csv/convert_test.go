@@ -12,7 +12,7 @@ import (
 // releases gives the same fields as encoding/csv wherever that accepts the row.
 func TestRowsAgree(t *testing.T) {
 	pieces := []string{"a", ",", `"`, "\n", "\r", "\\ é", "\xc3"}
-	var forms []*Form
+	var forms []*FileFormat
 	for _, names := range []string{"x\n", "x,y\n"} {
 		f, _ := Detect([]byte(names), Dialect{}, 1<<20, true, false, false)
 		forms = append(forms, f)

@@ -11,7 +11,7 @@ import (
 
 // titleOrColumn decides whether a table below titles is rather one column whose values have the separator in them, such as lists
 // of tags. It returns the rows and the index of the names, as guess does.
-func (f *Form) titleOrColumn(text []byte, at int, ended bool, all []sampled, i int, set Dialect) ([]sampled, int) {
+func (f *FileFormat) titleOrColumn(text []byte, at int, ended bool, all []sampled, i int, set Dialect) ([]sampled, int) {
 	commas := f.syntax
 	commas.sep = ','
 	single, table := commas.sample(text, at, ended), all[i:]
@@ -30,7 +30,7 @@ func (f *Form) titleOrColumn(text []byte, at int, ended bool, all []sampled, i i
 		return single, 0
 	}
 	titled, column := set, set
-	titled.Skip, column.Sep = new(f.Lines(text[:table[0].from])), ","
+	titled.Skip, column.Sep = new(f.CountLines(text[:table[0].from])), ","
 	f.Unclear = fmt.Sprintf("may begin with a title: if the names are in line %d, write %s; if the file has one column, write %s",
 		*titled.Skip+1, titled, column)
 	return all, i
@@ -38,7 +38,7 @@ func (f *Form) titleOrColumn(text []byte, at int, ended bool, all []sampled, i i
 
 // doubtComment refuses a file in which a line that was taken for a comment may have the names, as "# of items,name" does. A comment
 // shows itself by a blank after each separator, as prose has, or by an empty line below it.
-func (f *Form) doubtComment(text []byte, all []sampled, i int, set Dialect) {
+func (f *FileFormat) doubtComment(text []byte, all []sampled, i int, set Dialect) {
 	names := all[i]
 	for k, r := range all[:i] {
 		fits := strings.HasPrefix(r.fields[0], "#") && len(r.fields) == len(names.fields) && r.filled > 1
@@ -46,8 +46,8 @@ func (f *Form) doubtComment(text []byte, all []sampled, i int, set Dialect) {
 			continue
 		}
 		upper, lower := set, set
-		upper.Skip = new(f.Lines(text[:r.from]))
-		lower.Skip = new(f.Lines(text[:names.from]))
+		upper.Skip = new(f.CountLines(text[:r.from]))
+		lower.Skip = new(f.CountLines(text[:names.from]))
 		f.Unclear = fmt.Sprintf("may begin with a comment: if the names are in line %d, write %s; if line %d has them, write %s",
 			*lower.Skip+1, lower, *upper.Skip+1, upper)
 	}
@@ -65,7 +65,7 @@ func (s *syntax) prose(text []byte, r sampled) bool {
 
 // doubtSeparator refuses a table whose names and rows fit another of seps just as well, as "a;b,c" does. If that gives fewer columns, or
 // stands in the names as in prose, it only warns. A tab is hardly ever a part of a name.
-func (f *Form) doubtSeparator(text []byte, ended bool, table []sampled, seps string, set Dialect) {
+func (f *FileFormat) doubtSeparator(text []byte, ended bool, table []sampled, seps string, set Dialect) {
 	width := len(table[0].fields)
 	for _, sep := range []byte(seps) {
 		if sep == f.sep || f.sep == '\t' || len(table) < 2 || !strings.Contains(strings.Join(table[0].fields, ""), string(sep)) {
@@ -91,7 +91,7 @@ func (f *Form) doubtSeparator(text []byte, ended bool, table []sampled, seps str
 }
 
 // doubt notes what may be misread. above is how many lines are above the first row, and next how many are above the second.
-func (f *Form) doubt(first sampled, data []sampled, above, next int, set Dialect) {
+func (f *FileFormat) doubt(first sampled, data []sampled, above, next int, set Dialect) {
 	if set.Names != nil {
 		return
 	}
@@ -119,7 +119,7 @@ func (f *Form) doubt(first sampled, data []sampled, above, next int, set Dialect
 }
 
 // doubtColumn notes that a file of one column may have a separator that is not detected.
-func (f *Form) doubtColumn(name string, data []sampled, set Dialect) {
+func (f *FileFormat) doubtColumn(name string, data []sampled, set Dialect) {
 	column := set
 	column.Sep, set.Sep = ",", ","
 	if k := strings.IndexAny(name, ";\t|:^~\x01\x1f "); k >= 0 {

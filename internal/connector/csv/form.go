@@ -11,8 +11,8 @@ import (
 	"unicode/utf8"
 )
 
-// Form is what the start of a file of CSV and the settings say of its rows.
-type Form struct {
+// FileFormat is what the start of a file of CSV and the settings say of its rows.
+type FileFormat struct {
 	syntax
 	set     Dialect
 	Size    int // bytes before the first row of data
@@ -47,13 +47,13 @@ const sampleMin = 64 << 10
 
 // Detect returns the form of a file that begins with text; nil: more text must tell. For a file that is not live it does not depend on
 // how much of the file text has. The error is a *RowError without a file.
-func Detect(text []byte, set Dialect, recordMax int, ended, live, legacy bool) (*Form, error) {
+func Detect(text []byte, set Dialect, recordMax int, ended, live, legacy bool) (*FileFormat, error) {
 	for size := sampleMin; ; size *= 2 {
 		short := len(text) <= size
 		if short && !ended && !live {
 			return nil, nil
 		}
-		f := &Form{set: set, syntax: syntax{width: 1, quotes: set.Quotes, legacy: legacy}}
+		f := &FileFormat{set: set, syntax: syntax{width: 1, quotes: set.Quotes, legacy: legacy}}
 		err := f.read(text[:min(len(text), size)], short && ended, set)
 		f.Sure = f.Sure || !short || ended
 		switch {
@@ -62,16 +62,16 @@ func Detect(text []byte, set Dialect, recordMax int, ended, live, legacy bool) (
 		case short:
 			return nil, nil
 		case size > recordMax:
-			return nil, &RowError{Line: 1, Why: TooLong(recordMax)}
+			return nil, &RowError{Line: 1, Why: TooLongReason(recordMax)}
 		}
 	}
 }
 
-// Columns returns how many columns the file has.
-func (f *Form) Columns() int { return len(f.columns) }
+// NumColumns returns how many columns the file has.
+func (f *FileFormat) NumColumns() int { return len(f.columns) }
 
-// ReadForm returns the form of the file that in reads from its start.
-func ReadForm(in io.Reader, set Dialect, recordMax int, legacy bool) (*Form, error) {
+// ReadFormat returns the form of the file that in reads from its start.
+func ReadFormat(in io.Reader, set Dialect, recordMax int, legacy bool) (*FileFormat, error) {
 	var text bytes.Buffer
 	for {
 		_, end := io.CopyN(&text, in, int64(max(text.Len(), sampleMin+1))) // the reader of the rows meets an error again
@@ -99,7 +99,7 @@ var (
 )
 
 // encoding finds the encoding, and returns the bytes of its mark. A mark counts more than the setting, since files of a glob may differ.
-func (f *Form) encoding(text []byte, set Dialect) (mark int, err error) {
+func (f *FileFormat) encoding(text []byte, set Dialect) (mark int, err error) {
 	for _, kind := range notCSV {
 		if kind.start.MatchString(fmt.Sprintf("%x", text[:min(len(text), 5)])) {
 			return 0, &RowError{Why: "is " + kind.why}
@@ -132,7 +132,7 @@ func (f *Form) encoding(text []byte, set Dialect) (mark int, err error) {
 }
 
 // read finds the form from the start of a file.
-func (f *Form) read(text []byte, ended bool, set Dialect) error {
+func (f *FileFormat) read(text []byte, ended bool, set Dialect) error {
 	at, err := f.encoding(text, set)
 	if err != nil {
 		return err
@@ -156,7 +156,7 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 	if f.cr {
 		f.Notes = append(f.Notes, "lines end with CR")
 	}
-	for line := f.Lines(text[:at]); set.Skip != nil && line < *set.Skip && at < len(text); {
+	for line := f.CountLines(text[:at]); set.Skip != nil && line < *set.Skip && at < len(text); {
 		n := max(f.lineEnd(text, at, true), 0)
 		at, line = min(at+max(n, f.width), len(text)), line+min(n, 1)
 	}
@@ -173,16 +173,16 @@ func (f *Form) read(text []byte, ended bool, set Dialect) error {
 	if f.legacy { // the first releases refused no file
 		f.Unclear = ""
 	}
-	f.Line = 1 + f.Lines(text[:f.Size])
+	f.Line = 1 + f.CountLines(text[:f.Size])
 	return err
 }
 
 // table finds the columns from the first rows, of which row i is the first of the table.
-func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
+func (f *FileFormat) table(text []byte, all []sampled, i int, set Dialect) error {
 	first := all[i]
 	data := all[i:]
 	width := usualWidth(all[i:])
-	names, above := set.Names, f.Lines(text[:first.from])
+	names, above := set.Names, f.CountLines(text[:first.from])
 	f.Size = first.from
 	if names == nil || slices.Equal(names, first.fields) {
 		var r row
@@ -206,7 +206,7 @@ func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
 		f.header = bytes.Clone(text[first.from:first.to])
 	}
 	if k := slices.IndexFunc(all, func(r sampled) bool { return len(r.fields) == width }); k > i && !slices.ContainsFunc(all[k].fields, isValue) {
-		f.other = new(f.Lines(text[:all[k].from]))
+		f.other = new(f.CountLines(text[:all[k].from]))
 	}
 	if f.sep != ',' && set.Sep == "" {
 		f.Notes = append(f.Notes, fmt.Sprintf("fields are separated by %q", f.sep))
@@ -225,7 +225,7 @@ func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
 	f.Sure = len(all) == sampleRows || first.filled > 1 && agreement(data, first.filled) == len(data)
 	next := above
 	if len(data) > 0 {
-		next = f.Lines(text[:data[0].from])
+		next = f.CountLines(text[:data[0].from])
 	}
 	f.doubt(first, data, above, next, set)
 	f.Sure = f.Sure && (f.Unclear == "" || len(all) == sampleRows) // a preamble looks like a table without names
@@ -238,7 +238,7 @@ func (f *Form) table(text []byte, all []sampled, i int, set Dialect) error {
 }
 
 // name makes the columns. One without a name is called column_3 by its place, and the second of a name gets _2.
-func (f *Form) name(names []string, set Dialect) {
+func (f *FileFormat) name(names []string, set Dialect) {
 	taken := make(map[string]bool)
 	counts := make(map[string]int)
 	fast := f.width == 1 && f.decoder == nil && !f.cr && !f.padded && f.quotes == ""
@@ -275,8 +275,8 @@ func (f *Form) name(names []string, set Dialect) {
 	}
 }
 
-// TooLong says that a row is longer than a record may be, and what helps.
-func TooLong(recordMax int) string {
+// TooLongReason says that a row is longer than a record may be, and what helps.
+func TooLongReason(recordMax int) string {
 	return fmt.Sprintf("is longer than %d bytes: close its quotes, or raise record-max", recordMax)
 }
 
@@ -291,7 +291,7 @@ func badQuotes(err error, text []byte, set Dialect) string {
 }
 
 // badEncoding says that a row is not in the encoding of its file, and what helps.
-func (f *Form) badEncoding(set Dialect) string {
+func (f *FileFormat) badEncoding(set Dialect) string {
 	switch {
 	case f.width == 2:
 		return "has half a character of UTF-16: the file is damaged"

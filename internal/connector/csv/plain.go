@@ -32,8 +32,8 @@ func newPlainColumn(c column) plainColumn {
 	return plainColumn{column: c, prefix: prefix}
 }
 
-// Keep says what a pruned row has: the named columns, and at least so many of the whole row's first bytes.
-func (f *Form) Keep(names []string, headBytes int) {
+// SetRequiredColumns says what a pruned row has: the named columns, and at least so many of the whole row's first bytes.
+func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
 	for i := range f.plain {
 		c := &f.plain[i]
 		c.unread = headBytes <= 0 && !slices.Contains(names, c.name)
@@ -46,7 +46,7 @@ func (f *Form) Keep(names []string, headBytes int) {
 // AppendPlain appends the row that text begins with as a JSON object, and returns how many bytes the row has. It returns 0 for all but
 // a right row of one whole line that has a value. The object is that of Append, or, if it is pruned, shorter by the omitted bytes.
 // Omitted columns are checked like the others.
-func (f *Form) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
+func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
 	had := len(body)
 	filled := 0     // bytes of values
 	var seen uint64 // all words of the row, joined by OR
@@ -126,7 +126,7 @@ func specials(word, ends uint64) uint64 {
 
 // finishField reads the rest of a field that has begun with head, byte by byte from an offset of text. It returns the value with the
 // escapes of JSON, and the offset behind end. That is 0 if the field is not ordinary, or ends otherwise.
-func (f *Form) finishField(head, text []byte, at int, quoted bool, end byte) (value []byte, next int) {
+func (f *FileFormat) finishField(head, text []byte, at int, quoted bool, end byte) (value []byte, next int) {
 	value = append(f.row.text[:0], head...)
 	for closed := false; at < len(text); at++ {
 		c := text[at]
@@ -154,7 +154,7 @@ func (f *Form) finishField(head, text []byte, at int, quoted bool, end byte) (va
 }
 
 // isPlainNumber reports whether a value is digits, perhaps with a sign and a point, that appendNumber leaves as they are.
-func (f *Form) isPlainNumber(value []byte) bool {
+func (f *FileFormat) isPlainNumber(value []byte) bool {
 	if len(value) > 0 && value[0] == '-' {
 		value = value[1:]
 	}

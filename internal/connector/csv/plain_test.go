@@ -11,7 +11,7 @@ import (
 )
 
 // plainForms returns forms of three columns. A pruned row has the first and the one named c.
-func plainForms(t testing.TB) (forms []*Form) {
+func plainForms(t testing.TB) (forms []*FileFormat) {
 	for _, set := range []Dialect{
 		{Sep: ","},
 		{Sep: "\t", Numbers: []string{"c"}},
@@ -26,7 +26,7 @@ func plainForms(t testing.TB) (forms []*Form) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f.Keep([]string{"c"}, 1)
+			f.SetRequiredColumns([]string{"c"}, 1)
 			forms = append(forms, f)
 		}
 	}
@@ -34,7 +34,7 @@ func plainForms(t testing.TB) (forms []*Form) {
 }
 
 // checkPlain holds AppendPlain to Append, and reports whether it has taken the row.
-func checkPlain(t *testing.T, f *Form, text []byte) bool {
+func checkPlain(t *testing.T, f *FileFormat, text []byte) bool {
 	whole, n, _ := f.AppendPlain(make([]byte, 0, 100), text, false)
 	pruned, prunedN, omitted := f.AppendPlain(nil, text, true)
 	if prunedN != n || len(pruned)+omitted != len(whole) {

@@ -61,8 +61,8 @@ func (s *syntax) lineEnd(text []byte, at int, ended bool) int {
 	return 0
 }
 
-// Lines counts the line ends of a text.
-func (s *syntax) Lines(text []byte) (n int) {
+// CountLines counts the line ends of a text.
+func (s *syntax) CountLines(text []byte) (n int) {
 	end := byte('\n')
 	if s.cr {
 		end = '\r'
@@ -220,8 +220,8 @@ func (s *syntax) decode(buf *[]byte, field []byte) (_ []byte, ok bool) {
 	return *buf, len(field) == 0
 }
 
-// WholeRows returns how many bytes of text are whole rows. What is longer than any row counts as whole.
-func (s *syntax) WholeRows(text []byte, rowMax int) (n int) {
+// CompleteRowsLen returns how many bytes of text are whole rows. What is longer than any row counts as whole.
+func (s *syntax) CompleteRowsLen(text []byte, rowMax int) (n int) {
 	var r row
 	for {
 		size, _ := s.split(&r, text[n:], false)
@@ -234,8 +234,8 @@ func (s *syntax) WholeRows(text []byte, rowMax int) (n int) {
 	}
 }
 
-// RowBytes returns the size of the row that text begins with; 0: its quotes are wrong, or it does not end in text.
-func (s *syntax) RowBytes(text []byte) int {
+// FirstRowLen returns the size of the row that text begins with; 0: its quotes are wrong, or it does not end in text.
+func (s *syntax) FirstRowLen(text []byte) int {
 	n, err := s.split(new(row), text, false)
 	if err != nil {
 		return 0
@@ -243,8 +243,8 @@ func (s *syntax) RowBytes(text []byte) int {
 	return n
 }
 
-// LineBytes returns the size of the line that text begins with; 0: it does not end in text.
-func (s *syntax) LineBytes(text []byte) int {
+// FirstLineLen returns the size of the line that text begins with; 0: it does not end in text.
+func (s *syntax) FirstLineLen(text []byte) int {
 	for at := 0; at < len(text); at += s.width {
 		if n := s.lineEnd(text, at, false); n > 0 {
 			return at + n
@@ -253,12 +253,12 @@ func (s *syntax) LineBytes(text []byte) int {
 	return 0
 }
 
-// PlainLines returns the form of text that is not CSV, for NextLineEnd.
-func PlainLines() *Form { return &Form{syntax: syntax{width: 1, legacy: true}} }
+// PlainTextFormat returns the form of text that is not CSV, for ReadLineEnd.
+func PlainTextFormat() *FileFormat { return &FileFormat{syntax: syntax{width: 1, legacy: true}} }
 
-// WideLines returns the form of UTF-16 text that is not CSV, for WholeRows and NextLineEnd. low is the byte of a unit that has an ASCII code.
-func WideLines(low int) *Form {
-	return &Form{syntax: syntax{width: 2, low: low, quotes: "none", legacy: true}}
+// UTF16TextFormat returns the form of UTF-16 text that is not CSV, for CompleteRowsLen and ReadLineEnd. low is the byte of a unit that has an ASCII code.
+func UTF16TextFormat(low int) *FileFormat {
+	return &FileFormat{syntax: syntax{width: 2, low: low, quotes: "none", legacy: true}}
 }
 
 // EndsInCR reports whether text ends with a CR that ends a line by itself.
@@ -266,8 +266,8 @@ func (s *syntax) EndsInCR(text []byte) bool {
 	return s.cr && len(text) >= s.width && s.char(text, len(text)-s.width) == '\r'
 }
 
-// NextLineEnd reads up to two characters, and returns them and how many of their bytes are a line end.
-func (s *syntax) NextLineEnd(r io.Reader) (next []byte, n int, err error) {
+// ReadLineEnd reads up to two characters, and returns them and how many of their bytes are a line end.
+func (s *syntax) ReadLineEnd(r io.Reader) (next []byte, n int, err error) {
 	next, err = io.ReadAll(io.LimitReader(r, int64(2*s.width)))
 	return next, max(0, s.lineEnd(next, 0, s.cr)), err
 }

@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"sync"
 
-	"weir/internal/base/field"
-	"weir/internal/base/urls"
+	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
+	"weir/internal/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -32,7 +32,7 @@ var newline = []byte{'\n'}
 // URL has fields, each line is a request. If the block has to come again, no part that is done with is posted again.
 func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer []byte) error) error {
 	d := delivery{Client: c, r: r, keep: keep, last: r.Attempt >= c.cfg.Attempts}
-	if c.url.HasFields() && !r.IsFile() && field.Blank(r.Body) {
+	if c.url.HasFields() && !r.IsFile() && fieldpath.IsBlank(r.Body) {
 		return nil
 	}
 	if isOneRequest(c.url, r) {
@@ -57,27 +57,27 @@ func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer
 }
 
 // isOneRequest reports whether a record cannot be taken apart into lines.
-func isOneRequest(url *urls.Template, r *stream.Record) bool {
-	return r.IsFile() || !bytes.Contains(r.Body, newline) || url.HasFields() && urls.IsDocument(r.Body)
+func isOneRequest(url *urltemplate.Template, r *stream.Record) bool {
+	return r.IsFile() || !bytes.Contains(r.Body, newline) || url.HasFields() && urltemplate.IsMultilineDocument(r.Body)
 }
 
-// Refusals returns those of an endpoint: the lines that lack a field of its URL.
-func Refusals(url string) connector.Refusals {
-	t, err := urls.Parse(url)
+// RejectFunc returns those of an endpoint: the lines that lack a field of its URL.
+func RejectFunc(url string) connector.RejectFunc {
+	t, err := urltemplate.Parse(url)
 	if err != nil || !t.HasFields() { // An error is that of a variable without a value.
 		return nil
 	}
 	return func(r *stream.Record) stream.FailedLines {
 		check := func(body []byte) (err error) {
-			if r.IsFile() || !field.Blank(body) {
-				_, err = t.Of(body)
+			if r.IsFile() || !fieldpath.IsBlank(body) {
+				_, err = t.Expand(body)
 			}
 			return err
 		}
 		if isOneRequest(t, r) {
-			return connector.RefuseWhole(func(r *stream.Record) error { return check(r.Body) })(r)
+			return connector.RejectWholeRecord(func(r *stream.Record) error { return check(r.Body) })(r)
 		}
-		return connector.RefuseLines(r, check)
+		return connector.RejectLines(r, check)
 	}
 }
 
@@ -106,7 +106,7 @@ type delivery struct {
 
 // post makes one request. The first is paid for by the record, the others wait for the rate.
 func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, error) {
-	u, err := d.url.Of(body)
+	u, err := d.url.Expand(body)
 	if err != nil {
 		return nil, stream.Poison(err)
 	}
@@ -115,10 +115,10 @@ func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, 
 			return nil, err
 		}
 	}
-	t := d.judge.Begin(d.r.ID, part)
+	t := d.judge.Start(d.r.ID, part)
 	again := t.again || d.r.Attempt > 1 && d.made == 1
 	answer, err := d.cfg.Post(ctx, &Request{Record: d.r, Part: part, body: body, url: u, again: again})
-	_, doubtful := err.(*Doubtful)
+	_, doubtful := err.(*AmbiguousError)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		err = context.Cause(ctx)
@@ -129,7 +129,7 @@ func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, 
 	case err != nil && stream.ExitCode(err) == 0 && d.last && d.lines != nil:
 		err = stream.Poison(&guilty{err, true})
 	default:
-		err = d.judge.Verdict(t, d.last, err)
+		err = d.judge.Finish(t, d.last, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
@@ -198,7 +198,7 @@ func (d *delivery) eachLine(ctx context.Context) error {
 	var refused post.Refused
 	var later error
 	for i := range d.lines {
-		if field.Blank(d.lines[i]) {
+		if fieldpath.IsBlank(d.lines[i]) {
 			continue
 		}
 		err := refused.Sift(d.lines[i:i+1], i, nil, func(int, int) error {

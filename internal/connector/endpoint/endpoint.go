@@ -1,7 +1,7 @@
 // Package endpoint gives records to an HTTP endpoint, for roles and sinks alike: it makes the requests, takes blocks apart, and
 // decides whether an answer is the fault of a record.
 //
-//	Deliver ──> the record, or parts of it ──> Config.Post ──> Do ──> Outcome ──> Judge.Verdict
+//	Deliver ──> the record, or parts of it ──> Config.Post ──> Do ──> Outcome ──> BlameTracker.Finish
 //
 // It never waits out a failure: a record that has to come again goes back to package stream. It starts no goroutine.
 package endpoint
@@ -23,9 +23,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/health"
-	"weir/internal/base/reach"
-	"weir/internal/base/urls"
+	"weir/internal/base/dialerror"
+	"weir/internal/health"
+	"weir/internal/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -50,18 +50,18 @@ type Config struct {
 // Client is an endpoint. Its methods may be called concurrently.
 type Client struct {
 	cfg   Config
-	url   *urls.Template
+	url   *urltemplate.Template
 	name  string // in errors
-	table Table
+	table StatusPolicy
 	kept  *http.Transport // its connections are used again
 	fresh *http.Transport // a connection for each request
-	judge Judge
+	judge BlameTracker
 	memo  memo
 }
 
 // New makes a client. Its error is a *stream.ConfigError.
 func New(cfg Config) (*Client, error) {
-	t, err := urls.Parse(cfg.URL)
+	t, err := urltemplate.Parse(cfg.URL)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("http: %w", err)}
 	}
@@ -74,17 +74,17 @@ func New(cfg Config) (*Client, error) {
 			return nil, &stream.ConfigError{Err: errors.New("http: the header Host must be a name or NAME:PORT, as in app.example")}
 		}
 	}
-	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), kept: Transport(cfg.Timeout)}
-	c.table = Table{cfg.Dead, cfg.Retry, urls.SecretsOf(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
+	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), kept: NewTransport(cfg.Timeout)}
+	c.table = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
 	c.kept.MaxConnsPerHost, c.kept.MaxIdleConns, c.kept.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
 	c.kept.Proxy = once
-	c.fresh = Transport(cfg.Timeout)
+	c.fresh = NewTransport(cfg.Timeout)
 	c.fresh.DisableKeepAlives = true
 	return c, nil
 }
 
-// Transport returns one that closes a connection of HTTP/2 which has gone silent. net/http would use it for ever.
-func Transport(timeout time.Duration) *http.Transport {
+// NewTransport returns one that closes a connection of HTTP/2 which has gone silent. net/http would use it for ever.
+func NewTransport(timeout time.Duration) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.MaxResponseHeaderBytes = post.HeaderBytesMax
 	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: min(timeout/2, pingMax), PingTimeout: min(timeout, pingMax)}
@@ -158,7 +158,7 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 		return resp, true, nil
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-		return nil, false, &stream.ConfigError{Err: health.Local(cert)}
+		return nil, false, &stream.ConfigError{Err: health.MarkLocal(cert)}
 	}
 	switch {
 	case ctx.Err() != nil:
@@ -166,9 +166,9 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 	case errors.Is(err, io.EOF):
 		err = errNoAnswer
 	case t.connected.Load():
-		err = c.table.Secrets.HideIn(err)
+		err = c.table.Secrets.RedactError(err)
 	default:
-		err = reach.Explain(err)
+		err = dialerror.Explain(err)
 	}
 	return nil, t.connected.Load(), err
 }
@@ -215,13 +215,13 @@ func (c *Client) hasBody() bool {
 	return m != http.MethodGet && m != http.MethodHead && (m != http.MethodDelete || !c.url.HasFields())
 }
 
-// Outcome reads the beginning of an answer, and says what it means.
-func (c *Client) Outcome(resp *http.Response) error {
+// ClassifyResponse reads the beginning of an answer, and says what it means.
+func (c *Client) ClassifyResponse(resp *http.Response) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
 	start, _ := io.ReadAll(io.LimitReader(resp.Body, answerRead)) // the status counts
-	return c.table.Outcome(resp, start)
+	return c.table.Classify(resp, start)
 }
 
 // counting counts the bytes that are read.

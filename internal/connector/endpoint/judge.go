@@ -17,9 +17,9 @@ const (
 	suspectsMax = 1 << 14
 )
 
-// Doubtful is an outcome that may be the fault of the endpoint or of the record. The times count from the record's first such
+// AmbiguousError is an outcome that may be the fault of the endpoint or of the record. The times count from the record's first such
 // outcome, and say when it is to blame.
-type Doubtful struct {
+type AmbiguousError struct {
 	Err    error
 	Pause  time.Duration // before the next try, where that is no attempt
 	Proven time.Duration // the endpoint has taken a request that began after that outcome
@@ -28,14 +28,14 @@ type Doubtful struct {
 	Stands bool          // while many records fail so, no others are tried
 }
 
-func (d *Doubtful) Error() string { return d.Err.Error() }
+func (d *AmbiguousError) Error() string { return d.Err.Error() }
 
 // ExitCode is that of a stream.Retry.
-func (d *Doubtful) ExitCode() int { return 75 }
+func (d *AmbiguousError) ExitCode() int { return 75 }
 
-// Judge tells the records that an endpoint refuses from an endpoint that refuses all. It goes by the order in which requests began,
+// BlameTracker tells the records that an endpoint refuses from an endpoint that refuses all. It goes by the order in which requests began,
 // since a slow success may end long after the endpoint has broken. The zero value is ready, and safe for concurrent use.
-type Judge struct {
+type BlameTracker struct {
 	mu       sync.Mutex
 	begun    uint64   // requests; each has its number, from 1
 	taken    uint64   // the highest number of one that succeeded
@@ -55,20 +55,20 @@ type suspect struct {
 	begun uint64 // requests by then
 }
 
-// Ticket is a request that has begun.
-type Ticket struct {
+// TrackedRequest is a request that has begun.
+type TrackedRequest struct {
 	request
 	number uint64
 	again  bool // it has failed before
 }
 
-// Begin notes that a request for a part of a record begins.
-func (j *Judge) Begin(id stream.ID, part string) Ticket {
+// Start notes that a request for a part of a record begins.
+func (j *BlameTracker) Start(id stream.ID, part string) TrackedRequest {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	j.begun++
 	_, again := j.suspects[request{id, part}]
-	return Ticket{request{id, part}, j.begun, again}
+	return TrackedRequest{request{id, part}, j.begun, again}
 }
 
 // guilty is a Doubtful that is the fault of its record.
@@ -77,12 +77,12 @@ type guilty struct {
 	sure bool // else only since nothing speaks against it
 }
 
-// Verdict notes how a request has ended, and returns what that means. Only a *Doubtful changes: it is a stream.Poison where its
+// Finish notes how a request has ended, and returns what that means. Only a *Doubtful changes: it is a stream.Poison where its
 // record is to blame at its last attempt, a stream.Doubt while the endpoint seems to work, and else no attempt.
-func (j *Judge) Verdict(t Ticket, last bool, err error) error {
+func (j *BlameTracker) Finish(t TrackedRequest, last bool, err error) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	d, doubtful := errors.AsType[*Doubtful](err)
+	d, doubtful := errors.AsType[*AmbiguousError](err)
 	if !doubtful {
 		if err == nil {
 			j.taken = max(j.taken, t.number)
@@ -111,7 +111,7 @@ func (j *Judge) Verdict(t Ticket, last bool, err error) error {
 }
 
 // suspect returns when a request failed first. The caller has mu.
-func (j *Judge) suspect(t Ticket) suspect {
+func (j *BlameTracker) suspect(t TrackedRequest) suspect {
 	s, known := j.suspects[t.request]
 	if known {
 		return s

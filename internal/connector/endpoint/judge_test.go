@@ -17,7 +17,9 @@ import (
 	"weir/stream"
 )
 
-func refusal() error { return Table{}.Outcome(&http.Response{StatusCode: 404, Status: "404"}, nil) }
+func refusal() error {
+	return StatusPolicy{}.Classify(&http.Response{StatusCode: 404, Status: "404"}, nil)
+}
 
 // Records come in turn, at their last attempt, for an hour. Each letter of a case is one: the endpoint takes + and refuses -.
 func TestWhoIsToBlame(t *testing.T) {
@@ -28,7 +30,7 @@ func TestWhoIsToBlame(t *testing.T) {
 		"--": 0, many: 0, "++" + many: 0,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			var j Judge
+			var j BlameTracker
 			done, dead := make(map[int]bool), 0
 			for range 720 {
 				for i, c := range records {
@@ -39,7 +41,7 @@ func TestWhoIsToBlame(t *testing.T) {
 					if c == '-' {
 						err = fmt.Errorf("processor p: %w", refusal())
 					}
-					err = j.Verdict(j.Begin(stream.ID{Seq: uint64(i)}, ""), true, err)
+					err = j.Finish(j.Start(stream.ID{Seq: uint64(i)}, ""), true, err)
 					if done[i] = !stream.IsDeferred(err); stream.IsPoison(err) {
 						dead++
 					}
@@ -57,18 +59,18 @@ func TestWhoIsToBlame(t *testing.T) {
 func TestBrokenEndpoint(t *testing.T) {
 	for pause, want := range map[time.Duration]int{0: 0, time.Minute: fewMax} {
 		synctest.Test(t, func(t *testing.T) {
-			var j Judge
-			_ = j.Verdict(j.Begin(stream.ID{}, "first"), true, nil)
-			slow, dead := j.Begin(stream.ID{}, "slow"), make(map[int]bool)
+			var j BlameTracker
+			_ = j.Finish(j.Start(stream.ID{}, "first"), true, nil)
+			slow, dead := j.Start(stream.ID{}, "slow"), make(map[int]bool)
 			ask := func(i int) {
-				dead[i] = dead[i] || stream.IsPoison(j.Verdict(j.Begin(stream.ID{Seq: uint64(i)}, ""), true, refusal()))
+				dead[i] = dead[i] || stream.IsPoison(j.Finish(j.Start(stream.ID{Seq: uint64(i)}, ""), true, refusal()))
 			}
 			for i := range 100 {
 				ask(i)
 				time.Sleep(pause)
 				ask(i)
 			}
-			_ = j.Verdict(slow, true, nil)
+			_ = j.Finish(slow, true, nil)
 			time.Sleep(time.Hour)
 			n := 0
 			for i := range 100 {
@@ -153,7 +155,7 @@ func TestHTTP2(t *testing.T) {
 func TestNoSecretOfAnAnswer(t *testing.T) {
 	c, _ := New(Config{URL: "http://127.0.0.1/hook/c4nary"})
 	for n := range 300 {
-		err := c.table.Outcome(&http.Response{StatusCode: 404}, []byte(strings.Repeat("x", n)+" /hook/c4nary"))
+		err := c.table.Classify(&http.Response{StatusCode: 404}, []byte(strings.Repeat("x", n)+" /hook/c4nary"))
 		if strings.Contains(c.name+err.Error(), "/hook") {
 			t.Fatalf("%s: %v", c.name, err)
 		}

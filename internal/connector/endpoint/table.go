@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/urls"
+	"weir/internal/urltemplate"
 	"weir/node/post"
 	"weir/stream"
 )
@@ -19,20 +19,20 @@ const (
 	refusedAlone = 8 * time.Second
 )
 
-// Table says what answers mean.
-type Table struct {
+// StatusPolicy says what answers mean.
+type StatusPolicy struct {
 	Dead, Retry []int // statuses that make a dead letter, and that ask for later, whatever post.Outcome says
-	Secrets     urls.Secrets
+	Secrets     urltemplate.Secrets
 }
 
-// Outcome is post.Outcome without secrets. A refusal, such as 404, is a *Doubtful.
-func (t Table) Outcome(resp *http.Response, body []byte) error {
+// Classify is post.Outcome without secrets. A refusal, such as 404, is a *Doubtful.
+func (t StatusPolicy) Classify(resp *http.Response, body []byte) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	text := t.Secrets.Hide(string(body[:min(len(body), answerRead)]))
+	text := t.Secrets.Redact(string(body[:min(len(body), answerRead)]))
 	text = text[:min(len(text), post.AnswerShown)]
-	shown := &http.Response{StatusCode: resp.StatusCode, Status: t.Secrets.Hide(resp.Status), Header: resp.Header}
+	shown := &http.Response{StatusCode: resp.StatusCode, Status: t.Secrets.Redact(resp.Status), Header: resp.Header}
 	said := shown.Status
 	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
 		said += ": " + strings.Join(words, " ")
@@ -45,7 +45,7 @@ func (t Table) Outcome(resp *http.Response, body []byte) error {
 	}
 	err := post.Outcome(shown, []byte(text), time.Now())
 	if after, _ := stream.RetryAfter(err); post.IsRefusal(resp.StatusCode) {
-		return &Doubtful{Err: errors.New(err.Error()), Pause: after, Alone: refusedAlone}
+		return &AmbiguousError{Err: errors.New(err.Error()), Pause: after, Alone: refusedAlone}
 	}
 	return err
 }

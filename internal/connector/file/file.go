@@ -8,16 +8,16 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/stream"
 )
 
 // linksMax is how many symbolic links are followed, as in the kernel (path_resolution(7)).
 const linksMax = 40
 
-// OwnStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it. A node that
+// IsPerProcessStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it. A node that
 // `weir up` started has /dev/null there, and not what the author of the file meant.
-func OwnStream(path string) bool {
+func IsPerProcessStream(path string) bool {
 	path = filepath.Clean(path)
 	if slices.Contains([]string{"/dev/stdin", "/dev/stdout", "/dev/stderr"}, path) {
 		return true
@@ -28,10 +28,10 @@ func OwnStream(path string) bool {
 }
 
 // pathType is the path of a tap or a sink. It refuses a stream of the process, and says what to write instead.
-func pathType(instead string) keys.Type[string] {
-	return keys.Path.Checked(func(d *keys.Decoder, n keys.Node, path string) error {
-		if OwnStream(path) {
-			return d.Fail(n, "file is %s, which each process has its own of: write %s", path, instead)
+func pathType(instead string) configkey.Type[string] {
+	return configkey.Path.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
+		if IsPerProcessStream(path) {
+			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, instead)
 		}
 		return nil
 	})
@@ -41,7 +41,7 @@ func pathType(instead string) keys.Type[string] {
 func refuseStream(name, instead string) error {
 	path := name
 	for range linksMax {
-		if OwnStream(path) {
+		if IsPerProcessStream(path) {
 			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", name, instead)}
 		}
 		target, err := os.Readlink(path)

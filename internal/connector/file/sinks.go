@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/series"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -18,41 +18,41 @@ import (
 var SinkKind = connector.Sink[string]{
 	Name:    "file",
 	Doc:     "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
-	Type:    pathType("sink: stdout").Checked(checkFileName),
+	Type:    pathType("sink: stdout").WithCheck(checkFileName),
 	Options: []string{"append", "header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
-	Check: func(d *keys.Decoder, n keys.Node, path string, o *connector.SinkOptions) error {
-		if err := o.Series(path).Check(); err != nil && !d.Unresolved(path) {
-			return d.Fail(keys.Of(n)["rotate"], "%v", err)
+	Check: func(d *configkey.Decoder, n configkey.Node, path string, o *connector.SinkOptions) error {
+		if err := o.Series(path).Check(); err != nil && !d.IsUnresolved(path) {
+			return d.Errorf(configkey.KeyNodes(n)["rotate"], "%v", err)
 		}
-		return CheckParts(d, n, path, o)
+		return CheckPartsOptions(d, n, path, o)
 	},
 	Traits: sinkTraits,
 	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
 		if err := refuseStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
-		if env.ByLine(path) {
-			return write.OpenParts(PartsOf(path, env))
+		if env.ProcessesEachLine(path) {
+			return write.OpenPartitioned(NewPartsConfig(path, env))
 		}
-		path = env.OnNode(path)
+		path = env.ExpandNode(path)
 		if env.Series(path).Rotates() {
-			return write.OpenSeries(write.SeriesOf(path, env))
+			return write.OpenSeries(write.SeriesConfigFor(path, env))
 		}
-		return write.OpenFile(write.FileOf(path, env))
+		return write.OpenFile(write.FileConfigFor(path, env))
 	},
 }
 
 func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
-	t := connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
-	t.ByLine = o.ByLine(path)
+	t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
+	t.ByLine = o.ProcessesEachLine(path)
 	t.ReadsJSON = o.ReadsJSON(path)
 	t.HoldsAcks = connector.IsParquet(path)
 	if t.HoldsAcks {
-		t.Delivered = func(node string) error { return write.CheckRevealed(strings.ReplaceAll(path, "{node}", node)) }
+		t.Delivered = func(node string) error { return write.CheckNoHiddenOutput(strings.ReplaceAll(path, "{node}", node)) }
 	}
 	if s := o.Series(path); s.Rotates() || t.ByLine {
 		t.Rotates = s.Rotates() || s.Numbered()
-		t.Sample = series.Sample(path, time.Time{})
+		t.Sample = fileseries.SampleName(path, time.Time{})
 		t.Shown = s.Shown()
 	} else if s.HasPlaceholder() {
 		t.Warning = "has {date} or {n} in the name of its file, which are plain text without rotate: add rotate, as in rotate: {every: 24h}"
@@ -68,21 +68,21 @@ func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 var DirectorySinkKind = connector.Sink[string]{
 	Name:    "directory",
 	Doc:     "A directory in which each record becomes a file.",
-	Type:    keys.Path.Checked(checkDirectoryName),
+	Type:    configkey.Path.WithCheck(checkDirectoryName),
 	Options: []string{"name"},
-	Check: func(d *keys.Decoder, n keys.Node, _ string, o *connector.SinkOptions) error {
-		o.Name = cmp.Or(o.Name, connector.NameDefault)
-		if err := write.CheckFileName(o.Name); err != nil && !d.Unresolved(o.Name) {
-			return d.Fail(keys.ValueOf(n, "name"), "name is %q: %v", keys.Clip(o.Name), err)
+	Check: func(d *configkey.Decoder, n configkey.Node, _ string, o *connector.SinkOptions) error {
+		o.Name = cmp.Or(o.Name, connector.DefaultNameTemplate)
+		if err := write.CheckFileName(o.Name); err != nil && !d.IsUnresolved(o.Name) {
+			return d.Errorf(configkey.ValueOf(n, "name"), "name is %q: %v", configkey.Truncate(o.Name), err)
 		}
 		return nil
 	},
 	Traits: func(dir string, o connector.SinkOptions) connector.SinkTraits {
 		sample := dir + "/" + placeholder.ReplaceAllString(strings.TrimPrefix(o.Name, "{dir}/"), "x")
-		return connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
+		return connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
 	},
 	Open: func(dir string, env connector.SinkEnv) (stream.Sink, error) {
-		return write.OpenDirectory(write.DirectoryConfig{Path: env.OnNode(dir), Name: env.Name, Log: env.Log})
+		return write.OpenDirectory(write.DirectoryConfig{Path: env.ExpandNode(dir), Name: env.Name, Log: env.Log})
 	},
 }
 

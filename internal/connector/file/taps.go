@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/read"
 	"weir/stream"
@@ -30,21 +30,21 @@ var TapKind = connector.Tap[string]{
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
 				env.Text.Block = false // Its successor would have no journal, and single lines need none.
 			}
-			tap, err := read.FollowFile(path, env.Text, env.FromEnd)
+			tap, err := read.NewFollowFileTap(path, env.Text, env.FromEnd)
 			return limited(tap, err, env)
 		}
-		return read.File(path, env.Text)
+		return read.NewFileTap(path, env.Text)
 	},
 }
 
 var (
 	// GlobTapKind reads the files that match patterns.
-	GlobTapKind = globKind("glob", "The files that match a pattern. ** is any number of directories.", keys.Reading(keys.OneOrMore, readGlobs))
+	GlobTapKind = globKind("glob", "The files that match a pattern. ** is any number of directories.", configkey.NewType(configkey.TextOrListSchema, readGlobs))
 	// DirectoryTapKind is another way to write a glob.
-	DirectoryTapKind = globKind("directory", "All files of a directory.", keys.Reading(keys.TextSchema, readDirectory))
+	DirectoryTapKind = globKind("directory", "All files of a directory.", configkey.NewType(configkey.TextSchema, readDirectory))
 )
 
-func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]string] {
+func globKind(name, doc string, patterns configkey.Type[[]string]) connector.Tap[[]string] {
 	return connector.Tap[[]string]{
 		Name:    name,
 		Doc:     doc,
@@ -54,10 +54,10 @@ func globKind(name, doc string, patterns keys.Type[[]string]) connector.Tap[[]st
 		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			if env.Follow {
-				tap, err := read.FollowGlob(patterns, env.Text, env.FromEnd)
+				tap, err := read.NewFollowGlobTap(patterns, env.Text, env.FromEnd)
 				return limited(tap, err, env)
 			}
-			return read.Glob(patterns, env.Text)
+			return read.NewGlobTap(patterns, env.Text)
 		},
 	}
 }
@@ -71,20 +71,20 @@ func limited(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error
 		return nil, &stream.ConfigError{Err: errors.New("until: end leaves what is open to the next run, so it needs --data-dir: " +
 			"add that, or leave out follow and until")}
 	}
-	return read.UntilEnd(tap), nil
+	return read.StopAtEnd(tap), nil
 }
 
-func checkFollow[S any](d *keys.Decoder, n keys.Node, _ S, o *connector.TapOptions) error {
-	switch seen := keys.Of(n); {
+func checkFollow[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
+	switch seen := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
-		return d.Fail(seen["csv"], "tap has csv, which goes with follow only beside until: end: "+
+		return d.Errorf(seen["csv"], "tap has csv, which goes with follow only beside until: end: "+
 			"add that, or read a file that grows by {sh: 'tail -n +1 -f PATH', csv: true}")
 	case o.Follow && o.Watch:
-		return d.Fail(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
+		return d.Errorf(seen["watch"], "tap has follow, for files that grow, and watch, for files that come complete: leave one out")
 	case !o.Follow && seen["from"] != nil:
-		return d.Fail(seen["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
+		return d.Errorf(seen["from"], "tap has from, which says where a followed file begins: add follow: true, or leave it out")
 	case !o.Follow && o.UntilEnd:
-		return d.Fail(seen["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
+		return d.Errorf(seen["until"], "tap has until, which says where a followed file ends: add follow: true, or leave it out")
 	}
 	return nil
 }
@@ -96,46 +96,46 @@ func tapTraits(path string, patterns []string, o connector.TapOptions) connector
 		Endless: endless, Suspends: o.UntilEnd, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
 		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.UntilEnd || o.Follow && o.Events != nil,
 		File: path, Globs: patterns, SkipsOld: o.FromEnd,
-		Size: func() int64 { return read.Size(path, patterns) },
+		Size: func() int64 { return read.InputSize(path, patterns) },
 	}
 }
 
-func readDirectory(d *keys.Decoder, n keys.Node, key string) ([]string, error) {
+func readDirectory(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
 	dir, err := d.Path(n, key)
 	return []string{glob.Quote(dir) + "/*"}, err
 }
 
 // readGlobs reads a pattern or a list of them.
-func readGlobs(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
-	return keys.Items(d, keys.AsList(n), "glob", "['logs/*.txt']", func(v keys.Node) (string, error) {
+func readGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	return configkey.DecodeList(d, configkey.AsList(n), "glob", "['logs/*.txt']", func(v configkey.Node) (string, error) {
 		g, err := readPattern(d, v)
 		if err != nil {
 			return "", err
 		}
-		if err := glob.Check(g); err != nil && !d.Unresolved(g) {
-			return "", d.Fail(v, "glob: %v", err)
+		if err := glob.Validate(g); err != nil && !d.IsUnresolved(g) {
+			return "", d.Errorf(v, "glob: %v", err)
 		}
 		return g, nil
 	})
 }
 
 // readPattern reads one pattern. The name of the file's directory is no pattern, nor is a variable's value that names a directory or a file.
-func readPattern(d *keys.Decoder, n keys.Node) (string, error) {
+func readPattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 	text, err := d.Text(n, "glob")
 	if err != nil {
 		return "", err
 	}
-	pattern, err := d.ExpandBy(n, text, func(before, value, _ string) string {
+	pattern, err := d.ExpandFunc(n, text, func(before, value, _ string) string {
 		if quoted := glob.Quote(value); quoted != value {
-			path, _ := glob.Prefix(before)
-			if _, err := os.Lstat(d.Join(path + value)); err == nil {
+			path, _ := glob.LiteralPrefix(before)
+			if _, err := os.Lstat(d.ResolvePath(path + value)); err == nil {
 				return quoted
 			}
 		}
 		return value
 	})
 	if err == nil && pattern == "" {
-		_, err = d.Expanded(n, "glob") // it says that the value is empty
+		_, err = d.ExpandedText(n, "glob") // it says that the value is empty
 	}
 	if err != nil || filepath.IsAbs(pattern) {
 		return pattern, err

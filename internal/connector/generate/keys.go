@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"math"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
@@ -22,9 +22,9 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"records": keys.Count(math.MaxInt).Into(&s.Records, keys.Computes, "How many lines to generate (default: no limit)."),
-		"size":    keys.Size(topology.RecordBytesCeiling).Into(&s.Size, keys.Computes, "The size of a line, as in 1KiB (default: 128)."),
-		"rate":    keys.Count(math.MaxInt).Into(&s.Rate, keys.Tunes, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
+		"records": keys.Count(math.MaxInt).Bind(&s.Records, keys.ChangesResults, "How many lines to generate (default: no limit)."),
+		"size":    keys.Size(topology.RecordBytesCeiling).Bind(&s.Size, keys.ChangesResults, "The size of a line, as in 1KiB (default: 128)."),
+		"rate":    keys.Count(math.MaxInt).Bind(&s.Rate, keys.TuningOnly, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
 	}
 }
 

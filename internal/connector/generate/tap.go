@@ -57,14 +57,14 @@ func NewTap(g Lines, cfg text.Config) (stream.Tap, error) {
 	if err := cmp.Or(g.Validate(), cfg.Validate()); err != nil {
 		return nil, fmt.Errorf("tap generate: %w", err)
 	}
-	if g.Size > text.RecordMax(cfg) {
-		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", g.Size, text.RecordMax(cfg))
+	if g.Size > text.MaxRecordBytes(cfg) {
+		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", g.Size, text.MaxRecordBytes(cfg))
 	}
-	return &generateTap{Scope: text.NewScope(false, true), cfg: cfg, g: g}, nil
+	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, g: g}, nil
 }
 
 type generateTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg text.Config
 	g   Lines
 }
@@ -79,12 +79,12 @@ func (t *generateTap) Open(_ context.Context, partition string, at stream.Positi
 		return nil, fmt.Errorf("open tap generate: it has no partition %s", partition)
 	}
 	line := template(t.g.Size)
-	r := text.NewRule(t.cfg, text.CutBlock)
+	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	if t.cfg.Block && t.g.Rate > 0 {
-		r.Cut = text.CutFixed
-		r.Block = int(min(t.g.Rate*blockTime.Seconds()*float64(len(line)), text.BlockMax))
+		r.Cut = text.FrameFixedBlocks
+		r.Block = int(min(t.g.Rate*blockTime.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
 	}
-	from, err := read.ParseCount(r, at, t.g.Size)
+	from, err := read.ParseCountPosition(r, at, t.g.Size)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
@@ -92,7 +92,7 @@ func (t *generateTap) Open(_ context.Context, partition string, at stream.Positi
 		g:     t.g,
 		line:  line,
 		made:  from / int64(len(line)),
-		how:   r.How(t.g.Size),
+		how:   r.Hash(t.g.Size),
 		taken: from,
 		pace:  pace{rate: t.g.Rate, began: time.Now()},
 	}
@@ -174,13 +174,13 @@ func (s *generator) number() {
 	s.rest = s.line
 }
 
-func (s *generator) Take(p []byte) stream.Position {
+func (s *generator) Consume(p []byte) stream.Position {
 	s.taken += int64(len(p))
-	s.mark = read.AppendCount(s.mark[:0], s.how, s.taken)
+	s.mark = read.AppendCountPosition(s.mark[:0], s.how, s.taken)
 	return s.mark
 }
 
-func (s *generator) At() (string, int64) { return "generate", s.taken }
+func (s *generator) Location() (string, int64) { return "generate", s.taken }
 
 func (s *generator) Close() error { return nil }
 
@@ -209,7 +209,7 @@ func (p *pace) wait(ctx context.Context) (int, error) {
 			return n, nil
 		}
 		at := p.began.Add(time.Duration(float64(p.taken) / p.rate * float64(time.Second)))
-		if err := text.Rest(ctx, max(time.Until(at), time.Microsecond)); err != nil { // at may be rounded down
+		if err := text.SleepIdle(ctx, max(time.Until(at), time.Microsecond)); err != nil { // at may be rounded down
 			return 0, err
 		}
 	}

@@ -62,7 +62,7 @@ func TestGenerateSizes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			all := string(taptest.Joined(bodies))
+			all := string(taptest.JoinLines(bodies))
 			lines := strings.Split(strings.TrimSuffix(all, "\n"), "\n")
 			if len(lines) != g.Records {
 				t.Fatalf("%d lines of %d bytes, want %d", len(lines), size, g.Records)
@@ -77,7 +77,7 @@ func TestGenerateSizes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if got := string(taptest.Joined(bodies[:half+1])) + string(taptest.Joined(rest)); got != all {
+			if got := string(taptest.JoinLines(bodies[:half+1])) + string(taptest.JoinLines(rest)); got != all {
 				t.Errorf("size %d, block %v: it goes on otherwise from mark %d", size, block, half)
 			}
 		}
@@ -170,8 +170,8 @@ func TestGenerateErrors(t *testing.T) {
 		{Lines{Rate: 1e10}, "tap generate: field Rate: 1e+10 lines a second is not between 1e-06 and 1e+09"},
 		{Lines{Rate: nan}, "tap generate: field Rate: NaN lines a second is not between 1e-06 and 1e+09"},
 	} {
-		if _, err := NewTap(tc.g, text.Config{}); taptest.Message(err) != tc.err {
-			t.Errorf("error %q, want %q", taptest.Message(err), tc.err)
+		if _, err := NewTap(tc.g, text.Config{}); taptest.ErrorMessage(err) != tc.err {
+			t.Errorf("error %q, want %q", taptest.ErrorMessage(err), tc.err)
 		}
 	}
 }

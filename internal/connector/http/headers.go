@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
 // These limits leave room in a record for the headers that weir adds.
@@ -17,22 +17,22 @@ const (
 	passedBytesMax = 3 << 10 // of names and values together
 )
 
-func readHeaderNames(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	names, err := keys.Items(d, n, key, "[X-Signature]", func(v keys.Node) (string, error) {
-		name, _ := keys.Scalar(v)
+func readHeaderNames(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	names, err := configkey.DecodeList(d, n, key, "[X-Signature]", func(v configkey.Node) (string, error) {
+		name, _ := configkey.Scalar(v)
 		switch lower := strings.ToLower(name); {
 		case !httpguts.ValidHeaderFieldName(name):
-			return "", d.Fail(v, "%q is no name of a header", name)
+			return "", d.Errorf(v, "%q is no name of a header", name)
 		case strings.HasPrefix(lower, "weir-"), lower == "host", lower == "path":
-			return "", d.Fail(v, "weir itself sets the header %s of a record, so a client may not", lower)
+			return "", d.Errorf(v, "weir itself sets the header %s of a record, so a client may not", lower)
 		default:
 			return lower, nil
 		}
 	})
 	if err == nil && len(names) > passedMax {
-		err = d.Fail(n, "headers has %d names, it can have %d", len(names), passedMax)
+		err = d.Errorf(n, "headers has %d names, it can have %d", len(names), passedMax)
 	}
-	return strings.Join(keys.Distinct(names), " "), err
+	return strings.Join(configkey.SortedUnique(names), " "), err
 }
 
 // passed returns those of the named headers that a request has. The values of a repeated one are joined by commas.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
-	"weir/internal/base/access"
-	"weir/internal/base/keys"
+	"weir/internal/base/serverauth"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -28,13 +28,13 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"listen": keys.Reading(keys.TextSchema, readListen).Into(&s.Listen, keys.Tunes, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
-		"path":   keys.Text.Checked(checkPath).Into(&s.Path, keys.Tunes, "The URL path at which the tap accepts requests."),
-		"token":  keys.Hidden.Checked(checkToken).Into(&s.Token, keys.Tunes, "The bearer token that each request must have, as in '${TOKEN}'."),
-		"headers": keys.Reading(keys.ListOf(keys.TextSchema), readHeaderNames).Into(&s.Headers, keys.Computes,
+		"listen": keys.NewType(keys.TextSchema, readListen).Bind(&s.Listen, keys.TuningOnly, "The address to listen on, as in ':8080' or '10.0.0.1:8080'."),
+		"path":   keys.Text.WithCheck(checkPath).Bind(&s.Path, keys.TuningOnly, "The URL path at which the tap accepts requests."),
+		"token":  keys.SecretText.WithCheck(checkToken).Bind(&s.Token, keys.TuningOnly, "The bearer token that each request must have, as in '${TOKEN}'."),
+		"headers": keys.NewType(keys.ListOf(keys.TextSchema), readHeaderNames).Bind(&s.Headers, keys.ChangesResults,
 			"The request headers that each record gets, as in [X-Signature]."),
-		"cert": keys.Path.Into(&s.Cert, keys.Tunes, "A PEM file with the certificate for HTTPS."),
-		"key":  keys.Path.Into(&s.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
+		"cert": keys.Path.Bind(&s.Cert, keys.TuningOnly, "A PEM file with the certificate for HTTPS."),
+		"key":  keys.Path.Bind(&s.Key, keys.TuningOnly, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
@@ -44,7 +44,7 @@ var TapKind = connector.Tap[*TapSettings]{
 	Doc:  "Listens on an address, and makes a record of the body of each POST.",
 	Type: keys.Object[TapSettings]{
 		Keys: (*TapSettings).keys, Default: TapSettings{Path: "/"}, Short: "listen", Needs: []string{"listen"}, Example: "{listen: ':8080'}",
-	}.Type().Checked(checkAccess),
+	}.Type().WithCheck(checkAccess),
 	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Endless: true, Listens: true, Messages: true, Origin: true}
 	},
@@ -54,13 +54,13 @@ var TapKind = connector.Tap[*TapSettings]{
 }
 
 func readListen(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	listen, err := d.Expanded(n, key)
-	if err != nil || d.Unresolved(listen) {
+	listen, err := d.ExpandedText(n, key)
+	if err != nil || d.IsUnresolved(listen) {
 		return listen, err
 	}
 	host, port, err := net.SplitHostPort(listen)
 	if p, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || p == 0 {
-		return "", d.Fail(n, "listen is %q: write it as ':8080', which is 127.0.0.1, or as '10.0.0.1:8080'", listen)
+		return "", d.Errorf(n, "listen is %q: write it as ':8080', which is 127.0.0.1, or as '10.0.0.1:8080'", listen)
 	}
 	if host == "" {
 		return "127.0.0.1:" + port, nil
@@ -74,8 +74,8 @@ const tokenBytesMax = 4 << 10
 // checkToken refuses a token that no client could send. It does not repeat it.
 func checkToken(d *keys.Decoder, n keys.Node, token keys.Secret) error {
 	text := string(token)
-	if !d.Unresolved(text) && (len(text) > tokenBytesMax || strings.TrimSpace(text) != text || !httpguts.ValidHeaderFieldValue(text)) {
-		return d.Fail(n, "token must be one line of at most %d bytes, without blanks around it", tokenBytesMax)
+	if !d.IsUnresolved(text) && (len(text) > tokenBytesMax || strings.TrimSpace(text) != text || !httpguts.ValidHeaderFieldValue(text)) {
+		return d.Errorf(n, "token must be one line of at most %d bytes, without blanks around it", tokenBytesMax)
 	}
 	return nil
 }
@@ -83,10 +83,10 @@ func checkToken(d *keys.Decoder, n keys.Node, token keys.Secret) error {
 // checkAccess warns of a tap that the network can write to, or listen in on.
 func checkAccess(d *keys.Decoder, n keys.Node, s *TapSettings) error {
 	if (s.Cert == "") != (s.Key == "") {
-		return d.Fail(n, "http needs both cert and key for HTTPS")
+		return d.Errorf(n, "http needs both cert and key for HTTPS")
 	}
 	host, _, err := net.SplitHostPort(s.Listen)
-	if err != nil || host == "" || access.Loopback(host) || d.Unresolved(host) {
+	if err != nil || host == "" || serverauth.IsLoopback(host) || d.IsUnresolved(host) {
 		return nil
 	}
 	warning := keys.Error{Pos: d.Pos(n)}
@@ -104,7 +104,7 @@ func checkAccess(d *keys.Decoder, n keys.Node, s *TapSettings) error {
 
 func checkPath(d *keys.Decoder, n keys.Node, path string) error {
 	if !strings.HasPrefix(path, "/") || strings.ContainsAny(path, "?# ") {
-		return d.Fail(n, "path is %q: write it as /in", path)
+		return d.Errorf(n, "path is %q: write it as /in", path)
 	}
 	return nil
 }
@@ -137,12 +137,12 @@ func (e *Endpoint) Headers() map[string]string {
 
 func (e *Endpoint) keys() keys.Set {
 	return keys.Set{
-		"url":     connector.URLType("http", "https").Into(&e.URL, keys.Computes, "The URL. {json:FIELD} stands for a field of the record."),
-		"method":  keys.Reading(keys.TextSchema, readMethod).Into(&e.Method, keys.Computes, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
-		"header":  keys.Reading(keys.MapOf(keys.TextSchema), readHeader).Into(&e.Header, keys.Computes, "The headers of each request. A value may use ${NAME}."),
-		"timeout": keys.Duration(timeoutMax).Into(&e.Timeout, keys.Tunes, "How long a request may take (default: 30s)."),
-		"dead":    statusesType(&e.Retry).Into(&e.Dead, keys.Tunes, "The status codes that make the record a dead letter at once."),
-		"retry":   statusesType(&e.Dead).Into(&e.Retry, keys.Tunes, "The status codes after which the record is retried without limit."),
+		"url":     connector.URLType("http", "https").Bind(&e.URL, keys.ChangesResults, "The URL. {json:FIELD} stands for a field of the record."),
+		"method":  keys.NewType(keys.TextSchema, readMethod).Bind(&e.Method, keys.ChangesResults, "GET, HEAD, POST, PUT, PATCH or DELETE (default: POST)."),
+		"header":  keys.NewType(keys.MapOf(keys.TextSchema), readHeader).Bind(&e.Header, keys.ChangesResults, "The headers of each request. A value may use ${NAME}."),
+		"timeout": keys.Duration(timeoutMax).Bind(&e.Timeout, keys.TuningOnly, "How long a request may take (default: 30s)."),
+		"dead":    statusesType(&e.Retry).Bind(&e.Dead, keys.TuningOnly, "The status codes that make the record a dead letter at once."),
+		"retry":   statusesType(&e.Dead).Bind(&e.Retry, keys.TuningOnly, "The status codes after which the record is retried without limit."),
 	}
 }
 
@@ -169,39 +169,39 @@ func readMethod(d *keys.Decoder, n keys.Node, _ string) (string, error) {
 	if s, _ := keys.Scalar(n); slices.Contains(methods, strings.ToUpper(s)) {
 		return strings.ToUpper(s), nil
 	}
-	return d.Word(n, "method", methods)
+	return d.Enum(n, "method", methods)
 }
 
 // readHeader reads what is sent with each request.
 func readHeader(d *keys.Decoder, n keys.Node, _ string) (map[string]keys.Secret, error) {
 	header := make(map[string]keys.Secret)
-	err := d.Each(n, "header", func(name string, at, v keys.Node) error {
+	err := d.ForEachPair(n, "header", func(name string, at, v keys.Node) error {
 		if !httpguts.ValidHeaderFieldName(name) {
-			return d.Fail(at, "%q is no name of a header", name)
+			return d.Errorf(at, "%q is no name of a header", name)
 		}
-		text, err := d.Expanded(v, name)
+		text, err := d.ExpandedText(v, name)
 		if err == nil && strings.ContainsAny(text, "\r\n") {
-			err = d.Fail(v, "%s has more than one line", name)
+			err = d.Errorf(v, "%s has more than one line", name)
 		}
 		header[name] = keys.Secret(text)
 		return err
 	})
 	if err == nil && len(header) > endpointHeadersMax {
-		err = d.Fail(n, "header has %d entries, it can have %d", len(header), endpointHeadersMax)
+		err = d.Errorf(n, "header has %d entries, it can have %d", len(header), endpointHeadersMax)
 	}
 	return header, err
 }
 
 // statusesType is a list of statuses that the other list does not have.
 func statusesType(other *[]int) keys.Type[[]int] {
-	return keys.Reading(keys.ListOf(keys.NumberFrom(300)), func(d *keys.Decoder, n keys.Node, key string) ([]int, error) {
-		all, err := keys.Items(d, n, key, "[404, 409]", func(v keys.Node) (int, error) {
-			status, err := d.Number(v, "a status of "+key, 300, 599)
+	return keys.NewType(keys.ListOf(keys.IntegerSchema(300)), func(d *keys.Decoder, n keys.Node, key string) ([]int, error) {
+		all, err := keys.DecodeList(d, n, key, "[404, 409]", func(v keys.Node) (int, error) {
+			status, err := d.Int(v, "a status of "+key, 300, 599)
 			if err == nil && slices.Contains(*other, status) {
-				err = d.Fail(v, "%d is in dead and in retry: it can mean only one of them", status)
+				err = d.Errorf(v, "%d is in dead and in retry: it can mean only one of them", status)
 			}
 			return status, err
 		})
-		return keys.Distinct(all), err
+		return keys.SortedUnique(all), err
 	})
 }

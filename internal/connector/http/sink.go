@@ -12,9 +12,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector/endpoint"
 	"weir/internal/connector/store"
+	"weir/internal/exitcode"
 	"weir/stream"
 )
 
@@ -67,7 +67,7 @@ const (
 // An answer such as 404 or 500, or none at all, may be the fault of the endpoint or of the record. The record waits, and others
 // go on. It is to blame if the endpoint takes these, and for a 5xx after 5 minutes in any case.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
-	cfg.Timeout = cmp.Or(cfg.Timeout, store.Timeout)
+	cfg.Timeout = cmp.Or(cfg.Timeout, store.ResponseTimeout)
 	s := &sink{cfg: cfg, known: make(map[stream.ID]sinkOutcome)}
 	var err error
 	s.client, err = endpoint.New(endpoint.Config{
@@ -81,7 +81,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 }
 
 type sink struct {
-	store.Unseen
+	store.NoDedup
 	cfg    SinkConfig
 	client *endpoint.Client
 	known  map[stream.ID]sinkOutcome // of the records of Writes that failed
@@ -155,7 +155,7 @@ var errNotTried = errors.New("not tried, as others failed")
 
 // worst returns the most serious error. The order is: wrong configuration, retry, poison, deferral.
 func worst(results []error) error {
-	for _, code := range [...]int{exit.Config, exit.Busy, exit.Data} {
+	for _, code := range [...]int{exitcode.Config, exitcode.Busy, exitcode.Data} {
 		for _, err := range results {
 			if stream.ExitCode(err) == code && !stream.IsDeferred(err) {
 				return err
@@ -177,20 +177,20 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	resp, connected, err := s.client.Do(ctx, q)
 	switch {
 	case err == nil:
-	case stream.ExitCode(err) == exit.Config:
+	case stream.ExitCode(err) == exitcode.Config:
 		return nil, err
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))
 	default:
-		return nil, &endpoint.Doubtful{Err: store.NetworkCause(err), Pause: faultPause, Proven: faultMin, Alone: store.PatienceMax, Stands: true}
+		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: faultPause, Proven: faultMin, Alone: store.RetryTimeout, Stands: true}
 	}
 	defer resp.Body.Close()
 	enough := time.AfterFunc(drainWithin, cancel)
 	defer enough.Stop()
-	err = s.client.Outcome(resp)
+	err = s.client.ClassifyResponse(resp)
 	_, _ = io.CopyN(io.Discard, resp.Body, answerBytesMax)
 	if err != nil && stream.ExitCode(err) == 0 {
-		err = &endpoint.Doubtful{Err: err, Pause: faultPause, Proven: faultMin, Alone: store.PatienceMax, Ever: store.PatienceMax}
+		err = &endpoint.AmbiguousError{Err: err, Pause: faultPause, Proven: faultMin, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
 	}
 	return nil, err
 }

@@ -134,7 +134,7 @@ func TestSinkAtOnce(t *testing.T) {
 		return true
 	}
 	server := sinkServer(t, p)
-	if err := openSink(t, SinkConfig{URL: server.URL}).Write(t.Context(), storetest.Numbered(0, 5*sinkPostsMax), stream.Seen{}); err != nil {
+	if err := openSink(t, SinkConfig{URL: server.URL}).Write(t.Context(), storetest.NumberedRecords(0, 5*sinkPostsMax), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	if p.most != sinkPostsMax {
@@ -199,12 +199,12 @@ func TestSinkAnswers(t *testing.T) {
 			t.Parallel()
 			p := &posts{taken: make(map[string]string), answer: tc.answer}
 			server := sinkServer(t, p)
-			timeout := store.Timeout
+			timeout := store.ResponseTimeout
 			if name == "a hang" {
 				timeout = 300 * time.Millisecond
 			}
 			url := strings.Replace(server.URL, "http://", "http://u:c4nary@", 1)
-			err := openSink(t, SinkConfig{URL: url + "/in?key=c4nary", Timeout: timeout}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+			err := openSink(t, SinkConfig{URL: url + "/in?key=c4nary", Timeout: timeout}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 			if stream.ExitCode(err) != tc.exit {
 				t.Fatalf("error %v (%d), want %d", err, stream.ExitCode(err), tc.exit)
 			}
@@ -227,7 +227,7 @@ func TestSinkPart(t *testing.T) {
 		}
 		return true
 	})
-	if err := s.Write(t.Context(), storetest.Numbered(0, 1000), stream.Seen{}); stream.ExitCode(err) != 75 {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(0, 1000), stream.Seen{}); stream.ExitCode(err) != 75 {
 		t.Fatalf("error %v, want a Retry", err)
 	}
 	if p.asked > 50+sinkPostsMax {
@@ -240,11 +240,11 @@ func TestSinkPart(t *testing.T) {
 		}
 		return true
 	})
-	if err := s.Write(t.Context(), storetest.Numbered(0, 1000), stream.Seen{}); stream.ExitCode(err) != 65 {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(0, 1000), stream.Seen{}); stream.ExitCode(err) != 65 {
 		t.Fatalf("error %v, want a Poison", err)
 	}
 	for _, half := range [][2]int{{0, 500}, {500, 501}, {501, 1000}} {
-		if err := s.Write(t.Context(), storetest.Numbered(half[0], half[1]), stream.Seen{}); (err != nil) != (half[0] == 500) {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(half[0], half[1]), stream.Seen{}); (err != nil) != (half[0] == 500) {
 			t.Fatal(err)
 		}
 	}
@@ -260,7 +260,7 @@ func TestSinkRequest(t *testing.T) {
 	var got *http.Request
 	server := sinkServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r }))
 	s := openSink(t, SinkConfig{URL: strings.Replace(server.URL, "//", "//u:p@", 1) + "/a?b=c", Header: map[string]string{"Content-Type": "text/plain", "X-Y": "z"}})
-	rs := storetest.Numbered(3, 4)
+	rs := storetest.NumberedRecords(3, 4)
 	rs[0].Body = []byte("a\nb")
 	if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
 		t.Fatal(err)
@@ -282,7 +282,7 @@ func TestSinkNobodyThere(t *testing.T) {
 		"http://" + nobody: "the server cannot be reached (connection refused): check the url, and that the server runs",
 		tls.URL:            "tls: failed to verify certificate: x509: certificate signed by unknown authority",
 	} {
-		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		if err == nil || err.Error() != "post "+url+": "+want {
 			t.Errorf("error %v, want %s", err, want)
 		}
@@ -313,7 +313,7 @@ func TestSinkBlock(t *testing.T) {
 				return tc.status(body) == 200
 			}
 			s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL})
-			rs := storetest.Numbered(0, 1)
+			rs := storetest.NumberedRecords(0, 1)
 			rs[0].Body = []byte(strings.Join(lines, "\n"))
 			err := s.Write(t.Context(), rs, stream.Seen{})
 			if got := p.lines(t); len(got) != len(lines)-tc.letter || p.again != 0 {
@@ -341,7 +341,7 @@ func TestSinkFault(t *testing.T) {
 		}
 		s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL, Attempts: 3})
 		for _, span := range [][2]int{{0, 100}, {0, 50}, {0, 1}, {1, 50}, {50, 100}} {
-			err := s.Write(t.Context(), storetest.Numbered(span[0], span[1]), stream.Seen{})
+			err := s.Write(t.Context(), storetest.NumberedRecords(span[0], span[1]), stream.Seen{})
 			if span[0] == 0 && !stream.IsDeferred(err) || span[0] > 0 && err != nil {
 				t.Errorf("%d, records %v: %v", status, span, err)
 			}

@@ -25,7 +25,7 @@ import (
 	"github.com/klauspost/compress/gzip"
 	"golang.org/x/net/netutil"
 
-	"weir/internal/base/access"
+	"weir/internal/base/serverauth"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -82,7 +82,7 @@ func newTap(in Listen, headers []string, cfg text.Config) (stream.Tap, error) {
 	if !strings.HasPrefix(in.Path, "/") || strings.ContainsAny(in.Path, "?# ") {
 		return nil, fmt.Errorf("tap http: path %q: write it as /in", in.Path)
 	}
-	cert, err := access.Load(in.Cert, in.Key)
+	cert, err := serverauth.LoadCertificate(in.Cert, in.Key)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", in.Cert, in.Key, err)}
 	}
@@ -90,12 +90,12 @@ func newTap(in Listen, headers []string, cfg text.Config) (stream.Tap, error) {
 }
 
 type httpTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg    text.Config
 	listen string
 	path   string
 	token  string
-	cert   access.Certificate
+	cert   serverauth.Certificate
 
 	headers []string
 }
@@ -132,7 +132,7 @@ func (e *busyError) ExitCode() int { return 75 }
 // serve takes requests of the listener until the reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.RecordMax(t.cfg), origin: t.cfg.Origin != nil, headers: t.headers,
+		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.MaxRecordBytes(t.cfg), origin: t.cfg.Origin != nil, headers: t.headers,
 		taken: make(chan *tapRequest), stopped: make(chan struct{}), waiting: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
@@ -140,7 +140,7 @@ func (t *httpTap) serve(ln net.Listener) *tapReader {
 		ReadHeaderTimeout: headerWait, IdleTimeout: idleWait, MaxHeaderBytes: headerBytesMax,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
-	r.serving.Go(func() { _ = r.server.Serve(t.cert.Secure(netutil.LimitListener(ln, connsMax))) }) // ended by Close
+	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(netutil.LimitListener(ln, connsMax))) }) // ended by Close
 	return r
 }
 
@@ -250,7 +250,7 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
-		w.Header().Set("Www-Authenticate", access.Challenge)
+		w.Header().Set("Www-Authenticate", serverauth.BearerChallenge)
 		w.Header().Set("Connection", "close") // A stranger keeps no connection.
 	case http.StatusMethodNotAllowed:
 		w.Header().Set("Allow", http.MethodPost)
@@ -260,7 +260,7 @@ func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 
 // admit refuses requests whose body need not be read; status 0 accepts, and counts the request.
 func (r *tapReader) admit(req *http.Request) (status int, text string) {
-	if r.token != "" && !access.Bears(req, r.token) {
+	if r.token != "" && !serverauth.HasToken(req, r.token) {
 		return http.StatusUnauthorized, "the token is missing or wrong: send it as Authorization: Bearer TOKEN"
 	}
 	r.mu.Lock()
@@ -356,7 +356,7 @@ func (r *tapReader) handle(req *http.Request) (status int, why string) {
 
 // read reads a body into to, within the memory that all bodies share. The caller must release size bytes of that.
 func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, why string) {
-	buf := make([]byte, 0, text.BlockMin)
+	buf := make([]byte, 0, text.MinBlockBytes)
 	for {
 		if !r.reserve(cap(buf) - size) {
 			return size, http.StatusTooManyRequests, "too many bodies are being read"

@@ -172,10 +172,10 @@ func TestHTTPRefusals(t *testing.T) {
 		{"empty", post("/in", "", ""), "400 the body is empty: an empty line is a newline"},
 		{"an empty line", post("/in", "", "\n"), "200"},
 		{"NULs", post("/in", "", "\x00\x00"), "200"},
-		{"packed", post("/in", "Content-Encoding: gzip\r\n", taptest.Pack(t, ".gz", "12345678\n")), "200"},
-		{"packed, and too large", post("/in", "Content-Encoding: gzip\r\n", taptest.Pack(t, ".gz", strings.Repeat("x", 1<<20))), "413 the body is larger than 8 bytes: raise record-max"},
+		{"packed", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", "12345678\n")), "200"},
+		{"packed, and too large", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", strings.Repeat("x", 1<<20))), "413 the body is larger than 8 bytes: raise record-max"},
 		{"packed, and damaged", post("/in", "Content-Encoding: gzip\r\n", "12345678901"), "400 the body is no gzip data, or damaged"},
-		{"packed, and cut short", post("/in", "Content-Encoding: gzip\r\n", taptest.Pack(t, ".gz", "1234")[:15]), "400 the body was cut short"},
+		{"packed, and cut short", post("/in", "Content-Encoding: gzip\r\n", taptest.Compress(t, ".gz", "1234")[:15]), "400 the body was cut short"},
 		{"packed otherwise", post("/in", "Content-Encoding: br\r\n", "x"), "415 the body is encoded as br: send it as it is, or as gzip"},
 		{"from a page of another site", post("/in", "Origin: http://evil.example\r\n", "x"), "403 cross-origin request detected"},
 		{"a name that was made to point here", strings.Replace(post("/in", "", "x"), "localhost", "evil.example:8080", 1), `421 host "evil.example:8080" is not this machine: ask for 127.0.0.1 or localhost`},
@@ -298,8 +298,8 @@ func TestHTTPListens(t *testing.T) {
 		if err == nil {
 			_, err = taptest.Open(t, tp, nil)
 		}
-		if taptest.Message(err) != tc.err || max(1, stream.ExitCode(err)) != tc.exit {
-			t.Errorf("%v: error %q of exit code %d, want %q", tc.in, taptest.Message(err), stream.ExitCode(err), tc.err)
+		if taptest.ErrorMessage(err) != tc.err || max(1, stream.ExitCode(err)) != tc.exit {
+			t.Errorf("%v: error %q of exit code %d, want %q", tc.in, taptest.ErrorMessage(err), stream.ExitCode(err), tc.err)
 		}
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/consensus/state"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/jobs"
 	"weir/stream"
@@ -52,17 +52,17 @@ func (s *TapSettings) limits() *topology.Jobs {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"max":     keys.Count(jobsMax).Into(&s.Max, keys.Tunes, "How many jobs may be unfinished at once.").Then(func() { s.hasMax = true }),
-		"bytes":   keys.Size(bytesMax).Checked(checkBytes).Into(&s.Bytes, keys.Tunes, "The maximum total size of all unfinished jobs, as in 1GiB."),
-		"history": keys.Count(historyMax).Into(&s.History, keys.Tunes, "How many ended jobs the cluster keeps."),
-		"timeout": keys.Duration(timeoutMax).Into(&s.Timeout, keys.Tunes, "How long a job may take, as in 5m."),
-		"partial": keys.Flag.Into(&s.Partial, keys.Tunes, "Counts a job as done if it has any result, even if one of its branches failed."),
+		"max":     keys.Count(jobsMax).Bind(&s.Max, keys.TuningOnly, "How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
+		"bytes":   keys.Size(bytesMax).WithCheck(checkBytes).Bind(&s.Bytes, keys.TuningOnly, "The maximum total size of all unfinished jobs, as in 1GiB."),
+		"history": keys.Count(historyMax).Bind(&s.History, keys.TuningOnly, "How many ended jobs the cluster keeps."),
+		"timeout": keys.Duration(timeoutMax).Bind(&s.Timeout, keys.TuningOnly, "How long a job may take, as in 5m."),
+		"partial": keys.Flag.Bind(&s.Partial, keys.TuningOnly, "Counts a job as done if it has any result, even if one of its branches failed."),
 	}.With(s.scheduleKeys())
 }
 
 func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
 	if bytes < bytesMin {
-		return d.Fail(n, "bytes must be at least %dKiB, so that the largest job fits", bytesMin>>10)
+		return d.Errorf(n, "bytes must be at least %dKiB, so that the largest job fits", bytesMin>>10)
 	}
 	return nil
 }
@@ -89,7 +89,7 @@ var SinkKind = connector.Sink[bool]{
 	Type: keys.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsNever, Results: true}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Results: true}
 	},
 	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return new(jobs.Sink), nil },
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/base/broker"
-	"weir/internal/base/quota"
+	"weir/internal/brokermsg"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
@@ -76,7 +76,7 @@ func (t *Tap) configuredCut() uint8 {
 // block returns the next values of the batch, or a gap for a batch without any.
 func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, size := 0, 0 // The cut goes by the size of the values as Kafka has them.
-	lines, linesMax := 0, quota.Lines(ctx)
+	lines, linesMax := 0, linelimit.LineCap(ctx)
 	r.beginMessages()
 	for r.body = r.body[:0]; n < len(r.records) && r.records[n].Offset < r.end; n++ {
 		value := bytes.TrimSuffix(r.records[n].Value, []byte{'\n'})
@@ -93,7 +93,7 @@ func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error)
 		}
 		size += len(value) + 1
 		if r.tap.cfg.Documents {
-			value = broker.InLines(value)
+			value = brokermsg.FlattenDocuments(value)
 		}
 		if linesMax > 0 {
 			lines += int(stream.Lines(value))
@@ -116,7 +116,7 @@ func (r *reader) block(ctx context.Context) (stream.Out, stream.Position, error)
 	}
 	out := stream.Out{Body: r.body[:len(r.body)-1]}
 	if r.tap.cfg.Meta {
-		out.Header = map[string]string{broker.HeaderMessages: string(r.messages)}
+		out.Header = map[string]string{brokermsg.HeaderMessages: string(r.messages)}
 	}
 	return out, r.position, nil
 }
@@ -152,9 +152,9 @@ func (r *reader) addMessage(k *kgo.Record, value []byte) bool {
 	for _, h := range k.Headers {
 		r.add(h)
 	}
-	m := broker.Message{Lines: int(stream.Lines(value)), Offset: k.Offset, Time: k.Timestamp, Key: k.Key, Header: r.header}
-	text := m.Append(r.messages)
-	if len(text) > broker.MessagesBytesMax {
+	m := brokermsg.Metadata{Lines: int(stream.Lines(value)), Offset: k.Offset, Time: k.Timestamp, Key: k.Key, Header: r.header}
+	text := m.AppendEntry(r.messages)
+	if len(text) > brokermsg.MaxMessagesHeaderBytes {
 		return false
 	}
 	r.messages = text

@@ -12,7 +12,7 @@ func TestDeletedTopics(t *testing.T) {
 	check(t, f.CreateTopic("day-1", 1, nil))
 	one := f.tap(TapConfig{})
 	several := must(newTopicsTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: f.ListenAddrs()}, Topics: []string{"t", "day-*"}}}))
-	equal(t, "abilities", connector.AbilitiesOf(one).Deleted != nil && connector.AbilitiesOf(several).Deleted != nil, true)
+	equal(t, "abilities", connector.TapCapabilitiesOf(one).Deleted != nil && connector.TapCapabilitiesOf(several).Deleted != nil, true)
 	all := must(several.Partitions(patient(t)))
 	equal(t, "one topic", must(one.Partitions(patient(t))), []string{"t/0", "t/1"})
 	equal(t, "none is deleted", len(one.deleted(patient(t), all, 0)), 0)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/base/broker"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
+	"weir/internal/brokermsg"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -54,8 +54,8 @@ func isOneValue(r *stream.Record) bool {
 	if r.IsFile() || bytes.IndexByte(r.Body, '\n') < 0 {
 		return true
 	}
-	form := r.Header[broker.HeaderValue]
-	return (form == broker.Lines || form == broker.Ended) && (r.Header[broker.HeaderSingle] == "" || isSingle(r.Body))
+	form := r.Header[brokermsg.HeaderValue]
+	return (form == brokermsg.ValueMultiline || form == brokermsg.ValueFinalNewline) && (r.Header[brokermsg.HeaderSingle] == "" || isSingle(r.Body))
 }
 
 // isSingle reports whether a text is one line or one JSON document.
@@ -104,10 +104,10 @@ func (e *encoder) keep(grown []byte) []byte {
 }
 
 func (e *encoder) valueOf(r *stream.Record, text []byte) []byte {
-	switch form := r.Header[broker.HeaderValue]; {
-	case form == broker.Null && len(r.Body) == 0:
+	switch form := r.Header[brokermsg.HeaderValue]; {
+	case form == brokermsg.ValueNull && len(r.Body) == 0:
 		return nil
-	case form == broker.Ended:
+	case form == brokermsg.ValueFinalNewline:
 		return e.keep(append(append(e.bytes, text...), '\n'))
 	}
 	return e.keep(append(e.bytes, text...))
@@ -121,7 +121,7 @@ func (e *encoder) keyOf(r *stream.Record, text, ofRecord []byte) []byte {
 	if key := e.keep(e.key(e.bytes, r, text)); len(key) > 0 {
 		return key
 	}
-	if ofRecord == nil && !e.warned && !field.Blank(text) {
+	if ofRecord == nil && !e.warned && !fieldpath.IsBlank(text) {
 		e.warned = true
 		e.log.Warn("a line lacks the key of the sink: such lines are written without one", "key", e.keyName)
 	}

@@ -12,14 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 )
 
 // forgetWait is how long Forget tries to reach the brokers for one topic. Somebody waits for it, before anything runs.
 const forgetWait = 15 * time.Second
 
-// Forget implements connector.Forgetter. It commits the offset -1, which means none. To delete the offsets would take a further permission.
-func (t *Tap) Forget(ctx context.Context, say func(string)) error {
+// ClearState implements connector.StateClearer. It commits the offset -1, which means none. To delete the offsets would take a further permission.
+func (t *Tap) ClearState(ctx context.Context, say func(string)) error {
 	if t.cfg.Group == "" {
 		return nil
 	}
@@ -46,14 +46,14 @@ func (t *Tap) Forget(ctx context.Context, say func(string)) error {
 
 // patiently calls do until it succeeds, the brokers refuse it, or forgetWait is over.
 func (t *Tap) patiently(ctx context.Context, do func(context.Context) error) error {
-	away := exit.Errorf(exit.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.name, t.cfg.Group)
+	away := exitcode.Errorf(exitcode.Busy, "%s: the offsets of group %s cannot be forgotten, since the brokers do not answer", t.name, t.cfg.Group)
 	ctx, cancel := context.WithTimeoutCause(ctx, forgetWait, away)
 	defer cancel()
 	return t.insist(ctx, listing, func() error { return do(ctx) })
 }
 
-// Forget implements connector.Forgetter.
-func (t *topicsTap) Forget(ctx context.Context, say func(string)) error {
+// ClearState implements connector.StateClearer.
+func (t *topicsTap) ClearState(ctx context.Context, say func(string)) error {
 	if t.lister.cfg.Group == "" {
 		return nil
 	}
@@ -66,7 +66,7 @@ func (t *topicsTap) Forget(ctx context.Context, say func(string)) error {
 		return err
 	}
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
-		if err := t.of(topic).Forget(ctx, say); err != nil {
+		if err := t.of(topic).ClearState(ctx, say); err != nil {
 			return err
 		}
 	}

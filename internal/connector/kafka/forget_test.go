@@ -3,8 +3,8 @@ package kafka
 import (
 	"testing"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector"
+	"weir/internal/exitcode"
 )
 
 func TestOffsetsWithoutState(t *testing.T) {
@@ -19,13 +19,13 @@ func TestOffsetsWithoutState(t *testing.T) {
 
 	r := must(f.tap(total).Open(t.Context(), "t/0", nil))
 	_, _, err := r.Next(patient(t))
-	failsWith(t, err, exit.Config, "start over with --from-start")
+	failsWith(t, err, exitcode.Config, "start over with --from-start")
 	check(t, r.Close())
 
 	dedupe := TapConfig{TapSettings: settings, Counted: connector.Counted{Keeper: "once"}}
 	equal(t, "a dedupe without the position", pass(t, f.tap(dedupe), "t/0", nil).String(), "_")
 	f.log.has(t, "role=once")
 
-	check(t, f.tap(total).Forget(patient(t), func(string) {}))
+	check(t, f.tap(total).ClearState(patient(t), func(string) {}))
 	equal(t, "after the remedy", pass(t, f.tap(total), "t/0", nil).String(), "_ a b c")
 }

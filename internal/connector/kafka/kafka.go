@@ -27,7 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -49,10 +49,10 @@ const HeaderID = "weir-id"
 // steers reports whether a header tells weir how to treat a record. Such headers are neither taken from Kafka nor written to it.
 func steers(name string) bool {
 	switch name {
-	case broker.HeaderValue, broker.HeaderSingle, broker.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
+	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
 	}
-	return broker.Locates(name)
+	return brokermsg.IsOriginHeader(name)
 }
 
 // dialer makes the clients of a topic.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/stamp"
+	"weir/internal/base/timeparse"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 	"weir/topology"
@@ -65,20 +65,20 @@ const example = "{brokers: ['127.0.0.1:9092'], topic: orders}"
 
 func (t *KafkaTopic) keys() keys.Set {
 	return keys.Set{
-		"brokers": keys.Reading(keys.OneOrMore, readBrokers).Into(&t.Brokers, keys.Tunes, "The bootstrap brokers, as HOST:PORT."),
-		"topic":   keys.Reading(keys.TextSchema, readTopic).Into(&t.Topic, keys.Locates, "The name of the topic, which must exist."),
-		"tls":     keys.Reading(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Into(&t.TLS, keys.Tunes, "Connects with TLS."),
-		"sasl":    keys.Reading(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Into(&t.SASL, keys.Tunes, "Authenticates with SASL."),
+		"brokers": keys.NewType(keys.TextOrListSchema, readBrokers).Bind(&t.Brokers, keys.TuningOnly, "The bootstrap brokers, as HOST:PORT."),
+		"topic":   keys.NewType(keys.TextSchema, readTopic).Bind(&t.Topic, keys.ChangesLocation, "The name of the topic, which must exist."),
+		"tls":     keys.NewType(keys.AnyOf(keys.Bool.Schema, new(TLS).keys().Schema()), readTLS).Bind(&t.TLS, keys.TuningOnly, "Connects with TLS."),
+		"sasl":    keys.NewType(new(SASL).keys().Schema("mechanism", "user", "password"), readSASL).Bind(&t.SASL, keys.TuningOnly, "Authenticates with SASL."),
 	}
 }
 
 func (s *TapSettings) keys() keys.Set {
 	return s.KafkaTopic.keys().With(keys.Set{
-		"group":    keys.Limited(groupBytesMax).Into(&s.Group, keys.Tunes, "The consumer group to which the tap commits its acked offsets."),
-		"from":     keys.Reading(keys.TextSchema, s.readFrom).Into(&s.Since, keys.Begins, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
-		"topic":    keys.Reading(keys.OneOrMore, s.readTopics).Into(&s.Topics, keys.Locates, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
-		"until":    keys.Is("end", "end").Into(&s.UntilEnd, keys.Tunes, "Stops at the current end of the topic, instead of waiting for new records."),
-		"oversize": keys.Is("trim", "fail", "trim").Into(&s.Trim, keys.Computes, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
+		"group":    keys.LimitedText(groupBytesMax).Bind(&s.Group, keys.TuningOnly, "The consumer group to which the tap commits its acked offsets."),
+		"from":     keys.NewType(keys.TextSchema, s.readFrom).Bind(&s.Since, keys.ChangesStartPosition, "Where to start in a partition without a checkpoint or a committed offset: earliest (default), latest or a time."),
+		"topic":    keys.NewType(keys.TextOrListSchema, s.readTopics).Bind(&s.Topics, keys.ChangesLocation, "A topic that exists, a pattern such as 'logs-*' or '^logs-[0-9]+$', or a list of these."),
+		"until":    keys.EnumBool("end", "end").Bind(&s.UntilEnd, keys.TuningOnly, "Stops at the current end of the topic, instead of waiting for new records."),
+		"oversize": keys.EnumBool("trim", "fail", "trim").Bind(&s.Trim, keys.ChangesResults, "What to do with a record whose key or headers exceed weir's limits; trim omits them (default: fail)."),
 	})
 }
 
@@ -112,14 +112,14 @@ var TapKind = connector.Tap[*TapSettings]{
 // readTopics reads names and patterns. A single name goes into Topic instead.
 func (s *TapSettings) readTopics(d *keys.Decoder, n keys.Node, key string) (all []string, _ error) {
 	for _, v := range keys.AsList(n).Content {
-		entry, err := d.Expanded(v, key)
+		entry, err := d.ExpandedText(v, key)
 		if err != nil {
 			return nil, err
 		}
 		if !isPattern(entry) {
 			_, err = readTopic(d, v, key)
-		} else if _, bad := regexp.Compile(expression(entry)); bad != nil && !d.Unresolved(entry) {
-			err = d.Fail(v, "topic: %s", keys.Clip(bad.Error()))
+		} else if _, bad := regexp.Compile(expression(entry)); bad != nil && !d.IsUnresolved(entry) {
+			err = d.Errorf(v, "topic: %s", keys.Truncate(bad.Error()))
 		}
 		if err != nil {
 			return nil, err
@@ -127,7 +127,7 @@ func (s *TapSettings) readTopics(d *keys.Decoder, n keys.Node, key string) (all 
 		all = append(all, entry)
 	}
 	if len(all) == 0 || len(all) > topicsMax {
-		return nil, d.Fail(n, "topic has %d entries, it can have 1 to %d", len(all), topicsMax)
+		return nil, d.Errorf(n, "topic has %d entries, it can have 1 to %d", len(all), topicsMax)
 	}
 	if len(all) == 1 && !isPattern(all[0]) {
 		s.Topic = all[0]
@@ -138,14 +138,14 @@ func (s *TapSettings) readTopics(d *keys.Decoder, n keys.Node, key string) (all 
 
 // readFrom reads a time. The word latest goes into Latest instead.
 func (s *TapSettings) readFrom(d *keys.Decoder, n keys.Node, key string) (int64, error) {
-	text, err := d.Expanded(n, key)
+	text, err := d.ExpandedText(n, key)
 	s.Latest = text == "latest"
-	if err != nil || s.Latest || text == "earliest" || d.Unresolved(text) {
+	if err != nil || s.Latest || text == "earliest" || d.IsUnresolved(text) {
 		return 0, err
 	}
-	t, err := stamp.Read(text)
+	t, err := timeparse.Parse(text)
 	if err != nil {
-		return 0, d.Fail(n, "from is %q: it can be earliest, latest or a time such as 2026-10-01T12:00:00Z", keys.Clip(text))
+		return 0, d.Errorf(n, "from is %q: it can be earliest, latest or a time such as 2026-10-01T12:00:00Z", keys.Truncate(text))
 	}
 	return max(t.UnixMilli(), 0), nil
 }
@@ -153,8 +153,8 @@ func (s *TapSettings) readFrom(d *keys.Decoder, n keys.Node, key string) (int64,
 func (s *SinkSettings) keys() keys.Set {
 	key := new(topology.Key)
 	return s.KafkaTopic.keys().With(keys.Set{
-		"topic": keys.Reading(keys.TextSchema, readSinkTopic).Into(&s.Topic, keys.Locates, "The name of the topic, which must exist. It may have placeholders."),
-		"key":   connector.RecordKey(key, keys.Computes).Then(func() { s.Key = key }),
+		"topic": keys.NewType(keys.TextSchema, readSinkTopic).Bind(&s.Topic, keys.ChangesLocation, "The name of the topic, which must exist. It may have placeholders."),
+		"key":   connector.RecordKey(key, keys.ChangesResults).OnPresent(func() { s.Key = key }),
 	})
 }
 
@@ -176,44 +176,44 @@ var SinkKind = connector.Sink[*SinkSettings]{
 // readBrokers reads one text or a list of them. A text may have several brokers with commas between them, as variables often do.
 func readBrokers(d *keys.Decoder, n keys.Node, _ string) (all []string, _ error) {
 	for _, v := range keys.AsList(n).Content {
-		text, err := d.Expanded(v, "brokers")
+		text, err := d.ExpandedText(v, "brokers")
 		if err != nil {
 			return nil, err
 		}
 		for broker := range strings.SplitSeq(text, ",") {
-			if broker = strings.TrimSpace(broker); !strings.Contains(broker, ":") && broker != "" && !d.Unresolved(broker) {
+			if broker = strings.TrimSpace(broker); !strings.Contains(broker, ":") && broker != "" && !d.IsUnresolved(broker) {
 				broker += ":9092"
 			}
 			host, port, err := net.SplitHostPort(broker)
 			p, bad := strconv.ParseUint(port, 10, 16)
-			if !d.Unresolved(broker) && (err != nil || bad != nil || p == 0 || host == "" || strings.ContainsAny(host, "/@ ")) {
-				return nil, d.Fail(v, "a broker must be HOST:PORT, without a scheme or a user: tls and sasl are keys of their own") // it may have a password
+			if !d.IsUnresolved(broker) && (err != nil || bad != nil || p == 0 || host == "" || strings.ContainsAny(host, "/@ ")) {
+				return nil, d.Errorf(v, "a broker must be HOST:PORT, without a scheme or a user: tls and sasl are keys of their own") // it may have a password
 			}
 			all = append(all, broker)
 		}
 	}
 	if len(all) == 0 {
-		return nil, d.Fail(n, "brokers is empty")
+		return nil, d.Errorf(n, "brokers is empty")
 	}
 	if len(all) > brokersMax {
-		return nil, d.Fail(n, "brokers has %d entries, it can have %d", len(all), brokersMax)
+		return nil, d.Errorf(n, "brokers has %d entries, it can have %d", len(all), brokersMax)
 	}
 	return all, nil
 }
 
 func readTopic(d *keys.Decoder, n keys.Node, _ string) (string, error) {
-	s, err := d.Expanded(n, "topic")
-	if legal, _ := regexp.MatchString(`^[a-zA-Z0-9._-]+$`, s); err == nil && !d.Unresolved(s) && (!legal || len(s) > 249 || s == "." || s == "..") {
-		err = d.Fail(n, "topic is %q: Kafka allows letters a-z and A-Z, digits, '.', '_' and '-', 249 at most", keys.Clip(s))
+	s, err := d.ExpandedText(n, "topic")
+	if legal, _ := regexp.MatchString(`^[a-zA-Z0-9._-]+$`, s); err == nil && !d.IsUnresolved(s) && (!legal || len(s) > 249 || s == "." || s == "..") {
+		err = d.Errorf(n, "topic is %q: Kafka allows letters a-z and A-Z, digits, '.', '_' and '-', 249 at most", keys.Truncate(s))
 	}
 	return s, err
 }
 
 func (t *TLS) keys() keys.Set {
 	return keys.Set{
-		"ca":   keys.Path.Into(&t.CA, keys.Tunes, "A PEM file with the certificate authorities to trust (default: the system's)."),
-		"cert": keys.Path.Into(&t.Cert, keys.Tunes, "A PEM file with the client's certificate."),
-		"key":  keys.Path.Into(&t.Key, keys.Tunes, "A PEM file with the private key that belongs to cert."),
+		"ca":   keys.Path.Bind(&t.CA, keys.TuningOnly, "A PEM file with the certificate authorities to trust (default: the system's)."),
+		"cert": keys.Path.Bind(&t.Cert, keys.TuningOnly, "A PEM file with the client's certificate."),
+		"key":  keys.Path.Bind(&t.Key, keys.TuningOnly, "A PEM file with the private key that belongs to cert."),
 	}
 }
 
@@ -221,24 +221,24 @@ func (t *TLS) keys() keys.Set {
 func readTLS(d *keys.Decoder, n keys.Node, _ string) (*TLS, error) {
 	var t TLS
 	if !keys.IsMapping(n) {
-		word, err := d.Word(n, "tls", []string{"true", "false"})
+		word, err := d.Enum(n, "tls", []string{"true", "false"})
 		if word != "true" {
 			return nil, err
 		}
 		return &t, nil
 	}
-	err := d.Mapping(n, "tls", t.keys())
+	err := d.DecodeMapping(n, "tls", t.keys())
 	if err == nil && (t.Cert == "") != (t.Key == "") {
-		err = d.Fail(n, "tls needs both cert and key for a client certificate")
+		err = d.Errorf(n, "tls needs both cert and key for a client certificate")
 	}
 	return &t, err
 }
 
 func (s *SASL) keys() keys.Set {
 	return keys.Set{
-		"mechanism": keys.Reading(keys.TextSchema, readMechanism).Into(&s.Mechanism, keys.Tunes, keys.Or(saslMechanisms)+"."),
-		"user":      keys.Hidden.Into(&s.User, keys.Tunes, "The name of the user."),
-		"password":  keys.Hidden.Into(&s.Password, keys.Tunes, "The password, as in '${PASSWORD}'."),
+		"mechanism": keys.NewType(keys.TextSchema, readMechanism).Bind(&s.Mechanism, keys.TuningOnly, keys.JoinOr(saslMechanisms)+"."),
+		"user":      keys.SecretText.Bind(&s.User, keys.TuningOnly, "The name of the user."),
+		"password":  keys.SecretText.Bind(&s.Password, keys.TuningOnly, "The password, as in '${PASSWORD}'."),
 	}
 }
 
@@ -246,19 +246,19 @@ func (s *SASL) keys() keys.Set {
 func readSASL(d *keys.Decoder, n keys.Node, key string) (s *SASL, err error) {
 	s = new(SASL)
 	if keys.IsMapping(n) {
-		err = d.Mapping(n, key, s.keys())
+		err = d.DecodeMapping(n, key, s.keys())
 	}
 	if err == nil && (s.Mechanism == "" || s.User == "" || s.Password == "") {
-		err = d.Fail(n, "sasl needs mechanism, user and password, as in {mechanism: scram-sha-256, user: weir, password: '${PASSWORD}'}")
+		err = d.Errorf(n, "sasl needs mechanism, user and password, as in {mechanism: scram-sha-256, user: weir, password: '${PASSWORD}'}")
 	}
 	return s, err
 }
 
 func readMechanism(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	text, err := d.Expanded(n, key)
+	text, err := d.ExpandedText(n, key)
 	mechanism := strings.ToLower(text)
-	if err == nil && !d.Unresolved(text) && !slices.Contains(saslMechanisms, mechanism) {
-		err = d.Fail(n, "mechanism is %q: it can be %s", keys.Clip(text), keys.Or(saslMechanisms))
+	if err == nil && !d.IsUnresolved(text) && !slices.Contains(saslMechanisms, mechanism) {
+		err = d.Errorf(n, "mechanism is %q: it can be %s", keys.Truncate(text), keys.JoinOr(saslMechanisms))
 	}
 	return mechanism, err
 }

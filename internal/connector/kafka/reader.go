@@ -12,10 +12,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/base/aside"
-	"weir/internal/base/broker"
+	"weir/internal/badinput"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/wait"
+	"weir/internal/brokermsg"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -56,7 +56,7 @@ type reader struct {
 
 	position []byte
 	body     []byte // of a block
-	messages []byte // the header broker.HeaderMessages
+	messages []byte // the header brokermsg.HeaderMessages
 	header   map[string]string
 	warned   bool // of a record that was trimmed
 
@@ -130,7 +130,7 @@ func (r *reader) take(ctx context.Context) (stream.Out, stream.Position, error) 
 		return r.gap()
 	}
 	r.position = r.at.append(r.position[:0])
-	if r.tap.cfg.SkipBlank && jsonl.Blank(out.Body) && !(r.tap.cfg.Tombstones && broker.IsTombstone(out.Body, out.Header)) {
+	if r.tap.cfg.SkipBlank && jsonl.IsBlank(out.Body) && !(r.tap.cfg.Tombstones && brokermsg.IsTombstone(out.Body, out.Header)) {
 		return stream.Out{}, r.position, stream.ErrGone
 	}
 	return out, r.position, nil
@@ -140,9 +140,9 @@ func (r *reader) take(ctx context.Context) (stream.Out, stream.Position, error) 
 func (r *reader) setAside(ctx context.Context, why error) error {
 	why = fmt.Errorf("%s, partition %d, offset %d: %w", r.tap.name, r.partition, r.at.offset, why)
 	if r.tap.cfg.UntilEnd {
-		return text.BadData("%v", why)
+		return text.BadDataErrorf("%v", why)
 	}
-	aside.Set(ctx, why)
+	badinput.Report(ctx, why)
 	return nil
 }
 
@@ -355,13 +355,13 @@ func (r *reader) Done(stream.Position, error) {}
 func (r *reader) Acked(at stream.Position) {
 	if m, ok := parseMark(at); ok {
 		if r.session.acked(r.partition, m); m.last {
-			wait.Raise(r.left)
+			wait.Notify(r.left)
 		}
 	}
 }
 
 // Browse lets the generation end without acks.
-func (r *reader) Browse() { wait.Raise(r.left) }
+func (r *reader) Browse() { wait.Notify(r.left) }
 
 // Ledger implements stream.LedgerReader.
 func (r *reader) Ledger(ctx context.Context, at stream.Position, _ bool) ([]byte, error) {

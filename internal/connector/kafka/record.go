@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 	"weir/stream/wire"
 )
@@ -18,18 +18,18 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 	out, form := stream.Out{Body: k.Value, Key: k.Key}, ""
 	switch i := bytes.IndexByte(k.Value, '\n'); {
 	case k.Value == nil:
-		form = broker.Null
+		form = brokermsg.ValueNull
 	case i < 0 || cfg.Files:
 	case k.Value[len(k.Value)-1] == '\n':
-		out.Body, form = k.Value[:len(k.Value)-1], broker.Ended
+		out.Body, form = k.Value[:len(k.Value)-1], brokermsg.ValueFinalNewline
 	default:
-		form = broker.Lines
+		form = brokermsg.ValueMultiline
 	}
 	if len(out.Body) > cfg.RecordMax {
 		return out, fmt.Errorf("the value has %d bytes, more than %d: raise record-max", len(out.Body), cfg.RecordMax)
 	}
 	if form != "" && cfg.Documents {
-		out.Body = broker.InLines(out.Body)
+		out.Body = brokermsg.FlattenDocuments(out.Body)
 	}
 	if cfg.Blocks && !cfg.Meta { // of a single value
 		return stream.Out{Body: out.Body}, nil
@@ -60,18 +60,18 @@ func (r *reader) convert(k *kgo.Record) (stream.Out, error) {
 func (r *reader) ownHeaders(k *kgo.Record, form string) map[string]string {
 	clear(r.header)
 	if form != "" {
-		r.header[broker.HeaderValue] = form
+		r.header[brokermsg.HeaderValue] = form
 	}
-	if form != "" && form != broker.Null && isSingle(k.Value) {
-		r.header[broker.HeaderSingle] = "true"
+	if form != "" && form != brokermsg.ValueNull && isSingle(k.Value) {
+		r.header[brokermsg.HeaderSingle] = "true"
 	}
 	if r.tap.cfg.Files {
 		r.header[stream.HeaderRecord] = stream.RecordFile
 	}
 	if r.tap.cfg.Meta {
 		r.beginMessages()
-		r.messages = broker.Message{Offset: k.Offset, Time: k.Timestamp}.Append(r.messages)
-		r.header[broker.HeaderMessages] = string(r.messages)
+		r.messages = brokermsg.Metadata{Offset: k.Offset, Time: k.Timestamp}.AppendEntry(r.messages)
+		r.header[brokermsg.HeaderMessages] = string(r.messages)
 	}
 	if r.tap.cfg.Origin {
 		r.header["host"], r.header["line"] = r.tap.cfg.Brokers[0], strconv.FormatInt(k.Offset, 10)

@@ -9,9 +9,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/series"
+	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -24,33 +24,33 @@ const (
 
 // router knows the topics of a sink whose lines name them.
 type router struct {
-	namer   *series.Namer
+	namer   *fileseries.Namer
 	exists  map[string]bool
 	missing map[string]error
 	since   time.Time // of missing
 }
 
 // readSinkTopic reads a topic that may have placeholders.
-func readSinkTopic(d *keys.Decoder, n keys.Node, key string) (string, error) {
-	name, err := d.Expanded(n, key)
-	if err != nil || d.Unresolved(name) {
+func readSinkTopic(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	name, err := d.ExpandedText(n, key)
+	if err != nil || d.IsUnresolved(name) {
 		return name, err
 	}
-	if err := series.CheckName(name); err != nil {
-		return "", d.Fail(n, "topic: %v", err)
+	if err := fileseries.CheckName(name); err != nil {
+		return "", d.Errorf(n, "topic: %v", err)
 	}
-	if (series.Series{Name: name}).Numbered() {
-		return "", d.Fail(n, "topic has {n}, which numbers files and objects: leave it out")
+	if (fileseries.Series{Name: name}).Numbered() {
+		return "", d.Errorf(n, "topic has {n}, which numbers files and objects: leave it out")
 	}
 	sample := *n
-	sample.Value = series.Sample(connector.Env{Node: "x"}.OnNode(name), time.Time{})
+	sample.Value = fileseries.SampleName(connector.Env{Node: "x"}.ExpandNode(name), time.Time{})
 	_, err = readTopic(d, &sample, key)
 	return name, err
 }
 
 func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 	cfg := *s
-	cfg.Topic = env.OnNode(cfg.Topic)
+	cfg.Topic = env.ExpandNode(cfg.Topic)
 	sink, err := NewSink(cfg, env.Log)
 	if err != nil {
 		return nil, err
@@ -62,15 +62,15 @@ func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
 }
 
 // topicNamer returns nil for a sink that has one topic.
-func topicNamer(s *SinkSettings, env connector.SinkEnv) *series.Namer {
-	if topic := env.OnNode(s.Topic); series.HasField(topic) || series.HasTime(topic) {
-		return series.NewNamer(topic, env.Time, series.Topics).In(env.NameZone())
+func topicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
+	if topic := env.ExpandNode(s.Topic); fileseries.HasField(topic) || fileseries.HasTime(topic) {
+		return fileseries.NewNamer(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone())
 	}
 	return nil
 }
 
-// Refusals returns those of a sink: the lines that name no topic. A line that lacks the key is written without one.
-func Refusals(s *SinkSettings, env connector.SinkEnv) connector.Refusals {
+// RejectionCheck returns those of a sink: the lines that name no topic. A line that lacks the key is written without one.
+func RejectionCheck(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
 	namer := topicNamer(s, env)
 	if namer == nil {
 		return nil

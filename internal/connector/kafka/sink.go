@@ -20,7 +20,7 @@ const stallAfter = 3 * time.Second
 //
 // The sink waits for brokers that are away; brokers that refuse it are a *stream.ConfigError. A record that they refuse is a dead letter.
 type Sink struct {
-	store.Unseen
+	store.NoDedup
 	producer producer // the goroutine of the flight uses it
 	encoder  encoder
 

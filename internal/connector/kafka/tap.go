@@ -31,7 +31,7 @@ type TapConfig struct {
 	SkipBlank  bool // blank values and tombstones are passed over
 	Tombstones bool // SkipBlank does not apply to tombstones
 	Documents  bool // each JSON document becomes one line
-	Meta       bool // records have the header broker.HeaderMessages
+	Meta       bool // records have the header brokermsg.HeaderMessages
 	AnyRecords bool // with Blocks: a block may as well have a single value
 
 	Counted   connector.Counted // says which roles downstream have state

@@ -165,7 +165,7 @@ func TestLongGapEndsTheGeneration(t *testing.T) {
 	cancel()
 	_, _, err := r.Next(ended)
 	equal(t, "before all is acked", err, context.Canceled)
-	connector.ReaderAbilitiesOf(r).Browse()
+	connector.ReaderCapabilitiesOf(r).Browse()
 	equal(t, "in a dry run", next(t, r, 1).err, resetAt(far))
 	r.(stream.AckedReader).Acked(last)
 	equal(t, "after that", next(t, r, 1).err, resetAt(far))

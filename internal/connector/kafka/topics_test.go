@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -29,7 +29,7 @@ func TestSeveralTopics(t *testing.T) {
 		create(topic)
 	}
 	tap := open("t", "log.*")
-	can := connector.AbilitiesOf(tap)
+	can := connector.TapCapabilitiesOf(tap)
 	equal(t, "abilities", can.Growing != nil && can.Comparer != nil && can.Rereads != nil && can.Lags != nil && can.Conform != nil, true)
 	equal(t, "partitions", must(tap.Partitions(patient(t))), []string{"log.a/0", "t/0", "t/1"})
 	create("log.b")
@@ -75,7 +75,7 @@ func TestWhatCameDuringAStopIsReadFromItsStart(t *testing.T) {
 	equal(t, "the second run", run("t*"), []string{"t/0 _", "t/1 _ added", "t2/0 _", "t3/0 _ t3"})
 	equal(t, "the first run of another tap with this group", run("o*"), []string{"other/0 _"})
 
-	check(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g"}}).Forget(patient(t), func(string) {}))
+	check(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g"}}).ClearState(patient(t), func(string) {}))
 	equal(t, "after --from-start", run("^t$"), []string{"t/0 _", "t/1 _"})
 }
 
@@ -102,7 +102,7 @@ func TestMetaIsTheSameInBlocksAndLines(t *testing.T) {
 	for i := range 300 {
 		key := fmt.Sprint("k", i)
 		if i == 100 {
-			key = strings.Repeat("k", broker.MessagesBytesMax)
+			key = strings.Repeat("k", brokermsg.MaxMessagesHeaderBytes)
 		}
 		c.Produce(patient(t), &kgo.Record{Key: []byte(key), Value: []byte("a\nb")[:1+i%2*2], Timestamp: at, Headers: []kgo.RecordHeader{{Key: "h"}}}, nil)
 		for range 1 + i%2 {
@@ -116,9 +116,9 @@ func TestMetaIsTheSameInBlocksAndLines(t *testing.T) {
 		all := pass(t, tap, "t/0", nil)
 		var got []string
 		for _, out := range all.records {
-			var m broker.Messages
+			var m brokermsg.LineIndex
 			lines := int(stream.Lines(out.Body))
-			m.Parse(out.Header[broker.HeaderMessages], lines)
+			m.Parse(out.Header[brokermsg.HeaderMessages], lines)
 			for i := range lines {
 				got = append(got, string(m.AppendMeta(nil, i, out.Key, out.Header)))
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/stream"
 )
 
@@ -49,9 +49,9 @@ func TestEndlessTapSetsOversizeAside(t *testing.T) {
 		r := must(f.tap(TapConfig{Blocks: blocks, RecordMax: 8}).Open(t.Context(), "t/0", nil))
 		defer r.Close()
 		next(t, r, 1)
-		var tally aside.Tally
-		_, _, err := r.Next(tally.Context(patient(t), slog.New(slog.DiscardHandler)))
-		n, why := tally.Items()
+		var tally badinput.Counter
+		_, _, err := r.Next(tally.NewContext(patient(t), slog.New(slog.DiscardHandler)))
+		n, why := tally.Stats()
 		equal(t, why, []any{err, n, strings.Contains(why, "offset 0"), next(t, r, 1)}, []any{stream.ErrGap, 1, true, "b"})
 	}
 }
@@ -122,9 +122,9 @@ func TestDamagedBatchIsFetchedAgain(t *testing.T) {
 		r := must(f.tap(TapConfig{}).Open(t.Context(), "t/0", nil))
 		defer r.Close()
 		next(t, r, 1)
-		var tally aside.Tally
-		out, _, _ := r.Next(tally.Context(patient(t), slog.New(slog.DiscardHandler)))
-		n, _ := tally.Items()
+		var tally badinput.Counter
+		out, _, _ := r.Next(tally.NewContext(patient(t), slog.New(slog.DiscardHandler)))
+		n, _ := tally.Stats()
 		equal(t, "the first value", string(out.Body), want)
 		equal(t, "it is set aside", n == 1, want == "")
 		equal(t, "the second value", next(t, r, 1).String(), "b")

@@ -6,9 +6,9 @@ import (
 	"weir/internal/connector"
 )
 
-// Guesses returns the key by which a sink that guesses its columns would be told them; "": it guesses none. s may be nil.
-func Guesses(s *Sink) string {
-	switch t := OfSink(s); {
+// ColumnDeclarationKey returns the key by which a sink that guesses its columns would be told them; "": it guesses none. s may be nil.
+func ColumnDeclarationKey(s *Sink) string {
+	switch t := SinkTraits(s); {
 	case !t.ReadsJSON:
 		return ""
 	case s.CSV && s.Header == "":

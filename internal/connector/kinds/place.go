@@ -5,11 +5,11 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
-// PlaceOf names the table or the stream that a sink fills, for a message.
-func PlaceOf(s *Sink) string {
+// DescribeDestination names the table or the stream that a sink fills, for a message.
+func DescribeDestination(s *Sink) string {
 	switch {
 	case s.SQLite != nil:
 		return "table " + s.SQLite.Table + " of " + s.SQLite.File
@@ -21,9 +21,9 @@ func PlaceOf(s *Sink) string {
 	return "its destination"
 }
 
-// UpsertKey returns a function that appends the key of the row which a sink with upsert makes of a line, as in user="ann".
+// UpsertKeyFunc returns a function that appends the key of the row which a sink with upsert makes of a line, as in user="ann".
 // table differs for sinks with another table or another key.
-func UpsertKey(s *Sink) (table string, keyOf func(dst, line []byte, header map[string]string) []byte) {
+func UpsertKeyFunc(s *Sink) (table string, keyOf func(dst, line []byte, header map[string]string) []byte) {
 	var columns map[string]string
 	var key []string
 	if s.SQLite != nil {
@@ -31,9 +31,9 @@ func UpsertKey(s *Sink) (table string, keyOf func(dst, line []byte, header map[s
 	} else if s.Postgres != nil {
 		table, columns, key = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
 	}
-	paths := make([]field.Path, len(key))
+	paths := make([]fieldpath.Path, len(key))
 	for i, name := range key {
-		paths[i] = field.Parse(strings.TrimPrefix(columns[name], "json:"))
+		paths[i] = fieldpath.Parse(strings.TrimPrefix(columns[name], "json:"))
 	}
 	return fmt.Sprint(table, key), func(dst, line []byte, header map[string]string) []byte {
 		for i, name := range key {
@@ -43,7 +43,7 @@ func UpsertKey(s *Sink) (table string, keyOf func(dst, line []byte, header map[s
 			dst = append(append(dst, name...), '=')
 			switch source, rest, _ := strings.Cut(columns[name], ":"); source {
 			case "json":
-				dst = field.AppendKey(dst, paths[i].Find(line))
+				dst = fieldpath.AppendCanonicalKey(dst, paths[i].Find(line))
 			case "header":
 				dst = strconv.AppendQuote(dst, header[rest])
 			default:

@@ -14,44 +14,44 @@ import (
 	tables "weir/internal/connector/table"
 )
 
-// Headers says whether records have the headers and keys that they would have in a real run.
-type Headers bool
+// HeaderFidelity says whether records have the headers and keys that they would have in a real run.
+type HeaderFidelity bool
 
 const (
-	RealHeaders    Headers = true
-	UnknownHeaders Headers = false // No line is refused for what it lacks of these.
+	RealHeaders    HeaderFidelity = true
+	UnknownHeaders HeaderFidelity = false // No line is refused for what it lacks of these.
 )
 
-// RefusalsOf returns the checks that a sink makes by itself, without opening it; nil: it takes all.
-func RefusalsOf(s *Sink, headers Headers) (connector.Refusals, error) {
+// RejectFuncOf returns the checks that a sink makes by itself, without opening it; nil: it takes all.
+func RejectFuncOf(s *Sink, headers HeaderFidelity) (connector.RejectFunc, error) {
 	if s == nil {
 		return nil, nil
 	}
-	t, env := OfSink(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
+	t, env := SinkTraits(s), connector.SinkEnv{Env: connector.Env{Node: "node"}, SinkOptions: s.options()}
 	switch {
 	case s.Postgres != nil:
 		return tableRefusals(s.Postgres.Columns, s.Postgres.Upsert, headers), nil
 	case s.SQLite != nil:
 		return tableRefusals(s.SQLite.Columns, s.SQLite.Upsert, headers), nil
 	case s.Kafka != nil:
-		return kafka.Refusals(s.Kafka, env), nil
+		return kafka.RejectionCheck(s.Kafka, env), nil
 	case s.HTTP != nil:
-		return endpoint.Refusals(string(s.HTTP.URL)), nil
+		return endpoint.RejectFunc(string(s.HTTP.URL)), nil
 	case t.RecordName != "" && headers == UnknownHeaders:
 		return nil, nil
 	case t.RecordName != "" && s.S3 != nil:
-		return s3.NamedRefusals(s.S3.Address, env), nil
+		return s3.NewRecordKeyValidator(s.S3.Address, env), nil
 	case t.RecordName != "":
-		return write.DirectoryRefusals(s.Name), nil
+		return write.DirectoryRejectFunc(s.Name), nil
 	case t.ReadsJSON || s.Time != "":
-		return write.Refusals(file.PartsOf(cmp.Or(t.File, t.Objects), env))
+		return write.PartitionedRejectFunc(file.NewPartsConfig(cmp.Or(t.File, t.Objects), env))
 	}
 	return nil, nil
 }
 
-func tableRefusals(columns map[string]string, upsert []string, headers Headers) connector.Refusals {
+func tableRefusals(columns map[string]string, upsert []string, headers HeaderFidelity) connector.RejectFunc {
 	if headers == UnknownHeaders {
 		upsert = slices.DeleteFunc(slices.Clone(upsert), func(name string) bool { return strings.HasPrefix(columns[name], "header:") })
 	}
-	return tables.Refusals(tables.ConfigOf("", columns, upsert, connector.SinkEnv{}))
+	return tables.NewLineValidator(tables.NewConfig("", columns, upsert, connector.SinkEnv{}))
 }

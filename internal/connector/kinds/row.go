@@ -5,7 +5,7 @@ import (
 	"reflect"
 	"slices"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -14,7 +14,7 @@ import (
 type others map[string]any
 
 // A row is a connector.Kind without the type of its settings. These are in a Holder, which is a Tap or a Sink.
-type row[Holder, Options, Traits, Env, End any] struct {
+type row[Holder, Options, Traits, Env, Instance any] struct {
 	Name    string
 	Options []string
 
@@ -25,11 +25,11 @@ type row[Holder, Options, Traits, Env, End any] struct {
 	check   func(*keys.Decoder, keys.Node, *Holder, *Options) error
 	traits  func(*Holder, Options) Traits
 	typical func() Traits // of the kind with no key set
-	open    func(*Holder, Env) (End, error)
+	open    func(*Holder, Env) (Instance, error)
 }
 
 // newRow makes the row of a kind whose settings are in a field of the holder, or among its others if field is nil.
-func newRow[H, S, O, T, Env, End any](k connector.Kind[S, O, T, Env, End], field func(*H) *S, other func(*H) *others) row[H, O, T, Env, End] {
+func newRow[H, S, O, T, Env, Instance any](k connector.Kind[S, O, T, Env, Instance], field func(*H) *S, other func(*H) *others) row[H, O, T, Env, Instance] {
 	get := func(h *H) S { return *field(h) }
 	set := func(h *H, s S) { *field(h) = s }
 	if field == nil {
@@ -39,13 +39,13 @@ func newRow[H, S, O, T, Env, End any](k connector.Kind[S, O, T, Env, End], field
 		}
 		set = func(h *H, s S) { *other(h) = others{k.Name: s} }
 	}
-	r := row[H, O, T, Env, End]{
+	r := row[H, O, T, Env, Instance]{
 		Name:    k.Name,
 		Options: k.Options,
 		ignores: k.Ignores,
 		key: func(h *H) keys.Key {
 			var s S
-			return k.Type.Into(&s, keys.Locates, k.Doc).Then(func() { set(h, s) })
+			return k.Type.Bind(&s, keys.ChangesLocation, k.Doc).OnPresent(func() { set(h, s) })
 		},
 		isSet: func(h *H) bool {
 			v := reflect.ValueOf(get(h))
@@ -53,7 +53,7 @@ func newRow[H, S, O, T, Env, End any](k connector.Kind[S, O, T, Env, End], field
 		},
 		traits:  func(h *H, o O) T { return k.Traits(get(h), o) },
 		typical: func() T { return k.Traits(empty[S](), *new(O)) },
-		open:    func(h *H, env Env) (End, error) { return k.Open(get(h), env) },
+		open:    func(h *H, env Env) (Instance, error) { return k.Open(get(h), env) },
 	}
 	if k.Bare != nil {
 		r.bare = func(h *H) { set(h, k.Bare()) }
@@ -73,10 +73,10 @@ func empty[S any]() (s S) {
 }
 
 // A table is the rows of all taps, or of all sinks.
-type table[H, O, T, Env, End any] []row[H, O, T, Env, End]
+type table[H, O, T, Env, Instance any] []row[H, O, T, Env, Instance]
 
 // find returns the row of the kind that h has, or nil.
-func (t table[H, O, T, Env, End]) find(h *H) *row[H, O, T, Env, End] {
+func (t table[H, O, T, Env, Instance]) find(h *H) *row[H, O, T, Env, Instance] {
 	for i := range t {
 		if h != nil && t[i].isSet(h) {
 			return &t[i]
@@ -86,7 +86,7 @@ func (t table[H, O, T, Env, End]) find(h *H) *row[H, O, T, Env, End] {
 }
 
 // names returns the names of the rows of which something is true.
-func (t table[H, O, T, Env, End]) names(is func(i int) bool) (names []string) {
+func (t table[H, O, T, Env, Instance]) names(is func(i int) bool) (names []string) {
 	for i, r := range t {
 		if is(i) {
 			names = append(names, r.Name)
@@ -96,7 +96,7 @@ func (t table[H, O, T, Env, End]) names(is func(i int) bool) (names []string) {
 }
 
 // keys returns the key of each kind.
-func (t table[H, O, T, Env, End]) keys(h *H) keys.Set {
+func (t table[H, O, T, Env, Instance]) keys(h *H) keys.Set {
 	set := make(keys.Set)
 	for _, r := range t {
 		set[r.Name] = r.key(h)
@@ -104,13 +104,13 @@ func (t table[H, O, T, Env, End]) keys(h *H) keys.Set {
 	return set
 }
 
-func (t table[H, O, T, Env, End]) schema(options keys.Set) keys.Schema {
+func (t table[H, O, T, Env, Instance]) schema(options keys.Set) keys.Schema {
 	bare := t.names(func(i int) bool { return t[i].bare != nil })
 	return keys.AnyOf(keys.OneOf(bare...).Schema, t.keys(new(H)).With(options).Schema())
 }
 
 // read reads the name of a kind, or a mapping with exactly one kind and its options. The keys in later are planned, and refused.
-func (t table[H, O, T, Env, End]) read(d *keys.Decoder, n keys.Node, what string, h *H, o *O, options keys.Set, later ...string) error {
+func (t table[H, O, T, Env, Instance]) read(d *keys.Decoder, n keys.Node, what string, h *H, o *O, options keys.Set, later ...string) error {
 	if name, ok := keys.Scalar(n); ok {
 		for _, r := range t {
 			if r.Name == name && r.bare != nil {
@@ -118,20 +118,20 @@ func (t table[H, O, T, Env, End]) read(d *keys.Decoder, n keys.Node, what string
 				return nil
 			}
 		}
-		return d.Fail(n, "%s must say which, as in {file: PATH}, not %q", what, name)
+		return d.Errorf(n, "%s must say which, as in {file: PATH}, not %q", what, name)
 	}
-	if err := d.Mapping(n, what, t.keys(h).With(options), later...); err != nil {
+	if err := d.DecodeMapping(n, what, t.keys(h).With(options), later...); err != nil {
 		return err
 	}
-	seen := keys.Of(n)
+	seen := keys.KeyNodes(n)
 	if len(t.names(func(i int) bool { return seen[t[i].Name] != nil })) != 1 {
-		return d.Fail(n, "%s must have exactly one of %s", what, keys.Or(t.names(func(int) bool { return true })))
+		return d.Errorf(n, "%s must have exactly one of %s", what, keys.JoinOr(t.names(func(int) bool { return true })))
 	}
 	r := t.find(h)
 	for key := range keys.Pairs(n) {
 		takers := t.names(func(i int) bool { return slices.Contains(t[i].Options, key.Value) })
 		if takers != nil && !slices.Contains(takers, r.Name) && !slices.Contains(r.ignores, key.Value) {
-			return d.Fail(key, "%s has %s, which goes with %s", what, key.Value, keys.Or(takers))
+			return d.Errorf(key, "%s has %s, which goes with %s", what, key.Value, keys.JoinOr(takers))
 		}
 	}
 	if r.check == nil {
@@ -141,7 +141,7 @@ func (t table[H, O, T, Env, End]) read(d *keys.Decoder, n keys.Node, what string
 }
 
 // open opens the tap or sink that h has.
-func (t table[H, O, T, Env, End]) open(h *H, what string, env Env) (none End, _ error) {
+func (t table[H, O, T, Env, Instance]) open(h *H, what string, env Env) (none Instance, _ error) {
 	r := t.find(h)
 	if r == nil {
 		return none, &stream.ConfigError{Err: fmt.Errorf("its %s is of no kind that this weir knows", what)}

@@ -2,9 +2,9 @@ package kinds
 
 import (
 	"weir/internal/base/cron"
-	"weir/internal/base/keys"
-	"weir/internal/base/series"
+	"weir/internal/configkey"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/internal/connector/http"
 	"weir/internal/connector/kafka"
 	"weir/internal/connector/postgres"
@@ -78,7 +78,7 @@ func NewSinkRow[S any](k connector.Sink[S], field func(*Sink) *S) SinkRow {
 
 // SinkType is the value of the key sink.
 func SinkType() keys.Type[*Sink] {
-	return keys.Reading(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *keys.Decoder, n keys.Node, key string) (*Sink, error) {
+	return keys.NewType(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *keys.Decoder, n keys.Node, key string) (*Sink, error) {
 		var s Sink
 		var o connector.SinkOptions
 		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace")
@@ -95,13 +95,13 @@ func SinkType() keys.Type[*Sink] {
 		if err == nil {
 			err = o.CheckFormulas(d, n)
 		}
-		s.ByLine = err == nil && OfSink(&s).ByLine
+		s.ByLine = err == nil && SinkTraits(&s).ByLine
 		return &s, err
 	})
 }
 
-// OfSink returns the traits of a sink. It returns none for nil.
-func OfSink(s *Sink) (none connector.SinkTraits) {
+// SinkTraits returns the traits of a sink. It returns none for nil.
+func SinkTraits(s *Sink) (none connector.SinkTraits) {
 	if r := Sinks.find(s); r != nil {
 		return r.traits(s, s.options())
 	}
@@ -110,7 +110,7 @@ func OfSink(s *Sink) (none connector.SinkTraits) {
 
 // OpenSink opens a sink.
 func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
-	if _, err := cron.Zone(s.Zone); err != nil { // A program in Go may have set it.
+	if _, err := cron.LoadZone(s.Zone); err != nil { // A program in Go may have set it.
 		return nil, &stream.ConfigError{Err: err}
 	}
 	env.SinkOptions = s.options()

@@ -1,7 +1,7 @@
 package kinds
 
 import (
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/generate"
@@ -65,8 +65,8 @@ func NewTapRow[S any](k connector.Tap[S], field func(*Tap) *S) TapRow {
 }
 
 // TapType is the value of the key tap.
-func TapType() keys.Type[*Tap] {
-	return keys.Reading(Taps.schema(new(connector.TapOptions).Keys()), func(d *keys.Decoder, n keys.Node, key string) (*Tap, error) {
+func TapType() configkey.Type[*Tap] {
+	return configkey.NewType(Taps.schema(new(connector.TapOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Tap, error) {
 		var t Tap
 		var o connector.TapOptions
 		err := Taps.read(d, n, key, &t, &o, o.Keys())
@@ -88,23 +88,23 @@ func TapType() keys.Type[*Tap] {
 	})
 }
 
-// OfTap returns the traits of a tap. It returns none for nil.
-func OfTap(t *Tap) (none connector.TapTraits) {
+// TapTraits returns the traits of a tap. It returns none for nil.
+func TapTraits(t *Tap) (none connector.TapTraits) {
 	if r := Taps.find(t); r != nil {
 		return r.traits(t, t.options())
 	}
 	return none
 }
 
-// TapsThat lists the kinds that have a trait, for a message.
-func TapsThat(has func(connector.TapTraits) bool) string {
-	return keys.Or(Taps.names(func(i int) bool { return has(Taps[i].typical()) }))
+// FormatTapKinds lists the kinds that have a trait, for a message.
+func FormatTapKinds(has func(connector.TapTraits) bool) string {
+	return configkey.JoinOr(Taps.names(func(i int) bool { return has(Taps[i].typical()) }))
 }
 
 // OpenTap opens a tap that a node can serve.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
-	if OfTap(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) { // It may read the rows of a lake.
+	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) { // It may read the rows of a lake.
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
 	}
 	return Taps.open(t, "tap", env)

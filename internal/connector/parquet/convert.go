@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/field"
-	"weir/internal/base/stamp"
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/timeparse"
 )
 
 // convert appends a value that is not null, unless it does not fit. See rows.token for text. If the type is declared, it does not
@@ -46,7 +46,7 @@ func (s *shape) convert(dst, value, text []byte, declared bool) (_ []byte, fits 
 		t, err := time.Parse(time.DateOnly, string(text))
 		return binary.LittleEndian.AppendUint32(dst, uint32(t.Unix()/daySeconds)), err == nil
 	case kindTimestamp, kindTimestampTZ:
-		t, err := stamp.Read(string(text))
+		t, err := timeparse.Parse(string(text))
 		return binary.LittleEndian.AppendUint64(dst, uint64(t.UnixMicro())), err == nil && (declared || t.Nanosecond()%1000 == 0)
 	}
 	return dst, false
@@ -67,7 +67,7 @@ func parseInt(text []byte) (int64, bool) {
 
 // scaled moves the point of a number to the right. It returns "" unless that gives an integer of at most precision digits.
 func scaled(number []byte, places, precision int) string {
-	if len(number) == 0 || field.NumberLength(number) < len(number) {
+	if len(number) == 0 || fieldpath.NumberLength(number) < len(number) {
 		return ""
 	}
 	if i := bytes.IndexAny(number, "eE"); i >= 0 {

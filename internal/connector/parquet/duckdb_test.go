@@ -78,10 +78,10 @@ func TestDuckDBReadsWhatIsWritten(t *testing.T) {
 			lines = append(lines, fmt.Sprintf(`{"c%d":%s}`, i, c[1]))
 		}
 	}
-	readsAlike(t, finish(t, NewEncoding(columns).NewRows(), lines...))
+	readsAlike(t, finish(t, NewEncoding(columns).NewRowBuffer(), lines...))
 	e := learned(nested...)
-	readsAlike(t, finish(t, e.NewRows()))
-	readsAlike(t, taptest.Must(join(finish(t, e.NewRows(), slices.Repeat(nested, 1000)...), finish(t, e.NewRows(), nested[0]))))
+	readsAlike(t, finish(t, e.NewRowBuffer()))
+	readsAlike(t, taptest.Must(join(finish(t, e.NewRowBuffer(), slices.Repeat(nested, 1000)...), finish(t, e.NewRowBuffer(), nested[0]))))
 
 	// With wrong statistics, a filter would skip rows.
 	const count = "(select count(*) from 'in.parquet' where "

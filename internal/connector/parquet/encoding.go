@@ -9,7 +9,7 @@ import (
 	"github.com/parquet-go/parquet-go/encoding/thrift"
 	"github.com/parquet-go/parquet-go/format"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
 )
@@ -47,11 +47,11 @@ func NewEncoding(columns []connector.Column) connector.FileEncoding {
 
 func (e *encoding) Schema() []byte { return e.stored }
 
-func (e *encoding) Learn(lines [][]byte) {
+func (e *encoding) InferSchema(lines [][]byte) {
 	root := new(shape)
 	for _, line := range lines {
 		if line = jsonl.Trim(line); json.Valid(line) && line[0] == '{' {
-			root.learn(jsonl.Strict(line), 0)
+			root.learn(jsonl.FixUnicode(line), 0)
 		}
 	}
 	for _, f := range root.Fields {
@@ -60,7 +60,7 @@ func (e *encoding) Learn(lines [][]byte) {
 	e.use(root)
 }
 
-func (e *encoding) Restore(schema []byte) error {
+func (e *encoding) RestoreSchema(schema []byte) error {
 	root := new(shape)
 	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.valid(0) {
 		return errors.New("the stored columns are not those of a Parquet sink")
@@ -69,7 +69,7 @@ func (e *encoding) Restore(schema []byte) error {
 	return nil
 }
 
-func (e *encoding) NewRows() connector.Rows { return &rows{encoding: e} }
+func (e *encoding) NewRowBuffer() connector.RowBuffer { return &rows{encoding: e} }
 
 // use makes the fields of root the columns, if it has any.
 func (e *encoding) use(root *shape) {
@@ -96,7 +96,7 @@ func (e *encoding) place(s *shape, path []string, at levels) {
 		s.byName = make(map[string]int)
 		for i, f := range s.Fields {
 			s.byName[f.Name] = i
-			f.label = s.label + field.Spell(f.Name)
+			f.label = s.label + fieldpath.JQSelector(f.Name)
 			e.place(f, append(path, f.Name), levels{at.def + 1, at.rep})
 		}
 	case kindList:

@@ -61,8 +61,8 @@ func (e *encoding) converts(meta *format.FileMetaData) bool {
 	return err != nil || !bytes.Equal(stored, e.stored)
 }
 
-// Extension returns row groups and a new footer. The old footer stays as a gap between row groups, which readers never look at.
-func (e *encoding) Extension(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
+// AppendableSuffix returns row groups and a new footer. The old footer stays as a gap between row groups, which readers never look at.
+func (e *encoding) AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
 	if file.Size() < extendBytesMin {
 		return nil, nil
 	}
@@ -89,7 +89,7 @@ func groupBytes(g format.RowGroup) (size int64) {
 	return size
 }
 
-var errNotOwn = text.BadData("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
+var errNotOwn = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
 
 // readOwnFooter also checks that the chunks of each row group follow each other, as Finish writes them.
 func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
@@ -128,7 +128,7 @@ func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files iter.
 			return err
 		}
 		if all.NumRows > 0 && !reflect.DeepEqual(meta.Schema, all.Schema) {
-			return text.BadData("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
+			return text.BadDataErrorf("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
 		}
 		all.Schema = meta.Schema
 		all.ColumnOrders = meta.ColumnOrders
@@ -155,7 +155,7 @@ func copyGroups(w io.Writer, offset int64, all *format.FileMetaData, files iter.
 		return err
 	}
 	if len(footer) > footerBytesMax || len(all.RowGroups) > math.MaxInt16 {
-		return text.BadData("the Parquet file has no room for more row groups: put {n} in the name")
+		return text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")
 	}
 	_, err = w.Write(footer)
 	return err

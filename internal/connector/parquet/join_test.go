@@ -19,16 +19,16 @@ func TestExtensionsEndWhenTheyWasteTooMuch(t *testing.T) {
 		lines = append(lines, fmt.Sprintf(`{"n":%d}`, random.Int64()))
 	}
 	e := learned(lines[0])
-	file := finish(t, e.NewRows(), lines...)
+	file := finish(t, e.NewRowBuffer(), lines...)
 	extension := func(more []byte) ([]byte, error) {
 		section := func(b []byte) *io.SectionReader { return io.NewSectionReader(bytes.NewReader(b), 0, int64(len(b))) }
-		return e.Extension(section(file), []*io.SectionReader{section(more)})
+		return e.AppendableSuffix(section(file), []*io.SectionReader{section(more)})
 	}
-	if _, err := extension(finish(t, learned(nested...).NewRows(), nested...)); stream.ExitCode(err) != 65 {
+	if _, err := extension(finish(t, learned(nested...).NewRowBuffer(), nested...)); stream.ExitCode(err) != 65 {
 		t.Errorf("other columns: %v", err)
 	}
 	for _, line := range lines[:100] {
-		if tail := taptest.Must(extension(finish(t, e.NewRows(), line))); tail != nil {
+		if tail := taptest.Must(extension(finish(t, e.NewRowBuffer(), line))); tail != nil {
 			file = append(file, tail...)
 			lines = append(lines, line)
 		}

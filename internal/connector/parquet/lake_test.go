@@ -12,7 +12,7 @@ import (
 	"github.com/parquet-go/parquet-go/format"
 	"github.com/pierrec/lz4/v4"
 
-	"weir/internal/base/hive"
+	"weir/internal/base/hivepath"
 	"weir/internal/connector"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
@@ -41,14 +41,14 @@ func TestGuessKeepsDigits(t *testing.T) {
 			return lines
 		}
 		e := NewEncoding(nil)
-		err := e.Restore(learned(rows(c.values)...).Schema())
+		err := e.RestoreSchema(learned(rows(c.values)...).Schema())
 		if err != nil || !bytes.Contains(e.Schema(), []byte(c.kind)) {
 			t.Fatalf("%s: got %s, %v; want %s", c.values, e.Schema(), err, c.kind)
 		}
-		wantLines(t, finish(t, e.NewRows(), rows(c.values)...), rows(c.read)...)
+		wantLines(t, finish(t, e.NewRowBuffer(), rows(c.values)...), rows(c.read)...)
 	}
 	for _, late := range []string{"123456789012345678.91", "0.1234567890123456789", "1e-400"} {
-		if learned(`{"v":0.5}`).NewRows().Add([]byte(`{"v":`+late+"}")) == nil {
+		if learned(`{"v":0.5}`).NewRowBuffer().Add([]byte(`{"v":`+late+"}")) == nil {
 			t.Errorf("a guessed double takes %s", late)
 		}
 	}
@@ -60,7 +60,7 @@ func TestSchemaOfAFile(t *testing.T) {
 		encodings = append(encodings, NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}))
 	}
 	for _, e := range encodings {
-		got, err := e.(connector.SeriesEncoding).SchemaOf("", section(finish(t, e.NewRows(), "{}")))
+		got, err := e.(connector.SeriesEncoding).SchemaOf("", section(finish(t, e.NewRowBuffer(), "{}")))
 		if err != nil || !bytes.Equal(got, e.Schema()) {
 			t.Errorf("got %s, %v; want %s", got, err, e.Schema())
 		}
@@ -69,11 +69,11 @@ func TestSchemaOfAFile(t *testing.T) {
 
 func TestJoinConvertsToDeclaredColumns(t *testing.T) {
 	const row = `{"id":1,"o":{"a":1,"b":2}}`
-	old := finish(t, learned(row).NewRows(), row)
+	old := finish(t, learned(row).NewRowBuffer(), row)
 	for typ, why := range map[string]string{"struct(b double, a int)": "", "struct(a int)": `the column "b"`, "date": "does not fit"} {
 		e := NewEncoding([]connector.Column{{Name: "o", Type: typ}, {Name: "id", Type: "double"}})
 		var out bytes.Buffer
-		err := e.Join(&out, []*io.SectionReader{section(old), section(finish(t, e.NewRows(), `{"id":0.5}`))})
+		err := e.Join(&out, []*io.SectionReader{section(old), section(finish(t, e.NewRowBuffer(), `{"id":0.5}`))})
 		if why == "" {
 			wantLines(t, out.Bytes(), `{"o":{"b":2.0,"a":1},"id":1.0}`, `{"o":null,"id":0.5}`)
 		} else if err == nil || !strings.Contains(err.Error(), why) {
@@ -83,9 +83,9 @@ func TestJoinConvertsToDeclaredColumns(t *testing.T) {
 }
 
 func TestColumnsOfDirectories(t *testing.T) {
-	file := finish(t, learned(`{"n":1}`).NewRows(), `{"n":1}`)
+	file := finish(t, learned(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
 	for want, columns := range map[string][]string{`{"n":1,"app":"web"}`: nil, `{"app":"web","n":1}`: {"app", "n"}, `{"app":"web"}`: {"app"}} {
-		got, err := io.ReadAll(NewReader(Input{File: section(file), Size: int64(len(file)), Columns: columns, Hive: hive.Columns("n=2/app=web/f")}))
+		got, err := io.ReadAll(NewReader(Input{File: section(file), Size: int64(len(file)), Columns: columns, Hive: hivepath.ParseColumns("n=2/app=web/f")}))
 		if string(got) != want+"\n" || err != nil {
 			t.Errorf("got %s, %v; want %s", got, err, want)
 		}
@@ -93,7 +93,7 @@ func TestColumnsOfDirectories(t *testing.T) {
 }
 
 func TestKeyWithoutValue(t *testing.T) {
-	file := finish(t, learned(`{"n":1}`).NewRows(), `{"n":1}`)
+	file := finish(t, learned(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
 	meta, start, err := readFooter[footer](section(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)
@@ -105,7 +105,7 @@ func TestKeyWithoutValue(t *testing.T) {
 }
 
 func TestEncryptedFirstColumn(t *testing.T) {
-	file := finish(t, learned(`{"n":1}`).NewRows(), `{"n":1}`)
+	file := finish(t, learned(`{"n":1}`).NewRowBuffer(), `{"n":1}`)
 	meta, start, err := readFooter[format.FileMetaData](section(file), int64(len(file)))
 	if err != nil {
 		t.Fatal(err)

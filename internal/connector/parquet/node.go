@@ -9,7 +9,7 @@ import (
 	"github.com/parquet-go/parquet-go/deprecated"
 	"github.com/parquet-go/parquet-go/format"
 
-	"weir/internal/base/hive"
+	"weir/internal/base/hivepath"
 )
 
 // schemaDepthMax keeps the levels within a byte.
@@ -141,7 +141,7 @@ func (n *node) unwrap(e *format.SchemaElement) {
 }
 
 // addConstants gives a root the columns that it lacks.
-func (n *node) addConstants(columns []hive.Column) {
+func (n *node) addConstants(columns []hivepath.Column) {
 	for _, c := range columns {
 		if !slices.ContainsFunc(n.children, func(child *node) bool { return child.name == c.Name }) {
 			n.adopt(&node{name: c.Name, key: append(slices.Clip(c.Key), ':'), scalar: true, constant: c.Value})

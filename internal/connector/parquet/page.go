@@ -34,8 +34,8 @@ type page struct {
 	err        error // Finish returns it.
 }
 
-// Pack compresses the columns that have enough for a page.
-func (r *rows) Pack() {
+// EncodePending compresses the columns that have enough for a page.
+func (r *rows) EncodePending() {
 	for i := range r.columns {
 		if c := &r.columns[i]; len(c.data) >= packBytesMin {
 			r.writer.write(r.leaves[i], c)
@@ -43,8 +43,8 @@ func (r *rows) Pack() {
 	}
 }
 
-// Take implements connector.PieceRows.
-func (r *rows) Take(piece connector.PieceRows) {
+// MoveFrom implements connector.ChunkedRowBuffer.
+func (r *rows) MoveFrom(piece connector.ChunkedRowBuffer) {
 	other := piece.(*rows)
 	r.prepare()
 	for i := range other.columns {

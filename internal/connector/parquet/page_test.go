@@ -14,8 +14,8 @@ import (
 // pieced returns a file of large and small pieces, with single rows and misfits between them, and its lines.
 func pieced(t *testing.T) (file []byte, lines []string) {
 	e := learned(nested...)
-	all, piece, serial := e.NewRows().(connector.PieceRows), e.NewRows().(connector.PieceRows), e.NewRows()
-	add := func(to connector.Rows, line string) {
+	all, piece, serial := e.NewRowBuffer().(connector.ChunkedRowBuffer), e.NewRowBuffer().(connector.ChunkedRowBuffer), e.NewRowBuffer()
+	add := func(to connector.RowBuffer, line string) {
 		if to.Add([]byte(`{"s":"x","o":{"l":[[1,2.5]]}}`)) == nil || to.Add([]byte(line)) != nil || serial.Add([]byte(line)) != nil {
 			t.Fatalf("a misfit is taken, or %s is refused", line)
 		}
@@ -25,8 +25,8 @@ func pieced(t *testing.T) (file []byte, lines []string) {
 		for range count {
 			add(piece, nested[i%len(nested)])
 		}
-		piece.Pack()
-		all.Take(piece)
+		piece.EncodePending()
+		all.MoveFrom(piece)
 		add(all, nested[1])
 	}
 	if all.Size() != serial.Size() || piece.Size() != 0 || len(all.(*rows).columns[0].pages) < 3 {

@@ -42,9 +42,9 @@ func explain(name string, err error) error {
 		return err
 	}
 	if why, ok := errors.AsType[refusal](err); ok {
-		return text.BadData("%s %v", name, why)
+		return text.BadDataErrorf("%s %v", name, why)
 	}
-	return text.BadData("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
+	return text.BadDataErrorf("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
 }
 
 // readFooter returns the metadata of a file, and the offset at which that begins.

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 )
 
 // wholeRows is how many rows of a file are never pruned. Steps take the samples for their warnings from the first lines.
@@ -12,7 +12,7 @@ const wholeRows = 1000
 
 // narrowed returns a root with the named fields in their present order, or with the first if there are no names. It returns n if a name is
 // missing, since the warning about a misspelt field looks for a similar name among the others, or if objects may be merged.
-func (n *node) narrowed(to prune.Columns) *node {
+func (n *node) narrowed(to fieldprune.Columns) *node {
 	names := to.Fields
 	for _, name := range names {
 		i := slices.IndexFunc(n.children, func(child *node) bool { return child.name == name })

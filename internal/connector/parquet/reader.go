@@ -6,8 +6,8 @@ import (
 	"io"
 	"sort"
 
-	"weir/internal/base/hive"
-	"weir/internal/base/prune"
+	"weir/internal/base/hivepath"
+	"weir/internal/fieldprune"
 )
 
 // aheadBytes is about how much of a row group is read ahead, over all its columns. A smaller group is read from front to back, which
@@ -22,23 +22,23 @@ type Input struct {
 	Columns []string // nil: all
 	// First and End select the row groups that begin in this range of bytes. An End that is not positive is that of the file.
 	First, End int64
-	Pruning    prune.Columns
-	Hive       []hive.Column // Each row gets those that the file lacks.
+	Pruning    fieldprune.Columns
+	Hive       []hivepath.Column // Each row gets those that the file lacks.
 }
 
-// A Start is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.
-type Start struct{ Row, Offset int64 }
+// RowPosition is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.
+type RowPosition struct{ Row, Offset int64 }
 
 // Reader gives a line of JSON for each row. Positions count the bytes of these lines, so their form must not change.
 type Reader struct {
 	in     Input
-	root   *node      // nil until the footer is read
-	groups []rowGroup // not yet begun
-	group  *rowGroup  // the one that is being read
-	left   int64      // its unread rows
-	at     Start      // of the next row
-	starts []Start    // of the groups that were begun
-	rows   int64      // of all groups in the range
+	root   *node         // nil until the footer is read
+	groups []rowGroup    // not yet begun
+	group  *rowGroup     // the one that is being read
+	left   int64         // its unread rows
+	at     RowPosition   // of the next row
+	starts []RowPosition // of the groups that were begun
+	rows   int64         // of all groups in the range
 
 	whole, narrow *node // root is one of them
 	decided       int64 // the offset up to which root stays
@@ -58,7 +58,7 @@ func NewReader(in Input) *Reader {
 
 // Resume skips the row groups before a Start of an earlier Reader, and returns the offset of the next Read. That is 0 if no group begins
 // there any more. It must be called before Read.
-func (r *Reader) Resume(at Start) int64 {
+func (r *Reader) Resume(at RowPosition) int64 {
 	r.open()
 	row := int64(0)
 	for i, g := range r.groups {
@@ -72,16 +72,16 @@ func (r *Reader) Resume(at Start) int64 {
 	return r.at.Offset
 }
 
-// StartOf returns the start of the row group that has an offset which was read.
-func (r *Reader) StartOf(offset int64) Start {
+// RowGroupStart returns the start of the row group that has an offset which was read.
+func (r *Reader) RowGroupStart(offset int64) RowPosition {
 	if i := sort.Search(len(r.starts), func(i int) bool { return r.starts[i].Offset > offset }); i > 0 {
 		return r.starts[i-1]
 	}
-	return Start{}
+	return RowPosition{}
 }
 
-// Taken estimates how many bytes of the range have become lines.
-func (r *Reader) Taken() int64 {
+// BytesConsumed estimates how many bytes of the range have become lines.
+func (r *Reader) BytesConsumed() int64 {
 	return int64(float64(r.in.End-r.in.First) * (float64(r.at.Row) / float64(max(r.rows, 1))))
 }
 

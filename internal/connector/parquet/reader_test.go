@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 	"weir/stream"
 )
 
 func TestColumns(t *testing.T) {
-	file := finish(t, learned(nested...).NewRows(), nested[1])
+	file := finish(t, learned(nested...).NewRowBuffer(), nested[1])
 	if got, err := linesOf(file, "m", "n", "m"); err != nil || got != `{"m":[],"n":null}`+"\n" {
 		t.Errorf("got %s, %v", got, err)
 	}
@@ -21,9 +21,9 @@ func TestColumns(t *testing.T) {
 }
 
 func TestObjectsThatMayBeMergedKeepRowsWhole(t *testing.T) {
-	file := finish(t, learned(nested...).NewRows(), nested...)
+	file := finish(t, learned(nested...).NewRowBuffer(), nested...)
 	for name, prunes := range map[string]bool{"n": true, "s": true, "o": false, "m": false, "j": false} {
-		pruning := prune.Columns{Gate: prune.NewGate(), Fields: []string{name}, Merges: true}
+		pruning := fieldprune.Columns{Gate: fieldprune.NewGate(), Fields: []string{name}, Merges: true}
 		r := NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Pruning: pruning})
 		if r.open(); r.err != nil || (r.narrow != r.whole) != prunes {
 			t.Errorf("%s: want pruning %v, %v", name, prunes, r.err)
@@ -32,7 +32,7 @@ func TestObjectsThatMayBeMergedKeepRowsWhole(t *testing.T) {
 }
 
 func TestCutFile(t *testing.T) {
-	file := finish(t, learned(nested...).NewRows(), nested...)
+	file := finish(t, learned(nested...).NewRowBuffer(), nested...)
 	for size := range len(file) {
 		if got, err := linesOf(file[:size]); got != "" || stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "cut short") {
 			t.Fatalf("%d bytes: %q, %v", size, got, err)
@@ -64,10 +64,10 @@ func survivesDamage(t *testing.T, file []byte) {
 }
 
 func TestDamagedFile(t *testing.T) {
-	survivesDamage(t, finish(t, learned(nested...).NewRows(), nested...))
+	survivesDamage(t, finish(t, learned(nested...).NewRowBuffer(), nested...))
 }
 
 func FuzzReader(f *testing.F) {
-	f.Add(finish(f, learned(nested...).NewRows(), nested...))
+	f.Add(finish(f, learned(nested...).NewRowBuffer(), nested...))
 	f.Fuzz(survives)
 }

@@ -151,7 +151,7 @@ func appendString(dst, v []byte) []byte {
 // appendJSON makes a string of a value that only claims to be JSON.
 func appendJSON(dst, v []byte) []byte {
 	out := bytes.NewBuffer(dst)
-	if json.Compact(out, jsonl.Strict(v)) != nil {
+	if json.Compact(out, jsonl.FixUnicode(v)) != nil {
 		return appendString(dst, v)
 	}
 	return out.Bytes()

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
 )
@@ -106,7 +106,7 @@ func (r *rows) takes(c byte) bool {
 // token takes a value, or returns nil if that is not valid. text is the content of a string, and else the value too.
 func (r *rows) token() (value, text []byte) {
 	first := r.peek()
-	if n := field.ScalarLength(r.rest); n > 0 {
+	if n := fieldpath.ScalarLength(r.rest); n > 0 {
 		value = r.rest[:n]
 		r.rest = r.rest[n:]
 		if first == '"' {
@@ -114,13 +114,13 @@ func (r *rows) token() (value, text []byte) {
 		}
 		return value, value
 	}
-	value = field.First(r.rest)
+	value = fieldpath.FirstValue(r.rest)
 	r.rest = r.rest[len(value):]
 	if !json.Valid(value) {
 		return nil, nil
 	}
-	value = jsonl.Strict(value)
-	return value, field.AppendText(nil, value)
+	value = jsonl.FixUnicode(value)
+	return value, fieldpath.AppendUnquoted(nil, value)
 }
 
 // enter adds an entry to each column of a shape.
@@ -167,7 +167,7 @@ func (r *rows) misfit(s *shape, value []byte) error {
 	if r.declared {
 		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.label, value, name)
 	}
-	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink", s.label, value, connector.FirstRows, name)
+	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink", s.label, value, connector.InferredSchemaPhrase, name)
 }
 
 // list takes what follows an opening bracket.
@@ -246,5 +246,5 @@ func (r *rows) name(s *shape, expected int) (int, error) {
 		return -1, nil
 	}
 	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: name all by columns on the sink",
-		s.label, field.Spell(string(name)), connector.FirstRows)
+		s.label, fieldpath.JQSelector(string(name)), connector.InferredSchemaPhrase)
 }

@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
 const (
@@ -188,7 +188,7 @@ func (s *shape) learn(value []byte, depth int) {
 	default:
 		s.Kind = k
 	}
-	for name, child := range field.Members(value) {
+	for name, child := range fieldpath.Members(value) {
 		i, known := s.byName[string(name)]
 		if !known && len(s.Fields) == fieldsMax {
 			continue

@@ -19,8 +19,8 @@ import (
 // convertBytes is the size of the row groups of a converted file, before compression.
 const convertBytes = 16 << 20
 
-// Has implements connector.SeriesEncoding.
-func (e *encoding) Has(column string) bool {
+// HasColumn implements connector.SeriesEncoding.
+func (e *encoding) HasColumn(column string) bool {
 	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *shape) bool { return f.Name == column })
 }
 
@@ -122,7 +122,7 @@ func (e *encoding) converted(file *io.SectionReader, schema []format.SchemaEleme
 	return func(yield func(*io.SectionReader, error) bool) {
 		old, err := shapeOfFile(schema)
 		if err == nil && e.root.lacks(old) != "" {
-			err = text.BadData("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.lacks(old))
+			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.lacks(old))
 		}
 		if err != nil {
 			yield(nil, err)
@@ -141,7 +141,7 @@ func (e *encoding) converted(file *io.SectionReader, schema []format.SchemaEleme
 
 // convertSome returns a file with the next lines.
 func (e *encoding) convertSome(lines *bufio.Reader) (file []byte, more bool, _ error) {
-	rows := e.NewRows()
+	rows := e.NewRowBuffer()
 	for rows.Size() < convertBytes {
 		line, err := lines.ReadBytes('\n')
 		if err == io.EOF {
@@ -152,7 +152,7 @@ func (e *encoding) convertSome(lines *bufio.Reader) (file []byte, more bool, _ e
 		}
 		err = rows.Add(line)
 		if err != nil {
-			return nil, false, text.BadData("in a row that it has, %w", err)
+			return nil, false, text.BadDataErrorf("in a row that it has, %w", err)
 		}
 	}
 	more = rows.Size() >= convertBytes

@@ -14,7 +14,7 @@ const createdBy = "weir version 1.0.0"
 // Finish returns a file with one row group.
 func (r *rows) Finish() ([]byte, error) {
 	if r.root == nil { // No row has told the columns, and readers refuse a file without any.
-		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRows().Finish()
+		return NewEncoding([]connector.Column{{Name: "empty", Type: string(kindText)}}).NewRowBuffer().Finish()
 	}
 	file := []byte(magic)
 	meta := &format.FileMetaData{Version: 1, Schema: r.schema, NumRows: r.count, CreatedBy: createdBy}

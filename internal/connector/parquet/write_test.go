@@ -19,11 +19,11 @@ func learned(lines ...string) connector.FileEncoding {
 	for _, line := range lines {
 		first = append(first, []byte(line))
 	}
-	e.Learn(first)
+	e.InferSchema(first)
 	return e
 }
 
-func finish(t testing.TB, rows connector.Rows, lines ...string) []byte {
+func finish(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
 	t.Helper()
 	for _, line := range lines {
 		if err := rows.Add([]byte(line)); err != nil {
@@ -83,7 +83,7 @@ var conversions = [][3]string{
 
 func TestDeclaredTypes(t *testing.T) {
 	for _, c := range conversions {
-		rows := NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}).NewRows()
+		rows := NewEncoding([]connector.Column{{Name: "v", Type: c[0]}}).NewRowBuffer()
 		err := rows.Add([]byte(`{"other":[1],"v":` + c[1] + "}"))
 		if (err != nil) != (c[2] == "") {
 			t.Errorf("%s as %s: %v", c[1], c[0], err)
@@ -110,18 +110,18 @@ func TestLearningLosesNothing(t *testing.T) {
 			lines = append(lines, `{"v":`+v+"}")
 		}
 		restored := NewEncoding(nil)
-		if err := restored.Restore(learned(lines...).Schema()); err != nil {
+		if err := restored.RestoreSchema(learned(lines...).Schema()); err != nil {
 			t.Fatal(err)
 		}
-		wantLines(t, finish(t, restored.NewRows(), lines...), lines...)
+		wantLines(t, finish(t, restored.NewRowBuffer(), lines...), lines...)
 	}
-	if e := learned("text", "[1]", "{}"); e.Schema() != nil || e.NewRows().Add([]byte("{}")) == nil {
+	if e := learned("text", "[1]", "{}"); e.Schema() != nil || e.NewRowBuffer().Add([]byte("{}")) == nil {
 		t.Error("columns were learned without a row")
 	}
 }
 
 func TestMisfitLeavesNoTrace(t *testing.T) {
-	rows := learned(nested...).NewRows()
+	rows := learned(nested...).NewRowBuffer()
 	var want []string
 	for line, why := range map[string]string{
 		`{"s":"x","n":"1"}`:              `.n is "1", but the first rows gave it the type bigint`,
@@ -147,15 +147,15 @@ func TestMisfitLeavesNoTrace(t *testing.T) {
 
 func TestJoin(t *testing.T) {
 	e := learned(nested...)
-	file := finish(t, e.NewRows())
+	file := finish(t, e.NewRowBuffer())
 	for _, line := range nested {
 		var err error
-		if file, err = join(file, finish(t, e.NewRows(), line)); err != nil {
+		if file, err = join(file, finish(t, e.NewRowBuffer(), line)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	wantLines(t, file, nested...)
-	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRows(), `{"n":1}`)} {
+	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRowBuffer(), `{"n":1}`)} {
 		if _, err := join(other, file); stream.ExitCode(err) != 65 {
 			t.Errorf("joining another file: %v", err)
 		}
@@ -169,7 +169,7 @@ func FuzzRows(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, first, line, typ string) {
 		for _, e := range []connector.FileEncoding{learned(first), NewEncoding([]connector.Column{{Name: "o", Type: typ}})} {
-			rows := e.NewRows()
+			rows := e.NewRowBuffer()
 			if rows.Add([]byte(line)) != nil {
 				continue
 			}
@@ -183,11 +183,11 @@ func FuzzRows(f *testing.F) {
 
 // A file without rows needs no known columns, and rows with any columns can follow it.
 func TestFileWithoutRows(t *testing.T) {
-	empty := finish(t, NewEncoding(nil).NewRows())
+	empty := finish(t, NewEncoding(nil).NewRowBuffer())
 	if got, err := linesOf(empty); got != "" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	file, err := join(empty, finish(t, learned(nested...).NewRows(), nested...))
+	file, err := join(empty, finish(t, learned(nested...).NewRowBuffer(), nested...))
 	if err != nil {
 		t.Fatal(err)
 	}

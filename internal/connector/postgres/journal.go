@@ -15,7 +15,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 )
 
 // journal is the write-ahead log of one generation. It has a file for each page whose records may have been sent and are not all acked.
@@ -101,8 +101,8 @@ func (j *journal) write(m mark, c *cutter, last bool) error {
 	if err = binary.Write(f, binary.LittleEndian, head); err == nil {
 		_, err = io.Copy(f, io.MultiReader(bytes.NewReader(position), c.contents()))
 	}
-	if err = errors.Join(err, wholefile.Fill(f, nil, true)); err == nil {
-		err = wholefile.Rename(f.Name(), j.path(m.number), true)
+	if err = errors.Join(err, atomicfile.WriteAndClose(f, nil, true)); err == nil {
+		err = atomicfile.Rename(f.Name(), j.path(m.number), true)
 	}
 	if err != nil {
 		return onDisk(err)
@@ -153,7 +153,7 @@ func (j *journal) markStale() error {
 	for _, block := range j.receipts.all() {
 		text = fmt.Append(text, " ", block)
 	}
-	if err := wholefile.Replace(j.prefix+staleFile, text, false); err != nil {
+	if err := atomicfile.Replace(j.prefix+staleFile, text, false); err != nil {
 		return onDisk(err)
 	}
 	return nil

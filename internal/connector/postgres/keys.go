@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
 	"weir/stream"
@@ -15,8 +15,8 @@ import (
 // pollMax is the longest time between two looks at a table.
 const pollMax = 24 * time.Hour
 
-func urlKey(to *connector.URL, edit keys.Edit) keys.Key {
-	return connector.URLType("postgres", "postgresql").Into(to, edit, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+func urlKey(to *connector.URL, edit keys.EditEffect) keys.Key {
+	return connector.URLType("postgres", "postgresql").Bind(to, edit, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
 }
 
 // TapSettings reads rows of Postgres. Either Table or Query is set.
@@ -30,11 +30,11 @@ type TapSettings struct {
 
 func (s *TapSettings) keys() keys.Set {
 	return keys.Set{
-		"url":    urlKey(&s.URL, keys.Rereads),
-		"table":  keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Locates, "The table or view, as NAME or SCHEMA.NAME."),
-		"cursor": keys.Reading(keys.OneOrMore, readCursor).Into(&s.Cursor, keys.Rereads, "The columns whose values grow with each new or changed row (default: the primary key)."),
-		"poll":   keys.Duration(pollMax).Into(&s.Poll, keys.Tunes, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
-		"query":  keys.Reading(keys.TextSchema, readQuery).Into(&s.Query, keys.Rereads, "A SELECT that is read once, in place of a table."),
+		"url":    urlKey(&s.URL, keys.ResetsPosition),
+		"table":  keys.NewType(keys.TextSchema, readRelation).Bind(&s.Table, keys.ChangesLocation, "The table or view, as NAME or SCHEMA.NAME."),
+		"cursor": keys.NewType(keys.TextOrListSchema, readCursor).Bind(&s.Cursor, keys.ResetsPosition, "The columns whose values grow with each new or changed row (default: the primary key)."),
+		"poll":   keys.Duration(pollMax).Bind(&s.Poll, keys.TuningOnly, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
+		"query":  keys.NewType(keys.TextSchema, readQuery).Bind(&s.Query, keys.ResetsPosition, "A SELECT that is read once, in place of a table."),
 	}
 }
 
@@ -59,20 +59,20 @@ var TapKind = connector.Tap[*TapSettings]{
 		if env.DataDir != "" {
 			cfg.JournalDir = filepath.Join(env.DataDir, "postgres", env.Pipeline, env.Role)
 		}
-		return New(cfg)
+		return NewTap(cfg)
 	},
 }
 
 func checkTap(d *keys.Decoder, n keys.Node, t *TapSettings) error {
-	switch seen := keys.Of(n); {
+	switch seen := keys.KeyNodes(n); {
 	case t.URL == "" || t.Table == "" && t.Query == "":
-		return d.Fail(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
+		return d.Errorf(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
 	case t.Table != "" && t.Query != "":
-		return d.Fail(seen["query"], "postgres has table and query: leave one out")
+		return d.Errorf(seen["query"], "postgres has table and query: leave one out")
 	case t.Query != "" && t.Cursor != nil:
-		return d.Fail(seen["cursor"], "postgres has cursor, which goes with table: make a view of the query, and name that as the table")
+		return d.Errorf(seen["cursor"], "postgres has cursor, which goes with table: make a view of the query, and name that as the table")
 	case t.Query != "" && t.Poll > 0:
-		return d.Fail(seen["poll"], "postgres has poll, which goes with table: make a view of the query, and name that as the table")
+		return d.Errorf(seen["poll"], "postgres has poll, which goes with table: make a view of the query, and name that as the table")
 	}
 	return nil
 }
@@ -81,8 +81,8 @@ func checkTap(d *keys.Decoder, n keys.Node, t *TapSettings) error {
 func readRelation(d *keys.Decoder, n keys.Node, _ string) (string, error) {
 	s, err := d.Text(n, "table")
 	parts := strings.Split(s, ".")
-	if err == nil && (len(parts) > 2 || slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > table.NameBytesMax })) {
-		err = d.Fail(n, "table is %q: write it as NAME or SCHEMA.NAME, each of %d bytes at most", keys.Clip(s), table.NameBytesMax)
+	if err == nil && (len(parts) > 2 || slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > table.MaxNameBytes })) {
+		err = d.Errorf(n, "table is %q: write it as NAME or SCHEMA.NAME, each of %d bytes at most", keys.Truncate(s), table.MaxNameBytes)
 	}
 	return s, err
 }
@@ -94,10 +94,10 @@ func readCursor(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
 		return []string{name}, err
 	}
 	var before []string
-	return keys.Items(d, n, "cursor", "[updated_at, id]", func(v keys.Node) (string, error) {
+	return keys.DecodeList(d, n, "cursor", "[updated_at, id]", func(v keys.Node) (string, error) {
 		name, err := d.Text(v, "a column of cursor")
 		if err == nil && slices.Contains(before, name) {
-			err = d.Fail(v, "cursor has %s twice", keys.Clip(name))
+			err = d.Errorf(v, "cursor has %s twice", keys.Truncate(name))
 		}
 		before = append(before, name)
 		return name, err
@@ -114,7 +114,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return table.Keys(&s.Table, 2, &s.Columns).With(keys.Set{"url": urlKey(&s.URL, keys.Locates)})
+	return table.ConfigKeys(&s.Table, 2, &s.Columns).With(keys.Set{"url": urlKey(&s.URL, keys.ChangesLocation)})
 }
 
 // SinkKind fills a table.
@@ -126,16 +126,16 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		Needs:   []string{"url", "table"},
 		Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: lines}",
 		Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings) (err error) {
-			s.Upsert, err = table.ReadUpsert(d, n, s.Columns)
+			s.Upsert, err = table.DecodeUpsert(d, n, s.Columns)
 			return err
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		cfg := table.ConfigOf(s.Table, s.Columns, s.Upsert, env)
+		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
 		sink, err := NewSink(string(s.URL), cfg)
-		return table.WarnMissing(sink, cfg.Columns, env.Log), err
+		return table.WarnOfNullColumns(sink, cfg.Columns, env.Log), err
 	},
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -26,11 +26,11 @@ type LookupSettings struct {
 }
 
 // LookupType reads LookupSettings.
-var LookupType = keys.Object[LookupSettings]{
-	Keys: func(s *LookupSettings) keys.Set {
-		return keys.Set{
-			"url":   urlKey(&s.URL, keys.Computes),
-			"table": keys.Reading(keys.TextSchema, readRelation).Into(&s.Table, keys.Computes, "The table or view, as NAME or SCHEMA.NAME."),
+var LookupType = configkey.Object[LookupSettings]{
+	Keys: func(s *LookupSettings) configkey.Set {
+		return configkey.Set{
+			"url":   urlKey(&s.URL, configkey.ChangesResults),
+			"table": configkey.NewType(configkey.TextSchema, readRelation).Bind(&s.Table, configkey.ChangesResults, "The table or view, as NAME or SCHEMA.NAME."),
 		}
 	},
 	Needs:   []string{"url", "table"},
@@ -172,7 +172,7 @@ func mayFit(oid uint32, text string) bool {
 // mayBeOfValue reports whether the server may have refused a value. The types of extensions use any SQLSTATE for that.
 func mayBeOfValue(err error) bool {
 	pe, ok := errors.AsType[*pgconn.PgError](err)
-	return ok && MeaningOf(pe) != store.Passes && pe.Code != TimedOut
+	return ok && ClassifyError(pe) != store.Transient && pe.Code != CodeQueryCanceled
 }
 
 // valid returns those texts that are values of a type. It finds them by bisection. The transaction may have failed before.

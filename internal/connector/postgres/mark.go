@@ -48,7 +48,7 @@ func (m mark) append(b []byte) []byte {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
 	for _, k := range [...]key{m.from.key, m.to.key, m.after} {
-		b = varint.AppendText(b, k)
+		b = varint.AppendBytes(b, k)
 	}
 	for _, n := range [...]int64{m.identity, m.journal, m.number} {
 		b = binary.AppendUvarint(b, uint64(n))
@@ -62,12 +62,12 @@ func parseMark(b []byte) (m mark) {
 		return mark{}
 	}
 	r := varint.Reader{Rest: b[1:]}
-	m.how, m.files, m.from.xid, m.to.xid = uint32(r.Number()), int64(r.Number()), int64(r.Number()), int64(r.Number())
-	m.from.key, m.to.key, m.after = key(r.Text()), key(r.Text()), key(r.Text())
+	m.how, m.files, m.from.xid, m.to.xid = uint32(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
+	m.from.key, m.to.key, m.after = key(r.Bytes()), key(r.Bytes()), key(r.Bytes())
 	if len(r.Rest) > 0 {
-		m.identity = int64(r.Number())
-		m.journal = int64(r.Number())
-		m.number = int64(r.Number())
+		m.identity = int64(r.Uvarint())
+		m.journal = int64(r.Uvarint())
+		m.number = int64(r.Uvarint())
 	}
 	if r.Short {
 		return mark{}

@@ -39,9 +39,9 @@ type Config struct {
 	Log        *slog.Logger // nil: discard
 }
 
-// New returns a tap whose lines are rows, as JSON objects. It has one partition, which all nodes of its role see, and connects when that
+// NewTap returns a tap whose lines are rows, as JSON objects. It has one partition, which all nodes of its role see, and connects when that
 // is read. It waits for a server that is away. A server that refuses it is a *stream.ConfigError. No error shows the URL's password.
-func New(cfg Config) (stream.Tap, error) {
+func NewTap(cfg Config) (stream.Tap, error) {
 	src, err := newSource(cfg, application)
 	switch {
 	case err != nil:

@@ -88,7 +88,7 @@ func (d *database) tap(cfg Config) stream.Tap {
 		cfg.URL = "postgres://reader:hidden@" + d.server.Addr + "/postgres"
 	}
 	cfg.Log, cfg.Dir = slog.New(slog.NewTextHandler(&d.log, nil)), d.TempDir()
-	tap, err := New(cfg)
+	tap, err := NewTap(cfg)
 	d.check(err)
 	if table, ok := tap.(tableTap); ok {
 		table.slow = 50 * time.Millisecond
@@ -210,13 +210,13 @@ func testCopies(d *database) {
 		lines, _ := d.read(Config{Query: "TABLE original"}, nil, -1)
 		s, err := NewSink(d.server.URL(), table.Config{Table: "copy", Columns: []table.Column{{Name: "value", JSON: "value"}}})
 		d.check(err)
-		for _, rows := range []int{1, CopyRowsMin} {
+		for _, rows := range []int{1, MinCopyRows} {
 			block := stream.Out{Body: []byte(strings.Join(slices.Repeat(lines, rows), "\n"))}
 			err = errors.Join(err, s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{}))
 		}
 		d.check(s.Close())
 		same := d.texts(`SELECT '' FROM copy c JOIN original o ON c.value::text IS NOT DISTINCT FROM o.value::text`)
-		if err != nil || len(same) != 1+CopyRowsMin {
+		if err != nil || len(same) != 1+MinCopyRows {
 			d.Errorf("%s: %d rows are the same: %.300v", value, len(same), err)
 		}
 	}
@@ -234,26 +234,26 @@ func testNulls(d *database) {
 		block := stream.Out{Body: []byte(line + strings.Repeat("\n"+line, rows-1))}
 		return s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{})
 	}
-	for _, rows := range []int{2, CopyRowsMin} {
+	for _, rows := range []int{2, MinCopyRows} {
 		d.check(write(`{"a":null,"in":{"b":null}}`, rows))
 	}
 	if err := write(`{"in":{"b":null}}`, 1); !stream.IsPoison(err) {
 		d.Errorf("a missing field gives %v", err)
 	}
-	if n := len(d.texts(`SELECT '' FROM nulls WHERE a = 'null' AND b::text = 'null' AND c IS NULL`)); n != 2+CopyRowsMin {
+	if n := len(d.texts(`SELECT '' FROM nulls WHERE a = 'null' AND b::text = 'null' AND c IS NULL`)); n != 2+MinCopyRows {
 		d.Errorf("%d rows are right", n)
 	}
 }
 
 func TestErrorsOfPgBouncer(t *testing.T) {
-	for message, want := range map[string]store.Meaning{
-		"password authentication failed":                store.Lasts,
-		"SASL authentication failed":                    store.Lasts,
-		"no such database: app":                         store.Lasts,
-		"no more connections allowed (max_client_conn)": store.Passes,
-		"query_wait_timeout":                            store.Passes,
+	for message, want := range map[string]store.ErrorClass{
+		"password authentication failed":                store.Permanent,
+		"SASL authentication failed":                    store.Permanent,
+		"no such database: app":                         store.Permanent,
+		"no more connections allowed (max_client_conn)": store.Transient,
+		"query_wait_timeout":                            store.Transient,
 	} {
-		if got := MeaningOf(&pgconn.PgError{Code: protocolViolation, Message: message}); got != want {
+		if got := ClassifyError(&pgconn.PgError{Code: protocolViolation, Message: message}); got != want {
 			t.Errorf("%s: got %v, want %v", message, got, want)
 		}
 	}

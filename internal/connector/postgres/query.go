@@ -12,8 +12,8 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"weir/internal/base/quota"
 	"weir/internal/connector/text"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
@@ -41,7 +41,7 @@ const queryMarkVersion = 'q'
 
 func parseQueryMark(at stream.Position) (m queryMark, err error) {
 	if _, err := binary.Decode(at, binary.LittleEndian, &m); err != nil || m.Version != queryMarkVersion {
-		return m, text.BadData("the position of its earlier run is damaged, or of a later release")
+		return m, text.BadDataErrorf("the position of its earlier run is damaged, or of a later release")
 	}
 	return m, nil
 }
@@ -101,7 +101,7 @@ func (r *queryReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 		}
 	}
 	for !r.empty() {
-		r.rowsMax = quota.Lines(ctx)
+		r.rowsMax = linelimit.LineCap(ctx)
 		if r.taken < r.mark.Taken { // A limit may have ended the last acked block early.
 			r.rowsMax = int(r.mark.Taken - r.taken)
 		}
@@ -140,7 +140,7 @@ func (r *queryReader) run(ctx context.Context) error {
 		return err
 	}
 	if r.mark.Version != 0 && got != r.mark.Result {
-		return r.tap.named(text.BadData("it was interrupted, and now its rows, their order or the size of records differ, so the output " +
+		return r.tap.named(text.BadDataErrorf("it was interrupted, and now its rows, their order or the size of records differ, so the output " +
 			"cannot be completed: start over with --from-start, or read a table, which can resume"))
 	}
 	r.mark.Version, r.mark.Result, r.ran = queryMarkVersion, got, true

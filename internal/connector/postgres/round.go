@@ -29,7 +29,7 @@ const (
 
 // beginRound waits for the next poll, and gives the mark its bound if there are new rows.
 func (r *tableReader) beginRound(ctx context.Context) error {
-	if err := text.Rest(ctx, time.Until(r.began.Add(r.Poll))); err != nil {
+	if err := text.SleepIdle(ctx, time.Until(r.began.Add(r.Poll))); err != nil {
 		return err
 	}
 	r.began = time.Now()
@@ -72,7 +72,7 @@ func (r *tableReader) beginRound(ctx context.Context) error {
 				r.Log.Warn("new rows wait for an open transaction, which may still commit earlier rows", "tap", r.name, "for", open[0].words)
 			}
 		}
-		if err := text.Rest(ctx, pause.Next()); err != nil {
+		if err := text.SleepIdle(ctx, pause.Next()); err != nil {
 			return err
 		}
 	}

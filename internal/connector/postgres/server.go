@@ -49,41 +49,41 @@ const protocolViolation = "08P01"
 
 var refusedLogin = regexp.MustCompile(`(?i)^(\S+ )?(authentication|auth) failed|^no such (user|database)|^login rejected|^SSL required|^unsupported startup parameter`)
 
-// TimedOut is the SQLSTATE of a statement that was cancelled.
-const TimedOut = "57014"
+// CodeQueryCanceled is the SQLSTATE of a statement that was cancelled.
+const CodeQueryCanceled = "57014"
 
 // sqlStates are the classes and codes of SQLSTATE that tell (PostgreSQL manual, appendix A).
-var sqlStates = map[string]store.Meaning{
-	"08": store.Passes,   // connection
-	"0A": store.Lasts,    // feature not supported
-	"22": store.OfRecord, // data
-	"23": store.OfRecord, // integrity constraint
-	"25": store.Passes,   // transaction state: a standby, or a transaction that took too long
-	"26": store.Passes,   // a prepared statement that is on another connection
-	"28": store.Lasts,    // who we are
-	"3D": store.Lasts,    // database
-	"3F": store.Lasts,    // schema
-	"40": store.Passes,   // rolled back: deadlock, serialization
-	"42": store.Lasts,    // syntax or access
-	"44": store.OfRecord, // check option of a view
-	"53": store.Passes,   // resources
-	"57": store.Passes,   // an operator's: shutdown
-	"58": store.Passes,   // the server's system
+var sqlStates = map[string]store.ErrorClass{
+	"08": store.Transient, // connection
+	"0A": store.Permanent, // feature not supported
+	"22": store.BadRecord, // data
+	"23": store.BadRecord, // integrity constraint
+	"25": store.Transient, // transaction state: a standby, or a transaction that took too long
+	"26": store.Transient, // a prepared statement that is on another connection
+	"28": store.Permanent, // who we are
+	"3D": store.Permanent, // database
+	"3F": store.Permanent, // schema
+	"40": store.Transient, // rolled back: deadlock, serialization
+	"42": store.Permanent, // syntax or access
+	"44": store.BadRecord, // check option of a view
+	"53": store.Transient, // resources
+	"57": store.Transient, // an operator's: shutdown
+	"58": store.Transient, // the server's system
 
-	"2200H":  store.Unknown, // a sequence is used up
-	"42P05":  store.Passes,  // a prepared statement of another: a pooler gave us its connection
-	"55P03":  store.Passes,  // a lock
-	"57P04":  store.Lasts,   // the database was dropped
-	TimedOut: store.Unknown,
+	"2200H":           store.Unclassified, // a sequence is used up
+	"42P05":           store.Transient,    // a prepared statement of another: a pooler gave us its connection
+	"55P03":           store.Transient,    // a lock
+	"57P04":           store.Permanent,    // the database was dropped
+	CodeQueryCanceled: store.Unclassified,
 }
 
 // inFunction matches the context of an error that comes from a user's function, such as a trigger.
 var inFunction = regexp.MustCompile(`(?m)^(PL/|SQL)`)
 
-// MeaningOf is the meaning of an error of Postgres.
-func MeaningOf(e *pgconn.PgError) store.Meaning {
+// ClassifyError is the meaning of an error of Postgres.
+func ClassifyError(e *pgconn.PgError) store.ErrorClass {
 	if e.Code == protocolViolation && refusedLogin.MatchString(e.Message) {
-		return store.Lasts
+		return store.Permanent
 	}
 	m, ok := sqlStates[e.Code]
 	if !ok {
@@ -94,11 +94,11 @@ func MeaningOf(e *pgconn.PgError) store.Meaning {
 		"ExecWithCheckOptions", // a policy may refuse one row or all
 		"int84", "int82":       // a default, mostly a sequence, has outgrown its column
 		if e.Code != "44000" || e.Routine != "ExecWithCheckOptions" {
-			return store.Unknown
+			return store.Unclassified
 		}
 	}
-	if m != store.Passes && inFunction.MatchString(e.Where) {
-		return store.Unknown
+	if m != store.Transient && inFunction.MatchString(e.Where) {
+		return store.Unclassified
 	}
 	return m
 }

@@ -89,7 +89,7 @@ func (s *session) insist(ctx context.Context, do func(context.Context) error) er
 		if s.fault(err.Error()); !warned {
 			s.Log.Warn("postgres cannot be read, trying again", "err", err)
 		}
-		if err := text.Rest(ctx, pause.Next()); err != nil {
+		if err := text.SleepIdle(ctx, pause.Next()); err != nil {
 			return err
 		}
 	}
@@ -117,11 +117,11 @@ func (s *session) judge(err error) error {
 		return connectionError(err)
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
-	switch m := MeaningOf(pe); {
-	case m == store.Passes && pe.Code != readOnly, pe.Code == TimedOut && s.Query == "": // a table is then read in smaller pages
+	switch m := ClassifyError(pe); {
+	case m == store.Transient && pe.Code != readOnly, pe.Code == CodeQueryCanceled && s.Query == "": // a table is then read in smaller pages
 		return err
-	case m == store.OfRecord:
-		return text.BadData("%v", err)
+	case m == store.BadRecord:
+		return text.BadDataErrorf("%v", err)
 	}
 	return &stream.ConfigError{Err: err}
 }

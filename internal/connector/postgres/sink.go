@@ -45,7 +45,7 @@ func NewSink(url string, of table.Config) (stream.Sink, error) {
 	}
 	s := &sink{
 		cfg: cfg, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
-		written: of.Table, statementRows: table.RowsMax,
+		written: of.Table, statementRows: table.MaxBatchRows,
 		name: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
 	}
 	s.Writer = table.NewWriter(s, of)
@@ -73,17 +73,17 @@ func (s *sink) IsOpen() bool { return s.conn != nil }
 func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transaction) error) error {
 	try, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	clock := time.AfterFunc(store.Timeout, func() { cancel(fmt.Errorf("no answer for %v", store.Timeout)) })
+	clock := time.AfterFunc(store.ResponseTimeout, func() { cancel(fmt.Errorf("no answer for %v", store.ResponseTimeout)) })
 	defer clock.Stop()
 	err := s.connect(try)
 	if err != nil {
 		err = s.judge(err)
-	} else if err = s.work(try, apart, do, clock); err != nil && !store.IsJudged(err) {
+	} else if err = s.work(try, apart, do, clock); err != nil && !store.HasErrorClass(err) {
 		err = s.judge(err)
 	}
 	switch {
 	case err == nil:
-		s.statementRows = min(s.statementRows+s.statementRows/32+1, table.RowsMax)
+		s.statementRows = min(s.statementRows+s.statementRows/32+1, table.MaxBatchRows)
 	case ctx.Err() != nil:
 		s.drop()
 		return context.Cause(ctx)
@@ -132,7 +132,7 @@ func (s *sink) insertApart(ctx context.Context, tx pgx.Tx, part []table.Row, clo
 		return err
 	}
 	pe, _ := errors.AsType[*pgconn.PgError](failed)
-	if failed = s.judge(failed); !store.IsRefusal(failed) {
+	if failed = s.judge(failed); !store.MayBeBadRecord(failed) {
 		return failed
 	}
 	if _, err := tx.Exec(ctx, "ROLLBACK TO weir"); err != nil {
@@ -146,7 +146,7 @@ func (s *sink) insertApart(ctx context.Context, tx pgx.Tx, part []table.Row, clo
 		return err
 	case duplicate:
 		return table.ErrDuplicate
-	case pe.Code == notUnique && MeaningOf(pe) == store.OfRecord:
+	case pe.Code == notUnique && ClassifyError(pe) == store.BadRecord:
 		return stream.Poison(errors.New(failed.Error()))
 	}
 	return failed
@@ -155,9 +155,9 @@ func (s *sink) insertApart(ctx context.Context, tx pgx.Tx, part []table.Row, clo
 // insertRows inserts rows by statements that take no longer than they may.
 func (s *sink) insertRows(ctx context.Context, tx pgx.Tx, all []table.Row, clock *time.Timer) error {
 	for part := range slices.Chunk(all, s.statementRows) {
-		clock.Reset(store.Timeout)
+		clock.Reset(store.ResponseTimeout)
 		err := s.insertAll(ctx, tx, part)
-		if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == TimedOut || err != nil && ctx.Err() != nil {
+		if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == CodeQueryCanceled || err != nil && ctx.Err() != nil {
 			s.statementRows = max(len(part)/2, 1)
 		}
 		if err != nil {
@@ -169,7 +169,7 @@ func (s *sink) insertRows(ctx context.Context, tx pgx.Tx, all []table.Row, clock
 
 // insertAll writes rows by COPY if it can, and else by an INSERT.
 func (s *sink) insertAll(ctx context.Context, tx pgx.Tx, part []table.Row) error {
-	if s.sql.copy != "" && len(part) >= CopyRowsMin {
+	if s.sql.copy != "" && len(part) >= MinCopyRows {
 		if done, err := s.copyRows(ctx, tx, part); done || err != nil {
 			return err
 		}
@@ -192,7 +192,7 @@ func (s *sink) arrays(ctx context.Context, part []table.Row) ([]any, error) {
 	texts := []byte{} // never nil, which is NULL
 	for i := range part {
 		r := &part[i]
-		values, err := s.Values(ctx, r)
+		values, err := s.RowValues(ctx, r)
 		if err != nil {
 			return nil, err
 		}
@@ -205,7 +205,7 @@ func (s *sink) arrays(ctx context.Context, part []table.Row) ([]any, error) {
 		}
 	}
 	var args []any
-	if !s.Upserts() {
+	if !s.IsUpsert() {
 		args = append(args, ids, lines)
 	}
 	for _, values := range columns {
@@ -242,17 +242,17 @@ func (s *sink) connect(ctx context.Context) error {
 
 // findProgress makes the table of progress where there is none. A user without the rights for it goes on without it.
 func (s *sink) findProgress(ctx context.Context) error {
-	_, made := s.conn.Exec(ctx, table.CreateProgress("bytea")) // it may be there, though this user may not make it
+	_, made := s.conn.Exec(ctx, table.CreateDedupTableSQL("bytea")) // it may be there, though this user may not make it
 	const may = `SELECT coalesce(bool_and(has_table_privilege(to_regclass('weir_seen'), p)), false) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) p`
 	var kept bool
 	if err := s.conn.QueryRow(ctx, may).Scan(&kept); err != nil {
 		return err
 	}
-	s.KeepProgress(kept)
-	about := []any{"sink", s.name, "remedy", table.CreateProgress("bytea") + ", and grant SELECT, INSERT and UPDATE on it", "err", made}
+	s.SetDedupEnabled(kept)
+	about := []any{"sink", s.name, "remedy", table.CreateDedupTableSQL("bytea") + ", and grant SELECT, INSERT and UPDATE on it", "err", made}
 	switch {
 	case kept:
-	case s.Upserts():
+	case s.IsUpsert():
 		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one", about...)
 	default:
 		s.log.Info("the sink may not use the table weir_seen: if this node dies, a second result of a line is stored too", about...)
@@ -274,22 +274,22 @@ func (s *sink) judge(err error) error {
 		s.drop()
 		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, connectionError(err)))
 	}
-	m := MeaningOf(pe)
+	m := ClassifyError(pe)
 	switch {
-	case pe.Code == "42P10" && m == store.Lasts: // The server's message is about our ON CONFLICT clause, which the user never sees.
-		pe.Message = "it has no unique key of " + s.KeyInWords()
-	case pe.Code == "42501" && m == store.Lasts && s.Upserts() && s.sql.insert != "":
+	case pe.Code == "42P10" && m == store.Permanent: // The server's message is about our ON CONFLICT clause, which the user never sees.
+		pe.Message = "it has no unique key of " + s.DescribeKey()
+	case pe.Code == "42501" && m == store.Permanent && s.IsUpsert() && s.sql.insert != "":
 		pe.Message += ": upsert needs SELECT, INSERT and UPDATE"
-	case pe.Code == notNull && pe.ColumnName != "" && !s.Fills(pe.ColumnName):
-		m = store.Unknown // no line has a say in that column
+	case pe.Code == notNull && pe.ColumnName != "" && !s.FillsColumn(pe.ColumnName):
+		m = store.Unclassified // no line has a say in that column
 	case pe.Code == notUnique && s.sql.plain:
-		m = store.Unknown // the row may have come twice
+		m = store.Unclassified // the row may have come twice
 	}
-	if m == store.Passes || m == store.Lasts {
+	if m == store.Transient || m == store.Permanent {
 		s.drop() // it may have become a standby, or end
 	}
-	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code); m == store.Unknown {
-		return store.Doubt{Err: err, Where: pe.Where}
+	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code); m == store.Unclassified {
+		return store.UnclassifiedError{Err: err, Where: pe.Where}
 	}
 	return m.Wrap(err)
 }

@@ -77,7 +77,7 @@ func TestSink(t *testing.T) {
 		} {
 			exec(t, "DROP TABLE IF EXISTS typed; CREATE TABLE typed (id bytea, line int, at timestamptz DEFAULT now(), body "+kind+", UNIQUE (id, line))")
 			s := open(t, server.URL(), "public.typed")
-			rs := storetest.Numbered(0, 2)
+			rs := storetest.NumberedRecords(0, 2)
 			rs[0].Body, rs[1].Body = []byte(tc.good), []byte(tc.bad)
 			if err := s.Write(t.Context(), rs[:1], stream.Seen{}); err != nil {
 				t.Errorf("%s: %v", kind, err)
@@ -100,7 +100,7 @@ func TestSink(t *testing.T) {
 				good = append(good, lines[i])
 			}
 		}
-		rs := storetest.Numbered(0, 1)
+		rs := storetest.NumberedRecords(0, 1)
 		rs[0].Body = []byte(strings.Join(lines, "\n"))
 		err := open(t, server.URL(), "many").Write(t.Context(), rs, stream.Seen{})
 		if !stream.IsPoison(err) || !strings.HasPrefix(err.Error(), "line 2 of it: ") {
@@ -119,12 +119,12 @@ func TestSink(t *testing.T) {
 			var g errgroup.Group
 			for i := range 8 {
 				s := open(t, server.URL(), tableName)
-				g.Go(func() error { return s.Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}) })
+				g.Go(func() error { return s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}) })
 			}
 			if err := g.Wait(); err != nil {
 				t.Fatal(err)
 			}
-			if got := column(t, "SELECT body FROM "+tableName); !slices.Equal(got, storetest.Bodies(0, 8)) {
+			if got := column(t, "SELECT body FROM "+tableName); !slices.Equal(got, storetest.NumberedBodies(0, 8)) {
 				t.Errorf("the table has %q", got)
 			}
 		}
@@ -137,7 +137,7 @@ func TestSink(t *testing.T) {
 		defer exec(t, "ALTER ROLE weir RESET synchronous_commit")
 		s := open(t, server.URL(), "pooled").(*sink)
 		for i := range 3 {
-			if err := s.Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -156,15 +156,15 @@ func TestSink(t *testing.T) {
 			if between != "" {
 				exec(t, between)
 			}
-			if err := s.Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 				t.Fatalf("after %q: %v", between, err)
 			}
-			if got := column(t, "SELECT convert_from(body::bytea, 'UTF8') FROM dropped"); !slices.Equal(got, storetest.Bodies(i, i+1)) {
-				t.Errorf("after %q the table has %q, want %q", between, got, storetest.Bodies(i, i+1))
+			if got := column(t, "SELECT convert_from(body::bytea, 'UTF8') FROM dropped"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
+				t.Errorf("after %q the table has %q, want %q", between, got, storetest.NumberedBodies(i, i+1))
 			}
 		}
 		exec(t, "DROP TABLE dropped; CREATE TABLE dropped (id bytea, line int, body int)")
-		if err := s.Write(t.Context(), storetest.Numbered(4, 5), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "its column body is of type integer") {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(4, 5), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "its column body is of type integer") {
 			t.Errorf("error %v (%d), want that it is no table for us", err, stream.ExitCode(err))
 		}
 	})
@@ -185,7 +185,7 @@ func TestSink(t *testing.T) {
 			{server.URL(), "noid", at + `noid: column "id" of relation "noid" does not exist (SQLSTATE 42703)`},
 			{guest, "closed.x", at + "closed.x: permission denied for schema closed (SQLSTATE 42501)"},
 		} {
-			err := open(t, tc.url, tc.tableName).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+			err := open(t, tc.url, tc.tableName).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 			if stream.ExitCode(err) != 78 || err.Error() != tc.want {
 				t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), tc.want)
 			}

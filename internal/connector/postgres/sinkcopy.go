@@ -17,8 +17,8 @@ import (
 	"weir/internal/step/jq"
 )
 
-// CopyRowsMin is the fewest rows that go by COPY. For fewer, its three round trips cost more than it saves.
-const CopyRowsMin = 128
+// MinCopyRows is the fewest rows that go by COPY. For fewer, its three round trips cost more than it saves.
+const MinCopyRows = 128
 
 // copyRows writes rows by COPY. If the server refuses that for any reason, nothing is written and done is false: then an INSERT
 // skips the rows that are there already, or says what is wrong.
@@ -28,7 +28,7 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, part []table.Row) (done 
 		return false, err
 	}
 	text := &copyText{rows: part, encode: func(b []byte, r *table.Row) ([]byte, error) {
-		values, err := s.Values(ctx, r)
+		values, err := s.RowValues(ctx, r)
 		return appendCopyRow(b, r, values, s.sql.kinds), err
 	}}
 	_, err = s.conn.PgConn().CopyFrom(ctx, text, s.sql.copy)
@@ -40,11 +40,11 @@ func (s *sink) copyRows(ctx context.Context, tx pgx.Tx, part []table.Row) (done 
 		return true, err
 	}
 	pe, ok := errors.AsType[*pgconn.PgError](err)
-	if !ok || s.conn.IsClosed() || pe.Code == TimedOut {
+	if !ok || s.conn.IsClosed() || pe.Code == CodeQueryCanceled {
 		return false, err
 	}
 	// COPY cannot read an array or the like that is written as JSON, and later rows will be written so too.
-	if MeaningOf(pe) == store.Lasts || pe.Code != notUnique && slices.ContainsFunc(s.sql.kinds, func(k kind) bool { return k.shape != "" }) {
+	if ClassifyError(pe) == store.Permanent || pe.Code != notUnique && slices.ContainsFunc(s.sql.kinds, func(k kind) bool { return k.shape != "" }) {
 		s.sql.copy = ""
 	}
 	_, err = tx.Exec(ctx, "ROLLBACK TO weir_copy; RELEASE weir_copy")

@@ -57,19 +57,19 @@ func (s *sink) conflictClause(ctx context.Context, sh table.Schema, explain stri
 	if err != nil {
 		return "", err
 	}
-	if sh.Upserts() {
+	if sh.IsUpsert() {
 		if slices.ContainsFunc(indexes, func(x uniqueIndex) bool {
 			return !x.Immediate && len(x.Columns) == len(sh.Upsert) && x.covers(sh.Upsert)
 		}) {
-			return "", &stream.ConfigError{Err: fmt.Errorf("its unique key of %s is deferrable, and upsert needs one that is NOT DEFERRABLE", sh.KeyInWords())}
+			return "", &stream.ConfigError{Err: fmt.Errorf("its unique key of %s is deferrable, and upsert needs one that is NOT DEFERRABLE", sh.DescribeKey())}
 		}
-		return sh.OnConflict(), nil
+		return sh.OnConflictSQL(), nil
 	}
 	id, line := sh.IDColumns()
 	key := []string{id, line}
 	own := slices.IndexFunc(indexes, func(x uniqueIndex) bool { return x.covers(key) })
 	if own < 0 && isTable {
-		return sh.OnConflict(), nil // the server says what is missing
+		return sh.OnConflictSQL(), nil // the server says what is missing
 	}
 	if own >= 0 {
 		key = indexes[own].Columns // the key of a partitioned table has the columns of its partitioning too
@@ -86,13 +86,13 @@ func (s *sink) conflictClause(ctx context.Context, sh table.Schema, explain stri
 	}
 	for _, clause := range clauses {
 		_, err := s.conn.Exec(ctx, explain+clause)
-		if pe, ok := errors.AsType[*pgconn.PgError](err); !ok || MeaningOf(pe) == store.Passes {
+		if pe, ok := errors.AsType[*pgconn.PgError](err); !ok || ClassifyError(pe) == store.Transient {
 			return clause, err
 		}
 	}
 	if !isTable {
 		s.log.Warn("the sink cannot see a unique key: after a crash, rows may be there twice", "sink", s.name,
-			"remedy", "give the table behind it a unique key of "+sh.KeyInWords())
+			"remedy", "give the table behind it a unique key of "+sh.DescribeKey())
 	}
 	return "", nil
 }
@@ -100,7 +100,7 @@ func (s *sink) conflictClause(ctx context.Context, sh table.Schema, explain stri
 // warnOfDefaults warns of a key that may differ for a row that comes again.
 func (s *sink) warnOfDefaults(sh table.Schema, key []string) {
 	for _, name := range key {
-		if !sh.Fills(name) {
+		if !sh.FillsColumn(name) {
 			s.log.Warn("the unique key has a column that the sink does not fill: after a crash, rows may be there twice", "sink", s.name,
 				"column", name, "remedy", "fill it from the line, with columns")
 		}
@@ -118,7 +118,7 @@ func quoteAll(names []string) string {
 // isDuplicate reports whether an error comes from a unique index with the record's ID and the line. That index may be one of a
 // partition, or of a table behind a view.
 func (s *sink) isDuplicate(ctx context.Context, e *pgconn.PgError) (is bool, err error) {
-	if e.Code != notUnique || s.Upserts() || e.ConstraintName == "" {
+	if e.Code != notUnique || s.IsUpsert() || e.ConstraintName == "" {
 		return false, nil
 	}
 	id, line := s.IDColumns()
@@ -142,10 +142,10 @@ const (
 	triggerInstead = 1 << 6
 )
 
-// Late looks for the function of such a trigger in the context of the error. The trigger may be on a partition, or behind a view.
-func (s *sink) Late(tx table.Transaction, why store.Doubt) (bool, error) {
+// MayComeFromAfterTrigger looks for the function of such a trigger in the context of the error. The trigger may be on a partition, or behind a view.
+func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, why store.UnclassifiedError) (bool, error) {
 	mask := triggerBefore | triggerInsert | triggerInstead
-	if s.Upserts() {
+	if s.IsUpsert() {
 		mask |= triggerUpdate
 	}
 	name, err := tx.Query(fmt.Sprintf(`SELECT proname::text FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE tgtype & %d = %d

@@ -35,9 +35,9 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 		arrays = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, of))
 		nulls = append(nulls, "NULL::"+of+"[]")
 	}
-	if !s.Upserts() {
-		values = []string{s.Key()}
-		sql.copy = `COPY ` + s.table + ` (` + sh.Names() + `) FROM STDIN (ENCODING 'UTF8')`
+	if !s.IsUpsert() {
+		values = []string{s.KeySQL()}
+		sql.copy = `COPY ` + s.table + ` (` + sh.ColumnListSQL() + `) FROM STDIN (ENCODING 'UTF8')`
 		array("bytea")
 		array("int4")
 	}
@@ -53,7 +53,7 @@ func (s *sink) statements(ctx context.Context) (sql statements, err error) {
 		values = append(values, value+" AS "+c.Quoted())
 		sql.kinds = append(sql.kinds, kind)
 		array("bytea")
-		s.SetType(i, kind.isJSON() && c.Header == "", kind.name == "bytea", kind.noNULL)
+		s.SetColumnType(i, kind.isJSON() && c.Header == "", kind.name == "bytea", kind.noNULL)
 		if !kind.copies {
 			sql.copy = ""
 		}
@@ -90,16 +90,16 @@ func spelt(s table.Schema, kinds map[string]kind) table.Schema {
 
 // insertText is the INSERT of values that are computed from arrays.
 func (s *sink) insertText(sh table.Schema, values, arrays []string) string {
-	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), sh.Names())
-	if s.Upserts() { // one statement may update a row only once, so it takes the last line of each key
-		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, sh.Key(), sh.Names(), from)
+	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), sh.ColumnListSQL())
+	if s.IsUpsert() { // one statement may update a row only once, so it takes the last line of each key
+		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, sh.KeySQL(), sh.ColumnListSQL(), from)
 	}
-	return `INSERT INTO ` + s.table + ` (` + sh.Names() + `) SELECT ` + from
+	return `INSERT INTO ` + s.table + ` (` + sh.ColumnListSQL() + `) SELECT ` + from
 }
 
 // lacks is the error of a table without a column.
 func (s *sink) lacks(c table.Column) error {
-	if s.Upserts() {
+	if s.IsUpsert() {
 		return fmt.Errorf("it has no column %s", c.Name)
 	}
 	id, line := s.IDColumns()
@@ -161,7 +161,7 @@ func (s *sink) kinds(ctx context.Context) (map[string]kind, error) {
 	}
 	kinds, err := s.findKinds(ctx)
 	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // there is no such table
-		_, made := s.conn.Exec(ctx, s.Create(s.table, "bytea", "TEXT"))
+		_, made := s.conn.Exec(ctx, s.CreateTableSQL(s.table, "bytea", "TEXT"))
 		kinds, err = s.findKinds(ctx)
 		if err != nil && made != nil { // If the table exists now, another node has created it, and our error does not matter.
 			return nil, made

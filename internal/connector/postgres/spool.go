@@ -8,9 +8,9 @@ import (
 	"io"
 	"slices"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/spool"
+	"weir/internal/base/spillbuffer"
 	"weir/internal/connector/text"
+	"weir/internal/exitcode"
 )
 
 const (
@@ -31,7 +31,7 @@ type rowSpool struct {
 
 	chunk  []byte // for each row two lengths of 4 bytes, the key and the line
 	head   int    // where the next row begins in chunk
-	file   spool.File
+	file   spillbuffer.File
 	sealed io.Reader // It reads the file after seal.
 	chunks []int     // the sizes of those that are in the file, and yet to be read
 }
@@ -127,7 +127,7 @@ func (s *rowSpool) clear() {
 // diskError says that the rows cannot be kept.
 type diskError struct{ error }
 
-func (diskError) ExitCode() int { return exit.Disk }
+func (diskError) ExitCode() int { return exitcode.Disk }
 
 func onDisk(err error) error {
 	return diskError{fmt.Errorf("keep the rows on disk: %w", err)}
@@ -149,7 +149,7 @@ type cutter struct {
 }
 
 func newCutter(cfg *Config) cutter {
-	return cutter{rowSpool: rowSpool{file: spool.File{Dir: cfg.Dir}}, recordMax: cfg.RecordMax}
+	return cutter{rowSpool: rowSpool{file: spillbuffer.File{Dir: cfg.Dir}}, recordMax: cfg.RecordMax}
 }
 
 // cut returns the next record of a spool that is not empty. A row that is too large is a record of its own.
@@ -191,5 +191,5 @@ func (c *cutter) cut(cfg *Config) ([]byte, error) {
 
 // tooLarge is the error of a row that fits into no record.
 func (s *source) tooLarge(row string, size int) error {
-	return s.named(text.BadData("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
+	return s.named(text.BadDataErrorf("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
 }

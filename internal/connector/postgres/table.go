@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/aside"
-	"weir/internal/base/quota"
+	"weir/internal/badinput"
 	"weir/internal/connector"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
@@ -114,7 +114,7 @@ func (t tableTap) Input(partition string) stream.Input {
 	return stream.Input{Several: ours, Watched: ours && t.Poll > 0}
 }
 
-// Replaced implements connector.Abilities.Replaced, so that an aggregate does not add a new table to the rows of the old one.
+// Replaced implements connector.TapCapabilities.Replaced, so that an aggregate does not add a new table to the rows of the old one.
 func (t tableTap) Replaced(string) int { return int(t.restarts.Load()) }
 
 // Lag implements stream.LagTap.
@@ -178,7 +178,7 @@ func (r *tableReader) record(ctx context.Context) (body []byte, err error) {
 			body = nil
 			continue
 		}
-		r.rowsMax = quota.LinesOf(ctx, uint64(r.mark.number))
+		r.rowsMax = linelimit.LineCapAt(ctx, uint64(r.mark.number))
 		if body, err = r.cut(&r.Config); err != nil {
 			return nil, r.named(err)
 		}
@@ -229,7 +229,7 @@ func (r *tableReader) refuse(ctx context.Context, body []byte) error {
 	if r.Poll == 0 {
 		return err
 	}
-	aside.Set(ctx, err)
+	badinput.Report(ctx, err)
 	return nil
 }
 

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/stream"
 )
 
@@ -166,10 +166,10 @@ func testLag(d *database) {
 func testLargeRows(d *database) {
 	d.exec(`CREATE TABLE large (n int PRIMARY KEY, v text); INSERT INTO large VALUES (1, ''), (2, repeat('x', 2000)), (3, '')`)
 	r := d.open(d.tap(Config{Table: "large", Poll: time.Hour, Block: true, RecordMax: 1000}), nil)
-	var tally aside.Tally
-	bodies, _ := d.records(tally.Context(d.Context(), slog.New(slog.DiscardHandler)), r, 3)
+	var tally badinput.Counter
+	bodies, _ := d.records(tally.NewContext(d.Context(), slog.New(slog.DiscardHandler)), r, 3)
 	d.expect([]string{bodies[0], bodies[2]}, "1", "3")
-	if n, why := tally.Items(); n != 1 || bodies[1] != "" || !strings.Contains(why, `n = ["2"]`) {
+	if n, why := tally.Stats(); n != 1 || bodies[1] != "" || !strings.Contains(why, `n = ["2"]`) {
 		d.Errorf("%d rows were set aside: %s", n, why)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
 var (
@@ -21,16 +21,16 @@ var (
 )
 
 // readQuery reads a query, and puts in each variable as a string or as a part of one.
-func readQuery(d *keys.Decoder, n keys.Node, key string) (string, error) {
+func readQuery(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	sql, err := d.Text(n, key)
-	if err != nil || !d.Checks() { // The program's hash covers the query as it is written.
+	if err != nil || !d.ShouldValidate() { // The program's hash covers the query as it is written.
 		return sql, err
 	}
 	expand := func(text string) string {
 		if text[0] == '\\' {
 			return text
 		}
-		text, _ = d.ExpandBy(n, text, func(_, value, _ string) string { return escaped(value) }) // It is well formed.
+		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escaped(value) }) // It is well formed.
 		return text
 	}
 	var out strings.Builder
@@ -46,7 +46,7 @@ func readQuery(d *keys.Decoder, n keys.Node, key string) (string, error) {
 		case strings.HasPrefix(t, "${"):
 			t = "E'" + t + "'"
 		case t[0] == '"', t[0] == '$':
-			return "", d.Fail(n, "query has %[1]s in a quoted name or between dollar quotes, and a variable can only be a value: write '%[1]s'",
+			return "", d.Errorf(n, "query has %[1]s in a quoted name or between dollar quotes, and a variable can only be a value: write '%[1]s'",
 				variable.FindString(inner))
 		}
 		out.WriteString(" " + escapeOrVariable.ReplaceAllStringFunc(t, expand) + " ")

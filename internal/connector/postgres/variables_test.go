@@ -6,15 +6,15 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
 // withValue reads a query in which all variables have one value. It also returns the text that the program's hash covers.
 func withValue(query, value string) (sql, hashed string, err error) {
-	_, err = keys.Parse("weir.yaml", []byte("query: "+strconv.Quote(query)), func(d *keys.Decoder, n keys.Node) (_ *string, err error) {
+	_, err = configkey.Parse("weir.yaml", []byte("query: "+strconv.Quote(query)), func(d *configkey.Decoder, n configkey.Node) (_ *string, err error) {
 		d.Lookup = func(string) (string, bool) { return value, true }
-		hashed, _ = readQuery(d.Marking(), keys.ValueOf(n, "query"), "query")
-		sql, err = readQuery(d, keys.ValueOf(n, "query"), "query")
+		hashed, _ = readQuery(d.WithPlaceholders(), configkey.ValueOf(n, "query"), "query")
+		sql, err = readQuery(d, configkey.ValueOf(n, "query"), "query")
 		return &sql, err
 	})
 	return sql, hashed, err

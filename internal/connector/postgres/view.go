@@ -88,7 +88,7 @@ func (v *view) top(ctx context.Context, m mark) (bound, error) {
 
 func (v *view) checkKey(size int) error {
 	if size > keyBytesMax {
-		return text.BadData("a row has more than %d bytes in %s, which is too long for a cursor", keyBytesMax, names(v.l.key, plain))
+		return text.BadDataErrorf("a row has more than %d bytes in %s, which is too long for a cursor", keyBytesMax, names(v.l.key, plain))
 	}
 	return nil
 }
@@ -115,5 +115,5 @@ func (v *view) refuseNulls(ctx context.Context, from bound) error {
 }
 
 func nullIn(a attribute) error {
-	return text.BadData("a row has NULL in the cursor column %s, so it would never be read: give it a value, or choose another cursor", a.name)
+	return text.BadDataErrorf("a row has NULL in the cursor column %s, so it would never be read: give it a value, or choose another cursor", a.name)
 }

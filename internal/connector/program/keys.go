@@ -4,8 +4,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/internal/base/keys"
-	"weir/internal/base/shell"
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/node/worker"
 	"weir/stream"
@@ -14,15 +14,15 @@ import (
 // The taps and sinks of a command line, and of a text for the shell.
 var (
 	ExecTapKind  = tapKind("exec", "A program and its arguments.", ArgvType, ofArgv)
-	ShTapKind    = tapKind("sh", "A command for sh -c.", keys.Text, ofText)
+	ShTapKind    = tapKind("sh", "A command for sh -c.", configkey.Text, ofText)
 	ExecSinkKind = sinkKind("exec", "A program and its arguments.", ArgvType, ofArgv)
-	ShSinkKind   = sinkKind("sh", "A command for sh -c.", keys.Text, ofText)
+	ShSinkKind   = sinkKind("sh", "A command for sh -c.", configkey.Text, ofText)
 )
 
 func ofArgv(argv []string) connector.Program { return connector.Program{Exec: argv} }
 func ofText(sh string) connector.Program     { return connector.Program{Sh: sh} }
 
-func tapKind[S any](name, doc string, value keys.Type[S], program func(S) connector.Program) connector.Tap[S] {
+func tapKind[S any](name, doc string, value configkey.Type[S], program func(S) connector.Program) connector.Tap[S] {
 	return connector.Tap[S]{
 		Name:    name,
 		Doc:     doc + " The tap reads the lines that it prints.",
@@ -33,7 +33,7 @@ func tapKind[S any](name, doc string, value keys.Type[S], program func(S) connec
 		},
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
 			cfg := workerConfig(program(s), env.Env)
-			cfg.OK = shell.DefaultOK(cfg.Exec, cfg.Sh)
+			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh)
 			run, err := worker.Prints(cfg)
 			if err != nil {
 				return nil, err
@@ -44,13 +44,13 @@ func tapKind[S any](name, doc string, value keys.Type[S], program func(S) connec
 	}
 }
 
-func sinkKind[S any](name, doc string, value keys.Type[S], program func(S) connector.Program) connector.Sink[S] {
+func sinkKind[S any](name, doc string, value configkey.Type[S], program func(S) connector.Program) connector.Sink[S] {
 	return connector.Sink[S]{
 		Name: name,
 		Doc:  doc + " It runs for each batch of lines.",
 		Type: value,
 		Traits: func(s S, _ connector.SinkOptions) connector.SinkTraits {
-			return connector.SinkTraits{Repeats: connector.RepeatsAfterCrash, Program: program(s)}
+			return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Program: program(s)}
 		},
 		Open: func(s S, env connector.SinkEnv) (stream.Sink, error) {
 			cfg := workerConfig(program(s), env.Env)
@@ -65,26 +65,26 @@ func workerConfig(p connector.Program, env connector.Env) worker.Config {
 }
 
 // ArgvType is a program and its arguments.
-var ArgvType = keys.Reading(keys.ListOf(keys.TextSchema), readArgv)
+var ArgvType = configkey.NewType(configkey.ListOf(configkey.TextSchema), readArgv)
 
-func readArgv(d *keys.Decoder, n keys.Node, _ string) ([]string, error) {
-	return keys.Items(d, n, "exec", "[grep, -v, draft]", func(a keys.Node) (string, error) {
-		s, ok := keys.Scalar(a)
-		if keys.IsMapping(a) {
-			return "", d.Fail(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
+func readArgv(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	return configkey.DecodeList(d, n, "exec", "[grep, -v, draft]", func(a configkey.Node) (string, error) {
+		s, ok := configkey.Scalar(a)
+		if configkey.IsMapping(a) {
+			return "", d.Errorf(a, "an argument of exec must be text, not a mapping: put one that has { or \": \" in quotes")
 		} else if !ok {
-			return "", d.Fail(a, "an argument of exec must be text, not %s", keys.Shape(a))
+			return "", d.Errorf(a, "an argument of exec must be text, not %s", configkey.DescribeNode(a))
 		}
 		s, err := d.Expand(a, s)
 		switch isProgram := a == n.Content[0]; {
 		case err != nil:
 			return "", err
 		case strings.ContainsRune(s, 0):
-			return "", d.Fail(a, "an argument of exec has a NUL character in it")
+			return "", d.Errorf(a, "an argument of exec has a NUL character in it")
 		case isProgram && s == "":
-			return "", d.Fail(a, "the program of exec is empty")
+			return "", d.Errorf(a, "the program of exec is empty")
 		case isProgram && strings.Contains(s, "/"):
-			s = d.Join(s)
+			s = d.ResolvePath(s)
 		}
 		return s, nil
 	})

@@ -36,21 +36,21 @@ const (
 //
 // When its process has ended, run calls rest and waits for it. Meanwhile the tap reads what processes print that the
 // program left behind. If they still hold stdout and print nothing for 2 s, rest returns true, and run kills them.
-func NewTap(name string, run Run, cfg text.Config) (stream.Tap, error) {
+func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap program: %w", err)
 	}
 	return &programTap{cfg: cfg, name: name, run: run}, nil
 }
 
-// Run runs a program once.
-type Run = func(ctx context.Context, stdout *os.File, rest func() (held bool)) error
+// RunFunc runs a program once.
+type RunFunc = func(ctx context.Context, stdout *os.File, rest func() (held bool)) error
 
 type programTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg  text.Config
 	name string
-	run  Run
+	run  RunFunc
 
 	countedBy string // the whole role that has its lines; "" = none
 }
@@ -101,7 +101,7 @@ func (s *program) Read(ctx context.Context, p []byte) (int, error) {
 		}
 		stop := context.AfterFunc(ctx, func() { _ = s.out.SetReadDeadline(time.Unix(1, 0)) })
 		fed := stream.Starved(ctx)
-		n, err := s.out.Read(p[:min(len(p), text.ReadMax)])
+		n, err := s.out.Read(p[:min(len(p), text.MaxReadBytes)])
 		fed()
 		interrupted := !stop()
 		switch {
@@ -125,7 +125,7 @@ func (s *program) Read(ctx context.Context, p []byte) (int, error) {
 // start starts a process, when its time has come.
 func (s *program) start(ctx context.Context) error {
 	if s.pause > 0 {
-		if err := text.Rest(ctx, s.pause); err != nil {
+		if err := text.SleepIdle(ctx, s.pause); err != nil {
 			return err
 		}
 	}
@@ -159,7 +159,7 @@ func (s *program) start(ctx context.Context) error {
 	return nil
 }
 
-// over waits for a process whose output is read. It returns text.ErrTurn if the program is to be restarted.
+// over waits for a process whose output is read. It returns text.ErrNextFile if the program is to be restarted.
 func (s *program) over(ctx context.Context, held bool) (err error) {
 	select {
 	case s.held <- held:
@@ -190,18 +190,18 @@ func (s *program) over(ctx context.Context, held bool) (err error) {
 	}
 	s.pause = min(max(2*s.pause, restartMin), restartMax)
 	text.Logger(s.tap.cfg).Warn("a program that is read has failed: it is started again", "program", s.tap.name, "after", s.pause, "err", err)
-	return text.ErrTurn
+	return text.ErrNextFile
 }
 
-// Endless implements text.Endless, since the program may be one such as tail -F.
+// Endless implements text.UnboundedSource, since the program may be one such as tail -F.
 func (s *program) Endless() bool { return true }
 
-func (s *program) Take(p []byte) stream.Position {
+func (s *program) Consume(p []byte) stream.Position {
 	s.taken += int64(len(p))
 	return nil
 }
 
-func (s *program) At() (string, int64) { return "what " + s.tap.name + " prints", s.taken }
+func (s *program) Location() (string, int64) { return "what " + s.tap.name + " prints", s.taken }
 
 // Close ends the process and waits for it.
 func (s *program) Close() error {

@@ -154,7 +154,7 @@ func TestBadLineFailsOnlyAtTheEnd(t *testing.T) {
 		var err error
 		for err == nil || err == stream.ErrGap {
 			var body string
-			body, _, err = taptest.NextOf(t, r, time.Minute)
+			body, _, err = taptest.NextWithin(t, r, time.Minute)
 			last = cmp.Or(body, last)
 		}
 		if r.Close(); !strings.Contains(last, "3") || stream.ExitCode(err) != 65 {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/base/reach"
+	"weir/internal/base/dialerror"
 )
 
 // Conn is the way to one server, or to its cluster. One goroutine at a time uses it.
@@ -23,9 +23,9 @@ type Conn struct {
 	client rueidis.Client // nil: not connected
 }
 
-// New reads a URL, and does not connect yet. A connection that gives no answer within timeout counts as dead. The error does not
+// NewConn reads a URL, and does not connect yet. A connection that gives no answer within timeout counts as dead. The error does not
 // repeat the URL, which may hold a password.
-func New(address string, timeout time.Duration) (*Conn, error) {
+func NewConn(address string, timeout time.Duration) (*Conn, error) {
 	unreadable := errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB or unix:///PATH?db=DB")
 	u, err := url.Parse(address)
 	if err != nil {
@@ -56,7 +56,7 @@ func (c *Conn) Client() (client rueidis.Client, fresh bool, err error) {
 		return c.Client()
 	}
 	if err != nil {
-		return nil, false, reach.Explain(err)
+		return nil, false, dialerror.Explain(err)
 	}
 	c.client = client
 	return client, true, nil
@@ -70,9 +70,9 @@ var (
 		"invalid password", "AUTH ", "SELECT is not allowed", "The user executing the script", "ACL failure in script"}
 )
 
-// Failed takes the error that a server has answered, and reports whether it is known to pass by itself, or known to last. If another
+// HandleServerError takes the error that a server has answered, and reports whether it is known to pass by itself, or known to last. If another
 // server may do better, the next Client connects anew.
-func (c *Conn) Failed(answer *rueidis.RedisError) (passes, lasts bool) {
+func (c *Conn) HandleServerError(answer *rueidis.RedisError) (passes, lasts bool) {
 	begins := func(s string) bool { return strings.HasPrefix(answer.Error(), s) }
 	switch {
 	case begins("MOVED "), begins("ASK "):

@@ -4,7 +4,7 @@ import (
 	"math"
 	"strings"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -14,10 +14,10 @@ const streamBytesMax = 512
 
 const example = "{url: 'redis://127.0.0.1:6379', stream: lines}"
 
-func streamKeys(url *connector.URL, stream *string, otherURL keys.Edit) keys.Set {
+func streamKeys(url *connector.URL, stream *string, otherURL keys.EditEffect) keys.Set {
 	return keys.Set{
-		"url":    connector.URLType("redis", "rediss").Into(url, otherURL, "The server, as in redis://HOST:6379/0."),
-		"stream": keys.Limited(streamBytesMax).Into(stream, keys.Locates, "The name of the stream."),
+		"url":    connector.URLType("redis", "rediss").Bind(url, otherURL, "The server, as in redis://HOST:6379/0."),
+		"stream": keys.LimitedText(streamBytesMax).Bind(stream, keys.ChangesLocation, "The name of the stream."),
 	}
 }
 
@@ -29,8 +29,8 @@ type TapSettings struct {
 }
 
 func (s *TapSettings) keys() keys.Set {
-	return streamKeys(&s.URL, &s.Stream, keys.Rereads).With(keys.Set{
-		"field": keys.Text.Into(&s.Field, keys.Rereads, "The field of each entry whose value becomes the record."),
+	return streamKeys(&s.URL, &s.Stream, keys.ResetsPosition).With(keys.Set{
+		"field": keys.Text.Bind(&s.Field, keys.ResetsPosition, "The field of each entry whose value becomes the record."),
 	})
 }
 
@@ -55,8 +55,8 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return streamKeys(&s.URL, &s.Stream, keys.Locates).With(keys.Set{
-		"maxlen": keys.Count(math.MaxInt).Into(&s.MaxLen, keys.Tunes, "Trims the stream to about this many entries (default: no trimming)."),
+	return streamKeys(&s.URL, &s.Stream, keys.ChangesLocation).With(keys.Set{
+		"maxlen": keys.Count(math.MaxInt).Bind(&s.MaxLen, keys.TuningOnly, "Trims the stream to about this many entries (default: no trimming)."),
 	})
 }
 
@@ -66,13 +66,13 @@ var SinkKind = connector.Sink[*SinkSettings]{
 	Doc:  "Appends each line to a Redis stream.",
 	Type: keys.Object[SinkSettings]{Keys: (*SinkSettings).keys, Needs: []string{"url", "stream"}, Example: example}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		t := connector.SinkTraits{Repeats: connector.RepeatsOnOtherNode}
+		t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode}
 		if !strings.Contains(s.Stream, "{node}") {
 			t.Clash = "one stream: name it " + s.Stream + "-{node}"
 		}
 		return t
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		return NewSink(SinkConfig{URL: string(s.URL), Stream: env.OnNode(s.Stream), MaxLen: s.MaxLen, Log: env.Log})
+		return NewSink(SinkConfig{URL: string(s.URL), Stream: env.ExpandNode(s.Stream), MaxLen: s.MaxLen, Log: env.Log})
 	},
 }

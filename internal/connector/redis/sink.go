@@ -16,7 +16,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/base/reach"
+	"weir/internal/base/dialerror"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -41,7 +41,7 @@ type SinkConfig struct {
 // The sink waits for a server that is away, loading, full or a replica. Any other error is a *stream.ConfigError. No
 // error shows the URL's password.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
-	conn, err := New(cfg.URL, sinkTimeout)
+	conn, err := NewConn(cfg.URL, sinkTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
@@ -56,7 +56,7 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 
 // sinkTimeout is how long Redis may take to answer before the connection is taken for dead: shorter
 // than others', since one thread does all, and Write may be tried again at no cost.
-const sinkTimeout = store.Timeout / 3
+const sinkTimeout = store.ResponseTimeout / 3
 
 // appendOnce is what Redis runs for a Write.
 //
@@ -70,7 +70,7 @@ type sink struct {
 	writer string // names this sink
 	name   string // in errors
 
-	patience store.Patience
+	patience store.RetryBudget
 
 	client rueidis.Client // of conn, since the last take
 	taken  bool           // the stream is ours
@@ -115,7 +115,7 @@ func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	switch writer, count, _ := strings.Cut(last, "/"); {
 	case last == s.token(s.count+1):
 		s.count++
-		s.patience.Succeeded()
+		s.patience.RecordSuccess()
 		return nil
 	case last == "", writer == s.writer: // Redis has an earlier state of this sink.
 		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
@@ -190,17 +190,17 @@ func (s *sink) judge(ctx context.Context, err error) error {
 	}
 	re, ok := rueidis.IsRedisErr(err)
 	if !ok {
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(reach.Explain(err))))
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(dialerror.Explain(err))))
 	}
 	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a position in our script.
 	err = fmt.Errorf("%s: %s", s.name, text)
-	m := store.Unknown // no error of Redis is about one entry, so there is nothing to search for
-	if passing, lasting := s.conn.Failed(re); passing {
-		m = store.Passes
+	m := store.Unclassified // no error of Redis is about one entry, so there is nothing to search for
+	if passing, lasting := s.conn.HandleServerError(re); passing {
+		m = store.Transient
 	} else if lasting {
-		m = store.Lasts
+		m = store.Permanent
 	}
-	return s.patience.Judge(m, err)
+	return s.patience.WrapError(m, err)
 }
 
 // Close ends the connection. Redis has all that was acked.

@@ -77,23 +77,23 @@ func TestSinkAnswerLost(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			p := newSinkProxy(t, server.Addr)
 			s := openSink(t, SinkConfig{URL: "redis://" + p.addr, Stream: name})
-			r := storetest.Remember(t, s)
-			if err := r.WriteNew(t.Context(), storetest.Numbered(0, 10)); err != nil {
+			r := storetest.NewDedupSink(t, s)
+			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 				t.Fatal(err)
 			}
 			heal := fault(p)
-			if err := s.Write(t.Context(), storetest.Numbered(10, 20), stream.Seen{Source: 7}); stream.ExitCode(err) != 75 {
+			if err := s.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{Source: 7}); stream.ExitCode(err) != 75 {
 				t.Fatalf("error %v, want a Retry", err)
 			}
 			heal()
-			if err := r.WriteNew(t.Context(), storetest.Numbered(10, 20)); err != nil {
+			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(10, 20)); err != nil {
 				t.Fatal(err)
 			}
 			p.release()
-			if err := r.WriteNew(t.Context(), storetest.Numbered(20, 30)); err != nil {
+			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(20, 30)); err != nil {
 				t.Fatal(err)
 			}
-			if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.Bodies(0, 30)) {
+			if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
 				t.Errorf("the stream has %q", got)
 			}
 		})
@@ -104,19 +104,19 @@ func TestSinkAnswerLost(t *testing.T) {
 func TestSinkTwoSinks(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
-	old := storetest.Remember(t, openSink(t, SinkConfig{URL: server.URL(), Stream: "s"}))
-	if err := old.WriteNew(t.Context(), storetest.Numbered(0, 10)); err != nil {
+	old := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: server.URL(), Stream: "s"}))
+	if err := old.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 		t.Fatal(err)
 	}
-	next := storetest.Remember(t, openSink(t, SinkConfig{URL: server.URL(), Stream: "s"}))
-	err := old.Sink.Write(t.Context(), storetest.Numbered(10, 20), stream.Seen{})
+	next := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: server.URL(), Stream: "s"}))
+	err := old.Sink.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{})
 	if want := "redis at " + server.Addr + ", stream s: another sink writes to it now: give each node a stream of its own, with {node} in the name"; stream.ExitCode(err) != 75 || err.Error() != want {
 		t.Errorf("error %v, want %s", err, want)
 	}
-	if err := next.WriteNew(t.Context(), storetest.Numbered(0, 30)); err != nil {
+	if err := next.WriteNew(t.Context(), storetest.NumberedRecords(0, 30)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sinkEntries(t, servertest.RedisClient(t, server.URL()), "s"); !slices.Equal(got, storetest.Bodies(0, 30)) {
+	if got := sinkEntries(t, servertest.RedisClient(t, server.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
 		t.Errorf("the stream has %q", got)
 	}
 }
@@ -129,7 +129,7 @@ func TestSinkSeen(t *testing.T) {
 		{Source: 1, Bytes: []byte("a\x00")}, {Source: 2, Bytes: []byte("other")}, {Source: 1, Bytes: []byte("b")},
 		{Source: 1, Bytes: []byte("c"), Whole: true}, {Source: 1, Bytes: []byte("d")},
 	} {
-		if err := s.Write(t.Context(), storetest.Numbered(1000*i, 1000*i+1000), seen); err != nil {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(1000*i, 1000*i+1000), seen); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -159,7 +159,7 @@ func TestSinkMisconfigured(t *testing.T) {
 		{url("right") + "/99", "s", at + "s: DB index is out of range"},
 		{url("right"), "text", at + "text: WRONGTYPE Operation against a key holding the wrong kind of value"},
 	} {
-		err := openSink(t, SinkConfig{URL: tc.url, Stream: tc.stream}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+		err := openSink(t, SinkConfig{URL: tc.url, Stream: tc.stream}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		if stream.ExitCode(err) != 78 || err.Error() != tc.want {
 			t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), tc.want)
 		}
@@ -171,7 +171,7 @@ func TestSinkMisconfigured(t *testing.T) {
 	var log bytes.Buffer
 	s := openSink(t, SinkConfig{URL: url("right"), Stream: "s", Log: slog.New(slog.NewTextHandler(&log, nil))})
 	for i := range 3 {
-		if err := s.Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}); err != nil {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -185,21 +185,21 @@ func TestSinkMisconfigured(t *testing.T) {
 		}
 	}
 	limit("1")
-	if err := s.Write(t.Context(), storetest.Numbered(3, 10), stream.Seen{}); stream.ExitCode(err) != 75 || !strings.Contains(fmt.Sprint(err), "OOM") {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(3, 10), stream.Seen{}); stream.ExitCode(err) != 75 || !strings.Contains(fmt.Sprint(err), "OOM") {
 		t.Errorf("error %v, want a Retry of OOM", err)
 	}
 	limit("0")
-	if err := s.Write(t.Context(), storetest.Numbered(3, 10), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(3, 10), stream.Seen{}); err != nil {
 		t.Error(err)
 	}
 	// One that lost all goes on, and it is said.
 	if err := c.Do(t.Context(), c.B().Flushall().Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
-	if err := storetest.Remember(t, s).WriteNew(t.Context(), storetest.Numbered(20, 30)); err != nil {
+	if err := storetest.NewDedupSink(t, s).WriteNew(t.Context(), storetest.NumberedRecords(20, 30)); err != nil {
 		t.Error(err)
 	}
-	if got := sinkEntries(t, c, "s"); !slices.Equal(got, storetest.Bodies(20, 30)) || !strings.Contains(log.String(), "redis lost what it had acknowledged") {
+	if got := sinkEntries(t, c, "s"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) || !strings.Contains(log.String(), "redis lost what it had acknowledged") {
 		t.Errorf("the stream has %q; log %s", got, &log)
 	}
 }
@@ -209,8 +209,8 @@ func TestSinkFailover(t *testing.T) {
 	tier.In(t, tier.E2E)
 	old, next := servertest.Redis(t), servertest.Redis(t)
 	p := newSinkProxy(t, old.Addr)
-	r := storetest.Remember(t, openSink(t, SinkConfig{URL: "redis://" + p.addr, Stream: "s"}))
-	if err := r.WriteNew(t.Context(), storetest.Numbered(0, 10)); err != nil {
+	r := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: "redis://" + p.addr, Stream: "s"}))
+	if err := r.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 		t.Fatal(err)
 	}
 	host, port, _ := net.SplitHostPort(next.Addr)
@@ -219,10 +219,10 @@ func TestSinkFailover(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.to.Store(next.Addr)
-	if err := r.WriteNew(t.Context(), storetest.Numbered(10, 20)); err != nil {
+	if err := r.WriteNew(t.Context(), storetest.NumberedRecords(10, 20)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sinkEntries(t, servertest.RedisClient(t, next.URL()), "s"); !slices.Equal(got, storetest.Bodies(10, 20)) {
+	if got := sinkEntries(t, servertest.RedisClient(t, next.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
 		t.Errorf("the new primary has %q", got)
 	}
 }
@@ -252,12 +252,12 @@ func TestSinkCluster(t *testing.T) {
 		ok = strings.Contains(info, "cluster_state:ok")
 	}
 	for _, name := range []string{"lines", "app:{7}:lines"} {
-		r := storetest.Remember(t, openSink(t, SinkConfig{URL: server.URL(), Stream: name}))
-		if err := r.WriteNew(t.Context(), storetest.Numbered(0, 10)); err != nil {
+		r := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: server.URL(), Stream: name}))
+		if err := r.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.Bodies(0, 10)) {
+		if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
 			t.Errorf("stream %s has %q", name, got)
 		}
 	}

@@ -17,7 +17,7 @@ func TestSinkWithoutARight(t *testing.T) {
 	t.Parallel()
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
-	for command, want := range map[string][]string{"xtrim": storetest.Bodies(0, 2), "append": nil, "xadd": nil, "set": nil} {
+	for command, want := range map[string][]string{"xtrim": storetest.NumberedBodies(0, 2), "append": nil, "xadd": nil, "set": nil} {
 		if err := c.Do(t.Context(), c.B().AclSetuser().Username(command).Rule("on", ">secret", "~*", "+@all", "-"+command).Build()).Error(); err != nil {
 			t.Fatal(err)
 		}
@@ -27,7 +27,7 @@ func TestSinkWithoutARight(t *testing.T) {
 		}
 		u.User = url.UserPassword(command, "secret")
 		s := openSink(t, SinkConfig{URL: u.String(), Stream: command, MaxLen: 1000})
-		err = s.Write(t.Context(), storetest.Numbered(0, 2), stream.Seen{Source: 7, Bytes: []byte("x")})
+		err = s.Write(t.Context(), storetest.NumberedRecords(0, 2), stream.Seen{Source: 7, Bytes: []byte("x")})
 		if got := sinkEntries(t, c, command); !slices.Equal(got, want) || (want == nil) != (stream.ExitCode(err) == 78) {
 			t.Errorf("without %s: the stream has %q, want %q; the error is %v", command, got, want, err)
 		}

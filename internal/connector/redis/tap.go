@@ -18,7 +18,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -56,18 +56,18 @@ func NewTap(in Stream, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap redis: %w", err)
 	}
-	conn, err := New(in.URL, tapTimeout)
+	conn, err := NewConn(in.URL, tapTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return &redisTap{
-		Scope: text.NewScope(true, true), cfg: cfg, in: in, conn: *conn,
+		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, in: in, conn: *conn,
 		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, in.Stream),
 	}, nil
 }
 
 type redisTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg  text.Config
 	in   Stream
 	conn Conn   // never connected: each reader has a copy
@@ -89,14 +89,14 @@ func (t *redisTap) Open(_ context.Context, partition string, at stream.Position)
 	if partition != t.name {
 		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.name, partition)
 	}
-	r := &entries{tap: t, conn: t.conn, at: entryMark{how: text.Rule{RecordMax: text.RecordMax(t.cfg)}.How("redis", t.in.Field)}, count: entriesMax}
+	r := &entries{tap: t, conn: t.conn, at: entryMark{how: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.in.Field)}, count: entriesMax}
 	if len(at) > 0 {
 		m, err := parseEntryMark(at)
 		switch {
 		case err != nil:
-			return nil, text.Reset("open tap %s: %v", t.name, err)
+			return nil, text.ResetErrorf("open tap %s: %v", t.name, err)
 		case m.how != r.at.how:
-			return nil, text.Reset("%s: another field is the body now", t.name)
+			return nil, text.ResetErrorf("%s: another field is the body now", t.name)
 		}
 		r.at = m
 	}
@@ -193,14 +193,14 @@ func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error)
 	}
 	e := r.have[0]
 	if r.first != "" && e.ID != r.first {
-		return stream.Out{}, nil, text.Reset("%s begins with entry %s now, and with %s before", r.tap.name, e.ID, r.first)
+		return stream.Out{}, nil, text.ResetErrorf("%s begins with entry %s now, and with %s before", r.tap.name, e.ID, r.first)
 	}
 	r.first = ""
 	r.have = r.have[1:]
 	r.at.id, r.at.read = e.ID, r.at.read+1
 	r.mark = r.at.append(r.mark[:0])
 	if err := r.take(e); err != nil {
-		aside.Set(ctx, err)
+		badinput.Report(ctx, err)
 		return stream.Out{}, r.mark, stream.ErrGap
 	}
 	out := stream.Out{Body: r.body}
@@ -256,7 +256,7 @@ func (r *entries) check(ctx context.Context) error {
 	last := info["last-generated-id"]
 	lastID, _ := last.ToString()
 	if r.at.id != "" && (lastID == "" || before(lastID, r.at.id)) {
-		return text.Reset("%s was deleted: it was read up to entry %s, and its last is %s now", r.tap.name, r.at.id, cmp.Or(lastID, "none"))
+		return text.ResetErrorf("%s was deleted: it was read up to entry %s, and its last is %s now", r.tap.name, r.at.id, cmp.Or(lastID, "none"))
 	}
 	value := func(key string) uint64 {
 		m := info[key]
@@ -269,7 +269,7 @@ func (r *entries) check(ctx context.Context) error {
 	case r.at.id == "":
 		r.at.read = gone
 	case added < r.at.read:
-		return text.Reset("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.at.read, added)
+		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.at.read, added)
 	case gone > r.at.read:
 		text.Logger(r.tap.cfg).Warn("entries were taken out of a stream of redis before they were read",
 			"stream", r.tap.name, "entries", gone-r.at.read, "behind", r.at.id)
@@ -287,11 +287,11 @@ func (r *entries) wait(ctx context.Context, err error) error {
 		return err
 	}
 	if re, ok := rueidis.IsRedisErr(err); ok {
-		if passes, _ := r.conn.Failed(re); !passes {
+		if passes, _ := r.conn.HandleServerError(re); !passes {
 			return &stream.ConfigError{Err: fmt.Errorf("%s: %s", r.tap.name, re.Error())}
 		}
 		if _, moved := re.IsMoved(); moved && r.away == 0 { // the next read follows it
-			return text.Rest(ctx, tapRetryMin)
+			return text.SleepIdle(ctx, tapRetryMin)
 		}
 	}
 	if r.away == 0 {
@@ -304,7 +304,7 @@ func (r *entries) wait(ctx context.Context, err error) error {
 	}
 	r.away = min(max(2*r.away, tapRetryMin), tapRetryMax)
 	r.checked = time.Time{} // it may be another when it is back
-	return text.Rest(ctx, r.away)
+	return text.SleepIdle(ctx, r.away)
 }
 
 // take makes the body of an entry. An entry may have a field twice, and bytes that no text in JSON can hold: it is refused then.
@@ -340,7 +340,7 @@ func (r *entries) take(e rueidis.XRangeSlice) error {
 		r.body = append(r.body, b.Bytes()...)
 	}
 	r.body = bytes.TrimSuffix(r.body, []byte("\n"))
-	if most := text.RecordMax(r.tap.cfg); len(r.body) > most {
+	if most := text.MaxRecordBytes(r.tap.cfg); len(r.body) > most {
 		return refuse("it has %d bytes, more than %d: raise record-max", len(r.body), most)
 	}
 	return nil

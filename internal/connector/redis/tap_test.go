@@ -14,7 +14,7 @@ import (
 
 	"github.com/redis/rueidis"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -72,7 +72,7 @@ func TestRedisAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := taptest.AfterRecords(t, tp, 1)
+		at := taptest.PositionAfter(t, tp, 1)
 		for command := range strings.SplitSeq(tc.change, ";") {
 			if command != "" {
 				do(t, c, strings.ReplaceAll(command, "KEY", key))
@@ -86,7 +86,7 @@ func TestRedisAgain(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		body, m, err := taptest.NextOf(t, r, 10*time.Second)
+		body, m, err := taptest.NextWithin(t, r, 10*time.Second)
 		if errors.Is(err, stream.ErrReset) {
 			body, err = "reset", nil
 		} else if !bytes.Equal(m, at) {
@@ -113,7 +113,7 @@ func TestRedisAway(t *testing.T) {
 			do(t, c, fmt.Sprintf("XADD s * body line-%d", i))
 		}
 		for i := from; i < to; i++ {
-			body, m, err := taptest.NextOf(t, r, 30*time.Second)
+			body, m, err := taptest.NextWithin(t, r, 30*time.Second)
 			if want := fmt.Sprintf("line-%d", i); err != nil || body != want {
 				t.Fatalf("got %q, %v; want %s", body, err, want)
 			}
@@ -122,13 +122,13 @@ func TestRedisAway(t *testing.T) {
 	}
 	step(0, 100)
 	server.Kill()
-	if _, _, err := taptest.NextOf(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
+	if _, _, err := taptest.NextWithin(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("while it is away: %v", err)
 	}
 	server.Start()
 	step(100, 200)
 	server.Freeze()
-	if _, _, err := taptest.NextOf(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
+	if _, _, err := taptest.NextWithin(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("while it is frozen: %v", err)
 	}
 	server.Thaw()
@@ -136,7 +136,7 @@ func TestRedisAway(t *testing.T) {
 	for _, i := range []int{0, 99, 150, 298} {
 		again := openRedis(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, marks[i])
 		for j := i + 1; j < 300; j++ {
-			body, m, err := taptest.NextOf(t, again, 10*time.Second)
+			body, m, err := taptest.NextWithin(t, again, 10*time.Second)
 			if want := fmt.Sprintf("line-%d", j); err != nil || body != want || !bytes.Equal(m, marks[j]) {
 				t.Fatalf("from mark %d: got %q, mark %x, %v; want %s, %x", i, body, m, err, want, marks[j])
 			}
@@ -166,11 +166,11 @@ func TestRedisBodies(t *testing.T) {
 			most = 0
 		}
 		r := openRedis(t, Stream{URL: server.URL(), Stream: name, Field: tc.field}, text.Config{RecordMax: most}, nil)
-		var tally aside.Tally
-		out, at, err := r.Next(tally.Context(t.Context(), slog.New(slog.DiscardHandler)))
+		var tally badinput.Counter
+		out, at, err := r.Next(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)))
 		got := string(out.Body)
 		if err != nil {
-			_, why := tally.Items()
+			_, why := tally.Stats()
 			got = "error: " + why
 			if mark, _ := parseEntryMark(at); err != stream.ErrGap || mark.read != 1 {
 				t.Errorf("%s is no gap: %v, at %+v", tc.entry, err, mark)
@@ -209,7 +209,7 @@ func TestRedisTrimmedAndDeleted(t *testing.T) {
 				var at stream.Position
 				for range 3 {
 					var err error
-					if _, at, err = taptest.NextOf(t, r, 10*time.Second); err != nil {
+					if _, at, err = taptest.NextWithin(t, r, 10*time.Second); err != nil {
 						t.Fatal(err)
 					}
 					r.(*entries).count = 1
@@ -222,7 +222,7 @@ func TestRedisTrimmedAndDeleted(t *testing.T) {
 				} else {
 					r = openRedis(t, in, cfg, at)
 				}
-				body, _, err := taptest.NextOf(t, r, 10*time.Second)
+				body, _, err := taptest.NextWithin(t, r, 10*time.Second)
 				switch {
 				case tc.reset != "":
 					if !errors.Is(err, stream.ErrReset) || err.Error() != "redis://"+server.Addr+"/0/"+key+" "+tc.reset {
@@ -249,7 +249,7 @@ func TestRedisRefuses(t *testing.T) {
 		{"redis://" + server.Addr, "redis://" + server.Addr + "/0/text: NOAUTH"},
 		{"redis://:right@" + server.Addr, "redis://" + server.Addr + "/0/text: WRONGTYPE Operation against a key holding the wrong kind of value"},
 	} {
-		_, _, err := taptest.NextOf(t, openRedis(t, Stream{URL: tc.url, Stream: "text"}, text.Config{}, nil), 10*time.Second)
+		_, _, err := taptest.NextWithin(t, openRedis(t, Stream{URL: tc.url, Stream: "text"}, text.Config{}, nil), 10*time.Second)
 		if err == nil || !strings.HasPrefix(err.Error(), tc.want) || stream.ExitCode(err) != 78 {
 			t.Errorf("error %v of exit code %d, want %s", err, stream.ExitCode(err), tc.want)
 		}
@@ -264,13 +264,13 @@ func TestLagOfRedis(t *testing.T) {
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
 	tp, _ := NewTap(Stream{URL: server.URL(), Stream: "s"}, text.Config{})
-	if lag := taptest.LagOf(t, tp, nil); lag != (stream.Lag{Unit: stream.LagEntries}) {
+	if lag := taptest.TotalLag(t, tp, nil); lag != (stream.Lag{Unit: stream.LagEntries}) {
 		t.Errorf("without a stream the lag is %+v", lag)
 	}
 	for i := range 5 {
 		do(t, c, fmt.Sprintf("XADD s %d-1 body x", i+1))
 	}
-	_, all := taptest.Positions(t, tp, 5)
+	_, all := taptest.ReadPositions(t, tp, 5)
 	for _, step := range []struct {
 		command string
 		at      stream.Position
@@ -280,7 +280,7 @@ func TestLagOfRedis(t *testing.T) {
 		{"XTRIM s MAXLEN 2", all[0], 2}, {"DEL s", all[4], 0}, {"XADD s 1-1 body x", all[4], 1},
 	} {
 		do(t, c, step.command)
-		if got := taptest.LagOf(t, tp, step.at).Behind; got != step.want {
+		if got := taptest.TotalLag(t, tp, step.at).Behind; got != step.want {
 			t.Errorf("after %s, %d entries are left, want %d", step.command, got, step.want)
 		}
 	}

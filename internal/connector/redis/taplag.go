@@ -52,7 +52,7 @@ func (t *redisTap) streamInfo(ctx context.Context) (map[string]rueidis.RedisMess
 		if _, moved := refusal.IsMoved(); !moved || followed {
 			return nil, err
 		}
-		conn.Failed(refusal) // the next client is one of the cluster
+		conn.HandleServerError(refusal) // the next client is one of the cluster
 	}
 }
 

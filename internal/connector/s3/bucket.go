@@ -19,8 +19,8 @@ import (
 	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"weir/internal/base/urls"
 	"weir/internal/connector/file/read"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -33,10 +33,10 @@ const (
 
 // Errors of Bucket.Put.
 var (
-	// ErrTaken says that the key has an object already.
-	ErrTaken = errors.New("the key is taken")
-	// ErrUnfit is wrapped by the sentence about an object whose size or key the store does not take.
-	ErrUnfit = errors.New("the store does not take the object")
+	// ErrKeyExists says that the key has an object already.
+	ErrKeyExists = errors.New("the key is taken")
+	// ErrObjectRejected is wrapped by the sentence about an object whose size or key the store does not take.
+	ErrObjectRejected = errors.New("the store does not take the object")
 )
 
 // Bucket makes the requests of a sink, each once and within a time limit. Its errors are a stream.Retry or a *stream.ConfigError, unless
@@ -52,7 +52,7 @@ type Upload struct {
 	Key     string
 	Body    [][]byte          // in pieces, so that it grows without being copied
 	Meta    map[string]string // The names are in the canonical form of HTTP headers.
-	Replace bool              // Without it, an object that has the key stays, and the error is ErrTaken.
+	Replace bool              // Without it, an object that has the key stays, and the error is ErrKeyExists.
 }
 
 // Put stores an object. After a Retry the store may have it nevertheless.
@@ -64,10 +64,10 @@ func (b Bucket) Put(ctx context.Context, u Upload) error {
 		size += int64(len(piece))
 	}
 	switch {
-	case len(u.Key) > urls.S3KeyMax:
-		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), urls.S3KeyMax), ErrUnfit}
-	case size > urls.S3PutMax:
-		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrUnfit}
+	case len(u.Key) > urltemplate.MaxS3KeyBytes:
+		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
+	case size > urltemplate.MaxS3PutBytes:
+		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrObjectRejected}
 	}
 	in := sdk.PutObjectInput{
 		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: optional(mime.TypeByExtension(path.Ext(u.Key))),
@@ -92,8 +92,8 @@ func (b Bucket) create(ctx context.Context, in sdk.PutObjectInput, body [][]byte
 		}
 		b.Client.unconditional.Store(true)
 	}
-	if there, err := b.Meta(ctx, *in.Key); err != nil || there != nil {
-		return cmp.Or(err, ErrTaken)
+	if there, err := b.GetMetadata(ctx, *in.Key); err != nil || there != nil {
+		return cmp.Or(err, ErrKeyExists)
 	}
 	return b.send(ctx, in, body)
 }
@@ -112,20 +112,20 @@ func (b Bucket) send(ctx context.Context, in sdk.PutObjectInput, body [][]byte) 
 	case in.IfNoneMatch != nil && (answer.status == http.StatusNotImplemented || answer.code == "NotImplemented"):
 		return &stream.ConfigError{Err: errUnconditional}
 	case answer.status == http.StatusPreconditionFailed:
-		return ErrTaken
+		return ErrKeyExists
 	case answer.code == "EntityTooLarge", answer.status == http.StatusRequestEntityTooLarge:
-		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, *in.ContentLength), ErrUnfit}
+		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, *in.ContentLength), ErrObjectRejected}
 	case answer.code == "KeyTooLongError", answer.code == "XMinioInvalidObjectName", answer.code == "XMinioInvalidResourceName",
 		answer.code == "XMinioObjectExistsAsDirectory", answer.code == "XMinioParentIsObject":
-		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.code), ErrUnfit}
+		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.code), ErrObjectRejected}
 	case answer.code == "BadDigest":
 		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", at))
 	}
 	return b.judge(ctx, err, at.Key)
 }
 
-// Meta returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
-func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error) {
+// GetMetadata returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
+func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string, error) {
 	ctx, limit := timeLimit(ctx, answerWait)
 	defer limit.end(nil)
 	out, err := b.Client.get(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
@@ -142,8 +142,8 @@ func (b Bucket) Meta(ctx context.Context, key string) (map[string]string, error)
 	return meta, nil
 }
 
-// Keys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
-func (b Bucket) Keys(ctx context.Context, prefix, after string, more func(key string) bool) error {
+// ListKeys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
+func (b Bucket) ListKeys(ctx context.Context, prefix, after string, more func(key string) bool) error {
 	return b.objects(ctx, prefix, after, func(key string, _ read.Object) bool { return more(key) })
 }
 
@@ -166,7 +166,7 @@ func (b Bucket) judge(ctx context.Context, err error, key string) error {
 	} else if cause != nil {
 		return cause
 	}
-	if err = b.Client.Explain(err, Address{Bucket: b.Name, Key: key}); Lasts(err) {
+	if err = b.Client.ExplainError(err, Address{Bucket: b.Name, Key: key}); IsPermanent(err) {
 		return err
 	}
 	return stream.Retry(0, err)

@@ -20,8 +20,8 @@ import (
 	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"weir/internal/base/urls"
 	"weir/internal/connector/file/read"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -35,7 +35,7 @@ const (
 )
 
 // Address is a bucket and a key.
-type Address = urls.S3
+type Address = urltemplate.S3Location
 
 // Client makes each request once: its caller retries, and bounds the time. Any goroutine may use it.
 type Client struct {
@@ -49,8 +49,8 @@ type Client struct {
 	unconditional atomic.Bool // The store refuses uploads with If-None-Match.
 }
 
-// Connect returns a client with the settings of the environment. It sends nothing. Its error is a *stream.ConfigError.
-func Connect() (*Client, error) {
+// NewClient returns a client with the settings of the environment. It sends nothing. Its error is a *stream.ConfigError.
+func NewClient() (*Client, error) {
 	cfg, err := loadConfig(context.Background()) // It only reads files.
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}

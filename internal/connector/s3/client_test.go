@@ -100,8 +100,8 @@ func TestUnreachableStore(t *testing.T) {
 	gone := httptest.NewServer(nil)
 	s := mockStore(t, nil, "AWS_ENDPOINT_URL="+gone.URL)
 	gone.Close()
-	_, err := Bucket{Client: s.client, Name: "bucket"}.Meta(t.Context(), "a")
-	if want := "the object store at " + gone.Listener.Addr().String() + " does not answer: connection refused"; Lasts(err) || fmt.Sprint(err) != want {
+	_, err := Bucket{Client: s.client, Name: "bucket"}.GetMetadata(t.Context(), "a")
+	if want := "the object store at " + gone.Listener.Addr().String() + " does not answer: connection refused"; IsPermanent(err) || fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
@@ -121,13 +121,13 @@ func readOddObject(t *testing.T, cfg text.Config, listed int, odd http.HandlerFu
 	})
 	s.silence = 500 * time.Millisecond
 	const pattern = "s3://bucket/*"
-	tap := taptest.Must(read.Objects(s, []string{pattern}, cfg))
+	tap := taptest.Must(read.NewObjectsTap(s, []string{pattern}, cfg))
 	r := taptest.Must(tap.Open(t.Context(), pattern, nil))
 	defer r.Close()
 	for {
 		out, _, err := r.Next(t.Context())
 		if err == io.EOF {
-			unreadable, _ = connector.AbilitiesOf(tap).Unreadable(pattern)
+			unreadable, _ = connector.TapCapabilitiesOf(tap).Unreadable(pattern)
 			return all, unreadable
 		} else if err != nil {
 			t.Fatal(err)

@@ -23,7 +23,7 @@ import (
 	"github.com/aws/smithy-go"
 	"github.com/aws/smithy-go/logging"
 
-	"weir/internal/base/urls"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -205,11 +205,11 @@ func (k *keyring) source(variable string) string {
 // hide returns a text without the secret key and the token.
 func (k *keyring) hide(text string) string {
 	keys := k.last.Load()
-	var secrets urls.Secrets
+	var secrets urltemplate.Secrets
 	for _, secret := range []string{keys.SessionToken, keys.SecretAccessKey} {
 		if len(secret) >= 8 { // no store takes a shorter key, and such words are in any text
 			secrets = append(secrets, secret)
 		}
 	}
-	return secrets.Hide(text)
+	return secrets.Redact(text)
 }

@@ -13,8 +13,8 @@ import (
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 	smithyhttp "github.com/aws/smithy-go/transport/http"
 
-	"weir/internal/base/urls"
 	"weir/internal/connector/file/read"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -32,7 +32,7 @@ const (
 
 // Open implements read.Store.
 func (s *Store) Open(o read.Object, offset int64) read.Download {
-	at, _ := urls.ParseS3(o.Path) // the store has made it
+	at, _ := urltemplate.ParseS3(o.Path) // the store has made it
 	return &download{store: s, object: o, at: at, offset: offset, size: unknown, closedAt: unknown}
 }
 
@@ -69,7 +69,7 @@ func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
 		case failing.IsZero():
 			failing = time.Now()
 		case time.Since(failing) > d.store.silence:
-			return &stream.ConfigError{Err: refusal{d.store.client.Explain(err, d.at).Error(), fs.ErrPermission}}
+			return &stream.ConfigError{Err: refusal{d.store.client.ExplainError(err, d.at).Error(), fs.ErrPermission}}
 		}
 		return err
 	})

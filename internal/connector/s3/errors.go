@@ -42,8 +42,8 @@ func answerOf(err error) (a answer) {
 	return a
 }
 
-// Lasts reports whether an error of Explain stays however often the request is made.
-func Lasts(err error) bool {
+// IsPermanent reports whether an error of Explain stays however often the request is made.
+func IsPermanent(err error) bool {
 	_, ok := errors.AsType[*stream.ConfigError](err)
 	return ok
 }
@@ -58,9 +58,9 @@ type refusal struct {
 func (r refusal) Error() string { return r.text }
 func (r refusal) Unwrap() error { return r.kind }
 
-// Explain turns the error of a request about a place into one sentence without credentials. The result is a *stream.ConfigError unless a
+// ExplainError turns the error of a request about a place into one sentence without credentials. The result is a *stream.ConfigError unless a
 // retry may help.
-func (c *Client) Explain(err error, at Address) error {
+func (c *Client) ExplainError(err error, at Address) error {
 	if lasting, ok := errors.AsType[*stream.ConfigError](err); ok {
 		return lasting
 	}

@@ -11,11 +11,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/series"
-	"weir/internal/base/urls"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
 	"weir/internal/connector/store"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
@@ -30,8 +30,8 @@ type SinkConfig struct {
 	Role    string        // tells this sink from others that write to the same address
 	Log     *slog.Logger  // nil = discard
 
-	time string // as in series.NewNamer
-	zone series.Zone
+	time string // as in fileseries.NewNamer
+	zone fileseries.Zone
 	own  bool // No other node has this address.
 }
 
@@ -45,31 +45,31 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	if err != nil {
 		return nil, err
 	}
-	if (series.Series{Name: key}).Numbered() {
+	if (fileseries.Series{Name: key}).Numbered() {
 		return newObjectSeries(bucket, key, cfg), nil
 	}
 	return &namedObjects{
-		bucket: bucket, namer: series.NewNamer(key, cfg.time, series.Paths).In(cfg.zone), format: write.FormatOf(key, ""), names: write.NewNames(cfg.Log),
+		bucket: bucket, namer: fileseries.NewNamer(key, cfg.time, fileseries.PathAlphabet).WithZone(cfg.zone), format: write.FormatOf(key, ""), names: write.NewCollisionDetector(cfg.Log),
 	}, nil
 }
 
 // openBucket returns the bucket and the key of an address.
 func openBucket(address string, own bool) (Bucket, string, error) {
-	at, err := urls.ParseS3(address)
+	at, err := urltemplate.ParseS3(address)
 	if err != nil {
 		return Bucket{}, "", &stream.ConfigError{Err: err}
 	}
-	client, err := Connect()
+	client, err := NewClient()
 	return Bucket{Client: client, Name: at.Bucket, Own: own}, at.Key, err
 }
 
 // namedObjects stores each record as an object, which replaces the one that had the key. So a record that comes twice is the same object.
 type namedObjects struct {
-	store.Unseen
+	store.NoDedup
 	bucket Bucket
-	namer  *series.Namer
+	namer  *fileseries.Namer
 	format write.Format
-	names  write.Names
+	names  write.CollisionDetector
 }
 
 // Write stores the objects.
@@ -82,7 +82,7 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 			return stream.Poison(err)
 		}
 		bodies[prefix+name] = rs[i].Body
-		s.names.Remember("s3://"+s.bucket.Name+"/"+prefix, name, rs[i].ID)
+		s.names.Observe("s3://"+s.bucket.Name+"/"+prefix, name, rs[i].ID)
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(objectsAtOnce)
@@ -91,38 +91,38 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 			g.Go(func() error { return context.Cause(ctx) })
 			break
 		}
-		body = s.format.Whole(body)
+		body = s.format.CompressFile(body)
 		g.Go(func() error { return s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Replace: true}) })
 	}
 	err := g.Wait()
-	if errors.Is(err, ErrUnfit) {
+	if errors.Is(err, ErrObjectRejected) {
 		return stream.Poison(err)
 	}
 	return err
 }
 
 // keyOf returns the key of the object that a record is, in two parts.
-func keyOf(namer *series.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
+func keyOf(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
 	key, err := namer.Name(r.Body, now)
 	if err != nil {
 		return "", "", err
 	}
 	prefix, template := SplitObjectKey(string(key)) // No record can lead out of the prefix.
-	name, err = write.FileName(template, r)
+	name, err = write.ExpandFileName(template, r)
 	if err == nil && !utf8.ValidString(name) {
 		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
 	}
 	return prefix, name, err
 }
 
-// NamedRefusals returns those of a sink that stores each record as an object.
-func NamedRefusals(address string, env connector.SinkEnv) connector.Refusals {
-	at, err := urls.ParseS3(env.OnNode(address))
+// NewRecordKeyValidator returns those of a sink that stores each record as an object.
+func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.RejectFunc {
+	at, err := urltemplate.ParseS3(env.ExpandNode(address))
 	if err != nil || strings.Contains(at.Key, "${") { // It has a variable without a value.
 		return nil
 	}
-	namer := series.NewNamer(at.Key, env.Time, series.Paths)
-	return connector.RefuseWhole(func(r *stream.Record) error {
+	namer := fileseries.NewNamer(at.Key, env.Time, fileseries.PathAlphabet)
+	return connector.RejectWholeRecord(func(r *stream.Record) error {
 		_, _, err := keyOf(namer, r, time.Now())
 		return err
 	})

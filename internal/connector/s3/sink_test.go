@@ -230,7 +230,7 @@ func TestSinkWithoutConditionalUploads(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = storeText(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "2", true)
-	if !Lasts(err) || !strings.Contains(err.Error(), "put {node} in the address") {
+	if !IsPermanent(err) || !strings.Contains(err.Error(), "put {node} in the address") {
 		t.Errorf("an address that nodes may share: %v", err)
 	}
 	b.has(t, map[string]string{"a-00000001": "other", "a-00000002": "1\n"})
@@ -273,7 +273,7 @@ func TestSinkNamesObjects(t *testing.T) {
 	b.has(t, map[string]string{"out/empty": "", "out/a b/{date}+%41?#ж.gz": "new"})
 
 	s = openSink(t, SinkConfig{Address: "s3://bkt/{stem}.gz"})
-	packed := write.FormatOf(".gz", "").Whole([]byte("text"))
+	packed := write.FormatOf(".gz", "").CompressFile([]byte("text"))
 	if err := s.Write(t.Context(), slices.Concat(named(".", "a.txt", "text"), named(".", "b.gz", string(packed))), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}

@@ -9,31 +9,31 @@ import (
 	"strings"
 	"sync"
 
-	"weir/internal/base/series"
-	"weir/internal/base/urls"
 	"weir/internal/connector"
 	"weir/internal/connector/file"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
+	"weir/internal/urltemplate"
 	"weir/stream"
 )
 
 // openParts returns the sink of numbered objects that are named by their lines, or encoded.
 func openParts(address string, env connector.SinkEnv) (stream.Sink, error) {
-	bucket, key, err := openBucket(env.OnNode(address), strings.Contains(address, "{node}"))
+	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
 	if err != nil {
 		return nil, err
 	}
 	env.Rotate.Size = cmp.Or(env.Rotate.Size, objectSizeDefault)
-	objects := &numberedObjects{bucket: bucket, names: series.Series{Name: key}, ofAll: series.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
-	return write.PartObjects(file.PartsOf(key, env), address, objects), nil
+	objects := &numberedObjects{bucket: bucket, names: fileseries.Series{Name: key}, ofAll: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+	return write.NewPartitionedObjectSink(file.NewPartsConfig(key, env), address, objects), nil
 }
 
-// numberedObjects implements write.Objects.
+// numberedObjects implements write.ObjectStore.
 type numberedObjects struct {
 	bucket Bucket
-	names  series.Series
-	ofAll  series.Series // the addresses, with those of other nodes
+	names  fileseries.Series
+	ofAll  fileseries.Series // the addresses, with those of other nodes
 	store  *Store
 	listed bool
 
@@ -45,7 +45,7 @@ type numberedObjects struct {
 func (o *numberedObjects) Last(ctx context.Context) (last int64, err error) {
 	if !o.listed {
 		numberOf := o.names.Numbers()
-		err = o.bucket.Keys(ctx, o.names.Prefix(), "", func(key string) bool {
+		err = o.bucket.ListKeys(ctx, o.names.Prefix(), "", func(key string) bool {
 			last = max(last, numberOf(key))
 			return true
 		})
@@ -54,10 +54,10 @@ func (o *numberedObjects) Last(ctx context.Context) (last int64, err error) {
 	return o.taken(last), err
 }
 
-// Newest lists the series of all nodes.
-func (o *numberedObjects) Newest(ctx context.Context, look write.Look) error {
+// InspectNewest lists the series of all nodes.
+func (o *numberedObjects) InspectNewest(ctx context.Context, look write.InspectFunc) error {
 	prefix, _, _ := strings.Cut(o.ofAll.Prefix(), "{node}")
-	at, err := urls.ParseS3(prefix)
+	at, err := urltemplate.ParseS3(prefix)
 	if err != nil {
 		return err
 	}
@@ -117,9 +117,9 @@ func (o *numberedObjects) taken(n int64) int64 {
 // Create skips no number, so a second try meets the object of the first. It looks before it uploads, since some stores ignore conditions.
 func (o *numberedObjects) Create(ctx context.Context, name string, number int64, token string, body []byte) error {
 	for refused := false; ; {
-		key := series.WithNumber(name, number)
+		key := fileseries.WithNumber(name, number)
 		o.taken(number)
-		switch there, err := o.bucket.Meta(ctx, key); {
+		switch there, err := o.bucket.GetMetadata(ctx, key); {
 		case err != nil || there[metaToken] == token:
 			return err
 		case there != nil:
@@ -130,9 +130,9 @@ func (o *numberedObjects) Create(ctx context.Context, name string, number int64,
 			return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", o.bucket.Name, key))
 		}
 		switch err := o.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Meta: map[string]string{metaToken: token}}); {
-		case errors.Is(err, ErrUnfit):
+		case errors.Is(err, ErrObjectRejected):
 			return &stream.ConfigError{Err: fmt.Errorf("%w: choose another address", err)}
-		case !errors.Is(err, ErrTaken):
+		case !errors.Is(err, ErrKeyExists):
 			return err
 		}
 		refused = true

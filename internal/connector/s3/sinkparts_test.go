@@ -67,7 +67,7 @@ func TestSeriesKeepsTheColumnsOfItsObjects(t *testing.T) {
 			}
 			defer s.Close()
 			_, err = storeText(t, s, line, true)
-			refused := s.(connector.Refuser).Refused(&stream.Record{Out: stream.Out{Body: []byte(`{"a":2,"b":1.5}` + "\n" + `{"new":1}`)}})
+			refused := s.(connector.LineRejecter).Refused(&stream.Record{Out: stream.Out{Body: []byte(`{"a":2,"b":1.5}` + "\n" + `{"new":1}`)}})
 			if err != nil || len(refused) != 1 || refused[0].Index != 1 {
 				t.Errorf("%s after %s: it refuses %v, %v", key, line, []stream.FailedLine(refused), err)
 			}

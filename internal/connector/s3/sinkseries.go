@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/series"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -31,7 +31,7 @@ const (
 // Places in the sink's input are counted in bytes of text since its start.
 type objectSeries struct {
 	bucket Bucket
-	names  series.Series
+	names  fileseries.Series
 	format write.Format
 	seen   objectsSeen
 
@@ -70,7 +70,7 @@ type objectWrite struct {
 func newObjectSeries(bucket Bucket, key string, cfg SinkConfig) *objectSeries {
 	return &objectSeries{
 		bucket: bucket, seen: newObjectsSeen(cfg.Role),
-		names:  series.Series{Name: key, Size: cmp.Or(cfg.Size, objectSizeDefault), Every: cmp.Or(cfg.Every, objectEveryDefault), Zone: cfg.zone},
+		names:  fileseries.Series{Name: key, Size: cmp.Or(cfg.Size, objectSizeDefault), Every: cmp.Or(cfg.Every, objectEveryDefault), Zone: cfg.zone},
 		format: write.FormatOf(key, cfg.Header),
 	}
 }
@@ -89,7 +89,7 @@ func (s *objectSeries) Load(ctx context.Context, source uint64) ([]byte, error) 
 func (s *objectSeries) list(ctx context.Context) error {
 	numberOf := s.names.Numbers()
 	var newest []string
-	err := s.bucket.Keys(ctx, s.names.Prefix(), "", func(key string) bool {
+	err := s.bucket.ListKeys(ctx, s.names.Prefix(), "", func(key string) bool {
 		if n := numberOf(key); n > 0 {
 			s.last = max(s.last, n)
 			newest = append(newest[max(len(newest)+1-objectsRecalled, 0):], key)
@@ -101,8 +101,8 @@ func (s *objectSeries) list(ctx context.Context) error {
 	}
 	clear(s.seen.loaded)
 	for _, key := range newest {
-		meta, err := s.bucket.Meta(ctx, key)
-		if err != nil && !Lasts(err) { // An object that is archived or denied only costs duplicates.
+		meta, err := s.bucket.GetMetadata(ctx, key)
+		if err != nil && !IsPermanent(err) { // An object that is archived or denied only costs duplicates.
 			return err
 		}
 		s.seen.load(meta[metaSeen])
@@ -120,7 +120,7 @@ func (s *objectSeries) Write(_ context.Context, rs []stream.Record, seen stream.
 		if r := &rs[i]; r.IsFile() {
 			s.closeAll()
 			s.taken++ // An empty file has a place too.
-			s.open.add(s.format.Whole(r.Body))
+			s.open.add(s.format.CompressFile(r.Body))
 			s.closeOpen()
 		} else {
 			before := len(s.text)
@@ -130,7 +130,7 @@ func (s *objectSeries) Write(_ context.Context, rs []stream.Record, seen stream.
 	}
 	seen.Bytes = slices.Clone(seen.Bytes)
 	s.writes = append(s.writes, objectWrite{s.taken, seen})
-	if len(s.text) >= write.GatherBytes || int64(len(s.text)) > s.format.Room(s.names.Size-s.open.size) {
+	if len(s.text) >= write.WriteBatchBytes || int64(len(s.text)) > s.format.TextCapacity(s.names.Size-s.open.size) {
 		s.pack() // Less text would compress badly.
 	}
 	return nil
@@ -141,14 +141,14 @@ func (s *objectSeries) pack() {
 	all := s.text
 	for len(s.text) > 0 {
 		var part []byte
-		part, s.text = s.format.Fill(s.text, s.names.Size-s.open.size, s.open.size == 0)
+		part, s.text = s.format.FitLines(s.text, s.names.Size-s.open.size, s.open.size == 0)
 		s.open.add(part)
 		if len(s.text) > 0 {
 			s.closeOpen()
 		}
 	}
 	s.text = nil
-	if cap(all) <= write.BufferKeepMax {
+	if cap(all) <= write.MaxRetainedBufferBytes {
 		s.text = all[:0]
 	}
 }
@@ -210,7 +210,7 @@ func (s *objectSeries) store(ctx context.Context, o *sinkObject, seen string) er
 	}
 	for refused := false; ; refused = true {
 		if o.key != "" {
-			there, err := s.bucket.Meta(ctx, o.key)
+			there, err := s.bucket.GetMetadata(ctx, o.key)
 			switch {
 			case err != nil || there[metaToken] == o.token:
 				return err
@@ -228,9 +228,9 @@ func (s *objectSeries) store(ctx context.Context, o *sinkObject, seen string) er
 			o.key = s.names.Path(s.begins, s.last)
 		}
 		switch err := s.bucket.Put(ctx, Upload{Key: o.key, Body: o.body, Meta: meta}); {
-		case errors.Is(err, ErrUnfit):
+		case errors.Is(err, ErrObjectRejected):
 			return &stream.ConfigError{Err: fmt.Errorf("%w: choose another address, or a lower size in rotate", err)}
-		case !errors.Is(err, ErrTaken):
+		case !errors.Is(err, ErrKeyExists):
 			return err
 		}
 	}
@@ -239,7 +239,7 @@ func (s *objectSeries) store(ctx context.Context, o *sinkObject, seen string) er
 // catchUp skips the numbers that other sinks have taken today. That spares uploads that the store would refuse.
 func (s *objectSeries) catchUp(ctx context.Context) error {
 	numberOf, prefix := s.names.Numbers(), s.names.BeforeNumber(s.begins)
-	return s.bucket.Keys(ctx, prefix, s.names.Path(s.begins, s.last), func(key string) bool {
+	return s.bucket.ListKeys(ctx, prefix, s.names.Path(s.begins, s.last), func(key string) bool {
 		s.last = max(s.last, numberOf(key))
 		return strings.TrimPrefix(key, prefix) < ":" // Later keys have no digit there.
 	})

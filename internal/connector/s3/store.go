@@ -10,9 +10,9 @@ import (
 
 	sdk "github.com/aws/aws-sdk-go-v2/service/s3"
 
-	"weir/internal/base/urls"
 	"weir/internal/base/wait"
 	"weir/internal/connector/file/read"
+	"weir/internal/urltemplate"
 )
 
 const (
@@ -57,8 +57,8 @@ func (s *Store) retry(ctx context.Context, at Address, try func() error) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		why := s.client.Explain(err, at)
-		if Lasts(why) {
+		why := s.client.ExplainError(err, at)
+		if IsPermanent(why) {
 			return why
 		}
 		if s.why.Store(&why); tries == 2 {
@@ -80,7 +80,7 @@ func (s *Store) watchdog(ctx context.Context) *watchdog {
 
 // List implements read.Store. A listing that breaks goes on behind its last key.
 func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(read.Object) bool) error {
-	at, err := urls.ParseS3(prefix)
+	at, err := urltemplate.ParseS3(prefix)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (s *Store) list(ctx context.Context, l *listing, each func(read.Object) boo
 
 // Stat implements read.Store.
 func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error) {
-	at, err := urls.ParseS3(path)
+	at, err := urltemplate.ParseS3(path)
 	if err != nil {
 		return o, err
 	}

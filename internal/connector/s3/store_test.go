@@ -39,7 +39,7 @@ func mockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
 		name, value, _ := strings.Cut(pair, "=")
 		t.Setenv(name, strings.ReplaceAll(value, "SERVER", server.URL))
 	}
-	c, err := Connect()
+	c, err := NewClient()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,7 +133,7 @@ func TestRefusals(t *testing.T) {
 			w.WriteHeader(tc.status)
 			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>It has\nthe-secret-key in it.</Message></Error>", tc.code)
 		})
-		if err := s.List(t.Context(), "s3://bucket/logs/", true, nil); !Lasts(err) || !strings.Contains(err.Error(), tc.want) {
+		if err := s.List(t.Context(), "s3://bucket/logs/", true, nil); !IsPermanent(err) || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.code, err, tc.want)
 		}
 	}
@@ -159,7 +159,7 @@ func TestStoreWithTLS(t *testing.T) {
 	} {
 		var got string
 		err := mockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
-		if Lasts(err) {
+		if IsPermanent(err) {
 			got = err.Error()
 		}
 		if !strings.Contains(got, want) {

@@ -6,9 +6,9 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/internal/base/series"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
 )
 
 // listedMax is how many keys a look for stored objects reads: 200 pages, or some seconds.
@@ -40,7 +40,7 @@ func (s *SinkSettings) stored(ctx context.Context) (map[string]string, error) {
 
 // keyMatcher returns a function that reports whether a sink with this key could have written an object.
 func keyMatcher(template string) func(key string) bool {
-	names := series.Series{Name: template}
+	names := fileseries.Series{Name: template}
 	if names.Numbered() {
 		numberOf := names.Numbers()
 		return func(key string) bool { return numberOf(key) > 0 }
@@ -55,7 +55,7 @@ func keyMatcher(template string) func(key string) bool {
 		return nil
 	}
 	text := func(text string) { pattern.WriteString(regexp.QuoteMeta(strings.ToValidUTF8(text, "\uFFFD"))) }
-	_ = write.FillFileName(template, placeholder, text) // checkObjectKey has seen that each brace is closed.
+	_ = write.WalkNameTemplate(template, placeholder, text) // checkObjectKey has seen that each brace is closed.
 	// An empty directory takes its slash with it.
 	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
 }

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/stream"
 )
@@ -20,7 +20,7 @@ import (
 var TapKind = connector.Tap[string]{
 	Name: "sample",
 	Doc:  "The small file to read.",
-	Type: keys.Path,
+	Type: configkey.Path,
 	Traits: func(string, connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{Resumes: true, StableIDs: true, Ordered: true, Messages: true}
 	},
@@ -34,9 +34,9 @@ var TapKind = connector.Tap[string]{
 var SinkKind = connector.Sink[string]{
 	Name: "sample",
 	Doc:  "The HOST:PORT that gets the lines.",
-	Type: keys.Expanded,
+	Type: configkey.ExpandedText,
 	Traits: func(string, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Stores: connector.StoresText, Repeats: connector.RepeatsAfterAnyFault}
+		return connector.SinkTraits{Stores: connector.StoresText, Repeats: connector.DuplicatesAfterAnyFailure}
 	},
 	Open: func(addr string, _ connector.SinkEnv) (stream.Sink, error) { return sink{addr}, nil },
 }

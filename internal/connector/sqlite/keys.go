@@ -1,7 +1,7 @@
 package sqlite
 
 import (
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/table"
 	"weir/stream"
@@ -17,7 +17,7 @@ type SinkSettings struct {
 }
 
 func (s *SinkSettings) keys() keys.Set {
-	return table.Keys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Into(&s.File, keys.Locates, "The path of the database file.")})
+	return table.ConfigKeys(&s.Table, 1, &s.Columns).With(keys.Set{"file": keys.Path.Bind(&s.File, keys.ChangesLocation, "The path of the database file.")})
 }
 
 // SinkKind fills a table.
@@ -29,15 +29,15 @@ var SinkKind = connector.Sink[*SinkSettings]{
 		Needs:   []string{"file", "table"},
 		Example: "{file: out.db, table: lines}",
 		Check: func(d *keys.Decoder, n keys.Node, s *SinkSettings) (err error) {
-			s.Upsert, err = table.ReadUpsert(d, n, s.Columns)
+			s.Upsert, err = table.DecodeUpsert(d, n, s.Columns)
 			return err
 		},
 	}.Type(),
 	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0, Database: s.File, Shown: s.File}
 	},
 	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
-		cfg := table.ConfigOf(s.Table, s.Columns, s.Upsert, env)
-		return table.WarnMissing(NewSink(env.OnNode(s.File), cfg), cfg.Columns, env.Log), nil
+		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
+		return table.WarnOfNullColumns(NewSink(env.ExpandNode(s.File), cfg), cfg.Columns, env.Log), nil
 	},
 }

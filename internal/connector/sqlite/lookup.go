@@ -14,7 +14,7 @@ import (
 
 	"modernc.org/sqlite"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -26,11 +26,11 @@ type LookupSettings struct {
 }
 
 // LookupType reads LookupSettings.
-var LookupType = keys.Object[LookupSettings]{
-	Keys: func(s *LookupSettings) keys.Set {
-		return keys.Set{
-			"file":  keys.Expanded.Into(&s.File, keys.Computes, "The path of the database file."),
-			"table": keys.Text.Into(&s.Table, keys.Computes, "The table or view."),
+var LookupType = configkey.Object[LookupSettings]{
+	Keys: func(s *LookupSettings) configkey.Set {
+		return configkey.Set{
+			"file":  configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "The path of the database file."),
+			"table": configkey.Text.Bind(&s.Table, configkey.ChangesResults, "The table or view."),
 		}
 	},
 	Needs:   []string{"file", "table"},
@@ -68,7 +68,7 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int
 	switch se, ok := errors.AsType[*sqlite.Error](err); {
 	case ctx.Err() != nil || stream.ExitCode(err) != 0:
 		return err
-	case ok && meanings[se.Code()&0xff] == store.Passes:
+	case ok && meanings[se.Code()&0xff] == store.Transient:
 		return stream.Retry(0, err)
 	}
 	return &stream.ConfigError{Err: err}

@@ -15,9 +15,9 @@ import (
 	"modernc.org/sqlite"
 	sqlite3 "modernc.org/sqlite/lib"
 
-	"weir/internal/base/health"
 	"weir/internal/connector/store"
 	"weir/internal/connector/table"
+	"weir/internal/health"
 	"weir/stream"
 )
 
@@ -78,7 +78,7 @@ func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transacti
 		return s.there()
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case store.IsJudged(err):
+	case store.HasErrorClass(err):
 		return err
 	}
 	return s.judge(err)
@@ -103,7 +103,7 @@ func (s *sink) open(ctx context.Context) error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Dir(s.path)); errors.Is(err, fs.ErrNotExist) { // SQLite only says that it is unable to open the file
-		return store.Lasts.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.name, filepath.Dir(s.path)))
+		return store.Permanent.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.name, filepath.Dir(s.path)))
 	}
 	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyMillis), fmt.Sprintf("cache_size(-%d)", cacheKiB), "synchronous(EXTRA)"}
 	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}
@@ -112,7 +112,7 @@ func (s *sink) open(ctx context.Context) error {
 		return err
 	}
 	db.SetMaxOpenConns(1)
-	_, err = db.ExecContext(ctx, s.Create(s.table, "BLOB", ""))
+	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.table, "BLOB", ""))
 	if err == nil { // a table that does not fit is found before any line is blamed
 		var insert *sql.Stmt
 		if insert, err = db.PrepareContext(ctx, s.insertText(form{rows: 1})); err == nil {
@@ -120,7 +120,7 @@ func (s *sink) open(ctx context.Context) error {
 		}
 	}
 	if err == nil {
-		_, err = db.ExecContext(ctx, table.CreateProgress("BLOB"))
+		_, err = db.ExecContext(ctx, table.CreateDedupTableSQL("BLOB"))
 	}
 	var file os.FileInfo
 	var mode, target string
@@ -173,7 +173,7 @@ var nullColumn = regexp.MustCompile(`NOT NULL constraint failed: [^.]*\.(\w+)`)
 
 // judge says what is to be done about an error.
 func (s *sink) judge(err error) error {
-	if store.IsRefusal(err) {
+	if store.MayBeBadRecord(err) {
 		return err
 	}
 	se, ok := errors.AsType[*sqlite.Error](err)
@@ -183,26 +183,26 @@ func (s *sink) judge(err error) error {
 	}
 	code := se.Code() & 0xff // The higher bits are the extended code.
 	m := meanings[code]
-	if code == sqlite3.SQLITE_ERROR && s.Upserts() {
-		err = fmt.Errorf("%w: upsert needs a table with its columns, and a unique key of %s", err, s.KeyInWords())
+	if code == sqlite3.SQLITE_ERROR && s.IsUpsert() {
+		err = fmt.Errorf("%w: upsert needs a table with its columns, and a unique key of %s", err, s.DescribeKey())
 	} else if code == sqlite3.SQLITE_ERROR {
 		id, line := s.IDColumns()
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
 	case code == sqlite3.SQLITE_CORRUPT: // Acked rows are in doubt, so other nodes cannot save the run.
-		return health.Final(m.Wrap(err))
+		return health.MarkNonLocal(m.Wrap(err))
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
-		m = store.Unknown
+		m = store.Unclassified
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_NOTNULL:
-		if column := nullColumn.FindStringSubmatch(se.Error()); column != nil && !s.Fills(column[1]) {
-			m = store.Unknown // no line has a say in that column
+		if column := nullColumn.FindStringSubmatch(se.Error()); column != nil && !s.FillsColumn(column[1]) {
+			m = store.Unclassified // no line has a say in that column
 		}
 	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // It has opened before, so disk space or descriptors have run out.
-		m = store.Passes
+		m = store.Transient
 	case code == sqlite3.SQLITE_FULL:
 		err = fmt.Errorf("%w: make room there, and the sink goes on", err)
-	case m == store.Lasts:
+	case m == store.Permanent:
 		_ = s.Close() // the next try looks at the table anew
 	}
 	return m.Wrap(err)
@@ -222,21 +222,21 @@ func (s *sink) Close() error {
 }
 
 // meanings are the primary result codes that tell (sqlite.org/rescode.html).
-var meanings = map[int]store.Meaning{
-	sqlite3.SQLITE_ERROR:      store.Lasts, // no such column, and the like
-	sqlite3.SQLITE_PERM:       store.Lasts,
-	sqlite3.SQLITE_BUSY:       store.Passes,
-	sqlite3.SQLITE_LOCKED:     store.Passes,
-	sqlite3.SQLITE_NOMEM:      store.Passes,
-	sqlite3.SQLITE_READONLY:   store.Lasts,
-	sqlite3.SQLITE_IOERR:      store.Passes,
-	sqlite3.SQLITE_CORRUPT:    store.Lasts,
-	sqlite3.SQLITE_FULL:       store.Passes,
-	sqlite3.SQLITE_CANTOPEN:   store.Lasts,
-	sqlite3.SQLITE_PROTOCOL:   store.Passes,
-	sqlite3.SQLITE_SCHEMA:     store.Passes,
-	sqlite3.SQLITE_TOOBIG:     store.OfRecord,
-	sqlite3.SQLITE_CONSTRAINT: store.OfRecord,
-	sqlite3.SQLITE_MISMATCH:   store.OfRecord,
-	sqlite3.SQLITE_NOTADB:     store.Lasts,
+var meanings = map[int]store.ErrorClass{
+	sqlite3.SQLITE_ERROR:      store.Permanent, // no such column, and the like
+	sqlite3.SQLITE_PERM:       store.Permanent,
+	sqlite3.SQLITE_BUSY:       store.Transient,
+	sqlite3.SQLITE_LOCKED:     store.Transient,
+	sqlite3.SQLITE_NOMEM:      store.Transient,
+	sqlite3.SQLITE_READONLY:   store.Permanent,
+	sqlite3.SQLITE_IOERR:      store.Transient,
+	sqlite3.SQLITE_CORRUPT:    store.Permanent,
+	sqlite3.SQLITE_FULL:       store.Transient,
+	sqlite3.SQLITE_CANTOPEN:   store.Permanent,
+	sqlite3.SQLITE_PROTOCOL:   store.Transient,
+	sqlite3.SQLITE_SCHEMA:     store.Transient,
+	sqlite3.SQLITE_TOOBIG:     store.BadRecord,
+	sqlite3.SQLITE_CONSTRAINT: store.BadRecord,
+	sqlite3.SQLITE_MISMATCH:   store.BadRecord,
+	sqlite3.SQLITE_NOTADB:     store.Permanent,
 }

@@ -22,25 +22,25 @@ func TestSinkFullDisk(t *testing.T) {
 	defer func() { _ = syscall.Unmount(dir, syscall.MNT_DETACH) }()
 	path, ballast := filepath.Join(dir, "x.db"), filepath.Join(dir, "ballast")
 	s := openSQLite(t, path, "t")
-	if err := s.Write(t.Context(), storetest.Numbered(0, 10), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(0, 10), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	_ = os.WriteFile(ballast, make([]byte, 2<<20), 0o600) // as much as there is room for
 	for range 2 {
-		if err := s.Write(t.Context(), storetest.Numbered(10, 500), stream.Seen{}); stream.ExitCode(err) != 75 {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(10, 500), stream.Seen{}); stream.ExitCode(err) != 75 {
 			t.Errorf("error %v, want a Retry", err)
 		}
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(0, 10)) {
+	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
 		t.Errorf("the table has %d lines", len(got))
 	}
-	if err := s.Write(t.Context(), storetest.Numbered(10, 500), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), storetest.NumberedRecords(10, 500), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(0, 500)) {
+	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 500)) {
 		t.Errorf("then the table has %d lines", len(got))
 	}
 	if err := s.Close(); err != nil { // or the disk stays mounted

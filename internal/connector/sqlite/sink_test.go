@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/health"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
+	"weir/internal/health"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -79,7 +79,7 @@ func TestSink(t *testing.T) {
 func TestSinkBytes(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := openSQLite(t, path, "t")
-	rs := storetest.Numbered(0, 3)
+	rs := storetest.NumberedRecords(0, 3)
 	rs[0].Body, rs[1].Body, rs[2].Body = []byte("é"), []byte("a\x00b"), []byte("\xff")
 	if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
 		t.Fatal(err)
@@ -98,11 +98,11 @@ func TestSinkDropped(t *testing.T) {
 		if i > 0 {
 			sqliteExec(t, path, "DROP TABLE t")
 		}
-		if err := s.Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}); err != nil {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
-		if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(i, i+1)) {
-			t.Errorf("the table has %q, want %q", got, storetest.Bodies(i, i+1))
+		if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
+			t.Errorf("the table has %q, want %q", got, storetest.NumberedBodies(i, i+1))
 		}
 	}
 }
@@ -114,7 +114,7 @@ func TestSinkBusy(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "x.db")
 			s := openSQLite(t, path, "t")
-			if err := s.Write(t.Context(), storetest.Numbered(0, 10), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), storetest.NumberedRecords(0, 10), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
 			db, err := sql.Open("sqlite", path)
@@ -127,17 +127,17 @@ func TestSinkBusy(t *testing.T) {
 				t.Fatal(err)
 			}
 			for range 2 {
-				if err := s.Write(t.Context(), storetest.Numbered(10, 20), stream.Seen{}); stream.ExitCode(err) != 75 {
+				if err := s.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{}); stream.ExitCode(err) != 75 {
 					t.Errorf("error %v, want a Retry", err)
 				}
 			}
 			if _, err := db.ExecContext(t.Context(), "COMMIT"); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Write(t.Context(), storetest.Numbered(10, 20), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
-			if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(0, 20)) {
+			if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 20)) {
 				t.Errorf("the table has %q", got)
 			}
 		})
@@ -160,7 +160,7 @@ func TestSinkMisconfigured(t *testing.T) {
 		{good, "nobody", "SQL logic error: table nobody has no column named body (1)" + needs},
 		{good, "v", "SQL logic error: cannot modify v because it is a view (1)" + needs},
 	} {
-		err := openSQLite(t, tc.path, tc.tableName).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{})
+		err := openSQLite(t, tc.path, tc.tableName).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		want := fmt.Sprintf("sqlite %s, table %s: %s", tc.path, tc.tableName, tc.want)
 		if stream.ExitCode(err) != 78 || err.Error() != want {
 			t.Errorf("error %v (%d), want %s", err, stream.ExitCode(err), want)
@@ -174,10 +174,10 @@ func TestSinkMoved(t *testing.T) {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "x.db")
 		sqliteExec(t, sqliteURL(path), "PRAGMA journal_mode = "+mode)
-		r := storetest.Remember(t, openSQLite(t, path, "t"))
+		r := storetest.NewDedupSink(t, openSQLite(t, path, "t"))
 		write := func(lo, hi int) {
 			t.Helper()
-			if err := r.WriteNew(t.Context(), storetest.Numbered(lo, hi)); err != nil {
+			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(lo, hi)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -186,14 +186,14 @@ func TestSinkMoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(10, 20)
-		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(10, 20)) {
+		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
 			t.Errorf("%s: the new one has %q", mode, got)
 		}
 		for _, name := range []string{path, path + "-wal", path + "-shm"} {
 			_ = os.Remove(name) // not all are there
 		}
 		write(20, 30)
-		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(20, 30)) {
+		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) {
 			t.Errorf("%s: the newest one has %q", mode, got)
 		}
 	}
@@ -207,11 +207,11 @@ func TestSinkBehindLinks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for i, link := range []string{"/file", "/dir/x.db", "/dir/file"} {
-		if err := openSQLite(t, dir+link, "t").Write(t.Context(), storetest.Numbered(i, i+1), stream.Seen{}); err != nil {
+		if err := openSQLite(t, dir+link, "t").Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 			t.Errorf("%s: %v", link, err)
 		}
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.Bodies(0, 3)) {
+	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 3)) {
 		t.Errorf("the table has %q", got)
 	}
 }
@@ -220,7 +220,7 @@ func TestSinkBehindLinks(t *testing.T) {
 func TestSinkCorrupt(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := openSQLite(t, path, "t")
-	if err := errors.Join(s.Write(t.Context(), storetest.Numbered(0, 9), stream.Seen{}), s.Close()); err != nil {
+	if err := errors.Join(s.Write(t.Context(), storetest.NumberedRecords(0, 9), stream.Seen{}), s.Close()); err != nil {
 		t.Fatal(err)
 	}
 	data, err := os.ReadFile(path)
@@ -231,7 +231,7 @@ func TestSinkCorrupt(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	err = openSQLite(t, path, "t").Write(t.Context(), storetest.Numbered(9, 10), stream.Seen{})
+	err = openSQLite(t, path, "t").Write(t.Context(), storetest.NumberedRecords(9, 10), stream.Seen{})
 	if _, stops := errors.AsType[*stream.ConfigError](err); !stops || health.IsLocal(err) {
 		t.Errorf("stops %v, local %v: %v", stops, health.IsLocal(err), err)
 	}

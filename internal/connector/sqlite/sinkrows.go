@@ -49,14 +49,14 @@ func (s *sink) insertText(f form) string {
 	}
 	for i := range rows {
 		key := "?, ?, "
-		if s.Upserts() {
+		if s.IsUpsert() {
 			key = ""
 		} else if f.adjacent {
 			key = "?1, ?2 + " + strconv.Itoa(i) + ", "
 		}
 		rows[i] = "(" + key + "?" + strings.Repeat(", ?", len(s.Columns)-1) + ")"
 	}
-	return verb + ` INTO ` + s.table + ` (` + s.Names() + `) VALUES ` + strings.Join(rows, ", ") + s.OnConflict()
+	return verb + ` INTO ` + s.table + ` (` + s.ColumnListSQL() + `) VALUES ` + strings.Join(rows, ", ") + s.OnConflictSQL()
 }
 
 // inserter inserts the rows of one transaction.
@@ -82,7 +82,7 @@ func (w *inserter) insert(ctx context.Context, part []table.Row) error {
 		_, err := w.tx.ExecContext(ctx, "RELEASE weir")
 		return err
 	}
-	if failed = w.judge(failed); !store.IsRefusal(failed) {
+	if failed = w.judge(failed); !store.MayBeBadRecord(failed) {
 		return failed
 	}
 	if _, err := w.tx.ExecContext(ctx, "ROLLBACK TO weir; RELEASE weir"); err == nil {
@@ -132,17 +132,17 @@ func (w *inserter) insertAll(ctx context.Context, part []table.Row) error {
 
 // statement is the one that inserts these rows.
 func (w *inserter) statement(ctx context.Context, part []table.Row) statement {
-	f := form{rows: len(part), adjacent: !w.Upserts(), orFail: !w.apart && len(part) > 1}
+	f := form{rows: len(part), adjacent: !w.IsUpsert(), orFail: !w.apart && len(part) > 1}
 	for i := range part {
 		f.adjacent = f.adjacent && part[i].Line == part[0].Line+int32(i) && bytes.Equal(part[i].ID, part[0].ID)
 	}
 	args := make([]any, 0, 2+len(part)*len(w.Columns))
 	for i := range part {
-		values, err := w.Values(ctx, &part[i])
+		values, err := w.RowValues(ctx, &part[i])
 		if err != nil {
 			return statement{err: err}
 		}
-		if !w.Upserts() && (i == 0 || !f.adjacent) {
+		if !w.IsUpsert() && (i == 0 || !f.adjacent) {
 			args = append(args, part[i].ID, int64(part[i].Line))
 		}
 		for _, v := range values {
@@ -165,7 +165,7 @@ func (w *inserter) execute(ctx context.Context, s statement) (err error) {
 	}
 	_, err = prepared.ExecContext(ctx, s.args...)
 	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
-		return store.Doubt{Err: fmt.Errorf("%s: %w", w.name, err)} // the statement is right, so a function has failed: malformed JSON, an overflow
+		return store.UnclassifiedError{Err: fmt.Errorf("%s: %w", w.name, err)} // the statement is right, so a function has failed: malformed JSON, an overflow
 	}
 	return err
 }

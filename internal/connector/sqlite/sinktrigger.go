@@ -16,8 +16,8 @@ var (
 	raisedText = regexp.MustCompile(`(?s)constraint failed: (.+) \(\d+\)$`)
 )
 
-// Late reports whether the table has such a trigger, and no other that raises the text of the error. SQLite does not name the trigger.
-func (s *sink) Late(tx table.Transaction, why store.Doubt) (late bool, err error) {
+// MayComeFromAfterTrigger reports whether the table has such a trigger, and no other that raises the text of the error. SQLite does not name the trigger.
+func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, why store.UnclassifiedError) (late bool, err error) {
 	list, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`, s.table)
 	var triggers []string
 	if err == nil {
@@ -33,7 +33,7 @@ func (s *sink) Late(tx table.Transaction, why store.Doubt) (late bool, err error
 		switch {
 		case inserts && event[1] != "":
 			late = true
-		case raised != nil && (inserts || s.Upserts()) && strings.Contains(text, strings.ReplaceAll(raised[1], "'", "''")):
+		case raised != nil && (inserts || s.IsUpsert()) && strings.Contains(text, strings.ReplaceAll(raised[1], "'", "''")):
 			return false, nil
 		}
 	}

@@ -2,7 +2,7 @@
 package stdio
 
 import (
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/text"
@@ -13,7 +13,7 @@ import (
 var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
-	Type:    keys.Flag,
+	Type:    configkey.Flag,
 	Bare:    connector.NoSettings,
 	Options: connector.TextOptions(),
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
@@ -26,7 +26,7 @@ var StdinKind = connector.Tap[bool]{
 var PutKind = connector.Tap[bool]{
 	Name:    "put",
 	Doc:     "Accepts the lines that weir put sends.",
-	Type:    keys.Flag,
+	Type:    configkey.Flag,
 	Bare:    connector.NoSettings,
 	Options: []string{"csv"},
 	Traits: func(bool, connector.TapOptions) connector.TapTraits {
@@ -38,17 +38,17 @@ var PutKind = connector.Tap[bool]{
 var StdoutKind = connector.Sink[bool]{
 	Name:    "stdout",
 	Doc:     "Writes standard output.",
-	Type:    keys.Flag,
+	Type:    configkey.Flag,
 	Bare:    connector.NoSettings,
 	Options: []string{"csv", "formulas", "header"},
-	Check: func(d *keys.Decoder, n keys.Node, _ bool, o *connector.SinkOptions) error {
+	Check: func(d *configkey.Decoder, n configkey.Node, _ bool, o *connector.SinkOptions) error {
 		if o.Header != "" && !o.CSV {
-			return d.Fail(keys.Of(n)["header"], "sink has header, which stdout takes only with csv: true")
+			return d.Errorf(configkey.KeyNodes(n)["header"], "sink has header, which stdout takes only with csv: true")
 		}
 		return o.CheckHeader(d, n)
 	},
 	Traits: func(_ bool, o connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
+		return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, Stdout: true, ByLine: o.CSV, ReadsJSON: o.CSV}
 	},
 	Open: func(_ bool, env connector.SinkEnv) (stream.Sink, error) {
 		if env.CSV {
@@ -62,10 +62,10 @@ var StdoutKind = connector.Sink[bool]{
 var DiscardKind = connector.Sink[bool]{
 	Name: "discard",
 	Doc:  "Acks and drops all records, like /dev/null.",
-	Type: keys.Flag,
+	Type: configkey.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
-		return connector.SinkTraits{Repeats: connector.RepeatsNever, Stores: connector.StoresText}
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresText}
 	},
 	Open: func(bool, connector.SinkEnv) (stream.Sink, error) { return write.Discard(), nil },
 }

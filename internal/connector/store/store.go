@@ -14,10 +14,10 @@ import (
 	"weir/stream"
 )
 
-// Timeout is how long a server may take to answer before the connection is taken for dead
+// ResponseTimeout is how long a server may take to answer before the connection is taken for dead
 // and the Write is tried on another: longer than any of them stalls by itself, and as long as an
 // HTTP endpoint gets.
-const Timeout = 30 * time.Second
+const ResponseTimeout = 30 * time.Second
 
 // NetworkCause returns the cause of a network error, without the operation and the address.
 func NetworkCause(err error) error {
@@ -56,8 +56,8 @@ func HexID(id stream.ID) string { return hex.EncodeToString(AppendID(nil, id)) }
 // HexSource returns the number of a source as 16 hex digits.
 func HexSource(source uint64) string { return fmt.Sprintf("%016x", source) }
 
-// Unseen is the part of a sink that does not remember what it has seen.
-type Unseen struct{}
+// NoDedup is the part of a sink that does not remember what it has seen.
+type NoDedup struct{}
 
 // Load implements stream.Sink.
-func (Unseen) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (NoDedup) Load(context.Context, uint64) ([]byte, error) { return nil, nil }

@@ -34,7 +34,7 @@ func BenchmarkTables(b *testing.B) {
 				body = fmt.Appendf(body, `{"id":%d,"ts":"2026-10-01T12:00:00Z","method":"GET","url":"/api/v1/items/%d","status":200,"bytes":8271,`+
 					`"ms":229.56,"user":{"id":64937,"name":"user64937","country":"ES"}}`+"\n", i, i%500)
 			}
-			rs, seq := storetest.Numbered(0, blocks), uint64(0)
+			rs, seq := storetest.NumberedRecords(0, blocks), uint64(0)
 			b.ReportAllocs()
 			for b.Loop() {
 				for i := range rs {

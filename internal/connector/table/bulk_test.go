@@ -52,15 +52,15 @@ func testBulk(t *testing.T, db *sql.DB, ofID string, open func(table string, col
 
 	// Each refused line has its own reason, whether the table or the sink refuses it.
 	execSQL(t, db, `DELETE FROM bulk`)
-	lines := counted(table.RowsMax + 300)
-	lines[200], lines[201], lines[table.RowsMax+1] = "x", "{", "[]"
+	lines := counted(table.MaxBatchRows + 300)
+	lines[200], lines[201], lines[table.MaxBatchRows+1] = "x", "{", "[]"
 	for range 2 {
 		err := s.Write(t.Context(), block(lines...), stream.Seen{})
 		failed, _ := errors.AsType[stream.FailedLines](err)
 		if !stream.IsPoison(err) || len(failed) != 4 {
 			t.Fatalf("error %v with %d lines, want a Poison of 4", err, len(failed))
 		}
-		for k, index := range []int{100, 200, 201, table.RowsMax + 1} {
+		for k, index := range []int{100, 200, 201, table.MaxBatchRows + 1} {
 			if l := failed[k]; l.Index != index || string(l.Body) != lines[index] || strings.Contains(l.Err.Error(), "constraint") != (k == 0) {
 				t.Errorf("line %d, %q, is refused with %q; want line %d", l.Index, l.Body, l.Err, index)
 			}
@@ -109,10 +109,10 @@ func TestPostgresBulk(t *testing.T) {
 	testBulk(t, db, "bytea", open)
 	t.Run("COPY stores what INSERT does", func(t *testing.T) { testCopyTypes(t, db, open) })
 
-	lines := block(counted(postgres.CopyRowsMin)...)
+	lines := block(counted(postgres.MinCopyRows)...)
 	for _, tc := range []struct{ table, prepare, want string }{
-		{"viewed", `CREATE VIEW viewed AS SELECT * FROM base`, fmt.Sprint(postgres.CopyRowsMin)},
-		{"base", `ALTER TABLE base ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON base USING (true)`, fmt.Sprint(postgres.CopyRowsMin)},
+		{"viewed", `CREATE VIEW viewed AS SELECT * FROM base`, fmt.Sprint(postgres.MinCopyRows)},
+		{"base", `ALTER TABLE base ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON base USING (true)`, fmt.Sprint(postgres.MinCopyRows)},
 		{"base", `CREATE RULE r AS ON INSERT TO base DO INSTEAD NOTHING`, "0"},
 	} {
 		execSQL(t, db, `DROP TABLE IF EXISTS base CASCADE; DROP ROLE IF EXISTS loader; CREATE ROLE loader;
@@ -162,7 +162,7 @@ func testCopyTypes(t *testing.T, db *sql.DB, open func(table string, columns ...
 		}
 		s := open("typed", sink.Column{Name: "v", JSON: "v"}, sink.Column{Name: "raw"})
 		var got []string
-		for _, times := range []int{1, postgres.CopyRowsMin} {
+		for _, times := range []int{1, postgres.MinCopyRows} {
 			execSQL(t, db, `DELETE FROM typed`)
 			if err := s.Write(t.Context(), block(slices.Repeat(lines, times)...), stream.Seen{}); err != nil {
 				t.Fatalf("%s: %v", tc.kind, err)

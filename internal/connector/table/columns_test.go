@@ -17,7 +17,7 @@ import (
 
 // headed are two lines that have headers, and one that has none.
 func headed() []stream.Record {
-	rs := storetest.Numbered(0, 2)
+	rs := storetest.NumberedRecords(0, 2)
 	rs[0].Body, rs[0].Header = []byte("a\nb"), map[string]string{"host": "h", "line": "7"}
 	rs[1].Body, rs[1].Header = []byte("c"), nil
 	return rs
@@ -127,7 +127,7 @@ var typedColumns = []sink.Column{{Name: "id", JSON: "user.id"}, {Name: "name", J
 // writeTyped writes the lines as one record, twice. The lines that are to have no row must be refused, and no others.
 func writeTyped(t *testing.T, s stream.Sink, refused string) {
 	t.Helper()
-	r := storetest.Numbered(0, 1)
+	r := storetest.NumberedRecords(0, 1)
 	var lines []string
 	for _, l := range typed {
 		lines = append(lines, l.line)

@@ -18,5 +18,5 @@ func EndStall(s stream.Sink) { s.(embedsWriter).writer().stalledUntil = time.Tim
 
 // SpendPatience makes it seem that a new sink has waited for its table as long as it may.
 func SpendPatience(s stream.Sink) {
-	s.(embedsWriter).writer().patience.Since = time.Now().Add(-store.PatienceFirst)
+	s.(embedsWriter).writer().patience.Since = time.Now().Add(-store.InitialRetryTimeout)
 }

@@ -11,7 +11,7 @@ import (
 	"slices"
 	"unicode/utf8"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -44,7 +44,7 @@ type finder struct {
 	binary bool // the column takes any bytes: the line is stored as it is
 	noNULL bool // the column refuses NULL: if it is of a JSON type, null is a value
 
-	path   field.Path
+	path   fieldpath.Path
 	filter int // of the machine, if the path is a name: the scan that validates the line has found the member then
 }
 
@@ -52,9 +52,9 @@ func newFields(columns []Column, upsert []string) *fields {
 	f := &fields{values: make([]Value, len(columns))}
 	var filters []string
 	for _, c := range columns {
-		column := finder{Column: c, key: slices.Contains(upsert, c.Name), path: field.Parse(c.JSON), filter: len(filters)}
+		column := finder{Column: c, key: slices.Contains(upsert, c.Name), path: fieldpath.Parse(c.JSON), filter: len(filters)}
 		if c.JSON != "" && c.Header == "" {
-			if column.path.IsName() {
+			if column.path.IsPlainName() {
 				name, _ := json.Marshal(c.JSON) // any text can be
 				filters = append(filters, ".["+string(name)+"]")
 			}
@@ -67,14 +67,14 @@ func newFields(columns []Column, upsert []string) *fields {
 		if err != nil {
 			panic(err) // all names are quoted
 		}
-		f.machine = program.Machine(math.MaxInt32) // a field is no longer than its record
+		f.machine = program.NewMachine(math.MaxInt32) // a field is no longer than its record
 	}
 	return f
 }
 
 // skips reports whether a row is an empty line where lines are JSON. Among lines of text, an empty one is a row like any other.
 func (f *fields) skips(r Row) bool {
-	return field.Blank(r.Body) && slices.ContainsFunc(f.columns, func(c finder) bool { return c.JSON != "" || c.asJSON && c.IsLine() })
+	return fieldpath.IsBlank(r.Body) && slices.ContainsFunc(f.columns, func(c finder) bool { return c.JSON != "" || c.asJSON && c.IsLine() })
 }
 
 // skipping wraps do. It gives the transaction its check, and has it ignore the rows that f skips.
@@ -102,7 +102,7 @@ func (f *fields) skipping(ctx context.Context, do func(Transaction) error) func(
 
 // of returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
 func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
-	line := field.Trim(r.Body)
+	line := fieldpath.TrimLine(r.Body)
 	if err := f.load(line); err != nil {
 		return nil, stream.Poison(err)
 	}
@@ -142,7 +142,7 @@ func (f *fields) of(ctx context.Context, r *Row) (_ []Value, err error) {
 			v.Text = f.unhex(v.Text)
 		}
 		if v.Kind == jq.Null && c.asJSON && c.noNULL {
-			if null := c.path.Written(line); len(null) > 0 {
+			if null := c.path.FindRaw(line); len(null) > 0 {
 				v = Value{jq.String, null}
 			}
 		}
@@ -189,19 +189,19 @@ func (f *fields) load(line []byte) error {
 // find appends the text of a field to texts, unless the field is missing or null.
 func (f *fields) find(ctx context.Context, c *finder, line []byte) (jq.Kind, error) {
 	var written []byte
-	if c.path.IsName() {
+	if c.path.IsPlainName() {
 		found, err := f.machine.Run(ctx, c.filter) // a member of an object is one output
 		if err != nil || found[0].Kind() == jq.Null {
 			return jq.Null, err
 		}
-		written = found[0].Written()
+		written = found[0].RawJSON()
 	} else {
 		written = c.path.Find(line)
 	}
 	if c.asJSON {
 		f.texts = append(f.texts, written...)
 	} else {
-		f.texts = field.AppendText(f.texts, written)
+		f.texts = fieldpath.AppendUnquoted(f.texts, written)
 	}
 	return jq.KindOf(written), nil
 }

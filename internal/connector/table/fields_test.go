@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/connector/file/write"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/step/jq"
@@ -19,7 +19,7 @@ func TestColumnsFollowTheRule(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		key := field.AppendKey(nil, field.Parse(path).Find([]byte(line)))
+		key := fieldpath.AppendCanonicalKey(nil, fieldpath.Parse(path).Find([]byte(line)))
 		if string(values[0].Text) != want || string(key) != want || string(values[1].Text) != line[3:len(line)-1] {
 			t.Errorf("json:%s is %q, as a key %q, want %q; the line is %q", path, values[0].Text, key, want, values[1].Text)
 		}
@@ -28,13 +28,13 @@ func TestColumnsFollowTheRule(t *testing.T) {
 
 // The first rows weigh no more than the others.
 func TestMissingIsEstimated(t *testing.T) {
-	s := WarnMissing(write.Discard(), []Column{{Name: "early", JSON: "a"}, {Name: "late", JSON: "b"}}, nil)
-	rs := storetest.Numbered(0, 1)
+	s := WarnOfNullColumns(write.Discard(), []Column{{Name: "early", JSON: "a"}, {Name: "late", JSON: "b"}}, nil)
+	rs := storetest.NumberedRecords(0, 1)
 	rs[0].Body = []byte(strings.Repeat(`{"a":1,"B":1}`+"\n\n", missingRows) + strings.Repeat(`{"b":1}`+"\n", 2*missingRows))
 	if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	got := s.(field.Counter).Missing()
+	got := s.(fieldpath.MissingCounter).Missing()
 	if !got[0].Most() || got[1].Most() || got[1].Lines != 3*missingRows || got[1].Near != "json:.B" {
 		t.Errorf("counted %+v", got)
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -20,13 +20,13 @@ const (
 	missingStride = 101
 )
 
-// WarnMissing wraps s, and warns about columns whose header or field may be misspelt. The log, which may be nil, names those that are
+// WarnOfNullColumns wraps s, and warns about columns whose header or field may be misspelt. The log, which may be nil, names those that are
 // NULL in all of the first rows. The node's status names those that are NULL in most rows.
-func WarnMissing(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
+func WarnOfNullColumns(s stream.Sink, columns []Column, log *slog.Logger) stream.Sink {
 	m := &missing{Sink: s, fields: newFields(columns, nil), log: cmp.Or(log, slog.New(slog.DiscardHandler))}
 	for i, c := range columns {
 		if !c.IsLine() {
-			m.columns = append(m.columns, watched{Column: c, index: i, count: field.Count{What: "the column " + c.Name + " (" + c.from() + ")"}})
+			m.columns = append(m.columns, watched{Column: c, index: i, count: fieldpath.Count{What: "the column " + c.Name + " (" + c.from() + ")"}})
 		}
 	}
 	return m
@@ -40,7 +40,7 @@ type missing struct {
 	log     *slog.Logger
 
 	mu     sync.Mutex
-	counts []field.Count // those of columns after the last Write
+	counts []fieldpath.Count // those of columns after the last Write
 }
 
 // watched is a column that may be NULL.
@@ -48,7 +48,7 @@ type watched struct {
 	Column
 	index int  // among all columns
 	null  bool // in the last row that was looked at
-	count field.Count
+	count fieldpath.Count
 }
 
 func (m *missing) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
@@ -61,7 +61,7 @@ func (m *missing) Write(ctx context.Context, rs []stream.Record, seen stream.See
 		}
 		return nil
 	})
-	counts := make([]field.Count, len(m.columns))
+	counts := make([]fieldpath.Count, len(m.columns))
 	for i, c := range m.columns {
 		counts[i] = c.count
 	}
@@ -72,7 +72,7 @@ func (m *missing) Write(ctx context.Context, rs []stream.Record, seen stream.See
 }
 
 // Missing says in how many rows each column was NULL.
-func (m *missing) Missing() []field.Count {
+func (m *missing) Missing() []fieldpath.Count {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Clone(m.counts)
@@ -119,9 +119,9 @@ func (m *missing) warn() {
 // near is a header or field of the row that is spelt nearly like that of the column; "": there is none.
 func (c Column) near(r *Row) string {
 	if c.Header != "" {
-		c.Header = field.NearHeader(c.Header, r.header)
+		c.Header = fieldpath.SuggestHeader(c.Header, r.header)
 	} else {
-		c.JSON = field.Near(c.JSON, r.Body)
+		c.JSON = fieldpath.SuggestPath(c.JSON, r.Body)
 	}
 	if c.IsLine() {
 		return ""

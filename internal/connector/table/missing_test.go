@@ -14,14 +14,14 @@ import (
 // The log names a column that no row has, once, and no column that some row has.
 func TestWarnMissing(t *testing.T) {
 	columns := []Column{{Name: "user", JSON: "user"}, {Name: "typo", JSON: "usr"}, {Name: "from", Header: "hots"}, {Name: "raw"}}
-	rs := storetest.Numbered(0, 1)
+	rs := storetest.NumberedRecords(0, 1)
 	rs[0].Body = []byte(`{"user":null}` + strings.Repeat("\n{}", missingRows-3) + "\n" + `{"user":1}`) // one row fewer than missingRows
 	for name, tt := range map[string]struct{ writes, warns, rows string }{
 		"many rows": {"xxx", "open", "1000"},
 		"few rows":  {"x", "closed", "999"},
 	} {
 		var log bytes.Buffer
-		s := WarnMissing(write.Discard(), columns, slog.New(slog.NewTextHandler(&log, nil)))
+		s := WarnOfNullColumns(write.Discard(), columns, slog.New(slog.NewTextHandler(&log, nil)))
 		for range tt.writes {
 			if err := s.Write(t.Context(), rs, stream.Seen{}); err != nil {
 				t.Fatal(err)

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector/postgres"
 	"weir/internal/connector/store/storetest"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/servertest"
 	"weir/node/sink"
@@ -59,7 +59,7 @@ func TestPostgresTables(t *testing.T) {
 		user + servertest.FreeAddr() + "," + server.Addr + "/postgres",
 		fmt.Sprintf("host=%s port=%s user=weir password='%s' dbname=postgres", server.Dir, port, servertest.PostgresPassword),
 	} {
-		if err := (tables{db.DB, address}).open(t, "", sink.TableConfig{Table: "t"}).Write(t.Context(), storetest.Numbered(0, 1), stream.Seen{}); err != nil {
+		if err := (tables{db.DB, address}).open(t, "", sink.TableConfig{Table: "t"}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{}); err != nil {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
@@ -108,7 +108,7 @@ func (db tables) testValues(t *testing.T) {
 			lines  int
 			upsert []string
 			key    string
-		}{{1, nil, ""}, {postgres.CopyRowsMin, nil, ""}, {1, []string{"k"}, "; ALTER TABLE t DROP id, DROP line, ADD UNIQUE (k)"}} {
+		}{{1, nil, ""}, {postgres.MinCopyRows, nil, ""}, {1, []string{"k"}, "; ALTER TABLE t DROP id, DROP line, ADD UNIQUE (k)"}} {
 			cfg := sink.TableConfig{Table: "t", Columns: []sink.Column{{Name: "k"}, {Name: "v", JSON: "v"}}, Upsert: way.upsert}
 			s := db.open(t, types+"ALTER TABLE t ADD k text, ADD v "+kind+way.key, cfg)
 			good, bad, f := fmt.Sprintf(`{"v":"`+form+`"}`, "10"), fmt.Sprintf(`{"v":"`+form+`"}`, "101"), new(fate)
@@ -135,13 +135,13 @@ func (db tables) testKinds(t *testing.T) {
 		{"v", view + strings.Replace(pgTrigger("INSERT INTO t VALUES (new.*)"), "BEFORE INSERT ON t", "INSTEAD OF INSERT ON v", 1)},
 	} {
 		s := db.open(t, tc.prepare, sink.TableConfig{Table: tc.table})
-		rs := append(block(counted(postgres.CopyRowsMin)...), storetest.Numbered(0, 4)...)
+		rs := append(block(counted(postgres.MinCopyRows)...), storetest.NumberedRecords(0, 4)...)
 		for _, some := range [][]stream.Record{rs[:3], rs[1:], rs[4:]} {
 			if err := s.Write(t.Context(), some, stream.Seen{}); err != nil {
 				t.Errorf("%s: %v", tc.prepare, err)
 			}
 		}
-		if got := selected(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(postgres.CopyRowsMin+4) {
+		if got := selected(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(postgres.MinCopyRows+4) {
 			t.Errorf("%s: %s rows", tc.prepare, got)
 		}
 	}
@@ -158,7 +158,7 @@ func (db tables) testNames(t *testing.T) {
 	} {
 		err := db.open(t, prepare+grant, cfg).Write(t.Context(), block(counted(2)...), stream.Seen{Bytes: []byte("x")})
 		if filled == "" {
-			if stream.ExitCode(err) != exit.Config || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
+			if stream.ExitCode(err) != exitcode.Config || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
 				t.Errorf("%s: %v", prepare, err)
 			}
 		} else if got := selected(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "3" {

@@ -24,8 +24,8 @@ type progress struct {
 	fullRows map[uint64]int // It says by source how many rows were full at the last append.
 }
 
-// CreateProgress is the text that makes the table of progress. ofBytes is the type of a column of bytes.
-func CreateProgress(ofBytes string) string {
+// CreateDedupTableSQL is the text that makes the table of progress. ofBytes is the type of a column of bytes.
+func CreateDedupTableSQL(ofBytes string) string {
 	return `CREATE TABLE IF NOT EXISTS weir_seen (sink TEXT NOT NULL, source TEXT NOT NULL, seen ` + ofBytes + ` NOT NULL, PRIMARY KEY (sink, source))`
 }
 

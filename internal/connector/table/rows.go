@@ -6,7 +6,7 @@ import (
 	"errors"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/connector"
 	"weir/internal/connector/store"
 	"weir/stream"
@@ -30,7 +30,7 @@ func lastRow(rs []stream.Record) *Row {
 			if !rs[i].IsFile() {
 				start = bytes.LastIndexByte(rest, '\n') + 1
 			}
-			if !field.Blank(rest[start:]) {
+			if !fieldpath.IsBlank(rest[start:]) {
 				return &Row{ID: store.AppendID(nil, rs[i].ID), Body: rest[start:], header: rs[i].Header}
 			}
 			rest = rest[:max(start-1, 0)]
@@ -42,13 +42,13 @@ func lastRow(rs []stream.Record) *Row {
 // Rows that are given to a store at once: at most so many, and no further one once there are so
 // many bytes. The arrays of a statement are held twice, by us and by the driver.
 const (
-	RowsMax      = 8192
+	MaxBatchRows = 8192
 	rowBytesFull = 1 << 20
 )
 
 // rows calls write with the rows of the records, as many at once as may be. The slice is write's until it returns.
 func rows(rs []stream.Record, write func([]Row) error) error {
-	batch := make([]Row, 0, min(RowsMax, 2*len(rs)))
+	batch := make([]Row, 0, min(MaxBatchRows, 2*len(rs)))
 	size := 0
 	for i := range rs {
 		id := store.AppendID(make([]byte, 0, store.IDBytes), rs[i].ID)
@@ -60,7 +60,7 @@ func rows(rs []stream.Record, write func([]Row) error) error {
 				body, rest, more = bytes.Cut(rest, newline)
 			}
 			batch = append(batch, Row{id, line, body, rs[i].Header})
-			if size += len(body); len(batch) < RowsMax && size < rowBytesFull {
+			if size += len(body); len(batch) < MaxBatchRows && size < rowBytesFull {
 				continue
 			}
 			if err := write(batch); err != nil {
@@ -77,8 +77,8 @@ func rows(rs []stream.Record, write func([]Row) error) error {
 
 var newline = []byte{'\n'}
 
-// Refusals returns those of a sink: the lines that do not fit its columns, whatever their types are.
-func Refusals(cfg Config) connector.Refusals {
+// NewLineValidator returns those of a sink: the lines that do not fit its columns, whatever their types are.
+func NewLineValidator(cfg Config) connector.RejectFunc {
 	f := schemaOf(cfg).fields
 	return func(r *stream.Record) (failed stream.FailedLines) {
 		_ = rows([]stream.Record{*r}, func(all []Row) error { // It returns no error.
@@ -100,8 +100,8 @@ type Database interface {
 	// Transact commits what do inserts. With apart, an insert that is a Poison or a doubt writes nothing and
 	// leaves the others as they are; else it ends the transaction, and is final only for a single row.
 	Transact(ctx context.Context, apart bool, do func(Transaction) error) error
-	// Late reports whether an error may come from a trigger that a row with a repeated key does not reach.
-	Late(tx Transaction, why store.Doubt) (bool, error)
+	// MayComeFromAfterTrigger reports whether an error may come from a trigger that a row with a repeated key does not reach.
+	MayComeFromAfterTrigger(tx Transaction, why store.UnclassifiedError) (bool, error)
 }
 
 // Transaction is what can be done within one.

@@ -41,47 +41,47 @@ func schemaOf(cfg Config) Schema {
 	return Schema{columns, cfg.Upsert, newFields(columns, cfg.Upsert)}
 }
 
-// Values returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
-func (s Schema) Values(ctx context.Context, r *Row) ([]Value, error) { return s.fields.of(ctx, r) }
+// RowValues returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
+func (s Schema) RowValues(ctx context.Context, r *Row) ([]Value, error) { return s.fields.of(ctx, r) }
 
-// SetType says whether column i has a JSON type, in which a string keeps its quotes, whether it takes any bytes, and whether it
+// SetColumnType says whether column i has a JSON type, in which a string keeps its quotes, whether it takes any bytes, and whether it
 // refuses NULL.
-func (s Schema) SetType(i int, json, binary, noNULL bool) {
+func (s Schema) SetColumnType(i int, json, binary, noNULL bool) {
 	s.fields.columns[i].asJSON = json
 	s.fields.columns[i].binary = binary
 	s.fields.columns[i].noNULL = noNULL
 }
 
-// Upserts reports whether a line updates the row that has its key.
-func (s Schema) Upserts() bool { return len(s.Upsert) > 0 }
+// IsUpsert reports whether a line updates the row that has its key.
+func (s Schema) IsUpsert() bool { return len(s.Upsert) > 0 }
 
-// Fills reports whether an INSERT gives that column a value.
-func (s Schema) Fills(column string) bool {
-	if id, line := s.IDColumns(); !s.Upserts() && (strings.EqualFold(column, id) || strings.EqualFold(column, line)) {
+// FillsColumn reports whether an INSERT gives that column a value.
+func (s Schema) FillsColumn(column string) bool {
+	if id, line := s.IDColumns(); !s.IsUpsert() && (strings.EqualFold(column, id) || strings.EqualFold(column, line)) {
 		return true
 	}
 	return slices.ContainsFunc(s.Columns, func(c Column) bool { return strings.EqualFold(c.Name, column) })
 }
 
-// Key is the columns of the unique key, as SQL lists them.
-func (s Schema) Key() string {
-	if s.Upserts() {
+// KeySQL is the columns of the unique key, as SQL lists them.
+func (s Schema) KeySQL() string {
+	if s.IsUpsert() {
 		return `"` + strings.Join(s.Upsert, `", "`) + `"`
 	}
 	id, line := s.IDColumns()
 	return id + ", " + line
 }
 
-// KeyInWords is key for a message.
-func (s Schema) KeyInWords() string {
-	return strings.NewReplacer(`"`, "", ", ", " and ").Replace(s.Key())
+// DescribeKey is key for a message.
+func (s Schema) DescribeKey() string {
+	return strings.NewReplacer(`"`, "", ", ", " and ").Replace(s.KeySQL())
 }
 
-// Names is all columns that an INSERT fills, as SQL lists them.
-func (s Schema) Names() string {
+// ColumnListSQL is all columns that an INSERT fills, as SQL lists them.
+func (s Schema) ColumnListSQL() string {
 	var names []string
-	if !s.Upserts() {
-		names = append(names, s.Key())
+	if !s.IsUpsert() {
+		names = append(names, s.KeySQL())
 	}
 	for _, c := range s.Columns {
 		names = append(names, c.Quoted())
@@ -89,10 +89,10 @@ func (s Schema) Names() string {
 	return strings.Join(names, ", ")
 }
 
-// Create is the text that makes the table. ofID and ofJSON are the types of the record's ID and of fields.
-func (s Schema) Create(table, ofID, ofJSON string) string {
+// CreateTableSQL is the text that makes the table. ofID and ofJSON are the types of the record's ID and of fields.
+func (s Schema) CreateTableSQL(table, ofID, ofJSON string) string {
 	var columns []string
-	if id, line := s.IDColumns(); !s.Upserts() {
+	if id, line := s.IDColumns(); !s.IsUpsert() {
 		columns = append(columns, id+" "+ofID+" NOT NULL", line+" INTEGER NOT NULL")
 	}
 	for _, c := range s.Columns {
@@ -105,21 +105,21 @@ func (s Schema) Create(table, ofID, ofJSON string) string {
 			columns = append(columns, c.Quoted()+" TEXT")
 		}
 	}
-	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s))`, table, strings.Join(columns, ", "), s.Key())
+	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s))`, table, strings.Join(columns, ", "), s.KeySQL())
 }
 
-// OnConflict ends an INSERT.
-func (s Schema) OnConflict() string {
+// OnConflictSQL ends an INSERT.
+func (s Schema) OnConflictSQL() string {
 	var sets []string
 	for _, c := range s.Columns {
-		if s.Upserts() && !slices.Contains(s.Upsert, c.Name) {
+		if s.IsUpsert() && !slices.Contains(s.Upsert, c.Name) {
 			sets = append(sets, c.Quoted()+" = excluded."+c.Quoted())
 		}
 	}
 	if len(sets) == 0 {
-		return " ON CONFLICT (" + s.Key() + ") DO NOTHING"
+		return " ON CONFLICT (" + s.KeySQL() + ") DO NOTHING"
 	}
-	return " ON CONFLICT (" + s.Key() + ") DO UPDATE SET " + strings.Join(sets, ", ")
+	return " ON CONFLICT (" + s.KeySQL() + ") DO UPDATE SET " + strings.Join(sets, ", ")
 }
 
 // Column is a column of a table, beside id and line, and what a row has there.

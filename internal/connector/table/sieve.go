@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/bisect"
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -70,17 +70,17 @@ func (s *sieve) insert(part []Row) (split bool, err error) {
 	switch err := s.tx.Insert(part); {
 	case err == nil:
 		for _, r := range slices.Backward(part) {
-			if !field.Blank(r.Body) { // a blank line may have made no row
+			if !fieldpath.IsBlank(r.Body) { // a blank line may have made no row
 				s.took(r)
 				break
 			}
 		}
-	case !store.IsRefusal(err):
+	case !store.MayBeBadRecord(err):
 		return false, err
 	case len(part) > 1:
 		return true, nil
 	case errors.Is(err, ErrDuplicate):
-	case store.IsDoubt(err):
+	case store.IsUnclassified(err):
 		s.doubted = append(s.doubted, doubtedRow{part[0], err, time.Now()})
 		if len(s.doubted) >= streakMin+s.writer.streak || time.Since(s.doubted[0].at) > streakTime {
 			return false, errUndo

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector/store/storetest"
 	"weir/internal/connector/table"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/node/sink"
 	"weir/stream"
@@ -56,7 +56,7 @@ func (tc trial) run(t *testing.T, db *sql.DB, fresh func(prepare string) stream.
 			if blocks {
 				lines = []string{strings.Join(lines, "\n")}
 			}
-			rs := storetest.Numbered(seq, seq+len(lines))
+			rs := storetest.NumberedRecords(seq, seq+len(lines))
 			for i, line := range lines {
 				rs[i].Body = []byte(line)
 			}
@@ -151,7 +151,7 @@ func TestEmptyLinesProveNothing(t *testing.T) {
 			"CREATE TRIGGER g BEFORE INSERT ON t WHEN EXISTS (SELECT 1 FROM t) BEGIN SELECT RAISE(ABORT, 'full'); END")
 		s, f := sink.SQLite(path, "t", sink.Column{Name: "a", JSON: "a"}), new(fate)
 		for i, body := range writes {
-			rs := storetest.Numbered(i, i+1)
+			rs := storetest.NumberedRecords(i, i+1)
 			rs[0].Body = []byte(body)
 			f.deliver(t, s, rs)
 		}
@@ -166,10 +166,10 @@ func TestEmptyLinesProveNothing(t *testing.T) {
 func TestPatience(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	execSQL(t, openSQL(t, "sqlite", path), "CREATE TABLE t (id, line, body, UNIQUE (id, line)); CREATE TRIGGER g BEFORE INSERT ON t BEGIN SELECT RAISE(ABORT, 'closed'); END")
-	for endless, want := range map[bool]int{false: exit.Config, true: exit.Busy} {
+	for endless, want := range map[bool]int{false: exitcode.Config, true: exitcode.Busy} {
 		s := sink.OpenSQLite(path, sink.TableConfig{Table: "t", Endless: endless})
 		table.SpendPatience(s)
-		if err := s.Write(t.Context(), storetest.Numbered(0, 2), stream.Seen{}); stream.ExitCode(err) != want || !strings.Contains(err.Error(), "closed") {
+		if err := s.Write(t.Context(), storetest.NumberedRecords(0, 2), stream.Seen{}); stream.ExitCode(err) != want || !strings.Contains(err.Error(), "closed") {
 			t.Errorf("endless %v: %v, want exit code %d", endless, err, want)
 		}
 		_ = s.Close()

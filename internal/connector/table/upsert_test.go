@@ -27,7 +27,7 @@ func upserting(table string, key ...string) sink.TableConfig {
 
 // block is one record of lines. Other lines make another ID.
 func block(lines ...string) []stream.Record {
-	rs := storetest.Numbered(0, 1)
+	rs := storetest.NumberedRecords(0, 1)
 	rs[0].Body = []byte(strings.Join(lines, "\n"))
 	rs[0].ID.Sum = uint64(crc32.ChecksumIEEE(rs[0].Body))
 	return rs

@@ -42,7 +42,7 @@ type Writer struct {
 	Schema
 	db       Database
 	progress progress
-	patience store.Patience
+	patience store.RetryBudget
 	log      *slog.Logger
 
 	witness  *Row                          // went in last; it has an ID that no record has
@@ -59,14 +59,14 @@ type Writer struct {
 // NewWriter returns the writer of a table.
 func NewWriter(db Database, cfg Config) *Writer {
 	return &Writer{
-		Schema: schemaOf(cfg), db: db, patience: store.Patience{Endless: cfg.Endless},
+		Schema: schemaOf(cfg), db: db, patience: store.RetryBudget{Endless: cfg.Endless},
 		progress: progress{role: cfg.Role, kept: true, upserts: len(cfg.Upsert) > 0, fullRows: make(map[uint64]int)},
 		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
 
-// KeepProgress says whether the sink may use the table weir_seen. By default it may.
-func (t *Writer) KeepProgress(may bool) { t.progress.kept = may }
+// SetDedupEnabled says whether the sink may use the table weir_seen. By default it may.
+func (t *Writer) SetDedupEnabled(may bool) { t.progress.kept = may }
 
 // transact runs a transaction. If a table that was in use does not fit any more, it may have been dropped or replaced. So a second
 // try looks at it anew, and creates it if it is missing.
@@ -93,8 +93,8 @@ func (t *Writer) Load(ctx context.Context, source uint64) (seen []byte, err erro
 		seen, err = t.progress.read(tx, source)
 		return err
 	})
-	if store.IsDoubt(err) {
-		err = t.patience.Judge(store.Unknown, err)
+	if store.IsUnclassified(err) {
+		err = t.patience.WrapError(store.Unclassified, err)
 	}
 	return seen, err
 }
@@ -120,7 +120,7 @@ func (t *Writer) Write(ctx context.Context, rs []stream.Record, seen stream.Seen
 	switch {
 	case err == nil && len(refused) == 0:
 		t.stored(lastRow(rs))
-	case store.IsDoubt(err), len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]):
+	case store.IsUnclassified(err), len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]):
 		refused, err = t.search(ctx, rs, seen, err)
 	}
 	if len(rs) == 1 && !stream.IsDeferred(err) {
@@ -144,7 +144,7 @@ func (t *Writer) stored(r *Row) {
 		t.log.Info("sink goes on")
 	}
 	t.commits++
-	t.patience.Succeeded()
+	t.patience.RecordSuccess()
 	t.streak = 0
 	t.stalled = nil
 	t.stalledBy = nil
@@ -166,7 +166,7 @@ func (t *Writer) search(ctx context.Context, rs []stream.Record, seen stream.See
 			s = sieve{writer: t, tx: tx, refused: make(refusal), overtaken: overtaken}
 			return s.sift(rs, seen)
 		})
-		if store.IsDoubt(err) { // it did not come from a row
+		if store.IsUnclassified(err) { // it did not come from a row
 			return nil, t.stall(rs, err, began)
 		}
 		if !errors.Is(err, errUndo) {
@@ -210,7 +210,7 @@ func (t *Writer) try(ctx context.Context, doubted []doubtedRow, control *Row) (c
 	results := make([]error, len(tried)+1)
 	for i, r := range append(tried, control) {
 		results[i] = t.alone(ctx, r)
-		if results[i] != nil && !store.IsRefusal(results[i]) {
+		if results[i] != nil && !store.MayBeBadRecord(results[i]) {
 			return false, results[i]
 		}
 	}
@@ -222,8 +222,8 @@ func (t *Writer) try(ctx context.Context, doubted []doubtedRow, control *Row) (c
 		id, why := idOf(r), results[i+1]
 		commits, known := t.suspects[id]
 		passed := func(result error) bool {
-			if d, _ := errors.AsType[store.Doubt](why); repeated && d.Late {
-				return result == nil && !t.Upserts() // an update is no new row
+			if d, _ := errors.AsType[store.UnclassifiedError](why); repeated && d.Late {
+				return result == nil && !t.IsUpsert() // an update is no new row
 			}
 			return result == nil || repeated && stream.IsPoison(result) // a unique key may refuse the witness
 		}
@@ -247,11 +247,11 @@ func (t *Writer) alone(ctx context.Context, r *Row) (err error) {
 		return errUndo
 	}
 	undone := t.transact(ctx, true, func(tx Transaction) error {
-		if err = tx.Insert([]Row{*r}); err != nil && !store.IsRefusal(err) {
+		if err = tx.Insert([]Row{*r}); err != nil && !store.MayBeBadRecord(err) {
 			return err
 		}
-		if d, ok := errors.AsType[store.Doubt](err); ok {
-			d.Late, err = t.db.Late(tx, d)
+		if d, ok := errors.AsType[store.UnclassifiedError](err); ok {
+			d.Late, err = t.db.MayComeFromAfterTrigger(tx, d)
 			if err != nil {
 				return err
 			}
@@ -259,8 +259,8 @@ func (t *Writer) alone(ctx context.Context, r *Row) (err error) {
 		}
 		return errUndo
 	})
-	if store.IsDoubt(undone) {
-		return t.patience.Judge(store.Unknown, undone)
+	if store.IsUnclassified(undone) {
+		return t.patience.WrapError(store.Unclassified, undone)
 	}
 	if !errors.Is(undone, errUndo) {
 		return undone
@@ -282,7 +282,7 @@ func (t *Writer) convict(id rowID, why error) {
 // stall defers records for which the store may be to blame. Other records may come meanwhile, and show that it is not.
 func (t *Writer) stall(rs []stream.Record, why error, began time.Time) error {
 	err := errors.New(why.Error() + "; no other row goes in, so the store may be at fault")
-	if stop := t.patience.Over(err); stop != nil {
+	if stop := t.patience.RecordFailure(err); stop != nil {
 		return stop
 	}
 	if t.stalledBy == nil {

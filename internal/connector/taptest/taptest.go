@@ -21,7 +21,7 @@ import (
 	"weir/stream"
 )
 
-func Utf16Of(text string, big bool) string {
+func EncodeUTF16(text string, big bool) string {
 	var order binary.AppendByteOrder = binary.LittleEndian
 	if big {
 		order = binary.BigEndian
@@ -41,7 +41,7 @@ func ReadCSV(t *testing.T, tp stream.Tap, at stream.Position) (string, []stream.
 		return "", nil, err
 	}
 	bodies, marks, err := ReadAll(r)
-	return strings.ReplaceAll(strings.TrimSpace(string(Joined(bodies))), "\n", " "), marks, err
+	return strings.ReplaceAll(strings.TrimSpace(string(JoinLines(bodies))), "\n", " "), marks, err
 }
 
 // ReadAll reads every record of a reader, and its marks.
@@ -59,8 +59,8 @@ func ReadAll(r stream.Reader) (bodies [][]byte, marks []stream.Position, err err
 	}
 }
 
-// Joined is what a sink of text writes of the bodies.
-func Joined(bodies [][]byte) []byte {
+// JoinLines is what a sink of text writes of the bodies.
+func JoinLines(bodies [][]byte) []byte {
 	var b bytes.Buffer
 	for _, body := range bodies {
 		b.Write(body)
@@ -77,7 +77,7 @@ func WithNewline(text []byte) []byte {
 	return append(bytes.Clone(text), '\n')
 }
 
-func Message(err error) string {
+func ErrorMessage(err error) string {
 	if err == nil {
 		return ""
 	}
@@ -102,8 +102,8 @@ func Open(t *testing.T, tp stream.Tap, at stream.Position) (stream.Reader, error
 	return r, err
 }
 
-// Write makes a file of dir.
-func Write(t testing.TB, dir, name, text string) string {
+// WriteFile makes a file of dir.
+func WriteFile(t testing.TB, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
@@ -115,8 +115,8 @@ func Write(t testing.TB, dir, name, text string) string {
 	return path
 }
 
-// LagOf returns the sum of the lags of all partitions after a position.
-func LagOf(t *testing.T, tp stream.Tap, at stream.Position) (sum stream.Lag) {
+// TotalLag returns the sum of the lags of all partitions after a position.
+func TotalLag(t *testing.T, tp stream.Tap, at stream.Position) (sum stream.Lag) {
 	t.Helper()
 	parts, err := tp.Partitions(t.Context())
 	if err != nil {
@@ -132,13 +132,13 @@ func LagOf(t *testing.T, tp stream.Tap, at stream.Position) (sum stream.Lag) {
 	return sum
 }
 
-// Positions opens a tap at its start, and returns the positions after its first n records.
-func Positions(t *testing.T, tp stream.Tap, n int) (r stream.Reader, all []stream.Position) {
+// ReadPositions opens a tap at its start, and returns the positions after its first n records.
+func ReadPositions(t *testing.T, tp stream.Tap, n int) (r stream.Reader, all []stream.Position) {
 	t.Helper()
 	r, err := Open(t, tp, nil)
 	for i := 0; i < n && err == nil; i++ {
 		var at stream.Position
-		_, at, err = NextOf(t, r, time.Minute)
+		_, at, err = NextWithin(t, r, time.Minute)
 		all = append(all, at)
 	}
 	if err != nil {
@@ -154,11 +154,11 @@ func Must[T any](v T, err error) T {
 	return v
 }
 
-// Kilobytes is a text of n lines of 1 KiB.
-func Kilobytes(n int) string { return strings.Repeat(strings.Repeat("x", 1023)+"\n", n) }
+// KilobyteLines is a text of n lines of 1 KiB.
+func KilobyteLines(n int) string { return strings.Repeat(strings.Repeat("x", 1023)+"\n", n) }
 
-// NextOf is the next record of a reader, which must come within a while, and its mark.
-func NextOf(t *testing.T, r stream.Reader, within time.Duration) (string, stream.Position, error) {
+// NextWithin is the next record of a reader, which must come within a while, and its mark.
+func NextWithin(t *testing.T, r stream.Reader, within time.Duration) (string, stream.Position, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), within)
 	defer cancel()
@@ -166,8 +166,8 @@ func NextOf(t *testing.T, r stream.Reader, within time.Duration) (string, stream
 	return string(o.Body), bytes.Clone(m), err
 }
 
-// AfterRecords reads so many records of a tap and returns the mark behind them.
-func AfterRecords(t *testing.T, tp stream.Tap, n int) stream.Position {
+// PositionAfter reads so many records of a tap and returns the mark behind them.
+func PositionAfter(t *testing.T, tp stream.Tap, n int) stream.Position {
 	t.Helper()
 	r, err := Open(t, tp, nil)
 	if err != nil {
@@ -182,8 +182,8 @@ func AfterRecords(t *testing.T, tp stream.Tap, n int) stream.Position {
 	return append(stream.Position{}, at...)
 }
 
-// Pipe is a pipe as a shell makes one: it blocks.
-func Pipe(t *testing.T) (r, w *os.File) {
+// BlockingPipe is a pipe as a shell makes one: it blocks.
+func BlockingPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	var fds [2]int
 	if err := syscall.Pipe(fds[:]); err != nil {
@@ -196,9 +196,9 @@ func Pipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// Pack is text as the content of a file of that name; parts after the first are members or frames
+// Compress is text as the content of a file of that name; parts after the first are members or frames
 // of their own.
-func Pack(t *testing.T, name string, parts ...string) string {
+func Compress(t *testing.T, name string, parts ...string) string {
 	t.Helper()
 	var out bytes.Buffer
 	for _, part := range parts {

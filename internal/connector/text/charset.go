@@ -109,22 +109,22 @@ func (s *charset) lost(text, raw []byte) bool {
 // DecodesLines reports whether the reader of a file decodes it, while offsets count the bytes of the file. A record then ends with its file.
 func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files && c.JSONPath == "" }
 
-// FormOf returns what finds the rows of CSV or the lines of UTF-16 in the file that in reads from its start. It returns nil for other
+// DetectRowFormat returns what finds the rows of CSV or the lines of UTF-16 in the file that in reads from its start. It returns nil for other
 // text, and for CSV that cannot be read.
-func FormOf(c Config, in io.Reader) *csv.Form {
+func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
 	if c.CSV {
-		f, _ := csv.ReadForm(in, Dialect(c), RecordMax(c), false)
+		f, _ := csv.ReadFormat(in, Dialect(c), MaxRecordBytes(c), false)
 		return f
 	}
 	head, _ := io.ReadAll(io.LimitReader(in, markBytesMax)) // The reader of the lines reports an error.
 	if s := charsetOf(c, head); s.wide() {
-		return csv.WideLines(bytes.IndexByte(s.lineEnd, '\n'))
+		return csv.UTF16TextFormat(bytes.IndexByte(s.lineEnd, '\n'))
 	}
 	return nil
 }
 
-// CutsEvent reports whether the line before an offset of around is in one event with a later line. head begins their file.
-func CutsEvent(c Config, head, around []byte, offset int) bool {
+// SplitsEvent reports whether the line before an offset of around is in one event with a later line. head begins their file.
+func SplitsEvent(c Config, head, around []byte, offset int) bool {
 	before := around[:min(offset, len(around))]
 	if DecodesLines(c) {
 		s := charsetOf(c, head)
@@ -132,12 +132,12 @@ func CutsEvent(c Config, head, around []byte, offset int) bool {
 		around, _ = s.appendText(nil, around, true)
 	}
 	last := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
-	_, e := NewJoiner(c).Next(nil, around[last:], Ahead{}, Ended)
+	_, e := NewEventJoiner(c).Next(nil, around[last:], ConsumedAhead{}, InputEnded)
 	return e.Reach > len(before)-last
 }
 
-// IsWide reports whether the Encoding of c is UTF-16.
-func IsWide(c Config) bool {
+// IsUTF16 reports whether the Encoding of c is UTF-16.
+func IsUTF16(c Config) bool {
 	_, name := csv.Dialect{Encoding: c.Encoding}.Charset()
 	return strings.HasPrefix(name, "utf-16")
 }

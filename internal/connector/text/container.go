@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"slices"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 )
 
@@ -27,7 +27,7 @@ type entry struct {
 }
 
 // unwrap returns the entry of a line. Its text is the caller's until the next call.
-func (j *Joiner) unwrap(line []byte) entry {
+func (j *EventJoiner) unwrap(line []byte) entry {
 	line = bytes.TrimPrefix(line, []byte("\ufeff"))
 	e := entry{text: line}
 	switch j.format {
@@ -56,7 +56,7 @@ func unwrapCRI(line []byte) entry {
 }
 
 // unwrapDocker reads a line of the log driver json-file. Its text is partial unless it ends with a newline.
-func (j *Joiner) unwrapDocker(line []byte) entry {
+func (j *EventJoiner) unwrapDocker(line []byte) entry {
 	quoted, name, time, usual := cutUsualDocker(line)
 	var attrs []byte
 	if !usual {
@@ -71,10 +71,10 @@ func (j *Joiner) unwrapDocker(line []byte) entry {
 		name = []byte(fields.Stream)
 		time = []byte(fields.Time)
 		if bytes.HasPrefix(fields.Attrs, []byte("{")) {
-			attrs = append([]byte(`,"attrs":`), jsonl.Strict(fields.Attrs)...)
+			attrs = append([]byte(`,"attrs":`), jsonl.FixUnicode(fields.Attrs)...)
 		}
 	}
-	j.unquoted = field.AppendText(j.unquoted[:0], quoted)
+	j.unquoted = fieldpath.AppendUnquoted(j.unquoted[:0], quoted)
 	text, whole := bytes.CutSuffix(j.unquoted, newline)
 	return entry{time: time, stream: slices.Index(streamNames, string(name)), text: text, partial: !whole, attrs: attrs}
 }

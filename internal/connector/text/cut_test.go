@@ -12,7 +12,7 @@ import (
 	"weir/internal/connector/taptest"
 )
 
-func cutAll(r Rule, in io.Reader) ([][]byte, error) {
+func cutAll(r FramingRule, in io.Reader) ([][]byte, error) {
 	bodies, _, err := taptest.ReadAll(&Reader{src: &stdin{r: in}, rule: r})
 	return bodies, err
 }
@@ -20,31 +20,31 @@ func cutAll(r Rule, in io.Reader) ([][]byte, error) {
 func TestCut(t *testing.T) {
 	for _, tc := range []struct {
 		name string
-		rule Rule
+		rule FramingRule
 		in   string
 		want string // the bodies, quoted
 		err  string
 	}{
-		{"nothing", Rule{CutLine, 8, 0}, "", "", ""},
-		{"lines", Rule{CutLine, 8, 0}, "a\nbc\n", `"a""bc"`, ""},
-		{"no final newline", Rule{CutLine, 8, 0}, "a\nbc", `"a""bc"`, ""},
-		{"empty lines", Rule{CutLine, 8, 0}, "\n\na\n\n", `"""""a"""`, ""},
-		{"CR and NUL stay", Rule{CutLine, 8, 0}, "a\r\n\x00\n", `"a\r""\x00"`, ""},
-		{"a line at the limit", Rule{CutLine, 4, 0}, "1234\n1234", `"1234""1234"`, ""},
-		{"a line above it", Rule{CutLine, 4, 0}, "a\n12345\n", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
-		{"a last line above it", Rule{CutLine, 4, 0}, "a\n12345", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
-		{"a block", Rule{CutBlock, 8 << 10, 0}, "a\nb\n", `"a\nb"`, ""},
-		{"a block of nothing", Rule{CutBlock, 8 << 10, 0}, "\n", `""`, ""},
-		{"a block that ends empty", Rule{CutBlock, 8 << 10, 0}, "a\n\n", `"a\n"`, ""},
-		{"to the end of the line", Rule{CutFixed, 99, 3}, "a\nbcd\ne\nf\n", `"a\nbcd""e\nf"`, ""},
-		{"exactly the target", Rule{CutFixed, 99, 4}, "a\nb\nc\nd\n", `"a\nb""c\nd"`, ""},
-		{"a block at the limit", Rule{CutFixed, 4, 3}, "ab\ncd\n", `"ab""cd"`, ""},
-		{"its last line goes to the next", Rule{CutFixed, 6, 4}, "ab\ncde\nfgh\n", `"ab\ncde""fgh"`, ""},
-		{"a target above the limit", Rule{CutFixed, 4, 99}, "ab\ncd\nefg\nh", `"ab""cd""efg""h"`, ""},
-		{"a block's line above it", Rule{CutFixed, 4, 2}, "abcd\nefghi\n", `"abcd"`, "stdin: the line at byte 5 is longer than 4 bytes: raise record-max"},
-		{"what is there", Rule{CutRead, 99, 0}, "a\nb\nc", `"a\nb""c"`, ""},
-		{"what is there, at the limit", Rule{CutRead, 4, 0}, "a\nb\ncd\nefgh", `"a\nb""cd""efgh"`, ""},
-		{"what is there, above it", Rule{CutRead, 4, 0}, "a\nefghi", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"nothing", FramingRule{FrameLines, 8, 0}, "", "", ""},
+		{"lines", FramingRule{FrameLines, 8, 0}, "a\nbc\n", `"a""bc"`, ""},
+		{"no final newline", FramingRule{FrameLines, 8, 0}, "a\nbc", `"a""bc"`, ""},
+		{"empty lines", FramingRule{FrameLines, 8, 0}, "\n\na\n\n", `"""""a"""`, ""},
+		{"CR and NUL stay", FramingRule{FrameLines, 8, 0}, "a\r\n\x00\n", `"a\r""\x00"`, ""},
+		{"a line at the limit", FramingRule{FrameLines, 4, 0}, "1234\n1234", `"1234""1234"`, ""},
+		{"a line above it", FramingRule{FrameLines, 4, 0}, "a\n12345\n", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"a last line above it", FramingRule{FrameLines, 4, 0}, "a\n12345", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
+		{"a block", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "a\nb\n", `"a\nb"`, ""},
+		{"a block of nothing", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "\n", `""`, ""},
+		{"a block that ends empty", FramingRule{FrameGrowingBlocks, 8 << 10, 0}, "a\n\n", `"a\n"`, ""},
+		{"to the end of the line", FramingRule{FrameFixedBlocks, 99, 3}, "a\nbcd\ne\nf\n", `"a\nbcd""e\nf"`, ""},
+		{"exactly the target", FramingRule{FrameFixedBlocks, 99, 4}, "a\nb\nc\nd\n", `"a\nb""c\nd"`, ""},
+		{"a block at the limit", FramingRule{FrameFixedBlocks, 4, 3}, "ab\ncd\n", `"ab""cd"`, ""},
+		{"its last line goes to the next", FramingRule{FrameFixedBlocks, 6, 4}, "ab\ncde\nfgh\n", `"ab\ncde""fgh"`, ""},
+		{"a target above the limit", FramingRule{FrameFixedBlocks, 4, 99}, "ab\ncd\nefg\nh", `"ab""cd""efg""h"`, ""},
+		{"a block's line above it", FramingRule{FrameFixedBlocks, 4, 2}, "abcd\nefghi\n", `"abcd"`, "stdin: the line at byte 5 is longer than 4 bytes: raise record-max"},
+		{"what is there", FramingRule{FrameAvailableLines, 99, 0}, "a\nb\nc", `"a\nb""c"`, ""},
+		{"what is there, at the limit", FramingRule{FrameAvailableLines, 4, 0}, "a\nb\ncd\nefgh", `"a\nb""cd""efgh"`, ""},
+		{"what is there, above it", FramingRule{FrameAvailableLines, 4, 0}, "a\nefghi", `"a"`, "stdin: the line at byte 2 is longer than 4 bytes: raise record-max"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			for _, in := range []io.Reader{
@@ -52,7 +52,7 @@ func TestCut(t *testing.T) {
 				iotest.DataErrReader(strings.NewReader(tc.in)),
 				iotest.OneByteReader(strings.NewReader(tc.in)),
 			} {
-				if _, one := in.(*strings.Reader); !one && tc.rule.Cut == CutRead {
+				if _, one := in.(*strings.Reader); !one && tc.rule.Cut == FrameAvailableLines {
 					continue // its cuts are those of the reads
 				}
 				bodies, err := cutAll(tc.rule, in)
@@ -60,8 +60,8 @@ func TestCut(t *testing.T) {
 				for _, b := range bodies {
 					got += fmt.Sprintf("%q", b)
 				}
-				if got != tc.want || taptest.Message(err) != tc.err {
-					t.Errorf("by %T: got %s, %q; want %s, %q", in, got, taptest.Message(err), tc.want, tc.err)
+				if got != tc.want || taptest.ErrorMessage(err) != tc.err {
+					t.Errorf("by %T: got %s, %q; want %s, %q", in, got, taptest.ErrorMessage(err), tc.want, tc.err)
 				}
 				var de *DataError
 				if err != nil && (!errors.As(err, &de) || de.ExitCode() != 65) {
@@ -83,7 +83,7 @@ func TestTarget(t *testing.T) {
 		{32<<20 - 64, 512<<10 - 1},
 		{1 << 40, 512 << 10},
 	} {
-		if got := (Rule{Cut: CutBlock, RecordMax: 1 << 20}).target(tc.before); got != tc.want {
+		if got := (FramingRule{Cut: FrameGrowingBlocks, RecordMax: 1 << 20}).target(tc.before); got != tc.want {
 			t.Errorf("after %d bytes the target is %d, want %d", tc.before, got, tc.want)
 		}
 	}
@@ -95,17 +95,17 @@ func FuzzCut(f *testing.F) {
 	f.Add([]byte("\n\n\nxxxxxxxxxxxxxxx"), uint8(2), uint8(7), uint8(4), uint8(1))
 	f.Add([]byte("one\ntwo\nthree"), uint8(3), uint8(5), uint8(4), uint8(200))
 	f.Fuzz(func(t *testing.T, in []byte, kind, limit, block, chunk uint8) {
-		r := Rule{Cut: Cut(kind % 4), RecordMax: int(limit) + 1, Block: int(block)}
+		r := FramingRule{Cut: FramingMode(kind % 4), RecordMax: int(limit) + 1, Block: int(block)}
 		whole, err := cutAll(r, bytes.NewReader(in))
 		parts, errParts := cutAll(r, &chunks{in: in, size: int(chunk) + 1})
 		if (err == nil) != (errParts == nil) {
 			t.Fatalf("whole: %v, in parts: %v", err, errParts)
 		}
-		if r.Cut != CutRead && fmt.Sprintf("%q", whole) != fmt.Sprintf("%q", parts) {
+		if r.Cut != FrameAvailableLines && fmt.Sprintf("%q", whole) != fmt.Sprintf("%q", parts) {
 			t.Fatalf("whole: %q, in parts: %q", whole, parts)
 		}
 		for _, bodies := range [][][]byte{whole, parts} {
-			got := taptest.Joined(bodies)
+			got := taptest.JoinLines(bodies)
 			if err == nil && !bytes.Equal(got, taptest.WithNewline(in)) {
 				t.Fatalf("%q came out as %q", in, got)
 			}
@@ -149,19 +149,19 @@ func TestPlan(t *testing.T) {
 		size int64
 		want int
 	}{
-		{Config{Workers: 2}, 0, BlockMin},
+		{Config{Workers: 2}, 0, MinBlockBytes},
 		{Config{Workers: 2}, 1 << 20, 32 << 10},
 		{Config{Workers: 2}, 7 << 20, 192 << 10},
-		{Config{Workers: 64}, 1 << 20, BlockMin},
-		{Config{Workers: 2}, 1 << 40, BlockMax},
+		{Config{Workers: 64}, 1 << 20, MinBlockBytes},
+		{Config{Workers: 2}, 1 << 40, DefaultMaxBlockBytes},
 		{Config{Workers: 2, BlockMax: 4 << 20}, 1 << 40, 4 << 20},
 		{Config{Workers: 2, BlockMax: 4 << 20}, 48 << 20, 1536 << 10},
-		{Config{Workers: 2, BlockMax: 4 << 20, RecordMax: 1 << 19}, 1 << 40, BlockMax},
-		{Config{Workers: 2, BlockMax: 4 << 20, CSV: true}, 1 << 40, BlockMax},
+		{Config{Workers: 2, BlockMax: 4 << 20, RecordMax: 1 << 19}, 1 << 40, DefaultMaxBlockBytes},
+		{Config{Workers: 2, BlockMax: 4 << 20, CSV: true}, 1 << 40, DefaultMaxBlockBytes},
 	} {
 		got := tc.cfg.plan(tc.size)
-		planned := Rule{CutApart, 1 << 20, got}
-		if kept, _ := (Rule{CutPlanned, 1 << 20, 0}).Kept(planned.How()); got != tc.want || kept != planned {
+		planned := FramingRule{FramePlannedPerFile, 1 << 20, got}
+		if kept, _ := (FramingRule{FramePlannedBlocks, 1 << 20, 0}).FindByHash(planned.Hash()); got != tc.want || kept != planned {
 			t.Errorf("%+v, %d bytes: blocks of %d, found again as %d; want %d", tc.cfg, tc.size, got, kept.Block, tc.want)
 		}
 	}
@@ -169,15 +169,15 @@ func TestPlan(t *testing.T) {
 
 // The limit holds for each line of a block that is larger.
 func TestLongLineInALargeBlock(t *testing.T) {
-	r := Rule{CutPlanned, 1 << 20, 4 << 20}
+	r := FramingRule{FramePlannedBlocks, 1 << 20, 4 << 20}
 	for _, length := range []int{1 << 20, 1<<20 + 1} {
-		text := taptest.Kilobytes(1500) + strings.Repeat("y", length) + "\nlast\n"
+		text := taptest.KilobyteLines(1500) + strings.Repeat("y", length) + "\nlast\n"
 		bodies, _, err := taptest.ReadAll(&Reader{src: &stdin{r: strings.NewReader(text)}, rule: r, before: 1 << 30})
 		want := "<nil>"
 		if length > 1<<20 {
-			text, want = taptest.Kilobytes(1500), "stdin: the line at byte 1536000 is longer than 1048576 bytes: raise record-max"
+			text, want = taptest.KilobyteLines(1500), "stdin: the line at byte 1536000 is longer than 1048576 bytes: raise record-max"
 		}
-		if len(bodies) != 1 || !bytes.Equal(taptest.Joined(bodies), []byte(text)) || fmt.Sprint(err) != want {
+		if len(bodies) != 1 || !bytes.Equal(taptest.JoinLines(bodies), []byte(text)) || fmt.Sprint(err) != want {
 			t.Errorf("a line of %d bytes: %d records, %v", length, len(bodies), err)
 		}
 	}

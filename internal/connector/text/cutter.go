@@ -26,7 +26,7 @@ type Cutter struct {
 func NewCutter(f *os.File, cfg Config) *Cutter {
 	cfg.Block = true
 	src := newStdin(f, cfg)
-	return &Cutter{lines: Reader{src: src, rule: NewRule(cfg, CutRead), spread: cfg.Spread}, src: src}
+	return &Cutter{lines: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), spread: cfg.Spread}, src: src}
 }
 
 // Next returns the next block, which is the caller's until the next call. Only the last block may lack its final newline. Next returns
@@ -39,7 +39,7 @@ func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
 			return nil, ErrNoLines
 		case n > 0:
 			r.head, r.before = r.head+n, r.before+int64(n)
-			c.src.Take(pending[:n])
+			c.src.Consume(pending[:n])
 			return pending[:n], nil
 		case r.ended:
 			return nil, io.EOF
@@ -62,7 +62,7 @@ func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
 
 // Rest writes all input that no block has had to w.
 func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
-	for buf := make([]byte, ReadMin); ; {
+	for buf := make([]byte, MinReadBytes); ; {
 		n, err := c.Read(ctx, buf)
 		if err == nil {
 			_, err = w.Write(buf[:n])
@@ -75,15 +75,15 @@ func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
 	}
 }
 
-// SizedCutter is a Cutter whose caller may ask for larger blocks, and owns those that it gets.
-type SizedCutter struct {
+// AdaptiveSplitter is a Cutter whose caller may ask for larger blocks, and owns those that it gets.
+type AdaptiveSplitter struct {
 	cutter *Cutter
 	size   int // bytes
 }
 
-// NewSizedCutter wraps a Cutter that was made with Workers.
-func NewSizedCutter(c *Cutter) *SizedCutter {
-	s := &SizedCutter{cutter: c}
+// NewAdaptiveSplitter wraps a Cutter that was made with Workers.
+func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
+	s := &AdaptiveSplitter{cutter: c}
 	plan := c.src.plan
 	c.src.plan = func() int { return max(plan(), s.size) }
 	return s
@@ -91,12 +91,12 @@ func NewSizedCutter(c *Cutter) *SizedCutter {
 
 // Next is that of the Cutter, but blocks grow to size bytes where the input comes fast enough. A block above BlockMax
 // keeps its buffer, and the Cutter continues with one from fresh.
-func (s *SizedCutter) Next(ctx context.Context, size int, fresh func() []byte) ([]byte, error) {
+func (s *AdaptiveSplitter) Next(ctx context.Context, size int, fresh func() []byte) ([]byte, error) {
 	s.size = size
 	r := &s.cutter.lines
 	r.rule.Block = max(r.rule.Block, size) // for what is read already
 	block, err := s.cutter.Next(ctx)
-	if len(block) <= BlockMax || r.head != len(block) {
+	if len(block) <= DefaultMaxBlockBytes || r.head != len(block) {
 		return bytes.Clone(block), err
 	}
 	r.buf = append(fresh()[:0], r.buf[r.head:]...)

@@ -34,8 +34,8 @@ type decoderFile struct {
 	padding int      // bytes at the start of raw that the file lacks there
 	decoded int      // bytes of raw
 	text    []byte   // decoded, and not yet returned
-	end     error    // follows text: io.EOF or ErrTurn
-	over    bool     // ErrTurn was returned.
+	end     error    // follows text: io.EOF or ErrNextFile
+	over    bool     // ErrNextFile was returned.
 }
 
 // A reopener is a Source that can read the start of a file again, for its byte order mark.
@@ -48,7 +48,7 @@ func decoding(c Config, name string, from readFunc) readFunc {
 	if c.Encoding == "" || c.CSV {
 		return from
 	}
-	return (&decoder{cfg: WarningOnce(c), from: from, name: name}).read
+	return (&decoder{cfg: WithSharedWarnings(c), from: from, name: name}).read
 }
 
 func (d *decoder) read(ctx context.Context, p []byte) (int, error) {
@@ -59,9 +59,9 @@ func (d *decoder) read(ctx context.Context, p []byte) (int, error) {
 		n, err := d.from(ctx, p)
 		d.raw = append(d.raw, p[:n]...)
 		switch {
-		case errors.Is(err, io.EOF), errors.Is(err, ErrTurn):
+		case errors.Is(err, io.EOF), errors.Is(err, ErrNextFile):
 			d.end = err
-		case errors.Is(err, ErrAgain):
+		case errors.Is(err, ErrRewind):
 			d.forget()
 			return 0, err
 		case err != nil:
@@ -77,7 +77,7 @@ func (d *decoder) read(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	if len(d.text) == 0 {
-		d.over = errors.Is(d.end, ErrTurn)
+		d.over = errors.Is(d.end, ErrNextFile)
 		return 0, d.end
 	}
 	n := copy(p, d.text)
@@ -97,7 +97,7 @@ func (d *decoder) at() (name string, offset int64) {
 	if d.src == nil {
 		return d.name, 0
 	}
-	return d.src.At()
+	return d.src.Location()
 }
 
 // begin finds the charset of a file, unless too little of it has been read.

@@ -23,19 +23,19 @@ func (c Config) readsDocuments() bool {
 	return (c.JSON || c.JSONPath != "" || c.hive != nil && c.hive.adds) && !c.CSV && !c.Files && c.Events == nil
 }
 
-// Divisible reports whether the settings allow a reader to begin after any newline. That may be within a row of CSV, an event or a
+// CanStartAtAnyLine reports whether the settings allow a reader to begin after any newline. That may be within a row of CSV, an event or a
 // character of UTF-16.
-func Divisible(c Config) bool {
+func CanStartAtAnyLine(c Config) bool {
 	return !c.CSV && !c.Files && c.Events == nil && c.JSONPath == "" && c.Encoding == ""
 }
 
-// WithDocuments returns an Unpacker that makes JSON Lines of a file, if that needs one. Otherwise it returns packed, which
+// WithJSONConversion returns an Unpacker that makes JSON Lines of a file, if that needs one. Otherwise it returns packed, which
 // decompresses the file or is nil.
-func WithDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
+func WithJSONConversion(f InputFile, packed *FileDecoder, c Config) *FileDecoder {
 	return withHive(f, splitDocuments(f, packed, c), c)
 }
 
-func splitDocuments(f Opened, packed *Unpacker, c Config) *Unpacker {
+func splitDocuments(f InputFile, packed *FileDecoder, c Config) *FileDecoder {
 	if !c.readsDocuments() || DecodesLines(c) || packed == nil && c.JSONPath == "" && !needsSplit(f) {
 		return packed
 	}
@@ -88,7 +88,7 @@ func (d *documents) read(ctx context.Context, p []byte) (n int, err error) {
 	default:
 		n, err = d.from(ctx, p)
 	}
-	if errors.Is(err, ErrTurn) {
+	if errors.Is(err, ErrNextFile) {
 		*d = documents{cfg: d.cfg, name: d.name, from: d.from}
 	}
 	return n, err
@@ -117,11 +117,11 @@ func (d *documents) convert(ctx context.Context, scratch []byte) error {
 	d.out.Reset()
 	lines, wrong := d.splitter.Append(d.out.AvailableBuffer(), piece)
 	if wrong == nil && err == io.EOF {
-		lines, wrong = d.splitter.End(lines)
+		lines, wrong = d.splitter.Finish(lines)
 	}
 	d.out = *bytes.NewBuffer(lines)
 	if wrong != nil {
-		d.err = BadData("%s %w", d.name, wrong)
+		d.err = BadDataErrorf("%s %w", d.name, wrong)
 	}
 	return nil
 }
@@ -139,7 +139,7 @@ func (d *documents) decide() {
 	d.decided = sure || d.err != nil
 	if needs {
 		path, _ := jsonl.ParsePath(cmp.Or(d.cfg.JSONPath, ".")) // Validate has checked it.
-		d.splitter = jsonl.NewSplitter(path, RecordMax(d.cfg))
+		d.splitter = jsonl.NewSplitter(path, MaxRecordBytes(d.cfg))
 	}
 }
 

@@ -13,22 +13,22 @@ import (
 // lookMin is the least time that a read of a pipe gets, so that it can take what is there.
 const lookMin = 20 * time.Millisecond
 
-// EventReader is the stream.Reader of a tap with Events. No event spans an ErrTurn of its source.
+// EventReader is the stream.Reader of a tap with Events. No event spans an ErrNextFile of its source.
 type EventReader struct {
 	Reader
-	joiner *Joiner
+	joiner *EventJoiner
 	cfg    Config
-	live   bool            // A read of the source may wait.
-	warned map[Flaw]string // the file of the last warning
+	live   bool                   // A read of the source may wait.
+	warned map[EventDefect]string // the file of the last warning
 	watch  eventWatch
 
 	// These describe the record that is being made.
 	body   []byte
-	size   int   // bytes of its text
-	lines  int   // of that text
-	attrs  int   // bytes of body that are attrs of Docker
-	starts []int // the first line of each event, from 0
-	ahead  Ahead // after that text
+	size   int           // bytes of its text
+	lines  int           // of that text
+	attrs  int           // bytes of body that are attrs of Docker
+	starts []int         // the first line of each event, from 0
+	ahead  ConsumedAhead // after that text
 
 	open openEvent
 }
@@ -41,17 +41,17 @@ type openEvent struct {
 	quiet  bool          // It waits no longer.
 }
 
-// AheadKeeper may be implemented by a Source that keeps the Ahead beside each offset.
-type AheadKeeper interface {
-	// KeepAhead is called before each Take, with the Ahead after its bytes.
-	KeepAhead(Ahead)
-	// KeptAhead returns that of the byte that At names. An earlier run may have stopped within its file.
-	KeptAhead() Ahead
+// ConsumedAheadStore may be implemented by a Source that keeps the Ahead beside each offset.
+type ConsumedAheadStore interface {
+	// StoreConsumedAhead is called before each Take, with the Ahead after its bytes.
+	StoreConsumedAhead(ConsumedAhead)
+	// LoadConsumedAhead returns that of the byte that At names. An earlier run may have stopped within its file.
+	LoadConsumedAhead() ConsumedAhead
 }
 
 // NewEventReader is NewReader for a Config with Events. ahead is that of the place where src begins.
-func NewEventReader(c Config, src Source, r Rule, before int64, ahead Ahead) *EventReader {
-	return &EventReader{Reader: *NewReader(c, src, r, before), joiner: NewJoiner(c), cfg: WarningOnce(c), warned: make(map[Flaw]string), ahead: ahead}
+func NewEventReader(c Config, src Source, r FramingRule, before int64, ahead ConsumedAhead) *EventReader {
+	return &EventReader{Reader: *NewReader(c, src, r, before), joiner: NewEventJoiner(c), cfg: WithSharedWarnings(c), warned: make(map[EventDefect]string), ahead: ahead}
 }
 
 // Next returns the next event, or a block of them. Body and position are the caller's until the next call.
@@ -78,7 +78,7 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
 		case r.turn:
 			r.turn = false
-			r.ahead = Ahead{}
+			r.ahead = ConsumedAhead{}
 			r.watch.started = false
 			r.watch.startless = 0
 		default:
@@ -92,9 +92,9 @@ func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, er
 
 // gather adds events to the record, and reports whether that is whole. Otherwise it needs more text, or the next event is bad.
 // Unless most is 0, the record has at most so many events.
-func (r *EventReader) gather(most int) (whole bool, bad Event) {
-	if src, ok := r.src.(AheadKeeper); ok && r.size == 0 && r.head < len(r.buf) {
-		r.ahead = src.KeptAhead()
+func (r *EventReader) gather(most int) (whole bool, bad JoinResult) {
+	if src, ok := r.src.(ConsumedAheadStore); ok && r.size == 0 && r.head < len(r.buf) {
+		r.ahead = src.LoadConsumedAhead()
 	}
 	enough := r.rule.target(r.before)
 	if r.spread != nil {
@@ -110,7 +110,7 @@ func (r *EventReader) gather(most int) (whole bool, bad Event) {
 		body, e := r.joiner.Next(start, text, r.ahead, r.end())
 		switch {
 		case r.size > 0 && (e.Flaw != 0 || e.Size > 0 && len(body) > r.rule.RecordMax):
-			return true, Event{} // The next record begins with it.
+			return true, JoinResult{} // The next record begins with it.
 		case e.Flaw != 0 && !r.tolerates(e.Flaw):
 			return false, e
 		case e.Size == 0:
@@ -121,7 +121,7 @@ func (r *EventReader) gather(most int) (whole bool, bad Event) {
 				r.open.quiet = true
 				continue
 			}
-			return r.size > 0 && (r.end() == Ended || r.rule.Cut == CutRead), Event{}
+			return r.size > 0 && (r.end() == InputEnded || r.rule.Cut == FrameAvailableLines), JoinResult{}
 		case len(body) > len(start):
 			r.inspect(text, body[len(start):], e)
 			r.body = body
@@ -133,29 +133,29 @@ func (r *EventReader) gather(most int) (whole bool, bad Event) {
 		r.ahead = e.Ahead
 		r.open = openEvent{}
 	}
-	return true, Event{}
+	return true, JoinResult{}
 }
 
-func (r *EventReader) end() End {
+func (r *EventReader) end() InputState {
 	switch {
 	case r.ended, r.turn:
-		return Ended
+		return InputEnded
 	case r.open.quiet:
-		return Quiet
+		return InputIdle
 	}
-	return Growing
+	return InputGrowing
 }
 
 // tolerates reports whether the next event is passed on in spite of a flaw, and then warns once for each file. An input that ends can
 // be read again with better settings. But no setting helps against a line in the middle of a log that a crash has torn.
-func (r *EventReader) tolerates(f Flaw) bool {
-	name, offset := r.src.At()
-	if f == TooLong || !r.endless && (f == Split || offset == 0) {
+func (r *EventReader) tolerates(f EventDefect) bool {
+	name, offset := r.src.Location()
+	if f == DefectLineTooLong || !r.endless && (f == DefectSplit || offset == 0) {
 		return false
 	}
 	if r.warned[f] != name {
 		r.warned[f] = name
-		if why := r.joiner.Why(f, name, offset); f == Split {
+		if why := r.joiner.DefectError(f, name, offset); f == DefectSplit {
 			Logger(r.cfg).Warn("an event is passed on in pieces", "err", why)
 		} else {
 			Logger(r.cfg).Warn("a line is passed on as the message of an event", "err", why)
@@ -165,24 +165,24 @@ func (r *EventReader) tolerates(f Flaw) bool {
 }
 
 // refuse fails at a bad event, or sets its line aside.
-func (r *EventReader) refuse(ctx context.Context, bad Event) (stream.Out, stream.Position, error) {
-	name, offset := r.src.At()
+func (r *EventReader) refuse(ctx context.Context, bad JoinResult) (stream.Out, stream.Position, error) {
+	name, offset := r.src.Location()
 	r.open = openEvent{}
 	r.ahead = bad.Ahead
 	r.keepAhead()
-	return r.badLine(ctx, r.joiner.Why(bad.Flaw, name, offset))
+	return r.badLine(ctx, r.joiner.DefectError(bad.Flaw, name, offset))
 }
 
 func (r *EventReader) keepAhead() {
-	if src, ok := r.src.(AheadKeeper); ok {
-		src.KeepAhead(r.ahead)
+	if src, ok := r.src.(ConsumedAheadStore); ok {
+		src.StoreConsumedAhead(r.ahead)
 	}
 }
 
 // await reads more, but no longer than the open event waits.
 func (r *EventReader) await(ctx context.Context) error {
-	files, ok := r.src.(Files)
-	if live := r.live || ok && files.Live(); !live || r.open.wait == 0 {
+	files, ok := r.src.(FileSource)
+	if live := r.live || ok && files.MayBlock(); !live || r.open.wait == 0 {
 		return r.fill(ctx)
 	}
 	began := time.Now()
@@ -201,7 +201,7 @@ func (r *EventReader) take(ctx context.Context) (stream.Out, stream.Position, er
 	text := r.buf[r.head:][:r.size]
 	out := stream.Out{Body: bytes.TrimSuffix(text, newline)}
 	if r.origin != nil {
-		out.Header = r.origin.header(r.src.At())
+		out.Header = r.origin.header(r.src.Location())
 	}
 	raw := r.decoder.source(text)
 	if r.number != nil {

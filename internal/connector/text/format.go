@@ -58,8 +58,8 @@ func beginsMagic(head []byte) bool {
 	return slices.ContainsFunc(formats, func(f format) bool { return f.unpacked && slices.ContainsFunc(f.magic, begins) })
 }
 
-// RefuseFormat returns a FormatError if a file is in a format that no tap decompresses. A pipe passes, since nobody can look ahead in it.
-func RefuseFormat(f Opened) error {
+// RejectUnsupportedFormat returns a FormatError if a file is in a format that no tap decompresses. A pipe passes, since nobody can look ahead in it.
+func RejectUnsupportedFormat(f InputFile) error {
 	var head [formatBytes]byte
 	n, _ := f.ReadAt(head[:], 0) // the next read repeats an error
 	if format := formatOf(head[:n]); format != nil && !format.unpacked {
@@ -73,20 +73,20 @@ func (r *Reader) checkText(head []byte) error {
 	if len(head) == 0 {
 		return nil
 	}
-	name, _ := r.src.At()
+	name, _ := r.src.Location()
 	return refuseBinary(name, head, r.raw)
 }
 
 // refuseBinary returns an error if an input begins as UTF-16 does, or, unless it is raw, as one of the formats.
 func refuseBinary(name string, head []byte, raw bool) error {
-	if InUTF16(head) {
+	if HasUTF16BOM(head) {
 		return &EncodingError{name}
 	}
 	if format := formatOf(head); format != nil && !raw {
 		if format.name == parquetFormat.name {
 			return parquetInStream(name)
 		}
-		return BadData("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)
+		return BadDataErrorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)
 	}
 	return nil
 }
@@ -117,18 +117,18 @@ func (r *Reader) checkJSON(pending []byte) error {
 	if !r.json || len(pending) == 0 {
 		return nil
 	}
-	name, offset := r.src.At()
+	name, offset := r.src.Location()
 	if offset != 0 {
 		return nil
 	}
 	if _, skips := r.src.(FileSkipper); r.endless && !skips && r.before > 0 {
 		return nil // A rotation does not stop a stream: the lines become dead letters.
 	}
-	if why := jsonl.Unfit(pending); why != "" {
-		return BadData("%s %s", name, why)
+	if why := jsonl.DiagnoseInput(pending); why != "" {
+		return BadDataErrorf("%s %s", name, why)
 	}
-	if most := r.rule.RecordMax; len(pending) > most && jsonl.IsList(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
-		return BadData("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, most)
+	if most := r.rule.RecordMax; len(pending) > most && jsonl.IsArrayOfObjects(pending) && bytes.IndexByte(pending[:most+1], '\n') < 0 {
+		return BadDataErrorf("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, most)
 	}
 	return nil
 }

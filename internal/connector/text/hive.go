@@ -10,7 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/internal/base/hive"
+	"weir/internal/base/hivepath"
 	"weir/internal/base/jsonl"
 )
 
@@ -30,11 +30,11 @@ func WithHive(c Config, adds bool, dir string) Config {
 }
 
 // HiveColumns returns the columns that a tap adds to the rows of a file.
-func HiveColumns(c Config, path string) []hive.Column {
+func HiveColumns(c Config, path string) []hivepath.Column {
 	if c.hive == nil || !c.hive.adds {
 		return nil
 	}
-	columns := hive.Columns(hive.Below(c.hive.dir, path))
+	columns := hivepath.ParseColumns(hivepath.TrimBaseDir(c.hive.dir, path))
 	for _, column := range columns {
 		c.hive.noticeType(column, path)
 	}
@@ -42,7 +42,7 @@ func HiveColumns(c Config, path string) []hive.Column {
 }
 
 // noticeType warns once if a column is a number in some directories, and a string in others.
-func (h *hiving) noticeType(c hive.Column, path string) {
+func (h *hiving) noticeType(c hivepath.Column, path string) {
 	if string(c.Value) == "null" {
 		return
 	}
@@ -59,12 +59,12 @@ func (r *Reader) noticeHive(lines []byte) {
 	h := r.hive
 	r.hive = nil
 	line, _, _ := bytes.Cut(lines, newline)
-	if h.adds || !hive.IsObject(line) {
+	if h.adds || !hivepath.IsObject(line) {
 		return
 	}
-	path, _ := r.src.At()
-	for _, c := range hive.Columns(hive.Below(h.dir, path)) {
-		if !c.In(jsonl.Trim(line)) && !h.warned.Swap(true) {
+	path, _ := r.src.Location()
+	for _, c := range hivepath.ParseColumns(hivepath.TrimBaseDir(h.dir, path)) {
+		if !c.IsPresentIn(jsonl.Trim(line)) && !h.warned.Swap(true) {
 			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy",
 				"set hive: true on the tap, and with a data directory run --from-start")
 		}
@@ -72,7 +72,7 @@ func (r *Reader) noticeHive(lines []byte) {
 }
 
 // withHive returns an Unpacker that adds columns to the JSON lines of u, which is nil for a plain file. Without columns it returns u.
-func withHive(f Opened, u *Unpacker, c Config) *Unpacker {
+func withHive(f InputFile, u *FileDecoder, c Config) *FileDecoder {
 	columns := HiveColumns(c, f.Name())
 	if len(columns) == 0 || c.CSV {
 		return u
@@ -85,7 +85,7 @@ func withHive(f Opened, u *Unpacker, c Config) *Unpacker {
 	if from == nil {
 		from = readerFunc(u.unpack)
 	}
-	u.lines = &hiveLines{name: f.Name(), from: bufio.NewReaderSize(from, ReadMin), columns: columns, lineMax: RecordMax(c)}
+	u.lines = &hiveLines{name: f.Name(), from: bufio.NewReaderSize(from, MinReadBytes), columns: columns, lineMax: MaxRecordBytes(c)}
 	return u
 }
 
@@ -93,7 +93,7 @@ func withHive(f Opened, u *Unpacker, c Config) *Unpacker {
 type hiveLines struct {
 	name    string
 	from    *bufio.Reader
-	columns []hive.Column
+	columns []hivepath.Column
 	lineMax int // bytes; a longer line passes in pieces
 
 	begun bool
@@ -129,17 +129,17 @@ func (h *hiveLines) next() {
 		h.err = err
 	}
 	h.rest = h.line
-	if err != nil && err != io.EOF || jsonl.Blank(h.line) {
+	if err != nil && err != io.EOF || jsonl.IsBlank(h.line) {
 		return
 	}
 	if !h.begun && jsonl.Trim(h.line)[0] != '{' {
 		h.rest = nil
-		h.err = BadData("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true", h.name)
+		h.err = BadDataErrorf("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true", h.name)
 		return
 	}
 	h.begun = true
 	text, ended := bytes.CutSuffix(h.line, newline)
-	h.line = hive.Add(text, 0, h.columns)
+	h.line = hivepath.AddColumns(text, 0, h.columns)
 	if ended {
 		h.line = append(h.line, '\n')
 	}

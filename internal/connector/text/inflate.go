@@ -56,7 +56,7 @@ func (z *inflater) read(ctx context.Context, p []byte) (n int, err error) {
 	default:
 		n, err = z.from(ctx, p)
 	}
-	if errors.Is(err, ErrTurn) {
+	if errors.Is(err, ErrNextFile) {
 		*z = inflater{name: z.name, from: z.from}
 	}
 	return n, err
@@ -82,7 +82,7 @@ func (z *inflater) decode(kind string, head io.Reader, yield func(error) bool) {
 	u := newUnpacker(io.MultiReader(head, rest), z.name, kind)
 	err := u.begin()
 	defer u.Free()
-	for buf := make([]byte, ReadMin); err == nil && (z.out.Len() < ReadMax || yield(nil)); {
+	for buf := make([]byte, MinReadBytes); err == nil && (z.out.Len() < MaxReadBytes || yield(nil)); {
 		var n int
 		n, err = u.text.Read(buf)
 		z.out.Write(buf[:n])

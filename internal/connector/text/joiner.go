@@ -21,9 +21,9 @@ const (
 	eventEnd = `"}`
 )
 
-// A Joiner makes events of the text of a log, in the order of their first lines. It remembers nothing between calls, so one goroutine
+// EventJoiner makes events of the text of a log, in the order of their first lines. It remembers nothing between calls, so one goroutine
 // may use it for many logs.
-type Joiner struct {
+type EventJoiner struct {
 	format    string
 	pattern   *regexp.Regexp // nil: each line is an event
 	continues bool           // The pattern matches the later lines of an event, and not the first.
@@ -33,112 +33,116 @@ type Joiner struct {
 	unquoted, joined, escaped []byte // scratch space
 }
 
-// NewJoiner returns the Joiner of a valid Config with Events.
-func NewJoiner(c Config) *Joiner {
+// NewEventJoiner returns the Joiner of a valid Config with Events.
+func NewEventJoiner(c Config) *EventJoiner {
 	e := c.Events
-	j := &Joiner{format: e.Format, continues: e.Start == "", wait: cmp.Or(e.Wait, waitDefault), recordMax: RecordMax(c)}
+	j := &EventJoiner{format: e.Format, continues: e.Start == "", wait: cmp.Or(e.Wait, waitDefault), recordMax: MaxRecordBytes(c)}
 	if pattern := cmp.Or(e.Start, e.Continue); pattern != "" {
 		j.pattern = regexp.MustCompile(pattern)
 	}
 	return j
 }
 
-// End says what follows a text.
-type End int
+// InputState says what follows a text.
+type InputState int
 
 const (
-	Growing End = iota // More may come.
-	Quiet              // Event.Wait has passed, so the first event ends with the whole lines that are there.
-	Ended              // Nothing follows.
+	InputGrowing InputState = iota // More may come.
+	InputIdle                      // JoinResult.Wait has passed, so the first event ends with the whole lines that are there.
+	InputEnded                     // Nothing follows.
 )
 
-// Ahead has a number of bytes for stdout and for stderr. The lines of a stream in so many first bytes of a text are in earlier events.
+// ConsumedAhead has a number of bytes for stdout and for stderr. The lines of a stream in so many first bytes of a text are in earlier events.
 // It is zero unless events of the two streams overlap. An offset and its Ahead are all that is needed to resume.
-type Ahead [2]int
+type ConsumedAhead [2]int
 
-// After returns the Ahead of the text that begins n bytes later.
-func (a Ahead) After(n int) Ahead { return Ahead{max(a[0]-n, 0), max(a[1]-n, 0)} }
+// Advance returns the Ahead of the text that begins n bytes later.
+func (a ConsumedAhead) Advance(n int) ConsumedAhead {
+	return ConsumedAhead{max(a[0]-n, 0), max(a[1]-n, 0)}
+}
 
-// A Flaw is what is wrong with an event.
-type Flaw int
+// EventDefect is what is wrong with an event.
+type EventDefect int
 
 const (
-	Foreign Flaw = iota + 1 // The line is not in the format, and all of it is the message.
-	Split                   // The event is too long. This is a piece, and the next event of its stream continues it.
-	TooLong                 // The first line is too long, and gives no event. If Size is 0, the line does not end within the Window.
+	DefectWrongFormat EventDefect = iota + 1 // The line is not in the format, and all of it is the message.
+	DefectSplit                              // The event is too long. This is a piece, and the next event of its stream continues it.
+	DefectLineTooLong                        // The first line is too long, and gives no event. If Size is 0, the line does not end within the Window.
 )
 
-// Event says what Next has made of a text.
-type Event struct {
+// JoinResult says what Next has made of a text.
+type JoinResult struct {
 	Size  int           // The text of the next call begins so many bytes later; 0: more text is needed.
-	Ahead Ahead         // for that call
+	Ahead ConsumedAhead // for that call
 	Reach int           // the end of the event's last line so far
 	Wait  time.Duration // If more text is needed, the event is Quiet once Reach has stood still so long; 0: it has no line yet.
-	Flaw  Flaw
+	Flaw  EventDefect
 
 	attrs int // bytes of its JSON that are attrs of Docker
 }
 
-// Window returns how many bytes of a text Next looks at. With so many it needs no more.
-func (j *Joiner) Window() int { return windowRecords * max(j.recordMax, stream.RecordBytesMax) }
+// MaxScanBytes returns how many bytes of a text Next looks at. With so many it needs no more.
+func (j *EventJoiner) MaxScanBytes() int {
+	return windowRecords * max(j.recordMax, stream.RecordBytesMax)
+}
 
 // Next appends the first event of a text as JSON, without a newline. It appends nothing if it needs more text, or only skips a line.
-func (j *Joiner) Next(dst, text []byte, ahead Ahead, end End) ([]byte, Event) {
-	full := len(text) >= j.Window()
+func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, end InputState) ([]byte, JoinResult) {
+	full := len(text) >= j.MaxScanBytes()
 	if full {
-		text, end = text[:j.Window()], Quiet
+		text, end = text[:j.MaxScanBytes()], InputIdle
 	}
-	s := scan{Joiner: j, text: text, end: end, other: len(text)}
+	s := scan{EventJoiner: j, text: text, end: end, other: len(text)}
 	first, ok := s.entry()
-	skip := Event{Size: s.at, Reach: s.at, Ahead: ahead.After(s.at)}
+	skip := JoinResult{Size: s.at, Reach: s.at, Ahead: ahead.Advance(s.at)}
 	switch {
 	case !ok && full:
-		skip.Flaw = TooLong
+		skip.Flaw = DefectLineTooLong
 		return dst, skip
-	case !ok, first.stream == noStream && jsonl.Blank(first.text), first.stream != noStream && ahead[first.stream] > 0:
+	case !ok, first.stream == noStream && jsonl.IsBlank(first.text), first.stream != noStream && ahead[first.stream] > 0:
 		return dst, skip
 	}
 	s.stream = first.stream
 	out, e := s.event(dst, first)
 	switch {
-	case e.Flaw == TooLong:
-		skip.Flaw = TooLong
+	case e.Flaw == DefectLineTooLong:
+		skip.Flaw = DefectLineTooLong
 		return dst, skip
-	case e.Wait > 0 && end == Growing:
+	case e.Wait > 0 && end == InputGrowing:
 		return dst, e
 	case e.Wait > 0 && full && (s.unfinished || s.own > len(text)/2):
-		e.Flaw = Split
+		e.Flaw = DefectSplit
 	case first.stream == noStream:
-		skip.Flaw = Foreign
+		skip.Flaw = DefectWrongFormat
 		return out, skip
 	}
 	e.Size = min(e.Reach, s.other)
 	e.attrs = len(first.attrs)
 	ahead[s.stream] = e.Reach
-	e.Ahead = ahead.After(e.Size)
+	e.Ahead = ahead.Advance(e.Size)
 	return out, e
 }
 
-// Why describes the flaw of the event at an offset of a file. The error has the exit code 65.
-func (j *Joiner) Why(f Flaw, file string, offset int64) error {
+// DefectError describes the flaw of the event at an offset of a file. The error has the exit code 65.
+func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) error {
 	switch f {
-	case Foreign:
-		return BadData("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)
-	case Split:
+	case DefectWrongFormat:
+		return BadDataErrorf("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)
+	case DefectSplit:
 		remedy := "raise record-max"
 		if j.pattern != nil {
 			remedy = "correct the pattern of multiline, or " + remedy
 		}
-		return BadData("%s: the event at byte %d does not end within %d bytes: %s", file, offset, j.recordMax, remedy)
+		return BadDataErrorf("%s: the event at byte %d does not end within %d bytes: %s", file, offset, j.recordMax, remedy)
 	}
-	return BadData("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.recordMax)
+	return BadDataErrorf("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.recordMax)
 }
 
 // A scan collects the lines of one event.
 type scan struct {
-	*Joiner
+	*EventJoiner
 	text   []byte
-	end    End
+	end    InputState
 	stream int
 
 	at         int  // of the next entry
@@ -148,7 +152,7 @@ type scan struct {
 }
 
 // event appends the event that begins with an entry. The result has a Wait if more text could add to it.
-func (s *scan) event(dst []byte, next entry) (_ []byte, e Event) {
+func (s *scan) event(dst []byte, next entry) (_ []byte, e JoinResult) {
 	limit := len(dst) + s.recordMax - len(eventEnd)
 	dst = s.appendStart(dst, next)
 	for room := limit - len(dst); ; {
@@ -165,13 +169,13 @@ func (s *scan) event(dst []byte, next entry) (_ []byte, e Event) {
 		}
 		dst = jsonl.AppendEscaped(dst, l.text)
 		if len(dst) > limit && e.Reach == 0 {
-			return dst, Event{Flaw: TooLong}
+			return dst, JoinResult{Flaw: DefectLineTooLong}
 		}
 		if len(dst) > limit {
 			dst = dst[:had]
-			e.Flaw = Split
-			if l.open && s.end == Growing {
-				e = Event{Reach: e.Reach, Wait: s.wait}
+			e.Flaw = DefectSplit
+			if l.open && s.end == InputGrowing {
+				e = JoinResult{Reach: e.Reach, Wait: s.wait}
 			}
 			break
 		}
@@ -180,7 +184,7 @@ func (s *scan) event(dst []byte, next entry) (_ []byte, e Event) {
 		more := false
 		switch {
 		case l.cut:
-			e.Flaw = Split
+			e.Flaw = DefectSplit
 		case l.open:
 			e.Wait = max(s.wait, partialWaitMin)
 		case s.pattern != nil && s.stream != noStream:
@@ -236,7 +240,7 @@ func (s *scan) line(e entry, room int) logLine {
 	return l
 }
 
-func (j *Joiner) escapedBytes(text []byte) int {
+func (j *EventJoiner) escapedBytes(text []byte) int {
 	j.escaped = jsonl.AppendEscaped(j.escaped[:0], text)
 	return len(j.escaped)
 }
@@ -257,7 +261,7 @@ func (s *scan) ownEntry() (entry, bool) {
 // entry returns the entry of the next whole line.
 func (s *scan) entry() (entry, bool) {
 	line, rest, whole := bytes.Cut(s.text[s.at:], newline)
-	if !whole && (s.end != Ended || len(line) == 0) {
+	if !whole && (s.end != InputEnded || len(line) == 0) {
 		return entry{}, false
 	}
 	s.at = len(s.text) - len(rest)

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 )
 
 const (
@@ -34,40 +34,40 @@ func (e *Events) String() string {
 func EventKeys(to **Events) keys.Set {
 	e := new(Events)
 	found := func() { *to = e }
-	pattern := keys.Limited(patternBytesMax).Checked(checkPattern)
+	pattern := keys.LimitedText(patternBytesMax).WithCheck(checkPattern)
 	set := keys.Set{
-		"start":    pattern.Into(&e.Start, keys.Cuts, "A regular expression that matches the first line of each event."),
-		"continue": pattern.Into(&e.Continue, keys.Cuts, "A regular expression that matches each line of an event but the first. Give either this or start."),
-		"wait":     keys.Duration(waitMax).Into(&e.Wait, keys.Tunes, "How long the last event of a stream waits for its next line (default: 1s)."),
+		"start":    pattern.Bind(&e.Start, keys.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
+		"continue": pattern.Bind(&e.Continue, keys.ChangesRecordIDs, "A regular expression that matches each line of an event but the first. Give either this or start."),
+		"wait":     keys.Duration(waitMax).Bind(&e.Wait, keys.TuningOnly, "How long the last event of a stream waits for its next line (default: 1s)."),
 	}
-	multiline := keys.Reading(set.Schema(), func(d *keys.Decoder, n keys.Node, key string) (*Events, error) {
+	multiline := keys.NewType(set.Schema(), func(d *keys.Decoder, n keys.Node, key string) (*Events, error) {
 		if keys.IsMapping(n) {
-			if err := d.Mapping(n, key, set); err != nil {
+			if err := d.DecodeMapping(n, key, set); err != nil {
 				return e, err
 			}
 		}
 		if (e.Start == "") == (e.Continue == "") {
-			return e, d.Fail(n, `multiline must have either start or continue, as in {start: '^\d{4}-'}`)
+			return e, d.Errorf(n, `multiline must have either start or continue, as in {start: '^\d{4}-'}`)
 		}
 		return e, nil
 	})
 	return keys.Set{
-		"format":    keys.OneOf("cri", "docker").Into(&e.Format, keys.Cuts, "The format of container logs, which the tap unwraps.").Then(found),
-		"multiline": multiline.Into(to, keys.Cuts, "Joins the lines of an event, such as a stack trace."),
+		"format":    keys.OneOf("cri", "docker").Bind(&e.Format, keys.ChangesRecordIDs, "The format of container logs, which the tap unwraps.").OnPresent(found),
+		"multiline": multiline.Bind(to, keys.ChangesRecordIDs, "Joins the lines of an event, such as a stack trace."),
 	}
 }
 
 func checkPattern(d *keys.Decoder, n keys.Node, pattern string) error {
 	if _, err := regexp.Compile(pattern); err != nil {
-		return d.Fail(n, "multiline: %v", err)
+		return d.Errorf(n, "multiline: %v", err)
 	}
 	return nil
 }
 
-// PathType is the value of the key json.
-var PathType = keys.Text.Checked(func(d *keys.Decoder, n keys.Node, path string) error {
+// JSONPathType is the value of the key json.
+var JSONPathType = keys.Text.WithCheck(func(d *keys.Decoder, n keys.Node, path string) error {
 	if _, err := jsonl.ParsePath(path); err != nil {
-		return d.Fail(n, "json is %q: %v", keys.Clip(path), err)
+		return d.Errorf(n, "json is %q: %v", keys.Truncate(path), err)
 	}
 	return nil
 })

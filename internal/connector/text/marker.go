@@ -4,7 +4,7 @@ import (
 	"maps"
 	"sync"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 	"weir/stream"
 )
 
@@ -14,19 +14,19 @@ const unprunedBytes = 64 << 10
 
 // pruning is the part of a Config that WithPruning sets.
 type pruning struct {
-	gate   *prune.Gate
+	gate   *fieldprune.Gate
 	fields []string
 }
 
 // WithPruning returns the settings of a tap that marks its blocks while a gate is open. Marked rows of CSV need only these fields.
-func WithPruning(c Config, gate *prune.Gate, fields []string) Config {
+func WithPruning(c Config, gate *fieldprune.Gate, fields []string) Config {
 	c.pruning = pruning{gate, fields}
 	return c
 }
 
 // A marker marks the blocks of one reader, and tells the gate of their acks. A nil marker marks nothing.
 type marker struct {
-	gate    *prune.Gate
+	gate    *fieldprune.Gate
 	entered bool // The block that is being made has passed the gate.
 
 	mu      sync.Mutex
@@ -34,8 +34,8 @@ type marker struct {
 }
 
 // newMarker returns nil for single lines and for pipes, where a block may wait long for its end.
-func newMarker(c Config, r Rule) *marker {
-	if c.pruning.gate == nil || r.Cut == CutLine || r.Cut == CutRead {
+func newMarker(c Config, r FramingRule) *marker {
+	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines {
 		return nil
 	}
 	return &marker{gate: c.pruning.gate, unacked: make(map[string]bool)}
@@ -64,7 +64,7 @@ func (m *marker) mark(out *stream.Out, at stream.Position) {
 
 // setMark leaves the header that out had unchanged, since other records share it.
 func setMark(out *stream.Out) {
-	header := map[string]string{prune.Header: "1"}
+	header := map[string]string{fieldprune.Header: "1"}
 	maps.Copy(header, out.Header)
 	out.Header = header
 }

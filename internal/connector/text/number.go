@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -31,10 +31,10 @@ const pathBytesMax = 1 << 10
 
 // NumberedSource is a source whose text is in files.
 type NumberedSource interface {
-	// File returns the path of the file that has the next n bytes. It reports false if they are in several files, or have no number.
-	File(n int) (path string, ok bool)
-	// Line returns the number of the line at an offset of that file, or 0 if the file does not tell.
-	Line(ctx context.Context, offset int64) int64
+	// FileOfNext returns the path of the file that has the next n bytes. It reports false if they are in several files, or have no number.
+	FileOfNext(n int) (path string, ok bool)
+	// LineAt returns the number of the line at an offset of that file, or 0 if the file does not tell.
+	LineAt(ctx context.Context, offset int64) int64
 }
 
 func newNumbering(d *decoder) *numbering {
@@ -44,11 +44,11 @@ func newNumbering(d *decoder) *numbering {
 
 // stamp numbers the record that is made of the next n bytes of a source. Its error is the end of ctx.
 func (m *numbering) stamp(ctx context.Context, src Source, out *stream.Out, n int) error {
-	_, offset := src.At()
+	_, offset := src.Location()
 	var path string
 	f, ok := src.(NumberedSource)
 	if ok {
-		if path, ok = f.File(n); !ok {
+		if path, ok = f.FileOfNext(n); !ok {
 			return nil
 		}
 	}
@@ -57,7 +57,7 @@ func (m *numbering) stamp(ctx context.Context, src Source, out *stream.Out, n in
 		if offset == 0 {
 			line = 1
 		} else if f != nil && !m.decoder.wide() { // A source counts newline bytes, which other characters of UTF-16 have too.
-			line = f.Line(ctx, offset)
+			line = f.LineAt(ctx, offset)
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -101,22 +101,22 @@ type Origin struct {
 	Host string // of taps of text: the machine that has it
 	Path string // of taps of text, instead of the name of the source; "" = that name
 
-	names *numbering // It makes the header broker.HeaderFile; nil: records lack that.
+	names *numbering // It makes the header brokermsg.HeaderFile; nil: records lack that.
 	bare  bool       // Records have no other header.
 	lists bool       // A followed glob also lists its files.
 }
 
-// Naming returns an Origin that gives records the name of their file, relative to dir if it is below that. They also get the headers
+// WithFileNames returns an Origin that gives records the name of their file, relative to dir if it is below that. They also get the headers
 // of o, which may be nil.
-func Naming(o *Origin, dir string) *Origin {
+func WithFileNames(o *Origin, dir string) *Origin {
 	named := *cmp.Or(o, &Origin{bare: true})
 	named.names = &numbering{dir: dir + "/"}
 	return &named
 }
 
-// Listing is Naming for a tap that feeds a window, which must also know the files of a followed glob.
-func Listing(o *Origin, dir string) *Origin {
-	listing := Naming(o, dir)
+// WithFileListing is Naming for a tap that feeds a window, which must also know the files of a followed glob.
+func WithFileListing(o *Origin, dir string) *Origin {
+	listing := WithFileNames(o, dir)
 	listing.lists = true
 	return listing
 }
@@ -151,7 +151,7 @@ func (o *Origin) header(path string, offset int64) map[string]string {
 		header[HeaderLine] = strconv.FormatInt(offset, 10)
 	}
 	if o.names != nil {
-		header[broker.HeaderFile] = strings.TrimPrefix(o.names.named(path), " ")
+		header[brokermsg.HeaderFile] = strings.TrimPrefix(o.names.named(path), " ")
 	}
 	return header
 }

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"io"
 
-	"weir/internal/base/prune"
+	"weir/internal/fieldprune"
 )
 
 // Package parquet reads the rows. This file has what all taps must know of the format.
@@ -23,11 +23,11 @@ func IsParquet(f io.ReaderAt) bool {
 
 // parquetInStream is the error of Parquet that comes where nobody can seek.
 func parquetInStream(name string) error {
-	return BadData("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)
+	return BadDataErrorf("%s has Parquet data, which is read from its end: give it as a plain file to a tap of file, glob or s3", name)
 }
 
-// RefuseParquet returns an error if the decompressed text of a file begins as Parquet.
-func RefuseParquet(name string, head []byte) error {
+// RejectCompressedParquet returns an error if the decompressed text of a file begins as Parquet.
+func RejectCompressedParquet(name string, head []byte) error {
 	if IsParquet(bytes.NewReader(head)) {
 		return parquetInStream(name)
 	}
@@ -38,11 +38,11 @@ func RefuseParquet(name string, head []byte) error {
 func CheckParquet(c Config, name string, is bool) error {
 	switch {
 	case is && (c.CSV || c.Events != nil || c.JSONPath != ""):
-		return BadData("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
+		return BadDataErrorf("%s is Parquet, whose rows become JSON by themselves: leave csv, json, format and multiline out", name)
 	case is && c.Encoding != "":
-		return BadData("%s is Parquet, whose text is always UTF-8: leave encoding out", name)
+		return BadDataErrorf("%s is Parquet, whose text is always UTF-8: leave encoding out", name)
 	case !is && len(c.Columns) > 0:
-		return BadData("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)
+		return BadDataErrorf("%s is no Parquet file, and its tap has columns: choose the fields with jq instead", name)
 	}
 	return nil
 }
@@ -57,9 +57,9 @@ func WithReadColumns(c Config, columns prune.Columns) Config {
 // ReadColumns returns the argument of WithReadColumns, or the zero value.
 func ReadColumns(c Config) prune.Columns { return c.columns }
 
-// numberable returns how many bytes of a block are its first prune.LinesMax lines.
+// numberable returns how many bytes of a block are its first fieldprune.MaxNumberedLines lines.
 func numberable(block []byte) (n int) {
-	for left := prune.LinesMax; left > 0 && n < len(block); {
+	for left := prune.MaxNumberedLines; left > 0 && n < len(block); {
 		end := min(len(block), n+left) // So many bytes cannot have more lines.
 		left -= bytes.Count(block[n:end], newline)
 		n = end
@@ -67,11 +67,11 @@ func numberable(block []byte) (n int) {
 	return n
 }
 
-// WithGroups returns the settings for the row groups that begin in a range of a file's bytes.
-func WithGroups(c Config, first, end int64) Config {
+// WithRowGroupRange returns the settings for the row groups that begin in a range of a file's bytes.
+func WithRowGroupRange(c Config, first, end int64) Config {
 	c.groups = [2]int64{first, end}
 	return c
 }
 
-// Groups returns the range of WithGroups, or zeros.
-func Groups(c Config) (first, end int64) { return c.groups[0], c.groups[1] }
+// RowGroupRange returns the range of WithRowGroupRange, or zeros.
+func RowGroupRange(c Config) (first, end int64) { return c.groups[0], c.groups[1] }

@@ -6,49 +6,49 @@ import (
 	"errors"
 	"time"
 
-	"weir/internal/base/quota"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
-// ErrIdle is what the source of a Polled returns when it has been read to its present end.
-var ErrIdle = errors.New("there is no more text now")
+// ErrWouldBlock is what the source of a Polled returns when it has been read to its present end.
+var ErrWouldBlock = errors.New("there is no more text now")
 
-// Polled cuts the lines, events or rows of a source that never waits. Thousands of them take turns in one goroutine, and share Buffers.
+// PolledReader cuts the lines, events or rows of a source that never waits. Thousands of them take turns in one goroutine, and share Buffers.
 // Between its turns, each holds only the text that is in no record yet.
-type Polled struct {
+type PolledReader struct {
 	lines  *Reader
 	events *EventReader // nil: the Config has no Events
-	rows   *Rows        // nil: it has no CSV
-	idle   time.Time    // when the open event first met ErrIdle
+	rows   *CSVReader   // nil: it has no CSV
+	idle   time.Time    // when the open event first met ErrWouldBlock
 }
 
-// Buffers is the memory of whichever Polled has its turn. The zero value is ready.
-type Buffers struct {
+// SharedBuffers is the memory of whichever Polled has its turn. The zero value is ready.
+type SharedBuffers struct {
 	text, body []byte
 	starts     []int
-	joiner     *Joiner
+	joiner     *EventJoiner
 }
 
-// NewPolled is NewReader, NewEventReader or NewRows for such a source. One of CSV must implement Files.
-func NewPolled(c Config, src Source, before int64, ahead Ahead, b *Buffers) *Polled {
+// NewPolledReader is NewReader, NewEventReader or NewCSVReader for such a source. One of CSV must implement Files.
+func NewPolledReader(c Config, src Source, before int64, ahead ConsumedAhead, b *SharedBuffers) *PolledReader {
 	if c.CSV {
-		rows := NewRows(c, src, NewRule(c, CutRead), before, false)
+		rows := NewCSVReader(c, src, NewFramingRule(c, FrameAvailableLines), before, false)
 		rows.polled = true
-		return &Polled{lines: &rows.Reader, rows: rows}
+		return &PolledReader{lines: &rows.Reader, rows: rows}
 	}
 	if c.Events == nil {
-		return &Polled{lines: NewReader(c, src, NewRule(c, CutRead), before)}
+		return &PolledReader{lines: NewReader(c, src, NewFramingRule(c, FrameAvailableLines), before)}
 	}
-	events := NewEventReader(c, src, NewRule(c, CutRead), before, ahead)
+	events := NewEventReader(c, src, NewFramingRule(c, FrameAvailableLines), before, ahead)
 	if b.joiner == nil {
 		b.joiner = events.joiner
 	}
 	events.joiner = b.joiner
-	return &Polled{lines: &events.Reader, events: events}
+	return &PolledReader{lines: &events.Reader, events: events}
 }
 
-// Borrow begins a turn.
-func (p *Polled) Borrow(b *Buffers) {
+// AcquireBuffers begins a turn.
+func (p *PolledReader) AcquireBuffers(b *SharedBuffers) {
 	p.lines.buf = append(b.text[:0], p.lines.buf...)
 	if e := p.events; e != nil {
 		e.body = append(b.body[:0], e.body...)
@@ -56,8 +56,8 @@ func (p *Polled) Borrow(b *Buffers) {
 	}
 }
 
-// Return ends a turn.
-func (p *Polled) Return(b *Buffers) {
+// ReleaseBuffers ends a turn.
+func (p *PolledReader) ReleaseBuffers(b *SharedBuffers) {
 	r := p.lines
 	b.text, r.buf = r.buf, bytes.Clone(r.buf[r.head:])
 	r.head = 0
@@ -67,9 +67,9 @@ func (p *Polled) Return(b *Buffers) {
 	}
 }
 
-// Next returns the next record, or the error of the source. It may be called again after that. Only ErrIdle lets an open event end.
-func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
-	ctx = quota.Ahead(ctx)
+// Next returns the next record, or the error of the source. It may be called again after that. Only ErrWouldBlock lets an open event end.
+func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
+	ctx = linelimit.ReadAheadContext(ctx)
 	if p.rows != nil {
 		out, _, err := p.rows.Next(ctx)
 		return out, err
@@ -80,10 +80,10 @@ func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
 	}
 	for open := &p.events.open; ; {
 		out, _, err := p.events.Next(ctx)
-		if err != ErrIdle || open.wait == 0 || open.quiet {
+		if err != ErrWouldBlock || open.wait == 0 || open.quiet {
 			return out, err
 		}
-		if open.waited == 0 { // The first ErrIdle ends no event, so a tap with until leaves it to the next run.
+		if open.waited == 0 { // The first ErrWouldBlock ends no event, so a tap with until leaves it to the next run.
 			p.idle = time.Now()
 			open.waited = time.Nanosecond
 			return out, err
@@ -95,10 +95,10 @@ func (p *Polled) Next(ctx context.Context) (stream.Out, error) {
 	}
 }
 
-// Ahead returns what a reader needs that begins after the bytes that the source has taken.
-func (p *Polled) Ahead() Ahead {
+// ConsumedAhead returns what a reader needs that begins after the bytes that the source has taken.
+func (p *PolledReader) ConsumedAhead() ConsumedAhead {
 	if p.events == nil {
-		return Ahead{}
+		return ConsumedAhead{}
 	}
 	return p.events.ahead
 }

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/base/prune"
-	"weir/internal/base/quota"
 	"weir/internal/base/wait"
+	"weir/internal/fieldprune"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
@@ -19,14 +19,14 @@ var newline = []byte{'\n'}
 
 // Source is a stream of bytes that a reader cuts.
 type Source interface {
-	// Read reads some bytes into p, at least one unless it returns an error; io.EOF ends it, ErrTurn
-	// only the file, ErrAgain only what is pending.
+	// Read reads some bytes into p, at least one unless it returns an error; io.EOF ends it, ErrNextFile
+	// only the file, ErrRewind only what is pending.
 	Read(ctx context.Context, p []byte) (int, error)
-	// Take is told the bytes of the next record and returns the mark behind them, which is the
+	// Consume is told the bytes of the next record and returns the mark behind them, which is the
 	// source's until the next call.
-	Take(p []byte) stream.Position
-	// At names the byte after the last record: its file, as a person calls it, and where in it.
-	At() (name string, offset int64)
+	Consume(p []byte) stream.Position
+	// Location names the byte after the last record: its file, as a person calls it, and where in it.
+	Location() (name string, offset int64)
 	Close() error
 }
 
@@ -37,12 +37,12 @@ type Reader struct {
 	from    readFunc  // decodes src; nil: its bytes are the text
 	packed  *inflater // nil: from has none
 	decoder *decoder  // maps the text back to the bytes of src; nil: they are the same, or nobody resumes
-	rule    Rule
+	rule    FramingRule
 	spread  *Spread // nil: only the rule says where a record ends
 	origin  *Origin
-	number  *numbering  // nil: records have no numbers
-	marker  *marker     // nil: no block may be pruned
-	narrow  *prune.Gate // knows where rows of Parquet lack columns; nil: nowhere
+	number  *numbering       // nil: records have no numbers
+	marker  *marker          // nil: no block may be pruned
+	narrow  *fieldprune.Gate // knows where rows of Parquet lack columns; nil: nowhere
 	hive    *hiving
 
 	json, raw, skipBlank bool // as in Config
@@ -60,19 +60,19 @@ type Reader struct {
 }
 
 // NewReader makes the reader of a source that is no CSV.
-func NewReader(c Config, src Source, r Rule, before int64) *Reader {
+func NewReader(c Config, src Source, r FramingRule, before int64) *Reader {
 	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
 	made.marker = newMarker(c, r)
 	made.narrow = c.columns.Gate
 	made.hive = c.hive
 	if DecodesLines(c) {
-		made.decoder = &decoder{cfg: WarningOnce(c), from: src.Read, src: src}
+		made.decoder = &decoder{cfg: WithSharedWarnings(c), from: src.Read, src: src}
 		made.from = made.decoder.read
 	}
 	if c.Numbered {
 		made.number = newNumbering(made.decoder)
 	}
-	if s, ok := src.(Endless); ok {
+	if s, ok := src.(UnboundedSource); ok {
 		made.endless = s.Endless()
 	}
 	return made
@@ -80,14 +80,14 @@ func NewReader(c Config, src Source, r Rule, before int64) *Reader {
 
 // NewLiveReader returns the reader of a source that cannot be read again. It cuts lines, events or CSV, and no line waits for others.
 func NewLiveReader(c Config, src Source) stream.Reader {
-	rule := NewRule(c, CutRead)
+	rule := NewFramingRule(c, FrameAvailableLines)
 	switch {
 	case c.CSV:
-		r := NewRows(c, src, rule, 0, false)
+		r := NewCSVReader(c, src, rule, 0, false)
 		r.decode(c)
 		return r
 	case c.Events != nil:
-		r := NewEventReader(c, src, rule, 0, Ahead{})
+		r := NewEventReader(c, src, rule, 0, ConsumedAhead{})
 		r.live = true
 		r.decode(c)
 		return r
@@ -99,7 +99,7 @@ func NewLiveReader(c Config, src Source) stream.Reader {
 
 // decode has r do for a stream what an Unpacker does for a file.
 func (r *Reader) decode(c Config) {
-	name, _ := r.src.At()
+	name, _ := r.src.Location()
 	r.from = r.src.Read
 	r.decoder = nil
 	if !c.Raw {
@@ -139,13 +139,13 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 			if r.hive != nil {
 				r.noticeHive(pending[:n])
 			}
-			pruned := r.narrow != nil && r.narrow.Covers(r.src.At())
+			pruned := r.narrow != nil && r.narrow.Covers(r.src.Location())
 			if pruned {
 				n = numberable(pending[:n])
 			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
-				out.Header = r.origin.header(r.src.At())
+				out.Header = r.origin.header(r.src.Location())
 			}
 			raw := r.decoder.source(pending[:n])
 			if r.number != nil {
@@ -154,7 +154,7 @@ func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) 
 				}
 			}
 			at := r.advance(n, raw)
-			if r.skipBlank && jsonl.Blank(out.Body) {
+			if r.skipBlank && jsonl.IsBlank(out.Body) {
 				return stream.Out{}, at, stream.ErrGone
 			}
 			if pruned {
@@ -178,15 +178,15 @@ func (r *Reader) advance(n int, raw []byte) stream.Position {
 	r.head += n
 	r.before += int64(len(raw))
 	r.decoder.take(len(raw))
-	return r.src.Take(raw)
+	return r.src.Consume(raw)
 }
 
 // mostLines is how many lines the next record may have in a run with a limit; 0: any number.
 func (r *Reader) mostLines(ctx context.Context) int {
-	if r.rule.Cut == CutLine {
+	if r.rule.Cut == FrameLines {
 		return 0
 	}
-	return quota.Lines(ctx)
+	return linelimit.LineCap(ctx)
 }
 
 // firstLines returns the bytes of the first lines of a text, or of all if it has no more or lines is 0.
@@ -201,8 +201,8 @@ func firstLines(text []byte, lines int) int {
 	return len(text) - len(rest)
 }
 
-// ReadMin is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).
-const ReadMin = 64 << 10
+// MinReadBytes is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).
+const MinReadBytes = 64 << 10
 
 // fill reads more.
 func (r *Reader) fill(ctx context.Context) error {
@@ -227,9 +227,9 @@ func (r *Reader) fill(ctx context.Context) error {
 	switch err := r.read(ctx, len(r.buf)+room); {
 	case errors.Is(err, io.EOF):
 		r.ended = true
-	case errors.Is(err, ErrTurn):
+	case errors.Is(err, ErrNextFile):
 		r.turn = true
-	case errors.Is(err, ErrAgain):
+	case errors.Is(err, ErrRewind):
 		r.buf = r.buf[:r.head]
 	case stream.ExitCode(err) == 65: // the whole lines before go out, though they fill no block
 		r.buf = r.buf[:r.head+bytes.LastIndexByte(r.buf[r.head:], '\n')+1]
@@ -251,7 +251,7 @@ func (r *Reader) read(ctx context.Context, limit int) error {
 		end := len(r.buf)
 		n, err := from(ctx, r.buf[end:limit])
 		r.buf = r.buf[:end+n]
-		long := end-r.head >= ReadMin && len(r.buf)-r.head <= r.rule.BodyMax()
+		long := end-r.head >= MinReadBytes && len(r.buf)-r.head <= r.rule.MaxBodyBytes()
 		if err != nil || !long || len(r.buf) == limit || bytes.IndexByte(r.buf[end:], '\n') >= 0 || bytes.IndexByte(r.buf[end:], '\r') >= 0 {
 			return err
 		}
@@ -272,12 +272,12 @@ func (r *Reader) Close() error {
 
 // A Source returns these errors to steer its Reader. They are no failures.
 var (
-	ErrTurn  = errors.New("a file has ended, and another begins")
-	ErrAgain = errors.New("what was read and not taken comes again")
+	ErrNextFile = errors.New("a file has ended, and another begins")
+	ErrRewind   = errors.New("what was read and not taken comes again")
 )
 
-// Rest waits for a time in which the input has nothing.
-func Rest(ctx context.Context, d time.Duration) error {
+// SleepIdle waits for a time in which the input has nothing.
+func SleepIdle(ctx context.Context, d time.Duration) error {
 	defer stream.Starved(ctx)()
 	return wait.Sleep(ctx, d)
 }

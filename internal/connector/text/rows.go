@@ -11,16 +11,16 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/hive"
-	"weir/internal/base/prune"
+	"weir/internal/base/hivepath"
 	"weir/internal/connector/csv"
+	"weir/internal/fieldprune"
 	"weir/stream"
 )
 
-// Rows is the stream.Reader of a tap of CSV. Each file has its own form, and each row of it becomes a JSON object.
-type Rows struct {
+// CSVReader is the stream.Reader of a tap of CSV. Each file has its own form, and each row of it becomes a JSON object.
+type CSVReader struct {
 	Reader
-	files  Files // the source; nil: it is a single stream
+	files  FileSource // the source; nil: it is a single stream
 	cfg    Config
 	legacy bool           // the generation began with the reading of the first releases
 	polled bool           // The source is that of a Polled. It knows its file only once it has read from that.
@@ -38,15 +38,15 @@ type Rows struct {
 
 // csvFile is what Rows knows of the file that it is reading.
 type csvFile struct {
-	path    string    // of the file; "": it is not begun
-	form    *csv.Form // nil: it is not known yet
-	waits   time.Time // since when a live source has given too little to be sure of the form
-	lead    int       // bytes up to the first row that wait for the first record: a file's first position is behind both
-	line    int       // the number of the next row's line, less the lines before resumed
-	resumed int64     // bytes of the file whose lines are not counted
-	some    bool      // the file has had a row
+	path    string          // of the file; "": it is not begun
+	form    *csv.FileFormat // nil: it is not known yet
+	waits   time.Time       // since when a live source has given too little to be sure of the form
+	lead    int             // bytes up to the first row that wait for the first record: a file's first position is behind both
+	line    int             // the number of the next row's line, less the lines before resumed
+	resumed int64           // bytes of the file whose lines are not counted
+	some    bool            // the file has had a row
 
-	added []hive.Column // to each row
+	added []hivepath.Column // to each row
 }
 
 // Dialect returns the settings of CSV, which are empty if c has none.
@@ -56,31 +56,31 @@ func Dialect(c Config) csv.Dialect {
 	return d
 }
 
-// Files is a Source of files, each of which has its own form of CSV.
-type Files interface {
+// FileSource is a Source of files, each of which has its own form of CSV.
+type FileSource interface {
 	// Exhausted reports whether no file is left.
 	Exhausted() bool
-	// Live reports whether the present file is a pipe or a device, for which a read may wait.
-	Live() bool
+	// MayBlock reports whether the present file is a pipe or a device, for which a read may wait.
+	MayBlock() bool
 	// Reopen returns the text of a file from its start.
 	Reopen(path string) (io.ReadCloser, error)
 }
 
-// NewRows is NewReader for CSV. With legacy, it reads rows as the first releases did.
-func NewRows(c Config, src Source, r Rule, before int64, legacy bool) *Rows {
-	files, _ := src.(Files)
-	return &Rows{Reader: *NewReader(c, src, r, before), files: files, cfg: c, legacy: legacy, said: make(map[string]int)}
+// NewCSVReader is NewReader for CSV. With legacy, it reads rows as the first releases did.
+func NewCSVReader(c Config, src Source, r FramingRule, before int64, legacy bool) *CSVReader {
+	files, _ := src.(FileSource)
+	return &CSVReader{Reader: *NewReader(c, src, r, before), files: files, cfg: c, legacy: legacy, said: make(map[string]int)}
 }
 
 // Resume reads the form of a file that is read from offset on.
-func (r *Rows) Resume(path string, offset int64) error {
+func (r *CSVReader) Resume(path string, offset int64) error {
 	r.path = path
 	in, err := r.files.Reopen(path)
 	if err != nil {
 		return err
 	}
 	defer in.Close() // it is only read
-	f, err := csv.ReadForm(in, Dialect(r.cfg), RecordMax(r.cfg), r.legacy)
+	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacy)
 	if err != nil {
 		return r.named(err)
 	}
@@ -97,8 +97,8 @@ func (r *Rows) Resume(path string, offset int64) error {
 }
 
 // begin takes the form of a file, and says what is unusual in it.
-func (r *Rows) begin(f *csv.Form) {
-	f.Keep(r.cfg.pruning.fields, prune.QuotedBytes)
+func (r *CSVReader) begin(f *csv.FileFormat) {
+	f.SetRequiredColumns(r.cfg.pruning.fields, fieldprune.ExcerptBytes)
 	r.form = f
 	r.added = HiveColumns(r.cfg, r.path)
 	r.lead = f.Size
@@ -115,7 +115,7 @@ func (r *Rows) begin(f *csv.Form) {
 const warningsMax = 20
 
 // warn gives a warning so many times at most. One that is given once is given again with other args.
-func (r *Rows) warn(times int, text string, args ...any) {
+func (r *CSVReader) warn(times int, text string, args ...any) {
 	key := text
 	if times == 1 {
 		key += fmt.Sprint(args...)
@@ -130,12 +130,12 @@ func (r *Rows) warn(times int, text string, args ...any) {
 }
 
 // Next returns the next row, or a block of them. Body and position are the caller's until the next call.
-func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	if r.files != nil && r.files.Exhausted() {
 		return stream.Out{}, nil, io.EOF
 	}
 	if r.skipping {
-		return r.skipLine(ctx, r.form.LineBytes)
+		return r.skipLine(ctx, r.form.FirstLineLen)
 	}
 	for {
 		var err error
@@ -177,9 +177,9 @@ func (r *Rows) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 const patience = time.Second
 
 // detect finds the form of a file, or reads more of it.
-func (r *Rows) detect(ctx context.Context) error {
-	live := r.files == nil || r.polled || r.files.Live()
-	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), RecordMax(r.cfg), r.ended || r.turn, live, r.legacy)
+func (r *CSVReader) detect(ctx context.Context) error {
+	live := r.files == nil || r.polled || r.files.MayBlock()
+	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), MaxRecordBytes(r.cfg), r.ended || r.turn, live, r.legacy)
 	switch {
 	case err != nil:
 		return err
@@ -189,7 +189,7 @@ func (r *Rows) detect(ctx context.Context) error {
 		r.waits = time.Now()
 	}
 	if !f.Sure && r.polled {
-		if err := r.fill(ctx); err != ErrIdle { // After ErrIdle, the rows that are there tell the form.
+		if err := r.fill(ctx); err != ErrWouldBlock { // After ErrWouldBlock, the rows that are there tell the form.
 			return err
 		}
 	}
@@ -209,7 +209,7 @@ func (r *Rows) detect(ctx context.Context) error {
 }
 
 // more continues to read, in the next file if this one has ended.
-func (r *Rows) more(ctx context.Context) error {
+func (r *CSVReader) more(ctx context.Context) error {
 	if !r.ended && !r.turn {
 		return r.fill(ctx)
 	}
@@ -217,7 +217,7 @@ func (r *Rows) more(ctx context.Context) error {
 		r.take()
 	}
 	if !r.some && r.damage == nil {
-		r.warn(warningsMax, "a CSV file has no rows of data", "names", r.form.Columns(), "remedy", "if its only row is data, set names")
+		r.warn(warningsMax, "a CSV file has no rows of data", "names", r.form.NumColumns(), "remedy", "if its only row is data, set names")
 	}
 	if r.ended {
 		r.some = true // a further call does not warn again
@@ -229,8 +229,8 @@ func (r *Rows) more(ctx context.Context) error {
 }
 
 // enter begins the next file. If that is not read from its start, enter reads its form.
-func (r *Rows) enter() error {
-	path, offset := r.src.At()
+func (r *CSVReader) enter() error {
+	path, offset := r.src.Location()
 	if r.files != nil && offset > 0 {
 		return r.Resume(path, offset)
 	}
@@ -239,12 +239,12 @@ func (r *Rows) enter() error {
 }
 
 // take takes the record that is made, and what leads up to it.
-func (r *Rows) take() (stream.Out, stream.Position) {
+func (r *CSVReader) take() (stream.Out, stream.Position) {
 	out := stream.Out{Body: r.body}
 	if r.hive != nil && len(r.body) > 0 {
 		r.noticeHive(r.body)
 	}
-	if path, at := r.src.At(); r.origin != nil {
+	if path, at := r.src.Location(); r.origin != nil {
 		out.Header = r.origin.header(path, at+int64(r.lead))
 	}
 	if len(r.numbers) > 0 {
@@ -261,14 +261,14 @@ func (r *Rows) take() (stream.Out, stream.Position) {
 	r.omitted = 0
 	r.body = r.body[:0]
 	r.numbers = r.numbers[:0]
-	return out, r.src.Take(text)
+	return out, r.src.Consume(text)
 }
 
 // gapBitsMax is how many bits may say which lines begin rows: 2 KiB in base64, of the 4 KiB that all headers have.
 const gapBitsMax = 2 << 10 * 6
 
 // stamp gives a record the header stream.HeaderAt.
-func (r *Rows) stamp(out *stream.Out) {
+func (r *CSVReader) stamp(out *stream.Out) {
 	if m := r.number; r.files != nil && m.path != r.path {
 		m.path, m.name = r.path, m.named(r.path)
 	}
@@ -297,7 +297,7 @@ func (r *Reader) stampLines(out *stream.Out, numbers []int) {
 
 // objects adds the rows of text to the record, and reports whether that is whole. It is when its text or its JSON has enough bytes,
 // and before a row that is wrong or makes it too large. Unless most is 0, the record has at most so many rows.
-func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error) {
+func (r *CSVReader) objects(text []byte, ended bool, most int) (whole bool, err error) {
 	limit, enough := r.rule.RecordMax, r.rule.target(r.before+int64(r.lead))
 	if r.spread != nil {
 		enough = min(enough, r.spread.target(r.before+int64(r.lead), 0))
@@ -314,10 +314,10 @@ func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error
 			r.body = body
 		} else if r.size < len(window) {
 			n, err = r.object(window[r.size:], ended && !full, full && r.size == 0)
-			lines = r.form.Lines(window[r.size:][:n])
+			lines = r.form.CountLines(window[r.size:][:n])
 		}
 		if r.added != nil && err == nil {
-			r.body = hive.Add(r.body, start, r.added)
+			r.body = hivepath.AddColumns(r.body, start, r.added)
 		}
 		if err == nil && len(r.body) > start && len(r.body)+r.omitted+omitted > limit {
 			err = r.wrong("is longer than %d bytes as JSON: raise record-max", limit)
@@ -333,9 +333,9 @@ func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error
 		case err != nil:
 			return true, nil // the next record begins with this row
 		case n == 0 && full && r.size == 0:
-			return false, r.wrong("%s", csv.TooLong(limit))
+			return false, r.wrong("%s", csv.TooLongReason(limit))
 		case n == 0:
-			return r.size > 0 && (full || ended || r.rule.Cut == CutRead), nil
+			return r.size > 0 && (full || ended || r.rule.Cut == FrameAvailableLines), nil
 		}
 		r.size, r.line = r.size+n, r.line+lines
 		r.omitted += omitted
@@ -343,14 +343,14 @@ func (r *Rows) objects(text []byte, ended bool, most int) (whole bool, err error
 			r.rows++
 		}
 		if had == 0 && len(r.body) > 0 && r.marker != nil && r.added == nil {
-			r.pruned = prune.HasAll(r.body, r.cfg.pruning.fields) && r.marker.enter(r.before)
+			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.marker.enter(r.before)
 		}
 	}
 	return true, nil
 }
 
-// object appends any row to the record unless it is left out, and returns its bytes. See csv.Form.Append.
-func (r *Rows) object(text []byte, ended, final bool) (n int, err error) {
+// object appends any row to the record unless it is left out, and returns its bytes. See csv.FileFormat.Append.
+func (r *CSVReader) object(text []byte, ended, final bool) (n int, err error) {
 	line := r.line
 	if r.resumed > 0 {
 		line = 0
@@ -358,7 +358,7 @@ func (r *Rows) object(text []byte, ended, final bool) (n int, err error) {
 	r.body, n, err = r.form.Append(r.body, text, line, ended, final)
 	switch err {
 	case nil:
-	case csv.ErrNoValues, csv.ErrNamesAgain:
+	case csv.ErrNoValues, csv.ErrRepeatedHeader:
 		r.warn(1, err.Error())
 	case csv.ErrRagged:
 		err = r.countLines()
@@ -371,7 +371,7 @@ func (r *Rows) object(text []byte, ended, final bool) (n int, err error) {
 }
 
 // named gives a *RowError the name of the file.
-func (r *Rows) named(err error) error {
+func (r *CSVReader) named(err error) error {
 	if wrong, ok := errors.AsType[*csv.RowError](err); ok {
 		wrong.File = r.path
 	}
@@ -379,7 +379,7 @@ func (r *Rows) named(err error) error {
 }
 
 // wrong is the error of the next row.
-func (r *Rows) wrong(why string, args ...any) error {
+func (r *CSVReader) wrong(why string, args ...any) error {
 	if err := r.countLines(); err != nil {
 		return err
 	}
@@ -387,7 +387,7 @@ func (r *Rows) wrong(why string, args ...any) error {
 }
 
 // countLines makes line a number in the whole file.
-func (r *Rows) countLines() error {
+func (r *CSVReader) countLines() error {
 	if r.resumed == 0 {
 		return nil
 	}
@@ -396,12 +396,12 @@ func (r *Rows) countLines() error {
 		return err
 	}
 	defer in.Close()
-	for buf := make([]byte, ReadMin); r.resumed > 0; r.resumed -= int64(len(buf)) {
-		buf = buf[:min(r.resumed, ReadMin)]
+	for buf := make([]byte, MinReadBytes); r.resumed > 0; r.resumed -= int64(len(buf)) {
+		buf = buf[:min(r.resumed, MinReadBytes)]
 		if _, err := io.ReadFull(in, buf); err != nil {
 			return fmt.Errorf("count the lines of %s: %w", r.path, err)
 		}
-		r.line += r.form.Lines(buf)
+		r.line += r.form.CountLines(buf)
 	}
 	return nil
 }

@@ -5,15 +5,15 @@ import (
 	"cmp"
 	"context"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/connector/csv"
 	"weir/stream"
 )
 
 // How the reader of a stream sets a bad line, row or file aside. Each becomes a gap, which has a number and a position as a record does.
 
-// Endless may be implemented by a Source. If it reports true, bad lines and rows are set aside.
-type Endless interface{ Endless() bool }
+// UnboundedSource may be implemented by a Source. If it reports true, bad lines and rows are set aside.
+type UnboundedSource interface{ Endless() bool }
 
 // FileSkipper may be implemented by an Endless source, whose bad files are then set aside too.
 type FileSkipper interface {
@@ -30,7 +30,7 @@ const skipBytesMax = 256 << 20
 
 // setAside accounts for a bad item. A source without files may end after all, as a program does. Then it ends with the first such error.
 func (r *Reader) setAside(ctx context.Context, why error) {
-	aside.Set(ctx, why)
+	badinput.Report(ctx, why)
 	if _, files := r.src.(NumberedSource); !files {
 		r.incomplete = cmp.Or(r.incomplete, why)
 	}
@@ -68,7 +68,7 @@ func plainLineBytes(text []byte) int { return bytes.IndexByte(text, '\n') + 1 }
 
 // longLine handles a line above record-max, with which the pending bytes begin.
 func (r *Reader) longLine(ctx context.Context) (stream.Out, stream.Position, error) {
-	name, offset := r.src.At()
+	name, offset := r.src.Location()
 	return r.badLine(ctx, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax})
 }
 
@@ -103,7 +103,7 @@ func (r *Reader) badFile(ctx context.Context, why error) (stream.Out, stream.Pos
 }
 
 // badFile also forgets the form of a file that is set aside.
-func (r *Rows) badFile(ctx context.Context, why error) (stream.Out, stream.Position, error) {
+func (r *CSVReader) badFile(ctx context.Context, why error) (stream.Out, stream.Position, error) {
 	out, position, err := r.Reader.badFile(ctx, why)
 	if err == stream.ErrGap {
 		r.csvFile = csvFile{}
@@ -113,20 +113,20 @@ func (r *Rows) badFile(ctx context.Context, why error) (stream.Out, stream.Posit
 }
 
 // badRow sets the next row aside. If its quotes are wrong or it is too long, nobody knows its end, so only its first line goes.
-func (r *Rows) badRow(ctx context.Context, why *csv.RowError) (stream.Out, stream.Position, error) {
+func (r *CSVReader) badRow(ctx context.Context, why *csv.RowError) (stream.Out, stream.Position, error) {
 	r.take() // the names and the empty rows before it
 	pending := r.buf[r.head:]
-	n := r.form.RowBytes(pending[:min(len(pending), r.rule.RecordMax+1)])
+	n := r.form.FirstRowLen(pending[:min(len(pending), r.rule.RecordMax+1)])
 	if n == 0 && r.damage != nil {
 		return r.badFile(ctx, r.damage)
 	}
 	r.setAside(ctx, r.named(why))
 	r.some = true
 	if n > 0 {
-		r.line += r.form.Lines(pending[:n])
+		r.line += r.form.CountLines(pending[:n])
 		return stream.Out{}, r.drop(n), stream.ErrGap
 	}
 	r.line++
 	r.skipping = true
-	return r.skipLine(ctx, r.form.LineBytes)
+	return r.skipLine(ctx, r.form.FirstLineLen)
 }

@@ -57,14 +57,14 @@ func (s *Spread) target(before, ahead int64) int {
 	workers, size := int64(s.phases[i].workers), max(s.size, before+ahead)
 	full := size / spreadEach
 	last := max((size-before)/spreadTaper, full/spreadTaper)
-	return int(max(1, min(min(before, full, last)/workers, BlockMax)))
+	return int(max(1, min(min(before, full, last)/workers, DefaultMaxBlockBytes)))
 }
 
 // next is rule.next for the pending bytes of a reader, and ends a block earlier where its Spread says so.
 func (r *Reader) next(pending []byte, ended bool) (n int, ok bool) {
 	if r.spread != nil {
 		ahead := 0
-		if r.rule.Cut == CutRead { // any other input is cut in the same way, however much of it is read at once
+		if r.rule.Cut == FrameAvailableLines { // any other input is cut in the same way, however much of it is read at once
 			ahead = len(pending)
 		}
 		if target := r.spread.target(r.before, int64(ahead)); target <= len(pending) {

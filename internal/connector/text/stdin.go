@@ -29,7 +29,7 @@ func Stdin(r io.Reader, cfg Config) (stream.Tap, error) {
 }
 
 type stdinTap struct {
-	Scope
+	PartitionScope
 	cfg Config
 	r   io.Reader
 	src *stdin // of the last Open; nil: there was none
@@ -65,8 +65,8 @@ type stdin struct {
 }
 
 const (
-	// ReadMax is the most that is taken of a pipe at once, in bytes: a block. Its rest is better off in the pipe, where the next block grows.
-	ReadMax = BlockMax
+	// MaxReadBytes is the most that is taken of a pipe at once, in bytes: a block. Its rest is better off in the pipe, where the next block grows.
+	MaxReadBytes = DefaultMaxBlockBytes
 	// gatherFor is how long a block of a planned size waits for a writer that was ahead of the tap: a pipe holds less than such a block,
 	// and its writer needs a core to fill it again.
 	gatherFor = 20 * time.Millisecond
@@ -80,7 +80,7 @@ func newStdin(r io.Reader, cfg Config) *stdin {
 	if s.file == nil || !cfg.Block || cfg.Workers <= 0 {
 		return s
 	}
-	size := Unread(s.file)
+	size := RemainingBytes(s.file)
 	s.plan = func() int {
 		if size > 0 {
 			return cfg.plan(size)
@@ -90,8 +90,8 @@ func newStdin(r io.Reader, cfg Config) *stdin {
 	return s
 }
 
-// Unread is how many bytes f has behind its place; 0 unless it is a regular file.
-func Unread(f *os.File) int64 {
+// RemainingBytes is how many bytes f has behind its place; 0 unless it is a regular file.
+func RemainingBytes(f *os.File) int64 {
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return 0
@@ -103,7 +103,7 @@ func Unread(f *os.File) int64 {
 func (s *stdin) Read(ctx context.Context, p []byte) (int, error) {
 	defer stream.Starved(ctx)()
 	n, err := s.readOnce(ctx, p)
-	if s.plan == nil || n < ReadMin || n == len(p) {
+	if s.plan == nil || n < MinReadBytes || n == len(p) {
 		return n, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, gatherFor)
@@ -123,7 +123,7 @@ func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
 			return 0, fmt.Errorf("read stdin: %w", err)
 		}
 	}
-	n, err := s.r.Read(p[:min(len(p), ReadMax)])
+	n, err := s.r.Read(p[:min(len(p), MaxReadBytes)])
 	s.err = err
 	if n > 0 {
 		s.had += int64(n)
@@ -132,13 +132,13 @@ func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
 	return 0, err
 }
 
-// Take has no mark to give.
-func (s *stdin) Take(p []byte) stream.Position {
+// Consume has no mark to give.
+func (s *stdin) Consume(p []byte) stream.Position {
 	s.taken += int64(len(p))
 	return nil
 }
 
-func (s *stdin) At() (string, int64) { return "stdin", s.taken }
+func (s *stdin) Location() (string, int64) { return "stdin", s.taken }
 
 func (s *stdin) Close() error { return nil }
 
@@ -151,7 +151,7 @@ func WaitReadable(ctx context.Context, f *os.File) error {
 	if err != nil {
 		return err
 	}
-	alarm, ring, free, err := platform.Alarm()
+	alarm, ring, free, err := platform.NewWakeupFD()
 	if err != nil {
 		return err
 	}
@@ -179,4 +179,4 @@ func WaitReadable(ctx context.Context, f *os.File) error {
 }
 
 // BlockMax is the most bytes of a block, where that may be above the limit of records; else 0.
-func (t *stdinTap) BlockMax() int { return Largest(t.cfg) }
+func (t *stdinTap) BlockMax() int { return OversizedBlockLimit(t.cfg) }

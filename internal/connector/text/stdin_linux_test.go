@@ -18,10 +18,10 @@ func TestStdinKeepsAnErrorWithinABlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, _ = in.WriteString("unread, so that closing resets")
-	_, _ = peer.WriteString(taptest.Kilobytes(65))
+	_, _ = peer.WriteString(taptest.KilobyteLines(65))
 	_ = peer.Close()
 	got, _, err := taptest.ReadAll(openStdin(t, in, Config{Block: true, Workers: 1}))
-	if !errors.Is(err, syscall.ECONNRESET) || string(taptest.Joined(got)) != taptest.Kilobytes(65) {
-		t.Errorf("%d bytes and %v, want all and a reset", len(taptest.Joined(got)), err)
+	if !errors.Is(err, syscall.ECONNRESET) || string(taptest.JoinLines(got)) != taptest.KilobyteLines(65) {
+		t.Errorf("%d bytes and %v, want all and a reset", len(taptest.JoinLines(got)), err)
 	}
 }

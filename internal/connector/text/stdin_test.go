@@ -36,7 +36,7 @@ func openStdin(t *testing.T, in io.Reader, cfg Config) stream.Reader {
 
 // A block is what one read returned, to the last newline; the rest begins the next.
 func TestStdinBlocks(t *testing.T) {
-	in, w := taptest.Pipe(t)
+	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{Block: true})
 	for _, step := range []struct{ write, want string }{
 		{"one\n", "one"},
@@ -70,7 +70,7 @@ func TestStdinBlocks(t *testing.T) {
 // What is there is taken together, though it was written in pieces, but no more than a part of what came before: so a short list
 // gives work to all processes.
 func TestStdinTakesWhatIsThere(t *testing.T) {
-	in, w := taptest.Pipe(t)
+	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{Block: true})
 	line := strings.Repeat("x", 1023) + "\n"
 	pipes.GrowTo(w, pipes.Size) // the tap does not, if other processes of this user have all slots
@@ -103,7 +103,7 @@ func TestStdinTakesWhatIsThere(t *testing.T) {
 }
 
 func TestStdinLines(t *testing.T) {
-	in, w := taptest.Pipe(t)
+	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{})
 	_, _ = io.WriteString(w, "a\n\nb")
 	_ = w.Close()
@@ -137,7 +137,7 @@ func TestStdinIsInterrupted(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		open func(*testing.T) (r, w *os.File)
-	}{{"pipe", taptest.Pipe}, {"socket", socket}, {"non-blocking pipe", polled}} {
+	}{{"pipe", taptest.BlockingPipe}, {"socket", socket}, {"non-blocking pipe", polled}} {
 		t.Run(tc.name, func(t *testing.T) {
 			in, w := tc.open(t)
 			r := openStdin(t, in, Config{Block: true})
@@ -164,7 +164,7 @@ func TestStdinKinds(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer null.Close()
-	regular, err := os.Open(taptest.Write(t, t.TempDir(), "f", "from a file\n"))
+	regular, err := os.Open(taptest.WriteFile(t, t.TempDir(), "f", "from a file\n"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -191,8 +191,8 @@ func TestStdinHasNoMarks(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = taptest.Open(t, tp, stream.Position{1})
-	if want := "open tap stdin: standard input cannot be read again from a mark"; taptest.Message(err) != want {
-		t.Errorf("error %q, want %q", taptest.Message(err), want)
+	if want := "open tap stdin: standard input cannot be read again from a mark"; taptest.ErrorMessage(err) != want {
+		t.Errorf("error %q, want %q", taptest.ErrorMessage(err), want)
 	}
 }
 
@@ -209,7 +209,7 @@ func TestStdinIsOpenedOnce(t *testing.T) {
 	if out, _, err := r.Next(t.Context()); err == nil {
 		t.Fatalf("half a line is a record: %q", out.Body)
 	}
-	if _, err := taptest.Open(t, tp, nil); !strings.Contains(taptest.Message(err), "cannot be read again") {
-		t.Errorf("the second start has the error %q", taptest.Message(err))
+	if _, err := taptest.Open(t, tp, nil); !strings.Contains(taptest.ErrorMessage(err), "cannot be read again") {
+		t.Errorf("the second start has the error %q", taptest.ErrorMessage(err))
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"sync"
 
 	"weir/internal/base/jsonl"
-	"weir/internal/base/prune"
 	"weir/internal/connector/csv"
+	"weir/internal/fieldprune"
 	"weir/stream"
 )
 
@@ -68,18 +68,18 @@ type Config struct {
 	// Workers is how many handlers or processes work on the blocks at once. Blocks of files and of stdin then soon have a size that
 	// gives each of them 16 blocks or more. 0: blocks grow slowly, to a 64th of the bytes before them.
 	Workers int
-	// BlockMax is the most that blocks grow to with Workers, in bytes, up to BlockBytesMax; less than 512 KiB counts as that. Set it only
+	// BlockMax is the most that blocks grow to with Workers, in bytes, up to MaxPlannedBlockBytes; less than 512 KiB counts as that. Set it only
 	// if all that read the tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on
 	// CSV, or with a RecordMax below the default.
 	BlockMax int
 	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
 	Spread *Spread
 
-	groups  [2]int64      // see WithGroups
-	pruning pruning       // see WithPruning
-	columns prune.Columns // see WithReadColumns
-	warned  *sync.Map     // see WarningOnce
-	hive    *hiving       // see WithHive
+	groups  [2]int64           // see WithRowGroupRange
+	pruning pruning            // see WithPruning
+	columns fieldprune.Columns // see WithReadColumns
+	warned  *sync.Map          // see WithSharedWarnings
+	hive    *hiving            // see WithHive
 }
 
 // Validate returns the first error, with the field's name.
@@ -89,8 +89,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("RecordMax: %d is negative", c.RecordMax)
 	case c.Workers < 0:
 		return fmt.Errorf("field Workers: %d is negative", c.Workers)
-	case c.BlockMax < 0 || c.BlockMax > BlockBytesMax:
-		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, BlockBytesMax)
+	case c.BlockMax < 0 || c.BlockMax > MaxPlannedBlockBytes:
+		return fmt.Errorf("BlockMax: %d is not from 0 to %d", c.BlockMax, MaxPlannedBlockBytes)
 	}
 	if _, err := jsonl.ParsePath(cmp.Or(c.JSONPath, ".")); err != nil {
 		return fmt.Errorf("JSONPath: %w", err)
@@ -106,39 +106,41 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// RecordMax is the most a body may hold, in bytes.
-func RecordMax(c Config) int { return cmp.Or(c.RecordMax, stream.RecordBytesMax) }
+// MaxRecordBytes is the most a body may hold, in bytes.
+func MaxRecordBytes(c Config) int { return cmp.Or(c.RecordMax, stream.RecordBytesMax) }
 
 // Logger returns c.Log, or a logger that discards.
 func Logger(c Config) *slog.Logger { return cmp.Or(c.Log, slog.New(slog.DiscardHandler)) }
 
-// Scope says who sees the partitions of a tap, and whether they can be read again. Taps embed it.
-type Scope struct{ shared, replayable bool }
+// PartitionScope says who sees the partitions of a tap, and whether they can be read again. Taps embed it.
+type PartitionScope struct{ shared, replayable bool }
 
-// NewScope returns a Scope with these answers.
-func NewScope(shared, replayable bool) Scope { return Scope{shared, replayable} }
+// NewPartitionScope returns a Scope with these answers.
+func NewPartitionScope(shared, replayable bool) PartitionScope {
+	return PartitionScope{shared, replayable}
+}
 
 // Shared reports whether all nodes of the role see the same partitions; else they are this node's.
-func (s Scope) Shared() bool { return s.shared }
+func (s PartitionScope) Shared() bool { return s.shared }
 
 // Replayable reports whether Open reads again from a mark: else each start is a new generation, and
 // marks are of no use.
-func (s Scope) Replayable() bool { return s.replayable }
+func (s PartitionScope) Replayable() bool { return s.replayable }
 
-// NewRule is how the tap cuts: lines, or else blocks in the given way.
-func NewRule(c Config, blocks Cut) Rule {
-	r := Rule{RecordMax: RecordMax(c)}
+// NewFramingRule is how the tap cuts: lines, or else blocks in the given way.
+func NewFramingRule(c Config, blocks FramingMode) FramingRule {
+	r := FramingRule{RecordMax: MaxRecordBytes(c)}
 	if c.Block {
 		r.Cut = blocks
 	}
-	if r.Cut == CutBlock && c.BlockBytes > 0 {
-		r.Cut, r.Block = CutFixed, c.BlockBytes
+	if r.Cut == FrameGrowingBlocks && c.BlockBytes > 0 {
+		r.Cut, r.Block = FrameFixedBlocks, c.BlockBytes
 	}
 	return r
 }
 
-// Hashed returns the settings beside the rule that say where the records of a file end, unless that is CSV.
-func Hashed(c Config) (settings []any) {
+// HashedSettings returns the settings beside the rule that say where the records of a file end, unless that is CSV.
+func HashedSettings(c Config) (settings []any) {
 	switch {
 	case c.Events != nil:
 		settings = append(settings, c.Events.String())
@@ -151,8 +153,8 @@ func Hashed(c Config) (settings []any) {
 	return settings
 }
 
-// BadData returns an error which says that the input can make no record. Reading again does not help (exit 65).
-func BadData(format string, args ...any) error { return badData{fmt.Errorf(format, args...)} }
+// BadDataErrorf returns an error which says that the input can make no record. Reading again does not help (exit 65).
+func BadDataErrorf(format string, args ...any) error { return badData{fmt.Errorf(format, args...)} }
 
 type badData struct{ error }
 
@@ -183,8 +185,8 @@ func (e *EncodingError) Error() string {
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *EncodingError) ExitCode() int { return 65 }
 
-// InUTF16 reports whether a text begins with the mark of UTF-16, in either byte order (RFC 2781 section 3.2).
-func InUTF16(text []byte) bool {
+// HasUTF16BOM reports whether a text begins with the mark of UTF-16, in either byte order (RFC 2781 section 3.2).
+func HasUTF16BOM(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))
 }
 
@@ -195,5 +197,5 @@ func (e *resetError) Error() string { return e.reason }
 
 func (e *resetError) Unwrap() error { return stream.ErrReset }
 
-// Reset returns a stream.ErrReset with a reason.
-func Reset(format string, args ...any) error { return &resetError{fmt.Sprintf(format, args...)} }
+// ResetErrorf returns a stream.ErrReset with a reason.
+func ResetErrorf(format string, args ...any) error { return &resetError{fmt.Sprintf(format, args...)} }

@@ -20,9 +20,9 @@ import (
 // are given more. A file takes only the window that it names.
 const windowMax = 128 << 20
 
-// Unpacker reads the text of a file that is compressed or converted. What it holds of it is a window of at most windowMax
+// FileDecoder reads the text of a file that is compressed or converted. What it holds of it is a window of at most windowMax
 // and a buffer, whatever the file unpacks to.
-type Unpacker struct {
+type FileDecoder struct {
 	name   string
 	kind   string // gzip or zstd; "": it is not compressed
 	packed *bufio.Reader
@@ -33,8 +33,8 @@ type Unpacker struct {
 	Free   func()    // releases the decoder
 }
 
-// Packing is how a file is packed, going by its name; "": not at all.
-func Packing(name string) string {
+// CompressionByName is how a file is packed, going by its name; "": not at all.
+func CompressionByName(name string) string {
 	switch {
 	case strings.HasSuffix(name, ".gz"):
 		return "gzip"
@@ -47,9 +47,9 @@ func Packing(name string) string {
 // sniffBytes is how much of a file tells damaged compressed data from text.
 const sniffBytes = 512
 
-// PackingOf is how a file is packed, going by its first bytes; "": not at all. The name counts only for a pipe, and for bytes that are
+// DetectCompression is how a file is packed, going by its first bytes; "": not at all. The name counts only for a pipe, and for bytes that are
 // neither text nor of a known format, so that a damaged header is reported.
-func PackingOf(f io.ReaderAt, name string) string {
+func DetectCompression(f io.ReaderAt, name string) string {
 	head := make([]byte, sniffBytes)
 	n, err := f.ReadAt(head, 0)
 	head = head[:n]
@@ -57,14 +57,14 @@ func PackingOf(f io.ReaderAt, name string) string {
 	case format != nil && format.unpacked:
 		return format.name
 	case err != nil && err != io.EOF, format == nil && isBinary(head):
-		return Packing(name)
+		return CompressionByName(name)
 	}
 	return ""
 }
 
 // isBinary reports whether the start of a file is no text in any common encoding.
 func isBinary(head []byte) bool {
-	if len(head) == 0 || InUTF16(head) {
+	if len(head) == 0 || HasUTF16BOM(head) {
 		return false
 	}
 	cutShort := slices.ContainsFunc(formats, func(f format) bool { return f.unpacked && strings.HasPrefix(f.magic[0], string(head)) })
@@ -72,49 +72,49 @@ func isBinary(head []byte) bool {
 	return cutShort || bytes.IndexByte(head, 0) >= 0 || control && !utf8.Valid(head)
 }
 
-// NewUnpacker returns nil for a file that is not packed.
-func NewUnpacker(f Opened) *Unpacker {
-	kind := PackingOf(f, f.Name())
+// NewDecompressor returns nil for a file that is not packed.
+func NewDecompressor(f InputFile) *FileDecoder {
+	kind := DetectCompression(f, f.Name())
 	if kind == "" {
 		return nil
 	}
 	return newUnpacker(f, f.Name(), kind)
 }
 
-// Decoded returns the Unpacker of a file of which another package makes lines.
-func Decoded(f Opened, lines io.Reader) *Unpacker {
+// WrapConverter returns the Unpacker of a file of which another package makes lines.
+func WrapConverter(f InputFile, lines io.Reader) *FileDecoder {
 	u := newUnpacker(f, f.Name(), "")
 	u.lines = lines
 	return u
 }
 
-// Lines returns what converts the file, or nil.
-func (u *Unpacker) Lines() io.Reader { return u.lines }
+// Converter returns what converts the file, or nil.
+func (u *FileDecoder) Converter() io.Reader { return u.lines }
 
-func newUnpacker(f io.Reader, name, kind string) *Unpacker {
-	u := &Unpacker{name: name, kind: kind, Free: func() {}}
+func newUnpacker(f io.Reader, name, kind string) *FileDecoder {
+	u := &FileDecoder{name: name, kind: kind, Free: func() {}}
 	counted := readerFunc(func(p []byte) (int, error) {
 		n, err := f.Read(p)
 		u.read += int64(n)
 		return n, err
 	})
-	u.packed = bufio.NewReaderSize(counted, ReadMin)
+	u.packed = bufio.NewReaderSize(counted, MinReadBytes)
 	return u
 }
 
-// Unpacked reads the text of a file, unpacked if it is gzip or zstd, as the taps of files do.
-func Unpacked(f *os.File) io.Reader {
-	if u := NewUnpacker(f); u != nil {
+// Decompress reads the text of a file, unpacked if it is gzip or zstd, as the taps of files do.
+func Decompress(f *os.File) io.Reader {
+	if u := NewDecompressor(f); u != nil {
 		return u
 	}
-	if err := RefuseFormat(f); err != nil {
+	if err := RejectUnsupportedFormat(f); err != nil {
 		return readerFunc(func([]byte) (int, error) { return 0, err })
 	}
 	return f
 }
 
 // Read reads text.
-func (u *Unpacker) Read(p []byte) (int, error) {
+func (u *FileDecoder) Read(p []byte) (int, error) {
 	if u.lines != nil {
 		return u.lines.Read(p)
 	}
@@ -122,7 +122,7 @@ func (u *Unpacker) Read(p []byte) (int, error) {
 }
 
 // unpack fills p if it can. A decoder gives one window at a time, after each of which the caller would search a long row again.
-func (u *Unpacker) unpack(p []byte) (n int, err error) {
+func (u *FileDecoder) unpack(p []byte) (n int, err error) {
 	if u.text == nil && u.err == nil {
 		u.err = u.damaged(u.begin())
 	}
@@ -138,7 +138,7 @@ func (u *Unpacker) unpack(p []byte) (n int, err error) {
 }
 
 // begin reads the head of the file.
-func (u *Unpacker) begin() error {
+func (u *FileDecoder) begin() error {
 	if _, err := u.packed.Peek(1); err == io.EOF {
 		return err
 	}
@@ -200,12 +200,12 @@ func (m *members) Read(p []byte) (int, error) {
 }
 
 // damaged returns the error of a read. Only where the data is wrong is that a DamagedError.
-func (u *Unpacker) damaged(err error) error {
+func (u *FileDecoder) damaged(err error) error {
 	_, other := errors.AsType[*FormatError](err)
 	if _, disk := errors.AsType[*fs.PathError](err); other || disk || u.kind == "" || err == nil || err == io.EOF {
 		return err
 	}
-	return &DamagedError{File: u.name, Kind: u.kind, Offset: u.Taken(), Err: err}
+	return &DamagedError{File: u.name, Kind: u.kind, Offset: u.CompressedOffset(), Err: err}
 }
 
 // DamagedError says that a compressed file cannot be unpacked any further; all whole lines before were
@@ -235,13 +235,13 @@ func (e *DamagedError) Unwrap() error { return e.Err }
 // ExitCode is EX_DATAERR of sysexits.h.
 func (e *DamagedError) ExitCode() int { return 65 }
 
-// Opened is an open file of the disk, or an object.
-type Opened interface {
+// InputFile is an open file of the disk, or an object.
+type InputFile interface {
 	io.ReadSeekCloser
 	io.ReaderAt
 	Name() string
 	Stat() (os.FileInfo, error)
 }
 
-// Taken returns how many bytes of the file were decompressed.
-func (u *Unpacker) Taken() int64 { return u.read - int64(u.packed.Buffered()) }
+// CompressedOffset returns how many bytes of the file were decompressed.
+func (u *FileDecoder) CompressedOffset() int64 { return u.read - int64(u.packed.Buffered()) }

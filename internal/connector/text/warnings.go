@@ -8,15 +8,15 @@ import (
 
 // A tap warns once where its events are not what the log has: bytes are replaced, or the pattern of multiline does not fit.
 
-// WarningOnce returns settings whose readers give each such warning once between them. Otherwise each reader gives it once.
-func WarningOnce(c Config) Config {
+// WithSharedWarnings returns settings whose readers give each such warning once between them. Otherwise each reader gives it once.
+func WithSharedWarnings(c Config) Config {
 	if c.warned == nil {
 		c.warned = new(sync.Map)
 	}
 	return c
 }
 
-// warnOnce needs a Config of WarningOnce.
+// warnOnce needs a Config of WithSharedWarnings.
 func (c Config) warnOnce(message string, args ...any) {
 	if _, was := c.warned.LoadOrStore(message, true); !was {
 		Logger(c).Warn(message, args...)
@@ -45,13 +45,13 @@ type eventWatch struct {
 }
 
 // inspect warns of an event that is added to the record. text begins with its first line, and line is its JSON.
-func (r *EventReader) inspect(text, line []byte, e Event) {
+func (r *EventReader) inspect(text, line []byte, e JoinResult) {
 	if bytes.Contains(line, replacement) && !utf8.Valid(text[:e.Reach]) {
-		name, _ := r.src.At()
+		name, _ := r.src.Location()
 		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
 	}
 	j, w := r.joiner, &r.watch
-	if j.pattern == nil || e.Flaw == Foreign || w.started && (w.joined || !j.continues) {
+	if j.pattern == nil || e.Flaw == DefectWrongFormat || w.started && (w.joined || !j.continues) {
 		return
 	}
 	lines := 1 + bytes.Count(line, []byte(`\n`)) - bytes.Count(line, []byte(`\\n`)) // The latter is a backslash before an n.
@@ -66,11 +66,11 @@ func (r *EventReader) inspect(text, line []byte, e Event) {
 }
 
 // inspectStart warns if the lines of a file run together, since none of them begins an event.
-func (r *EventReader) inspectStart(text []byte, lines int, e Event) {
+func (r *EventReader) inspectStart(text []byte, lines int, e JoinResult) {
 	j, w := r.joiner, &r.watch
 	// An event without a Wait has met the first line of the next one, or is too long, which has a message of its own.
 	w.started = e.Wait == 0 || e.Flaw != 0 || j.pattern.Match(j.firstText(text)) != j.continues
-	name, offset := r.src.At()
+	name, offset := r.src.Location()
 	if w.startless == 0 {
 		w.resumed = offset > 0
 	}
@@ -98,12 +98,12 @@ func (r *EventReader) inspectEnd() {
 }
 
 func (r *EventReader) warnOfContinue() {
-	name, _ := r.src.At()
+	name, _ := r.src.Location()
 	r.cfg.warnOnce("multiline.continue matches no line, so each line is an event", "file", name, "pattern", r.joiner.pattern.String())
 }
 
 // firstText returns the first line of a log without its wrapping.
-func (j *Joiner) firstText(text []byte) []byte {
+func (j *EventJoiner) firstText(text []byte) []byte {
 	line, _, _ := bytes.Cut(text, newline)
 	return bytes.TrimSuffix(j.unwrap(line).text, []byte("\r"))
 }

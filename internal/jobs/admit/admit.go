@@ -26,8 +26,8 @@ type Load struct {
 	Queued map[string]int // its outputs that wait for a handler, by role
 }
 
-// Look is what a tap sees at one time.
-type Look struct {
+// Sample is what a tap sees at one time.
+type Sample struct {
 	At       time.Time
 	Pipeline topology.Pipeline
 	Loads    []Load
@@ -41,10 +41,10 @@ type Look struct {
 type Sizer struct {
 	wanted    int // at the last look, without the jobs ahead
 	aside     int // open jobs that no worker had, when last no worker lacked one
-	could     int // jobs that the roles could do in Look.Ahead, at the last look
+	could     int // jobs that the roles could do in Sample.Ahead, at the last look
 	perSecond float64
 	countedAt time.Time
-	counted   uint64          // Look.Ended at countedAt
+	counted   uint64          // Sample.Ended at countedAt
 	lastWork  map[string]mark // by role
 }
 
@@ -55,7 +55,7 @@ type mark struct {
 }
 
 // Next returns the limit, which is at least 1. steady says that another look would give the same, unless the loads change.
-func (s *Sizer) Next(l Look) (limit int, steady bool) {
+func (s *Sizer) Next(l Sample) (limit int, steady bool) {
 	first := s.countedAt.IsZero()
 	s.count(l)
 	g := newGraph(l, s.perSecond)
@@ -76,7 +76,7 @@ func (s *Sizer) Next(l Look) (limit int, steady bool) {
 }
 
 // boost raises the limit exponentially while new jobs leave the workers free, as when most fail at once or have one key.
-func (s *Sizer) boost(l Look, room int) int {
+func (s *Sizer) boost(l Sample, room int) int {
 	aside := l.Flying
 	for _, load := range l.Loads {
 		aside = max(aside-load.Busy, 0)
@@ -88,7 +88,7 @@ func (s *Sizer) boost(l Look, room int) int {
 }
 
 // count measures how fast jobs end.
-func (s *Sizer) count(l Look) {
+func (s *Sizer) count(l Sample) {
 	took := l.At.Sub(s.countedAt)
 	if took < max(rateOver, l.Ahead) {
 		return

@@ -64,7 +64,7 @@ func TestOneLook(t *testing.T) {
 		{"full branch", "in -> a -> w -> out; a.x -> b -> out", 9, 11, []Load{quick("a", 6, 44), slow("b", 1, 0, 2), slow("w", 0, 2, 0)}},
 		{"port dead", "in -> a -> w -> out; a.dead -> out", 0, 2, []Load{quick("a", 0, 50), slow("w", 0, 2, 0)}},
 	} {
-		got, _ := new(Sizer).Next(Look{At: time.Unix(1, 0), Pipeline: pipelineOf(t, c.graph), Loads: c.loads, Flying: c.flying})
+		got, _ := new(Sizer).Next(Sample{At: time.Unix(1, 0), Pipeline: pipelineOf(t, c.graph), Loads: c.loads, Flying: c.flying})
 		if got != c.want {
 			t.Errorf("%s: the limit is %d, want %d", c.name, got, c.want)
 		}
@@ -73,7 +73,7 @@ func TestOneLook(t *testing.T) {
 
 func TestSeriesOfLooks(t *testing.T) {
 	var s Sizer
-	l := Look{At: time.Unix(1, 0), Pipeline: pipelineOf(t, "in -> w -> out"), Ahead: 50 * time.Millisecond, Waiting: true}
+	l := Sample{At: time.Unix(1, 0), Pipeline: pipelineOf(t, "in -> w -> out"), Ahead: 50 * time.Millisecond, Waiting: true}
 	for _, c := range []struct {
 		name                string
 		load                Load

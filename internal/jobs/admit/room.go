@@ -44,7 +44,7 @@ type role struct {
 }
 
 // newGraph adds up the loads. Edges for failures and lossy edges hold no job back. perSecond is how fast jobs end.
-func newGraph(l Look, perSecond float64) *graph {
+func newGraph(l Sample, perSecond float64) *graph {
 	p := l.Pipeline
 	g := &graph{roles: make(map[string]*role), tap: new(role)}
 	for _, r := range p.Roles {

@@ -125,7 +125,7 @@ func OutcomeOf(p topology.Pipeline, j *consensus.Job) Outcome {
 	for _, e := range p.Graph.Edges { // in the order of the steps
 		for _, r := range j.Results {
 			if r.Role == e.From {
-				out.Result = jsonl.Strict(r.Body)
+				out.Result = jsonl.FixUnicode(r.Body)
 			}
 		}
 	}

@@ -16,10 +16,10 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/urls"
 	"weir/internal/base/wait"
 	"weir/internal/connector/endpoint"
 	"weir/internal/jobs"
+	"weir/internal/urltemplate"
 	"weir/stream"
 	"weir/topology"
 )
@@ -60,14 +60,14 @@ var (
 
 // Handler returns the handler of a role of a pipeline: it posts records to the processors that the role names.
 func (ps *Processors) Handler(p topology.Pipeline, r topology.Role) stream.Handler {
-	var judge endpoint.Judge
+	var judge endpoint.BlameTracker
 	return stream.Each(func(ctx context.Context, rec stream.Record, em stream.Emitter) error {
-		request := judge.Begin(rec.ID, "")
+		request := judge.Start(rec.ID, "")
 		data, err := ps.process(ctx, p.Name, r.Processor, &rec)
 		if errors.Is(err, errEnded) {
 			return nil
 		}
-		if err = judge.Verdict(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
+		if err = judge.Finish(request, rec.Attempt >= stream.AttemptsDefault, err); err != nil {
 			return err
 		}
 		return em.Emit(ctx, stream.Out{Body: data, Header: rec.Header})
@@ -83,7 +83,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 	ps.mu.Lock()
 	ps.calls[token] = c
 	ps.mu.Unlock()
-	wait.Raise(ps.called)
+	wait.Notify(ps.called)
 	defer func() {
 		ps.mu.Lock()
 		defer ps.mu.Unlock()
@@ -107,7 +107,7 @@ func (ps *Processors) process(ctx context.Context, pipeline, name string, r *str
 	}
 	if err != nil {
 		f.failed = time.Now()
-		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, urls.Shown(p.URL), err)
+		return nil, fmt.Errorf("processor %s at %s: %w", p.ID, urltemplate.Redact(p.URL), err)
 	}
 	f.items++
 	f.took += time.Since(began)
@@ -149,13 +149,13 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 		return nil, errURL
 	}
 	req.Header.Set("Content-Type", "application/json")
-	secrets := urls.SecretsOf(p.URL)
+	secrets := urltemplate.CollectSecrets(p.URL)
 	resp, err := ps.client.Do(req)
 	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" {
 		return nil, stream.Retry(again, dial) // the record has not been there
 	}
 	if err != nil {
-		return nil, secrets.HideIn(err)
+		return nil, secrets.RedactError(err)
 	}
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(io.LimitReader(resp.Body, dataBytesMax+1))
@@ -172,7 +172,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 			return nil, context.Cause(ctx)
 		}
 	}
-	if err := (endpoint.Table{Secrets: secrets}).Outcome(resp, answer); err != nil {
+	if err := (endpoint.StatusPolicy{Secrets: secrets}).Classify(resp, answer); err != nil {
 		return nil, err
 	}
 	var made struct {
@@ -182,7 +182,7 @@ func (ps *Processors) post(ctx context.Context, p consensus.Processor, c *call, 
 		return nil, stream.Poison(fmt.Errorf("the answer has more than %d bytes: keep the data in a store, and give its place", dataBytesMax))
 	}
 	if err := json.Unmarshal(jsonl.Trim(answer), &made); err != nil || made.Data == nil {
-		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Hide(string(answer)))
+		return nil, fmt.Errorf(`the answer is not {"data": …}: %.100q`, secrets.Redact(string(answer)))
 	}
 	return compact(made.Data)
 }

@@ -11,7 +11,7 @@ import (
 
 	"weir/consensus"
 	"weir/internal/base/jsonl"
-	"weir/internal/base/urls"
+	"weir/internal/urltemplate"
 )
 
 const (
@@ -40,7 +40,7 @@ func (ps *Processors) metaOf(ctx context.Context, url string) (m meta, err error
 	}
 	resp, err := ps.client.Do(req)
 	if err != nil {
-		return m, urls.SecretsOf(url).HideIn(err)
+		return m, urltemplate.CollectSecrets(url).RedactError(err)
 	}
 	defer resp.Body.Close()
 	if resp.StatusCode != http.StatusOK {
@@ -79,7 +79,7 @@ func (ps *Processors) ask(ctx context.Context, p consensus.Processor) {
 	f := ps.of(keyOf(p))
 	f.misses++
 	if err == nil {
-		f.misses, f.usage = 0, jsonl.Strict(m.Usage)
+		f.misses, f.usage = 0, jsonl.FixUnicode(m.Usage)
 	}
 	away := f.misses >= missesMax
 	ps.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"weir/consensus"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
-	"weir/internal/base/urls"
+	"weir/internal/urltemplate"
 	"weir/node/api"
 	"weir/node/peers"
 	"weir/topology"
@@ -77,7 +77,7 @@ func (ps *Processors) register(ctx context.Context, r *struct{ Body registration
 	})
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	ps.of(keyOf(p)).usage = jsonl.Strict(m.Usage)
+	ps.of(keyOf(p)).usage = jsonl.FixUnicode(m.Usage)
 	return api.Reply(in, err)
 }
 
@@ -128,7 +128,7 @@ func (ps *Processors) meta(ctx context.Context, _ *struct{}) (*api.Answer[manage
 	nodes, _ := peers.AskAll[[]figure](ctx, ps.cfg.Peers, ps.cfg.Peers.Roster(), "processor/figures", struct{}{}, figuresWait)
 	list := []shown{}
 	for _, p := range ps.cfg.Log.State().Processors {
-		one := shown{Name: p.Name, ID: p.ID, URL: urls.Shown(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
+		one := shown{Name: p.Name, ID: p.ID, URL: urltemplate.Redact(p.URL), Available: p.AwayMS == 0, Connected: time.UnixMilli(p.SinceMS).UTC()}
 		var took time.Duration
 		for node, all := range nodes {
 			for _, f := range all {

@@ -75,7 +75,7 @@ func NewCallbacks(log callbackLog, slog *slog.Logger) *Callbacks {
 		log: log, slog: slog, places: make(chan struct{}, callbacksMax), some: make(chan struct{}, 1),
 		begun: make(map[attempt]string), hosts: make(map[string]*callbackHost),
 		client: &http.Client{
-			Transport: endpoint.Transport(callbackWait), Timeout: callbackWait,
+			Transport: endpoint.NewTransport(callbackWait), Timeout: callbackWait,
 			// No redirect is followed, as it would lose the body.
 			CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 		},
@@ -171,7 +171,7 @@ func (cs *Callbacks) end(key attempt, host *callbackHost, called string) {
 	if host.jobs--; host.jobs == 0 {
 		delete(cs.hosts, host.name)
 	}
-	wait.Raise(cs.some)
+	wait.Notify(cs.some)
 }
 
 // try posts a job until the URL takes it, and returns the outcome; "": ctx is done, and the next leader begins anew.

@@ -39,7 +39,7 @@ type tubePipeline struct {
 func (c carbontube) listPipelines(context.Context, *struct{}) (*api.Answer[[]tubePipeline], error) {
 	all := []tubePipeline{}
 	for _, p := range c.log.State().Pipelines {
-		if jobs.TakenBy(p.Pipeline) {
+		if jobs.HasJobTap(p.Pipeline) {
 			phases := slices.DeleteFunc(p.Graph.Roles(), func(name string) bool { r, _ := p.Role(name); return !isPhase(r.Kind) })
 			all = append(all, tubePipeline{p.Name, phases})
 		}

@@ -107,8 +107,10 @@ func (m *Manager) askRunning(ctx context.Context) (running map[jobKey][]api.JobS
 	return running, silent
 }
 
-// AnswerWork tells a peer which jobs the roles of this node work on.
-func (m *Manager) AnswerWork(context.Context, struct{}) ([]jobs.Work, error) { return m.running(), nil }
+// HandleWorkQuery tells a peer which jobs the roles of this node work on.
+func (m *Manager) HandleWorkQuery(context.Context, struct{}) ([]jobs.Work, error) {
+	return m.running(), nil
+}
 
 // jobOf is a job as people see it. Unless it is whole, it has only names and figures: a list needs no token.
 func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
@@ -123,12 +125,12 @@ func jobOf(pipeline string, j *consensus.Job, whole bool) api.Job {
 		}
 	}
 	if whole {
-		out.Doc, out.Callback, out.Called = jsonl.Strict(j.Doc), j.Callback, j.Called
+		out.Doc, out.Callback, out.Called = jsonl.FixUnicode(j.Doc), j.Callback, j.Called
 		for _, s := range j.Steps {
 			out.Steps = append(out.Steps, api.JobStep(s))
 		}
 		if j.State == consensus.JobDone {
-			out.Result = jsonl.Strict(resultOf(j.Results))
+			out.Result = jsonl.FixUnicode(resultOf(j.Results))
 		}
 	}
 	return out

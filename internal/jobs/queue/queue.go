@@ -16,7 +16,7 @@ import (
 	"weir/consensus"
 	"weir/consensus/state"
 	"weir/gossip"
-	"weir/internal/base/batch"
+	"weir/internal/base/groupcommit"
 	"weir/internal/base/wait"
 	"weir/internal/jobs"
 	"weir/internal/proposal"
@@ -42,7 +42,7 @@ type Manager struct {
 	peers       *peers.Peers
 	running     func() []jobs.Work // the jobs that the roles of this node work on
 	proposer    proposal.Proposer
-	submissions *batch.Queue[*submission]
+	submissions *groupcommit.Queue[*submission]
 	probes      chan struct{} // a semaphore
 	searches    chan struct{} // length 1: held by the list that searches the backlogs, which needs no token and takes a core
 
@@ -53,7 +53,7 @@ type Manager struct {
 func New(self topology.NodeID, log *consensus.Consensus, members *gossip.Gossip, ps *peers.Peers, running func() []jobs.Work) *Manager {
 	return &Manager{
 		self: self, log: log, members: members, peers: ps, running: running, proposer: proposal.New(log, members),
-		submissions: batch.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
+		submissions: groupcommit.NewQueue(nextEntry), probes: make(chan struct{}, probesMax), searches: make(chan struct{}, 1),
 	}
 }
 
@@ -120,7 +120,7 @@ func (m *Manager) knownJob(ctx context.Context, name string) (pipeline string, j
 		case job != nil:
 			return of, job, nil
 		case !m.log.Quorum():
-			return "", nil, proposal.Leaderless(m.log, m.members) // the leader may know the job
+			return "", nil, proposal.NoLeaderError(m.log, m.members) // the leader may know the job
 		case ctx.Err() != nil:
 			return m.probeJob(context.WithoutCancel(ctx), name)
 		}
@@ -237,7 +237,7 @@ func pipelineOf(s *consensus.State, name string) (p consensus.Pipeline, err erro
 	if err := names.Check(s, name); err != nil {
 		return p, err
 	}
-	if p, _ = s.Pipeline(name); !jobs.TakenBy(p.Pipeline) {
+	if p, _ = s.Pipeline(name); !jobs.HasJobTap(p.Pipeline) {
 		err = api.Misplaced.Errorf("pipeline %s takes no jobs: no role of it has tap: jobs", name)
 	}
 	return p, err

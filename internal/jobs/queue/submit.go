@@ -134,14 +134,14 @@ func (m *Manager) prepare(id string, j api.Submit) (*submission, error) {
 		return nil, err
 	}
 	if !utf8.Valid(j.Doc) {
-		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.Hint(j.Doc))
+		return nil, api.BadData.Errorf("the document is no JSON, since it is not UTF-8%s", jsonl.ErrorHint(j.Doc))
 	}
 	p, err := pipelineOf(m.log.State(), j.Pipeline)
 	if err != nil {
 		return nil, err
 	}
 	if log := m.log; log.Age() > 0 && !log.Quorum() { // the proposal would look for a leader for seconds
-		return nil, proposal.Leaderless(m.log, m.members)
+		return nil, proposal.NoLeaderError(m.log, m.members)
 	}
 	var doc bytes.Buffer // in one line, as a program reads it
 	if err := json.Compact(&doc, j.Doc); err != nil {

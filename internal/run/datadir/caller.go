@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
 	"weir/topology"
 )
 
@@ -23,12 +23,12 @@ const (
 
 // hasCaller reports whether a run on a cluster has used a directory.
 func hasCaller(path string) bool {
-	_, err := os.Lstat(filepath.Join(path, caller.Node, caller.Positions))
+	_, err := os.Lstat(filepath.Join(path, caller.NodeName, caller.PositionsDirName))
 	return err == nil
 }
 
-// Caller makes the folder for a run on a cluster. The directory's secret tells its pipeline from those of other directories.
-func (d *Dir) Caller(secret []byte) (caller.Dir, error) {
+// CreateCallerDir makes the folder for a run on a cluster. The directory's secret tells its pipeline from those of other directories.
+func (d *Dir) CreateCallerDir(secret []byte) (caller.Dir, error) {
 	if d.Path == "" {
 		return caller.Dir{}, nil
 	}
@@ -36,13 +36,13 @@ func (d *Dir) Caller(secret []byte) (caller.Dir, error) {
 	sum := sha256.Sum256(fmt.Appendf(nil, "caller %s %x", name, secret))
 	lasting := fmt.Sprintf("%s-%x", name[:min(len(name), callerNameMax)], sum[:5])
 	pass := topology.PassName(lasting, passMin+rand.IntN(passMax-passMin+1))
-	path := filepath.Join(d.Path, caller.Node)
-	err := os.MkdirAll(filepath.Join(path, caller.Positions), 0o700)
+	path := filepath.Join(d.Path, caller.NodeName)
+	err := os.MkdirAll(filepath.Join(path, caller.PositionsDirName), 0o700)
 	if err == nil {
-		err = errors.Join(wholefile.SyncDir(path), wholefile.SyncDir(d.Path))
+		err = errors.Join(atomicfile.SyncDir(path), atomicfile.SyncDir(d.Path))
 	}
 	if err != nil {
-		return caller.Dir{}, exit.Errorf(exit.Disk, "--data-dir: %w", err)
+		return caller.Dir{}, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return caller.Dir{Path: path, Pipeline: name, Pass: pass}, nil
 }

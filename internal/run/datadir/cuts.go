@@ -8,7 +8,7 @@ import (
 	"weir/internal/plan"
 )
 
-// Plan returns the plan by which the run must go after TakeOver. Its roles may cut their records as an unfinished run did.
+// Plan returns the plan by which the run must go after BeginRun. Its roles may cut their records as an unfinished run did.
 func (d *Dir) Plan() *plan.Plan { return d.plan }
 
 // keepingCuts returns the plan of the directory with the cuts that an unfinished run has left.
@@ -31,5 +31,5 @@ func (d *Dir) keepingCuts(left unfinished) *plan.Plan {
 			begun[r.Name] = r.Records
 		}
 	}
-	return d.plan.KeepingCuts(begun, left.Flow != "" || len(left.Ways) > 0)
+	return d.plan.WithOriginalFraming(begun, left.Flow != "" || len(left.Ways) > 0)
 }

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 )
 
-// RunNode is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
-const RunNode = "run"
+// RunNodeID is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
+const RunNodeID = "run"
 
 // Dir is the data directory of one run. One goroutine uses it.
 type Dir struct {
@@ -37,16 +37,16 @@ func New(path string, p *plan.Plan) (*Dir, error) {
 	entries, _ := os.ReadDir(path) // Lock tells what is wrong with the directory.
 	for _, e := range entries {
 		owner := verbOf(path, e.Name())
-		if owner != "" && owner != verbs[p.Way().Place] {
-			return nil, exit.Errorf(exit.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
+		if owner != "" && owner != verbs[p.RunMode().Place] {
+			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
 		}
 	}
 	return &Dir{Path: path, plan: p}, nil
 }
 
 // verbs has the command that runs a pipeline at each place.
-var verbs = map[plan.Place]string{
-	plan.Standing: "start", plan.OneNode: "run", plan.Processes: "up", plan.Cluster: "run with --join or --on",
+var verbs = map[plan.ExecutionTarget]string{
+	plan.LongRunning: "start", plan.SingleNode: "run", plan.LocalProcesses: "up", plan.RemoteCluster: "run with --join or --on",
 }
 
 // verbOf returns the command that has made an entry of a directory, or "" if that does not show.
@@ -54,15 +54,15 @@ func verbOf(dir, name string) string {
 	_, err := os.Lstat(filepath.Join(dir, name, "node.json"))
 	switch {
 	case name == "node.json", name == "log.restore": // weir cluster restore leaves the second one
-		return verbs[plan.Standing]
-	case name == caller.Node && hasCaller(dir):
-		return verbs[plan.Cluster]
+		return verbs[plan.LongRunning]
+	case name == callerdir.NodeName && hasCaller(dir):
+		return verbs[plan.RemoteCluster]
 	case err != nil:
 		return ""
-	case name == RunNode:
-		return verbs[plan.OneNode]
+	case name == RunNodeID:
+		return verbs[plan.SingleNode]
 	}
-	return verbs[plan.Processes]
+	return verbs[plan.LocalProcesses]
 }
 
 // SecretFile is where the cluster's secret is kept.
@@ -74,11 +74,11 @@ func (d *Dir) Lock() error {
 		return nil
 	}
 	if err := os.MkdirAll(d.Path, 0o700); err != nil {
-		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	f, err := os.OpenFile(filepath.Join(d.Path, "pipeline.json"), os.O_RDWR|os.O_CREATE|os.O_APPEND, 0o600)
 	if err != nil {
-		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
 		_, err = os.Lstat(d.SecretFile())
@@ -87,16 +87,16 @@ func (d *Dir) Lock() error {
 	}
 	f.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		return exit.Errorf(exit.Busy, "data dir %s is in use by another run: wait for its end, or choose another directory", d.Path)
+		return exitcode.Errorf(exitcode.Busy, "data dir %s is in use by another run: wait for its end, or choose another directory", d.Path)
 	}
-	return exit.Errorf(exit.Disk, "--data-dir: lock %s: %w", f.Name(), err)
+	return exitcode.Errorf(exitcode.Disk, "--data-dir: lock %s: %w", f.Name(), err)
 }
 
 // Unlock lets other runs have the directory.
 func (d *Dir) Unlock() { d.noted.Close() }
 
-// Revise calls apply if an earlier run had another pipeline.
-func (d *Dir) Revise(apply func() error) error {
+// ApplyIfChanged calls apply if an earlier run had another pipeline.
+func (d *Dir) ApplyIfChanged(apply func() error) error {
 	if d.Path == "" {
 		return nil
 	}
@@ -110,7 +110,7 @@ func (d *Dir) Revise(apply func() error) error {
 	}
 	if d.Again {
 		if err := errors.Join(d.noted.Truncate(0), d.noted.Sync()); err != nil {
-			return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+			return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 		}
 		if err := apply(); err != nil {
 			return err
@@ -120,10 +120,10 @@ func (d *Dir) Revise(apply func() error) error {
 	return err
 }
 
-// CannotGoOn is the error of a file that cannot continue the run in the directory.
-func (d *Dir) CannotGoOn(why string) error {
+// CannotResumeError is the error of a file that cannot continue the run in the directory.
+func (d *Dir) CannotResumeError(why string) error {
 	if !strings.Contains(why, "--from-start") {
 		why += "; run the earlier file, or start over with --from-start"
 	}
-	return exit.Errorf(exit.Config, "the run in %s cannot go on: %s", d.Path, why)
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, why)
 }

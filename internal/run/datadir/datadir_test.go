@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node"
@@ -54,7 +54,7 @@ const (
 	killed
 )
 
-// TestEditAfterARun checks that weir plan (Preview) and the next run (TakeOver) decide alike, from what the earlier run has stored.
+// TestEditAfterARun checks that weir plan (Preview) and the next run (BeginRun) decide alike, from what the earlier run has stored.
 func TestEditAfterARun(t *testing.T) {
 	const (
 		inFlight = " while records are in flight, so role out could get their lines twice: " +
@@ -67,31 +67,31 @@ func TestEditAfterARun(t *testing.T) {
 	otherOutput := []string{"out.txt", "out.csv, csv: true"}
 	for _, c := range []struct {
 		name      string
-		place     plan.Place
+		place     plan.ExecutionTarget
 		file      string
 		ended     ending
 		edit      []string // pairs of old and new text
 		existing  string   // a file with text that no run has written
 		rejection string   // without the last remedy; "" = the edit is accepted
 	}{
-		{"nothing after a kill", plan.OneNode, summing, killed, nil, "", ""},
-		{"new step", plan.OneNode, copying, finished, newStep, "", ""},
-		{"new step after a kill", plan.OneNode, copying, killed, newStep, "", "role mark is new" + inFlight},
-		{"nothing after a kill on a cluster", plan.Cluster, copying, killed, nil, "", ""},
-		{"new step after a kill on a cluster", plan.Cluster, copying, killed, newStep, "", "role mark is new" + inFlight},
+		{"nothing after a kill", plan.SingleNode, summing, killed, nil, "", ""},
+		{"new step", plan.SingleNode, copying, finished, newStep, "", ""},
+		{"new step after a kill", plan.SingleNode, copying, killed, newStep, "", "role mark is new" + inFlight},
+		{"nothing after a kill on a cluster", plan.RemoteCluster, copying, killed, nil, "", ""},
+		{"new step after a kill on a cluster", plan.RemoteCluster, copying, killed, newStep, "", "role mark is new" + inFlight},
 		{
-			"aggregate after a kill", plan.OneNode, summing, killed, []string{"lines: count", "n: count"}, "",
+			"aggregate after a kill", plan.SingleNode, summing, killed, []string{"lines: count", "n: count"}, "",
 			"role sum has another aggregate.into, and its state was made with the old one: undo that edit",
 		},
 		{
-			"lines from an endless tap", plan.Processes, generating, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
+			"lines from an endless tap", plan.LocalProcesses, generating, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
 			"role in would have records: line instead of block, and begin its input again: write records: block there",
 		},
-		{"new sink", plan.OneNode, copying, finished, newSink, "", ""},
-		{"new sink whose file exists", plan.OneNode, copying, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
-		{"new sink that appends to its file", plan.OneNode, copying, finished, appendingSink, "copy.txt", ""},
-		{"other output", plan.OneNode, copying, finished, otherOutput, "old.csv", ""},
-		{"other output that exists", plan.OneNode, copying, finished, otherOutput, "out.csv", "role out would replace FOLDER/out.csv" + replaces},
+		{"new sink", plan.SingleNode, copying, finished, newSink, "", ""},
+		{"new sink whose file exists", plan.SingleNode, copying, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
+		{"new sink that appends to its file", plan.SingleNode, copying, finished, appendingSink, "copy.txt", ""},
+		{"other output", plan.SingleNode, copying, finished, otherOutput, "old.csv", ""},
+		{"other output that exists", plan.SingleNode, copying, finished, otherOutput, "out.csv", "role out would replace FOLDER/out.csv" + replaces},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			folder := t.TempDir()
@@ -114,12 +114,12 @@ func TestEditAfterARun(t *testing.T) {
 				message = "the run in " + path + " cannot go on: " + rejection
 			}
 
-			if v, err := Preview(path, parse(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parse(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
 			d := lockDir(t, path, planOf(t, folder, text, c.place))
 			defer d.Unlock()
-			checkError(t, d.TakeOver(false, func(string) {}), exit.Config, message)
+			checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, message)
 		})
 	}
 }
@@ -129,20 +129,20 @@ func TestRemovedTapCannotReturn(t *testing.T) {
 	folder := t.TempDir()
 	path := filepath.Join(folder, "d")
 	otherTap := strings.NewReplacer("in ->", "other ->", "in: ", "other: ", "in.txt", "more.txt").Replace(copying)
-	simulateRun(t, path, planOf(t, folder, copying, plan.OneNode), finished)
-	simulateRun(t, path, planOf(t, folder, otherTap, plan.OneNode), finished)
-	d := lockDir(t, path, planOf(t, folder, copying, plan.OneNode))
+	simulateRun(t, path, planOf(t, folder, copying, plan.SingleNode), finished)
+	simulateRun(t, path, planOf(t, folder, otherTap, plan.SingleNode), finished)
+	d := lockDir(t, path, planOf(t, folder, copying, plan.SingleNode))
 	defer d.Unlock()
-	checkError(t, d.TakeOver(false, func(string) {}), exit.Config, "the run in "+path+" cannot go on: role in lost its position when it was removed, "+
+	checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, "the run in "+path+" cannot go on: role in lost its position when it was removed, "+
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start")
 }
 
 func TestDirBelongsToOneCommand(t *testing.T) {
-	commands := map[plan.Place]string{
-		plan.Standing: "start", plan.OneNode: "run", plan.Processes: "up", plan.Cluster: "run with --join or --on",
+	commands := map[plan.ExecutionTarget]string{
+		plan.LongRunning: "start", plan.SingleNode: "run", plan.LocalProcesses: "up", plan.RemoteCluster: "run with --join or --on",
 	}
 	for owner, command := range commands {
-		for _, place := range []plan.Place{plan.OneNode, plan.Processes, plan.Cluster} {
+		for _, place := range []plan.ExecutionTarget{plan.SingleNode, plan.LocalProcesses, plan.RemoteCluster} {
 			t.Run(commands[place]+" after "+command, func(t *testing.T) {
 				path := t.TempDir()
 				writeNodeFiles(t, path, owner)
@@ -151,7 +151,7 @@ func TestDirBelongsToOneCommand(t *testing.T) {
 					message = "data dir " + path + " belongs to weir " + command + ": go on with that command, or choose another directory"
 				}
 				_, err := New(path, planOf(t, path, copying, place))
-				checkError(t, err, exit.Config, message)
+				checkError(t, err, exitcode.Config, message)
 			})
 		}
 	}
@@ -168,9 +168,9 @@ func parse(t *testing.T, folder, text string) *pipefile.File {
 	return f
 }
 
-func planOf(t *testing.T, folder, text string, place plan.Place) *plan.Plan {
+func planOf(t *testing.T, folder, text string, place plan.ExecutionTarget) *plan.Plan {
 	t.Helper()
-	return plan.New(parse(t, folder, text), plan.Way{Place: place, Machine: testMachine, DataDir: true})
+	return plan.New(parse(t, folder, text), plan.RunMode{Place: place, Machine: testMachine, DataDir: true})
 }
 
 func lockDir(t *testing.T, path string, p *plan.Plan) *Dir {
@@ -190,10 +190,10 @@ func simulateRun(t *testing.T, path string, p *plan.Plan, ended ending) {
 	t.Helper()
 	d := lockDir(t, path, p)
 	defer d.Unlock()
-	if err := d.TakeOver(false, func(string) {}); err != nil {
+	if err := d.BeginRun(false, func(string) {}); err != nil {
 		t.Fatal(err)
 	}
-	writeNodeFiles(t, path, p.Way().Place)
+	writeNodeFiles(t, path, p.RunMode().Place)
 	if ended == killed {
 		return
 	}
@@ -204,24 +204,24 @@ func simulateRun(t *testing.T, path string, p *plan.Plan, ended ending) {
 	}
 	var cause error
 	if ended == stopped {
-		cause = exit.ErrInterrupted
+		cause = exitcode.ErrInterrupted
 	}
-	if err := d.Leave(End{Status: status, Complete: ended == finished}, cause); !errors.Is(err, cause) {
+	if err := d.EndRun(RunOutcome{Status: status, Complete: ended == finished}, cause); !errors.Is(err, cause) {
 		t.Fatal(err)
 	}
 }
 
 // writeNodeFiles writes the files by which a directory shows that nodes have run there.
-func writeNodeFiles(t *testing.T, path string, place plan.Place) {
+func writeNodeFiles(t *testing.T, path string, place plan.ExecutionTarget) {
 	t.Helper()
-	if place == plan.Cluster {
-		if err := os.MkdirAll(filepath.Join(path, caller.Node, caller.Positions), 0o700); err != nil {
+	if place == plan.RemoteCluster {
+		if err := os.MkdirAll(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
 	secret := make([]byte, 32)
-	nodeDir := map[plan.Place]string{plan.Standing: ".", plan.OneNode: RunNode, plan.Processes: "work-1"}[place]
+	nodeDir := map[plan.ExecutionTarget]string{plan.LongRunning: ".", plan.SingleNode: RunNodeID, plan.LocalProcesses: "work-1"}[place]
 	writeFile(t, filepath.Join(path, "secret"), hex.EncodeToString(secret))
 	writeFile(t, filepath.Join(path, nodeDir, "node.json"), fmt.Sprintf(`{"cluster":%q}`, node.ClusterOf(secret)))
 	writeFile(t, filepath.Join(path, nodeDir, "lock"), "")
@@ -243,7 +243,7 @@ func checkError(t *testing.T, err error, code int, message string) {
 		}
 		return
 	}
-	if coded, ok := errors.AsType[*exit.Error](err); !ok || coded.Code != code || err.Error() != message {
+	if coded, ok := errors.AsType[*exitcode.Error](err); !ok || coded.Code != code || err.Error() != message {
 		t.Errorf("got the error %v, want %q with exit code %d", err, message, code)
 	}
 }

@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
@@ -12,7 +12,7 @@ import (
 // unless a slow role has halted. Then records are in flight only where results are stored ahead of the checkpoint.
 func (u unfinished) afterInterrupt(before unfinished, pipeline string, st api.Status) unfinished {
 	left := unfinished{Sums: u.Sums, Open: true, Stored: true}
-	p := supervise.PipelineOf(st, pipeline)
+	p := runmonitor.PipelineOf(st, pipeline)
 	halted := slices.ContainsFunc(st.Roles, func(r api.Role) bool { return r.Halted })
 	unacked := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if p.RecordsIn > 0 && !(halted && unacked) {

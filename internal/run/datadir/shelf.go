@@ -8,41 +8,41 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/glob"
+	"weir/internal/exitcode"
 	"weir/node/api"
 	"weir/node/dead"
 )
 
-// Shelf is the dead letters of data dirs whose nodes do not run, as after `weir up`. It answers the same calls as a node, except
+// DeadLetters is the dead letters of data dirs whose nodes do not run, as after `weir up`. It answers the same calls as a node, except
 // replay.
-type Shelf struct {
+type DeadLetters struct {
 	nodes  []string // names of the folders
 	stores []*dead.Store
 }
 
-// ErrNoShelf says that a directory has no file of dead letters.
-var ErrNoShelf = errors.New("no node has kept dead letters there")
+// ErrNoDeadLetters says that a directory has no file of dead letters.
+var ErrNoDeadLetters = errors.New("no node has kept dead letters there")
 
-// OpenShelf opens the letters of the data dir, or of all that are in it.
-func OpenShelf(dir string) (*Shelf, error) {
-	paths := append(glob.In(dir, "dead.db"), glob.In(dir, "*/dead.db")...)
+// OpenDeadLetters opens the letters of the data dir, or of all that are in it.
+func OpenDeadLetters(dir string) (*DeadLetters, error) {
+	paths := append(glob.FindIn(dir, "dead.db"), glob.FindIn(dir, "*/dead.db")...)
 	if len(paths) == 0 {
-		return nil, exit.Errorf(exit.Usage, "--data-dir %s: %w", dir, ErrNoShelf)
+		return nil, exitcode.Errorf(exitcode.Usage, "--data-dir %s: %w", dir, ErrNoDeadLetters)
 	}
 	return openShelf(paths)
 }
 
-func openShelf(paths []string) (*Shelf, error) {
-	s := new(Shelf)
+func openShelf(paths []string) (*DeadLetters, error) {
+	s := new(DeadLetters)
 	for _, path := range paths {
 		store, err := dead.Open(path, false)
 		if err != nil {
 			s.Close()
 			if errors.Is(err, dead.ErrInUse) {
-				return nil, exit.Errorf(exit.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
+				return nil, exitcode.Errorf(exitcode.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
 			}
-			return nil, exit.Errorf(exit.Disk, "%s: %w", path, err)
+			return nil, exitcode.Errorf(exitcode.Disk, "%s: %w", path, err)
 		}
 		s.nodes, s.stores = append(s.nodes, filepath.Base(filepath.Dir(path))), append(s.stores, store)
 	}
@@ -50,7 +50,7 @@ func openShelf(paths []string) (*Shelf, error) {
 }
 
 // Close lets nodes open the letters again.
-func (s *Shelf) Close() {
+func (s *DeadLetters) Close() {
 	for _, store := range s.stores {
 		_ = store.Close() // what was written is on the disk
 	}
@@ -58,7 +58,7 @@ func (s *Shelf) Close() {
 
 // IDs returns the letters that are meant, each with the place of a store that has it. Nodes that have ended may not have compared their
 // letters, so several may have one, or one that another has retired.
-func (s *Shelf) IDs(f dead.Filter) (map[string]int, error) {
+func (s *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
 	at := make(map[string]int)
 	for i, store := range slices.Backward(s.stores) {
 		if err := store.Each(f, func(l dead.Letter) { at[l.ID] = i }); err != nil {
@@ -78,7 +78,7 @@ func (s *Shelf) IDs(f dead.Filter) (map[string]int, error) {
 }
 
 // All returns the letters that are meant, without their reasons.
-func (s *Shelf) All(f dead.Filter) (all []dead.Letter, _ error) {
+func (s *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
 	at, err := s.IDs(f)
 	for i, store := range s.stores {
 		err = errors.Join(err, store.Each(f, func(l dead.Letter) {
@@ -92,7 +92,7 @@ func (s *Shelf) All(f dead.Filter) (all []dead.Letter, _ error) {
 }
 
 // List returns the letters that p means, the newest first.
-func (s *Shelf) List(p api.Pick) (api.Letters, error) {
+func (s *DeadLetters) List(p api.Pick) (api.Letters, error) {
 	out := api.Letters{Letters: []dead.Letter{}}
 	at, err := s.IDs(dead.Filter{Name: p.Name})
 	if err != nil {
@@ -122,9 +122,9 @@ func (s *Shelf) List(p api.Pick) (api.Letters, error) {
 }
 
 // find returns the only letter whose id begins so, and the place of its store.
-func (s *Shelf) find(prefix string) (id string, at int, err error) {
+func (s *DeadLetters) find(prefix string) (id string, at int, err error) {
 	if err := dead.CheckPrefix(prefix); err != nil {
-		return "", 0, exit.With(exit.Usage, err)
+		return "", 0, exitcode.Wrap(exitcode.Usage, err)
 	}
 	places, err := s.IDs(dead.Filter{Prefix: prefix})
 	ids := slices.Sorted(maps.Keys(places))
@@ -132,15 +132,15 @@ func (s *Shelf) find(prefix string) (id string, at int, err error) {
 	case err != nil:
 		return "", 0, err
 	case len(ids) == 0:
-		return "", 0, exit.Errorf(exit.Usage, "there is no dead letter %s", prefix)
+		return "", 0, exitcode.Errorf(exitcode.Usage, "there is no dead letter %s", prefix)
 	case len(ids) > 1:
-		return "", 0, exit.Errorf(exit.Usage, "%s begins several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))
+		return "", 0, exitcode.Errorf(exitcode.Usage, "%s begins several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))
 	}
 	return ids[0], places[ids[0]], nil
 }
 
 // Show returns the first letter that p names, with its body.
-func (s *Shelf) Show(p api.Pick) (out api.Letter, err error) {
+func (s *DeadLetters) Show(p api.Pick) (out api.Letter, err error) {
 	id, at, err := s.find(p.IDs[0])
 	if err != nil {
 		return out, err
@@ -151,7 +151,7 @@ func (s *Shelf) Show(p api.Pick) (out api.Letter, err error) {
 }
 
 // Drop removes the letters that p means.
-func (s *Shelf) Drop(p api.Pick) (out api.Dropped, err error) {
+func (s *DeadLetters) Drop(p api.Pick) (out api.Dropped, err error) {
 	meant := make(map[string]int)
 	if len(p.IDs) == 0 {
 		if meant, err = s.IDs(dead.Filter{Name: p.Name}); err != nil {
@@ -182,7 +182,7 @@ func (s *Shelf) Drop(p api.Pick) (out api.Dropped, err error) {
 }
 
 // partsOf returns the ids of the parts that merges have stored for a replay of some letters.
-func (s *Shelf) partsOf(letters map[string]int) (ids []string, _ error) {
+func (s *DeadLetters) partsOf(letters map[string]int) (ids []string, _ error) {
 	all, err := s.All(dead.Filter{Parts: true})
 	forks := make(map[string]bool)
 	for _, l := range all {
@@ -197,8 +197,8 @@ func (s *Shelf) partsOf(letters map[string]int) (ids []string, _ error) {
 	return ids, err
 }
 
-// Gather moves the letters of nodes that the pipeline file has no more to a node that it has.
-func (s *Shelf) Gather(pipeline string, stays func(node string) bool) error {
+// MoveFromRemovedNodes moves the letters of nodes that the pipeline file has no more to a node that it has.
+func (s *DeadLetters) MoveFromRemovedNodes(pipeline string, stays func(node string) bool) error {
 	to := slices.IndexFunc(s.nodes, stays)
 	for i, store := range s.stores {
 		if to < 0 || stays(s.nodes[i]) {
@@ -214,7 +214,7 @@ func (s *Shelf) Gather(pipeline string, stays func(node string) bool) error {
 				_, err = s.stores[to].Put(l, c)
 			}
 			if err != nil {
-				return exit.Errorf(exit.Disk, "move dead letter %s from %s to %s: %w", id, s.nodes[i], s.nodes[to], err)
+				return exitcode.Errorf(exitcode.Disk, "move dead letter %s from %s to %s: %w", id, s.nodes[i], s.nodes[to], err)
 			}
 		}
 		if _, err := store.Drop(ids...); err != nil {

@@ -10,14 +10,14 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/exit"
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/base/wholefile"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
@@ -26,7 +26,7 @@ import (
 // a run on, so a run that is killed leaves it too.
 type unfinished struct {
 	// Basis is the plan of the run. Releases before 0.5.0 drop it when they write the file, so it is never older than their runs.
-	Basis *plan.Basis `json:"basis,omitempty"`
+	Basis *plan.Fingerprint `json:"basis,omitempty"`
 	// Used and Emitted are as in plan.Progress.
 	Used    []string `json:"used,omitempty"`
 	Emitted []string `json:"emitted,omitempty"`
@@ -60,9 +60,9 @@ type fileStamp struct {
 
 // unfinishedOf is what a run leaves if it is killed.
 func unfinishedOf(p *plan.Plan) unfinished {
-	u := unfinished{Basis: new(p.Basis()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
-	u.Flow, u.Sums, u.Ways = p.Hashes()
-	if !p.Follows() { // Files that are followed or watched are meant to change.
+	u := unfinished{Basis: new(p.Fingerprint()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
+	u.Flow, u.Sums, u.Ways = p.ResumeHashes()
+	if !p.ExpectsGrowingInput() { // Files that are followed or watched are meant to change.
 		files := inputFiles(p.File())
 		u.Files = make(map[string]fileStamp, len(files))
 		for path, info := range files {
@@ -84,13 +84,13 @@ func (u unfinished) doubles(p *plan.Plan, ours unfinished) string {
 	}
 	for _, name := range p.Roles() {
 		r := p.File().Roles[name]
-		if t := kinds.OfTap(r.Tap); len(u.Ways) > 0 && u.moved(ours) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
+		if t := kinds.TapTraits(r.Tap); len(u.Ways) > 0 && u.moved(ours) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
 			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
 		}
 	}
-	for _, tap := range p.Repeaters() {
+	for _, tap := range p.RepeatingTaps() {
 		for role := range p.Downstream(tap) {
-			if s := kinds.OfSink(p.File().Roles[role].Sink); u.Rejected && s.Repeats >= connector.RepeatsOnOtherNode && !s.Upserts {
+			if s := kinds.SinkTraits(p.File().Roles[role].Sink); u.Rejected && s.Repeats >= connector.DuplicatesOnOtherNode && !s.Upserts {
 				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
 					"give only the remaining input to a run with a new --data-dir"
 			}
@@ -132,11 +132,11 @@ func (u unfinished) changedFile(p *plan.Plan, ours unfinished) (_ string, isNew 
 // a live stream, which must be able to restart. So unless the input is known to be finite, only its end shows that it was none.
 func (u unfinished) repeats(p *plan.Plan) (why string, finite bool) {
 	roles := p.File().Roles
-	for _, tap := range p.Repeaters() {
-		for _, role := range p.UpToTotals(tap) { // checkRestarts sees to the totals.
-			if u.Stored && (mayHaveLines(kinds.OfSink(roles[role].Sink)) || p.CountsLive(role) && p.CountsAgain(tap, role)) {
+	for _, tap := range p.RepeatingTaps() {
+		for _, role := range p.DownstreamUntilTotals(tap) { // checkRestarts sees to the totals.
+			if u.Stored && (mayHaveLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
 				stdin, err := os.Stdin.Stat()
-				finite = kinds.OfTap(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
+				finite = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
 				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", finite
 			}
 		}
@@ -147,7 +147,7 @@ func (u unfinished) repeats(p *plan.Plan) (why string, finite bool) {
 // mayHaveLines reports whether a sink that is meant to store each line once may have lines, to which it would add.
 func mayHaveLines(s connector.SinkTraits) bool {
 	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == ""
-	if s.Repeats < connector.RepeatsOnOtherNode || s.Upserts || discards {
+	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || discards {
 		return false
 	}
 	path := cmp.Or(s.File, s.Database)
@@ -162,7 +162,7 @@ func mayHaveLines(s connector.SinkTraits) bool {
 // the records of later files of a glob.
 func mayGrow(f *pipefile.File, path string) bool {
 	for _, role := range f.Roles {
-		if kinds.OfTap(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
+		if kinds.TapTraits(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
 			return true
 		}
 	}
@@ -172,10 +172,10 @@ func mayGrow(f *pipefile.File, path string) bool {
 // afterFailure returns what a failed run leaves, which began as u after a run that had left before. It is pure. The remedy may be
 // another file or input, so only those ways stay fixed on which records may have arrived without an ack.
 func (u unfinished) afterFailure(before unfinished, run *plan.Plan, st api.Status) unfinished {
-	p := supervise.PipelineOf(st, run.Pipeline().Name)
-	badInput := p.ExitCode == exit.Data
+	p := runmonitor.PipelineOf(st, run.Pipeline().Name)
+	badInput := p.ExitCode == exitcode.Data
 	left := unfinished{Sums: u.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
-	counted := p.RecordsIn > 0 && slices.ContainsFunc(run.Roles(), run.CountsLive)
+	counted := p.RecordsIn > 0 && slices.ContainsFunc(run.Roles(), run.CountsIncrementally)
 	left.Stored = before.Stored || p.RecordsOut > 0 || counted
 	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
 	if inFlight || !badInput { // Otherwise this run has come as far as any before it.
@@ -195,10 +195,10 @@ func (u unfinished) afterFailure(before unfinished, run *plan.Plan, st api.Statu
 
 // checkRestarts refuses a run in which a tap starts over while a whole role has its lines, or gets some of them from a replay too.
 func (d *Dir) checkRestarts(replays bool, say func(string)) error {
-	for _, tap := range d.plan.Repeaters() {
+	for _, tap := range d.plan.RepeatingTaps() {
 		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
-			if d.plan.Totals(role) && (replays || d.holds(role, "input.*") || d.left.Open && d.holds(role, "result.*")) {
-				return exit.Errorf(exit.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
+			if d.plan.IsTotaling(role) && (replays || d.holds(role, "input.*") || d.left.Open && d.holds(role, "result.*")) {
+				return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
 					"give all input to a run with --from-start", d.Path, tap, role)
 			}
 		}
@@ -211,16 +211,16 @@ func (d *Dir) checkRestarts(replays bool, say func(string)) error {
 
 // holds reports whether a whole role has lines in such files, on any node.
 func (d *Dir) holds(role, files string) bool {
-	paths := glob.In(d.Path, filepath.Join("*", "whole", d.plan.Pipeline().Name, role, files))
+	paths := glob.FindIn(d.Path, filepath.Join("*", "whole", d.plan.Pipeline().Name, role, files))
 	return slices.ContainsFunc(paths, func(path string) bool {
 		info, err := os.Stat(path)
 		return err == nil && info.Size() > 0
 	})
 }
 
-// TakeOver refuses a file that cannot continue what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
+// BeginRun refuses a file that cannot continue what the last run has left. Otherwise it notes that a run has begun, and Leave must follow.
 // replays says that the run replays dead letters. say is told of warnings.
-func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
+func (d *Dir) BeginRun(replays bool, say func(sentence string)) error {
 	if d.Path == "" {
 		return nil
 	}
@@ -234,9 +234,9 @@ func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 	repeats, finite := left.repeats(d.plan)
 	switch {
 	case verdict.Refusal != "":
-		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s", d.Path, verdict.Refusal)
+		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, verdict.Refusal)
 	case finite:
-		return exit.Errorf(exit.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, repeats)
+		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, repeats)
 	}
 	ours.Basis = &verdict.Basis
 	ours.Emitted = left.within(verdict.Basis, left.Emitted)
@@ -253,8 +253,8 @@ func (d *Dir) TakeOver(replays bool, say func(sentence string)) error {
 // AllFailed reports whether every line has failed in the last run that had any.
 func (d *Dir) AllFailed() bool { return d.left.AllFailed }
 
-// End is how a run has ended.
-type End struct {
+// RunOutcome is how a run has ended.
+type RunOutcome struct {
 	Status    api.Status // It is the last one that had the pipeline.
 	Complete  bool       // All input that can be read is acked, though some of it may have failed.
 	Cut       bool       // A second Ctrl-C killed the nodes.
@@ -262,17 +262,17 @@ type End struct {
 	AllFailed bool       // It is what AllFailed will report in the next run.
 }
 
-// Leave notes what a run leaves that has ended with err. It returns the error of the verb.
-func (d *Dir) Leave(end End, err error) error {
+// EndRun notes what a run leaves that has ended with err. It returns the error of the verb.
+func (d *Dir) EndRun(end RunOutcome, err error) error {
 	if d.Path == "" {
 		return err
 	}
 	ours, used := d.ours, d.ours.Used
 	exact := reached(d.plan, d.left.within(*ours.Basis, d.left.Used), end.Status) // The last status of other ends may be old.
-	begun := supervise.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
+	begun := runmonitor.PipelineOf(end.Status, d.plan.Pipeline().Name).RecordsIn > 0
 	_, failed := errors.AsType[*node.FailedError](err)
-	coded, hasCode := errors.AsType[*exit.Error](err)
-	refused := hasCode && coded.Code == exit.Config || exit.OfProcess(err) == exit.Config
+	coded, hasCode := errors.AsType[*exitcode.Error](err)
+	refused := hasCode && coded.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
 	switch {
 	case end.Complete:
 		ours = unfinished{AllFailed: end.AllFailed}
@@ -285,7 +285,7 @@ func (d *Dir) Leave(end End, err error) error {
 	case failed:
 		ours = ours.afterFailure(d.left, d.plan, end.Status)
 		used = exact
-	case errors.Is(err, exit.ErrInterrupted) && !end.Cut:
+	case errors.Is(err, exitcode.ErrInterrupted) && !end.Cut:
 		ours = ours.afterInterrupt(d.left, d.plan.Pipeline().Name, end.Status)
 	}
 	ours.Basis = d.ours.Basis
@@ -295,7 +295,7 @@ func (d *Dir) Leave(end End, err error) error {
 		ours.Emitted = used
 	}
 	if err == nil && d.repeats != "" && begun {
-		err = exit.Errorf(exit.Config, "lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.repeats)
+		err = exitcode.Errorf(exitcode.Config, "lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.repeats)
 	}
 	return cmp.Or(err, d.save(ours))
 }
@@ -304,8 +304,8 @@ func (d *Dir) unfinishedFile() string { return filepath.Join(d.Path, "unfinished
 
 func (d *Dir) save(u unfinished) error {
 	text, _ := json.Marshal(u) // texts can be encoded
-	if err := wholefile.Replace(d.unfinishedFile(), text, true); err != nil {
-		return exit.Errorf(exit.Disk, "--data-dir: %w", err)
+	if err := atomicfile.Replace(d.unfinishedFile(), text, true); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
 	return nil
 }
@@ -315,7 +315,7 @@ func (d *Dir) save(u unfinished) error {
 func inputFiles(f *pipefile.File) map[string]os.FileInfo {
 	var written []os.FileInfo
 	for _, r := range f.Roles {
-		if info, err := os.Stat(kinds.OfSink(r.Sink).File); err == nil {
+		if info, err := os.Stat(kinds.SinkTraits(r.Sink).File); err == nil {
 			written = append(written, info)
 		}
 	}
@@ -336,7 +336,7 @@ func inputFiles(f *pipefile.File) map[string]os.FileInfo {
 // inputPaths returns the paths that the taps of f name or match.
 func inputPaths(f *pipefile.File) (paths []string) {
 	for _, r := range f.Roles {
-		t := kinds.OfTap(r.Tap)
+		t := kinds.TapTraits(r.Tap)
 		if t.File != "" {
 			paths = append(paths, t.File)
 		}

@@ -12,42 +12,42 @@ import (
 	"path/filepath"
 	"slices"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
-// Preview says whether a file can continue in the directory of `run` or `up`. It changes nothing, and needs no lock.
-func Preview(path string, f *pipefile.File, on plan.Machine) (plan.Verdict, error) {
+// PreviewResume says whether a file can continue in the directory of `run` or `up`. It changes nothing, and needs no lock.
+func PreviewResume(path string, f *pipefile.File, on plan.Machine) (plan.CompareResult, error) {
 	d := &Dir{Path: path}
-	nodes := d.Nodes()
+	nodes := d.NodeIDs()
 	if len(nodes) == 0 {
-		return plan.Verdict{}, exit.Errorf(exit.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
+		return plan.CompareResult{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
 	}
-	way := plan.Way{Place: plan.Processes, Machine: on, DataDir: true}
-	if slices.Contains(nodes, RunNode) {
-		way.Place = plan.OneNode
+	way := plan.RunMode{Place: plan.LocalProcesses, Machine: on, DataDir: true}
+	if slices.Contains(nodes, RunNodeID) {
+		way.Place = plan.SingleNode
 	}
 	if hasCaller(path) {
-		way.Place = plan.Cluster
+		way.Place = plan.RemoteCluster
 	}
 	d.plan = plan.New(f, way)
-	for _, problem := range d.plan.Unresumable() {
-		return plan.Verdict{Refusal: problem.Text}, nil
+	for _, problem := range d.plan.ResumeProblems() {
+		return plan.CompareResult{Refusal: problem.Text}, nil
 	}
 	left, err := d.load()
 	if err != nil {
-		return plan.Verdict{}, err
+		return plan.CompareResult{}, err
 	}
 	d.plan = d.keepingCuts(left)
 	return left.verdict(d.plan, unfinishedOf(d.plan)), nil
 }
 
-// Continues reports after TakeOver whether an earlier run of the same pipeline has used the directory.
-func (d *Dir) Continues() bool {
+// IsResuming reports after BeginRun whether an earlier run of the same pipeline has used the directory.
+func (d *Dir) IsResuming() bool {
 	return d.Again && (d.left.Basis == nil || d.left.Basis.Pipeline == d.ours.Basis.Pipeline)
 }
 
@@ -58,9 +58,9 @@ func (d *Dir) load() (left unfinished, err error) {
 		err = json.Unmarshal(text, &left)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return left, exit.Errorf(exit.Disk, "--data-dir: read %s: %w", d.unfinishedFile(), err)
+		return left, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w", d.unfinishedFile(), err)
 	}
-	if left.Basis == nil && len(d.Nodes()) > 0 { // An earlier release has run here, and has not said how far each role has come.
+	if left.Basis == nil && len(d.NodeIDs()) > 0 { // An earlier release has run here, and has not said how far each role has come.
 		left.Used = d.plan.Roles()
 		if !left.Open {
 			left.Emitted = left.Used
@@ -70,19 +70,19 @@ func (d *Dir) load() (left unfinished, err error) {
 }
 
 // verdict compares what a run has left with a run of p, which begins as ours.
-func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
-	v := plan.Verdict{Basis: *ours.Basis}
+func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.CompareResult {
+	v := plan.CompareResult{Basis: *ours.Basis}
 	why := u.hashesDiffer(ours)
-	var was plan.Basis
+	var was plan.Fingerprint
 	if u.Basis != nil {
 		was = *u.Basis
 		v = plan.Compare(was, u.progress(), *ours.Basis)
 		why = ""
 	}
-	v = v.CheckCuts(was, func(role string) string { return ours.Basis.Roles[role].Records })
+	v = v.CheckFraming(was, func(role string) string { return ours.Basis.Roles[role].Records })
 	why = cmp.Or(why, u.doubles(p, ours), replacesFile(p, v.BeginFiles))
 	if v.Refusal == "" && why != "" {
-		return plan.Verdict{Refusal: why + ", or start over with --from-start"}
+		return plan.CompareResult{Refusal: why + ", or start over with --from-start"}
 	}
 	return v
 }
@@ -90,7 +90,7 @@ func (u unfinished) verdict(p *plan.Plan, ours unfinished) plan.Verdict {
 // replacesFile says which of these sinks has a file with text, and the remedy; "": none has.
 func replacesFile(p *plan.Plan, sinks []string) string {
 	for _, name := range sinks {
-		path := kinds.OfSink(p.File().Roles[name].Sink).File
+		path := kinds.SinkTraits(p.File().Roles[name].Sink).File
 		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
 			return "role " + name + " would replace " + path + " with the results of only the new input: set append: true, move that file away"
 		}
@@ -123,7 +123,7 @@ func (u unfinished) hashesDiffer(ours unfinished) string {
 }
 
 // within returns those of the roles that are in the pipeline of the basis, if they were roles of the same pipeline.
-func (u unfinished) within(b plan.Basis, roles []string) []string {
+func (u unfinished) within(b plan.Fingerprint, roles []string) []string {
 	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
 		_, stays := b.Roles[name]
 		return !stays || u.Basis != nil && u.Basis.Pipeline != b.Pipeline
@@ -132,7 +132,7 @@ func (u unfinished) within(b plan.Basis, roles []string) []string {
 
 // reached returns the roles that have had lines, in earlier runs or in the one that has ended with this status.
 func reached(p *plan.Plan, earlier []string, st api.Status) []string {
-	pipeline := supervise.PipelineOf(st, p.File().Pipeline.Name)
+	pipeline := runmonitor.PipelineOf(st, p.File().Pipeline.Name)
 	var roles []string
 	for _, e := range st.Edges {
 		if e.Pipeline == pipeline.Name && e.DeliveriesTotal > 0 {

@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"weir/consensus"
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/topology"
 )
@@ -14,9 +14,9 @@ import (
 // raftTerm is the key under which raft stores its term (keyCurrentTerm in hashicorp/raft). A node deletes it with its vote.
 const raftTerm = "CurrentTerm"
 
-// Votes reports whether a node of an earlier run may be a voter. The directory must be locked. A node whose log cannot be read counts
+// MayBeVoter reports whether a node of an earlier run may be a voter. The directory must be locked. A node whose log cannot be read counts
 // as a voter, so that it starts and says what is wrong.
-func (d *Dir) Votes(node string) bool {
+func (d *Dir) MayBeVoter(node string) bool {
 	path := filepath.Join(d.Path, node, "log")
 	if _, err := os.Stat(path); d.Path == "" || err != nil {
 		return false
@@ -36,10 +36,10 @@ func (d *Dir) Votes(node string) bool {
 // CheckNodes refuses a run that would wait for a node whose directory is gone. Without its log, the first node would make a cluster of its
 // own. So many voters may be gone that the others have no quorum, and the log does not admit the first boot of a node that has left. Any
 // other node joins anew. The directory must be locked.
-func (d *Dir) CheckNodes(nodes []plan.Node) error {
-	there := d.Nodes()
+func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
+	there := d.NodeIDs()
 	isGone := func(id string) bool { return !slices.Contains(there, id) }
-	if len(there) == 0 || !slices.ContainsFunc(nodes, func(n plan.Node) bool { return isGone(n.ID) }) {
+	if len(there) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isGone(n.ID) }) {
 		return nil
 	}
 	newest := new(consensus.State)
@@ -52,7 +52,7 @@ func (d *Dir) CheckNodes(nodes []plan.Node) error {
 	served := slices.ContainsFunc(newest.Roster, func(n topology.Node) bool { return string(n.ID) == first })
 	lost := slices.DeleteFunc(slices.Clone(newest.Voters), func(id topology.NodeID) bool { return !isGone(string(id)) })
 	switch {
-	case isGone(first) && (served || !slices.ContainsFunc(there, d.Votes)):
+	case isGone(first) && (served || !slices.ContainsFunc(there, d.MayBeVoter)):
 		return d.nodeIsGone(first)
 	case len(lost) > 0 && 2*len(lost) >= len(newest.Voters):
 		return d.nodeIsGone(string(lost[0]))
@@ -66,7 +66,7 @@ func (d *Dir) CheckNodes(nodes []plan.Node) error {
 }
 
 func (d *Dir) nodeIsGone(node string) error {
-	return exit.Errorf(exit.Config, "the run in %s cannot go on: the data of node %s in %s is gone, and the other nodes need it: "+
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: the data of node %s in %s is gone, and the other nodes need it: "+
 		"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node))
 }
 

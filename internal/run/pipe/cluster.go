@@ -7,7 +7,7 @@ import (
 	"os"
 	"strings"
 
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 	"weir/internal/run"
 	"weir/node"
 	"weir/node/spec"
@@ -27,7 +27,7 @@ type shipped struct {
 }
 
 // ship packs the files that the commands name, and those of the patterns.
-func ship(at run.Cluster, work chain.Work, patterns []string) (*shipped, error) {
+func ship(at run.Cluster, work cmdchain.PipeSpec, patterns []string) (*shipped, error) {
 	var texts []string
 	for _, command := range work.Commands {
 		texts = append(texts, command.Text)
@@ -36,7 +36,7 @@ func ship(at run.Cluster, work chain.Work, patterns []string) (*shipped, error) 
 	if err != nil {
 		return nil, err
 	}
-	f := &spec.File{Pipeline: topology.Pipeline{Name: run.Name(name), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
+	f := &spec.File{Pipeline: topology.Pipeline{Name: run.UniquePipelineName(name), Graph: graph}, Files: patterns, Roles: map[string]spec.Role{
 		"input": {Tap: &spec.Tap{Stdin: true}}, roleRun: {Sh: strings.Join(texts, "\n")}, "write": {Sink: &spec.Sink{Stdout: true}},
 	}}
 	if f.Dir, err = os.Getwd(); err != nil {
@@ -46,7 +46,7 @@ func ship(at run.Cluster, work chain.Work, patterns []string) (*shipped, error) 
 		return nil, err
 	}
 	at.Shipment, err = node.Pack(f)
-	return &shipped{at: at, pipeline: f.Pipeline, spec: work.Spec()}, err
+	return &shipped{at: at, pipeline: f.Pipeline, spec: work.Encode()}, err
 }
 
 // runOnCluster runs a pipeline whose tap and sink are in this process, until it fails or ctx is done.

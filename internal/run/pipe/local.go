@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/portion"
 	"weir/internal/base/wait"
-	"weir/internal/chain"
+	"weir/internal/chunksize"
+	"weir/internal/cmdchain"
 	"weir/internal/connector/text"
 	"weir/node/tap"
 	"weir/stream"
@@ -34,7 +34,7 @@ const (
 // has a goroutine, which run waits for.
 type localRun struct {
 	*segment
-	handler  *chain.Handler
+	handler  *cmdchain.Handler
 	in       *os.File
 	slots    chan struct{}             // has a place for each block that runs
 	size     atomic.Int64              // bytes that the commands take in the time for a block
@@ -43,8 +43,8 @@ type localRun struct {
 	warned   sync.Once                 // of that
 
 	sizing sync.Mutex
-	sizer  portion.Sizer // It is used with Config.Divides.
-	ended  chan struct{} // a flag: an attempt has ended
+	sizer  chunksize.Sizer // It is used with Config.Divides.
+	ended  chan struct{}   // a flag: an attempt has ended
 
 	writing sync.Mutex
 	writer  *writer
@@ -55,7 +55,7 @@ func (l *localRun) run(ctx context.Context) {
 	var blocks sync.WaitGroup
 	defer l.writer.Close()
 	defer blocks.Wait()
-	cutter := text.NewSizedCutter(l.cutter)
+	cutter := text.NewAdaptiveSplitter(l.cutter)
 	l.cut = func(ctx context.Context) ([]byte, error) { return cutter.Next(ctx, l.blockSize(), l.buffer) }
 	if l.cfg.Divides && l.cfg.Procs > 1 {
 		l.portion = l.portionOf
@@ -87,13 +87,13 @@ func (l *localRun) run(ctx context.Context) {
 func (l *localRun) portionOf(left int) int {
 	l.sizing.Lock()
 	defer l.sizing.Unlock()
-	return l.sizer.Lines(left, l.cfg.Procs)
+	return l.sizer.NextSize(left, l.cfg.Procs)
 }
 
 // awaitMeasure waits until a process is free, so that the next portion is sized by the newest times. Shortly after the first block began
 // it waits for all processes, since a cheap program needs no others for its first lines.
 func (l *localRun) awaitMeasure(ctx context.Context, began time.Time) {
-	early, cancel := context.WithDeadline(ctx, began.Add(portion.SpreadAfter))
+	early, cancel := context.WithDeadline(ctx, began.Add(chunksize.ParallelizeDelay))
 	defer cancel()
 	for len(l.slots) > 0 && early.Err() == nil {
 		_ = wait.For(early, l.ended)
@@ -109,7 +109,7 @@ func (l *localRun) blockSize() int {
 	if !l.cfg.Pure || l.cfg.RecordMax < stream.RecordBytesMax {
 		return 0
 	}
-	size := min(l.size.Load(), l.blockMax()-text.BlockMax) // The cutter may read so much beyond a block.
+	size := min(l.size.Load(), l.blockMax()-text.DefaultMaxBlockBytes) // The cutter may read so much beyond a block.
 	if left := tap.Unread(l.in); left > 0 {
 		size = min(size, max(left/int64(l.cfg.Procs), size/tailShare))
 	}
@@ -144,14 +144,14 @@ func (l *localRun) work(ctx context.Context, r stream.Record) {
 	later := wait.Backoff{Min: laterMin, Max: laterMax}
 	for {
 		began := time.Now()
-		err := l.handler.Block(ctx, r, toWriter{l, r.ID})
+		err := l.handler.HandleBlock(ctx, r, toWriter{l, r.ID})
 		if err == nil && l.cfg.Divides {
 			l.sizing.Lock()
-			l.sizer.Learn(int(stream.Lines(r.Body[:len(r.Body)-1])), time.Since(began))
+			l.sizer.Observe(int(stream.Lines(r.Body[:len(r.Body)-1])), time.Since(began))
 			l.sizing.Unlock()
 		}
 		<-l.slots
-		wait.Raise(l.ended)
+		wait.Notify(l.ended)
 		if err == nil || ctx.Err() != nil {
 			if !l.cfg.Spans { // Else the block is kept until its output is written.
 				l.recycle(r.Body)

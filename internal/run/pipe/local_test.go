@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 	"weir/internal/tier"
 )
 
@@ -19,7 +19,7 @@ func TestLargeBlocks(t *testing.T) {
 	for _, spans := range []bool{false, true} {
 		got, err := through(t, Config{Pure: true, Spans: spans, RecordMax: 1 << 20, Memory: 64 << 20}, input, func(in []byte) ([]byte, error) {
 			if spans && bytes.Contains(in, []byte("[")) != bytes.Contains(in, []byte("]")) {
-				return in, &chain.Failure{Code: 2}
+				return in, &cmdchain.CommandError{Code: 2}
 			}
 			return in, nil
 		})
@@ -34,7 +34,7 @@ func TestExit75IsNoAttempt(t *testing.T) {
 	var runs atomic.Int32
 	got, err := through(t, Config{}, "a\n", func(in []byte) ([]byte, error) {
 		if runs.Add(1) <= 3 {
-			return in, &chain.Failure{Code: 75}
+			return in, &cmdchain.CommandError{Code: 75}
 		}
 		return in, nil
 	})

@@ -13,7 +13,7 @@ import (
 	"sync"
 
 	"weir/internal/base/wait"
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 	"weir/internal/connector/text"
 	"weir/node/tap"
 	"weir/stream"
@@ -21,14 +21,14 @@ import (
 
 // Config says how a Parallel step runs. All fields but the booleans are needed.
 type Config struct {
-	Commands  []chain.Step // follow each other on each block; all but the last print whole lines
-	Procs     int          // blocks at once
-	Unordered bool         // the outputs of blocks may change places
-	Binary    bool         // the commands take blocks of binary input too
-	Pure      bool         // as of a Step
-	Divides   bool         // the first command is unknown, so its lines may be slow
-	RecordMax int          // bytes of a line that goes into a block
-	Memory    int64        // bytes of records in flight; half as much output may wait for its turn before it goes to a file
+	Commands  []cmdchain.Step // follow each other on each block; all but the last print whole lines
+	Procs     int             // blocks at once
+	Unordered bool            // the outputs of blocks may change places
+	Binary    bool            // the commands take blocks of binary input too
+	Pure      bool            // as of a Step
+	Divides   bool            // the first command is unknown, so its lines may be slow
+	RecordMax int             // bytes of a line that goes into a block
+	Memory    int64           // bytes of records in flight; half as much output may wait for its turn before it goes to a file
 	Log       *slog.Logger
 
 	// Spans says that a value may span lines, as one of JSON does, and that the commands fail on a block that ends within one. From a
@@ -46,10 +46,10 @@ const (
 	blocksMax = 4096
 )
 
-// Parallel returns a step that runs the commands on blocks of lines. Input that is empty, binary or has a line above RecordMax cannot be
+// NewParallelStep returns a step that runs the commands on blocks of lines. Input that is empty, binary or has a line above RecordMax cannot be
 // shared out. Then the commands run once, over all that is left of it.
-func Parallel(cfg Config) chain.Step {
-	return chain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
+func NewParallelStep(cfg Config) cmdchain.Step {
+	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
 		// The tap's share of the memory is a fourth. It holds a block for each process, and one more.
 		block := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
 		cut := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(block)}
@@ -123,7 +123,7 @@ func (s *segment) run(ctx context.Context, in, out *os.File) error {
 		stop(err)
 	}
 	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
-	defer chain.GiveUp(ctx, out)()
+	defer cmdchain.InterruptOnCancel(ctx, out)()
 	if s.cfg.cluster == nil {
 		s.runHere(running, in, w)
 	} else {
@@ -137,7 +137,7 @@ func (s *segment) run(ctx context.Context, in, out *os.File) error {
 
 // runHere runs the commands in this process, until ctx is done.
 func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
-	handler := &chain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
+	handler := &cmdchain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
 	s.spare = make(chan []byte, s.cfg.Procs+1) // So many blocks may end at once.
 	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs), ended: make(chan struct{}, 1)}
 	l.run(ctx)
@@ -145,7 +145,7 @@ func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
 
 // rest runs the commands over the blocks that are still open, and the rest of the input.
 func (s *segment) rest(ctx context.Context, out *os.File) error {
-	steps := slices.Concat([]chain.Step{{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
+	steps := slices.Concat([]cmdchain.Step{{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
 		for _, seq := range slices.Sorted(maps.Keys(s.blocks)) {
 			if _, err := out.Write(s.blocks[seq].body); err != nil {
 				return err
@@ -157,17 +157,17 @@ func (s *segment) rest(ctx context.Context, out *os.File) error {
 		return s.cutter.Rest(ctx, out)
 	}}}, s.cfg.Commands)
 	if s.passed > 0 {
-		steps = append(steps, chain.Step{Pure: true, Run: func(_ context.Context, in, out *os.File) error {
+		steps = append(steps, cmdchain.Step{Pure: true, Run: func(_ context.Context, in, out *os.File) error {
 			_, _ = io.CopyN(io.Discard, in, s.passed) // an error comes again, and an end too
 			_, err := io.Copy(out, in)
 			return err
 		}})
 	}
-	return chain.Run(ctx, nil, out, steps...)
+	return cmdchain.Run(ctx, nil, out, steps...)
 }
 
 // BlockMax is the most bytes of a block, its final newline included.
-func (s *segment) BlockMax() int { return chain.BlockMax(s.cfg.RecordMax) }
+func (s *segment) BlockMax() int { return cmdchain.MaxBlockBytes(s.cfg.RecordMax) }
 
 // Open returns the one reader.
 func (s *segment) Open(context.Context, string, stream.Position) (stream.Reader, error) {
@@ -246,7 +246,7 @@ func (s *segment) await(ctx context.Context, most int) error {
 
 // recycle keeps the buffer of a block for a later one, unless it is the copy of a small block.
 func (s *segment) recycle(block []byte) {
-	if cap(block) > text.BlockMax {
+	if cap(block) > text.DefaultMaxBlockBytes {
 		select {
 		case s.spare <- block:
 		default:
@@ -263,18 +263,18 @@ func (s *segment) spanOf(seq uint64) (at span, open bool) {
 }
 
 // written notes that the sink is done with a block. If the commands failed on it, the run ends there, as it would in a shell.
-func (s *segment) written(seq uint64, failure *chain.Failure) error {
+func (s *segment) written(seq uint64, failure *cmdchain.CommandError) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := s.blocks[seq]
 	if failure != nil && s.cfg.Spans {
 		return tap.ErrNoLines
 	} else if failure != nil {
-		return failure.On(at.firstLine, at.lastLine)
+		return failure.WithLineRange(at.firstLine, at.lastLine)
 	}
 	s.bytes, s.passed = s.bytes-at.bytes, 0
 	delete(s.blocks, seq)
 	s.recycle(at.body)
-	wait.Raise(s.freed)
+	wait.Notify(s.freed)
 	return nil
 }

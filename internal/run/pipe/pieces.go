@@ -5,31 +5,31 @@ import (
 	"errors"
 	"os"
 
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 
 	"weir/node/sink"
 	"weir/node/tap"
 	"weir/stream"
 )
 
-// NewPieces returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
+// NewChunkTap returns a tap that reads f once, in pieces of at most recordMax bytes that end anywhere. A role of mode whole that takes them
 // in order gets f to the byte.
-func NewPieces(f *os.File, recordMax int) *Pieces {
-	return &Pieces{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, chain.PieceBytes))}
+func NewChunkTap(f *os.File, recordMax int) *ChunkTap {
+	return &ChunkTap{cutter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(recordMax, cmdchain.ChunkBytes))}
 }
 
-// Pieces is a tap of bytes.
-type Pieces struct {
+// ChunkTap is a tap of bytes.
+type ChunkTap struct {
 	once
 	cutter *tap.Cutter
 	buf    []byte
 }
 
-func (p *Pieces) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+func (p *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
 	return p, p.open()
 }
 
-func (p *Pieces) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+func (p *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	n, err := p.cutter.Read(ctx, p.buf)
 	p.begun = true
 	return stream.Out{Body: p.buf[:n], Header: sink.Unended()}, nil, err

@@ -15,12 +15,12 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weir/internal/chain"
+	"weir/internal/cmdchain"
 )
 
 // command is a step that prints what f makes of its whole input, and then fails as f does.
-func command(f func(in []byte) ([]byte, error)) chain.Step {
-	return chain.Step{Run: func(_ context.Context, in, out *os.File) error {
+func command(f func(in []byte) ([]byte, error)) cmdchain.Step {
+	return cmdchain.Step{Run: func(_ context.Context, in, out *os.File) error {
 		text, err := io.ReadAll(in)
 		if err != nil {
 			return err
@@ -43,11 +43,11 @@ func through(t *testing.T, cfg Config, input string, f func([]byte) ([]byte, err
 		t.Fatal(err)
 	}
 	defer in.Close()
-	cfg.Commands, cfg.Procs = []chain.Step{command(f)}, 3
+	cfg.Commands, cfg.Procs = []cmdchain.Step{command(f)}, 3
 	cfg.RecordMax, cfg.Memory = cmp.Or(cfg.RecordMax, 1<<10), cmp.Or(cfg.Memory, 1<<20)
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	var got []byte
-	err = chain.Run(t.Context(), in, nil, Parallel(cfg), chain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
+	err = cmdchain.Run(t.Context(), in, nil, NewParallelStep(cfg), cmdchain.Step{Run: func(_ context.Context, in, _ *os.File) (err error) {
 		got, err = io.ReadAll(in)
 		return err
 	}})
@@ -120,11 +120,11 @@ func TestUnorderedKeepsLinesWhole(t *testing.T) {
 func TestFailureEndsTheOutputThere(t *testing.T) {
 	got, err := through(t, Config{}, numbers(1, 3000), func(in []byte) ([]byte, error) {
 		if before, _, bad := bytes.Cut(in, []byte("2000\n")); bad {
-			return before, &chain.Failure{Code: 65, Reason: "bad"}
+			return before, &cmdchain.CommandError{Code: 65, Reason: "bad"}
 		}
 		return in, nil
 	})
-	if f, ok := errors.AsType[*chain.Failure](err); !ok || f.Code != 65 || !strings.HasPrefix(f.Reason, "on lines ") || got != numbers(1, 1999) {
+	if f, ok := errors.AsType[*cmdchain.CommandError](err); !ok || f.Code != 65 || !strings.HasPrefix(f.Reason, "on lines ") || got != numbers(1, 1999) {
 		t.Errorf("%d lines, %v", strings.Count(got, "\n"), err)
 	}
 }
@@ -137,7 +137,7 @@ func TestValueThatSpansBlocks(t *testing.T) {
 	}
 	got, err := through(t, Config{Spans: true}, input, func(in []byte) ([]byte, error) {
 		if bytes.Count(in, []byte("[")) != bytes.Count(in, []byte("]")) {
-			return grow(in), &chain.Failure{Code: 2}
+			return grow(in), &cmdchain.CommandError{Code: 2}
 		}
 		return grow(in), nil
 	})
@@ -151,7 +151,7 @@ func TestWarningSaysWhereTheRestBegins(t *testing.T) {
 	var log strings.Builder
 	_, err := through(t, Config{Spans: true, Log: slog.New(slog.NewTextHandler(&log, nil))}, numbers(1, 3000)+"3001 [\n", func(in []byte) ([]byte, error) {
 		if bytes.Contains(in, []byte("[")) {
-			return nil, &chain.Failure{Code: 2, Reason: string(bytes.Fields(in)[0])}
+			return nil, &cmdchain.CommandError{Code: 2, Reason: string(bytes.Fields(in)[0])}
 		}
 		return in, nil
 	})
@@ -161,9 +161,9 @@ func TestWarningSaysWhereTheRestBegins(t *testing.T) {
 }
 
 func TestEarlyEndStopsUpstream(t *testing.T) {
-	waits := chain.Step{Pure: true, Run: func(ctx context.Context, _, _ *os.File) error { <-ctx.Done(); return ctx.Err() }}
-	head := chain.Step{Run: func(context.Context, *os.File, *os.File) error { return nil }}
-	if err := chain.Run(t.Context(), nil, nil, waits, waits, head); err != nil {
+	waits := cmdchain.Step{Pure: true, Run: func(ctx context.Context, _, _ *os.File) error { <-ctx.Done(); return ctx.Err() }}
+	head := cmdchain.Step{Run: func(context.Context, *os.File, *os.File) error { return nil }}
+	if err := cmdchain.Run(t.Context(), nil, nil, waits, waits, head); err != nil {
 		t.Error(err)
 	}
 }

@@ -4,27 +4,27 @@ import (
 	"context"
 	"os"
 
-	"weir/internal/base/spool"
+	"weir/internal/base/spillbuffer"
 	"weir/node/sink"
 	"weir/stream"
 )
 
-// Together is the sink of several reducers. What the first one prints goes to stdout at once. What each other one prints waits in a file
+// ConcatSink is the sink of several reducers. What the first one prints goes to stdout at once. What each other one prints waits in a file
 // without a name, until Flush.
-type Together struct {
+type ConcatSink struct {
 	stream.Sink // of stdout
 
 	sinks map[[2]uint64]stream.Sink // by source and generation
-	files []*spool.File
+	files []*spillbuffer.File
 }
 
-// NewTogether makes one that writes to stdout.
-func NewTogether() *Together {
-	return &Together{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
+// NewConcatSink makes one that writes to stdout.
+func NewConcatSink() *ConcatSink {
+	return &ConcatSink{Sink: sink.Writer(os.Stdout, "stdout"), sinks: make(map[[2]uint64]stream.Sink)}
 }
 
 // Write gives each run of records to the sink of its source.
-func (t *Together) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
+func (t *ConcatSink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
 	for len(rs) > 0 {
 		from := func(i int) [2]uint64 { return [2]uint64{rs[i].ID.Source, rs[i].ID.Gen} }
 		n := 1
@@ -43,12 +43,12 @@ func (t *Together) Write(ctx context.Context, rs []stream.Record, seen stream.Se
 	return nil
 }
 
-func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
+func (t *ConcatSink) sinkOf(source [2]uint64) (stream.Sink, error) {
 	if len(t.sinks) == 0 {
 		t.sinks[source] = t.Sink
 	}
 	if t.sinks[source] == nil {
-		f := new(spool.File)
+		f := new(spillbuffer.File)
 		if _, err := f.Write(nil); err != nil { // This creates the file. A failure inside the sink could not be retried.
 			return nil, sink.DiskFailed(os.TempDir(), err)
 		}
@@ -59,7 +59,7 @@ func (t *Together) sinkOf(source [2]uint64) (stream.Sink, error) {
 }
 
 // Flush writes what waits. Call it when the node has ended.
-func (t *Together) Flush() (err error) {
+func (t *ConcatSink) Flush() (err error) {
 	for _, f := range t.files {
 		if err == nil {
 			err = f.Drain(os.Stdout)

@@ -7,9 +7,9 @@ import (
 	"fmt"
 	"os"
 
-	"weir/internal/base/size"
-	"weir/internal/base/spool"
-	"weir/internal/chain"
+	"weir/internal/base/bytesize"
+	"weir/internal/base/spillbuffer"
+	"weir/internal/cmdchain"
 	"weir/stream"
 )
 
@@ -31,11 +31,11 @@ type writer struct {
 // output is what has come of a block before its turn.
 type output struct {
 	pieces [][]byte
-	file   spool.File // has what follows the pieces
-	bytes  int64      // of both
-	next   int        // the number of the next piece
+	file   spillbuffer.File // has what follows the pieces
+	bytes  int64            // of both
+	next   int              // the number of the next piece
 	ended  bool
-	failed *chain.Failure
+	failed *cmdchain.CommandError
 }
 
 // Load has nothing: no earlier run has written anything.
@@ -67,9 +67,9 @@ func (s *writer) take(r *stream.Record) error {
 		s.waiting[r.ID.Seq] = o
 	}
 	var number int
-	if number, o.ended, o.failed = chain.PieceOf(r); number != o.next { // the node has dropped it if it is the same again
-		again := &chain.Failure{Code: 1, Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
-		return cmp.Or(o.failed, again).On(at.firstLine, at.lastLine)
+	if number, o.ended, o.failed = cmdchain.ParseChunkHeaders(r); number != o.next { // the node has dropped it if it is the same again
+		again := &cmdchain.CommandError{Code: 1, Reason: "a node was lost in the middle of their output, and the commands printed something else on the next node"}
+		return cmp.Or(o.failed, again).WithLineRange(at.firstLine, at.lastLine)
 	}
 	o.next++
 	if s.cfg.Unordered && !s.begun {
@@ -119,7 +119,7 @@ func (s *writer) keep(o *output, piece []byte) error {
 	}
 	s.spilled += int64(len(piece))
 	if most := spillFactor * s.spill.limit; s.spilled > most {
-		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory", size.Bytes(most))
+		return fmt.Errorf("more than %v of output waits for a slow block: raise --memory", bytesize.Bytes(most))
 	}
 	if _, err := o.file.Write(piece); err != nil {
 		return fmt.Errorf("keep output until its turn: %w: set TMPDIR, or raise --memory", err)
@@ -129,10 +129,10 @@ func (s *writer) keep(o *output, piece []byte) error {
 
 // copyOf copies a piece.
 func copyOf(piece []byte) []byte {
-	if len(piece) < chain.PieceBytes {
+	if len(piece) < cmdchain.ChunkBytes {
 		return bytes.Clone(piece)
 	}
-	return append(chain.NewPiece(), piece...)
+	return append(cmdchain.NewChunk(), piece...)
 }
 
 // write writes what was kept of a block.
@@ -143,7 +143,7 @@ func (s *writer) write(o *output) error {
 		if _, err := s.out.Write(piece); err != nil {
 			return err
 		}
-		chain.FreePiece(piece)
+		cmdchain.FreeChunk(piece)
 	}
 	o.pieces = nil
 	s.spilled -= o.file.Size()

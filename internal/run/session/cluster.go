@@ -7,21 +7,21 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/answers"
+	"weir/internal/responsecache/cachestore"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
 
-// OnCluster runs the pipeline on other machines, as far as its roles can travel. cfg is as for Here.
-func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster) error {
+// RunOnCluster runs the pipeline on other machines, as far as its roles can travel. cfg is as for Here.
+func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, at run.Cluster) error {
 	var out supervisor.Outcome
 	at.Sick = nil // The summary names these nodes.
 	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
 	cfg.Node.Caller = s.caller
-	cfg.Node.AnswersDir = answers.In(s.DataDir)
+	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
 	cfg.Env.RunDir = s.DataDir
 	s.replay.under(s.loggedName())
 	out.Cut = true
@@ -35,10 +35,10 @@ func (s *Session) OnCluster(ctx context.Context, cfg run.Config, at run.Cluster)
 		for len(st.Elections) > 1 && st.Elections[1].CommittedMS < s.Began.UnixMilli() {
 			st.Elections = st.Elections[1:]
 		}
-		p := supervise.PipelineOf(st, s.Name)
+		p := runmonitor.PipelineOf(st, s.Name)
 		out.Last, out.Exact = &st, p.State == "finished"
 		s.nodeCount = max(s.nodeCount, len(st.Nodes))
-		if out.Exact || time.Since(s.lookedAt) >= run.PollEvery {
+		if out.Exact || time.Since(s.lookedAt) >= run.MaxPollInterval {
 			s.note(st, p)
 		}
 		return s.awaitReplay(p, st.Quorum)
@@ -60,7 +60,7 @@ func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
 	counted := s.finished
 	s.finished = !s.replay.busy(s.Socket, quorum)
 	if p.State == "finished" && !counted {
-		return supervise.ErrNotYet
+		return runmonitor.ErrKeepWatching
 	}
 	return nil
 }

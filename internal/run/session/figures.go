@@ -5,14 +5,14 @@ import (
 	"strings"
 
 	"weir/internal/run/supervisor"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 	"weir/topology"
 )
 
-// Figures is what a run tells at its end. The JSON names are stable; null means that there was
+// RunStats is what a run tells at its end. The JSON names are stable; null means that there was
 // nothing to measure.
-type Figures struct {
+type RunStats struct {
 	Pipeline          string           `json:"pipeline"`
 	State             string           `json:"state"` // finished, failed, interrupted
 	Reason            string           `json:"reason,omitempty"`
@@ -38,14 +38,14 @@ type Figures struct {
 	Nodes             int              `json:"nodes"`
 	AtLeast           bool             `json:"at_least,omitempty"` // the nodes could not be asked at the end: counts are of a moment before
 
-	Replayed *ReplayFigures  `json:"replayed,omitempty"` // only with --replay-dead
+	Replayed *ReplayStats    `json:"replayed,omitempty"` // only with --replay-dead
 	Missing  []api.Missing   `json:"missing,omitempty"`
 	Sick     []api.SickNode  `json:"sick_nodes,omitempty"`
 	Calls    []api.RoleCalls `json:"calls,omitempty"`
 }
 
 // leaderGap is how long after k the next leader committed its first entry; false: not yet.
-func leaderGap(elections []api.Election, k supervisor.Kill) (ms int64, ok bool) {
+func leaderGap(elections []api.Election, k supervisor.LeaderKill) (ms int64, ok bool) {
 	for _, e := range elections {
 		if e.Term > k.Term && !k.At.IsZero() {
 			return max(e.CommittedMS-k.At.UnixMilli(), 0), true
@@ -64,14 +64,14 @@ func leaderChanges(elections []api.Election) (changes int) {
 	return changes
 }
 
-// FiguresOf reads a run's figures off the last status seen. It is pure.
-func FiguresOf(st api.Status, pipeline string, k supervisor.Kill) Figures {
-	f := Figures{
+// StatsFromStatus reads a run's figures off the last status seen. It is pure.
+func StatsFromStatus(st api.Status, pipeline string, k supervisor.LeaderKill) RunStats {
+	f := RunStats{
 		Pipeline:      pipeline,
 		P99US:         make(map[string]int64),
 		LeaderChanges: leaderChanges(st.Elections),
 	}
-	p := supervise.PipelineOf(st, pipeline)
+	p := runmonitor.PipelineOf(st, pipeline)
 	f.RecordsIn, f.RecordsOut = p.RecordsIn, p.RecordsOut
 	f.LinesIn, f.LinesOut = p.LinesIn, p.LinesOut
 	f.Duplicates, f.Missing = p.Duplicates, p.Missing
@@ -111,7 +111,7 @@ func FiguresOf(st api.Status, pipeline string, k supervisor.Kill) Figures {
 // allFailed reports whether every line of a run has become a dead letter. The counts alone do not tell, since a role may make many lines
 // of one. Nor does the output, since an aggregate makes a row of nothing. It is pure.
 func allFailed(st api.Status, pipeline string) bool {
-	p := supervise.PipelineOf(st, pipeline)
+	p := runmonitor.PipelineOf(st, pipeline)
 	passedNothing := func(d api.DeadLetters) bool {
 		var edges, records uint64
 		for _, e := range st.Edges {

@@ -7,9 +7,9 @@ import (
 	"os"
 	"slices"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/quota"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/linelimit"
 	"weir/internal/plan"
 	"weir/node"
 	"weir/node/api"
@@ -23,12 +23,12 @@ import (
 
 // limit is what a session knows of --limit, and of the blocks that earlier runs with it have cut short.
 type limit struct {
-	quotas   *quota.Run // It is nil if there is neither.
-	taps     map[string]*quota.Tap
+	quotas   *linelimit.Run // It is nil if there is neither.
+	taps     map[string]*linelimit.Tap
 	inFlight bool // An earlier run has left records in flight.
 
 	caller string // The limit counts the calls of this role. If it is "", it counts the lines of the taps.
-	calls  quota.Calls
+	calls  linelimit.Calls
 
 	idle       bool   // At the last look the taps had stopped, and no record was in flight.
 	deliveries uint64 // The edges had made so many then.
@@ -40,14 +40,14 @@ func (s *Session) checkLimit() error {
 	switch {
 	case s.Limit == 0:
 		return nil
-	case s.Plan.Way().Place != plan.OneNode:
-		return exit.Errorf(exit.Usage, "--limit works only in weir run, without --join and --on")
+	case s.Plan.RunMode().Place != plan.SingleNode:
+		return exitcode.Errorf(exitcode.Usage, "--limit works only in weir run, without --join and --on")
 	case s.ReplayDead:
-		return exit.Errorf(exit.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
+		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
 	}
 	for _, name := range s.Plan.Roles() {
 		if why := s.refusesLimit(name); why != "" {
-			return exit.Errorf(exit.Config, "--limit: role %s %s", s.Plan.File().WrittenName(name), why)
+			return exitcode.Errorf(exitcode.Config, "--limit: role %s %s", s.Plan.File().DeclaredName(name), why)
 		}
 	}
 	return nil
@@ -56,7 +56,7 @@ func (s *Session) checkLimit() error {
 // refusesLimit says why a role cannot pause at a limit; "": it can.
 func (s *Session) refusesLimit(name string) string {
 	kind, roles := s.Plan.Kind(name), s.Plan.File().Roles
-	tap := kinds.OfTap(roles[name].Tap)
+	tap := kinds.TapTraits(roles[name].Tap)
 	switch {
 	case kind == plan.KindTap && (!tap.Resumes || tap.Jobs != nil):
 		return "cannot continue where a run has stopped: write its input to a file, and read that"
@@ -66,7 +66,7 @@ func (s *Session) refusesLimit(name string) string {
 		return ""
 	}
 	for _, after := range s.Plan.Roles() {
-		if s.Plan.Downstream(name)[after] && kinds.OfSink(roles[after].Sink).HoldsAcks {
+		if s.Plan.Downstream(name)[after] && kinds.SinkTraits(roles[after].Sink).HoldsAcks {
 			return "has state, so role " + after + " would not learn when to store what it has collected: write to a file of lines"
 		}
 	}
@@ -76,7 +76,7 @@ func (s *Session) refusesLimit(name string) string {
 // openLimit makes the quotas of the taps.
 func (s *Session) openLimit() (err error) {
 	l := &s.limit
-	l.inFlight = s.Dir.InFlight()
+	l.inFlight = s.Dir.HasRecordsInFlight()
 	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
 	cutsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
 	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), cutsBlocks) {
@@ -86,14 +86,14 @@ func (s *Session) openLimit() (err error) {
 		l.calls.Limit = s.Limit
 		tapLimit = 0
 	}
-	l.quotas, err = quota.Open(s.Dir.BlocksFile(), tapLimit, l.inFlight)
+	l.quotas, err = linelimit.Open(s.Dir.LimitBlocksFile(), tapLimit, l.inFlight)
 	if l.quotas == nil {
 		return err
 	}
-	l.taps = make(map[string]*quota.Tap)
+	l.taps = make(map[string]*linelimit.Tap)
 	for name, r := range roles {
 		if r.Tap != nil {
-			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.OfTap(r.Tap).Endless)
+			l.taps[name] = l.quotas.NewTap(r.Records == plan.Blocks, kinds.TapTraits(r.Tap).Endless)
 		}
 	}
 	return cmp.Or(err, s.checkBacklog())
@@ -101,7 +101,7 @@ func (s *Session) openLimit() (err error) {
 
 // checkBacklog refuses a limit if a role with state may still have any number of lines for a program or an endpoint. No tap holds these back.
 func (s *Session) checkBacklog() error {
-	if s.Limit == 0 || !s.limit.quotas.Pinned() {
+	if s.Limit == 0 || !s.limit.quotas.HasUnloggedBlocksInFlight() {
 		return nil
 	}
 	for _, name := range s.Plan.Roles() {
@@ -110,8 +110,8 @@ func (s *Session) checkBacklog() error {
 		}
 		for _, after := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
 			if kind := s.Plan.Kind(after); kind == plan.KindProgram || kind == plan.KindEndpoint {
-				return exit.Errorf(exit.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
-					s.Plan.File().WrittenName(name), after)
+				return exitcode.Errorf(exitcode.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
+					s.Plan.File().DeclaredName(name), after)
 			}
 		}
 	}
@@ -157,7 +157,7 @@ func (s *Session) sayLimit() (err error) {
 		return nil
 	}
 	if s.limit.caller != "" {
-		s.Verb.Say("role " + s.limit.caller + " has stopped at the --limit, and the next run continues there")
+		s.Verb.Notify("role " + s.limit.caller + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
 		tap := s.limit.taps[name]
@@ -171,18 +171,18 @@ func (s *Session) sayLimit() (err error) {
 		}
 		switch {
 		case record > 0 && taken == 0:
-			err = exit.Errorf(exit.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, whole, record)
+			err = exitcode.Errorf(exitcode.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, whole, record)
 		case record > 0:
-			s.Verb.Say(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, whole))
+			s.Verb.Notify(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, whole))
 		case s.DataDir == "":
-			s.Verb.Say("role " + name + " has stopped at the --limit; with --data-dir, the next run would continue there")
+			s.Verb.Notify("role " + name + " has stopped at the --limit; with --data-dir, the next run would continue there")
 		default:
-			s.Verb.Say("role " + name + " has stopped at the --limit, and the next run continues there")
+			s.Verb.Notify("role " + name + " has stopped at the --limit, and the next run continues there")
 		}
 	}
 	for _, name := range s.Plan.Roles() {
-		if s.Plan.Totals(name) && s.limit.holdsBack(s.Plan, name) && err == nil {
-			s.Verb.Say("role " + s.Plan.File().WrittenName(name) + " gives its result when all its input has been read")
+		if s.Plan.IsTotaling(name) && s.limit.holdsBack(s.Plan, name) && err == nil {
+			s.Verb.Notify("role " + s.Plan.File().DeclaredName(name) + " gives its result when all its input has been read")
 		}
 	}
 	return err
@@ -202,10 +202,10 @@ func (l *limit) holdsBack(p *plan.Plan, role string) bool {
 func (s *Session) leave(err error) error {
 	s.limit.quotas.Close()
 	if s.end.Complete && s.limit.quotas != nil && s.DataDir != "" {
-		_ = os.Remove(s.Dir.BlocksFile()) // Notes of blocks that nobody reads again do no harm.
+		_ = os.Remove(s.Dir.LimitBlocksFile()) // Notes of blocks that nobody reads again do no harm.
 	}
 	if !s.limit.reached {
-		return s.Dir.Leave(s.end, err)
+		return s.Dir.EndRun(s.end, err)
 	}
-	return cmp.Or(err, s.Dir.Pause(s.end.Status))
+	return cmp.Or(err, s.Dir.EndRunAtLimit(s.end.Status))
 }

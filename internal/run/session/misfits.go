@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"strings"
 
-	"weir/internal/base/exit"
 	"weir/internal/connector"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/run/datadir"
 	"weir/node/api"
 )
@@ -17,7 +17,7 @@ import (
 func (s *Session) misfits(p api.Pipeline) error {
 	for _, d := range p.Dead {
 		sink := s.Plan.File().Roles[d.Role].Sink
-		if s.DataDir == "" || d.Letters == 0 || !kinds.OfSink(sink).ReadsJSON {
+		if s.DataDir == "" || d.Letters == 0 || !kinds.SinkTraits(sink).ReadsJSON {
 			continue
 		}
 		count, reason, err := s.countMisfits(d.Role)
@@ -25,9 +25,9 @@ func (s *Session) misfits(p api.Pipeline) error {
 			return fmt.Errorf("read the dead letters: %w", err)
 		}
 		if count > 0 {
-			what, _, _ := strings.Cut(reason, connector.FirstRows)
+			what, _, _ := strings.Cut(reason, connector.InferredSchemaPhrase)
 			rest, _, _ := strings.Cut(reason[len(what):], ": ")
-			return exit.Errorf(exit.Data, "role %s has %s that did not fit the columns which weir guessed (%s%s): %s",
+			return exitcode.Errorf(exitcode.Data, "role %s has %s that did not fit the columns which weir guessed (%s%s): %s",
 				d.Role, api.Plural(count, "dead letter"), what, rest, misfitRemedy(sink))
 		}
 	}
@@ -36,8 +36,8 @@ func (s *Session) misfits(p api.Pipeline) error {
 
 // countMisfits returns the number of such letters of a role, and the reason of one.
 func (s *Session) countMisfits(role string) (count int, reason string, _ error) {
-	shelf, err := datadir.OpenShelf(s.DataDir)
-	if errors.Is(err, datadir.ErrNoShelf) {
+	shelf, err := datadir.OpenDeadLetters(s.DataDir)
+	if errors.Is(err, datadir.ErrNoDeadLetters) {
 		return 0, "", nil
 	}
 	if err != nil {
@@ -46,7 +46,7 @@ func (s *Session) countMisfits(role string) (count int, reason string, _ error) 
 	defer shelf.Close()
 	all, err := shelf.List(api.Pick{Name: s.Name + "/" + role})
 	for _, l := range all.Letters {
-		if strings.Contains(l.Reason, connector.FirstRows) {
+		if strings.Contains(l.Reason, connector.InferredSchemaPhrase) {
 			count++
 			reason = l.Reason
 		}
@@ -56,8 +56,8 @@ func (s *Session) countMisfits(role string) (count int, reason string, _ error) 
 
 // misfitRemedy says how such letters get into the output. Only a single Parquet file takes on other columns.
 func misfitRemedy(sink *kinds.Sink) string {
-	t := kinds.OfSink(sink)
-	key := kinds.Guesses(sink)
+	t := kinds.SinkTraits(sink)
+	key := kinds.ColumnDeclarationKey(sink)
 	name := "list all columns under " + key + " on the sink, and "
 	switch {
 	case key == "":

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/idle"
+	"weir/internal/idlereason"
 	"weir/internal/pipefile"
 	"weir/internal/plan"
 	"weir/node/api"
@@ -16,13 +16,13 @@ func TestRefusal(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := plan.New(f, plan.Way{Place: plan.Processes})
+	p := plan.New(f, plan.RunMode{Place: plan.LocalProcesses})
 	by := func(id string, quorum bool) api.Status {
 		return api.Status{Quorum: quorum, Nodes: []api.Node{{ID: id, NotRunning: map[string]string{"p/b": "it needs gpu"}}}}
 	}
 	refuses, runs := by("b-1", true), api.Status{Quorum: true}
 	other := api.Status{Quorum: true, Nodes: []api.Node{{ID: "a-1", NotRunning: map[string]string{"p/a": "it needs lines"}}}}
-	waits := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": idle.Unplaced}}}}
+	waits := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": idlereason.AwaitingPlacement}}}}
 	const noShard = "this node owns no shard of role b, and stands by"
 	unowned := api.Status{Quorum: true, Nodes: []api.Node{{ID: "b-1", NotRunning: map[string]string{"p/b": noShard}}}}
 	for _, tt := range []struct {
@@ -42,7 +42,7 @@ func TestRefusal(t *testing.T) {
 		var r refusal
 		got, now := "", time.Now()
 		for _, st := range tt.seen {
-			if err := r.check(p, p.Nodes(1), st, now); err != nil {
+			if err := r.check(p, p.LocalNodes(1), st, now); err != nil {
 				got = err.Error()
 			}
 			now = now.Add(refusalWait / 2)

@@ -10,8 +10,8 @@ import (
 	"strconv"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 	"weir/internal/run"
 	"weir/internal/run/datadir"
@@ -32,8 +32,8 @@ type replay struct {
 	err      error
 }
 
-// ReplayFigures is what came of the letters, as the data dir shows it after the run.
-type ReplayFigures struct {
+// ReplayStats is what came of the letters, as the data dir shows it after the run.
+type ReplayStats struct {
 	Letters int `json:"letters"` // that have gone through their roles again
 	Again   int `json:"again"`   // new letters that came of these
 	Of      int `json:"of"`
@@ -45,22 +45,22 @@ func (s *Session) checkReplay() error {
 	switch {
 	case !s.ReplayDead:
 	case s.DataDir == "":
-		return exit.Errorf(exit.Usage, "--replay-dead needs --data-dir: that of the run that has left the dead letters")
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead needs --data-dir: that of the run that has left the dead letters")
 	case s.Job != nil:
-		return exit.Errorf(exit.Usage, "--replay-dead does not go with --submit: a job is done again by submitting it again")
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead does not go with --submit: a job is done again by submitting it again")
 	case err != nil:
-		return exit.Errorf(exit.Usage, "--replay-dead: %s is not the data dir of an earlier run", s.DataDir)
+		return exitcode.Errorf(exitcode.Usage, "--replay-dead: %s is not the data dir of an earlier run", s.DataDir)
 	}
 	return nil
 }
 
 // newReplay finds the letters to replay.
-func newReplay(dir, pipeline string, nodes []plan.Node) (r *replay, err error) {
+func newReplay(dir, pipeline string, nodes []plan.LocalNode) (r *replay, err error) {
 	stays := func(id string) bool {
-		return slices.ContainsFunc(nodes, func(n plan.Node) bool { return n.ID == id })
+		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
 	}
 	r = &replay{dir: dir, pipeline: pipeline, logged: pipeline}
-	err = r.withShelf(func(s *datadir.Shelf) error {
+	err = r.withShelf(func(s *datadir.DeadLetters) error {
 		if r.before, err = s.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
 		}
@@ -68,15 +68,15 @@ func newReplay(dir, pipeline string, nodes []plan.Node) (r *replay, err error) {
 		for _, l := range newest.Letters {
 			r.beforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // the clock may have gone back
 		}
-		return errors.Join(err, s.Gather(pipeline, stays))
+		return errors.Join(err, s.MoveFromRemovedNodes(pipeline, stays))
 	})
 	return r, err
 }
 
 // withShelf calls f with the letters of the data dir, unless no node has a file of letters.
-func (r *replay) withShelf(f func(*datadir.Shelf) error) error {
-	s, err := datadir.OpenShelf(r.dir)
-	if errors.Is(err, datadir.ErrNoShelf) {
+func (r *replay) withShelf(f func(*datadir.DeadLetters) error) error {
+	s, err := datadir.OpenDeadLetters(r.dir)
+	if errors.Is(err, datadir.ErrNoDeadLetters) {
 		return nil
 	} else if err != nil {
 		return err
@@ -118,9 +118,9 @@ func (r *replay) busy(socket string, ready bool) bool {
 }
 
 // replayAll repeats a replay until so many letters are replayed, or a note says why some are not. A replay passes over a keeper that
-// answers late, or that runs and is not yet in the roster. replayAll waits GoOnWait for such a keeper.
+// answers late, or that runs and is not yet in the roster. replayAll waits ResumeTimeout for such a keeper.
 func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, err error) {
-	for deadline := time.Now().Add(GoOnWait); ; time.Sleep(run.PollEvery) {
+	for deadline := time.Now().Add(ResumeTimeout); ; time.Sleep(run.MaxPollInterval) {
 		round, err := ask()
 		sum.Letters += round.Letters
 		sum.Again += round.Again
@@ -129,7 +129,7 @@ func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, er
 		case err != nil, sum.Letters >= want, len(round.Notes) > 0:
 			return sum, err
 		case round.Letters > 0:
-			deadline = time.Now().Add(GoOnWait)
+			deadline = time.Now().Add(ResumeTimeout)
 		case time.Now().After(deadline):
 			for _, id := range round.Silent {
 				sum.Notes = append(sum.Notes, "node "+id+" did not answer, and may keep dead letters")
@@ -140,7 +140,7 @@ func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, er
 }
 
 // end looks at the data dir after the last node has ended, and puts what it finds into the figures. It fails unless all letters are gone.
-func (r *replay) end(figs *Figures, say func(string)) error {
+func (r *replay) end(figs *RunStats, say func(string)) error {
 	if r == nil {
 		return nil
 	}
@@ -148,7 +148,7 @@ func (r *replay) end(figs *Figures, say func(string)) error {
 		<-r.done
 	}
 	left := 0
-	err := r.withShelf(func(s *datadir.Shelf) error {
+	err := r.withShelf(func(s *datadir.DeadLetters) error {
 		kept, err := s.IDs(dead.Filter{Name: r.pipeline})
 		for id := range kept {
 			if _, old := r.before[id]; old {
@@ -161,7 +161,7 @@ func (r *replay) end(figs *Figures, say func(string)) error {
 	if err != nil {
 		return err
 	}
-	figs.Replayed = &ReplayFigures{Letters: len(r.before) - left, Again: r.progress.Again, Of: len(r.before)}
+	figs.Replayed = &ReplayStats{Letters: len(r.before) - left, Again: r.progress.Again, Of: len(r.before)}
 	for _, note := range r.progress.Notes {
 		say(note)
 	}
@@ -170,9 +170,9 @@ func (r *replay) end(figs *Figures, say func(string)) error {
 	case r.err != nil:
 		return fmt.Errorf("replay the dead letters: %w", r.err)
 	case r.progress.Again > 0:
-		return exit.Errorf(exit.Data, "%s came of the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
+		return exitcode.Errorf(exitcode.Data, "%s came of the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
 	case left > 0:
-		return exit.Errorf(exit.Failed, "%s could not be replayed: %s", api.Plural(left, "dead letter"), list)
+		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed: %s", api.Plural(left, "dead letter"), list)
 	}
 	return nil
 }

@@ -8,17 +8,17 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/pipefile"
 	"weir/internal/run"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
 
 const (
-	// GoOnWait is how long a run tries to have a pipeline go on that failed in an earlier run: far longer than its nodes take to start.
-	GoOnWait = 30 * time.Second
+	// ResumeTimeout is how long a run tries to have a pipeline go on that failed in an earlier run: far longer than its nodes take to start.
+	ResumeTimeout = 30 * time.Second
 	// applyWait is how long one try may take.
 	applyWait = 5 * time.Second
 )
@@ -38,7 +38,7 @@ func (s *Session) onFailed(p api.Pipeline, quorum bool) error {
 	switch {
 	case s.resume.version == 0 || p.Version != s.resume.version:
 		return s.failure(p)
-	case time.Since(s.Began) > GoOnWait:
+	case time.Since(s.Began) > ResumeTimeout:
 		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
 	case !p.GoesOn || !quorum:
@@ -56,11 +56,11 @@ func (s *Session) onFailed(p api.Pipeline, quorum bool) error {
 func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), applyWait)
 	defer cancel()
-	rev, addr := Revision(s.Plan.File()), "unix:"+s.Socket
+	rev, addr := NewRevision(s.Plan.File()), "unix:"+s.Socket
 	rev.Version = p.Version
 	var change api.Plan
 	if api.Do(ctx, addr, api.Path("POST /v1/pipelines/%s/plan", p.Name), rev, &change) == nil && change.Refused != "" {
-		return false, s.Dir.CannotGoOn(change.Refused)
+		return false, s.Dir.CannotResumeError(change.Refused)
 	}
 	return api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), rev, &change) == nil, nil
 }
@@ -68,13 +68,13 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 // sayGoesOn tells the user if the pipeline that was replaced had failed.
 func (s *Session) sayGoesOn(p api.Pipeline) {
 	if p.State == "failed" {
-		s.Verb.Say("the run goes on where it had failed: " + p.Reason)
+		s.Verb.Notify("the run goes on where it had failed: " + p.Reason)
 	}
 }
 
 // failure is why the pipeline failed, and what that means for the next run in its data dir.
 func (s *Session) failure(p api.Pipeline) error {
-	if s.DataDir != "" && p.ExitCode != exit.ReaderGone && !strings.Contains(p.Reason, "--from-start") {
+	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && !strings.Contains(p.Reason, "--from-start") {
 		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}
@@ -82,7 +82,7 @@ func (s *Session) failure(p api.Pipeline) error {
 
 // reviseHere starts the node of `run` without roles, and applies the pipeline. With its roles it would at once read on by the old graph.
 func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
-	own = run.Alone(s.Plan.Pipeline(), own)
+	own = run.StandaloneConfig(s.Plan.Pipeline(), own)
 	own.Pipelines, own.HTTP, own.Socket = nil, api.TCP{}, ""
 	n, err := node.New(own)
 	if err != nil {
@@ -90,57 +90,57 @@ func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
 	}
 	look := func(st api.Status) error {
 		if !s.takesFile(st) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
-			return supervise.ErrNotYet // the roster has yet to show this start
+			return runmonitor.ErrKeepWatching // the roster has yet to show this start
 		}
-		p, rev := supervise.PipelineOf(st, s.Name), Revision(s.Plan.File())
+		p, rev := runmonitor.PipelineOf(st, s.Name), NewRevision(s.Plan.File())
 		rev.Version = p.Version
 		switch change, err := n.Apply(ctx, rev); {
 		case change.Refused != "":
-			return s.Dir.CannotGoOn(change.Refused)
+			return s.Dir.CannotResumeError(change.Refused)
 		case err != nil:
 			return err
 		}
 		s.sayGoesOn(p)
-		return supervise.ErrDone
+		return runmonitor.ErrDone
 	}
-	return firstOf(run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, run.Here{Node: n}))
+	return firstOf(run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, run.InProcess{Node: n}))
 }
 
 // reviseProcesses does the same for `up`: it runs all nodes without their roles, until the log has the pipeline.
-func (s *Session) reviseProcesses(ctx context.Context, at run.Processes) error {
+func (s *Session) reviseProcesses(ctx context.Context, at run.LocalProcesses) error {
 	began := time.Now()
 	at.NoRoles, at.FirstArgs, at.Task, at.KillAfter = true, nil, nil, 0
 	look := func(st api.Status) error {
 		serves := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
-		switch p := supervise.PipelineOf(st, s.Name); {
-		case time.Since(began) > GoOnWait:
-			return s.Dir.CannotGoOn("its nodes do not take the changed file")
+		switch p := runmonitor.PipelineOf(st, s.Name); {
+		case time.Since(began) > ResumeTimeout:
+			return s.Dir.CannotResumeError("its nodes do not take the changed file")
 		case s.takesFile(st) && !at.Seen.Missing && !slices.ContainsFunc(st.Nodes, serves):
 			if applied, err := s.applyFile(p); !applied {
-				return cmp.Or(err, supervise.ErrNotYet)
+				return cmp.Or(err, runmonitor.ErrKeepWatching)
 			}
 			s.sayGoesOn(p)
-			return supervise.ErrDone
+			return runmonitor.ErrDone
 		}
-		return supervise.ErrNotYet
+		return runmonitor.ErrKeepWatching
 	}
 	return run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, &at)
 }
 
 func (s *Session) takesFile(st api.Status) bool {
-	return st.Quorum && st.Epoch > 0 && Stores(st, s.Plan.File())
+	return st.Quorum && st.Epoch > 0 && CanStoreEdges(st, s.Plan.File())
 }
 
-// Revision is what is sent of a file.
-func Revision(f *pipefile.File) api.Revision {
+// NewRevision is what is sent of a file.
+func NewRevision(f *pipefile.File) api.Revision {
 	r := api.Revision{Pipeline: f.Pipeline, Programs: make(map[string]string)}
 	for name := range f.Roles {
-		r.Programs[name] = f.Program(name)
+		r.Programs[name] = f.ProgramHash(name)
 	}
 	return r
 }
 
-// Stores reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
-func Stores(st api.Status, f *pipefile.File) bool {
+// CanStoreEdges reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
+func CanStoreEdges(st api.Status, f *pipefile.File) bool {
 	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
 }

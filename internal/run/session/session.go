@@ -14,14 +14,14 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/caller"
-	"weir/internal/base/exit"
-	"weir/internal/base/idle"
+	"weir/internal/callerdir"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/idlereason"
 	"weir/internal/plan"
 	"weir/internal/run/datadir"
 	"weir/internal/run/supervisor"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node"
 	"weir/node/api"
 )
@@ -29,21 +29,21 @@ import (
 // gapWait is how long a finished run waits to learn of the leader after a kill: three times the longest election that we promise.
 const gapWait = 3 * time.Second
 
-// Verb is told how a run goes.
-type Verb interface {
-	// Say tells the user something that does not end the run. Any goroutine may call it.
-	Say(sentence string)
+// Reporter is told how a run goes.
+type Reporter interface {
+	// Notify tells the user something that does not end the run. Any goroutine may call it.
+	Notify(sentence string)
 	// Progress gets a status that has the pipeline p, the number of nodes, and the age of the run.
 	Progress(st api.Status, p api.Pipeline, nodes int, took time.Duration)
 	// Summary is called when all nodes have ended. It gets the last status.
-	Summary(Figures, api.Status, supervisor.Kill) error
+	Summary(RunStats, api.Status, supervisor.LeaderKill) error
 }
 
 // Config says what a verb was asked to do.
 type Config struct {
 	Plan       *plan.Plan
-	Name       string      // The file gives the pipeline this name. On a cluster, the plan has another.
-	Nodes      []plan.Node // They are the processes of `up`, or the one node of `run`.
+	Name       string           // The file gives the pipeline this name. On a cluster, the plan has another.
+	Nodes      []plan.LocalNode // They are the processes of `up`, or the one node of `run`.
 	Began      time.Time
 	DataDir    string // If it is "", nothing is kept.
 	ReplayDead bool
@@ -51,7 +51,7 @@ type Config struct {
 	Limit      int64    // Each tap reads so many lines. If it is 0, all input is read.
 	Forget     []string // These roles lose their remembered answers.
 	Watchdog   *Watchdog
-	Verb       Verb
+	Verb       Reporter
 
 	// Job does the job of --submit, whose end ends the run. If it is nil, the run ends with its taps.
 	Job func(context.Context) error
@@ -59,15 +59,15 @@ type Config struct {
 	FindSecret func(*datadir.Dir) ([]byte, error)
 }
 
-// Session is one run. Call Open, then one of Here, InProcesses and OnCluster, and then Close.
+// Session is one run. Call Open, then one of Here, RunInChildProcesses and RunOnCluster, and then Close.
 type Session struct {
 	Config
 	Dir    *datadir.Dir
 	Socket string // It has the API of the first node.
 
 	secret  []byte
-	caller  caller.Dir // It is the zero value unless a run on a cluster has a data dir.
-	replay  *replay    // It is nil without --replay-dead.
+	caller  callerdir.Dir // It is the zero value unless a run on a cluster has a data dir.
+	replay  *replay       // It is nil without --replay-dead.
 	refusal refusal
 	resume  resume
 	limit   limit
@@ -75,8 +75,8 @@ type Session struct {
 	earlier     outputs
 	earlierRows map[string][]string // See rowsBefore.
 
-	end       datadir.End // Its Status is the last one so far.
-	lookedAt  time.Time   // It is the time of that status, or zero.
+	end       datadir.RunOutcome // Its Status is the last one so far.
+	lookedAt  time.Time          // It is the time of that status, or zero.
 	nodeCount int
 	heldMax   int64 // One node was seen to hold so many bytes.
 	finished  bool  // The last status has said so.
@@ -99,7 +99,7 @@ func Open(cfg Config) (s *Session, err error) {
 	s.earlierRows = s.rowsBefore()
 	err = s.startOver(cfg.FromStart)
 	if err == nil {
-		err = s.Dir.CheckStores(cfg.Nodes)
+		err = s.Dir.CheckShardStores(cfg.Nodes)
 	}
 	if err == nil {
 		err = s.Dir.CheckNodes(cfg.Nodes)
@@ -110,11 +110,11 @@ func Open(cfg Config) (s *Session, err error) {
 	if err == nil {
 		s.secret, err = cfg.FindSecret(s.Dir)
 	}
-	if err == nil && cfg.Plan.Way().Place == plan.Cluster {
-		s.caller, err = s.Dir.Caller(s.secret)
+	if err == nil && cfg.Plan.RunMode().Place == plan.RemoteCluster {
+		s.caller, err = s.Dir.CreateCallerDir(s.secret)
 	}
 	if err == nil {
-		err = s.Dir.TakeOver(s.replay.due(), cfg.Verb.Say)
+		err = s.Dir.BeginRun(s.replay.due(), cfg.Verb.Notify)
 	}
 	if err == nil {
 		err = s.beginTotals()
@@ -131,14 +131,14 @@ func Open(cfg Config) (s *Session, err error) {
 	}
 	s.Plan = s.Dir.Plan()
 	s.earlier = s.earlierOutputs()
-	s.end.Unstarted = s.Plan.Way().Place == plan.Cluster
+	s.end.Unstarted = s.Plan.RunMode().Place == plan.RemoteCluster
 	return s, nil
 }
 
 // Close notes what the run leaves to the next one, and unlocks the data dir. It gets the error of the run, and returns that of the verb.
 func (s *Session) Close(err error) error {
 	defer s.Dir.Unlock()
-	s.Dir.NoteStores()
+	s.Dir.RecordShardStores()
 	return s.leave(err)
 }
 
@@ -155,11 +155,11 @@ func (s *Session) noteHeld(st api.Status) {
 	}
 }
 
-// look judges a status of a run on this machine. It is a supervise.Look that always overrules the state of the pipeline.
-func (s *Session) look(st api.Status, seen supervisor.Seen) error {
-	p, now := supervise.PipelineOf(st, s.Name), time.Now()
+// look judges a status of a run on this machine. It is a runmonitor.StatusHandler that always overrules the state of the pipeline.
+func (s *Session) look(st api.Status, seen supervisor.ProcessInfo) error {
+	p, now := runmonitor.PipelineOf(st, s.Name), time.Now()
 	if p.State == "" && s.lookedAt.IsZero() {
-		return supervise.ErrNotYet
+		return runmonitor.ErrKeepWatching
 	}
 	if p.State == "" {
 		return fmt.Errorf("pipeline %s was removed", p.Name)
@@ -168,20 +168,20 @@ func (s *Session) look(st api.Status, seen supervisor.Seen) error {
 	refused := s.refusal.check(s.Plan, s.Nodes, st, now)
 	switch _, known := leaderGap(st.Elections, seen.Kill); {
 	case p.State == "failed":
-		return cmp.Or(s.onFailed(p, st.Quorum), supervise.ErrNotYet)
+		return cmp.Or(s.onFailed(p, st.Quorum), runmonitor.ErrKeepWatching)
 	case refused != nil:
 		return refused
 	case s.limit.look(st, p):
-		return supervise.ErrDone
+		return runmonitor.ErrDone
 	case s.replay.busy(s.Socket, st.Quorum && !seen.Missing), p.State != "finished":
 		s.finished = false
 	case seen.Kill.Node != "" && !known && now.Sub(seen.Kill.At) < gapWait:
 	case s.finished:
-		return supervise.ErrDone
+		return runmonitor.ErrDone
 	default:
 		s.finished = true // a sink may have counted before the tap did: look once more
 	}
-	return supervise.ErrNotYet
+	return runmonitor.ErrKeepWatching
 }
 
 // conclude tells how a run went whose nodes have all ended, and returns its error.
@@ -192,21 +192,21 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 	}
 	s.end.Cut, s.end.Complete = out.Cut, out.Err == nil && !s.limit.reached
 	st, figs := s.end.Status, s.figures(out)
-	replayErr := s.replay.end(&figs, s.Verb.Say)
+	replayErr := s.replay.end(&figs, s.Verb.Notify)
 	if err := s.Verb.Summary(figs, st, out.Kill); err != nil {
 		return err
 	}
-	p := supervise.PipelineOf(st, s.Name)
+	p := runmonitor.PipelineOf(st, s.Name)
 	unread := node.Unreadable(p)
 	if unread != nil && s.DataDir != "" {
 		unread = fmt.Errorf("%w, and the next run in %s reads what is mended", unread, s.DataDir)
 	}
 	unchanged := figs.LinesIn == 0 && figs.LinesOut == 0 && figs.DeadLetters > 0
 	// Fewer lines may have failed than were read: blank ones are skipped, and a filter or an aggregate may be upstream.
-	s.end.AllFailed = s.Dir.AllFailed() && unchanged || allFailed(st, s.Name) || s.Plan.CutOff(p.FailingRoles)
+	s.end.AllFailed = s.Dir.AllFailed() && unchanged || allFailed(st, s.Name) || s.Plan.AllPathsPassThrough(p.FailingRoles)
 	var useless error
 	if s.Job == nil && s.end.AllFailed {
-		useless = exit.Errorf(exit.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
+		useless = exitcode.Errorf(exitcode.Data, "every line has failed: weir dead list --data-dir %s says why", s.DataDir)
 	}
 	var staleRows error
 	if s.end.Complete {
@@ -217,12 +217,12 @@ func (s *Session) conclude(out supervisor.Outcome) error {
 }
 
 // figures returns the figures of a run that has ended.
-func (s *Session) figures(out supervisor.Outcome) Figures {
-	figs := FiguresOf(s.end.Status, s.Name, out.Kill)
+func (s *Session) figures(out supervisor.Outcome) RunStats {
+	figs := StatsFromStatus(s.end.Status, s.Name, out.Kill)
 	switch err := s.Watchdog.explain(out.Err); {
 	case err == nil:
 		figs.State = "finished"
-	case errors.Is(err, exit.ErrInterrupted):
+	case errors.Is(err, exitcode.ErrInterrupted):
 		figs.State = "interrupted"
 	default:
 		figs.State, figs.Reason = "failed", err.Error()
@@ -237,7 +237,7 @@ func (s *Session) figures(out supervisor.Outcome) Figures {
 // undelivered returns an error if a sink could not finish its output when it closed.
 func (s *Session) undelivered() error {
 	for _, name := range s.Plan.Roles() {
-		check := kinds.OfSink(s.Plan.File().Roles[name].Sink).Delivered
+		check := kinds.SinkTraits(s.Plan.File().Roles[name].Sink).Delivered
 		if check == nil {
 			continue
 		}
@@ -260,7 +260,7 @@ type refusal struct {
 }
 
 // check takes in a status, and returns an error once a refusal has lasted while the cluster had a quorum.
-func (r *refusal) check(p *plan.Plan, own []plan.Node, st api.Status, now time.Time) error {
+func (r *refusal) check(p *plan.Plan, own []plan.LocalNode, st api.Status, now time.Time) error {
 	role, why := refusedRole(p, own, st.Nodes)
 	switch {
 	case role == "" || !st.Quorum:
@@ -268,20 +268,20 @@ func (r *refusal) check(p *plan.Plan, own []plan.Node, st api.Status, now time.T
 	case role != r.role:
 		r.role, r.since = role, now
 	case now.Sub(r.since) >= refusalWait:
-		return exit.Errorf(exit.Config, "role %s cannot run: %s", role, why)
+		return exitcode.Errorf(exitcode.Config, "role %s cannot run: %s", role, why)
 	}
 	return nil
 }
 
 // refusedRole returns the first role that all its nodes refuse, and a reason. A node that has joined by hand, such as a
 // standby, does not count.
-func refusedRole(p *plan.Plan, own []plan.Node, nodes []api.Node) (role, why string) {
+func refusedRole(p *plan.Plan, own []plan.LocalNode, nodes []api.Node) (role, why string) {
 	for _, name := range p.Roles() {
 		var whys []string
 		for _, n := range nodes {
-			serves := p.Way().Place == plan.OneNode && n.ID == datadir.RunNode || slices.Contains(own, plan.Node{ID: n.ID, Role: name})
+			serves := p.RunMode().Place == plan.SingleNode && n.ID == datadir.RunNodeID || slices.Contains(own, plan.LocalNode{ID: n.ID, Role: name})
 			why := n.NotRunning[p.File().Pipeline.Name+"/"+name]
-			if serves && idle.Final(why) {
+			if serves && idlereason.IsPermanent(why) {
 				whys = append(whys, why)
 			}
 		}

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/internal/connector/kinds"
 )
 
@@ -28,11 +28,11 @@ type output struct {
 // earlierOutputs lists the files or objects of the sinks that write several, and get all their lines again.
 func (s *Session) earlierOutputs() outputs {
 	all := make(outputs)
-	if s.Dir.Continues() || s.Plan.Endless() {
+	if s.Dir.IsResuming() || s.Plan.Endless() {
 		return all
 	}
-	for _, name := range s.Plan.Rewriters() {
-		sink := kinds.OfSink(s.Plan.File().Roles[name].Sink)
+	for _, name := range s.Plan.MultiFileSnapshotSinks() {
+		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		var before output
 		if sink.Stored != nil {
 			before.objects, before.err = sink.Stored(context.Background())
@@ -48,7 +48,7 @@ func (s *Session) earlierFiles(sink connector.SinkTraits) map[string]os.FileInfo
 	files := make(map[string]os.FileInfo)
 	for _, path := range filesOf(sink) {
 		info, err := os.Stat(path)
-		if err == nil && info.Mode().IsRegular() && !s.Plan.Reads(path) && len(files) < staleMax {
+		if err == nil && info.Mode().IsRegular() && !s.Plan.ReadsFile(path) && len(files) < staleMax {
 			files[path] = info
 		}
 	}
@@ -58,11 +58,11 @@ func (s *Session) earlierFiles(sink connector.SinkTraits) map[string]os.FileInfo
 // filesOf returns the paths that a reader would take for the output of a sink.
 func filesOf(sink connector.SinkTraits) []string {
 	if sink.Directory != "" {
-		return glob.In("", wildcards(sink.Directory, "{node}")+"/**")
+		return glob.FindIn("", wildcards(sink.Directory, "{node}")+"/**")
 	}
 	shown := strings.ReplaceAll(sink.Shown, "{node}", "*")
-	fits := series.Matcher(sink.File)
-	return slices.DeleteFunc(glob.In("", wildcards(shown, "*")), func(path string) bool { return !fits(path) })
+	fits := fileseries.Matcher(sink.File)
+	return slices.DeleteFunc(glob.FindIn("", wildcards(shown, "*")), func(path string) bool { return !fits(path) })
 }
 
 // wildcards makes a pattern of a name, in which only mark stands for any text.
@@ -77,20 +77,20 @@ func wildcards(name, mark string) string {
 // sayStale names the files and objects that a complete run has left as they were.
 func (s *Session) sayStale(before outputs) {
 	for _, name := range slices.Sorted(maps.Keys(before)) {
-		sink := kinds.OfSink(s.Plan.File().Roles[name].Sink)
+		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
 		subject := "warning: the output of role " + name
 		remedy := "remove those that are stale"
 		objects, err := before[name].staleObjects(sink)
 		switch files := before[name].staleFiles(); {
 		case err != nil:
-			s.Verb.Say(subject + " is not checked for stale objects: " + err.Error())
+			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
 		case len(objects) > 0:
-			s.Verb.Say(subject + " also has objects that this run has not written: " + connector.Some(objects) + "; " + remedy)
+			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
 		case len(files) > 0:
 			if !s.FromStart && sink.Directory == "" {
 				remedy = "--from-start removes those that the pipeline has written"
 			}
-			s.sayShort(subject + " also has files that this run has not written: " + connector.Some(files) + "; " + remedy)
+			s.sayShort(subject + " also has files that this run has not written: " + connector.FormatNames(files) + "; " + remedy)
 		}
 	}
 }

@@ -9,12 +9,12 @@ import (
 	"weir/topology"
 )
 
-// Stranded counts the dead letters that no replay can merge again. Call it when all nodes have ended.
-func (s *Session) Stranded() int {
+// CountUnmergeable counts the dead letters that no replay can merge again. Call it when all nodes have ended.
+func (s *Session) CountUnmergeable() int {
 	if !slices.ContainsFunc(s.Plan.Pipeline().Roles, func(r topology.Role) bool { return r.Gather == topology.GatherParts }) {
 		return 0
 	}
-	shelf, err := datadir.OpenShelf(s.DataDir)
+	shelf, err := datadir.OpenDeadLetters(s.DataDir)
 	if err != nil {
 		return 0 // A replay says what is wrong.
 	}

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
 	"weir/internal/run"
 	"weir/internal/run/supervisor"
 	"weir/node/api"
@@ -47,10 +47,10 @@ func (w *Watchdog) Guard(ctx context.Context, do func(context.Context) error, ab
 		if wait.Sleep(running, w.Timeout) != nil {
 			return
 		}
-		err := exit.Errorf(exit.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.cause(running))
+		err := exitcode.Errorf(exitcode.TimedOut, "the run has not finished within %s: %s", w.Timeout, w.cause(running))
 		w.expired.Store(&err)
 		calls := w.callWait(running)
-		interrupt(run.TimedOut{CallWait: calls})
+		interrupt(run.TimeoutError{CallWait: calls})
 		if wait.Sleep(running, timeoutGrace+calls) == nil {
 			abort(running, err, time.Since(began))
 		}
@@ -63,7 +63,7 @@ func (w *Watchdog) Session() *Session { return w.session.Load() }
 
 // explain replaces an interrupt that the timeout has caused.
 func (w *Watchdog) explain(err error) error {
-	if expired := w.expired.Load(); expired != nil && (errors.Is(err, exit.ErrInterrupted) || errors.Is(err, context.Canceled)) {
+	if expired := w.expired.Load(); expired != nil && (errors.Is(err, exitcode.ErrInterrupted) || errors.Is(err, context.Canceled)) {
 		return *expired
 	}
 	return err
@@ -100,10 +100,10 @@ func (w *Watchdog) callWait(ctx context.Context) (longest time.Duration) {
 	return longest
 }
 
-// LastFigures returns the figures of a run that hangs. Without a status, the counts are 0. Any goroutine may call it.
-func (s *Session) LastFigures(ctx context.Context, err error, took time.Duration) Figures {
+// StatsOfHungRun returns the figures of a run that hangs. Without a status, the counts are 0. Any goroutine may call it.
+func (s *Session) StatsOfHungRun(ctx context.Context, err error, took time.Duration) RunStats {
 	st, _ := api.Get(ctx, "unix:"+s.Socket)
-	figs := FiguresOf(s.onlyOwn(st), s.Name, supervisor.Kill{})
+	figs := StatsFromStatus(s.onlyOwn(st), s.Name, supervisor.LeaderKill{})
 	figs.State = "failed"
 	figs.Reason = err.Error()
 	figs.Seconds = took.Round(time.Millisecond).Seconds()

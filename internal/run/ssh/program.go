@@ -12,8 +12,8 @@ import (
 	"github.com/zeebo/xxh3"
 )
 
-// Verb is the hidden verb that must call Serve. With the argument hash it must print Hash instead.
-const Verb = "on-node"
+// Subcommand is the hidden verb that must call Serve. With the argument hash it must print Hash instead.
+const Subcommand = "on-node"
 
 //go:embed install.sh
 var installScript string
@@ -44,8 +44,8 @@ func openProgram() (*program, error) {
 	return &program{file: file, bytes: n, hash: fmt.Sprintf("%x", sum.Sum128().Bytes())}, nil
 }
 
-// Hash is the name of this program in the cache of a host.
-func Hash() (string, error) {
+// ExecutableHash is the name of this program in the cache of a host.
+func ExecutableHash() (string, error) {
 	p, err := openProgram()
 	if err != nil {
 		return "", err
@@ -63,7 +63,7 @@ func (p *program) script() string {
 		machine = "*"
 	}
 	return strings.NewReplacer(
-		"@HASH@", p.hash, "@BYTES@", strconv.FormatInt(p.bytes, 10), "@VERB@", Verb, "@MARKER@", marker,
+		"@HASH@", p.hash, "@BYTES@", strconv.FormatInt(p.bytes, 10), "@VERB@", Subcommand, "@MARKER@", marker,
 		"@SYSTEM@", strings.ToUpper(runtime.GOOS[:1])+runtime.GOOS[1:], "@MACHINE@", machine, "@TARGET@", runtime.GOOS+"/"+runtime.GOARCH,
 	).Replace(installScript)
 }

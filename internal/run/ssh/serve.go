@@ -51,7 +51,7 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, silence time.
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	log := &terminal.Queue{Out: &terminal.Lines{BytesMax: lineMax, Each: func(line string) { tell(stdout, kindLog, line) }}}
+	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: lineMax, Each: func(line string) { tell(stdout, kindLog, line) }}}
 	defer log.Flush(context.WithoutCancel(ctx), endWait)
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,

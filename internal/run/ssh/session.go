@@ -53,8 +53,8 @@ func login(ctx context.Context, host string, options []string, log func(string))
 	// nodes. The remote command is one word, which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
-	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: s.stdout}
-	cmd.Stderr = &terminal.Lines{BytesMax: lineMax, Each: s.stderr}
+	cmd.Stdout = &terminal.LineWriter{BytesMax: lineMax, Each: s.stdout}
+	cmd.Stderr = &terminal.LineWriter{BytesMax: lineMax, Each: s.stderr}
 	cmd.WaitDelay = logoutWait
 	cmd.Cancel = func() error {
 		if !s.began.Load() { // it may still connect, and not read

@@ -23,7 +23,7 @@ func settingsOf(ctx context.Context, host string) settings {
 	s := make(settings)
 	cmd := exec.CommandContext(ctx, "ssh", "-G", "--", host)
 	cmd.WaitDelay = logoutWait
-	cmd.Stdout = &terminal.Lines{BytesMax: lineMax, Each: func(line string) {
+	cmd.Stdout = &terminal.LineWriter{BytesMax: lineMax, Each: func(line string) {
 		name, value, _ := strings.Cut(line, " ")
 		s[name] = value
 	}}

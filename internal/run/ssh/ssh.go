@@ -33,7 +33,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/node"
 	"weir/topology"
 )
@@ -93,10 +93,10 @@ var errOver = errors.New("the run has ended")
 // The error says why no host works. ctx ends only this call: the nodes run until Close.
 func Start(ctx context.Context, cfg Config) (*Fleet, error) {
 	if len(cfg.Hosts) == 0 || len(cfg.Hosts) > hostsMax {
-		return nil, exit.Errorf(exit.Usage, "--on has %d hosts: give 1 to %d", len(cfg.Hosts), hostsMax)
+		return nil, exitcode.Errorf(exitcode.Usage, "--on has %d hosts: give 1 to %d", len(cfg.Hosts), hostsMax)
 	}
 	if _, err := exec.LookPath("ssh"); err != nil {
-		return nil, exit.Errorf(exit.Unreachable, "--on needs the program ssh, which is not on the PATH")
+		return nil, exitcode.Errorf(exitcode.Unreachable, "--on needs the program ssh, which is not on the PATH")
 	}
 	f := &Fleet{
 		cfg: cfg, late: time.Now().Add(lateWait), coming: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
@@ -153,7 +153,7 @@ func (f *Fleet) Err() error {
 			head = "no host of --on is left"
 		}
 		slices.Sort(f.untold)
-		f.err, f.untold = exit.Errorf(exit.Unreachable, "%s: %s", head, strings.Join(f.untold, "; ")), nil
+		f.err, f.untold = exitcode.Errorf(exitcode.Unreachable, "%s: %s", head, strings.Join(f.untold, "; ")), nil
 	}
 	return f.err
 }

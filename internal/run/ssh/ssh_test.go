@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 	"weir/internal/tier"
 	"weir/topology"
 )
@@ -25,10 +25,10 @@ import (
 // TestMain makes the test program the one that a host runs.
 func TestMain(m *testing.M) {
 	switch strings.Join(os.Args[1:], " ") {
-	case Verb + " hash":
-		hash, _ := Hash()
+	case Subcommand + " hash":
+		hash, _ := ExecutableHash()
 		fmt.Println(hash)
-	case Verb:
+	case Subcommand:
 		_ = Serve(context.Background(), os.Stdin, os.Stdout)
 	default:
 		os.Exit(m.Run())
@@ -140,7 +140,7 @@ func (tr *trial) cached(host string) (names []string) {
 func TestHosts(t *testing.T) {
 	tier.Slow(t)
 	tr := newTrial(t)
-	hash, _ := Hash()
+	hash, _ := ExecutableHash()
 	copied := filepath.Join(cacheOf(t, "a"), hash, "weir")
 	tr.write(copied, "#!/bin/sh\necho damaged")
 	for age := range 4 {
@@ -200,8 +200,8 @@ func TestHosts(t *testing.T) {
 func TestNoHostWorks(t *testing.T) {
 	tr := newTrial(t)
 	_, err := tr.start("down", "other")
-	coded, ok := errors.AsType[*exit.Error](err)
-	if !ok || coded.Code != exit.Unreachable || len(tr.warns) > 0 ||
+	coded, ok := errors.AsType[*exitcode.Error](err)
+	if !ok || coded.Code != exitcode.Unreachable || len(tr.warns) > 0 ||
 		!strings.HasPrefix(err.Error(), "no host of --on works: host down is left out: ssh: no route to down; host other is") {
 		t.Error(err, tr.warns)
 	}

@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/platform"
 	"weir/internal/base/terminal"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
 )
 
@@ -35,11 +35,11 @@ const (
 	outputWait = time.Second
 )
 
-// ReasonPrefix begins the last line of a node that cannot go on, which is no log line.
-const ReasonPrefix = "weir: "
+// FatalErrorPrefix begins the last line of a node that cannot go on, which is no log line.
+const FatalErrorPrefix = "weir: "
 
-// JSONPrefix begins each log line under --log-format json.
-const JSONPrefix = `{"time":`
+// JSONLogPrefix begins each log line under --log-format json.
+const JSONLogPrefix = `{"time":`
 
 // hello is the one line that a child writes on HelloFD: its address once its socket is open, or
 // why it has none.
@@ -50,9 +50,9 @@ type hello struct {
 }
 
 // SendHello writes the hello of a node: its address, or else why it failed. It fails if the supervisor has gone.
-func SendHello(w io.Writer, addr string, failed exit.Error) error {
+func SendHello(w io.Writer, addr string, failed exitcode.Error) error {
 	h := hello{Addr: addr, Exit: failed.Code}
-	if failed.Code != exit.OK {
+	if failed.Code != exitcode.OK {
 		h.Error = failed.Error()
 	}
 	return json.NewEncoder(w).Encode(h)
@@ -60,12 +60,12 @@ func SendHello(w io.Writer, addr string, failed exit.Error) error {
 
 // child is the process of a node. Its fields belong to the fleet's loop.
 type child struct {
-	plan.Node
+	plan.LocalNode
 	cmd    *exec.Cmd
 	gone   bool   // has been waited for
 	killed bool   // by us, on purpose
 	said   string // the last line of its log
-	reason string // why it ended, in its own words: see ReasonPrefix
+	reason string // why it ended, in its own words: see FatalErrorPrefix
 }
 
 // children are the processes of a run in the order of their start, those that have ended included.
@@ -97,7 +97,7 @@ type report struct {
 // start starts the child's process. It returns a function to call in a goroutine: this reports the child's hello and end on out, and
 // returns when the process has ended. The child's log goes to lines. The process dies with the thread that calls start, so call
 // start on the main thread.
-func (c *child) start(secret string, barrier Barrier, lines func(string), out chan<- report) (watch func(), err error) {
+func (c *child) start(secret string, barrier DrainBarrier, lines func(string), out chan<- report) (watch func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
@@ -118,8 +118,8 @@ func (c *child) start(secret string, barrier Barrier, lines func(string), out ch
 		// read from it, so a node that reads stdin stays in it.
 		Setpgid: c.cmd.Stdin == nil,
 	}
-	// Not SIGKILL: a node ends its programs and what these started first (ParentGone).
-	if err := platform.Start(c.cmd, ParentGone); err != nil {
+	// Not SIGKILL: a node ends its programs and what these started first (ParentDeathSignal).
+	if err := platform.Start(c.cmd, ParentDeathSignal); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
 	}
@@ -164,13 +164,13 @@ func (c *child) kill() {
 }
 
 // logWriter returns a writer that calls each with the lines of a child's log.
-func logWriter(each func(string)) *terminal.Lines {
-	return &terminal.Lines{BytesMax: logLineMax, Each: func(line string) { each(strings.TrimRight(line, "\r")) }}
+func logWriter(each func(string)) *terminal.LineWriter {
+	return &terminal.LineWriter{BytesMax: logLineMax, Each: func(line string) { each(strings.TrimRight(line, "\r")) }}
 }
 
-// ParentGone is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is
+// ParentDeathSignal is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is
 // ignored below nohup.
-const ParentGone = syscall.SIGUSR1
+const ParentDeathSignal = syscall.SIGUSR1
 
 // SecretPipe returns the end of a pipe from which a process can read the secret.
 func SecretPipe(secret string) (*os.File, error) {

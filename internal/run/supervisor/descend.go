@@ -8,7 +8,7 @@ import (
 	"weir/internal/base/platform"
 )
 
-// depthMax bounds how many generations below a process KillBelow finds.
+// depthMax bounds how many generations below a process KillDescendants finds.
 const depthMax = 64
 
 // haltWait is the longest wait for processes to stop. One that waits for a dead disk never does.
@@ -18,25 +18,25 @@ const haltWait = 2 * time.Second
 // them started.
 func KillTree(pid int) {
 	halt([]int{pid}, time.Now().Add(haltWait))
-	KillBelow(pid)
+	KillDescendants(pid)
 	_ = syscall.Kill(pid, syscall.SIGKILL) // it has ended: as good
 }
 
-// ExitWithAll ends this process and all that come from it.
-func ExitWithAll(code int) {
-	platform.StopStarting()
-	KillBelow(os.Getpid())
-	platform.KillFamilies()
+// KillDescendantsAndExit ends this process and all that come from it.
+func KillDescendantsAndExit(code int) {
+	platform.BlockFurtherStarts()
+	KillDescendants(os.Getpid())
+	platform.KillAllTrees()
 	os.Exit(code)
 }
 
-// KillBelow kills -9 the descendants of pid, which must not start anything meanwhile. It stops all before it kills one, since the
+// KillDescendants kills -9 the descendants of pid, which must not start anything meanwhile. It stops all before it kills one, since the
 // child of a dead process could not be found. It stops parents first, since one in vfork(2) cannot stop until its child has run.
-func KillBelow(pid int) {
+func KillDescendants(pid int) {
 	deadline := time.Now().Add(haltWait)
 	stopped := make(map[int]bool)
 	for range depthMax {
-		generation := nextGeneration(pid, stopped, platform.Parents())
+		generation := nextGeneration(pid, stopped, platform.ParentPIDs())
 		if len(generation) == 0 {
 			break
 		}
@@ -68,7 +68,7 @@ func halt(pids []int, deadline time.Time) {
 			signalled = append(signalled, pid)
 		}
 	}
-	for !platform.Halted(signalled) && time.Now().Before(deadline) {
+	for !platform.AllStopped(signalled) && time.Now().Before(deadline) {
 		time.Sleep(time.Millisecond)
 	}
 }

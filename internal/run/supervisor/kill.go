@@ -4,8 +4,8 @@ import (
 	"time"
 )
 
-// Kill says which orchestrator was killed, in which term, and when. The zero value is no kill.
-type Kill struct {
+// LeaderKill says which orchestrator was killed, in which term, and when. The zero value is no kill.
+type LeaderKill struct {
 	Node string
 	Term uint64
 	At   time.Time

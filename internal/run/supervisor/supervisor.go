@@ -19,11 +19,11 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/exit"
 	"weir/internal/base/terminal"
 	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
 	"weir/internal/plan"
-	"weir/internal/supervise"
+	"weir/internal/runmonitor"
 	"weir/node/api"
 )
 
@@ -33,28 +33,28 @@ const stopGrace = 5 * time.Second
 // Config describes a run.
 type Config struct {
 	Plan      *plan.Plan
-	Nodes     []plan.Node // from Plan.Nodes; the others join the first
-	NoRoles   bool        // the nodes run without their roles, and the end of any one ends the run
-	Exe       string      // the program that the nodes run
-	Env       []string    // of the nodes
-	Args      []string    // flags of `weir start` for every node
-	FirstArgs []string    // more flags for the first node
-	Secret    string      // of the cluster, in hex
-	Socket    string      // of the first node's API
-	DataDir   string      // holds a directory for each node; "": nothing is kept
+	Nodes     []plan.LocalNode // from Plan.Nodes; the others join the first
+	NoRoles   bool             // the nodes run without their roles, and the end of any one ends the run
+	Exe       string           // the program that the nodes run
+	Env       []string         // of the nodes
+	Args      []string         // flags of `weir start` for every node
+	FirstArgs []string         // more flags for the first node
+	Secret    string           // of the cluster, in hex
+	Socket    string           // of the first node's API
+	DataDir   string           // holds a directory for each node; "": nothing is kept
 	Stdout    io.Writer
 	Console   *terminal.Console
 	Grace     time.Duration // from SIGTERM to SIGKILL; 0: five seconds
 	KillAfter time.Duration // from the first record at a sink to the kill of the orchestrator; 0: no kill
 
 	// Watch and Task each run in a goroutine once all nodes are started, and the end of either ends the run. Task may be nil.
-	Watch func(context.Context, *Fleet) error
+	Watch func(context.Context, *Supervisor) error
 	Task  func(context.Context) error
 }
 
-// Seen is what the supervisor adds to a status.
-type Seen struct {
-	Kill    Kill
+// ProcessInfo is what the supervisor adds to a status.
+type ProcessInfo struct {
+	Kill    LeaderKill
 	Missing bool // a running process is not yet alive in the status, which may still show a node of an earlier run
 }
 
@@ -63,21 +63,21 @@ type Outcome struct {
 	Err     error // nil: it has finished
 	Ended   time.Time
 	Started int // processes
-	Kill    Kill
+	Kill    LeaderKill
 	Last    *api.Status // what the first node said at its end, after Ctrl-C; nil: nothing
 	Exact   bool        // the last status counts all that was read and written
 	Cut     bool        // a second Ctrl-C killed the nodes
 }
 
-// Fleet is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
-type Fleet struct {
+// Supervisor is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
+type Supervisor struct {
 	Config
 	children children
 	join     string // the first node's address
 	spare    string // see dirArgs
 	killer   killer
 	drain    drain
-	barrier  Barrier
+	barrier  DrainBarrier
 	out      Outcome
 	killAll  <-chan time.Time
 
@@ -95,7 +95,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 	}
 	defer barrier.read.Close()
 	defer barrier.write.Close()
-	f := &Fleet{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
+	f := &Supervisor{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
 	defer f.wg.Wait()
 	defer cancel()
@@ -115,7 +115,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 		case <-signals:
 			f.onSignal(ctx)
 		case <-f.killAll:
-			f.Console.Line("weir: some nodes did not end in time and were killed")
+			f.Console.PrintLine("weir: some nodes did not end in time and were killed")
 			f.children.each((*child).kill)
 		}
 	}
@@ -127,7 +127,7 @@ func Run(cfg Config, signals <-chan os.Signal) Outcome {
 }
 
 // inLoop has the loop call do, unless the run ends first.
-func (f *Fleet) inLoop(ctx context.Context, do func()) {
+func (f *Supervisor) inLoop(ctx context.Context, do func()) {
 	select {
 	case f.calls <- do:
 	case <-ctx.Done():
@@ -135,7 +135,7 @@ func (f *Fleet) inLoop(ctx context.Context, do func()) {
 }
 
 // start starts the process of a node. If it cannot, the run stops.
-func (f *Fleet) start(n plan.Node) {
+func (f *Supervisor) start(n plan.LocalNode) {
 	if f.NoRoles {
 		n.Role = ""
 	}
@@ -156,12 +156,12 @@ func (f *Fleet) start(n plan.Node) {
 	} else {
 		args = append(append(args, "--socket", f.Socket), f.FirstArgs...)
 	}
-	c := &child{Node: n, cmd: &exec.Cmd{Path: f.Exe, Args: args, Env: f.Env}}
-	if kinds.OfTap(role.Tap).Stdin {
+	c := &child{LocalNode: n, cmd: &exec.Cmd{Path: f.Exe, Args: args, Env: f.Env}}
+	if kinds.TapTraits(role.Tap).Stdin {
 		c.cmd.Stdin = os.Stdin
 	}
-	if kinds.OfSink(role.Sink).Stdout {
-		c.cmd.Stdout = terminal.Bare(f.Stdout)
+	if kinds.SinkTraits(role.Sink).Stdout {
+		c.cmd.Stdout = terminal.Unwrap(f.Stdout)
 	}
 	log := func(text string) { f.calls <- func() { f.onLine(c, text) } } // The loop ends only after the child's output has.
 	watch, err := c.start(f.Secret, f.barrier, log, f.reports)
@@ -174,9 +174,9 @@ func (f *Fleet) start(n plan.Node) {
 }
 
 // onHello starts the other nodes once the first has an address to join.
-func (f *Fleet) onHello(ctx context.Context, c *child, h *hello) {
+func (f *Supervisor) onHello(ctx context.Context, c *child, h *hello) {
 	if h.Error != "" {
-		f.stop(exit.With(h.Exit, errors.New(h.Error)))
+		f.stop(exitcode.Wrap(h.Exit, errors.New(h.Error)))
 	}
 	if c != f.children[0] || f.stopping() {
 		return
@@ -202,8 +202,8 @@ func (f *Fleet) onHello(ctx context.Context, c *child, h *hello) {
 
 // Observe shows the fleet a status. Once the run is stopping, it waits for the end of ctx and fails: such figures are of nodes that are
 // about to end.
-func (f *Fleet) Observe(ctx context.Context, st api.Status) (Seen, error) {
-	seen := make(chan Seen, 1) // length 1: ctx may have ended
+func (f *Supervisor) Observe(ctx context.Context, st api.Status) (ProcessInfo, error) {
+	seen := make(chan ProcessInfo, 1) // length 1: ctx may have ended
 	f.inLoop(ctx, func() {
 		if !f.stopping() {
 			seen <- f.onStatus(st)
@@ -213,28 +213,28 @@ func (f *Fleet) Observe(ctx context.Context, st api.Status) (Seen, error) {
 	case s := <-seen:
 		return s, nil
 	case <-ctx.Done():
-		return Seen{}, ctx.Err()
+		return ProcessInfo{}, ctx.Err()
 	}
 }
 
 // onStatus kills the orchestrator if that is due.
-func (f *Fleet) onStatus(st api.Status) Seen {
-	p := supervise.PipelineOf(st, f.Plan.File().Pipeline.Name)
+func (f *Supervisor) onStatus(st api.Status) ProcessInfo {
+	p := runmonitor.PipelineOf(st, f.Plan.File().Pipeline.Name)
 	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
-		c.killed, f.killer, f.out.Kill = true, killer{}, Kill{Node: c.ID, Term: st.Term, At: time.Now()}
+		c.killed, f.killer, f.out.Kill = true, killer{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
-		f.Console.Line(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
+		f.Console.PrintLine(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
 	}
 	missing := f.children.running(func(c *child) bool {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.ID && n.PID == c.cmd.Process.Pid && n.State == "alive" })
 	})
-	return Seen{Kill: f.out.Kill, Missing: len(missing) > 0}
+	return ProcessInfo{Kill: f.out.Kill, Missing: len(missing) > 0}
 }
 
 // onEnd judges the end of a process: a role may lose nodes as long as it has one.
-func (f *Fleet) onEnd(c *child, err error) {
+func (f *Supervisor) onEnd(c *child, err error) {
 	c.gone = true
-	how, code := "was drained", exit.OfProcess(err) // by weir drain or a signal: no node ends well by itself
+	how, code := "was drained", exitcode.FromProcessError(err) // by weir drain or a signal: no node ends well by itself
 	if err != nil {
 		how = "ended: " + err.Error()
 	}
@@ -249,25 +249,25 @@ func (f *Fleet) onEnd(c *child, err error) {
 		}
 	case f.drain.begun && (f.isTap(c) || slices.Contains(f.drain.emitting, c)):
 		f.drainOn()
-	case code == exit.ReaderGone:
-		f.stop(exit.With(code, nil))
+	case code == exitcode.BrokenPipe:
+		f.stop(exitcode.Wrap(code, nil))
 	case f.keepsSums(c.Role):
 		f.restart(c, how, why)
 	case f.NoRoles, last && c.reason != "":
-		f.stop(exit.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.reason, how)))
+		f.stop(exitcode.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.reason, how)))
 	case last:
 		if err != nil && c.said != "" {
 			how += ": " + c.said
 		}
-		f.stop(exit.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, how))
+		f.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, how))
 	case !c.killed:
-		f.Console.Line(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, why))
+		f.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, why))
 	}
 }
 
 // onLine shows a line of a node's log; the reason of its end is kept for the node's end.
-func (f *Fleet) onLine(c *child, text string) {
-	if reason, ok := strings.CutPrefix(text, ReasonPrefix); ok {
+func (f *Supervisor) onLine(c *child, text string) {
+	if reason, ok := strings.CutPrefix(text, FatalErrorPrefix); ok {
 		c.reason = reason
 		return
 	}
@@ -276,21 +276,21 @@ func (f *Fleet) onLine(c *child, text string) {
 }
 
 // log shows a line behind the name of its node. A JSON object has that name as a field, and stays as it is.
-func (f *Fleet) log(c *child, text string) {
-	if strings.HasPrefix(text, JSONPrefix) {
-		f.Console.Line(text)
+func (f *Supervisor) log(c *child, text string) {
+	if strings.HasPrefix(text, JSONLogPrefix) {
+		f.Console.PrintLine(text)
 		return
 	}
-	widest := slices.MaxFunc(f.Nodes, func(a, b plan.Node) int { return len(a.ID) - len(b.ID) })
-	f.Console.Line(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
+	widest := slices.MaxFunc(f.Nodes, func(a, b plan.LocalNode) int { return len(a.ID) - len(b.ID) })
+	f.Console.PrintLine(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
 }
 
-func (f *Fleet) isTap(c *child) bool { return f.Plan.Kind(c.Role) == plan.KindTap }
+func (f *Supervisor) isTap(c *child) bool { return f.Plan.Kind(c.Role) == plan.KindTap }
 
-func (f *Fleet) stopping() bool { return f.killAll != nil }
+func (f *Supervisor) stopping() bool { return f.killAll != nil }
 
 // stop ends all nodes. The first reason stays.
-func (f *Fleet) stop(err error) {
+func (f *Supervisor) stop(err error) {
 	if !f.stopping() {
 		f.out.Err, f.out.Ended, f.killAll = err, time.Now(), time.After(cmp.Or(f.Grace, stopGrace))
 		if !f.NoRoles { // Such nodes run to store a change, which may still be on its way to them.

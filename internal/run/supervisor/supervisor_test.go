@@ -24,8 +24,8 @@ func TestNextGeneration(t *testing.T) {
 // A leader whose loss would end the run is not killed.
 func TestFleetSparesTheTap(t *testing.T) {
 	var all children
-	for _, n := range []plan.Node{{ID: "in-1", Role: "in"}, {ID: "work-1", Role: "work"}, {ID: "work-2", Role: "work"}, {ID: "out-1", Role: "out"}} {
-		all = append(all, &child{Node: n})
+	for _, n := range []plan.LocalNode{{ID: "in-1", Role: "in"}, {ID: "work-1", Role: "work"}, {ID: "work-2", Role: "work"}, {ID: "out-1", Role: "out"}} {
+		all = append(all, &child{LocalNode: n})
 	}
 	k := killer{after: 1, ripe: true}
 	for leader, want := range map[string]*child{"": nil, "in-1": nil, "out-1": nil, "nobody": nil, "work-1": all[1]} {

@@ -69,7 +69,7 @@ func (f *failures) of(id stream.ID) (lines stream.FailedLines, err error) {
 	}
 	var d decoder
 	prefix := key(keyFailed, id.Source, id.Gen, id.Seq, id.Path)
-	err = f.store.Scan(prefix, store.After(prefix), func(_, value []byte) bool {
+	err = f.store.Scan(prefix, store.PrefixEnd(prefix), func(_, value []byte) bool {
 		d.rest = bytes.Clone(value)
 		index := int(d.number())
 		reason := errors.New(string(d.text()))

@@ -181,7 +181,7 @@ func (in *instance) transact(ctx context.Context, fill func(*Tx) error) error {
 // setDueLocked has the operator advance soon.
 func (in *instance) setDueLocked() {
 	in.due = true
-	wait.Raise(in.wake)
+	wait.Notify(in.wake)
 }
 
 // halt ends the instance, and waits until its caller is stopped. Only Run reports the error, so that no record is blamed for it.

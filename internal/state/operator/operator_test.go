@@ -24,7 +24,7 @@ func (echo) Apply(_ context.Context, tx *Tx, rs []stream.Record) error {
 	for i, r := range rs {
 		switch string(r.Body) {
 		case "bad":
-			tx.Fail(i, stream.FailedLine{Index: 3, Body: r.Body, Err: errors.New("it is bad")})
+			tx.FailLine(i, stream.FailedLine{Index: 3, Body: r.Body, Err: errors.New("it is bad")})
 		case "stamp":
 			tx.Stamp(r.Body)
 		default:
@@ -47,7 +47,7 @@ type rig struct {
 
 func inRig(t *testing.T, test func(*rig)) {
 	synctest.Test(t, func(t *testing.T) {
-		st := store.Memory()
+		st := store.OpenInMemory()
 		defer st.Close()
 		r := &rig{T: t, store: st}
 		r.start()

@@ -77,7 +77,7 @@ func (o *outbox) add(pages []page) {
 		o.unread = append(o.unread, p)
 		o.bytes += p.bytes
 		o.next = p.end
-		wait.Raise(o.news)
+		wait.Notify(o.news)
 	}
 }
 
@@ -86,7 +86,7 @@ func (o *outbox) setComplete(complete bool) {
 	defer o.mu.Unlock()
 	o.complete = complete
 	if complete {
-		wait.Raise(o.news)
+		wait.Notify(o.news)
 	}
 }
 
@@ -97,7 +97,7 @@ func (o *outbox) askFlush() {
 	if o.awaited == 0 {
 		o.awaited = o.next
 	}
-	wait.Raise(o.news)
+	wait.Notify(o.news)
 }
 
 // await notes that the entries below n are handed on, and waits for entry n. It returns io.EOF if none will come.
@@ -136,7 +136,7 @@ func (o *outbox) setReadLocked(n uint64) {
 	for len(o.unread) > 0 && o.unread[0].end <= n {
 		o.bytes -= o.unread[0].bytes
 		o.unread = o.unread[1:]
-		wait.Raise(o.room)
+		wait.Notify(o.room)
 	}
 }
 
@@ -161,7 +161,7 @@ func (o *outbox) setAcked(n uint64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.acked = max(o.acked, n)
-	wait.Raise(o.acks)
+	wait.Notify(o.acks)
 }
 
 // hold has sendAcks call ack when all present entries are acked.
@@ -169,7 +169,7 @@ func (o *outbox) hold(ack func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.held = append(o.held, heldAck{o.next, ack})
-	wait.Raise(o.acks)
+	wait.Notify(o.acks)
 }
 
 // sendAcks calls the held acks as they become due, until ctx is done.

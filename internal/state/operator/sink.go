@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/wait"
 	"weir/internal/state"
 	"weir/internal/state/store"
@@ -14,7 +14,7 @@ import (
 	"weir/stream/wire"
 )
 
-// sink is the half that takes records. It is a stream.Sink and a state.Step.
+// sink is the half that takes records. It is a stream.Sink and a state.StepSink.
 type sink struct {
 	*instance
 	formatted bool              // The store has Config.Format.
@@ -49,7 +49,7 @@ func (s *sink) Run(ctx context.Context) error {
 func (s *sink) Load(ctx context.Context, source uint64) (seen []byte, err error) {
 	prefix := key(keySeen, source)
 	s.parts[source] = 0
-	err = s.store.Scan(prefix, store.After(prefix), func(_, part []byte) bool {
+	err = s.store.Scan(prefix, store.PrefixEnd(prefix), func(_, part []byte) bool {
 		seen = append(seen, part...)
 		s.parts[source]++
 		return true
@@ -117,7 +117,7 @@ func (s *sink) written() {
 		s.ended = false
 		s.unseen = true
 		s.outbox.setComplete(false)
-		wait.Raise(s.late)
+		wait.Notify(s.late)
 	}
 	s.setDueLocked()
 }
@@ -154,9 +154,9 @@ func (s *sink) Watermark() *state.Watermark {
 
 func (s *sink) Dropped() uint64 { return s.dropped.Load() }
 
-// Missing implements field.Counter.
-func (s *sink) Missing() []field.Count {
-	if counter, ok := s.operator.(field.Counter); ok {
+// Missing implements fieldpath.MissingCounter.
+func (s *sink) Missing() []fieldpath.Count {
+	if counter, ok := s.operator.(fieldpath.MissingCounter); ok {
 		return counter.Missing()
 	}
 	return nil

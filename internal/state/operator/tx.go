@@ -70,11 +70,11 @@ func (tx *Tx) At(i int) string {
 	return ""
 }
 
-// Ended reports, in Advance, whether all input is there. A second run or a replay takes that back.
-func (tx *Tx) Ended() bool { return tx.ended }
+// InputEnded reports, in Advance, whether all input is there. A second run or a replay takes that back.
+func (tx *Tx) InputEnded() bool { return tx.ended }
 
-// Marks returns, in Advance, the newest low-water mark of each source that has sent one since the last Advance.
-func (tx *Tx) Marks() []wire.LowWater { return tx.marks }
+// LowWaterMarks returns, in Advance, the newest low-water mark of each source that has sent one since the last Advance.
+func (tx *Tx) LowWaterMarks() []wire.LowWater { return tx.marks }
 
 // HasEdge reports whether an edge starts at a named port.
 func (tx *Tx) HasEdge(port string) bool { return tx.in.cfg.HasEdge(port) }
@@ -88,14 +88,14 @@ func (tx *Tx) Emit(out stream.Out) {
 	tx.add(entryRecord, out)
 }
 
-// Drop counts lines that the operator has dropped as repeats.
-func (tx *Tx) Drop(lines uint64) { tx.dropped += lines }
+// CountDropped counts lines that the operator has dropped as repeats.
+func (tx *Tx) CountDropped(lines uint64) { tx.dropped += lines }
 
 // Stamp adds a gap to the output. Its position and all later ones carry the note, of at most 1 KiB: see StampOf.
 func (tx *Tx) Stamp(note []byte) { tx.add(entryStamp, stream.Out{Body: note}) }
 
-// Fail makes a dead letter of a line of record i of Apply. It leaves by the port dead if that has an edge.
-func (tx *Tx) Fail(i int, l stream.FailedLine) {
+// FailLine makes a dead letter of a line of record i of Apply. It leaves by the port dead if that has an edge.
+func (tx *Tx) FailLine(i int, l stream.FailedLine) {
 	r := &tx.records[i]
 	if tx.HasEdge(stream.PortDead) {
 		tx.Emit(stream.Out{Body: l.Body, Key: r.Key, Header: tx.letterHeader(r, l), Port: stream.PortDead})

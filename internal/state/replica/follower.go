@@ -48,8 +48,8 @@ func (r *Replica) Serve(ctx context.Context, conn io.ReadWriteCloser) error {
 	}
 }
 
-// Refuse is Serve for a node whose disk takes no writes. The owner then has it dropped without waiting. Refuse returns when conn has ended.
-func Refuse(conn io.ReadWriter) error {
+// Reject is Serve for a node whose disk takes no writes. The owner then has it dropped without waiting. Refuse returns when conn has ended.
+func Reject(conn io.ReadWriter) error {
 	_, err := expect(conn, frameHello)
 	if err != nil {
 		return err
@@ -103,17 +103,17 @@ func (r *Replica) follow(ctx context.Context, s *session, f frame) error {
 	case f.Type == frameFlush:
 		return nil
 	case f.Type == frameCommit && s.copying, f.Type == framePiece && s.copying:
-		return r.fail(r.cfg.Local.WriteSpare(ctx, f.batch))
+		return r.fail(r.cfg.Local.WriteStaging(ctx, f.batch))
 	case f.Type == frameCommit && f.From == r.meta.Version:
 		return r.apply(ctx, f)
 	case f.Type == frameBegin:
 		s.copying = true
-		return r.fail(r.cfg.Local.ClearSpare(ctx))
+		return r.fail(r.cfg.Local.ClearStaging(ctx))
 	case f.Type == frameEnd && s.copying:
 		s.copying = false
 		meta := r.meta
 		meta.Version = f.To
-		return r.written(r.cfg.Local.UseSpare(ctx, meta))
+		return r.written(r.cfg.Local.PromoteStaging(ctx, meta))
 	}
 	return errProtocol
 }

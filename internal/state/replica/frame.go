@@ -56,7 +56,7 @@ func readFrame(r io.Reader) (f frame, err error) {
 	if err := binary.Read(r, binary.BigEndian, &f.head); err != nil {
 		return f, err
 	}
-	if f.Size > store.BatchMax {
+	if f.Size > store.MaxBatchBytes {
 		return f, errProtocol
 	}
 	body := bytes.NewBuffer(make([]byte, 0, min(f.Size, allocateMax)+bytes.MinRead))

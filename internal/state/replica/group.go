@@ -16,23 +16,23 @@ type Group struct {
 
 // Change is what a replica asks of the log. The log applies it only if Epoch is still the group's.
 type Change struct {
-	Kind   Kind
+	Kind   ChangeKind
 	Epoch  uint64
 	Member Member
 }
 
-// Kind says what a Change does.
-type Kind uint8
+// ChangeKind says what a Change does.
+type ChangeKind uint8
 
 const (
-	// Bind names the store of a new shard's owner. Nothing is committed before.
-	Bind Kind = iota + 1
-	// Copied makes the candidate the backup, in place of any other.
-	Copied
-	// Drop removes the backup or candidate on Member.Node, which the owner cannot use.
-	Drop
-	// Lost says that Member, the owner or the backup, no longer has its state.
-	Lost
+	// BindStore names the store of a new shard's owner. Nothing is committed before.
+	BindStore ChangeKind = iota + 1
+	// CopyComplete makes the candidate the backup, in place of any other.
+	CopyComplete
+	// DropFollower removes the backup or candidate on Member.Node, which the owner cannot use.
+	DropFollower
+	// StateLost says that Member, the owner or the backup, no longer has its state.
+	StateLost
 )
 
 // follows reports whether the owner sends its commits to a node.

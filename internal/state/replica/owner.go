@@ -79,11 +79,11 @@ func (o *Owner) Commit(ctx context.Context, b *store.Batch) error {
 
 // commitUnseen hides a batch from reads until all copies have it.
 func (o *Owner) commitUnseen(ctx context.Context, b *store.Batch) error {
-	err := o.r.cfg.Local.Hold()
+	err := o.r.cfg.Local.PinView()
 	if err != nil {
 		return o.r.fail(err)
 	}
-	defer o.r.cfg.Local.Release()
+	defer o.r.cfg.Local.UnpinView()
 	err = o.commit(ctx, b)
 	if err != nil {
 		o.resign() // This comes before the Release, so that nobody reads the batch.

@@ -98,10 +98,10 @@ func (p *peer) run(ctx context.Context) {
 
 // dropLocked wants the follower dropped, unless it is known to have more than the owner.
 func (p *peer) dropLocked() {
-	if p.wants.Kind == Lost {
+	if p.wants.Kind == StateLost {
 		return
 	}
-	p.wants = Change{Drop, p.r.group.Epoch, Member{p.node, p.o.neededLocked(p.node)}}
+	p.wants = Change{DropFollower, p.r.group.Epoch, Member{p.node, p.o.neededLocked(p.node)}}
 }
 
 // stream uses one stream until it fails.
@@ -182,7 +182,7 @@ func (p *peer) judgeLocked(welcome frame) (adopt bool, err error) {
 		p.dropLocked()
 		return false, errOtherStore
 	case welcome.To.Commits > own.Commits+1: // This node's files were damaged, or replaced by older ones.
-		p.wants = Change{Lost, p.r.group.Epoch, p.r.self}
+		p.wants = Change{StateLost, p.r.group.Epoch, p.r.self}
 		return false, errOutdated
 	}
 	p.wants = Change{}
@@ -197,7 +197,7 @@ func (p *peer) copy() error {
 		var version store.Version
 		err := p.o.exclusive(func() error {
 			commits, bytes := p.take()
-			piece, next, err := p.r.cfg.Local.Piece(from, pieceBytes+2*min(bytes, queueBytesMax)) // It outruns commits that append.
+			piece, next, err := p.r.cfg.Local.ReadChunk(from, pieceBytes+2*min(bytes, queueBytesMax)) // It outruns commits that append.
 			frames = append(append(frames, commits...), frame{head{Type: framePiece}, piece})
 			from = next
 			version = p.r.meta.Version
@@ -222,7 +222,7 @@ func (p *peer) forward(ctx context.Context) error {
 	var promotes bool
 	p.watchdog.Stop()
 	err := p.o.await(ctx, func() bool {
-		copied = Change{Copied, p.r.group.Epoch, Member{p.node, p.link.store}}
+		copied = Change{CopyComplete, p.r.group.Epoch, Member{p.node, p.link.store}}
 		promotes = p.r.group.Candidate == p.node && p.wants != copied
 		return promotes || len(p.link.queue) > 0 || p.replacedLocked()
 	})

@@ -37,11 +37,11 @@ type Config struct {
 	// Propose offers a change to the log. It is repeated until Update brings another epoch.
 	Propose func(context.Context, Change) error
 	Log     *slog.Logger // nil = discard
-	Bugs    Bugs
+	Bugs    InjectedBugs
 }
 
-// Bugs are planted to show that a checker finds them.
-type Bugs struct {
+// InjectedBugs are planted to show that a checker finds them.
+type InjectedBugs struct {
 	AckBeforeCopy bool // A commit does not wait for the backup.
 	OldOwnerEmits bool // An owner that is cut off or replaced continues alone.
 }
@@ -51,23 +51,23 @@ type Replica struct {
 	cfg  Config
 	self Member
 
-	writing store.Lock // is held while the store is written, but never while the network is waited for; it is taken before mu
-	last    frame      // the latest commit, for a replica that lacks only that
-	session *session   // the only stream that may write to the store; nil: none
+	writing store.ChanMutex // is held while the store is written, but never while the network is waited for; it is taken before mu
+	last    frame           // the latest commit, for a replica that lacks only that
+	session *session        // the only stream that may write to the store; nil: none
 
 	mu      sync.Mutex // also guards the Owner and its peers
 	group   Group
-	meta    store.Meta    // is what the store has; it changes under both locks
-	owner   *Owner        // nil: this node does not lead
-	err     error         // why the replica has ended
-	changed chan struct{} // is closed and replaced at each change
+	meta    store.ReplicaMeta // is what the store has; it changes under both locks
+	owner   *Owner            // nil: this node does not lead
+	err     error             // why the replica has ended
+	changed chan struct{}     // is closed and replaced at each change
 }
 
 // New returns a replica that is idle until Update names it.
 func New(cfg Config) *Replica {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	return &Replica{
-		cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, writing: store.NewLock(), meta: cfg.Local.Meta(), changed: make(chan struct{}),
+		cfg: cfg, self: Member{cfg.Node, cfg.Local.ID()}, writing: store.NewChanMutex(), meta: cfg.Local.Meta(), changed: make(chan struct{}),
 	}
 }
 
@@ -104,8 +104,8 @@ func (r *Replica) Update(g Group) {
 	})
 }
 
-// Own waits until this node is the owner and its backup has the same content. It returns the same Owner until that is done.
-func (r *Replica) Own(ctx context.Context) (*Owner, error) {
+// AwaitOwnership waits until this node is the owner and its backup has the same content. It returns the same Owner until that is done.
+func (r *Replica) AwaitOwnership(ctx context.Context) (*Owner, error) {
 	var o *Owner
 	err := r.await(ctx, func() bool {
 		o = r.owner
@@ -136,7 +136,7 @@ func (r *Replica) takeOver(ctx context.Context) (o *Owner) {
 		return nil
 	}
 	r.admit(nil)
-	if r.enter(ctx, epoch) != nil || r.fail(r.cfg.Local.ClearSpare(ctx)) != nil {
+	if r.enter(ctx, epoch) != nil || r.fail(r.cfg.Local.ClearStaging(ctx)) != nil {
 		return nil
 	}
 	return o
@@ -147,7 +147,7 @@ func (r *Replica) enter(ctx context.Context, epoch uint64) error {
 	if epoch == r.meta.Epoch {
 		return nil
 	}
-	return r.written(r.cfg.Local.Write(ctx, new(store.Batch), store.Meta{Epoch: epoch, Version: r.meta.Version}))
+	return r.written(r.cfg.Local.Write(ctx, new(store.Batch), store.ReplicaMeta{Epoch: epoch, Version: r.meta.Version}))
 }
 
 // apply writes a commit to the store. The caller holds writing.
@@ -194,16 +194,16 @@ func (r *Replica) propose(ctx context.Context) {
 func (r *Replica) wantedLocked() Change {
 	g := r.group
 	if g.Owner == (Member{Node: r.self.Node}) {
-		return Change{Bind, g.Epoch, r.self}
+		return Change{BindStore, g.Epoch, r.self}
 	}
 	for _, m := range []Member{g.Owner, g.Backup} {
 		if m.Node == r.self.Node && m != r.self {
-			return Change{Lost, g.Epoch, m}
+			return Change{StateLost, g.Epoch, m}
 		}
 	}
 	// The log refuses this if it has gone on. If it has not, the owner of another log has written to the store, as after a recovery.
 	if g.Owner == r.self && g.Epoch < r.meta.Epoch {
-		return Change{Lost, g.Epoch, r.self}
+		return Change{StateLost, g.Epoch, r.self}
 	}
 	if r.owner == nil {
 		return Change{}

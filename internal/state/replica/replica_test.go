@@ -142,7 +142,7 @@ func TestOwnerWithTheEpochOfAnotherLogYields(t *testing.T) {
 
 // TestEpochOutlastsARestart greets a replica that has not yet heard from the log.
 func TestEpochOutlastsARestart(t *testing.T) {
-	local := store.Memory()
+	local := store.OpenInMemory()
 	defer local.Close()
 	greet := func(epoch uint64) error {
 		r := New(Config{Node: "b", Local: local})

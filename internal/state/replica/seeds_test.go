@@ -31,7 +31,7 @@ func (c *chaos) show(key, value string) {
 // work writes as the sink of a role does, and reads as its tap does.
 func (c *chaos) work(ctx context.Context, r *Replica) {
 	for {
-		o, err := r.Own(ctx)
+		o, err := r.AwaitOwnership(ctx)
 		if err != nil {
 			return
 		}
@@ -119,7 +119,7 @@ func (c *chaos) heal() {
 }
 
 // trySeed returns the invariant that a seed breaks. The seed picks faults and delays, but not the order of goroutines.
-func trySeed(t *testing.T, seed uint64, bugs Bugs) error {
+func trySeed(t *testing.T, seed uint64, bugs InjectedBugs) error {
 	c := &chaos{shown: make(map[string]string)}
 	c.bugs = bugs
 	c.use = c.work
@@ -129,7 +129,7 @@ func trySeed(t *testing.T, seed uint64, bugs Bugs) error {
 			c.verify()
 			c.disturb()
 		}
-		if bugs != (Bugs{}) {
+		if bugs != (InjectedBugs{}) {
 			return
 		}
 		c.heal()
@@ -147,14 +147,14 @@ func trySeed(t *testing.T, seed uint64, bugs Bugs) error {
 func TestSeeds(t *testing.T) {
 	tier.Slow(t)
 	for seed := range tier.Size[uint64](40, 2000) {
-		if err := trySeed(t, seed, Bugs{}); err != nil {
+		if err := trySeed(t, seed, InjectedBugs{}); err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
 	}
 }
 
 func TestSeedsFindPlantedBugs(t *testing.T) {
-	for _, bugs := range []Bugs{{AckBeforeCopy: true}, {OldOwnerEmits: true}} {
+	for _, bugs := range []InjectedBugs{{AckBeforeCopy: true}, {OldOwnerEmits: true}} {
 		for seed := uint64(0); trySeed(t, seed, bugs) == nil; seed++ {
 			if seed == 40 {
 				t.Fatalf("%+v is not found", bugs)

@@ -33,7 +33,7 @@ func check(err error) {
 // world is three nodes, their network and their log, in virtual time.
 type world struct {
 	ctx  context.Context
-	bugs Bugs
+	bugs InjectedBugs
 	use  func(context.Context, *Replica) // runs beside each replica; nil: nothing does
 	all  sync.WaitGroup
 
@@ -131,9 +131,9 @@ func (w *world) propose(_ context.Context, c Change) error {
 		w.regroup(func(g *Group) {
 			switch {
 			case c.Epoch != g.Epoch:
-			case c.Kind == Bind:
+			case c.Kind == BindStore:
 				g.Owner = c.Member
-			case c.Kind == Copied:
+			case c.Kind == CopyComplete:
 				g.Backup = c.Member
 				g.Candidate = ""
 			case c.Member.Node == g.Owner.Node:
@@ -229,7 +229,7 @@ func (w *world) own(name string) *Owner {
 	ctx, cancel := context.WithTimeout(w.ctx, time.Minute)
 	defer cancel()
 	w.nodes[name].Update(w.group())
-	return must(w.nodes[name].Own(ctx))
+	return must(w.nodes[name].AwaitOwnership(ctx))
 }
 
 func content(s store.Store) (map[string]string, error) {

@@ -7,8 +7,8 @@ import (
 	"fmt"
 )
 
-// BatchMax is the greatest Size of a batch, in bytes. Pebble's own limit is 2 GiB on 32-bit machines.
-const BatchMax = 1 << 30
+// MaxBatchBytes is the greatest Size of a batch, in bytes. Pebble's own limit is 2 GiB on 32-bit machines.
+const MaxBatchBytes = 1 << 30
 
 // Batch is a list of changes, which are applied in order. Its methods copy their arguments. The zero value is empty.
 type Batch struct {
@@ -58,8 +58,8 @@ func (b *Batch) Reset() { b.data = b.data[:0] }
 
 // Validate returns an error if the batch is too large to commit.
 func (b *Batch) Validate() error {
-	if b.Size() > BatchMax {
-		return fmt.Errorf("store %d bytes of state at once: the limit is %d", b.Size(), BatchMax)
+	if b.Size() > MaxBatchBytes {
+		return fmt.Errorf("store %d bytes of state at once: the limit is %d", b.Size(), MaxBatchBytes)
 	}
 	return nil
 }

@@ -7,8 +7,8 @@ import (
 
 // This file has what a replica needs of a store. Only one of the methods that take a context may run at a time.
 
-// Meta is what a replica keeps beside the content of its store.
-type Meta struct {
+// ReplicaMeta is what a replica keeps beside the content of its store.
+type ReplicaMeta struct {
 	Epoch    uint64 // the latest in which it has led or followed
 	Promised uint64 // the store of the candidate that it may have proposed as the backup in Epoch; 0: none
 	Version  Version
@@ -20,11 +20,11 @@ type Version struct {
 	Tag     uint64 // is random, since two owners may each have begun a commit of that number
 }
 
-// Meta returns what was last written.
-func (l *Local) Meta() Meta { return l.head().Meta }
+// ReplicaMeta returns what was last written.
+func (l *Local) Meta() ReplicaMeta { return l.head().Meta }
 
-// Hold hides all further writes from Get and Scan, until Release.
-func (l *Local) Hold() error {
+// PinView hides all further writes from Get and Scan, until Release.
+func (l *Local) PinView() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.viewLocked()
@@ -32,8 +32,8 @@ func (l *Local) Hold() error {
 	return err
 }
 
-// Release ends a Hold.
-func (l *Local) Release() {
+// UnpinView ends a Hold.
+func (l *Local) UnpinView() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.held = false
@@ -41,13 +41,13 @@ func (l *Local) Release() {
 }
 
 // Write applies a batch and stores m, atomically and durably.
-func (l *Local) Write(ctx context.Context, b *Batch, m Meta) error {
+func (l *Local) Write(ctx context.Context, b *Batch, m ReplicaMeta) error {
 	return l.use(func(h header) error { return l.writeHeader(ctx, header{h.ID, h.Space, m}, part{h.Space, b}) })
 }
 
-// Piece returns a batch of about size bytes that sets the keys from from on, as they were last written, even during a Hold.
+// ReadChunk returns a batch of about size bytes that sets the keys from from on, as they were last written, even during a Hold.
 // The next piece begins at next; nil: this is the last.
-func (l *Local) Piece(from []byte, size int) (b *Batch, next []byte, err error) {
+func (l *Local) ReadChunk(from []byte, size int) (b *Batch, next []byte, err error) {
 	b = new(Batch)
 	err = l.use(func(h header) error {
 		return l.db.disk.wrap(l.db.scan(h.Space, from, func(key, value []byte) bool {
@@ -62,8 +62,8 @@ func (l *Local) Piece(from []byte, size int) (b *Batch, next []byte, err error) 
 	return b, next, err
 }
 
-// ClearSpare drops what WriteSpare has written.
-func (l *Local) ClearSpare(ctx context.Context) error {
+// ClearStaging drops what WriteStaging has written.
+func (l *Local) ClearStaging(ctx context.Context) error {
 	return l.use(func(h header) error {
 		empty := true
 		err := l.db.scan(h.Space.spare(), nil, func(_, _ []byte) bool {
@@ -77,13 +77,13 @@ func (l *Local) ClearSpare(ctx context.Context) error {
 	})
 }
 
-// WriteSpare applies a batch to a second content, which reads do not see.
-func (l *Local) WriteSpare(ctx context.Context, b *Batch) error {
+// WriteStaging applies a batch to a second content, which reads do not see.
+func (l *Local) WriteStaging(ctx context.Context, b *Batch) error {
 	return l.use(func(h header) error { return l.db.write(ctx, false, part{h.Space.spare(), b}) })
 }
 
-// UseSpare replaces the content by the second one and stores m, atomically and durably.
-func (l *Local) UseSpare(ctx context.Context, m Meta) error {
+// PromoteStaging replaces the content by the second one and stores m, atomically and durably.
+func (l *Local) PromoteStaging(ctx context.Context, m ReplicaMeta) error {
 	return l.use(func(h header) error { return l.writeHeader(ctx, header{h.ID, h.Space.spare(), m}, erase(h.Space)) })
 }
 

@@ -40,22 +40,22 @@ type DB struct {
 	users     sync.WaitGroup // counts the calls of Pebble that hold no lock
 	checking  atomic.Bool    // CheckRoom is at work.
 
-	mu     Lock              // is taken before that of a store
+	mu     ChanMutex         // is taken before that of a store
 	stores map[string]*Local // nil: the DB is closed
 	last   space             // the greatest in use
 }
 
-// Lock is a mutex that may be held while a write waits for the disk. Virtual time would stand still while somebody waits for a sync.Mutex.
-type Lock chan struct{}
+// ChanMutex is a mutex that may be held while a write waits for the disk. Virtual time would stand still while somebody waits for a sync.Mutex.
+type ChanMutex chan struct{}
 
-// NewLock returns a Lock that nobody holds.
-func NewLock() Lock { return make(Lock, 1) }
+// NewChanMutex returns a Lock that nobody holds.
+func NewChanMutex() ChanMutex { return make(ChanMutex, 1) }
 
 // Lock waits until the caller holds l.
-func (l Lock) Lock() { l <- struct{}{} }
+func (l ChanMutex) Lock() { l <- struct{}{} }
 
 // Unlock releases l.
-func (l Lock) Unlock() { <-l }
+func (l ChanMutex) Unlock() { <-l }
 
 // space begins each of Pebble's keys. A store has the spaces 2n and 2n+1.
 type space uint32
@@ -83,7 +83,7 @@ func (s space) bounds(from, to []byte) (lower, upper []byte) {
 
 // OpenDB opens or creates a DB.
 func OpenDB(cfg Config) (*DB, error) {
-	db := &DB{temporary: cfg.Dir == "", mu: NewLock(), stores: make(map[string]*Local)}
+	db := &DB{temporary: cfg.Dir == "", mu: NewChanMutex(), stores: make(map[string]*Local)}
 	d := &disk{
 		FS:       cmp.Or(cfg.FS, vfs.Default),
 		dir:      cmp.Or(cfg.Dir, os.TempDir()),

@@ -13,9 +13,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"weir/internal/base/exit"
-	"weir/internal/base/health"
 	"weir/internal/base/wait"
+	"weir/internal/exitcode"
+	"weir/internal/health"
 )
 
 const (
@@ -99,13 +99,13 @@ func (d *disk) wrap(err error) error {
 	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
-	return health.Local(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
+	return health.MarkLocal(diskError{fmt.Errorf("keep state in %s: %w: check that disk, and start weir again", d.dir, err)})
 }
 
 type diskError struct{ error }
 
 func (e diskError) Unwrap() error { return e.error }
-func (diskError) ExitCode() int   { return exit.Disk }
+func (diskError) ExitCode() int   { return exitcode.Disk }
 
 func (d *disk) fail(err error) {
 	d.once.Do(func() {
@@ -146,7 +146,7 @@ func (d *disk) await(write func() error) error {
 		return err
 	}
 	d.log.Warn("state cannot be written until there is room", "err", err)
-	if LacksRoom(err) {
+	if IsDiskFull(err) {
 		end()
 		end = d.troubles.lackRoom(err)
 	}
@@ -161,13 +161,13 @@ func (d *disk) await(write func() error) error {
 	return err
 }
 
-// LacksRoom reports whether an error is that of a full disk.
-func LacksRoom(err error) bool {
+// IsDiskFull reports whether an error is that of a full disk.
+func IsDiskFull(err error) bool {
 	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 func passes(err error) bool {
-	return LacksRoom(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
+	return IsDiskFull(err) || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.EAGAIN)
 }
 
 func (d *disk) Infof(string, ...any) {}

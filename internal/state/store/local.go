@@ -30,14 +30,14 @@ type Local struct {
 type header struct {
 	ID    uint64
 	Space space
-	Meta  Meta
+	Meta  ReplicaMeta
 }
 
 // Open opens a DB with one store. The directory is as in [Config].
 func Open(dir string) (*Local, error) { return openOne(Config{Dir: dir}) }
 
-// Memory returns a store without files, for tests. It must be closed.
-func Memory() *Local {
+// OpenInMemory returns a store without files, for tests. It must be closed.
+func OpenInMemory() *Local {
 	l, err := openOne(Config{Dir: "memory", FS: vfs.NewMem()})
 	if err != nil {
 		panic(err) // No disk is involved.
@@ -97,15 +97,15 @@ func (l *Local) Commit(ctx context.Context, b *Batch) error {
 	}
 	l.committing.Lock()
 	defer l.committing.Unlock()
-	if err := l.Hold(); err != nil { // Pebble shows a batch before it has synced it.
+	if err := l.PinView(); err != nil { // Pebble shows a batch before it has synced it.
 		return err
 	}
-	defer l.Release()
+	defer l.UnpinView()
 	return l.use(func(h header) error { return l.db.write(ctx, true, part{h.Space, b}) })
 }
 
-// Bytes estimates the room that the store takes on disk, without its latest commits. It is 0 if that is unknown.
-func (l *Local) Bytes() int64 {
+// DiskUsage estimates the room that the store takes on disk, without its latest commits. It is 0 if that is unknown.
+func (l *Local) DiskUsage() int64 {
 	var size uint64
 	_ = l.use(func(h header) (err error) {
 		size, err = l.db.engine.EstimateDiskUsage(h.Space.bounds(nil, nil))

@@ -25,8 +25,8 @@ type Store interface {
 // ErrClosed says that the store was closed or removed.
 var ErrClosed = errors.New("the store is closed")
 
-// After returns the least key behind all that begin with prefix, or nil if there is none.
-func After(prefix []byte) []byte {
+// PrefixEnd returns the least key behind all that begin with prefix, or nil if there is none.
+func PrefixEnd(prefix []byte) []byte {
 	for i := len(prefix) - 1; i >= 0; i-- {
 		if prefix[i] != 0xff {
 			after := bytes.Clone(prefix[:i+1])

@@ -20,7 +20,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 )
 
 func must[T any](v T, err error) T {
@@ -113,7 +113,7 @@ func TestLikeMaps(t *testing.T) {
 }
 
 func TestHoldAndSpare(t *testing.T) {
-	l := Memory()
+	l := OpenInMemory()
 	defer l.Close()
 	expect := func(want string) {
 		t.Helper()
@@ -121,15 +121,15 @@ func TestHoldAndSpare(t *testing.T) {
 			t.Fatalf("got %q, want %q", got, want)
 		}
 	}
-	check(l.Hold())
-	check(l.Write(t.Context(), set("a", "1"), Meta{}))
+	check(l.PinView())
+	check(l.Write(t.Context(), set("a", "1"), ReplicaMeta{}))
 	expect("")
-	l.Release()
-	check(l.WriteSpare(t.Context(), set("b", "2")))
-	check(l.ClearSpare(t.Context()))
-	check(l.WriteSpare(t.Context(), set("c", "3")))
+	l.UnpinView()
+	check(l.WriteStaging(t.Context(), set("b", "2")))
+	check(l.ClearStaging(t.Context()))
+	check(l.WriteStaging(t.Context(), set("c", "3")))
 	expect("a=1 ")
-	check(l.UseSpare(t.Context(), Meta{}))
+	check(l.PromoteStaging(t.Context(), ReplicaMeta{}))
 	expect("c=3 ")
 }
 
@@ -149,16 +149,16 @@ func TestTemporary(t *testing.T) {
 
 func TestDeletedRangesAreFreed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := Memory()
+		l := OpenInMemory()
 		defer l.Close()
 		for i := range 40 {
 			check(l.Commit(t.Context(), set(fmt.Sprint(i), strings.Repeat("x", 100_000))))
 		}
 		check(l.db.engine.Flush())
-		before := l.Bytes()
+		before := l.DiskUsage()
 		check(l.Commit(t.Context(), erase(0).batch))
 		time.Sleep(2 * freeAfter) // virtual
-		if after := l.Bytes(); before < 1<<20 || after > 10_000 {
+		if after := l.DiskUsage(); before < 1<<20 || after > 10_000 {
 			t.Errorf("%d bytes before, and %d after", before, after)
 		}
 	})
@@ -195,12 +195,12 @@ func TestFullDiskIsWaitedFor(t *testing.T) {
 
 // With Until, a write outlasts its context, and so do Store and Remove. The disk's trouble is told, and ends by itself.
 func TestTroubleEnds(t *testing.T) {
-	for _, trouble := range []Trouble{Full, Hung} {
+	for _, trouble := range []Trouble{DiskFull, DiskHung} {
 		synctest.Test(t, func(t *testing.T) {
 			var sick atomic.Bool
 			fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 				for sick.Load() && op.Kind == errorfs.OpFileWrite {
-					if trouble == Full {
+					if trouble == DiskFull {
 						return syscall.ENOSPC
 					}
 					time.Sleep(time.Second) // virtual
@@ -279,7 +279,7 @@ func TestDamageIsAnError(t *testing.T) {
 
 func TestAfter(t *testing.T) {
 	for prefix, want := range map[string]string{"": "", "\xff": "", "a": "b", "a\xff": "b", "ab": "ac"} {
-		if got := After([]byte(prefix)); string(got) != want {
+		if got := PrefixEnd([]byte(prefix)); string(got) != want {
 			t.Errorf("%q: got %q, want %q", prefix, got, want)
 		}
 	}
@@ -289,7 +289,7 @@ func FuzzParseBatch(f *testing.F) {
 	f.Add(set("a", "1").Bytes())
 	f.Add([]byte("\x03\x01b\x01a"))
 	f.Add([]byte("\x01\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"))
-	l := Memory()
+	l := OpenInMemory()
 	defer l.Close()
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if b, err := ParseBatch(data); err == nil {

@@ -11,9 +11,9 @@ type Trouble string
 
 // The troubles. The first two end by themselves.
 const (
-	Full   Trouble = "full"
-	Hung   Trouble = "hung"
-	Failed Trouble = "failed" // A DB tells it by the errors of its methods.
+	DiskFull   Trouble = "full"
+	DiskHung   Trouble = "hung"
+	DiskFailed Trouble = "failed" // A DB tells it by the errors of its methods.
 )
 
 // hungAfter is how long a call of the file system may take. A sink's write gets as long.
@@ -55,9 +55,9 @@ func (t *troubles) err() error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	switch t.worstLocked() {
-	case Full:
+	case DiskFull:
 		return t.noRoom
-	case Hung:
+	case DiskHung:
 		return errHung
 	}
 	return nil
@@ -77,9 +77,9 @@ func (t *troubles) change(edit func()) {
 func (t *troubles) worstLocked() Trouble {
 	switch {
 	case t.full > 0:
-		return Full
+		return DiskFull
 	case t.hung > 0:
-		return Hung
+		return DiskHung
 	}
 	return ""
 }

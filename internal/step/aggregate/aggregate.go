@@ -20,7 +20,7 @@ import (
 	"strings"
 	"sync"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/jq"
 )
 
@@ -79,7 +79,7 @@ type Aggregate struct {
 	recordMax int    // the longest row in bytes; 0 = any
 
 	mu    sync.Mutex
-	nulls []field.Count // of the lines that Combiners have flushed, by filter
+	nulls []fieldpath.Count // of the lines that Combiners have flushed, by filter
 }
 
 // Compile checks a Spec. Its error is a *FieldError.
@@ -137,7 +137,7 @@ func Compile(s Spec) (*Aggregate, error) {
 		return nil, err
 	}
 	a.shape = crc32.ChecksumIEEE(shape)
-	a.nulls = make([]field.Count, len(filters.texts))
+	a.nulls = make([]fieldpath.Count, len(filters.texts))
 	return &a, nil
 }
 
@@ -212,11 +212,11 @@ func (a *Aggregate) Reads() jq.Reads {
 // WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
 func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 
-// LimitRows makes a row of more than recordMax bytes a *LimitError. Call it before any row is made.
-func (a *Aggregate) LimitRows(recordMax int) { a.recordMax = recordMax }
+// SetMaxRowBytes makes a row of more than recordMax bytes a *LimitError. Call it before any row is made.
+func (a *Aggregate) SetMaxRowBytes(recordMax int) { a.recordMax = recordMax }
 
 // Missing says in how many lines each field was null. It leaves out counts, whose purpose is to pass over nulls.
-func (a *Aggregate) Missing() (counts []field.Count) {
+func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, c := range slices.Concat(a.by, a.into) {

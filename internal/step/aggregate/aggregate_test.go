@@ -73,7 +73,7 @@ func TestRows(t *testing.T) {
 		{"no lines", "k=.", "n=count", "", ""},
 	} {
 		a := compile(t, c.by, c.into)
-		partials := combine(t, a.Combiner(), strings.Fields(c.lines)...)
+		partials := combine(t, a.NewCombiner(), strings.Fields(c.lines)...)
 		var got, spilled strings.Builder
 		err := errors.Join(a.Reduce(t.Context(), bytes.NewReader(partials), &got, ""), spilling(a, "").reduce(t.Context(), bytes.NewReader(partials), &spilled))
 		if want := strings.ReplaceAll(strings.TrimLeft(c.want+" ", " "), " ", "\n"); err != nil || got.String() != want || spilled.String() != want {
@@ -105,7 +105,7 @@ func TestBadSpecs(t *testing.T) {
 }
 
 func TestALineThatFailsChangesNothing(t *testing.T) {
-	c := compile(t, "k=.k[];j=.k[]", "n=count;lo=min(.lo);bytes=sum(.v[]?)").Combiner()
+	c := compile(t, "k=.k[];j=.k[]", "n=count;lo=min(.lo);bytes=sum(.v[]?)").NewCombiner()
 	const good = `{"k":[1],"lo":5,"v":[1]}`
 	long, many := strings.Repeat("x", valueBytesMax), strings.Repeat("1,", 500)
 	for line, want := range map[string]string{
@@ -135,9 +135,9 @@ func TestALineThatFailsChangesNothing(t *testing.T) {
 
 func TestDamagedPartialsAreRefused(t *testing.T) {
 	a := compile(t, "k=.k", "n=count;m=mean(.v)")
-	good := combine(t, a.Combiner(), `{"k":"a","v":12.5}`)
+	good := combine(t, a.NewCombiner(), `{"k":"a","v":12.5}`)
 	damaged := [][]byte{
-		combine(t, compile(t, "k=.k", "n=sum(.v);m=mean(.v)").Combiner(), `{"k":"a","v":12}`),
+		combine(t, compile(t, "k=.k", "n=sum(.v);m=mean(.v)").NewCombiner(), `{"k":"a","v":12}`),
 		bytes.Repeat([]byte("x"), a.partialBytesMax()+1),
 	}
 	for i := range len(good) - 1 {
@@ -157,7 +157,7 @@ func TestDamagedPartialsAreRefused(t *testing.T) {
 func TestPartialsKeepTheirBytes(t *testing.T) {
 	a := compile(t, "k=.k", "n=count;s=sum(.v);lo=min(.k);hi=max(.x);m=mean(.v)")
 	const want = "\"a\"\t1\x1f1.5\x1f\"a\"\x1f\x1f1.5/1\x1f9a07d0ce\n"
-	if got := combine(t, a.Combiner(), `{"k":"a","v":1.5}`); string(got) != want {
+	if got := combine(t, a.NewCombiner(), `{"k":"a","v":1.5}`); string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
@@ -173,7 +173,7 @@ func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
 func TestFaultsAreErrors(t *testing.T) {
 	a, dir := compile(t, "k=.", "n=count"), t.TempDir()
-	partials := combine(t, a.Combiner(), "1", "2")
+	partials := combine(t, a.NewCombiner(), "1", "2")
 	// reduce calls fault when both partials are on disk.
 	reduce := func(ctx context.Context, dir string, result io.Writer, fault func(*reducer)) error {
 		r := spilling(a, dir)
@@ -212,7 +212,7 @@ const benchInto = "hits=count;bytes=sum(.bytes);slowest=max(.ms)"
 
 // BenchmarkAdd includes Flush. BenchmarkFilters is the part of it that jq takes.
 func BenchmarkAdd(b *testing.B) {
-	c, lines := compile(b, "url=.url", benchInto).Combiner(), bytes.Fields([]byte(strings.Join(block(), " ")))
+	c, lines := compile(b, "url=.url", benchInto).NewCombiner(), bytes.Fields([]byte(strings.Join(block(), " ")))
 	var partials []byte
 	b.ReportAllocs()
 	for i, ctx := 0, b.Context(); b.Loop(); i++ {
@@ -226,7 +226,7 @@ func BenchmarkAdd(b *testing.B) {
 }
 
 func BenchmarkFilters(b *testing.B) {
-	m, lines := compile(b, "url=.url", benchInto).Combiner().machine, bytes.Fields([]byte(strings.Join(block(), " ")))
+	m, lines := compile(b, "url=.url", benchInto).NewCombiner().machine, bytes.Fields([]byte(strings.Join(block(), " ")))
 	for i, ctx := 0, b.Context(); b.Loop(); i++ {
 		err := m.Load(lines[i%len(lines)])
 		for filter := 0; filter < 3 && err == nil; filter++ {
@@ -241,7 +241,7 @@ func BenchmarkFilters(b *testing.B) {
 // BenchmarkReduce takes the time of one partial, among 1,000 groups.
 func BenchmarkReduce(b *testing.B) {
 	a := compile(b, "url=.url", benchInto)
-	partials := combine(b, a.Combiner(), block()...)
+	partials := combine(b, a.NewCombiner(), block()...)
 	var readers []io.Reader
 	for range b.N/1000 + 1 {
 		readers = append(readers, bytes.NewReader(partials))
@@ -291,7 +291,7 @@ func TestNullsAreCounted(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, line := range []string{`{"service.name":"a","b":1}`, `{"service.name":"a"}`} {
-		c := a.Combiner()
+		c := a.NewCombiner()
 		if err := c.Add(t.Context(), []byte(line)); err != nil {
 			t.Fatal(err)
 		}

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/jq"
 )
 
@@ -29,10 +29,10 @@ type Combiner struct {
 	aggregate *Aggregate
 	machine   *jq.Machine
 	table     *table
-	line      []byte        // the current one
-	lines     uint64        // since the last Flush
-	collected int           // the bytes that these lines gave to collect; the table has a repeated value once, and partials do not
-	nulls     []field.Count // of these lines, by filter
+	line      []byte            // the current one
+	lines     uint64            // since the last Flush
+	collected int               // the bytes that these lines gave to collect; the table has a repeated value once, and partials do not
+	nulls     []fieldpath.Count // of these lines, by filter
 
 	// With a window, these are the time of the current line, and the pane of the last one that was added.
 	time               int64
@@ -59,9 +59,9 @@ type update struct {
 	state
 }
 
-// Combiner returns an empty Combiner.
-func (a *Aggregate) Combiner() *Combiner {
-	return &Combiner{aggregate: a, machine: a.program.Machine(lineBytesMax), table: newTable(a.into), nulls: make([]field.Count, len(a.nulls))}
+// NewCombiner returns an empty Combiner.
+func (a *Aggregate) NewCombiner() *Combiner {
+	return &Combiner{aggregate: a, machine: a.program.NewMachine(lineBytesMax), table: newTable(a.into), nulls: make([]fieldpath.Count, len(a.nulls))}
 }
 
 // Add adds a line of JSON. The line is in one group for each combination of the outputs of the filters of By, and so in
@@ -71,10 +71,10 @@ func (c *Combiner) Add(ctx context.Context, line []byte) error {
 	if _, err := c.Load(ctx, line); err != nil {
 		return err
 	}
-	return c.Put(ctx)
+	return c.AddLoaded(ctx)
 }
 
-// Load is the first half of Add. It reads a line, and returns its time as ReadTime does, or 0 without a window.
+// Load is the first half of Add. It reads a line, and returns its time as ParseEventTime does, or 0 without a window.
 func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	if err := c.machine.Load(line); err != nil {
 		return 0, err
@@ -92,14 +92,14 @@ func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	if len(values) != 1 {
 		return 0, fmt.Errorf("time: %s got %d values, but needs exactly one", a.time.inLine(), len(values))
 	}
-	if c.time, err = ReadTime(values[0], a.grid.zone); err != nil {
+	if c.time, err = ParseEventTime(values[0], a.grid.zone); err != nil {
 		return 0, fmt.Errorf("time: %s %w", a.time.inLine(), err)
 	}
 	return c.time, nil
 }
 
-// Put is the second half of Add. It adds the line that was loaded.
-func (c *Combiner) Put(ctx context.Context) error {
+// AddLoaded is the second half of Add. It adds the line that was loaded.
+func (c *Combiner) AddLoaded(ctx context.Context) error {
 	if err := c.gatherKeys(ctx); err != nil || len(c.keys.ends) == 0 {
 		return err
 	}
@@ -132,8 +132,8 @@ func (c *Combiner) Put(ctx context.Context) error {
 // inPane returns a key with the pane of the current line before it.
 func (c *Combiner) inPane(key []byte) []byte {
 	if g := c.aggregate.grid; c.time < c.paneStart || c.time >= c.paneEnd {
-		pane := g.Pane(c.time)
-		c.paneStart, c.paneEnd = g.Start(pane), g.Start(pane+1)
+		pane := g.PaneOf(c.time)
+		c.paneStart, c.paneEnd = g.PaneStart(pane), g.PaneStart(pane+1)
 		c.paneKey = appendPane(c.paneKey[:0], pane)
 	}
 	c.paneKey = append(c.paneKey[:paneBytes], key...)
@@ -147,8 +147,8 @@ func (c *Combiner) Flush(dst []byte) []byte {
 	return c.aggregate.appendPartials(dst, c.table)
 }
 
-// Drain is Flush with entries in place of partials. Each head comes before its items. yield must not keep their slices.
-func (c *Combiner) Drain(yield func(Entry) error) error {
+// FlushEntries is Flush with entries in place of partials. Each head comes before its items. yield must not keep their slices.
+func (c *Combiner) FlushEntries(yield func(Entry) error) error {
 	defer c.forget()
 	var sortKey []byte
 	for group := range c.table.groups() {
@@ -186,7 +186,7 @@ func (c *Combiner) forget() {
 func (c *Combiner) noteNull(of *column) {
 	n := &c.nulls[of.filter]
 	if n.Missing++; n.WantsSample() {
-		n.Near = field.Near(of.source, c.line)
+		n.Near = fieldpath.SuggestPath(of.source, c.line)
 	}
 }
 
@@ -375,7 +375,7 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 		return c.readItem(s, f, v)
 	case kind == jq.Number:
 		var ok bool
-		if s.number, ok = parseDecimal(v.Written(), digitsMax); !ok {
+		if s.number, ok = parseDecimal(v.RawJSON(), digitsMax); !ok {
 			return fmt.Sprintf("which has more than %d digits before or after its point", digitsMax)
 		}
 		if f == quantile {

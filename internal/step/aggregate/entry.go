@@ -77,16 +77,16 @@ func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) err
 	return nil
 }
 
-// GroupLen returns the length of the Group with which key begins.
-func (a *Aggregate) GroupLen(key []byte) (n int) {
+// GroupKeyLen returns the length of the Group with which key begins.
+func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 	for range 2 * len(a.by) {
 		n += bytes.IndexByte(key[n:], 0) + 1
 	}
 	return n
 }
 
-// Span returns the first and the last time of the lines in the State of a head. Only sessions have these.
-func (a *Aggregate) Span(head []byte) (first, last int64) {
+// SessionBounds returns the first and the last time of the lines in the State of a head. Only sessions have these.
+func (a *Aggregate) SessionBounds(head []byte) (first, last int64) {
 	text, head, _ := bytes.Cut(head, []byte{separator})
 	first, _ = parseInteger(text)
 	text, _, _ = bytes.Cut(head, []byte{separator})
@@ -100,8 +100,8 @@ type Merger struct {
 	row   []cell
 }
 
-// Merger returns a new Merger.
-func (a *Aggregate) Merger() *Merger { return newMerger(a.into) }
+// NewMerger returns a new Merger.
+func (a *Aggregate) NewMerger() *Merger { return newMerger(a.into) }
 
 func newMerger(columns []column) *Merger {
 	return &Merger{table: newTable(columns), row: make([]cell, len(columns))}

@@ -19,7 +19,7 @@ import (
 func rowsOf(t *testing.T, a *Aggregate, lines ...string) string {
 	t.Helper()
 	var rows strings.Builder
-	if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.Combiner(), lines...)), &rows, ""); err != nil {
+	if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.NewCombiner(), lines...)), &rows, ""); err != nil {
 		t.Fatal(err)
 	}
 	return rows.String()
@@ -32,7 +32,7 @@ func runJQ(t *testing.T, filter, input string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := program.Machine(0)
+	m := program.NewMachine(0)
 	if err := m.Load([]byte(input)); err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ func TestBadValues(t *testing.T) {
 		`top(10000; 1; "x" * 2000)`:      "at most 1676",
 		`top(1; range(600); range(600))`: "more than 262144 values",
 	} {
-		c := compile(t, "", "n=count;a="+call).Combiner()
+		c := compile(t, "", "n=count;a="+call).NewCombiner()
 		if err := c.Add(t.Context(), []byte("0")); err == nil || !strings.Contains(err.Error(), want) || len(c.Flush(nil)) > 0 {
 			t.Errorf("%s: got %v, want %s and no partial", call, err, want)
 		}
@@ -172,7 +172,7 @@ func TestQuantilesAreWithinOnePercent(t *testing.T) {
 
 func TestALargeGroupHasSmallPartialsAndSpills(t *testing.T) {
 	a := compile(t, "", "n=count;d=distinct(range(.; . + 30000));t=top(10000; range(30000; 0; -1); 1);s=sum(.)")
-	partials := slices.Concat(combine(t, a.Combiner(), "0"), combine(t, a.Combiner(), "20000"))
+	partials := slices.Concat(combine(t, a.NewCombiner(), "0"), combine(t, a.NewCombiner(), "20000"))
 	for line := range bytes.Lines(partials) {
 		if len(line) > pieceBytes+100 {
 			t.Fatalf("a partial has %d bytes", len(line))
@@ -189,7 +189,7 @@ func TestALargeGroupHasSmallPartialsAndSpills(t *testing.T) {
 
 func TestCollectHasALimit(t *testing.T) {
 	a := compile(t, "k=.", `all=collect("x" * 60000)`)
-	partial := combine(t, a.Combiner(), "7")
+	partial := combine(t, a.NewCombiner(), "7")
 	fit := arrayBytesMax / 60003
 	if err := a.Reduce(t.Context(), bytes.NewReader(bytes.Repeat(partial, fit)), io.Discard, ""); err != nil {
 		t.Error(err)
@@ -203,7 +203,7 @@ func TestCollectHasALimit(t *testing.T) {
 // FuzzStates checks that any states with a right checksum are either printed or refused.
 func FuzzStates(f *testing.F) {
 	a := compile(f, "", everyFunction)
-	partial := combine(f, a.Combiner(), `{"k":1,"v":{"a":["b\n"]},"n":3}`, `{"k":1,"v":-2,"n":0}`)
+	partial := combine(f, a.NewCombiner(), `{"k":1,"v":{"a":["b\n"]},"n":3}`, `{"k":1,"v":-2,"n":0}`)
 	f.Add(partial[len("*\t") : len(partial)-checksumBytes-1])
 	f.Fuzz(func(t *testing.T, states []byte) {
 		line := append([]byte("*\t"), states...)

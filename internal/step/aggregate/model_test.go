@@ -117,7 +117,7 @@ func TestRowsAreThoseOfTheModelHoweverLinesAreDivided(t *testing.T) {
 				documents = append(documents, []any{modelValue(t, texts[0]), modelValue(t, texts[1]), modelValue(t, texts[2]), modelValue(t, texts[3])})
 			}
 			var whole strings.Builder
-			if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.Combiner(), lines...)), &whole, ""); err != nil {
+			if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.NewCombiner(), lines...)), &whole, ""); err != nil {
 				t.Fatal(err)
 			}
 			checkRows(t, whole.String(), model(documents))
@@ -151,7 +151,7 @@ func checkRows(t *testing.T, got string, want [][]any) {
 // divided aggregates the lines in random blocks, with the partials in random order and a tiny table.
 func divided(t *testing.T, r *rand.Rand, a *Aggregate, lines []string) string {
 	r.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
-	c := a.Combiner()
+	c := a.NewCombiner()
 	var partials [][]byte
 	for block := range slices.Chunk(lines, 1+r.IntN(50)) {
 		partials = slices.AppendSeq(partials, bytes.Lines(combine(t, c, block...)))

@@ -45,7 +45,7 @@ func (r *reducer) addSessions(ctx context.Context, panes *reducer) error {
 	end := 2 * timeMin // of that session; at first it is before any line
 	return panes.finish(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
-			first, last := a.Span(state)
+			first, last := a.SessionBounds(state)
 			if group := key[:len(key)-paneBytes]; first >= end || !bytes.Equal(group, session.Group) {
 				session = Entry{Pane: first, Group: append(session.Group[:0], group...)}
 			}

@@ -35,11 +35,11 @@ func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Wr
 	return a.reducer(tableBytesMax, spillDir, fanInMax).reduce(ctx, partials, result)
 }
 
-// Seen is told the window of each row: the number of a fixed one and the next number, or the group and the times of a session.
-type Seen func(group []byte, start, end int64)
+// WindowObserver is told the window of each row: the number of a fixed one and the next number, or the group and the times of a session.
+type WindowObserver func(group []byte, start, end int64)
 
-// ReduceSeen is Reduce for an aggregate with a window.
-func (a *Aggregate) ReduceSeen(ctx context.Context, partials io.Reader, result io.Writer, spillDir string, seen Seen) error {
+// ReduceWindows is Reduce for an aggregate with a window.
+func (a *Aggregate) ReduceWindows(ctx context.Context, partials io.Reader, result io.Writer, spillDir string, seen WindowObserver) error {
 	r := a.reducer(tableBytesMax, spillDir, fanInMax)
 	r.seen = seen
 	return r.reduce(ctx, partials, result)
@@ -51,7 +51,7 @@ type reducer struct {
 	tableBytesMax int
 	sampleGroups  int
 	spill         spill
-	seen          Seen // may be nil
+	seen          WindowObserver // may be nil
 
 	table  *table // by sort key
 	pile   *pile  // takes the place of the table while few keys repeat; else nil
@@ -185,7 +185,7 @@ func (r *reducer) suitsPile(groups int) bool {
 func (r *reducer) drainRun(ctx context.Context, yield yield) (err error) {
 	groups := r.table.groups()
 	if r.pile != nil {
-		groups, err = r.pile.drain(ctx, &r.sorter, r.aggregate.Merger(), yield)
+		groups, err = r.pile.drain(ctx, &r.sorter, r.aggregate.NewMerger(), yield)
 	} else {
 		err = r.drain(ctx, true, yield)
 	}
@@ -243,7 +243,7 @@ func (r *reducer) release() {
 // print writes the row of each group.
 func (r *reducer) print(ctx context.Context, result io.Writer) error {
 	w := bufio.NewWriterSize(result, bufferBytes)
-	row := r.aggregate.Row()
+	row := r.aggregate.NewRowBuilder()
 	var current, line []byte
 	begun := false
 	endRow := func() (err error) {

@@ -37,7 +37,7 @@ func TestSorterOrdersByBytes(t *testing.T) {
 // A record that is delivered again may reach a node of another release, which must make the same partials of it.
 func TestItemsKeepTheirOrderInPartials(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	c := compile(t, "", "d=distinct(.);c=collect(.)").Combiner()
+	c := compile(t, "", "d=distinct(.);c=collect(.)").NewCombiner()
 	for range 50 {
 		var lines, firsts, all []string
 		counts, values := make(map[string]int), 1+r.IntN(1<<r.IntN(10))
@@ -82,8 +82,8 @@ func TestReducerPilesOnlyWhileKeysAreRare(t *testing.T) {
 		lines = append(lines, fmt.Sprint(i+1))
 		fmt.Fprintf(&want, `{"k":%d,"n":2,"m":%[1]d}`+"\n", i+1)
 	}
-	rare := combine(t, a.Combiner(), lines...)
-	repeated := bytes.Repeat(combine(t, a.Combiner(), "0"), 10_000)
+	rare := combine(t, a.NewCombiner(), lines...)
+	repeated := bytes.Repeat(combine(t, a.NewCombiner(), "0"), 10_000)
 	r := a.reducer(200_000, t.TempDir(), 4)
 	r.sampleGroups = 100
 	var piled []bool

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/internal/base/exit"
+	"weir/internal/exitcode"
 )
 
 // arrayBytesMax is the longest array of collect or top, as JSON. A row is in memory as a whole.
@@ -21,10 +21,10 @@ type LimitError struct {
 func (e *LimitError) Error() string { return fmt.Sprintf("the group %.200s has %s", e.group, e.excess) }
 
 // ExitCode says that the input is at fault.
-func (e *LimitError) ExitCode() int { return exit.Data }
+func (e *LimitError) ExitCode() int { return exitcode.Data }
 
-// Row makes the row of one group after the other. It is for one goroutine.
-type Row struct {
+// RowBuilder makes the row of one group after the other. It is for one goroutine.
+type RowBuilder struct {
 	aggregate *Aggregate
 	heads     *Merger
 	bags      []bag  // by column
@@ -50,18 +50,18 @@ type bag struct {
 // collected is a value of collect.
 type collected struct {
 	from, to         int32 // in bag.texts
-	rankFrom, rankTo int32 // in Row.ranks
+	rankFrom, rankTo int32 // in RowBuilder.ranks
 	count            int32
 }
 
-// Row returns an empty Row.
-func (a *Aggregate) Row() *Row {
+// NewRowBuilder returns an empty Row.
+func (a *Aggregate) NewRowBuilder() *RowBuilder {
 	computed := slices.ContainsFunc(a.into, func(c column) bool { return c.function > maximum || c.filter == lineTime })
-	return &Row{aggregate: a, literal: !computed, heads: a.Merger(), bags: make([]bag, len(a.into))}
+	return &RowBuilder{aggregate: a, literal: !computed, heads: a.NewMerger(), bags: make([]bag, len(a.into))}
 }
 
 // Add adds an entry of the group, from any pane of the window. Equal items must follow each other.
-func (r *Row) Add(item, state []byte) error {
+func (r *RowBuilder) Add(item, state []byte) error {
 	if len(item) == 0 {
 		return r.addHead(state)
 	}
@@ -86,7 +86,7 @@ func (r *Row) Add(item, state []byte) error {
 	return nil
 }
 
-func (r *Row) addHead(state []byte) error {
+func (r *RowBuilder) addHead(state []byte) error {
 	r.added++
 	if r.literal && r.added == 1 {
 		r.sole = append(r.sole[:0], state...)
@@ -102,7 +102,7 @@ func (r *Row) addHead(state []byte) error {
 
 // Append appends the row as a line of JSON, and empties r. Sessions need no number of a window. The only error is a *LimitError, with
 // which the row has just its window and its group.
-func (r *Row) Append(dst, group []byte, window int64) ([]byte, error) {
+func (r *RowBuilder) Append(dst, group []byte, window int64) ([]byte, error) {
 	defer r.reset()
 	a, start := r.aggregate, len(dst)
 	dst = r.appendBounds(dst, window)
@@ -142,7 +142,7 @@ func refuse(dst []byte, start int, excess string) ([]byte, error) {
 	return append(dst, '\n'), &LimitError{group: string(dst[start:]), excess: excess}
 }
 
-func (r *Row) reset() {
+func (r *RowBuilder) reset() {
 	if !r.literal || r.added > 1 {
 		r.heads.reset()
 	}
@@ -155,20 +155,20 @@ func (r *Row) reset() {
 	}
 }
 
-func (r *Row) appendBounds(dst []byte, window int64) []byte {
+func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
 	switch g := r.aggregate.grid; {
 	case g == nil:
 	case g.gap > 0:
 		return g.appendBounds(dst, r.heads.row[0].value, r.heads.row[1].value+g.gap)
 	case r.bounds == nil || window != r.window:
 		r.window = window
-		r.bounds = g.appendBounds(r.bounds[:0], g.Start(window), g.Start(window+g.Panes))
+		r.bounds = g.appendBounds(r.bounds[:0], g.PaneStart(window), g.PaneStart(window+g.Panes))
 	}
 	return append(dst, r.bounds...)
 }
 
 // appendResult appends the value of column i.
-func (r *Row) appendResult(dst []byte, i int) []byte {
+func (r *RowBuilder) appendResult(dst []byte, i int) []byte {
 	t, c := r.heads.table, &r.heads.row[i]
 	switch f := t.columns[i].function; {
 	case f == count:
@@ -200,7 +200,7 @@ func (r *Row) appendResult(dst []byte, i int) []byte {
 }
 
 // appendCollected appends the values as jq sorts them. Equal ones are in the order of their spellings.
-func (r *Row) appendCollected(dst []byte, b *bag) []byte {
+func (r *RowBuilder) appendCollected(dst []byte, b *bag) []byte {
 	if len(b.values) > 1 {
 		r.ranks = r.ranks[:0]
 		for i := range b.values {

@@ -5,7 +5,7 @@ import (
 	"math/big"
 	"time"
 
-	"weir/internal/base/stamp"
+	"weir/internal/base/timeparse"
 	"weir/internal/step/jq"
 )
 
@@ -20,26 +20,26 @@ const (
 	timeEnd = 2932897 * day // the end of the year 9999
 )
 
-// ReadTime reads RFC 3339 or seconds since 1970, and returns microseconds since 1970, rounded down. zone is that of a text without
+// ParseEventTime reads RFC 3339 or seconds since 1970, and returns microseconds since 1970, rounded down. zone is that of a text without
 // one; nil is UTC. The error is a phrase that begins with "got".
-func ReadTime(v jq.Value, zone *time.Location) (int64, error) {
+func ParseEventTime(v jq.Value, zone *time.Location) (int64, error) {
 	const needs = "but needs a time such as 2026-10-01T12:00:00Z, or a number of seconds since 1970"
 	switch v.Kind() {
 	case jq.Null:
 		return 0, fmt.Errorf("got null, %s", needs)
 	case jq.Number:
-		if t, ok := readSeconds(v.Written()); ok {
+		if t, ok := readSeconds(v.RawJSON()); ok {
 			return t, nil
 		}
 		return 0, fmt.Errorf("got the number %s, which as seconds since 1970 is not in the years 1 to 9999: divide milliseconds by 1000", shown(v))
 	case jq.String:
-		if t, ok := readUsualTime(v.Written()); ok {
+		if t, ok := readUsualTime(v.RawJSON()); ok {
 			return t, nil
 		}
 		if zone == nil {
 			zone = time.UTC
 		}
-		if t, err := stamp.ReadIn(string(v.AppendText(make([]byte, 0, 64))), zone); err == nil {
+		if t, err := timeparse.ParseInLocation(string(v.AppendText(make([]byte, 0, 64))), zone); err == nil {
 			return t.UnixMicro(), nil
 		}
 	}

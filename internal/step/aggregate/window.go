@@ -40,8 +40,8 @@ const panesMax = 10_000
 // monthMax is the length of the longest month, apart from daylight saving time.
 const monthMax = 31 * 24 * time.Hour
 
-// MonthsMax is the most months of a window. Ten years are far from an overflow.
-const MonthsMax = 120
+// MaxMonths is the most months of a window. Ten years are far from an overflow.
+const MaxMonths = 120
 
 // Length returns about how long a fixed window is at most, or the gap of sessions.
 func (w *Window) Length() time.Duration { return w.Size + w.Gap + time.Duration(w.Months)*monthMax }
@@ -54,8 +54,8 @@ func (w *Window) check() string {
 		}
 	}
 	switch {
-	case min(w.Months, w.StepMonths) < 0 || max(w.Months, w.StepMonths) > MonthsMax:
-		return fmt.Sprintf("a window can have 1 to %d months", MonthsMax)
+	case min(w.Months, w.StepMonths) < 0 || max(w.Months, w.StepMonths) > MaxMonths:
+		return fmt.Sprintf("a window can have 1 to %d months", MaxMonths)
 	case w.Length() == 0:
 		return "a window needs size, as in size: 1m, or gap for sessions"
 	case w.Gap > 0 && (w.Size+w.Step > 0 || w.Months+w.StepMonths > 0 || w.Weeks):
@@ -111,24 +111,24 @@ func newGrid(w *Window) (*Grid, error) {
 	return g, nil
 }
 
-// Pane returns the number of the pane that has the time t.
-func (g *Grid) Pane(t int64) int64 {
+// PaneOf returns the number of the pane that has the time t.
+func (g *Grid) PaneOf(t int64) int64 {
 	pane := floorDiv(t+g.east+g.shift, g.step)
 	if g.months > 0 {
 		year, month, _ := time.UnixMicro(t + g.east).UTC().Date()
 		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.months)
 	}
-	for g.local && g.Start(pane) > t {
+	for g.local && g.PaneStart(pane) > t {
 		pane--
 	}
-	for g.local && g.Start(pane+1) <= t {
+	for g.local && g.PaneStart(pane+1) <= t {
 		pane++
 	}
 	return pane
 }
 
-// Start returns the first time of a pane.
-func (g *Grid) Start(pane int64) int64 {
+// PaneStart returns the first time of a pane.
+func (g *Grid) PaneStart(pane int64) int64 {
 	clock := pane*g.step - g.shift
 	if g.months > 0 {
 		clock = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()

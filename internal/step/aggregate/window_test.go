@@ -51,15 +51,15 @@ func stored(t *testing.T, a *Aggregate, lines []string) string {
 			t.Fatal(err)
 		}
 	}
-	store, c := make(map[string][]byte), a.Combiner()
+	store, c := make(map[string][]byte), a.NewCombiner()
 	for block := range slices.Chunk(lines, 7) {
 		for _, line := range block {
 			must(c.Add(t.Context(), []byte(line)))
 		}
-		must(c.Drain(func(e Entry) (err error) {
+		must(c.FlushEntries(func(e Entry) (err error) {
 			key := string(slices.Concat(appendPane(nil, e.Pane), e.Group, e.Item))
 			if old, ok := store[key]; ok && !e.Fixed {
-				store[key], err = a.Merger().Merge(old[:0], old, e.State)
+				store[key], err = a.NewMerger().Merge(old[:0], old, e.State)
 			} else {
 				store[key] = slices.Clone(e.State)
 			}
@@ -67,10 +67,10 @@ func stored(t *testing.T, a *Aggregate, lines []string) string {
 		}))
 	}
 	var rows []byte
-	row, keys := a.Row(), slices.Sorted(maps.Keys(store))
+	row, keys := a.NewRowBuilder(), slices.Sorted(maps.Keys(store))
 	for i, key := range keys {
 		pane, rest := a.cutPane([]byte(key))
-		n := a.GroupLen(rest)
+		n := a.GroupKeyLen(rest)
 		err := row.Add(rest[n:], store[key])
 		if err == nil && (i+1 == len(keys) || !strings.HasPrefix(keys[i+1], key[:paneBytes+n])) {
 			rows, err = row.Append(rows, rest[:n], pane)
@@ -82,13 +82,13 @@ func stored(t *testing.T, a *Aggregate, lines []string) string {
 
 func TestARowMergesTheHeadsOfItsPanes(t *testing.T) {
 	a := compileWindow(t, "", "n=count;s=sum(.);none=max(null)", Window{Size: 3 * time.Second, Step: time.Second, Time: "."})
-	c, row := a.Combiner(), a.Row()
+	c, row := a.NewCombiner(), a.NewRowBuilder()
 	for lines, want := range map[string]string{"2": `"n":1,"s":2`, "1 2": `"n":2,"s":3`, "0.5 1 2": `"n":3,"s":3.5`} {
 		var err error
 		for line := range strings.FieldsSeq(lines) {
 			err = errors.Join(err, c.Add(t.Context(), []byte(line)))
 		}
-		err = errors.Join(err, c.Drain(func(e Entry) error { return row.Add(e.Item, e.State) }))
+		err = errors.Join(err, c.FlushEntries(func(e Entry) error { return row.Add(e.Item, e.State) }))
 		if got, _ := row.Append(nil, nil, 0); err != nil || !strings.HasSuffix(string(got), `:03Z",`+want+`,"none":null}`+"\n") {
 			t.Errorf("%s: got %s, %v", lines, got, err)
 		}
@@ -160,7 +160,7 @@ func TestALineWithoutATimeMakesNoWindow(t *testing.T) {
 		`[]`:                       "got 0 values",
 		`[1,2]`:                    "got 2 values",
 	} {
-		c := a.Combiner()
+		c := a.NewCombiner()
 		if err := c.Add(t.Context(), []byte(line)); err == nil || !strings.Contains(err.Error(), want) || len(c.Flush(nil)) > 0 {
 			t.Errorf("%s: got %v, want %s and no partial", line, err, want)
 		}

@@ -105,9 +105,9 @@ func NewSet(within time.Duration, endless bool) *Set {
 	return s
 }
 
-// Repeats reports whether it is known without the store that any further line with a key is a duplicate. Many goroutines may call it at
+// IsKnownDuplicate reports whether it is known without the store that any further line with a key is a duplicate. Many goroutines may call it at
 // once, while no other method runs.
-func (s *Set) Repeats(key Key) bool {
+func (s *Set) IsKnownDuplicate(key Key) bool {
 	if s.within > 0 {
 		return false
 	}
@@ -232,8 +232,8 @@ func (s *Set) Flush(tx Tx) error {
 	return nil
 }
 
-// Tidy frees the keys that have expired, and does a piece of the work that spares Add reads. ended says that all input is there.
-func (s *Set) Tidy(tx Tx, ended bool) error {
+// Maintain frees the keys that have expired, and does a piece of the work that spares Add reads. ended says that all input is there.
+func (s *Set) Maintain(tx Tx, ended bool) error {
 	if !s.opened {
 		s.opened, s.complete = true, true
 		err := tx.Scan([]byte{keyPassed}, []byte{keyPassed + 1}, func(_, _ []byte) bool {

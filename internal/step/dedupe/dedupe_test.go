@@ -31,7 +31,7 @@ type line struct {
 }
 
 func newRig(t *testing.T, within time.Duration, endless bool) *rig {
-	r := &rig{Local: store.Memory(), t: t, open: func() *Set { return NewSet(within, endless) }}
+	r := &rig{Local: store.OpenInMemory(), t: t, open: func() *Set { return NewSet(within, endless) }}
 	t.Cleanup(func() { r.check(r.Local.Close()) })
 	r.restart()
 	return r
@@ -57,7 +57,7 @@ func (r *rig) commit(err error) {
 func (r *rig) restart() {
 	r.set = r.open()
 	r.set.most = cmp.Or(r.most, r.set.most)
-	r.commit(r.set.Tidy(r, false))
+	r.commit(r.set.Maintain(r, false))
 }
 
 // add takes lines in one transaction, and returns which have passed.
@@ -68,7 +68,7 @@ func (r *rig) add(lines ...line) (firsts []bool) {
 		firsts = append(firsts, first)
 	}
 	r.commit(r.set.Flush(r))
-	r.commit(r.set.Tidy(r, false))
+	r.commit(r.set.Maintain(r, false))
 	return firsts
 }
 
@@ -153,7 +153,7 @@ func TestExpiredKeysAreFreed(t *testing.T) {
 				lines = append(lines, line{1, fmt.Sprint(i), time.Duration(i) * time.Second})
 			}
 			r.add(lines...)
-			r.commit(r.set.Tidy(r, !endless))
+			r.commit(r.set.Maintain(r, !endless))
 			if n := r.stored(); n < 11*60 || n > 15*60 {
 				t.Fatalf("endless %v: %d keys after hour %d, want those of 11 to 15 minutes", endless, n, hour)
 			}

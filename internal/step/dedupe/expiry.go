@@ -8,16 +8,16 @@ import (
 	"time"
 
 	"weir/internal/state/operator"
-	"weir/internal/step/clock"
+	"weir/internal/step/eventclock"
 )
 
 const (
 	// never is before all times.
 	never = math.MinInt64
-	// keyVote is the first byte of the key of a partition's clock.Vote in the store.
+	// keyVote is the first byte of the key of a partition's eventclock.SkewFilter in the store.
 	keyVote = 'v'
 	// roundLines is how many lines move a clock, by their median. So a few wrong times expire nothing, even if they are in the past.
-	roundLines = clock.Recent
+	roundLines = eventclock.SampleSize
 	// disorderMin is the least time by which a duplicate may be behind the other lines of its partition, and still be found.
 	disorderMin = 10 * time.Minute
 	// dormantLines is after how many lines of other partitions one that has finished no round stops holding back the freeing. It is far
@@ -29,12 +29,12 @@ const (
 
 // timeline is the clock of one partition. It follows from the lines of that partition alone.
 type timeline struct {
-	reached int64      // the greatest median of a round
-	now     int64      // by which keys expire: reached, or its value at the last end of an input that ends
-	line    int64      // expiry.lines when the last round ended
-	round   []int64    // the times of the present round
-	vote    clock.Vote // says which times a round takes
-	changed bool       // since it was saved
+	reached int64                 // the greatest median of a round
+	now     int64                 // by which keys expire: reached, or its value at the last end of an input that ends
+	line    int64                 // expiry.lines when the last round ended
+	round   []int64               // the times of the present round
+	vote    eventclock.SkewFilter // says which times a round takes
+	changed bool                  // since it was saved
 }
 
 // expiry decides when keys are forgotten. For a line, a key has expired if it has by the clock of the line's own partition. It is
@@ -63,7 +63,7 @@ func (e *expiry) tick(source uint64, t int64) (now int64) {
 	now = c.now
 	e.lines++
 	c.changed = true
-	if c.vote.Counts(t, e.present) {
+	if c.vote.Accept(t, e.present) {
 		c.round = append(c.round, t)
 	}
 	if len(c.round) >= roundLines {
@@ -119,7 +119,7 @@ func (e *expiry) loadVotes(tx Tx) error {
 			return err
 		}
 		var ok bool
-		c.vote, ok = clock.ReadVote(value)
+		c.vote, ok = eventclock.DecodeSkewFilter(value)
 		if !ok {
 			return operator.ErrDamaged
 		}
@@ -129,7 +129,7 @@ func (e *expiry) loadVotes(tx Tx) error {
 
 // tidy frees what has expired, if a sweep is due.
 func (e *expiry) tidy(tx Tx, ended bool) error {
-	e.present = clock.Present(time.Now())
+	e.present = eventclock.FutureCutoff(time.Now())
 	if e.clocks == nil {
 		if err := e.load(tx); err != nil {
 			return err

@@ -61,7 +61,7 @@ func TestSpillSparesReadsAndChangesNoResult(t *testing.T) {
 				batch[i].key = strconv.Itoa(rng.IntN(keys))
 			}
 			unknown := slices.DeleteFunc(batch, func(l line) bool {
-				repeats := r.set.Repeats(KeyOf([]byte(l.key)))
+				repeats := r.set.IsKnownDuplicate(KeyOf([]byte(l.key)))
 				if repeats && !passed[l.key] {
 					t.Fatalf("%s: the first line of key %s is dropped", name, l.key)
 				}

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/heap"
-	"weir/internal/base/keys"
+	"weir/internal/base/gctune"
+	"weir/internal/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/aggregate"
 	"weir/internal/step/jq"
@@ -28,8 +28,8 @@ type Settings struct {
 var Kind = kind.Kind[Settings, found]{
 	Name:    "dedupe",
 	Doc:     "Passes the first line of each key.",
-	Type:    keys.Reading(keysOf(new(Settings)).Schema(), readSettings),
-	Refuses: []kind.Refusal{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
+	Type:    configkey.NewType(keysOf(new(Settings)).Schema(), readSettings),
+	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
 	Traits: func(s *Settings) kind.Traits {
 		return kind.Traits{Passes: true, Ports: []string{portDuplicate}, DropsRepeats: true, Forgets: s.Within > 0}
 	},
@@ -44,7 +44,7 @@ var Kind = kind.Kind[Settings, found]{
 		return s
 	},
 	Open: func(s *Settings, env kind.Env) kind.Step[found] {
-		heap.Tighten() // Its sieve and the cache of the store will be most of the heap.
+		gctune.LimitHeapGrowth() // Its sieve and the cache of the store will be most of the heap.
 		set := NewSet(s.Within, env.Endless)
 		set.spill = spill{dir: env.SpillDir, onFail: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
@@ -53,29 +53,29 @@ var Kind = kind.Kind[Settings, found]{
 	},
 }
 
-func keysOf(s *Settings) keys.Set {
-	return keys.Set{
-		"key":    kind.Filter.Into(&s.Key, keys.Defines, "The jq filter that gives a line's key, as in .id."),
-		"within": kind.Span(time.Millisecond).Into(&s.Within, keys.Defines, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
-		"time":   kind.Filter.Into(&s.Time, keys.Computes, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
+func keysOf(s *Settings) configkey.Set {
+	return configkey.Set{
+		"key":    kind.Filter.Bind(&s.Key, configkey.InvalidatesState, "The jq filter that gives a line's key, as in .id."),
+		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.InvalidatesState, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
+		"time":   kind.Filter.Bind(&s.Time, configkey.ChangesResults, "The jq filter that gives a line's time, in RFC 3339 or seconds since 1970."),
 	}
 }
 
-func readSettings(d *keys.Decoder, n keys.Node, key string) (*Settings, error) {
-	if !keys.IsMapping(n) {
-		return nil, d.Fail(n, "dedupe must name its key, as in {key: .id}, not %s", keys.Shape(n))
+func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings, error) {
+	if !configkey.IsMapping(n) {
+		return nil, d.Errorf(n, "dedupe must name its key, as in {key: .id}, not %s", configkey.DescribeNode(n))
 	}
 	var s Settings
-	if err := d.Mapping(n, key, keysOf(&s)); err != nil {
+	if err := d.DecodeMapping(n, key, keysOf(&s)); err != nil {
 		return nil, err
 	}
-	switch seen := keys.Of(n); {
+	switch seen := configkey.KeyNodes(n); {
 	case seen["key"] == nil:
-		return nil, d.Fail(n, "dedupe has no key: write key: .id, for example, or key: . for the whole line")
+		return nil, d.Errorf(n, "dedupe has no key: write key: .id, for example, or key: . for the whole line")
 	case seen["within"] != nil && seen["time"] == nil:
-		return nil, d.Fail(seen["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
+		return nil, d.Errorf(seen["within"], "dedupe has within, which goes by the time in each line: add time: .time, for example")
 	case seen["time"] != nil && seen["within"] == nil:
-		return nil, d.Fail(seen["time"], "dedupe has time, which goes with within: add within: 1h, for example")
+		return nil, d.Errorf(seen["time"], "dedupe has time, which goes with within: add within: 1h, for example")
 	}
 	return &s, nil
 }
@@ -100,19 +100,19 @@ func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error
 		return f, fmt.Errorf("key: %w", err)
 	}
 	text := doc.Key(key)
-	if !kind.IsKey(text) && !s.wholeLine { // A misspelt or missing field must not make different lines vanish.
+	if !kind.IsValidKey(text) && !s.wholeLine { // A misspelt or missing field must not make different lines vanish.
 		return f, noKey(text)
 	}
 	f.key = KeyOf(text)
 	if !s.timed {
-		f.repeats = s.set.Repeats(f.key)
+		f.repeats = s.set.IsKnownDuplicate(f.key)
 		return f, nil
 	}
 	t, err := doc.One(ctx, 1)
 	if err != nil {
 		return f, fmt.Errorf("time: %w", err)
 	}
-	if f.time, err = aggregate.ReadTime(t, nil); err != nil {
+	if f.time, err = aggregate.ParseEventTime(t, nil); err != nil {
 		return f, fmt.Errorf("time %w", err)
 	}
 	return f, nil
@@ -122,7 +122,7 @@ func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error
 func noKey(text []byte) error {
 	what := "null"
 	if jq.KindOf(text) != jq.Null {
-		what = keys.Clip(string(text)) + ", which is wholly null or empty"
+		what = configkey.Truncate(string(text)) + ", which is wholly null or empty"
 	}
 	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }
@@ -144,5 +144,5 @@ func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {
 func (s *step) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
 
 func (s *step) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
-	return false, s.set.Tidy(tx, tx.Ended())
+	return false, s.set.Maintain(tx, tx.InputEnded())
 }

@@ -33,7 +33,7 @@ func TestKeysOfLines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		doc := &kind.Document{Machine: program.Machine(1 << 20)}
+		doc := &kind.Document{Machine: program.NewMachine(1 << 20)}
 		err = doc.Machine.Load([]byte(c.line))
 		if err != nil {
 			t.Fatal(err)

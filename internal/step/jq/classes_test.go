@@ -21,8 +21,8 @@ func TestWarningOfPOSIXClasses(t *testing.T) {
 			var said strings.Builder
 			p := machine(t, filter).program
 			p.WarnTo(slog.New(slog.NewTextHandler(&said, nil)))
-			run(t, p.Machine(0), line)
-			run(t, p.Machine(0), line)
+			run(t, p.NewMachine(0), line)
+			run(t, p.NewMachine(0), line)
 			if got := said.String(); !strings.Contains(got, want) || strings.Count(got, "\n") != min(len(want), 1) {
 				t.Errorf("%s: got %q, want %q", filter, got, want)
 			}

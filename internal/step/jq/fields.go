@@ -8,7 +8,7 @@ import (
 
 	"github.com/itchyny/gojq"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
 // A need says how an expression depends on the fields that it reads.
@@ -26,7 +26,7 @@ type wanted struct {
 	filter int // the first that reads it
 
 	mu    sync.Mutex
-	count field.Count // of the lines in which it was read in vain
+	count fieldpath.Count // of the lines in which it was read in vain
 }
 
 // WatchFields has Machines look for the fields that Missing reports. Call it before Machine.
@@ -38,8 +38,8 @@ func (p *Program) WatchFields() {
 	p.wanted = slices.DeleteFunc(p.wanted, func(w *wanted) bool { return w.optional })
 }
 
-// Missing implements field.Counter.
-func (p *Program) Missing() (counts []field.Count) {
+// Missing implements fieldpath.MissingCounter.
+func (p *Program) Missing() (counts []fieldpath.Count) {
 	for _, w := range p.wanted {
 		w.mu.Lock()
 		counts = append(counts, w.count)
@@ -60,13 +60,13 @@ func (m *Machine) countField(w *wanted) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if found || w.count.Found {
-		w.count = field.Count{What: w.count.What, Found: true}
+		w.count = fieldpath.Count{What: w.count.What, Found: true}
 		return true
 	}
 	w.count.Lines++
 	w.count.Missing++
 	if w.count.WantsSample() {
-		w.count.Near = field.Near(w.path, m.document.text)
+		w.count.Near = fieldpath.SuggestPath(w.path, m.document.text)
 	}
 	return false
 }
@@ -189,8 +189,8 @@ func (f fieldFinder) index(x *gojq.Index, in *wanted) *wanted {
 	i := slices.IndexFunc(p.wanted, func(w *wanted) bool { return w.place == at })
 	if i < 0 {
 		i = len(p.wanted)
-		path := in.path + field.Spell(name)
-		p.wanted = append(p.wanted, &wanted{need: f.need, place: at, above: in, path: path, filter: f.filter, count: field.Count{What: "the field " + path}})
+		path := in.path + fieldpath.JQSelector(name)
+		p.wanted = append(p.wanted, &wanted{need: f.need, place: at, above: in, path: path, filter: f.filter, count: fieldpath.Count{What: "the field " + path}})
 	}
 	if f.optional {
 		tolerate(p.wanted[i])

@@ -133,8 +133,8 @@ type Machine struct {
 	cursors       [4]cursor // valid until Load
 }
 
-// Machine returns a new Machine. A Run fails when its outputs exceed outputBytesMax; 0 means 64 MiB.
-func (p *Program) Machine(outputBytesMax int) *Machine {
+// NewMachine returns a new Machine. A Run fails when its outputs exceed outputBytesMax; 0 means 64 MiB.
+func (p *Program) NewMachine(outputBytesMax int) *Machine {
 	return &Machine{
 		program:        p,
 		outputBytesMax: min(cmp.Or(outputBytesMax, outputBytesDefault), math.MaxInt/2),

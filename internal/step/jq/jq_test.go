@@ -23,7 +23,7 @@ func machine(t testing.TB, filters ...string) *Machine {
 	if err != nil {
 		t.Fatalf("%s: %v", filters, err)
 	}
-	return p.Machine(1 << 20)
+	return p.NewMachine(1 << 20)
 }
 
 func run(t testing.TB, m *Machine, line string) []Value {

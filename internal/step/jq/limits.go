@@ -263,7 +263,7 @@ func limitSearch(global bool) native {
 		if len(text) < shortPattern && searched < shortSearch && !strings.Contains(text, "{") {
 			return nil
 		}
-		if p := m.pattern(text, flags); p != nil && !p.Cheap(searched) {
+		if p := m.pattern(text, flags); p != nil && !p.IsCheap(searched) {
 			m.rehearse(p, []byte(s), all)
 		}
 		return nil

@@ -98,8 +98,8 @@ func TestWarnings(t *testing.T) {
 			p := machine(t, filter).program
 			p.WarnTo(slog.New(slog.NewTextHandler(&said, nil)))
 			p.WatchFields()
-			run(t, p.Machine(0), line)
-			run(t, p.Machine(0), line)
+			run(t, p.NewMachine(0), line)
+			run(t, p.NewMachine(0), line)
 			for _, c := range p.Missing() {
 				if c.Most() {
 					fmt.Fprintln(&said, c.What+";")
@@ -115,7 +115,7 @@ func TestWarnings(t *testing.T) {
 func TestOneLineWithTheFieldIsEnough(t *testing.T) {
 	p := machine(t, `select(.a) | .b`).program
 	p.WatchFields()
-	m := p.Machine(0)
+	m := p.NewMachine(0)
 	for i, line := range []string{`{"a":1}`, `{"a":1}`, `{"b":1}`, `{"a":1}`} {
 		run(t, m, line)
 		if got := p.Missing()[0]; got.Most() != (i < 2) {

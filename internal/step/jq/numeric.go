@@ -76,8 +76,8 @@ func (m *Machine) order(l, r Value) int {
 	return m.compare(l, r)
 }
 
-// Mixed reports whether the last Run has ordered a number and a value of another type, where only the types decide.
-func (m *Machine) Mixed() bool { return m.mixed }
+// OrderedMixedTypes reports whether the last Run has ordered a number and a value of another type, where only the types decide.
+func (m *Machine) OrderedMixedTypes() bool { return m.mixed }
 
 // WarnIfNumeric warns if a string of the last Run, which is used as if it were a number, looks like one.
 func (m *Machine) WarnIfNumeric(v Value) { warnIfNumeric(m, v.inner()) }

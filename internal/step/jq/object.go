@@ -240,8 +240,8 @@ func fromEntries(m *Machine, entries []Value) Value {
 	return m.assemble(base)
 }
 
-// AppendSum appends the document with the members of a valid, compact object added, as by . + object.
-func (m *Machine) AppendSum(dst, object []byte) ([]byte, error) {
+// AppendMerged appends the document with the members of a valid, compact object added, as by . + object.
+func (m *Machine) AppendMerged(dst, object []byte) ([]byte, error) {
 	if kind := m.document.Kind(); kind != Object {
 		return dst, fmt.Errorf("the line is a JSON %s, not an object", kind)
 	}

@@ -184,7 +184,7 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 			}
 			q, _ := gojq.Parse(text)
 			code, _ := gojq.Compile(q)
-			m := p.Machine(0)
+			m := p.NewMachine(0)
 			if p.filters[1].compiled != nil {
 				compiled++
 			}
@@ -307,7 +307,7 @@ func FuzzRun(f *testing.F) {
 			}
 			return
 		}
-		m := p.Machine(1 << 16)
+		m := p.NewMachine(1 << 16)
 		if !checkLoad(t, m, line) {
 			return
 		}

@@ -45,7 +45,7 @@ func TestKnownReadsSuffice(t *testing.T) {
 		}
 		known++
 		members := p.Project(reads.Fields)
-		m := p.Machine(0)
+		m := p.NewMachine(0)
 		run := func(line []byte) string {
 			if err := m.Load(line); err != nil {
 				t.Fatalf("%s: %s: %v", text, line, err)

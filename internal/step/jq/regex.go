@@ -58,7 +58,7 @@ func (m *Machine) computedRegex(prefix string, v Value) *regex {
 	if known || len(m.regexes.computed) == computedMax {
 		return r
 	}
-	if r = newRegex(string(text)); r != nil && !r.Cheap(computedSearchBytes) {
+	if r = newRegex(string(text)); r != nil && !r.IsCheap(computedSearchBytes) {
 		r = nil
 	}
 	if m.regexes.computed == nil {
@@ -80,7 +80,7 @@ func (r *regex) width() int { return 2 * len(r.names) }
 
 // matches searches a string. Costly searches for all matches are left to gojq, where limitSearch guards them.
 func (m *Machine) matches(r *regex, v Value, global bool) (found matches, ok bool) {
-	if r == nil || v.Kind() != String || global && !r.Cheap(int64(len(v.text))) {
+	if r == nil || v.Kind() != String || global && !r.IsCheap(int64(len(v.text))) {
 		return found, false
 	}
 	matcher := m.regexes.matchers[r]
@@ -88,7 +88,7 @@ func (m *Machine) matches(r *regex, v Value, global bool) (found matches, ok boo
 		if m.regexes.matchers == nil {
 			m.regexes.matchers = map[*regex]*pattern.Matcher{}
 		}
-		matcher = r.Matcher()
+		matcher = r.NewMatcher()
 		m.regexes.matchers[r] = matcher
 	}
 	found = matches{regex: r, text: m.content(v)}
@@ -96,7 +96,7 @@ func (m *Machine) matches(r *regex, v Value, global bool) (found matches, ok boo
 		m.warnOfClasses(r.classes, found.text)
 	}
 	if global {
-		found.at, ok = matcher.TryAbutting(found.text, stackMax)
+		found.at, ok = matcher.TryFindAll(found.text, stackMax)
 		return found, ok
 	}
 	var err error
@@ -154,7 +154,7 @@ func (c *compiler) regex(f *gojq.Func, at *place) *expr {
 	default:
 		outputs, global = c.substitution(f.Args[1]), global || f.Name == "gsub"
 	}
-	if global && !r.Backtracks() {
+	if global && !r.SupportsFindAll() {
 		return nil
 	}
 	run := func(m *Machine, r *regex, in Value) Value {

@@ -15,7 +15,7 @@ import (
 	"github.com/itchyny/gojq"
 	"github.com/itchyny/timefmt-go"
 
-	"weir/internal/base/stamp"
+	"weir/internal/base/timeparse"
 )
 
 const (
@@ -29,8 +29,8 @@ const (
 
 func fromDate(_ *Machine, v any, _ []any) any {
 	text, _ := v.(string)
-	t, err := stamp.Read(text)
-	if errors.Is(err, stamp.ErrForm) {
+	t, err := timeparse.Parse(text)
+	if errors.Is(err, timeparse.ErrFormat) {
 		return nil
 	} else if err != nil {
 		return err
@@ -41,8 +41,8 @@ func fromDate(_ *Machine, v any, _ []any) any {
 func strptime(_ *Machine, v any, args []any) any {
 	text, _ := v.(string)
 	format, _ := args[0].(string)
-	t, rest, err := stamp.Cut(text, format, time.UTC, time.Now())
-	if errors.Is(err, stamp.ErrForm) {
+	t, rest, err := timeparse.ParsePrefix(text, format, time.UTC, time.Now())
+	if errors.Is(err, timeparse.ErrFormat) {
 		t, err = timefmt.Parse(text, format)
 		rest = ""
 		if err != nil {
@@ -140,7 +140,7 @@ func borrowed(b []byte) string { return unsafe.String(unsafe.SliceData(b), len(b
 
 // readDate is fromdate.
 func readDate(m *Machine, text []byte) Value {
-	t, err := stamp.Read(borrowed(text))
+	t, err := timeparse.Parse(borrowed(text))
 	if err != nil {
 		return m.giveUp()
 	}
@@ -153,8 +153,8 @@ func readTime(m *Machine, text, format []byte) Value {
 	if !bytes.Contains(format, []byte("%Y")) { // Only a missing year needs the clock.
 		now = time.Now()
 	}
-	t, rest, err := stamp.Cut(borrowed(text), borrowed(format), time.UTC, now)
-	if errors.Is(err, stamp.ErrForm) {
+	t, rest, err := timeparse.ParsePrefix(borrowed(text), borrowed(format), time.UTC, now)
+	if errors.Is(err, timeparse.ErrFormat) {
 		t, err = timefmt.Parse(borrowed(text), string(format))
 		rest = ""
 	}

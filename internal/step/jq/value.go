@@ -102,8 +102,8 @@ func (v Value) AppendCompact(dst []byte) []byte {
 	return v.AppendJSON(dst)
 }
 
-// Written returns v with the blanks and escapes that the document has. The caller must not change it.
-func (v Value) Written() []byte { return v.text }
+// RawJSON returns v with the blanks and escapes that the document has. The caller must not change it.
+func (v Value) RawJSON() []byte { return v.text }
 
 // AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
 func (v Value) AppendText(dst []byte) []byte {

@@ -10,22 +10,22 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/jq"
 )
 
 // Filter is the value of a key that has a jq filter.
-var Filter = keys.Reading(keys.TextSchema, readFilter)
+var Filter = configkey.NewType(configkey.TextSchema, readFilter)
 
 // readFilter reads a jq filter and compiles it.
-func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
+func readFilter(d *configkey.Decoder, n configkey.Node, what string) (string, error) {
 	e, err := ReadExpression(d, n, what)
-	if err != nil || !d.Checks() {
+	if err != nil || !d.ShouldValidate() {
 		return e.Text, err
 	}
 	_, err = jq.Compile(e.Text)
 	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
-		return "", e.Mistake(d, bad.Offset, bad.Text)
+		return "", e.ErrorAt(d, bad.Offset, bad.Text)
 	}
 	e.WarnOfAssignment(d, strings.HasPrefix(what, "route "))
 	return e.Text, err
@@ -35,7 +35,7 @@ func readFilter(d *keys.Decoder, n keys.Node, what string) (string, error) {
 type Expression struct {
 	Text string
 
-	node    keys.Node
+	node    configkey.Node
 	what    string // names it in errors
 	written string
 	values  []substitution
@@ -45,13 +45,13 @@ type Expression struct {
 type substitution struct{ from, to, writtenFrom, writtenTo int }
 
 // ReadExpression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
-func ReadExpression(d *keys.Decoder, n keys.Node, what string) (e Expression, err error) {
+func ReadExpression(d *configkey.Decoder, n configkey.Node, what string) (e Expression, err error) {
 	e = Expression{node: n, what: what}
 	switch {
-	case keys.IsMapping(n), keys.IsList(n):
-		return e, d.Fail(n, "YAML reads the filter of %s as %s: put it in single quotes", what, keys.Shape(n))
-	case keys.IsNull(n):
-		return e, d.Fail(n, "%s has no filter%s", what, CommaHint(n))
+	case configkey.IsMapping(n), configkey.IsList(n):
+		return e, d.Errorf(n, "YAML reads the filter of %s as %s: put it in single quotes", what, configkey.DescribeNode(n))
+	case configkey.IsNull(n):
+		return e, d.Errorf(n, "%s has no filter%s", what, CommaHint(n))
 	}
 	if e.written, err = d.Text(n, what); err != nil {
 		return e, err
@@ -61,7 +61,7 @@ func ReadExpression(d *keys.Decoder, n keys.Node, what string) (e Expression, er
 	}
 	lenient, scanner := *d, jqScanner{}
 	lenient.Lookup = func(name string) (string, bool) { value, _ := d.Lookup(name); return value, true }
-	e.Text, err = lenient.ExpandBy(n, e.written, func(before, value, after string) string {
+	e.Text, err = lenient.ExpandFunc(n, e.written, func(before, value, after string) string {
 		value, end := jqValue(scanner.contextOf(before), value), len(e.written)-len(after)
 		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
 		return value
@@ -69,8 +69,8 @@ func ReadExpression(d *keys.Decoder, n keys.Node, what string) (e Expression, er
 	return e, err
 }
 
-// Mistake makes an error of a place in the text of an expression, in bytes.
-func (e Expression) Mistake(d *keys.Decoder, offset int, text string) error {
+// ErrorAt makes an error of a place in the text of an expression, in bytes.
+func (e Expression) ErrorAt(d *configkey.Decoder, offset int, text string) error {
 	at := offset
 	for _, v := range e.values {
 		if offset >= v.to {
@@ -81,14 +81,14 @@ func (e Expression) Mistake(d *keys.Decoder, offset int, text string) error {
 	}
 	before := e.written[:min(max(at, 0), len(strings.TrimRight(e.written, "\n")))]
 	line, col := 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
-	return &keys.Error{Pos: d.Offset(e.node, line, col), Text: keys.Clip(fmt.Sprintf("%s: %s", e.what, text))}
+	return &configkey.Error{Pos: d.PosInScalar(e.node, line, col), Text: configkey.Truncate(fmt.Sprintf("%s: %s", e.what, text))}
 }
 
 // WarnOfAssignment warns of = in a condition. isCondition says that the whole expression is one.
-func (e Expression) WarnOfAssignment(d *keys.Decoder, isCondition bool) {
-	if d.Checks() && jq.AssignsInCondition(e.Text, isCondition) {
+func (e Expression) WarnOfAssignment(d *configkey.Decoder, isCondition bool) {
+	if d.ShouldValidate() && jq.AssignsInCondition(e.Text, isCondition) {
 		text := e.what + ": = assigns, so the condition is the same for every line: write == to compare"
-		d.Warnings = append(d.Warnings, keys.Error{Pos: d.Pos(e.node), Text: text})
+		d.Warnings = append(d.Warnings, configkey.Error{Pos: d.Pos(e.node), Text: text})
 	}
 }
 
@@ -157,10 +157,10 @@ func (s *jqScanner) contextOf(text string) jqContext {
 	return context
 }
 
-// CommaHint is keys.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
-func CommaHint(value keys.Node) string {
-	if keys.IsNull(value) {
-		return keys.QuoteHint
+// CommaHint is configkey.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
+func CommaHint(value configkey.Node) string {
+	if configkey.IsNull(value) {
+		return configkey.QuoteHint
 	}
 	return ""
 }

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/state/operator"
 	"weir/internal/step/jq"
 )
@@ -24,7 +24,7 @@ type Kind[Settings, Found any] struct {
 	Name    string               // the key of a role that selects it
 	Doc     string               // describes that key to users
 	Type    keys.Type[*Settings] // reads the value of that key. Its JSON is part of the program hash.
-	Refuses []Refusal            // These keys of a role make no sense with it.
+	Refuses []RejectedKeys       // These keys of a role make no sense with it.
 
 	// Traits does no I/O and compiles nothing, since it is called often. It may be nil.
 	Traits func(*Settings) Traits
@@ -43,8 +43,8 @@ type Env struct {
 	Log      *slog.Logger
 }
 
-// A Refusal says why a step cannot have some keys, where a list of the roles that can would not help.
-type Refusal struct {
+// RejectedKeys says why a step cannot have some keys, where a list of the roles that can would not help.
+type RejectedKeys struct {
 	Keys []string
 	Why  string
 }
@@ -104,10 +104,10 @@ type Output interface {
 	Fail(why error)
 }
 
-// Span is a duration between the times of lines. It may be whole days, as in 7d.
-func Span(least time.Duration) keys.Type[time.Duration] {
+// SpanType is a duration between the times of lines. It may be whole days, as in 7d.
+func SpanType(least time.Duration) keys.Type[time.Duration] {
 	const day, daysMax = 24 * time.Hour, 3660 // Ten years are far from an overflow, also if several are added.
-	return keys.Reading(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (time.Duration, error) {
+	return keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (time.Duration, error) {
 		text, err := d.Text(n, key)
 		if err != nil {
 			return 0, err
@@ -120,9 +120,9 @@ func Span(least time.Duration) keys.Type[time.Duration] {
 		}
 		switch {
 		case err != nil:
-			return 0, d.Fail(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
+			return 0, d.Errorf(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
 		case span < least || span > daysMax*day:
-			return 0, d.Fail(n, "%s is %s, it can be %v to %dd", key, text, least, daysMax)
+			return 0, d.Errorf(n, "%s is %s, it can be %v to %dd", key, text, least, daysMax)
 		}
 		return span, nil
 	})

@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
 	"weir/internal/base/wait"
@@ -152,7 +152,7 @@ func (f *file) load(ctx context.Context, earlier os.FileInfo) error {
 	if err := wait.Sleep(ctx, settleTime-age); err != nil {
 		return err
 	}
-	if platform.BeingWritten(f.path) || !f.unchanged(info) {
+	if platform.IsOpenForWriting(f.path) || !f.unchanged(info) {
 		return f.beingWritten()
 	}
 	rows, err := f.read(ctx)
@@ -168,7 +168,7 @@ func (f *file) load(ctx context.Context, earlier os.FileInfo) error {
 
 func (f *file) read(ctx context.Context) (Rows, error) {
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.recordMax, Log: f.log}
-	tap, err := read.File(f.path, cfg)
+	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {
 		return Rows{}, err
 	}
@@ -188,7 +188,7 @@ func (f *file) read(ctx context.Context) (Rows, error) {
 			return Rows{}, err
 		}
 		for row := range bytes.Lines(block.Body) {
-			row = jsonl.Trim(field.Trim(row))
+			row = jsonl.Trim(fieldpath.TrimLine(row))
 			if len(row) == 0 {
 				continue
 			}

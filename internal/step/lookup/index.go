@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
@@ -27,7 +27,7 @@ type index struct {
 }
 
 func newIndex(s *Spec, key *jq.Program) *index {
-	return &index{spec: s, machine: key.Machine(keyBytesMax), rows: Rows{byKey: make(map[string]string)}}
+	return &index{spec: s, machine: key.NewMachine(keyBytesMax), rows: Rows{byKey: make(map[string]string)}}
 }
 
 // add adds a row, unless it has no key.
@@ -61,7 +61,7 @@ func (x *index) add(ctx context.Context, row []byte) error {
 }
 
 func repeatedKey(key string) error {
-	return badTable("two rows have the key %s: remove one, or choose a key that is unique", keys.Clip(key))
+	return badTable("two rows have the key %s: remove one, or choose a key that is unique", configkey.Truncate(key))
 }
 
 func checkSize(bytes int) error {

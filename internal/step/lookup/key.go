@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/step/jq"
 	"weir/internal/step/kind"
 )
@@ -26,17 +26,17 @@ const (
 func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	switch v.Kind() {
 	case jq.String:
-		return v.AppendText(dst), kind.IsKey(v.Written())
+		return v.AppendText(dst), kind.IsValidKey(v.RawJSON())
 	case jq.Array, jq.Object:
 		value := v.AppendKey(nil)
-		ok := kind.IsKey(value)
+		ok := kind.IsValidKey(value)
 		for _, it := range appendItems(make([]item, 0, 8), value) {
 			dst = append(append(dst, it.text...), itemEnd...)
 			ok = ok && it.kind != jq.Null
 		}
 		return dst, ok
 	}
-	return v.AppendKey(dst), kind.IsKey(v.Written())
+	return v.AppendKey(dst), kind.IsValidKey(v.RawJSON())
 }
 
 // item is a part of a key.
@@ -49,10 +49,10 @@ type item struct {
 func appendItems(items []item, value []byte) []item {
 	k := jq.KindOf(value)
 	if k != jq.Array && k != jq.Object {
-		return append(items, item{string(field.AppendText(nil, value)), k})
+		return append(items, item{string(fieldpath.AppendUnquoted(nil, value)), k})
 	}
 	items = append(items, item{shapeMark + "[", k})
-	for name, member := range field.Members(value) {
+	for name, member := range fieldpath.Members(value) {
 		if k == jq.Object {
 			items = append(items, item{shapeMark + ":" + string(name), k})
 		}

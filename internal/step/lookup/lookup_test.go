@@ -40,7 +40,7 @@ func rowOf(t *testing.T, table Table, value string) (string, error) {
 	t.Helper()
 	program, err := jq.Compile(".")
 	must(t, err)
-	m := program.Machine(keyBytesMax)
+	m := program.NewMachine(keyBytesMax)
 	must(t, m.Load([]byte(value)))
 	values, err := m.Run(t.Context(), 0)
 	must(t, err)
@@ -152,7 +152,7 @@ func writeSlowly(t *testing.T, path string, staysOpen bool, during func()) {
 	pause := quietTime / 2
 	if staysOpen {
 		pause = 2 * staleAfter
-		if !platform.BeingWritten(path) {
+		if !platform.IsOpenForWriting(path) {
 			t.Skip("this system does not tell that a file is open")
 		}
 	}

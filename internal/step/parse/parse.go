@@ -114,8 +114,8 @@ func (p *Parser) AppendEvent(ctx context.Context, dst, text []byte) ([]byte, err
 	return out, err
 }
 
-// EndsInCR reports whether a line is in fact several that end in CR alone: the texts before and after its first CR both fit the format.
-func (p *Parser) EndsInCR(ctx context.Context, line []byte) bool {
+// HasCRLineEndings reports whether a line is in fact several that end in CR alone: the texts before and after its first CR both fit the format.
+func (p *Parser) HasCRLineEndings(ctx context.Context, line []byte) bool {
 	i := bytes.IndexByte(line, '\r')
 	if i < 0 {
 		return false

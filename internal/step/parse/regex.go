@@ -25,7 +25,7 @@ func newRegex(s Spec) (*regex, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	r := &regex{matchers: &sync.Pool{New: func() any { return re.Matcher() }}}
+	r := &regex{matchers: &sync.Pool{New: func() any { return re.NewMatcher() }}}
 	var names []string
 	for group, name := range re.SubexpNames() {
 		if i := slices.Index(names, name); i >= 0 {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/stamp"
+	"weir/internal/base/timeparse"
 )
 
 // The names of RFC 5424, section 6.2.1, as syslog.conf spells them.
@@ -31,7 +31,7 @@ type syslog struct {
 }
 
 func newSyslog(s Spec) (*syslog, error) {
-	zone := stamp.Region(cmp.Or(s.Zone, "UTC"))
+	zone := timeparse.LookupRegion(cmp.Or(s.Zone, "UTC"))
 	if zone == nil {
 		return nil, fmt.Errorf("there is no time zone %q: write it as Europe/Berlin", s.Zone)
 	}
@@ -95,12 +95,12 @@ func (f *syslog) appendTime(dst, s []byte, modern bool) (out, rest []byte, err e
 	case modern && isDash(word):
 		return append(dst, "null"...), rest, nil
 	case len(word) > len(time.DateOnly):
-		t, err = stamp.ReadIn(string(word), f.zone)
+		t, err = timeparse.ParseInLocation(string(word), f.zone)
 	default:
 		head := string(s[:min(len(s), headBytes)])
 		for _, format := range timeFormats(s) {
 			var after string
-			if t, after, err = stamp.Cut(head, format, f.zone, time.Now()); err == nil {
+			if t, after, err = timeparse.ParsePrefix(head, format, f.zone, time.Now()); err == nil {
 				rest = bytes.TrimPrefix(s[len(head)-len(after):], []byte(":"))
 				break
 			}

@@ -25,14 +25,14 @@ type Matcher struct {
 	all     []int
 }
 
-// Matcher returns a new Matcher.
-func (p *Pattern) Matcher() *Matcher {
+// NewMatcher returns a new Matcher.
+func (p *Pattern) NewMatcher() *Matcher {
 	return &Matcher{pattern: p, program: p.program(), slots: make([]int, 2*(p.NumSubexp()+1))}
 }
 
 // Find is FindSubmatchIndex, and ends with the error of ctx.
 func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
-	if !m.pattern.Cheap(int64(len(text))) && ctx.Err() != nil {
+	if !m.pattern.IsCheap(int64(len(text))) && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
 	m.setBudget(text)
@@ -45,13 +45,13 @@ func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 	return nil, nil
 }
 
-// Backtracks reports whether TryAbutting can succeed at all.
-func (p *Pattern) Backtracks() bool { return p.program() != nil }
+// SupportsFindAll reports whether TryFindAll can succeed at all.
+func (p *Pattern) SupportsFindAll() bool { return p.program() != nil }
 
-// TryAbutting is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. As in Perl and jq, an empty match
+// TryFindAll is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. As in Perl and jq, an empty match
 // also counts right after one that is not empty. All searches share one budget, so their time is linear in the text. ok is false if that
 // does not suffice, or beyond indexesMax.
-func (m *Matcher) TryAbutting(text []byte, indexesMax int) (all []int, ok bool) {
+func (m *Matcher) TryFindAll(text []byte, indexesMax int) (all []int, ok bool) {
 	m.all = m.all[:0]
 	m.setBudget(text)
 	for at, lastEnd := 0, -1; at <= len(text) && m.search(text, at); {
@@ -92,7 +92,7 @@ func (m *Matcher) search(text []byte, at int) bool {
 	if !anchored && len(p.required) > len(p.prefix) && !bytes.Contains(text[at:], p.required) {
 		return false
 	}
-	m.steps -= int64(len(m.slots)) // This also bounds the result of TryAbutting.
+	m.steps -= int64(len(m.slots)) // This also bounds the result of TryFindAll.
 	for i := range m.slots {
 		m.slots[i] = -1
 	}

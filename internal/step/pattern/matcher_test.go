@@ -26,7 +26,7 @@ var everyday = map[string]string{
 // agree compares both searches with those of package regexp.
 func agree(t testing.TB, m *Matcher, text []byte) {
 	t.Helper()
-	if all, ok := m.TryAbutting(text, math.MaxInt); ok {
+	if all, ok := m.TryFindAll(text, math.MaxInt); ok {
 		// Package regexp leaves out an empty match that ends where the match before it does.
 		got := slices.CompactFunc(slices.Collect(slices.Chunk(all, len(m.slots))), func(a, b []int) bool { return a[1] == b[1] })
 		if want := m.pattern.FindAllSubmatchIndex(text, -1); !slices.EqualFunc(got, want, slices.Equal) {
@@ -45,7 +45,7 @@ func matcherOf(t testing.TB, text string) *Matcher {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return p.Matcher()
+	return p.NewMatcher()
 }
 
 var (
@@ -100,7 +100,7 @@ func TestEverydaySearchesNeitherGiveUpNorAllocate(t *testing.T) {
 	for name, pattern := range everyday {
 		m := matcherOf(t, pattern)
 		agree(t, m, text)
-		if allocs := testing.AllocsPerRun(5, func() { m.TryAbutting(text, math.MaxInt) }); allocs > 0 || m.steps < 0 {
+		if allocs := testing.AllocsPerRun(5, func() { m.TryFindAll(text, math.MaxInt) }); allocs > 0 || m.steps < 0 {
 			t.Errorf("%s: %v allocations, %d steps left", name, allocs, m.steps)
 		}
 	}
@@ -111,7 +111,7 @@ func TestCostlySearchesAreLeftToRegexp(t *testing.T) {
 	for _, pattern := range []string{`(a+)+b`, `(a|aa)+b`, `aa*b`, `aa*?b`, `a*a*a*b`, `(a)*`, `(a*)*`} {
 		m := matcherOf(t, pattern)
 		agree(t, m, text)
-		if _, ok := m.TryAbutting(text, math.MaxInt); ok || len(m.choices) > choicesMax {
+		if _, ok := m.TryFindAll(text, math.MaxInt); ok || len(m.choices) > choicesMax {
 			t.Errorf("%s: %d steps left, %d choices", pattern, m.steps, len(m.choices))
 		}
 	}
@@ -125,8 +125,8 @@ func FuzzMatcher(f *testing.F) {
 		f.Add("("+atom+")+?|b*", []byte(strings.Join(characters, "")))
 	}
 	f.Fuzz(func(t *testing.T, pattern string, text []byte) {
-		if p, err := Compile(pattern); err == nil && p.Cheap(int64(len(text))*int64(len(text))) {
-			agree(t, p.Matcher(), text)
+		if p, err := Compile(pattern); err == nil && p.IsCheap(int64(len(text))*int64(len(text))) {
+			agree(t, p.NewMatcher(), text)
 		}
 	})
 }

@@ -59,12 +59,14 @@ func size(tree *syntax.Regexp) int64 {
 	return n
 }
 
-// Cheap reports whether a search of so many bytes ends soon, whatever they are.
-func (p *Pattern) Cheap(length int64) bool { return length <= stepsMax && length*p.weight <= stepsMax }
+// IsCheap reports whether a search of so many bytes ends soon, whatever they are.
+func (p *Pattern) IsCheap(length int64) bool {
+	return length <= stepsMax && length*p.weight <= stepsMax
+}
 
 // Search is FindSubmatchIndex, and ends with the error of ctx.
 func (p *Pattern) Search(ctx context.Context, text []byte) ([]int, error) {
-	if p.Cheap(int64(len(text))) {
+	if p.IsCheap(int64(len(text))) {
 		return p.FindSubmatchIndex(text), nil
 	}
 	at := p.FindReaderSubmatchIndex(reader{bytes.NewReader(text), ctx.Err})

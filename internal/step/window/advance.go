@@ -14,15 +14,15 @@ const (
 
 // Output takes what Advance emits.
 type Output interface {
-	// Row is lent a line with its newline. header is its broker.HeaderWindow, or "" if no window is downstream.
+	// EmitRow is lent a line with its newline. header is its brokermsg.HeaderWindow, or "" if no window is downstream.
 	// If tooLarge is set, the line only names the window and the group.
-	Row(line []byte, header string, tooLarge error) error
-	// Stamp has the positions after the rows so far carry a note, for Event.Stamps of the windows downstream.
-	Stamp(note []byte)
+	EmitRow(line []byte, header string, tooLarge error) error
+	// Annotate has the positions after the rows so far carry a note, for AdvanceInput.Stamps of the windows downstream.
+	Annotate(note []byte)
 }
 
-// Event is what has happened since the last Advance.
-type Event struct {
+// AdvanceInput is what has happened since the last Advance.
+type AdvanceInput struct {
 	Now    time.Time
 	Ended  bool              // All input is there.
 	Stamps map[uint64][]byte // of the newest low-water marks, by source
@@ -42,7 +42,7 @@ type Status struct {
 func (w *Windows) Status() Status { return *w.status.Load() }
 
 // Advance moves the watermark, and emits a piece of the rows that are due. While it has more, no line may be added.
-func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
+func (w *Windows) Advance(st Store, e AdvanceInput, to Output) (more bool, err error) {
 	in := w.cfg.Inputs()
 	var awake time.Duration // since the last call
 	if w.looked.IsZero() {
@@ -92,7 +92,7 @@ func (w *Windows) Advance(st Store, e Event, to Output) (more bool, err error) {
 // and most lines do not agree.
 func (w *Windows) watermark(s *survey, now int64) int64 {
 	switch {
-	case w.cfg.Hooks.Has(BugAhead):
+	case w.cfg.Hooks.Has(BugWatermarkAhead):
 		return s.latest
 	case s.passed <= s.credible:
 		return s.passed - s.late
@@ -115,7 +115,7 @@ func (w *Windows) lastEnd(t int64) int64 {
 	if w.gap > 0 {
 		return t + w.gap
 	}
-	return w.grid.Start(w.grid.Pane(t) + w.grid.Panes)
+	return w.grid.PaneStart(w.grid.PaneOf(t) + w.grid.Panes)
 }
 
 // tell passes the watermark on. All rows that are due have been emitted.
@@ -127,16 +127,16 @@ func (w *Windows) tell(st Store, to Output, idle bool) (err error) {
 	case w.gap > 0:
 		w.oldest, err = firstPane(st, w.oldest, always)
 		if w.oldest != always {
-			p.Start = min(closed, w.grid.Start(w.oldest))
+			p.Start = min(closed, w.grid.PaneStart(w.oldest))
 		}
 	default:
-		beyond := w.grid.Pane(closed) + 1
-		p.Start = w.grid.Start(beyond - w.grid.Panes)
-		p.End = w.grid.Start(beyond)
+		beyond := w.grid.PaneOf(closed) + 1
+		p.Start = w.grid.PaneStart(beyond - w.grid.Panes)
+		p.End = w.grid.PaneStart(beyond)
 	}
 	if p != w.state.Told {
 		w.state.Told = p
-		to.Stamp(p.stamp())
+		to.Annotate(p.stamp())
 	}
 	return err
 }
@@ -164,7 +164,7 @@ type piece struct {
 func (p *piece) full() bool { return p.bytes >= pieceBytes || p.entries >= pieceEntries }
 
 // add emits a row, and empties it.
-func (p *piece) add(row *aggregate.Row, group []byte, window, start, end int64) error {
+func (p *piece) add(row *aggregate.RowBuilder, group []byte, window, start, end int64) error {
 	if p.headed && (start != p.start || end != p.end) {
 		p.start = start
 		p.end = end
@@ -173,5 +173,5 @@ func (p *piece) add(row *aggregate.Row, group []byte, window, start, end int64) 
 	var tooLarge error
 	p.line, tooLarge = row.Append(p.line[:0], group, window)
 	p.bytes += len(p.line)
-	return p.to.Row(p.line, p.header, tooLarge)
+	return p.to.EmitRow(p.line, p.header, tooLarge)
 }

@@ -8,13 +8,13 @@ import (
 	"fmt"
 
 	"weir/internal/state/operator"
-	"weir/internal/step/clock"
+	"weir/internal/step/eventclock"
 )
 
 // agreement is that vote, and what has come of it.
 type agreement struct {
 	agreed
-	vote    clock.Vote
+	vote    eventclock.SkewFilter
 	changed bool // since the last save
 }
 
@@ -27,7 +27,7 @@ type agreed struct {
 // note takes the time of a line.
 func (a *agreement) note(t, present, leap int64) {
 	a.changed = true
-	if a.vote.Counts(t, present) {
+	if a.vote.Accept(t, present) {
 		a.Latest = max(a.Latest, t)
 	} else if t-leap <= present {
 		a.Pending = max(a.Pending, t)
@@ -55,17 +55,17 @@ func (a *agreement) save(st Store) {
 	}
 }
 
-func encodeWithVote[T agreed | progress](fields T, vote *clock.Vote) []byte {
+func encodeWithVote[T agreed | progress](fields T, vote *eventclock.SkewFilter) []byte {
 	value, _ := binary.Append(nil, binary.BigEndian, fields) // Its size is fixed.
 	return vote.Append(value)
 }
 
-func decodeWithVote[T agreed | progress](value []byte, fields *T) (clock.Vote, error) {
+func decodeWithVote[T agreed | progress](value []byte, fields *T) (eventclock.SkewFilter, error) {
 	n, err := binary.Decode(value, binary.BigEndian, fields)
 	if err != nil {
-		return clock.Vote{}, err
+		return eventclock.SkewFilter{}, err
 	}
-	vote, ok := clock.ReadVote(value[n:])
+	vote, ok := eventclock.DecodeSkewFilter(value[n:])
 	if !ok {
 		return vote, operator.ErrDamaged
 	}

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/stream"
 )
 
@@ -17,11 +17,11 @@ type Kind int
 
 // The kinds of partitions.
 const (
-	Stream   Kind = iota // It is one endless sequence of lines.
-	Bounded              // It ends. None of its lines is late, so it holds all windows until then.
-	Followed             // Its files grow side by side, and each is a Stream.
-	Watched              // Its files come complete. Those of one generation may overlap in time.
-	Rows                 // It has the rows of other windows, whose watermark it passes on.
+	KindStream     Kind = iota // It is one endless sequence of lines.
+	KindBounded                // It ends. None of its lines is late, so it holds all windows until then.
+	KindFollowed               // Its files grow side by side, and each is a Stream.
+	KindWatched                // Its files come complete. Those of one generation may overlap in time.
+	KindWindowRows             // It has the rows of other windows, whose watermark it passes on.
 )
 
 // Feed is what the pipeline file says about a tap, or a role with state, that leads to the windows. Its JSON is in the cluster's log.
@@ -56,7 +56,7 @@ func (in *Inputs) kindOf(source uint64) (_ Kind, known bool) {
 			return p.Kind, true
 		}
 	}
-	return Stream, false
+	return KindStream, false
 }
 
 // Partition is a partition of a tap, or of a role with state, that leads to the windows.
@@ -79,10 +79,10 @@ type Partition struct {
 	FileVersion uint64   // of that list; 0: there is none
 }
 
-// Through returns the Source of a partition whose records pass a dedupe with the given source.
-func Through(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1) ^ source }
+// SourceViaDedupe returns the Source of a partition whose records pass a dedupe with the given source.
+func SourceViaDedupe(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1) ^ source }
 
-// SourceHeader returns broker.HeaderSource for what a dedupe makes of a record.
+// SourceHeader returns brokermsg.HeaderSource for what a dedupe makes of a record.
 func SourceHeader(r *stream.Record) string {
 	source, gen := sourceOf(r)
 	return formatPair(int64(source), int64(gen))
@@ -92,14 +92,14 @@ func SourceHeader(r *stream.Record) string {
 func OriginID(r *stream.Record) uint64 {
 	source, _ := sourceOf(r)
 	name := fnv.New64a()
-	name.Write([]byte(r.Header[broker.HeaderFile]))
+	name.Write([]byte(r.Header[brokermsg.HeaderFile]))
 	return source ^ name.Sum64()
 }
 
 // sourceOf returns the Source and Gen of a record's Partition.
 func sourceOf(r *stream.Record) (source, gen uint64) {
-	if source, gen, ok := parsePair(r.Header[broker.HeaderSource]); ok {
-		return Through(r.ID.Source, uint64(source)), uint64(gen)
+	if source, gen, ok := parsePair(r.Header[brokermsg.HeaderSource]); ok {
+		return SourceViaDedupe(r.ID.Source, uint64(source)), uint64(gen)
 	}
 	return r.ID.Source, r.ID.Gen
 }

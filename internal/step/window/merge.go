@@ -15,7 +15,7 @@ const mergeBytes = 256 << 10
 func merge(st Store, prefixes [][]byte, from []byte, yield func(prefix, rest, value []byte) bool) error {
 	if len(prefixes) == 1 {
 		prefix := prefixes[0]
-		return st.Scan(slices.Concat(prefix, from), store.After(prefix), func(key, value []byte) bool {
+		return st.Scan(slices.Concat(prefix, from), store.PrefixEnd(prefix), func(key, value []byte) bool {
 			return yield(prefix, key[len(prefix):], value)
 		})
 	}
@@ -64,7 +64,7 @@ func (c *cursor) fill(st Store) error {
 	from := c.next
 	c.next = nil
 	c.buffer = c.buffer[:0]
-	return st.Scan(from, store.After(c.prefix), func(key, value []byte) bool {
+	return st.Scan(from, store.PrefixEnd(c.prefix), func(key, value []byte) bool {
 		if len(c.buffer) > c.bytesMax {
 			c.next = bytes.Clone(key)
 			return false

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/broker"
-	"weir/internal/step/clock"
+	"weir/internal/brokermsg"
+	"weir/internal/step/eventclock"
 	"weir/stream"
 )
 
@@ -26,11 +26,11 @@ func (id originID) key() []byte {
 // origin is a sequence of lines with a watermark of its own.
 type origin struct {
 	progress
-	vote  clock.Vote    // It is stored too.
-	heard time.Duration // origins.awake at its last record
-	fresh bool          // A record has come since the role started.
-	rests bool          // Of Rows: all input of that role is idle.
-	round uint64        // the last survey that knew it
+	vote  eventclock.SkewFilter // It is stored too.
+	heard time.Duration         // origins.awake at its last record
+	fresh bool                  // A record has come since the role started.
+	rests bool                  // Of Rows: all input of that role is idle.
+	round uint64                // the last survey that knew it
 }
 
 // progress is what is stored of an origin.
@@ -82,10 +82,10 @@ func (os *origins) hear(id originID) *origin {
 
 // judge decides for the lines of one record which time their origin has passed.
 type judge struct {
-	clock  *timeline   // of the earlier lines; nil: they do not matter
-	also   *timeline   // It only notes the times; it may be nil.
-	vote   *clock.Vote // says whether the two may note a time; nil: they may
-	passed int64       // It applies if there is no clock.
+	clock  *timeline              // of the earlier lines; nil: they do not matter
+	also   *timeline              // It only notes the times; it may be nil.
+	vote   *eventclock.SkewFilter // says whether the two may note a time; nil: they may
+	passed int64                  // It applies if there is no clock.
 }
 
 // judgeOf notes that a record has come, and returns the judge of its lines.
@@ -93,27 +93,27 @@ func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
 	source, gen := sourceOf(r)
 	o := os.hear(originID{source: source})
 	switch kind {
-	case Bounded:
+	case KindBounded:
 		return judge{also: &o.Clock, vote: &o.vote, passed: never}
-	case Rows:
+	case KindWindowRows:
 		o.rests = false
 		j := judge{also: &o.Clock, passed: never}
-		if start, end, ok := parsePair(r.Header[broker.HeaderWindow]); ok {
+		if start, end, ok := parsePair(r.Header[brokermsg.HeaderWindow]); ok {
 			j.passed = os.timeOf(promise{Start: start, End: end})
 		}
 		return j
-	case Followed:
-		if version, err := strconv.ParseUint(r.Header[broker.HeaderFiles], 10, 64); err == nil {
+	case KindFollowed:
+		if version, err := strconv.ParseUint(r.Header[brokermsg.HeaderFiles], 10, 64); err == nil {
 			o.FileVersion = version
-			o = os.hear(originID{source, strings.Clone(r.Header[broker.HeaderFile])}) // The header is lent.
+			o = os.hear(originID{source, strings.Clone(r.Header[brokermsg.HeaderFile])}) // The header is lent.
 		}
-	case Watched:
+	case KindWatched:
 		if gen != o.Gen {
 			o.Passed = o.Clock.Latest
 			o.GenBefore = o.Gen
 			o.Gen = gen
 		}
-		if file := crc32.ChecksumIEEE([]byte(r.Header[broker.HeaderFile])); file != o.File {
+		if file := crc32.ChecksumIEEE([]byte(r.Header[brokermsg.HeaderFile])); file != o.File {
 			o.File = file
 			o.InFile = newTimeline()
 		}
@@ -127,7 +127,7 @@ func (os *origins) note(j *judge, t, present int64) {
 	switch {
 	case j.vote != nil:
 		os.agreement.note(t, present, os.leap)
-		if !j.vote.Counts(t, present) {
+		if !j.vote.Accept(t, present) {
 			return
 		}
 	case j.also != nil: // It is a row, and the window upstream has had its own vote.
@@ -163,7 +163,7 @@ func (os *origins) takeStamps(stamps map[uint64][]byte, in *Inputs) {
 	}
 	for source, p := range os.promises {
 		kind, known := in.kindOf(source)
-		if kind == Rows {
+		if kind == KindWindowRows {
 			o := os.hear(originID{source: source})
 			o.Passed = max(o.Passed, os.timeOf(p))
 			o.rests = p.Idle

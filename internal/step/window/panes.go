@@ -36,7 +36,7 @@ func paneKey(pane int64, group []byte) []byte {
 func (w *Windows) putAll(st Store) error {
 	w.entries = w.entries[:0]
 	w.texts = w.texts[:0]
-	err := w.combiner.Drain(func(e aggregate.Entry) error {
+	err := w.combiner.FlushEntries(func(e aggregate.Entry) error {
 		e.Group = w.texts.keep(e.Group)
 		e.Item = w.texts.keep(e.Item)
 		e.State = w.texts.keep(e.State)
@@ -118,7 +118,7 @@ func (w *Windows) nextWindow() int64 { return max(w.state.Next, w.oldest-w.grid.
 
 // due reports whether the next window that may have lines ends by the limit.
 func (w *Windows) due(limit int64) bool {
-	return w.oldest != always && w.grid.Start(w.nextWindow()+w.grid.Panes) <= limit
+	return w.oldest != always && w.grid.PaneStart(w.nextWindow()+w.grid.Panes) <= limit
 }
 
 // emitWindow emits rows of the next window until the piece is full. If they were the last ones, it moves to the window after.
@@ -132,7 +132,7 @@ func (w *Windows) emitWindow(st Store, out *piece) error {
 			return err
 		}
 	}
-	start, end := w.grid.Start(window), w.grid.Start(beyond)
+	start, end := w.grid.PaneStart(window), w.grid.PaneStart(beyond)
 	w.state.Closed = max(w.state.Closed, end)
 	from := w.resume
 	w.resume = nil
@@ -152,7 +152,7 @@ func (w *Windows) emitWindow(st Store, out *piece) error {
 		}
 		if !open {
 			open = true
-			group = append(group[:0], rest[:w.cfg.Aggregate.GroupLen(rest)]...)
+			group = append(group[:0], rest[:w.cfg.Aggregate.GroupKeyLen(rest)]...)
 		}
 		out.entries++
 		failed = w.row.Add(rest[len(group):], state)

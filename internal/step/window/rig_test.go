@@ -24,7 +24,7 @@ type rig struct {
 	t       *testing.T
 	cfg     Config
 	in      Inputs
-	event   Event
+	event   AdvanceInput
 	windows *Windows
 	fragile bool // It restarts after each piece of output.
 	pieces  int
@@ -44,7 +44,7 @@ func newRig(t *testing.T, w aggregate.Window, kinds []Kind, into ...string) *rig
 	for i, expr := range into {
 		spec.Into = append(spec.Into, aggregate.Field{Name: fmt.Sprint(i), Expr: expr})
 	}
-	r := &rig{Local: store.Memory(), t: t, event: Event{Now: time.Unix(1000*day, 0)}}
+	r := &rig{Local: store.OpenInMemory(), t: t, event: AdvanceInput{Now: time.Unix(1000*day, 0)}}
 	t.Cleanup(func() { r.check(r.Close()) })
 	a, err := aggregate.Compile(spec)
 	r.check(err)
@@ -69,13 +69,13 @@ func (r *rig) commit(err error) {
 	r.Batch.Reset()
 }
 
-func (r *rig) Row(line []byte, header string, tooLarge error) error {
+func (r *rig) EmitRow(line []byte, header string, tooLarge error) error {
 	r.rows = append(r.rows, string(line))
 	r.headers = append(r.headers, header)
 	return tooLarge
 }
 
-func (r *rig) Stamp(note []byte) { r.stamp = note }
+func (r *rig) Annotate(note []byte) { r.stamp = note }
 
 func (r *rig) restart() {
 	r.windows = New(r.cfg)
@@ -120,7 +120,7 @@ func from(source int, header ...string) *stream.Record {
 }
 
 func (r *rig) add(record *stream.Record, lines ...string) {
-	r.windows.Begin(r.t.Context(), record)
+	r.windows.BeginRecord(r.t.Context(), record)
 	for _, line := range lines {
 		err := r.windows.Add(r.t.Context(), []byte(line))
 		if _, late := errors.AsType[*LateError](err); late {
@@ -171,7 +171,7 @@ func (r *rig) heldBy(want string, silent bool) {
 
 // bounded returns the rows that the same aggregate gives for an input that ends.
 func (r *rig) bounded(lines []string) []string {
-	c := r.cfg.Aggregate.Combiner()
+	c := r.cfg.Aggregate.NewCombiner()
 	for _, line := range lines {
 		r.check(c.Add(r.t.Context(), []byte(line)))
 	}

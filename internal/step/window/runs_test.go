@@ -9,7 +9,7 @@ import (
 
 // Behind until: end, neither the end of a run nor the wall clock closes a window. Only a partition that lags for a whole run is idle.
 func TestSeveralRuns(t *testing.T) {
-	r := newRig(t, aggregate.Window{Size: time.Minute, Idle: time.Minute}, []Kind{Stream, Stream})
+	r := newRig(t, aggregate.Window{Size: time.Minute, Idle: time.Minute}, []Kind{KindStream, KindStream})
 	r.in.Suspends = true
 	nextRun := func() {
 		r.event.Ended = false

@@ -14,7 +14,7 @@ import (
 const deletesMax = 4096
 
 func (w *Windows) timerKey(group, head []byte) []byte {
-	_, last := w.cfg.Aggregate.Span(head)
+	_, last := w.cfg.Aggregate.SessionBounds(head)
 	return append(appendPrefix(nil, keyTimer, last+w.gap), group...)
 }
 
@@ -51,13 +51,13 @@ func (w *Windows) fragment(st Store, pane int64, group []byte) (fragment, error)
 	if !found {
 		return fragment{first: always, last: never}, err
 	}
-	first, last := w.cfg.Aggregate.Span(head)
+	first, last := w.cfg.Aggregate.SessionBounds(head)
 	return fragment{key, head, first, last}, err
 }
 
 // fire emits and frees the session of a timer, unless the next pane continues it.
 func (w *Windows) fire(st Store, group []byte, end int64, out *piece) error {
-	pane := w.grid.Pane(end - w.gap)
+	pane := w.grid.PaneOf(end - w.gap)
 	if next, err := w.fragment(st, pane+1, group); err != nil || next.first < end {
 		return err
 	}
@@ -101,7 +101,7 @@ func (w *Windows) takeItems(st Store, heads [][]byte, out *piece) error {
 	})
 	if items > deletesMax {
 		for _, head := range heads {
-			st.DeleteRange(head, store.After(head))
+			st.DeleteRange(head, store.PrefixEnd(head))
 		}
 	}
 	out.entries += items

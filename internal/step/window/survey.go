@@ -57,26 +57,26 @@ func (os *origins) survey(in *Inputs, now time.Time, elapsed time.Duration) surv
 		p := &in.Partitions[i]
 		s.delay = os.flights.along(p.Legs, now)
 		o := s.known(p, "")
-		if p.Kind == Rows {
+		if p.Kind == KindWindowRows {
 			s.credible = max(s.credible, o.Passed)
 		}
 		switch {
 		case p.Done:
-		case p.Kind == Bounded:
+		case p.Kind == KindBounded:
 			s.hold(never, p.Name+untilEnd, "", false)
-		case p.Kind == Rows && !o.rests:
+		case p.Kind == KindWindowRows && !o.rests:
 			s.hold(o.Passed, p.Name, "", false)
-		case p.Kind == Watched && p.Gen != o.Gen && p.Gen != o.GenBefore:
+		case p.Kind == KindWatched && p.Gen != o.Gen && p.Gen != o.GenBefore:
 			s.count(o, o.Clock.Latest, p.Name, "")
-		case p.Kind == Rows, p.Kind == Watched:
+		case p.Kind == KindWindowRows, p.Kind == KindWatched:
 			s.count(o, o.Passed, p.Name, "")
-		case p.Kind == Followed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
+		case p.Kind == KindFollowed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
 			listed[p.Source] = true
 			for _, name := range p.Files {
 				file := s.known(p, name)
 				s.count(file, s.passedBy(file.Clock), p.Name, name)
 			}
-		case p.Kind == Followed && p.FileVersion < o.FileVersion:
+		case p.Kind == KindFollowed && p.FileVersion < o.FileVersion:
 			s.hold(never, p.Name+", until its new list of files has come", "", false)
 		default:
 			s.count(o, s.passedBy(o.Clock), p.Name, "")

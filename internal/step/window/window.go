@@ -16,16 +16,16 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/internal/base/broker"
 	"weir/internal/base/wait"
+	"weir/internal/brokermsg"
 	"weir/internal/step/aggregate"
-	"weir/internal/step/clock"
+	"weir/internal/step/eventclock"
 	"weir/internal/step/jq"
 	"weir/stream"
 )
 
-// BugAhead is a bug for the simulator to find: the origin that is furthest ahead sets the watermark, without regard to late.
-const BugAhead stream.Bug = "watermark runs ahead"
+// BugWatermarkAhead is a bug for the simulator to find: the origin that is furthest ahead sets the watermark, without regard to late.
+const BugWatermarkAhead stream.Bug = "watermark runs ahead"
 
 const (
 	// A time needs confirmation if it is more than leapMin and more than leapWindows windows ahead.
@@ -63,7 +63,7 @@ type Windows struct {
 	gap      int64 // 0 unless the windows are sessions
 	combiner *aggregate.Combiner
 	merger   *aggregate.Merger
-	row      *aggregate.Row
+	row      *aggregate.RowBuilder
 	status   atomic.Pointer[Status]
 
 	origins origins
@@ -98,7 +98,7 @@ func New(cfg Config) *Windows {
 	a, spec := cfg.Aggregate, cfg.Window
 	empty := state{Closed: never, Next: never, Newest: never, Told: promise{Start: never, End: never}}
 	w := &Windows{
-		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.Combiner(), merger: a.Merger(), row: a.Row(),
+		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.NewCombiner(), merger: a.NewMerger(), row: a.NewRowBuilder(),
 		state: empty, saved: empty, fired: []byte{keyTimer},
 		origins: origins{
 			leap: max(leapMin, leapWindows*spec.Length()).Microseconds(), late: spec.Late.Microseconds(), idle: spec.Idle,
@@ -114,11 +114,11 @@ func New(cfg Config) *Windows {
 func (w *Windows) SetSource(s jq.Source) { w.combiner.SetSource(s) }
 
 // SetNow says when the next lines come. Advance does that too.
-func (w *Windows) SetNow(now time.Time) { w.present = clock.Present(now) }
+func (w *Windows) SetNow(now time.Time) { w.present = eventclock.FutureCutoff(now) }
 
-// Begin says of which record the next lines are. A replayed dead letter has no origin: it counts if its windows are open.
-func (w *Windows) Begin(ctx context.Context, r *stream.Record) {
-	if r.Header[broker.HeaderDead] != "" {
+// BeginRecord says of which record the next lines are. A replayed dead letter has no origin: it counts if its windows are open.
+func (w *Windows) BeginRecord(ctx context.Context, r *stream.Record) {
+	if r.Header[brokermsg.HeaderDeadLetterID] != "" {
 		w.judge = judge{passed: never}
 		return
 	}
@@ -127,22 +127,22 @@ func (w *Windows) Begin(ctx context.Context, r *stream.Record) {
 
 // kindOf returns the Kind of a record's partition.
 func (w *Windows) kindOf(ctx context.Context, r *stream.Record) Kind {
-	if r.Header[broker.HeaderFiles] != "" {
-		return Followed
+	if r.Header[brokermsg.HeaderFiles] != "" {
+		return KindFollowed
 	}
 	source, _ := sourceOf(r)
-	matters := func(p Partition) bool { return p.Awaited && p.Kind != Stream && p.Kind != Followed }
+	matters := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
 	for waited := time.Duration(0); ; waited += claimLook {
 		in := w.cfg.Inputs()
 		if in.Ends {
-			return Bounded
+			return KindBounded
 		}
 		if kind, known := in.kindOf(source); known {
 			return kind
 		}
 		heard := w.origins.all[originID{source: source}] != nil
 		if heard || waited >= claimWait || !slices.ContainsFunc(in.Partitions, matters) || wait.Sleep(ctx, claimLook) != nil {
-			return Stream
+			return KindStream
 		}
 	}
 }
@@ -181,7 +181,7 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 	}
 	if err != nil {
 		w.state.Late++
-	} else if err := w.combiner.Put(ctx); err != nil {
+	} else if err := w.combiner.AddLoaded(ctx); err != nil {
 		return err
 	}
 	w.state.Newest = max(w.state.Newest, t)
@@ -191,7 +191,7 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 
 // isLate reports whether a line could belong to a window that has ended by the watermark.
 func (w *Windows) isLate(t, watermark int64) bool {
-	return t < watermark && (w.gap > 0 || w.grid.Start(w.grid.Pane(t)+1) <= watermark)
+	return t < watermark && (w.gap > 0 || w.grid.PaneStart(w.grid.PaneOf(t)+1) <= watermark)
 }
 
 // Flush stores the lines that were added.

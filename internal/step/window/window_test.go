@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/internal/base/broker"
+	"weir/internal/brokermsg"
 	"weir/internal/state/store"
 	"weir/internal/step/aggregate"
 	"weir/internal/tier"
@@ -26,8 +26,8 @@ var (
 		"overlapping": {Size: 40 * time.Second, Step: 10 * time.Second, Late: 5 * time.Second},
 		"sessions":    {Gap: 3 * time.Second, Late: 20 * time.Second},
 	}
-	one = []Kind{Stream}
-	two = []Kind{Stream, Stream}
+	one = []Kind{KindStream}
+	two = []Kind{KindStream, KindStream}
 )
 
 func sorted(lines []string) []string { return slices.Sorted(slices.Values(lines)) }
@@ -75,7 +75,7 @@ func TestRowsDependOnlyOnInput(t *testing.T) {
 			r := newRig(t, w, make([]Kind, 3), "distinct(.v)", "collect(.v)", "top(2; .v; .t)", "quantile(0.5; .v)", "mean(.v)")
 			planted := round == 3
 			if planted {
-				r.cfg.Hooks = &stream.Hooks{Bug: BugAhead}
+				r.cfg.Hooks = &stream.Hooks{Bug: BugWatermarkAhead}
 			}
 			r.play(rng, partitions)
 			early := len(r.rows)
@@ -126,7 +126,7 @@ func TestAllPartitionsMustPass(t *testing.T) {
 	r.at(from(1), 70) // The other partition confirms this first time.
 	r.expect("0:2")
 	r.heldBy("1", false)
-	r.at(from(9, broker.HeaderDead, "x"), 3, 61, 9000)
+	r.at(from(9, brokermsg.HeaderDeadLetterID, "x"), 3, 61, 9000)
 	r.at(from(1), 130)
 	r.expect("60:4 late:3")
 }
@@ -186,7 +186,7 @@ func TestIdle(t *testing.T) {
 }
 
 func TestInputThatEndsIsNeverLate(t *testing.T) {
-	r := newRig(t, aggregate.Window{Size: time.Minute, Idle: time.Second}, []Kind{Bounded, Stream})
+	r := newRig(t, aggregate.Window{Size: time.Minute, Idle: time.Second}, []Kind{KindBounded, KindStream})
 	r.at(from(0), 500, 501)
 	r.wait(5 * time.Second)
 	r.at(from(1), 1, 60)
@@ -198,9 +198,9 @@ func TestInputThatEndsIsNeverLate(t *testing.T) {
 }
 
 func TestFollowedFiles(t *testing.T) {
-	r := newRig(t, minutes, []Kind{Followed})
+	r := newRig(t, minutes, []Kind{KindFollowed})
 	file := func(name, version string) *stream.Record {
-		return from(0, broker.HeaderFile, name, broker.HeaderFiles, version)
+		return from(0, brokermsg.HeaderFile, name, brokermsg.HeaderFiles, version)
 	}
 	list := func(names ...string) {
 		r.in.Partitions[0].FileVersion++
@@ -225,7 +225,7 @@ func TestFollowedFiles(t *testing.T) {
 
 // The first tap has moved, and has had no line since.
 func TestMovedTapKeepsItsTime(t *testing.T) {
-	r := newRig(t, minutes, []Kind{Stream, Stream})
+	r := newRig(t, minutes, []Kind{KindStream, KindStream})
 	r.at(from(0), 1, 60)
 	moved := &r.in.Partitions[0]
 	moved.Formers = []uint64{moved.Source}
@@ -236,9 +236,9 @@ func TestMovedTapKeepsItsTime(t *testing.T) {
 }
 
 func TestWatchedFiles(t *testing.T) {
-	r := newRig(t, minutes, []Kind{Watched})
+	r := newRig(t, minutes, []Kind{KindWatched})
 	file := func(name string, gen uint64) *stream.Record {
-		record := from(0, broker.HeaderFile, name)
+		record := from(0, brokermsg.HeaderFile, name)
 		record.ID.Gen = gen
 		return record
 	}
@@ -267,23 +267,23 @@ func TestTapsWithoutClaims(t *testing.T) {
 
 func TestPartitionsBehindDedupe(t *testing.T) {
 	r := newRig(t, minutes, nil)
-	r.in.Partitions = []Partition{{Source: Through(5, 1)}, {Source: Through(5, 2)}}
-	r.at(from(5, broker.HeaderSource, SourceHeader(from(1))), 1, 200)
-	r.at(from(5, broker.HeaderSource, SourceHeader(from(2))), 2, 60)
+	r.in.Partitions = []Partition{{Source: SourceViaDedupe(5, 1)}, {Source: SourceViaDedupe(5, 2)}}
+	r.at(from(5, brokermsg.HeaderSource, SourceHeader(from(1))), 1, 200)
+	r.at(from(5, brokermsg.HeaderSource, SourceHeader(from(2))), 2, 60)
 	r.expect("0:2")
 }
 
 func TestWindowFeedsWindow(t *testing.T) {
 	for name, w := range shapes {
 		for _, field := range []string{".window_start", ".window_end"} {
-			up, down := newRig(t, w, one), newRig(t, aggregate.Window{Size: 10 * time.Second, Time: field}, []Kind{Rows}, "sum(.n)")
+			up, down := newRig(t, w, one), newRig(t, aggregate.Window{Size: 10 * time.Second, Time: field}, []Kind{KindWindowRows}, "sum(.n)")
 			up.in.FeedsWindow = true
 			lines, _ := draw(rand.New(rand.NewPCG(3, 4)), w)
 			for some := range slices.Chunk(append(lines, `{"t":5000}`), 10) {
 				sent := len(up.rows)
 				up.add(from(0), some...)
 				for i := sent; i < len(up.rows); i++ {
-					down.add(from(0, broker.HeaderWindow, up.headers[i]), up.rows[i])
+					down.add(from(0, brokermsg.HeaderWindow, up.headers[i]), up.rows[i])
 				}
 				down.event.Stamps = map[uint64][]byte{0: up.stamp}
 				down.advance()
@@ -334,7 +334,7 @@ func TestFigureDayAsHour(t *testing.T) {
 			r.check(err)
 			defer func() { // The files must be closed before their directory is removed.
 				r.check(r.Close())
-				r.Local = store.Memory()
+				r.Local = store.OpenInMemory()
 			}()
 			var heap, disk, keys []int64
 			for n := range 24 {

@@ -30,8 +30,8 @@ type Halted struct {
 	Longest time.Duration `json:"longest"` // No call of a role that has halted has taken longer so far.
 }
 
-// Verdict is what a round of answers says of a halt.
-type Verdict struct {
+// HaltResult is what a round of answers says of a halt.
+type HaltResult struct {
 	Begun, Calls bool
 	Stores       bool     // All that can still happen is that sinks store their buffers.
 	Held         []string // No record will pass these roles, and nothing else moves. It is empty until then.
@@ -39,8 +39,8 @@ type Verdict struct {
 	Longest      time.Duration
 }
 
-// HaltJudge follows rounds of answers to a Halt.
-type HaltJudge struct {
+// HaltDetector follows rounds of answers to a Halt.
+type HaltDetector struct {
 	// Still is how long nothing may have moved. Records and acks on their way between nodes show in no answer.
 	Still time.Duration
 
@@ -48,8 +48,8 @@ type HaltJudge struct {
 	moved    time.Time
 }
 
-// Round judges the answers of a round. complete says that no node was silent.
-func (j *HaltJudge) Round(answers map[topology.NodeID]Halted, complete bool, now time.Time) Verdict {
+// Observe judges the answers of a round. complete says that no node was silent.
+func (j *HaltDetector) Observe(answers map[topology.NodeID]Halted, complete bool, now time.Time) HaltResult {
 	var all Halted
 	for _, a := range answers {
 		all.Holding = append(all.Holding, a.Holding...)
@@ -66,7 +66,7 @@ func (j *HaltJudge) Round(answers map[topology.NodeID]Halted, complete bool, now
 		j.progress = all.Progress
 		j.moved = now
 	}
-	v := Verdict{Begun: len(all.Holding)+len(all.Returning) > 0, Calls: all.Calls, Reading: all.Reading, Longest: all.Longest}
+	v := HaltResult{Begun: len(all.Holding)+len(all.Returning) > 0, Calls: all.Calls, Reading: all.Reading, Longest: all.Longest}
 	if !v.Begun || now.Sub(j.moved) < j.Still {
 		return v
 	}
@@ -78,8 +78,8 @@ func (j *HaltJudge) Round(answers map[topology.NodeID]Halted, complete bool, now
 	return v
 }
 
-// Haltable returns the roles of a pipeline that may halt: all their records come from sources that can send them again.
-func Haltable(p topology.Pipeline, resends func(source topology.Role) bool) (roles []string) {
+// HaltableRoles returns the roles of a pipeline that may halt: all their records come from sources that can send them again.
+func HaltableRoles(p topology.Pipeline, resends func(source topology.Role) bool) (roles []string) {
 	x := p.Index()
 	reads := func(name string) bool {
 		r, _ := p.Role(name)
@@ -103,8 +103,8 @@ func Haltable(p topology.Pipeline, resends func(source topology.Role) bool) (rol
 	return roles
 }
 
-// Blocked returns the roles whose records may wait at one of the held roles, and these.
-func Blocked(p topology.Pipeline, held []string) map[string]bool {
+// BlockedRoles returns the roles whose records may wait at one of the held roles, and these.
+func BlockedRoles(p topology.Pipeline, held []string) map[string]bool {
 	blocked := p.Index().Upstream(func(name string) bool {
 		r, _ := p.Role(name)
 		return r.Kind.Reads()

@@ -30,14 +30,14 @@ type Answer struct {
 	Progress uint64         `json:"progress"` // It changes with each record that is handled or acked.
 }
 
-// Judge follows rounds of answers. Nodes answer at different moments, so one round can miss a record on its way. It takes two empty
+// Detector follows rounds of answers. Nodes answer at different moments, so one round can miss a record on its way. It takes two empty
 // rounds without progress between them.
-type Judge struct {
+type Detector struct {
 	empty map[topology.NodeID]Answer // the last round, if it had no records
 }
 
-// Round says what is still in flight; "": nothing.
-func (j *Judge) Round(nodes []topology.NodeID, answers map[topology.NodeID]Answer) string {
+// Observe says what is still in flight; "": nothing.
+func (j *Detector) Observe(nodes []topology.NodeID, answers map[topology.NodeID]Answer) string {
 	before := j.empty
 	j.empty = nil
 	records := make(map[string]int)

@@ -13,7 +13,7 @@ import (
 // BenchmarkFile reads lines of 128 bytes.
 func BenchmarkFile(b *testing.B) {
 	const lines = 64 << 10
-	tp, err := File(taptest.Write(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), lines))), text.Config{})
+	tp, err := NewFileTap(taptest.WriteFile(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), lines))), text.Config{})
 	if err != nil {
 		b.Fatal(err)
 	}
@@ -35,12 +35,12 @@ func BenchmarkFile(b *testing.B) {
 // BenchmarkRead reads 32 MiB in lines of 128 bytes, as the runner does.
 func BenchmarkRead(b *testing.B) {
 	const size = 32 << 20
-	path := taptest.Write(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), size/128)))
+	path := taptest.WriteFile(b, b.TempDir(), "f", string(bytes.Repeat(append(bytes.Repeat([]byte("x"), 127), '\n'), size/128)))
 	for name, tp := range map[string]stream.Tap{
-		"blocks":                  taptest.Must(File(path, text.Config{Block: true, Workers: 2})).(stream.RereadTap).Beyond(nil),
-		"numbered blocks":         taptest.Must(File(path, text.Config{Block: true, Workers: 2, Numbered: true})).(stream.RereadTap).Beyond(nil),
-		"followed lines":          taptest.Must(Follow(path, text.Config{})),
-		"numbered followed lines": taptest.Must(Follow(path, text.Config{Numbered: true})),
+		"blocks":                  taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2})).(stream.RereadTap).Beyond(nil),
+		"numbered blocks":         taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2, Numbered: true})).(stream.RereadTap).Beyond(nil),
+		"followed lines":          taptest.Must(NewFollowTap(path, text.Config{})),
+		"numbered followed lines": taptest.Must(NewFollowTap(path, text.Config{Numbered: true})),
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.SetBytes(size)

@@ -16,7 +16,7 @@ const untilRemedy = "for a file that grows, set follow: true, until: end"
 // reading goes on.
 func warnContinued(c text.Config, v *view, path string, size, from int64) {
 	args := []any{"file", path}
-	if v == nil && text.Packing(path) == "" && c.JSONPath == "" { // Others cannot be followed.
+	if v == nil && text.CompressionByName(path) == "" && c.JSONPath == "" { // Others cannot be followed.
 		args = append(args, "remedy", untilRemedy)
 	}
 	switch {
@@ -68,7 +68,7 @@ func cutsEvent(c text.Config, path string, offset int64) bool {
 		return false // The reader reports an error.
 	}
 	defer in.Close()
-	start := max(0, offset-text.ReadMin)
-	around := in.textAt(start, offset-start+text.ReadMin)
-	return text.CutsEvent(c, in.textAt(0, text.BlockMin), around, int(offset-start))
+	start := max(0, offset-text.MinReadBytes)
+	around := in.textAt(start, offset-start+text.MinReadBytes)
+	return text.SplitsEvent(c, in.textAt(0, text.MinBlockBytes), around, int(offset-start))
 }

@@ -14,13 +14,13 @@ import (
 // A run stops between overlapping events, and the files change. The next one repeats no line of the first event.
 func TestOverlappingEventsAfterReset(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "b", "1 stdout P a\n2 stderr F b\n3 stdout F c\n")
-	gone := taptest.Write(t, dir, "c", "4 stdout F d\n")
+	taptest.WriteFile(t, dir, "b", "1 stdout P a\n2 stderr F b\n3 stdout F c\n")
+	gone := taptest.WriteFile(t, dir, "c", "4 stdout F d\n")
 	r := runs{t: t, make: func() (stream.Tap, error) {
-		return Glob([]string{dir + "/*"}, text.Config{Events: &text.Events{Format: "cri"}})
+		return NewGlobTap([]string{dir + "/*"}, text.Config{Events: &text.Events{Format: "cri"}})
 	}}
 	got := r.run(1, true)
-	taptest.Write(t, dir, "a", "\n")
+	taptest.WriteFile(t, dir, "a", "\n")
 	r.must(os.Remove(gone))
 	got = append(got, r.run(-1, false)...)
 	want := []string{`{"time":"1","stream":"stdout","message":"ac"}`, `{"time":"2","stream":"stderr","message":"b"}`}
@@ -67,7 +67,7 @@ func TestFileBegunUnsplit(t *testing.T) {
 	} {
 		dir, cfg := t.TempDir(), text.Config{}
 		changeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
-		r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, cfg) }}
+		r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
 		r.run(tc.acked, true)
 		cfg.JSON = true
 		if tc.acked == 1 { // Without a checkpoint, the generation is read again.
@@ -82,8 +82,8 @@ func TestFileBegunUnsplit(t *testing.T) {
 }
 
 func TestParquetIsNotFollowed(t *testing.T) {
-	path := taptest.Write(t, t.TempDir(), "a", "PAR1\x15")
-	r := taptest.Must(taptest.Must(Follow(path, text.Config{})).Open(t.Context(), path, nil))
+	path := taptest.WriteFile(t, t.TempDir(), "a", "PAR1\x15")
+	r := taptest.Must(taptest.Must(NewFollowTap(path, text.Config{})).Open(t.Context(), path, nil))
 	defer r.Close()
 	if _, _, err := r.Next(t.Context()); err == nil || !strings.Contains(err.Error(), "is Parquet, so it cannot be followed") {
 		t.Errorf("got %v", err)

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/internal/base/wait"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 )
 
@@ -41,7 +41,7 @@ func (t *filesTap) beingCopied(ctx context.Context, l *listing, f found) bool {
 	if !f.regular || time.Since(time.Unix(0, f.changed)).Abs() >= watchQuiet {
 		return false
 	}
-	path := rotation.LogOf(f.path)
+	path := logrotate.OriginalPath(f.path)
 	files := l.buckets[t.bucketOf(keyOf(path))]
 	i, listed := slices.BinarySearchFunc(files, path, func(f found, path string) int { return strings.Compare(f.path, path) })
 	if !listed || !files[i].regular || f.empty || files[i].size < f.size {

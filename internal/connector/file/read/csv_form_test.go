@@ -10,7 +10,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"weir/internal/base/keys"
+	"weir/internal/configkey"
 	"weir/internal/connector/csv"
 	"weir/internal/connector/file/read"
 	"weir/internal/connector/taptest"
@@ -33,7 +33,7 @@ var forms = []struct{ name, in, want, set string }{
 		`{"item":"lamp","city":"Graz","count":"3,5"} {"item":"café","city":"Nîmes","count":"12,25"}`, ""},
 	{"decimal commas and a comma in a name", "item;city;price, EUR\r\nlamp;Graz;3,5\r\ncafé;Nîmes;12,25\r\n",
 		`{"item":"lamp","city":"Graz","price, EUR":"3,5"} {"item":"café","city":"Nîmes","price, EUR":"12,25"}`, ""},
-	{"Excel: Unicode text", taptest.Utf16Of("\ufeffitem\tcity\tcount\r\nlamp\tGraz\t3\r\ncafé\tNîmes\t12\r\n", false), stock, ""},
+	{"Excel: Unicode text", taptest.EncodeUTF16("\ufeffitem\tcity\tcount\r\nlamp\tGraz\t3\r\ncafé\tNîmes\t12\r\n", false), stock, ""},
 	{"Excel: Macintosh", "item,city,count\rlamp,Graz,3\rcaf\x8e,N\x94mes,12\r", stock, "{encoding: macintosh}"},
 	{"Excel: Windows-1252", "item,city,count\r\nlamp,Graz,3\r\ncaf\xe9,N\xeemes,12\r\n", stock, "{encoding: windows-1252}"},
 	{"Excel: MS-DOS", "item,city,count\r\nlamp,Graz,3\r\ncaf\x82,N\x8cmes,12\r\n", stock, "{encoding: cp850}"},
@@ -49,17 +49,17 @@ var forms = []struct{ name, in, want, set string }{
 	{"sqlite3: bars", "item|city|count\nlamp|Graz|3\ncafé|Nîmes|12\n", stock, ""},
 	{"sep=;", "sep=;\r\nitem;city;count\r\nlamp;Graz;3\r\ncafé;Nîmes;12\r\n", stock, ""},
 	{"sep=, with a mark", "\ufeffsep=,\r\nitem,city,count\r\nlamp,Graz,3\r\ncafé,Nîmes,12\r\n", stock, ""},
-	{"sep=^ in UTF-16", taptest.Utf16Of("\ufeffsep=^\r\nitem^city^count\r\nlamp^Graz^3\r\ncafé^Nîmes^12\r\n", false), stock, ""},
-	{"UTF-16 BE", taptest.Utf16Of("\ufeffitem,city,count\nlamp,Graz,3\ncafé,Nîmes,12\n", true), stock, ""},
-	{"UTF-16 with CR", taptest.Utf16Of("\ufeffitem,city,count\rlamp,Graz,3\rcafé,Nîmes,12\r", false), stock, ""},
-	{"bcp: UTF-16 without a mark", taptest.Utf16Of("item\tcity\tcount\r\nlamp\tGraz\t3\r\ncafé\tNîmes\t12\r\n", false), stock, "{encoding: utf-16le}"},
-	{"UTF-16 BE without a mark", taptest.Utf16Of("item,city,count\nlamp,Graz,3\ncafé,Nîmes,12\n", true), stock, "{encoding: utf-16be}"},
+	{"sep=^ in UTF-16", taptest.EncodeUTF16("\ufeffsep=^\r\nitem^city^count\r\nlamp^Graz^3\r\ncafé^Nîmes^12\r\n", false), stock, ""},
+	{"UTF-16 BE", taptest.EncodeUTF16("\ufeffitem,city,count\nlamp,Graz,3\ncafé,Nîmes,12\n", true), stock, ""},
+	{"UTF-16 with CR", taptest.EncodeUTF16("\ufeffitem,city,count\rlamp,Graz,3\rcafé,Nîmes,12\r", false), stock, ""},
+	{"bcp: UTF-16 without a mark", taptest.EncodeUTF16("item\tcity\tcount\r\nlamp\tGraz\t3\r\ncafé\tNîmes\t12\r\n", false), stock, "{encoding: utf-16le}"},
+	{"UTF-16 BE without a mark", taptest.EncodeUTF16("item,city,count\nlamp,Graz,3\ncafé,Nîmes,12\n", true), stock, "{encoding: utf-16be}"},
 	{"all in quotes", "\"item\",\"city\",\"count\"\n\"lamp\",\"Graz\",\"3\"\n\"café\",\"Nîmes\",\"12\"\n", stock, ""},
 	{"semicolons, all in quotes", "\"item\";\"city\";\"count\"\n\"lamp\";\"Graz\";\"3\"\n\"café\";\"Nîmes\";\"12\"\n",
 		stock, ""},
 	{"PowerShell: Export-Csv", "#TYPE System.Management.Automation.PSCustomObject\r\n\"item\",\"city\",\"count\"\r\n\"lamp\",\"Graz\",\"3\"\r\n\"café\",\"Nîmes\",\"12\"\r\n",
 		stock, ""},
-	{"PowerShell: redirected", taptest.Utf16Of("\ufeff\"item\",\"city\",\"count\"\r\n\"lamp\",\"Graz\",\"3\"\r\n\"café\",\"Nîmes\",\"12\"\r\n", false),
+	{"PowerShell: redirected", taptest.EncodeUTF16("\ufeff\"item\",\"city\",\"count\"\r\n\"lamp\",\"Graz\",\"3\"\r\n\"café\",\"Nîmes\",\"12\"\r\n", false),
 		stock, ""},
 	{"semicolons in quotes", "item,city,count\n\"a;b;c;d\",Graz,3\ncafé,Nîmes,12\n",
 		`{"item":"a;b;c;d","city":"Graz","count":"3"} {"item":"café","city":"Nîmes","count":"12"}`, ""},
@@ -133,8 +133,8 @@ var forms = []struct{ name, in, want, set string }{
 // csvConfig returns the Config of a tap with the key csv, and its log.
 func csvConfig(t *testing.T, set string) (text.Config, *bytes.Buffer) {
 	t.Helper()
-	dialect, err := keys.Parse("p.yaml", []byte("csv: "+set), func(d *keys.Decoder, n keys.Node) (*csv.Dialect, error) {
-		return csv.DialectType.Read(d, keys.ValueOf(n, "csv"), "csv")
+	dialect, err := configkey.Parse("p.yaml", []byte("csv: "+set), func(d *configkey.Decoder, n configkey.Node) (*csv.Dialect, error) {
+		return csv.DialectType.Read(d, configkey.ValueOf(n, "csv"), "csv")
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -147,18 +147,18 @@ func csvConfig(t *testing.T, set string) (text.Config, *bytes.Buffer) {
 func TestCSVForms(t *testing.T) {
 	for _, tc := range forms {
 		t.Run(tc.name, func(t *testing.T) {
-			path := taptest.Write(t, t.TempDir(), "x.csv", tc.in)
+			path := taptest.WriteFile(t, t.TempDir(), "x.csv", tc.in)
 			cfg, _ := csvConfig(t, "true")
 			if tc.set != "" {
-				_, _, err := taptest.ReadCSV(t, taptest.Must(read.File(path, cfg)), nil)
-				said, key := taptest.Message(err), strings.Trim(strings.Fields(tc.set)[0], "{:")
+				_, _, err := taptest.ReadCSV(t, taptest.Must(read.NewFileTap(path, cfg)), nil)
+				said, key := taptest.ErrorMessage(err), strings.Trim(strings.Fields(tc.set)[0], "{:")
 				if !strings.Contains(said, "csv: "+tc.set) && !strings.Contains(said, "{encoding: windows-1252}") && !strings.Contains(said, "set "+key) {
 					t.Errorf("it says %q, without %s", said, tc.set)
 				}
 				cfg, _ = csvConfig(t, tc.set)
 			}
 			for _, cfg.Block = range []bool{true, false} {
-				file, pipe := taptest.Must(read.File(path, cfg)), taptest.Must(text.Stdin(iotest.DataErrReader(strings.NewReader(tc.in)), cfg))
+				file, pipe := taptest.Must(read.NewFileTap(path, cfg)), taptest.Must(text.Stdin(iotest.DataErrReader(strings.NewReader(tc.in)), cfg))
 				for _, tp := range []stream.Tap{pipe, file} {
 					got, marks, err := taptest.ReadCSV(t, tp, nil)
 					if got != tc.want || err != nil {
@@ -199,8 +199,8 @@ func TestCSVSays(t *testing.T) {
 		{"a,b\n1,2\n", "{numbers: [c]}", "", `has no column "c", which numbers names: it has a, b`},
 	} {
 		cfg, log := csvConfig(t, tc.set)
-		got, _, err := taptest.ReadCSV(t, taptest.Must(read.File(taptest.Write(t, t.TempDir(), "x.csv", tc.in), cfg)), nil)
-		if said := taptest.Message(err) + log.String(); got != tc.want || !strings.Contains(said, tc.says) || tc.says == "" && said != "" {
+		got, _, err := taptest.ReadCSV(t, taptest.Must(read.NewFileTap(taptest.WriteFile(t, t.TempDir(), "x.csv", tc.in), cfg)), nil)
+		if said := taptest.ErrorMessage(err) + log.String(); got != tc.want || !strings.Contains(said, tc.says) || tc.says == "" && said != "" {
 			t.Errorf("%q with %s: got %s and %q, want %s and %q", tc.in, tc.set, got, said, tc.want, tc.says)
 		}
 	}
@@ -222,16 +222,16 @@ func TestCSVOfAnOpenPipe(t *testing.T) {
 }
 
 func TestCSVNumbersItsRows(t *testing.T) {
-	path := taptest.Write(t, t.TempDir(), "x.csv", "Stock\n\na,b\n1,\"x\ny\"\n2,z\n3,z\n")
+	path := taptest.WriteFile(t, t.TempDir(), "x.csv", "Stock\n\na,b\n1,\"x\ny\"\n2,z\n3,z\n")
 	at := func(cfg text.Config, from stream.Position) (all []string) {
-		r := taptest.Must(taptest.Open(t, taptest.Must(read.File(path, cfg)), from))
+		r := taptest.Must(taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)), from))
 		for out, _, err := r.Next(t.Context()); err == nil; out, _, err = r.Next(t.Context()) {
 			all = append(all, strings.TrimSuffix(out.Header[stream.HeaderAt], " "+path))
 		}
 		return all
 	}
 	cfg := text.Config{CSV: true, Numbered: true}
-	if got := at(cfg, taptest.AfterRecords(t, taptest.Must(read.File(path, cfg)), 1)); !slices.Equal(got, []string{"6", "7"}) {
+	if got := at(cfg, taptest.PositionAfter(t, taptest.Must(read.NewFileTap(path, cfg)), 1)); !slices.Equal(got, []string{"6", "7"}) {
 		t.Errorf("behind a position: %q", got)
 	}
 	if cfg.Block = true; !slices.Equal(at(cfg, nil), []string{"4+KQ"}) { // the bits 1, 001, 01

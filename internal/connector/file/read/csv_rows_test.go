@@ -45,9 +45,9 @@ func TestCSV(t *testing.T) {
 		{"another encoding", "a\n1\n\xe9\n", `{"a":"1"}`, "x.csv: the row at line 3 is not UTF-8: name the encoding of the file, as in csv: {encoding: windows-1252}"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			path := taptest.Write(t, t.TempDir(), "x.csv", tc.in)
+			path := taptest.WriteFile(t, t.TempDir(), "x.csv", tc.in)
 			for _, block := range []bool{false, true} {
-				tp, err := read.File(path, text.Config{CSV: true, Block: block, RecordMax: 60})
+				tp, err := read.NewFileTap(path, text.Config{CSV: true, Block: block, RecordMax: 60})
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -56,8 +56,8 @@ func TestCSV(t *testing.T) {
 					t.Fatal(err)
 				}
 				bodies, _, err := taptest.ReadAll(r)
-				got := strings.ReplaceAll(strings.TrimSpace(string(taptest.Joined(bodies))), "\n", " ")
-				if why := strings.Replace(taptest.Message(err), path, "x.csv", 1); got != tc.want || why != tc.err {
+				got := strings.ReplaceAll(strings.TrimSpace(string(taptest.JoinLines(bodies))), "\n", " ")
+				if why := strings.Replace(taptest.ErrorMessage(err), path, "x.csv", 1); got != tc.want || why != tc.err {
 					t.Errorf("block %v: got %s, %q; want %s, %q", block, got, why, tc.want, tc.err)
 				}
 				if err != nil && stream.ExitCode(err) != 65 {
@@ -99,7 +99,7 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 		text = bytes.TrimRight(text, "\r\n")
 	}
 	if order := rapid.IntRange(0, 3).Draw(t, "UTF-16"); order < 2 {
-		text = []byte(taptest.Utf16Of("\ufeff"+string(text), order == 0))
+		text = []byte(taptest.EncodeUTF16("\ufeff"+string(text), order == 0))
 	}
 	if err := os.WriteFile(path, text, 0o644); err != nil {
 		t.Fatal(err)
@@ -119,7 +119,7 @@ func TestCSVIsWhole(t *testing.T) {
 		defer os.RemoveAll(dir)
 		want := append(writeRows(t, filepath.Join(dir, "a.csv")), writeRows(t, filepath.Join(dir, "b.csv"))...)
 		cfg := text.Config{CSV: true, Block: rapid.Bool().Draw(t, "block")}
-		tp, err := read.Glob([]string{dir + "/*"}, cfg)
+		tp, err := read.NewGlobTap([]string{dir + "/*"}, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,7 +136,7 @@ func TestCSVIsWhole(t *testing.T) {
 			return bodies, marks
 		}
 		bodies, marks := read(nil)
-		if got := taptest.Joined(bodies); !bytes.Equal(got, want) {
+		if got := taptest.JoinLines(bodies); !bytes.Equal(got, want) {
 			t.Fatalf("got %d bytes, want %d", len(got), len(want))
 		}
 		if len(marks) == 0 {
@@ -151,18 +151,18 @@ func TestCSVIsWhole(t *testing.T) {
 
 // A tap that goes on within a file names the line of the file.
 func TestCSVLineAfterRestart(t *testing.T) {
-	path := taptest.Write(t, t.TempDir(), "x.csv", "\n\"a\nb\"\n1\n\"2\n2\"\n3\n\"4\n")
-	tp, err := read.File(path, text.Config{CSV: true})
+	path := taptest.WriteFile(t, t.TempDir(), "x.csv", "\n\"a\nb\"\n1\n\"2\n2\"\n3\n\"4\n")
+	tp, err := read.NewFileTap(path, text.Config{CSV: true})
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := taptest.Open(t, tp, taptest.AfterRecords(t, tp, 2))
+	r, err := taptest.Open(t, tp, taptest.PositionAfter(t, tp, 2))
 	if err != nil {
 		t.Fatal(err)
 	}
 	bodies, _, err := taptest.ReadAll(r)
-	if wrong, ok := errors.AsType[*csv.RowError](err); !ok || wrong.Line != 8 || string(taptest.Joined(bodies)) != `{"a\nb":"3"}`+"\n" {
-		t.Errorf("got %s, %v, want line 8", taptest.Joined(bodies), err)
+	if wrong, ok := errors.AsType[*csv.RowError](err); !ok || wrong.Line != 8 || string(taptest.JoinLines(bodies)) != `{"a\nb":"3"}`+"\n" {
+		t.Errorf("got %s, %v, want line 8", taptest.JoinLines(bodies), err)
 	}
 }
 

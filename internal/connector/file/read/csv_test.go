@@ -10,10 +10,10 @@ import (
 // A generation that an earlier release began goes on with its reading, so that its blocks and their IDs stay the same.
 func TestCSVKeepsTheReadingOfItsGeneration(t *testing.T) {
 	cfg := text.Config{CSV: true}
-	tp := taptest.Must(File(taptest.Write(t, t.TempDir(), "x.csv", "a, b\n1,2\n,\n\n\"x\r\ny\",3\n"), cfg))
+	tp := taptest.Must(NewFileTap(taptest.WriteFile(t, t.TempDir(), "x.csv", "a, b\n1,2\n,\n\n\"x\r\ny\",3\n"), cfg))
 	_, marks, _ := taptest.ReadCSV(t, tp, nil)
 	at := taptest.Must(parseMark(marks[0]))
-	at.how = text.NewRule(cfg, text.CutBlock).How("csv")
+	at.how = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash("csv")
 	if got, _, err := taptest.ReadCSV(t, tp, at.append(nil)); got != `{"a":""," b":""} {"a":"x\ny"," b":"3"}` || err != nil {
 		t.Errorf("got %s, %v", got, err)
 	}
@@ -26,10 +26,10 @@ func TestCSVGrown(t *testing.T) {
 		{"a,b\n1\",2\n", "3,4", "5\n"},
 		{"a;b\r1;2\r", "", "3;4\r"},
 		{"a;b\r1;2\r", "3;\"4\n", "\"\r"},
-		{taptest.Utf16Of("\ufeffa,b\r\n1,Ċ\r\n", false), "", taptest.Utf16Of("3,4\r\n", false)},
-		{taptest.Utf16Of("\ufeffa,b\r\n", true), taptest.Utf16Of("1,Ċ", true), taptest.Utf16Of("3\r\n", true)},
+		{taptest.EncodeUTF16("\ufeffa,b\r\n1,Ċ\r\n", false), "", taptest.EncodeUTF16("3,4\r\n", false)},
+		{taptest.EncodeUTF16("\ufeffa,b\r\n", true), taptest.EncodeUTF16("1,Ċ", true), taptest.EncodeUTF16("3\r\n", true)},
 	} {
-		path := taptest.Write(t, t.TempDir(), "x.csv", tc.whole+tc.open+tc.more)
+		path := taptest.WriteFile(t, t.TempDir(), "x.csv", tc.whole+tc.open+tc.more)
 		had, err := readPrefix(t.Context(), text.Config{CSV: true}, nil, path, 0, int64(len(tc.whole+tc.open)))
 		if got := had.behind().offset; got != int64(len(tc.whole)) || err != nil {
 			t.Errorf("%q: it goes on at byte %d, %v", tc, got, err)

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/base/glob"
 	"weir/internal/connector/text"
 	"weir/stream"
@@ -65,7 +65,7 @@ func (r *eachFile) Next(ctx context.Context) (stream.Out, stream.Position, error
 	_, large := errors.AsType[*FileSizeError](err)
 	skipped := large && r.tap.cfg.Watch
 	if skipped {
-		aside.Set(ctx, err)
+		badinput.Report(ctx, err)
 		r.body = r.body[:0]
 		err = nil
 	}
@@ -118,7 +118,7 @@ func (r *eachFile) read(path string) (written time.Time, err error) {
 	}
 	defer f.Close() // it is only read
 	info, err := f.Stat()
-	switch most := text.RecordMax(r.tap.cfg); {
+	switch most := text.MaxRecordBytes(r.tap.cfg); {
 	case err != nil:
 		return written, fmt.Errorf("read the input: %w", err)
 	case !info.Mode().IsRegular():
@@ -157,10 +157,10 @@ func (t *filesTap) below(path string) string {
 
 // baseOf returns the directory where the wildcards or braces of a pattern begin.
 func baseOf(pattern string) string {
-	words, _ := glob.Words(pattern) // it was checked
-	common, _ := glob.Prefix(words[0])
+	words, _ := glob.ExpandBraces(pattern) // it was checked
+	common, _ := glob.LiteralPrefix(words[0])
 	for _, word := range words[1:] {
-		for text, _ := glob.Prefix(word); !strings.HasPrefix(text, common); {
+		for text, _ := glob.LiteralPrefix(word); !strings.HasPrefix(text, common); {
 			common = common[:len(common)-1]
 		}
 	}

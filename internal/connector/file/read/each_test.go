@@ -37,15 +37,15 @@ func filesOf(t *testing.T, r stream.Reader, n int) (got []string, at stream.Posi
 // TestEachFile reads files to the byte, goes on behind each of them, and notices what has changed before that place.
 func TestEachFile(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "a.png", "\xff\xfe\n\n")
-	taptest.Write(t, dir, "b.png", "")
-	taptest.Write(t, dir, "c.gz", "no newline")
+	taptest.WriteFile(t, dir, "a.png", "\xff\xfe\n\n")
+	taptest.WriteFile(t, dir, "b.png", "")
+	taptest.WriteFile(t, dir, "c.gz", "no newline")
 	if err := os.Mkdir(filepath.Join(dir, "sub"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	taptest.Write(t, filepath.Join(dir, "sub"), "d.png", "d\n")
+	taptest.WriteFile(t, filepath.Join(dir, "sub"), "d.png", "d\n")
 	want := []string{"./a.png:\xff\xfe\n\n", "./b.png:", "./c.gz:no newline", "sub/d.png:d\n"}
-	tap, err := Glob([]string{dir + "/**"}, text.Config{Files: true})
+	tap, err := NewGlobTap([]string{dir + "/**"}, text.Config{Files: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestEachFile(t *testing.T) {
 	r, _ = open(nil)
 	_, second := filesOf(t, r, 2)
 	time.Sleep(10 * time.Millisecond) // a tick of the file system's clock
-	taptest.Write(t, dir, "c.gz", "another")
+	taptest.WriteFile(t, dir, "c.gz", "another")
 	if _, err := open(first); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("behind the first file, with another one that has changed: %v, want a reset", err)
 	}
@@ -78,7 +78,7 @@ func TestEachFile(t *testing.T) {
 		t.Errorf("before a file that has changed: %v", err)
 	}
 	time.Sleep(10 * time.Millisecond)
-	taptest.Write(t, dir, "a.png", "another")
+	taptest.WriteFile(t, dir, "a.png", "another")
 	if _, err := open(second); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("behind a file that has changed: %v, want a reset", err)
 	}
@@ -88,9 +88,9 @@ func TestEachFile(t *testing.T) {
 func TestEachFileShared(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 20 {
-		taptest.Write(t, dir, fmt.Sprint(i), "x")
+		taptest.WriteFile(t, dir, fmt.Sprint(i), "x")
 	}
-	tap, err := Glob([]string{dir + "/*"}, text.Config{Files: true, Shared: true})
+	tap, err := NewGlobTap([]string{dir + "/*"}, text.Config{Files: true, Shared: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,12 +119,12 @@ func TestEachFileShared(t *testing.T) {
 
 func TestEachFileRefused(t *testing.T) {
 	dir := t.TempDir()
-	large := taptest.Write(t, dir, "large", "12345")
+	large := taptest.WriteFile(t, dir, "large", "12345")
 	for path, want := range map[string]string{
 		large:       large + " has 5 bytes, and a record at most 4: raise record-max, to 64MiB at most",
 		"/dev/null": "/dev/null is no regular file: records: file needs one",
 	} {
-		tap, err := File(path, text.Config{Files: true, RecordMax: 4})
+		tap, err := NewFileTap(path, text.Config{Files: true, RecordMax: 4})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -23,25 +23,25 @@ import (
 	"weir/stream"
 )
 
-// File is a tap that reads one file once, to its end. It unpacks gzip and zstd; offsets are of the unpacked text.
+// NewFileTap is a tap that reads one file once, to its end. It unpacks gzip and zstd; offsets are of the unpacked text.
 // A large file that is shared and not packed is read in up to 64 ranges, by several nodes.
-func File(path string, cfg text.Config) (stream.Tap, error) {
+func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap file %s: %w", path, err)
 	}
 	if path == "" {
 		return nil, errors.New("tap file: the path is empty")
 	}
-	if cfg.Shared && text.Divisible(cfg) && !mayBePacked(path, cfg) {
-		return &rangesTap{Scope: text.NewScope(true, true), cfg: cfg, path: path, each: rangeBytesMin}, nil
+	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayBePacked(path, cfg) {
+		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, each: rangeBytesMin}, nil
 	}
-	return &filesTap{Scope: text.NewScope(cfg.Shared, true), cfg: cfg, partition: glob.Text(path), path: path}, nil
+	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}, nil
 }
 
 // filesTap reads files one after the other as one partition. Each file ends with a whole line. A shared glob has several
 // partitions: a hash of its name says to which a file belongs.
 type filesTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg       text.Config
 	partition string
 	path      string   // the one file
@@ -187,7 +187,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 		return nil, err
 	}
 	src.tap = t
-	src.apart = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || r.Cut == text.CutApart || r.Cut == text.CutFixed && text.NamesFiles(t.cfg)
+	src.apart = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || r.Cut == text.FramePlannedPerFile || r.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
 	src.whole = true
 	if err := src.begin(from); err != nil {
 		return nil, err
@@ -198,7 +198,7 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 	if !t.cfg.CSV {
 		return text.NewReader(t.cfg, src, r, from.before), nil
 	}
-	rows := text.NewRows(t.cfg, src, r, from.before, src.place.how == r.How(legacyReading))
+	rows := text.NewCSVReader(t.cfg, src, r, from.before, src.place.how == r.Hash(legacyReading))
 	if src.place.offset > 0 && src.index < len(src.paths) && !src.Endless() { // Else Next does it, and can set the file aside.
 		if err := rows.Resume(src.paths[src.index], src.place.offset); err != nil {
 			src.Close()
@@ -243,7 +243,7 @@ func (s *files) begin(from place) error {
 	}
 	err := s.open(s.place, from.offset > 0)
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
-		return text.Reset("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
 	}
 	if s.Endless() && stream.ExitCode(err) == 65 {
 		return nil // The first read meets it again, and the file is set aside.
@@ -312,9 +312,9 @@ func (s *files) locate(all []found) error {
 		switch {
 		case f.changed <= from.listed:
 		case f.name < from.name:
-			return text.Reset("%s came or was changed after the files behind it were begun", f.path)
+			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
 		case from.head.end > 0 && f.name != from.name: // nothing may be acked yet, and sinks have more of them than is known
-			return text.Reset("%s came or was changed since the files were listed", f.path)
+			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
 		s.place.listed = max(s.place.listed, f.changed)
 	}
@@ -323,7 +323,7 @@ func (s *files) locate(all []found) error {
 		return nil
 	}
 	if from.offset > 0 {
-		return text.Reset("%s is gone, and %d bytes of it were read before", from.file(), from.offset)
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.file(), from.offset)
 	}
 	if s.index < len(s.paths) {
 		s.place.name = s.names[s.index]
@@ -352,7 +352,7 @@ func (s *files) Read(ctx context.Context, p []byte) (int, error) {
 		s.ends = append(s.ends, s.had+int64(n))
 		s.had, s.whole = 0, true
 		if s.apart {
-			return 0, text.ErrTurn
+			return 0, text.ErrNextFile
 		}
 		if n > 0 {
 			return n, nil
@@ -373,13 +373,13 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 		}
 	}
 	if !s.in.regular {
-		if err := text.WaitReadable(ctx, s.in.Opened.(*os.File)); err != nil {
+		if err := text.WaitReadable(ctx, s.in.InputFile.(*os.File)); err != nil {
 			return 0, fmt.Errorf("read %s: %w", s.in.Name(), err)
 		}
 	}
 	n, err := s.in.Read(p)
 	if s.had == 0 && s.in.packed != nil && !s.tap.cfg.Raw {
-		if err := text.RefuseParquet(s.in.Name(), p[:n]); err != nil {
+		if err := text.RejectCompressedParquet(s.in.Name(), p[:n]); err != nil {
 			s.in.ahead, s.in.failed = nil, err
 			return 0, err
 		}
@@ -398,16 +398,16 @@ func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
 	return n, err
 }
 
-// KeepAhead implements text.AheadKeeper.
-func (s *files) KeepAhead(a text.Ahead) { s.place.ahead = a }
+// StoreConsumedAhead implements text.ConsumedAheadStore.
+func (s *files) StoreConsumedAhead(a text.ConsumedAhead) { s.place.ahead = a }
 
-// KeptAhead implements text.AheadKeeper.
-func (s *files) KeptAhead() text.Ahead {
-	s.At() // It moves the place out of the files that have ended.
+// LoadConsumedAhead implements text.ConsumedAheadStore.
+func (s *files) LoadConsumedAhead() text.ConsumedAhead {
+	s.Location() // It moves the place out of the files that have ended.
 	return s.place.ahead
 }
 
-func (s *files) Take(p []byte) stream.Position {
+func (s *files) Consume(p []byte) stream.Position {
 	for {
 		n := int64(len(p))
 		if len(s.ends) > 0 {
@@ -431,7 +431,7 @@ func (s *files) Take(p []byte) stream.Position {
 		mark.offset = 0
 		mark.sum = sum{}
 	}
-	mark.group = parquet.Start{}
+	mark.group = parquet.RowPosition{}
 	if s.taken == s.index {
 		mark.group = s.in.groupOf(mark.offset)
 	}
@@ -458,7 +458,7 @@ func (s *files) atEnd() bool {
 	return s.pass == nil && s.in != nil && s.in.size > 0 && s.place.offset == s.in.size
 }
 
-func (s *files) At() (string, int64) {
+func (s *files) Location() (string, int64) {
 	for len(s.ends) > 0 && s.place.offset == s.ends[0] {
 		s.next()
 	}
@@ -477,7 +477,7 @@ func (s *files) Close() error {
 	return nil
 }
 
-// Exhausted, Live and Reopen implement text.Files.
+// Exhausted, Live and Reopen implement text.FileSource.
 func (s *files) Exhausted() bool                           { return s.index == len(s.paths) }
-func (s *files) Live() bool                                { return s.in != nil && !s.in.regular }
+func (s *files) MayBlock() bool                            { return s.in != nil && !s.in.regular }
 func (s *files) Reopen(path string) (io.ReadCloser, error) { return openAny(s.view, path) }

@@ -64,7 +64,7 @@ func TestGlobIsCat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tp, err := Glob([]string{pattern}, text.Config{Block: rapid.Bool().Draw(t, "block")})
+		tp, err := NewGlobTap([]string{pattern}, text.Config{Block: rapid.Bool().Draw(t, "block")})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -80,7 +80,7 @@ func TestGlobIsCat(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := taptest.Joined(bodies); !bytes.Equal(got, taptest.WithNewline(want)) {
+		if got := taptest.JoinLines(bodies); !bytes.Equal(got, taptest.WithNewline(want)) {
 			t.Fatalf("%s: got %d bytes, cat has %d", pattern, len(got), len(want))
 		}
 	})
@@ -88,9 +88,9 @@ func TestGlobIsCat(t *testing.T) {
 
 func TestFileErrors(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "x.go/inner", "")
-	short := taptest.Write(t, dir, "short", "a\n")
-	taptest.Write(t, dir, "long", "first\n"+strings.Repeat("x", 1_400_000)+"\nlast\n")
+	taptest.WriteFile(t, dir, "x.go/inner", "")
+	short := taptest.WriteFile(t, dir, "short", "a\n")
+	taptest.WriteFile(t, dir, "long", "first\n"+strings.Repeat("x", 1_400_000)+"\nlast\n")
 	if err := os.Symlink("nowhere", dir+"/dangling"); err != nil {
 		t.Fatal(err)
 	}
@@ -125,15 +125,15 @@ func TestFileErrors(t *testing.T) {
 					var r stream.Reader
 					at := tc.at
 					if p, err := parseMark(at); err == nil && p.how != 1 {
-						p.how = text.NewRule(cfg, text.CutBlock).How()
+						p.how = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
 						at = p.append(nil)
 					}
 					if r, err = taptest.Open(t, tp, at); err == nil {
 						_, _, err = taptest.ReadAll(r)
 					}
 				}
-				if want := strings.ReplaceAll(tc.err, "DIR", dir); taptest.Message(err) != want {
-					t.Errorf("error %q, want %q", taptest.Message(err), want)
+				if want := strings.ReplaceAll(tc.err, "DIR", dir); taptest.ErrorMessage(err) != want {
+					t.Errorf("error %q, want %q", taptest.ErrorMessage(err), want)
 				}
 			})
 		}
@@ -141,18 +141,18 @@ func TestFileErrors(t *testing.T) {
 }
 
 func file(path string) func(text.Config) (stream.Tap, error) {
-	return func(c text.Config) (stream.Tap, error) { return File(path, c) }
+	return func(c text.Config) (stream.Tap, error) { return NewFileTap(path, c) }
 }
 
 func globOf(patterns ...string) func(text.Config) (stream.Tap, error) {
-	return func(c text.Config) (stream.Tap, error) { return Glob(patterns, c) }
+	return func(c text.Config) (stream.Tap, error) { return NewGlobTap(patterns, c) }
 }
 
 func TestLongLineByRaisingTheLimit(t *testing.T) {
 	long := strings.Repeat("x", 1_400_000)
-	path := taptest.Write(t, t.TempDir(), "long", "first\n"+long+"\nlast\n")
+	path := taptest.WriteFile(t, t.TempDir(), "long", "first\n"+long+"\nlast\n")
 	for _, block := range []bool{false, true} {
-		tp, err := File(path, text.Config{Block: block, RecordMax: 4 << 20})
+		tp, err := NewFileTap(path, text.Config{Block: block, RecordMax: 4 << 20})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -164,7 +164,7 @@ func TestLongLineByRaisingTheLimit(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, want := string(taptest.Joined(bodies)), "first\n"+long+"\nlast\n"; got != want {
+		if got, want := string(taptest.JoinLines(bodies)), "first\n"+long+"\nlast\n"; got != want {
 			t.Errorf("block=%v: got %d bytes, want %d", block, len(got), len(want))
 		}
 	}
@@ -173,15 +173,15 @@ func TestLongLineByRaisingTheLimit(t *testing.T) {
 // Fifteen files, none with a final newline, a directory among them.
 func TestGlobWithoutFinalNewlines(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "x.go/keep", "not this\n")
+	taptest.WriteFile(t, dir, "x.go/keep", "not this\n")
 	want := ""
 	for i := range 15 {
 		content := fmt.Sprintf("package p%02d\n\nvar end%02d", i, i)
-		taptest.Write(t, dir, fmt.Sprintf("f%02d.go", i), content)
+		taptest.WriteFile(t, dir, fmt.Sprintf("f%02d.go", i), content)
 		want += content + "\n"
 	}
 	for _, block := range []bool{false, true} {
-		tp, err := Glob([]string{dir + "/**/*.go"}, text.Config{Block: block})
+		tp, err := NewGlobTap([]string{dir + "/**/*.go"}, text.Config{Block: block})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +193,7 @@ func TestGlobWithoutFinalNewlines(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := string(taptest.Joined(bodies)); got != want {
+		if got := string(taptest.JoinLines(bodies)); got != want {
 			t.Errorf("block=%v: got %q, want %q", block, got, want)
 		}
 		if lines := 15 * 3; !block && len(bodies) != lines {
@@ -221,9 +221,9 @@ func TestLongLineOverFiles(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		for i, content := range tc.files {
-			taptest.Write(t, dir, fmt.Sprint(i), content)
+			taptest.WriteFile(t, dir, fmt.Sprint(i), content)
 		}
-		tp, err := Glob([]string{dir + "/*"}, text.Config{RecordMax: 8})
+		tp, err := NewGlobTap([]string{dir + "/*"}, text.Config{RecordMax: 8})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -243,8 +243,8 @@ func TestLongLineOverFiles(t *testing.T) {
 // Blocks of a large file grow from 4 KiB; each is a part of what came before.
 func TestBlockSizes(t *testing.T) {
 	line := strings.Repeat("x", 99) + "\n"
-	path := taptest.Write(t, t.TempDir(), "f", strings.Repeat(line, 100_000)) // 10 MB
-	tp, err := File(path, text.Config{Block: true})
+	path := taptest.WriteFile(t, t.TempDir(), "f", strings.Repeat(line, 100_000)) // 10 MB
+	tp, err := NewFileTap(path, text.Config{Block: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -270,7 +270,7 @@ func TestBlockSizes(t *testing.T) {
 }
 
 func TestCancelledReader(t *testing.T) {
-	tp, err := File(taptest.Write(t, t.TempDir(), "f", "a\n"), text.Config{})
+	tp, err := NewFileTap(taptest.WriteFile(t, t.TempDir(), "f", "a\n"), text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -288,7 +288,7 @@ func TestCancelledReader(t *testing.T) {
 
 // markAt is the mark of a file's bytes that nobody read, cut into lines.
 func markAt(offset int64) stream.Position {
-	p := place{how: text.NewRule(text.Config{}, text.CutBlock).How(), offset: offset, before: offset}
+	p := place{how: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), offset: offset, before: offset}
 	return p.append(nil)
 }
 
@@ -313,7 +313,7 @@ func FuzzParseMark(f *testing.F) {
 }
 
 func TestPartition(t *testing.T) {
-	tp, err := File("in.txt", text.Config{})
+	tp, err := NewFileTap("in.txt", text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -336,7 +336,7 @@ func TestNamedPipe(t *testing.T) {
 		w, _ := os.OpenFile(path, os.O_WRONLY, 0) // until the tap opens it
 		writer <- w
 	}()
-	tp, err := File(path, text.Config{})
+	tp, err := NewFileTap(path, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -363,12 +363,12 @@ func TestNamedPipe(t *testing.T) {
 func TestGlobUnreadableDirectory(t *testing.T) {
 	tier.NotRoot(t)
 	dir := t.TempDir()
-	taptest.Write(t, dir, "in/f", "a\n")
+	taptest.WriteFile(t, dir, "in/f", "a\n")
 	if err := os.Chmod(dir+"/in", 0); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.Chmod(dir+"/in", 0o755) })
-	tp, err := Glob([]string{dir + "/**"}, text.Config{})
+	tp, err := NewGlobTap([]string{dir + "/**"}, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -381,7 +381,7 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 
 // toRead returns the paths that a glob reads, in order.
 func toRead(patterns ...string) (paths []string, err error) {
-	t := taptest.Must(Glob(patterns, text.Config{})).(*filesTap)
+	t := taptest.Must(NewGlobTap(patterns, text.Config{})).(*filesTap)
 	files, _, err := t.files(t.partition, true, true)
 	for _, f := range inOrder(files, "") {
 		paths = append(paths, f.path)
@@ -393,7 +393,7 @@ func toRead(patterns ...string) (paths []string, err error) {
 func TestGlobPatterns(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
-		taptest.Write(t, dir, name, "")
+		taptest.WriteFile(t, dir, name, "")
 	}
 	for _, tc := range []struct{ patterns, want string }{
 		{"b a", "b a"},

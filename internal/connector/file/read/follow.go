@@ -11,7 +11,7 @@ import (
 	"weir/stream"
 )
 
-// Follow is a tap that reads the lines of a file as they are written, for ever and through rotation, like `tail -n +1
+// NewFollowTap is a tap that reads the lines of a file as they are written, for ever and through rotation, like `tail -n +1
 // -F`. It waits for a file that is not there or cannot be read. It reads a renamed file to its end before the file
 // that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies may be
 // packed.
@@ -21,17 +21,19 @@ import (
 //
 // With cfg.Block a record has all lines that are there. Such a tap, like one of events, is a stream.RereadTap that continues in a new
 // generation at each start. Without cfg.LedgerDir, lines that were not acked at a crash may then reach the sinks twice.
-func Follow(path string, cfg text.Config) (stream.Tap, error) { return FollowFile(path, cfg, false) }
+func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
+	return NewFollowFileTap(path, cfg, false)
+}
 
-// FollowFile is Follow. With fromEnd, it skips the whole lines that are there at its first start.
-func FollowFile(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
+// NewFollowFileTap is Follow. With fromEnd, it skips the whole lines that are there at its first start.
+func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap follow %s: %w", path, err)
 	}
-	if text.Packing(path) != "" {
+	if text.CompressionByName(path) != "" {
 		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
 	}
-	t := &followTap{Scope: text.NewScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
+	t := &followTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
 	if cfg.Block || cfg.Events != nil {
 		return newTailsTap(t, nil), nil
 	}
@@ -40,7 +42,7 @@ func FollowFile(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) 
 
 // followTap reads the lines of one name. Their numbers do not depend on timing, so a generation lasts across restarts.
 type followTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg     text.Config
 	path    string
 	fromEnd bool
@@ -51,17 +53,17 @@ type followTap struct {
 }
 
 func (t *followTap) Partitions(context.Context) ([]string, error) {
-	return []string{glob.Text(t.path)}, nil
+	return []string{glob.EscapeInvalidUTF8(t.path)}, nil
 }
 
 func (t *followTap) has(partition string) error {
-	if partition != glob.Text(t.path) {
+	if partition != glob.EscapeInvalidUTF8(t.path) {
 		return fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
 	}
 	return nil
 }
 
-func (t *followTap) lineRule() text.Rule { return text.NewRule(t.cfg, text.CutLine) }
+func (t *followTap) lineRule() text.FramingRule { return text.NewFramingRule(t.cfg, text.FrameLines) }
 
 func (t *followTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
 	if err := t.has(partition); err != nil {
@@ -73,7 +75,7 @@ func (t *followTap) Open(ctx context.Context, partition string, at stream.Positi
 		if was := t.recut.Load(); was != nil {
 			end = *was
 		}
-		end.how = r.How("follow")
+		end.how = r.Hash("follow")
 		end.name = skippedName
 		return t.skipTo(ctx, partition, end.append(nil))
 	}
@@ -89,7 +91,7 @@ func (t *followTap) Open(ctx context.Context, partition string, at stream.Positi
 	if from.inode != 0 || from.before > 0 {
 		src.lost = true
 		src.begins = !t.fromEnd // A new generation would skip to the end again.
-		if err := src.search(); err != nil && !errors.Is(err, text.ErrAgain) && !errors.Is(err, text.ErrTurn) {
+		if err := src.search(); err != nil && !errors.Is(err, text.ErrRewind) && !errors.Is(err, text.ErrNextFile) {
 			if errors.Is(err, stream.ErrReset) {
 				return nil, err
 			}
@@ -159,7 +161,7 @@ func (t followBeyond) open(ctx context.Context, partition string, at stream.Posi
 		return t.followTap.Open(ctx, partition, at)
 	}
 	from, _ := parseBookmark(t.book.entries[keyOnly]) // Without one, all is read.
-	from.how = t.lineRule().How("follow")
+	from.how = t.lineRule().Hash("follow")
 	from.name = skippedName
 	r, err := t.skipTo(ctx, partition, from.place.append(nil))
 	if errors.Is(err, stream.ErrReset) { // That file is gone.

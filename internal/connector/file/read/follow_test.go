@@ -38,7 +38,7 @@ func follow(t *testing.T, path string, at stream.Position) *following {
 // followWith is follow that shows the reader.
 func followWith(t *testing.T, path string, at stream.Position, show func(stream.Reader)) *following {
 	t.Helper()
-	tp, err := Follow(path, text.Config{})
+	tp, err := NewFollowTap(path, text.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -85,11 +85,11 @@ func rotate(t *testing.T, dir, script string) {
 				t.Fatal(err)
 			}
 			info, _ := os.Stat(path)
-			taptest.Write(t, dir, w[1]+".gz", taptest.Pack(t, ".gz", string(text)))
+			taptest.WriteFile(t, dir, w[1]+".gz", taptest.Compress(t, ".gz", string(text)))
 			_ = os.Chtimes(path+".gz", info.ModTime(), info.ModTime())
 			_ = os.Remove(path)
 		case "latepack": // as the kubelet does it: the copy has the present time
-			taptest.Write(t, dir, w[1]+".gz", taptest.Pack(t, ".gz", string(taptest.Must(os.ReadFile(path)))))
+			taptest.WriteFile(t, dir, w[1]+".gz", taptest.Compress(t, ".gz", string(taptest.Must(os.ReadFile(path)))))
 			_ = os.Remove(path)
 		case "date": // so many hours from the real time of the file
 			at := taptest.Must(os.Stat(path)).ModTime().Add(time.Duration(taptest.Must(strconv.Atoi(w[2]))) * time.Hour)
@@ -99,8 +99,8 @@ func rotate(t *testing.T, dir, script string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			packed, _ := os.ReadFile(taptest.Write(t, t.TempDir(), "x.gz", taptest.Pack(t, ".gz", string(text))))
-			taptest.Write(t, dir, w[1]+".gz", string(packed[:len(packed)-10]))
+			packed, _ := os.ReadFile(taptest.WriteFile(t, t.TempDir(), "x.gz", taptest.Compress(t, ".gz", string(text))))
+			taptest.WriteFile(t, dir, w[1]+".gz", string(packed[:len(packed)-10]))
 		case "hole": // a program that has the file open writes on at its old place
 			f, err := os.OpenFile(path, os.O_WRONLY, 0)
 			if err != nil {
@@ -128,7 +128,7 @@ func rotate(t *testing.T, dir, script string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			taptest.Write(t, dir, w[2], string(text))
+			taptest.WriteFile(t, dir, w[2], string(text))
 		case "truncate":
 			size, _ := strconv.ParseInt(w[2], 10, 64)
 			if err := os.Truncate(path, size); err != nil {
@@ -233,7 +233,7 @@ func TestFollowDeadHandle(t *testing.T) {
 				f := followWith(t, dir+"/log", nil, func(r stream.Reader) { src = r.(*text.Reader).Source().(*follower) })
 				time.Sleep(followLinger)
 				synctest.Wait()
-				_ = src.in.Opened.Close()
+				_ = src.in.InputFile.Close()
 				rotate(t, dir, tc.script)
 				time.Sleep(3 * followLinger)
 				f.cancel()
@@ -252,7 +252,7 @@ func TestFollowCatchesUp(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
 		const files = 100
-		at := taptest.AfterRecords(t, taptest.Must(Follow(taptest.Write(t, dir, "log", "line0\n"), text.Config{})), 1)
+		at := taptest.PositionAfter(t, taptest.Must(NewFollowTap(taptest.WriteFile(t, dir, "log", "line0\n"), text.Config{})), 1)
 		rotate(t, dir, "rename log log.100")
 		var want []string
 		for i := range files {
@@ -262,7 +262,7 @@ func TestFollowCatchesUp(t *testing.T) {
 			}
 			body := "line" + strconv.Itoa(i)
 			written := time.Now().Add(time.Duration(i-2*files) * time.Minute)
-			if err := os.Chtimes(taptest.Write(t, dir, name, body+"\n"), written, written); err != nil {
+			if err := os.Chtimes(taptest.WriteFile(t, dir, name, body+"\n"), written, written); err != nil {
 				t.Fatal(err)
 			}
 			want = append(want, body)
@@ -294,11 +294,11 @@ func TestFollowAgain(t *testing.T) {
 			dir := t.TempDir()
 			synctest.Test(t, func(t *testing.T) {
 				rotate(t, dir, "write log a1/a2/")
-				tp, err := Follow(dir+"/log", text.Config{})
+				tp, err := NewFollowTap(dir+"/log", text.Config{})
 				if err != nil {
 					t.Fatal(err)
 				}
-				at := taptest.AfterRecords(t, tp, 1)
+				at := taptest.PositionAfter(t, tp, 1)
 				if tc.down != "" {
 					rotate(t, dir, tc.down)
 				}
@@ -306,7 +306,7 @@ func TestFollowAgain(t *testing.T) {
 				r, err := tp.(*followTap).Again(t.Context(), dir+"/log", at)
 				for err == nil {
 					var body string
-					if body, _, err = taptest.NextOf(t, r, 3*followLinger); err == nil {
+					if body, _, err = taptest.NextWithin(t, r, 3*followLinger); err == nil {
 						got = append(got, body)
 					}
 				}
@@ -335,15 +335,15 @@ func TestFollowErrors(t *testing.T) {
 		{dir, text.Config{}, dir + " is no regular file: only those can be followed"},
 		{os.DevNull, text.Config{}, os.DevNull + " is no regular file: only those can be followed"},
 	} {
-		tp, err := Follow(tc.path, tc.cfg)
+		tp, err := NewFollowTap(tc.path, tc.cfg)
 		if err == nil {
 			var r stream.Reader
 			if r, err = taptest.Open(t, tp, nil); err == nil {
 				_, _, err = taptest.ReadAll(r)
 			}
 		}
-		if taptest.Message(err) != tc.err {
-			t.Errorf("error %q, want %q", taptest.Message(err), tc.err)
+		if taptest.ErrorMessage(err) != tc.err {
+			t.Errorf("error %q, want %q", taptest.ErrorMessage(err), tc.err)
 		}
 	}
 }
@@ -357,7 +357,7 @@ func TestFollowBesideTheSameText(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			dir := t.TempDir()
-			path := taptest.Write(t, dir, "app.log", "a\n")
+			path := taptest.WriteFile(t, dir, "app.log", "a\n")
 			read := func(at stream.Position) *following {
 				f := follow(t, path, at)
 				time.Sleep(3 * followLinger)
@@ -370,11 +370,11 @@ func TestFollowBesideTheSameText(t *testing.T) {
 				t.Fatal(err)
 			}
 			content := "a\nbeside\n"
-			if text.Packing(name) != "" {
-				content = taptest.Pack(t, ".gz", content)
+			if text.CompressionByName(name) != "" {
+				content = taptest.Compress(t, ".gz", content)
 			}
-			taptest.Write(t, dir, name, content)
-			taptest.Write(t, dir, "app.log", "a\nnew\n")
+			taptest.WriteFile(t, dir, name, content)
+			taptest.WriteFile(t, dir, "app.log", "a\nnew\n")
 			if got := strings.Join(read(at).bodies, " "); got != want {
 				t.Errorf("beside %s it reads %q, want %q", name, got, want)
 			}

@@ -19,7 +19,7 @@ import (
 // the ledger of the generation that it reads, and the blocks that are there.
 func blocksOf(t *testing.T, path string, ledger []byte, acked, first stream.Position) (_ []byte, blocks string, marks []stream.Position) {
 	t.Helper()
-	tp := taptest.Must(Follow(path, text.Config{Block: true})).(stream.RereadTap)
+	tp := taptest.Must(NewFollowTap(path, text.Config{Block: true})).(stream.RereadTap)
 	var err error
 	if acked != nil {
 		_, err = tp.Beyond(ledger).Open(t.Context(), path, acked)
@@ -67,7 +67,7 @@ func TestFollowBlocks(t *testing.T) {
 			t.Parallel()
 			synctest.Test(t, func(t *testing.T) {
 				dir := t.TempDir()
-				path := taptest.Write(t, dir, "log", "a\nb\nc")
+				path := taptest.WriteFile(t, dir, "log", "a\nb\nc")
 				ledger, got, marks := blocksOf(t, path, nil, nil, nil)
 				if got != "[a b]" {
 					t.Fatalf("the first start reads %s", got)
@@ -90,9 +90,9 @@ func TestFollowBlocks(t *testing.T) {
 
 // Lines must not go on in the generation of blocks: their numbers were given.
 func TestFollowLinesAfterBlocks(t *testing.T) {
-	path := taptest.Write(t, t.TempDir(), "log", "a\nb\n")
-	at := taptest.AfterRecords(t, taptest.Must(Follow(path, text.Config{Block: true})), 1)
-	if _, err := taptest.Open(t, taptest.Must(Follow(path, text.Config{})), at); !errors.Is(err, stream.ErrReset) {
+	path := taptest.WriteFile(t, t.TempDir(), "log", "a\nb\n")
+	at := taptest.PositionAfter(t, taptest.Must(NewFollowTap(path, text.Config{Block: true})), 1)
+	if _, err := taptest.Open(t, taptest.Must(NewFollowTap(path, text.Config{})), at); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("%v, want a reset", err)
 	}
 }

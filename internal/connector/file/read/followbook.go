@@ -50,9 +50,9 @@ func cutBookmark(entry string) (m bookmark, rest []byte, err error) {
 	at, err := parseMark(stream.Position(entry))
 	f := varint.Reader{Rest: []byte(at.name)}
 	at.name = ""
-	m = bookmark{place: at, birth: int64(f.Number())}
-	m.start = head{int64(min(f.Number(), startBytes)), uint32(f.Number())}
-	m.retired = int64(f.Number())
+	m = bookmark{place: at, birth: int64(f.Uvarint())}
+	m.start = head{int64(min(f.Uvarint(), startBytes)), uint32(f.Uvarint())}
+	m.retired = int64(f.Uvarint())
 	return m, f.Rest, err
 }
 
@@ -60,7 +60,7 @@ func cutBookmark(entry string) (m bookmark, rest []byte, err error) {
 type pairs []byte
 
 func (p *pairs) add(key string, value []byte) {
-	*p = varint.AppendText(varint.AppendText(*p, key), value)
+	*p = varint.AppendBytes(varint.AppendBytes(*p, key), value)
 }
 
 // has reports whether a key is among the pairs.
@@ -76,7 +76,7 @@ func (p pairs) has(key string) bool {
 // all yields the pairs that are whole.
 func (p pairs) all(yield func(key, value []byte) bool) {
 	for f := (varint.Reader{Rest: p}); len(f.Rest) > 0; {
-		key, value := f.Text(), f.Text()
+		key, value := f.Bytes(), f.Bytes()
 		if f.Short || !yield(key, value) {
 			return
 		}

@@ -6,7 +6,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/stream"
 )
 
@@ -53,7 +53,7 @@ func endOf(path string) bookmark {
 	defer in.Close()
 	end := in.end()
 	if end.offset == 0 { // No follower will search for it.
-		end.listed = int64(new(rotation.Dirs).Elders(path))
+		end.listed = int64(new(logrotate.DirCache).CurrentPredecessors(path))
 	}
 	return end
 }

@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/base/glob"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -38,9 +38,9 @@ type follower struct {
 	began *atomic.Pointer[place] // of the tap
 	idle  *reasons               // of the tap
 
-	amongOthers bool                      // It is one of a glob, so a file beside it with the same text may well be another log.
-	names       *rotation.Dirs            // of that glob
-	wasRead     func(*rotation.File) bool // It tells the files that the glob has read under other names.
+	amongOthers bool                       // It is one of a glob, so a file beside it with the same text may well be another log.
+	names       *logrotate.DirCache        // of that glob
+	wasRead     func(*logrotate.File) bool // It tells the files that the glob has read under other names.
 
 	until   bool // It stops at the present end.
 	limited bool // It has until, and in is the newest file of the name.
@@ -56,7 +56,7 @@ type follower struct {
 	quiet   int64      // had, at that time
 	last    *input     // the file before, until the next is read; nil: that is the one at path
 
-	start  []byte    // up to rotation.StartBytes bytes with which the file began
+	start  []byte    // up to logrotate.PrefixBytes bytes with which the file began
 	begun  head      // It stands for start until the file is found again.
 	shrunk time.Time // since when the file is shorter than what was read
 	cut    int64     // The next file of the name begins here if it is the last one, cut shorter or put back.
@@ -83,7 +83,7 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 		n, err := s.look(ctx, p)
 		s.noteUnended(n == 0 && s.in != nil && s.had > s.place.offset)
 		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
-			aside.Set(ctx, err)
+			badinput.Report(ctx, err)
 			return 0, s.turn()
 		}
 		if err == nil {
@@ -92,7 +92,7 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 		switch {
 		case n > 0:
 			return n, nil
-		case errors.Is(err, text.ErrTurn), errors.Is(err, text.ErrAgain), isFinal(err):
+		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind), isFinal(err):
 			return 0, err
 		case err != nil:
 			s.complain(err)
@@ -100,7 +100,7 @@ func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
 		if s.until && s.next == nil && err != errYield {
 			break
 		}
-		if err := text.Rest(ctx, followEvery); err != nil {
+		if err := text.SleepIdle(ctx, followEvery); err != nil {
 			return 0, err
 		}
 	}
@@ -125,7 +125,7 @@ func (s *follower) relieve() {
 func (s *follower) complain(err error) {
 	if err != errYield && (s.trouble == nil || s.trouble.Error() != err.Error()) {
 		s.trouble = err
-		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.Text(s.path), unwrapPath(err)))
+		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(s.path), unwrapPath(err)))
 		if s.until {
 			s.log.Warn("an input cannot be read: it is left for a later run", "file", s.path, "err", err)
 		} else {
@@ -169,7 +169,7 @@ func (s *follower) look(ctx context.Context, p []byte) (int, error) {
 		}
 		n, err := s.in.Read(p)
 		if s.had == int64(len(s.start)) {
-			s.start = append(s.start, p[:min(n, rotation.StartBytes-len(s.start))]...)
+			s.start = append(s.start, p[:min(n, logrotate.PrefixBytes-len(s.start))]...)
 		}
 		s.had += int64(n)
 		if s.blank && n > 0 {
@@ -329,7 +329,7 @@ func (s *follower) check() error {
 // turn ends the file; the next one follows.
 func (s *follower) turn() error {
 	s.last, s.in = s.in, nil
-	return text.ErrTurn
+	return text.ErrNextFile
 }
 
 // lose closes a file that cannot be read any more, and has it searched again: another handle may work.
@@ -355,16 +355,16 @@ func (s *follower) search() error {
 	case err != nil:
 		return err
 	case in != nil:
-		if !rotation.Elders(s.place.listed).Exact() && hasFile(s.path, in.info) {
-			s.place.listed = int64(s.names.Elders(s.path))
+		if !logrotate.Predecessors(s.place.listed).HasChecksums() && hasFile(s.path, in.info) {
+			s.place.listed = int64(s.names.CurrentPredecessors(s.path))
 		}
 		s.use(in)
 		if s.again {
 			err = s.rewind()
 		}
-		return cmp.Or(err, text.ErrAgain)
+		return cmp.Or(err, text.ErrRewind)
 	case s.begins:
-		return text.Reset("no file beside %s is the one of which %d bytes were read before", s.path, s.place.offset)
+		return text.ResetErrorf("no file beside %s is the one of which %d bytes were read before", s.path, s.place.offset)
 	case s.isRewritten():
 		return errYield
 	}
@@ -376,19 +376,19 @@ func (s *follower) gone() error {
 	s.giveUp()
 	_ = s.Close()
 	s.lost, s.again = false, false
-	return text.ErrTurn
+	return text.ErrNextFile
 }
 
-func (s *follower) Take(p []byte) stream.Position {
+func (s *follower) Consume(p []byte) stream.Position {
 	s.place.add(p)
 	s.mark = s.place.append(s.mark[:0])
 	return s.mark
 }
 
-// Endless implements text.Endless.
+// Endless implements text.UnboundedSource.
 func (s *follower) Endless() bool { return true }
 
-func (s *follower) At() (string, int64) { return s.path, s.place.offset }
+func (s *follower) Location() (string, int64) { return s.path, s.place.offset }
 
 func (s *follower) Close() error {
 	for _, in := range []*input{s.in, s.last, cmp.Or(s.next, new(successor)).input} {

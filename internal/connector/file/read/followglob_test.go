@@ -60,9 +60,9 @@ func (n *tailNode) do(script string) {
 		case step == "hold":
 			n.holds = true
 		case step == "start" && strings.Contains(n.pattern, "*"):
-			n.tap = taptest.Must(FollowGlob([]string{glob.Quote(n.dir) + "/" + n.pattern}, n.cfg, n.fromEnd))
+			n.tap = taptest.Must(NewFollowGlobTap([]string{glob.Quote(n.dir) + "/" + n.pattern}, n.cfg, n.fromEnd))
 		case step == "start":
-			n.tap = taptest.Must(FollowFile(n.dir+"/"+n.pattern, n.cfg, n.fromEnd))
+			n.tap = taptest.Must(NewFollowFileTap(n.dir+"/"+n.pattern, n.cfg, n.fromEnd))
 		case step != "crash":
 			rotate(n.t, n.dir, step)
 		case n.reader != nil:
@@ -279,7 +279,7 @@ func TestFollowedLinesContinueAsBlocks(t *testing.T) {
 func TestFollowGlobTakesTurnsAndForgets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTailNode(t, "*.log", text.Config{})
-		taptest.Write(t, n.dir, "a.log", strings.Repeat(strings.Repeat("a", 1023)+"\n", 500))
+		taptest.WriteFile(t, n.dir, "a.log", strings.Repeat(strings.Repeat("a", 1023)+"\n", 500))
 		n.do("write b.log b1/;start;wait")
 		if i := slices.Index(n.lines, "b1"); i < 0 || i > turnLineBytes>>10 || len(n.lines) != 501 {
 			t.Errorf("the quiet file has line %d of %d", i, len(n.lines))

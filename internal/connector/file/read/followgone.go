@@ -59,7 +59,7 @@ func (r *remembering) Acked(at stream.Position) {
 	}
 }
 
-// Interim returns a ledger if a file has gone since the last one. See connector.ReaderAbilities.
+// Interim returns a ledger if a file has gone since the last one. See connector.ReaderCapabilities.
 func (r *remembering) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
 	"weir/internal/base/varint"
-	"weir/internal/base/wholefile"
 	"weir/stream"
 )
 
@@ -60,7 +60,7 @@ func (j *journal) begin(before uint64, acked book) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(j.frame(0, acked.ledger()), wholefile.SyncDir(j.dir)); err != nil {
+	if err := errors.Join(j.frame(0, acked.ledger()), atomicfile.SyncDir(j.dir)); err != nil {
 		j.close()
 		return errors.Join(err, os.Remove(j.path(before)))
 	}
@@ -69,7 +69,7 @@ func (j *journal) begin(before uint64, acked book) (err error) {
 	for len(j.segments) > 1 && j.segments[1] <= acked.count {
 		j.segments = j.segments[1:]
 	}
-	for _, path := range glob.In(j.dir, "*.unacked") {
+	for _, path := range glob.FindIn(j.dir, "*.unacked") {
 		if path < j.path(j.segments[0]) || path > j.path(before) {
 			_ = os.Remove(path) // It only takes room.
 		}
@@ -106,7 +106,7 @@ func (j *journal) close() {
 // recover returns the later of b and the journal's own book, and the records that follow it without a hole.
 func (j *journal) recover(b book) (_ book, records []journaled) {
 	var batches []frame
-	for _, path := range glob.In(j.dir, fmt.Sprintf("%016x-*.unacked", j.run)) {
+	for _, path := range glob.FindIn(j.dir, fmt.Sprintf("%016x-*.unacked", j.run)) {
 		content, _ := os.ReadFile(path) // One that cannot be read is a hole.
 		frames := parseFrames(content)
 		if len(frames) == 0 {
@@ -158,7 +158,7 @@ var outcomes = []error{nil, stream.ErrGone, stream.ErrGap}
 func (r journaled) append(b []byte) []byte {
 	b = append(b, byte(slices.Index(outcomes, r.outcome)))
 	for _, field := range [][]byte{r.body, r.header, r.changes} {
-		b = varint.AppendText(b, field)
+		b = varint.AppendBytes(b, field)
 	}
 	return b
 }
@@ -166,8 +166,8 @@ func (r journaled) append(b []byte) []byte {
 // parseRecords appends the records of a frame, which point into it.
 func parseRecords(records []journaled, payload []byte) []journaled {
 	for f := (varint.Reader{Rest: payload}); len(f.Rest) > 0; {
-		outcome := f.Number()
-		r := journaled{body: f.Text(), header: f.Text(), changes: f.Text()}
+		outcome := f.Uvarint()
+		r := journaled{body: f.Bytes(), header: f.Bytes(), changes: f.Bytes()}
 		if f.Short || outcome >= uint64(len(outcomes)) {
 			break
 		}

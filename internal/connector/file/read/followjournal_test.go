@@ -19,8 +19,8 @@ import (
 func TestFollowedBlocksAreRepeatedAfterACrash(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		path := taptest.Write(t, dir, "log", "1\n")
-		tap := taptest.Must(Follow(path, text.Config{Block: true, RecordMax: 10, LedgerDir: t.TempDir()})).(tailsTap)
+		path := taptest.WriteFile(t, dir, "log", "1\n")
+		tap := taptest.Must(NewFollowTap(path, text.Config{Block: true, RecordMax: 10, LedgerDir: t.TempDir()})).(tailsTap)
 		read := func(tap stream.Tap, at stream.Position) haul { return drain(t, taptest.Must(taptest.Open(t, tap, at))) }
 		for i, change := range []string{"append log 2/3/", "append log 4/", "rename log log.1;write log 5/6/"} {
 			time.AfterFunc(time.Duration(i+1)*1010*time.Millisecond, func() { changeFiles(t, dir, change) })
@@ -49,9 +49,9 @@ func TestJournalIsBounded(t *testing.T) {
 		n := newTailNode(t, "*.log", text.Config{Block: true, LedgerDir: t.TempDir()})
 		n.do("write a.log first/;start;settle")
 		early := *n
-		taptest.Write(t, n.dir, "b.log", strings.Repeat(strings.Repeat("x", 64<<10-1)+"\n", 3*segmentBytes>>16))
+		taptest.WriteFile(t, n.dir, "b.log", strings.Repeat(strings.Repeat("x", 64<<10-1)+"\n", 3*segmentBytes>>16))
 		n.do("settle;hold;append a.log last/;settle;crash")
-		if kept := glob.In(n.cfg.LedgerDir, "*/*.unacked"); len(kept) != 1 {
+		if kept := glob.FindIn(n.cfg.LedgerDir, "*/*.unacked"); len(kept) != 1 {
 			t.Errorf("the journal has the segments %q", kept)
 		}
 		lines := len(n.lines)
@@ -70,7 +70,7 @@ func TestDamagedJournalLosesNothing(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			n := newTailNode(t, "*.log", text.Config{LedgerDir: t.TempDir()})
 			n.do("write a.log a1/;start;wait;hold;append a.log a2/;wait;write b.log b1/;wait;crash")
-			path := glob.In(n.cfg.LedgerDir, "*/*.unacked")[0]
+			path := glob.FindIn(n.cfg.LedgerDir, "*/*.unacked")[0]
 			if err := os.Truncate(path, taptest.Must(os.Stat(path)).Size()*cut/12); err != nil {
 				t.Fatal(err)
 			}

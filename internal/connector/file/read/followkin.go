@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -31,11 +31,11 @@ const (
 )
 
 func idOf(in *input) fileID {
-	return idAt(fmt.Sprint("/dev/fd/", in.Opened.(*os.File).Fd()), in.info) // Its name may be another file's by now.
+	return idAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Its name may be another file's by now.
 }
 
 func idAt(path string, info os.FileInfo) fileID {
-	return fileID{inodeOf(info), cmp.Or(platform.Birth(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
+	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
 }
 
 func (id fileID) key() string { return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birth) }
@@ -71,7 +71,7 @@ func (set *tailSet) admit(t *tail, from *bookmark) error {
 	id := from.id()
 	if holder := set.held[id]; holder != nil && holder != t {
 		t.over = true
-		return text.ErrTurn
+		return text.ErrNextFile
 	}
 	if was, retired := set.retired[id]; retired {
 		switch err := t.in.resume(was.place, 0); {
@@ -114,7 +114,7 @@ func (m *bookmark) moveTo(other bookmark) {
 
 // kin returns the tails of the logs of which a rotation may have made path.
 func (set *tailSet) kin(path string) (kin []*tail) {
-	for _, original := range rotation.Originals(path) {
+	for _, original := range logrotate.PossibleOriginals(path) {
 		if t := set.byPath[original]; t != nil {
 			kin = append(kin, t)
 		}
@@ -164,7 +164,7 @@ func (set *tailSet) isShortCopy(in *input) bool {
 }
 
 // wasRead reports whether a tail has come to a rotated file of a name that has no bookmark, or comes to its text in the log itself.
-func (set *tailSet) wasRead(log string, f *rotation.File) bool {
+func (set *tailSet) wasRead(log string, f *logrotate.File) bool {
 	id := idAt(f.Path, f.Info)
 	if was, retired := set.retired[id]; set.held[id] != nil || retired && was.offset >= f.Info.Size() {
 		return true

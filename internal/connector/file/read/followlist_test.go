@@ -10,7 +10,7 @@ import (
 func FuzzFollowedFiles(f *testing.F) {
 	f.Add("logs/a.log", "\xff\x7f")
 	f.Fuzz(func(t *testing.T, name, rest string) {
-		list := string(varint.AppendText([]byte{7}, name)) + rest
+		list := string(varint.AppendBytes([]byte{7}, name)) + rest
 		version, names := FollowedFiles(book{kind: ledgerGlob, entries: map[string]string{keyList: list}}.ledger())
 		if version != 7 || slices.Index(names, name) != 0 {
 			t.Errorf("version %d with %q, want 7 with %q first", version, names, name)

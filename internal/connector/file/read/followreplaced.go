@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 )
 
@@ -16,12 +16,12 @@ import (
 
 // noteStart reads the start of a file in which the follower has skipped.
 func (s *follower) noteStart() {
-	switch known := min(s.had, rotation.StartBytes); {
+	switch known := min(s.had, logrotate.PrefixBytes); {
 	case int64(len(s.start)) == known:
 	case s.in.packed == nil:
 		s.start = s.in.textAt(0, known)
 	default:
-		s.start = (&rotation.File{Path: s.in.Name()}).Text()
+		s.start = (&logrotate.File{Path: s.in.Name()}).Prefix()
 	}
 }
 
@@ -37,7 +37,7 @@ func (s *follower) takeOver() error {
 	}
 	s.next = nil
 	s.use(next.input)
-	return text.ErrAgain
+	return text.ErrRewind
 }
 
 // leaveFile ends the linger of a file whose name another has. If it was deleted, a copy may have more of its text.
@@ -49,7 +49,7 @@ func (s *follower) leaveFile() error {
 		in, _ := s.locate() // Without a copy, nothing is missed.
 		if in != nil {
 			s.use(in)
-			return text.ErrAgain
+			return text.ErrRewind
 		}
 	}
 	return s.turn()
@@ -67,7 +67,7 @@ func (s *follower) isRepeated() bool {
 		lines = lines[max(1, len(lines)-2):] // The first may be a header.
 	}
 	has := func(line []byte) bool { return bytes.Contains(content, line) }
-	cut := !s.in.hasName() && s.next.size > 0 && s.beganWith(content[:min(len(content), rotation.StartBytes)])
+	cut := !s.in.hasName() && s.next.size > 0 && s.beganWith(content[:min(len(content), logrotate.PrefixBytes)])
 	return cut || s.next.size >= searchedBytes && !s.in.hasName() || slices.ContainsFunc(lines, has)
 }
 
@@ -77,7 +77,7 @@ func (s *follower) remains() *input {
 	if err != nil {
 		return nil
 	}
-	if in.size < s.place.offset && bytes.HasPrefix(s.start, in.textAt(0, rotation.StartBytes)) {
+	if in.size < s.place.offset && bytes.HasPrefix(s.start, in.textAt(0, logrotate.PrefixBytes)) {
 		return in
 	}
 	in.Close()
@@ -108,7 +108,7 @@ func (s *follower) giveUp() {
 	}
 	if in := s.remains(); in != nil {
 		defer in.Close()
-		if !s.cfg.CSV && (in.size <= rotation.StartBytes || rotation.IsRotated(s.path)) {
+		if !s.cfg.CSV && (in.size <= logrotate.PrefixBytes || logrotate.IsRotated(s.path)) {
 			s.cut = in.size
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -22,16 +22,16 @@ import (
 func inodeOf(info os.FileInfo) uint64 { return info.Sys().(*syscall.Stat_t).Ino }
 
 // ownIn returns the follower's file among rotated ones, or nil: the very file, or else a copy of what was read of it.
-func (s *follower) ownIn(files []*rotation.File, last *input) *rotation.File {
-	i := slices.IndexFunc(files, func(f *rotation.File) bool { return last != nil && os.SameFile(f.Info, last.info) })
+func (s *follower) ownIn(files []*logrotate.File, last *input) *logrotate.File {
+	i := slices.IndexFunc(files, func(f *logrotate.File) bool { return last != nil && os.SameFile(f.Info, last.info) })
 	if i < 0 && s.place.offset > 0 {
-		before := rotation.Elders(s.place.listed)
+		before := logrotate.Predecessors(s.place.listed)
 		_, newer, _ := before.Split(files, nil, nil)
-		if len(newer) > 0 && s.beganWith(newer[0].Text()) {
+		if len(newer) > 0 && s.beganWith(newer[0].Prefix()) {
 			return newer[0]
 		}
-		i = slices.IndexFunc(files, func(f *rotation.File) bool {
-			return f.Usual && len(s.start) > 0 && bytes.Equal(f.Text(), s.start) && !before.Has(f)
+		i = slices.IndexFunc(files, func(f *logrotate.File) bool {
+			return f.Usual && len(s.start) > 0 && bytes.Equal(f.Prefix(), s.start) && !before.Matches(f)
 		})
 	}
 	if i < 0 {
@@ -43,7 +43,7 @@ func (s *follower) ownIn(files []*rotation.File, last *input) *rotation.File {
 // successor is the file that comes after a follower's.
 type successor struct {
 	*input
-	elders   rotation.Elders
+	elders   logrotate.Predecessors
 	rotated  bool // It has lost the name of the log too.
 	replaces bool // It has that name, and no rotation has renamed or packed the follower's file.
 }
@@ -53,21 +53,21 @@ type successor struct {
 func (s *follower) openNext(last *input) (next successor, err error) {
 	path := s.path
 	meant, _ := os.Stat(path) // If a rotation comes between this and the opening, the listing may lack the next file.
-	all, err := s.names.List(s.path)
+	all, err := s.names.ListRotated(s.path)
 	if err != nil && (last != nil || err == errYield) { // The first file needs no listing.
 		return next, err
 	}
 	own := s.ownIn(all, last)
-	older, newer, sure := rotation.Elders(s.place.listed).Split(all, own, s.wasRead)
+	older, newer, sure := logrotate.Predecessors(s.place.listed).Split(all, own, s.wasRead)
 	if !sure && s.next == nil {
 		s.log.Warn("the files that were rotated earlier are gone: those with higher numbers count as older, and are not read", "file", s.path)
 	}
-	kept := own != nil && (last == nil || os.SameFile(own.Info, last.info) || text.Packing(own.Path) != "")
-	next = successor{elders: rotation.EldersOf(older), rotated: len(newer) > 0, replaces: len(newer) == 0 && !kept}
+	kept := own != nil && (last == nil || os.SameFile(own.Info, last.info) || text.CompressionByName(own.Path) != "")
+	next = successor{elders: logrotate.PredecessorsOf(older), rotated: len(newer) > 0, replaces: len(newer) == 0 && !kept}
 	if next.rotated {
 		path, meant = newer[0].Path, newer[0].Info
 	}
-	if slices.ContainsFunc(all, func(f *rotation.File) bool { return f.Moved }) {
+	if slices.ContainsFunc(all, func(f *logrotate.File) bool { return f.Moved }) {
 		return next, errYield
 	}
 	next.input, err = s.openFile(path, next.rotated)
@@ -114,8 +114,8 @@ func (s *follower) open() error {
 
 // hasLogName reports whether a file has the followed name or a rotated one, or may have.
 func (s *follower) hasLogName(in *input) bool {
-	files, err := s.names.List(s.path)
-	return err != nil || hasFile(s.path, in.info) || slices.ContainsFunc(files, func(f *rotation.File) bool { return os.SameFile(f.Info, in.info) })
+	files, err := s.names.ListRotated(s.path)
+	return err != nil || hasFile(s.path, in.info) || slices.ContainsFunc(files, func(f *logrotate.File) bool { return os.SameFile(f.Info, in.info) })
 }
 
 // openFile opens the followed file, or a rotated one. Only the latter may be packed.
@@ -156,11 +156,11 @@ func (s *follower) locate() (*input, error) {
 			return in, err
 		}
 	}
-	hasInode := func(f *rotation.File) bool { return inodeOf(f.Info) == s.place.inode }
-	rotated, err := s.names.List(s.path)
+	hasInode := func(f *logrotate.File) bool { return inodeOf(f.Info) == s.place.inode }
+	rotated, err := s.names.ListRotated(s.path)
 	files := rotated
 	if err == nil && !(s.amongOthers && slices.ContainsFunc(rotated, hasInode)) {
-		files, err = s.names.Neighbours(s.path, true)
+		files, err = s.names.ListSiblings(s.path, true)
 	}
 	if err != nil {
 		return nil, err
@@ -185,20 +185,20 @@ func (s *follower) locate() (*input, error) {
 
 // copies returns the files that may have the text before the place, the likeliest first. So app.log.bak is not read in place of an
 // app.log that was copied from another machine. An older rotated file counts only by much text, since logs may begin alike.
-func (s *follower) copies(rotated, all []*rotation.File) []*rotation.File {
+func (s *follower) copies(rotated, all []*logrotate.File) []*logrotate.File {
 	if s.place.offset == 0 {
 		return nil
 	}
-	_, newer, _ := rotation.Elders(s.place.listed).Split(rotated, nil, nil)
-	var packed, live, others []*rotation.File
+	_, newer, _ := logrotate.Predecessors(s.place.listed).Split(rotated, nil, nil)
+	var packed, live, others []*logrotate.File
 	for _, f := range all {
 		name := filepath.Base(f.Path)
-		plain := rotation.Unpacked(name)
+		plain := logrotate.TrimCompressionExt(name)
 		stem, _, _ := strings.Cut(f.Log, ".")
 		switch {
 		case name == f.Log:
 			live = append(live, f)
-		case !strings.HasPrefix(name, stem), s.amongOthers && !slices.Contains(append(rotation.Originals(plain), plain), f.Log):
+		case !strings.HasPrefix(name, stem), s.amongOthers && !slices.Contains(append(logrotate.PossibleOriginals(plain), plain), f.Log):
 		case f.Usual && s.place.offset < sumWindow:
 		case plain != name && strings.HasPrefix(name, f.Log) && !f.Usual:
 			packed = append(packed, f)

@@ -139,8 +139,8 @@ func (l *drawnLog) grow() {
 
 func (l *drawnLog) copy(from, to string) {
 	content := string(taptest.Must(os.ReadFile(from)))
-	if text.Packing(to) != "" {
-		content = taptest.Pack(l.t, ".gz", content)
+	if text.CompressionByName(to) != "" {
+		content = taptest.Compress(l.t, ".gz", content)
 	}
 	l.must(os.WriteFile(to, []byte(content), 0o600))
 }

@@ -8,13 +8,13 @@ import (
 	"math"
 )
 
-// A tail of CSV does not join its files to one text, since each has its own header. These methods implement text.Files.
+// A tail of CSV does not join its files to one text, since each has its own header. These methods implement text.FileSource.
 
 // Exhausted is false, since Read tells of the end.
 func (t *tail) Exhausted() bool { return false }
 
-// Live is false, since no read waits.
-func (t *tail) Live() bool { return false }
+// MayBlock is false, since no read waits.
+func (t *tail) MayBlock() bool { return false }
 
 // Reopen returns the text of the file that was read last, whatever its name is by now.
 func (s *follower) Reopen(path string) (io.ReadCloser, error) {

@@ -35,7 +35,7 @@ type tailSet struct {
 	tails   *tails
 	byPath  map[string]*tail
 	byWatch map[int]*tail
-	changes *platform.Changes
+	changes *platform.FileWatcher
 	openMax int // With more tails, some close their files while they sleep.
 	files   fileList
 
@@ -82,7 +82,7 @@ func newTailSet(r *tails, b book) *tailSet {
 	limit := syscall.Rlimit{Cur: 1024}
 	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // The usual limit stays.
 	set := &tailSet{
-		tails: r, changes: platform.NewChanges(), openMax: int(min(limit.Cur/4, followedMax)),
+		tails: r, changes: platform.NewFileWatcher(), openMax: int(min(limit.Cur/4, followedMax)),
 		byPath: make(map[string]*tail), byWatch: make(map[int]*tail), refused: make(map[string]fileStamp),
 		held: make(map[fileID]*tail), retired: make(map[fileID]bookmark), changedDirs: make(map[int]bool),
 	}
@@ -228,7 +228,7 @@ func (set *tailSet) enrolNew(ms matches) (map[string]fileStamp, map[string]error
 		switch was, bad := set.refused[f.path]; {
 		case bad && was.inode == f.ino && was.size <= f.size:
 			refused[f.path] = was
-		case text.Packing(f.path) != "":
+		case text.CompressionByName(f.path) != "":
 			if set.told == nil || len(set.kin(f.path)) == 0 { // Otherwise a rotation has made it.
 				unread[f.path] = errCompressed
 			}
@@ -265,7 +265,7 @@ func (set *tailSet) report(unread map[string]error, unmatched error) {
 			set.tails.log.Warn("a file that a pattern names is not followed", "file", path, "err", err)
 		}
 		if err != errCompressed {
-			why = max(why, fmt.Sprintf("it cannot read %s: %v", glob.Text(path), err))
+			why = max(why, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(path), err))
 		}
 	}
 	set.told = told
@@ -299,7 +299,7 @@ func (set *tailSet) lull(t *tail) bool {
 func (set *tailSet) unwatch(t *tail) {
 	if set.byWatch[t.watch] == t {
 		delete(set.byWatch, t.watch)
-		set.changes.Forget(t.watch)
+		set.changes.Unwatch(t.watch)
 	}
 }
 

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/base/aside"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/badinput"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -24,15 +24,15 @@ const (
 	movedLinger = 10 * time.Second
 )
 
-// errYield ends a tail's turn, since more text is about to come. Unlike text.ErrIdle, it does not let an open event end.
-var errYield = rotation.ErrUnderWay
+// errYield ends a tail's turn, since more text is about to come. Unlike text.ErrWouldBlock, it does not let an open event end.
+var errYield = logrotate.ErrInProgress
 
 // tail is the text.Source of one followed name, and never waits. It joins the files that have the name in turn to one text, so a rotation
 // cuts no event. Its follower's place is after all that was read. Its stretches know how much of that is in records.
 type tail struct {
 	follower
 	tails  *tails
-	cutter *text.Polled
+	cutter *text.PolledReader
 
 	stretches []stretch // the oldest first; the last one is of the follower's file
 	partial   int       // bytes read since the last newline
@@ -46,7 +46,7 @@ type tail struct {
 	missed  time.Time   // since when nothing has the name and no text has come; zero: something has
 	delayed time.Time   // since when tailSet.admit holds its next file back
 	seen    os.FileInfo // of its file, when it last fell asleep
-	watch   int         // see platform.Changes; 0: it is polled
+	watch   int         // see platform.FileWatcher; 0: it is polled
 	parks   bool        // It closes its file while that has nothing new.
 }
 
@@ -65,8 +65,8 @@ func newTail(r *tails, path string, from bookmark) *tail {
 	if r.tap.matcher != nil {
 		t.amongOthers = true
 		t.names = &r.names
-		t.wasRead = func(f *rotation.File) bool { return r.set.wasRead(path, f) }
-		t.place.before = max(t.place.before, text.ReadMin) // Tiny first blocks of each file would only cost time.
+		t.wasRead = func(f *logrotate.File) bool { return r.set.wasRead(path, f) }
+		t.place.before = max(t.place.before, text.MinReadBytes) // Tiny first blocks of each file would only cost time.
 		cfg.Spread = nil
 	}
 	t.begun = from.start
@@ -75,7 +75,7 @@ func newTail(r *tails, path string, from bookmark) *tail {
 		t.lost = true
 		t.stretches = []stretch{{bookmark: from}}
 	}
-	t.cutter = text.NewPolled(cfg, t, t.place.before, from.ahead, &r.buffers)
+	t.cutter = text.NewPolledReader(cfg, t, t.place.before, from.ahead, &r.buffers)
 	return t
 }
 
@@ -88,7 +88,7 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 		case t.inRows && (between || t.over):
 			t.inRows = false
 			t.partial = 0
-			return 0, text.ErrTurn
+			return 0, text.ErrNextFile
 		case t.partial > 0 && (between || t.over):
 			t.partial = 0
 			t.newest().left++
@@ -105,7 +105,7 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 		case n > 0:
 			t.got(p[:n])
 			return n, nil
-		case errors.Is(err, text.ErrTurn), errors.Is(err, text.ErrAgain):
+		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind):
 			continue
 		case isFinal(err), errors.Is(err, errYield):
 			return 0, err
@@ -121,11 +121,11 @@ func (t *tail) Read(ctx context.Context, p []byte) (int, error) {
 		case err != nil:
 			t.complain(err)
 		}
-		return 0, text.ErrIdle
+		return 0, text.ErrWouldBlock
 	}
 }
 
-// step reads, or moves to another file and then returns text.ErrTurn or text.ErrAgain.
+// step reads, or moves to another file and then returns text.ErrNextFile or text.ErrRewind.
 func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	if t.mayBeEmptied() {
 		_ = t.Close() // A copy comes first.
@@ -140,18 +140,18 @@ func (t *tail) step(ctx context.Context, p []byte) (int, error) {
 	case err == nil:
 		t.relieve()
 	case damaged && t.in != nil:
-		aside.Set(ctx, err)
+		badinput.Report(ctx, err)
 		err = t.turn()
-	case errors.Is(err, text.ErrAgain):
+	case errors.Is(err, text.ErrRewind):
 		err = t.found(rewinds)
 	case t.amongOthers && t.lost && errors.Is(err, fs.ErrNotExist):
 		t.lost = false
-		err = text.ErrTurn
+		err = text.ErrNextFile
 		if t.seen == nil && t.place.offset > 0 { // Otherwise it was read to its end a moment ago.
 			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.place.offset)
 		}
 	}
-	if t.amongOthers && errors.Is(err, text.ErrTurn) && t.last == nil { // The file is gone, but a shorter copy may be there.
+	if t.amongOthers && errors.Is(err, text.ErrNextFile) && t.last == nil { // The file is gone, but a shorter copy may be there.
 		gone := t.newest().bookmark
 		gone.place = t.place
 		t.tails.set.retire(gone)
@@ -184,7 +184,7 @@ func (t *tail) begin() error {
 	t.stretches = append(t.stretches, stretch{bookmark: from})
 	t.seen = nil
 	t.moved = true
-	return text.ErrAgain
+	return text.ErrRewind
 }
 
 // found takes note of the file in which the follower has found its place again. That may be a copy.
@@ -212,7 +212,7 @@ func (t *tail) found(rewound bool) error {
 	}
 	s.inode = id.inode
 	s.birth = id.birth
-	return text.ErrAgain
+	return text.ErrRewind
 }
 
 // got accounts for text that was read.
@@ -227,7 +227,7 @@ func (t *tail) got(p []byte) {
 	s.left += len(p)
 	t.place.add(p)
 	t.quota -= len(p)
-	wide := text.IsWide(t.cfg)
+	wide := text.IsUTF16(t.cfg)
 	t.inRows = t.cfg.CSV || wide
 	t.missed = time.Time{}
 	if i := bytes.LastIndexByte(p, '\n'); i >= 0 {
@@ -275,8 +275,8 @@ func (t *tail) leave() bool {
 	return true
 }
 
-// Take implements text.Source. The reader makes the positions.
-func (t *tail) Take(p []byte) stream.Position {
+// Consume implements text.Source. The reader makes the positions.
+func (t *tail) Consume(p []byte) stream.Position {
 	for i := range t.stretches {
 		s := &t.stretches[i]
 		own := p[:min(len(p), s.left)]
@@ -301,7 +301,7 @@ func (t *tail) note(cut bool) {
 	at, key := t.stretches[0].bookmark, keyOnly
 	at.how = 0 // No rule cuts these records again.
 	at.head = head{}
-	at.ahead = t.cutter.Ahead()
+	at.ahead = t.cutter.ConsumedAhead()
 	if t.amongOthers {
 		key = t.path
 	}
@@ -325,8 +325,8 @@ func (t *tail) shift() {
 	}
 }
 
-// At implements text.Source.
-func (t *tail) At() (path string, offset int64) {
+// Location implements text.Source.
+func (t *tail) Location() (path string, offset int64) {
 	for i := range t.stretches {
 		offset = t.stretches[i].offset
 		if t.stretches[i].left > 0 {
@@ -336,8 +336,8 @@ func (t *tail) At() (path string, offset int64) {
 	return t.path, offset
 }
 
-// File implements text.NumberedSource.
-func (t *tail) File(int) (string, bool) { return t.path, true }
+// FileOfNext implements text.NumberedSource.
+func (t *tail) FileOfNext(int) (string, bool) { return t.path, true }
 
-// Line implements text.NumberedSource. Counting the old lines of each log would delay the new ones.
-func (t *tail) Line(context.Context, int64) int64 { return 0 }
+// LineAt implements text.NumberedSource. Counting the old lines of each log would delay the new ones.
+func (t *tail) LineAt(context.Context, int64) int64 { return 0 }

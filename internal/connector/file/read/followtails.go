@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/aside"
-	"weir/internal/base/broker"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/badinput"
+	"weir/internal/brokermsg"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -24,7 +24,7 @@ const (
 	tailsEvery = 100 * time.Millisecond
 	// A file's turn ends after so many bytes of lines or of blocks, so that a busy file does not starve the others.
 	turnLineBytes  = 32 << 10
-	turnBlockBytes = text.BlockMax
+	turnBlockBytes = text.DefaultMaxBlockBytes
 	// batchTurns is how many full turns share one sync of the journal.
 	batchTurns = 4
 	// The cluster gets a glob's ledger each second, but at most ledgerRate bytes a second, since every node receives it. If only this
@@ -46,8 +46,8 @@ type tails struct {
 	ready   []*tail   // They wait for their turn.
 	resting []*tail   // They are ready again at the next tick.
 	ticked  time.Time // the last tick
-	buffers text.Buffers
-	names   rotation.Dirs
+	buffers text.SharedBuffers
+	names   logrotate.DirCache
 	gone    goneList // It is ahead of the acked one.
 	changes pairs    // They go with the next record.
 	scratch pairs
@@ -114,7 +114,7 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.ticked = time.Now()
 		r.ready = append(r.ready, r.resting...)
 		r.resting = nil
-		r.names = rotation.Dirs{} // The clock of a file server may be wrong.
+		r.names = logrotate.DirCache{} // The clock of a file server may be wrong.
 		if r.set != nil {
 			err = r.set.tick()
 			r.set.announce()
@@ -147,7 +147,7 @@ func (r *tails) fill(ctx context.Context) (err error) {
 		r.mu.Lock()
 		r.rested = time.Now()
 		r.mu.Unlock()
-		return text.Rest(ctx, tailsEvery-time.Since(r.ticked))
+		return text.SleepIdle(ctx, tailsEvery-time.Since(r.ticked))
 	}
 	if r.journal != nil {
 		if err := r.journal.write(r.told.count, r.batch, r.ackedBook); err != nil {
@@ -180,21 +180,21 @@ func (r *tails) wake(t *tail) {
 func (r *tails) turn(ctx context.Context, t *tail) error {
 	t.quota = r.turnBytes()
 	err := r.cut(ctx, t)
-	waits := errors.Is(err, text.ErrIdle) || errors.Is(err, errYield)
+	waits := errors.Is(err, text.ErrWouldBlock) || errors.Is(err, errYield)
 	switch {
 	case ctx.Err() != nil, !waits && r.set == nil:
 		r.ready = append(r.ready, t)
 		return cmp.Or(context.Cause(ctx), err)
 	case !waits:
 		if !t.over {
-			aside.Set(ctx, err)
+			badinput.Report(ctx, err)
 			r.set.refuse(t.path)
 			r.leave(t.path, err)
 		}
 		r.set.forget(t)
 	case t.quota == 0:
 		r.ready = append(r.ready, t)
-	case r.tap.until && errors.Is(err, text.ErrIdle):
+	case r.tap.until && errors.Is(err, text.ErrWouldBlock):
 		return r.finish(t)
 	case !r.tap.until && r.set != nil && r.set.lull(t):
 		t.awake = false
@@ -206,8 +206,8 @@ func (r *tails) turn(ctx context.Context, t *tail) error {
 
 // cut adds a tail's records to the batch, and returns why it has no more.
 func (r *tails) cut(ctx context.Context, t *tail) error {
-	t.cutter.Borrow(&r.buffers)
-	defer t.cutter.Return(&r.buffers)
+	t.cutter.AcquireBuffers(&r.buffers)
+	defer t.cutter.ReleaseBuffers(&r.buffers)
 	for {
 		out, err := t.cutter.Next(ctx)
 		made := slices.Contains(outcomes, err)
@@ -225,7 +225,7 @@ func (r *tails) add(out stream.Out, outcome error) {
 		r.scratch.add(name, []byte(value))
 	}
 	if r.set != nil && r.set.files.header != nil {
-		r.scratch.add(broker.HeaderFiles, r.set.files.header)
+		r.scratch.add(brokermsg.HeaderFiles, r.set.files.header)
 	}
 	r.batch = journaled{outcome, out.Body, r.scratch, r.changes}.append(r.batch)
 	r.changes = r.changes[:0]
@@ -266,7 +266,7 @@ func (r *tails) ledgerDueLocked() bool {
 	return r.unsaved && !time.Now().Before(r.ledgerDue)
 }
 
-// Interim returns a ledger if one is due, since a position has no room for the whole book. See connector.ReaderAbilities.
+// Interim returns a ledger if one is due, since a position has no room for the whole book. See connector.ReaderCapabilities.
 func (r *tails) Interim() []byte {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -11,23 +11,23 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 	"weir/internal/connector"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
 
-// FollowGlob is a tap that follows each file that matches a pattern, as FollowFile does. It finds new files, and forgets those that are
+// NewFollowGlobTap is a tap that follows each file that matches a pattern, as NewFollowFileTap does. It finds new files, and forgets those that are
 // gone. All are one partition, in which they take turns.
-func FollowGlob(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
+func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
 	listed := cfg
 	listed.Watch = true
-	tap, err := Glob(patterns, listed)
+	tap, err := NewGlobTap(patterns, listed)
 	if err != nil {
 		return nil, err
 	}
 	matcher := tap.(*filesTap)
-	return newTailsTap(&followTap{Scope: matcher.Scope, cfg: cfg, path: matcher.partition, fromEnd: fromEnd}, matcher), nil
+	return newTailsTap(&followTap{PartitionScope: matcher.PartitionScope, cfg: cfg, path: matcher.partition, fromEnd: fromEnd}, matcher), nil
 }
 
 // tailsTap follows one file or many, where the records depend on timing: blocks, events, or the lines of several files. No reader can
@@ -78,7 +78,7 @@ func (t tailsTap) Again(ctx context.Context, partition string, first stream.Posi
 // beganInLines reports whether a position is of a generation that has a record for each line. Those are blocks too, so it continues.
 func (t tailsTap) beganInLines(at stream.Position) bool {
 	was, err := parseMark(at)
-	return err == nil && t.matcher == nil && t.cfg.Events == nil && was.how == t.lineRule().How("follow")
+	return err == nil && t.matcher == nil && t.cfg.Events == nil && was.how == t.lineRule().Hash("follow")
 }
 
 func (t tailsTap) repeat(at stream.Position, acked bool) (stream.Reader, error) {
@@ -117,7 +117,7 @@ func (t tailsTap) recover(ledger []byte, at stream.Position, acked bool) *repeat
 		r.book.apply(r.records[0].changes)
 		r.records = r.records[1:]
 	}
-	if i := slices.IndexFunc(r.records, func(r journaled) bool { return len(r.body) > text.RecordMax(t.cfg) }); i >= 0 {
+	if i := slices.IndexFunc(r.records, func(r journaled) bool { return len(r.body) > text.MaxRecordBytes(t.cfg) }); i >= 0 {
 		r.records = r.records[:i] // The user has lowered record-max.
 	}
 	r.teller = newTeller(r.book, of.serial)
@@ -152,7 +152,7 @@ func (t tailsTap) handOver(b book) ([]byte, error) {
 	if err := os.MkdirAll(j.dir, 0o700); err != nil {
 		return nil, err
 	}
-	return ledger, wholefile.Write(filepath.Join(j.dir, "ledger"), ledger)
+	return ledger, atomicfile.Write(filepath.Join(j.dir, "ledger"), ledger)
 }
 
 // Beyond implements stream.RereadTap.

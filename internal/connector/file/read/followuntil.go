@@ -16,8 +16,8 @@ import (
 // With until: end, a tap lists its files once, and reads each name as far as it reached when it was opened. An open event and a line
 // without its newline are in no record, so the bookmark stays before them, and the next run reads them again with their rest.
 
-// UntilEnd has a tap of FollowFile or FollowGlob stop at the present end of its files.
-func UntilEnd(tap stream.Tap) stream.Tap {
+// StopAtEnd has a tap of NewFollowFileTap or NewFollowGlobTap stop at the present end of its files.
+func StopAtEnd(tap stream.Tap) stream.Tap {
 	t, ok := tap.(tailsTap)
 	if !ok {
 		t = newTailsTap(tap.(*followTap), nil)
@@ -26,11 +26,11 @@ func UntilEnd(tap stream.Tap) stream.Tap {
 	return t
 }
 
-// Unreadable returns how many files a tap with until has left for the next run, and describes one. See connector.Abilities.
+// Unreadable returns how many files a tap with until has left for the next run, and describes one. See connector.TapCapabilities.
 func (t tailsTap) Unreadable(string) (n int, first string) {
 	for path, why := range t.left.Range {
 		n++
-		first = max(first, fmt.Sprintf("%s: %v", glob.Text(path.(string)), why))
+		first = max(first, fmt.Sprintf("%s: %v", glob.EscapeInvalidUTF8(path.(string)), why))
 	}
 	return n, first
 }
@@ -42,7 +42,7 @@ func (r *tails) leave(path string, why error) {
 	}
 }
 
-// OpenBytes implements connector.Abilities.OpenBytes.
+// OpenBytes implements connector.TapCapabilities.OpenBytes.
 func (t tailsTap) OpenBytes() int64 { return t.open.Load() }
 
 // atLimit reports whether the follower has read all that was there when it opened the newest file of its name. So it ends even if that
@@ -123,5 +123,5 @@ func (s *follower) stop() error {
 		return io.EOF
 	}
 	s.stopped = true
-	return text.ErrAgain
+	return text.ErrRewind
 }

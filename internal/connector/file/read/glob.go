@@ -17,14 +17,14 @@ import (
 	"weir/stream"
 )
 
-// Glob is a tap that reads every file that matches one of the patterns, each once: in the order of the patterns, and the files of one
+// NewGlobTap is a tap that reads every file that matches one of the patterns, each once: in the order of the patterns, and the files of one
 // pattern sorted by path. The files are one partition, or up to 64 of a shared tap, which have no order. Patterns are those of a shell,
 // with `**` for any number of directories. The tap looks for the files when it is opened. It is an error if a pattern matches none,
 // unless they are watched.
 //
 // It skips the outputs of the pipeline, and the directories, named pipes, sockets and devices that only a wildcard names. A file that
 // cannot be opened is logged and left for a later run, and the status counts it.
-func Glob(patterns []string, cfg text.Config) (stream.Tap, error) {
+func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap glob: %w", err)
 	}
@@ -33,7 +33,7 @@ func Glob(patterns []string, cfg text.Config) (stream.Tap, error) {
 	}
 	var bases []string
 	for _, p := range patterns {
-		if err := glob.Check(p); err != nil {
+		if err := glob.Validate(p); err != nil {
 			return nil, fmt.Errorf("tap glob %q: %w", p, err)
 		}
 		bases = append(bases, baseOf(p))
@@ -43,7 +43,7 @@ func Glob(patterns []string, cfg text.Config) (stream.Tap, error) {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
 	return &filesTap{
-		Scope: text.NewScope(cfg.Shared, true), cfg: cfg, partition: glob.Text(name), patterns: patterns, bases: bases, shelf: shelf{dir: cfg.LedgerDir},
+		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, bases: bases, shelf: shelf{dir: cfg.LedgerDir},
 	}, nil
 }
 
@@ -75,23 +75,23 @@ type matches struct {
 // expand returns what the patterns name.
 func expand(patterns []string) (matches, error) { return expandIn(patterns, nil) }
 
-// Unmatched returns an error if one of the patterns matches no file.
-func Unmatched(patterns []string) error {
+// CheckPatternsMatch returns an error if one of the patterns matches no file.
+func CheckPatternsMatch(patterns []string) error {
 	ms, err := expand(patterns)
 	return cmp.Or(err, ms.unmatched)
 }
 
-// expandIn is expand, and names the directories as glob.Visit does.
+// expandIn is expand, and names the directories as glob.FindFunc does.
 func expandIn(patterns []string, visit func(dir string) bool) (ms matches, _ error) {
 	index := make(map[string]int)
 	for i, p := range patterns {
-		words, err := glob.Visit(p, visit)
+		words, err := glob.FindFunc(p, visit)
 		if err != nil {
 			return ms, fmt.Errorf("glob %q: %w", p, err)
 		}
 		some := false
 		for k, w := range words {
-			text, named := glob.Prefix(w.Text)
+			text, named := glob.LiteralPrefix(w.Text)
 			if named && len(w.Paths) == 0 && len(words) > 1 {
 				ms.absent = append(ms.absent, text)
 			}

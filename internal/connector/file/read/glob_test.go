@@ -17,15 +17,15 @@ import (
 // A pattern does not name what could wait for ever, nor what the pipeline writes, by whatever name: it is passed over, and said.
 func TestGlobPassesOver(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "a", "1")
-	taptest.Write(t, dir, "out/b", "2")
+	taptest.WriteFile(t, dir, "a", "1")
+	taptest.WriteFile(t, dir, "out/b", "2")
 	if err := errors.Join(syscall.Mkfifo(dir+"/fifo", 0o600), os.Symlink(dir+"/out/b", dir+"/link"), os.Link(dir+"/out/b", dir+"/hard")); err != nil {
 		t.Fatal(err)
 	}
 	for _, shared := range []bool{false, true} {
 		var log bytes.Buffer
 		cfg := text.Config{Outputs: []string{dir + "/out/b", dir + "/none"}, Shared: shared, Log: slog.New(slog.NewTextHandler(&log, nil))}
-		tp, err := Glob([]string{dir + "/**"}, cfg)
+		tp, err := NewGlobTap([]string{dir + "/**"}, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -34,7 +34,7 @@ func TestGlobPassesOver(t *testing.T) {
 			t.Fatal(err)
 		}
 		bodies, _, err := taptest.ReadAll(r)
-		if got := string(taptest.Joined(bodies)); err != nil || got != "1\n" {
+		if got := string(taptest.JoinLines(bodies)); err != nil || got != "1\n" {
 			t.Errorf("got %q, %v", got, err)
 		}
 		for _, name := range []string{"/fifo", "/link", "/hard", "/out/b"} {
@@ -49,14 +49,14 @@ func TestGlobPassesOver(t *testing.T) {
 func TestUTF16(t *testing.T) {
 	for _, content := range []string{"\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
 		dir := t.TempDir()
-		file := taptest.Write(t, dir, "b", content)
-		taptest.Write(t, dir, "a", "text\n")
-		packed := taptest.Write(t, dir, "c/x.gz", taptest.Pack(t, ".gz", content))
+		file := taptest.WriteFile(t, dir, "b", content)
+		taptest.WriteFile(t, dir, "a", "text\n")
+		packed := taptest.WriteFile(t, dir, "c/x.gz", taptest.Compress(t, ".gz", content))
 		for _, mk := range []func(text.Config) (stream.Tap, error){
-			func(c text.Config) (stream.Tap, error) { return File(file, c) },
-			func(c text.Config) (stream.Tap, error) { return File(packed, c) },
-			func(c text.Config) (stream.Tap, error) { return Follow(file, c) },
-			func(c text.Config) (stream.Tap, error) { return Glob([]string{dir + "/*"}, c) },
+			func(c text.Config) (stream.Tap, error) { return NewFileTap(file, c) },
+			func(c text.Config) (stream.Tap, error) { return NewFileTap(packed, c) },
+			func(c text.Config) (stream.Tap, error) { return NewFollowTap(file, c) },
+			func(c text.Config) (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, c) },
 			func(c text.Config) (stream.Tap, error) { return text.Stdin(strings.NewReader(content), c) },
 		} {
 			tp, err := mk(text.Config{})

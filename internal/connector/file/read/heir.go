@@ -16,7 +16,7 @@ import (
 	"weir/stream"
 )
 
-// heir implements connector.Heir for all taps of this package. This file tells what a former partition was, and settles it.
+// heir implements connector.PositionMigrator for all taps of this package. This file tells what a former partition was, and settles it.
 type heir struct {
 	files *filesTap // It lists the tap's files.
 	form  byte      // The tap's ledgers begin with it: ledgerVersion, ledgerBehind or ledgerGlob.
@@ -26,18 +26,18 @@ type heir struct {
 	newest bool       // The tap has from: end.
 }
 
-// Heir implements connector.Abilities.Heir, as do the next three methods.
-func (t *filesTap) Heir() connector.Heir { return heir{files: t, form: ledgerVersion} }
+// Heir implements connector.TapCapabilities.Heir, as do the next three methods.
+func (t *filesTap) Heir() connector.PositionMigrator { return heir{files: t, form: ledgerVersion} }
 
-func (t *rangesTap) Heir() connector.Heir {
+func (t *rangesTap) Heir() connector.PositionMigrator {
 	return heir{files: oneFile(t.path, t.cfg), form: ledgerVersion, ranges: t}
 }
 
-func (t *followTap) Heir() connector.Heir {
+func (t *followTap) Heir() connector.PositionMigrator {
 	return heir{files: oneFile(t.path, t.cfg), form: ledgerBehind, lines: true}
 }
 
-func (t tailsTap) Heir() connector.Heir {
+func (t tailsTap) Heir() connector.PositionMigrator {
 	if t.matcher == nil {
 		return heir{files: oneFile(t.path, t.cfg), form: ledgerBehind}
 	}
@@ -48,7 +48,7 @@ func (t tailsTap) Heir() connector.Heir {
 }
 
 func oneFile(path string, cfg text.Config) *filesTap {
-	return &filesTap{cfg: cfg, partition: glob.Text(path), path: path}
+	return &filesTap{cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}
 }
 
 // spelling is what the name of a partition tells of its input.
@@ -88,7 +88,7 @@ func (h heir) spellingOf(partition string) (s spelling) {
 
 // base returns the directory in which the wildcards of the first pattern begin.
 func (s spelling) base() string {
-	prefix, _ := glob.Prefix(s.patterns[0])
+	prefix, _ := glob.LiteralPrefix(s.patterns[0])
 	if brace := strings.IndexByte(prefix, '{'); brace >= 0 {
 		prefix = prefix[:brace]
 	}
@@ -101,7 +101,7 @@ func (s spelling) reaches(path string) bool {
 }
 
 // formOf returns the form of the ledger that a reading leads to, or 0 if it has read nothing.
-func formOf(r connector.Reading) byte {
+func formOf(r connector.PartitionProgress) byte {
 	at, err := parseMark(r.Position)
 	switch {
 	case len(r.Position) > serialBytes && r.Position[0] == ledgerGlob:
@@ -123,19 +123,19 @@ func (p *place) followed() bool {
 	return p.how == 0 || p.name == skippedName || p.name == "" && p.inode != 0 && uint32(p.inode) != uint32(progress{}.pack())
 }
 
-// Kin implements connector.Heir.
-func (h heir) Kin(r connector.Reading) connector.Kin {
+// Classify implements connector.PositionMigrator.
+func (h heir) Classify(r connector.PartitionProgress) connector.Relation {
 	_, own := h.files.bucket(r.Partition)
 	if h.ranges != nil {
 		_, own = h.ranges.span(r.Partition)
 	}
 	switch form := formOf(r); {
 	case !own && !strings.HasPrefix(r.Partition, h.root()):
-		return connector.KinStranger
+		return connector.RelationUnrelated
 	case !own, form != 0 && form != h.form, !h.takes(r.Position):
-		return connector.KinFormer
+		return connector.RelationPrevious
 	}
-	return connector.KinOwn
+	return connector.RelationCurrent
 }
 
 // takes reports whether the tap can open at a position of its own form. A file and a glob of the same name have other positions, and
@@ -155,7 +155,7 @@ func (h heir) takes(position stream.Position) bool {
 }
 
 // follower returns a tap with the journal and the ledgers of a followed partition.
-func (h heir) follower(r connector.Reading) tailsTap {
+func (h heir) follower(r connector.PartitionProgress) tailsTap {
 	t := newTailsTap(&followTap{cfg: h.files.cfg, path: r.Partition}, nil)
 	if formOf(r) == ledgerGlob {
 		t.matcher = h.files
@@ -164,8 +164,8 @@ func (h heir) follower(r connector.Reading) tailsTap {
 	return t
 }
 
-// Settle implements connector.Heir.
-func (h heir) Settle(ctx context.Context, r connector.Reading) ([]byte, error) {
+// AckedHistory implements connector.PositionMigrator.
+func (h heir) AckedHistory(ctx context.Context, r connector.PartitionProgress) ([]byte, error) {
 	if formOf(r) != ledgerVersion && len(r.Position) > 0 {
 		t := h.follower(r)
 		at, _ := parseMark(r.Position)

@@ -26,30 +26,30 @@ type estate struct {
 }
 
 type estateClaim struct {
-	connector.Reading
+	connector.PartitionProgress
 	shared bool
 }
 
 // run reads all partitions of a tap, and returns the sorted lines or the error.
 func (e *estate) run(tap stream.Tap) string {
-	can, ctx := connector.AbilitiesOf(tap), e.t.Context()
+	can, ctx := connector.TapCapabilitiesOf(tap), e.t.Context()
 	var lines []string
 	for _, partition := range taptest.Must(tap.Partitions(ctx)) {
-		own := estateClaim{connector.Reading{Partition: partition}, can.Shared}
+		own := estateClaim{connector.PartitionProgress{Partition: partition}, can.Shared}
 		at := slices.IndexFunc(e.claims, func(c estateClaim) bool { return c.Partition == partition && c.shared == can.Shared })
-		var later []connector.Reading
+		var later []connector.PartitionProgress
 		for _, c := range e.claims[at+1:] {
-			if c.shared != can.Shared || can.Heir.Kin(connector.Reading{Partition: c.Partition}) == connector.KinFormer {
-				later = append(later, c.Reading)
+			if c.shared != can.Shared || can.Heir.Classify(connector.PartitionProgress{Partition: c.Partition}) == connector.RelationPrevious {
+				later = append(later, c.PartitionProgress)
 			}
 		}
 		if at >= 0 {
 			own = e.claims[at]
 			e.claims = slices.Delete(e.claims, at, at+1)
 		}
-		if len(later) > 0 || can.Heir.Kin(own.Reading) == connector.KinFormer {
+		if len(later) > 0 || can.Heir.Classify(own.PartitionProgress) == connector.RelationPrevious {
 			var err error
-			if own.Ledger, err = can.Heir.Succeed(ctx, e.dir, own.Reading, later); err != nil {
+			if own.Ledger, err = can.Heir.MergeHistories(ctx, e.dir, own.PartitionProgress, later); err != nil {
 				return err.Error()
 			}
 		}
@@ -75,7 +75,7 @@ func (e *estate) ackAll(r stream.Reader) (lines []string, ledger []byte) {
 			e.t.Fatal(err)
 		}
 		r.Done(at, nil)
-		if interim := connector.ReaderAbilitiesOf(r).Interim; interim != nil {
+		if interim := connector.ReaderCapabilitiesOf(r).Interim; interim != nil {
 			interim()
 		}
 	}
@@ -90,17 +90,17 @@ func (e *estate) tap(spec string) stream.Tap {
 	}
 	switch words[0] {
 	case "file":
-		return taptest.Must(File(paths[0], text.Config{}))
+		return taptest.Must(NewFileTap(paths[0], text.Config{}))
 	case "ranges":
-		tap := taptest.Must(File(paths[0], text.Config{Shared: true}))
+		tap := taptest.Must(NewFileTap(paths[0], text.Config{Shared: true}))
 		tap.(*rangesTap).each = 3
 		return tap
 	case "tail":
-		return UntilEnd(taptest.Must(Follow(paths[0], text.Config{})))
+		return StopAtEnd(taptest.Must(NewFollowTap(paths[0], text.Config{})))
 	case "tails":
-		return UntilEnd(taptest.Must(FollowGlob(paths, text.Config{}, false)))
+		return StopAtEnd(taptest.Must(NewFollowGlobTap(paths, text.Config{}, false)))
 	}
-	return taptest.Must(Glob(paths, text.Config{Shared: words[0] == "shared"}))
+	return taptest.Must(NewGlobTap(paths, text.Config{Shared: words[0] == "shared"}))
 }
 
 // change applies a script of rotateLogs. It may begin with mv or cp, for the whole folder.
@@ -249,7 +249,7 @@ func TestFollowerOfLinesRemembers(t *testing.T) {
 	e.run(e.tap("tail a.log"))
 	e.change("append a.log 2/;gzip a.log a.log.1.gz;write a.log 3/")
 	claim := &e.claims[0]
-	tap := taptest.Must(Follow(claim.Partition, text.Config{})).(*followTap)
+	tap := taptest.Must(NewFollowTap(claim.Partition, text.Config{})).(*followTap)
 	r := taptest.Must(tap.Beyond(claim.Ledger).Open(t.Context(), claim.Partition, nil))
 	defer r.Close()
 	for line := ""; line != "3"; {
@@ -260,7 +260,7 @@ func TestFollowerOfLinesRemembers(t *testing.T) {
 		line = string(out.Body)
 		claim.Position = slices.Clone(at)
 	}
-	can := connector.ReaderAbilitiesOf(r)
+	can := connector.ReaderCapabilitiesOf(r)
 	if can.Interim() != nil {
 		t.Error("the ledger has a file whose lines are not acked")
 	}
@@ -330,16 +330,16 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 		marks := haulOf(t, old.Beyond(nil), old.partition, nil).marks
 		e.change(script)
 		for i, mark := range marks {
-			r := connector.Reading{Partition: old.partition, Position: mark, Acked: true}
+			r := connector.PartitionProgress{Partition: old.partition, Position: mark, Acked: true}
 			if script == "" {
 				wider := e.tap("glob *").(*filesTap)
-				e.claims = []estateClaim{{Reading: connector.Reading{Partition: r.Partition, Ledger: taptest.Must(wider.Heir().Settle(t.Context(), r))}}}
+				e.claims = []estateClaim{{PartitionProgress: connector.PartitionProgress{Partition: r.Partition, Ledger: taptest.Must(wider.Heir().AckedHistory(t.Context(), r))}}}
 				if got, want := e.run(wider), strings.Join(append(slices.Clone(all[i+1:]), "6"), " "); got != want {
 					t.Errorf("after %d records, a wider glob reads %q, want %q", i+1, got, want)
 				}
 				continue
 			}
-			h := haulOf(t, e.tap("glob *.x").(*filesTap).Heir().Resume(t.Context(), e.dir, r), r.Partition, mark)
+			h := haulOf(t, e.tap("glob *.x").(*filesTap).Heir().ResumePrevious(t.Context(), e.dir, r), r.Partition, mark)
 			if !strings.Contains(script, "write") {
 				h.want(t, strings.Join(all[i+1:], " "))
 			} else if !errors.Is(h.err, stream.ErrReset) {
@@ -351,10 +351,10 @@ func TestUnfinishedPassAfterAnEdit(t *testing.T) {
 
 func FuzzSpelling(f *testing.F) {
 	f.Add("/a/*.x /b/{c,d}#7", []byte{ledgerWithin})
-	f.Add("/a[3-)", AppendCount(nil, 1, 2))
+	f.Add("/a[3-)", AppendCountPosition(nil, 1, 2))
 	h := heir{files: oneFile("/a", text.Config{}), form: ledgerVersion}
 	f.Fuzz(func(_ *testing.T, partition string, stored []byte) {
 		ancestors(h.spellingOf(partition).base())
-		h.Kin(connector.Reading{Partition: partition, Ledger: stored, Position: stored})
+		h.Classify(connector.PartitionProgress{Partition: partition, Ledger: stored, Position: stored})
 	})
 }

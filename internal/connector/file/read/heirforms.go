@@ -18,7 +18,7 @@ import (
 const keyPassed = "\x00p"
 
 // book returns the ledger of a follower that continues at the bookmarks, and behind the entries.
-func (g *heritage) book(ctx context.Context, own connector.Reading, files []found, read ledger, marks map[string]bookmark) ([]byte, error) {
+func (g *heritage) book(ctx context.Context, own connector.PartitionProgress, files []found, read ledger, marks map[string]bookmark) ([]byte, error) {
 	b := book{kind: g.form, entries: make(map[string]string)}
 	if g.form == ledgerGlob {
 		b.entries = g.notes
@@ -34,14 +34,14 @@ func (g *heritage) book(ctx context.Context, own connector.Reading, files []foun
 				return nil, err
 			}
 		case known:
-		case entered && text.Packing(f.path) != "":
+		case entered && text.CompressionByName(f.path) != "":
 			passed.files[f.key] = e
 		case entered:
 			var err error
 			if mark, err = g.bookmarkOf(ctx, f, e); err != nil {
 				return nil, err
 			}
-		case g.newest && cmp.Or(platform.Birth(f.path), f.changed) < int64(horizon): // It was there when the tap first started.
+		case g.newest && cmp.Or(platform.BirthTime(f.path), f.changed) < int64(horizon): // It was there when the tap first started.
 			mark = endOf(f.path)
 		}
 		if mark.inode != 0 && g.form == ledgerGlob {
@@ -108,7 +108,7 @@ func (g *heritage) joinRanges(ctx context.Context, f found, clues []clue) (e ent
 		if rows { // The text of each range begins at 0.
 			first = 0
 		}
-		had, _ := readPrefix(ctx, text.WithGroups(g.files.cfg, t.part.first, t.part.end), nil, f.path, first, t.size)
+		had, _ := readPrefix(ctx, text.WithRowGroupRange(g.files.cfg, t.part.first, t.part.end), nil, f.path, first, t.size)
 		follows := i == 0 && t.part.first == 0 || i > 0 && t.part.first == clues[i-1].part.end
 		switch {
 		case i == 0 && follows && !had.is(t.entry):
@@ -124,7 +124,7 @@ func (g *heritage) joinRanges(ctx context.Context, f found, clues []clue) (e ent
 }
 
 // share returns the ledger of a range, given that of the whole file.
-func (t *rangesTap) share(ctx context.Context, own connector.Reading, whole ledger) ([]byte, error) {
+func (t *rangesTap) share(ctx context.Context, own connector.PartitionProgress, whole ledger) ([]byte, error) {
 	e, known := whole.files[keyOf(t.path)]
 	if formOf(own) != ledgerVersion {
 		own.Ledger = ledger{}.encode()
@@ -172,7 +172,7 @@ func (g *heritage) divideObjects(files []found) (ledger, error) {
 	for _, f := range files {
 		t, first := newest(f.path), newest(f.part.Path)
 		complete := first.id == f.id
-		switch large := f.part.Size > each && text.Divisible(g.files.cfg) && text.Packing(f.part.Path) == ""; {
+		switch large := f.part.Size > each && text.CanStartAtAnyLine(g.files.cfg) && text.CompressionByName(f.part.Path) == ""; {
 		case !large || first.divided == f.part.ranged() && first.key != 0 || first.key == 0 && f.part.ranged():
 			if t.key != 0 {
 				read.files[f.key] = t.entry

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 )
 
@@ -102,7 +102,7 @@ func (g *heritage) goneByInode(_ context.Context, f found) goneList {
 
 // goneByName returns the texts that a log has lost, if the file is named as a rotation of that log.
 func (g *heritage) goneByName(ctx context.Context, f found) (l goneList) {
-	for _, log := range []string{rotation.Unpacked(f.path), rotation.LogOf(f.path)} {
+	for _, log := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
 		if log == "" || log == f.path {
 			continue
 		}
@@ -128,7 +128,7 @@ func (g *heritage) goneByText(ctx context.Context, f found) goneList {
 	}
 	older := slices.DeleteFunc(slices.Clone(g.gone), func(was goneFile) bool { return was.noticed <= info.ModTime().UnixNano() })
 	size := f.size
-	if len(older) > 0 && text.Packing(f.path) != "" {
+	if len(older) > 0 && text.CompressionByName(f.path) != "" {
 		all, _ := readPrefix(ctx, g.files.cfg, nil, f.path, 0, toEnd) // The reader reports an error.
 		size = all.end.offset
 	}
@@ -155,7 +155,7 @@ func longestStart(ctx context.Context, c text.Config, path string, texts goneLis
 	}
 	defer in.Close()
 	var at point
-	buf := make([]byte, text.ReadMin)
+	buf := make([]byte, text.MinReadBytes)
 	for _, was := range slices.SortedStableFunc(slices.Values(texts), func(a, b goneFile) int { return cmp.Compare(a.size, b.size) }) {
 		for at.offset < was.size {
 			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), was.size-at.offset)])

@@ -14,8 +14,8 @@ import (
 // After a kill, sinks may have records that the log does not know of. Only the same generation gives these the same IDs again. A journal
 // can always repeat it. Files can if they are the same ones in another folder.
 
-// Resume implements connector.Heir.
-func (h heir) Resume(ctx context.Context, dir string, r connector.Reading) stream.Tap {
+// ResumePrevious implements connector.PositionMigrator.
+func (h heir) ResumePrevious(ctx context.Context, dir string, r connector.PartitionProgress) stream.Tap {
 	t := h.files
 	at, _ := parseMark(r.Position)
 	form, s := formOf(r), h.spellingOf(r.Partition)
@@ -30,11 +30,11 @@ func (h heir) Resume(ctx context.Context, dir string, r connector.Reading) strea
 		if _, err := statRegular(t.path); err != nil {
 			return nil
 		}
-		return renamed{UntilEnd(&followTap{cfg: t.cfg, path: t.path}).(tailsTap), t.partition}
+		return renamed{StopAtEnd(&followTap{cfg: t.cfg, path: t.path}).(tailsTap), t.partition}
 	case (at.name == "") != (t.patterns == nil && !t.cfg.Files):
 		return nil
 	}
-	ledger, err := h.Succeed(ctx, dir, connector.Reading{Partition: t.partition}, []connector.Reading{{Partition: r.Partition, Ledger: r.Ledger}})
+	ledger, err := h.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition}, []connector.PartitionProgress{{Partition: r.Partition, Ledger: r.Ledger}})
 	if err != nil {
 		return nil // The tap's own partition reports it.
 	}
@@ -95,7 +95,7 @@ func (t movedPass) relocate(ctx context.Context, position stream.Position) (at p
 	}
 	was := at.file()
 	if len(files) == 0 {
-		return at, false, text.Reset("%s is gone", was)
+		return at, false, text.ResetErrorf("%s is gone", was)
 	}
 	f := slices.MaxFunc(files, func(a, b found) int { return commonEnd(a.path, was) - commonEnd(b.path, was) })
 	read := entry{size: at.offset, sum: at.progress().all}
@@ -107,7 +107,7 @@ func (t movedPass) relocate(ctx context.Context, position stream.Position) (at p
 	padded.add([]byte{'\n'})
 	same := t.cfg.Files || had.end.all == read.sum || padded.all == read.sum
 	if err != nil || filepath.Base(f.path) != filepath.Base(was) || !same {
-		return at, false, text.Reset("no file is the one that was read as %s", was)
+		return at, false, text.ResetErrorf("no file is the one that was read as %s", was)
 	}
 	at.name = strings.Replace(at.name, was, f.path, 1)
 	if copied = f.changed > at.listed; copied {
@@ -152,7 +152,7 @@ func (p *pass) addsUp(ctx context.Context, at place) error {
 		within -= p.ledger.files[keyOf(at.file())].size
 	}
 	if missing := at.before - within - sum; sum > 0 && (missing < 0 || missing > padding) {
-		return text.Reset("the files before %s are others than those that were read", at.file())
+		return text.ResetErrorf("the files before %s are others than those that were read", at.file())
 	}
 	return nil
 }

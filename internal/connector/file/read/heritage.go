@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"weir/internal/connector"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/stream"
 )
 
@@ -45,12 +45,12 @@ type heritage struct {
 	moves  []move
 }
 
-// Succeed implements connector.Heir.
-func (h heir) Succeed(ctx context.Context, dir string, own connector.Reading, later []connector.Reading) ([]byte, error) {
+// MergeHistories implements connector.PositionMigrator.
+func (h heir) MergeHistories(ctx context.Context, dir string, own connector.PartitionProgress, later []connector.PartitionProgress) ([]byte, error) {
 	g := heritage{heir: h, dir: dir, byKey: make(map[uint64][]clue), byInode: make(map[uint64]clue), notes: make(map[string]string)}
 	hasOwn := h.ranges == nil || len(later) == 0 // A later reading of that file has all its ranges.
 	if hasOwn {
-		later = append([]connector.Reading{own}, later...)
+		later = append([]connector.PartitionProgress{own}, later...)
 	}
 	for age, r := range later {
 		if err := g.add(ctx, r, age, hasOwn && age == 0); err != nil {
@@ -95,8 +95,8 @@ func cannotContinue(format, input string) error {
 }
 
 // add takes in a reading that is later than all before.
-func (g *heritage) add(ctx context.Context, r connector.Reading, age int, own bool) error {
-	encoded, err := g.Settle(ctx, r) // The first releases kept no ledgers.
+func (g *heritage) add(ctx context.Context, r connector.PartitionProgress, age int, own bool) error {
+	encoded, err := g.AckedHistory(ctx, r) // The first releases kept no ledgers.
 	if err != nil {
 		return err
 	}
@@ -183,7 +183,7 @@ func (g *heritage) divide(ctx context.Context, files []found, l *listing) (ledge
 		}
 	}
 	for _, f := range files {
-		for _, original := range []string{rotation.Unpacked(f.path), rotation.LogOf(f.path)} { // A rotation may have taken that name away.
+		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} { // A rotation may have taken that name away.
 			if key := keyOf(original); original != "" && !g.listed[key] {
 				g.byKey[key] = g.take(original)
 			}

@@ -47,7 +47,7 @@ func (p *pass) keepDeparted(m moves) {
 	}
 }
 
-// Inherit returns the ledger of a partition with the entries that others have of its files; nil: it lacks none. See connector.Abilities.
+// Inherit returns the ledger of a partition with the entries that others have of its files; nil: it lacks none. See connector.TapCapabilities.
 func (t *filesTap) Inherit(partition string, ledgers map[string][]byte) []byte {
 	if !t.apart() || t.objects != nil || len(ledgers) == 0 {
 		return nil

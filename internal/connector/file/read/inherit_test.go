@@ -16,7 +16,7 @@ func TestRenamesWithinASharedGlob(t *testing.T) {
 	tier.Slow(t)
 	for _, backward := range []bool{false, true} {
 		dir := t.TempDir()
-		if platform.Birth(dir) == 0 {
+		if platform.BirthTime(dir) == 0 {
 			t.Skip("the file system has no times of birth")
 		}
 		ledgers := make(map[string][]byte)
@@ -30,7 +30,7 @@ func TestRenamesWithinASharedGlob(t *testing.T) {
 			{"copy a f", "2"},
 		} {
 			rotateLogs(t, dir, step[0])
-			tap := taptest.Must(Glob([]string{dir + "/*"}, text.Config{Shared: true})).(*filesTap)
+			tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})).(*filesTap)
 			parts := taptest.Must(tap.Partitions(t.Context()))
 			if backward {
 				slices.Reverse(parts)

@@ -11,7 +11,7 @@ import (
 )
 
 // openIn opens a file of a view, or of the disk if there is none.
-func openIn(v *view, path string) (text.Opened, error) {
+func openIn(v *view, path string) (text.InputFile, error) {
 	if v != nil {
 		return v.open(path)
 	}
@@ -20,19 +20,19 @@ func openIn(v *view, path string) (text.Opened, error) {
 
 // input is an open file. If it is compressed, reading it gives the decompressed text.
 type input struct {
-	text.Opened
-	info    os.FileInfo    // when it was opened
-	packed  *text.Unpacker // nil: it is text
-	regular bool           // it is no pipe, terminal or device: reading it does not wait for others
-	unsplit bool           // it was opened with the settings of unsplit
-	size    int64          // of text, when it was opened; 0: not known
-	ahead   []byte         // text that was read to look at it, and comes next
-	failed  error          // the error that follows ahead
+	text.InputFile
+	info    os.FileInfo       // when it was opened
+	packed  *text.FileDecoder // nil: it is text
+	regular bool              // it is no pipe, terminal or device: reading it does not wait for others
+	unsplit bool              // it was opened with the settings of unsplit
+	size    int64             // of text, when it was opened; 0: not known
+	ahead   []byte            // text that was read to look at it, and comes next
+	failed  error             // the error that follows ahead
 }
 
 // openInput opens a file to follow. It refuses UTF-16, unless that is the tap's encoding.
 func openInput(c text.Config, path string) (*input, error) {
-	if text.IsWide(c) {
+	if text.IsUTF16(c) {
 		return openAny(nil, path)
 	}
 	return refuseUTF16(openAny(nil, path))
@@ -59,7 +59,7 @@ func openFor(c text.Config, v *view, path string) (*input, error) {
 func refuseUTF16(in *input, err error) (*input, error) {
 	if err == nil && in.size > 0 {
 		var mark [2]byte
-		if _, _ = in.ReadAt(mark[:], 0); text.InUTF16(mark[:]) { // the next read repeats an error
+		if _, _ = in.ReadAt(mark[:], 0); text.HasUTF16BOM(mark[:]) { // the next read repeats an error
 			in.Close()
 			return nil, &text.EncodingError{File: in.Name()}
 		}
@@ -76,7 +76,7 @@ func refuseFormat(in *input, err error) (*input, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := text.RefuseFormat(in.Opened); err != nil && in.rows() == nil {
+	if err := text.RejectUnsupportedFormat(in.InputFile); err != nil && in.rows() == nil {
 		in.Close()
 		return nil, err
 	}
@@ -84,19 +84,19 @@ func refuseFormat(in *input, err error) (*input, error) {
 }
 
 // unpackerOf returns nil for a file that is read as it is. With Config.Raw, that is each whose name does not say otherwise.
-func unpackerOf(f text.Opened, c text.Config) *text.Unpacker {
-	if c.Raw && text.Packing(f.Name()) == "" {
+func unpackerOf(f text.InputFile, c text.Config) *text.FileDecoder {
+	if c.Raw && text.CompressionByName(f.Name()) == "" {
 		return nil
 	}
 	if rows := rowsOf(f, c); rows != nil {
-		return text.Decoded(f, rows)
+		return text.WrapConverter(f, rows)
 	}
-	return text.WithDocuments(f, text.NewUnpacker(f), c)
+	return text.WithJSONConversion(f, text.NewDecompressor(f), c)
 }
 
 // mayBePacked reports whether the name or the bytes of a file say that it is compressed or converted, and so has no ranges.
 func mayBePacked(path string, c text.Config) bool {
-	if text.Packing(path) != "" {
+	if text.CompressionByName(path) != "" {
 		return true
 	}
 	if _, err := statRegular(path); err != nil { // Opening a named pipe would wait.
@@ -119,7 +119,7 @@ func openFile(v *view, path string, c text.Config) (*input, error) {
 		return nil, fmt.Errorf("read the input: %w%s", err, whyMissing(path, err))
 	}
 	info, err := f.Stat()
-	in := &input{Opened: f, info: info, packed: unpackerOf(f, c), regular: err == nil && info.Mode().IsRegular()}
+	in := &input{InputFile: f, info: info, packed: unpackerOf(f, c), regular: err == nil && info.Mode().IsRegular()}
 	switch {
 	case err != nil:
 	case info.IsDir():
@@ -167,7 +167,7 @@ func (in *input) resume(at place, first int64) error {
 		return nil
 	}
 	if !in.regular {
-		return text.Reset("%s is no regular file: what was read of it cannot be read again", in.Name())
+		return text.ResetErrorf("%s is no regular file: what was read of it cannot be read again", in.Name())
 	}
 	if at.head.end > at.offset {
 		return in.resumeInHead(at, first)
@@ -224,7 +224,7 @@ func (in *input) resumeInHead(at place, first int64) error {
 
 // another is the error of a file whose text is not the one that was read before.
 func (in *input) another(at place) error {
-	return text.Reset("%s is another file than the one of which %d bytes were read before", in.Name(), at.offset)
+	return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", in.Name(), at.offset)
 }
 
 // shorter is the error of a file that is shorter than what was read of it before.
@@ -232,7 +232,7 @@ func (in *input) shorter(size, offset int64) error {
 	if in.packed == nil {
 		size = in.size
 	}
-	return text.Reset("%s has %d bytes, and %d were read before: it is another file now", in.Name(), size, offset)
+	return text.ResetErrorf("%s has %d bytes, and %d were read before: it is another file now", in.Name(), size, offset)
 }
 
 // Read reads text.
@@ -249,18 +249,18 @@ func (in *input) Read(p []byte) (int, error) {
 	if in.packed != nil {
 		return in.packed.Read(p)
 	}
-	return in.Opened.Read(p)
+	return in.InputFile.Read(p)
 }
 
 // Seek goes to a place in a file that is not packed.
 func (in *input) Seek(offset int64, whence int) (int64, error) {
 	in.ahead, in.failed = nil, nil
-	return in.Opened.Seek(offset, whence)
+	return in.InputFile.Seek(offset, whence)
 }
 
 func (in *input) Close() error {
 	if in.packed != nil {
 		in.packed.Free()
 	}
-	return in.Opened.Close()
+	return in.InputFile.Close()
 }

@@ -48,7 +48,7 @@ func (t beyond) Lag(_ context.Context, partition string, acked stream.Position) 
 			left = 0
 		case f.name == from.name:
 			left = t.unpacked.after(f, from.offset)
-		case known && f.part == nil && !t.cfg.Files && text.Packing(f.path) == "" && e.size <= f.size: // it has probably grown
+		case known && f.part == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // it has probably grown
 			left -= e.size
 		}
 		if left > 0 {
@@ -104,9 +104,9 @@ func (u *unpacked) note(path string, in *input, text int64) {
 	if _, known := u.files[path]; u.files == nil || !known && len(u.files) == unpackedMax {
 		u.files = make(map[string]ratio)
 	}
-	r := ratio{text + int64(len(in.ahead)), in.packed.Taken()}
+	r := ratio{text + int64(len(in.ahead)), in.packed.CompressedOffset()}
 	if rows := in.rows(); rows != nil {
-		r.packed = rows.Taken()
+		r.packed = rows.BytesConsumed()
 	}
 	u.files[path] = r
 }
@@ -116,7 +116,7 @@ func (u *unpacked) after(f found, offset int64) int64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r, known := u.files[f.path]
-	if !known && text.Packing(f.path) == "" {
+	if !known && text.CompressionByName(f.path) == "" {
 		return max(0, f.size-offset)
 	}
 	return f.size - int64(float64(r.packed)*(float64(min(offset, r.text))/float64(max(r.text, 1))))

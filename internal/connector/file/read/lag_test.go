@@ -16,7 +16,7 @@ import (
 
 func wantLag(t *testing.T, tp stream.Tap, at stream.Position, behind, total, files int64) {
 	t.Helper()
-	if got, want := taptest.LagOf(t, tp, at), (stream.Lag{Unit: stream.LagBytes, Behind: behind, Total: total, Files: files}); got != want {
+	if got, want := taptest.TotalLag(t, tp, at), (stream.Lag{Unit: stream.LagBytes, Behind: behind, Total: total, Files: files}); got != want {
 		t.Errorf("the lag is %+v, want %+v", got, want)
 	}
 }
@@ -32,7 +32,7 @@ func inShell(t *testing.T, dir, script string) {
 
 func TestLagOfFiles(t *testing.T) {
 	dir := t.TempDir()
-	a, b := taptest.Write(t, dir, "a", "one\ntwo\n"), taptest.Write(t, dir, "b", "three\nfour")
+	a, b := taptest.WriteFile(t, dir, "a", "one\ntwo\n"), taptest.WriteFile(t, dir, "b", "three\nfour")
 	for name, c := range map[string]struct {
 		tap  func(text.Config) (stream.Tap, error)
 		cfg  text.Config
@@ -52,7 +52,7 @@ func TestLagOfFiles(t *testing.T) {
 				t.Fatal(err)
 			}
 			for _, tp := range []stream.Tap{plain, plain.(stream.RereadTap).Beyond(nil)} {
-				_, all := taptest.Positions(t, tp, len(c.want)-1)
+				_, all := taptest.ReadPositions(t, tp, len(c.want)-1)
 				for i, at := range append([]stream.Position{nil}, all...) {
 					wantLag(t, tp, at, c.want[i][0], c.want[0][0], c.want[i][1])
 				}
@@ -64,9 +64,9 @@ func TestLagOfFiles(t *testing.T) {
 func TestLagOfSeveralPartitions(t *testing.T) {
 	dir := t.TempDir()
 	for i := range 20 {
-		taptest.Write(t, dir, fmt.Sprint(i), strings.Repeat("line\n", 20))
+		taptest.WriteFile(t, dir, fmt.Sprint(i), strings.Repeat("line\n", 20))
 	}
-	shared, _ := Glob([]string{dir + "/*"}, text.Config{Shared: true})
+	shared, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
 	wantLag(t, shared, nil, 2000, 2000, 20)
 	wantLag(t, &rangesTap{path: dir + "/0", each: 30}, nil, 100, 100, 1)
 }
@@ -74,11 +74,11 @@ func TestLagOfSeveralPartitions(t *testing.T) {
 // A second run is behind by what is new: the rest of a file that grew, and a new file, but not a file that was renamed.
 func TestLagBeyondLedger(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "a", "one\n")
-	taptest.Write(t, dir, "b", "two\n")
-	taptest.Write(t, dir, "c", "three\n")
-	first, _ := Glob([]string{dir + "/*"}, text.Config{})
-	r, all := taptest.Positions(t, first.(stream.RereadTap).Beyond(nil), 3)
+	taptest.WriteFile(t, dir, "a", "one\n")
+	taptest.WriteFile(t, dir, "b", "two\n")
+	taptest.WriteFile(t, dir, "c", "three\n")
+	first, _ := NewGlobTap([]string{dir + "/*"}, text.Config{})
+	r, all := taptest.ReadPositions(t, first.(stream.RereadTap).Beyond(nil), 3)
 	_, _, _ = r.Next(t.Context()) // the end
 	ledger, err := r.(stream.LedgerReader).Ledger(t.Context(), all[2], true)
 	if err != nil {
@@ -86,7 +86,7 @@ func TestLagBeyondLedger(t *testing.T) {
 	}
 	inShell(t, dir, "echo more >>b; mv c renamed; echo newest >d")
 	for total, cfg := range map[int64]text.Config{26: {}, 0: {Watch: true}} {
-		second, _ := Glob([]string{dir + "/*"}, cfg)
+		second, _ := NewGlobTap([]string{dir + "/*"}, cfg)
 		wantLag(t, second.(stream.RereadTap).Beyond(ledger), nil, 12, total, 2)
 	}
 }
@@ -99,13 +99,13 @@ func TestLagOfCompressedFiles(t *testing.T) {
 		fmt.Fprintf(&content, "%016x%016x\n", random.Uint64(), random.Uint64())
 	}
 	for _, name := range []string{"in.gz", "in.zst"} {
-		packed := taptest.Pack(t, name, content.String())
+		packed := taptest.Compress(t, name, content.String())
 		size := int64(len(packed))
-		tp, _ := File(taptest.Write(t, t.TempDir(), name, packed), text.Config{})
+		tp, _ := NewFileTap(taptest.WriteFile(t, t.TempDir(), name, packed), text.Config{})
 		wantLag(t, tp, nil, size, size, 1)
-		r, all := taptest.Positions(t, tp, lines)
+		r, all := taptest.ReadPositions(t, tp, lines)
 		_, _, _ = r.Next(t.Context()) // the end
-		if got := taptest.LagOf(t, tp, all[lines/4]).Behind; got < size*70/100 || got > size*80/100 {
+		if got := taptest.TotalLag(t, tp, all[lines/4]).Behind; got < size*70/100 || got > size*80/100 {
 			t.Errorf("%s: after a quarter of its lines, %d of %d bytes are left", name, got, size)
 		}
 		wantLag(t, tp, all[lines-1], 0, size, 0)
@@ -114,7 +114,7 @@ func TestLagOfCompressedFiles(t *testing.T) {
 
 func TestLagOfFollowedFile(t *testing.T) {
 	const later = "touch -t 209901010000 "
-	packed := int64(len(taptest.Pack(t, ".gz", "three\n")))
+	packed := int64(len(taptest.Compress(t, ".gz", "three\n")))
 	for name, c := range map[string]struct {
 		script        string
 		behind, files int64 // after the first of the lines "one" and "two"
@@ -130,9 +130,9 @@ func TestLagOfFollowedFile(t *testing.T) {
 		for _, cfg := range []text.Config{{}, {Block: true}} {
 			t.Run(fmt.Sprint(name, ", blocks ", cfg.Block), func(t *testing.T) {
 				dir := t.TempDir()
-				taptest.Write(t, dir, "three.gz", taptest.Pack(t, ".gz", "three\n"))
-				tp, _ := Follow(taptest.Write(t, dir, "logs/log", "one\n"), cfg)
-				_, all := taptest.Positions(t, tp, 1)
+				taptest.WriteFile(t, dir, "three.gz", taptest.Compress(t, ".gz", "three\n"))
+				tp, _ := NewFollowTap(taptest.WriteFile(t, dir, "logs/log", "one\n"), cfg)
+				_, all := taptest.ReadPositions(t, tp, 1)
 				wantLag(t, tp, all[0], 0, 0, 0)
 				inShell(t, dir+"/logs", "echo two >>log; "+c.script)
 				wantLag(t, tp, all[0], c.behind, 0, c.files)
@@ -150,7 +150,7 @@ func TestLagOfFollowedFile(t *testing.T) {
 
 func TestLagOfMissingFile(t *testing.T) {
 	dir := t.TempDir()
-	tp, _ := Follow(dir+"/log", text.Config{})
+	tp, _ := NewFollowTap(dir+"/log", text.Config{})
 	wantLag(t, tp, nil, 0, 0, 0)
 	if err := os.Remove(dir); err != nil {
 		t.Fatal(err)

@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -66,7 +66,7 @@ func (r *tails) behind() (_ book, complete bool) {
 // lagOfGlob adds up the lags of the names in a book. Unless that is complete, the matches that it lacks count too.
 func (t tailsTap) lagOfGlob(ctx context.Context, b book, complete bool) (stream.Lag, error) {
 	all, known := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
-	names := new(rotation.Dirs)
+	names := new(logrotate.DirCache)
 	add := func(path string, from place) {
 		info, err := os.Stat(path)
 		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
@@ -144,11 +144,11 @@ func (in *input) bytesAfter(offset int64, live bool) int64 {
 	case in.packed != nil && offset > 0 && len(in.look(1)) == 0:
 		return 0
 	case in.packed != nil && offset > 0:
-		return max(size-in.packed.Taken(), 1)
+		return max(size-in.packed.CompressedOffset(), 1)
 	case !live || size <= offset:
 		return max(size-offset, 0)
 	}
-	start := max(offset, size-text.ReadMin)
+	start := max(offset, size-text.MinReadBytes)
 	tail := make([]byte, size-start)
 	n, _ := in.ReadAt(tail, start) // less, if it was truncated meanwhile
 	return start - offset + int64(bytes.LastIndexByte(tail[:n], '\n')+1)

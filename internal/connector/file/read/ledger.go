@@ -36,7 +36,7 @@ type entry struct {
 	size  int64  // bytes of text from its start
 	sum   uint32 // CRC-32C of them
 	lineage
-	ahead text.Ahead // at size, in a log of events
+	ahead text.ConsumedAhead // at size, in a log of events
 }
 
 // entry says of the file that so much was read.
@@ -113,7 +113,7 @@ func (l ledger) encode() []byte {
 		last = e.changed
 	}
 	for _, e := range entries {
-		if e.ahead != (text.Ahead{}) {
+		if e.ahead != (text.ConsumedAhead{}) {
 			b = appendAhead(binary.LittleEndian.AppendUint64(b, e.key), e.ahead)
 		}
 	}
@@ -138,13 +138,13 @@ func parseLedger(b []byte) (ledger, error) {
 	}
 	digest := binary.LittleEndian.Uint64(b[nameEnd:])
 	r := varint.Reader{Rest: b[ledgerFixed:]}
-	l.unread = int64(r.Number())
-	count, last := int64(r.Number()), int64(r.Number())
+	l.unread = int64(r.Uvarint())
+	count, last := int64(r.Uvarint()), int64(r.Uvarint())
 	if r.Short {
 		return l, errLedger
 	}
 	for range count {
-		older, size := int64(r.Number()), int64(r.Number())
+		older, size := int64(r.Uvarint()), int64(r.Uvarint())
 		if b = r.Rest; len(b) < entryFixed {
 			l.cut = &gap{digest, last}
 			break
@@ -152,7 +152,7 @@ func parseLedger(b []byte) (ledger, error) {
 		last -= older
 		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
 		s := stamp{binary.LittleEndian.Uint64(b), last, word(0)}
-		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}, text.Ahead{}}
+		l.files[s.key] = entry{s, size, word(1), lineage{word(2), word(3)}, text.ConsumedAhead{}}
 		r.Rest, digest = b[entryFixed:], digest-s.hash()
 	}
 	for b = r.Rest; l.cut == nil && len(b) >= aheadBytes; b = b[aheadBytes:] {

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 	"weir/internal/connector/text"
 )
 
@@ -135,7 +135,7 @@ func (t *filesTap) inspect(log *slog.Logger, l *listing, ms matches) (files []fo
 			own = append(own, info)
 		}
 	}
-	rotated := series.Matcher(t.cfg.Series...)
+	rotated := fileseries.Matcher(t.cfg.Series...)
 	for _, m := range ms.all {
 		if rotated(m.path) { // There may be thousands, and more at each look, so the log names none.
 			continue
@@ -202,13 +202,13 @@ func stat(path string) (found, os.FileInfo, error) {
 	f := found{path: path, name: path, stamp: stamp{key: keyOf(path)}}
 	info, err := os.Lstat(path)
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		f.changed = platform.Ctime(info)
+		f.changed = platform.ChangeTime(info)
 		info, err = os.Stat(path)
 	}
 	if err != nil {
 		return f, nil, err
 	}
-	f.changed, f.regular = max(f.changed, platform.Ctime(info)), info.Mode().IsRegular()
+	f.changed, f.regular = max(f.changed, platform.ChangeTime(info)), info.Mode().IsRegular()
 	f.empty = f.regular && info.Size() == 0
 	f.ino, f.size = inodeOf(info), info.Size()
 	f.id = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, info.Size(), info.ModTime().UnixNano())) | 1

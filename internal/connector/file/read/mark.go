@@ -25,10 +25,10 @@ type place struct {
 	inode  uint64 // of a file that is followed
 	name   string // of one of several files
 
-	digests digests       // of a pass over objects
-	ahead   text.Ahead    // of a log of events
-	group   parquet.Start // where the decoding of Parquet can resume
-	loaded  bool          // A pass has ended here, perhaps within a line or an event, and a follower has read nothing since.
+	digests digests             // of a pass over objects
+	ahead   text.ConsumedAhead  // of a log of events
+	group   parquet.RowPosition // where the decoding of Parquet can resume
+	loaded  bool                // A pass has ended here, perhaps within a line or an event, and a follower has read nothing since.
 }
 
 // add moves the place past b, the next bytes of its file.
@@ -62,11 +62,11 @@ func (p *place) append(b []byte) []byte {
 	if p.loaded {
 		b = append(b, markLoaded)
 	}
-	if p.group != (parquet.Start{}) {
+	if p.group != (parquet.RowPosition{}) {
 		b = binary.LittleEndian.AppendUint64(append(b, markGroup), uint64(p.group.Row))
 		b = binary.LittleEndian.AppendUint64(b, uint64(p.group.Offset))
 	}
-	if p.ahead != (text.Ahead{}) {
+	if p.ahead != (text.ConsumedAhead{}) {
 		b = appendAhead(append(b, markAhead), p.ahead)
 	}
 	if p.digests != (digests{}) {
@@ -90,12 +90,12 @@ func (p *place) append(b []byte) []byte {
 func parseMark(m stream.Position) (place, error) {
 	const fixed = 1 + 4*4
 	m, loaded := bytes.CutPrefix(m, []byte{markLoaded})
-	var group parquet.Start
+	var group parquet.RowPosition
 	if len(m) > 1+2*8 && m[0] == markGroup {
-		group = parquet.Start{Row: int64(binary.LittleEndian.Uint64(m[1:])), Offset: int64(binary.LittleEndian.Uint64(m[9:]))}
+		group = parquet.RowPosition{Row: int64(binary.LittleEndian.Uint64(m[1:])), Offset: int64(binary.LittleEndian.Uint64(m[9:]))}
 		m = m[17:]
 	}
-	var ahead text.Ahead
+	var ahead text.ConsumedAhead
 	if len(m) > 1+2*4 && m[0] == markAhead {
 		ahead = parseAhead(m[1:])
 		m = m[9:]
@@ -120,7 +120,7 @@ func parseMark(m stream.Position) (place, error) {
 	r := varint.Reader{Rest: m[fixed:]}
 	var v [5]uint64
 	for i := range v {
-		v[i] = r.Number()
+		v[i] = r.Uvarint()
 		if r.Short || i < 4 && v[i] > 1<<62 {
 			return place{}, fmt.Errorf("mark %x: cut short or damaged", []byte(m))
 		}
@@ -134,27 +134,27 @@ func parseMark(m stream.Position) (place, error) {
 	return p, nil
 }
 
-func appendAhead(b []byte, a text.Ahead) []byte {
+func appendAhead(b []byte, a text.ConsumedAhead) []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(a[0]))
 	return binary.LittleEndian.AppendUint32(b, uint32(a[1]))
 }
 
-func parseAhead(b []byte) text.Ahead {
-	return text.Ahead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
+func parseAhead(b []byte) text.ConsumedAhead {
+	return text.ConsumedAhead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
 }
 
 // resume returns the place at which reading continues from a mark. An empty mark is the start.
-func resume(r text.Rule, at stream.Position, more ...any) (place, error) {
-	how := r.How(more...)
+func resume(r text.FramingRule, at stream.Position, more ...any) (place, error) {
+	how := r.Hash(more...)
 	if len(at) == 0 {
 		return place{how: how}, nil
 	}
 	p, err := parseMark(at)
 	if err != nil {
-		return p, text.Reset("%v", err)
+		return p, text.ResetErrorf("%v", err)
 	}
-	if _, ok := r.Kept(p.how, more...); !ok {
-		return p, text.Reset("records are cut otherwise than before")
+	if _, ok := r.FindByHash(p.how, more...); !ok {
+		return p, text.ResetErrorf("records are cut otherwise than before")
 	}
 	return p, nil
 }
@@ -187,7 +187,7 @@ func (s *sum) add(p []byte, offset int64) {
 }
 
 // headMax is the most bytes that a head covers: what a first read asks for.
-const headMax = text.ReadMin
+const headMax = text.MinReadBytes
 
 // head is what a text began with when reading it began.
 type head struct {
@@ -204,13 +204,13 @@ func sumFrom(offset, first int64) int64 {
 // castagnoli is the table that the processor has instructions for.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// AppendCount appends a mark that only counts the bytes of a partition. It serves a tap whose text cannot change, such as the generator.
-func AppendCount(b []byte, how uint32, count int64) []byte {
+// AppendCountPosition appends a mark that only counts the bytes of a partition. It serves a tap whose text cannot change, such as the generator.
+func AppendCountPosition(b []byte, how uint32, count int64) []byte {
 	return (&place{how: how, before: count}).append(b)
 }
 
-// ParseCount returns the count of such a mark, or 0 if there is none. The error is a stream.ErrReset unless it was made with r.How(more...).
-func ParseCount(r text.Rule, at stream.Position, more ...any) (int64, error) {
+// ParseCountPosition returns the count of such a mark, or 0 if there is none. The error is a stream.ErrReset unless it was made with r.How(more...).
+func ParseCountPosition(r text.FramingRule, at stream.Position, more ...any) (int64, error) {
 	p, err := resume(r, at, more...)
 	return p.before, err
 }

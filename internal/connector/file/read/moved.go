@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"weir/internal/base/platform"
-	"weir/internal/connector/file/rotation"
+	"weir/internal/connector/file/logrotate"
 	"weir/internal/connector/text"
 )
 
@@ -23,7 +23,7 @@ type lineage struct {
 }
 
 func lineageOf(f found) lineage {
-	return lineage{inode: fileID{f.ino, platform.Birth(f.path)}.hash(), log: logSum(f.path)}
+	return lineage{inode: fileID{f.ino, platform.BirthTime(f.path)}.hash(), log: logSum(f.path)}
 }
 
 // hash returns lineage.inode.
@@ -35,7 +35,7 @@ func (id fileID) hash() uint32 {
 }
 
 func logSum(path string) uint32 {
-	if log := rotation.LogOf(path); log != "" {
+	if log := logrotate.OriginalPath(path); log != "" {
 		return uint32(keyOf(log))
 	}
 	return 0
@@ -164,13 +164,13 @@ func (m *moves) copied(ctx context.Context, open []found) {
 // logsOf returns the hashes of the paths that a file may be a copy of, if entries have them. A number in a name tells a rotation only
 // where the name without it is or was a file: job-2 is no copy of job-1.
 func (m *moves) logsOf(f found, sizes map[uint32][]int64) (logs []uint32) {
-	if plain := uint32(keyOf(rotation.Unpacked(f.path))); text.Packing(f.path) != "" && sizes[plain] != nil {
+	if plain := uint32(keyOf(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[plain] != nil {
 		logs = append(logs, plain)
 	}
 	if sizes[f.log] == nil {
 		return logs
 	}
-	log := rotation.LogOf(f.path)
+	log := logrotate.OriginalPath(f.path)
 	_, was := m.old[keyOf(log)]
 	if info, err := os.Stat(log); was || err == nil && info.Mode().IsRegular() {
 		logs = append(logs, f.log)
@@ -219,7 +219,7 @@ func starts(ctx context.Context, c text.Config, path string, log uint32, sizes [
 		texts = starts(ctx, unsplit(c), path, log, sizes)
 	}
 	var at point
-	buf := make([]byte, min(text.ReadMin, sizes[len(sizes)-1]))
+	buf := make([]byte, min(text.MinReadBytes, sizes[len(sizes)-1]))
 	for _, size := range sizes {
 		for at.offset < size {
 			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), size-at.offset)])

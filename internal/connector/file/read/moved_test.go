@@ -30,10 +30,10 @@ func rotateLogs(t *testing.T, dir, script string) {
 			t.Fatal(err)
 		}
 		if verb == "copy" {
-			taptest.Write(t, dir, to, string(text))
+			taptest.WriteFile(t, dir, to, string(text))
 			continue
 		}
-		taptest.Write(t, dir, to, taptest.Pack(t, ".gz", string(text)))
+		taptest.WriteFile(t, dir, to, taptest.Compress(t, ".gz", string(text)))
 		changeFiles(t, dir, "remove "+from)
 	}
 }
@@ -67,11 +67,11 @@ func TestRotatedFilesAreReadOnce(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			if strings.Contains(tc.name, "any name") && platform.Birth(dir) == 0 {
+			if strings.Contains(tc.name, "any name") && platform.BirthTime(dir) == 0 {
 				t.Skip("the file system does not tell when a file was made")
 			}
 			rotateLogs(t, dir, "write app.log 1/2/;write app.log.1;write job-1 ok/")
-			r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+			r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 			if tc.killed > 0 {
 				r.run(tc.killed, true)
 			} else {
@@ -92,7 +92,7 @@ func TestRotatedFilesAreReadOnce(t *testing.T) {
 func TestLogIsReadOnceThroughItsRotations(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+	r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 	for _, step := range [][2]string{
 		{"write log 1/", "1"},
 		{"append log 2/;rename log log.1;write log 3/", "3 2"},
@@ -109,7 +109,7 @@ func TestLogIsReadOnceThroughItsRotations(t *testing.T) {
 func TestPassWaitsForTheTruncation(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		r := &runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+		r := &runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 		rotateLogs(t, dir, "write app.log 1/")
 		r.run(-1, false)
 		rotateLogs(t, dir, "append app.log 2/;copy app.log app.log.1")

@@ -25,7 +25,7 @@ func lineIn(ctx context.Context, c text.Config, v *view, path string, offset int
 		return 0
 	}
 	defer in.Close()
-	line, buf := int64(1), make([]byte, min(offset, text.BlockMax))
+	line, buf := int64(1), make([]byte, min(offset, text.DefaultMaxBlockBytes))
 	for ; offset > 0; offset -= int64(len(buf)) {
 		buf = buf[:min(offset, int64(len(buf)))]
 		if _, err := io.ReadFull(in, buf); err != nil || ctx.Err() != nil {
@@ -36,39 +36,39 @@ func lineIn(ctx context.Context, c text.Config, v *view, path string, offset int
 	return line
 }
 
-// File refuses the later ranges of an object, where At has another offset than the place.
-func (s *files) File(n int) (string, bool) {
-	path, offset := s.At()
+// FileOfNext refuses the later ranges of an object, where At has another offset than the place.
+func (s *files) FileOfNext(n int) (string, bool) {
+	path, offset := s.Location()
 	return path, offset == s.place.offset && (len(s.ends) == 0 || offset+int64(n) <= s.ends[0])
 }
 
-func (s *files) Line(ctx context.Context, offset int64) int64 {
-	path, _ := s.At()
+func (s *files) LineAt(ctx context.Context, offset int64) int64 {
+	path, _ := s.Location()
 	if _, err := statRegular(path); s.view == nil && err != nil {
 		return 0
 	}
 	return lineIn(ctx, s.tap.cfg, s.view, path, offset)
 }
 
-// File refuses the later ranges: each would have to count all that is before it.
-func (s *ranged) File(int) (string, bool) { return s.in.Name(), s.first == 0 }
+// FileOfNext refuses the later ranges: each would have to count all that is before it.
+func (s *ranged) FileOfNext(int) (string, bool) { return s.in.Name(), s.first == 0 }
 
-func (s *ranged) Line(ctx context.Context, offset int64) int64 {
+func (s *ranged) LineAt(ctx context.Context, offset int64) int64 {
 	if s.in.rows() != nil {
 		return lineIn(ctx, s.cfg, nil, s.in.Name(), offset)
 	}
 	return lineAt(ctx, nil, s.in.Name(), s.in.info, offset)
 }
 
-// File returns the name that the file had when it was opened.
-func (s *follower) File(int) (string, bool) {
+// FileOfNext returns the name that the file had when it was opened.
+func (s *follower) FileOfNext(int) (string, bool) {
 	if in := cmp.Or(s.in, s.last); in != nil {
 		return in.Name(), true
 	}
 	return "", false
 }
 
-func (s *follower) Line(ctx context.Context, offset int64) int64 {
+func (s *follower) LineAt(ctx context.Context, offset int64) int64 {
 	in := cmp.Or(s.in, s.last)
 	return lineAt(ctx, nil, in.Name(), in.info, offset)
 }

@@ -58,17 +58,17 @@ func placedFiles(t *testing.T) string {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	dir = taptest.Must(os.Getwd())
-	taptest.Write(t, dir, "a", strings.TrimSuffix(placed("a", 1, 3000), "\n"))
-	taptest.Write(t, dir, "b", "")
-	taptest.Write(t, dir, "c.gz", taptest.Pack(t, ".gz", placed("c.gz", 1, 3000)))
-	taptest.Write(t, dir, "d", placed("d", 1, 2))
-	taptest.Write(t, dir, "e", placed("e", 1, 2000))
+	taptest.WriteFile(t, dir, "a", strings.TrimSuffix(placed("a", 1, 3000), "\n"))
+	taptest.WriteFile(t, dir, "b", "")
+	taptest.WriteFile(t, dir, "c.gz", taptest.Compress(t, ".gz", placed("c.gz", 1, 3000)))
+	taptest.WriteFile(t, dir, "d", placed("d", 1, 2))
+	taptest.WriteFile(t, dir, "e", placed("e", 1, 2000))
 	return dir
 }
 
 func TestNumbersFromAnyMark(t *testing.T) {
 	dir := placedFiles(t)
-	tp := taptest.Must(Glob([]string{dir + "/*"}, text.Config{Block: true, Numbered: true, Origin: &text.Origin{}}))
+	tp := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Block: true, Numbered: true, Origin: &text.Origin{}}))
 	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).Beyond(nil)} {
 		marks, without := numbered(t, taptest.Must(taptest.Open(t, tp, nil)), -1)
 		for i := range len(marks) - 1 {
@@ -82,12 +82,12 @@ func TestNumbersFromAnyMark(t *testing.T) {
 
 func TestNumbersOfAppendedLines(t *testing.T) {
 	dir := placedFiles(t)
-	tp := taptest.Must(Glob([]string{dir + "/[de]"}, text.Config{Block: true, Numbered: true})).(stream.RereadTap)
+	tp := taptest.Must(NewGlobTap([]string{dir + "/[de]"}, text.Config{Block: true, Numbered: true})).(stream.RereadTap)
 	r := taptest.Must(taptest.Open(t, tp.Beyond(nil), nil))
 	marks, _ := numbered(t, r, -1)
 	ledger := taptest.Must(r.(stream.LedgerReader).Ledger(t.Context(), marks[len(marks)-1], true))
-	taptest.Write(t, dir, "d", placed("d", 1, 5))
-	taptest.Write(t, dir, "e", placed("e", 1, 2001))
+	taptest.WriteFile(t, dir, "d", placed("d", 1, 5))
+	taptest.WriteFile(t, dir, "e", placed("e", 1, 2001))
 	if marks, without := numbered(t, taptest.Must(taptest.Open(t, tp.Beyond(ledger), nil)), -1); len(marks) != 2 || without > 0 {
 		t.Errorf("%d records, %d without a number; want one of each file", len(marks), without)
 	}
@@ -96,11 +96,11 @@ func TestNumbersOfAppendedLines(t *testing.T) {
 // A run that began without numbers keeps its blocks. Those with lines of two files have no number.
 func TestNumbersKeepTheCuts(t *testing.T) {
 	patterns := []string{placedFiles(t) + "/*"}
-	_, want, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(Glob(patterns, text.Config{Block: true})), nil)))
+	_, want, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(NewGlobTap(patterns, text.Config{Block: true})), nil)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, without := numbered(t, taptest.Must(taptest.Open(t, taptest.Must(Glob(patterns, text.Config{Block: true, Numbered: true, Workers: 1})), want[0])), -1)
+	got, without := numbered(t, taptest.Must(taptest.Open(t, taptest.Must(NewGlobTap(patterns, text.Config{Block: true, Numbered: true, Workers: 1})), want[0])), -1)
 	if fmt.Sprint(got) != fmt.Sprint(want[1:]) || without != 2 {
 		t.Errorf("%d records, %d without a number; want %d and 2, at the same positions", len(got), without, len(want)-1)
 	}
@@ -113,8 +113,8 @@ func TestNumbersOfOtherTaps(t *testing.T) {
 		_, err := stdout.WriteString(content)
 		return err
 	}
-	follow := taptest.Must(Follow(dir+"/e", text.Config{Numbered: true}))
-	ranges := taptest.Must(File(dir+"/e", text.Config{Block: true, Numbered: true, Shared: true})).(*rangesTap)
+	follow := taptest.Must(NewFollowTap(dir+"/e", text.Config{Numbered: true}))
+	ranges := taptest.Must(NewFileTap(dir+"/e", text.Config{Block: true, Numbered: true, Shared: true})).(*rangesTap)
 	ranges.each = 6 << 10
 	parts := taptest.Must(ranges.Partitions(t.Context()))
 	for name, tc := range map[string]struct {
@@ -124,7 +124,7 @@ func TestNumbersOfOtherTaps(t *testing.T) {
 	}{
 		"stdin":       {openStdin(t, strings.NewReader(content), cfg), -1, true},
 		"program":     {taptest.Must(taptest.Open(t, taptest.Must(program.NewTap("p", prints, cfg)), nil)), -1, true},
-		"follow":      {taptest.Must(taptest.Open(t, follow, taptest.AfterRecords(t, follow, 700))), 1300, true},
+		"follow":      {taptest.Must(taptest.Open(t, follow, taptest.PositionAfter(t, follow, 700))), 1300, true},
 		"first range": {taptest.Must(ranges.Open(t.Context(), parts[0], nil)), -1, true},
 		"later range": {taptest.Must(ranges.Open(t.Context(), parts[1], nil)), -1, false},
 	} {

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
 	"weir/internal/base/wait"
+	"weir/internal/connector/fileseries"
 	"weir/internal/connector/text"
 	"weir/stream"
 )
@@ -66,31 +66,31 @@ const (
 	deniedFor = time.Minute
 )
 
-// Objects is Glob for the objects of a store. If cfg.Shared, they are up to 64 partitions, and a large object that is neither compressed
+// NewObjectsTap is Glob for the objects of a store. If cfg.Shared, they are up to 64 partitions, and a large object that is neither compressed
 // nor CSV is read in ranges. Else they are one partition of this node, in the order of a glob. A watched object is read as soon as it is
 // listed, since it is complete by then.
-func Objects(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
-	made, err := Glob(patterns, cfg)
+func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
+	made, err := NewGlobTap(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
 	t := made.(*filesTap)
-	t.objects = &objects{store: store, output: series.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
+	t.objects = &objects{store: store, output: fileseries.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
 	return objectsTap{beyond{filesTap: t}}, nil
 }
 
-// OrderedObjects is Objects with one partition even if cfg.Shared. Then one node at a time reads it, and another can take it over.
-func OrderedObjects(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
-	t, err := Objects(store, patterns, cfg)
+// NewOrderedObjectsTap is Objects with one partition even if cfg.Shared. Then one node at a time reads it, and another can take it over.
+func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
+	t, err := NewObjectsTap(store, patterns, cfg)
 	if err == nil {
 		t.(objectsTap).objects.ordered.Store(true)
 	}
 	return t, err
 }
 
-// Versions returns the version of each object that Objects would read now, by path.
-func Versions(ctx context.Context, store Store, patterns []string, cfg text.Config) (map[string]string, error) {
-	t, err := Objects(store, patterns, cfg)
+// ObjectVersions returns the version of each object that Objects would read now, by path.
+func ObjectVersions(ctx context.Context, store Store, patterns []string, cfg text.Config) (map[string]string, error) {
+	t, err := NewObjectsTap(store, patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -267,7 +267,7 @@ func (t objectsTap) pin(l *listing, all map[string]matched) {
 
 // rangeBytes returns the size of the ranges in which an object is read.
 func (t objectsTap) rangeBytes(m matched) int64 {
-	if t.apart() && text.Divisible(t.cfg) && text.Packing(m.Path) == "" {
+	if t.apart() && text.CanStartAtAnyLine(t.cfg) && text.CompressionByName(m.Path) == "" {
 		return t.objects.each
 	}
 	return max(m.Size, 1)
@@ -283,7 +283,7 @@ type matched struct {
 func (t objectsTap) match(ctx context.Context, l *listing, warn bool) (map[string]matched, error) {
 	all := make(map[string]matched)
 	for i, pattern := range t.patterns {
-		words, _ := glob.Words(pattern) // it was checked
+		words, _ := glob.ExpandBraces(pattern) // it was checked
 		var absent []string
 		some := false
 		for k, word := range words {
@@ -291,7 +291,7 @@ func (t objectsTap) match(ctx context.Context, l *listing, warn bool) (map[strin
 			if err != nil {
 				return nil, err
 			}
-			if content, plain := glob.Prefix(word); plain && len(named) == 0 {
+			if content, plain := glob.LiteralPrefix(word); plain && len(named) == 0 {
 				absent = append(absent, content)
 			}
 			for _, o := range named {
@@ -315,8 +315,8 @@ func (t objectsTap) match(ctx context.Context, l *listing, warn bool) (map[strin
 
 // find returns the objects that a word names, and at most one above objectsMax. If it names none, a key that is itself called a[1] matches.
 func (s *objects) find(ctx context.Context, word string) (named []Object, err error) {
-	prefix, plain := glob.Prefix(word)
-	matches, deep := glob.Keys(word)
+	prefix, plain := glob.LiteralPrefix(word)
+	matches, deep := glob.KeyMatcher(word)
 	var asWritten []Object
 	err = s.store.List(ctx, prefix, deep, func(o Object) bool {
 		switch {

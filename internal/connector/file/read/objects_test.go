@@ -84,7 +84,7 @@ func (s *shop) tap(cfg text.Config, patterns ...string) objectsTap {
 	for i := range patterns {
 		patterns[i] = "s3://b/" + patterns[i]
 	}
-	return taptest.Must(Objects(s, patterns, cfg)).(objectsTap)
+	return taptest.Must(NewObjectsTap(s, patterns, cfg)).(objectsTap)
 }
 
 // haul is what a reader gave until its first error.
@@ -340,7 +340,7 @@ func TestOrderedObjectsKeepTheFormOfTheLog(t *testing.T) {
 		"it was divided":              {[]string{"s3://b/*#7"}, false, 3},
 		"an older node reads too":     {nil, true, 3},
 	} {
-		tap := taptest.Must(OrderedObjects(s, []string{"s3://b/*"}, text.Config{Shared: true})).(objectsTap)
+		tap := taptest.Must(NewOrderedObjectsTap(s, []string{"s3://b/*"}, text.Config{Shared: true})).(objectsTap)
 		tap.Conform(tc.logged, tc.older)
 		if got := taptest.Must(tap.Partitions(t.Context())); len(got) != tc.partitions || !tap.Shared() {
 			t.Errorf("%s: partitions %q, shared %v", name, got, tap.Shared())

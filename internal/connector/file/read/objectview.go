@@ -84,7 +84,7 @@ func (v *view) expect(next []task) {
 	}
 }
 
-func (v *view) open(path string) (_ text.Opened, err error) {
+func (v *view) open(path string) (_ text.InputFile, err error) {
 	var o *objectFile
 	if f := v.early[path]; f != nil {
 		if err := wait.For(v.ctx, f.done); err != nil {
@@ -127,7 +127,7 @@ func (v *view) load(ctx context.Context, p *part) (*objectFile, error) {
 	switch {
 	case text.IsParquet(whole):
 		return &objectFile{view: v, part: p, start: p.first, groups: true, short: true}, nil
-	case text.PackingOf(whole, p.Path) == "" && text.WithDocuments(whole, nil, v.cfg) == nil && text.RefuseFormat(whole) == nil:
+	case text.DetectCompression(whole, p.Path) == "" && text.WithJSONConversion(whole, nil, v.cfg) == nil && text.RejectUnsupportedFormat(whole) == nil:
 		return v.loadHead(ctx, p, headBytes)
 	case p.first == 0:
 		return whole, nil
@@ -231,15 +231,15 @@ func (o *objectFile) fault(op string, err error) error {
 	case errors.Is(err, ErrReplaced) && o.ranged() && !o.view.cfg.Watch: // other partitions may be done with the old version
 		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
 	case errors.Is(err, ErrReplaced):
-		err = text.Reset("it was replaced since it was listed")
+		err = text.ResetErrorf("it was replaced since it was listed")
 	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
-		err = text.Reset("it was removed, and its rest is lost")
+		err = text.ResetErrorf("it was removed, and its rest is lost")
 	case errors.Is(err, fs.ErrNotExist) && op == "read":
 		err = errors.New("it was removed before all of it was read")
 	case errors.Is(err, fs.ErrPermission):
 		o.view.denied.Store(o.Path, denial{o.Version, err, time.Now().Add(deniedFor)})
 		if op == "read" && o.view.cfg.Watch {
-			err = text.Reset("its rest is left for later: %v", err)
+			err = text.ResetErrorf("its rest is left for later: %v", err)
 		}
 	}
 	return &fs.PathError{Op: op, Path: o.Path, Err: err}
@@ -298,8 +298,8 @@ func (o *objectFile) Name() string { return o.Path }
 func (o *objectFile) Stat() (fs.FileInfo, error) { return partInfo{o.part}, nil }
 
 // readRest completes the body with what an object has beyond its listed size.
-func (r *eachFile) readRest(f text.Opened) error {
-	most := text.RecordMax(r.tap.cfg)
+func (r *eachFile) readRest(f text.InputFile) error {
+	most := text.MaxRecordBytes(r.tap.cfg)
 	rest, err := io.ReadAll(io.LimitReader(f, int64(most+1-len(r.body))))
 	r.body = append(r.body, rest...)
 	if err == nil && len(r.body) > most {

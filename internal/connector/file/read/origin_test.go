@@ -32,8 +32,8 @@ func origins(t *testing.T, r stream.Reader, n int) (got []string, at stream.Posi
 
 func TestOriginOfFiles(t *testing.T) {
 	dir := t.TempDir()
-	a, b := taptest.Write(t, dir, "a.txt", "one\ntwo\n\nfour\n"), taptest.Write(t, dir, "b.txt", "five\nsix\n")
-	packed := taptest.Write(t, dir, "c.gz", taptest.Pack(t, ".gz", "seven\neight\n"))
+	a, b := taptest.WriteFile(t, dir, "a.txt", "one\ntwo\n\nfour\n"), taptest.WriteFile(t, dir, "b.txt", "five\nsix\n")
+	packed := taptest.WriteFile(t, dir, "c.gz", taptest.Compress(t, ".gz", "seven\neight\n"))
 	cfg := text.Config{Origin: &text.Origin{Host: "h"}}
 	blocks := cfg
 	blocks.Block = true
@@ -41,12 +41,12 @@ func TestOriginOfFiles(t *testing.T) {
 		tap  func() (stream.Tap, error)
 		want string // names, and where the records begin
 	}{
-		"file":   {func() (stream.Tap, error) { return File(a, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9"},
-		"packed": {func() (stream.Tap, error) { return File(packed, cfg) }, "c.gz:0 c.gz:6"},
-		"block":  {func() (stream.Tap, error) { return File(a, blocks) }, "a.txt:0"},
-		"glob":   {func() (stream.Tap, error) { return Glob([]string{dir + "/*.txt"}, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9 b.txt:0 b.txt:5"},
-		"shared": {func() (stream.Tap, error) { c := cfg; c.Shared = true; return File(b, c) }, "b.txt:0 b.txt:5"},
-		"follow": {func() (stream.Tap, error) { return Follow(b, cfg) }, "b.txt:0 b.txt:5"},
+		"file":   {func() (stream.Tap, error) { return NewFileTap(a, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9"},
+		"packed": {func() (stream.Tap, error) { return NewFileTap(packed, cfg) }, "c.gz:0 c.gz:6"},
+		"block":  {func() (stream.Tap, error) { return NewFileTap(a, blocks) }, "a.txt:0"},
+		"glob":   {func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*.txt"}, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9 b.txt:0 b.txt:5"},
+		"shared": {func() (stream.Tap, error) { c := cfg; c.Shared = true; return NewFileTap(b, c) }, "b.txt:0 b.txt:5"},
+		"follow": {func() (stream.Tap, error) { return NewFollowTap(b, cfg) }, "b.txt:0 b.txt:5"},
 		"put": {func() (stream.Tap, error) {
 			return text.Stdin(strings.NewReader("x\ny"), text.Config{Origin: &text.Origin{Host: "h", Path: dir + "/p"}})
 		}, "p:0 p:2"},

@@ -24,7 +24,7 @@ func IsParquet(path string) bool {
 }
 
 // rowsOf returns nil for a file that is not Parquet.
-func rowsOf(f text.Opened, c text.Config) *parquet.Reader {
+func rowsOf(f text.InputFile, c text.Config) *parquet.Reader {
 	o, isObject := f.(*objectFile)
 	if !(isObject && o.groups) && !text.IsParquet(f) {
 		return nil
@@ -37,7 +37,7 @@ func rowsOf(f text.Opened, c text.Config) *parquet.Reader {
 		in.End = o.end
 	} else if info, err := f.Stat(); err == nil { // Else openFile fails.
 		in.Size = info.Size()
-		in.First, in.End = text.Groups(c)
+		in.First, in.End = text.RowGroupRange(c)
 		in.Pruning = text.ReadColumns(c)
 	}
 	return parquet.NewReader(in)
@@ -48,20 +48,20 @@ func (in *input) rows() *parquet.Reader {
 	if in == nil || in.packed == nil {
 		return nil
 	}
-	rows, _ := in.packed.Lines().(*parquet.Reader)
+	rows, _ := in.packed.Converter().(*parquet.Reader)
 	return rows
 }
 
 // groupOf returns the row group from which a reader gets to an offset, and to the text that its checksum covers.
-func (in *input) groupOf(offset int64) parquet.Start {
+func (in *input) groupOf(offset int64) parquet.RowPosition {
 	if rows := in.rows(); rows != nil {
-		return rows.StartOf(sumFrom(offset, 0))
+		return rows.RowGroupStart(sumFrom(offset, 0))
 	}
-	return parquet.Start{}
+	return parquet.RowPosition{}
 }
 
 // discard drops the decoded text before an offset, and returns how much there was. It skips the row groups before a known one.
-func (in *input) discard(offset int64, group parquet.Start) (int64, error) {
+func (in *input) discard(offset int64, group parquet.RowPosition) (int64, error) {
 	skipped := int64(0)
 	if rows := in.rows(); rows != nil && group.Offset <= offset {
 		skipped = rows.Resume(group)

@@ -21,7 +21,7 @@ func table(t *testing.T) (file []byte, lines []string) {
 	e := parquet.NewEncoding([]connector.Column{{Name: "n", Type: "bigint"}, {Name: "s", Type: "text"}})
 	var groups []*io.SectionReader
 	for range 8 {
-		rows := e.NewRows()
+		rows := e.NewRowBuffer()
 		for range 5 {
 			line := fmt.Sprintf(`{"n":%d,"s":"%s"}`, 100+len(lines), strings.Repeat("x", 2000))
 			if err := rows.Add([]byte(line)); err != nil {
@@ -47,12 +47,12 @@ func tableTaps(t *testing.T, file []byte, cfg text.Config) map[string]stream.Rer
 	}
 	s := &shop{texts: map[string]string{"t": string(file)}}
 	taps := map[string]stream.RereadTap{
-		"file":   taptest.Must(File(path, cfg)).(*filesTap),
-		"glob":   taptest.Must(Glob([]string{path + "*"}, cfg)).(*filesTap),
+		"file":   taptest.Must(NewFileTap(path, cfg)).(*filesTap),
+		"glob":   taptest.Must(NewGlobTap([]string{path + "*"}, cfg)).(*filesTap),
 		"object": s.tap(cfg, "t"),
 	}
 	cfg.Shared = true
-	if ranges, ok := taptest.Must(File(path, cfg)).(*rangesTap); ok {
+	if ranges, ok := taptest.Must(NewFileTap(path, cfg)).(*rangesTap); ok {
 		ranges.each = 400
 		taps["shared file"] = ranges
 	}

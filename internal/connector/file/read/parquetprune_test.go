@@ -9,11 +9,11 @@ import (
 	"strings"
 	"testing"
 
-	pruning "weir/internal/base/prune"
 	"weir/internal/connector"
 	"weir/internal/connector/parquet"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
+	pruning "weir/internal/fieldprune"
 )
 
 func wholeRow(n int) string {
@@ -25,7 +25,7 @@ func longTable(t *testing.T, count int) []byte {
 	e := parquet.NewEncoding([]connector.Column{{Name: "list", Type: "bigint[]"}, {Name: "n", Type: "bigint"}})
 	var groups []*io.SectionReader
 	for first := 0; first < count; first += count / 3 {
-		rows := e.NewRows()
+		rows := e.NewRowBuffer()
 		for i := range count / 3 {
 			if err := rows.Add([]byte(wholeRow(first + i))); err != nil {
 				t.Fatal(err)
@@ -62,7 +62,7 @@ func TestPrunedParquetIsReadAgainAlike(t *testing.T) {
 		n, pruned := 0, 0
 		for i, body := range all.bodies {
 			lines := strings.Split(body, "\n")
-			mayLack := all.headers[i][pruning.Header] != "" && len(lines) <= pruning.LinesMax
+			mayLack := all.headers[i][pruning.Header] != "" && len(lines) <= pruning.MaxNumberedLines
 			for _, line := range lines {
 				if mayLack && line == fmt.Sprintf(`{"n":%d}`, n) {
 					pruned++

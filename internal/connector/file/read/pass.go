@@ -219,17 +219,17 @@ func (p *pass) resume(ctx context.Context, from place) error {
 	}
 	switch {
 	case was.left >= 0 && was.left != left, from.digests.left != p.digests.left:
-		return text.Reset("files behind %s were changed or removed since they were listed", from.file())
+		return text.ResetErrorf("files behind %s were changed or removed since they were listed", from.file())
 	case from.offset == 0:
 		return nil
 	case within < 0:
-		return text.Reset("%s is gone or was read to its end", from.file())
+		return text.ResetErrorf("%s is gone or was read to its end", from.file())
 	}
 	t := &p.todo[within]
 	at := point{from.offset, from.sum, was.all, from.ahead}
 	if t.regular && (was.left < 0 || t.changed > from.listed) {
 		if was.left > 0 {
-			return text.Reset("%s was changed since the files were listed", t.path)
+			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
 		had, err := readKnown(ctx, p.tap.cfg, p.view, t.path, entry{size: from.offset, sum: was.all})
 		if err != nil {
@@ -237,7 +237,7 @@ func (p *pass) resume(ctx context.Context, from place) error {
 		}
 		at.all = had.end.all
 		if had.behind().offset != from.offset || was.left == 0 && was.all != at.all {
-			return text.Reset("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
+			return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
 		}
 	}
 	if within == 0 {
@@ -271,8 +271,8 @@ func (t task) count(in *stream.Input) {
 	}
 }
 
-// Counted returns the files that this reader has counted, and that one which resumes at a position counts again.
-func (p *pass) Counted(at stream.Position) (in stream.Input) {
+// CountedFiles returns the files that this reader has counted, and that one which resumes at a position counts again.
+func (p *pass) CountedFiles(at stream.Position) (in stream.Input) {
 	acked, _ := parseMark(at) // without a position no file is before it
 	for _, t := range p.todo {
 		if t.begun && t.name >= acked.name {

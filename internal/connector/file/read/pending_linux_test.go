@@ -24,7 +24,7 @@ func TestBlocksOfANamedPipe(t *testing.T) {
 	}
 	w := taptest.Must(os.OpenFile(path, os.O_RDWR, 0))
 	defer w.Close()
-	tp := taptest.Must(File(path, text.Config{Block: true, Workers: 2}))
+	tp := taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 2}))
 	r := taptest.Must(taptest.Open(t, tp, nil))
 	_, _ = w.WriteString("a\nb\nc")
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // only a failure takes that long
@@ -33,7 +33,7 @@ func TestBlocksOfANamedPipe(t *testing.T) {
 	if err != nil || string(out.Body) != "a\nb" {
 		t.Fatalf("%q, %v", out.Body, err)
 	}
-	if err := os.Rename(taptest.Write(t, dir, "file", "a\nb\nc\n"), path); err != nil {
+	if err := os.Rename(taptest.WriteFile(t, dir, "file", "a\nb\nc\n"), path); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := taptest.Open(t, tp, at); !errors.Is(err, stream.ErrReset) {
@@ -48,14 +48,14 @@ func TestBlocksBeforeDamage(t *testing.T) {
 	for i := range 3000 {
 		rows.WriteString(strings.Repeat("x", i%7) + ",\"two\nlines\"\n")
 	}
-	packed := taptest.Pack(t, "f.gz", "a,b\n"+rows.String())
+	packed := taptest.Compress(t, "f.gz", "a,b\n"+rows.String())
 	for cut := 1; cut < 60; cut += 7 {
-		path := taptest.Write(t, dir, "f.gz", packed[:len(packed)-cut])
+		path := taptest.WriteFile(t, dir, "f.gz", packed[:len(packed)-cut])
 		for _, csv := range []bool{false, true} {
-			want, _, _ := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{CSV: csv})), nil)))
-			got, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{CSV: csv, Block: true})), nil)))
-			if _, damaged := errors.AsType[*text.DamagedError](err); !damaged || len(want) == 0 || string(taptest.Joined(got)) != string(taptest.Joined(want)) {
-				t.Fatalf("%d bytes short, CSV %t: %d bytes and %v, want %d", cut, csv, len(taptest.Joined(got)), err, len(taptest.Joined(want)))
+			want, _, _ := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(NewFileTap(path, text.Config{CSV: csv})), nil)))
+			got, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(NewFileTap(path, text.Config{CSV: csv, Block: true})), nil)))
+			if _, damaged := errors.AsType[*text.DamagedError](err); !damaged || len(want) == 0 || string(taptest.JoinLines(got)) != string(taptest.JoinLines(want)) {
+				t.Fatalf("%d bytes short, CSV %t: %d bytes and %v, want %d", cut, csv, len(taptest.JoinLines(got)), err, len(taptest.JoinLines(want)))
 			}
 		}
 	}

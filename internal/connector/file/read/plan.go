@@ -7,39 +7,39 @@ import (
 )
 
 // BlockMax is the most bytes of a block, where that may be above the limit of records; else 0.
-func (t *filesTap) BlockMax() int { return text.Largest(t.cfg) }
+func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
 
 // rule returns how the tap cuts before a generation has planned the size of its blocks.
-func (t *filesTap) rule() text.Rule {
-	r := text.NewRule(t.cfg, text.CutBlock)
-	if r.Cut == text.CutBlock {
-		r.Cut = text.CutPlanned
+func (t *filesTap) rule() text.FramingRule {
+	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	if r.Cut == text.FrameGrowingBlocks {
+		r.Cut = text.FramePlannedBlocks
 	}
 	return r
 }
 
 // ruleAt returns the rule by which files are cut from a place on. If the generation has none yet, it chooses one and notes it in the place.
-func (t *filesTap) ruleAt(src *files, from *place) (text.Rule, error) {
+func (t *filesTap) ruleAt(src *files, from *place) (text.FramingRule, error) {
 	more := t.hashed(from.how)
-	r, _ := t.rule().Kept(from.how, more...) // placeOf has checked that
-	if r.BodyMax() > r.RecordMax && t.cfg.BlockMax == 0 {
-		return r, text.Reset("its blocks were larger than the roles downstream take now")
+	r, _ := t.rule().FindByHash(from.how, more...) // placeOf has checked that
+	if r.MaxBodyBytes() > r.RecordMax && t.cfg.BlockMax == 0 {
+		return r, text.ResetErrorf("its blocks were larger than the roles downstream take now")
 	}
-	if r.Cut != text.CutPlanned || r.Block > 0 {
+	if r.Cut != text.FramePlannedBlocks || r.Block > 0 {
 		return r, nil
 	}
 	if t.cfg.Workers > 0 {
-		r.Block = text.Plan(t.cfg, src.unread)
+		r.Block = text.PlanBlockBytes(t.cfg, src.unread)
 	}
 	switch info, err := statRegular(t.path); {
 	case info != nil && err != nil: // a named pipe: its writer may rest, and nothing of it is read again
-		r.Cut, r.Block = text.CutRead, 0
+		r.Cut, r.Block = text.FrameAvailableLines, 0
 	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
-		r.Cut = text.CutApart
-	case r.Block <= text.BlockMin:
-		r.Cut, r.Block = text.CutBlock, 0 // the same cuts, under the name that each release knows
+		r.Cut = text.FramePlannedPerFile
+	case r.Block <= text.MinBlockBytes:
+		r.Cut, r.Block = text.FrameGrowingBlocks, 0 // the same cuts, under the name that each release knows
 	}
-	from.how = r.How(more...)
+	from.how = r.Hash(more...)
 	return r, nil
 }
 
@@ -55,9 +55,9 @@ func (s *files) unread(enough int64) (size int64) {
 	return size
 }
 
-// Size returns the bytes of the files that patterns match, or, without patterns, of the file at path. It returns 0 if that is not known,
+// InputSize returns the bytes of the files that patterns match, or, without patterns, of the file at path. It returns 0 if that is not known,
 // as for compressed files. Only the first file is opened to see whether they are Parquet.
-func Size(path string, patterns []string) (sum int64) {
+func InputSize(path string, patterns []string) (sum int64) {
 	paths := []string{path}
 	if len(patterns) > 0 {
 		ms, _ := expand(patterns) // the tap says what is wrong
@@ -71,7 +71,7 @@ func Size(path string, patterns []string) (sum int64) {
 		if err == nil && info.IsDir() {
 			continue
 		}
-		if err != nil || !info.Mode().IsRegular() || text.Packing(path) != "" || path == paths[0] && IsParquet(path) {
+		if err != nil || !info.Mode().IsRegular() || text.CompressionByName(path) != "" || path == paths[0] && IsParquet(path) {
 			return 0
 		}
 		sum += info.Size()
@@ -84,7 +84,7 @@ func (t *filesTap) hashed(how uint32) []any {
 	if t.cfg.CSV {
 		return []any{t.reading(how)}
 	}
-	return text.Hashed(t.cfg)
+	return text.HashedSettings(t.cfg)
 }
 
 // legacyReading is what the first releases hashed into a position. They read some rows differently, so they cut other blocks.
@@ -92,7 +92,7 @@ const legacyReading = "csv"
 
 // reading returns what is hashed into the positions of a generation that has the hash how, or of a new one.
 func (t *filesTap) reading(how uint32) string {
-	if _, old := t.rule().Kept(how, legacyReading); old && t.cfg.Dialect == nil {
+	if _, old := t.rule().FindByHash(how, legacyReading); old && t.cfg.Dialect == nil {
 		return legacyReading
 	}
 	return text.Dialect(t.cfg).String()

@@ -29,22 +29,22 @@ func sizes(t *testing.T, r stream.Reader) (kib []int, marks []stream.Position) {
 // A reader with other workers, of a file that has grown, cuts as the first one did.
 func TestPlannedBlocksAreRepeatable(t *testing.T) {
 	dir := t.TempDir()
-	path := taptest.Write(t, dir, "f", taptest.Kilobytes(2048))
+	path := taptest.WriteFile(t, dir, "f", taptest.KilobyteLines(2048))
 	want := slices.Concat([]int{4, 12, 48}, slices.Repeat([]int{128}, 15), []int{64})
 	for _, ledgers := range []bool{false, true} {
 		tap := func(cfg text.Config) stream.Tap {
-			if tp := taptest.Must(File(path, cfg)); !ledgers {
+			if tp := taptest.Must(NewFileTap(path, cfg)); !ledgers {
 				return tp
 			} else {
 				return tp.(stream.RereadTap).Beyond(nil)
 			}
 		}
-		taptest.Write(t, dir, "f", taptest.Kilobytes(2048))
+		taptest.WriteFile(t, dir, "f", taptest.KilobyteLines(2048))
 		got, marks := sizes(t, taptest.Must(taptest.Open(t, tap(text.Config{Block: true, Workers: 1}), nil)))
 		if !slices.Equal(got, want) {
 			t.Fatalf("blocks of %v KiB, want %v", got, want)
 		}
-		taptest.Write(t, dir, "f", taptest.Kilobytes(2048+64))
+		taptest.WriteFile(t, dir, "f", taptest.KilobyteLines(2048+64))
 		grown := append(slices.Clone(want[:len(want)-1]), 128)
 		for _, other := range []text.Config{{Block: true}, {Block: true, Workers: 9, Numbered: true}} {
 			if got, _ := sizes(t, taptest.Must(taptest.Open(t, tap(other), marks[1]))); !slices.Equal(got, grown[2:]) {
@@ -61,12 +61,12 @@ func TestPlannedBlocksAreRepeatable(t *testing.T) {
 // The position is the one that release f705d50 has behind the first block of this file.
 func TestRunOfAReleaseKeepsItsBlocks(t *testing.T) {
 	first := taptest.Must(hex.DecodeString("0377dd038b8610da4900000000dc5cd36a802080200080800400"))
-	path := taptest.Write(t, t.TempDir(), "f", taptest.Kilobytes(1024))
+	path := taptest.WriteFile(t, t.TempDir(), "f", taptest.KilobyteLines(1024))
 	var want []int
 	for before := 0; before < 1024; before += want[len(want)-1] {
 		want = append(want, min(max(4, (before+63)/64), 1024-before))
 	}
-	tp := taptest.Must(File(path, text.Config{Block: true, Workers: 1, BlockMax: text.BlockBytesMax, Numbered: true}))
+	tp := taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 1, BlockMax: text.MaxPlannedBlockBytes, Numbered: true}))
 	for _, tp := range []stream.Tap{tp, tp.(stream.RereadTap).Beyond(nil)} {
 		if got, _ := sizes(t, taptest.Must(taptest.Open(t, tp, first))); !slices.Equal(got, want[1:]) {
 			t.Errorf("%T: blocks of %v KiB, want %v", tp, got, want[1:])
@@ -80,13 +80,13 @@ func TestRunOfAReleaseKeepsItsBlocks(t *testing.T) {
 
 func TestLargeBlocks(t *testing.T) {
 	const lines = 33 << 10
-	cfg := text.Config{Block: true, Workers: 1, BlockMax: text.BlockBytesMax}
-	path := taptest.Write(t, t.TempDir(), "f", taptest.Kilobytes(lines))
-	got, marks := sizes(t, taptest.Must(taptest.Open(t, taptest.Must(File(path, cfg)), nil)))
+	cfg := text.Config{Block: true, Workers: 1, BlockMax: text.MaxPlannedBlockBytes}
+	path := taptest.WriteFile(t, t.TempDir(), "f", taptest.KilobyteLines(lines))
+	got, marks := sizes(t, taptest.Must(taptest.Open(t, taptest.Must(NewFileTap(path, cfg)), nil)))
 	if slices.Max(got) != 2048 || len(got) > 22 {
 		t.Errorf("a file has blocks of %v KiB", got)
 	}
-	if _, err := taptest.Open(t, taptest.Must(File(path, text.Config{Block: true, Workers: 1})), marks[3]); !errors.Is(err, stream.ErrReset) {
+	if _, err := taptest.Open(t, taptest.Must(NewFileTap(path, text.Config{Block: true, Workers: 1})), marks[3]); !errors.Is(err, stream.ErrReset) {
 		t.Errorf("where no program takes such blocks any more: %v, want a reset", err)
 	}
 	f := taptest.Must(os.Open(path))
@@ -98,9 +98,9 @@ func TestLargeBlocks(t *testing.T) {
 
 // A block of a pipe has what its writer brings at once, and does not wait for one that rests.
 func TestPlannedBlocksOfAPipe(t *testing.T) {
-	in, w := taptest.Pipe(t)
-	r := openStdin(t, in, text.Config{Block: true, Workers: 1, BlockMax: text.BlockBytesMax})
-	for _, content := range []string{"one\n", taptest.Kilobytes(200), "two\n"} {
+	in, w := taptest.BlockingPipe(t)
+	r := openStdin(t, in, text.Config{Block: true, Workers: 1, BlockMax: text.MaxPlannedBlockBytes})
+	for _, content := range []string{"one\n", taptest.KilobyteLines(200), "two\n"} {
 		done := make(chan struct{})
 		go func() { // ended by the reads below
 			defer close(done)

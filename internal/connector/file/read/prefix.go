@@ -19,7 +19,7 @@ type point struct {
 	sum    sum    // of the last windows, as a position has it
 	all    uint32 // CRC-32C of all
 
-	ahead text.Ahead // of a log of events
+	ahead text.ConsumedAhead // of a log of events
 }
 
 func (p *point) add(b []byte) {
@@ -59,13 +59,13 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 		content = u
 		p.split = splits(c, u)
 	}
-	lines, rows := csv.PlainLines(), false
+	lines, rows := csv.PlainTextFormat(), false
 	if c.CSV || text.DecodesLines(c) {
 		if f := formAt(c, v, path); f != nil { // else the reader of the rows says what is wrong
 			lines, rows = f, true
 		}
 	}
-	buf := make([]byte, min(text.ReadMin, max(limit-first, 0)))
+	buf := make([]byte, min(text.MinReadBytes, max(limit-first, 0)))
 	var open []byte // of CSV or UTF-16: the text behind p.line
 	for err == nil && p.end.offset < limit {
 		if ctx.Err() != nil {
@@ -76,7 +76,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 		whole := bytes.LastIndexByte(buf[:n], '\n') + 1
 		if rows {
 			open = append(open, buf[:n]...)
-			size := lines.WholeRows(open, text.RecordMax(c))
+			size := lines.CompleteRowsLen(open, text.MaxRecordBytes(c))
 			p.line.add(open[:size])
 			open, whole = append(open[:0], open[size:]...), 0
 		}
@@ -90,7 +90,7 @@ func readPrefix(ctx context.Context, c text.Config, v *view, path string, first,
 		p.line = p.end // no LF has to follow
 	}
 	if err == nil {
-		p.next, p.ends, err = lines.NextLineEnd(content)
+		p.next, p.ends, err = lines.ReadLineEnd(content)
 	}
 	p.damaged = c.Watch && stream.ExitCode(err) == 65
 	if p.damaged && p.end.offset < limit {
@@ -120,11 +120,11 @@ func (p prefix) behind() point {
 }
 
 // formAt returns the form of a file of CSV or UTF-16, or nil.
-func formAt(c text.Config, v *view, path string) *csv.Form {
+func formAt(c text.Config, v *view, path string) *csv.FileFormat {
 	in, err := openAny(v, path)
 	if err != nil {
 		return nil
 	}
 	defer in.Close()
-	return text.FormOf(c, in)
+	return text.DetectRowFormat(c, in)
 }

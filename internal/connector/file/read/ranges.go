@@ -27,7 +27,7 @@ const (
 // size when it is first asked for. The last range has no end. So the file must be complete: what is added later is
 // read by one node alone.
 type rangesTap struct {
-	text.Scope
+	text.PartitionScope
 	cfg  text.Config
 	path string
 	each int64 // bytes of a range, at least
@@ -55,18 +55,18 @@ func spans(size, each int64) []span {
 // partition is the range's name.
 func (t *rangesTap) partition(s span) string {
 	if s == (span{0, -1}) {
-		return glob.Text(t.path)
+		return glob.EscapeInvalidUTF8(t.path)
 	}
 	end := ""
 	if s.end >= 0 {
 		end = strconv.FormatInt(s.end, 10)
 	}
-	return fmt.Sprintf("%s[%d-%s)", glob.Text(t.path), s.first, end)
+	return fmt.Sprintf("%s[%d-%s)", glob.EscapeInvalidUTF8(t.path), s.first, end)
 }
 
 // span is the range of that name.
 func (t *rangesTap) span(partition string) (s span, ok bool) {
-	rest, ok := strings.CutPrefix(partition, glob.Text(t.path))
+	rest, ok := strings.CutPrefix(partition, glob.EscapeInvalidUTF8(t.path))
 	if rest == "" {
 		return span{0, -1}, ok
 	}
@@ -103,7 +103,7 @@ func (t *rangesTap) Keep(known []string) []string {
 }
 
 func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	r := text.NewRule(t.cfg, text.CutBlock)
+	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	from, err := resume(r, at)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
@@ -161,7 +161,7 @@ func (s *ranged) firstLine() (int64, error) {
 	if s.first == 0 {
 		return 0, nil
 	}
-	buf := make([]byte, text.ReadMin)
+	buf := make([]byte, text.MinReadBytes)
 	for at := s.first - 1; s.end < 0 || at < s.end; {
 		n, err := s.in.ReadAt(buf, at)
 		if i := bytes.IndexByte(buf[:n], '\n'); i >= 0 {
@@ -200,7 +200,7 @@ func (s *ranged) Read(_ context.Context, p []byte) (int, error) {
 	return 0, err
 }
 
-func (s *ranged) Take(p []byte) stream.Position {
+func (s *ranged) Consume(p []byte) stream.Position {
 	s.place.add(p)
 	s.place.group = s.in.groupOf(s.place.offset)
 	if s.passes {
@@ -211,7 +211,7 @@ func (s *ranged) Take(p []byte) stream.Position {
 	return s.mark
 }
 
-func (s *ranged) At() (string, int64) { return s.in.Name(), s.place.offset }
+func (s *ranged) Location() (string, int64) { return s.in.Name(), s.place.offset }
 
 func (s *ranged) Close() error {
 	s.in.Close()

@@ -96,7 +96,7 @@ func TestRanges(t *testing.T) {
 				}
 			}
 		}
-		if got, want := taptest.Joined(all), taptest.WithNewline([]byte(content.String())); !bytes.Equal(got, want) {
+		if got, want := taptest.JoinLines(all), taptest.WithNewline([]byte(content.String())); !bytes.Equal(got, want) {
 			t.Fatalf("%d ranges have %d bytes, the file %d", len(parts), len(got), len(want))
 		}
 	})
@@ -107,10 +107,10 @@ func TestSharedGlob(t *testing.T) {
 	dir := t.TempDir()
 	var want []string
 	for i := range 100 {
-		taptest.Write(t, dir, fmt.Sprintf("f%02d", i), fmt.Sprintf("a%02d\nb%02d", i, i)) // no newline at the end
+		taptest.WriteFile(t, dir, fmt.Sprintf("f%02d", i), fmt.Sprintf("a%02d\nb%02d", i, i)) // no newline at the end
 		want = append(want, fmt.Sprintf("a%02d", i), fmt.Sprintf("b%02d", i))
 	}
-	tp, err := Glob([]string{dir + "/*"}, text.Config{Shared: true})
+	tp, err := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestSharedGlob(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if rest, _, err := taptest.ReadAll(again); err != nil || !bytes.Equal(taptest.Joined(rest), taptest.Joined(bodies[1:])) {
+		if rest, _, err := taptest.ReadAll(again); err != nil || !bytes.Equal(taptest.JoinLines(rest), taptest.JoinLines(bodies[1:])) {
 			t.Errorf("%s from its first mark: %q, %v; want %q", part, rest, err, bodies[1:])
 		}
 		_ = again.Close()
@@ -149,7 +149,7 @@ func TestSharedGlob(t *testing.T) {
 
 // The first mark of a range knows its head, though it begins in the middle of the file.
 func TestRangeHead(t *testing.T) {
-	path := taptest.Write(t, t.TempDir(), "f", "0\nhead\n1\n2\n")
+	path := taptest.WriteFile(t, t.TempDir(), "f", "0\nhead\n1\n2\n")
 	tp := &rangesTap{path: path, each: 4}
 	const second = "[4-8)" // head is of the first
 	r, err := tp.Open(t.Context(), path+second, nil)
@@ -162,7 +162,7 @@ func TestRangeHead(t *testing.T) {
 		t.Fatalf("%q, %v", out.Body, err)
 	}
 	for text, same := range map[string]bool{"0\nhead\n1\n2\n3\n": true, "x\nhead\n1\n2\n": true, "0\nhead\n1\n3\n": false, "0\nhead\n1\n": false} {
-		taptest.Write(t, filepath.Dir(path), "f", text)
+		taptest.WriteFile(t, filepath.Dir(path), "f", text)
 		again, err := tp.Open(t.Context(), path+second, at)
 		if same && err != nil || !same && !errors.Is(err, stream.ErrReset) {
 			t.Errorf("%q: error %v", text, err)
@@ -175,7 +175,7 @@ func TestRangeHead(t *testing.T) {
 
 // The runner takes back what a reader has counted when its partition moves, so each reader counts the file exactly once.
 func TestReaderOfARangeCountsOnce(t *testing.T) {
-	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.Write(t, t.TempDir(), "f", "1\n2\n3\n4\n"), each: 4}
+	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.WriteFile(t, t.TempDir(), "f", "1\n2\n3\n4\n"), each: 4}
 	part := taptest.Must(tp.Partitions(t.Context()))[0]
 	first := taptest.Must(tp.Beyond(nil).Open(t.Context(), part, nil))
 	defer first.Close()

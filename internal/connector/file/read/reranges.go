@@ -64,7 +64,7 @@ func (t *rangesTap) source(partition string) (src *ranged, f found, err error) {
 	}
 	f, _, _ = stat(t.path) // openFor says what is wrong
 	f.lineage = lineageOf(f)
-	src = &ranged{span: s, cfg: text.WithGroups(t.cfg, s.first, s.end)}
+	src = &ranged{span: s, cfg: text.WithRowGroupRange(t.cfg, s.first, s.end)}
 	src.note = func(text int64) { t.unpacked.note(partition, src.in, text) }
 	src.in, err = openFor(src.cfg, nil, t.path)
 	if err != nil {
@@ -119,7 +119,7 @@ func (t rangesBeyond) open(ctx context.Context, partition string, at stream.Posi
 	if err != nil {
 		return nil, err
 	}
-	r := text.NewRule(t.cfg, text.CutBlock)
+	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
 	from, err := resume(r, at)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
@@ -187,8 +187,8 @@ type rangeReader struct {
 	count  func(*stream.Input)
 }
 
-// Counted is as for a pass. Only the first range counts.
-func (r rangeReader) Counted(stream.Position) (in stream.Input) {
+// CountedFiles is as for a pass. Only the first range counts.
+func (r rangeReader) CountedFiles(stream.Position) (in stream.Input) {
 	if r.src.first == 0 {
 		r.count(&in)
 	}
@@ -203,7 +203,7 @@ func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]
 	return ledgerOfRange(r.before, r.file.entry(r.src.place.offset, r.src.all)), nil
 }
 
-// Replaced implements connector.Abilities.Replaced. Unlike Input, it answers for each range of a file.
+// Replaced implements connector.TapCapabilities.Replaced. Unlike Input, it answers for each range of a file.
 func (t *tally) Replaced(partition string) int {
 	return t.count(partition, func(*stream.Input) {}).Replaced
 }

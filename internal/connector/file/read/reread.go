@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"weir/internal/base/platform"
-	"weir/internal/base/quota"
 	"weir/internal/connector/text"
+	"weir/internal/linelimit"
 	"weir/stream"
 )
 
@@ -42,7 +42,7 @@ func (t *filesTap) Input(partition string) stream.Input {
 
 // complete reports whether a file may be read. A watched one must have been quiet, and nobody may have it open for writing.
 func (t *filesTap) complete(f found) bool {
-	return !t.cfg.Watch || f.part != nil || f.quiet && !platform.BeingWritten(f.path)
+	return !t.cfg.Watch || f.part != nil || f.quiet && !platform.IsOpenForWriting(f.path)
 }
 
 // Unread implements stream.RereadTap. It reads no file.
@@ -204,7 +204,7 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 	for i, f := range p.todo {
 		grows := f.name == first.name && first.head.end > 0 && (first.progress().left <= 0 || f.changed <= first.listed)
 		if f.changed > first.listed && !grows || !f.regular {
-			return nil, text.Reset("%s came or was changed since the files were listed", f.path)
+			return nil, text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
 		if grows {
 			if err := p.todo[i].checkHead(t.cfg, p.view, first); err != nil {
@@ -213,17 +213,17 @@ func (t beyond) again(ctx context.Context, p *pass, first place) (stream.Reader,
 		}
 	}
 	now, err := t.trial(ctx, p, first, 0)
-	if err == nil && now.before != first.before && quota.MayCut(ctx) {
-		now, err = t.trial(quota.Singly(ctx), p, first, first.before)
+	if err == nil && now.before != first.before && linelimit.MayBeShortened(ctx) {
+		now, err = t.trial(linelimit.WithSingleLineBlocks(ctx), p, first, first.before)
 	}
 	if err != nil {
 		return nil, err
 	}
 	if now = t.named(now); now.before != first.before || first.inode != 0 && now.inode != first.inode || now.file() != first.file() {
-		return nil, text.Reset("the files begin with another record than before")
+		return nil, text.ResetErrorf("the files begin with another record than before")
 	}
 	if now.digests != first.digests {
-		return nil, text.Reset("objects came, went or were replaced since they were listed")
+		return nil, text.ResetErrorf("objects came, went or were replaced since they were listed")
 	}
 	return t.read(p, place{how: first.how})
 }
@@ -289,7 +289,7 @@ func (t beyond) read(p *pass, from place) (r stream.Reader, err error) {
 // placeOf returns the place that a position stands for; none is the start.
 func (t *filesTap) placeOf(at stream.Position) (p place, err error) {
 	if t.cfg.Files {
-		p, err = resume(text.Rule{Cut: text.CutFile}, at) // record-max changes no record
+		p, err = resume(text.FramingRule{Cut: text.FrameFiles}, at) // record-max changes no record
 	} else {
 		was, _ := parseMark(at) // resume says what is wrong
 		p, err = resume(t.rule(), at, t.hashed(was.how)...)

@@ -157,15 +157,15 @@ func TestSecondRunOfOtherFormats(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			dir := t.TempDir()
-			r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, tc.cfg) }}
+			r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, tc.cfg) }}
 			var got []string
 			for _, texts := range [][3]string{tc.before, tc.behind} {
 				changeFiles(t, dir, "")
 				for i, content := range texts {
 					if tc.suffix != "" {
-						content = taptest.Pack(t, tc.suffix, content)
+						content = taptest.Compress(t, tc.suffix, content)
 					}
-					taptest.Write(t, dir, "abc"[i:i+1]+tc.suffix, content)
+					taptest.WriteFile(t, dir, "abc"[i:i+1]+tc.suffix, content)
 				}
 				got = r.run(-1, false)
 			}
@@ -181,7 +181,7 @@ func TestSecondRunOfOtherFormats(t *testing.T) {
 func TestRunsReadEachLineOnce(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		dir, cfg := t.TempDir(), text.Config{Block: rapid.Bool().Draw(rt, "block"), BlockBytes: 9}
-		r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, cfg) }}
+		r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
 		var want, got []string
 		var newest int64
 		for range 4 {
@@ -193,7 +193,7 @@ func TestRunsReadEachLineOnce(t *testing.T) {
 				}
 				content = content[:len(content)-rapid.IntRange(0, 1).Draw(rt, "no newline")]
 				for f := (found{}); f.changed <= newest; { // until the clock of the files has moved
-					f, _, _ = stat(taptest.Write(t, dir, name, content))
+					f, _, _ = stat(taptest.WriteFile(t, dir, name, content))
 				}
 			}
 			files, _ := toRead(dir + "/*")
@@ -222,7 +222,7 @@ func TestLedgerOfAnOldPosition(t *testing.T) {
 		r := runs{t: t, make: func() (stream.Tap, error) { return made(text.Config{}) }}
 		tp, err := r.make()
 		r.must(err)
-		r.ledger, err = tp.(stream.RereadTap).Ledger(t.Context(), dir+"/"+path, nil, taptest.AfterRecords(t, tp, records))
+		r.ledger, err = tp.(stream.RereadTap).Ledger(t.Context(), dir+"/"+path, nil, taptest.PositionAfter(t, tp, records))
 		r.must(err)
 		if unread, err := tp.(stream.RereadTap).Unread(t.Context(), dir+"/"+path, r.ledger); unread || err != nil {
 			t.Errorf("%s: unread is %t, %v", path, unread, err)
@@ -238,7 +238,7 @@ func TestLedgerOfAnOldPosition(t *testing.T) {
 func TestWatch(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		made, err := Glob([]string{dir + "/*"}, text.Config{Watch: true})
+		made, err := NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})
 		r := runs{t: t, make: func() (stream.Tap, error) { return made, err }}
 		after := func(d time.Duration, want string) {
 			t.Helper()
@@ -253,7 +253,7 @@ func TestWatch(t *testing.T) {
 		}
 		after(5*time.Second, "")
 		for _, content := range []string{"a", "a1\na", "a1\na2\n"} {
-			taptest.Write(t, dir, "z", content)
+			taptest.WriteFile(t, dir, "z", content)
 			after(2*time.Second, "")
 		}
 		after(time.Second, "a1 a2")
@@ -261,7 +261,7 @@ func TestWatch(t *testing.T) {
 		for i := range 30 {
 			name := fmt.Sprint(99 - i)
 			r.must(os.RemoveAll(dir))
-			taptest.Write(t, dir, name, name)
+			taptest.WriteFile(t, dir, name, name)
 			after(4*time.Second, name)
 		}
 		if len(r.ledger) > size+aheadBytes+30*goneBytes {
@@ -273,8 +273,8 @@ func TestWatch(t *testing.T) {
 // The partitions of a shared glob share a listing.
 func TestPartitionsShareAListing(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "a", "")
-	made, _ := Glob([]string{dir + "/*"}, text.Config{Shared: true})
+	taptest.WriteFile(t, dir, "a", "")
+	made, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
 	tp := made.(*filesTap)
 	if _, err := tp.Partitions(t.Context()); err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func changeFiles(t *testing.T, dir, script string) {
 		var err error
 		switch w[0] {
 		case "write":
-			taptest.Write(t, dir, w[1], strings.ReplaceAll(arg, "/", "\n"))
+			taptest.WriteFile(t, dir, w[1], strings.ReplaceAll(arg, "/", "\n"))
 		case "append":
 			var f *os.File
 			if f, err = os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0); err == nil {
@@ -96,7 +96,7 @@ func TestResume(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			dir := t.TempDir()
 			for _, f := range []string{"a", "b", "c"} {
-				taptest.Write(t, dir, f, fmt.Sprintf("%[1]s1\n%[1]s2\n%[1]s3\n", f))
+				taptest.WriteFile(t, dir, f, fmt.Sprintf("%[1]s1\n%[1]s2\n%[1]s3\n", f))
 			}
 			made := file(dir + "/" + tc.path)
 			if strings.Contains(tc.path, "[") {
@@ -106,7 +106,7 @@ func TestResume(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			at := taptest.AfterRecords(t, tp, tc.acked)
+			at := taptest.PositionAfter(t, tp, tc.acked)
 			if tc.change != "" {
 				changeFiles(t, dir, tc.change)
 			}
@@ -115,7 +115,7 @@ func TestResume(t *testing.T) {
 			if err == nil {
 				var bodies [][]byte
 				bodies, _, err = taptest.ReadAll(r)
-				got = strings.Join(strings.Fields(string(taptest.Joined(bodies))), " ")
+				got = strings.Join(strings.Fields(string(taptest.JoinLines(bodies))), " ")
 			}
 			if errors.Is(err, stream.ErrReset) {
 				got, err = "reset: "+err.Error(), nil
@@ -133,18 +133,18 @@ func TestSum(t *testing.T) {
 	content := []byte(strings.Repeat("0123456789abcde\n", 5000)) // 80 KB
 	dir := t.TempDir()
 	for _, records := range []int{1, 100, 255, 256, 257, 1000} {
-		tp, err := File(taptest.Write(t, dir, "f", string(content)), text.Config{})
+		tp, err := NewFileTap(taptest.WriteFile(t, dir, "f", string(content)), text.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := taptest.AfterRecords(t, tp, records)
+		at := taptest.PositionAfter(t, tp, records)
 		end := records * 16
 		for _, tc := range []struct {
 			flip int
 			seen bool
 		}{{end - 1, true}, {max(0, end-4096), true}, {end, records == 1}, {headMax - 1, records == 1}, {headMax, false}} {
 			content[tc.flip] ^= 1
-			taptest.Write(t, dir, "f", string(content))
+			taptest.WriteFile(t, dir, "f", string(content))
 			content[tc.flip] ^= 1
 			if _, err := taptest.Open(t, tp, at); errors.Is(err, stream.ErrReset) != tc.seen {
 				t.Errorf("after %d records, byte %d is another: error %v", records, tc.flip, err)
@@ -159,7 +159,7 @@ func TestReadFromAnyMark(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir := writeTree(t)
 		cfg := text.Config{Block: rapid.Bool().Draw(t, "block"), RecordMax: 64 << 10}
-		tp, err := Glob([]string{dir + "/**"}, cfg)
+		tp, err := NewGlobTap([]string{dir + "/**"}, cfg)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,16 +22,16 @@ type crowded struct {
 func newCrowded(t *testing.T, shelf string) *crowded {
 	c := &crowded{dir: t.TempDir(), shelf: shelf}
 	c.runs = runs{t: t, make: func() (stream.Tap, error) {
-		made, err := Glob([]string{c.dir + "/in/*/*"}, text.Config{})
+		made, err := NewGlobTap([]string{c.dir + "/in/*/*"}, text.Config{})
 		made.(*filesTap).shelf.dir = c.shelf
 		return made, err
 	}}
-	taptest.Write(t, c.dir, "away/b/old", "old\n")
+	taptest.WriteFile(t, c.dir, "away/b/old", "old\n")
 	for i := range 200 {
 		if i%100 == 0 {
 			changeFiles(t, c.dir, "")
 		}
-		taptest.Write(t, c.dir, fmt.Sprintf("in/a/%03d", (i+100)%200), fmt.Sprintln((i+100)%200))
+		taptest.WriteFile(t, c.dir, fmt.Sprintf("in/a/%03d", (i+100)%200), fmt.Sprintln((i+100)%200))
 	}
 	return c
 }

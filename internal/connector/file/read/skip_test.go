@@ -15,7 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/aside"
+	"weir/internal/badinput"
 	"weir/internal/connector/taptest"
 	"weir/internal/connector/text"
 	"weir/internal/tier"
@@ -26,14 +26,14 @@ import (
 func drain(t *testing.T, r stream.Reader) (h haul) {
 	t.Helper()
 	defer r.Close()
-	var tally aside.Tally
-	ctx, cancel := context.WithTimeout(tally.Context(t.Context(), slog.New(slog.DiscardHandler)), time.Minute)
+	var tally badinput.Counter
+	ctx, cancel := context.WithTimeout(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)), time.Minute)
 	defer cancel()
 	var last stream.Position
 	for {
-		before, _ := tally.Items()
+		before, _ := tally.Stats()
 		out, mark, err := r.Next(ctx)
-		switch after, _ := tally.Items(); {
+		switch after, _ := tally.Stats(); {
 		case err == io.EOF:
 			h.ledger, h.err = r.(stream.LedgerReader).Ledger(ctx, last, true)
 			return h
@@ -59,9 +59,9 @@ func watched(t *testing.T, onDisk bool, cfg text.Config, texts map[string]string
 	}
 	dir := t.TempDir()
 	for name, content := range texts {
-		taptest.Write(t, dir, name, content)
+		taptest.WriteFile(t, dir, name, content)
 	}
-	tap := taptest.Must(Glob([]string{dir + "/*"}, cfg)).(*filesTap)
+	tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
 	taptest.Must(tap.listing(true))
 	time.Sleep(watchQuiet)
 	return tap, tap.partition
@@ -72,7 +72,7 @@ func TestWatchSetsAside(t *testing.T) {
 	tier.Slow(t)
 	long := strings.Repeat("x", 300<<10)
 	cut := func(content string) string {
-		packed := taptest.Pack(t, ".gz", content)
+		packed := taptest.Compress(t, ".gz", content)
 		return packed[:len(packed)-4]
 	}
 	lines := text.Config{RecordMax: 100}
@@ -89,7 +89,7 @@ func TestWatchSetsAside(t *testing.T) {
 		"a large file":    {text.Config{RecordMax: 100, Files: true}, "1", long, "2", "1 ! 2"},
 		"bad rows":        {rows, "k,v\n1,a\n\n\"2\n2\"\n3,a\n", "k,v\n4,a\n5,\"a\n6,a\n", "k,v\n7,a\n8," + long + "\n9,a\n0", "1 ! 3 4 ! 6 7 ! 9 !"},
 		"bad tables":      {rows, "{\"k\":1}\n", cut("k,v\n1,a\n2\n3,a\n4,\"a\nb"), "k,v\n5,a\n", "! 1 ! 3 ! 5"},
-		"UTF-16 rows":     {rows, "", taptest.Utf16Of("\ufeffk,v\r\n1,a\r\n2,"+long+"\r\n3,a\r\n", false), cut(""), "1 ! 3 !"},
+		"UTF-16 rows":     {rows, "", taptest.EncodeUTF16("\ufeffk,v\r\n1,a\r\n2,"+long+"\r\n3,a\r\n", false), cut(""), "1 ! 3 !"},
 	} {
 		for way := range 4 {
 			tc.cfg.Block = way >= 2 && !tc.cfg.Files
@@ -115,19 +115,19 @@ func TestWatchSetsAside(t *testing.T) {
 }
 
 func TestRepairedObjectGivesItsRest(t *testing.T) {
-	packed := taptest.Pack(t, ".gz", "1\n2")
+	packed := taptest.Compress(t, ".gz", "1\n2")
 	s := &shop{texts: map[string]string{"a": packed[:len(packed)-4]}}
 	tap := s.tap(text.Config{Watch: true}, "*")
 	first := drain(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).want(t, "1 !")
-	s.put("a", taptest.Pack(t, ".gz", "1\n2\n3\n"))
+	s.put("a", taptest.Compress(t, ".gz", "1\n2\n3\n"))
 	drain(t, taptest.Must(tap.Beyond(first.ledger).Open(t.Context(), tap.partition, nil))).want(t, "2 3")
 }
 
 func TestFollowSetsALongLineAside(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		long := strings.Repeat("x", 300<<10)
-		path := taptest.Write(t, t.TempDir(), "log", "1\n"+long)
-		tap := taptest.Must(Follow(path, text.Config{RecordMax: 100}))
+		path := taptest.WriteFile(t, t.TempDir(), "log", "1\n"+long)
+		tap := taptest.Must(NewFollowTap(path, text.Config{RecordMax: 100}))
 		time.AfterFunc(time.Second, func() { changeFiles(t, filepath.Dir(path), "append log x/2/") })
 		all := drain(t, taptest.Must(taptest.Open(t, tap, nil))).want(t, "1 ! 2")
 		drain(t, taptest.Must(taptest.Open(t, tap, all.marks[0]))).want(t, "! 2")
@@ -138,8 +138,8 @@ func TestFollowSetsALongLineAside(t *testing.T) {
 func TestTapsSayWhyTheyAreIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
-		follow := taptest.Must(Follow(dir+"/log", text.Config{})).(*followTap)
-		watch := taptest.Must(Glob([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
+		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*followTap)
+		watch := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
 		check := func(ofFollow, ofWatch string) {
 			t.Helper()
 			drain(t, taptest.Must(taptest.Open(t, follow, nil)))
@@ -151,7 +151,7 @@ func TestTapsSayWhyTheyAreIdle(t *testing.T) {
 			}
 		}
 		check("log: no such file", "matches no file")
-		path := taptest.Write(t, dir, "log", "1\n")
+		path := taptest.WriteFile(t, dir, "log", "1\n")
 		check("", "still being written")
 		if runtime.GOOS == "linux" {
 			f := taptest.Must(os.OpenFile(path, os.O_WRONLY, 0))

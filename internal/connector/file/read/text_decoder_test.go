@@ -35,7 +35,7 @@ func encoded(name, s string) string {
 func logging(c text.Config) (_ text.Config, said *strings.Builder) {
 	said = new(strings.Builder)
 	c.Log = slog.New(slog.NewTextHandler(said, nil))
-	return text.WarningOnce(c), said
+	return text.WithSharedWarnings(c), said
 }
 
 func grow(t *testing.T, path, more string) {
@@ -62,9 +62,9 @@ func TestEncodings(t *testing.T) {
 			tc.cfg.Shared = true
 			cfg, said := logging(tc.cfg)
 			for _, packing := range []string{"", ".gz"} {
-				content := taptest.Pack(t, packing, encoded(name, strings.ReplaceAll(tc.text, "W", word)))
+				content := taptest.Compress(t, packing, encoded(name, strings.ReplaceAll(tc.text, "W", word)))
 				for _, tap := range []stream.Tap{
-					taptest.Must(read.File(taptest.Write(t, dir, "in", content), cfg)),
+					taptest.Must(read.NewFileTap(taptest.WriteFile(t, dir, "in", content), cfg)),
 					taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), cfg)),
 				} {
 					got, _, err := taptest.ReadCSV(t, tap, nil)
@@ -83,16 +83,16 @@ func TestEncodingResumes(t *testing.T) {
 	log := strings.Repeat("上 错误\n 上\n", 12) + "上"
 	for i, content := range []string{
 		encoded("gbk", log), "\xff\xfe", encoded("utf-16le", "\ufeff"+log), "", "\ufeff" + log,
-		taptest.Pack(t, ".gz", encoded("utf-16be", "\ufeff"+log)), "\xfe\xff",
+		taptest.Compress(t, ".gz", encoded("utf-16be", "\ufeff"+log)), "\xfe\xff",
 	} {
-		taptest.Write(t, dir, fmt.Sprint(i), content)
+		taptest.WriteFile(t, dir, fmt.Sprint(i), content)
 	}
 	for want, events := range map[string]*text.Events{log + "\n": nil, strings.Repeat(`<上 错误\n 上>`+"\n", 12) + "<上>\n": traces} {
 		for _, size := range []int{0, 50} {
 			cfg := text.Config{Encoding: "gbk", Events: events, Block: size > 0, BlockBytes: size, Numbered: true}
-			tap := taptest.Must(read.Glob([]string{dir + "/*"}, cfg)).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)).(stream.RereadTap).Beyond(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
-			if got := terse.Replace(string(taptest.Joined(all))); err != nil || got != strings.Repeat(want, 4) {
+			if got := terse.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(want, 4) {
 				t.Fatalf("%s, %v", got, err)
 			}
 			for i, at := range marks {
@@ -108,11 +108,11 @@ func TestEncodingResumes(t *testing.T) {
 func TestEncodingInSecondRun(t *testing.T) {
 	for name, word := range samples {
 		cfg, said := logging(text.Config{Encoding: name, Events: &text.Events{Start: "^" + word}})
-		path := taptest.Write(t, t.TempDir(), "log", "")
+		path := taptest.WriteFile(t, t.TempDir(), "log", "")
 		var ledger []byte
 		for _, step := range [][2]string{{"W1\n", "<W1>"}, {"W2\nW3", "<W2> <W3>"}, {"\r\nW4\n", "<W4>"}} {
 			grow(t, path, encoded(name, strings.ReplaceAll(step[0], "W", word)))
-			r := taptest.Must(taptest.Open(t, taptest.Must(read.File(path, cfg)).(stream.RereadTap).Beyond(ledger), nil))
+			r := taptest.Must(taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)).(stream.RereadTap).Beyond(ledger), nil))
 			all, marks, err := taptest.ReadAll(r)
 			got := terse.Replace(string(bytes.Join(all, []byte(" "))))
 			if want := strings.ReplaceAll(step[1], "W", word); got != want || err != nil || said.Len() > 0 {
@@ -132,20 +132,20 @@ func TestEncodingFollowed(t *testing.T) {
 		cfg, said := logging(text.Config{Encoding: tc.key, RecordMax: 20})
 		raw := tc.mark + encoded(name, "a上\n"+strings.Repeat("错", 100_000)+"\n误\n上误\n")
 		cut := len(raw) - len(encoded(name, "误\n")) + 1
-		path := taptest.Write(t, t.TempDir(), "log", raw[:cut])
-		tap := taptest.Must(read.Follow(path, cfg))
+		path := taptest.WriteFile(t, t.TempDir(), "log", raw[:cut])
+		tap := taptest.Must(read.NewFollowTap(path, cfg))
 		r := taptest.Must(taptest.Open(t, tap, nil))
 		var at stream.Position
 		for _, want := range []string{"a上", stream.ErrGap.Error(), "误"} {
-			got, position, err := taptest.NextOf(t, r, time.Minute)
-			if got+taptest.Message(err) != want {
+			got, position, err := taptest.NextWithin(t, r, time.Minute)
+			if got+taptest.ErrorMessage(err) != want {
 				t.Fatalf("%s: got %q, %v; want %q", name, got, err, want)
 			}
 			at = position
 		}
 		grow(t, path, raw[cut:])
 		for _, r := range []stream.Reader{r, taptest.Must(taptest.Open(t, tap, at))} {
-			if got, _, err := taptest.NextOf(t, r, time.Minute); got != "上误" || said.Len() > 0 {
+			if got, _, err := taptest.NextWithin(t, r, time.Minute); got != "上误" || said.Len() > 0 {
 				t.Errorf("%s: got %q, %v, %s", name, got, err, said)
 			}
 		}
@@ -157,14 +157,14 @@ func TestEncodingRotated(t *testing.T) {
 	for _, name := range []string{"gbk", "utf-16le", "utf-16be"} {
 		synctest.Test(t, func(t *testing.T) {
 			mark := map[string]string{"utf-16le": "\xff\xfe", "utf-16be": "\xfe\xff"}[name]
-			path := taptest.Write(t, t.TempDir(), "log", mark+encoded(name, "old\n"))
+			path := taptest.WriteFile(t, t.TempDir(), "log", mark+encoded(name, "old\n"))
 			cfg, said := logging(text.Config{Encoding: name, Block: true})
-			tap := taptest.Must(read.FollowFile(path, cfg, true)).(stream.RereadTap)
+			tap := taptest.Must(read.NewFollowFileTap(path, cfg, true)).(stream.RereadTap)
 			ends := taptest.Must(tap.Ledger(t.Context(), path, nil, nil))
 			r := taptest.Must(taptest.Open(t, tap.Beyond(ends), nil))
 			expect := func(want string) {
 				t.Helper()
-				if got, _, err := taptest.NextOf(t, r, time.Minute); got != want || said.Len() > 0 {
+				if got, _, err := taptest.NextWithin(t, r, time.Minute); got != want || said.Len() > 0 {
 					t.Fatalf("%s: got %q, %v, %s; want %q", name, got, err, said, want)
 				}
 			}
@@ -173,7 +173,7 @@ func TestEncodingRotated(t *testing.T) {
 			if err := os.Rename(path, path+".1"); err != nil {
 				t.Fatal(err)
 			}
-			taptest.Write(t, filepath.Dir(path), "log", mark+encoded(name, "上3\n"))
+			taptest.WriteFile(t, filepath.Dir(path), "log", mark+encoded(name, "上3\n"))
 			expect("上2")
 			expect("上3")
 		})
@@ -189,7 +189,7 @@ func FuzzDecoder(f *testing.F) {
 	f.Fuzz(func(t *testing.T, content string) {
 		for name := range samples {
 			cfg := text.Config{Encoding: name}
-			filed, _, refused := taptest.ReadCSV(t, taptest.Must(read.File(taptest.Write(t, dir, "in", content), cfg)), nil)
+			filed, _, refused := taptest.ReadCSV(t, taptest.Must(read.NewFileTap(taptest.WriteFile(t, dir, "in", content), cfg)), nil)
 			piped, _, err := taptest.ReadCSV(t, taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), cfg)), nil)
 			if refused == nil && err == nil && (filed != piped || !utf8.ValidString(filed)) {
 				t.Fatalf("%q in %s: a file gives %q, and a pipe %q", content, name, filed, piped)

@@ -56,13 +56,13 @@ func TestConversions(t *testing.T) {
 		for i, packing := range []string{"", "", ".gz", ".zst"} {
 			tc.cfg.Block = i%2 == 0
 			tc.cfg.Shared = true
-			content := taptest.Pack(t, packing, tc.text)
+			content := taptest.Compress(t, packing, tc.text)
 			for _, tap := range []stream.Tap{
-				taptest.Must(read.File(taptest.Write(t, dir, "in", content), tc.cfg)),
+				taptest.Must(read.NewFileTap(taptest.WriteFile(t, dir, "in", content), tc.cfg)),
 				taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), tc.cfg)),
 			} {
 				got, _, err := taptest.ReadCSV(t, tap, nil)
-				if terse.Replace(got) != tc.want || !strings.Contains(taptest.Message(err), tc.err) || err != nil && (tc.err == "" || stream.ExitCode(err) != 65) {
+				if terse.Replace(got) != tc.want || !strings.Contains(taptest.ErrorMessage(err), tc.err) || err != nil && (tc.err == "" || stream.ExitCode(err) != 65) {
 					t.Errorf("%T%s of %q: %s, %v; want %s, %s", tap, packing, tc.text, terse.Replace(got), err, tc.want, tc.err)
 				}
 			}
@@ -100,15 +100,15 @@ func TestConversionsResume(t *testing.T) {
 		strings.Repeat("[\n 1234\n]", 40): {text.Config{JSON: true}, slices.Repeat([]string{"[1234]"}, 40)},
 	} {
 		dir := t.TempDir()
-		taptest.Write(t, dir, "a", content)
-		taptest.Write(t, dir, "b", taptest.Pack(t, ".gz", content))
+		taptest.WriteFile(t, dir, "a", content)
+		taptest.WriteFile(t, dir, "b", taptest.Compress(t, ".gz", content))
 		for _, size := range []int{0, 150} {
 			tc.cfg.Block = size > 0
 			tc.cfg.BlockBytes = size
 			tc.cfg.Numbered = true
-			tap := taptest.Must(read.Glob([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).Beyond(nil)
+			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).Beyond(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
-			if got := terse.Replace(string(taptest.Joined(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
+			if got := terse.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
 				t.Fatalf("%s, %v", got, err)
 			}
 			for i, at := range marks {
@@ -136,10 +136,10 @@ func (s trickle) Read(ctx context.Context, p []byte) (int, error) {
 	}
 }
 
-func (trickle) Take([]byte) stream.Position { return nil }
-func (trickle) At() (string, int64)         { return "trickle", 0 }
-func (trickle) Close() error                { return nil }
-func (trickle) Endless() bool               { return true }
+func (trickle) Consume([]byte) stream.Position { return nil }
+func (trickle) Location() (string, int64)      { return "trickle", 0 }
+func (trickle) Close() error                   { return nil }
+func (trickle) Endless() bool                  { return true }
 
 func TestEventsOfAStream(t *testing.T) {
 	long := strings.Repeat("x", 15)
@@ -162,11 +162,11 @@ func TestEventsOfAStream(t *testing.T) {
 			} {
 				time.Sleep(time.Minute) // Backpressure ends no event.
 				if step.text != "" {
-					src <- taptest.Pack(t, packing, step.text)
+					src <- taptest.Compress(t, packing, step.text)
 				}
 				began := time.Now()
-				got, _, err := taptest.NextOf(t, r, time.Hour)
-				if terse.Replace(got)+taptest.Message(err) != step.want || time.Since(began) != step.after {
+				got, _, err := taptest.NextWithin(t, r, time.Hour)
+				if terse.Replace(got)+taptest.ErrorMessage(err) != step.want || time.Since(began) != step.after {
 					t.Fatalf("%s: %s, %v after %v; want %v", packing, got, err, time.Since(began), step)
 				}
 			}
@@ -176,9 +176,9 @@ func TestEventsOfAStream(t *testing.T) {
 
 // A silent stream holds the other back only within the window.
 func TestEventWindow(t *testing.T) {
-	j := text.NewJoiner(text.Config{Events: criTraces})
-	log := "1 stderr F a\n" + strings.Repeat("2 stdout F "+taptest.Kilobytes(1), j.Window()>>10)
-	if got, e := j.Next(nil, []byte(log), text.Ahead{}, text.Growing); terse.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
+	j := text.NewEventJoiner(text.Config{Events: criTraces})
+	log := "1 stderr F a\n" + strings.Repeat("2 stdout F "+taptest.KilobyteLines(1), j.MaxScanBytes()>>10)
+	if got, e := j.Next(nil, []byte(log), text.ConsumedAhead{}, text.InputGrowing); terse.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
 		t.Errorf("%s, %+v", got, e)
 	}
 }
@@ -188,19 +188,19 @@ func FuzzJoiner(f *testing.F) {
 	for _, tc := range conversions {
 		f.Add([]byte(tc.text), uint8(30))
 	}
-	var joiners []*text.Joiner
+	var joiners []*text.EventJoiner
 	for _, e := range []*text.Events{traces, criTraces, {Format: "cri", Start: "b$"}, {Format: "docker", Continue: "b"}} {
-		joiners = append(joiners, text.NewJoiner(text.Config{Events: e, RecordMax: 55}))
+		joiners = append(joiners, text.NewEventJoiner(text.Config{Events: e, RecordMax: 55}))
 	}
 	f.Fuzz(func(t *testing.T, log []byte, part uint8) {
 		for _, j := range joiners {
-			var ahead text.Ahead
+			var ahead text.ConsumedAhead
 			for rest := log; len(rest) > 0; {
-				got, e := j.Next(nil, rest, ahead, text.Ended)
+				got, e := j.Next(nil, rest, ahead, text.InputEnded)
 				if e.Size == 0 || len(got) > 55 || len(got) > 0 && !json.Valid(got) {
 					t.Fatalf("%q: %q, %+v", rest, got, e)
 				}
-				early, same := j.Next(nil, rest[:min(int(part), len(rest))], ahead, text.Growing)
+				early, same := j.Next(nil, rest[:min(int(part), len(rest))], ahead, text.InputGrowing)
 				if same.Size > 0 && (same != e || !bytes.Equal(early, got)) {
 					t.Fatalf("%q: %q, %+v, but early %q, %+v", rest, got, e, early, same)
 				}

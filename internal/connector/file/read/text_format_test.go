@@ -23,14 +23,14 @@ func TestFormats(t *testing.T) {
 		{"a", "\x04\x22\x4d\x18\x64", "has lz4 data"},
 		{"text.xz", "BZh9 is text\n", ""},
 	} {
-		path := taptest.Write(t, dir, tc.name, tc.content)
+		path := taptest.WriteFile(t, dir, tc.name, tc.content)
 		check := func(err error) {
-			if !strings.Contains(taptest.Message(err), tc.want) || (err == nil) != (tc.want == "") || err != nil && stream.ExitCode(err) != 65 {
+			if !strings.Contains(taptest.ErrorMessage(err), tc.want) || (err == nil) != (tc.want == "") || err != nil && stream.ExitCode(err) != 65 {
 				t.Errorf("%s: error %v, want %q", tc.name, err, tc.want)
 			}
 		}
 		for _, cfg := range []text.Config{{}, {Shared: true}, {CSV: true}} {
-			r, err := taptest.Open(t, taptest.Must(read.File(path, cfg)), nil)
+			r, err := taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)), nil)
 			if err == nil {
 				_, _, err = taptest.ReadAll(r)
 			}
@@ -39,14 +39,14 @@ func TestFormats(t *testing.T) {
 			}
 		}
 		f := taptest.Must(os.Open(path))
-		_, err := io.ReadAll(text.Unpacked(f))
+		_, err := io.ReadAll(text.Decompress(f))
 		check(errors.Join(err, f.Close()))
 	}
 }
 
 func TestFormatOfAPipe(t *testing.T) {
 	_, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(text.Stdin(strings.NewReader("BZh91AY&SY\x01"), text.Config{})), nil)))
-	if taptest.Message(err) != "stdin has bzip2 data, not lines: decompress it first, as with bzip2 -dc" || stream.ExitCode(err) != 65 {
+	if taptest.ErrorMessage(err) != "stdin has bzip2 data, not lines: decompress it first, as with bzip2 -dc" || stream.ExitCode(err) != 65 {
 		t.Errorf("error %v", err)
 	}
 }

@@ -37,12 +37,12 @@ func TestWarningsOfText(t *testing.T) {
 		{indented, "a\n b\nc\n\td\n", ""},
 	} {
 		dir := t.TempDir()
-		taptest.Write(t, dir, "a", tc.text)
-		taptest.Write(t, dir, "b", tc.text)
+		taptest.WriteFile(t, dir, "a", tc.text)
+		taptest.WriteFile(t, dir, "b", tc.text)
 		for _, block := range []bool{false, true} {
 			cfg, said := logging(tc.cfg)
 			cfg.Block = block
-			_, _, err := taptest.ReadCSV(t, taptest.Must(read.Glob([]string{dir + "/*"}, cfg)), nil)
+			_, _, err := taptest.ReadCSV(t, taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)), nil)
 			if got := said.String(); err != nil || !strings.Contains(got, tc.want) || strings.Count(got, "\n") != min(len(tc.want), 1) {
 				t.Errorf("%q: got %q, %v; want %q", tc.text, got, err, tc.want)
 			}

@@ -36,18 +36,18 @@ func TestUnpack(t *testing.T) {
 		var marks []stream.Position
 		for _, ext := range []string{"", ".gz", ".zst"} {
 			dir := t.TempDir()
-			first := taptest.Pack(t, "a"+ext, parts...)
+			first := taptest.Compress(t, "a"+ext, parts...)
 			if ext == ".zst" {
 				first = skippable + first + skippable
 			}
 			if ext == ".gz" {
 				first += strings.Repeat("\x00", 512) // as from a tape
 			}
-			taptest.Write(t, dir, "a"+ext, first)
-			taptest.Write(t, dir, "b"+ext, taptest.Pack(t, "b"+ext, ""))
-			taptest.Write(t, dir, "c", "of text\n")
-			taptest.Write(t, dir, "d"+ext, taptest.Pack(t, "d"+ext, "the end"))
-			tp, err := Glob([]string{dir + "/*"}, text.Config{Block: block})
+			taptest.WriteFile(t, dir, "a"+ext, first)
+			taptest.WriteFile(t, dir, "b"+ext, taptest.Compress(t, "b"+ext, ""))
+			taptest.WriteFile(t, dir, "c", "of text\n")
+			taptest.WriteFile(t, dir, "d"+ext, taptest.Compress(t, "d"+ext, "the end"))
+			tp, err := NewGlobTap([]string{dir + "/*"}, text.Config{Block: block})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -61,12 +61,12 @@ func TestUnpack(t *testing.T) {
 			}
 			if ext == "" {
 				want, marks = bodies, ms
-				if got := string(taptest.Joined(bodies)); got != strings.Join(parts, "")+"\nof text\nthe end\n" {
+				if got := string(taptest.JoinLines(bodies)); got != strings.Join(parts, "")+"\nof text\nthe end\n" {
 					t.Fatalf("%d bytes of text", len(got))
 				}
 				continue
 			}
-			if !bytes.Equal(taptest.Joined(bodies), taptest.Joined(want)) || len(ms) != len(marks) {
+			if !bytes.Equal(taptest.JoinLines(bodies), taptest.JoinLines(want)) || len(ms) != len(marks) {
 				t.Fatalf("%s, block=%v: %d records, the text has %d", ext, block, len(bodies), len(want))
 			}
 			for i := 0; i < len(ms); i += 1 + len(ms)/20 {
@@ -78,7 +78,7 @@ func TestUnpack(t *testing.T) {
 					t.Fatal(err)
 				}
 				rest, _, err := taptest.ReadAll(r)
-				if err != nil || !bytes.Equal(taptest.Joined(rest), taptest.Joined(want[i+1:])) {
+				if err != nil || !bytes.Equal(taptest.JoinLines(rest), taptest.JoinLines(want[i+1:])) {
 					t.Fatalf("%s: from mark %d on, %d records, error %v; want %d", ext, i, len(rest), err, len(want)-i-1)
 				}
 			}
@@ -99,7 +99,7 @@ func sameText(t *testing.T, a, b stream.Position) bool {
 func TestUnpackErrors(t *testing.T) {
 	dir := t.TempDir()
 	lines := strings.Repeat("a line, and another\n", 1000)
-	gz, zst := taptest.Pack(t, ".gz", lines), taptest.Pack(t, ".zst", lines)
+	gz, zst := taptest.Compress(t, ".gz", lines), taptest.Compress(t, ".zst", lines)
 	flip := func(s string, i int) string { return s[:i] + string(s[i]^1) + s[i+1:] }
 	const wide = " needs a window above 128 MiB: compress it with --long=27 or less, or read it by tap: {sh: 'zstd -dc --long=31 PATH'}"
 	fifo := filepath.Join(dir, "fifo.gz")
@@ -141,9 +141,9 @@ func TestUnpackErrors(t *testing.T) {
 			}
 			defer f.Close()
 		} else {
-			taptest.Write(t, dir, tc.file, tc.content)
+			taptest.WriteFile(t, dir, tc.file, tc.content)
 		}
-		tp, err := File(path, text.Config{})
+		tp, err := NewFileTap(path, text.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,8 +152,8 @@ func TestUnpackErrors(t *testing.T) {
 		if err == nil {
 			bodies, _, err = taptest.ReadAll(r)
 		}
-		if want := strings.ReplaceAll(tc.err, "FILE", path); taptest.Message(err) != want {
-			t.Errorf("%s: error %q, want %q", tc.name, taptest.Message(err), want)
+		if want := strings.ReplaceAll(tc.err, "FILE", path); taptest.ErrorMessage(err) != want {
+			t.Errorf("%s: error %q, want %q", tc.name, taptest.ErrorMessage(err), want)
 		}
 		var damaged *text.DamagedError
 		if errors.As(err, &damaged) && stream.ExitCode(err) != 65 {
@@ -177,8 +177,8 @@ func TestUnpackBombs(t *testing.T) {
 			{"a line", "\x00", "PATH: the line at byte 0 is longer than 1048576 bytes: raise record-max"},
 			{"lines", "\n", ""},
 		} {
-			path := taptest.Write(t, dir, "bomb"+ext, taptest.Pack(t, ext, strings.Repeat(tc.line, size)))
-			tp, err := File(path, text.Config{Block: true})
+			path := taptest.WriteFile(t, dir, "bomb"+ext, taptest.Compress(t, ext, strings.Repeat(tc.line, size)))
+			tp, err := NewFileTap(path, text.Config{Block: true})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -200,8 +200,8 @@ func TestUnpackBombs(t *testing.T) {
 			if errors.Is(err, io.EOF) && n == size {
 				err = nil
 			}
-			if want := strings.ReplaceAll(tc.err, "PATH", path); taptest.Message(err) != want {
-				t.Errorf("%s of %s: error %q after %d bytes, want %q", tc.name, ext, taptest.Message(err), n, want)
+			if want := strings.ReplaceAll(tc.err, "PATH", path); taptest.ErrorMessage(err) != want {
+				t.Errorf("%s of %s: error %q after %d bytes, want %q", tc.name, ext, taptest.ErrorMessage(err), n, want)
 			}
 			if grown := after.TotalAlloc - before.TotalAlloc; grown > 64<<20 {
 				t.Errorf("%s of %s: %d MiB were allocated", tc.name, ext, grown>>20)
@@ -237,7 +237,7 @@ func FuzzUnpack(f *testing.F) {
 		if err := os.WriteFile(path, content, 0o644); err != nil {
 			t.Fatal(err)
 		}
-		tp, err := File(path, text.Config{RecordMax: 1000})
+		tp, err := NewFileTap(path, text.Config{RecordMax: 1000})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -255,20 +255,20 @@ func FuzzUnpack(f *testing.F) {
 func TestPackedHead(t *testing.T) {
 	for _, name := range []string{"a.gz", "a.zst"} {
 		dir := t.TempDir()
-		tp, err := File(taptest.Write(t, dir, name, taptest.Pack(t, name, "id\n1\n2\n")), text.Config{})
+		tp, err := NewFileTap(taptest.WriteFile(t, dir, name, taptest.Compress(t, name, "id\n1\n2\n")), text.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := taptest.AfterRecords(t, tp, 1)
+		at := taptest.PositionAfter(t, tp, 1)
 		for content, want := range map[string]string{"id\n1|\n2\n": "1 2", "id\n1\n2\n|3\n": "1 2 3", "id\n1\n3\n": "reset", "id\n1\n": "reset"} {
-			taptest.Write(t, dir, name, taptest.Pack(t, name, strings.Split(content, "|")...))
+			taptest.WriteFile(t, dir, name, taptest.Compress(t, name, strings.Split(content, "|")...))
 			got := "reset"
 			if r, err := taptest.Open(t, tp, at); err == nil {
 				bodies, _, err := taptest.ReadAll(r)
 				if err != nil {
 					t.Error(err)
 				}
-				got = strings.Join(strings.Fields(string(taptest.Joined(bodies))), " ")
+				got = strings.Join(strings.Fields(string(taptest.JoinLines(bodies))), " ")
 			} else if !errors.Is(err, stream.ErrReset) {
 				t.Error(err)
 			}
@@ -281,20 +281,20 @@ func TestPackedHead(t *testing.T) {
 
 func TestCompressionIsKnownByTheBytes(t *testing.T) {
 	for name, tc := range map[string]struct{ content, want string }{
-		"gzip":      {taptest.Pack(t, ".gz", "1\n2\n"), "1\n2\n"},
-		"zstd.gz":   {taptest.Pack(t, ".zst", "1\n"), "1\n"},
-		"pzstd":     {"P*M\x18\x00\x00\x00\x00" + taptest.Pack(t, ".zst", "1\n"), "1\n"},
+		"gzip":      {taptest.Compress(t, ".gz", "1\n2\n"), "1\n2\n"},
+		"zstd.gz":   {taptest.Compress(t, ".zst", "1\n"), "1\n"},
+		"pzstd":     {"P*M\x18\x00\x00\x00\x00" + taptest.Compress(t, ".zst", "1\n"), "1\n"},
 		"plain.gz":  {"1\n", "1\n"},
 		"empty.gz":  {},
 		"empty.zst": {},
 	} {
-		path := taptest.Write(t, t.TempDir(), name, tc.content)
+		path := taptest.WriteFile(t, t.TempDir(), name, tc.content)
 		for _, cfg := range []text.Config{{}, {Shared: true}, {Files: true}} {
 			if cfg.Files {
 				tc.want = tc.content + "\n"
 			}
-			bodies, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(File(path, cfg)), nil)))
-			if got := string(taptest.Joined(bodies)); err != nil || got != tc.want {
+			bodies, _, err := taptest.ReadAll(taptest.Must(taptest.Open(t, taptest.Must(NewFileTap(path, cfg)), nil)))
+			if got := string(taptest.JoinLines(bodies)); err != nil || got != tc.want {
 				t.Errorf("%s, shared %t: read %q, error %v; want %q", name, cfg.Shared, got, err, tc.want)
 			}
 		}
@@ -304,8 +304,8 @@ func TestCompressionIsKnownByTheBytes(t *testing.T) {
 // Each time the buffer is replaced, all of the line is copied and searched. So the allocated bytes measure the work.
 func TestLongCompressedLineCostsLinearTime(t *testing.T) {
 	const size = 8 << 20
-	path := taptest.Write(t, t.TempDir(), "a.gz", taptest.Pack(t, ".gz", strings.Repeat("x", size)))
-	r := taptest.Must(taptest.Open(t, taptest.Must(File(path, text.Config{RecordMax: 2 * size})), nil))
+	path := taptest.WriteFile(t, t.TempDir(), "a.gz", taptest.Compress(t, ".gz", strings.Repeat("x", size)))
+	r := taptest.Must(taptest.Open(t, taptest.Must(NewFileTap(path, text.Config{RecordMax: 2 * size})), nil))
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	out, _, err := r.Next(t.Context())
@@ -317,7 +317,7 @@ func TestLongCompressedLineCostsLinearTime(t *testing.T) {
 
 func TestCompressedObjectIsNotSplit(t *testing.T) {
 	content := placed("a", 1, 2000)
-	tap := (&shop{texts: map[string]string{"a": taptest.Pack(t, ".gz", content)}}).tap(text.Config{Shared: true}, "*")
+	tap := (&shop{texts: map[string]string{"a": taptest.Compress(t, ".gz", content)}}).tap(text.Config{Shared: true}, "*")
 	tap.objects.each = 600
 	parts := taptest.Must(tap.Partitions(t.Context()))
 	var lines []string

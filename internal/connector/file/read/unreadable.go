@@ -53,7 +53,7 @@ func (t *filesTap) Unreadable(partition string) (n int, first string) {
 	var path string
 	for other, why := range t.faults[partition] {
 		if path == "" || other < path {
-			path, first = other, glob.Text(other)+": "+why.Error()
+			path, first = other, glob.EscapeInvalidUTF8(other)+": "+why.Error()
 		}
 	}
 	return len(t.faults[partition]), first
@@ -108,16 +108,16 @@ func (p *pass) skips(i int, err error) bool {
 	return true
 }
 
-// Endless implements text.Endless.
+// Endless implements text.UnboundedSource.
 func (s *files) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
 
 // SkipFile implements text.FileSkipper. The ledger gets what was taken of the file, so the rest is read when the file is repaired.
 func (s *files) SkipFile() stream.Position {
-	s.At() // It moves the place out of the files that have ended.
+	s.Location() // It moves the place out of the files that have ended.
 	_ = s.Close()
 	s.pass.ends(s.taken, s.place.offset, s.all)
 	s.ends = []int64{s.place.offset}
-	position := s.Take(nil)
+	position := s.Consume(nil)
 	s.index = s.taken + 1
 	s.had = 0
 	s.whole = true

@@ -16,11 +16,11 @@ import (
 func TestUnreadableFiles(t *testing.T) {
 	for _, cfg := range []text.Config{{}, {Block: true}, {Files: true}} {
 		dir := t.TempDir()
-		taptest.Write(t, dir, "a.txt", "a")
-		taptest.Write(t, dir, "e.txt", "e")
+		taptest.WriteFile(t, dir, "a.txt", "a")
+		taptest.WriteFile(t, dir, "e.txt", "e")
 		var last *filesTap
 		r := runs{t: t, make: func() (stream.Tap, error) {
-			last = taptest.Must(Glob([]string{dir + "/*.txt"}, cfg)).(*filesTap)
+			last = taptest.Must(NewGlobTap([]string{dir + "/*.txt"}, cfg)).(*filesTap)
 			return last, nil
 		}}
 		run := func(want string, unreadable int) {
@@ -33,11 +33,11 @@ func TestUnreadableFiles(t *testing.T) {
 		r.must(errors.Join(os.Symlink("target", dir+"/b.txt"), os.Symlink("c.txt", dir+"/c.txt"), os.Mkdir(dir+"/d.txt", 0o700)))
 		run("a e", 2) // the directory is no input
 		run("", 2)
-		taptest.Write(t, dir, "target", "b")
+		taptest.WriteFile(t, dir, "target", "b")
 		r.must(errors.Join(os.Remove(dir+"/c.txt"), os.Remove(dir+"/d.txt")))
 		run("b", 0)
 		r.must(os.Rename(dir+"/target", dir+"/away"))
-		taptest.Write(t, dir, "f.txt", "f")
+		taptest.WriteFile(t, dir, "f.txt", "f")
 		run("f", 1)
 		r.must(os.Rename(dir+"/away", dir+"/target"))
 		run("", 0)
@@ -48,14 +48,14 @@ func TestFileVanishesWhileOthersAreRead(t *testing.T) {
 	for _, cfg := range []text.Config{{}, {Files: true}} {
 		dir := t.TempDir()
 		for _, name := range []string{"a", "b", "c", "d"} {
-			taptest.Write(t, dir, name, name)
+			taptest.WriteFile(t, dir, name, name)
 		}
-		tp := taptest.Must(Glob([]string{dir + "/*"}, cfg)).(*filesTap)
+		tp := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
 		r := taptest.Must(tp.Beyond(nil).Open(t.Context(), tp.partition, nil))
 		removed := errors.Join(os.Remove(dir+"/b"), os.Remove(dir+"/d"))
 		bodies, _, err := taptest.ReadAll(r)
 		n, first := tp.Unreadable(tp.partition)
-		if got := string(taptest.Joined(bodies)); got != "a\nc\n" || n != 2 || first != dir+"/b: no such file or directory" || err != nil {
+		if got := string(taptest.JoinLines(bodies)); got != "a\nc\n" || n != 2 || first != dir+"/b: no such file or directory" || err != nil {
 			t.Errorf("read %q without %d (%s): %v, %v", got, n, first, err, removed)
 		}
 	}
@@ -64,9 +64,9 @@ func TestFileVanishesWhileOthersAreRead(t *testing.T) {
 // A directory that cannot be listed is mended between a kill and the next start. Its files sort before the position, and are old.
 func TestDirectoryIsMendedAfterKill(t *testing.T) {
 	dir := t.TempDir()
-	taptest.Write(t, dir, "old/f", "a\n")
-	taptest.Write(t, dir, "in/b/f", "b1\nb2\n")
-	r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/in/*/*"}, text.Config{}) }}
+	taptest.WriteFile(t, dir, "old/f", "a\n")
+	taptest.WriteFile(t, dir, "in/b/f", "b1\nb2\n")
+	r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/in/*/*"}, text.Config{}) }}
 	r.must(os.Symlink("a", dir+"/in/a"))
 	got := r.run(1, true)
 	r.must(errors.Join(os.Remove(dir+"/in/a"), os.Rename(dir+"/old", dir+"/in/a")))
@@ -79,10 +79,10 @@ func TestDirectoryIsMendedAfterKill(t *testing.T) {
 func TestOrderOfPatterns(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b1", "b2", "c"} {
-		taptest.Write(t, dir, name, name+"\n"+name+"\n")
+		taptest.WriteFile(t, dir, name, name+"\n"+name+"\n")
 	}
 	const want = "c c b1 b1 b2 b2 a a"
-	named := func() (stream.Tap, error) { return Glob([]string{dir + "/c", dir + "/{b*,a}"}, text.Config{}) }
+	named := func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/c", dir + "/{b*,a}"}, text.Config{}) }
 	for n := 1; n < 8; n++ {
 		for _, killed := range []bool{false, true} {
 			r := runs{t: t, make: named}
@@ -90,7 +90,7 @@ func TestOrderOfPatterns(t *testing.T) {
 				t.Errorf("ended after %d: read %s, with %d resets", n, got, r.resets)
 			}
 		}
-		r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+		r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 		got := r.run(n, true)
 		r.make = named
 		if got := strings.Join(append(got, r.run(-1, false)...), " "); got != "a a b1 b1 b2 b2 c c" || r.resets > 0 {
@@ -105,16 +105,16 @@ func TestPathsAreBytes(t *testing.T) {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Skip("the file system takes no such name:", err)
 	}
-	path := taptest.Write(t, dir, "\xe8", "1\n")
-	taptest.Write(t, dir, "\xe9", "2\n")
-	r := runs{t: t, make: func() (stream.Tap, error) { return Glob([]string{dir + "/*"}, text.Config{}) }}
+	path := taptest.WriteFile(t, dir, "\xe8", "1\n")
+	taptest.WriteFile(t, dir, "\xe9", "2\n")
+	r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 	got := append(r.run(1, true), r.run(-1, false)...)
-	taptest.Write(t, dir, "\xe7", "3\n")
+	taptest.WriteFile(t, dir, "\xe7", "3\n")
 	if got := strings.Join(append(got, r.run(-1, false)...), " "); got != "1 2 3" {
 		t.Errorf("read %s", got)
 	}
 	for _, cfg := range []text.Config{{}, {Shared: true}, {Block: true}} {
-		for _, tp := range []stream.Tap{taptest.Must(File(path, cfg)), taptest.Must(Follow(path, cfg)), taptest.Must(Glob([]string{dir + "/*"}, cfg))} {
+		for _, tp := range []stream.Tap{taptest.Must(NewFileTap(path, cfg)), taptest.Must(NewFollowTap(path, cfg)), taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg))} {
 			name := taptest.Must(tp.Partitions(t.Context()))[0]
 			if !utf8.ValidString(name) {
 				t.Errorf("a partition is called %q", name)
@@ -126,7 +126,7 @@ func TestPathsAreBytes(t *testing.T) {
 
 // A run that an earlier release began is found by the name of its partition.
 func TestPartitionOfADirectoryWithBraces(t *testing.T) {
-	names, err := taptest.Must(Glob([]string{`/in\{a,b}/x\\{c,d}`}, text.Config{})).Partitions(t.Context())
+	names, err := taptest.Must(NewGlobTap([]string{`/in\{a,b}/x\\{c,d}`}, text.Config{})).Partitions(t.Context())
 	if got := strings.Join(names, " "); got != `/in{a,b}/x\\{c,d}` || err != nil {
 		t.Errorf("got %s, %v", got, err)
 	}

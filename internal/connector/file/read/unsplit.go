@@ -16,8 +16,8 @@ func unsplit(c text.Config) text.Config {
 }
 
 // splits reports whether an Unpacker, which may be nil, converts documents without being asked by the key json.
-func splits(c text.Config, u *text.Unpacker) bool {
-	return c.JSON && c.JSONPath == "" && u != nil && u.Lines() != nil
+func splits(c text.Config, u *text.FileDecoder) bool {
+	return c.JSON && c.JSONPath == "" && u != nil && u.Converter() != nil
 }
 
 // resumeKnown is input.resume, but may return the file opened anew, in the form that the place is of. After an error nothing is open.

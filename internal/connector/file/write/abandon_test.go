@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"testing"
 
-	"weir/internal/base/health"
+	"weir/internal/health"
 	"weir/stream"
 )
 

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"unicode/utf8"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 	"weir/internal/base/jsonl"
 	"weir/internal/connector"
 )
@@ -19,10 +19,10 @@ import (
 // csvEncoding writes JSON objects as rows of CSV (RFC 4180), with a newline after each.
 type csvEncoding struct {
 	names  []string
-	index  map[string]int // into names
-	chosen bool           // The user has named the columns, so other fields are left out.
-	paths  []field.Path   // of chosen columns
-	keys   []string       // each name in JSON, with a colon; "" if JSON cannot spell it
+	index  map[string]int   // into names
+	chosen bool             // The user has named the columns, so other fields are left out.
+	paths  []fieldpath.Path // of chosen columns
+	keys   []string         // each name in JSON, with a colon; "" if JSON cannot spell it
 
 	keepsFormulas bool
 	guarded       func(cell []byte) // is told of each cell that gets an apostrophe; nil: nobody is
@@ -36,13 +36,13 @@ func newCSV(names []string) *csvEncoding {
 	e.values.New = func() any { return new([][]byte) }
 	for _, name := range names {
 		e.add(name)
-		e.paths = append(e.paths, field.Parse(name))
+		e.paths = append(e.paths, fieldpath.Parse(name))
 	}
 	return e
 }
 
 func (e *csvEncoding) add(name string) {
-	if _, has := e.index[name]; !has && len(e.names) < connector.ColumnsMax {
+	if _, has := e.index[name]; !has && len(e.names) < connector.MaxColumns {
 		e.index[name] = len(e.names)
 		e.names = append(e.names, name)
 		e.keys = append(e.keys, keyOf(name))
@@ -65,21 +65,21 @@ func (e *csvEncoding) Schema() []byte {
 	return schema
 }
 
-func (e *csvEncoding) Learn(lines [][]byte) {
+func (e *csvEncoding) InferSchema(lines [][]byte) {
 	var row []byte
 	for _, line := range lines {
 		line = jsonl.Trim(line)
 		var known bool
 		row, known = e.appendUsual(row[:0], line)
 		if !known && isObject(line) {
-			for name := range field.Members(line) {
+			for name := range fieldpath.Members(line) {
 				e.add(string(name))
 			}
 		}
 	}
 }
 
-func (e *csvEncoding) Restore(schema []byte) error {
+func (e *csvEncoding) RestoreSchema(schema []byte) error {
 	var names []string
 	err := json.Unmarshal(schema, &names)
 	for _, name := range names {
@@ -97,7 +97,7 @@ func (e *csvEncoding) header() string {
 	return strings.Join(cells, ",")
 }
 
-func (e *csvEncoding) NewRows() connector.Rows { return &csvRows{e: e} }
+func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRows{e: e} }
 
 func isObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
 
@@ -110,7 +110,7 @@ func (e *csvEncoding) split(values [][]byte, line []byte) error {
 		return errors.New("it has no fields that could be columns: name them in header")
 	}
 	clear(values)
-	for name, value := range field.Members(line) {
+	for name, value := range fieldpath.Members(line) {
 		if i, has := e.index[string(name)]; has {
 			values[i] = value
 		} else if !e.chosen && value[0] != 'n' {
@@ -118,7 +118,7 @@ func (e *csvEncoding) split(values [][]byte, line []byte) error {
 		}
 	}
 	for i, path := range e.paths {
-		if values[i] == nil && !path.IsName() {
+		if values[i] == nil && !path.IsPlainName() {
 			values[i] = path.Find(line)
 		}
 	}
@@ -138,9 +138,9 @@ func (e *csvEncoding) appendUsual(dst, line []byte) (_ []byte, ok bool) {
 			return dst, false
 		}
 		line = skipSpace(line[len(key):])
-		value := line[:field.ScalarLength(line)]
+		value := line[:fieldpath.ScalarLength(line)]
 		if len(value) == 0 {
-			value = field.First(line)
+			value = fieldpath.FirstValue(line)
 			if !json.Valid(value) {
 				return dst, false
 			}
@@ -195,9 +195,9 @@ func (r *csvRows) Add(line []byte) error {
 	return r.textRows.Add(row)
 }
 
-func (r *csvRows) Pack() {}
+func (r *csvRows) EncodePending() {}
 
-func (r *csvRows) Take(piece connector.PieceRows) {
+func (r *csvRows) MoveFrom(piece connector.ChunkedRowBuffer) {
 	other := piece.(*csvRows)
 	r.reserve(len(other.text))
 	r.text = append(r.text, other.text...)
@@ -216,7 +216,7 @@ func (e *csvEncoding) appendValue(dst, value []byte) []byte {
 	case bytes.IndexByte(value, '\\') < 0:
 		return e.appendCell(dst, value[1:len(value)-1])
 	}
-	return e.appendCell(dst, field.AppendText(make([]byte, 0, len(value)), value))
+	return e.appendCell(dst, fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value))
 }
 
 // needsQuotes also has semicolons and tabs, at which some spreadsheets split.

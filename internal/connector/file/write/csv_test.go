@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"weir/internal/base/field"
+	"weir/internal/base/fieldpath"
 )
 
 var usualLines = []string{`{"a":-1.5e3,"b":"x,é"}`, `{"a": null, "b": "=\n"}`, `{"a":[{"c":0}],"b":false}`, `{"a":true,"b":""}`}
@@ -23,7 +23,7 @@ func checkUsual(t *testing.T, line string) bool {
 	for i, value := range cells {
 		cells[i] = nil
 		if value[0] != 'n' {
-			cells[i] = e.appendCell(nil, field.AppendText(nil, value))
+			cells[i] = e.appendCell(nil, fieldpath.AppendUnquoted(nil, value))
 		}
 	}
 	if want := bytes.Join(cells, []byte(",")); !bytes.Equal(got, want) {

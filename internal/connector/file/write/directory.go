@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -50,13 +50,13 @@ func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
 		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
 	}
 	sweep(cfg.Path)
-	return &directory{cfg: cfg, names: NewNames(cfg.Log)}, nil
+	return &directory{cfg: cfg, names: NewCollisionDetector(cfg.Log)}, nil
 }
 
 type directory struct {
-	store.Unseen
+	store.NoDedup
 	cfg   DirectoryConfig
-	names Names
+	names CollisionDetector
 
 	mounts sync.Map // directories below that are on another file system, each with a func() that sweeps it once
 }
@@ -65,12 +65,12 @@ type directory struct {
 func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
 	files := make(map[string][]byte, len(rs)) // by path: of several records with one name only the last one is written
 	for i := range rs {
-		name, err := FileName(s.cfg.Name, &rs[i])
+		name, err := ExpandFileName(s.cfg.Name, &rs[i])
 		if err != nil {
 			return stream.Poison(err)
 		}
 		files[filepath.Join(s.cfg.Path, name)] = rs[i].Body
-		s.names.Remember(s.cfg.Path, name, rs[i].ID)
+		s.names.Observe(s.cfg.Path, name, rs[i].ID)
 	}
 	dirs := map[string]bool{s.cfg.Path: true}
 	g, ctx := errgroup.WithContext(ctx)
@@ -90,8 +90,8 @@ func (s *directory) Write(ctx context.Context, rs []stream.Record, _ stream.Seen
 		return err
 	}
 	for dir := range dirs {
-		if err := wholefile.SyncDir(dir); err != nil {
-			return DiskFailed(dir, err)
+		if err := atomicfile.SyncDir(dir); err != nil {
+			return ClassifyDiskError(dir, err)
 		}
 	}
 	return nil
@@ -121,7 +121,7 @@ func (s *directory) write(path string, body []byte) error {
 func writeVia(dir, path string, body []byte) error {
 	f, err := os.OpenFile(filepath.Join(dir, unfinished+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
 	if err != nil {
-		return DiskFailed(path, err)
+		return ClassifyDiskError(path, err)
 	}
 	defer f.Close()                  // Sync has reported any error.
 	_ = (systemFile{File: f}).Lock() // Other sinks do not sweep a locked file. If a sweep came first, the rename fails.
@@ -131,7 +131,7 @@ func writeVia(dir, path string, body []byte) error {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name()) // If this fails, a sweep removes it.
-		return DiskFailed(path, err)
+		return ClassifyDiskError(path, err)
 	}
 	if err = os.Rename(f.Name(), path); err != nil {
 		_ = os.Remove(f.Name())
@@ -152,7 +152,7 @@ func notNamed(path string, err error) error {
 			return stream.Poison(fmt.Errorf("no file can be called %s: %w", path, fault))
 		}
 	}
-	return DiskFailed(path, err)
+	return ClassifyDiskError(path, err)
 }
 
 // sweep removes what a sink that was killed has left unfinished: its record comes again, or came to another sink.

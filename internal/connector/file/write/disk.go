@@ -7,7 +7,7 @@ import (
 	"os"
 	"syscall"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 )
 
 // Disk is the file system as the sink of a file uses it: the system's, unless a simulator brings
@@ -62,7 +62,7 @@ func (d systemDisk) SyncDir(dir string) error {
 	if d.hasty {
 		return nil
 	}
-	return wholefile.SyncDir(dir)
+	return atomicfile.SyncDir(dir)
 }
 
 type systemFile struct {

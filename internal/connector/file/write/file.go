@@ -14,9 +14,9 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"weir/internal/base/health"
 	"weir/internal/base/platform"
 	"weir/internal/connector"
+	"weir/internal/health"
 	"weir/stream"
 )
 
@@ -34,8 +34,8 @@ type FileConfig struct {
 	// to a file is there in order. Empty: nobody knows.
 	boot string
 
-	// FileOf sets these.
-	feed     connector.Feed
+	// FileConfigFor sets these.
+	feed     connector.UpstreamTaps
 	pipeline string
 }
 
@@ -311,16 +311,16 @@ func (s *file) failed(err error) error {
 	if disk, ok := errors.AsType[*DiskError](err); ok { // of open
 		err = disk.Err
 	}
-	return DiskFailed(s.cfg.Path, err)
+	return ClassifyDiskError(s.cfg.Path, err)
 }
 
-// DiskFailed is the error of a Write to path: a stream.Retry where the disk is full, else a *DiskError that stops the run.
-func DiskFailed(path string, err error) error {
+// ClassifyDiskError is the error of a Write to path: a stream.Retry where the disk is full, else a *DiskError that stops the run.
+func ClassifyDiskError(path string, err error) error {
 	disk := newDiskError(path, err)
 	if pe, ok := errors.AsType[*fs.PathError](err); ok {
 		disk.Path = pe.Path // it may be the journal's
 	}
-	disk.Err = health.Local(disk.Err)
+	disk.Err = health.MarkLocal(disk.Err)
 	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
 		disk.Err = fmt.Errorf("%w: make room there, and the sink goes on", disk.Err)
 		return stream.Retry(0, disk)
@@ -387,7 +387,7 @@ func (s *file) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) 
 	e.sum = crc32.Checksum(p, castagnoli())
 	if err := cmp.Or(s.write(p, &e), abandoned(ctx)); err != nil {
 		if undo := s.takeBack(err); undo != nil {
-			s.broken = health.Final(s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo)))
+			s.broken = health.MarkNonLocal(s.failed(fmt.Errorf("%v; what was written of it stays: %w", err, undo)))
 			return s.broken
 		}
 		return s.failed(err)

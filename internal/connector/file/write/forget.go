@@ -18,10 +18,10 @@ import (
 
 	"github.com/zeebo/xxh3"
 
+	"weir/internal/base/atomicfile"
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
-	"weir/internal/base/wholefile"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 )
 
 // These are the reasons to rename a file.
@@ -31,14 +31,14 @@ const (
 	whyReplaced = "the sink no longer appends"
 )
 
-// Inherit has Forget also take back what the pipeline has written under its former name.
-func (s *fileSeries) Inherit(pipeline string) { s.made.former = pipeline }
+// ClaimPreviousOutput has Forget also take back what the pipeline has written under its former name.
+func (s *fileSeries) ClaimPreviousOutput(pipeline string) { s.made.former = pipeline }
 
-// Inherit has Forget also take back what the pipeline has written under its former name.
-func (s *partFiles) Inherit(pipeline string) { s.made.former = pipeline }
+// ClaimPreviousOutput has Forget also take back what the pipeline has written under its former name.
+func (s *partFiles) ClaimPreviousOutput(pipeline string) { s.made.former = pipeline }
 
-// Forget implements connector.Forgetter.
-func (s *file) Forget(_ context.Context, say func(string)) (err error) {
+// ClearState implements connector.StateClearer.
+func (s *file) ClearState(_ context.Context, say func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := cmp.Or(s.Close(), s.open()); err != nil {
 		return err
@@ -102,8 +102,8 @@ func (s *file) noteOwnFrom(from int64) {
 	}
 }
 
-// Forget implements connector.Forgetter.
-func (s *fileSeries) Forget(ctx context.Context, say func(string)) (err error) {
+// ClearState implements connector.StateClearer.
+func (s *fileSeries) ClearState(ctx context.Context, say func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -113,7 +113,7 @@ func (s *fileSeries) Forget(ctx context.Context, say func(string)) (err error) {
 	_ = s.mend(ctx) // It finds the last number. A damaged journal goes too.
 	s.release()
 	if err := s.made.begin(s.madeEarlier); err != nil {
-		return DiskFailed(s.path, err)
+		return ClassifyDiskError(s.path, err)
 	}
 	return s.made.forget(s.names, s.hidden+".seen", false, say)
 }
@@ -131,20 +131,20 @@ func (s *fileSeries) madeEarlier() map[string]int64 {
 	return files
 }
 
-// Forget implements connector.Forgetter.
-func (s *partFiles) Forget(ctx context.Context, say func(string)) (err error) {
+// ClearState implements connector.StateClearer.
+func (s *partFiles) ClearState(ctx context.Context, say func(string)) (err error) {
 	defer func() { err = cmp.Or(err, s.Close()) }()
 	if err := s.take(); err != nil {
 		return err
 	}
 	if s.mend(ctx) == nil { // A damaged manifest goes too.
 		if err := s.reveal(); err != nil { // Hidden rows are acked, and may have to stay.
-			return DiskFailed(s.cfg.Template, err)
+			return ClassifyDiskError(s.cfg.Template, err)
 		}
 	}
 	err = s.made.begin(s.madeEarlier)
-	if err = cmp.Or(err, removeAll(glob.In(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil { // These are staged.
-		return DiskFailed(s.cfg.Template, err)
+	if err = cmp.Or(err, removeAll(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil { // These are staged.
+		return ClassifyDiskError(s.cfg.Template, err)
 	}
 	replaces := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
 	return s.made.forget(s.names, s.manifest.path, replaces, say)
@@ -171,7 +171,7 @@ func (s *partFiles) madeEarlier() map[string]int64 {
 
 // forget takes back the pipeline's files in the list. Then it removes the journal or manifest at seen, and last their lines in the list.
 // replaces says that the next run does not append to a file that it finds.
-func (m *made) forget(names series.Series, seen string, replaces bool, say func(string)) error {
+func (m *made) forget(names fileseries.Series, seen string, replaces bool, say func(string)) error {
 	files, err := m.load()
 	theirs := maps.Clone(files)
 	maps.DeleteFunc(theirs, func(_ string, s share) bool { return slices.Contains([]string{"", m.pipeline, m.former}, s.pipeline) })
@@ -211,7 +211,7 @@ func (m *made) forget(names series.Series, seen string, replaces bool, say func(
 		dirs[dir] = true
 	}
 	for dir := range dirs {
-		err = cmp.Or(err, wholefile.SyncDir(dir))
+		err = cmp.Or(err, atomicfile.SyncDir(dir))
 	}
 	if err == nil {
 		err = removeAll(seen)
@@ -222,7 +222,7 @@ func (m *made) forget(names series.Series, seen string, replaces bool, say func(
 		err = removeAll(m.path)
 	}
 	if err != nil {
-		return DiskFailed(m.dir, err)
+		return ClassifyDiskError(m.dir, err)
 	}
 	if removed > 0 {
 		say(fmt.Sprintf("removes the files that it has written as %s, %d in all", filepath.Join(m.dir, names.Shown()), removed))
@@ -231,7 +231,7 @@ func (m *made) forget(names series.Series, seen string, replaces bool, say func(
 		others[i] = filepath.Join(m.dir, name)
 	}
 	if len(others) > 0 {
-		say("leaves the files that it has not written: " + connector.Some(others))
+		say("leaves the files that it has not written: " + connector.FormatNames(others))
 	}
 	return nil
 }
@@ -260,11 +260,11 @@ func keptOf(from int64, replaces bool) int64 {
 // setAside renames a file, and then copies its first bytes back to the old name, if some are to be kept there.
 func setAside(path string, kept int64, why string, say func(string)) error {
 	other := path + ".1"
-	for i := 2; (systemDisk{}).Has(other); i++ {
+	for i := 2; (systemDisk{}).Exists(other); i++ {
 		other = fmt.Sprintf("%s.%d", path, i)
 	}
 	say(fmt.Sprintf("renames %s to %s, since %s", path, other, why))
-	if err := wholefile.Rename(path, other, true); err != nil || kept == 0 {
+	if err := atomicfile.Rename(path, other, true); err != nil || kept == 0 {
 		return err
 	}
 	say(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, kept))
@@ -302,11 +302,11 @@ func removeAll(paths ...string) error {
 	if len(paths) == 0 {
 		return nil
 	}
-	return wholefile.SyncDir(filepath.Dir(paths[0]))
+	return atomicfile.SyncDir(filepath.Dir(paths[0]))
 }
 
 // fitting returns the files below dir that have a name of the series, relative to dir.
-func fitting(dir string, names series.Series) []string {
-	fits := series.Matcher(names.Name)
+func fitting(dir string, names fileseries.Series) []string {
+	fits := fileseries.Matcher(names.Name)
 	return slices.DeleteFunc(systemDisk{}.Find(dir, names), func(name string) bool { return !fits(name) })
 }

@@ -21,9 +21,9 @@ func TestForget(t *testing.T) {
 	numbered := func(dir string) (stream.Sink, error) { return OpenSeries(SeriesConfig{Path: dir + "/{n}", Size: 1}) }
 	parts := func(appends bool) func(string) (stream.Sink, error) {
 		return func(dir string) (stream.Sink, error) {
-			cfg := PartsConfig{Template: dir + "/{json:k}"}
+			cfg := PartitionedConfig{Template: dir + "/{json:k}"}
 			cfg.Append = appends
-			return OpenParts(cfg)
+			return OpenPartitioned(cfg)
 		}
 	}
 	const line = `{"k":"a"}`
@@ -77,7 +77,7 @@ func TestForget(t *testing.T) {
 				ok(os.Remove(lists[0]))
 			}
 			for range 2 { // as after a kill
-				ok(sink.(connector.Forgetter).Forget(t.Context(), func(string) {}))
+				ok(sink.(connector.StateClearer).ClearState(t.Context(), func(string) {}))
 			}
 			got := texts{}
 			ok(fs.WalkDir(os.DirFS(dir), ".", func(name string, _ fs.DirEntry, err error) error {

@@ -263,7 +263,7 @@ func (j *journal) keep(e *entry) {
 func (j *journal) put(e *entry) (err error) {
 	j.buf = j.code(e)
 	_, err = j.f.WriteAt(j.buf, j.size)
-	if cap(j.buf) > BufferKeepMax {
+	if cap(j.buf) > MaxRetainedBufferBytes {
 		j.buf = nil
 	}
 	return err

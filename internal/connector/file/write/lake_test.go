@@ -21,13 +21,13 @@ import (
 func fillLake(t *testing.T, template, node string, o connector.SinkOptions, block string) string {
 	t.Helper()
 	var said bytes.Buffer
-	cfg := PartsConfig{Template: strings.ReplaceAll(template, "{node}", node), OnAllNodes: template}
+	cfg := PartitionedConfig{Template: strings.ReplaceAll(template, "{node}", node), OnAllNodes: template}
 	cfg.SinkOptions = o
 	cfg.Log = slog.New(slog.NewTextHandler(&said, nil))
 	if connector.IsParquet(template) {
 		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(o.Columns) }
 	}
-	s, err := OpenParts(cfg)
+	s, err := OpenPartitioned(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func fillLake(t *testing.T, template, node string, o connector.SinkOptions, bloc
 	err = flushing{s}.Begin(t.Context(), true)
 	if err == nil {
 		err = s.Write(t.Context(), rs, stream.Seen{})
-		for _, line := range s.(connector.Refuser).Refused(&rs[0]) {
+		for _, line := range s.(connector.LineRejecter).Refused(&rs[0]) {
 			fmt.Fprintln(&said, line.Err)
 		}
 		_, flushErr := s.(stream.BufferedSink).Flush(t.Context(), true)
@@ -118,7 +118,7 @@ func TestHiveLeavesColumnsOut(t *testing.T) {
 		} {
 			dir := t.TempDir()
 			o.Hive = true
-			o.LeaveOut([]string{"app"})
+			o.RemoveColumns([]string{"app"})
 			wantSaid(t, fillLake(t, dir+"/app={json:app}/"+name, "", o, block), "")
 			want := strings.Repeat("{\"id\":1}\n", repeats)
 			if o.CSV {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/base/wholefile"
+	"weir/internal/base/atomicfile"
 	"weir/internal/connector"
 )
 
@@ -43,7 +43,7 @@ type owner struct {
 	pipeline string
 	former   string // The pipeline had this name before.
 	appends  bool   // The files are open to others, who may have appended too.
-	fleeting bool   // as in connector.Feed
+	fleeting bool   // as in connector.UpstreamTaps
 }
 
 func ownerOf(env connector.SinkEnv) owner {
@@ -103,7 +103,7 @@ func (m *made) tidy() error {
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(files, func(name string, _ share) bool { return !(systemDisk{}).Has(filepath.Join(m.dir, name)) })
+	maps.DeleteFunc(files, func(name string, _ share) bool { return !(systemDisk{}).Exists(filepath.Join(m.dir, name)) })
 	m.due = false
 	return m.save(files)
 }
@@ -123,7 +123,7 @@ func (m *made) save(files map[string]share) error {
 	if err := os.WriteFile(next, text, 0o666); err != nil {
 		return err
 	}
-	return wholefile.Rename(next, m.path, false)
+	return atomicfile.Rename(next, m.path, false)
 }
 
 // load returns the share of each file.

@@ -76,11 +76,11 @@ func (m *manifest) load() error {
 	if m.path == "" {
 		return nil
 	}
-	if err := m.disk.MakeDir(m.dir()); err != nil {
+	if err := m.disk.MkdirAll(m.dir()); err != nil {
 		return err
 	}
 	m.committed = committed{}
-	if m.disk.Has(m.path) {
+	if m.disk.Exists(m.path) {
 		data, err := m.read(m.path)
 		if err != nil {
 			return err
@@ -101,7 +101,7 @@ func (m *manifest) undo() error {
 	var cut []string
 	for _, name := range slices.Sorted(maps.Keys(m.Undo)) {
 		path := filepath.Join(m.dir(), name)
-		if !m.disk.Has(path) {
+		if !m.disk.Exists(path) {
 			continue
 		}
 		if err := m.with(path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
@@ -111,7 +111,7 @@ func (m *manifest) undo() error {
 	}
 	m.Undo = nil
 	n := 0
-	for m.disk.Has(m.stagedPath(m.Commit+1, n)) {
+	for m.disk.Exists(m.stagedPath(m.Commit+1, n)) {
 		n++
 	}
 	for n--; n >= 0; n-- { // The last one goes first, so that a crash leaves no gap.
@@ -199,7 +199,7 @@ func (m *manifest) sync(files, dirs []string) error {
 	var g errgroup.Group
 	g.SetLimit(filesAtOnce)
 	for _, path := range files {
-		if m.disk.Has(path) {
+		if m.disk.Exists(path) {
 			g.Go(func() error { return m.with(path, func(f File, _ int64) error { return f.Sync() }) })
 		}
 	}

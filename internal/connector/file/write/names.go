@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/internal/base/spell"
+	"weir/internal/base/spellcheck"
 	"weir/internal/connector/store"
 	"weir/stream"
 )
@@ -24,14 +24,14 @@ func CheckFileName(name string) error {
 		return errors.New("it is empty")
 	}
 	like := "" // a name that may come of it
-	err := FillFileName(name, func(word string) error {
+	err := WalkNameTemplate(name, func(word string) error {
 		like += "x"
 		header, isHeader := strings.CutPrefix(word, "header:")
 		switch {
 		case isHeader && header != "", slices.Contains(fileWords, word):
 			return nil
-		case spell.Nearest(word, fileWords) != "":
-			return fmt.Errorf("there is no {%s}: did you mean {%s}?", word, spell.Nearest(word, fileWords))
+		case spellcheck.Nearest(word, fileWords) != "":
+			return fmt.Errorf("there is no {%s}: did you mean {%s}?", word, spellcheck.Nearest(word, fileWords))
 		}
 		return fmt.Errorf("there is no {%s}: it can be {%s} or {header:NAME}", word, strings.Join(fileWords, "}, {"))
 	}, func(text string) { like += text })
@@ -41,9 +41,9 @@ func CheckFileName(name string) error {
 	return err
 }
 
-// FillFileName goes through the name of a file from left to right. It calls word for what stands in braces, until that
+// WalkNameTemplate goes through the name of a file from left to right. It calls word for what stands in braces, until that
 // returns an error, and text for what stands between.
-func FillFileName(name string, word func(string) error, text func(string)) error {
+func WalkNameTemplate(name string, word func(string) error, text func(string)) error {
 	for {
 		before, after, more := strings.Cut(name, "{")
 		text(before)
@@ -61,10 +61,10 @@ func FillFileName(name string, word func(string) error, text func(string)) error
 	}
 }
 
-// FileName is the name of a record's file: what stands in braces is filled in.
-func FileName(name string, r *stream.Record) (string, error) {
+// ExpandFileName is the name of a record's file: what stands in braces is filled in.
+func ExpandFileName(name string, r *stream.Record) (string, error) {
 	var b strings.Builder
-	err := FillFileName(name, func(word string) error {
+	err := WalkNameTemplate(name, func(word string) error {
 		value, ok := word, true
 		switch word {
 		case "id":
@@ -101,20 +101,20 @@ func FileName(name string, r *stream.Record) (string, error) {
 	}
 }
 
-// Names notices when a sink gives two records one name.
-type Names struct {
+// CollisionDetector notices when a sink gives two records one name.
+type CollisionDetector struct {
 	log  *slog.Logger
 	seed maphash.Seed
 	ids  map[uint64]stream.ID // the record that has each hashed name; nil after the warning
 }
 
-// NewNames returns Names that warn in log, which may be nil.
-func NewNames(log *slog.Logger) Names {
-	return Names{cmp.Or(log, slog.New(slog.DiscardHandler)), maphash.MakeSeed(), make(map[uint64]stream.ID)}
+// NewCollisionDetector returns Names that warn in log, which may be nil.
+func NewCollisionDetector(log *slog.Logger) CollisionDetector {
+	return CollisionDetector{cmp.Or(log, slog.New(slog.DiscardHandler)), maphash.MakeSeed(), make(map[uint64]stream.ID)}
 }
 
-// Remember warns once where another record had the name before: the file is only one of the two.
-func (s *Names) Remember(dir, name string, id stream.ID) {
+// Observe warns once where another record had the name before: the file is only one of the two.
+func (s *CollisionDetector) Observe(dir, name string, id stream.ID) {
 	if s.ids == nil {
 		return
 	}

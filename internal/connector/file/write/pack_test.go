@@ -69,7 +69,7 @@ func writeRun(t *testing.T, path string, keep, fresh bool, writes ...[]stream.Re
 // What was acked can be unpacked, of a file without records too, and by others.
 func TestPacked(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
-	large := strings.Repeat("x y z", GatherBytes/5)
+	large := strings.Repeat("x y z", WriteBatchBytes/5)
 	for _, p := range packings {
 		path := filepath.Join(t.TempDir(), "out"+p.ext)
 		want := ""

@@ -19,8 +19,8 @@ import (
 	"github.com/zeebo/xxh3"
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -34,9 +34,9 @@ const (
 // partFiles is the sink of partitions in files.
 type partFiles struct {
 	*parts
-	dir      string        // that all files are below
-	only     string        // the name, if it has no placeholders
-	names    series.Series // relative to dir
+	dir      string            // that all files are below
+	only     string            // the name, if it has no placeholders
+	names    fileseries.Series // relative to dir
 	made     made
 	numbered bool
 	lock     File       // nil when closed
@@ -44,11 +44,11 @@ type partFiles struct {
 	packings []*packing // one for each goroutine of extendAll
 }
 
-// OpenParts locks the files of a template until Close. A Flush promises what a Write of OpenFile does.
-func OpenParts(cfg PartsConfig) (stream.Sink, error) {
-	all := series.Series{Name: cfg.Template}
+// OpenPartitioned locks the files of a template until Close. A Flush promises what a Write of OpenFile does.
+func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
+	all := fileseries.Series{Name: cfg.Template}
 	dir, below := locate(all)
-	s := &partFiles{numbered: all.Numbered(), dir: dir, names: series.Series{Name: below}}
+	s := &partFiles{numbered: all.Numbered(), dir: dir, names: fileseries.Series{Name: below}}
 	if all.Prefix() == all.Name {
 		if info, err := os.Stat(all.Name); err == nil && !info.Mode().IsRegular() {
 			return openPartStream(cfg)
@@ -66,7 +66,7 @@ func OpenParts(cfg PartsConfig) (stream.Sink, error) {
 }
 
 // locate splits a template into the directory that all its files are below, and the rest.
-func locate(all series.Series) (dir, below string) {
+func locate(all fileseries.Series) (dir, below string) {
 	path := all.Name
 	if all.Prefix() != path {
 		dir, rest := all.Split()
@@ -128,7 +128,7 @@ func (s *partFiles) beginRun() error {
 	if m.Start == startAppend || m.Start == startContinue {
 		m.Start = ""
 	}
-	if m.Start != "" || s.numbered || s.only != "" && !m.disk.Has(s.pathOf(s.only)) {
+	if m.Start != "" || s.numbered || s.only != "" && !m.disk.Exists(s.pathOf(s.only)) {
 		m.Schema = nil
 	}
 	if s.only == "" {
@@ -141,7 +141,7 @@ func (s *partFiles) beginRun() error {
 	case !s.complete && s.format.packing == nil:
 		s.own(s.only)
 		return cmp.Or(s.made.add(s.only, 0), m.create(path, writing(nil)), m.sync([]string{path}, nil))
-	case m.disk.Has(path):
+	case m.disk.Exists(path):
 		return m.disk.Remove(path)
 	}
 	return nil
@@ -153,7 +153,7 @@ func (s *partFiles) pathOf(name string) string { return filepath.Join(s.dir, nam
 func (s *partFiles) claim(name string) (kept bool, _ error) {
 	m, path := &s.manifest, s.pathOf(name)
 	switch thisRun, ours := m.Files[xxh3.HashString(name)]; {
-	case !m.disk.Has(path):
+	case !m.disk.Exists(path):
 		return false, nil
 	case thisRun || m.Start == "":
 		return true, nil
@@ -165,7 +165,7 @@ func (s *partFiles) claim(name string) (kept bool, _ error) {
 		return false, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, or write append: true", path)}
 	case m.Start == startRename:
 		for i := 1; ; i++ {
-			if other := fmt.Sprintf("%s.%d", path, i); !m.disk.Has(other) {
+			if other := fmt.Sprintf("%s.%d", path, i); !m.disk.Exists(other) {
 				s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", path, "kept", other)
 				return false, m.disk.Rename(path, other)
 			}
@@ -190,7 +190,7 @@ func (s *partFiles) own(name string) {
 // stage notes the sizes of the files that grow, and then writes.
 func (s *partFiles) stage(ctx context.Context, all []*partition) error {
 	m, now := &s.manifest, time.Now()
-	if err := m.disk.MakeDir(s.dir); err != nil {
+	if err := m.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
 	if len(m.Hidden) == 0 {
@@ -227,7 +227,7 @@ func (s *partFiles) choose(ctx context.Context, p *partition, now time.Time) err
 	if m.Hidden[p.name] {
 		p.open = s.hiddenName(p.name)
 	}
-	if p.open != "" && (!p.ends.IsZero() && !now.Before(p.ends) || !m.disk.Has(s.pathOf(p.open))) {
+	if p.open != "" && (!p.ends.IsZero() && !now.Before(p.ends) || !m.disk.Exists(s.pathOf(p.open))) {
 		p.open = ""
 	}
 	known := p.open != ""
@@ -300,7 +300,7 @@ func (s *partFiles) extend(p *partition, format Format) (bodies [][]byte, _ erro
 		return s.outputs(format, p.data), nil
 	}
 	err := s.manifest.with(s.pathOf(p.open), func(f File, size int64) error {
-		tail, rest := format.Fill(p.data[0], s.limit-size, size == 0)
+		tail, rest := format.FitLines(p.data[0], s.limit-size, size == 0)
 		bodies = s.outputs(format, [][]byte{rest})
 		_, err := f.WriteAt(tail, size)
 		return err
@@ -322,9 +322,9 @@ func (s *partFiles) write(p *partition, bodies [][]byte, now time.Time) error {
 	}
 	for _, body := range bodies {
 		name := s.storedAs(p.name)
-		for taken := s.numbered; taken; taken = m.disk.Has(s.pathOf(name)) {
+		for taken := s.numbered; taken; taken = m.disk.Exists(s.pathOf(name)) {
 			m.Number++
-			name = series.WithNumber(p.name, m.Number)
+			name = fileseries.WithNumber(p.name, m.Number)
 		}
 		listed := p.name // A hidden file gets this name later.
 		if s.numbered {
@@ -333,7 +333,7 @@ func (s *partFiles) write(p *partition, bodies [][]byte, now time.Time) error {
 		if err := s.made.add(listed, 0); err != nil {
 			return err
 		}
-		if err := m.stage(pending{Name: name, Replace: !s.numbered && m.disk.Has(s.pathOf(name))}, writing(body)); err != nil {
+		if err := m.stage(pending{Name: name, Replace: !s.numbered && m.disk.Exists(s.pathOf(name))}, writing(body)); err != nil {
 			return err
 		}
 		if !s.complete {
@@ -363,7 +363,7 @@ func (s *partFiles) join(p *partition) error {
 func (s *partFiles) extendOrCopy(p *partition, f File, size int64, more []*io.SectionReader) error {
 	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
 	if _, undoable := m.Undo[p.open]; undoable {
-		tail, err := encoding.Extension(old, more)
+		tail, err := encoding.AppendableSuffix(old, more)
 		if err != nil {
 			return err
 		}
@@ -400,11 +400,11 @@ func (s *partFiles) rename(files []pending, pathOf func(i int) string) error {
 	dirs := make(map[string]bool)
 	for i, p := range files {
 		from, to := pathOf(i), s.pathOf(p.Name)
-		switch staged, named := m.disk.Has(from), m.disk.Has(to); {
+		switch staged, named := m.disk.Exists(from), m.disk.Exists(to); {
 		case staged && named && !p.Replace:
 			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}
 		case staged:
-			if err := cmp.Or(unsynced.MakeDir(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {
+			if err := cmp.Or(unsynced.MkdirAll(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {
 				return err
 			}
 		case !named: // Somebody has taken it.

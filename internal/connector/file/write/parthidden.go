@@ -15,7 +15,7 @@ import (
 	"github.com/zeebo/xxh3"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 )
 
 // hides reports whether files get their names at Close. A node that keeps the files of earlier runs outlives its pipelines.
@@ -25,10 +25,10 @@ func (s *partFiles) hiddenName(name string) string {
 	return fmt.Sprintf("%s.%x", filepath.Base(s.manifest.path), xxh3.HashString128(name).Bytes())
 }
 
-// CheckRevealed returns an error if a closed sink has left rows in a hidden file, as when it was killed after its last ack.
-func CheckRevealed(template string) error {
-	dir, below := locate(series.Series{Name: template})
-	hidden := glob.In(dir, manifestName(below)+"."+strings.Repeat("[0-9a-f]", 32))
+// CheckNoHiddenOutput returns an error if a closed sink has left rows in a hidden file, as when it was killed after its last ack.
+func CheckNoHiddenOutput(template string) error {
+	dir, below := locate(fileseries.Series{Name: template})
+	hidden := glob.FindIn(dir, manifestName(below)+"."+strings.Repeat("[0-9a-f]", 32))
 	if len(hidden) == 0 {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (s *partFiles) reveal() error {
 
 // Close names the hidden files, also after a failure, since their rows are acked.
 func (s *partFiles) Close() (err error) {
-	if m := &s.manifest; s.lock != nil && s.complete && !s.numbered && m.disk.Has(m.path) {
+	if m := &s.manifest; s.lock != nil && s.complete && !s.numbered && m.disk.Exists(m.path) {
 		err = s.finish(context.Background())
 	}
 	if err != nil {
@@ -84,7 +84,7 @@ func (s *partFiles) finish(ctx context.Context) error {
 		return err
 	}
 	m := &s.manifest
-	if !s.begun || len(s.seen) > 0 || s.only == "" || m.disk.Has(s.pathOf(s.only)) {
+	if !s.begun || len(s.seen) > 0 || s.only == "" || m.disk.Exists(s.pathOf(s.only)) {
 		return nil
 	}
 	if m.Files[xxh3.HashString(s.only)] { // Somebody has taken it.

@@ -7,24 +7,24 @@ import (
 	"strings"
 	"time"
 
-	"weir/internal/base/hive"
-	"weir/internal/base/series"
+	"weir/internal/base/hivepath"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 )
 
 // layoutOf returns the layout of a sink whose names are the end of its template.
-func layoutOf(cfg PartsConfig, name string) hive.Layout {
+func layoutOf(cfg PartitionedConfig, name string) hivepath.Layout {
 	above := strings.TrimSuffix(cfg.Template, name)
-	return hive.NewLayout(hive.Below(cfg.Dir, above), series.Series{Name: name}.Shown())
+	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, above), fileseries.Series{Name: name}.Shown())
 }
 
 // place returns the name of a line's partition, and the row that is written there. An error is about the line.
-func (s *parts) place(namer *series.Namer, line []byte, now time.Time) (name, row []byte, _ error) {
+func (s *parts) place(namer *fileseries.Namer, line []byte, now time.Time) (name, row []byte, _ error) {
 	name, err := namer.Name(line, now)
 	if err != nil || !s.cfg.Hive {
 		return name, line, err
 	}
-	row, err = s.layout.Omit(name, line)
+	row, err = s.layout.OmitColumns(name, line)
 	return name, row, err
 }
 
@@ -37,7 +37,7 @@ func (s *parts) doubled() string {
 	if !ok {
 		return ""
 	}
-	i := slices.IndexFunc(s.layout.Keys, e.Has)
+	i := slices.IndexFunc(s.layout.Keys, e.HasColumn)
 	if i < 0 {
 		return ""
 	}
@@ -46,5 +46,5 @@ func (s *parts) doubled() string {
 
 // HiveKeys returns the columns that the directories of a sink's name hold. dir is that of the pipeline file.
 func HiveKeys(dir, name string) []string {
-	return hive.NewLayout("", series.Series{Name: hive.Below(dir, name)}.Shown()).Keys
+	return hivepath.NewLayout("", fileseries.Series{Name: hivepath.TrimBaseDir(dir, name)}.Shown()).Keys
 }

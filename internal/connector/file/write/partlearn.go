@@ -51,7 +51,7 @@ func (s *parts) noteColumns() {
 
 // trial returns rows that only tell which lines of a record are refused. While the sink learns, those are the lines that do not
 // even fit columns which are made for them.
-func (s *parts) trial(r *stream.Record) connector.Rows {
+func (s *parts) trial(r *stream.Record) connector.RowBuffer {
 	if !s.learning {
 		return s.newRows()
 	}
@@ -60,17 +60,17 @@ func (s *parts) trial(r *stream.Record) connector.Rows {
 		lines = append(lines, s.first.lines[0])
 	}
 	for line := range bytes.SplitSeq(r.Body, newline) {
-		if !jsonl.Blank(line) {
+		if !jsonl.IsBlank(line) {
 			lines = append(lines, line)
 		}
 	}
 	e := s.newEncoding()
-	e.Learn(lines)
-	return e.NewRows()
+	e.InferSchema(lines)
+	return e.NewRowBuffer()
 }
 
 // hold keeps one of the first rows. An error is about the line.
-func (s *parts) hold(trial connector.Rows, name, line []byte) error {
+func (s *parts) hold(trial connector.RowBuffer, name, line []byte) error {
 	if err := trial.Add(line); err != nil {
 		return err
 	}
@@ -95,7 +95,7 @@ func (s *parts) learn() {
 	s.first = firstRows{}
 	s.bytes = 0
 	if s.learning {
-		s.encoding.Learn(first.lines)
+		s.encoding.InferSchema(first.lines)
 		s.noteColumns()
 	}
 	if !s.complete {
@@ -126,8 +126,8 @@ func (s *parts) unlearnable(err error) error {
 	return fmt.Errorf("its first rows have too many different fields: %w", err)
 }
 
-// Refusals returns those of such a sink. It learns its columns as the sink would, and keeps no rows after that.
-func Refusals(cfg PartsConfig) (connector.Refusals, error) {
+// PartitionedRejectFunc returns those of such a sink. It learns its columns as the sink would, and keeps no rows after that.
+func PartitionedRejectFunc(cfg PartitionedConfig) (connector.RejectFunc, error) {
 	s := newParts(cfg, cfg.Template)
 	return func(r *stream.Record) stream.FailedLines {
 		s.addEach([]stream.Record{*r}, time.Now())

@@ -12,14 +12,14 @@ import (
 	"weir/stream"
 )
 
-// Objects is a store whose objects cannot grow.
-type Objects interface {
+// ObjectStore is a store whose objects cannot grow.
+type ObjectStore interface {
 	// Last returns the highest {n} that is known to be taken.
 	Last(ctx context.Context) (int64, error)
 	// Create stores an object under the first free {n} from number on, unless it meets one with the same token. Calls may overlap.
 	Create(ctx context.Context, name string, number int64, token string, body []byte) error
-	// Newest calls look with the object that has the highest {n}, if there is one.
-	Newest(ctx context.Context, look Look) error
+	// InspectNewest calls look with the object that has the highest {n}, if there is one.
+	InspectNewest(ctx context.Context, look InspectFunc) error
 	Close()
 }
 
@@ -27,17 +27,17 @@ type Objects interface {
 // so that it uploads the missing ones after a crash.
 type partObjects struct {
 	*parts
-	objects Objects
+	objects ObjectStore
 	bodies  [][]byte // of the pending objects, without a data directory; nil: it is stored
 }
 
-// PartObjects returns a sink for the keys of a template, which has {n}. address tells its manifest from those of other sinks.
-func PartObjects(cfg PartsConfig, address string, objects Objects) stream.Sink {
+// NewPartitionedObjectSink returns a sink for the keys of a template, which has {n}. address tells its manifest from those of other sinks.
+func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
 	s := &partObjects{parts: newParts(cfg, cfg.Template), objects: objects}
 	s.target = s
 	s.complete = true
 	if cfg.DataDir != "" {
-		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.FullRole()+" "+address)))
+		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
 	}
 	return s
 }
@@ -89,7 +89,7 @@ func (s *partObjects) upload(ctx context.Context, i int) error {
 			return err
 		}
 		s.bodies[i] = nil
-	case m.path != "" && m.disk.Has(path):
+	case m.path != "" && m.disk.Exists(path):
 		body, err := m.read(path)
 		if err != nil {
 			return err

@@ -15,11 +15,11 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"weir/internal/base/hive"
+	"weir/internal/base/hivepath"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -38,8 +38,8 @@ const (
 	completeEvery = time.Minute
 )
 
-// PartsConfig describes a sink that sorts lines into partitions by their names, or encodes them, or both.
-type PartsConfig struct {
+// PartitionedConfig describes a sink that sorts lines into partitions by their names, or encodes them, or both.
+type PartitionedConfig struct {
 	connector.SinkEnv
 	Template   string                        // the name, with {node} filled in
 	Encoding   func() connector.FileEncoding // nil: text or CSV
@@ -55,7 +55,7 @@ type target interface {
 	// publish gives the manifest's pending outputs their names. It may be called again for the same ones.
 	publish(ctx context.Context) error
 	// newest calls look with the newest output of the series that will stay, if there is one.
-	newest(ctx context.Context, look Look) error
+	newest(ctx context.Context, look InspectFunc) error
 	close() error
 }
 
@@ -63,17 +63,17 @@ type target interface {
 //
 //	Write ──> Rows of each partition ──Flush──> stage ──> commit the manifest ──> publish
 type parts struct {
-	cfg      PartsConfig
+	cfg      PartitionedConfig
 	target   target
 	manifest manifest
-	layout   hive.Layout
-	zone     series.Zone
-	namer    *series.Namer
-	namers   [workersMax]*series.Namer       // of the goroutines of spread
-	sorted   []sortedLine                    // the buffer of spread
-	pieces   [workersMax]connector.PieceRows // the buffers of addInPieces
-	limit    int64                           // bytes of an output
-	complete bool                            // Outputs cannot grow.
+	layout   hivepath.Layout
+	zone     fileseries.Zone
+	namer    *fileseries.Namer
+	namers   [workersMax]*fileseries.Namer          // of the goroutines of spread
+	sorted   []sortedLine                           // the buffer of spread
+	pieces   [workersMax]connector.ChunkedRowBuffer // the buffers of addInPieces
+	limit    int64                                  // bytes of an output
+	complete bool                                   // Outputs cannot grow.
 
 	begun    bool
 	broken   error
@@ -104,8 +104,8 @@ type parts struct {
 type partition struct {
 	name string
 	used time.Time
-	rows []connector.Rows // several only of a FileEncoding, where each is a file
-	data [][]byte         // what they have finished as
+	rows []connector.RowBuffer // several only of a FileEncoding, where each is a file
+	data [][]byte              // what they have finished as
 
 	filled      bool  // It is among the filled ones of its sink.
 	first, last int32 // of its lines in a spread; first counts as sortedLine.next does
@@ -115,12 +115,12 @@ type partition struct {
 	copied bool      // The last rows were added to a copy of that file.
 }
 
-func newParts(cfg PartsConfig, name string) *parts {
+func newParts(cfg PartitionedConfig, name string) *parts {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	zone := cfg.NameZone()
 	return &parts{
 		cfg: cfg, zone: zone, format: FormatOf(name, cfg.Header), manifest: manifest{disk: cmp.Or[tree](cfg.disk, systemDisk{})},
-		namer: series.NewNamer(name, cfg.Time, series.Paths).In(zone), namers: newNamers(name, cfg.Time, zone),
+		namer: fileseries.NewNamer(name, cfg.Time, fileseries.PathAlphabet).WithZone(zone), namers: newNamers(name, cfg.Time, zone),
 		limit: cmp.Or(cfg.Rotate.Size, math.MaxInt64), complete: cfg.Encoding != nil, linger: lingerMin, layout: layoutOf(cfg, name),
 	}
 }
@@ -155,7 +155,7 @@ func (s *parts) start(ctx context.Context) error {
 	}
 	s.encoding = s.newEncoding()
 	if s.encoding != nil && s.encoding.Schema() == nil && s.manifest.Schema != nil {
-		if err := s.encoding.Restore(s.manifest.Schema); err != nil {
+		if err := s.encoding.RestoreSchema(s.manifest.Schema); err != nil {
 			return err
 		}
 	}
@@ -212,7 +212,7 @@ func (s *parts) Write(ctx context.Context, rs []stream.Record, seen stream.Seen)
 
 func (s *parts) addEach(rs []stream.Record, now time.Time) {
 	for i := range rs {
-		var trial connector.Rows
+		var trial connector.RowBuffer
 		if s.learning {
 			trial = s.trial(&rs[i])
 		}
@@ -239,7 +239,7 @@ func (s *parts) dueOf(now time.Time) time.Time {
 
 // periodEnd returns when an output ends that begins now; zero: never.
 func (s *parts) periodEnd(now time.Time) time.Time {
-	return series.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now)
+	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now)
 }
 
 // sift gives each line of a record to add, and returns those that have no name or that add refuses.
@@ -252,7 +252,7 @@ func (s *parts) sift(r *stream.Record, now time.Time, add func(name, row []byte)
 	index := -1
 	for line := range bytes.SplitSeq(body, newline) {
 		index++
-		if readsJSON && jsonl.Blank(line) {
+		if readsJSON && jsonl.IsBlank(line) {
 			continue
 		}
 		name, row, err := s.place(s.namer, line, now)
@@ -266,7 +266,7 @@ func (s *parts) sift(r *stream.Record, now time.Time, add func(name, row []byte)
 	return failed
 }
 
-// Refused implements connector.Refuser.
+// Refused implements connector.LineRejecter.
 func (s *parts) Refused(r *stream.Record) stream.FailedLines {
 	if failed, written := s.refused[r.ID]; written {
 		return failed
@@ -275,11 +275,11 @@ func (s *parts) Refused(r *stream.Record) stream.FailedLines {
 	return s.sift(r, time.Now(), func(_, line []byte) error { return trial.Add(line) })
 }
 
-func (s *parts) newRows() connector.Rows {
+func (s *parts) newRows() connector.RowBuffer {
 	if s.encoding == nil {
 		return new(textRows)
 	}
-	return s.encoding.NewRows()
+	return s.encoding.NewRowBuffer()
 }
 
 // add adds a line to the partition of that name. An error is about the line.
@@ -312,12 +312,12 @@ func (s *parts) addTo(p *partition, line []byte) (grown int, _ error) {
 }
 
 // fits reports whether rows may grow by so many bytes. Text is cut into files later.
-func (s *parts) fits(rows connector.Rows, bytes int) bool {
+func (s *parts) fits(rows connector.RowBuffer, bytes int) bool {
 	return s.cfg.Encoding == nil || int64(rows.Size()+bytes) <= s.limit
 }
 
 // rowsFor returns new rows, with the spare buffer of a partition.
-func (s *parts) rowsFor(p *partition) connector.Rows {
+func (s *parts) rowsFor(p *partition) connector.RowBuffer {
 	rows := s.newRows()
 	if text, ok := rows.(interface{ reuse([]byte) }); ok {
 		text.reuse(s.spare[p])
@@ -354,7 +354,7 @@ func (s *parts) newPartition(name string, now time.Time) *partition {
 			"name them by a field with fewer values, or by a longer period", partitionsMax, partitionIdle.Minutes(), name)}
 		return nil
 	}
-	s.byName[name] = &partition{name: s.layout.Readable(name)}
+	s.byName[name] = &partition{name: s.layout.EscapeForReaders(name)}
 	return s.byName[name]
 }
 
@@ -407,7 +407,7 @@ func (s *parts) store(ctx context.Context) error {
 
 func (s *parts) finishRows() error {
 	var g errgroup.Group
-	g.SetLimit(platform.Workers())
+	g.SetLimit(platform.WorkerCount())
 	for _, p := range s.filled {
 		p.data = make([][]byte, len(p.rows))
 		for i, rows := range p.rows {
@@ -428,7 +428,7 @@ func (s *parts) outputs(format Format, data [][]byte) (bodies [][]byte) {
 	}
 	for text := data[0]; len(text) > 0; {
 		var body []byte
-		body, text = format.Fill(text, s.limit, true)
+		body, text = format.FitLines(text, s.limit, true)
 		bodies = append(bodies, body)
 	}
 	return bodies
@@ -462,7 +462,7 @@ func (s *parts) failed(err error) error {
 	if _, retry := stream.RetryAfter(err); retry {
 		return err
 	}
-	return DiskFailed(s.cfg.Template, err)
+	return ClassifyDiskError(s.cfg.Template, err)
 }
 
 // Close drops what is not stored: it is not acked either.

@@ -18,8 +18,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/internal/tier"
 	"weir/stream"
 )
@@ -47,11 +47,11 @@ func (s flushing) Write(ctx context.Context, rs []stream.Record, seen stream.See
 // sealedText is a FileEncoding of plain lines.
 type sealedText struct{ connector.Encoding }
 
-func (sealedText) Schema() []byte          { return []byte("text") }
-func (sealedText) NewRows() connector.Rows { return new(textRows) }
+func (sealedText) Schema() []byte                    { return []byte("text") }
+func (sealedText) NewRowBuffer() connector.RowBuffer { return new(textRows) }
 
-// Extension leaves some files to Join.
-func (e sealedText) Extension(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
+// AppendableSuffix leaves some files to Join.
+func (e sealedText) AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
 	if file.Size()%3 == 0 {
 		return nil, nil
 	}
@@ -75,9 +75,9 @@ type tornObjects struct {
 	bodies map[string][]byte // by key and token
 }
 
-func (tornObjects) Last(context.Context) (int64, error) { return 0, nil }
-func (tornObjects) Newest(context.Context, Look) error  { return nil }
-func (tornObjects) Close()                              {}
+func (tornObjects) Last(context.Context) (int64, error)              { return 0, nil }
+func (tornObjects) InspectNewest(context.Context, InspectFunc) error { return nil }
+func (tornObjects) Close()                                           {}
 
 func (o tornObjects) Create(_ context.Context, name string, n int64, token string, body []byte) error {
 	o.d.mu.Lock()
@@ -85,14 +85,14 @@ func (o tornObjects) Create(_ context.Context, name string, n int64, token strin
 	if err := o.d.op(); err != nil {
 		return err
 	}
-	o.bodies[series.WithNumber(name, n)+token] = body
+	o.bodies[fileseries.WithNumber(name, n)+token] = body
 	return o.d.op()
 }
 
 func exactParts(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) {
 	name := fmt.Sprintf("seed %d, killed at %d, power cut %v", seed, killAt, powerCut)
 	sealed := func() connector.FileEncoding { return sealedText{} }
-	cfg := []PartsConfig{
+	cfg := []PartitionedConfig{
 		{Template: "dir/{json:k}/{n}"}, {Template: "dir/{json:k}/all"}, {Template: "bucket/{json:k}/{n}"},
 		{Template: "dir/{json:k}/{n}", Encoding: sealed}, {Template: "dir/{json:k}/all", Encoding: sealed},
 	}[seed%5]
@@ -110,9 +110,9 @@ func exactParts(t *testing.T, seed uint64, killAt int, powerCut bool) (ops int) 
 	u.open = func(d *tornDisk, _ string) (stream.Sink, error) {
 		cfg.disk = d
 		if strings.HasPrefix(cfg.Template, "bucket") {
-			return flushing{PartObjects(cfg, "", tornObjects{d, outputs})}, nil
+			return flushing{NewPartitionedObjectSink(cfg, "", tornObjects{d, outputs})}, nil
 		}
-		s, err := OpenParts(cfg)
+		s, err := OpenPartitioned(cfg)
 		return flushing{s}, err
 	}
 	d, ops := u.lives(t, seed, killAt, powerCut)
@@ -148,7 +148,7 @@ func TestPartsAreExact(t *testing.T) {
 // runParts is a fresh run that stores each block by a Flush.
 func runParts(t *testing.T, template string, env connector.SinkEnv, pause time.Duration, blocks ...string) error {
 	t.Helper()
-	s, err := OpenParts(PartsConfig{Template: template, SinkEnv: env})
+	s, err := OpenPartitioned(PartitionedConfig{Template: template, SinkEnv: env})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -183,7 +183,7 @@ func TestPartsOfAnotherRun(t *testing.T) {
 		"replace": {connector.SinkEnv{}, map[string]string{"a": next}},
 		"keep":    {connector.SinkEnv{Keep: true}, map[string]string{"a": next, "a.1": old}},
 		"append":  {connector.SinkEnv{SinkOptions: connector.SinkOptions{Append: true}}, map[string]string{"a": old + "a,2\na,3\n"}},
-		"group":   {connector.SinkEnv{Feed: connector.Feed{Continues: true}}, map[string]string{"a": old + "a,2\na,3\n"}},
+		"group":   {connector.SinkEnv{Feed: connector.UpstreamTaps{Continues: true}}, map[string]string{"a": old + "a,2\na,3\n"}},
 	} {
 		for _, file := range []string{"/a", "/{json:k}"} {
 			t.Run(name+file, func(t *testing.T) {
@@ -251,7 +251,7 @@ func TestRefusedLines(t *testing.T) {
 	err := flushing{s}.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte("{\"a\":-1}\n{\"=b\":\"-1+1\",\"a\":\"\"}")}}}, stream.Seen{})
 	err = errors.Join(err, s.Write(t.Context(), []stream.Record{r}, stream.Seen{}))
 	for range 2 {
-		if got := s.(connector.Refuser).Refused(&r); len(got) != 2 || got[0].Index != 0 || got[1].Index != 2 {
+		if got := s.(connector.LineRejecter).Refused(&r); len(got) != 2 || got[0].Index != 0 || got[1].Index != 2 {
 			t.Errorf("it refuses %+v", []stream.FailedLine(got))
 		}
 		err = errors.Join(err, flushing{s}.Write(t.Context(), nil, stream.Seen{}))
@@ -296,7 +296,7 @@ func TestNameOfACompleteFile(t *testing.T) {
 	for _, env := range []connector.SinkEnv{{}, {Endless: true}, {Keep: true}} {
 		for _, text := range []string{"", "a\nb\n"} {
 			dir := t.TempDir()
-			s, err := OpenParts(PartsConfig{SinkEnv: env, Template: dir + "/out", Encoding: func() connector.FileEncoding { return sealedText{} }})
+			s, err := OpenPartitioned(PartitionedConfig{SinkEnv: env, Template: dir + "/out", Encoding: func() connector.FileEncoding { return sealedText{} }})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -330,7 +330,7 @@ func TestPartsOfALargeBatch(t *testing.T) {
 		texts[i%len(texts)] = append(texts[i%len(texts)], line...)
 	}
 	dir := t.TempDir()
-	s, err := OpenParts(PartsConfig{Template: dir + "/{json:k}.gz"})
+	s, err := OpenPartitioned(PartitionedConfig{Template: dir + "/{json:k}.gz"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -338,7 +338,7 @@ func TestPartsOfALargeBatch(t *testing.T) {
 	rs := []stream.Record{{Out: stream.Out{Body: block}}, {ID: stream.ID{Seq: 1}, Out: stream.Out{Body: append([]byte("\nbad\n"), block...)}}}
 	for range 2 {
 		err := s.Write(t.Context(), rs, stream.Seen{})
-		if got := s.(connector.Refuser).Refused(&rs[1]); len(got) != 1 || got[0].Index != 1 {
+		if got := s.(connector.LineRejecter).Refused(&rs[1]); len(got) != 1 || got[0].Index != 1 {
 			t.Errorf("it refuses %+v", []stream.FailedLine(got))
 		}
 		if err = errors.Join(err, flushing{s}.Write(t.Context(), nil, stream.Seen{})); err != nil {
@@ -358,10 +358,10 @@ func FuzzCSVCell(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		e := newCSV([]string{"a", "a.b"})
-		_ = e.NewRows().Add([]byte(text))
+		_ = e.NewRowBuffer().Add([]byte(text))
 		text = strings.ReplaceAll(strings.ToValidUTF8(text, ""), "\r", "") // Package csv drops a CR before a newline.
 		line, _ := json.Marshal(map[string]string{"a": text})
-		rows := e.NewRows()
+		rows := e.NewRowBuffer()
 		if err := rows.Add(line); err != nil {
 			t.Fatal(err)
 		}
@@ -379,7 +379,7 @@ func BenchmarkPartitions(b *testing.B) {
 	for i := range 160_000 {
 		block = fmt.Appendf(block, `{"id":%d,"app":"app%d","time":"2026-03-01T00:00:00Z","msg":"%032x"}`+"\n", i, rand.IntN(1000), i)
 	}
-	s, err := OpenParts(PartsConfig{Template: b.TempDir() + "/{json:app}/{n}"})
+	s, err := OpenPartitioned(PartitionedConfig{Template: b.TempDir() + "/{json:app}/{n}"})
 	if err != nil {
 		b.Fatal(err)
 	}

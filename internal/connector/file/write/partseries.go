@@ -17,16 +17,16 @@ import (
 
 	"github.com/zeebo/xxh3"
 
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
 // headerBytesMax is the most that is read of a file to find its header.
 const headerBytesMax = 4 << 20
 
-// A Look reads an output of an earlier run. The file is valid during the call.
-type Look func(name string, file *io.SectionReader) error
+// InspectFunc reads an output of an earlier run. The file is valid during the call.
+type InspectFunc func(name string, file *io.SectionReader) error
 
 // earlierColumns returns the schema and the name of the newest output that stays, or nil. One that cannot be read costs only a warning.
 func (s *parts) earlierColumns(ctx context.Context) (schema []byte, name string, _ error) {
@@ -57,7 +57,7 @@ func (s *parts) inherit(ctx context.Context) error {
 		return nil
 	}
 	s.inherited = name
-	err = s.encoding.Restore(schema)
+	err = s.encoding.RestoreSchema(schema)
 	s.noteColumns()
 	return err
 }
@@ -72,7 +72,7 @@ func (s *parts) startAnew() string {
 
 // advise completes the remedy for a line that does not fit the guessed columns of several files.
 func (s *parts) advise(err error) error {
-	if s.target == nil || (series.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template || !strings.Contains(err.Error(), connector.FirstRows) {
+	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template || !strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
 		return err
 	}
 	if s.inherited != "" {
@@ -113,14 +113,14 @@ func (s *parts) review(ctx context.Context) error {
 }
 
 // newest implements target. Other nodes write to the same series, and a run that replaces files must know which.
-func (s *partFiles) newest(_ context.Context, look Look) error {
+func (s *partFiles) newest(_ context.Context, look InspectFunc) error {
 	m := &s.manifest
-	if s.only != "" && (!s.learning || !m.disk.Has(s.pathOf(s.only))) { // Adding rows to the only file compares its columns.
+	if s.only != "" && (!s.learning || !m.disk.Exists(s.pathOf(s.only))) { // Adding rows to the only file compares its columns.
 		return nil
 	}
-	all := series.Series{Name: strings.ReplaceAll(cmp.Or(s.cfg.OnAllNodes, s.cfg.Template), "{node}", "{json:node}")}
+	all := fileseries.Series{Name: strings.ReplaceAll(cmp.Or(s.cfg.OnAllNodes, s.cfg.Template), "{node}", "{json:node}")}
 	dir, below := locate(all)
-	names := series.Series{Name: below}
+	names := fileseries.Series{Name: below}
 	found := []string{below}
 	if all.Prefix() != all.Name {
 		found = m.disk.Find(dir, names)
@@ -164,7 +164,7 @@ func (s *partFiles) coming() map[string]bool {
 		return paths
 	}
 	for _, name := range s.first.names {
-		paths[s.pathOf(s.layout.Readable(string(name)))] = true
+		paths[s.pathOf(s.layout.EscapeForReaders(string(name)))] = true
 	}
 	for _, p := range s.filled {
 		paths[s.pathOf(p.name)] = true
@@ -172,14 +172,14 @@ func (s *partFiles) coming() map[string]bool {
 	return paths
 }
 
-func (s *partObjects) newest(ctx context.Context, look Look) error {
-	return s.objects.Newest(ctx, look)
+func (s *partObjects) newest(ctx context.Context, look InspectFunc) error {
+	return s.objects.InspectNewest(ctx, look)
 }
 
-func (s *partStream) newest(context.Context, Look) error { return nil }
+func (s *partStream) newest(context.Context, InspectFunc) error { return nil }
 
-// Has implements connector.SeriesEncoding.
-func (e *csvEncoding) Has(column string) bool { return slices.Contains(e.names, column) }
+// HasColumn implements connector.SeriesEncoding.
+func (e *csvEncoding) HasColumn(column string) bool { return slices.Contains(e.names, column) }
 
 // SchemaOf implements connector.SeriesEncoding.
 func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, err error) {

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"weir/internal/base/heap"
+	"weir/internal/base/gctune"
 	"weir/internal/base/jsonl"
 	"weir/internal/base/platform"
-	"weir/internal/base/series"
 	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -41,13 +41,13 @@ func (s *parts) spreads(rs []stream.Record) bool {
 
 func (s *parts) spread(rs []stream.Record, now time.Time) {
 	if s.encoding != nil {
-		heap.Tighten() // The rows and the records that wait for their acks will be most of the heap.
+		gctune.LimitHeapGrowth() // The rows and the records that wait for their acks will be most of the heap.
 	}
 	for i := range rs {
 		s.refused[rs[i].ID] = nil
 		index := int32(0)
 		for line := range bytes.SplitSeq(rs[i].Body, newline) {
-			if !jsonl.Blank(line) {
+			if !jsonl.IsBlank(line) {
 				s.sorted = append(s.sorted, sortedLine{body: line, row: line, record: int32(i), index: index})
 			}
 			if len(s.sorted) == spreadLines {
@@ -108,7 +108,7 @@ func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
 	if len(p.rows) > 0 {
 		last = p.rows[len(p.rows)-1]
 	}
-	rows, ok := last.(connector.PieceRows)
+	rows, ok := last.(connector.ChunkedRowBuffer)
 	if !ok {
 		return false
 	}
@@ -121,7 +121,7 @@ func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
 		return false
 	}
 	var packing sync.WaitGroup
-	packing.Go(rows.Pack) // It ends with what the last pieces have left unpacked.
+	packing.Go(rows.EncodePending) // It ends with what the last pieces have left unpacked.
 	workers := inShares(lines, s.fillPiece)
 	packing.Wait()
 	pieces := s.pieces[:workers]
@@ -134,7 +134,7 @@ func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
 		return false
 	}
 	for _, piece := range pieces {
-		rows.Take(piece)
+		rows.MoveFrom(piece)
 	}
 	if len(p.rows) == 0 && grown > 0 {
 		p.rows = append(p.rows, rows)
@@ -145,7 +145,7 @@ func (s *parts) addInPieces(p *partition, lines []sortedLine) bool {
 
 func (s *parts) fillPiece(worker int, share []sortedLine) {
 	if s.pieces[worker] == nil {
-		s.pieces[worker] = s.newRows().(connector.PieceRows)
+		s.pieces[worker] = s.newRows().(connector.ChunkedRowBuffer)
 	}
 	piece := s.pieces[worker]
 	for i := range share {
@@ -153,7 +153,7 @@ func (s *parts) fillPiece(worker int, share []sortedLine) {
 			l.err = piece.Add(l.row)
 		}
 	}
-	piece.Pack()
+	piece.EncodePending()
 }
 
 // group links the lines of each partition, and returns these partitions.
@@ -196,14 +196,14 @@ func (s *parts) group(lines []sortedLine, now time.Time) (all []*partition) {
 	return all
 }
 
-func newNamers(name, timeField string, zone series.Zone) (namers [workersMax]*series.Namer) {
+func newNamers(name, timeField string, zone fileseries.Zone) (namers [workersMax]*fileseries.Namer) {
 	for i := range namers {
-		namers[i] = series.NewNamer(name, timeField, series.Paths).In(zone)
+		namers[i] = fileseries.NewNamer(name, timeField, fileseries.PathAlphabet).WithZone(zone)
 	}
 	return namers
 }
 
-func workersFor(items int) int { return min(platform.Workers(), workersMax, items) }
+func workersFor(items int) int { return min(platform.WorkerCount(), workersMax, items) }
 
 // inShares gives each worker a share of the items, and waits for all. It returns their number, which may differ from call to call.
 func inShares[T sortedLine | *partition](items []T, do func(worker int, share []T)) int {

@@ -19,12 +19,12 @@ import (
 // The pieces of one partition give what adding line after line gives. Here they are too small for pages of their own.
 func TestPiecesAgreeWithSingleLines(t *testing.T) {
 	columns := []connector.Column{{Name: "i", Type: "bigint"}, {Name: "a", Type: "text"}, {Name: "b", Type: "text"}}
-	toParquet := PartsConfig{Encoding: func() connector.FileEncoding { return parquet.NewEncoding(columns) }}
-	var toCSV PartsConfig
+	toParquet := PartitionedConfig{Encoding: func() connector.FileEncoding { return parquet.NewEncoding(columns) }}
+	var toCSV PartitionedConfig
 	toCSV.CSV = true
 	toCSV.Header = "i"
 	random := rand.New(rand.NewPCG(1, 2))
-	for _, cfg := range slices.Repeat([]PartsConfig{toParquet, toCSV}, 30) {
+	for _, cfg := range slices.Repeat([]PartitionedConfig{toParquet, toCSV}, 30) {
 		cfg.Rotate.Size = random.Int64N(1000)
 		pieced, single := newParts(cfg, "out"), newParts(cfg, "out")
 		if err := errors.Join(pieced.start(t.Context()), single.start(t.Context())); err != nil {
@@ -58,11 +58,11 @@ type shrinkingCSV struct {
 	made atomic.Int32
 }
 
-func (e *shrinkingCSV) NewRows() connector.Rows {
+func (e *shrinkingCSV) NewRowBuffer() connector.RowBuffer {
 	if e.made.Add(1) > 1 { // The first rows are the partition's, and the others are pieces.
 		runtime.GOMAXPROCS(1)
 	}
-	return e.csvEncoding.NewRows()
+	return e.csvEncoding.NewRowBuffer()
 }
 
 func TestPiecesSurviveALossOfCores(t *testing.T) {

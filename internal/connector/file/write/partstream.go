@@ -18,13 +18,13 @@ type partStream struct {
 
 // CSVWriter returns a sink that gives CSV to a Writer.
 func CSVWriter(env connector.SinkEnv, to stream.Sink) stream.Sink {
-	s := &partStream{parts: newParts(PartsConfig{SinkEnv: env}, ""), to: to}
+	s := &partStream{parts: newParts(PartitionedConfig{SinkEnv: env}, ""), to: to}
 	s.target = s
 	return s
 }
 
 // openPartStream opens a path that is no regular file.
-func openPartStream(cfg PartsConfig) (stream.Sink, error) {
+func openPartStream(cfg PartitionedConfig) (stream.Sink, error) {
 	if !cfg.CSV {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: choose another name", cfg.Template)}
 	}
@@ -44,7 +44,7 @@ func (s *partStream) stage(ctx context.Context, all []*partition) error {
 		text = slices.Concat(s.format.header, text)
 		s.headed = true
 	}
-	return s.to.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: Unended()}}}, stream.Seen{})
+	return s.to.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: NoNewlineHeader()}}}, stream.Seen{})
 }
 
 func (s *partStream) publish(context.Context) error { return nil }

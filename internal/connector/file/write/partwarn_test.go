@@ -33,7 +33,7 @@ func TestFormulas(t *testing.T) {
 
 func TestWarningOfBytesInParquet(t *testing.T) {
 	var said bytes.Buffer
-	cfg := PartsConfig{Encoding: func() connector.FileEncoding { return nil }}
+	cfg := PartitionedConfig{Encoding: func() connector.FileEncoding { return nil }}
 	cfg.Log = slog.New(slog.NewTextHandler(&said, nil))
 	s := newParts(cfg, "out.parquet")
 	for i, line := range []string{`{"a":"é"}`, "{\"a\":\"\xe9\"}", "{\"a\":\"\xe9\"}"} {

@@ -5,13 +5,13 @@ import (
 	"weir/stream"
 )
 
-// DirectoryRefusals returns those of a directory sink whose files have such a name.
-func DirectoryRefusals(name string) connector.Refusals {
+// DirectoryRejectFunc returns those of a directory sink whose files have such a name.
+func DirectoryRejectFunc(name string) connector.RejectFunc {
 	if CheckFileName(name) != nil { // It has a variable without a value.
 		return nil
 	}
-	return connector.RefuseWhole(func(r *stream.Record) error {
-		_, err := FileName(name, r)
+	return connector.RejectWholeRecord(func(r *stream.Record) error {
+		_, err := ExpandFileName(name, r)
 		return err
 	})
 }

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/internal/base/platform"
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 	"weir/stream"
 )
 
@@ -28,16 +28,16 @@ type SeriesConfig struct {
 	Header string        // the first line of each file; "" = none
 	Log    *slog.Logger  // nil = discard
 
-	disk  tree        // nil = the system's
-	boot  string      // as in FileConfig
-	owner owner       // SeriesOf sets it.
-	zone  series.Zone // likewise
+	disk  tree            // nil = the system's
+	boot  string          // as in FileConfig
+	owner owner           // SeriesConfigFor sets it.
+	zone  fileseries.Zone // likewise
 }
 
 // OpenSeries locks a series of files until Close. It makes their directories, and only Forget removes a file. A Write promises what
 // that of OpenFile does. All files share one journal, so others may move or remove a file as soon as it is closed.
 func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
-	all := series.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every, Zone: cfg.zone}
+	all := fileseries.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every, Zone: cfg.zone}
 	if err := all.Check(); err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
@@ -61,10 +61,10 @@ func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
 // fileSeries is the sink of files that rotate. A Write that fits into the open file is that of a plain file. All others go through span.
 type fileSeries struct {
 	path   string
-	dir    string        // that all files are below
-	names  series.Series // relative to dir
-	hidden string        // how the paths of the journal, the lock and the staged files begin
-	limit  int64         // bytes of a file
+	dir    string            // that all files are below
+	names  fileseries.Series // relative to dir
+	hidden string            // how the paths of the journal, the lock and the staged files begin
+	limit  int64             // bytes of a file
 	disk   tree
 
 	mu    sync.Mutex // keeps the timer and the caller apart, so it is held while they wait for the disk
@@ -97,7 +97,7 @@ func (s *fileSeries) take() (err error) {
 // lockSeries locks the files of a name by the file hidden.lock.
 func lockSeries(disk tree, hidden, name string) (File, error) {
 	dir := filepath.Dir(hidden)
-	if err := disk.MakeDir(dir); err != nil {
+	if err := disk.MkdirAll(dir); err != nil {
 		return nil, newDiskError(dir, err)
 	}
 	f, err := disk.Open(hidden + ".lock")
@@ -177,7 +177,7 @@ func (s *fileSeries) Write(ctx context.Context, rs []stream.Record, seen stream.
 	if err := s.choosePart(ctx, now); err != nil {
 		return s.failed(err)
 	}
-	if s.part.f != nil && int64(textBytes(rs)) <= s.part.Room(s.limit-s.part.size) {
+	if s.part.f != nil && int64(textBytes(rs)) <= s.part.TextCapacity(s.limit-s.part.size) {
 		return s.part.Write(ctx, rs, seen)
 	}
 	return s.failed(s.span(ctx, s.part.lines(nil, rs), seen, now))
@@ -195,7 +195,7 @@ func (s *fileSeries) choosePart(ctx context.Context, now time.Time) error {
 	}
 	at := s.at
 	at.Open = s.names.Path(now, 0)
-	if !s.disk.Has(filepath.Join(s.dir, at.Open)) {
+	if !s.disk.Exists(filepath.Join(s.dir, at.Open)) {
 		return nil
 	}
 	var size int64
@@ -279,7 +279,7 @@ func (s *fileSeries) note(at place, size int64) error {
 	j := s.part.journal
 	before := j.note
 	j.note, _ = json.Marshal(at) // It has only texts and numbers.
-	err := s.disk.MakeDir(s.dir)
+	err := s.disk.MkdirAll(s.dir)
 	if err == nil {
 		err = j.rewrite(s.part.cfg.boot, size)
 	}

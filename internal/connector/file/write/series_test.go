@@ -18,14 +18,14 @@ import (
 
 	"github.com/klauspost/compress/zstd"
 
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 	"weir/internal/tier"
 	"weir/stream"
 )
 
-func (d *tornDisk) MakeDir(string) error { return nil }
+func (d *tornDisk) MkdirAll(string) error { return nil }
 
-func (d *tornDisk) Has(path string) bool {
+func (d *tornDisk) Exists(path string) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.names[path] != nil

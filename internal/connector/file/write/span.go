@@ -31,7 +31,7 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 		if err := part.begin(ctx); err != nil {
 			return err
 		}
-		tail, text = part.Fill(text, s.limit-part.size, false)
+		tail, text = part.FitLines(text, s.limit-part.size, false)
 	}
 	// The entry names one byte more than is written. So it never counts in this journal, and mend cuts the tail off.
 	e := entryOf(seen, part.size, int64(len(tail))+1)
@@ -43,7 +43,7 @@ func (s *fileSeries) span(ctx context.Context, text []byte, seen stream.Seen, no
 	}
 	for err == nil && len(text) > 0 {
 		var p []byte
-		p, text = part.Fill(text, s.limit, true)
+		p, text = part.FitLines(text, s.limit, true)
 		size = int64(len(p))
 		err = s.stage(&at, p, now)
 	}
@@ -70,11 +70,11 @@ func (s *fileSeries) staged(i int64) string { return fmt.Sprintf("%s.%d", s.hidd
 
 // stage writes the next file under a hidden name, and adds it to at.
 func (s *fileSeries) stage(at *place, p []byte, now time.Time) error {
-	for taken := true; taken; taken = s.names.Numbered() && s.disk.Has(filepath.Join(s.dir, at.Open)) {
+	for taken := true; taken; taken = s.names.Numbered() && s.disk.Exists(filepath.Join(s.dir, at.Open)) {
 		at.Number++
 		at.Open = s.names.Path(now, at.Number)
 	}
-	if err := s.disk.MakeDir(s.dir); err != nil {
+	if err := s.disk.MkdirAll(s.dir); err != nil {
 		return err
 	}
 	if err := s.made.add(at.Open, 0); err != nil {
@@ -135,7 +135,7 @@ func (s *fileSeries) undo(cause error) error {
 // dropStaged removes the staged files that are not committed, the last one first.
 func (s *fileSeries) dropStaged() error {
 	i := s.at.Staged
-	for s.disk.Has(s.staged(i)) {
+	for s.disk.Exists(s.staged(i)) {
 		i++
 	}
 	for i--; i >= s.at.Staged; i-- {
@@ -151,7 +151,7 @@ func (s *fileSeries) publish() error {
 	if err := s.rename(); err != nil {
 		return err
 	}
-	if s.disk.Has(filepath.Join(s.dir, s.at.Open)) {
+	if s.disk.Exists(filepath.Join(s.dir, s.at.Open)) {
 		if err := s.openPart(s.at.Open); err != nil {
 			return err
 		}
@@ -168,12 +168,12 @@ func (s *fileSeries) rename() error {
 	dirs := make(map[string]bool)
 	for i, name := range s.at.Pending {
 		from, to := s.staged(s.at.Staged-int64(len(s.at.Pending)-i)), filepath.Join(s.dir, name)
-		if s.disk.Has(from) {
-			if err := cmp.Or(s.disk.MakeDir(filepath.Dir(to)), s.disk.Rename(from, to)); err != nil {
+		if s.disk.Exists(from) {
+			if err := cmp.Or(s.disk.MkdirAll(filepath.Dir(to)), s.disk.Rename(from, to)); err != nil {
 				return err
 			}
 		}
-		if s.disk.Has(to) { // A process that was killed may have renamed it without a sync.
+		if s.disk.Exists(to) { // A process that was killed may have renamed it without a sync.
 			dirs[s.dir], dirs[filepath.Dir(to)] = true, true
 		}
 	}
@@ -202,7 +202,7 @@ func (s *fileSeries) mend(ctx context.Context) error {
 		return err
 	}
 	s.at.Pending = nil
-	if s.at.Open == "" || !s.disk.Has(filepath.Join(s.dir, s.at.Open)) {
+	if s.at.Open == "" || !s.disk.Exists(filepath.Join(s.dir, s.at.Open)) {
 		if last != nil && (last.bytes == 0 || j.settled) {
 			j.keep(last)
 		}

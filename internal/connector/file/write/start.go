@@ -34,13 +34,13 @@ func startOf(cfg FileConfig, fresh, hasText bool) start {
 	return startContinue
 }
 
-// FileOf returns the settings of a pipeline's sink with one file.
-func FileOf(path string, env connector.SinkEnv) FileConfig {
+// FileConfigFor returns the settings of a pipeline's sink with one file.
+func FileConfigFor(path string, env connector.SinkEnv) FileConfig {
 	return FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log, feed: env.Feed, pipeline: env.Pipeline}
 }
 
-// SeriesOf returns the settings of a pipeline's sink with files that rotate.
-func SeriesOf(path string, env connector.SinkEnv) SeriesConfig {
+// SeriesConfigFor returns the settings of a pipeline's sink with files that rotate.
+func SeriesConfigFor(path string, env connector.SinkEnv) SeriesConfig {
 	return SeriesConfig{
 		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: ownerOf(env), zone: env.NameZone(),
 	}

@@ -9,15 +9,15 @@ import (
 )
 
 func TestStartOf(t *testing.T) {
-	group := connector.Feed{Continues: true}
-	both := connector.Feed{Continues: true, Restarts: true}
+	group := connector.UpstreamTaps{Continues: true}
+	both := connector.UpstreamTaps{Continues: true, Restarts: true}
 	for _, c := range []struct {
 		name           string
 		cfg            FileConfig
 		fresh, hasText bool
 		want           start
 	}{
-		{"a first run", FileConfig{feed: connector.Feed{Restarts: true}}, true, true, startEmpty},
+		{"a first run", FileConfig{feed: connector.UpstreamTaps{Restarts: true}}, true, true, startEmpty},
 		{"positions in the log", FileConfig{feed: both}, false, true, startResume},
 		{"positions in a group", FileConfig{feed: group}, true, true, startContinue},
 		{"a group and a file", FileConfig{feed: both}, true, true, startRefuse},
@@ -38,7 +38,7 @@ func TestContinue(t *testing.T) {
 	if err := os.Truncate(path, 3); err != nil {
 		t.Fatal(err)
 	}
-	s, err := OpenFile(FileConfig{Path: path, feed: connector.Feed{Continues: true}})
+	s, err := OpenFile(FileConfig{Path: path, feed: connector.UpstreamTaps{Continues: true}})
 	if err != nil {
 		t.Fatal(err)
 	}

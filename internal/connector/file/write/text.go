@@ -33,8 +33,8 @@ func FormatOf(name, header string) Format {
 	return f
 }
 
-// Whole compresses a whole file, unless it is in this format already.
-func (s Format) Whole(body []byte) []byte {
+// CompressFile compresses a whole file, unless it is in this format already.
+func (s Format) CompressFile(body []byte) []byte {
 	if s.packing == nil || bytes.HasPrefix(body, []byte(s.packing.magic)) {
 		return body
 	}
@@ -75,24 +75,24 @@ func (s *file) text(rs []stream.Record) []byte {
 	return s.packed
 }
 
-// Room returns how much text fits into so many bytes of the file, however badly it packs.
-func (s Format) Room(bytes int64) int64 {
+// TextCapacity returns how much text fits into so many bytes of the file, however badly it packs.
+func (s Format) TextCapacity(bytes int64) int64 {
 	if s.packing != nil {
 		return bytes - packOverhead - bytes/1024
 	}
 	return bytes
 }
 
-// Fill returns as many lines of text as fit into so many bytes of the file, as the file has them, and the text that is left. The part
+// FitLines returns as many lines of text as fit into so many bytes of the file, as the file has them, and the text that is left. The part
 // of a new file has the header, and at least one line.
-func (s Format) Fill(text []byte, limit int64, isNew bool) (part, rest []byte) {
+func (s Format) FitLines(text []byte, limit int64, isNew bool) (part, rest []byte) {
 	var header []byte
 	if isNew {
 		header = s.header
 	}
 	for ; len(text) > 0; header, isNew = nil, false { // Packed lines leave room for more.
 		n := len(text)
-		if room := s.Room(limit-int64(len(part))) - int64(len(header)); int64(n) > room {
+		if room := s.TextCapacity(limit-int64(len(part))) - int64(len(header)); int64(n) > room {
 			n = s.lastEnd(text[:max(room, 0)])
 		}
 		if n == 0 && !isNew {

@@ -8,31 +8,31 @@ import (
 	"strings"
 
 	"weir/internal/base/glob"
-	"weir/internal/base/series"
+	"weir/internal/connector/fileseries"
 )
 
 // tree is a Disk with directories, as a series needs it.
 type tree interface {
 	Disk
-	// Has reports whether anything has that path.
-	Has(path string) bool
-	// MakeDir makes a directory and those above it, so that they survive a power cut.
-	MakeDir(dir string) error
+	// Exists reports whether anything has that path.
+	Exists(path string) bool
+	// MkdirAll makes a directory and those above it, so that they survive a power cut.
+	MkdirAll(dir string) error
 	// Find returns the paths below dir that may belong to a series, relative to dir.
-	Find(dir string, s series.Series) []string
+	Find(dir string, s fileseries.Series) []string
 }
 
-func (systemDisk) Has(path string) bool {
+func (systemDisk) Exists(path string) bool {
 	_, err := os.Lstat(path)
 	return err == nil
 }
 
-func (d systemDisk) MakeDir(dir string) error {
+func (d systemDisk) MkdirAll(dir string) error {
 	above := filepath.Dir(dir)
-	if d.Has(dir) || above == dir {
+	if d.Exists(dir) || above == dir {
 		return nil
 	}
-	if err := d.MakeDir(above); err != nil {
+	if err := d.MkdirAll(above); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
@@ -41,12 +41,12 @@ func (d systemDisk) MakeDir(dir string) error {
 	return d.SyncDir(above)
 }
 
-func (systemDisk) Find(dir string, s series.Series) (names []string) {
+func (systemDisk) Find(dir string, s fileseries.Series) (names []string) {
 	parts := strings.Split(s.Shown(), "*")
 	for i := range parts {
 		parts[i] = glob.Quote(parts[i])
 	}
-	for _, path := range glob.In(dir, strings.Join(parts, "*")) {
+	for _, path := range glob.FindIn(dir, strings.Join(parts, "*")) {
 		if name, err := filepath.Rel(dir, path); err == nil {
 			names = append(names, name)
 		}

@@ -19,19 +19,19 @@ import (
 
 // Sizes of a sink's buffer, in bytes.
 const (
-	// GatherBytes is what is gathered for one write(2): two of a tap's largest blocks, so
+	// WriteBatchBytes is what is gathered for one write(2): two of a tap's largest blocks, so
 	// that the cost of the call does not show.
-	GatherBytes = 1 << 20
-	// BufferKeepMax is the largest buffer that is kept for the next Write: ordinary records
+	WriteBatchBytes = 1 << 20
+	// MaxRetainedBufferBytes is the largest buffer that is kept for the next Write: ordinary records
 	// grow it to this.
-	BufferKeepMax = 4 * GatherBytes
+	MaxRetainedBufferBytes = 4 * WriteBatchBytes
 )
 
 // AppendText appends a record as text: its body and a newline. A whole file that ends with a newline gets no second one,
-// and a record with HeaderUnended gets none.
+// and a record with HeaderNoNewline gets none.
 func AppendText(b []byte, r *stream.Record) []byte {
 	b = append(b, r.Body...)
-	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderUnended] != "" {
+	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderNoNewline] != "" {
 		return b
 	}
 	return append(b, '\n')
@@ -40,17 +40,17 @@ func AppendText(b []byte, r *stream.Record) []byte {
 // Discard is a sink that forgets each record.
 func Discard() stream.Sink { return discard{} }
 
-type discard struct{ store.Unseen }
+type discard struct{ store.NoDedup }
 
 func (discard) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
 
 func (discard) Close() error { return nil }
 
-// HeaderUnended marks a record behind which a file and a Writer put no newline: the end of an output that has none, or a piece of one
+// HeaderNoNewline marks a record behind which a file and a Writer put no newline: the end of an output that has none, or a piece of one
 // that is not lines.
-const HeaderUnended = "weir-unended"
+const HeaderNoNewline = "weir-unended"
 
-// Unended returns the header of such a record.
-func Unended() map[string]string { return map[string]string{HeaderUnended: "1"} }
+// NoNewlineHeader returns the header of such a record.
+func NoNewlineHeader() map[string]string { return map[string]string{HeaderNoNewline: "1"} }
 
 var newline = []byte{'\n'}

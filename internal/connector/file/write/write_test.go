@@ -24,7 +24,7 @@ func records(bodies ...string) []stream.Record {
 
 // Every sink of text writes the same for the same records.
 func TestText(t *testing.T) {
-	large := strings.Repeat("x", GatherBytes/2)
+	large := strings.Repeat("x", WriteBatchBytes/2)
 	for _, tc := range []struct {
 		name   string
 		writes [][]stream.Record
@@ -378,11 +378,11 @@ func TestDiscard(t *testing.T) {
 // A large record does not stay in memory once it is written.
 func TestBufferIsBounded(t *testing.T) {
 	s := &writer{w: io.Discard}
-	for _, n := range []int{1, GatherBytes, 64 << 20, 1} {
+	for _, n := range []int{1, WriteBatchBytes, 64 << 20, 1} {
 		if err := s.Write(t.Context(), records(string(make([]byte, n))), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
-		if cap(s.buf) > BufferKeepMax {
+		if cap(s.buf) > MaxRetainedBufferBytes {
 			t.Errorf("after %d bytes the buffer has %d", n, cap(s.buf))
 		}
 	}

@@ -31,7 +31,7 @@ func Writer(w io.Writer, name string) stream.Sink { return &writer{w: w, name: n
 
 // writer is the sink of anything that is no regular file.
 type writer struct {
-	store.Unseen
+	store.NoDedup
 	w      io.Writer
 	name   string
 	closer io.Closer // w, where it is ours to close; or nil
@@ -49,12 +49,12 @@ func (s *writer) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) e
 	var err error
 	for i := 0; i < len(rs) && err == nil; i++ { // as many records at once as fit the buffer
 		s.buf = AppendText(s.buf, &rs[i])
-		if len(s.buf) >= GatherBytes || i == len(rs)-1 {
+		if len(s.buf) >= WriteBatchBytes || i == len(rs)-1 {
 			_, err = s.w.Write(s.buf)
 			s.buf = s.buf[:0]
 		}
 	}
-	if cap(s.buf) > BufferKeepMax {
+	if cap(s.buf) > MaxRetainedBufferBytes {
 		s.buf = nil
 	}
 	switch {

@@ -25,9 +25,9 @@ type Store struct {
 	Kill, Start, Freeze, Thaw func()
 }
 
-// Numbered are records of one source with the sequence numbers from lo to below hi, each with its
+// NumberedRecords are records of one source with the sequence numbers from lo to below hi, each with its
 // own body.
-func Numbered(lo, hi int) []stream.Record {
+func NumberedRecords(lo, hi int) []stream.Record {
 	var rs []stream.Record
 	for seq := lo; seq < hi; seq++ {
 		body := fmt.Sprintf("record %06d", seq)
@@ -39,29 +39,29 @@ func Numbered(lo, hi int) []stream.Record {
 	return rs
 }
 
-// Bodies are the lines of Numbered.
-func Bodies(lo, hi int) []string {
+// NumberedBodies are the lines of Numbered.
+func NumberedBodies(lo, hi int) []string {
 	var all []string
-	for _, r := range Numbered(lo, hi) {
+	for _, r := range NumberedRecords(lo, hi) {
 		all = append(all, string(r.Body))
 	}
 	return all
 }
 
-// Remembering is what SinkHandler is to a sink, in its simplest form: what it has seen are IDs.
-type Remembering struct {
+// DedupSink is what SinkHandler is to a sink, in its simplest form: what it has seen are IDs.
+type DedupSink struct {
 	stream.Sink
 	had map[string]bool
 }
 
-// Remember wraps a sink, and loads what it has seen.
-func Remember(t *testing.T, s stream.Sink) *Remembering {
+// NewDedupSink wraps a sink, and loads what it has seen.
+func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 	t.Helper()
 	loaded, err := s.Load(t.Context(), 7)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &Remembering{s, make(map[string]bool)}
+	r := &DedupSink{s, make(map[string]bool)}
 	for id := range slices.Chunk(loaded, store.IDBytes) {
 		r.had[string(id)] = true
 	}
@@ -69,7 +69,7 @@ func Remember(t *testing.T, s stream.Sink) *Remembering {
 }
 
 // WriteNew writes the records that are new; a Retry is tried again for a while.
-func (r *Remembering) WriteNew(ctx context.Context, rs []stream.Record) error {
+func (r *DedupSink) WriteNew(ctx context.Context, rs []stream.Record) error {
 	var fresh []stream.Record
 	seen := stream.Seen{Source: 7}
 	for _, rec := range rs {
@@ -102,29 +102,29 @@ func Run(t *testing.T, st Store) {
 			t.Errorf("the store has %d lines, want %d: %.300q", len(got), len(want), got)
 		}
 	}
-	write := func(t *testing.T, r *Remembering, rs []stream.Record) {
+	write := func(t *testing.T, r *DedupSink, rs []stream.Record) {
 		t.Helper()
 		if err := r.WriteNew(t.Context(), rs); err != nil {
 			t.Fatal(err)
 		}
 	}
-	want := Bodies(0, 150)
-	r := Remember(t, st.Open(t))
+	want := NumberedBodies(0, 150)
+	r := NewDedupSink(t, st.Open(t))
 	t.Run("written again by another", func(t *testing.T) {
-		write(t, r, Numbered(0, 50))
-		write(t, r, Numbered(50, 100))
+		write(t, r, NumberedRecords(0, 50))
+		write(t, r, NumberedRecords(50, 100))
 		// Nobody closes it: its process was killed, and what it wrote last comes again.
-		r = Remember(t, st.Open(t))
-		write(t, r, Numbered(20, 150))
+		r = NewDedupSink(t, st.Open(t))
+		write(t, r, NumberedRecords(20, 150))
 		check(t, want)
 	})
 	t.Run("blocks", func(t *testing.T) {
-		block := Numbered(200, 201)
+		block := NumberedRecords(200, 201)
 		block[0].Body = []byte("x1\n\nx3\nx4")
 		write(t, r, block)
 		want = append(want, "x1", "", "x3", "x4")
 		const manyLines = 3 * 8192 // A table gets them in several batches.
-		large := Numbered(201, 203)
+		large := NumberedRecords(201, 203)
 		large[0].Body = []byte(strings.Repeat("y\n", manyLines) + "y")
 		large[1].Body = []byte(strings.Repeat("z", 1<<20))
 		write(t, r, large)
@@ -138,7 +138,7 @@ func Run(t *testing.T, st Store) {
 		if st.Bad == "" {
 			t.Skip("it takes everything")
 		}
-		rs := Numbered(300, 310)
+		rs := NumberedRecords(300, 310)
 		rs[4].Body = []byte(st.Bad)
 		if err := r.WriteNew(t.Context(), rs); stream.ExitCode(err) != 65 {
 			t.Errorf("error %v, want a Poison", err)
@@ -152,12 +152,12 @@ func Run(t *testing.T, st Store) {
 				t.Errorf("record %d alone: %v", i, err)
 			}
 		}
-		want = append(append(want, Bodies(300, 304)...), Bodies(305, 310)...)
+		want = append(append(want, NumberedBodies(300, 304)...), NumberedBodies(305, 310)...)
 		check(t, want)
 		if st.Alone {
 			return
 		}
-		block := Numbered(310, 311)
+		block := NumberedRecords(310, 311)
 		block[0].Body = []byte("l1\n" + st.Bad + "\nl3\nl4\n" + st.Bad + "\n" + st.Bad)
 		err := r.WriteNew(t.Context(), block)
 		if stream.ExitCode(err) != 65 || !strings.HasPrefix(err.Error(), "line 2 of it: ") {
@@ -170,7 +170,7 @@ func Run(t *testing.T, st Store) {
 		why := errors.New("why")
 		ctx, cancel := context.WithCancelCause(t.Context())
 		cancel(why)
-		if err := r.Sink.Write(ctx, Numbered(400, 401), stream.Seen{}); !errors.Is(err, why) {
+		if err := r.Sink.Write(ctx, NumberedRecords(400, 401), stream.Seen{}); !errors.Is(err, why) {
 			t.Errorf("error %v, want %v", err, why)
 		}
 	})
@@ -179,24 +179,24 @@ func Run(t *testing.T, st Store) {
 	}
 	t.Run("killed", func(t *testing.T) {
 		st.Kill()
-		if err := r.Sink.Write(t.Context(), Numbered(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 {
+		if err := r.Sink.Write(t.Context(), NumberedRecords(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 {
 			t.Errorf("error %v, want a Retry", err)
 		} else {
 			t.Log(err)
 		}
 		done := make(chan error, 1)
-		go func() { done <- r.WriteNew(t.Context(), Numbered(500, 600)) }() // ended by its time
+		go func() { done <- r.WriteNew(t.Context(), NumberedRecords(500, 600)) }() // ended by its time
 		st.Start()
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		want = append(want, Bodies(500, 600)...)
+		want = append(want, NumberedBodies(500, 600)...)
 		check(t, want)
 	})
 	t.Run("frozen", func(t *testing.T) {
 		st.Freeze()
 		done := make(chan error, 1)
-		go func() { done <- r.WriteNew(t.Context(), Numbered(600, 700)) }() // ended by its time
+		go func() { done <- r.WriteNew(t.Context(), NumberedRecords(600, 700)) }() // ended by its time
 		select {
 		case err := <-done:
 			t.Errorf("a frozen server took it: %v", err)
@@ -206,7 +206,7 @@ func Run(t *testing.T, st Store) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		want = append(want, Bodies(600, 700)...)
+		want = append(want, NumberedBodies(600, 700)...)
 		check(t, want)
 	})
 	if err := r.Close(); err != nil {

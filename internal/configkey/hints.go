@@ -1,0 +1,63 @@
+package configkey
+
+import (
+	"slices"
+	"strings"
+)
+
+// foreignKeys lists the keys of other tools, with what to write instead. The first row that applies is used.
+var foreignKeys = []struct {
+	guesses string // separated by spaces, in lower case, and without the -, _ and . between words
+	beside  string // The row applies to mappings that can have this key.
+	hint    string
+}{
+	{"retries retry maxretries maxattempts", "attempts", "write attempts, which counts the first try too"},
+	{"retries maxretries attempts", "method", "write attempts with the role, as in {http: URL, attempts: 5}"},
+	{"concurrency workers threads parallel parallelism processes", "procs",
+		"write procs for the processes of a program, or capacity for the requests of an endpoint"},
+	{"concurrency workers threads parallel parallelism procs capacity", "method", "write capacity with the role, as in {http: URL, capacity: 8}"},
+	{"replicas instances scale count", "procs",
+		"write nodes for the number of nodes that weir up starts, procs for the processes on each, or copies for the replicas of state"},
+	{"rate ratelimit", "method", "it goes with a role, as in {http: URL, rate: 50/s}"},
+	{"ratelimit throttle rps qps", "procs", "write rate, as in rate: 50/s"},
+	{"batchsize", "batch", "write batch: {lines: 32}"},
+	{"size count max records", "lines", "write lines"},
+	{"cache", "remember", "write remember: true, which stores each answer and asks once for each line"},
+	{"command cmd args run script shell program entrypoint", "exec", "write sh: 'COMMAND', or exec: [PROGRAM, ARG]"},
+	{"image container", "exec", "weir runs programs, not containers: write exec: [PROGRAM, ARG]"},
+	{"environment", "env", "write env, as in env: {TZ: UTC}"},
+	{"url endpoint", "http", "write http: URL"},
+	{"filter map transform select", "jq", "write jq, as in jq: 'select(.status >= 500)'"},
+	{"source input", "tap", "a source is a tap, as in {tap: {file: in.jsonl}}"},
+	{"destination dest target", "sink", "a destination is a sink, as in {sink: {file: out.jsonl}}"},
+	{"file path", "tap", "write {tap: {file: PATH}} to read it, {sink: {file: PATH}} to write it, or files to ship it with a program"},
+	{"dependson after next from to inputs outputs", "tap", "the graph connects the roles, as in graph: a -> b"},
+	{"tags labels nodeselector", "needs", "write needs, with the tags that a node must have"},
+	{"path filename", "file", "write file"},
+	{"bootstrapservers servers", "brokers", "write brokers"},
+	{"groupid consumergroup", "group", "write group"},
+	{"name", "graph", "write pipeline: NAME"},
+	{"services steps stages tasks jobs nodes workers", "graph", "write roles, which says what each stage of the graph does"},
+	{"cron", "schedule", "write schedule, as in schedule: '0 3 * * *'"},
+}
+
+// foreignKeyHint says what to write instead of a key that a mapping with the known keys cannot have, or returns "".
+func foreignKeyHint(key string, known Set) string {
+	guess := strings.ToLower(strings.NewReplacer("-", "", "_", "", ".", "").Replace(key))
+	for _, row := range foreignKeys {
+		if _, applies := known[row.beside]; applies && slices.Contains(strings.Fields(row.guesses), guess) {
+			return row.hint
+		}
+	}
+	return ""
+}
+
+// notMappingError is the error for a value n that stands where the Object's mapping should be. If n is a valid value for the
+// only required key, as in batch: 32, the error shows it in that place.
+func (o Object[T]) notMappingError(d *Decoder, n Node, key string, set Set) error {
+	example := o.Example
+	if len(o.Needs) == 1 && isPlain(n) && !strings.ContainsAny(n.Value, ",[]{}") && set[o.Needs[0]].Read(d, n, o.Needs[0]) == nil {
+		example = "{" + o.Needs[0] + ": " + n.Value + "}"
+	}
+	return d.Errorf(n, "%s must be a mapping, as in %[1]s: %s, not %s", key, example, DescribeNode(n))
+}

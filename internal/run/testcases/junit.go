@@ -1,0 +1,57 @@
+package testcases
+
+import (
+	"encoding/xml"
+	"fmt"
+	"strings"
+)
+
+type junitReport struct {
+	XMLName  xml.Name      `xml:"testsuites"`
+	Tests    int           `xml:"tests,attr"`
+	Failures int           `xml:"failures,attr"`
+	Suites   []*junitSuite `xml:"testsuite"`
+}
+
+type junitSuite struct {
+	Name     string      `xml:"name,attr"`
+	Tests    int         `xml:"tests,attr"`
+	Failures int         `xml:"failures,attr"`
+	Errors   int         `xml:"errors,attr"` // always 0, but Jenkins requires it
+	Cases    []junitCase `xml:"testcase"`
+}
+
+type junitCase struct {
+	Name    string        `xml:"name,attr"`
+	Class   string        `xml:"classname,attr"`
+	Seconds string        `xml:"time,attr"`
+	Failure *junitFailure `xml:"failure"`
+}
+
+type junitFailure struct {
+	Message string `xml:"message,attr"`
+	Text    string `xml:",chardata"`
+}
+
+// FormatJUnit returns results as the XML that CI servers read, with a suite for each file.
+func FormatJUnit(results []Result) []byte {
+	report := junitReport{Tests: len(results)}
+	var suite *junitSuite
+	for _, res := range results {
+		if suite == nil || suite.Name != res.File {
+			suite = &junitSuite{Name: res.File}
+			report.Suites = append(report.Suites, suite)
+		}
+		c := junitCase{Name: res.Name, Class: res.File, Seconds: fmt.Sprintf("%.3f", res.Took.Seconds())}
+		if len(res.Failures) > 0 {
+			message, _, _ := strings.Cut(res.Failures[0], "\n")
+			c.Failure = &junitFailure{Message: message, Text: strings.Join(res.Failures, "\n")}
+			suite.Failures++
+			report.Failures++
+		}
+		suite.Tests++
+		suite.Cases = append(suite.Cases, c)
+	}
+	text, _ := xml.MarshalIndent(report, "", "  ") // These types can be encoded.
+	return fmt.Appendf(nil, "%s%s\n", xml.Header, text)
+}
