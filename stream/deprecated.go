@@ -2,22 +2,22 @@ package stream
 
 import "weir/stream/wire"
 
-// Mark is a place in a partition.
+// Mark is a position in a partition.
 //
 // Deprecated: Use [Position].
 type Mark = Position
 
-// EventMark is the kind of the event that tells of a low-water mark.
+// EventMark is the kind of the event that reports a low-water mark.
 //
 // Deprecated: Use [EventLowWater].
 const EventMark = EventLowWater
 
-// Mark passes a low-water mark on.
+// Mark sends a low-water mark downstream.
 //
 // Deprecated: Use [Outlet.SendLowWater].
 func (o *Outlet) Mark(m wire.LowWater) { o.SendLowWater(m) }
 
-// Mark forgets what is below a low-water mark.
+// Mark discards the deduplication state below a low-water mark.
 //
 // Deprecated: Use [SinkHandler.ForgetBelow].
 func (h *SinkHandler) Mark(m wire.LowWater) { h.ForgetBelow(m) }

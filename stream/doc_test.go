@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// The package comment says how a record goes; each Type.method in it must be there.
-func TestDocNamesWhatIsThere(t *testing.T) {
+// The package comment traces the path of a record. Every Type.method that it mentions must exist.
+func TestPackageCommentNamesExist(t *testing.T) {
 	text, err := os.ReadFile("doc.go")
 	if err != nil {
 		t.Fatal(err)
@@ -20,13 +20,13 @@ func TestDocNamesWhatIsThere(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	there := make(map[string]bool)
+	declared := make(map[string]bool)
 	fset := token.NewFileSet()
 	for _, entry := range files {
 		if !strings.HasSuffix(entry.Name(), ".go") || strings.HasSuffix(entry.Name(), "_test.go") {
 			continue
 		}
-		there[entry.Name()] = true
+		declared[entry.Name()] = true
 		f, err := parser.ParseFile(fset, entry.Name(), nil, parser.SkipObjectResolution)
 		if err != nil {
 			t.Fatal(err)
@@ -39,13 +39,13 @@ func TestDocNamesWhatIsThere(t *testing.T) {
 					if star, ok := recv.(*ast.StarExpr); ok {
 						recv = star.X
 					}
-					there[recv.(*ast.Ident).Name+"."+n.Name.Name] = true
+					declared[recv.(*ast.Ident).Name+"."+n.Name.Name] = true
 				}
 			case *ast.TypeSpec:
 				if it, ok := n.Type.(*ast.InterfaceType); ok {
 					for _, m := range it.Methods.List {
-						for _, name := range m.Names { // an embedded interface has none
-							there[n.Name.Name+"."+name.Name] = true
+						for _, name := range m.Names { // an embedded interface has no names
+							declared[n.Name.Name+"."+name.Name] = true
 						}
 					}
 				}
@@ -60,7 +60,7 @@ func TestDocNamesWhatIsThere(t *testing.T) {
 			continue
 		}
 		found++
-		if !there[name] {
+		if !declared[name] {
 			t.Errorf("the package comment names %s, which is not there", name)
 		}
 	}

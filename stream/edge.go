@@ -9,152 +9,165 @@ import (
 	"weir/topology"
 )
 
-// edgeKind is how an edge chooses links for its records, and what it does with those that no link has. It is a plainEdge, a keyedEdge
-// or a lossyEdge. Where roles downstream gather, trailedEdges offers the copies of an output to several of these at once.
+// edgeKind is the routing strategy of an edge. It selects a link for each record, and decides what happens to records
+// that no link can take. The implementations are plainEdge, keyedEdge and lossyEdge. If a merge or an ordered role is
+// downstream, sequencedEdges sends the copies of an output through several of them atomically.
 //
-// The caller has the outlet's mu. Records are passed by value, since a pointer would move them to the heap.
+// The caller must hold Outlet.mu. Records are passed by value, because a pointer would make them escape to the heap.
 type edgeKind interface {
-	// emitRecord hands on a record, and gives up mu while it waits for room. It reports false if the edge closed first.
-	emitRecord(ctx context.Context, r wire.Record, from parent) (sent bool, err error)
-	// reserveRoom reports whether the edge can take a record of need bytes now; the answer holds until mu is given up.
-	// together says that the record is one of the copies that trailedEdges hands on at one moment.
-	reserveRoom(need int, together bool) bool
-	// offerRecord hands on the record that reserveRoom has just found room for. It never waits.
-	offerRecord(r wire.Record, from parent)
-	// sendWaiting gives waiting records to links. It is called after each ack, and whenever else a link may have more room.
-	sendWaiting()
-	// senderEnded disposes of the un-acked records of a link that has left the edge; died says that its peer may be dead.
-	senderEnded(s *Sender, died bool)
+	// emitRecord sends a record, and releases Outlet.mu while it waits for capacity. It reports false if the edge was
+	// closed before the record could be sent.
+	emitRecord(ctx context.Context, r wire.Record, parent ackParent) (sent bool, err error)
+	// reserveCapacity reports whether the edge can accept a record of size bytes now. The result stays valid until
+	// Outlet.mu is released. allOrNothing is set if the record is one of the copies that sequencedEdges sends
+	// atomically.
+	reserveCapacity(size int, allOrNothing bool) bool
+	// sendReserved sends the record for which reserveCapacity has just succeeded. It never blocks.
+	sendReserved(r wire.Record, parent ackParent)
+	// sendQueued assigns queued records to links. It is called after each ack, and whenever else a link may have gained
+	// capacity.
+	sendQueued()
+	// handleLinkClosed takes over the unacked records of a link that has been removed from the edge.
+	handleLinkClosed(s *Sender, peerMayBeDead bool)
 }
 
-// outEdge is one edge that starts at the outlet's role. The outlet's mu guards it.
+// outboundEdge is the sending state of one edge that starts at the outlet's role. It has one Sender for each downstream
+// node. Protected by Outlet.mu.
 //
-// Until the outlet closes, each un-acked record of the edge is in exactly one place: the window of one sender, a list of plain, the
-// quarantine, or the queue of a slot of keyed. held counts them all. The kind changes only while held and waiting are 0.
-type outEdge struct {
-	o         *Outlet
-	edge      topology.Edge
-	closed    bool   // It gets no new records, but still delivers those that it has.
-	direct    bool   // It is open, and neither lossy nor trailed, so Outlet.emitDirect waits for it.
-	byID      bool   // Its role splits, and a record's ID chooses the edge.
-	branch    uint32 // It adds this to the way in each record's lineage.
-	trail     topology.Trail
-	compress  topology.Compression
-	senders   []*Sender
-	backoff   edgePause
-	lowWaters lowWaters
-	peeks     []*Peek
+// Until the outlet closes, each unacked record of the edge is in exactly one location: the window of one sender, one of
+// the lists of plain, the quarantine, or a slot queue of keyed. unackedCount is the total. The kind of the edge changes
+// only while unackedCount and blockedEmitters are 0.
+type outboundEdge struct {
+	outlet       *Outlet
+	spec         topology.Edge
+	closed       bool           // accepts no new records, but still delivers those that it has
+	isDirect     bool           // open, not lossy and without sequence paths, so Outlet.emitDirect serves it
+	splitByID    bool           // the role splits its output among edges, and the record ID selects the edge
+	forkPathHash uint32         // added to the lineage of each record, to tell the copies of a fork apart
+	sequencing   topology.Trail // sequence path settings for downstream merges and ordered roles
+	compression  topology.Compression
+	senders      []*Sender
+	backoff      sharedBackoff
+	marks        lowWaterMarks // low-water marks, which each new link receives
+	peeks        []*Peek
 
-	kind       edgeKind   // This is keyed or lossy where one of them is set, and else &plain.
-	plain      plainEdge  // A lossy edge picks its links with it too. A keyed edge keeps only a record there that stops the run.
-	keyed      *keyedEdge // It is nil unless the edge has a key.
-	lossy      *lossyEdge // It is nil unless the edge may drop records.
+	kind edgeKind // keyed or lossy if one of them is set, and &plain otherwise
+	// plain also selects the links of a lossy edge. A keyed edge uses it only to retain a record that has stopped the
+	// run.
+	plain      plainEdge
+	keyed      *keyedEdge // nil unless the edge has a key
+	lossy      *lossyEdge // nil unless the edge may drop records
 	quarantine quarantine
 	balancer   edgeBalancer
 	health     edgeHealth
 
 	records, deliveries, redelivered uint64
 	acks, nacks                      uint64
-	batchBytes, wireBytes            uint64    // These count batches for other nodes, before and after compression.
-	firstRedelivered                 time.Time // This is when the first redelivered record was acked.
-	latency                          histogram
-	inflight                         int // This is the sum of window.records over the senders.
-	parked                           int // This is the sum of window.parked, so it is at most inflight.
-	waiting                          int // So many emitters wait for room.
+	batchBytes, wireBytes            uint64    // bytes sent to other nodes, before and after compression
+	firstRedeliveryAckedAt           time.Time // when a redelivered record was first acked
+	latency                          latencyHistogram
+	inflight                         int // sum of sendWindow.records over all senders
+	parked                           int // sum of sendWindow.parked; at most inflight
+	blockedEmitters                  int // emitters that are waiting for capacity
 
 	blocked      time.Duration // how long waiting was above 0, without the present period
 	blockedSince time.Time     // the start of the present period
 }
 
-func newOutEdge(o *Outlet, edge topology.Edge) *outEdge {
-	e := &outEdge{o: o, edge: edge, lowWaters: make(lowWaters), quarantine: quarantine{hooks: o.cfg.Hooks}}
-	e.plain.e = e
-	e.health.e = e
+func newOutboundEdge(o *Outlet, edge topology.Edge) *outboundEdge {
+	e := &outboundEdge{outlet: o, spec: edge, marks: make(lowWaterMarks), quarantine: quarantine{hooks: o.cfg.Hooks}}
+	e.plain.edge = e
+	e.health.edge = e
 	if h := o.cfg.Hooks; h != nil && h.Emitted != nil {
-		e.peeks = []*Peek{{o: o, e: e, hooked: true}}
+		e.peeks = []*Peek{{outlet: o, edge: e, forwardsToHook: true}}
 	}
 	return e
 }
 
-// open opens the edge, as the kind that its route asks for. An edge that stays as it was keeps its state.
-func (e *outEdge) open(route topology.Route) {
-	e.closed, e.trail, e.direct = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
-	e.compress = route.Compress
-	e.byID = route.ByID
+// open opens the edge as the kind that route specifies. If the kind and its settings are unchanged, the edge keeps its
+// state.
+func (e *outboundEdge) open(route topology.Route) {
+	e.closed, e.sequencing, e.isDirect = false, route.Trail, route.Lossy == "" && route.Trail.Way == 0
+	e.compression = route.Compress
+	e.splitByID = route.ByID
 	keyed, lossy := e.keyed, e.lossy
 	e.kind, e.keyed, e.lossy = &e.plain, nil, nil
 	switch {
 	case route.Owners != nil:
 		if keyed == nil || keyed.key != route.Key {
-			keyed = &keyedEdge{e: e, key: route.Key, owners: route.Owners}
-			keyed.findOwners()
+			keyed = &keyedEdge{edge: e, key: route.Key, owners: route.Owners}
+			keyed.resolveOwners()
 		}
 		e.kind, e.keyed = keyed, keyed
 	case route.Lossy != "":
-		if lossy == nil || lossy.drops != route.Lossy {
-			lossy = &lossyEdge{e: e, drops: route.Lossy, t: tree{left: 1}} // left never reaches 0
+		if lossy == nil || lossy.dropPolicy != route.Lossy {
+			lossy = &lossyEdge{edge: e, dropPolicy: route.Lossy, tracker: ackTracker{refs: 1}} // refs never reaches 0
 		}
 		e.kind, e.lossy = lossy, lossy
 	}
 }
 
-// follows reports whether an edge has the key of a route, and drops what the route drops.
-func (e *outEdge) follows(route topology.Route) bool {
-	var has topology.Route
+// matchesRoute reports whether the edge has the same key and drop policy as route.
+func (e *outboundEdge) matchesRoute(route topology.Route) bool {
+	var current topology.Route
 	if e.keyed != nil {
-		has.Key = e.keyed.key
+		current.Key = e.keyed.key
 	}
 	if e.lossy != nil {
-		has.Lossy = e.lossy.drops
+		current.Lossy = e.lossy.dropPolicy
 	}
-	return has.Key == route.Key && has.Lossy == route.Lossy
+	return current.Key == route.Key && current.Lossy == route.Lossy
 }
 
-// held is how many records of an edge are not acked.
-func (e *outEdge) held() int { return e.inflight + len(e.plain.unassigned) + e.kept() }
+// unackedCount returns the number of records on the edge that have not been acked.
+func (e *outboundEdge) unackedCount() int {
+	return e.inflight + len(e.plain.unassigned) + e.requeuedCount()
+}
 
-// kept is how many records of an edge came back and wait.
-func (e *outEdge) kept() int {
-	n := len(e.plain.nacked) + len(e.plain.retries) + e.quarantine.held()
+// requeuedCount returns the number of records that wait on no link because they were nacked, are in quarantine, or are
+// in a slot queue.
+func (e *outboundEdge) requeuedCount() int {
+	n := len(e.plain.nacked) + len(e.plain.retries) + e.quarantine.queuedCount()
 	if e.keyed != nil {
-		n += e.keyed.held
+		n += e.keyed.queuedRecords
 	}
 	return n
 }
 
-// note counts a new record of an edge as an output of t.
-func (e *outEdge) note(r *wire.Record, t *tree) {
-	atomic.AddInt32(&t.left, 1)
+// trackNewRecord counts r as a new record of the edge, and as an unacked output of the input that t tracks.
+func (e *outboundEdge) trackNewRecord(r *wire.Record, t *ackTracker) {
+	atomic.AddInt32(&t.refs, 1)
 	e.records++
 	for _, p := range e.peeks {
-		p.see(r)
+		p.sample(r)
 	}
 }
 
-// wait counts an emitter as waiting for this edge during Outlet.wait.
-func (e *outEdge) wait(ctx context.Context, need int, freed uint64) error {
-	if e.waiting++; e.waiting == 1 {
+// waitForCapacity calls Outlet.waitForCapacity, and counts the emitter as blocked on this edge in the meantime.
+func (e *outboundEdge) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
+	if e.blockedEmitters++; e.blockedEmitters == 1 {
 		e.blockedSince = time.Now()
 	}
-	err := e.o.wait(ctx, need, freed)
-	if e.waiting--; e.waiting == 0 {
+	err := e.outlet.waitForCapacity(ctx, size, releaseSeq)
+	if e.blockedEmitters--; e.blockedEmitters == 0 {
 		e.blocked += time.Since(e.blockedSince)
 	}
 	return err
 }
 
 // blockedTime returns how long at least one emitter has waited for the edge.
-func (e *outEdge) blockedTime() time.Duration {
-	if e.waiting == 0 {
+func (e *outboundEdge) blockedTime() time.Duration {
+	if e.blockedEmitters == 0 {
 		return e.blocked
 	}
 	return e.blocked + time.Since(e.blockedSince)
 }
 
-// resume gives waiting records to links, unless the run is over. Then it lets the outlet's emitters look for room again.
-func (e *outEdge) resume() {
-	if !e.o.failed && !e.o.closed {
-		e.kind.sendWaiting()
+// resume assigns queued records to links, unless the outlet has failed or is closed. It then wakes blocked emitters, so
+// that they check for capacity again.
+func (e *outboundEdge) resume() {
+	if !e.outlet.failed && !e.outlet.closed {
+		e.kind.sendQueued()
 	}
-	e.o.wake()
+	e.outlet.wakeEmitters()
 }

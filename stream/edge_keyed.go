@@ -12,152 +12,164 @@ import (
 	"weir/topology"
 )
 
-// How an outlet sends on a keyed edge. Each slot has an owner, the one node that gets its records. The un-acked records of a slot
-// are on one link at a time, in their order. When the owner changes, the slot's next records wait in a queue until the last owner has
-// acked what it had. When a link ends, what it had goes to the front of the queues.
+// A keyed edge preserves the order of records with the same key. Each key hashes to a slot, and each slot has an owner,
+// which is the one node that receives its records. The invariant is that the unacked records of a slot are on at most
+// one link at a time, in order:
+//
+//   - When a slot gets a new owner, its next records wait in a queue until the previous owner has acked all it had.
+//   - When a link closes, its unacked records go to the front of their slots' queues.
 
-// BugSlotEarly is a bug that can be planted: a slot's new owner gets records while the last one still has some.
+// BugSlotEarly is a bug that the simulator can inject: the new owner of a slot receives records while the previous
+// owner still has some.
 const BugSlotEarly Bug = "slot opened early"
 
 const (
-	// queuedBytesMax is the most bytes in the queues of an edge before emitters wait: as many as one more link may pin.
-	queuedBytesMax = windowBytes
-	// queuedRecordsMax is the most records there: what comes for the keys of a dead node, at 10,000 a second, until others get them.
-	queuedRecordsMax = 1 << 16
+	// maxQueuedBytes limits the bytes in the slot queues of an edge before emitters block. It equals the window of one
+	// additional link.
+	maxQueuedBytes = maxWindowBytes
+	// maxQueuedRecords limits the records in the slot queues of an edge. It covers the records that arrive for a dead
+	// node's keys, at 10,000 per second, until other nodes take over those keys.
+	maxQueuedRecords = 1 << 16
 )
 
-// lockedCutMax is the size of a body, in bytes, up to which its key is found under the outlet's lock. To give up the lock and take it
-// again would cost more.
-const lockedCutMax = 2 << 10
+// maxLockedSplitBytes is the largest body whose keys are extracted with Outlet.mu held. For such a small body,
+// releasing and reacquiring the lock would cost more.
+const maxLockedSplitBytes = 2 << 10
 
-// keyedEdge sends each record to the node that owns its slot: cutter finds the slot, and link the owner. A slot is in queued exactly
-// while its queue has records. The outlet's mu guards all but key, which never changes.
+// keyedEdge is the edgeKind that sends each record to the owner of its slot. keySplitter finds the slot, and senderFor
+// finds the link. Outlet.mu protects all fields except key, which is immutable.
 type keyedEdge struct {
-	e      *outEdge
-	key    topology.Key
-	owners *topology.Owners
-	slots  [topology.Slots]outSlot
-	queued []uint8         // the slots with a queue, first come first served
-	held   int             // records in queues
-	bytes  int             // of these records
-	found  fieldpath.Count // of lines with and without a key
+	edge          *outboundEdge
+	key           topology.Key
+	owners        *topology.Owners
+	slots         [topology.Slots]outboundSlot
+	queuedSlots   []uint8         // exactly the slots whose queue is not empty, in FIFO order
+	queuedRecords int             // total over all slot queues
+	queuedBytes   int             // total over all slot queues
+	keyStats      fieldpath.Count // lines with and without a key
 }
 
-// outSlot is the un-acked records of a slot.
-type outSlot struct {
-	owner    *Sender      // the link to the node that owns the slot; nil: there is none
-	at       *Sender      // the link that has the slot's records in flight
-	inflight int          // records, without those that may wait for others at a role that gathers
-	queue    []unassigned // records on no link, in their order
+// outboundSlot tracks the unacked records of one slot.
+type outboundSlot struct {
+	owner      *Sender            // link to the slot's owner; nil if there is none
+	inflightOn *Sender            // link on which the slot's records are in flight
+	inflight   int                // records in flight, excluding those parked at a merge or an ordered role
+	queue      []unassignedRecord // records that are on no link yet, in order
 }
 
-// emitRecord hands on a record in parts, each to the owner of its slot. It blocks while the next part's owner has no credit, or while
-// the queues are full. It reports false where the edge was closed before.
-func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, from parent) (bool, error) {
-	c := cutters.Get().(*cutter)
-	defer cutters.Put(c)
-	large := len(r.Body) > lockedCutMax
+// emitRecord splits a record by slot, and sends each part to the owner of its slot. It blocks while the owner of the
+// next part has no credit, or while the queues are full. It reports false if the edge was closed before anything was
+// sent.
+func (k *keyedEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
+	ks := keySplitterPool.Get().(*keySplitter)
+	defer keySplitterPool.Put(ks)
+	large := len(r.Body) > maxLockedSplitBytes
 	if large {
-		k.e.o.mu.Unlock()
+		k.edge.outlet.mu.Unlock()
 	}
-	parts := c.cut(&k.key, &r)
+	parts := ks.split(&k.key, &r)
 	if large {
-		k.e.o.mu.Lock()
+		k.edge.outlet.mu.Lock()
 	}
-	switch changed := k.e.keyed != k; { // while mu was given up
-	case changed && k.e.direct:
-		return k.e.kind.emitRecord(ctx, r, from)
-	case changed || k.e.closed: // if it is lossy or trailed now, Outlet.emit has yet to offer it the record
+	switch changed := k.edge.keyed != k; { // the edge may have been revised while the lock was released
+	case changed && k.edge.isDirect:
+		return k.edge.kind.emitRecord(ctx, r, parent)
+	case changed || k.edge.closed: // if the edge is lossy or sequenced now, Outlet.emit will still offer it the record
 		return false, nil
 	}
 	for i := range parts {
-		if sent, err := k.emitPart(ctx, &parts[i], from, i > 0); !sent {
+		if sent, err := k.emitPart(ctx, &parts[i], parent, i > 0); !sent {
 			return false, err
 		}
 	}
-	c.count(k, &r)
+	ks.addKeyStats(k, &r)
 	return true, nil
 }
 
-// emitPart hands on one part. It reports false where the edge was closed before, unless the part must go there.
-func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, from parent, must bool) (bool, error) {
-	need := wire.RecordBytes(r)
-	for !k.route(r, from, need, false) {
-		if k.e.closed && !must {
+// emitPart sends one part of a record. It reports false if the edge was closed first, unless force is set because
+// earlier parts have already been sent.
+func (k *keyedEdge) emitPart(ctx context.Context, r *wire.Record, parent ackParent, force bool) (bool, error) {
+	size := wire.RecordBytes(r)
+	for !k.route(r, parent, size, false) {
+		if k.edge.closed && !force {
 			return false, nil
 		}
-		freed := k.e.o.cfg.Budget.freed()
-		if k.route(r, from, need, k.e.closed) { // memory may have come free in between
+		releaseSeq := k.edge.outlet.cfg.Budget.releaseCount()
+		if k.route(r, parent, size, k.edge.closed) { // memory may have been released in the meantime
 			break
 		}
-		if err := k.e.wait(ctx, need, freed); err != nil {
+		if err := k.edge.waitForCapacity(ctx, size, releaseSeq); err != nil {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-func (k *keyedEdge) reserveRoom(need int, together bool) bool {
-	if together {
-		return len(k.e.senders) > 0 && k.admits(need)
+func (k *keyedEdge) reserveCapacity(size int, allOrNothing bool) bool {
+	if allOrNothing {
+		return len(k.edge.senders) > 0 && k.canAcceptAnyKey(size)
 	}
-	return !k.full(need) || k.e.held() == 0 // an edge may always have one record in flight
+	return !k.queuesFull(size) || k.edge.unackedCount() == 0 // an edge may always have one record in flight
 }
 
-// offerRecord hands on a record in parts. What the owners do not take now waits in queues.
-func (k *keyedEdge) offerRecord(r wire.Record, from parent) {
-	c := cutters.Get().(*cutter)
-	defer cutters.Put(c)
-	parts := c.cut(&k.key, &r)
+// sendReserved splits a record by slot and sends the parts. Parts that their owners cannot take immediately are queued.
+func (k *keyedEdge) sendReserved(r wire.Record, parent ackParent) {
+	ks := keySplitterPool.Get().(*keySplitter)
+	defer keySplitterPool.Put(ks)
+	parts := ks.split(&k.key, &r)
 	if len(parts) > 1 && r.Trail != nil {
-		from.ackGroup = cmp.Or(from.ackGroup, new(ackGroup))
+		parent.ackGroup = cmp.Or(parent.ackGroup, new(ackGroup))
 	}
 	for i := range parts {
-		k.route(&parts[i], from, wire.RecordBytes(&parts[i]), true)
+		k.route(&parts[i], parent, wire.RecordBytes(&parts[i]), true)
 	}
-	c.count(k, &r)
+	ks.addKeyStats(k, &r)
 }
 
-// route puts a new record on the link to its slot's owner, or into the slot's queue while the slot moves or only its owner has no link.
-// It reports false where the record must wait for credit, for room or for the first link. With must, the queue takes the record then.
-func (k *keyedEdge) route(r *wire.Record, from parent, need int, must bool) bool {
-	e, o, sl := k.e, k.e.o, &k.slots[r.Slot]
-	s := k.link(sl)
-	if s != nil && len(sl.queue) == 0 && s.ready(need) {
-		s.push(r, from, need)
+// route puts a new record on the link to its slot's owner. It queues the record instead if the slot is stalled, for
+// example because it is moving or because its owner has no link while other nodes do. route reports false if the record
+// must wait for credit, for queue capacity or for the edge's first link. With force, it queues the record in those
+// cases too.
+func (k *keyedEdge) route(r *wire.Record, parent ackParent, size int, force bool) bool {
+	e, o, slotState := k.edge, k.edge.outlet, &k.slots[r.Slot]
+	s := k.senderFor(slotState)
+	if s != nil && len(slotState.queue) == 0 && s.canSend(size) {
+		s.sendNew(r, parent, size)
 		return true
 	}
-	if !must && (len(e.senders) == 0 || !k.stalled(sl) || k.full(need)) {
+	if !force && (len(e.senders) == 0 || !k.isStalled(slotState) || k.queuesFull(size)) {
 		return false
 	}
 	o.cfg.Hooks.Sometimes("a record waits until its slot has moved")
-	e.note(r, from.t)
-	k.hold(len(sl.queue), o.keepCopy(r, from))
+	e.trackNewRecord(r, parent.tracker)
+	k.insertQueued(len(slotState.queue), o.newUnassigned(r, parent))
 	return true
 }
 
-// link returns the link that the slot's next record may go to; nil: it has to wait.
-func (k *keyedEdge) link(sl *outSlot) *Sender {
-	if !k.key.Gathers() && sl.moves() && !sl.owner.o.cfg.Hooks.Has(BugSlotEarly) {
+// senderFor returns the link for the slot's next record, or nil if the record must wait.
+func (k *keyedEdge) senderFor(slotState *outboundSlot) *Sender {
+	if !k.key.Gathers() && slotState.isMoving() && !slotState.owner.outlet.cfg.Hooks.Has(BugSlotEarly) {
 		return nil
 	}
-	return sl.owner
+	return slotState.owner
 }
 
-// moves reports whether the last owner still has records of the slot.
-func (sl *outSlot) moves() bool { return sl.owner != nil && sl.inflight > 0 && sl.at != sl.owner }
+// isMoving reports whether a previous owner still has unacked records of the slot.
+func (sl *outboundSlot) isMoving() bool {
+	return sl.owner != nil && sl.inflight > 0 && sl.inflightOn != sl.owner
+}
 
-// sent notes that a record of the slot was placed on a link.
-func (sl *outSlot) sent(s *Sender) {
-	sl.at = s
+// recordSent records that one of the slot's records was appended to the link s.
+func (sl *outboundSlot) recordSent(s *Sender) {
+	sl.inflightOn = s
 	sl.inflight++
 }
 
-// findOwners finds the link to each slot's owner.
-func (k *keyedEdge) findOwners() {
+// resolveOwners finds the link to each slot's owner.
+func (k *keyedEdge) resolveOwners() {
 	for i := range k.slots {
 		k.slots[i].owner = nil
-		for _, s := range k.e.senders {
+		for _, s := range k.edge.senders {
 			if s.peer == k.owners[i] {
 				k.slots[i].owner = s
 			}
@@ -165,140 +177,144 @@ func (k *keyedEdge) findOwners() {
 	}
 }
 
-// full reports whether the queues have no room for a new record of need bytes.
-func (k *keyedEdge) full(need int) bool {
-	return k.held >= queuedRecordsMax || k.bytes+need > queuedBytesMax && k.held > 0 || !k.e.o.room(int64(need))
+// queuesFull reports whether the slot queues have no capacity for a new record of size bytes.
+func (k *keyedEdge) queuesFull(size int) bool {
+	return k.queuedRecords >= maxQueuedRecords || k.queuedBytes+size > maxQueuedBytes && k.queuedRecords > 0 || !k.edge.outlet.hasMemoryFor(int64(size))
 }
 
-// stalled reports whether the records of a slot wait for something other than credit: for a link, for a move, or behind a suspect.
-func (k *keyedEdge) stalled(sl *outSlot) bool {
-	return k.link(sl) == nil || len(sl.queue) > 0 && sl.queue[0].suspicion.quarantined()
+// isStalled reports whether a slot is waiting for something other than credit: for a link, for a move to finish, or for
+// a quarantined record at the head of its queue.
+func (k *keyedEdge) isStalled(slotState *outboundSlot) bool {
+	return k.senderFor(slotState) == nil || len(slotState.queue) > 0 && slotState.queue[0].crashes.isQuarantined()
 }
 
-// admits reports whether the edge takes a record of need bytes, whatever its keys are. So at most one record waits in queues for credit.
-func (k *keyedEdge) admits(need int) bool {
-	return k.held == 0 || !k.full(need) && !slices.ContainsFunc(k.queued, func(slot uint8) bool { return !k.stalled(&k.slots[slot]) })
+// canAcceptAnyKey reports whether the edge accepts a record of size bytes, whatever its keys are. It requires all
+// queued slots to be stalled, so that at most one record is queued merely for lack of credit.
+func (k *keyedEdge) canAcceptAnyKey(size int) bool {
+	return k.queuedRecords == 0 || !k.queuesFull(size) && !slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return !k.isStalled(&k.slots[slot]) })
 }
 
-// hold puts records of one slot into its queue, before the one at index i.
-func (k *keyedEdge) hold(i int, us ...unassigned) {
-	slot := us[0].rec.Slot
-	sl := &k.slots[slot]
-	if len(sl.queue) == 0 {
-		k.queued = append(k.queued, slot)
+// insertQueued inserts records, which all belong to one slot, at index i of that slot's queue.
+func (k *keyedEdge) insertQueued(i int, records ...unassignedRecord) {
+	slot := records[0].rec.Slot
+	slotState := &k.slots[slot]
+	if len(slotState.queue) == 0 {
+		k.queuedSlots = append(k.queuedSlots, slot)
 	}
-	sl.queue = slices.Insert(sl.queue, i, us...)
-	k.held += len(us)
-	for i := range us {
-		k.bytes += wire.RecordBytes(&us[i].rec)
+	slotState.queue = slices.Insert(slotState.queue, i, records...)
+	k.queuedRecords += len(records)
+	for i := range records {
+		k.queuedBytes += wire.RecordBytes(&records[i].rec)
 	}
 }
 
-// requeue puts the records of a link that ended, in their order, before those that wait.
-func (k *keyedEdge) requeue(us []unassigned) {
-	slices.SortStableFunc(us, func(a, b unassigned) int { return int(a.rec.Slot) - int(b.rec.Slot) })
-	for len(us) > 0 {
+// requeue puts records that were taken back from a link at the front of their slots' queues, preserving their order.
+func (k *keyedEdge) requeue(records []unassignedRecord) {
+	slices.SortStableFunc(records, func(a, b unassignedRecord) int { return int(a.rec.Slot) - int(b.rec.Slot) })
+	for len(records) > 0 {
 		n := 1
-		for n < len(us) && us[n].rec.Slot == us[0].rec.Slot {
+		for n < len(records) && records[n].rec.Slot == records[0].rec.Slot {
 			n++
 		}
-		k.hold(0, us[:n]...)
-		us = us[n:]
+		k.insertQueued(0, records[:n]...)
+		records = records[n:]
 	}
 }
 
-// forget drops all that waits.
-func (k *keyedEdge) forget() {
-	for _, slot := range k.queued {
+// dropQueued discards all queued records.
+func (k *keyedEdge) dropQueued() {
+	for _, slot := range k.queuedSlots {
 		k.slots[slot].queue = nil
 	}
-	k.queued, k.held, k.bytes = nil, 0, 0
+	k.queuedSlots, k.queuedRecords, k.queuedBytes = nil, 0, 0
 }
 
-// reroute follows a change of the owners or the links. Where the role downstream gathers, it takes back the records of each slot that
-// has moved, since the records that they wait for go to the new owner.
+// reroute adapts to a change of the slot owners or of the links. If the edge leads to a merge or an ordered role, it
+// also takes back the records of each slot that has moved, because the records that they are waiting for will go to the
+// new owner.
 func (k *keyedEdge) reroute() {
-	e, o := k.e, k.e.o
-	k.findOwners()
+	e, o := k.edge, k.edge.outlet
+	k.resolveOwners()
 	if !k.key.Gathers() || o.closed {
 		return
 	}
 	for _, s := range e.senders {
-		var back []unassigned
-		for seq := s.win.base; seq < s.win.next; seq++ {
-			en := *s.win.at(seq)
-			if en.t == nil || k.slots[en.slot].owner == nil || k.slots[en.slot].owner == s {
+		var moved []unassignedRecord
+		for seq := s.window.base; seq < s.window.next; seq++ {
+			entry := *s.window.entryAt(seq)
+			if entry.tracker == nil || k.slots[entry.slot].owner == nil || k.slots[entry.slot].owner == s {
 				continue
 			}
 			o.cfg.Hooks.Sometimes("what waits at a role that gathers moves to another node")
-			u := o.copyOut(en, seq)
-			u.suspicion = en.suspicion
-			back = append(back, u)
-			s.cancel(seq)
+			u := o.copyFromWindow(entry, seq)
+			u.crashes = entry.crashes
+			moved = append(moved, u)
+			s.cancelRecord(seq)
 		}
-		k.requeue(back)
-		wait.Notify(s.wake) // it may be drained now
+		k.requeue(moved)
+		wait.Notify(s.wakeWriter) // the link may have finished draining
 	}
 }
 
-// sendWaiting gives the records in queues to their owners, in order, as far as these can take them.
-func (k *keyedEdge) sendWaiting() {
-	if len(k.queued) == 0 {
+// sendQueued sends queued records to their owners in order, for as long as the owners have capacity.
+func (k *keyedEdge) sendQueued() {
+	if len(k.queuedSlots) == 0 {
 		return
 	}
 	now := time.Now()
-	k.queued = slices.DeleteFunc(k.queued, func(slot uint8) bool {
-		sl := &k.slots[slot]
+	k.queuedSlots = slices.DeleteFunc(k.queuedSlots, func(slot uint8) bool {
+		slotState := &k.slots[slot]
 		n := 0
-		for n < len(sl.queue) && k.sendNext(sl, &sl.queue[n], now) {
+		for n < len(slotState.queue) && k.trySendHead(slotState, &slotState.queue[n], now) {
 			n++
 		}
-		clear(sl.queue[:n]) // it pins no buffers
-		if sl.queue = sl.queue[n:]; len(sl.queue) == 0 {
-			sl.queue = nil
+		clear(slotState.queue[:n]) // drop the references to their buffers
+		if slotState.queue = slotState.queue[n:]; len(slotState.queue) == 0 {
+			slotState.queue = nil
 		}
-		return sl.queue == nil
+		return slotState.queue == nil
 	})
 }
 
-// sendNext gives the first record of a slot's queue to the slot's owner. A suspect goes only to a node that has no other, and when
-// the records before it are acked.
-func (k *keyedEdge) sendNext(sl *outSlot, u *unassigned, now time.Time) bool {
-	s := k.link(sl)
+// trySendHead sends u, the head of a slot's queue, to the slot's owner, and reports whether it did. A record that is
+// suspected of crashing nodes is sent only after all earlier records of its slot are acked, and only to a node that has
+// no other suspect.
+func (k *keyedEdge) trySendHead(slotState *outboundSlot, u *unassignedRecord, now time.Time) bool {
+	s := k.senderFor(slotState)
 	if s == nil {
 		return false
 	}
-	if u.suspicion != nil {
-		u.suspicion.trial.resend(s.incarnation)
+	if u.crashes != nil {
+		u.crashes.isolation.recordResend(s.incarnation)
 	}
-	if u.suspicion.quarantined() && (sl.inflight > 0 || s.suspects.count > 0) {
+	if u.crashes.isQuarantined() && (slotState.inflight > 0 || s.suspects.count > 0) {
 		return false
 	}
-	if u.suspicion.quarantined() || u.suspicion.awaitsTrial() {
-		if again := k.e.quarantine.judge(u, now, k.e.senders); !again.IsZero() {
-			k.e.o.alarm.set(again, now)
+	if u.crashes.isQuarantined() || u.crashes.needsIsolationRun() {
+		if retryAt := k.edge.quarantine.evaluateSuspect(u, now, k.edge.senders); !retryAt.IsZero() {
+			k.edge.outlet.timer.schedule(retryAt, now)
 			return false
 		}
 	}
-	need := wire.RecordBytes(&u.rec)
-	if !s.ready(need) {
+	size := wire.RecordBytes(&u.rec)
+	if !s.canSend(size) {
 		return false
 	}
-	k.held--
-	k.bytes -= need
-	s.assign(u, need)
+	k.queuedRecords--
+	k.queuedBytes -= size
+	s.sendUnassigned(u, size)
 	return true
 }
 
-// senderEnded puts the link's records at the front of their slots' queues.
-func (k *keyedEdge) senderEnded(s *Sender, died bool) {
-	var back []unassigned
-	s.takeBack(died, func(u unassigned) {
-		if u.suspicion != nil {
-			u.suspicion.until = k.e.quarantine.changed.Add(steadyMax)
+// handleLinkClosed puts the link's unacked records at the front of their slots' queues.
+func (k *keyedEdge) handleLinkClosed(s *Sender, peerMayBeDead bool) {
+	var unacked []unassignedRecord
+	s.reclaimWindow(peerMayBeDead, func(u unassignedRecord) {
+		if u.crashes != nil {
+			u.crashes.stabilityDeadline = k.edge.quarantine.linksChangedAt.Add(maxStabilityWait)
 		}
-		back = append(back, u)
+		unacked = append(unacked, u)
 	})
-	k.requeue(back)
-	k.findOwners()
+	k.requeue(unacked)
+	k.resolveOwners()
 }

@@ -9,204 +9,210 @@ import (
 	"weir/topology"
 )
 
-// How an outlet sends on a lossy edge. No emitter waits for it, and no input waits for its acks. A record that no link takes waits with
-// some others; where there are too many, one is dropped. A record whose link ends is dropped too. One that a handler refused goes on as
-// on any edge.
+// A lossy edge never slows down its role. No emitter blocks on it, and no input waits for its acks. A record that no
+// link can take goes into a small queue, and if that is full, either the newest or the oldest record is dropped. The
+// unacked records of a link that closes are dropped too. A record that a handler rejects is retried as on any other
+// edge.
 
 const (
-	// lossyWaitMax is how many records of a lossy edge may wait for a link, and how many that came back. They bridge the time until a new
-	// link has credit.
-	lossyWaitMax = 256
-	// lossyShare is the part of the outlet's memory that all lossy edges may pin, so that stopped ones leave the others room.
-	lossyShare = 4
+	// maxLossyQueued limits the records of a lossy edge that wait for a link, and separately those that wait for a
+	// retry. The queue bridges the time until a new link has credit.
+	maxLossyQueued = 256
+	// lossyMemoryDivisor limits all lossy edges together to 1/lossyMemoryDivisor of the outlet's memory, so that
+	// stalled ones leave enough for the other edges.
+	lossyMemoryDivisor = 4
 )
 
-// lossyEdge picks links as a plain edge does, but drops records instead of waiting. Each record that it takes is in the end either
-// acked or counted in dropped. The outlet's mu guards it.
+// lossyEdge is the edgeKind that selects links like a plain edge, but drops records instead of blocking. Every record
+// that it accepts is eventually either acked or counted in dropped. Its queue is plainEdge.unassigned. Protected by
+// Outlet.mu.
 type lossyEdge struct {
-	e        *outEdge
-	drops    topology.Lossy
-	t        tree  // stands for the inputs of all records, which do not wait
-	bytes    int64 // pinned by records that wait for a link
-	full     bool  // there was no room for the last record, or is none for the next, and no link has changed since
-	oldest   int   // the index of the record that has waited longest, while it is full
-	replaced bool  // some records that wait are not decoded
-	dropped  uint64
+	edge         *outboundEdge
+	dropPolicy   topology.Lossy
+	tracker      ackTracker // stands in for the records' inputs, which do not wait for acks
+	queuedBytes  int64      // memory used by the records that wait for a link
+	full         bool       // the queue has no capacity, and no link has changed since that was found
+	oldestIndex  int        // index of the oldest queued record, while the full queue is used as a ring
+	needsReorder bool       // replaceOldest has rotated the queue, and left records undecoded
+	dropped      uint64
 }
 
-// lossyEdges is the open lossy edges of an outlet. They get an item after the other edges of its port.
+// lossyEdges is the set of open lossy edges of an outlet. They receive an output after the other edges of its port.
 type lossyEdges []*lossyEdge
 
-// offer hands an item to the lossy edges of its port. It reports false where there is none.
-func (ls lossyEdges) offer(it *item) (sent bool) {
+// sendItem passes an output to the lossy edges of its port. It reports false if the port has none.
+func (ls lossyEdges) sendItem(item *outputItem) (sent bool) {
 	for _, l := range ls {
-		if l.e.edge.Port == it.port {
-			r := l.e.copyOf(it.rec)
-			l.take(&r)
+		if l.edge.spec.Port == item.port {
+			r := l.edge.withForkPath(item.rec)
+			l.sendOrDrop(&r)
 			sent = true
 		}
 	}
 	return sent
 }
 
-func (l *lossyEdge) emitRecord(_ context.Context, r wire.Record, _ parent) (bool, error) {
-	l.take(&r)
+func (l *lossyEdge) emitRecord(_ context.Context, r wire.Record, _ ackParent) (bool, error) {
+	l.sendOrDrop(&r)
 	return true, nil
 }
 
-func (l *lossyEdge) reserveRoom(int, bool) bool          { return true }
-func (l *lossyEdge) offerRecord(r wire.Record, _ parent) { l.take(&r) }
+func (l *lossyEdge) reserveCapacity(int, bool) bool          { return true }
+func (l *lossyEdge) sendReserved(r wire.Record, _ ackParent) { l.sendOrDrop(&r) }
 
-// take puts a record on a link, keeps it for one, or drops it. Its input does not wait for it.
-func (l *lossyEdge) take(r *wire.Record) {
-	if l.full && (l.drops == topology.LossyNewest || l.replace(r)) { // each record of a stopped branch comes here
-		l.e.records++
-		l.count(1)
+// sendOrDrop puts a record on a link, queues it, or drops it. The record's input does not wait for its ack.
+func (l *lossyEdge) sendOrDrop(r *wire.Record) {
+	if l.full && (l.dropPolicy == topology.LossyNewest || l.replaceOldest(r)) { // hot path for a stalled branch
+		l.edge.records++
+		l.countDropped(1)
 		return
 	}
-	need := wire.RecordBytes(r)
-	l.e.note(r, &l.t)
-	if s := l.e.plain.best(need); s != nil {
-		s.place(r, parent{t: &l.t}, need)
+	size := wire.RecordBytes(r)
+	l.edge.trackNewRecord(r, &l.tracker)
+	if s := l.edge.plain.bestSender(size); s != nil {
+		s.appendRecord(r, ackParent{tracker: &l.tracker}, size)
 	} else {
-		l.hold(r, need)
+		l.enqueueOrDrop(r, size)
 	}
 }
 
-// senderEnded drops the link's records.
-func (l *lossyEdge) senderEnded(s *Sender, _ bool) {
-	l.e.inflight -= s.win.records
-	l.lose(s.win.records)
+// handleLinkClosed drops the link's unacked records.
+func (l *lossyEdge) handleLinkClosed(s *Sender, _ bool) {
+	l.edge.inflight -= s.window.records
+	l.dropTracked(s.window.records)
 	s.charge(-s.pinned)
 }
 
-// dropAll drops all records of a lossy edge that are not acked. So a stopped branch does not keep its edge from ending.
+// dropAll drops all unacked records of the edge, so that a stalled branch cannot keep a removed edge alive.
 func (l *lossyEdge) dropAll() {
-	e, p := l.e, &l.e.plain
-	l.lose(e.held())
+	e, p := l.edge, &l.edge.plain
+	l.dropTracked(e.unackedCount())
 	for _, u := range slices.Concat(p.unassigned, p.nacked, p.retries) {
-		l.e.o.pin(-int64(cap(u.c.buf)))
+		l.edge.outlet.charge(-int64(cap(u.buffer.data)))
 	}
 	p.unassigned, p.nacked, p.retries = nil, nil, nil
-	l.bytes, l.full, l.oldest, l.replaced = 0, false, 0, false
+	l.queuedBytes, l.full, l.oldestIndex, l.needsReorder = 0, false, 0, false
 	for _, s := range e.senders {
-		for s.win.records > 0 {
-			s.cancel(s.win.base)
+		for s.window.records > 0 {
+			s.cancelRecord(s.window.base)
 		}
 	}
 }
 
-// lose counts records as dropped, which were noted before.
-func (l *lossyEdge) lose(n int) {
-	atomic.AddInt32(&l.t.left, -int32(n))
-	l.count(n)
+// dropTracked counts n records as dropped, and undoes their outboundEdge.trackNewRecord.
+func (l *lossyEdge) dropTracked(n int) {
+	atomic.AddInt32(&l.tracker.refs, -int32(n))
+	l.countDropped(n)
 }
 
-// count counts records as dropped. It is short enough to be inlined.
-func (l *lossyEdge) count(n int) {
+// countDropped counts n records as dropped. It is kept short so that it is inlined.
+func (l *lossyEdge) countDropped(n int) {
 	l.dropped += uint64(n)
-	if l.e.o.cfg.Hooks != nil {
-		l.watchDropped(n)
+	if l.edge.outlet.cfg.Hooks != nil {
+		l.traceDropped(n)
 	}
 }
 
-// hold keeps a record until a link takes it. Where there is no room, it drops the record, or those that have waited longest.
-func (l *lossyEdge) hold(r *wire.Record, need int) {
-	p := &l.e.plain
-	l.sort()
-	fits := func() bool { return len(p.unassigned) < lossyWaitMax && l.mayPin(int64(wire.BatchPrefix+need)) }
-	for l.drops == topology.LossyOldest && len(p.unassigned) > 0 && !fits() {
-		size := int64(cap(p.unassigned[0].c.buf))
-		l.e.o.pin(-size)
-		l.shift(size)
-		l.lose(1)
+// enqueueOrDrop queues a record until a link can take it. If the queue is full, the drop policy decides whether this
+// record or the oldest ones are dropped.
+func (l *lossyEdge) enqueueOrDrop(r *wire.Record, size int) {
+	p := &l.edge.plain
+	l.restoreOrder()
+	fits := func() bool { return len(p.unassigned) < maxLossyQueued && l.canPin(int64(wire.BatchPrefix+size)) }
+	for l.dropPolicy == topology.LossyOldest && len(p.unassigned) > 0 && !fits() {
+		capacity := int64(cap(p.unassigned[0].buffer.data))
+		l.edge.outlet.charge(-capacity)
+		l.popOldest(capacity)
+		l.dropTracked(1)
 	}
 	if !fits() {
 		l.full = true
-		l.lose(1)
+		l.dropTracked(1)
 		return
 	}
-	u := l.e.o.keepCopy(r, parent{t: &l.t})
-	l.bytes += int64(cap(u.c.buf))
+	u := l.edge.outlet.newUnassigned(r, ackParent{tracker: &l.tracker})
+	l.queuedBytes += int64(cap(u.buffer.data))
 	p.unassigned = append(p.unassigned, u)
-	l.full = len(p.unassigned) == lossyWaitMax
+	l.full = len(p.unassigned) == maxLossyQueued
 }
 
-// replace puts a record in the place of the one that has waited longest, and into its buffer. It reports false where the buffer is too small.
-func (l *lossyEdge) replace(r *wire.Record) bool {
-	p := &l.e.plain
-	if len(p.unassigned) < lossyWaitMax {
+// replaceOldest overwrites the oldest queued record with r, reusing its buffer. It reports false if the queue is not at
+// its maximum length, or if that buffer is too small.
+func (l *lossyEdge) replaceOldest(r *wire.Record) bool {
+	p := &l.edge.plain
+	if len(p.unassigned) < maxLossyQueued {
 		return false
 	}
-	u := &p.unassigned[l.oldest]
-	if cap(u.c.buf) < wire.BatchPrefix+wire.RecordBytes(r) {
+	u := &p.unassigned[l.oldestIndex]
+	if cap(u.buffer.data) < wire.BatchPrefix+wire.RecordBytes(r) {
 		return false
 	}
-	u.c.rewrite(r)
-	l.replaced = true
-	l.oldest = (l.oldest + 1) % lossyWaitMax
+	u.buffer.replaceRecord(r)
+	l.needsReorder = true
+	l.oldestIndex = (l.oldestIndex + 1) % maxLossyQueued
 	return true
 }
 
-// sort puts the records that wait back into their order, and decodes those that have replaced others.
-func (l *lossyEdge) sort() {
-	p := &l.e.plain
-	if !l.replaced {
+// restoreOrder undoes the rotation by replaceOldest, and decodes the records that have replaced others.
+func (l *lossyEdge) restoreOrder() {
+	p := &l.edge.plain
+	if !l.needsReorder {
 		return
 	}
-	p.unassigned = slices.Concat(p.unassigned[l.oldest:], p.unassigned[:l.oldest])
-	l.oldest, l.replaced = 0, false
+	p.unassigned = slices.Concat(p.unassigned[l.oldestIndex:], p.unassigned[:l.oldestIndex])
+	l.oldestIndex, l.needsReorder = 0, false
 	for i := range p.unassigned {
-		if u := &p.unassigned[i]; u.c.found == 0 {
-			u.c.find(0, &u.rec)
+		if u := &p.unassigned[i]; u.buffer.decodedCount == 0 {
+			u.buffer.decodeRecord(0, &u.rec)
 		}
 	}
 }
 
-// shift takes the record out that has waited longest, which pinned so many bytes.
-func (l *lossyEdge) shift(bytes int64) {
-	p := &l.e.plain
-	l.bytes -= bytes
-	p.unassigned[0] = unassigned{} // it pins no buffer
+// popOldest removes the oldest queued record, whose buffer had the given size.
+func (l *lossyEdge) popOldest(bytes int64) {
+	p := &l.edge.plain
+	l.queuedBytes -= bytes
+	p.unassigned[0] = unassignedRecord{} // drop the reference to its buffer
 	p.unassigned = p.unassigned[1:]
 }
 
-func (l *lossyEdge) sendWaiting() {
-	p := &l.e.plain
+func (l *lossyEdge) sendQueued() {
+	p := &l.edge.plain
 	l.full = false
-	l.sort()
+	l.restoreOrder()
 	for len(p.unassigned) > 0 {
-		size := int64(cap(p.unassigned[0].c.buf))
-		if !p.sendOne(&p.unassigned[0]) {
+		size := int64(cap(p.unassigned[0].buffer.data))
+		if !p.trySend(&p.unassigned[0]) {
 			break
 		}
-		l.shift(size)
+		l.popOldest(size)
 	}
 	p.sendNacked()
 }
 
-// mayPin reports whether a lossy edge may pin size bytes more for what is on its links or waits for one.
-func (l *lossyEdge) mayPin(size int64) bool {
-	pinned := l.bytes + size
-	for _, s := range l.e.senders {
+// canPin reports whether the edge may use size more bytes of memory for records that are queued or in flight.
+func (l *lossyEdge) canPin(size int64) bool {
+	pinned := l.queuedBytes + size
+	for _, s := range l.edge.senders {
 		pinned += s.pinned
 	}
-	return pinned <= l.bytesMax() && l.e.o.room(size)
+	return pinned <= l.memoryLimit() && l.edge.outlet.hasMemoryFor(size)
 }
 
-// bytesMax is how many bytes a lossy edge may pin.
-func (l *lossyEdge) bytesMax() int64 {
-	return l.e.o.cfg.Share / lossyShare / int64(max(len(l.e.o.lossy), 1))
+// memoryLimit returns the number of bytes that one lossy edge may use.
+func (l *lossyEdge) memoryLimit() int64 {
+	return l.edge.outlet.cfg.Share / lossyMemoryDivisor / int64(max(len(l.edge.outlet.lossy), 1))
 }
 
-// losesNacked reports whether an edge drops a record that a handler refused, since too many of them wait.
-func (l *lossyEdge) losesNacked(code wire.Code) bool {
+// shouldDropNacked reports whether a record that a handler rejected must be dropped, because too many records already
+// wait for a retry.
+func (l *lossyEdge) shouldDropNacked(code wire.Code) bool {
 	if code == wire.CodeStop {
 		return false
 	}
 	pinned := int64(0)
-	for _, u := range slices.Concat(l.e.plain.nacked, l.e.plain.retries) {
-		pinned += int64(cap(u.c.buf))
+	for _, u := range slices.Concat(l.edge.plain.nacked, l.edge.plain.retries) {
+		pinned += int64(cap(u.buffer.data))
 	}
-	return l.e.kept() >= lossyWaitMax || pinned >= l.bytesMax()
+	return l.edge.requeuedCount() >= maxLossyQueued || pinned >= l.memoryLimit()
 }

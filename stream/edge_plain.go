@@ -9,194 +9,200 @@ import (
 	"weir/topology"
 )
 
-// nackedMissesMax is how many nacked records sendNacked tries without success before it skips the rest. So an ack stays cheap where
-// no link has credit.
-const nackedMissesMax = 16
+// maxNackedSendMisses is how many nacked records sendNacked tries in vain before it skips the rest. It keeps the
+// processing of an ack cheap while no link has credit.
+const maxNackedSendMisses = 16
 
-// plainEdge sends each record to the link with the fewest records that no handler has taken yet. While unassigned has records, the
-// edge takes no new ones. The outlet's mu guards it.
+// plainEdge is the edgeKind for edges without a key, on which any downstream node may receive any record. It sends each
+// record to the least loaded link, which is the one with the fewest records that no handler has taken yet. While
+// unassigned is not empty, the edge accepts no new records. Protected by Outlet.mu.
 type plainEdge struct {
-	e        *outEdge
-	turn     int     // Of equally good links, the first one from this index on is picked.
-	reserved *Sender // reserveRoom has found this link for offerRecord.
+	edge      *outboundEdge
+	nextIndex int     // round-robin position among equally loaded links
+	reserved  *Sender // the link that reserveCapacity found for sendReserved
 
-	unassigned []unassigned // Their link has ended, or they have had none yet.
-	nacked     []unassigned // Each goes to another node than the one that nacked it.
-	retries    []unassigned // Each moves to nacked when it is due.
+	unassigned []unassignedRecord // records whose link has closed, or that have had no link yet
+	nacked     []unassignedRecord // records that should go to a node other than the one that nacked them
+	retries    []unassignedRecord // records in backoff, which move to nacked when they are due
 }
 
-func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, from parent) (bool, error) {
-	need := wire.RecordBytes(&r)
-	for !p.e.closed {
-		s, freed := p.best(need), uint64(0)
+func (p *plainEdge) emitRecord(ctx context.Context, r wire.Record, parent ackParent) (bool, error) {
+	size := wire.RecordBytes(&r)
+	for !p.edge.closed {
+		s, releaseSeq := p.bestSender(size), uint64(0)
 		if s == nil {
-			freed = p.e.o.cfg.Budget.freed()
-			s = p.best(need) // memory may have come free in between
+			releaseSeq = p.edge.outlet.cfg.Budget.releaseCount()
+			s = p.bestSender(size) // memory may have been released in the meantime
 		}
 		if s != nil {
-			s.push(&r, from, need)
+			s.sendNew(&r, parent, size)
 			return true, nil
 		}
-		if err := p.e.wait(ctx, need, freed); err != nil {
+		if err := p.edge.waitForCapacity(ctx, size, releaseSeq); err != nil {
 			return false, err
 		}
 	}
 	return false, nil
 }
 
-func (p *plainEdge) reserveRoom(need int, _ bool) bool {
-	p.reserved = p.best(need)
+func (p *plainEdge) reserveCapacity(size int, _ bool) bool {
+	p.reserved = p.bestSender(size)
 	return p.reserved != nil
 }
 
-func (p *plainEdge) offerRecord(r wire.Record, from parent) {
-	p.reserved.push(&r, from, wire.RecordBytes(&r))
+func (p *plainEdge) sendReserved(r wire.Record, parent ackParent) {
+	p.reserved.sendNew(&r, parent, wire.RecordBytes(&r))
 }
 
-// best returns the best link that can take a record of need bytes now: of this edge, or of all among which a split may choose.
-// An edge whose unassigned records wait for a link takes no new ones.
-func (p *plainEdge) best(need int) *Sender {
-	e, o := p.e, p.e.o
+// bestSender returns the least loaded link that can take a new record of size bytes now, or nil. If the role splits its
+// output, the links of all edges of the port are candidates. An edge that has unassigned records takes no new ones.
+func (p *plainEdge) bestSender(size int) *Sender {
+	e, o := p.edge, p.edge.outlet
 	var best *Sender
 	for _, other := range o.edges {
-		if other != e && (!o.split() || e.byID || other.closed || other.edge.Port != e.edge.Port) ||
-			len(other.plain.unassigned) > 0 || other.kept() > 0 && other.plain.swamped(need) {
+		if other != e && (!o.isSplit() || e.splitByID || other.closed || other.spec.Port != e.spec.Port) ||
+			len(other.plain.unassigned) > 0 || other.requeuedCount() > 0 && other.plain.isOverloaded(size) {
 			continue
 		}
-		if s := other.plain.pick(need, excluded{}); s != nil && (best == nil || s.untaken() < best.untaken()) {
+		if s := other.plain.pickSender(size, linkFilter{}); s != nil && (best == nil || s.untakenCount() < best.untakenCount()) {
 			best = s
 		}
 	}
 	return best
 }
 
-// swamped reports whether so many records of an edge came back that it gets no new ones. Those that came back are in no window,
-// but need a bound as well. New records would also slow down the suspects that an order waits for.
-func (p *plainEdge) swamped(need int) bool {
-	e := p.e
+// isOverloaded reports whether so many records have come back to the edge that it must not accept new ones. Returned
+// records are in no send window, so they need a bound of their own. New records would also delay quarantined records
+// that an ordered role is waiting for.
+func (p *plainEdge) isOverloaded(size int) bool {
+	e := p.edge
 	switch {
-	case e.kept() >= windowRecords || e.quarantine.holdsUpOrder():
+	case e.requeuedCount() >= maxWindowRecords || e.quarantine.blocksOrderedRole():
 		return true
 	case e.inflight == 0:
-		return !e.o.room(pendingBytes(need))
+		return !e.outlet.hasMemoryFor(newBufferBytes(size))
 	}
-	// A retry may have got a chunk beyond the memory. New records must not fill that chunk, since they may all come back too.
-	return e.inflight > e.parked && !e.o.room(0)
+	// A retry may have been given a buffer beyond the memory budget. New records must not fill that buffer, because all
+	// of them may come back too.
+	return e.inflight > e.parked && !e.outlet.hasMemoryFor(0)
 }
 
-// excluded says to which links a record may not go.
-type excluded struct {
-	node     topology.NodeID // this node, unless it is the only one
-	suspects bool            // those that have a suspect
-	isolated bool            // those that have an isolated one
-	sick     bool            // those of sick nodes
-	worse    ranking         // those that have less of a chance than others
+// linkFilter specifies the links to which a record must not go.
+type linkFilter struct {
+	node         topology.NodeID // the link to this node, unless it is the only one
+	withSuspect  bool            // links that carry a record suspected of crashing nodes
+	withIsolated bool            // links that carry such a record in isolation
+	unhealthy    bool            // links to unhealthy nodes
+	lowerRanked  rankFilter      // links to nodes that are less likely than others to succeed with the record
 }
 
-// pick returns the link with the fewest records not yet taken, among those that can take a record of need bytes. Equal
-// links take turns.
-func (p *plainEdge) pick(need int, not excluded) *Sender {
-	e := p.e
+// pickSender returns the least loaded link of this edge that passes the filter and can take a record of size bytes, or
+// nil. Equally loaded links are used in round-robin order.
+func (p *plainEdge) pickSender(size int, exclude linkFilter) *Sender {
+	e := p.edge
 	var best *Sender
-	bestAt, others := 0, false
+	bestIndex, hasOtherNode := 0, false
 	for k := range e.senders {
-		at := (p.turn + k) % len(e.senders)
-		s := e.senders[at]
-		if not.sick && s.health.sick() || not.worse.excludes(s) || s.balancer.held && s.balancer.spared(not) {
+		i := (p.nextIndex + k) % len(e.senders)
+		s := e.senders[i]
+		if exclude.unhealthy && s.health.isUnhealthy() || exclude.lowerRanked.excludes(s) || s.balancer.maybeThrottled && s.balancer.shouldSkip(exclude) {
 			continue
 		}
-		others = others || s.peer != not.node && !s.draining
-		if s.peer == not.node || not.suspects && s.suspects.count > 0 || not.isolated && s.suspects.isolated ||
-			!s.ready(need) || best != nil && !s.emptier(best) {
+		hasOtherNode = hasOtherNode || s.peer != exclude.node && !s.draining
+		if s.peer == exclude.node || exclude.withSuspect && s.suspects.count > 0 || exclude.withIsolated && s.suspects.hasIsolated ||
+			!s.canSend(size) || best != nil && !s.isLessLoaded(best) {
 			continue
 		}
-		best, bestAt = s, at
+		best, bestIndex = s, i
 	}
-	if best == nil && not.node != "" && !others {
-		e.o.cfg.Hooks.Sometimes("a nacked record goes back to the only node")
-		not.node = ""
-		return p.pick(need, not)
+	if best == nil && exclude.node != "" && !hasOtherNode {
+		e.outlet.cfg.Hooks.Sometimes("a nacked record goes back to the only node")
+		exclude.node = ""
+		return p.pickSender(size, exclude)
 	}
-	p.turn = bestAt + 1
+	p.nextIndex = bestIndex + 1
 	return best
 }
 
-// emptier reports whether a link has fewer records waiting than another. Jobs seldom wait on a link, so of them the un-acked ones
-// decide a tie: the next job goes where the last one has ended.
-func (s *Sender) emptier(than *Sender) bool {
-	if s.untaken() == than.untaken() && s.o.cfg.Stamp != nil {
-		return s.win.records < than.win.records
+// isLessLoaded reports whether s has fewer untaken records than other. In a pipeline of jobs (OutletConfig.Stamp is
+// set), records seldom queue on a link, so the number of unacked records breaks a tie. The next job then goes to a node
+// whose last job has finished.
+func (s *Sender) isLessLoaded(other *Sender) bool {
+	if s.untakenCount() == other.untakenCount() && s.outlet.cfg.Stamp != nil {
+		return s.window.records < other.window.records
 	}
-	return s.untaken() < than.untaken()
+	return s.untakenCount() < other.untakenCount()
 }
 
-func (p *plainEdge) sendWaiting() {
+func (p *plainEdge) sendQueued() {
 	n := 0
-	for n < len(p.unassigned) && p.sendOne(&p.unassigned[n]) {
+	for n < len(p.unassigned) && p.trySend(&p.unassigned[n]) {
 		n++
 	}
 	p.unassigned = slices.Delete(p.unassigned, 0, n)
 	p.sendNacked()
 }
 
-// sendNacked gives nacked records and suspects to links. A record that must avoid a node holds up no other.
+// sendNacked assigns nacked and quarantined records to links. A record that must avoid a node does not block the
+// others.
 func (p *plainEdge) sendNacked() {
-	e, misses := p.e, 0
-	p.nacked = slices.DeleteFunc(p.nacked, func(u unassigned) bool {
-		if misses < nackedMissesMax && p.sendOne(&u) {
+	e, misses := p.edge, 0
+	p.nacked = slices.DeleteFunc(p.nacked, func(u unassignedRecord) bool {
+		if misses < maxNackedSendMisses && p.trySend(&u) {
 			return true
 		}
 		misses++
 		return false
 	})
-	if q := &e.quarantine; q.held() > 0 {
+	if q := &e.quarantine; q.queuedCount() > 0 {
 		now := time.Now()
-		e.o.alarm.set(q.condemn(now, e.senders), now)
-		e.o.alarm.set(q.next(now, e.senders, p.sendOne), now)
+		e.outlet.timer.schedule(q.resolvePending(now, e.senders), now)
+		e.outlet.timer.schedule(q.sendDueSuspects(now, e.senders, p.trySend), now)
 	}
 }
 
-// sendOne gives a waiting record to a link, and reports false if none can take it.
-func (p *plainEdge) sendOne(u *unassigned) bool {
-	need := wire.RecordBytes(&u.rec)
-	not := excluded{node: u.avoid, isolated: u.suspicion.quarantined()}
-	not.suspects = not.isolated && (u.suspicion.level == isolated || withoutSuspect(p.e.senders))
-	not.sick = (u.failure != nil || not.isolated) && p.e.health.anyWell()
+// trySend assigns a queued record to a link. It reports false if no link can take the record.
+func (p *plainEdge) trySend(u *unassignedRecord) bool {
+	size := wire.RecordBytes(&u.rec)
+	exclude := linkFilter{node: u.avoidNode, withIsolated: u.crashes.isQuarantined()}
+	exclude.withSuspect = exclude.withIsolated && (u.crashes.state == stateIsolated || hasLinkWithoutSuspect(p.edge.senders))
+	exclude.unhealthy = (u.failure != nil || exclude.withIsolated) && p.edge.health.hasHealthyNode()
 	if u.failure != nil {
-		not.worse = p.e.health.prepareRetry(u)
+		exclude.lowerRanked = p.edge.health.prepareRetry(u)
 	}
-	s := p.pick(need, not)
+	s := p.pickSender(size, exclude)
 	if s == nil {
-		p.e.o.cfg.Hooks.Sometimes("a record without a link waits for one")
+		p.edge.outlet.cfg.Hooks.Sometimes("a record without a link waits for one")
 		return false
 	}
-	p.e.o.cfg.Hooks.Sometimes("a record goes to another link")
-	s.assign(u, need)
+	p.edge.outlet.cfg.Hooks.Sometimes("a record goes to another link")
+	s.sendUnassigned(u, size)
 	return true
 }
 
-// senderEnded keeps the link's records for the other links, and its suspects in quarantine.
-func (p *plainEdge) senderEnded(s *Sender, died bool) {
-	s.takeBack(died, func(u unassigned) {
-		if !p.e.quarantine.keep(&u, p.e.senders) {
+// handleLinkClosed queues the link's unacked records for the other links. Records that may have crashed the peer go
+// into quarantine instead.
+func (p *plainEdge) handleLinkClosed(s *Sender, peerMayBeDead bool) {
+	s.reclaimWindow(peerMayBeDead, func(u unassignedRecord) {
+		if !p.edge.quarantine.admitIfSuspect(&u, p.edge.senders) {
 			p.unassigned = append(p.unassigned, u)
 		}
 	})
 }
 
-// retryAfter has a record wait for the given time.
-func (p *plainEdge) retryAfter(u *unassigned, after time.Duration) {
+// scheduleRetry queues a record for another attempt after the given delay.
+func (p *plainEdge) scheduleRetry(u *unassignedRecord, delay time.Duration) {
 	now := time.Now()
-	u.due = now.Add(after)
+	u.notBefore = now.Add(delay)
 	p.retries = append(p.retries, *u)
-	p.e.o.alarm.set(u.due, now)
+	p.edge.outlet.timer.schedule(u.notBefore, now)
 }
 
-// releaseRetries moves the records that are due to nacked, and sets the alarm for the others.
-func (p *plainEdge) releaseRetries(now time.Time) {
-	p.retries = slices.DeleteFunc(p.retries, func(u unassigned) bool {
-		if u.due.After(now) {
-			p.e.o.alarm.set(now.Add(max(u.due.Sub(now), ringEvery)), now)
+// releaseDueRetries moves the retries that are due to nacked, and schedules the outlet's timer for the others.
+func (p *plainEdge) releaseDueRetries(now time.Time) {
+	p.retries = slices.DeleteFunc(p.retries, func(u unassignedRecord) bool {
+		if u.notBefore.After(now) {
+			p.edge.outlet.timer.schedule(now.Add(max(u.notBefore.Sub(now), minRetryScanInterval)), now)
 			return false
 		}
 		p.nacked = append(p.nacked, u)

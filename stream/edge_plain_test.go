@@ -7,18 +7,19 @@ import (
 	"weir/topology"
 )
 
-// Refused records fill the memory, and one of them is sent again. If new records could share its chunk, each retry would add a batch.
+// Nacked records fill the memory budget, and one of them is resent. If new records could share its buffer, each retry
+// would add a full batch.
 func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	e := o.edges[0]
-	o.connect(&Sender{o: o, e: e, peer: "n1", limit: creditMax}, 1)
+	o.addSender(&Sender{outlet: o, edge: e, peer: "n1", limit: maxLANCredit}, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	for b.Held() < b.Max() {
-		e.plain.retries = append(e.plain.retries, o.keepCopy(&r, parent{t: new(tree)}))
+		e.plain.retries = append(e.plain.retries, o.newUnassigned(&r, ackParent{tracker: new(ackTracker)}))
 	}
-	due := o.keepCopy(&r, parent{t: new(tree)})
-	if !e.plain.sendOne(&due) {
+	due := o.newUnassigned(&r, ackParent{tracker: new(ackTracker)})
+	if !e.plain.trySend(&due) {
 		t.Fatal("an edge with nothing in flight does not send a retry")
 	}
 	if o.Writable() {
@@ -26,28 +27,29 @@ func TestRetryMakesNoRoomForNewRecords(t *testing.T) {
 	}
 }
 
-// A full window is refused, but for a few records of each chunk. The copies of the others must take the place of the chunks.
-func TestRefusedRecordsAreNotHeldTwice(t *testing.T) {
+// A full window is nacked, except for a few records in each buffer. The copies of the nacked records must replace those
+// buffers, and not add to them.
+func TestNackedRecordsAreNotHeldTwice(t *testing.T) {
 	b := NewBudget(1 << 20)
 	o := NewOutlet(OutletConfig{Pipeline: "p", Role: "a", Budget: b, Edges: []topology.Edge{{From: "a", To: "b"}}})
 	defer o.Close()
-	s := &Sender{o: o, e: o.edges[0], peer: "n1", limit: creditMax}
-	o.connect(s, 1)
+	s := &Sender{outlet: o, edge: o.edges[0], peer: "n1", limit: maxLANCredit}
+	o.addSender(s, 1)
 	r := wire.Record{Attempt: 1, Body: make([]byte, 2<<10)}
 	need := wire.RecordBytes(&r)
-	for s.ready(need) {
-		for s.ready(need) {
-			s.push(&r, parent{t: new(tree)}, need)
+	for s.canSend(need) {
+		for s.canSend(need) {
+			s.sendNew(&r, ackParent{tracker: new(ackTracker)}, need)
 		}
-		s.pending = nil // It is written.
+		s.pending = nil // pretend that the batch was written
 	}
-	for seq := range s.win.next {
+	for seq := range s.window.next {
 		if seq%16 == 0 {
 			continue
 		}
-		s.giveBack(wire.Nack{Seq: seq, Code: wire.CodeRetry, After: 3_600_000})
+		s.requeueNacked(wire.Nack{Seq: seq, Code: wire.CodeRetry, After: 3_600_000})
 		if most := b.Max() * 14 / 10; b.Held() > most {
-			t.Fatalf("after record %d of %d the node holds %d bytes, want at most %d", seq, s.win.next, b.Held(), most)
+			t.Fatalf("after record %d of %d the node holds %d bytes, want at most %d", seq, s.window.next, b.Held(), most)
 		}
 	}
 }

@@ -2,17 +2,18 @@ package stream
 
 import "weir/stream/wire"
 
-// passesOver reports whether a record must take another edge of the port. That is so where its ID chooses among the edges of a split.
-// The edge with the highest hash wins, so their order does not matter. The caller has the outlet's mu.
-func (e *outEdge) passesOver(r *wire.Record) bool {
-	if !e.byID {
+// isSkippedBySplit reports whether r must take another edge of the same port. It applies if the role splits its output
+// by record ID, so that every attempt sends a record down the same branch. The edge is chosen by rendezvous hashing,
+// which makes the order of the edges irrelevant. The caller must hold Outlet.mu.
+func (e *outboundEdge) isSkippedBySplit(r *wire.Record) bool {
+	if !e.splitByID {
 		return false
 	}
-	id := childPath(r.Path&^1, r.Seq, 0, false) // An output may be the last in one attempt, and not in the next.
-	rank := func(e *outEdge) uint64 { return childPath(id, hashString(e.edge.To), 0, false) }
-	own := rank(e)
-	for _, other := range e.o.open {
-		if other.edge.Port == e.edge.Port && rank(other) > own {
+	id := childIDPath(r.Path&^1, r.Seq, 0, false) // ignore the "last output" bit, which may differ between attempts
+	rank := func(e *outboundEdge) uint64 { return childIDPath(id, hashString(e.spec.To), 0, false) }
+	ownRank := rank(e)
+	for _, other := range e.outlet.openEdges {
+		if other.spec.Port == e.spec.Port && rank(other) > ownRank {
 			return true
 		}
 	}

@@ -9,22 +9,22 @@ import (
 	"weir/topology"
 )
 
-// Each attempt sends a record by the same edge, whichever branch is ready first.
+// Every attempt sends a record on the same edge, regardless of which branch is ready first.
 func TestSplitByID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 1000
-		attempt := func(early, late string) map[string]*memory {
-			r := newRig(t)
+		attempt := func(early, late string) map[string]*memorySink {
+			r := newTestRig(t)
 			defer r.stop()
 			b := NewBudget(0)
 			edges := []topology.Edge{{From: "tap", To: early}, {From: "tap", To: late}}
 			tap := r.outlet("tap", b, topology.SendSplit)
 			tap.Route(map[topology.Edge]topology.Route{edges[0]: {ByID: true}, edges[1]: {ByID: true}})
 			tap.Revise(edges, topology.SendSplit)
-			_, done := r.source(tap, b, &numbers{n: n})
-			got := make(map[string]*memory)
+			_, done := r.source(tap, b, &numberedReader{n: n})
+			got := make(map[string]*memorySink)
 			for _, role := range []string{early, late} {
-				got[role] = newMemory()
+				got[role] = newMemorySink()
 				in, _ := r.sink(role, got[role])
 				r.link(tap, "tap", role, in, topology.NodeID(role))
 				time.Sleep(time.Second)

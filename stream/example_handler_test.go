@@ -9,7 +9,7 @@ import (
 )
 
 func ExampleHandler() {
-	// A handler that makes one record of each, or none of an empty one.
+	// This handler emits one output for each record, and none for an empty record.
 	upper := stream.Each(func(ctx context.Context, r stream.Record, out stream.Emitter) error {
 		if len(r.Body) == 0 {
 			return nil

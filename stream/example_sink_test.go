@@ -7,7 +7,7 @@ import (
 	"weir/stream"
 )
 
-// printer is a sink that keeps nothing of what it has seen: after a restart it may print a record twice.
+// printer is a sink that does not store its deduplication state, so it may print a record again after a restart.
 type printer struct{}
 
 func (printer) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
@@ -22,7 +22,7 @@ func (printer) Write(_ context.Context, rs []stream.Record, _ stream.Seen) error
 func (printer) Close() error { return nil }
 
 func ExampleSink() {
-	fmt.Println(run(words{"one", "two"}, same, printer{}))
+	fmt.Println(run(words{"one", "two"}, passThrough, printer{}))
 	// Unordered output:
 	// one
 	// two

@@ -9,7 +9,7 @@ import (
 	"weir/stream"
 )
 
-// words is a tap with one partition, which can be read again from each position.
+// words is a tap with one partition, which can be reread from any position.
 type words []string
 
 func (w words) Partitions(context.Context) ([]string, error) { return []string{"words"}, nil }
@@ -35,11 +35,11 @@ func (r *wordReader) Next(context.Context) (stream.Out, stream.Position, error) 
 	return stream.Out{Body: []byte(r.words[r.at-1])}, stream.Position(strconv.Itoa(r.at)), nil
 }
 
-func (r *wordReader) Done(stream.Position, error) {} // the place to commit an offset, where the input keeps one
+func (r *wordReader) Done(stream.Position, error) {} // commit the offset here, if the input stores one
 func (r *wordReader) Close() error                { return nil }
 
 func ExampleTap() {
-	fmt.Println(run(words{"one", "two"}, same, printer{}))
+	fmt.Println(run(words{"one", "two"}, passThrough, printer{}))
 	// Unordered output:
 	// one
 	// two

@@ -17,29 +17,29 @@ import (
 	"weir/topology"
 )
 
-// rig is one process' worth of a pipeline: roles joined by in-memory links.
-type rig struct {
+// testRig runs a pipeline within one process, with its roles connected by in-memory links.
+type testRig struct {
 	t      testing.TB
 	ctx    context.Context
 	cancel context.CancelFunc
 	group  sync.WaitGroup
 	gen    atomic.Uint64
-	failed chan string // the first reason that a run must stop
+	failed chan string // receives the reasons that outlets pass to Fail
 	pipe   func() (net.Conn, net.Conn)
 }
 
-func newRig(t testing.TB) *rig {
-	r := &rig{t: t, failed: make(chan string, 8), pipe: net.Pipe} // as many as a test has outlets
+func newTestRig(t testing.TB) *testRig {
+	r := &testRig{t: t, failed: make(chan string, 8), pipe: net.Pipe} // one slot for each outlet of a test
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-func (r *rig) stop() {
+func (r *testRig) stop() {
 	r.cancel()
 	r.group.Wait()
 }
 
-func (r *rig) outlet(role string, b *Budget, send topology.Send, to ...string) *Outlet {
+func (r *testRig) outlet(role string, b *Budget, send topology.Send, to ...string) *Outlet {
 	var edges []topology.Edge
 	for _, role2 := range to {
 		edges = append(edges, topology.Edge{From: role, To: role2})
@@ -50,7 +50,7 @@ func (r *rig) outlet(role string, b *Budget, send topology.Send, to ...string) *
 	})
 }
 
-func (r *rig) inlet(cfg InletConfig) *Inlet {
+func (r *testRig) inlet(cfg InletConfig) *Inlet {
 	if cfg.Budget == nil {
 		cfg.Budget = NewBudget(0)
 	}
@@ -60,37 +60,37 @@ func (r *rig) inlet(cfg InletConfig) *Inlet {
 	return in
 }
 
-func (r *rig) sink(role string, s Sink) (*Inlet, *SinkHandler) {
+func (r *testRig) sink(role string, s Sink) (*Inlet, *SinkHandler) {
 	h := NewSinkHandler(SinkHandlerConfig{Sink: s})
 	return r.inlet(InletConfig{Role: role, Handler: h, Serial: true, OnLowWater: h.ForgetBelow}), h
 }
 
-// liveLink is a link that a test may cut.
-type liveLink struct {
-	cut     func() // as a broken connection
+// testLink is a link that a test can break or drain.
+type testLink struct {
+	sever   func() // simulates a broken connection
 	drain   chan struct{}
 	drained chan error
 }
 
-func (r *rig) link(o *Outlet, from, to string, in *Inlet, node topology.NodeID) *liveLink {
+func (r *testRig) link(o *Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkFrom("n0", o, from, to, in, node)
 }
 
-func (r *rig) linkFrom(self topology.NodeID, o *Outlet, from, to string, in *Inlet, node topology.NodeID) *liveLink {
+func (r *testRig) linkFrom(self topology.NodeID, o *Outlet, from, to string, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkOf(self, o, topology.Edge{From: from, To: to}, in, node)
 }
 
-func (r *rig) linkOf(self topology.NodeID, o *Outlet, edge topology.Edge, in *Inlet, node topology.NodeID) *liveLink {
+func (r *testRig) linkOf(self topology.NodeID, o *Outlet, edge topology.Edge, in *Inlet, node topology.NodeID) *testLink {
 	return r.linkServed(r.ctx, self, o, edge, in, node)
 }
 
-// linkServed is a link whose receiving end is served until ctx is done.
-func (r *rig) linkServed(
+// linkServed opens a link whose receiving end is served until ctx is done.
+func (r *testRig) linkServed(
 	ctx context.Context, self topology.NodeID, o *Outlet, edge topology.Edge, in *Inlet, node topology.NodeID,
-) *liveLink {
+) *testLink {
 	a, b := r.pipe()
-	l := &liveLink{drain: make(chan struct{}), drained: make(chan error, 1)}
-	l.cut = func() { a.Close(); b.Close() }
+	l := &testLink{drain: make(chan struct{}), drained: make(chan error, 1)}
+	l.sever = func() { a.Close(); b.Close() }
 	h := Hello{Link: topology.Link{Pipeline: "p", Edge: edge, From: self, To: node}, Boot: 1, Generation: r.gen.Add(1)}
 	r.group.Go(func() { l.drained <- o.Serve(r.ctx, a, h, l.drain) })
 	r.group.Go(func() {
@@ -102,15 +102,15 @@ func (r *rig) linkServed(
 	return l
 }
 
-func (r *rig) source(o *Outlet, b *Budget, reader Reader) (*Source, chan error) {
+func (r *testRig) source(o *Outlet, b *Budget, reader Reader) (*Source, chan error) {
 	s := NewSource(SourceConfig{ID: 1, Gen: 1, Partition: "test", Reader: reader, Outlet: o, Budget: b})
 	done := make(chan error, 1)
 	r.group.Go(func() { done <- s.Run(r.ctx, r.ctx) })
 	return s, done
 }
 
-// numbers is a Reader of n numbered records.
-type numbers struct {
+// numberedReader is a Reader of n numbered records.
+type numberedReader struct {
 	n, at int
 	buf   []byte
 
@@ -118,7 +118,7 @@ type numbers struct {
 	done int
 }
 
-func (r *numbers) Next(context.Context) (Out, Position, error) {
+func (r *numberedReader) Next(context.Context) (Out, Position, error) {
 	if r.at == r.n {
 		return Out{}, nil, io.EOF
 	}
@@ -127,29 +127,29 @@ func (r *numbers) Next(context.Context) (Out, Position, error) {
 	return Out{Body: r.buf}, Position(r.buf), nil
 }
 
-func (r *numbers) Done(Position, error) {
+func (r *numberedReader) Done(Position, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.done++
 }
 
-func (r *numbers) Close() error { return nil }
+func (r *numberedReader) Close() error { return nil }
 
-// memory is a Sink that remembers; while stalled is not nil, Write waits for it.
-type memory struct {
+// memorySink is a Sink that counts the bodies written to it. If stalled is not nil, Write waits for it.
+type memorySink struct {
 	mu      sync.Mutex
 	bodies  map[string]int
-	headers map[string]map[string]string // by body, of those that have any
+	headers map[string]map[string]string // by body, for records that have headers
 	stalled chan struct{}
 }
 
-func newMemory() *memory {
-	return &memory{bodies: make(map[string]int), headers: make(map[string]map[string]string)}
+func newMemorySink() *memorySink {
+	return &memorySink{bodies: make(map[string]int), headers: make(map[string]map[string]string)}
 }
 
-func (m *memory) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (m *memorySink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
-func (m *memory) Write(ctx context.Context, rs []Record, _ Seen) error {
+func (m *memorySink) Write(ctx context.Context, rs []Record, _ Seen) error {
 	if m.stalled != nil {
 		select {
 		case <-m.stalled:
@@ -168,11 +168,11 @@ func (m *memory) Write(ctx context.Context, rs []Record, _ Seen) error {
 	return nil
 }
 
-func (m *memory) Close() error { return nil }
+func (m *memorySink) Close() error { return nil }
 
-// check fails unless each of n numbered records, changed by f, is there; it returns how many
-// came more than once.
-func (m *memory) check(t testing.TB, n int, f func(string) string) (repeated int) {
+// check fails the test unless the sink has each of n numbered records, transformed by f. It returns the number of
+// duplicates.
+func (m *memorySink) check(t testing.TB, n int, f func(string) string) (repeated int) {
 	t.Helper()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -189,43 +189,43 @@ func (m *memory) check(t testing.TB, n int, f func(string) string) (repeated int
 	return repeated
 }
 
-func same(s string) string { return s }
+func identity(s string) string { return s }
 
-// shout is a handler that adds a mark to each record.
-var shout = Each(func(ctx context.Context, r Record, e Emitter) error {
+// appendBang is a handler that appends "!" to each record.
+var appendBang = Each(func(ctx context.Context, r Record, e Emitter) error {
 	return e.Emit(ctx, Out{Body: append(append([]byte(nil), r.Body...), '!')})
 })
 
-func shouted(s string) string { return s + "!" }
+func withBang(s string) string { return s + "!" }
 
-func TestFlow(t *testing.T) {
+func TestRecordsFlowFromTapToSink(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
-		in := r.inlet(InletConfig{Role: "map", Handler: shout, Outlet: mid, Budget: b})
-		m := newMemory()
+		in := r.inlet(InletConfig{Role: "map", Handler: appendBang, Outlet: mid, Budget: b})
+		m := newMemorySink()
 		sink, h := r.sink("sink", m)
 		r.link(tap, "tap", "map", in, "n1")
 		r.link(mid, "map", "sink", sink, "n2")
 		const n = 20_000
-		reader := &numbers{n: n}
+		reader := &numberedReader{n: n}
 		s, done := r.source(tap, b, reader)
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if rep := m.check(t, n, shouted); rep != 0 {
+		if rep := m.check(t, n, withBang); rep != 0 {
 			t.Errorf("%d records came twice", rep)
 		}
-		synctest.Wait() // the last word to the reader may come after
+		synctest.Wait() // the last Reader.Done may come after Run has returned
 		if st := s.Stats(); st.Read != n || st.Acked != n || !st.Done || reader.done != n || st.Lines != n {
 			t.Errorf("source: %+v, reader done %d", st, reader.done)
 		}
 		if st := h.Stats(); st != (SinkStats{Records: n, Lines: n}) {
 			t.Errorf("sink: %+v", st)
 		}
-		time.Sleep(50 * time.Millisecond) // virtual: the last mark travels
+		time.Sleep(50 * time.Millisecond) // virtual time: lets the last low-water mark arrive
 		for _, o := range []*Outlet{tap, mid} {
 			if st := o.Stats()[0]; st.Inflight != 0 || st.CreditUsed != 0 || st.Records != n ||
 				st.Deliveries != n || st.Redelivered != 0 || st.Pinned != 0 {
@@ -248,19 +248,19 @@ func sum(ns []uint64) (total uint64) {
 	return total
 }
 
-// Links die at any moment; what was un-acked goes to others, and nothing is lost.
-func TestLinkDies(t *testing.T) {
+// Links break at arbitrary moments. Their unacked records go to other links, and nothing is lost.
+func TestBrokenLinksLoseNoRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
-		m := newMemory()
+		m := newMemorySink()
 		sink, h := r.sink("sink", m)
 		slow := Each(func(ctx context.Context, rec Record, e Emitter) error {
 			time.Sleep(time.Millisecond)
-			return shout.(each)(ctx, rec, e)
+			return appendBang.(perRecordHandler)(ctx, rec, e)
 		})
-		var links []*liveLink
+		var links []*testLink
 		var ins []*Inlet
 		for i := range 3 {
 			mid := r.outlet("map", b, "", "sink")
@@ -270,18 +270,18 @@ func TestLinkDies(t *testing.T) {
 			ins = append(ins, in)
 		}
 		const n = 5_000
-		_, done := r.source(tap, b, &numbers{n: n})
+		_, done := r.source(tap, b, &numberedReader{n: n})
 		for i := range 12 {
 			time.Sleep(20 * time.Millisecond)
 			k := i % 3
-			links[k].cut()
+			links[k].sever()
 			<-links[k].drained
 			links[k] = r.link(tap, "tap", "map", ins[k], topology.NodeID(fmt.Sprint("n", k)))
 		}
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		repeated := m.check(t, n, shouted)
+		repeated := m.check(t, n, withBang)
 		st := tap.Stats()[0]
 		if st.Redelivered == 0 || st.Deliveries != st.Records+st.Redelivered {
 			t.Errorf("cut 12 links: %+v", st)
@@ -299,22 +299,22 @@ func TestLinkDies(t *testing.T) {
 	})
 }
 
-// A stalled sink stops the tap within its window; afterwards all records arrive.
+// A stalled sink stops the tap within its window. After the stall, all records arrive.
 func TestBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
-		m := newMemory()
+		m := newMemorySink()
 		m.stalled = make(chan struct{})
 		sink, _ := r.sink("sink", m)
 		r.link(tap, "tap", "sink", sink, "n1")
 		const n = 50_000
-		s, done := r.source(tap, b, &numbers{n: n})
+		s, done := r.source(tap, b, &numberedReader{n: n})
 		time.Sleep(60 * time.Second)
 		at := s.Stats()
-		if at.Read > windowRecords+1 {
-			t.Errorf("the tap read %d records before a stalled sink; the window is %d", at.Read, windowRecords)
+		if at.Read > maxWindowRecords+1 {
+			t.Errorf("the tap read %d records before a stalled sink; the window is %d", at.Read, maxWindowRecords)
 		}
 		time.Sleep(60 * time.Second)
 		if later := s.Stats(); later.Read != at.Read {
@@ -324,15 +324,15 @@ func TestBackpressure(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		m.check(t, n, same)
+		m.check(t, n, identity)
 		r.stop()
 	})
 }
 
-// A nacked record goes to another node; the attempts end at three, and deliveries do not count.
-func TestNack(t *testing.T) {
+// A nacked record goes to another node. It gets three attempts, and redeliveries do not count as attempts.
+func TestNackedRecordGoesToAnotherNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		var mu sync.Mutex
@@ -340,7 +340,7 @@ func TestNack(t *testing.T) {
 		for _, node := range []topology.NodeID{"n1", "n2"} {
 			in := r.inlet(InletConfig{Role: "map", Budget: b, Handler: Each(func(_ context.Context, rec Record, _ Emitter) error {
 				if rec.Attempt == 3 {
-					time.Sleep(time.Second) // record 9 comes again before this stops the run
+					time.Sleep(time.Second) // record 9 is retried before this error stops the run
 				}
 				mu.Lock()
 				defer mu.Unlock()
@@ -353,8 +353,8 @@ func TestNack(t *testing.T) {
 			})})
 			r.link(tap, "tap", "map", in, node)
 		}
-		synctest.Wait() // both links are there
-		r.source(tap, b, &numbers{n: 20})
+		synctest.Wait() // wait until both links are open
+		r.source(tap, b, &numberedReader{n: 20})
 		reason := <-r.failed
 		if want := "role map failed 3 times on record 7 of its source, \"record 7\": cannot parse (exit 0)"; reason != want {
 			t.Errorf("reason %q, want %q", reason, want)
@@ -373,16 +373,16 @@ func TestNack(t *testing.T) {
 }
 
 // A configuration error stops the run at the first record.
-func TestConfigErrorStops(t *testing.T) {
+func TestConfigErrorStopsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Handler: Each(func(context.Context, Record, Emitter) error {
 			return &ConfigError{errors.New("nosuch: not found")}
 		})})
 		r.link(tap, "tap", "map", in, "n1")
-		r.source(tap, b, &numbers{n: 1})
+		r.source(tap, b, &numberedReader{n: 1})
 		if got, want := <-r.failed, "role map: nosuch: not found (exit 78)"; got != want {
 			t.Errorf("reason %q, want %q", got, want)
 		}
@@ -390,20 +390,21 @@ func TestConfigErrorStops(t *testing.T) {
 	})
 }
 
-// copy gives each downstream role a record, split one of them; the ack waits for all copies.
+// With "send: copy" each downstream role gets a record, and with "send: split" one of them does. The ack waits for all
+// copies.
 func TestFanOut(t *testing.T) {
 	for _, send := range []topology.Send{topology.SendCopy, topology.SendSplit} {
 		t.Run(string(send), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t)
+				r := newTestRig(t)
 				b := NewBudget(0)
 				tap := r.outlet("tap", b, send, "a", "b")
-				ma, mb := newMemory(), newMemory()
+				ma, mb := newMemorySink(), newMemorySink()
 				ia, _ := r.sink("a", ma)
 				ib, _ := r.sink("b", mb)
 				r.link(tap, "tap", "a", ia, "n1")
 				const n = 10_000
-				s, done := r.source(tap, b, &numbers{n: n})
+				s, done := r.source(tap, b, &numberedReader{n: n})
 				if send == topology.SendCopy {
 					time.Sleep(time.Second)
 					if st := s.Stats(); st.Acked != 0 {
@@ -415,8 +416,8 @@ func TestFanOut(t *testing.T) {
 					t.Fatal(err)
 				}
 				if send == topology.SendCopy {
-					ma.check(t, n, same)
-					mb.check(t, n, same)
+					ma.check(t, n, identity)
+					mb.check(t, n, identity)
 				} else if len(ma.bodies)+len(mb.bodies) != n {
 					t.Errorf("split: %d + %d records, want %d together", len(ma.bodies), len(mb.bodies), n)
 				}
@@ -426,17 +427,17 @@ func TestFanOut(t *testing.T) {
 	}
 }
 
-// A link that leaves the layout drains: nothing of it is sent again.
-func TestDrain(t *testing.T) {
+// A link that is removed from the layout drains, and none of its records is redelivered.
+func TestDrainedLinkRedeliversNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
-		m := newMemory()
+		m := newMemorySink()
 		sink, _ := r.sink("sink", m)
 		first := r.link(tap, "tap", "sink", sink, "n1")
 		const n = 30_000
-		s, done := r.source(tap, b, &numbers{n: n})
+		s, done := r.source(tap, b, &numberedReader{n: n})
 		for s.Stats().Acked < 100 {
 			time.Sleep(time.Microsecond)
 		}
@@ -448,34 +449,34 @@ func TestDrain(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		if rep := m.check(t, n, same); rep != 0 || tap.Stats()[0].Redelivered != 0 {
+		if rep := m.check(t, n, identity); rep != 0 || tap.Stats()[0].Redelivered != 0 {
 			t.Errorf("%d repeated, %+v", rep, tap.Stats()[0])
 		}
 		r.stop()
 	})
 }
 
-// Of two generations of a link the higher one lives, a lower one is refused.
-func TestGenerationsFence(t *testing.T) {
+// Of two generations of a link, the higher one stays open. A lower one is rejected.
+func TestNewerLinkGenerationWins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
-		m := newMemory()
+		m := newMemorySink()
 		m.stalled = make(chan struct{})
 		sink, _ := r.sink("sink", m)
 		older := r.link(tap, "tap", "sink", sink, "n1")
-		_, done := r.source(tap, b, &numbers{n: 100})
+		_, done := r.source(tap, b, &numberedReader{n: 100})
 		synctest.Wait()
 		r.link(tap, "tap", "sink", sink, "n1")
 		if err := <-older.drained; err == nil {
 			t.Error("the older generation ended without an error")
 		}
 		synctest.Wait()
-		if c := sink.credit; len(sink.links) != 1 || c.links > 1 || c.unused > c.total+1 {
+		if c := sink.credit; len(sink.links) != 1 || c.activeLinks > 1 || c.unused > c.total+1 {
 			t.Errorf("with the newer generation: %d links, credit %+v", len(sink.links), c)
 		}
-		r.gen.Add(^uint64(1)) // as one that was delayed
+		r.gen.Add(^uint64(1)) // simulate a delayed HELLO
 		late := r.link(tap, "tap", "sink", sink, "n1")
 		var refused *Refused
 		if err := <-late.drained; !errors.As(err, &refused) {
@@ -485,7 +486,7 @@ func TestGenerationsFence(t *testing.T) {
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}
-		m.check(t, 100, same)
+		m.check(t, 100, identity)
 		r.stop()
 	})
 }

@@ -12,239 +12,254 @@ import (
 	"weir/stream/wire"
 )
 
-// Handler turns records into others. Several goroutines call Handle, for at most Capacity records at once. Where Handle
-// returns nil, each record is acked once all that was made of it is acked. An error nacks all records that Batch.Nack did
-// not nack alone. A Handler may also implement [HandlerRunner], [HandlerWaiter] and [StderrCounter].
+// Handler transforms input records into output records. It is the interface through which an Inlet runs the code of a
+// role.
+//
+// Several goroutines call Handle concurrently, with at most InletConfig.Capacity records in total. If Handle returns
+// nil, each record is acked once all its outputs are acked. An error nacks every record of the batch that Batch.Nack
+// has not already nacked individually. A Handler may also implement [HandlerRunner], [HandlerWaiter] and
+// [StderrCounter].
 type Handler interface {
 	Handle(ctx context.Context, b *Batch) error
 }
 
-// HandlerRunner may be implemented by a Handler with goroutines or processes of its own. Run is called once, beside
-// Handle, and returns when they have ended after ctx.
+// HandlerRunner may be implemented by a Handler that has its own goroutines or processes. Run is called once,
+// concurrently with Handle. It returns after its context is done and those goroutines or processes have exited.
 type HandlerRunner interface {
 	Run(context.Context) error
 }
 
-// HandlerWaiter may be implemented by a Handler. Waits says why it handles nothing at the moment; "": it does.
+// HandlerWaiter may be implemented by a Handler. Waits returns the reason why the handler cannot process records at the
+// moment, or "" if it can.
 type HandlerWaiter interface {
 	Waits() string
 }
 
-// StderrCounter may be implemented by a Handler that emits at PortErr. ErrLost counts the lines that are missing there.
+// StderrCounter may be implemented by a Handler that emits at PortErr. ErrLost returns the number of lines that it
+// could not emit there.
 type StderrCounter interface {
 	ErrLost() uint64
 }
 
-// Emitter hands on what a handler makes of one record. It is safe for concurrent use until the handler returns. Then its
-// methods return ErrClosed. Before a merge or an order no method blocks: the outputs leave when the handler has returned.
+// Emitter sends the outputs that a handler produces for one input record. It is safe for concurrent use until the
+// handler returns. After that, its methods return ErrClosed. Upstream of a merge or an ordered role, no method blocks,
+// because the outputs are not sent until the handler has returned.
 type Emitter interface {
-	// Emit copies o, and blocks while no node downstream has credit. A handler returns its error.
+	// Emit copies o and sends it. It blocks while no downstream node has credit. If Emit fails, the handler should
+	// return the error.
 	Emit(ctx context.Context, o Out) error
-	// EmitBatch is Emit for many under one lock.
-	EmitBatch(ctx context.Context, os []Out) error
-	// Offer never blocks: it returns ErrBusy where Emit would block.
+	// EmitBatch is like Emit, but sends several outputs with one lock acquisition.
+	EmitBatch(ctx context.Context, outs []Out) error
+	// Offer is like Emit, but returns ErrBusy instead of blocking.
 	Offer(o Out) error
 }
 
-// Batch is what a handler is given: at least one record, and at most the role's capacity. Its methods are safe for
-// concurrent use until Handle returns.
+// Batch is the input of one Handle call. It has at least one record, and at most as many as the role's capacity. Its
+// methods are safe for concurrent use until Handle returns.
 type Batch struct {
 	Records []Record
 
-	in         *Inlet
-	outlet     *Outlet     // nil: a sink
-	intake     intake      // the one that filled it
-	lone       bool        // it has one record, which has failed before
-	suspects   bool        // all its records are suspects, of one link
-	keyed      bool        // some came on a keyed edge
-	held       bool        // Its failure was held (health_last.go), so the vitals have counted it.
-	trailed    bool        // roles ahead gather: the outputs leave when the handler has returned
-	tombstones []tombstone // they go by the handler
-	parts      []Record
-	again      []waiting
-	trees      []*tree
-	claims     []uint64
-	shares     []shares // mu guards all but their field of
-	blocks     []*block // what the records are parts of
-	bytes      int      // of bodies
-	items      []item
-	began      time.Time // the handler got it
+	inlet       *Inlet
+	outlet      *Outlet           // nil for a sink
+	intake      intake            // the intake that filled the batch
+	singleOnly  bool              // holds one record that must run alone, usually because it failed before
+	hasSuspects bool              // all records are suspected of crashing nodes, and came on one link
+	hasKeyed    bool              // some record came on a keyed edge
+	failureHeld bool              // Inlet.holdLastFailure has already counted the call in the health stats
+	sequenced   bool              // a merge or an ordered role is downstream, so outputs are deferred
+	tombstones  []tombstoneRecord // forwarded without going to the handler
+	parts       []Record          // backing array for Record.Parts
+	retries     []queuedRecord    // failed records that will be retried on this node
+	trackers    []*ackTracker     // one for each record
+	claims      []uint64          // one for each record
+	weights     []weightSplitter  // lineage of each record; mu protects all but weightSplitter.parent
+	received    []*receivedBatch  // the buffers that the records point into
+	bytes       int               // total size of the bodies
+	items       []outputItem      // scratch space for flushOutputs
+	startedAt   time.Time         // when the handler was called
 
-	link  *Receiver // Its first record came by this one. It is nil unless the inlet shares its work.
-	timed int       // Its time counts as that of so many records.
-	aside bool      // Nothing leaves it (errand.go).
+	receiver    *Receiver // link of the first record; nil unless the work stealer handles the batch
+	timedUnits  int       // number of records that the call counts as in speed reports
+	captureOnly bool      // outputs are captured instead of sent; see workStealer.runCaptured
 
-	call  call    // It says what the journal has of the records.
-	whole *Batch  // It is set if this is a view of that batch (tape.go).
-	tapes []*tape // A view has one for each record.
+	call       callState            // halt and output journal state of this call
+	viewOf     *Batch               // set if this batch is a view of another; see callHandlerJournaled
+	journaling []*journalingEmitter // in a view: one for each record
 
-	diverted []Emitter // To returns these; nil but in the simulator
+	diverted []Emitter // returned by To instead of emitters; nil except in the simulator
 
-	recordsMax, bytesMax int // it is filled up to these
+	maxRecords, maxBytes int // limits for filling the batch
 
-	steps atomic.Uint64 // calls of Progress
+	progressCalls atomic.Uint64 // calls of Progress
 
-	mu       sync.Mutex
-	sending  int        // calls that hand outputs on, or wait for credit
-	stashed  []*stashed // outputs that wait for the end of the handler
-	emitters []*emitter // at least as many as Records; reused with their buffers
+	mu          sync.Mutex
+	activeSends int              // calls that are sending outputs or waiting for credit
+	heldOutputs []*heldBuffer    // memory charges for the deferred outputs
+	emitters    []*recordEmitter // at least one for each record; reused with their buffers
 
-	bundle  []lineLetter // that have not left yet; mu guards these two as well
-	bundled int          // bytes of their bodies
+	bundle      []lineDeadLetter // dead letters of lines that are not written yet; protected by mu
+	bundleBytes int              // total size of their bodies; protected by mu
 }
 
-// Len is the number of records.
+// Len returns the number of records.
 func (b *Batch) Len() int { return len(b.Records) }
 
-// HasEdge reports whether an edge starts at a port of the role.
-func (b *Batch) HasEdge(port string) bool { return b.outlet != nil && b.outlet.carries(port) }
+// HasEdge reports whether an edge starts at the given port of the role.
+func (b *Batch) HasEdge(port string) bool { return b.outlet != nil && b.outlet.hasOpenEdge(port) }
 
-// To returns the Emitter for what is made of record i. Do not use it after Handle has returned: emitters are used again.
+// To returns the Emitter for the outputs of record i. It must not be used after Handle has returned, because emitters
+// are reused.
 func (b *Batch) To(i int) Emitter {
 	if b.diverted != nil {
 		return b.diverted[i]
 	}
-	if b.whole != nil {
-		return b.tapes[i]
+	if b.viewOf != nil {
+		return b.journaling[i]
 	}
 	return b.emitters[i]
 }
 
-// Nack says that record i was not handled, whatever Handle returns. With a Retry the record comes again later. With a Poison
-// it is a dead letter. With any other error it has failed: after its role's Backoff it goes to another node,
-// whose handler gets it alone, and it is a dead letter when it has failed too often.
+// Nack marks record i as not handled, regardless of what Handle returns. The error determines what happens next:
+//
+//   - With [Retry], the record is delivered again later.
+//   - With [Poison], it becomes a dead letter.
+//   - Any other error is a failed attempt. After the role's Backoff, the record goes to another node, whose handler
+//     receives it in a batch of its own. It becomes a dead letter when it has failed too often.
 func (b *Batch) Nack(i int, err error) {
-	if b.whole != nil {
-		b.whole.Nack(b.tapes[i].spoil(), err)
+	if b.viewOf != nil {
+		b.viewOf.Nack(b.journaling[i].discard(), err)
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if e := b.emitters[i]; !e.closed {
-		e.nack = err
+		e.nackErr = err
 	}
 }
 
-// Progress says that the handler still works. A handler needs it where its role has a deadline, and neither outputs nor nacks
-// show progress.
-func (b *Batch) Progress() { cmp.Or(b.whole, b).steps.Add(1) }
+// Progress signals that the handler is still working. A handler must call it if its role has a deadline, and neither
+// outputs nor nacks show its progress.
+func (b *Batch) Progress() { cmp.Or(b.viewOf, b).progressCalls.Add(1) }
 
-// Each returns a Handler that calls f for each record of a batch, one after the other. An error of f nacks that record
-// alone.
-func Each(f func(context.Context, Record, Emitter) error) Handler { return each(f) }
+// Each returns a Handler that calls f for each record of a batch in turn. An error from f nacks only that record.
+func Each(f func(context.Context, Record, Emitter) error) Handler { return perRecordHandler(f) }
 
-type each func(context.Context, Record, Emitter) error
+type perRecordHandler func(context.Context, Record, Emitter) error
 
-func (f each) Handle(ctx context.Context, b *Batch) error {
+func (f perRecordHandler) Handle(ctx context.Context, b *Batch) error {
 	for i, r := range b.Records {
 		if err := f(ctx, r, b.To(i)); err != nil {
 			b.Nack(i, err)
 		}
-		if b.in != nil && b.in.cfg.Deadline > 0 {
+		if b.inlet != nil && b.inlet.cfg.Deadline > 0 {
 			b.Progress()
 		}
 	}
 	return nil
 }
 
-// tombstone says that no record comes to a place. No handler gets it.
-type tombstone struct {
-	rec wire.Record
-	t   *tree
+// tombstoneRecord is a received tombstone: a placeholder which tells a downstream merge or ordered role that no record
+// will arrive at its position. Handlers never see tombstones.
+type tombstoneRecord struct {
+	rec     wire.Record
+	tracker *ackTracker
 }
 
+// reset empties the batch for reuse.
 func (b *Batch) reset() {
-	b.Records, b.trees, b.claims, b.blocks, b.bytes = b.Records[:0], b.trees[:0], b.claims[:0], b.blocks[:0], 0
-	b.lone, b.suspects, b.keyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
-	b.shares = b.shares[:0]
-	b.trailed, b.bundle, b.bundled = b.outlet.gathered(), nil, 0
+	b.Records, b.trackers, b.claims, b.received, b.bytes = b.Records[:0], b.trackers[:0], b.claims[:0], b.received[:0], 0
+	b.singleOnly, b.hasSuspects, b.hasKeyed, b.tombstones, b.parts = false, false, false, b.tombstones[:0], b.parts[:0]
+	b.weights = b.weights[:0]
+	b.sequenced, b.bundle, b.bundleBytes = b.outlet.feedsAssembler(), nil, 0
 }
 
-// release lets go of what the records are parts of.
-func (b *Batch) release() {
-	for _, bl := range b.blocks {
-		bl.release(b.in.cfg.Budget)
+// releaseBuffers drops the batch's references to the buffers that its records point into.
+func (b *Batch) releaseBuffers() {
+	for _, rb := range b.received {
+		rb.release(b.inlet.cfg.Budget)
 	}
 }
 
-// appendRecord appends a record as a handler gets it. It fills the record in place, since a copy shows in the profile of a hop.
-func appendRecord(rs []Record, w *wire.Record, t *tree) []Record {
-	rs = append(rs, Record{})
-	r := &rs[len(rs)-1]
-	link, _ := t.link()
-	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = w.Source, w.Gen, w.Seq, w.Path
-	r.From, r.Attempt = link.key.edge.From, int(w.Attempt)
-	r.Repeated = w.Attempt > 1 || w.Suspect || w.Lineage.Redelivered
-	if r.Body, r.Key = w.Body, w.Key; w.Header != nil {
-		r.Header = w.Header
+// appendRecord appends rec in the form in which a handler sees it. It fills the element in place, because copying a
+// Record shows up in CPU profiles.
+func appendRecord(records []Record, rec *wire.Record, t *ackTracker) []Record {
+	records = append(records, Record{})
+	r := &records[len(records)-1]
+	receiver, _ := t.origin()
+	r.ID.Source, r.ID.Gen, r.ID.Seq, r.ID.Path = rec.Source, rec.Gen, rec.Seq, rec.Path
+	r.From, r.Attempt = receiver.key.edge.From, int(rec.Attempt)
+	r.Repeated = rec.Attempt > 1 || rec.Suspect || rec.Lineage.Redelivered
+	if r.Body, r.Key = rec.Body, rec.Key; rec.Header != nil {
+		r.Header = rec.Header
 	}
-	return rs
+	return records
 }
 
-// add adds a record of a link.
-func (b *Batch) add(w *wire.Record, t *tree) {
+// add appends a received record to the batch, and resets its emitter.
+func (b *Batch) add(rec *wire.Record, t *ackTracker) {
 	i := len(b.Records)
-	b.Records = appendRecord(b.Records, w, t)
-	b.trees = append(b.trees, t)
-	b.claims = append(b.claims, w.Claim)
-	b.shares = append(b.shares, shares{of: w.Lineage})
-	b.bytes += len(w.Body)
+	b.Records = appendRecord(b.Records, rec, t)
+	b.trackers = append(b.trackers, t)
+	b.claims = append(b.claims, rec.Claim)
+	b.weights = append(b.weights, weightSplitter{parent: rec.Lineage})
+	b.bytes += len(rec.Body)
 	if i == len(b.emitters) {
-		b.emitters = append(b.emitters, &emitter{b: b, i: i})
+		b.emitters = append(b.emitters, &recordEmitter{batch: b, index: i})
 	}
 	e := b.emitters[i]
-	e.has, e.nack, e.closed, e.ordinal, e.errs = false, nil, false, -1, 0
-	e.keyed, e.slot, e.lane, e.group = w.Keyed, w.Slot, w.Lane, nil
-	e.failed, e.at = 0, w.At
-	if w.Keyed {
-		b.keyed = true
-		b.Records[i].KeySlot = 1 + int(w.Slot)
+	e.hasLast, e.nackErr, e.closed, e.ordinal, e.stderrCount = false, nil, false, -1, 0
+	e.keyed, e.slot, e.lane, e.group = rec.Keyed, rec.Slot, rec.Lane, nil
+	e.failedLines, e.inputLocation = 0, rec.At
+	if rec.Keyed {
+		b.hasKeyed = true
+		b.Records[i].KeySlot = 1 + int(rec.Slot)
 	}
-	if e.trail = nil; b.trailed { // else the trail ends here
-		e.trail, e.kept, e.keptBytes, e.notes = w.Trail, e.kept[:0], 0, nil
-		e.lines = 0
+	if e.seqPath = nil; b.sequenced { // otherwise the sequence path ends at this role
+		e.seqPath, e.deferred, e.deferredBytes, e.annotations = rec.Trail, e.deferred[:0], 0, nil
+		e.inputLineCount = 0
 	}
 	if e.unrouted != nil {
 		e.unrouted, e.unroutedBytes = nil, 0
 	}
 }
 
-// flush hands on the held outputs and letters of all records that were not nacked.
-func (b *Batch) flush(ctx context.Context) error {
+// flushOutputs runs after the handler has returned. It sends the outputs that the emitters have held back, and the dead
+// letters of lines, for all records that were not nacked.
+func (b *Batch) flushOutputs(ctx context.Context) error {
 	b.mu.Lock()
 	b.items = b.items[:0]
 	for _, e := range b.emitters[:len(b.Records)] {
-		before := len(b.items)
+		start := len(b.items)
 		switch {
-		case e.nack != nil && !handledPartly(e.nack):
-		case b.trailed:
-			b.items = e.placed(b.items)
-			e.blameTombstone(b.items[before:])
-		case e.has:
-			b.items = append(b.items, e.item(&e.held, e.ordinal, true))
+		case e.nackErr != nil && !isPartialFailure(e.nackErr):
+		case b.sequenced:
+			b.items = e.appendPositioned(b.items)
+			e.markTombstoneIfAllFailed(b.items[start:])
+		case e.hasLast:
+			b.items = append(b.items, e.newItem(&e.last, e.ordinal, true))
 		}
-		e.shareRest(b.items[before:])
+		e.assignFinalLineage(b.items[start:])
 	}
-	if slices.ContainsFunc(b.stashed, (*stashed).onDisk) {
-		b.in.cfg.Budget.spill.evict() // placed has hashed them
+	if slices.ContainsFunc(b.heldOutputs, (*heldBuffer).onDisk) {
+		b.inlet.cfg.Budget.spill.dropAllPages() // appendPositioned paged them in to hash them
 	}
-	letters := len(b.bundle) > 0
+	hasDeadLetters := len(b.bundle) > 0
 	b.mu.Unlock()
 	if len(b.items) > 0 {
 		if err := b.outlet.emit(ctx, b.items); err != nil {
 			return err
 		}
 	}
-	if letters {
-		b.flushBundle(ctx)
+	if hasDeadLetters {
+		b.writeBundleAsync(ctx)
 	}
 	return nil
 }
 
-// close ends the batch's emitters, makes err the reason of all records that were not nacked alone, and drops large buffers. A
-// Poison for several records counts as a failure, since it is not known which record it is about. It returns what the outputs cost
-// where roles ahead gather.
-func (b *Batch) close(err error) (made int64) {
+// closeEmitters closes the batch's emitters, nacks with err all records that were not nacked individually, and drops
+// large buffers. A Poison error for a batch of several records is downgraded to a failed attempt, because it is unknown
+// which record caused it. In a sequenced batch, closeEmitters returns the memory that the deferred outputs needed.
+func (b *Batch) closeEmitters(err error) (deferredBytes int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if poison, ok := errors.AsType[*poisonError](err); ok && len(b.Records) > 1 {
@@ -252,42 +267,43 @@ func (b *Batch) close(err error) (made int64) {
 	}
 	for i, e := range b.emitters[:len(b.Records)] {
 		e.closed = true
-		if e.nack == nil {
-			e.nack = err
+		if e.nackErr == nil {
+			e.nackErr = err
 		}
-		if (i > 0 || b.in.pool.groups) && cap(e.buf)+cap(e.spare) > heldBytesMax {
-			e.buf, e.spare, e.held = nil, nil, Out{}
+		if (i > 0 || b.inlet.pool.bulk) && cap(e.buf)+cap(e.spareBuf) > maxRetainedBufferBytes {
+			e.buf, e.spareBuf, e.last = nil, nil, Out{}
 		}
-		if len(e.kept) > 1 {
-			e.kept = nil
+		if len(e.deferred) > 1 {
+			e.deferred = nil
 		}
-		if b.trailed {
-			made += e.keptBytes
+		if b.sequenced {
+			deferredBytes += e.deferredBytes
 		}
 	}
-	for _, x := range b.stashed {
-		x.release()
+	for _, held := range b.heldOutputs {
+		held.release()
 	}
-	if b.stashed = nil; len(b.items) > batchRecordsMax {
+	if b.heldOutputs = nil; len(b.items) > maxBatchRecords {
 		b.items = nil
-	} else if b.trailed {
-		clear(b.items) // they pin no outputs
+	} else if b.sequenced {
+		clear(b.items) // drop the references to the outputs
 	}
-	return made
+	return deferredBytes
 }
 
-// HeaderAt is the header of a block whose lines follow each other in the input. It says where the first of them is: its number, from 1,
-// and, after a blank, the name of the file if there is one. Built-in steps name a line that fails by it. Where they drop or add lines,
-// they put a list of the other lines' numbers behind the first.
+// HeaderAt is the header that locates a block of consecutive input lines. Its value is the number of the first line,
+// counting from 1, followed by a space and the file name if there is one. Built-in steps use it to identify a line that
+// fails. If they drop or add lines, they put a list of the other lines' numbers after the first number.
 //
-// No handler or sink finds it among the headers of a record, since one that changes the lines would hand on wrong numbers. A handler
-// that wants it calls [Batch.At].
+// Handlers and sinks never find HeaderAt among the headers of a record, because one that changes the lines would pass
+// on wrong numbers. A handler that needs it calls [Batch.At].
 const HeaderAt = wire.HeaderAt
 
-// At returns the HeaderAt of record i; "": it has none. Nor has a record that came on a keyed edge, since a key takes blocks apart.
+// At returns the HeaderAt of record i, or "" if it has none. A record that came on a keyed edge has none, because keyed
+// edges split blocks.
 func (b *Batch) At(i int) string {
 	if e := b.emitters[i]; !e.keyed {
-		return e.at
+		return e.inputLocation
 	}
 	return ""
 }

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-// A handler that used its header map again changed the output before.
+// A handler that reuses its header map must not change an earlier output.
 func TestHeadersAreCopied(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
@@ -33,27 +33,27 @@ func TestHeadersAreCopied(t *testing.T) {
 		})})
 		r.link(tap, "tap", "map", in, "n1")
 		r.link(mid, "map", "sink", end, "n2")
-		_, done := r.source(tap, b, &numbers{n: 1})
+		_, done := r.source(tap, b, &numberedReader{n: 1})
 		<-done
 		r.stop()
 	})
 }
 
-// An Emit that failed lost the output before it; when the handler tried again and returned nil,
-// the record was acked without that.
-func TestFailedEmitIsTheRecords(t *testing.T) {
+// An Emit that fails loses the previous, held-back output. The record must not be acked without that output, even if
+// the handler tries again and returns nil.
+func TestFailedEmitNacksRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "map")
 		mid := r.outlet("map", b, "", "sink")
-		m := newMemory()
+		m := newMemorySink()
 		sink, _ := r.sink("sink", m)
 		in := r.inlet(InletConfig{Role: "map", Budget: b, Outlet: mid, Handler: Each(func(ctx context.Context, _ Record, e Emitter) error {
 			if err := e.Emit(ctx, Out{Body: []byte("one")}); err != nil {
 				return err
 			}
-			for { // until the second goes
+			for { // until the second output is accepted
 				short, cancel := context.WithTimeout(ctx, time.Second)
 				err := e.Emit(short, Out{Body: []byte("two")})
 				cancel()
@@ -63,8 +63,8 @@ func TestFailedEmitIsTheRecords(t *testing.T) {
 			}
 		})})
 		r.link(tap, "tap", "map", in, "n1")
-		_, done := r.source(tap, b, &numbers{n: 1})
-		time.Sleep(1500 * time.Millisecond) // the first try has failed
+		_, done := r.source(tap, b, &numberedReader{n: 1})
+		time.Sleep(1500 * time.Millisecond) // the first Emit has failed by now
 		r.link(mid, "map", "sink", sink, "n2")
 		<-done
 		if m.bodies["one"] == 0 || m.bodies["two"] == 0 {

@@ -11,120 +11,133 @@ import (
 	"weir/topology"
 )
 
-// A sender judges the nodes downstream, so this needs no quorum. Each receiver reports its vitals (health_vitals.go), package health
-// compares them, and the links act on the verdict (health_link.go).
+// A node can be alive but unable to do its work, for example because a file is missing or its disk hangs. Since it
+// fails fast, it would attract records and turn them into dead letters. Each sender detects such nodes on its own, so
+// no quorum is needed:
+//
+//  1. Each receiver reports the health stats of its handler (health_stats.go).
+//  2. edgeHealth has package health compare each node with the other nodes of the edge. A node that fails while a peer
+//     does not becomes suspect (health.Suspect), and with enough evidence it is ejected (health.Ejected).
+//  3. Each link acts on the status of its node (health_link.go). An unhealthy node receives only probes.
 
 const (
-	// reviewEvery is how often an edge judges its nodes while one of them is doubted.
-	reviewEvery = 100 * time.Millisecond
-	// forgetAfter is how long an edge remembers a node without a link, and how long a node must work to start with short pauses again.
-	forgetAfter = time.Minute
+	// healthCheckInterval is how often an edge reevaluates its nodes while one of them is suspect.
+	healthCheckInterval = 100 * time.Millisecond
+	// healthHistoryTTL is how long an edge remembers a node that has no link. It is also how long a recovered node must
+	// stay healthy before its probe delay is reset.
+	healthHistoryTTL = time.Minute
 )
 
-// errSick ends a link, so that its records go to other nodes as after a crash. No record is blamed.
-var errSick = errors.New("the node is taken out of its role")
+// errNodeEjected closes the link to an ejected node, so that its records go to other nodes as they would after a crash.
+// No record is suspected of causing it.
+var errNodeEjected = errors.New("the node is taken out of its role")
 
-// edgeHealth is what an edge knows about its nodes. The outlet's mu guards it.
+// edgeHealth tracks the health of the downstream nodes of one edge. Protected by Outlet.mu.
 type edgeHealth struct {
-	e     *outEdge
+	edge  *outboundEdge
 	nodes map[topology.NodeID]*nodeHealth
-	peers []*health.NodeState // review reuses it.
+	peers []*health.NodeState // scratch space for evaluateNodes
 }
 
-// nodeHealth is what an edge knows about one node. It outlasts the node's links.
+// nodeHealth is the health history of one node. It outlives the node's links.
 type nodeHealth struct {
 	health.NodeState
 	incarnation uint64
-	finding     health.Finding // Its Cause is "" while there is none.
-	pause       time.Duration  // It precedes the next probe.
-	overdue     bool           // The present write hangs, so its end is no sign of recovery.
-	returned    time.Time
-	left        time.Time // It is zero while the node has a link.
+	finding     health.Finding // the last problem reported; its Cause is "" if there was none
+	probeDelay  time.Duration  // delay before the next probe
+	writeHung   bool           // the current write hangs, so its completion is no sign of recovery
+	recoveredAt time.Time
+	unlinkedAt  time.Time // zero while the node has a link
 }
 
-// Want says that a link of an edge is being opened, until done is called. So a broken node that is linked first does not count as the
-// only one.
+// Want declares that a link of the edge is open or being opened, until done is called. Without it, a broken node that
+// happens to connect first would be taken for the role's only node.
 func (o *Outlet) Want(edge topology.Edge) (done func()) {
 	edge.From = ""
 	add := func(n int) {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.wanted[edge] += n
+		o.wantedLinks[edge] += n
 	}
 	add(1)
 	return func() { add(-1) }
 }
 
-// awaitsLinks reports whether some of the edge's links are not open.
-func (h *edgeHealth) awaitsLinks() bool {
-	return h.e.o.wanted[topology.Edge{Port: h.e.edge.Port, To: h.e.edge.To}] > len(h.e.senders)
+// hasPendingLinks reports whether some of the edge's wanted links are not open yet.
+func (h *edgeHealth) hasPendingLinks() bool {
+	return h.edge.outlet.wantedLinks[topology.Edge{Port: h.edge.spec.Port, To: h.edge.spec.To}] > len(h.edge.senders)
 }
 
-// linked gives a new link the history of its node. A role that has restarted there begins without one.
-func (h *edgeHealth) linked(s *Sender) {
+// addLink attaches the health history of its node to a new link. If the role has restarted on that node, the history
+// starts over.
+func (h *edgeHealth) addLink(s *Sender) {
 	now := time.Now()
 	if h.nodes == nil {
 		h.nodes = make(map[topology.NodeID]*nodeHealth)
 	}
-	h.forget(now)
+	h.expireNodes(now)
 	n := h.nodes[s.peer]
 	if n == nil {
 		n = new(nodeHealth)
 		h.nodes[s.peer] = n
 	}
 	if n.incarnation != s.incarnation {
-		h.bringBack(n, now)
+		h.markRecovered(n, now)
 		*n = nodeHealth{NodeState: health.NodeState{Name: string(s.peer)}, incarnation: s.incarnation, finding: n.finding}
 	}
-	n.left = time.Time{}
-	s.health = linkHealth{nodeHealth: n, link: s, edge: h}
-	h.review(now)
+	n.unlinkedAt = time.Time{}
+	s.health = linkHealth{nodeHealth: n, sender: s, edge: h}
+	h.evaluateNodes(now)
 }
 
-func (h *edgeHealth) unlinked(s *Sender) {
-	s.health.left = time.Now()
-	h.review(s.health.left)
+func (h *edgeHealth) removeLink(s *Sender) {
+	s.health.unlinkedAt = time.Now()
+	h.evaluateNodes(s.health.unlinkedAt)
 }
 
-func (h *edgeHealth) forget(now time.Time) {
-	maps.DeleteFunc(h.nodes, func(_ topology.NodeID, n *nodeHealth) bool { return !n.left.IsZero() && now.Sub(n.left) > forgetAfter })
+// expireNodes forgets the nodes that have had no link for healthHistoryTTL.
+func (h *edgeHealth) expireNodes(now time.Time) {
+	maps.DeleteFunc(h.nodes, func(_ topology.NodeID, n *nodeHealth) bool {
+		return !n.unlinkedAt.IsZero() && now.Sub(n.unlinkedAt) > healthHistoryTTL
+	})
 }
 
-func (h *edgeHealth) kind() health.EdgeTraits {
-	return health.EdgeTraits{Keyed: h.e.keyed != nil, Once: h.e.quarantine.attempts == 1}
+// edgeTraits returns the properties of the edge that affect how package health evaluates its nodes.
+func (h *edgeHealth) edgeTraits() health.EdgeTraits {
+	return health.EdgeTraits{Keyed: h.edge.keyed != nil, Once: h.edge.quarantine.maxAttempts == 1}
 }
 
 func (h *edgeHealth) ownsSlots(id topology.NodeID) bool {
-	return h.e.keyed != nil && slices.Contains(h.e.keyed.owners[:], id)
+	return h.edge.keyed != nil && slices.Contains(h.edge.keyed.owners[:], id)
 }
 
-// anyWell reports whether a node that is not sick takes records.
-func (h *edgeHealth) anyWell() bool {
-	return slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return !s.health.sick() && !s.draining })
+// hasHealthyNode reports whether some healthy node is accepting records.
+func (h *edgeHealth) hasHealthyNode() bool {
+	return slices.ContainsFunc(h.edge.senders, func(s *Sender) bool { return !s.health.isUnhealthy() && !s.draining })
 }
 
-// reviewAt has review run at that time, or sooner.
-func (h *edgeHealth) reviewAt(at, now time.Time) { h.e.o.alarm.set(at, now) }
+// scheduleEvaluation makes evaluateNodes run at due, or earlier.
+func (h *edgeHealth) scheduleEvaluation(due, now time.Time) { h.edge.outlet.timer.schedule(due, now) }
 
-// review judges all nodes, and acts on the verdicts.
-func (h *edgeHealth) review(now time.Time) {
-	e := h.e
-	if e.o.closed {
+// evaluateNodes compares each node with its peers, updates its health status, and applies the status to its link.
+func (h *edgeHealth) evaluateNodes(now time.Time) {
+	e := h.edge
+	if e.outlet.closed {
 		return
 	}
-	doubts := slices.ContainsFunc(e.senders, func(s *Sender) bool { return s.health.Standing == health.Suspect })
+	anySuspect := slices.ContainsFunc(e.senders, func(s *Sender) bool { return s.health.Standing == health.Suspect })
 	h.peers = h.peers[:0]
 	for _, s := range e.senders {
-		if doubts {
-			s.health.noteThrough(now)
+		if anySuspect {
+			s.health.updateOldestUnhandled(now)
 		}
 		if !s.draining {
 			h.peers = append(h.peers, &s.health.NodeState)
 		}
 	}
-	alone := len(e.senders) < 2 && !h.awaitsLinks()
+	alone := len(e.senders) < 2 && !h.hasPendingLinks()
 	switch {
-	case e.keyed != nil && (e.o.routes[e.edge].Pinned || e.o.cfg.OnHealth == nil):
+	case e.keyed != nil && (e.outlet.routes[e.spec].Pinned || e.outlet.cfg.OnHealth == nil):
 		alone = true
 	case h.hasStandby():
 		alone = false
@@ -132,26 +145,27 @@ func (h *edgeHealth) review(now time.Time) {
 	}
 	for _, s := range e.senders {
 		n := s.health.nodeHealth
-		verdict := health.Evaluation{Standing: health.Unrated}
+		result := health.Evaluation{Standing: health.Unrated}
 		if !alone {
-			verdict = health.Evaluate(&n.NodeState, h.peers, h.kind(), now)
+			result = health.Evaluate(&n.NodeState, h.peers, h.edgeTraits(), now)
 		}
-		if verdict.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.awaitsLinks() { // No peer has been heard yet.
-			verdict.Standing = health.Healthy
+		if result.Standing == health.FailingLikePeers && e.keyed != nil && len(h.peers) < 2 && h.hasPendingLinks() { // no peer has reported yet
+			result.Standing = health.Healthy
 		}
-		if verdict.Standing == health.Ejected {
-			h.takeOut(s, verdict, now)
-		} else if n.Standing != health.Ejected { // Only a success brings it back.
-			n.Standing = verdict.Standing
+		if result.Standing == health.Ejected {
+			h.ejectNode(s, result, now)
+		} else if n.Standing != health.Ejected { // only a success readmits an ejected node
+			n.Standing = result.Standing
 		}
-		s.health.followStanding(now)
+		s.health.applyStatus(now)
 	}
 }
 
-// hasStandby reports whether the edge leads to an ordered role that may move. Its other nodes have no links, and count as an idle peer.
-// If the order has just moved, a second failure is taken for the input's.
+// hasStandby reports whether the edge leads to an ordered role that could move to another node. Such a role runs on one
+// node at a time. Its other nodes have no links, and count as one idle peer. If the role has just moved off an ejected
+// node, hasStandby reports false, so that a second failure is attributed to the input.
 func (h *edgeHealth) hasStandby() bool {
-	k := h.e.keyed
+	k := h.edge.keyed
 	if k == nil || k.key.Kind != topology.KeyAll {
 		return false
 	}
@@ -163,64 +177,66 @@ func (h *edgeHealth) hasStandby() bool {
 	return true
 }
 
-// takeOut acts on a verdict against the node of a link.
-func (h *edgeHealth) takeOut(s *Sender, verdict health.Evaluation, now time.Time) {
+// ejectNode marks the node of a link as ejected, and reports the finding.
+func (h *edgeHealth) ejectNode(s *Sender, result health.Evaluation, now time.Time) {
 	n := s.health.nodeHealth
-	hung := verdict.Cause == health.CauseHung
-	news := n.Standing != health.Ejected
-	n.overdue = n.overdue || hung
-	// A receiver that retries keyed records may read its link no further. A new link begins with the verdict.
-	if hung || news && h.e.keyed != nil {
-		s.health.evict(now)
+	hung := result.Cause == health.CauseHung
+	newlyEjected := n.Standing != health.Ejected
+	n.writeHung = n.writeHung || hung
+	// A receiver that is retrying keyed records may have stopped reading its link. Close the link, because a new link
+	// starts with the health status.
+	if hung || newlyEjected && h.edge.keyed != nil {
+		s.health.closeLink(now)
 	}
-	if !news {
+	if !newlyEjected {
 		return
 	}
-	h.e.o.cfg.Hooks.Sometimes("a node is taken out of its role")
+	h.edge.outlet.cfg.Hooks.Sometimes("a node is taken out of its role")
 	if hung {
-		verdict.Evidence += "; its records may be stored twice"
+		result.Evidence += "; its records may be stored twice"
 	}
 	n.Standing = health.Ejected
-	n.finding = health.Finding{Node: n.Name, Cause: verdict.Cause, Evidence: verdict.Evidence, Since: now, Out: true,
+	n.finding = health.Finding{Node: n.Name, Cause: result.Cause, Evidence: result.Evidence, Since: now, Out: true,
 		Times: n.finding.Times + 1, Move: h.ownsSlots(s.peer)}
-	h.report(n)
-	for i := range h.e.plain.retries { // A backoff is for the faults of records and services.
-		if u := &h.e.plain.retries[i]; u.avoid == s.peer {
-			u.due = now
-			h.e.o.alarm.set(now, now)
+	h.reportFinding(n)
+	for i := range h.edge.plain.retries { // skip the backoff, which is meant for faults of records and services
+		if u := &h.edge.plain.retries[i]; u.avoidNode == s.peer {
+			u.notBefore = now
+			h.edge.outlet.timer.schedule(now, now)
 		}
 	}
 }
 
-// bringBack ends a finding.
-func (h *edgeHealth) bringBack(n *nodeHealth, now time.Time) {
+// markRecovered closes the node's open finding, if any, and readmits the node if it was ejected.
+func (h *edgeHealth) markRecovered(n *nodeHealth, now time.Time) {
 	if n.finding.Cause == "" || n.finding.Over {
 		return
 	}
 	if n.Standing == health.Ejected {
 		n.Standing = health.Healthy
-		n.returned = now
+		n.recoveredAt = now
 	}
 	n.finding.Out = false
 	n.finding.Move = false
 	n.finding.Over = true
-	h.report(n)
+	h.reportFinding(n)
 }
 
-func (h *edgeHealth) report(n *nodeHealth) {
-	if tell := h.e.o.cfg.OnHealth; tell != nil {
-		tell(h.e.edge, n.finding)
+func (h *edgeHealth) reportFinding(n *nodeHealth) {
+	if onHealth := h.edge.outlet.cfg.OnHealth; onHealth != nil {
+		onHealth(h.edge.spec, n.finding)
 	}
 }
 
-func (h *edgeHealth) findings() (all []health.Finding) {
-	h.forget(time.Now())
+// currentFindings returns the findings for all known nodes, sorted by node.
+func (h *edgeHealth) currentFindings() (findings []health.Finding) {
+	h.expireNodes(time.Now())
 	for id, n := range h.nodes {
-		n.finding.Move = n.finding.Move && h.ownsSlots(id) // It may have no link any more.
+		n.finding.Move = n.finding.Move && h.ownsSlots(id) // the node may no longer have a link to update it
 		if n.finding.Cause != "" {
-			all = append(all, n.finding)
+			findings = append(findings, n.finding)
 		}
 	}
-	slices.SortFunc(all, func(a, b health.Finding) int { return cmp.Compare(a.Node, b.Node) })
-	return all
+	slices.SortFunc(findings, func(a, b health.Finding) int { return cmp.Compare(a.Node, b.Node) })
+	return findings
 }

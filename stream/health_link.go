@@ -8,190 +8,199 @@ import (
 	"weir/stream/wire"
 )
 
-// probeShare bounds the time that records spend in failing probes, to about a tenth.
-const probeShare = 10
+// probeBackoffFactor is the ratio of the delay after a failed probe to the time that the probe took. It limits the time
+// that records spend in failing probes to about a tenth.
+const probeBackoffFactor = 10
 
-// linkHealth decides whether a link takes records, from the standing of its node. It sends probes to a sick node, and ends the link to
-// one that hangs. It reads the Sender's window, and never adds or removes a record. The outlet's mu guards it.
+// linkHealth applies the health status of a node, as determined by edgeHealth, to the link that leads to it. It works
+// like a circuit breaker. A healthy node receives records normally. A suspect or ejected node receives only probes,
+// which are single records with a growing delay between them. The link to a hung node is closed.
+//
+// linkHealth reads the Sender's window, but never adds or removes a record. Protected by Outlet.mu.
 type linkHealth struct {
 	*nodeHealth
-	link *Sender // It never changes, so heardVitals may read it before it has the lock.
-	edge *edgeHealth
+	sender *Sender // immutable, so applyStats may read it before it has the lock
+	edge   *edgeHealth
 
-	told    health.Standing // The receiver knows this standing.
-	handled uint64          // No link seq below it waits for a handler.
-	treatment
+	sentStatus   health.Standing // the status that the receiver was last sent
+	handledBelow uint64          // no record below this link sequence number awaits a handler
+	probeState
 }
 
-// treatment is the part of a linkHealth that is reset while the node of an edge without a key is well.
-type treatment struct {
-	heard  bool // The link has carried vitals, so those of an earlier link are replaced.
-	barred bool // The link takes no record.
+// probeState is the part of linkHealth that is reset while the node is healthy, unless the edge is keyed.
+type probeState struct {
+	gotStats bool // this link has reported stats, which replace those of earlier links
+	blocked  bool // the link accepts no records
 
-	// A sick node of an edge without a key gets one record after each pause.
-	probeAt   time.Time // The pause ends then. It is zero while no pause runs.
-	probeDue  bool      // The link's next record is a probe.
-	probeSeq  uint64    // The last probe has this link seq.
-	probeSent time.Time // It is zero while no probe is under way.
+	// Probing applies only to edges without a key.
+	probeAt     time.Time // when the current probe delay ends; zero if none is running
+	probeDue    bool      // the link's next record is a probe
+	probeSeq    uint64    // link sequence number of the last probe
+	probeSentAt time.Time // zero unless a probe is in flight
 
-	failedIdle uint64    // The node had failed so often when it last had no records of a keyed edge.
-	base       uint64    // This was the window's base when evict last looked.
-	baseAt     time.Time // evict first saw that base then.
+	failuresWhenIdle uint64    // on a keyed edge: the node's failure count when it last had no records
+	lastBase         uint64    // the base of the send window when closeLink last checked
+	lastBaseAt       time.Time // when closeLink first saw that base
 }
 
-// sick reports whether the peer gets only probes.
-func (h *linkHealth) sick() bool { return h.Standing >= health.Suspect }
+// isUnhealthy reports whether the node is suspect or ejected, and therefore receives only probes.
+func (h *linkHealth) isUnhealthy() bool { return h.Standing >= health.Suspect }
 
-// noteSlow reports that the peer is far slower than the others, or without evidence that it no longer is.
-func (h *linkHealth) noteSlow(evidence string) {
+// reportSlowness records a finding that the node is much slower than its peers. Empty evidence means that it no longer
+// is.
+func (h *linkHealth) reportSlowness(evidence string) {
 	n := h.nodeHealth
 	switch {
 	case n.finding.Out:
 	case evidence == "":
-		h.edge.bringBack(n, time.Now())
+		h.edge.markRecovered(n, time.Now())
 	case n.finding.Cause == health.CauseSlow && !n.finding.Over:
 		n.finding.Evidence = evidence
 	default:
 		n.finding = health.Finding{Node: n.Name, Cause: health.CauseSlow, Evidence: evidence, Since: time.Now(), Times: n.finding.Times}
-		h.edge.report(n)
+		h.edge.reportFinding(n)
 	}
 }
 
-// heardVitals applies a VITALS.
-func (h *linkHealth) heardVitals(v health.Vitals) {
-	h.link.o.mu.Lock()
-	defer h.link.o.mu.Unlock()
+// applyStats applies the health stats from a VITALS frame. It acquires Outlet.mu.
+func (h *linkHealth) applyStats(stats health.Vitals) {
+	h.sender.outlet.mu.Lock()
+	defer h.sender.outlet.mu.Unlock()
 	n := h.nodeHealth
 	now := time.Now()
-	works := v.Passed > n.Passed
+	progressed := stats.Passed > n.Passed
 	if n.finding.Cause == health.CauseHung {
-		works = v.Stored > n.Stored && !n.overdue
+		progressed = stats.Stored > n.Stored && !n.writeHung
 	}
-	n.overdue = n.overdue && v.Hung >= n.Hung && v.Hung > 0
-	n.Update(v, now)
-	h.heard = true
-	if n.Standing == health.Ejected && works && !v.Troubled() {
-		h.edge.bringBack(n, now)
+	n.writeHung = n.writeHung && stats.Hung >= n.Hung && stats.Hung > 0
+	n.Update(stats, now)
+	h.gotStats = true
+	if n.Standing == health.Ejected && progressed && !stats.Troubled() {
+		h.edge.markRecovered(n, now)
 	}
-	h.edge.review(now)
-	h.link.e.resume()
+	h.edge.evaluateNodes(now)
+	h.sender.edge.resume()
 }
 
-// noteThrough notes when the oldest record was sent that no handler has finished.
-func (h *linkHealth) noteThrough(now time.Time) {
+// updateOldestUnhandled sets h.Through to the time at which the oldest record that no handler has finished was sent, or
+// to now if there is none.
+func (h *linkHealth) updateOldestUnhandled(now time.Time) {
 	h.Through = now
-	for h.handled = max(h.handled, h.link.win.base); h.handled < h.link.sent(); h.handled++ {
-		if h.link.unhandled(h.handled) {
-			h.Through = h.link.win.at(h.handled).c.at
+	for h.handledBelow = max(h.handledBelow, h.sender.window.base); h.handledBelow < h.sender.sentBelow(); h.handledBelow++ {
+		if h.sender.isUnhandled(h.handledBelow) {
+			h.Through = h.sender.window.entryAt(h.handledBelow).buffer.sentAt
 			return
 		}
 	}
 }
 
-// followStanding decides whether the link takes records, and tells the receiver where it stands.
-func (h *linkHealth) followStanding(now time.Time) {
-	if h.told != h.Standing {
-		wait.Notify(h.link.wake)
+// applyStatus decides from the node's health status whether the link accepts records. If the status has changed, it
+// wakes the writer to inform the receiver.
+func (h *linkHealth) applyStatus(now time.Time) {
+	if h.sentStatus != h.Standing {
+		wait.Notify(h.sender.wakeWriter)
 	}
 	switch {
-	case h.link.e.keyed != nil:
+	case h.sender.edge.keyed != nil:
 		h.probeDue = false
-		h.barred = h.overdue
-		h.followOwners(now)
-	case h.sick():
-		h.probeDue = h.rested(now)
-		h.barred = !h.probeDue
+		h.blocked = h.writeHung
+		h.applyKeyedStatus(now)
+	case h.isUnhealthy():
+		h.probeDue = h.probeDelayElapsed(now)
+		h.blocked = !h.probeDue
 	default:
-		h.treatment = treatment{}
-		if now.Sub(h.returned) > forgetAfter {
-			h.pause = 0
+		h.probeState = probeState{}
+		if now.Sub(h.recoveredAt) > healthHistoryTTL {
+			h.probeDelay = 0
 		}
 	}
 }
 
-// rested reports whether the pause before the next probe is over. Otherwise it sets the alarm. The pause begins when the node has
-// nothing left to take, so that the probe is handled alone.
-func (h *linkHealth) rested(now time.Time) bool {
-	probing := !h.probeSent.IsZero()
-	if h.link.untaken() > 0 || h.Hung > 0 || probing && h.link.unhandled(h.probeSeq) {
-		h.edge.reviewAt(now.Add(reviewEvery), now)
+// probeDelayElapsed reports whether the next probe may be sent. If not, it schedules another evaluation. The delay
+// starts only when the node has no more records to take, so that the probe is handled alone.
+func (h *linkHealth) probeDelayElapsed(now time.Time) bool {
+	probing := !h.probeSentAt.IsZero()
+	if h.sender.untakenCount() > 0 || h.Hung > 0 || probing && h.sender.isUnhandled(h.probeSeq) {
+		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 		return false
 	}
 	if h.probeAt.IsZero() {
-		h.pause = health.NextProbeDelay(h.pause, h.edge.kind())
-		h.probeAt = now.Add(h.pause)
-		if took := now.Sub(h.probeSent); probing && h.Standing == health.Ejected {
-			h.probeAt = now.Add(max(h.pause, probeShare*(took-reviewEvery)))
+		h.probeDelay = health.NextProbeDelay(h.probeDelay, h.edge.edgeTraits())
+		h.probeAt = now.Add(h.probeDelay)
+		if took := now.Sub(h.probeSentAt); probing && h.Standing == health.Ejected {
+			h.probeAt = now.Add(max(h.probeDelay, probeBackoffFactor*(took-healthCheckInterval)))
 		}
-		h.probeSent = time.Time{}
+		h.probeSentAt = time.Time{}
 	}
 	if now.Before(h.probeAt) {
-		h.edge.reviewAt(h.probeAt, now)
+		h.edge.scheduleEvaluation(h.probeAt, now)
 		return false
 	}
 	return true
 }
 
-// sendsProbe notes that the link's next record is a probe.
-func (h *linkHealth) sendsProbe() {
+// startProbe records that the link's next record is a probe, and blocks the link for further records.
+func (h *linkHealth) startProbe() {
 	now := time.Now()
 	h.Probes++
-	h.probeSeq = h.link.win.next
-	h.probeSent = now
+	h.probeSeq = h.sender.window.next
+	h.probeSentAt = now
 	h.probeAt = time.Time{}
 	h.probeDue = false
-	h.barred = true
-	h.edge.reviewAt(now.Add(reviewEvery), now)
+	h.blocked = true
+	h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 }
 
-// evict ends a link to take its records back. If these have one attempt, they must not run again. So it waits while the node still
-// gives them up.
-func (h *linkHealth) evict(now time.Time) {
-	if h.link.win.records == 0 {
+// closeLink closes the link in order to take back its records. If records get only one attempt, they must not run
+// twice, so closeLink waits as long as the node keeps returning them by itself.
+func (h *linkHealth) closeLink(now time.Time) {
+	if h.sender.window.records == 0 {
 		return
 	}
-	if h.base != h.link.win.base || h.baseAt.IsZero() {
-		h.base = h.link.win.base
-		h.baseAt = now
+	if h.lastBase != h.sender.window.base || h.lastBaseAt.IsZero() {
+		h.lastBase = h.sender.window.base
+		h.lastBaseAt = now
 	}
-	givesUp := h.edge.kind().Once && h.Hung == 0 && h.link.win.at(h.link.win.base).failure == nil
-	if stuck := h.baseAt.Add(health.HungWriteTimeout); givesUp && now.Before(stuck) {
-		h.edge.reviewAt(stuck, now)
+	stillReturning := h.edge.edgeTraits().Once && h.Hung == 0 && h.sender.window.entryAt(h.sender.window.base).failure == nil
+	if stuckAt := h.lastBaseAt.Add(health.HungWriteTimeout); stillReturning && now.Before(stuckAt) {
+		h.edge.scheduleEvaluation(stuckAt, now)
 		return
 	}
-	wait.Notify(h.link.evicted)
+	wait.Notify(h.sender.ejected)
 }
 
-// followOwners is followStanding on a keyed edge, where only the cluster can move work. A node's probe is the return of its slots.
-func (h *linkHealth) followOwners(now time.Time) {
-	out := h.Standing == health.Ejected
-	if h.Standing == health.Suspect && h.link.win.records > 0 {
-		h.edge.reviewAt(now.Add(reviewEvery), now)
+// applyKeyedStatus is the part of applyStatus for keyed edges, on which only the cluster can move work. It requests
+// that the slots of an ejected node be moved. Such a node is probed by getting its slots back.
+func (h *linkHealth) applyKeyedStatus(now time.Time) {
+	ejected := h.Standing == health.Ejected
+	if h.Standing == health.Suspect && h.sender.window.records > 0 {
+		h.edge.scheduleEvaluation(now.Add(healthCheckInterval), now)
 	}
-	if !out && !h.FailsKeys() && h.Hung < health.HungWriteTimeout {
+	if !ejected && !h.FailsKeys() && h.Hung < health.HungWriteTimeout {
 		return
 	}
-	owns := h.edge.ownsSlots(h.link.peer)
-	if !owns && h.Standing != health.Unrated { // The new owners would wait for its acks.
-		h.evict(now)
+	owns := h.edge.ownsSlots(h.sender.peer)
+	if !owns && h.Standing != health.Unrated { // otherwise the new owners would wait for this node's acks
+		h.closeLink(now)
 	}
-	if h.link.win.records == 0 {
-		h.failedIdle = h.Failed
+	if h.sender.window.records == 0 {
+		h.failuresWhenIdle = h.Failed
 	}
-	move := out && owns && (h.finding.Move || h.overdue && h.heard || h.Failed > h.failedIdle)
-	again := move && !h.finding.Move
+	move := ejected && owns && (h.finding.Move || h.writeHung && h.gotStats || h.Failed > h.failuresWhenIdle)
+	newMove := move && !h.finding.Move
 	h.finding.Move = move
-	if again {
+	if newMove {
 		h.finding.Times++
-		h.edge.report(h.nodeHealth)
+		h.edge.reportFinding(h.nodeHealth)
 	}
 }
 
-// appendStanding appends a STANDING if the receiver does not know the present one.
-func (h *linkHealth) appendStanding(frames []byte) []byte {
-	if h.told == h.Standing {
+// appendStatusFrame appends a STANDING frame with the node's health status, unless the receiver already has that
+// status.
+func (h *linkHealth) appendStatusFrame(frames []byte) []byte {
+	if h.sentStatus == h.Standing {
 		return frames
 	}
-	h.told = h.Standing
-	return wire.AppendStanding(frames, h.told)
+	h.sentStatus = h.Standing
+	return wire.AppendStanding(frames, h.sentStatus)
 }

@@ -8,216 +8,233 @@ import (
 	"weir/stream/wire"
 )
 
-// A sender remembers where a record has failed. That decides which node tries it next, and is evidence if it succeeds there.
+// A sender remembers on which nodes each record has failed, and uses this history in three ways. It selects the most
+// promising node for the next attempt. It refunds the attempts that were used on nodes which have since been ejected as
+// unhealthy. And if the record succeeds elsewhere, that is evidence against the nodes that failed it.
+//
+// A local error is one that would stop the run, such as a missing program, but that may affect only one node. The run
+// stops only if no other node can do the work.
 
 const (
-	// localPause is the pause after an error that stops the run unless another node can do the work.
-	localPause = 500 * time.Millisecond
-	// localTries is how often a record may meet such an error while the links to other nodes are opened, or the owner of its key is judged.
-	localTries = 10
-	// doubtedTries takes its place while that owner is doubted. They last about 30 s.
-	doubtedTries = 60
-	// freshTries is how many attempts a record gains while no node that has tried it has ever handled a record.
-	freshTries = 3
+	// localErrorRetryDelay is the delay before a record is retried after a local error.
+	localErrorRetryDelay = 500 * time.Millisecond
+	// maxLocalErrorTries is how often a record may hit a local error while the links to other nodes are still opening,
+	// or while the owner of its key is being evaluated.
+	maxLocalErrorTries = 10
+	// maxSuspectOwnerTries replaces maxLocalErrorTries while that owner is suspect. These tries take about 30 s.
+	maxSuspectOwnerTries = 60
+	// maxBonusAttempts is how many extra attempts a record gets while none of the nodes that tried it has ever handled
+	// a record successfully.
+	maxBonusAttempts = 3
 )
 
-// failure is an element of the list of a record's failures, the newest first.
-type failure struct {
-	before  *failure
-	node    *nodeHealth
-	passed  uint64 // The node had passed so many calls by then.
-	alone   bool   // No other record can have caused it.
-	counted bool   // It has used an attempt.
-	stops   int    // So often the node has asked to stop the run for this record.
-	last    bool   // The attempt after it is the record's last.
+// deliveryFailure is an element of the linked list of a record's failures, newest first.
+type deliveryFailure struct {
+	prev          *deliveryFailure
+	node          *nodeHealth
+	nodeSuccesses uint64 // the node's number of successful calls at the time of the failure
+	attributable  bool   // no other record can have caused the failure
+	usedAttempt   bool   // the failure counted as one of the record's attempts
+	stopRequests  int    // how often this node has asked to stop the run because of the record
+	nextIsLast    bool   // the next attempt is the record's last
 
-	skipped time.Duration // The record has yet to wait this part of its backoffs.
+	deferredBackoff time.Duration // backoff that the record has skipped so far, and must still wait
 }
 
-// isLocalStop reports whether a nack stops the run unless another node can do the work.
+// isLocalStop reports whether a nack is for a local error, which stops the run only if no other node can do the work.
 func isLocalStop(n wire.Nack) bool { return n.Code == wire.CodeStop && n.After > 0 }
 
-// failed adds a nack to the failures of its record. It replaces the node's earlier failure that used no attempt, so the list stays short.
-func (h *linkHealth) failed(n wire.Nack, before *failure) *failure {
-	probe := !h.probeSent.IsZero() && n.Seq == h.probeSeq
-	f := &failure{before: before, node: h.nodeHealth, passed: h.Passed, alone: probe || h.Passed == 0}
-	if before != nil {
-		f.skipped = before.skipped
+// recordFailure prepends a nack to the record's failure list prev, and returns the new list. It removes an earlier
+// failure on the same node that used no attempt, so that the list stays short.
+func (h *linkHealth) recordFailure(n wire.Nack, prev *deliveryFailure) *deliveryFailure {
+	isProbe := !h.probeSentAt.IsZero() && n.Seq == h.probeSeq
+	f := &deliveryFailure{prev: prev, node: h.nodeHealth, nodeSuccesses: h.Passed, attributable: isProbe || h.Passed == 0}
+	if prev != nil {
+		f.deferredBackoff = prev.deferredBackoff
 	}
 	if isLocalStop(n) {
-		f.stops = 1
+		f.stopRequests = 1
 	}
-	for at := &f.before; *at != nil; at = &(*at).before {
-		if old := *at; old.node == f.node && !old.counted {
-			f.stops += old.stops
-			*at = old.before
+	for ptr := &f.prev; *ptr != nil; ptr = &(*ptr).prev {
+		if old := *ptr; old.node == f.node && !old.usedAttempt {
+			f.stopRequests += old.stopRequests
+			*ptr = old.prev
 			break
 		}
 	}
 	return f
 }
 
-// on reports whether the record has failed on the peer of a link, and whether that asked to stop the run.
-func (f *failure) on(s *Sender) (failed, stopped bool) {
-	for ; f != nil; f = f.before {
+// historyOn reports whether the record has failed on the peer of s, and whether that peer asked to stop the run.
+func (f *deliveryFailure) historyOn(s *Sender) (failed, stopped bool) {
+	for ; f != nil; f = f.prev {
 		if f.node == s.health.nodeHealth {
 			failed = true
-			stopped = stopped || f.stops > 0
+			stopped = stopped || f.stopRequests > 0
 		}
 	}
 	return failed, stopped
 }
 
-// rescued counts a record that the peer has handled against the nodes that failed it, and have handled none since.
-func (h *linkHealth) rescued(f *failure, now time.Time) {
-	if f.last && (h.Rate > 0 || h.Passed == 0) {
-		return // It may have become a dead letter. An older node reports no vitals that would tell.
+// recordSuccessElsewhere is called when this link's node has handled a record that failed before. It counts that as
+// evidence against each other node that failed the record and has had no success since.
+func (h *linkHealth) recordSuccessElsewhere(f *deliveryFailure, now time.Time) {
+	if f.nextIsLast && (h.Rate > 0 || h.Passed == 0) {
+		return // the ack may be for a dead letter; an older node sends no stats that would tell
 	}
-	for ; f != nil; f = f.before {
-		if f.alone && f.node != h.nodeHealth && f.node.Passed == f.passed {
-			f.alone = false
+	for ; f != nil; f = f.prev {
+		if f.attributable && f.node != h.nodeHealth && f.node.Passed == f.nodeSuccesses {
+			f.attributable = false
 			f.node.Rescued++
-			h.edge.reviewAt(now, now)
+			h.edge.scheduleEvaluation(now, now)
 		}
 	}
 }
 
-// backOff has a failed record wait, unless its node seems broken and a better one is there. A skipped pause is added to the next, and the
-// last is never skipped, so the attempts still outlast an outage that all nodes share.
-func (h *edgeHealth) backOff(u *unassigned, pause time.Duration) {
+// applyBackoff schedules the retry of a failed record. It skips the delay if the failing node seems broken and a better
+// node is available. A skipped delay is added to the next one, and the delay before the last attempt is never skipped,
+// so the attempts still outlast an outage that affects all nodes.
+func (h *edgeHealth) applyBackoff(u *unassignedRecord, delay time.Duration) {
 	f := u.failure
-	f.skipped = min(f.skipped+pause, retryAfterMax)
+	f.deferredBackoff = min(f.deferredBackoff+delay, maxRetryAfter)
 	broken := f.node.Streak >= health.MinFailureStreak || f.node.Streak > 0 && f.node.Passed == 0
-	better := func(s *Sender) bool { return f.rank(s) <= rankFresh }
-	if f.skipped == 0 || broken && u.rec.Attempt < h.e.quarantine.attempts && slices.ContainsFunc(h.e.senders, better) {
+	isBetter := func(s *Sender) bool { return f.rankNode(s) <= rankUnused }
+	if f.deferredBackoff == 0 || broken && u.rec.Attempt < h.edge.quarantine.maxAttempts && slices.ContainsFunc(h.edge.senders, isBetter) {
 		return
 	}
-	h.e.plain.retryAfter(u, f.skipped)
-	f.skipped = 0
+	h.edge.plain.scheduleRetry(u, f.deferredBackoff)
+	f.deferredBackoff = 0
 }
 
-// excuse handles a record that has failed on a node which is out. If there is no other node, it lets another record be the next probe.
-func (h *edgeHealth) excuse(u *unassigned) {
-	if !h.anyWell() {
-		h.e.plain.retryAfter(u, health.NextProbeDelay(u.failure.node.pause, h.kind())+2*reviewEvery)
+// handleEjectedFailure handles a record that has failed on an ejected node. If there is no healthy node, it delays the
+// record, so that a different record becomes the next probe.
+func (h *edgeHealth) handleEjectedFailure(u *unassignedRecord) {
+	if !h.hasHealthyNode() {
+		h.edge.plain.scheduleRetry(u, health.NextProbeDelay(u.failure.node.probeDelay, h.edgeTraits())+2*healthCheckInterval)
 	}
 }
 
-// triesElsewhere reports whether a record goes on although a node has asked to stop the run.
-func (h *edgeHealth) triesElsewhere(u *unassigned, pause time.Duration) bool {
+// retryOnOtherNode handles a record that has hit a local error. It reports true if the record will be retried, and
+// false if the run must stop.
+func (h *edgeHealth) retryOnOtherNode(u *unassignedRecord, delay time.Duration) bool {
 	if u.failure.node.Standing == health.Ejected {
-		h.excuse(u)
+		h.handleEjectedFailure(u)
 		return true
 	}
-	if slices.ContainsFunc(h.e.senders, func(s *Sender) bool { return u.failure.rank(s) < rankStopped }) {
+	if slices.ContainsFunc(h.edge.senders, func(s *Sender) bool { return u.failure.rankNode(s) < rankRequestedStop }) {
 		return true
 	}
-	if !h.awaitsLinks() || u.failure.stops >= localTries {
+	if !h.hasPendingLinks() || u.failure.stopRequests >= maxLocalErrorTries {
 		return false
 	}
-	h.e.plain.retryAfter(u, pause)
+	h.edge.plain.scheduleRetry(u, delay)
 	return true
 }
 
-// ownerMayMove is triesElsewhere for a keyed edge. The record stays with the receiver, which retries it.
-func (h *linkHealth) ownerMayMove(seq uint64) bool {
-	if seq < h.link.win.base || h.link.win.at(seq).t == nil {
+// awaitOwnerChange is the counterpart of retryOnOtherNode for keyed edges. It reports true while the record's slot may
+// still move to another node. Until then the record stays with the receiver, which retries it.
+func (h *linkHealth) awaitOwnerChange(seq uint64) bool {
+	if seq < h.sender.window.base || h.sender.window.entryAt(seq).tracker == nil {
 		return false
 	}
-	en := h.link.win.at(seq)
-	en.failure = h.failed(wire.Nack{Code: wire.CodeStop, After: 1}, en.failure)
+	entry := h.sender.window.entryAt(seq)
+	entry.failure = h.recordFailure(wire.Nack{Code: wire.CodeStop, After: 1}, entry.failure)
 	switch h.Standing {
 	case health.Unrated:
 		return false
 	case health.FailingLikePeers:
-		return h.edge.awaitsLinks() && en.failure.stops < localTries
+		return h.edge.hasPendingLinks() && entry.failure.stopRequests < maxLocalErrorTries
 	case health.Healthy:
-		return en.failure.stops < localTries
+		return entry.failure.stopRequests < maxLocalErrorTries
 	case health.Suspect:
-		return en.failure.stops < doubtedTries
+		return entry.failure.stopRequests < maxSuspectOwnerTries
 	}
 	return true
 }
 
-// rank is how likely a node is to handle a record that has failed, the best first.
-type rank int
+// retryRank orders nodes by how likely they are to succeed with a record that has failed. Lower is better.
+type retryRank int
 
 const (
-	rankWorks   rank = iota // It has not tried the record, and its last call passed.
-	rankFresh               // It has had no record yet.
-	rankTried               // It has failed the record, and passed another since.
-	rankFails               // It has not tried the record, and its last call failed.
-	rankFailed              // It has failed the record, and its last call.
-	rankStopped             // It has asked to stop the run for the record.
-	rankNone                // It is sick, or its link drains.
+	rankHealthy       retryRank = iota // has not tried the record, and its last call succeeded
+	rankUnused                         // has not had any record yet
+	rankRecovered                      // has failed the record, but has succeeded with another since
+	rankFailing                        // has not tried the record, and its last call failed
+	rankFailedRecord                   // has failed the record, and its last call failed
+	rankRequestedStop                  // has asked to stop the run because of the record
+	rankUnavailable                    // is unhealthy, or its link is draining
 )
 
-func (f *failure) rank(s *Sender) rank {
-	failed, stopped := f.on(s)
+// rankNode returns the rank of the peer of s for the record whose failure list starts at f.
+func (f *deliveryFailure) rankNode(s *Sender) retryRank {
+	failed, stopped := f.historyOn(s)
 	h := &s.health
 	switch {
-	case s.health.sick() || s.draining:
-		return rankNone
+	case s.health.isUnhealthy() || s.draining:
+		return rankUnavailable
 	case stopped:
-		return rankStopped
+		return rankRequestedStop
 	case failed && h.Streak > 0:
-		return rankFailed
+		return rankFailedRecord
 	case h.Streak > 0:
-		return rankFails
+		return rankFailing
 	case failed:
-		return rankTried
+		return rankRecovered
 	case h.Passed == 0:
-		return rankFresh
+		return rankUnused
 	}
-	return rankWorks
+	return rankHealthy
 }
 
-// ranking keeps a record from all links but those of the best rank. The zero value excludes none.
-type ranking struct {
-	of   *failure
-	best rank
+// rankFilter restricts a record to the links of the best available rank. The zero value excludes no link.
+type rankFilter struct {
+	failures *deliveryFailure
+	best     retryRank
 }
 
-func (r ranking) excludes(s *Sender) bool { return r.of != nil && r.of.rank(s) > r.best }
+func (r rankFilter) excludes(s *Sender) bool {
+	return r.failures != nil && r.failures.rankNode(s) > r.best
+}
 
-// prepareRetry gives a record back the attempts that it has used on nodes which are out. If the next failure could be its end, it
-// returns the ranking that saves it for the best nodes.
-func (h *edgeHealth) prepareRetry(u *unassigned) ranking {
-	attempts := h.e.quarantine.attempts
+// prepareRetry refunds the attempts that a record has used on ejected nodes. If the next failure could be final, it
+// returns a filter that reserves the record for the most promising nodes.
+func (h *edgeHealth) prepareRetry(u *unassignedRecord) rankFilter {
+	attempts := h.edge.quarantine.maxAttempts
 	if u.rec.Attempt > attempts {
-		return ranking{} // It is condemned.
+		return rankFilter{} // a poison record, which no handler will get
 	}
 	tries := uint64(0)
-	onlyFresh := true
-	for f := u.failure; f != nil; f = f.before {
+	neverSucceeded := true
+	for f := u.failure; f != nil; f = f.prev {
 		tries++
-		onlyFresh = onlyFresh && f.node.Passed == 0 && f.node.Streak > 0
+		neverSucceeded = neverSucceeded && f.node.Passed == 0 && f.node.Streak > 0
 		if f.node.Standing == health.Ejected {
-			u.refund(f)
+			u.refundAttempt(f)
 		}
 	}
-	r := ranking{of: u.failure, best: rankNone}
-	fresh := 0
-	for _, s := range h.e.senders {
-		rank := u.failure.rank(s)
+	r := rankFilter{failures: u.failure, best: rankUnavailable}
+	unusedNodes := 0
+	for _, s := range h.edge.senders {
+		rank := u.failure.rankNode(s)
 		r.best = min(r.best, rank)
-		if rank == rankFresh {
-			fresh++
+		if rank == rankUnused {
+			unusedNodes++
 		}
 	}
-	if u.rec.Attempt == attempts && onlyFresh && r.best == rankFresh && fresh > 1 && tries < attempts+freshTries {
-		u.refund(u.failure)
+	if u.rec.Attempt == attempts && neverSucceeded && r.best == rankUnused && unusedNodes > 1 && tries < attempts+maxBonusAttempts {
+		u.refundAttempt(u.failure)
 	}
-	u.failure.last = u.rec.Attempt == attempts
-	if !u.failure.last && u.failure.stops == 0 && u.failure.skipped == 0 && !onlyFresh {
-		return ranking{}
+	u.failure.nextIsLast = u.rec.Attempt == attempts
+	if !u.failure.nextIsLast && u.failure.stopRequests == 0 && u.failure.deferredBackoff == 0 && !neverSucceeded {
+		return rankFilter{}
 	}
 	return r
 }
 
-func (u *unassigned) refund(f *failure) {
-	if f.counted && u.rec.Attempt > 1 {
-		f.counted = false
+// refundAttempt gives the record back the attempt that f used, if any.
+func (u *unassignedRecord) refundAttempt(f *deliveryFailure) {
+	if f.usedAttempt && u.rec.Attempt > 1 {
+		f.usedAttempt = false
 		u.rec.Attempt--
 	}
 }

@@ -14,182 +14,184 @@ import (
 	"weir/topology"
 )
 
-// ward is a tap, and several nodes of one role, in virtual time. It reopens links and moves slots as a cluster does.
-type ward struct {
-	*rig
+// healthRig runs a tap and several nodes of one role in virtual time. It reopens links and moves slots as a cluster
+// would.
+type healthRig struct {
+	*testRig
 	edge   topology.Edge
 	out    *Outlet
 	budget *Budget
-	dead   graves
+	dead   deadLetterStore
 	keyed  bool
 	size   int
 	inlets []*Inlet // by node
 
 	mu       sync.Mutex
-	runs     map[int]int // by record
+	runs     map[int]int // number of calls, by record
 	done     []int
 	findings []health.Finding
-	away     map[topology.NodeID]bool // These nodes own no slots.
+	slotless map[topology.NodeID]bool // nodes that own no slots
 }
 
-func wardNode(i int) topology.NodeID { return topology.NodeID(fmt.Sprint("w", i)) }
+func healthNodeID(i int) topology.NodeID { return topology.NodeID(fmt.Sprint("w", i)) }
 
-func newWard(t *testing.T, size int, keyed bool) *ward {
-	w := &ward{rig: newRig(t), edge: topology.Edge{From: "tap", To: "work"}, budget: NewBudget(0), keyed: keyed, size: size,
-		runs: make(map[int]int), away: make(map[topology.NodeID]bool)}
+func newHealthRig(t *testing.T, size int, keyed bool) *healthRig {
+	hr := &healthRig{testRig: newTestRig(t), edge: topology.Edge{From: "tap", To: "work"}, budget: NewBudget(0), keyed: keyed, size: size,
+		runs: make(map[int]int), slotless: make(map[topology.NodeID]bool)}
 	t.Cleanup(func() {
-		w.stop()
-		w.out.Close()
+		hr.stop()
+		hr.out.Close()
 	})
-	w.out = NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: w.budget, OnHealth: w.found,
-		Fail: func(reason string, _ int) { w.failed <- reason }})
-	w.route("", false)
-	w.out.Revise([]topology.Edge{w.edge}, "")
+	hr.out = NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: hr.budget, OnHealth: hr.onFinding,
+		Fail: func(reason string, _ int) { hr.failed <- reason }})
+	hr.reassignSlots("", false)
+	hr.out.Revise([]topology.Edge{hr.edge}, "")
 	for range size {
-		w.out.Want(w.edge)
+		hr.out.Want(hr.edge)
 	}
-	return w
+	return hr
 }
 
-func (w *ward) found(_ topology.Edge, f health.Finding) {
+func (hr *healthRig) onFinding(_ topology.Edge, f health.Finding) {
 	if f.Cause == health.CauseSlow {
 		return
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.findings = append(w.findings, f)
+	hr.mu.Lock()
+	defer hr.mu.Unlock()
+	hr.findings = append(hr.findings, f)
 	if f.Move {
-		consensus := time.Duration(len(w.findings)) * time.Millisecond // Each change has a moment of its own.
+		consensus := time.Duration(len(hr.findings)) * time.Millisecond // each change takes effect at a different time
 		go func() {
-			if wait.Sleep(w.ctx, consensus) == nil {
-				w.route(topology.NodeID(f.Node), true)
+			if wait.Sleep(hr.ctx, consensus) == nil {
+				hr.reassignSlots(topology.NodeID(f.Node), true)
 			}
-			if wait.Sleep(w.ctx, time.Second<<min(f.Times, 4)) == nil {
-				w.route(topology.NodeID(f.Node), false)
+			if wait.Sleep(hr.ctx, time.Second<<min(f.Times, 4)) == nil {
+				hr.reassignSlots(topology.NodeID(f.Node), false)
 			}
 		}()
 	}
 }
 
-// route takes a node's slots away, or gives them back.
-func (w *ward) route(node topology.NodeID, away bool) {
-	if !w.keyed {
+// reassignSlots takes a node's slots away, or gives them back.
+func (hr *healthRig) reassignSlots(node topology.NodeID, remove bool) {
+	if !hr.keyed {
 		return
 	}
 	owners := new(topology.Owners)
-	w.mu.Lock()
-	w.away[node] = away
+	hr.mu.Lock()
+	hr.slotless[node] = remove
 	for slot := range owners {
-		for k := range w.size {
-			owners[slot] = wardNode((slot + k) % w.size)
-			if !w.away[owners[slot]] {
+		for k := range hr.size {
+			owners[slot] = healthNodeID((slot + k) % hr.size)
+			if !hr.slotless[owners[slot]] {
 				break
 			}
 		}
 	}
-	w.mu.Unlock()
-	w.out.Route(map[topology.Edge]topology.Route{w.edge: {Key: topology.Key{Kind: topology.KeyLine}, Owners: owners}})
+	hr.mu.Unlock()
+	hr.out.Route(map[topology.Edge]topology.Route{hr.edge: {Key: topology.Key{Kind: topology.KeyLine}, Owners: owners}})
 }
 
-// join links a node until the test ends. The nodes come 10 ms apart.
-func (w *ward) join(i int, in *Inlet) {
-	w.inlets = append(w.inlets, in)
-	w.group.Go(func() {
-		for pause := time.Duration(i) * 10 * time.Millisecond; wait.Sleep(w.ctx, pause) == nil; pause = 100 * time.Millisecond {
-			<-w.linkOf("n0", w.out, w.edge, in, wardNode(i)).drained
+// linkNode keeps a node linked until the test ends. The nodes connect 10 ms apart.
+func (hr *healthRig) linkNode(i int, in *Inlet) {
+	hr.inlets = append(hr.inlets, in)
+	hr.group.Go(func() {
+		for pause := time.Duration(i) * 10 * time.Millisecond; wait.Sleep(hr.ctx, pause) == nil; pause = 100 * time.Millisecond {
+			<-hr.linkOf("n0", hr.out, hr.edge, in, healthNodeID(i)).drained
 		}
 	})
 }
 
-// workers starts nodes that take 20 ms for a record, and fail within 1 ms.
-func (w *ward) workers(attempts int, fault func(node, record int) error) {
-	for i := range w.size {
+// startWorkers starts nodes that take 20 ms to handle a record, and at most 1 ms to fail one.
+func (hr *healthRig) startWorkers(attempts int, fault func(node, record int) error) {
+	for i := range hr.size {
 		work := Each(func(ctx context.Context, r Record, _ Emitter) error {
 			n := numberOf(string(r.Body))
 			time.Sleep(time.Millisecond)
-			w.mu.Lock()
-			w.runs[n]++
+			hr.mu.Lock()
+			hr.runs[n]++
 			err := fault(i, n)
 			if err == nil {
-				w.done = append(w.done, n)
+				hr.done = append(hr.done, n)
 			}
-			w.mu.Unlock()
+			hr.mu.Unlock()
 			if err != nil {
 				return err
 			}
 			return wait.Sleep(ctx, 19*time.Millisecond)
 		})
-		w.join(i, w.inlet(InletConfig{Role: "work", Handler: work, Capacity: 1, Attempts: attempts, Backoff: Backoff{}.OrDefault(),
-			Dead: w.dead.Dead}))
+		hr.linkNode(i, hr.inlet(InletConfig{Role: "work", Handler: work, Capacity: 1, Attempts: attempts, Backoff: Backoff{}.OrDefault(),
+			Dead: hr.dead.Dead}))
 	}
 }
 
-// wardSink is a sink whose writes take 10 ms once store has returned.
-type wardSink struct {
-	memory
-	w     *ward
+// healthSink is a sink whose writes take 10 ms after store has returned.
+type healthSink struct {
+	memorySink
+	rig   *healthRig
 	store func(context.Context) error
 }
 
-func (s *wardSink) Write(ctx context.Context, rs []Record, _ Seen) error {
+func (s *healthSink) Write(ctx context.Context, rs []Record, _ Seen) error {
 	if err := s.store(ctx); err != nil {
 		return err
 	}
 	time.Sleep(10 * time.Millisecond)
-	s.w.mu.Lock()
-	defer s.w.mu.Unlock()
+	s.rig.mu.Lock()
+	defer s.rig.mu.Unlock()
 	for _, r := range rs {
-		s.w.done = append(s.w.done, numberOf(string(r.Body)))
+		s.rig.done = append(s.rig.done, numberOf(string(r.Body)))
 	}
 	return nil
 }
 
-func (w *ward) sinks(store func(ctx context.Context, node int) error) {
-	for i := range w.size {
-		in, _ := w.sink("work", &wardSink{w: w, store: func(ctx context.Context) error { return store(ctx, i) }})
-		w.join(i, in)
+func (hr *healthRig) startSinks(store func(ctx context.Context, node int) error) {
+	for i := range hr.size {
+		in, _ := hr.sink("work", &healthSink{rig: hr, store: func(ctx context.Context) error { return store(ctx, i) }})
+		hr.linkNode(i, in)
 	}
 }
 
-// run sends records, and ends all nodes. It returns how long that took, and why the run has stopped if it has.
-func (w *ward) run(input Reader) (took time.Duration, stopped string) {
-	w.t.Helper()
-	defer w.out.Close()
-	defer w.stop()
+// run sends the input, and then stops all nodes. It returns how long that took, and the reason if the run was stopped
+// early.
+func (hr *healthRig) run(input Reader) (took time.Duration, stopped string) {
+	hr.t.Helper()
+	defer hr.out.Close()
+	defer hr.stop()
 	began := time.Now()
-	_, done := w.source(w.out, w.budget, input)
+	_, done := hr.source(hr.out, hr.budget, input)
 	select {
 	case err := <-done:
 		if err != nil {
-			w.t.Fatal(err)
+			hr.t.Fatal(err)
 		}
-	case stopped = <-w.failed:
+	case stopped = <-hr.failed:
 	case <-time.After(20 * time.Minute):
-		st := w.out.Stats()[0]
-		w.t.Fatalf("it hangs with %d records in flight: %+v", st.Inflight, st.Sick)
+		st := hr.out.Stats()[0]
+		hr.t.Fatalf("it hangs with %d records in flight: %+v", st.Inflight, st.Sick)
 	}
 	return time.Since(began), stopped
 }
 
-// takenOut lists the nodes that were ever out.
-func (w *ward) takenOut() string {
+// ejectedNodes lists the nodes that were ejected at any time.
+func (hr *healthRig) ejectedNodes() string {
 	var nodes []string
-	for _, f := range w.findings {
+	for _, f := range hr.findings {
 		nodes = append(nodes, f.Node)
 	}
 	slices.Sort(nodes)
 	return strings.Join(slices.Compact(nodes), " ")
 }
 
-// dripping is numbers that come at intervals.
-type dripping struct {
-	numbers
-	every time.Duration
+// intervalReader is a numberedReader that returns records at a fixed interval.
+type intervalReader struct {
+	numberedReader
+	interval time.Duration
 }
 
-func (r *dripping) Next(ctx context.Context) (Out, Position, error) {
-	if err := wait.Sleep(ctx, r.every); err != nil {
+func (r *intervalReader) Next(ctx context.Context) (Out, Position, error) {
+	if err := wait.Sleep(ctx, r.interval); err != nil {
 		return Out{}, nil, err
 	}
-	return r.numbers.Next(ctx)
+	return r.numberedReader.Next(ctx)
 }

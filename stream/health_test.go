@@ -20,11 +20,11 @@ var (
 	errNoProgram = &ConfigError{health.MarkLocal(errors.New("program not found"))}
 )
 
-// onBothEdges runs a test on a plain edge and on a keyed one.
-func onBothEdges(t *testing.T, name string, nodes int, test func(*testing.T, *ward)) {
+// onBothEdges runs a test once on a plain edge and once on a keyed edge.
+func onBothEdges(t *testing.T, name string, nodes int, test func(*testing.T, *healthRig)) {
 	for kind, keyed := range map[string]bool{"plain": false, "keyed": true} {
 		t.Run(name+", "+kind, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { test(t, newWard(t, nodes, keyed)) })
+			synctest.Test(t, func(t *testing.T) { test(t, newHealthRig(t, nodes, keyed)) })
 		})
 	}
 }
@@ -36,7 +36,7 @@ func errIf(fails bool, err error) error {
 	return nil
 }
 
-func TestBrokenNodesAreTakenOut(t *testing.T) {
+func TestBrokenNodesAreEjected(t *testing.T) {
 	const records = 600
 	for _, c := range []struct {
 		name             string
@@ -51,58 +51,58 @@ func TestBrokenNodesAreTakenOut(t *testing.T) {
 		{"no program", 1, 3, 0, errNoProgram, "w0"},
 		{"always later", 1, 3, 0, Retry(0, errNoModel), "w0"},
 	} {
-		onBothEdges(t, c.name, 4, func(t *testing.T, w *ward) {
-			w.workers(c.attempts, func(node, n int) error { return errIf(node < c.broken && n >= c.from, c.err) })
-			took, stopped := w.run(&numbers{n: records})
-			if stopped != "" || len(w.dead.letters) > 0 || len(w.done) != records || w.takenOut() != c.out {
-				t.Errorf("%d records and %d letters; out: %q; stopped: %q", len(w.done), len(w.dead.letters), w.takenOut(), stopped)
+		onBothEdges(t, c.name, 4, func(t *testing.T, hr *healthRig) {
+			hr.startWorkers(c.attempts, func(node, n int) error { return errIf(node < c.broken && n >= c.from, c.err) })
+			took, stopped := hr.run(&numberedReader{n: records})
+			if stopped != "" || len(hr.dead.stored) > 0 || len(hr.done) != records || hr.ejectedNodes() != c.out {
+				t.Errorf("%d records and %d letters; out: %q; stopped: %q", len(hr.done), len(hr.dead.stored), hr.ejectedNodes(), stopped)
 			}
-			if alone := records * 20 * time.Millisecond / time.Duration(4-c.broken); !w.keyed && took > alone*12/10 {
+			if alone := records * 20 * time.Millisecond / time.Duration(4-c.broken); !hr.keyed && took > alone*12/10 {
 				t.Errorf("it took %v, and takes %v without the broken nodes", took, alone)
 			}
 		})
 	}
 }
 
-// Peers that wait for a service do not show that the records are bad.
+// Peers that are waiting for a service are no evidence that the records are bad.
 func TestNodeBreaksDuringAnOutage(t *testing.T) {
-	onBothEdges(t, "one of three", 3, func(t *testing.T, w *ward) {
+	onBothEdges(t, "one of three", 3, func(t *testing.T, hr *healthRig) {
 		began := time.Now()
-		w.workers(3, func(node, _ int) error {
+		hr.startWorkers(3, func(node, _ int) error {
 			age := time.Since(began)
 			if node == 0 && age > 3*time.Second {
 				return errNoModel
 			}
 			return errIf(age > 2*time.Second && age < 10*time.Second, Retry(0, errNoModel))
 		})
-		w.run(&dripping{numbers{n: 800}, 50 * time.Millisecond})
-		if len(w.done) != 800 || w.takenOut() != "w0" {
-			t.Errorf("%d records and %d letters; out: %q", len(w.done), len(w.dead.letters), w.takenOut())
+		hr.run(&intervalReader{numberedReader{n: 800}, 50 * time.Millisecond})
+		if len(hr.done) != 800 || hr.ejectedNodes() != "w0" {
+			t.Errorf("%d records and %d letters; out: %q", len(hr.done), len(hr.dead.stored), hr.ejectedNodes())
 		}
 	})
 }
 
-// Peers that fail a few records in a row, time and again, do not excuse a node that fails them all.
+// Peers that repeatedly fail a few records in a row do not excuse a node that fails all of them.
 func TestOwnerBreaksAmongFlakyPeers(t *testing.T) {
 	const records = 3000
 	synctest.Test(t, func(t *testing.T) {
-		w := newWard(t, 3, true)
-		w.workers(3, func(node, n int) error {
-			return errIf(node == 0 && n >= 1000 || n%100 < 8 && w.runs[n] == 1, errNoModel)
+		hr := newHealthRig(t, 3, true)
+		hr.startWorkers(3, func(node, n int) error {
+			return errIf(node == 0 && n >= 1000 || n%100 < 8 && hr.runs[n] == 1, errNoModel)
 		})
-		w.run(&dripping{numbers{n: records}, 10 * time.Millisecond})
-		if len(w.done) != records || w.takenOut() != "w0" {
-			t.Errorf("%d records and %d letters; out: %q", len(w.done), len(w.dead.letters), w.takenOut())
+		hr.run(&intervalReader{numberedReader{n: records}, 10 * time.Millisecond})
+		if len(hr.done) != records || hr.ejectedNodes() != "w0" {
+			t.Errorf("%d records and %d letters; out: %q", len(hr.done), len(hr.dead.stored), hr.ejectedNodes())
 		}
 	})
 }
 
-func TestMendedNodeReturns(t *testing.T) {
-	onBothEdges(t, "after 20 s", 3, func(t *testing.T, w *ward) {
-		mended := time.Now().Add(20 * time.Second)
+func TestRepairedNodeIsReadmitted(t *testing.T) {
+	onBothEdges(t, "after 20 s", 3, func(t *testing.T, hr *healthRig) {
+		repairedAt := time.Now().Add(20 * time.Second)
 		var before, after int
-		w.workers(3, func(node, _ int) error {
-			if node == 0 && time.Now().Before(mended) {
+		hr.startWorkers(3, func(node, _ int) error {
+			if node == 0 && time.Now().Before(repairedAt) {
 				before++
 				return errNoModel
 			}
@@ -111,57 +111,58 @@ func TestMendedNodeReturns(t *testing.T) {
 			}
 			return nil
 		})
-		w.run(&dripping{numbers{n: 800}, 100 * time.Millisecond})
-		if w.takenOut() != "w0" || !w.findings[len(w.findings)-1].Over || len(w.dead.letters) > 0 || before > 30 || after < 80 {
-			t.Errorf("it failed %d records and handled %d, with %d letters: %+v", before, after, len(w.dead.letters), w.findings)
+		hr.run(&intervalReader{numberedReader{n: 800}, 100 * time.Millisecond})
+		if hr.ejectedNodes() != "w0" || !hr.findings[len(hr.findings)-1].Over || len(hr.dead.stored) > 0 || before > 30 || after < 80 {
+			t.Errorf("it failed %d records and handled %d, with %d letters: %+v", before, after, len(hr.dead.stored), hr.findings)
 		}
 	})
 }
 
-// A node obeys the worst verdict of its senders. So one that sends nothing must also hear that the node works again.
+// A node acts on the worst health status that any sender has given it. A sender that has no records must therefore also
+// learn that the node has recovered.
 func TestIdleSenderLearnsOfARecovery(t *testing.T) {
-	onBothEdges(t, "after 20 s", 3, func(t *testing.T, w *ward) {
+	onBothEdges(t, "after 20 s", 3, func(t *testing.T, hr *healthRig) {
 		mended := time.Now().Add(20 * time.Second)
-		w.workers(3, func(node, _ int) error { return errIf(node == 0 && time.Now().Before(mended), errNoModel) })
+		hr.startWorkers(3, func(node, _ int) error { return errIf(node == 0 && time.Now().Before(mended), errNoModel) })
 		idle := NewOutlet(OutletConfig{Pipeline: "p", Role: "tap", Budget: NewBudget(0)})
 		defer idle.Close()
-		idle.Revise([]topology.Edge{w.edge}, "")
-		w.source(w.out, w.budget, &dripping{numbers{n: 1000}, 100 * time.Millisecond})
-		time.Sleep(10 * time.Second) // The time is virtual.
-		for i, in := range w.inlets {
-			w.linkOf("n1", idle, w.edge, in, wardNode(i))
+		idle.Revise([]topology.Edge{hr.edge}, "")
+		hr.source(hr.out, hr.budget, &intervalReader{numberedReader{n: 1000}, 100 * time.Millisecond})
+		time.Sleep(10 * time.Second) // virtual time
+		for i, in := range hr.inlets {
+			hr.linkOf("n1", idle, hr.edge, in, healthNodeID(i))
 		}
 		time.Sleep(80 * time.Second)
-		if got := w.inlets[0].standing(); got != health.Healthy {
+		if got := hr.inlets[0].healthStatus(); got != health.Healthy {
 			t.Errorf("the standing is %d, a minute after the node was mended", got)
 		}
 	})
 }
 
-// Nothing is known of any node when the first record comes.
+// When the first record arrives, nothing is known about any node.
 func TestOnlyRecordFindsTheNodeThatWorks(t *testing.T) {
 	for good := range 4 {
-		onBothEdges(t, fmt.Sprint(good), 4, func(t *testing.T, w *ward) {
-			w.workers(3, func(node, _ int) error { return errIf(node != good, errNoModel) })
-			w.run(&dripping{numbers{n: 1}, time.Second})
-			if len(w.done) != 1 {
-				t.Errorf("letters: %q", w.dead.all())
+		onBothEdges(t, fmt.Sprint(good), 4, func(t *testing.T, hr *healthRig) {
+			hr.startWorkers(3, func(node, _ int) error { return errIf(node != good, errNoModel) })
+			hr.run(&intervalReader{numberedReader{n: 1}, time.Second})
+			if len(hr.done) != 1 {
+				t.Errorf("letters: %q", hr.dead.all())
 			}
 		})
 	}
 }
 
-func TestOneAttemptOnABrokenNode(t *testing.T) {
-	onBothEdges(t, "one of three", 3, func(t *testing.T, w *ward) {
-		w.workers(1, func(node, _ int) error { return errIf(node == 0, errNoModel) })
-		w.run(&dripping{numbers{n: 600}, 50 * time.Millisecond})
-		for n, runs := range w.runs {
+func TestSingleAttemptOnBrokenNode(t *testing.T) {
+	onBothEdges(t, "one of three", 3, func(t *testing.T, hr *healthRig) {
+		hr.startWorkers(1, func(node, _ int) error { return errIf(node == 0, errNoModel) })
+		hr.run(&intervalReader{numberedReader{n: 600}, 50 * time.Millisecond})
+		for n, runs := range hr.runs {
 			if runs != 1 {
 				t.Errorf("record %d ran %d times", n, runs)
 			}
 		}
-		if w.takenOut() != "w0" || len(w.dead.letters) > 30 {
-			t.Errorf("%d letters; out: %q", len(w.dead.letters), w.takenOut())
+		if hr.ejectedNodes() != "w0" || len(hr.dead.stored) > 30 {
+			t.Errorf("%d letters; out: %q", len(hr.dead.stored), hr.ejectedNodes())
 		}
 	})
 }
@@ -177,17 +178,17 @@ func TestBadRecordsBlameNoNode(t *testing.T) {
 		"each fourth": func(n int) bool { return n%4 == 3 },
 	} {
 		for _, attempts := range []int{1, 3} {
-			onBothEdges(t, fmt.Sprint(name, ", attempts ", attempts), 4, func(t *testing.T, w *ward) {
-				w.workers(attempts, func(_, n int) error { return errIf(bad(n), errNoModel) })
-				time.Sleep(time.Second) // The links open, in virtual time.
-				w.run(&numbers{n: records})
-				for n, runs := range w.runs {
+			onBothEdges(t, fmt.Sprint(name, ", attempts ", attempts), 4, func(t *testing.T, hr *healthRig) {
+				hr.startWorkers(attempts, func(_, n int) error { return errIf(bad(n), errNoModel) })
+				time.Sleep(time.Second) // virtual time: lets the links open
+				hr.run(&numberedReader{n: records})
+				for n, runs := range hr.runs {
 					if bad(n) && runs != attempts || !bad(n) && runs != 1 {
 						t.Fatalf("record %d ran %d times", n, runs)
 					}
 				}
-				if w.takenOut() != "" || len(w.done)+len(w.dead.letters) != records {
-					t.Errorf("%d records and %d letters: %+v", len(w.done), len(w.dead.letters), w.findings)
+				if hr.ejectedNodes() != "" || len(hr.done)+len(hr.dead.stored) != records {
+					t.Errorf("%d records and %d letters: %+v", len(hr.done), len(hr.dead.stored), hr.findings)
 				}
 			})
 		}
@@ -195,41 +196,41 @@ func TestBadRecordsBlameNoNode(t *testing.T) {
 }
 
 func TestServiceThatFailsForAllBlamesNoNode(t *testing.T) {
-	onBothEdges(t, "an outage", 4, func(t *testing.T, w *ward) {
+	onBothEdges(t, "an outage", 4, func(t *testing.T, hr *healthRig) {
 		began := time.Now()
-		w.workers(3, func(int, int) error {
+		hr.startWorkers(3, func(int, int) error {
 			return errIf(time.Since(began) > time.Second && time.Since(began) < 4*time.Second, Retry(0, errNoModel))
 		})
-		w.run(&dripping{numbers{n: 800}, 10 * time.Millisecond})
-		if w.takenOut() != "" {
-			t.Errorf("%+v", w.findings)
+		hr.run(&intervalReader{numberedReader{n: 800}, 10 * time.Millisecond})
+		if hr.ejectedNodes() != "" {
+			t.Errorf("%+v", hr.findings)
 		}
 	})
-	onBothEdges(t, "at random", 4, func(t *testing.T, w *ward) {
+	onBothEdges(t, "at random", 4, func(t *testing.T, hr *healthRig) {
 		dice := rand.New(rand.NewPCG(1, 1))
-		w.workers(3, func(int, int) error { return errIf(dice.IntN(10) < 3, errNoModel) })
-		w.run(&numbers{n: 800})
-		if w.takenOut() != "" {
-			t.Errorf("%+v", w.findings)
+		hr.startWorkers(3, func(int, int) error { return errIf(dice.IntN(10) < 3, errNoModel) })
+		hr.run(&numberedReader{n: 800})
+		if hr.ejectedNodes() != "" {
+			t.Errorf("%+v", hr.findings)
 		}
 	})
 }
 
-func TestProgramThatNoNodeHasStopsTheRun(t *testing.T) {
+func TestProgramMissingEverywhereStopsRun(t *testing.T) {
 	for name, from := range map[string]int{"any record": 0, "the last record": 99} {
-		onBothEdges(t, name, 3, func(t *testing.T, w *ward) {
-			w.workers(3, func(_, n int) error { return errIf(n >= from, errNoProgram) })
-			if took, stopped := w.run(&numbers{n: 100}); stopped != "role work: program not found" || took > 30*time.Second {
+		onBothEdges(t, name, 3, func(t *testing.T, hr *healthRig) {
+			hr.startWorkers(3, func(_, n int) error { return errIf(n >= from, errNoProgram) })
+			if took, stopped := hr.run(&numberedReader{n: 100}); stopped != "role work: program not found" || took > 30*time.Second {
 				t.Errorf("after %v: %q", took, stopped)
 			}
 		})
 	}
 }
 
-func TestProgramThatNoNodeHasStopsARunWithOneAttempt(t *testing.T) {
-	onBothEdges(t, "one record", 3, func(t *testing.T, w *ward) {
-		w.workers(1, func(int, int) error { return errNoProgram })
-		if _, stopped := w.run(&numbers{n: 1}); stopped != "role work: program not found" {
+func TestProgramMissingEverywhereStopsSingleAttemptRun(t *testing.T) {
+	onBothEdges(t, "one record", 3, func(t *testing.T, hr *healthRig) {
+		hr.startWorkers(1, func(int, int) error { return errNoProgram })
+		if _, stopped := hr.run(&numberedReader{n: 1}); stopped != "role work: program not found" {
 			t.Errorf("stopped: %q", stopped)
 		}
 	})
@@ -241,20 +242,20 @@ func TestHungWriteGoesElsewhere(t *testing.T) {
 		"it hangs":         func(ctx context.Context) error { return wait.Sleep(ctx, time.Hour) },
 		"the disk is full": func(context.Context) error { return Retry(0, health.MarkLocal(errors.New("no space"))) },
 	} {
-		onBothEdges(t, name, 2, func(t *testing.T, w *ward) {
+		onBothEdges(t, name, 2, func(t *testing.T, hr *healthRig) {
 			began := time.Now()
-			w.sinks(func(ctx context.Context, node int) error {
+			hr.startSinks(func(ctx context.Context, node int) error {
 				if age := time.Since(began); node == 0 && age > time.Second && age < 30*time.Second {
 					return write(ctx)
 				}
 				return nil
 			})
-			w.run(&dripping{numbers{n: records}, 100 * time.Millisecond})
-			if len(w.done) != records || w.takenOut() != "w0" {
-				t.Fatalf("%d records: %+v", len(w.done), w.findings)
+			hr.run(&intervalReader{numberedReader{n: records}, 100 * time.Millisecond})
+			if len(hr.done) != records || hr.ejectedNodes() != "w0" {
+				t.Fatalf("%d records: %+v", len(hr.done), hr.findings)
 			}
-			if f := w.findings[len(w.findings)-1]; f.Cause != health.CauseHung || f.Since.Sub(began) > 13*time.Second || !f.Over {
-				t.Errorf("%+v", w.findings)
+			if f := hr.findings[len(hr.findings)-1]; f.Cause != health.CauseHung || f.Since.Sub(began) > 13*time.Second || !f.Over {
+				t.Errorf("%+v", hr.findings)
 			}
 		})
 	}
@@ -270,12 +271,12 @@ func TestSlowStoreIsBackpressure(t *testing.T) {
 			return 90*time.Second - age
 		},
 	} {
-		onBothEdges(t, name, 3, func(t *testing.T, w *ward) {
+		onBothEdges(t, name, 3, func(t *testing.T, hr *healthRig) {
 			began := time.Now()
-			w.sinks(func(ctx context.Context, _ int) error { return wait.Sleep(ctx, pause(time.Since(began))) })
-			w.run(&dripping{numbers{n: 500}, 100 * time.Millisecond})
-			if len(w.done) != 500 || w.takenOut() != "" {
-				t.Errorf("%d records: %+v", len(w.done), w.findings)
+			hr.startSinks(func(ctx context.Context, _ int) error { return wait.Sleep(ctx, pause(time.Since(began))) })
+			hr.run(&intervalReader{numberedReader{n: 500}, 100 * time.Millisecond})
+			if len(hr.done) != 500 || hr.ejectedNodes() != "" {
+				t.Errorf("%d records: %+v", len(hr.done), hr.findings)
 			}
 		})
 	}

@@ -17,125 +17,140 @@ import (
 	"weir/topology"
 )
 
-// CapacityDefault is how many records a role works on at once by default.
+// CapacityDefault is the default number of records that a role processes concurrently.
 const CapacityDefault = 50
 
 const (
-	// batchRecordsMax is the most records that a handler is given at once.
-	batchRecordsMax = 256
-	// sinkRecordsMax and sinkBytesMax bound one Write of a sink: enough to pay for its fsync.
-	sinkRecordsMax = 4096
-	sinkBytesMax   = 4 << 20
-	// patience is how long records may wait while another handler loop could take them: long for a handler of
-	// microseconds, short for a person.
-	patience = time.Millisecond
+	// maxBatchRecords is the maximum number of records in one call of a handler.
+	maxBatchRecords = 256
+	// maxSinkWriteRecords and maxSinkWriteBytes limit one Write of a sink. They are large enough to amortize its fsync.
+	maxSinkWriteRecords = 4096
+	maxSinkWriteBytes   = 4 << 20
+	// maxDispatchDelay is how long records may wait although another handler loop could take them. It is long for a
+	// handler that takes microseconds, and imperceptible to a person.
+	maxDispatchDelay = time.Millisecond
 )
 
-// InletConfig says who handles a role's records. Handler and Budget are needed.
+// InletConfig configures an Inlet. Handler and Budget are required.
 type InletConfig struct {
 	Role      string
 	Handler   Handler
-	Capacity  int     // 0 = CapacityDefault
-	Outlet    *Outlet // nil: a sink
+	Capacity  int     // records in handlers at a time; 0 means CapacityDefault
+	Outlet    *Outlet // nil for a sink
 	Budget    *Budget
-	RecordMax int // bytes of a body; 0 = RecordBytesMax
-	// HandlerLoops is how many batches the handler is given at once, 0 = up to Capacity. Otherwise each batch is as large
-	// as the handler works off in burstTarget. With one loop, outputs leave in the order of their inputs, except those
-	// of records that are tried again.
+	RecordMax int // maximum body size in bytes; 0 means RecordBytesMax
+	// HandlerLoops is the number of concurrent Handle calls. 0 means up to Capacity. If it is set, each batch is sized
+	// to take about 200 ms (targetFixedLoopBatchTime). With one loop, outputs are sent in the order of their inputs,
+	// except for records that are retried.
 	HandlerLoops int
-	// Procs is how many processes work on the records, where these take several at once; 0: each handler loop works by itself. Only
-	// Times looks at it.
+	// Procs is the number of processes that work on the records, if each of them takes several records at a time. 0
+	// means that each handler loop does the work itself. The inlet uses it to measure utilization (Times), and to size
+	// credit and work stealing.
 	Procs int
-	// Serial gives the handler one batch at a time, of one source and as large as there is: for sinks.
+	// Serial gives the handler one batch at a time, which has records of one source and is as large as possible. It is
+	// meant for sinks.
 	Serial bool
-	// Linger is how long a Serial handler waits after the start of a batch for the next one to grow, if thousands of records come in
-	// a second. It is for a sink whose acks nobody waits for one by one.
+	// Linger is how long a Serial handler waits, from the start of one batch, for the next batch to grow. It applies
+	// only at thousands of records per second. Use it for a sink whose acks no client awaits individually.
 	Linger time.Duration
-	// BatchRecords and BatchBytes end a batch earlier; 0 = the defaults. No record is acked before its whole batch is handed on.
+	// BatchRecords and BatchBytes lower the limits on the size of a batch. 0 means the default. No record is acked
+	// before the outputs of its entire batch have been sent.
 	BatchRecords, BatchBytes int
-	// Gather has the handler wait for records that belong together; nil: it does not.
+	// Gather makes the role a merge or an ordered role, which waits for records that belong together. It is nil for
+	// other roles.
 	Gather *Gather
-	// Sharing applies while Inlet.Share is on, and only without a Deadline.
+	// Sharing configures work stealing. It applies while Inlet.Share is on, and only if there is no Deadline.
 	Sharing Sharing
-	// OnLowWater is told of each newer low-water mark; it must not block.
+	// OnLowWater is called with each new low-water mark. It must not block.
 	OnLowWater func(wire.LowWater)
-	// OnFlush is set for a sink that buffers. It is told that a role upstream waits for the acks of what is handled; it must not block.
+	// OnFlush is set for a [BufferedSink]. It is called when an upstream role is waiting for the acks of the records
+	// handled so far. It must not block.
 	OnFlush func()
-	// Attempts is how often a record may fail before it is a dead letter; 0 = AttemptsDefault.
+	// Attempts is how often a record may fail before it becomes a dead letter. 0 means AttemptsDefault.
 	Attempts int
-	Backoff  Backoff // between two attempts; zero = none
-	// Deadline is how long a handler may go without progress, 0 = for ever. Progress is an output emitted or acked, a
-	// record nacked, or a call of Batch.Progress. After that its context ends, and the records that it has not handled
-	// have failed.
+	Backoff  Backoff // delay between attempts; the zero value means none
+	// Deadline is how long a handler may go without progress. 0 means forever. Progress is an emitted or acked output,
+	// a nacked record, or a call of Batch.Progress. When the deadline passes, the handler's context is cancelled, and
+	// the records that it has not handled fail.
 	Deadline time.Duration
-	// Dead keeps a dead letter: it returns nil when the letter is durable, and tries until ctx is done. Another
-	// error stops the run. It may be called concurrently. nil: a record that cannot be handled stops the run,
-	// unless an edge starts at the role's port dead.
+	// Dead stores a dead letter. It keeps trying until ctx is done, and returns nil once the dead letter is durable.
+	// Any other error stops the run. It may be called concurrently. If Dead is nil, a record that cannot be handled
+	// stops the run, unless an edge starts at the role's PortDead.
 	Dead func(context.Context, Letter) error
-	// Claim returns the newest known claim of a source, 0 = none. Records that come directly from a tap with a lower
-	// claim are refused. It is called under a lock: it must not block. nil: no claim is known.
+	// Claim returns the newest known claim (the fencing token for reading a partition) of a source, or 0 if none is
+	// known. Records that come directly from a tap with a lower claim are rejected. Claim is called with a lock held,
+	// and must not block. It may be nil.
 	Claim func(source uint64) uint64
-	Log   *slog.Logger // nil = discard
-	Hooks *Hooks       // nil but in the simulator
+	Log   *slog.Logger // nil discards the log
+	Hooks *Hooks       // nil except in the simulator
 
-	dropAcks bool // test hook: only credit is sent
+	dropAcks bool // test hook: send only credit, and no acks
 }
 
-// once reports whether a record has one attempt: then none may fail for another.
-func (c *InletConfig) once() bool { return c.Attempts == 1 && !c.Serial }
+// singleAttempt reports whether each record gets only one attempt. Such records run in batches of their own, so that
+// none can fail because of another.
+func (c *InletConfig) singleAttempt() bool { return c.Attempts == 1 && !c.Serial }
 
-// Inlet is all links to one role on one node, and the handler loops for their records.
+// Inlet is the receiving side of one role on one node. It owns all links that lead to the role, and the handler loops
+// that process their records:
+//
+//  1. Serve runs a Receiver for each link, which reads batches into the inlet's queue.
+//  2. Run starts handler loops as needed. Each takes records from the queue, calls the Handler, and sends the outputs
+//     to the role's Outlet (inlet_loop.go).
+//  3. A record is acked to its sender when all its outputs are acked. A failed record is retried, or becomes a dead
+//     letter (inlet_settle.go).
+//
 // Serve may be called concurrently.
 type Inlet struct {
-	cfg     InletConfig
-	letters deadLetters
-	stash   stash       // blocks where the role gathers, and outputs that wait for their handlers
-	crowded atomic.Bool // the outlet was overdrawn at the last ack
-	vitals  vitals
-	verdict atomic.Uint32 // see standing
-	// incarnation tells this inlet from every other, whatever node it is on.
+	cfg              InletConfig
+	deadLetters      deadLetterWriter
+	held             heldBuffers // batches that wait in an assembling role, and deferred outputs
+	outletOverBudget atomic.Bool // the outlet was over budget when the last ACK was sent
+	health           healthTracker
+	worstStatus      atomic.Uint32 // a health.Standing; see healthStatus
+	// incarnation is a random ID that distinguishes this inlet from every other, on any node.
 	incarnation uint64
 
-	mu        sync.Mutex
-	work      sync.Cond // for handler loops: the queue grew, busy fell, or closed
-	more      sync.Cond // for Run: there is something to oversee, or closed
-	cleared   sync.Cond // for handler loops with suspects: some are cleared, their link ended, or closed
-	queue     []*block  // at most one of each link
-	links     map[linkKey]*Receiver
-	fences    fences
-	claims    claims
-	blames    blames
-	givenUp   givenUp
-	credit    credit
-	intake    intake
-	slots     slots
-	gather    *gatherIntake // nil: the role does not gather
-	pool      pool
-	rate      limiter
-	share     sharer
-	cost      cost
-	halt      halt
-	linger    linger
-	overseen  bool // Run looks at the queue by itself
-	paused    bool // nothing is taken
-	closed    bool
-	waits     waits
-	lowWaters lowWaters
-	group     sync.WaitGroup
+	mu                sync.Mutex
+	workCond          sync.Cond        // wakes handler loops: the queue grew, capacity was freed, or closed
+	dispatchCond      sync.Cond        // wakes Run: another handler loop may be needed, or closed
+	suspectsCond      sync.Cond        // wakes waitForTakenAck: a TAKEN-ACK arrived, a link closed, or closed
+	queue             []*receivedBatch // received batches; normally at most one for each link
+	links             map[linkKey]*Receiver
+	fences            linkFences
+	claims            claimFence
+	failures          failureCounts
+	deadHistory       deadLetterHistory
+	credit            creditPool
+	intake            intake // plainIntake, &keyed or assembly
+	keyed             keyedIntake
+	assembly          *assemblyIntake // nil unless the role is a merge or is ordered
+	pool              handlerPool
+	rate              rateLimiter
+	stealer           workStealer
+	cost              callCost
+	halt              haltState
+	linger            lingerState
+	dispatcherPolling bool // Run is polling the queue, so it needs no signal
+	paused            bool // handler loops take no records
+	closed            bool
+	retryStatus       retryStatus
+	marks             lowWaterMarks
+	wg                sync.WaitGroup // handler loops and other goroutines that Run waits for
 
-	flushLater bool // a FLUSH waits until the handlers have nothing to do
+	flushPending bool // a FLUSH is postponed until the handlers are idle
 
 	repeats        responsecache.Repeats // atomic
 	sinkHighWaters highWaters            // used if the role has no outlet; has its own lock
 }
 
-// linkKey is what generations of a link share.
+// linkKey identifies a link across all its generations, that is, across reconnects.
 type linkKey struct {
 	edge topology.Edge
 	from topology.NodeID
 }
 
-// NewInlet makes an inlet without links.
+// NewInlet returns an inlet without links.
 func NewInlet(cfg InletConfig) *Inlet {
 	if cfg.Capacity <= 0 {
 		cfg.Capacity = CapacityDefault
@@ -148,188 +163,193 @@ func NewInlet(cfg InletConfig) *Inlet {
 	in := &Inlet{
 		cfg:         cfg,
 		links:       make(map[linkKey]*Receiver),
-		fences:      make(fences),
-		lowWaters:   make(lowWaters),
-		credit:      newCredit(cfg.Capacity),
+		fences:      make(linkFences),
+		marks:       make(lowWaterMarks),
+		credit:      newCreditPool(cfg.Capacity),
 		intake:      plainIntake{},
-		incarnation: rand.Uint64()>>2 | 1<<62, // as long as any other in a frame
+		incarnation: rand.Uint64()>>2 | 1<<62, // fixed top bits give every incarnation the same encoded length
 	}
-	in.letters = deadLetters{cfg: &in.cfg, running: &in.group, waiting: make(chan struct{}, lettersMax)}
-	in.stash.budget, in.stash.hooks = cfg.Budget, cfg.Hooks
-	in.claims = claims{cfg: &in.cfg, seen: make(map[uint64]uint64)}
-	in.slots = slots{cfg: &in.cfg, links: in.links, after: in.after, wake: func() { in.work.Signal(); in.more.Signal() }}
-	in.share.in = in
-	in.rate = limiter{after: in.after, wake: in.more.Signal}
-	in.pool = pool{cfg: &in.cfg, meter: &meter{at: time.Now()}}
-	if h, ok := cfg.Handler.(groupTaker); ok {
-		in.pool.groups = h.TakesGroups()
+	in.deadLetters = deadLetterWriter{cfg: &in.cfg, wg: &in.wg, sem: make(chan struct{}, maxPendingDeadLetters)}
+	in.held.budget, in.held.hooks = cfg.Budget, cfg.Hooks
+	in.claims = claimFence{cfg: &in.cfg, newest: make(map[uint64]uint64)}
+	in.keyed = keyedIntake{cfg: &in.cfg, links: in.links, afterFunc: in.afterFuncLocked, wake: func() { in.workCond.Signal(); in.dispatchCond.Signal() }}
+	in.stealer.inlet = in
+	in.rate = rateLimiter{afterFunc: in.afterFuncLocked, wake: in.dispatchCond.Signal}
+	in.pool = handlerPool{cfg: &in.cfg, meter: &utilizationMeter{updatedAt: time.Now()}}
+	if h, ok := cfg.Handler.(bulkHandler); ok {
+		in.pool.bulk = h.TakesGroups()
 	}
 	if cfg.Serial {
-		in.credit = newCredit(sinkRecordsMax)
+		in.credit = newCreditPool(maxSinkWriteRecords)
 	}
 	if cfg.Gather != nil {
-		in.gather = newGatherIntake(in)
-		in.intake = in.gather
+		in.assembly = newAssemblyIntake(in)
+		in.intake = in.assembly
 	}
 	if cfg.Outlet != nil {
 		in.pool.meter = cfg.Outlet.meter
 	}
-	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.most()), cfg.Capacity)
+	in.pool.meter.handlers = min(cmp.Or(cfg.Procs, in.pool.maxLoops()), cfg.Capacity)
 	if !cfg.Serial {
-		in.share.fitCredit()
-		in.credit.total = in.credit.min
+		in.stealer.adjustMinCredit()
+		in.credit.total = in.credit.minTotal
 	}
-	in.work.L, in.more.L, in.cleared.L = &in.mu, &in.mu, &in.mu
+	in.workCond.L, in.dispatchCond.L, in.suspectsCond.L = &in.mu, &in.mu, &in.mu
 	if cfg.Outlet != nil {
 		cfg.Outlet.inlet.Store(in)
 	}
 	return in
 }
 
-// Run handles records until ctx is done; it returns when no handler runs any more.
+// Run handles records until ctx is done. It returns when all handlers have returned, except those that missed their
+// deadline.
 func (in *Inlet) Run(ctx context.Context) error {
 	stop := context.AfterFunc(ctx, func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
 		in.closed = true
-		in.work.Broadcast()
-		in.more.Broadcast()
-		in.cleared.Broadcast()
+		in.workCond.Broadcast()
+		in.dispatchCond.Broadcast()
+		in.suspectsCond.Broadcast()
 	})
 	defer stop()
 	in.mu.Lock()
-	in.share.ctx = context.WithValue(ctx, paceKey{}, in)
+	in.stealer.ctx = context.WithValue(ctx, inletContextKey{}, in)
 	for !in.closed {
-		in.oversee(in.share.ctx)
+		in.dispatchOnce(in.stealer.ctx)
 	}
 	in.mu.Unlock()
-	in.group.Wait()
-	in.dropStash()
+	in.wg.Wait()
+	in.releaseHeldBuffers()
 	return context.Cause(ctx)
 }
 
-// dropStash gives back the memory of what still waits in a closed inlet.
-func (in *Inlet) dropStash() {
+// releaseHeldBuffers releases the memory of the records that still wait in a closed inlet.
+func (in *Inlet) releaseHeldBuffers() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.gather != nil {
-		in.gather.dropAll() // links may still end or bring marks, and must find no record whose buffer is gone
+	if in.assembly != nil {
+		in.assembly.dropAll() // links may still close or bring marks, and must find no record without its buffer
 	}
-	if in.stash.close(); in.pool.stuck == 0 { // a handler that is stuck may still read its records
-		in.stash.freeDisk()
+	if in.held.close(); in.pool.stuck == 0 { // a stuck handler may still read its records
+		in.held.freeDisk()
 	}
 }
 
-// Serve accepts a link, unless a newer generation of it is there, and reads until ctx is done or the link ends. It closes
-// the link's conn.
+// Serve accepts an incoming link, unless a newer generation of it is known, and reads from it until ctx is done or the
+// link closes. It closes the link's connection.
 func (in *Inlet) Serve(ctx context.Context, l *Incoming, from topology.NodeID) error {
 	defer l.conn.Close()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	r := newReceiver(in, l, from, stop)
-	older, err := in.open(r)
+	older, err := in.addLink(r)
 	if err != nil {
 		return errors.Join(err, l.Refuse(wire.CodeRefused, err.Error()))
 	}
-	defer r.abandonWrite()
-	defer in.close(r)
+	defer r.abandonWriteIfEjected()
+	defer in.removeLink(r)
 	if older != nil {
 		older.fail(errors.New("a newer generation of the link is here"))
 	}
 	return r.run(ctx)
 }
 
-func (in *Inlet) open(r *Receiver) (older *Receiver, err error) {
+// addLink registers a new link. If that replaces an older generation, it returns the older link, which the caller must
+// close.
+func (in *Inlet) addLink(r *Receiver) (older *Receiver, err error) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	ours := linkGeneration{r.hello.Boot, r.hello.Generation}
-	newest, ok := in.fences.pass(r.key, ours, func(k linkKey) bool { return in.links[k] != nil })
+	gen := linkGeneration{r.hello.Boot, r.hello.Generation}
+	newest, ok := in.fences.tryAdvance(r.key, gen, func(k linkKey) bool { return in.links[k] != nil })
 	unfenced := in.cfg.Hooks.Has(BugUnfenced)
 	if !ok && !unfenced {
 		in.cfg.Hooks.Sometimes("an older generation of a link is refused")
-		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", ours.boot, ours.count, newest.boot, newest.count)
+		return nil, fmt.Errorf("generation %d.%d of the link is not above %d.%d", gen.boot, gen.count, newest.boot, newest.count)
 	}
 	if older = in.links[r.key]; unfenced {
 		older = nil
 	}
 	if older != nil {
 		in.cfg.Hooks.Sometimes("a newer generation replaces a link")
-		in.forget(older)
+		in.removeLinkLocked(older)
 	}
 	in.links[r.key] = r
-	r.limit = in.credit.open()
-	r.watch(EventAccept)
+	r.limit = in.credit.addLink()
+	r.traceEvent(EventAccept)
 	return older, nil
 }
 
-// forget takes a link out; the caller has mu. Its records that handlers have are handled, but nobody gets their acks.
-func (in *Inlet) forget(r *Receiver) {
-	if r.gone {
+// removeLinkLocked unregisters a link. Records of the link that are already in handlers are still processed, but their
+// acks go nowhere. The caller must hold in.mu.
+func (in *Inlet) removeLinkLocked(r *Receiver) {
+	if r.closed {
 		return
 	}
-	r.gone = true
-	in.cleared.Broadcast()
-	r.watch(EventEnd)
-	in.credit.close(r.taken, r.limit)
-	in.slots.drop(r)
-	r.cancel(ranges{{Hi: r.next}})
-	in.unqueue(r)
-	in.share.endLoans(r)
+	r.closed = true
+	in.suspectsCond.Broadcast()
+	r.traceEvent(EventEnd)
+	in.credit.removeLink(r.taken, r.limit)
+	in.keyed.dropLink(r)
+	r.setCancelled(rangeSet{{Hi: r.nextSeq}})
+	in.dropQueued(r)
+	in.stealer.cancelLinkTasks(r)
 	if in.links[r.key] == r {
 		delete(in.links, r.key)
 	}
-	in.sumStandings()
+	in.updateHealthStatus()
 }
 
-// unqueue drops the records of a link that no handler has taken; the caller has mu.
-func (in *Inlet) unqueue(r *Receiver) {
-	in.queue = slices.DeleteFunc(in.queue, func(bl *block) bool {
-		if bl.r == r {
-			bl.release(in.cfg.Budget)
+// dropQueued drops the records of a link that no handler has taken. The caller must hold in.mu.
+func (in *Inlet) dropQueued(r *Receiver) {
+	in.queue = slices.DeleteFunc(in.queue, func(rb *receivedBatch) bool {
+		if rb.receiver == r {
+			rb.release(in.cfg.Budget)
 		}
-		return bl.r == r
+		return rb.receiver == r
 	})
 }
 
-func (in *Inlet) close(r *Receiver) {
+func (in *Inlet) removeLink(r *Receiver) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.forget(r)
+	in.removeLinkLocked(r)
 }
 
-// enqueue gives a block to the handler loops; false when its link was forgotten.
-func (in *Inlet) enqueue(bl *block) bool {
-	if in.gather != nil {
-		in.stashBlock(bl)
+// enqueue adds a received batch to the queue of the handler loops. It reports false if the batch's link has been
+// removed.
+func (in *Inlet) enqueue(rb *receivedBatch) bool {
+	if in.assembly != nil {
+		in.holdReceived(rb)
 	}
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if bl.r.gone {
-		bl.release(in.cfg.Budget)
+	if rb.receiver.closed {
+		rb.release(in.cfg.Budget)
 		return false
 	}
-	bl.r.next += uint64(bl.left)
-	bl.r.ahead += cap(bl.c.buf)
-	bl.r.passed = passed{} // the State may know a newer claim by now
-	in.queue = append(in.queue, bl)
-	if in.linger.add(bl); in.linger.on {
+	rb.receiver.nextSeq += uint64(rb.remaining)
+	rb.receiver.bufferedBytes += cap(rb.buffer.data)
+	rb.receiver.claimCache = claimCache{} // the cluster may know a newer claim by now
+	in.queue = append(in.queue, rb)
+	if in.linger.addQueued(rb); in.linger.active {
 		return true
 	}
 	if in.pool.idle > 0 {
-		in.work.Signal()
+		in.workCond.Signal()
 	}
-	if !in.overseen {
-		in.more.Signal()
+	if !in.dispatcherPolling {
+		in.dispatchCond.Signal()
 	}
 	return true
 }
 
-// Fed reports whether a node other than self has a link to the role. The links of a paused role do not count once its
-// handlers are done: other nodes get what they bring.
+// Fed reports whether a node other than self has a link to the role. The links of a paused role stop counting once its
+// handlers are idle, because their records will go to other nodes.
 func (in *Inlet) Fed(self topology.NodeID) bool {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if in.paused && in.pool.busy == 0 {
+	if in.paused && in.pool.busyRecords == 0 {
 		return false
 	}
 	for key := range in.links {
@@ -340,26 +360,27 @@ func (in *Inlet) Fed(self topology.NodeID) bool {
 	return false
 }
 
-// Pause stops the handler loops from taking records, or lets them go on. They finish what they have, and the links fill
-// until the senders wait.
+// Pause stops the handler loops from taking records, or lets them resume. Paused loops finish their current batches,
+// and the links then fill up until the senders block.
 func (in *Inlet) Pause(on bool) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.paused = on
-	in.more.Signal() // it wakes who handles
+	in.dispatchCond.Signal() // Run wakes the handler loops
 }
 
-// lowWater notes a low-water mark, and passes it on when it is new.
-func (in *Inlet) lowWater(m wire.LowWater) {
+// handleLowWater records a low-water mark, the sequence number below which all records of a source are acked. It
+// forwards the mark if it is new.
+func (in *Inlet) handleLowWater(m wire.LowWater) {
 	in.mu.Lock()
-	var fresh bool
-	if in.gather != nil {
-		fresh = in.gather.noteMark(m, time.Now())
+	var advanced bool
+	if in.assembly != nil {
+		advanced = in.assembly.recordLowWater(m, time.Now())
 	} else {
-		fresh = in.lowWaters.note(m)
+		advanced = in.marks.record(m)
 	}
 	in.mu.Unlock()
-	if !fresh {
+	if !advanced {
 		return
 	}
 	if in.cfg.OnLowWater != nil {
@@ -370,44 +391,44 @@ func (in *Inlet) lowWater(m wire.LowWater) {
 	}
 }
 
-// Times returns how long the role's handlers have worked, waited and rested.
+// Times returns how long the role's handlers have been busy, blocked and idle.
 func (in *Inlet) Times() Times {
-	t := in.pool.meter.now()
-	t.Paced = in.rested() * time.Duration(t.Handlers)
+	t := in.pool.meter.snapshot()
+	t.Paced = in.throttledTime() * time.Duration(t.Handlers)
 	return t
 }
 
-// InletStats is what an inlet counts.
+// InletStats holds the counters and the current state of an inlet.
 type InletStats struct {
-	Handled     uint64 // records
-	Bytes       uint64 // that handlers got
-	Dead        uint64 // letters made
-	DeadWaiting int    // letters that have no place yet
-	Stuck       int    // handlers that made no progress for too long and have not returned
-	Hangs       bool   // Stuck is as many handlers as the role may have: it takes few records, or none
-	Waits       string // why records are tried again later; "" where none is
-	Rests       bool   // records wait for the rate
+	Handled     uint64 // records handled
+	Bytes       uint64 // total size of the records that handlers received
+	Dead        uint64 // dead letters written
+	DeadWaiting int    // dead letters that are still being written
+	Stuck       int    // handlers that missed their deadline and have not returned
+	Hangs       bool   // Stuck has reached the limit on handlers, so few or no records are taken
+	Waits       string // why records are waiting for a retry; "" if none is
+	Rests       bool   // records are waiting for the rate limit
 
-	Hung time.Duration // how long the sink's present write has lasted, from a second on
+	Hung time.Duration // duration of the sink's current write; 0 during its first second
 }
 
-// Stats returns the counts.
+// Stats returns the inlet's current statistics.
 func (in *Inlet) Stats() InletStats {
-	v, _ := in.health()
+	stats, _ := in.healthStats()
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	return InletStats{
-		Handled: in.pool.handled + in.cost.replayed, Dead: in.letters.made.Load(), DeadWaiting: len(in.letters.waiting),
-		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.most(), Bytes: in.pool.bytes, Hung: v.Hung,
-		Waits: cmp.Or(in.waits.text(), in.slots.backsOff()), Rests: in.rate.rests && len(in.queue) > 0,
+		Handled: in.pool.handled + in.cost.replayedRecords, Dead: in.deadLetters.written.Load(), DeadWaiting: len(in.deadLetters.sem),
+		Stuck: in.pool.stuck, Hangs: in.pool.stuck >= in.pool.maxLoops(), Bytes: in.pool.bytes, Hung: stats.Hung,
+		Waits: cmp.Or(in.retryStatus.currentReason(), in.keyed.backoffReason()), Rests: in.rate.throttled && len(in.queue) > 0,
 	}
 }
 
-// afterFunc is time.AfterFunc for a function that needs the inlet's mu.
+// afterFunc is like time.AfterFunc, but runs the function with Inlet.mu held.
 type afterFunc func(time.Duration, func()) *time.Timer
 
-// after is the inlet's afterFunc. f must not block.
-func (in *Inlet) after(d time.Duration, f func()) *time.Timer {
+// afterFuncLocked is the inlet's afterFunc. f must not block.
+func (in *Inlet) afterFuncLocked(d time.Duration, f func()) *time.Timer {
 	return time.AfterFunc(d, func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()

@@ -17,25 +17,25 @@ import (
 	"weir/topology"
 )
 
-// trickle is a Reader of n records, one every so often.
-type trickle struct {
-	n, at int
-	every time.Duration
+// trickleReader is a Reader of n records at a fixed interval.
+type trickleReader struct {
+	n, at    int
+	interval time.Duration
 }
 
-func (r *trickle) Next(context.Context) (Out, Position, error) {
+func (r *trickleReader) Next(context.Context) (Out, Position, error) {
 	if r.at == r.n {
 		return Out{}, nil, io.EOF
 	}
-	time.Sleep(r.every)
+	time.Sleep(r.interval)
 	r.at++
 	return Out{Body: fmt.Append(nil, r.at)}, nil, nil
 }
 
-func (r *trickle) Done(Position, error) {}
-func (r *trickle) Close() error         { return nil }
+func (r *trickleReader) Done(Position, error) {}
+func (r *trickleReader) Close() error         { return nil }
 
-// hang waits for release or the end of the run.
+// hang blocks until release is closed or ctx is done.
 func hang(ctx context.Context, release <-chan struct{}) {
 	select {
 	case <-release:
@@ -43,11 +43,11 @@ func hang(ctx context.Context, release <-chan struct{}) {
 	}
 }
 
-// The outputs of a role with one handler loop left in another order than its inputs came.
+// A role with one handler loop must emit its outputs in the order of its inputs.
 func TestOneLoopKeepsOrder(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n = 3000
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap, work := r.outlet("tap", b, "", "work"), r.outlet("work", b, "", "sink")
 		in := r.inlet(InletConfig{Role: "work", Outlet: work, Budget: b, HandlerLoops: 1,
@@ -63,7 +63,7 @@ func TestOneLoopKeepsOrder(t *testing.T) {
 			})})
 		r.link(tap, "tap", "work", in, "n1")
 		r.link(work, "work", "sink", out, "n2")
-		_, done := r.source(tap, b, &numbers{n: n})
+		_, done := r.source(tap, b, &numberedReader{n: n})
 		<-done
 		r.stop()
 		if len(got) != n || !slices.IsSorted(got) {
@@ -72,10 +72,10 @@ func TestOneLoopKeepsOrder(t *testing.T) {
 	})
 }
 
-// Where records usually take microseconds, one that took long held up all that came after it.
-func TestSlowRecordHoldsUpNobody(t *testing.T) {
+// If records usually take microseconds, a single slow record must not block all later ones.
+func TestSlowRecordDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
 		release := make(chan struct{})
@@ -89,7 +89,7 @@ func TestSlowRecordHoldsUpNobody(t *testing.T) {
 			return nil
 		})})
 		r.link(tap, "tap", "sink", in, "n1")
-		_, done := r.source(tap, b, &trickle{n: 3000, every: 5 * time.Millisecond})
+		_, done := r.source(tap, b, &trickleReader{n: 3000, interval: 5 * time.Millisecond})
 		time.Sleep(time.Minute)
 		if n := handled.Load(); n < 2999 {
 			t.Errorf("one record of a capacity of 50 takes long: %d of 3000 were handled in a minute", n)
@@ -100,11 +100,11 @@ func TestSlowRecordHoldsUpNobody(t *testing.T) {
 	})
 }
 
-// A first batch that spent its credit and could not be decoded made the inlet divide by zero.
-func TestBrokenFirstBatch(t *testing.T) {
+// A first batch that uses up its credit and cannot be decoded must not make the inlet divide by zero.
+func TestCorruptFirstBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
-		in := r.inlet(InletConfig{Role: "sink", Handler: drop, Capacity: 4})
+		r := newTestRig(t)
+		in := r.inlet(InletConfig{Role: "sink", Handler: discardHandler, Capacity: 4})
 		ours, theirs := net.Pipe()
 		ended := make(chan error, 1)
 		r.group.Go(func() {
@@ -118,11 +118,11 @@ func TestBrokenFirstBatch(t *testing.T) {
 		_, _ = theirs.Write(hello.Append(nil))
 		_, _, _ = readFrame(bufio.NewReader(theirs), nil, 0)
 		r.group.Go(func() { _, _ = io.Copy(io.Discard, theirs) })
-		c := &chunk{buf: make([]byte, wire.BatchPrefix)}
-		c.append(0, &wire.Record{Seq: 1, Attempt: 1, Body: []byte("xyz")})
-		c.finish(true)
-		c.buf[wire.BatchPrefix] = 0xff // it has less than these flags announce
-		_, _ = theirs.Write(c.buf)
+		c := &batchBuffer{data: make([]byte, wire.BatchPrefix)}
+		c.appendRecord(0, &wire.Record{Seq: 1, Attempt: 1, Body: []byte("xyz")})
+		c.finishFrame(true)
+		c.data[wire.BatchPrefix] = 0xff // announce more fields than the record has
+		_, _ = theirs.Write(c.data)
 		if err := <-ended; !errors.Is(err, wire.ErrShort) {
 			t.Errorf("the link ended with %v", err)
 		}
@@ -131,19 +131,19 @@ func TestBrokenFirstBatch(t *testing.T) {
 	})
 }
 
-// roomy is a connection that takes some megabytes before its reader reads, as a stream does.
-type roomy struct {
+// bufferedConn is a connection that accepts several megabytes before the other end reads, as a QUIC stream does.
+type bufferedConn struct {
 	net.Conn
-	kept chan []byte
+	frames chan []byte
 }
 
-// newRoomy is the end of c that is written to; run carries what it took until ctx is done.
-func newRoomy(ctx context.Context, c net.Conn) (r *roomy, run func()) {
-	r = &roomy{c, make(chan []byte, 4096)} // frames
+// newBufferedConn wraps the writing end c. run forwards the buffered writes until ctx is done.
+func newBufferedConn(ctx context.Context, c net.Conn) (r *bufferedConn, run func()) {
+	r = &bufferedConn{c, make(chan []byte, 4096)} // capacity in frames
 	return r, func() {
 		for {
 			select {
-			case p := <-r.kept:
+			case p := <-r.frames:
 				if _, err := r.Conn.Write(p); err != nil {
 					return
 				}
@@ -154,34 +154,34 @@ func newRoomy(ctx context.Context, c net.Conn) (r *roomy, run func()) {
 	}
 }
 
-func (r *roomy) Write(p []byte) (int, error) {
-	r.kept <- slices.Clone(p)
+func (r *bufferedConn) Write(p []byte) (int, error) {
+	r.frames <- slices.Clone(p)
 	return len(p), nil
 }
 
-// slowSink takes 0.1 s for a Write.
+// slowSink takes 0.1 s for each Write.
 type slowSink struct {
-	*memory
+	*memorySink
 	writes int
 }
 
 func (s *slowSink) Write(ctx context.Context, rs []Record, seen Seen) error {
 	s.writes++
 	time.Sleep(100 * time.Millisecond)
-	return s.memory.Write(ctx, rs, seen)
+	return s.memorySink.Write(ctx, rs, seen)
 }
 
-// What came during one Write of a sink was given to it in as many Writes as there were batches on
-// the wire, of a record or a few each where they come steadily.
-func TestSinkGathers(t *testing.T) {
+// Everything that arrives during one Write of a sink must go into the next Write. A steady flow arrives in batches of a
+// few records, which must not each get a Write of their own.
+func TestSinkCoalescesBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t)
+		r := newTestRig(t)
 		b := NewBudget(0)
 		tap := r.outlet("tap", b, "", "sink")
-		s := &slowSink{memory: newMemory()}
+		s := &slowSink{memorySink: newMemorySink()}
 		in, _ := r.sink("sink", s)
 		near, far := net.Pipe()
-		wide, carry := newRoomy(r.ctx, near)
+		wide, carry := newBufferedConn(r.ctx, near)
 		r.group.Go(carry)
 		link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "sink"}, From: "n0", To: "n1"}
 		h := Hello{Link: link, Boot: 1, Generation: 1}
@@ -192,7 +192,7 @@ func TestSinkGathers(t *testing.T) {
 			}
 		})
 		const n = 1000
-		_, done := r.source(tap, b, &trickle{n: n, every: time.Millisecond})
+		_, done := r.source(tap, b, &trickleReader{n: n, interval: time.Millisecond})
 		if err := <-done; err != nil {
 			t.Fatal(err)
 		}

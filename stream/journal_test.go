@@ -18,44 +18,44 @@ import (
 	"weir/stream/wire"
 )
 
-// mapJournal is a Journal in memory.
+// mapJournal is an in-memory output journal.
 type mapJournal struct {
-	mu     sync.Mutex
-	pieces map[responsecache.Record][]responsecache.Piece
-	finds  int
-	takes  time.Duration // for each lookup
+	mu         sync.Mutex
+	chunks     map[responsecache.Record][]responsecache.Piece
+	lookups    int
+	lookupTime time.Duration
 }
 
 func newMapJournal() *mapJournal {
-	return &mapJournal{pieces: make(map[responsecache.Record][]responsecache.Piece)}
+	return &mapJournal{chunks: make(map[responsecache.Record][]responsecache.Piece)}
 }
 
 func (j *mapJournal) Find(_ context.Context, r responsecache.Record) []responsecache.Piece {
-	time.Sleep(j.takes)
+	time.Sleep(j.lookupTime)
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.finds++
-	return slices.SortedFunc(slices.Values(j.pieces[r]), func(a, b responsecache.Piece) int { return a.First - b.First })
+	j.lookups++
+	return slices.SortedFunc(slices.Values(j.chunks[r]), func(a, b responsecache.Piece) int { return a.First - b.First })
 }
 
 func (j *mapJournal) Add(r responsecache.Record, p responsecache.Piece) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	j.pieces[r] = append(j.pieces[r], p)
+	j.chunks[r] = append(j.chunks[r], p)
 }
 
 func (*mapJournal) Flush(context.Context) error { return nil }
 
-// paid is a role whose answers always differ, in a run that has a source with a claim.
-type paid struct {
-	journal *mapJournal
-	takes   time.Duration
-	cfg     InletConfig
-	rate    Rate
-	fails   func(Record) bool
-	calls   atomic.Int64
+// expensiveRole is a role whose outputs differ on every call, in a run whose source has a claim.
+type expensiveRole struct {
+	journal  *mapJournal
+	callTime time.Duration
+	cfg      InletConfig
+	rate     Rate
+	fails    func(Record) bool
+	calls    atomic.Int64
 
-	*rig
+	*testRig
 	in   *Inlet
 	done chan error
 
@@ -64,10 +64,10 @@ type paid struct {
 	stalled chan struct{}
 }
 
-func (p *paid) call(ctx context.Context, r Record, e Emitter) error {
-	n := p.calls.Add(1)
-	time.Sleep(p.takes)
-	if p.fails != nil && p.fails(r) {
+func (jr *expensiveRole) call(ctx context.Context, r Record, e Emitter) error {
+	n := jr.calls.Add(1)
+	time.Sleep(jr.callTime)
+	if jr.fails != nil && jr.fails(r) {
 		return Retry(time.Hour, errors.New("later"))
 	}
 	for _, mark := range []string{"a", "b", "c"} {
@@ -79,65 +79,65 @@ func (p *paid) call(ctx context.Context, r Record, e Emitter) error {
 	return nil
 }
 
-// start begins a run.
-func (p *paid) start(t *testing.T, reader Reader) {
-	p.rig, p.written, p.done = newRig(t), make(map[ID]Out), make(chan error, 1)
+// start starts a run.
+func (jr *expensiveRole) start(t *testing.T, reader Reader) {
+	jr.testRig, jr.written, jr.done = newTestRig(t), make(map[ID]Out), make(chan error, 1)
 	b := NewBudget(0)
-	tap, mid := p.outlet("tap", b, "", "map"), p.outlet("map", b, "", "sink")
-	cfg := p.cfg
+	tap, mid := jr.outlet("tap", b, "", "map"), jr.outlet("map", b, "", "sink")
+	cfg := jr.cfg
 	cfg.Role, cfg.Outlet, cfg.Budget = "map", mid, b
 	if cfg.Handler == nil {
-		cfg.Handler = Each(p.call)
+		cfg.Handler = Each(jr.call)
 	}
-	p.in = p.inlet(cfg)
-	p.in.WatchCalls(p.journal, false)
-	p.in.SetRate(p.rate)
-	sink := p.inlet(InletConfig{Role: "sink", Capacity: 1, Handler: Each(func(ctx context.Context, r Record, _ Emitter) error {
-		if p.stalled != nil {
+	jr.in = jr.inlet(cfg)
+	jr.in.WatchCalls(jr.journal, false)
+	jr.in.SetRate(jr.rate)
+	sink := jr.inlet(InletConfig{Role: "sink", Capacity: 1, Handler: Each(func(ctx context.Context, r Record, _ Emitter) error {
+		if jr.stalled != nil {
 			<-ctx.Done()
 		}
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		p.written[r.ID] = Out{Body: slices.Clone(r.Body), Key: slices.Clone(r.Key), Header: maps.Clone(r.Header)}
+		jr.mu.Lock()
+		defer jr.mu.Unlock()
+		jr.written[r.ID] = Out{Body: slices.Clone(r.Body), Key: slices.Clone(r.Key), Header: maps.Clone(r.Header)}
 		return nil
 	})})
-	p.link(mid, "map", "sink", sink, "n2")
-	p.link(tap, "tap", "map", p.in, "n1")
+	jr.link(mid, "map", "sink", sink, "n2")
+	jr.link(tap, "tap", "map", jr.in, "n1")
 	s := NewSource(SourceConfig{ID: 1, Gen: 1, Claim: 1, Partition: "test", Reader: reader, Outlet: tap, Budget: b})
-	p.group.Go(func() { p.done <- s.Run(p.ctx, p.ctx) })
+	jr.group.Go(func() { jr.done <- s.Run(jr.ctx, jr.ctx) })
 }
 
-// finish waits for the end of the run, and returns what the sink got.
-func (p *paid) finish(t *testing.T) map[ID]Out {
+// finish waits for the end of the run, and returns the records that the sink received.
+func (jr *expensiveRole) finish(t *testing.T) map[ID]Out {
 	t.Helper()
-	if err := <-p.done; err != nil {
+	if err := <-jr.done; err != nil {
 		t.Fatal(err)
 	}
-	p.stop()
-	return p.written
+	jr.stop()
+	return jr.written
 }
 
 func TestJournalReplaysOutputs(t *testing.T) {
 	tier.Slow(t)
-	for name, p := range map[string]*paid{
-		"slow":       {takes: 20 * time.Millisecond, cfg: InletConfig{Capacity: 4}},
-		"in batches": {takes: 2 * time.Millisecond, cfg: InletConfig{HandlerLoops: 1}},
+	for name, jr := range map[string]*expensiveRole{
+		"slow":       {callTime: 20 * time.Millisecond, cfg: InletConfig{Capacity: 4}},
+		"in batches": {callTime: 2 * time.Millisecond, cfg: InletConfig{HandlerLoops: 1}},
 		"rate":       {rate: Rate{PerSecond: 5}},
-		"deadline":   {takes: time.Second, cfg: InletConfig{Deadline: time.Minute}},
+		"deadline":   {callTime: time.Second, cfg: InletConfig{Deadline: time.Minute}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				const n = 6000 // It is more than the measure remembers.
-				p.journal = newMapJournal()
-				p.start(t, &numbers{n: n})
-				first := p.finish(t)
-				maps.DeleteFunc(p.journal.pieces, func(r responsecache.Record, _ []responsecache.Piece) bool { return r.Seq%1000 == 7 })
+				const n = 6000 // more than costWindowLines
+				jr.journal = newMapJournal()
+				jr.start(t, &numberedReader{n: n})
+				first := jr.finish(t)
+				maps.DeleteFunc(jr.journal.chunks, func(r responsecache.Record, _ []responsecache.Piece) bool { return r.Seq%1000 == 7 })
 
 				began := time.Now()
-				p.start(t, &numbers{n: n})
-				second := p.finish(t)
-				if again := p.calls.Load() - n; again != 6 || p.in.Recalled() != n-6 || time.Since(began) > 10*time.Second {
-					t.Errorf("got %d calls and %d hits in %v, want 6 calls and no wait for the rest", again, p.in.Recalled(), time.Since(began))
+				jr.start(t, &numberedReader{n: n})
+				second := jr.finish(t)
+				if again := jr.calls.Load() - n; again != 6 || jr.in.Recalled() != n-6 || time.Since(began) > 10*time.Second {
+					t.Errorf("got %d calls and %d hits in %v, want 6 calls and no wait for the rest", again, jr.in.Recalled(), time.Since(began))
 				}
 				for id, o := range first {
 					if id.Seq%1000 != 7 && !reflect.DeepEqual(second[id], o) {
@@ -149,57 +149,58 @@ func TestJournalReplaysOutputs(t *testing.T) {
 	}
 }
 
-func TestJournalSparesCheapRole(t *testing.T) {
+func TestCheapRoleSkipsJournal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &paid{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, takes: 10 * time.Microsecond}
-		p.start(t, &numbers{n: 1000})
+		jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, callTime: 10 * time.Microsecond}
+		jr.start(t, &numberedReader{n: 1000})
 		time.Sleep(time.Millisecond)
-		p.in.Halt(HaltHolding)
-		if written := p.finish(t); len(written) != 3000 || p.journal.finds > 1 {
-			t.Errorf("got %d outputs and %d lookups, want 3000 in spite of the halt, and 1", len(written), p.journal.finds)
+		jr.in.Halt(HaltHolding)
+		if written := jr.finish(t); len(written) != 3000 || jr.journal.lookups > 1 {
+			t.Errorf("got %d outputs and %d lookups, want 3000 in spite of the halt, and 1", len(written), jr.journal.lookups)
 		}
 	})
 }
 
-// On a busy cluster a lookup may take longer than the call that it can save.
+// On a busy cluster, a journal lookup may take longer than the call that it would save.
 func TestSlowJournalServesOnlySlowerCalls(t *testing.T) {
 	for takes, all := range map[time.Duration]bool{10 * time.Microsecond: false, 2 * time.Millisecond: false, 20 * time.Millisecond: true} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &paid{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, takes: takes}
-			p.journal.takes = 50 * time.Millisecond
-			p.start(t, &numbers{n: 1000})
-			if p.finish(t); all && p.journal.finds != 1000 || !all && p.journal.finds > 100 {
-				t.Errorf("1000 calls of %v have %d lookups", takes, p.journal.finds)
+			jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{Capacity: 1}, callTime: takes}
+			jr.journal.lookupTime = 50 * time.Millisecond
+			jr.start(t, &numberedReader{n: 1000})
+			if jr.finish(t); all && jr.journal.lookups != 1000 || !all && jr.journal.lookups > 100 {
+				t.Errorf("1000 calls of %v have %d lookups", takes, jr.journal.lookups)
 			}
 		})
 	}
 }
 
-// The calls in flight finish, also where nothing downstream takes their outputs. One that has failed is made again.
+// During a halt, the calls in flight finish even if nothing downstream takes their outputs. Only a call that has failed
+// is made again.
 func TestHaltRepeatsNoCall(t *testing.T) {
 	for _, how := range []Halt{HaltHolding, HaltReturning} {
 		for _, stalled := range []chan struct{}{nil, make(chan struct{})} {
 			synctest.Test(t, func(t *testing.T) {
-				p := &paid{journal: newMapJournal(), takes: time.Second, cfg: InletConfig{Capacity: 4}, stalled: stalled}
-				p.fails = func(r Record) bool { return r.ID.Seq == 0 }
-				p.start(t, &numbers{n: 100})
+				jr := &expensiveRole{journal: newMapJournal(), callTime: time.Second, cfg: InletConfig{Capacity: 4}, stalled: stalled}
+				jr.fails = func(r Record) bool { return r.ID.Seq == 0 }
+				jr.start(t, &numberedReader{n: 100})
 				time.Sleep(2500 * time.Millisecond)
-				p.in.Halt(how)
-				calls := p.calls.Load()
-				if st := p.in.HaltStatus(p.ctx); !st.Works || st.Halt != how {
+				jr.in.Halt(how)
+				calls := jr.calls.Load()
+				if st := jr.in.HaltStatus(jr.ctx); !st.Works || st.Halt != how {
 					t.Errorf("got %+v while calls are in flight", st)
 				}
-				time.Sleep(time.Second + haltedEmitMax)
+				time.Sleep(time.Second + haltedEmitTimeout)
 				synctest.Wait()
-				if st := p.in.HaltStatus(p.ctx); st.Works || p.calls.Load() != calls {
-					t.Errorf("got %+v and %d more calls after the halt", st, p.calls.Load()-calls)
+				if st := jr.in.HaltStatus(jr.ctx); st.Works || jr.calls.Load() != calls {
+					t.Errorf("got %+v and %d more calls after the halt", st, jr.calls.Load()-calls)
 				}
-				p.stop()
+				jr.stop()
 
-				p.fails, p.stalled = nil, nil
-				p.start(t, &numbers{n: 100})
-				if written := p.finish(t); len(written) != 300 || p.calls.Load() != 101 {
-					t.Errorf("got %d outputs of %d calls, want 300 of 101", len(written), p.calls.Load())
+				jr.fails, jr.stalled = nil, nil
+				jr.start(t, &numberedReader{n: 100})
+				if written := jr.finish(t); len(written) != 300 || jr.calls.Load() != 101 {
+					t.Errorf("got %d outputs of %d calls, want 300 of 101", len(written), jr.calls.Load())
 				}
 			})
 		}
@@ -208,43 +209,43 @@ func TestHaltRepeatsNoCall(t *testing.T) {
 
 func FuzzDecodeOutputs(f *testing.F) {
 	f.Add(encodeOutputs(nil))
-	f.Add(encodeOutputs([]wire.Record{outputOf(&Out{Port: "p", Body: []byte("b"), Header: map[string]string{"h": "v"}}, trail(nil).note([]byte("n")))}))
+	f.Add(encodeOutputs([]wire.Record{cloneOutput(&Out{Port: "p", Body: []byte("b"), Header: map[string]string{"h": "v"}}, sequencePath(nil).appendAnnotation([]byte("n")))}))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		outputs, ok := decodeOutputs(data)
 		for i := 0; ok && i < len(outputs); i++ {
-			outOf(&outputs[i])
+			unpackOutput(&outputs[i])
 		}
 	})
 }
 
-// A block of slow lines stops between two of them, and goes on there.
+// A halt stops a block of slow lines between two lines, and the next run resumes there.
 func TestHaltWithinBlock(t *testing.T) {
 	for _, loops := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &paid{journal: newMapJournal(), cfg: InletConfig{HandlerLoops: loops, Sharing: Sharing{Lines: true}}}
-			p.cfg.Handler = Each(func(ctx context.Context, r Record, e Emitter) error {
-				p.calls.Add(int64(r.lines()))
-				time.Sleep(time.Duration(r.lines()) * time.Second)
+			jr := &expensiveRole{journal: newMapJournal(), cfg: InletConfig{HandlerLoops: loops, Sharing: Sharing{Lines: true}}}
+			jr.cfg.Handler = Each(func(ctx context.Context, r Record, e Emitter) error {
+				jr.calls.Add(int64(r.lineCount()))
+				time.Sleep(time.Duration(r.lineCount()) * time.Second)
 				return e.Emit(ctx, r.Out)
 			})
-			p.start(t, &blocks{numbers{n: 4}})
+			jr.start(t, &blockReader{numberedReader{n: 4}})
 			time.Sleep(2500 * time.Millisecond)
-			p.in.Halt(HaltHolding)
-			calls := p.calls.Load()
+			jr.in.Halt(HaltHolding)
+			calls := jr.calls.Load()
 			time.Sleep(time.Second)
-			if st := p.in.HaltStatus(p.ctx); st.Works || p.calls.Load() != calls {
-				t.Errorf("got %+v and %d more calls after the halt", st, p.calls.Load()-calls)
+			if st := jr.in.HaltStatus(jr.ctx); st.Works || jr.calls.Load() != calls {
+				t.Errorf("got %+v and %d more calls after the halt", st, jr.calls.Load()-calls)
 			}
-			p.stop()
+			jr.stop()
 
-			p.start(t, &blocks{numbers{n: 4}})
-			for id, o := range p.finish(t) {
+			jr.start(t, &blockReader{numberedReader{n: 4}})
+			for id, o := range jr.finish(t) {
 				if want := fmt.Sprintf("%d\na\nb\nc\nd", id.Seq+1); string(o.Body) != want {
 					t.Errorf("got %q, want %q", o.Body, want)
 				}
 			}
-			if len(p.written) != 4 || p.calls.Load() != 20 {
-				t.Errorf("got %d blocks of %d calls, want 4 of 20", len(p.written), p.calls.Load())
+			if len(jr.written) != 4 || jr.calls.Load() != 20 {
+				t.Errorf("got %d blocks of %d calls, want 4 of 20", len(jr.written), jr.calls.Load())
 			}
 		})
 	}

@@ -3,7 +3,6 @@ package stream
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -16,110 +15,120 @@ import (
 	"weir/topology"
 )
 
-// OutletConfig configures an Outlet. Pipeline, Role, Edges and Budget are needed.
+// OutletConfig configures an Outlet. Pipeline, Role, Edges and Budget are required.
 type OutletConfig struct {
 	Pipeline string
 	Role     string
-	Edges    []topology.Edge // those that start at Role
+	Edges    []topology.Edge // the edges that start at Role
 	Send     topology.Send
 	Budget   *Budget
-	// Twin is the role whose name goes into the IDs of outputs; "" = Role. Twin branches of a split share one.
+	// Twin is the role name that goes into the IDs of outputs. "" means Role. Equivalent branches of a split use the
+	// same name, so that their outputs have the same IDs.
 	Twin string
-	// Share is how many bytes of the budget this outlet may pin at most, 0 = all. A tap gets a part, so that the roles
-	// behind it on the same node always have memory.
+	// Share is the maximum number of bytes of the budget that this outlet may use. 0 means all of it. A tap gets only a
+	// fraction, so that downstream roles on the same node always have memory.
 	Share     int64
-	RecordMax int // bytes of a body; 0 = RecordBytesMax
-	// BlockMax is the most bytes of a tap's blocks, where these may be above RecordMax. Then only Share bounds the bytes of a window,
-	// since each worker needs a block.
+	RecordMax int // maximum body size in bytes; 0 means RecordBytesMax
+	// BlockMax is the maximum size in bytes of a tap's blocks, if they may exceed RecordMax. If it is set, only Share
+	// limits the bytes in a send window, because every worker needs a block.
 	BlockMax int
-	// Awaited says that a client waits for the ack of each record of a tap. So no sink that buffers holds them back.
+	// Awaited declares that a client waits for the ack of each record of this tap, so a [BufferedSink] must not delay
+	// the acks.
 	Awaited bool
-	// Fail is called once, with the reason why the run must stop: a record failed too often, or a role can never work. It
-	// must not block.
+	// Fail is called once, with the reason, when the run must stop because a record has failed too often or a role can
+	// never work. It must not block.
 	Fail func(reason string, exitCode int)
-	// Stamp returns the headers of what a handler made of a record since began; nil: those that the handler gave it.
-	Stamp func(of *Record, header map[string]string, began time.Time) map[string]string
-	// Slack is how much longer than usual to wait for an ACK, since this process runs late; nil: 0.
+	// Stamp returns the headers for an output, given its input, the headers that the handler set, and the time at which
+	// the handler was called. If Stamp is nil, the handler's headers are used unchanged.
+	Stamp func(input *Record, header map[string]string, startedAt time.Time) map[string]string
+	// Slack returns how much longer than usual to wait for an ACK frame, because this process is being scheduled late.
+	// nil means 0.
 	Slack func() time.Duration
-	Hooks *Hooks // nil but in the simulator
+	Hooks *Hooks // nil except in the simulator
 
-	dropAcks bool // test hook: records are done with once written, as if nobody acked
+	dropAcks bool // test hook: release records once written, without waiting for acks
 
-	// NoLowWater keeps low-water marks from going downstream. It is for a source that skips records which a later one will send.
+	// NoLowWater keeps low-water marks from being sent downstream. It is meant for a source that skips records which a
+	// later source will send.
 	NoLowWater bool
-	// Pieces is set for a source that replays forks. It returns what to send for the record that was read last, and must not block.
+	// Pieces is set for a source that replays failed forks. It returns the dead letters and stored parts to send in
+	// place of the record that was read last. It must not block.
 	Pieces func() []Letter
 
-	// OnHealth is told of each change in what is known against a node downstream. It runs under a lock, and must not block.
+	// OnHealth is called whenever a health finding about a downstream node changes. It runs with a lock held, and must
+	// not block.
 	OnHealth func(topology.Edge, health.Finding)
 }
 
-// Outlet hands on the records of one role on one node. It picks a link for each record, and keeps the record until the nodes
-// behind that link have acked it. Its methods may be called concurrently.
+// Outlet is the sending side of one role on one node. It selects a link for each output, and retains the output until
+// the downstream node has acked it, so that it can be redelivered if the link closes.
+//
+// An outlet has an outboundEdge for each edge of the graph that starts at its role, and each edge has a Sender for each
+// downstream node. Its methods may be called concurrently.
 type Outlet struct {
-	cfg   OutletConfig
-	path  uint64 // hash of the role, for the paths of its outputs
-	meter *meter // of the role
-	stash stash  // the chunks that are spilled
+	cfg      OutletConfig
+	roleHash uint64            // goes into the ID paths of the role's outputs
+	meter    *utilizationMeter // shared with the role's inlet
+	held     heldBuffers       // the outlet's buffers that are spilled to disk
 
-	ports atomic.Pointer[[]string] // of open edges, for check
-	ways  atomic.Pointer[ways]
-	trip  atomic.Int64          // as measure found it
-	inlet atomic.Pointer[Inlet] // of the same role; nil at a tap
+	ports      atomic.Pointer[[]string] // ports of the open edges, for checkOutput
+	edgeGroups atomic.Pointer[edgeGroupSummary]
+	maxRTT     atomic.Int64          // longest round-trip time to a sink; see updateDownstreamRTT
+	inlet      atomic.Pointer[Inlet] // inlet of the same role; nil for a tap
 
-	mu      sync.Mutex
-	send    topology.Send
-	edges   []*outEdge      // with closed ones
-	open    []*outEdge      // in the order of the graph
-	lossy   lossyEdges      // the open ones that are lossy
-	trailed trailedEdges    // sends where roles downstream gather
-	waiters []chan struct{} // emitters without credit
-	pinned  int64           // bytes, by all senders and unassigned records
-	alarm   alarm           // calls ring
-	known   lowWaters       // what receivers knew of sources
+	mu         sync.Mutex
+	sendMode   topology.Send
+	edges      []*outboundEdge // including closed edges
+	openEdges  []*outboundEdge // in the order of the graph
+	lossy      lossyEdges      // the open edges that are lossy
+	sequenced  sequencedEdges  // sends outputs if a merge or an ordered role is downstream
+	waiters    []chan struct{} // signal channels of blocked emitters
+	pinned     int64           // bytes used by all senders and unassigned records
+	timer      outletTimer     // calls onTimer
+	knownMarks lowWaterMarks   // low-water marks that receivers reported in their handshakes
 
-	highWaters highWaters // has its own lock
-	routes     map[topology.Edge]topology.Route
-	wanted     map[topology.Edge]int // links that are open, or being opened
-	demand     demand
-	failed     bool // the run must stop: what was nacked stays here
-	closed     bool // un-acked records are forgotten
+	highWaters  highWaters // has its own lock
+	routes      map[topology.Edge]topology.Route
+	wantedLinks map[topology.Edge]int // number of links that are open or being opened
+	sources     sourceCounts
+	failed      bool // the run must stop, so nacked records are not resent
+	closed      bool // Close has discarded the unacked records
 
-	lacksMemory bool // at the last wait of an emitter
+	lowOnMemory bool // memory was exhausted when an emitter last blocked
 }
 
-// NewOutlet makes an outlet without links.
+// NewOutlet returns an outlet without links.
 func NewOutlet(cfg OutletConfig) *Outlet {
 	cfg.RecordMax = cmp.Or(cfg.RecordMax, RecordBytesMax)
-	cfg.Share = cmp.Or(cfg.Share, cfg.Budget.max)
+	cfg.Share = cmp.Or(cfg.Share, cfg.Budget.limit)
 	if cfg.Slack == nil {
 		cfg.Slack = func() time.Duration { return 0 }
 	}
-	o := &Outlet{cfg: cfg, known: make(lowWaters), path: rolePath(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)), meter: &meter{at: time.Now()}}
-	o.stash.budget, o.stash.hooks = cfg.Budget, cfg.Hooks
-	o.trailed.o, o.alarm.ring = o, o.ring
-	o.wanted = make(map[topology.Edge]int)
+	o := &Outlet{cfg: cfg, knownMarks: make(lowWaterMarks), roleHash: roleHash(cfg.Pipeline, cmp.Or(cfg.Twin, cfg.Role)), meter: &utilizationMeter{updatedAt: time.Now()}}
+	o.held.budget, o.held.hooks = cfg.Budget, cfg.Hooks
+	o.sequenced.outlet, o.timer.onFire = o, o.onTimer
+	o.wantedLinks = make(map[topology.Edge]int)
 	o.Revise(cfg.Edges, cfg.Send)
 	return o
 }
 
-// item is one output on its way to the links.
-type item struct {
+// outputItem is one output on its way from an emitter to the links.
+type outputItem struct {
 	rec  wire.Record
 	port string
-	at   place
-	parent
+	pos  outputPosition // position among its siblings, for a downstream merge or ordered role
+	ackParent
 }
 
-// parent is what an output counts for.
-type parent struct {
-	t        *tree
-	ackGroup *ackGroup // nil: no role ahead gathers it with other outputs
-	failure  *failure  // the last one of the output; nil: it has had none
+// ackParent ties an output to the input whose ack depends on it.
+type ackParent struct {
+	tracker  *ackTracker
+	ackGroup *ackGroup        // nil unless a downstream role acks the output together with others
+	failure  *deliveryFailure // the output's most recent failure, or nil
 }
 
-// check refuses an output that no link could carry.
-func (o *Outlet) check(out *Out) error {
+// checkOutput returns an error if no link could carry the output, because it is too large or its port has no edge.
+func (o *Outlet) checkOutput(out *Out) error {
 	if len(out.Body) > max(o.cfg.RecordMax, o.cfg.BlockMax) {
 		return fmt.Errorf("a record of %d bytes: at most %d (key record-max)", len(out.Body), o.cfg.RecordMax)
 	}
@@ -129,36 +138,36 @@ func (o *Outlet) check(out *Out) error {
 			return err
 		}
 	}
-	if o.carries(out.Port) {
+	if o.hasOpenEdge(out.Port) {
 		return nil
 	}
-	return o.noEdge(out.Port)
+	return o.noEdgeError(out.Port)
 }
 
-// carries reports whether an open edge starts at a port.
-func (o *Outlet) carries(port string) bool { return slices.Contains(*o.ports.Load(), port) }
+// hasOpenEdge reports whether an open edge starts at the port.
+func (o *Outlet) hasOpenEdge(port string) bool { return slices.Contains(*o.ports.Load(), port) }
 
-func (o *Outlet) noEdge(port string) error {
+func (o *Outlet) noEdgeError(port string) error {
 	return fmt.Errorf("role %s, port %q: %w", o.cfg.Role, port, ErrNoEdge)
 }
 
-// emit hands on items in order. It blocks while no link of an edge has credit, window and memory. Items that were handed on
-// before an error stay handed on.
-func (o *Outlet) emit(ctx context.Context, items []item) error {
+// emit sends items in order. It blocks while an edge has no link with credit, window space and memory. If it returns an
+// error, earlier items have still been sent.
+func (o *Outlet) emit(ctx context.Context, items []outputItem) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.cfg.Pieces != nil {
-		return o.emitFork(ctx, &items[0])
+		return o.emitReplayedFork(ctx, &items[0])
 	}
 	for i := range items {
-		it := &items[i]
-		if !o.gathered() && !it.at.none {
-			if err := o.emitDirect(ctx, it); err != nil {
+		item := &items[i]
+		if !o.feedsAssembler() && !item.pos.noOutput {
+			if err := o.emitDirect(ctx, item); err != nil {
 				return err
 			}
 		}
-		if o.gathered() { // perhaps by a change that came while emitDirect waited
-			if err := o.trailed.emit(ctx, it); err != nil {
+		if o.feedsAssembler() { // checked again, because the edges may have changed while emitDirect blocked
+			if err := o.sequenced.emit(ctx, item); err != nil {
 				return err
 			}
 		}
@@ -166,82 +175,85 @@ func (o *Outlet) emit(ctx context.Context, items []item) error {
 	return nil
 }
 
-// emitDirect hands on an item by the edges that have no trails, one after the other.
-func (o *Outlet) emitDirect(ctx context.Context, it *item) error {
+// emitDirect sends an item on the edges that need no sequence paths, one edge after another.
+func (o *Outlet) emitDirect(ctx context.Context, item *outputItem) error {
 	sent := false
-	for k := 0; k < len(o.edges) && !(sent && o.split()); k++ { // there may be more after a wait
+	for k := 0; k < len(o.edges) && !(sent && o.isSplit()); k++ { // o.edges may grow while emitRecord blocks
 		e := o.edges[k]
-		if !e.direct || e.edge.Port != it.port || e.passesOver(&it.rec) {
+		if !e.isDirect || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
-		done, err := e.kind.emitRecord(ctx, e.copyOf(it.rec), it.parent)
+		done, err := e.kind.emitRecord(ctx, e.withForkPath(item.rec), item.ackParent)
 		if err != nil {
 			return err
 		}
-		if sent = sent || done; !sent { // closed while we waited: another edge may have come for it
+		if sent = sent || done; !sent { // closed while we blocked: start over, since another edge may have replaced it
 			k = -1
 		}
 	}
-	it.at.sentDirect = o.lossy.offer(it) || sent
-	if !it.at.sentDirect && !o.gathered() { // its last edge was closed since it was checked
-		return o.noEdge(it.port)
+	item.pos.sentDirect = o.lossy.sendItem(item) || sent
+	if !item.pos.sentDirect && !o.feedsAssembler() { // the port's last edge was closed after checkOutput
+		return o.noEdgeError(item.port)
 	}
 	return nil
 }
 
-// offer hands on one item without waiting: all its edges take the item, or none.
-func (o *Outlet) offer(it *item) error {
+// tryEmit sends one item without blocking. Either all its edges take the item, or none does and tryEmit returns
+// ErrBusy.
+func (o *Outlet) tryEmit(item *outputItem) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.gathered() { // since the handler began
-		if busy, err := o.trailed.offer(it); busy == nil {
+	if o.feedsAssembler() { // the edges have changed since the handler was called
+		if busy, err := o.sequenced.trySend(item); busy == nil {
 			return err
 		}
 		return ErrBusy
 	}
-	need := wire.RecordBytes(&it.rec)
-	takers := make([]*outEdge, 0, 8) // on the stack
+	size := wire.RecordBytes(&item.rec)
+	targets := make([]*outboundEdge, 0, 8) // stays on the stack
 	for _, e := range o.edges {
-		if !e.direct || e.edge.Port != it.port || e.passesOver(&it.rec) {
+		if !e.isDirect || e.spec.Port != item.port || e.isSkippedBySplit(&item.rec) {
 			continue
 		}
-		if !e.kind.reserveRoom(need, false) {
+		if !e.kind.reserveCapacity(size, false) {
 			return ErrBusy
 		}
-		if takers = append(takers, e); o.split() {
+		if targets = append(targets, e); o.isSplit() {
 			break
 		}
 	}
-	if !o.lossy.offer(it) && len(takers) == 0 {
-		return o.noEdge(it.port)
+	if !o.lossy.sendItem(item) && len(targets) == 0 {
+		return o.noEdgeError(item.port)
 	}
-	for _, e := range takers { // the second edge may go beyond the memory that both looked at
-		e.kind.offerRecord(e.copyOf(it.rec), it.parent)
+	for _, e := range targets { // may exceed the budget, because all edges checked the same free memory
+		e.kind.sendReserved(e.withForkPath(item.rec), item.ackParent)
 	}
 	return nil
 }
 
-func (o *Outlet) split() bool { return o.send == topology.SendSplit }
+// isSplit reports whether each output goes to only one of its port's edges.
+func (o *Outlet) isSplit() bool { return o.sendMode == topology.SendSplit }
 
-// wait gives up mu until a record was acked or written, or a link opened, here. Where the node's memory is short, it also
-// returns when some memory was freed after freed was read.
-func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
-	ready := make(chan struct{}, 1) // a flag
+// waitForCapacity releases o.mu, and blocks until something may have freed capacity: a record was acked or written, or
+// a link opened. If the node is short of memory for a record of size bytes, it also returns when memory has been
+// released since the caller read releaseSeq from Budget.releaseCount.
+func (o *Outlet) waitForCapacity(ctx context.Context, size int, releaseSeq uint64) error {
+	ready := make(chan struct{}, 1)
 	o.waiters = append(o.waiters, ready)
-	o.lacksMemory = !o.room(pendingBytes(need))
-	if o.ahead() >= bufferedTrip {
-		o.stall(need)
+	o.lowOnMemory = !o.hasMemoryFor(newBufferBytes(size))
+	if o.downstreamRTT() >= bufferedSinkRTT {
+		o.flushIfBlocked(size)
 	}
-	o.cfg.Budget.awaitFreed(ready, pendingBytes(need), freed)
+	o.cfg.Budget.notifyOnRelease(ready, newBufferBytes(size), releaseSeq)
 	o.mu.Unlock()
 	defer o.mu.Lock()
-	o.meter.wait(1)
-	defer o.meter.wait(-1)
+	o.meter.addBlocked(1)
+	defer o.meter.addBlocked(-1)
 	select {
 	case <-ready:
 		return nil
 	case <-ctx.Done():
-		o.cfg.Budget.forget(ready)
+		o.cfg.Budget.cancelNotify(ready)
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		o.waiters = slices.DeleteFunc(o.waiters, func(c chan struct{}) bool { return c == ready })
@@ -249,37 +261,45 @@ func (o *Outlet) wait(ctx context.Context, need int, freed uint64) error {
 	}
 }
 
-// wake lets all waiting emitters look again.
-func (o *Outlet) wake() {
+// wakeEmitters wakes all blocked emitters, so that they check for capacity again.
+func (o *Outlet) wakeEmitters() {
 	for _, ready := range o.waiters {
 		wait.Notify(ready)
 	}
 	o.waiters = o.waiters[:0]
 }
 
-// room reports whether the outlet may pin size bytes more.
-func (o *Outlet) room(size int64) bool {
-	return o.pinned+size <= o.cfg.Share && o.cfg.Budget.held.Load()+size <= o.cfg.Budget.max
+// hasMemoryFor reports whether both the outlet's limit and the node's budget allow size more bytes.
+func (o *Outlet) hasMemoryFor(size int64) bool {
+	return o.pinned+size <= o.cfg.Share && o.cfg.Budget.used.Load()+size <= o.cfg.Budget.limit
 }
 
-// Writable reports whether each edge could take a small record now.
+// Writable reports whether every open edge could take a small record now.
 func (o *Outlet) Writable() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return !slices.ContainsFunc(o.edges, func(e *outEdge) bool { return !e.closed && !e.kind.reserveRoom(1, false) })
+	return !slices.ContainsFunc(o.edges, func(e *outboundEdge) bool { return !e.closed && !e.kind.reserveCapacity(1, false) })
 }
 
-// ExitCode is the exit code that an error asks for by a method of that name, 0 for none.
-func ExitCode(err error) int {
-	var e interface{ ExitCode() int }
-	if errors.As(err, &e) {
-		return e.ExitCode()
-	}
-	return 0
-}
-
-// pin counts bytes that the outlet pins more, or less.
-func (o *Outlet) pin(bytes int64) {
+// charge adds bytes, which may be negative, to the memory usage of the outlet and of its budget.
+func (o *Outlet) charge(bytes int64) {
 	o.pinned += bytes
-	o.cfg.Budget.pin(bytes)
+	o.cfg.Budget.charge(bytes)
+}
+
+// findEdge returns the state of the given edge, or nil if the outlet does not have it.
+func (o *Outlet) findEdge(edge topology.Edge) *outboundEdge {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.findEdgeLocked(edge)
+}
+
+// findEdgeLocked is like findEdge, but the caller must hold o.mu.
+func (o *Outlet) findEdgeLocked(edge topology.Edge) *outboundEdge {
+	for _, e := range o.edges {
+		if e.spec.Port == edge.Port && e.spec.To == edge.To {
+			return e
+		}
+	}
+	return nil
 }

@@ -9,193 +9,208 @@ import (
 	"weir/topology"
 )
 
-// Quarantine: a record may be the reason why a node died. A record that a handler of that node may have had is a
-// suspect. Suspects go on a few at a time, beside the ordinary records. A suspect that is handled, with whatever
-// result, is an ordinary record again. A suspect that was alone on as many nodes that died as its role has attempts is
-// condemned: the next receiver makes it a dead letter and gives it to no handler. DESIGN.md draws the states.
+// A record may be the reason why a node crashed, and resending it would then crash one node after another. The
+// quarantine finds such a poison record with little delay to the others:
+//
+//  1. When a link's peer dies, each record that one of its handlers may have had becomes a suspect.
+//  2. Suspects are resent a few at a time, alongside ordinary records. A suspect whose handler returns, with any
+//     result, is an ordinary record again.
+//  3. A suspect whose node dies again is isolated, which means that it is sent only to a node without other suspects.
+//  4. A record that was the only suspect on as many dead nodes as its role has attempts is poison. The next receiver
+//     turns it into a dead letter without calling the handler.
+//
+// A receiver handles a suspect only after its sender has confirmed, in a TAKEN-ACK frame, that it knows the record was
+// taken. A suspect that was merely queued is therefore never held responsible. DESIGN.md has the state diagram.
 
 const (
-	// suspectPause is how long the next suspect waits for the last one while a link has no suspect, and
-	// suspectPauseBusy while each link has one. The first is longer than most of what kills needs, so that a killer is
-	// alone when it kills, and it is short where handlers take seconds. Isolated suspects wait only for a free node.
-	suspectPause     = 50 * time.Millisecond
-	suspectPauseBusy = 200 * time.Millisecond
-	// suspectsSingly is how many suspects may wait to go one after the other; of more, an eighth go together. A
-	// handler has as many records as its capacity, default: 50. A sink has thousands, and an fsync for each would take
-	// seconds: so 4096 suspects take a hundred rounds.
-	suspectsSingly = 64
-	// takenAckWait is how long a handler loop waits for the TAKEN-ACK of a suspect before it ends the link. Heartbeats
-	// end a dead link earlier, except one that is not in the layout any more.
-	takenAckWait = 3 * time.Second
-	// steadyFor is how long no link of an edge must have come or gone before a node without a link counts as dead: as
-	// long as gossip takes to say so.
-	steadyFor = 3 * time.Second
-	// steadyMax is how long a pending suspect waits for that while some link flaps. Then it is enough that one link has
-	// lasted as long, and that none of the dead nodes came back meanwhile.
-	steadyMax = 30 * time.Second
+	// suspectInterval is how long the next suspect waits for the previous one while some link has no suspect. It is
+	// longer than most fatal records need to crash a node, so that they are alone when they do, and it is short
+	// compared with handlers that take seconds. suspectIntervalBusy applies while every link has a suspect. Isolated
+	// suspects wait only for a free node.
+	suspectInterval     = 50 * time.Millisecond
+	suspectIntervalBusy = 200 * time.Millisecond
+	// maxSerialSuspects is the longest queue of suspects that is sent one at a time. From a longer queue, an eighth is
+	// sent together. A handler has at most its capacity in records, 50 by default. A sink has thousands, and one fsync
+	// for each would take many seconds. With this rule, 4096 suspects take about a hundred rounds.
+	maxSerialSuspects = 64
+	// takenAckTimeout is how long a handler loop waits for the TAKEN-ACK of a suspect before it closes the link.
+	// Heartbeats detect a dead link sooner, unless the link is no longer in the cluster's layout.
+	takenAckTimeout = 3 * time.Second
+	// linkStabilityPeriod is how long the links of an edge must be unchanged before a node without a link counts as
+	// dead. It matches the time that gossip needs to declare a node dead.
+	linkStabilityPeriod = 3 * time.Second
+	// maxStabilityWait is how long a pending suspect waits for stable links while some link keeps flapping. After that,
+	// it suffices that one link has been open for as long, and that none of the dead nodes has come back.
+	maxStabilityWait = 30 * time.Second
 )
 
-// suspicion is what is known against a record; nil, for most records: nothing.
-type suspicion struct {
-	level  suspicionLevel
-	deaths []death    // of nodes that had the record as their only suspect, one for each incarnation
-	until  time.Time  // of a pending suspect: its links need not be steady any more
-	trial  trialState // of a record for a role that gathers, whose level stays exposed
+// crashHistory is the evidence that a record crashes nodes. Most records have none, and their *crashHistory is nil.
+type crashHistory struct {
+	state             quarantineState
+	deaths            []nodeDeath    // nodes that died with this record as their only suspect; one per incarnation
+	stabilityDeadline time.Time      // for a pending suspect: when it stops waiting for stable links
+	isolation         isolationState // used on edges to a merge or an ordered role, where state stays stateExposed
 }
 
-type suspicionLevel uint8
+// quarantineState is the degree to which a record is suspected.
+type quarantineState uint8
 
 const (
-	exposed  suspicionLevel = iota // its node died once, before any handler had the record as far as is known
-	suspect                        // its node died, and a handler may have had the record
-	isolated                       // a suspect whose node died again: it gets a node without another suspect
+	stateExposed  quarantineState = iota // its node died once, apparently before a handler had the record
+	stateSuspect                         // its node died, and a handler may have had the record
+	stateIsolated                        // its node died again, so it needs a node without other suspects
 )
 
-// death is the end of a link to a peer that may have died then.
-type death struct {
+// nodeDeath records that a link closed in a way which suggests that its peer died.
+type nodeDeath struct {
 	peer        topology.NodeID
 	incarnation uint64
 }
 
-// quarantined reports whether a record is a suspect, isolated or not.
-func (x *suspicion) quarantined() bool { return x != nil && x.level >= suspect }
+// isQuarantined reports whether the record is a suspect, isolated or not. h may be nil.
+func (h *crashHistory) isQuarantined() bool { return h != nil && h.state >= stateSuspect }
 
-// blame counts the death of a link's peer against the record, once for each incarnation.
-func (x *suspicion) blame(s *Sender) {
-	if !slices.ContainsFunc(x.deaths, func(old death) bool { return old.incarnation == s.incarnation }) {
-		x.deaths = append(x.deaths, death{s.peer, s.incarnation})
+// recordDeath counts the death of the peer of s against the record, at most once per incarnation.
+func (h *crashHistory) recordDeath(s *Sender) {
+	if !slices.ContainsFunc(h.deaths, func(old nodeDeath) bool { return old.incarnation == s.incarnation }) {
+		h.deaths = append(h.deaths, nodeDeath{s.peer, s.incarnation})
 	}
 }
 
-// recount drops the deaths of nodes that live, since their incarnation is linked. It counts the sure deaths, of nodes
-// of which another incarnation is linked, and those of nodes without a link, which may be cut off.
-func (x *suspicion) recount(links []*Sender) (sure, maybe uint64) {
-	if x == nil {
+// recountDeaths checks the recorded deaths against the current links. It discards a death if the same incarnation has a
+// link, because the node is evidently alive. A death is confirmed if the node has come back as another incarnation. It
+// is unconfirmed if the node has no link, because it may merely be partitioned.
+func (h *crashHistory) recountDeaths(links []*Sender) (confirmed, unconfirmed uint64) {
+	if h == nil {
 		return 0, 0
 	}
-	x.deaths = slices.DeleteFunc(x.deaths, func(d death) bool {
+	h.deaths = slices.DeleteFunc(h.deaths, func(d nodeDeath) bool {
 		switch {
 		case slices.ContainsFunc(links, func(s *Sender) bool { return s.incarnation == d.incarnation }):
 			return true
 		case slices.ContainsFunc(links, func(s *Sender) bool { return s.peer == d.peer }):
-			sure++
+			confirmed++
 		default:
-			maybe++
+			unconfirmed++
 		}
 		return false
 	})
-	return sure, maybe
+	return confirmed, unconfirmed
 }
 
-// quarantine is the suspects of an edge. The outlet's mu guards it.
+// quarantine holds the suspects of one edge. Protected by Outlet.mu.
 type quarantine struct {
-	waiting  []unassigned // to be sent
-	pending  []unassigned // enough nodes may have died of each: these wait until that is known
-	sent     int          // on a link, not handled
-	last     time.Time    // when the last of these was sent
-	changed  time.Time    // when a link of the edge last came or went
-	attempts uint64       // how often a record may fail, as the last peer said
-	hooks    *Hooks
+	waiting        []unassignedRecord // suspects that are ready to be sent
+	pending        []unassignedRecord // suspects that may have crashed enough nodes, until that is confirmed
+	inflight       int                // suspects that are on a link and not yet handled
+	lastSentAt     time.Time          // when a suspect was last sent
+	linksChangedAt time.Time          // when a link of the edge last opened or closed
+	maxAttempts    uint64             // attempts per record, from the most recent handshake
+	hooks          *Hooks
 }
 
-// linkSuspects is the suspects of one link. The outlet's mu guards it. Its numbers are link seqs.
+// linkSuspects tracks the suspects on one link. Protected by Outlet.mu.
 type linkSuspects struct {
-	count    int    // sent and not handled
-	isolated bool   // the one that is there is to stay alone
-	placed   uint64 // behind the last suspect placed on the link
-	written  uint64 // behind the last suspect written
-	cleared  uint64 // what the peer was told by TAKEN-ACK
+	count          int    // suspects that are on the link and not yet handled
+	hasIsolated    bool   // the link's suspect must remain the only one
+	appendedBelow  uint64 // link sequence number after the last suspect appended
+	writtenBelow   uint64 // link sequence number after the last suspect written
+	confirmedBelow uint64 // link sequence number in the last TAKEN-ACK sent
 }
 
-// held is how many suspects are on no link.
-func (q *quarantine) held() int { return len(q.waiting) + len(q.pending) }
+// queuedCount returns the number of suspects that are on no link.
+func (q *quarantine) queuedCount() int { return len(q.waiting) + len(q.pending) }
 
-// holdsUpOrder reports whether an order ahead waits for the next suspect. Isolated ones are left out: they may wait long for a node.
-func (q *quarantine) holdsUpOrder() bool {
-	return len(q.waiting) > 0 && q.waiting[0].suspicion.level == suspect && trail(q.waiting[0].rec.Trail).outer()
+// blocksOrderedRole reports whether a downstream ordered role is waiting for the next suspect. It ignores isolated
+// suspects, which may wait a long time for a free node.
+func (q *quarantine) blocksOrderedRole() bool {
+	return len(q.waiting) > 0 && q.waiting[0].crashes.state == stateSuspect && sequencePath(q.waiting[0].rec.Trail).isOrdered()
 }
 
-// place notes that a record is the last one on a link.
-func (q *quarantine) place(s *Sender, x *suspicion) {
-	if !x.quarantined() {
+// recordSent updates the counts after a record has been appended to the link s. It does nothing unless the record is a
+// suspect.
+func (q *quarantine) recordSent(s *Sender, crashes *crashHistory) {
+	if !crashes.isQuarantined() {
 		return
 	}
-	x.recount(s.e.senders)
+	crashes.recountDeaths(s.edge.senders)
 	s.suspects.count++
-	s.suspects.isolated = x.level == isolated
-	s.suspects.placed = s.win.next
-	q.sent++
+	s.suspects.hasIsolated = crashes.state == stateIsolated
+	s.suspects.appendedBelow = s.window.next
+	q.inflight++
 }
 
-// handled notes that a record of a link was handled, or came back.
-func (q *quarantine) handled(s *Sender, x *suspicion) {
-	if x.quarantined() {
+// recordHandled updates the counts after a record on the link s was handled or came back. It does nothing unless the
+// record is a suspect.
+func (q *quarantine) recordHandled(s *Sender, crashes *crashHistory) {
+	if crashes.isQuarantined() {
 		s.suspects.count--
-		s.suspects.isolated = false // if one was, then this one
-		q.sent--
+		s.suspects.hasIsolated = false // an isolated suspect can only have been this one
+		q.inflight--
 	}
 }
 
-// endedLink classifies the records of a link that has ended.
-type endedLink struct {
-	s       *Sender
-	died    bool   // the peer may be dead
-	sent    uint64 // link seqs below it were written
-	single  bool   // there was one suspect, if any
-	inDoubt uint64 // how many records may have been taken though the ACK that says so is lost
+// closedLinkClassifier determines the quarantine state of each unacked record of a link that has closed.
+type closedLinkClassifier struct {
+	sender        *Sender
+	peerMayBeDead bool
+	sentBelow     uint64 // records below this link sequence number were written
+	singleSuspect bool   // the link had exactly one suspect
+	maybeTaken    uint64 // how many more records may have been taken, with the ACK for that lost
 
-	begun [topology.Slots]lanes // of a keyed edge: the lanes in which a record that was not handled was met
+	startedLanes [topology.Slots]laneSet // on a keyed edge: lanes in which an unhandled record was found
 }
 
-// ended begins to classify the records of a link; died says that its peer may be dead.
-func (q *quarantine) ended(s *Sender, died bool) endedLink {
-	return endedLink{s: s, died: died, sent: s.sent(), single: s.suspects.count == 1, inDoubt: s.capacity}
+// newClassifier returns a classifier for the records of the closed link s.
+func (q *quarantine) newClassifier(s *Sender, peerMayBeDead bool) closedLinkClassifier {
+	return closedLinkClassifier{sender: s, peerMayBeDead: peerMayBeDead, sentBelow: s.sentBelow(), singleSuspect: s.suspects.count == 1, maybeTaken: s.capacity}
 }
 
-// classify returns what is known against a record of the link from now on.
-func (l *endedLink) classify(sl *entry, seq uint64) *suspicion {
-	x := sl.suspicion
-	if k := l.s.e.keyed; k != nil && k.key.Gathers() {
-		return l.classifyGathered(x, seq)
+// classify returns the new crash history of a record of the link. It must be called in the order of the link sequence
+// numbers.
+func (c *closedLinkClassifier) classify(entry *windowEntry, seq uint64) *crashHistory {
+	crashes := entry.crashes
+	if k := c.sender.edge.keyed; k != nil && k.key.Gathers() {
+		return c.classifyAssembled(crashes, seq)
 	}
-	if sl.handled {
+	if entry.handled {
 		return nil
 	}
-	l.s.e.quarantine.handled(l.s, x)
-	if sl.keyed {
-		waited := l.begun[sl.slot]&lanesOf(sl.lane) != 0
-		if l.begun[sl.slot] |= lanesOf(sl.lane); waited {
-			return x // the one before it was with the handler
+	c.sender.edge.quarantine.recordHandled(c.sender, crashes)
+	if entry.keyed {
+		wasQueued := c.startedLanes[entry.slot]&laneMask(entry.lane) != 0
+		if c.startedLanes[entry.slot] |= laneMask(entry.lane); wasQueued {
+			return crashes // it was queued after an earlier record of its lane
 		}
 	}
 	switch {
-	case !l.died || seq >= l.sent || x.quarantined() && seq >= l.s.suspects.cleared: // no handler had it, or none died
-		return x
-	case x.quarantined():
-		x.level = isolated
-		if l.single {
-			x.blame(l.s)
+	case !c.peerMayBeDead || seq >= c.sentBelow || crashes.isQuarantined() && seq >= c.sender.suspects.confirmedBelow: // no node died, or no handler had the record
+		return crashes
+	case crashes.isQuarantined():
+		crashes.state = stateIsolated
+		if c.singleSuspect {
+			crashes.recordDeath(c.sender)
 		}
-		return x
-	case sl.keyed && x != nil:
-		x.level = isolated
-		return x
-	case sl.keyed:
-		return &suspicion{level: exposed}
-	case seq < l.s.taken || x != nil || l.inDoubt > 0:
-		l.inDoubt -= min(l.inDoubt, 1)
-		return &suspicion{level: suspect}
+		return crashes
+	case entry.keyed && crashes != nil:
+		crashes.state = stateIsolated
+		return crashes
+	case entry.keyed:
+		return &crashHistory{state: stateExposed}
+	case seq < c.sender.taken || crashes != nil || c.maybeTaken > 0:
+		c.maybeTaken -= min(c.maybeTaken, 1)
+		return &crashHistory{state: stateSuspect}
 	}
-	return &suspicion{level: exposed}
+	return &crashHistory{state: stateExposed}
 }
 
-// keep takes a record without a link into quarantine if it is a suspect.
-func (q *quarantine) keep(u *unassigned, links []*Sender) bool {
-	if !u.suspicion.quarantined() {
+// admitIfSuspect takes a record that has lost its link into quarantine, if it is a suspect. It reports whether it did.
+func (q *quarantine) admitIfSuspect(u *unassignedRecord, links []*Sender) bool {
+	if !u.crashes.isQuarantined() {
 		return false
 	}
-	if sure, maybe := u.suspicion.recount(links); sure+maybe >= q.attempts {
-		u.suspicion.until = time.Now().Add(steadyMax)
+	if confirmed, unconfirmed := u.crashes.recountDeaths(links); confirmed+unconfirmed >= q.maxAttempts {
+		u.crashes.stabilityDeadline = time.Now().Add(maxStabilityWait)
 		q.pending = append(q.pending, *u)
 	} else {
 		q.waiting = append(q.waiting, *u)
@@ -203,123 +218,133 @@ func (q *quarantine) keep(u *unassigned, links []*Sender) bool {
 	return true
 }
 
-// condemn ends the wait of pending suspects as far as judge does. It returns when to look again.
-func (q *quarantine) condemn(now time.Time, links []*Sender) (again time.Time) {
+// resolvePending moves each pending suspect on which evaluateSuspect reaches a decision to the waiting list. It returns
+// when to check the others again.
+func (q *quarantine) resolvePending(now time.Time, links []*Sender) (nextCheck time.Time) {
 	if len(links) == 0 {
-		return again
+		return nextCheck
 	}
-	q.pending = slices.DeleteFunc(q.pending, func(u unassigned) bool {
-		if at := q.judge(&u, now, links); !at.IsZero() {
-			again = at
+	q.pending = slices.DeleteFunc(q.pending, func(u unassignedRecord) bool {
+		if recheckAt := q.evaluateSuspect(&u, now, links); !recheckAt.IsZero() {
+			nextCheck = recheckAt
 			return false
 		}
 		q.waiting = append(q.waiting, u)
 		return true
 	})
-	return again
+	return nextCheck
 }
 
-// judge condemns a suspect of which enough nodes are known to have died; one of which enough nodes live is to be sent again.
-// A node that was cut off is linked again, or another incarnation of it is. A node without a link, while the others have had
-// theirs for steadyFor, is dead. Where that is not known yet, judge returns when to look again.
-func (q *quarantine) judge(u *unassigned, now time.Time, links []*Sender) (again time.Time) {
-	steady := q.changed.Add(steadyFor)
-	sure, maybe := u.suspicion.recount(links)
-	known := !now.Before(steady) || !now.Before(u.suspicion.until) &&
-		slices.ContainsFunc(links, func(s *Sender) bool { return now.Sub(s.since) >= steadyMax })
+// evaluateSuspect marks a suspect as poison if enough nodes are known to have died with it, by raising its attempt
+// number above the limit. If enough of those nodes turn out to be alive, it leaves the suspect unchanged, to be sent
+// again. In both cases it returns the zero time. If it cannot decide yet, it returns when to check again.
+//
+// A node that was only partitioned eventually reconnects, as the same or another incarnation. A node that has no link
+// while the other links have been stable for linkStabilityPeriod counts as dead.
+func (q *quarantine) evaluateSuspect(u *unassignedRecord, now time.Time, links []*Sender) (nextCheck time.Time) {
+	stableAt := q.linksChangedAt.Add(linkStabilityPeriod)
+	confirmed, unconfirmed := u.crashes.recountDeaths(links)
+	deathsKnown := !now.Before(stableAt) || !now.Before(u.crashes.stabilityDeadline) &&
+		slices.ContainsFunc(links, func(s *Sender) bool { return now.Sub(s.openedAt) >= maxStabilityWait })
 	switch {
-	case sure >= q.attempts || sure+maybe >= q.attempts && known:
+	case confirmed >= q.maxAttempts || confirmed+unconfirmed >= q.maxAttempts && deathsKnown:
 		q.hooks.Sometimes("a record is condemned")
-		u.rec.Attempt = q.attempts + 1
-	case sure+maybe >= q.attempts:
-		return steady
+		u.rec.Attempt = q.maxAttempts + 1
+	case confirmed+unconfirmed >= q.maxAttempts:
+		return stableAt
 	}
-	return again
+	return nextCheck
 }
 
-// next sends the suspects whose turn it is, as far as send takes them. It returns when it is the turn of others.
-func (q *quarantine) next(now time.Time, links []*Sender, send func(*unassigned) bool) (again time.Time) {
+// sendDueSuspects passes the suspects that are due to send, until send reports false. It returns when the next ones
+// will be due.
+func (q *quarantine) sendDueSuspects(now time.Time, links []*Sender, send func(*unassignedRecord) bool) (nextCheck time.Time) {
 	if len(q.waiting) == 0 {
-		return again
+		return nextCheck
 	}
-	level, n, k := q.waiting[0].suspicion.level, 1, 0
-	turn := q.last.Add(pauseFor(links))
+	state, n, sent := q.waiting[0].crashes.state, 1, 0
+	dueAt := q.lastSentAt.Add(suspectIntervalFor(links))
 	switch {
-	case level == isolated:
-		n = len(q.waiting) // as many as there are nodes for
-	case q.sent > 0 && now.Before(turn):
-		return turn
-	case len(q.waiting) > suspectsSingly:
+	case state == stateIsolated:
+		n = len(q.waiting) // as many as there are free nodes
+	case q.inflight > 0 && now.Before(dueAt):
+		return dueAt
+	case len(q.waiting) > maxSerialSuspects:
 		n = len(q.waiting) / 8
 	}
-	for k < n && q.waiting[k].suspicion.level == level && send(&q.waiting[k]) {
-		k++
+	for sent < n && q.waiting[sent].crashes.state == state && send(&q.waiting[sent]) {
+		sent++
 	}
-	if k == 0 {
-		return again
+	if sent == 0 {
+		return nextCheck
 	}
 	q.hooks.Sometimes("a suspect goes through quarantine")
-	q.waiting = slices.Delete(q.waiting, 0, k)
-	q.last = now
+	q.waiting = slices.Delete(q.waiting, 0, sent)
+	q.lastSentAt = now
 	if len(q.waiting) > 0 {
-		again = now.Add(pauseFor(links))
+		nextCheck = now.Add(suspectIntervalFor(links))
 	}
-	return again
+	return nextCheck
 }
 
-// pauseFor is how long the next suspect waits for the last one.
-func pauseFor(links []*Sender) time.Duration {
-	if withoutSuspect(links) {
-		return suspectPause
+// suspectIntervalFor returns how long the next suspect waits for the previous one.
+func suspectIntervalFor(links []*Sender) time.Duration {
+	if hasLinkWithoutSuspect(links) {
+		return suspectInterval
 	}
-	return suspectPauseBusy
+	return suspectIntervalBusy
 }
 
-// withoutSuspect reports whether there is a link without a suspect.
-func withoutSuspect(links []*Sender) bool {
-	return slices.ContainsFunc(links, func(s *Sender) bool { return s.suspects.count == 0 && !s.draining && !s.health.sick() })
+// hasLinkWithoutSuspect reports whether some usable link carries no suspect.
+func hasLinkWithoutSuspect(links []*Sender) bool {
+	return slices.ContainsFunc(links, func(s *Sender) bool { return s.suspects.count == 0 && !s.draining && !s.health.isUnhealthy() })
 }
 
-// clears reports whether the peer took suspects and does not know yet that the sender knows.
-func (l *linkSuspects) clears(taken uint64) bool { return l.cleared < min(taken, l.written) }
+// needsTakenAck reports whether the peer has taken suspects that no TAKEN-ACK has confirmed yet.
+func (l *linkSuspects) needsTakenAck(taken uint64) bool {
+	return l.confirmedBelow < min(taken, l.writtenBelow)
+}
 
-// holdsUp reports whether the next batch must wait: the peer reads none before the suspects are taken.
-func (l *linkSuspects) holdsUp() bool { return l.cleared < l.written }
+// blocksNextBatch reports whether the next batch must wait for a TAKEN-ACK to be sent first. The peer reads no batch
+// before its suspects are taken, so the TAKEN-ACK could get stuck after one.
+func (l *linkSuspects) blocksNextBatch() bool { return l.confirmedBelow < l.writtenBelow }
 
-// awaitCleared waits until the sender of suspects knows that they were taken, so that a death from here on is known to
-// be one with them in hand. It reports false where their link ended before: then they are another node's.
-func (in *Inlet) awaitCleared(b *Batch) bool {
-	if in.gather != nil {
-		time.Sleep(trialNotice)
+// waitForTakenAck blocks a batch of suspects until their sender has confirmed that it knows they were taken. If this
+// node dies afterward, the sender can be sure that a handler had them. waitForTakenAck reports false, and releases the
+// batch, if the link closes first. The records then belong to another node.
+func (in *Inlet) waitForTakenAck(b *Batch) bool {
+	if in.assembly != nil {
+		time.Sleep(isolationNoticeDelay)
 		return true
 	}
-	last := b.trees[len(b.trees)-1]
+	last := b.trackers[len(b.trackers)-1]
 	r := last.slab.owner.(*Receiver)
-	late := time.AfterFunc(takenAckWait, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckWait)) })
-	defer late.Stop()
+	timeout := time.AfterFunc(takenAckTimeout, func() { r.fail(fmt.Errorf("suspects were not cleared for %v", takenAckTimeout)) })
+	defer timeout.Stop()
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	for r.cleared <= last.seq && !r.gone && !in.closed {
-		in.cleared.Wait()
+	for r.confirmedBelow <= last.seq && !r.closed && !in.closed {
+		in.suspectsCond.Wait()
 	}
-	if r.cleared > last.seq {
+	if r.confirmedBelow > last.seq {
 		return true
 	}
 	in.cfg.Hooks.Sometimes("a link ends before its suspect is cleared")
-	b.release()
+	b.releaseBuffers()
 	in.pool.idle++
-	in.retire(b)
+	in.releaseBatch(b)
 	return false
 }
 
-// clear notes that the sender knows of all records below a link seq that they were taken.
-func (r *Receiver) clear(below uint64) error {
-	r.in.mu.Lock()
-	defer r.in.mu.Unlock()
+// handleTakenAck records the sender's confirmation that it knows of all taken records below the given link sequence
+// number.
+func (r *Receiver) handleTakenAck(below uint64) error {
+	r.inlet.mu.Lock()
+	defer r.inlet.mu.Unlock()
 	if below > r.taken {
 		return fmt.Errorf("taken-ack of records below %d where %d were taken: %w", below, r.taken, wire.ErrBad)
 	}
-	r.cleared = max(r.cleared, below)
-	r.in.cleared.Broadcast()
+	r.confirmedBelow = max(r.confirmedBelow, below)
+	r.inlet.suspectsCond.Broadcast()
 	return nil
 }

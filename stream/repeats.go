@@ -14,7 +14,7 @@ import (
 
 // This file tells responsecache.Repeats which records are redelivered, that is, may have had calls that no node will report.
 //
-// A sender flags the records of a link that has ended (Sender.takeBack), and their outputs inherit the flag. A lost tap leaves no sender
+// A sender flags the records of a link that has ended (Sender.reclaimWindow), and their outputs inherit the flag. A lost tap leaves no sender
 // behind, so it publishes in advance how far it has read:
 //
 //  1. The source sends a high-water mark downstream, and SourceConfig.OnHighWater may save it.
@@ -29,19 +29,19 @@ func (in *Inlet) Repeats() *responsecache.Repeats { return &in.repeats }
 
 // trackCalls gives each record of a batch its Calls, if the role's calls may be costly.
 func (in *Inlet) trackCalls(b *Batch) {
-	if !in.cost.watched {
+	if !in.cost.enabled {
 		return
 	}
-	var gen genID
+	var gen generationID
 	var claim, sentBefore uint64
 	for i := range b.Records {
 		r, e := &b.Records[i], b.emitters[i]
-		if id := (genID{r.ID.Source, r.ID.Gen}); id != gen || b.claims[i] != claim {
+		if id := (generationID{r.ID.Source, r.ID.Gen}); id != gen || b.claims[i] != claim {
 			gen, claim = id, b.claims[i]
 			sentBefore = in.highWaters().beforeClaim(gen, claim)
 		}
-		lineage := &b.shares[i].of
-		lineage.Redelivered = lineage.Redelivered || b.suspects || r.ID.Seq < sentBefore
+		lineage := &b.weights[i].parent
+		lineage.Redelivered = lineage.Redelivered || b.hasSuspects || r.ID.Seq < sentBefore
 		e.calls.Reset(&in.repeats, lineage.Redelivered)
 		r.Calls = &e.calls
 	}
@@ -56,31 +56,31 @@ func (b *Batch) takeCalls() (calls uint64) {
 }
 
 // discardOvertaken discards the calls of a batch that a helper has finished first. The finished pieces of a divided block are part of
-// the result, and sharer.aside discards the others.
+// the result, and workStealer.runCaptured discards the others.
 func (b *Batch) discardOvertaken() {
-	if b.timed > 0 {
-		b.in.repeats.AddDiscarded(b.takeCalls())
+	if b.timedUnits > 0 {
+		b.inlet.repeats.AddDiscarded(b.takeCalls())
 	}
 }
 
 // sentOutputs reports whether outputs of record i have left before its handler failed. An emitter holds back only the newest one.
-func (b *Batch) sentOutputs(i int) bool { return !b.trailed && b.emitters[i].ordinal > 0 }
+func (b *Batch) sentOutputs(i int) bool { return !b.sequenced && b.emitters[i].ordinal > 0 }
 
 // maxCalls returns how many calls the piece may take.
-func (p *piece) maxCalls() (lines uint64) {
-	if p.task.split {
-		return uint64(p.records)
+func (p *workChunk) maxCalls() (lines uint64) {
+	if p.parent.isSplit {
+		return uint64(p.units)
 	}
-	for i := range p.task.batch.Records {
-		lines += p.task.batch.Records[i].lines()
+	for i := range p.parent.batch.Records {
+		lines += p.parent.batch.Records[i].lineCount()
 	}
 	return lines
 }
 
-// highWaters holds the high-water marks of at most sourcesMax generations. The zero value is empty. No other lock is taken under mu.
+// highWaters holds the high-water marks of at most maxTrackedSources generations. The zero value is empty. No other lock is taken under mu.
 type highWaters struct {
 	mu    sync.Mutex
-	marks map[genID]highWater
+	marks map[generationID]highWater
 }
 
 // highWater says how far a generation has been sent. next and earlierNext are the first roots that were not.
@@ -93,7 +93,7 @@ type highWater struct {
 func (h *highWaters) raise(m wire.LowWater) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	id := genID{m.Source, m.Gen}
+	id := generationID{m.Source, m.Gen}
 	old, known := h.marks[id]
 	mark := old
 	switch {
@@ -105,9 +105,9 @@ func (h *highWaters) raise(m wire.LowWater) bool {
 		mark.earlierNext = max(old.earlierNext, m.Next)
 	}
 	if h.marks == nil {
-		h.marks = make(map[genID]highWater)
+		h.marks = make(map[generationID]highWater)
 	}
-	if !known && len(h.marks) == sourcesMax {
+	if !known && len(h.marks) == maxTrackedSources {
 		for other := range h.marks {
 			delete(h.marks, other)
 			break
@@ -118,7 +118,7 @@ func (h *highWaters) raise(m wire.LowWater) bool {
 }
 
 // beforeClaim returns the first root of a generation that no earlier claim has sent.
-func (h *highWaters) beforeClaim(id genID, claim uint64) uint64 {
+func (h *highWaters) beforeClaim(id generationID, claim uint64) uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	mark := h.marks[id]
@@ -128,14 +128,14 @@ func (h *highWaters) beforeClaim(id genID, claim uint64) uint64 {
 	return mark.earlierNext
 }
 
-func (h *highWaters) generations() []genID {
+func (h *highWaters) generations() []generationID {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return slices.Collect(maps.Keys(h.marks))
 }
 
 // appendFrames appends the HIGH-WATER frames of some generations.
-func (h *highWaters) appendFrames(frames []byte, ids []genID) []byte {
+func (h *highWaters) appendFrames(frames []byte, ids []generationID) []byte {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, id := range ids {
@@ -181,36 +181,36 @@ func (o *Outlet) sendHighWater(m wire.LowWater) {
 	defer o.mu.Unlock()
 	for _, e := range o.edges {
 		for _, s := range e.senders {
-			s.queueHighWater(genID{m.Source, m.Gen})
+			s.queueHighWater(generationID{m.Source, m.Gen})
 		}
 	}
 }
 
 // queueHighWater has the link's writer send the marks of a generation. The caller holds the outlet's mu.
-func (s *Sender) queueHighWater(id genID) {
+func (s *Sender) queueHighWater(id generationID) {
 	if s.version >= wire.VersionRepeats && !slices.Contains(s.highWaterDue, id) {
 		s.highWaterDue = append(s.highWaterDue, id)
-		wait.Notify(s.wake)
+		wait.Notify(s.wakeWriter)
 	}
 }
 
 // appendHighWaters appends the queued marks. The caller holds the outlet's mu.
 func (s *Sender) appendHighWaters(frames []byte) []byte {
 	if len(s.highWaterDue) > 0 {
-		frames = s.o.highWaters.appendFrames(frames, s.highWaterDue)
+		frames = s.outlet.highWaters.appendFrames(frames, s.highWaterDue)
 		s.highWaterDue = s.highWaterDue[:0]
 	}
 	return frames
 }
 
-// publishHighWater publishes how far the source has read, at most once in lowWaterEvery, until ctx is done.
+// publishHighWater publishes how far the source has read, at most once in lowWaterInterval, until ctx is done.
 func (s *Source) publishHighWater(ctx context.Context) {
 	for wait.For(ctx, s.numbered) == nil {
 		s.mu.Lock()
-		next := s.roots.next
+		next := s.window.next
 		s.mu.Unlock()
 		s.cfg.Outlet.sendHighWater(wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: next})
 		s.cfg.OnHighWater(next)
-		_ = wait.Sleep(ctx, lowWaterEvery) // The loop's condition sees the error too.
+		_ = wait.Sleep(ctx, lowWaterInterval) // The loop's condition sees the error too.
 	}
 }

@@ -14,130 +14,141 @@ import (
 	"weir/stream/wire"
 )
 
-// Sink is where records end. One goroutine at a time calls its methods. A Sink may also implement [FileSink] and [BufferedSink].
+// Sink is the final destination of records, such as a file or a database. Its methods are called by one goroutine at a
+// time. A Sink may also implement [FileSink] and [BufferedSink].
 type Sink interface {
-	// Load returns the Bytes of all that Write was given for the source since the last Whole one, one after the
-	// other; nil: nothing.
+	// Load returns the stored deduplication state of a source: the concatenated Seen.Bytes of all Writes, starting with
+	// the last one that had Seen.Whole set. It returns nil if there is none.
 	Load(ctx context.Context, source uint64) ([]byte, error)
-	// Write stores records of one source, and seen with them; nil says that both survive a power cut. An error that
-	// is a Retry is about the store (a full disk, a server that is away): the same Write is tried again until it
-	// succeeds, and the role takes nothing meanwhile. An error that is a Poison, a Defer or a Doubt is about
-	// one of the records: Writes of fewer records find which. [FailedLines] and [PoisonLines] give up only some of its lines.
-	Write(ctx context.Context, rs []Record, seen Seen) error
+	// Write stores records of one source, together with seen. A nil error means that both will survive a power failure.
+	// The class of an error determines what happens:
+	//
+	//   - [Retry] is about the store, such as a full disk or an unreachable server. The same Write is retried until it
+	//     succeeds, and the role takes no records in the meantime.
+	//   - [Poison], [Defer] and [Doubt] are about one of the records. The caller finds out which by writing fewer
+	//     records.
+	//   - [FailedLines] and [PoisonLines] reject only some lines of a record.
+	Write(ctx context.Context, records []Record, seen Seen) error
 	Close() error
 }
 
-// FileSink may be implemented by a Sink that replaces what is there when a run of its pipeline begins. Path names what
-// it writes to. Begin is called before the first Write of each start; fresh says that no sink has begun Path in this run.
+// FileSink may be implemented by a Sink that replaces existing content when a run of its pipeline starts. Path names
+// the file or object that it writes. Begin is called before the first Write of each start of the sink. fresh reports
+// that no sink has called Begin for that Path in this run yet.
 type FileSink interface {
 	Path() string
 	Begin(ctx context.Context, fresh bool) error
 }
 
-// Seen is what a sink has had of one source, for the next start of the sink. Only this package reads it. A store that
-// refuses an ID that it has (a unique key) need not keep it.
+// Seen is an update to a sink's dedup set, which holds the IDs of the records that the sink has written for one source.
+// The sink stores it, so that it can still drop duplicates after a restart. Only this package interprets the bytes. A
+// store that rejects duplicate IDs by itself, for example with a unique key, need not store it.
 type Seen struct {
 	Source uint64
-	Bytes  []byte // lent until Write returns
-	Whole  bool   // Bytes replaces all before; else it follows them
+	Bytes  []byte // valid only until Write returns
+	Whole  bool   // Bytes is a snapshot that replaces all earlier updates, and not a delta
 }
 
 const (
-	// sinkRetryMin and sinkRetryMax bound the pauses between two attempts at one Write: a disk
-	// that has space again is noticed within a second.
-	sinkRetryMin = 100 * time.Millisecond
-	sinkRetryMax = time.Second
-	// latePagesMax is how many pages of IDs a sink behind a lossy edge makes before it forgets those below the low-water marks: 1 MiB.
-	latePagesMax = 4096
+	// minSinkRetryDelay and maxSinkRetryDelay bound the delay between two tries of one Write. A disk that has free
+	// space again is noticed within a second.
+	minSinkRetryDelay = 100 * time.Millisecond
+	maxSinkRetryDelay = time.Second
+	// maxLossyDedupPages is how many pages of IDs (1 MiB) a sink downstream of a lossy edge allocates before it evicts
+	// those below the low-water marks.
+	maxLossyDedupPages = 4096
 )
 
-// SinkHandlerConfig says where an inlet's records end. Sink is needed.
+// SinkHandlerConfig configures a SinkHandler. Sink is required.
 type SinkHandlerConfig struct {
 	Sink  Sink
-	Log   *slog.Logger // nil = discard
-	Hooks *Hooks       // nil but in the simulator
+	Log   *slog.Logger // nil discards the log
+	Hooks *Hooks       // nil except in the simulator
 }
 
-// SinkHandler gives the records of an inlet (Serial, OnLowWater = ForgetBelow, and OnFlush) to a sink, each once. It drops records that the
-// sink has had (seen.go), also before the sink's last start if the sink keeps what it has seen. While a Write is tried again,
-// all later ones wait.
+// SinkHandler is the Handler that writes the records of an inlet to a Sink, each exactly once. It drops records that
+// the sink has already written (dedup_set.go). If the sink stores its dedup set, that includes records from before a
+// restart. While a Write is being retried, all later ones wait.
+//
+// The inlet must be configured with Serial set, with ForgetBelow as its OnLowWater, and with the result of OnFlush as
+// its OnFlush.
 type SinkHandler struct {
-	cfg    SinkHandlerConfig
-	writes writeClock
-	buffer *buffer  // nil: the sink is no BufferedSink
-	step   stepSink // nil: the sink is none
+	cfg        SinkHandlerConfig
+	writeTimer writeTimer
+	buffer     *sinkBuffer // nil unless the sink is a BufferedSink
+	step       stepSink    // nil unless the sink is a stepSink
 
-	// Handle's alone.
-	at     []int    // indices of a batch's records
-	some   []Record // those of them that are new, where some are not
-	code   []byte   // of what was seen
-	others uint64   // of the records that are pending: those that may repeat lines
-	failed error    // of a Write whose records come again, and which the later ones of the batch must not overtake
+	// The following fields are used only by Handle.
+	indices   []int    // indices into the current batch
+	recordBuf []Record // the new records of a batch, if they are not contiguous
+	encodeBuf []byte   // the encoded update of the dedup set
+	conflicts uint64   // pending records that may repeat lines of another result
+	orderErr  error    // set after a failed keyed Write, which the rest of the batch must not overtake
 
-	mu      sync.Mutex
-	sources map[uint64]*seen // at most sourcesMax
-	batches uint64           // that came
-	pages   pages            // of all sources
-	late    bool             // records may come when their roots are acked
-	stats   SinkStats
-	bytes   uint64 // written
-	stored  totals // of what is written, where the sink buffers
-	storing bool   // all that the sink buffers is being stored
+	mu           sync.Mutex
+	sources      map[uint64]*dedupSet // at most maxTrackedSources
+	batchCount   uint64               // batches received
+	pages        pagePool             // shared by all sources
+	acceptsLate  bool                 // see TakeLate
+	stats        SinkStats
+	bytesWritten uint64
+	stored       sinkTotals // for a BufferedSink: how much of the written data is durable
+	flushingAll  bool       // a BufferedSink is storing its entire buffer
 }
 
-// NewSinkHandler wraps a sink.
+// NewSinkHandler returns a handler that writes to cfg.Sink.
 func NewSinkHandler(cfg SinkHandlerConfig) *SinkHandler {
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*seen)}
+	h := &SinkHandler{cfg: cfg, sources: make(map[uint64]*dedupSet)}
 	h.step, _ = cfg.Sink.(stepSink)
 	if sink, ok := cfg.Sink.(BufferedSink); ok {
-		h.buffer = &buffer{sink: sink, changed: make(chan struct{}, 1)}
+		h.buffer = &sinkBuffer{sink: sink, changed: make(chan struct{}, 1)}
 	}
 	return h
 }
 
-// Handle writes the new records of a batch, which all have one source. A record that the sink refuses is nacked alone. An error
-// of Handle is not about the records.
+// Handle writes the new records of a batch, which must all have the same source. A record that the sink rejects is
+// nacked individually. An error from Handle itself is never about the records.
 func (h *SinkHandler) Handle(ctx context.Context, b *Batch) error {
 	if h.buffer != nil {
 		return h.handleBuffered(ctx, b)
 	}
-	return h.handle(ctx, b)
+	return h.writeBatch(ctx, b)
 }
 
-func (h *SinkHandler) handle(ctx context.Context, b *Batch) error {
+func (h *SinkHandler) writeBatch(ctx context.Context, b *Batch) error {
 	source := b.Records[0].ID.Source
 	if h.buffer == nil {
-		h.writes.nextBatch(ctx)
+		h.writeTimer.prepareContext(ctx)
 	}
-	if err := h.load(ctx, source); err != nil {
+	if err := h.loadDedupSet(ctx, source); err != nil {
 		return err
 	}
-	h.at, h.failed = h.at[:0], nil
+	h.indices, h.orderErr = h.indices[:0], nil
 	for i := range b.Records {
-		h.at = append(h.at, i)
+		h.indices = append(h.indices, i)
 	}
-	h.settle(ctx, b, h.at)
+	h.writeRecords(ctx, b, h.indices)
 	if h.step != nil {
 		return h.finishStep(ctx, b)
 	}
 	return nil
 }
 
-// load has the sink tell what it has seen of a source when its first record comes.
-func (h *SinkHandler) load(ctx context.Context, source uint64) error {
+// loadDedupSet loads the sink's stored dedup set for a source, when the first record of that source arrives.
+func (h *SinkHandler) loadDedupSet(ctx context.Context, source uint64) error {
 	h.mu.Lock()
-	s := h.source(source)
-	h.batches++
-	s.used = h.batches
+	s := h.dedupSetFor(source)
+	h.batchCount++
+	s.lastUsed = h.batchCount
 	loaded := s.loaded
 	h.mu.Unlock()
 	if loaded {
 		return nil
 	}
-	var kept []byte
+	var stored []byte
 	err := h.Insist(ctx, func() (err error) {
-		kept, err = h.cfg.Sink.Load(ctx, source)
+		stored, err = h.cfg.Sink.Load(ctx, source)
 		return err
 	})
 	if err != nil {
@@ -145,213 +156,217 @@ func (h *SinkHandler) load(ctx context.Context, source uint64) error {
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if err := s.load(kept); err != nil {
-		return &keptError{&ConfigError{fmt.Errorf("what the sink has seen cannot be read: %w", err)}}
+	if err := s.load(stored); err != nil {
+		return &badDataError{&ConfigError{fmt.Errorf("what the sink has seen cannot be read: %w", err)}}
 	}
 	return nil
 }
 
-// keptError is a ConfigError, so that the run stops at once; its exit code is that of bad data.
-type keptError struct{ error }
+// badDataError wraps a ConfigError, so that the run stops immediately, but has the exit code for bad data.
+type badDataError struct{ error }
 
-func (e *keptError) Unwrap() error { return e.error }
+func (e *badDataError) Unwrap() error { return e.error }
 
-// ExitCode is EX_DATAERR of sysexits.h.
-func (e *keptError) ExitCode() int { return 65 }
+// ExitCode returns EX_DATAERR of sysexits.h.
+func (e *badDataError) ExitCode() int { return 65 }
 
-// source returns what was seen of a source. Where there are too many sources, it forgets the one that was not used for
-// longest. A sink that keeps what it has seen loads that again.
-func (h *SinkHandler) source(source uint64) *seen {
+// dedupSetFor returns the dedup set of a source. If there are too many sources, it evicts the least recently used one,
+// which is loaded again on demand if the sink stores it. The caller must hold h.mu.
+func (h *SinkHandler) dedupSetFor(source uint64) *dedupSet {
 	s := h.sources[source]
 	if s != nil {
 		return s
 	}
-	if len(h.sources) == sourcesMax {
-		oldest, at := uint64(0), ^uint64(0)
+	if len(h.sources) == maxTrackedSources {
+		oldest, oldestUse := uint64(0), ^uint64(0)
 		for id, other := range h.sources {
-			if other.used < at {
-				oldest, at = id, other.used
+			if other.lastUsed < oldestUse {
+				oldest, oldestUse = id, other.lastUsed
 			}
 		}
 		delete(h.sources, oldest)
 	}
-	s = &seen{pool: &h.pages}
+	s = &dedupSet{pool: &h.pages}
 	h.sources[source] = s
 	return s
 }
 
-// settle writes the new ones of the records with these indices, and nacks those that the sink refuses. Where the same record is
-// there twice, the second one waits until the first is written: an earlier ack might lose the record.
-func (h *SinkHandler) settle(ctx context.Context, b *Batch, at []int) {
-	for len(at) > 0 {
-		fresh, pending, seen := h.sort(b, at)
+// writeRecords writes those of the given records that are new, and nacks those that the sink rejects. If the sink
+// rejects one of several records, it finds that one by bisection. If a record occurs twice, the second copy waits until
+// the first is written, because acking it earlier could lose the record.
+func (h *SinkHandler) writeRecords(ctx context.Context, b *Batch, indices []int) {
+	for len(indices) > 0 {
+		fresh, pending, seen := h.deduplicate(b, indices)
 		if h.step != nil {
 			h.prepareStep(b, fresh)
 		}
-		err := h.failed
+		err := h.orderErr
 		if err == nil {
-			err = h.write(ctx, h.records(b, fresh), seen)
+			err = h.writeWithRetry(ctx, h.selectRecords(b, fresh), seen)
 		}
 		switch lines, _ := errors.AsType[FailedLines](err); {
 		case err == nil:
-			h.written(b, fresh)
+			h.commitWritten(b, fresh)
 		case len(fresh) > 1 && (IsPoison(err) || IsDeferred(err)):
 			h.cfg.Hooks.Sometimes("a sink looks for the record that it refuses")
-			h.undo(seen.Source)
-			h.settle(ctx, b, fresh[:len(fresh)/2])
-			h.settle(ctx, b, fresh[len(fresh)/2:])
+			h.rollback(seen.Source)
+			h.writeRecords(ctx, b, fresh[:len(fresh)/2])
+			h.writeRecords(ctx, b, fresh[len(fresh)/2:])
 		case len(lines) > 0 && IsPoison(err) && len(fresh) == 1:
-			h.undo(seen.Source) // if the block comes again, its letters may not be kept yet
-			h.wrote(&b.Records[fresh[0]], uint64(len(lines)), lines.bytes())
-			b.poisonLines(ctx, fresh[0], lines)
+			h.rollback(seen.Source) // a redelivered block must be written again, as its dead letters may be lost
+			h.countPartialWrite(&b.Records[fresh[0]], uint64(len(lines)), lines.totalBytes())
+			b.deadLetterLines(ctx, fresh[0], lines)
 		default:
-			h.undo(seen.Source)
+			h.rollback(seen.Source)
 			if poison, ok := errors.AsType[*poisonError](err); ok && poison.lines != nil {
-				h.wrote(&b.Records[fresh[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
+				h.countPartialWrite(&b.Records[fresh[0]], Lines(poison.lines.body), len(poison.lines.body)+1)
 			}
-			if b.keyed && h.failed == nil && !IsPoison(err) {
-				h.failed = Retry(0, err) // the later records were not tried
+			if b.hasKeyed && h.orderErr == nil && !IsPoison(err) {
+				h.orderErr = Retry(0, err) // the later records have not been tried, so they use no attempt
 			}
 			for _, i := range fresh {
 				b.Nack(i, err)
 			}
 		}
-		at = pending
+		indices = pending
 	}
 }
 
-// sort returns which of the records with these indices are new, and which are the same as one of these. The new ones are
-// pending then, and code is what the sink is to keep of them. Records that the sink had are only counted. It reuses at.
-func (h *SinkHandler) sort(b *Batch, at []int) (fresh, pending []int, code Seen) {
+// deduplicate partitions the given records. fresh has the new ones, which it marks as pending in the dedup set, and
+// pending has the duplicates of those. Duplicates of records that are already written are only counted. seen is the
+// update for the sink to store. fresh reuses the array of indices.
+func (h *SinkHandler) deduplicate(b *Batch, indices []int) (fresh, pending []int, seen Seen) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	code.Source = b.Records[at[0]].ID.Source
-	s := h.source(code.Source)
-	fresh = at[:0]
-	h.others = 0
-	for _, i := range at {
+	seen.Source = b.Records[indices[0]].ID.Source
+	s := h.dedupSetFor(seen.Source)
+	fresh = indices[:0]
+	h.conflicts = 0
+	for _, i := range indices {
 		id := &b.Records[i].ID
-		switch outcome := s.admit(id, b.lineage(i)); {
-		case outcome == had && h.late && id.Seq < s.last.low:
+		switch result := s.checkAndMark(id, b.lineage(i)); {
+		case result == resultDuplicate && h.acceptsLate && id.Seq < s.lastGen.lowWater:
 			fresh = append(fresh, i)
-		case outcome == had:
+		case result == resultDuplicate:
 			h.stats.Duplicates++
 			h.cfg.Hooks.Sometimes("a sink drops what it had")
-		case outcome == samePending:
+		case result == resultPending:
 			pending = append(pending, i)
-		case outcome == otherwise:
-			h.others++
+		case result == resultConflict:
+			h.conflicts++
 			fallthrough
 		default:
 			fresh = append(fresh, i)
 		}
 	}
 	if len(fresh) > 0 {
-		h.code, code.Whole = s.append(h.code[:0])
-		code.Bytes = h.code
+		h.encodeBuf, seen.Whole = s.encode(h.encodeBuf[:0])
+		seen.Bytes = h.encodeBuf
 	}
-	return fresh, pending, code
+	return fresh, pending, seen
 }
 
-// records are those of a batch with these indices, which ascend.
-func (h *SinkHandler) records(b *Batch, at []int) []Record {
-	n := len(at)
+// selectRecords returns the records of b with the given indices, which must be ascending.
+func (h *SinkHandler) selectRecords(b *Batch, indices []int) []Record {
+	n := len(indices)
 	if n == 0 {
 		return nil
 	}
-	if at[n-1]-at[0] == n-1 {
-		return b.Records[at[0] : at[0]+n]
+	if indices[n-1]-indices[0] == n-1 {
+		return b.Records[indices[0] : indices[0]+n]
 	}
-	clear(h.some[:cap(h.some)]) // it pins no buffers longer than it must
-	h.some = h.some[:0]
-	for _, i := range at {
-		h.some = append(h.some, b.Records[i])
+	clear(h.recordBuf[:cap(h.recordBuf)]) // drop stale references to buffers
+	h.recordBuf = h.recordBuf[:0]
+	for _, i := range indices {
+		h.recordBuf = append(h.recordBuf, b.Records[i])
 	}
-	return h.some
+	return h.recordBuf
 }
 
-// written notes that records are durable, and counts them.
-func (h *SinkHandler) written(b *Batch, at []int) {
+// commitWritten marks the given records as written in the dedup set, and counts them.
+func (h *SinkHandler) commitWritten(b *Batch, indices []int) {
 	lines, bytes := uint64(0), 0
-	for _, i := range at {
+	for _, i := range indices {
 		r := &b.Records[i]
-		all, refused := r.lines(), h.buffer.refused(r)
+		total, rejected := r.lineCount(), h.buffer.rejectedLines(r)
 		if h.step != nil {
-			all = min(all, filledLines(r.Body))
-			refused, _ = h.step.Failed(r.ID) // finishStep meets the error too.
+			total = min(total, countNonBlankLines(r.Body))
+			rejected, _ = h.step.Failed(r.ID) // finishStep will report the error
 		}
-		lines += all - min(all, uint64(len(refused)))
-		bytes += len(r.Body) + 1 - refused.bytes()
+		lines += total - min(total, uint64(len(rejected)))
+		bytes += len(r.Body) + 1 - rejected.totalBytes()
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	s := h.source(b.Records[0].ID.Source)
+	s := h.dedupSetFor(b.Records[0].ID.Source)
 	s.commit()
-	if h.others > 0 {
+	if h.conflicts > 0 {
 		h.cfg.Hooks.Sometimes("an output comes again with another body")
 	}
-	h.stats.Nondeterministic += h.others
-	h.stats.Records += uint64(len(at))
+	h.stats.Nondeterministic += h.conflicts
+	h.stats.Records += uint64(len(indices))
 	h.stats.Lines += lines
-	h.bytes += uint64(bytes)
-	h.watchSeen(s.last, b.Records[0].ID.Source)
+	h.bytesWritten += uint64(bytes)
+	h.traceDedupSize(s.lastGen, b.Records[0].ID.Source)
 }
 
-// wrote counts what the sink has taken of a record, of which so many lines and bytes are poisoned.
-func (h *SinkHandler) wrote(r *Record, lines uint64, bytes int) {
-	all := r.lines()
+// countPartialWrite counts the part of a record that the sink has written, given the number and size of its rejected
+// lines.
+func (h *SinkHandler) countPartialWrite(r *Record, lines uint64, bytes int) {
+	total := r.lineCount()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stats.Lines += all - min(lines, all)
-	h.bytes += uint64(max(len(r.Body)+1-bytes, 0))
+	h.stats.Lines += total - min(lines, total)
+	h.bytesWritten += uint64(max(len(r.Body)+1-bytes, 0))
 }
 
-// undo forgets what was pending of a source.
-func (h *SinkHandler) undo(source uint64) {
+// rollback removes the pending IDs from the dedup set of a source.
+func (h *SinkHandler) rollback(source uint64) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.source(source).undo()
+	h.dedupSetFor(source).rollback()
 }
 
-// write tries a Write until it succeeds, or fails because of a record.
-func (h *SinkHandler) write(ctx context.Context, rs []Record, seen Seen) error {
-	if len(rs) == 0 {
+// writeWithRetry calls the sink's Write until it succeeds, or fails because of a record.
+func (h *SinkHandler) writeWithRetry(ctx context.Context, records []Record, seen Seen) error {
+	if len(records) == 0 {
 		return nil
 	}
 	if h.buffer != nil {
-		err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
+		err := h.Insist(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
 		if err == nil {
 			h.buffer.writes++
 		}
 		return err
 	}
-	ctx = h.writes.ctx
+	ctx = h.writeTimer.ctx
 	err := context.Cause(ctx)
 	if !errors.Is(err, health.ErrAbandoned) {
-		err = h.insist(ctx, func() error { return h.cfg.Sink.Write(ctx, rs, seen) })
-		h.writes.end(err == nil)
+		err = h.retryStore(ctx, func() error { return h.cfg.Sink.Write(ctx, records, seen) })
+		h.writeTimer.finish(err == nil)
 	}
 	if err != nil && errors.Is(context.Cause(ctx), health.ErrAbandoned) {
-		return Retry(0, health.ErrAbandoned) // It costs no attempt, since the records may be another sender's.
+		return Retry(0, health.ErrAbandoned) // uses no attempt, because the records may be another sender's
 	}
 	return err
 }
 
-// Insist calls do until its error is no Retry about the store, or ctx is done. Stats says why it waits.
+// Insist calls do, with backoff, until it returns something other than a Retry error about the store, or ctx is done.
+// In the meantime, Stats reports why the sink is waiting.
 func (h *SinkHandler) Insist(ctx context.Context, do func() error) error {
-	defer h.writes.end(false)
-	return h.insist(ctx, do)
+	defer h.writeTimer.finish(false)
+	return h.retryStore(ctx, do)
 }
 
-// insist is Insist for a caller that notes the end of the write itself.
-func (h *SinkHandler) insist(ctx context.Context, do func() error) error {
-	h.writes.begin()
-	for pause, tries := (wait.Backoff{Min: sinkRetryMin, Max: sinkRetryMax}), 0; ; tries++ {
+// retryStore is like Insist, but leaves it to the caller to call writeTimer.finish.
+func (h *SinkHandler) retryStore(ctx context.Context, do func() error) error {
+	h.writeTimer.start()
+	for backoff, tries := (wait.Backoff{Min: minSinkRetryDelay, Max: maxSinkRetryDelay}), 0; ; tries++ {
 		err := do()
 		after, ok := RetryAfter(err)
 		if !ok || IsDeferred(err) {
 			if tries > 0 {
-				h.waits("")
+				h.setWaitReason("")
 				h.cfg.Log.Info("sink goes on", "err", err)
 			}
 			return err
@@ -360,66 +375,68 @@ func (h *SinkHandler) insist(ctx context.Context, do func() error) error {
 			h.cfg.Hooks.Sometimes("a sink waits for its store")
 			h.cfg.Log.Warn("sink waits", "err", err)
 		}
-		h.waits(err.Error())
-		h.writes.refused(err)
-		if err := wait.Sleep(ctx, max(pause.Next(), min(after, retryAfterMax))); err != nil {
-			h.waits("")
+		h.setWaitReason(err.Error())
+		h.writeTimer.recordRetry(err)
+		if err := wait.Sleep(ctx, max(backoff.Next(), min(after, maxRetryAfter))); err != nil {
+			h.setWaitReason("")
 			return err
 		}
 	}
 }
 
-func (h *SinkHandler) waits(why string) {
+func (h *SinkHandler) setWaitReason(reason string) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.stats.Waits = why
+	h.stats.Waits = reason
 }
 
-// ForgetBelow forgets what the sink had below a low-water mark: it does not come again.
+// ForgetBelow evicts the IDs below a low-water mark from the dedup set. All those records are acked, so any that arrive
+// later are known to be duplicates.
 func (h *SinkHandler) ForgetBelow(m wire.LowWater) {
 	if h.cfg.Hooks.Has(BugNoMarks) {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.sources[m.Source] == nil && len(h.sources) == sourcesMax {
+	if h.sources[m.Source] == nil && len(h.sources) == maxTrackedSources {
 		return
 	}
-	if !h.late {
-		h.source(m.Source).forgetBelow(m.Gen, m.Next)
+	if !h.acceptsLate {
+		h.dedupSetFor(m.Source).forgetBelow(m.Gen, m.Next)
 		return
 	}
-	h.source(m.Source).generation(m.Gen).mark = m.Next
-	if h.pages.made < latePagesMax {
+	h.dedupSetFor(m.Source).generationFor(m.Gen).deferredLowWater = m.Next
+	if h.pages.allocated < maxLossyDedupPages {
 		return
 	}
-	h.pages.made = 0
+	h.pages.allocated = 0
 	for _, s := range h.sources {
-		for _, l := range s.generations {
-			s.forgetBelow(l.gen, l.mark)
+		for _, g := range s.generations {
+			s.forgetBelow(g.gen, g.deferredLowWater)
 		}
 	}
 }
 
-// TakeLate says whether records may come after their roots were acked, since a lossy edge leads here. Then a low-water mark does not
-// tell which records the sink had. It only tells what the sink may forget, which it does when it remembers much: a record that comes
-// again after that is written again.
+// TakeLate declares whether records may arrive after their source records were acked, which is the case downstream of a
+// lossy edge. A low-water mark then does not show which records the sink has written. It only shows which IDs may be
+// evicted, and the sink does so when its dedup set has grown large. A record that is redelivered after that is written
+// again.
 func (h *SinkHandler) TakeLate(on bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.late = on
+	h.acceptsLate = on
 }
 
-// SinkStats is what a sink counts, and why it waits.
+// SinkStats holds the counters and the current state of a sink.
 type SinkStats struct {
 	Records, Lines   uint64 // written
-	Duplicates       uint64 // records that it had, and dropped
-	Nondeterministic uint64 // records written although it had another result of their root, or a part of one
-	Held             int    // IDs that it remembers above the low-water marks
-	Waits            string // why a Write is tried again; empty: it is not
+	Duplicates       uint64 // records that were dropped because they were already written
+	Nondeterministic uint64 // records written although the sink had another result of their source record, or part of one
+	Held             int    // IDs in the dedup sets, above the low-water marks
+	Waits            string // why a Write is being retried; "" if none is
 }
 
-// Stats returns the counts.
+// Stats returns the sink's current statistics.
 func (h *SinkHandler) Stats() SinkStats {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -428,25 +445,26 @@ func (h *SinkHandler) Stats() SinkStats {
 		st.Records, st.Lines = h.stored.records, h.stored.lines
 	}
 	for _, s := range h.sources {
-		st.Held += s.held()
+		st.Held += s.idCount()
 	}
 	return st
 }
 
-// BytesWritten returns the size of the records that the sink has written. Like a source, it counts a newline for each.
+// BytesWritten returns the total size of the records that the sink has written. Like a source, it counts a newline for
+// each record.
 func (h *SinkHandler) BytesWritten() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.buffer != nil {
 		return h.stored.bytes
 	}
-	return h.bytes
+	return h.bytesWritten
 }
 
-// watchSeen tells the hooks how much of a generation is remembered; the caller has mu.
-func (h *SinkHandler) watchSeen(l *generation, source uint64) {
-	if w := h.cfg.Hooks; w != nil {
-		most, past := l.size()
-		w.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: l.gen}, Lo: source, Hi: past, Held: int64(most)})
+// traceDedupSize reports the size of a generation's dedup set to the hooks. The caller must hold h.mu.
+func (h *SinkHandler) traceDedupSize(g *dedupGeneration, source uint64) {
+	if hooks := h.cfg.Hooks; hooks != nil {
+		count, end := g.largestSet()
+		hooks.Watch(Event{Kind: EventSeen, Hello: Hello{Generation: g.gen}, Lo: source, Hi: end, Held: int64(count)})
 	}
 }

@@ -11,136 +11,148 @@ import (
 	"weir/internal/base/wait"
 )
 
-// BufferedSink may be implemented by a Sink that stores many Writes together, as in one object. Its Write only keeps the records in
-// memory, and they are acked when Flush has stored them. Flush is called for all of them when they are due, when they fill a fourth of
-// the node's memory, and when a role upstream cannot go on or end without their acks.
+// BufferedSink may be implemented by a Sink that stores many Writes together, for example as one object in an object
+// store. Its Write only buffers the records in memory, and they are acked when Flush has stored them. The entire buffer
+// is flushed when it is due, when it fills a quarter of the node's memory budget, and when an upstream role needs the
+// acks in order to continue or to finish.
 type BufferedSink interface {
-	// Buffered returns the size of what is not stored, and when it is due. The time is zero if all is stored.
+	// Buffered returns the size of the data that is not stored yet, and when it is due. due is zero if everything is
+	// stored.
 	Buffered() (bytes int, due time.Time)
-	// Flush stores all that was written, or without all only what is ready. It returns how many of the latest Writes are not wholly
-	// stored. After a Retry it is called again. Any other error stops the run. If it hangs, other nodes may store the same
-	// records and later ones before it returns, so it must add to the store and never overwrite.
+	// Flush stores everything that was written if all is set, and otherwise only what is ready. It returns how many of
+	// the most recent Writes are not completely stored. After a Retry error it is called again. Any other error stops
+	// the run.
+	//
+	// If Flush hangs, other nodes may store the same records and later ones before it returns. It must therefore only
+	// add to the store, and never overwrite.
 	Flush(ctx context.Context, all bool) (left int, err error)
 }
 
 const (
-	// bufferShare is the part of a node's memory that a sink may buffer. The rest is for the senders' copies of the same records.
-	bufferShare = 4
-	// lastFlush is how long a sink that ends may take to store records that nobody sends again.
-	lastFlush = 5 * time.Second
+	// sinkBufferDivisor limits a sink's buffer to 1/sinkBufferDivisor of the node's memory budget. The rest is needed
+	// for the senders' copies of the same records.
+	sinkBufferDivisor = 4
+	// finalFlushTimeout is how long a stopping sink may take to store records that nobody would resend.
+	finalFlushTimeout = 5 * time.Second
 )
 
-// buffer is the batches that a BufferedSink has got and not stored. They are handled, and their acks wait here.
-type buffer struct {
-	sink    BufferedSink
-	changed chan struct{} // a flag for Run
-	batches atomic.Uint64 // that came
-	wanted  atomic.Uint64 // Somebody waits for the acks of so many batches.
+// sinkBuffer tracks the batches that a BufferedSink has received but not stored. These batches count as handled, and
+// their acks are withheld until they are stored.
+type sinkBuffer struct {
+	sink         BufferedSink
+	changed      chan struct{} // wakes SinkHandler.Run
+	batchCount   atomic.Uint64 // batches received
+	flushThrough atomic.Uint64 // something is waiting for the acks of the batches up to this number
 
-	mu     sync.Mutex // It is held during all calls of the sink, so a Write waits for a Flush.
-	budget *Budget
-	pinned int
-	writes int // that have succeeded
-	held   []heldBatch
-	err    error // Flush has failed for good.
+	mu       sync.Mutex // held during all calls of the sink, so a Write waits for a Flush
+	budget   *Budget
+	pinned   int // bytes charged to budget
+	writes   int // successful Writes
+	unstored []bufferedBatch
+	err      error // the permanent error with which the sink has stopped
 }
 
-// heldBatch is a batch whose acks wait. That includes its duplicates, since their originals may be in the buffer.
-type heldBatch struct {
-	number uint64
-	writes int    // It is stored when so many Writes are.
-	totals totals // These are the sink's counts by then.
-	trees  []*tree
+// bufferedBatch is a batch whose acks are withheld. That includes the acks of its duplicates, because their originals
+// may still be in the buffer.
+type bufferedBatch struct {
+	number   uint64
+	writes   int        // the batch is stored once this many Writes are
+	totals   sinkTotals // the sink's counters after this batch
+	trackers []*ackTracker
 }
 
-// totals counts what a sink has written.
-type totals struct{ records, lines, bytes uint64 }
+// sinkTotals counts what a sink has written.
+type sinkTotals struct{ records, lines, bytes uint64 }
 
-// OnFlush returns what [InletConfig.OnFlush] is to be; nil: the sink does not buffer.
+// OnFlush returns the callback to use as [InletConfig.OnFlush]. It returns nil if the sink does not withhold acks.
 func (h *SinkHandler) OnFlush() func() {
 	if h.step != nil && h.step.HoldsAcks() {
 		return h.step.AskFlush
 	}
-	u := h.buffer
-	if u == nil {
+	buf := h.buffer
+	if buf == nil {
 		return nil
 	}
 	return func() {
-		u.wanted.Store(u.batches.Load())
-		wait.Notify(u.changed)
+		buf.flushThrough.Store(buf.batchCount.Load())
+		wait.Notify(buf.changed)
 	}
 }
 
-// handleBuffered is Handle for a sink that buffers.
+// handleBuffered implements Handle for a BufferedSink.
 func (h *SinkHandler) handleBuffered(ctx context.Context, b *Batch) error {
-	u := h.buffer
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	defer wait.Notify(u.changed)
-	u.budget = b.in.cfg.Budget
-	if err := h.flushDue(ctx); err != nil { // The batch belongs to the next period.
+	buf := h.buffer
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
+	defer wait.Notify(buf.changed)
+	buf.budget = b.inlet.cfg.Budget
+	if err := h.flushIfDue(ctx); err != nil { // flush first, because this batch belongs to the next period
 		return err
 	}
-	if err := h.handle(ctx, b); err != nil {
+	if err := h.writeBatch(ctx, b); err != nil {
 		return err
 	}
-	if err := h.poisonRefused(ctx, b); err != nil {
+	if err := h.deadLetterRejected(ctx, b); err != nil {
 		return err
 	}
-	for _, t := range b.trees {
-		atomic.AddInt32(&t.left, 1)
+	for _, t := range b.trackers {
+		atomic.AddInt32(&t.refs, 1)
 	}
 	h.mu.Lock()
-	all := totals{h.stats.Records, h.stats.Lines, h.bytes}
+	totals := sinkTotals{h.stats.Records, h.stats.Lines, h.bytesWritten}
 	h.mu.Unlock()
-	u.held = append(u.held, heldBatch{u.batches.Add(1), u.writes, all, slices.Clone(b.trees)})
-	bytes, _ := u.sink.Buffered()
-	return h.flush(ctx, int64(bytes) >= u.budget.max/bufferShare)
+	buf.unstored = append(buf.unstored, bufferedBatch{buf.batchCount.Add(1), buf.writes, totals, slices.Clone(b.trackers)})
+	bytes, _ := buf.sink.Buffered()
+	return h.flushBuffer(ctx, int64(bytes) >= buf.budget.limit/sinkBufferDivisor)
 }
 
-// refused returns the lines of a record that the sink leaves out, if it has a method for that. u may be nil.
-func (u *buffer) refused(r *Record) FailedLines {
-	if u == nil {
+// rejectedLines returns the lines of a record that the sink leaves out, if the sink has a Refused method. buf may be
+// nil.
+func (buf *sinkBuffer) rejectedLines(r *Record) FailedLines {
+	if buf == nil {
 		return nil
 	}
-	if sink, ok := u.sink.(interface{ Refused(*Record) FailedLines }); ok {
+	if sink, ok := buf.sink.(interface{ Refused(*Record) FailedLines }); ok {
 		return sink.Refused(r)
 	}
 	return nil
 }
 
-// poisonRefused makes dead letters of those lines. If letters have no place, the sink stops and stores nothing more: otherwise it would
-// drop the record as a duplicate when the user has mended the pipeline. The caller has the buffer's mu.
-func (h *SinkHandler) poisonRefused(ctx context.Context, b *Batch) error {
+// deadLetterRejected creates dead letters for the lines of a batch that the sink leaves out. If dead letters have no
+// destination, the sink stops and stores nothing more. Otherwise it would drop the record as a duplicate after the user
+// has fixed the pipeline. The caller must hold sinkBuffer.mu.
+func (h *SinkHandler) deadLetterRejected(ctx context.Context, b *Batch) error {
 	for i := range b.Records {
-		lines := h.buffer.refused(&b.Records[i])
-		if len(lines) > 0 && !b.in.letters.wanted() {
-			h.buffer.err = &keptError{&ConfigError{fmt.Errorf("%s: %w", lines[0].name(b.At(i)), lines[0].Err)}}
+		lines := h.buffer.rejectedLines(&b.Records[i])
+		if len(lines) > 0 && !b.inlet.deadLetters.hasDestination() {
+			h.buffer.err = &badDataError{&ConfigError{fmt.Errorf("%s: %w", lines[0].describe(b.At(i)), lines[0].Err)}}
 			return h.buffer.err
 		}
-		b.poisonLines(ctx, i, lines)
+		b.deadLetterLines(ctx, i, lines)
 	}
-	// The letters are kept before the other lines are stored. After a crash, the record may come with another body, and be dropped.
+	// Store the dead letters before the other lines. After a crash, the record may be redelivered with a different
+	// body, and be dropped.
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if len(b.bundle) == 0 {
 		return nil
 	}
-	return b.awaitBundle(ctx)
+	return b.writeBundleSync(ctx)
 }
 
-// Run flushes a [BufferedSink] on time and on demand, until ctx is done or the sink fails. For other sinks it returns nil at once.
+// Run flushes a [BufferedSink] when its buffer is due or a flush is requested, until ctx is done or the sink fails. For
+// other sinks it returns nil immediately.
 func (h *SinkHandler) Run(ctx context.Context) error {
-	u := h.buffer
-	if u == nil {
+	buf := h.buffer
+	if buf == nil {
 		return nil
 	}
-	defer h.abandon(ctx)
+	defer h.discardBuffer(ctx)
 	for {
-		u.mu.Lock()
-		err := h.flushDue(ctx)
-		_, due := u.sink.Buffered()
-		u.mu.Unlock()
+		buf.mu.Lock()
+		err := h.flushIfDue(ctx)
+		_, due := buf.sink.Buffered()
+		buf.mu.Unlock()
 		if err != nil {
 			return err
 		}
@@ -149,7 +161,7 @@ func (h *SinkHandler) Run(ctx context.Context) error {
 			timer = time.After(time.Until(due))
 		}
 		select {
-		case <-u.changed:
+		case <-buf.changed:
 		case <-timer:
 		case <-ctx.Done():
 			return context.Cause(ctx)
@@ -157,94 +169,97 @@ func (h *SinkHandler) Run(ctx context.Context) error {
 	}
 }
 
-// flushDue stores all if it is due, or somebody waits for it. The caller has the buffer's mu.
-func (h *SinkHandler) flushDue(ctx context.Context) error {
-	u := h.buffer
-	if u.err != nil || len(u.held) == 0 {
-		return u.err
+// flushIfDue stores the entire buffer if it is due, or if something is waiting for its acks. The caller must hold
+// sinkBuffer.mu.
+func (h *SinkHandler) flushIfDue(ctx context.Context) error {
+	buf := h.buffer
+	if buf.err != nil || len(buf.unstored) == 0 {
+		return buf.err
 	}
-	if _, due := u.sink.Buffered(); u.held[0].number > u.wanted.Load() && time.Now().Before(due) {
+	if _, due := buf.sink.Buffered(); buf.unstored[0].number > buf.flushThrough.Load() && time.Now().Before(due) {
 		return nil
 	}
-	return h.flush(ctx, true)
+	return h.flushBuffer(ctx, true)
 }
 
-// flush has the sink store records, and acks the batches that are stored. The caller has the buffer's mu.
-func (h *SinkHandler) flush(ctx context.Context, all bool) error {
-	u, left := h.buffer, 0
-	u.pin()
+// flushBuffer calls the sink's Flush, and acks the batches that it has stored. The caller must hold sinkBuffer.mu.
+func (h *SinkHandler) flushBuffer(ctx context.Context, all bool) error {
+	buf, unstoredWrites := h.buffer, 0
+	buf.updateCharge()
 	if all {
-		h.setStoring(true)
-		defer h.setStoring(false)
+		h.setFlushingAll(true)
+		defer h.setFlushingAll(false)
 	}
-	u.err = h.insist(ctx, func() (err error) {
-		left, err = u.sink.Flush(ctx, all)
+	buf.err = h.retryStore(ctx, func() (err error) {
+		unstoredWrites, err = buf.sink.Flush(ctx, all)
 		return err
 	})
-	h.writes.end(u.err == nil && len(u.held) > 0 && u.held[0].writes <= u.writes-left)
-	if u.pin(); u.err != nil {
-		return u.err
+	h.writeTimer.finish(buf.err == nil && len(buf.unstored) > 0 && buf.unstored[0].writes <= buf.writes-unstoredWrites)
+	if buf.updateCharge(); buf.err != nil {
+		return buf.err
 	}
-	acks := ackBatch{slabs: &u.budget.slabs}
+	acks := ackBatch{slabs: &buf.budget.slabs}
 	defer acks.flush()
 	n := 0
-	for ; n < len(u.held) && u.held[n].writes <= u.writes-left; n++ {
+	for ; n < len(buf.unstored) && buf.unstored[n].writes <= buf.writes-unstoredWrites; n++ {
 		h.mu.Lock()
-		h.stored = u.held[n].totals
+		h.stored = buf.unstored[n].totals
 		h.mu.Unlock()
-		for _, t := range u.held[n].trees {
-			acks.done(t)
+		for _, t := range buf.unstored[n].trackers {
+			acks.release(t)
 		}
 	}
-	u.held = slices.Delete(u.held, 0, n)
+	buf.unstored = slices.Delete(buf.unstored, 0, n)
 	return nil
 }
 
-func (h *SinkHandler) setStoring(storing bool) {
+func (h *SinkHandler) setFlushingAll(flushing bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.storing = storing
+	h.flushingAll = flushing
 }
 
-// RecordsBuffered returns how many records a [BufferedSink] keeps until they are due. It is 0 while they wait for the store instead.
+// RecordsBuffered returns the number of records that a [BufferedSink] is holding until they are due. It returns 0 while
+// the records are waiting for the store instead.
 func (h *SinkHandler) RecordsBuffered() uint64 {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.buffer == nil || h.storing || h.stats.Waits != "" {
+	if h.buffer == nil || h.flushingAll || h.stats.Waits != "" {
 		return 0
 	}
 	return h.stats.Records - h.stored.records
 }
 
-// pin charges the node's memory with what the sink has now.
-func (u *buffer) pin() {
-	bytes, _ := u.sink.Buffered()
-	if bytes != u.pinned {
-		u.budget.pin(int64(bytes - u.pinned))
-		u.pinned = bytes
+// updateCharge charges the current size of the sink's buffer to the node's memory budget.
+func (buf *sinkBuffer) updateCharge() {
+	bytes, _ := buf.sink.Buffered()
+	if bytes != buf.pinned {
+		buf.budget.charge(int64(bytes - buf.pinned))
+		buf.pinned = bytes
 	}
 }
 
-// abandon gives up what is not stored, since its senders still have it. Behind a lossy edge they do not, so the sink gets a last try.
-func (h *SinkHandler) abandon(ctx context.Context) {
+// discardBuffer drops the unstored batches when the sink stops, because their senders still have them. Downstream of a
+// lossy edge they do not, so the sink first gets one last Flush.
+func (h *SinkHandler) discardBuffer(ctx context.Context) {
 	h.mu.Lock()
-	late := h.late
+	acceptsLate := h.acceptsLate
 	h.mu.Unlock()
-	u := h.buffer
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if late && len(u.held) > 0 {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastFlush)
+	buf := h.buffer
+	buf.mu.Lock()
+	defer buf.mu.Unlock()
+	if acceptsLate && len(buf.unstored) > 0 {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finalFlushTimeout)
 		defer cancel()
-		if _, err := u.sink.Flush(ctx, true); err != nil {
+		if _, err := buf.sink.Flush(ctx, true); err != nil {
 			h.cfg.Log.Warn("the last records of a lossy edge are dropped", "err", err)
 		}
 	}
-	if u.err == nil {
-		u.err = context.Cause(ctx)
+	if buf.err == nil {
+		buf.err = context.Cause(ctx)
 	}
-	if u.pinned > 0 {
-		u.budget.pin(-int64(u.pinned))
+	if buf.pinned > 0 {
+		buf.budget.charge(-int64(buf.pinned))
 	}
-	u.held, u.pinned = nil, 0
+	buf.unstored, buf.pinned = nil, 0
 }

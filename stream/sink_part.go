@@ -2,14 +2,15 @@ package stream
 
 import "context"
 
-// HandlePart is Handle for the records with these indices, which ascend. It overwrites at. Several handlers may each take a part of one
-// batch at the same time. The sink must not be a [BufferedSink].
-func (h *SinkHandler) HandlePart(ctx context.Context, b *Batch, at []int) error {
-	h.writes.nextBatch(ctx)
-	if err := h.load(ctx, b.Records[0].ID.Source); err != nil {
+// HandlePart is like Handle, but writes only the records of b with the given indices, which must be ascending. It
+// overwrites indices. Several SinkHandlers may each handle a part of the same batch concurrently, as the shards of a
+// stateful role do. The sink must not be a [BufferedSink].
+func (h *SinkHandler) HandlePart(ctx context.Context, b *Batch, indices []int) error {
+	h.writeTimer.prepareContext(ctx)
+	if err := h.loadDedupSet(ctx, b.Records[0].ID.Source); err != nil {
 		return err
 	}
-	h.failed = nil
-	h.settle(ctx, b, at)
+	h.orderErr = nil
+	h.writeRecords(ctx, b, indices)
 	return nil
 }

@@ -7,32 +7,34 @@ import (
 	"sync/atomic"
 )
 
-// stepSink is the sink half of a built-in step with state (internal/state/operator). It cannot refuse lines by the error of Write,
-// since the other lines of their record have had their effect, and must not be written again.
+// stepSink is the Sink through which a built-in stateful step, such as an aggregate, receives its input
+// (internal/state/operator). Unlike other sinks, it cannot reject lines through the error of Write, because the other
+// lines of the record have already changed its state and must not be written again.
 type stepSink interface {
-	// Prepare precedes each Write. It gives the HeaderAt of each record, and says whether dead letters have a place.
-	Prepare(at []string, letters bool)
-	// Failed returns the lines of a written record that are dead letters.
+	// Prepare is called before each Write. It gives the HeaderAt of each record, and reports whether dead letters have
+	// a destination.
+	Prepare(locations []string, hasDeadLetterStore bool)
+	// Failed returns the lines of a written record that must become dead letters.
 	Failed(ID) (FailedLines, error)
-	// HoldsAcks reports whether records are acked only when their output is.
+	// HoldsAcks reports whether records are acked only after the step's resulting output is.
 	HoldsAcks() bool
-	// AfterOutput calls ack when all output so far is acked.
+	// AfterOutput calls ack once all output so far is acked.
 	AfterOutput(ack func())
-	// AskFlush says that a role upstream waits for the acks that are held.
+	// AskFlush reports that an upstream role is waiting for the withheld acks.
 	AskFlush()
 }
 
-// prepareStep tells the sink of a step about the records with these indices, which it gets next.
+// prepareStep calls stepSink.Prepare for the records with the given indices, which are written next.
 func (h *SinkHandler) prepareStep(b *Batch, fresh []int) {
-	at := make([]string, len(fresh))
+	locations := make([]string, len(fresh))
 	for k, i := range fresh {
-		at[k] = b.emitters[i].at // An order counts as a key, but it takes no block apart.
+		locations[k] = b.emitters[i].inputLocation // not Batch.At: an ordered role's edge is keyed, but splits no blocks
 	}
-	h.step.Prepare(at, b.in.letters.wanted())
+	h.step.Prepare(locations, b.inlet.deadLetters.hasDestination())
 }
 
-// finishStep makes the dead letters of a batch, and holds its acks if the sink wants that. This includes
-// duplicates, whose letters and output may not have arrived the first time.
+// finishStep creates the dead letters of a batch, and withholds its acks if the step requires that. It includes
+// duplicates, whose dead letters and output may have been lost the first time.
 func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 	for i := range b.Records {
 		lines, err := h.step.Failed(b.Records[i].ID)
@@ -41,30 +43,31 @@ func (h *SinkHandler) finishStep(ctx context.Context, b *Batch) error {
 		}
 		for _, l := range lines {
 			if b.PoisonLine(ctx, i, l) != nil {
-				break // The record is nacked.
+				break // the record has been nacked
 			}
 		}
 	}
 	if !h.step.HoldsAcks() {
 		return nil
 	}
-	trees := slices.Clone(b.trees)
-	for _, t := range trees {
-		atomic.AddInt32(&t.left, 1)
+	trackers := slices.Clone(b.trackers)
+	for _, t := range trackers {
+		atomic.AddInt32(&t.refs, 1)
 	}
-	slabs := &b.in.cfg.Budget.slabs
+	slabs := &b.inlet.cfg.Budget.slabs
 	h.step.AfterOutput(func() {
 		acks := ackBatch{slabs: slabs}
-		for _, t := range trees {
-			acks.done(t)
+		for _, t := range trackers {
+			acks.release(t)
 		}
 		acks.flush()
 	})
 	return nil
 }
 
-// filledLines counts the lines that are not blank. A step skips the others, so they must not count as its successes.
-func filledLines(body []byte) (n uint64) {
+// countNonBlankLines counts the lines that are not blank. A step skips blank lines, so they must not count as its
+// successes.
+func countNonBlankLines(body []byte) (n uint64) {
 	for line := range bytes.Lines(body) {
 		if len(bytes.TrimSpace(line)) > 0 {
 			n++

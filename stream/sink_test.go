@@ -15,21 +15,22 @@ import (
 	"weir/stream/wire"
 )
 
-// keeper is a Sink in memory that keeps what it has seen; refuse, where it is there, may fail a
-// Write.
-type keeper struct {
-	written []string
-	kept    map[uint64][]byte
-	calls   int
-	refuse  func(rs []Record) error
+// statefulSink is an in-memory Sink that stores its dedup set. If reject is set, it can make a Write fail.
+type statefulSink struct {
+	written    []string
+	dedupState map[uint64][]byte
+	calls      int
+	reject     func(rs []Record) error
 }
 
-func (k *keeper) Load(_ context.Context, source uint64) ([]byte, error) { return k.kept[source], nil }
+func (k *statefulSink) Load(_ context.Context, source uint64) ([]byte, error) {
+	return k.dedupState[source], nil
+}
 
-func (k *keeper) Write(ctx context.Context, rs []Record, seen Seen) error {
+func (k *statefulSink) Write(ctx context.Context, rs []Record, seen Seen) error {
 	k.calls++
-	if k.refuse != nil {
-		if err := k.refuse(rs); err != nil {
+	if k.reject != nil {
+		if err := k.reject(rs); err != nil {
 			return err
 		}
 	}
@@ -37,17 +38,17 @@ func (k *keeper) Write(ctx context.Context, rs []Record, seen Seen) error {
 		k.written = append(k.written, string(r.Body))
 	}
 	if seen.Whole {
-		k.kept[seen.Source] = nil
+		k.dedupState[seen.Source] = nil
 	}
-	k.kept[seen.Source] = append(k.kept[seen.Source], seen.Bytes...)
+	k.dedupState[seen.Source] = append(k.dedupState[seen.Source], seen.Bytes...)
 	return nil
 }
 
-func (k *keeper) Close() error { return nil }
+func (k *statefulSink) Close() error { return nil }
 
-func newKeeper() *keeper { return &keeper{kept: make(map[uint64][]byte)} }
+func newStatefulSink() *statefulSink { return &statefulSink{dedupState: make(map[uint64][]byte)} }
 
-// batchOf is a batch of records seq=body of one source and generation.
+// batchOf returns a batch of records from one source and generation, each given as "seq=body".
 func batchOf(source, gen uint64, records ...string) *Batch {
 	b := new(Batch)
 	for _, r := range records {
@@ -60,48 +61,48 @@ func batchOf(source, gen uint64, records ...string) *Batch {
 			ID:  ID{Source: source, Gen: gen, Seq: seq, Path: 1, Sum: xxh3.HashString(body)},
 			Out: Out{Body: []byte(body)},
 		})
-		b.emitters = append(b.emitters, new(emitter))
+		b.emitters = append(b.emitters, new(recordEmitter))
 	}
 	return b
 }
 
-// nacked lists the indices of the records that were nacked alone.
-func nacked(b *Batch) (at []int) {
+// nackedIndices returns the indices of the records that were nacked individually.
+func nackedIndices(b *Batch) (at []int) {
 	for i, e := range b.emitters {
-		if e.nack != nil {
+		if e.nackErr != nil {
 			at = append(at, i)
 		}
 	}
 	return at
 }
 
-// What a sink had it drops, and nothing else, whatever it was started again for.
+// A sink drops exactly the records that it has written before, also across restarts.
 func TestSinkWritesOnce(t *testing.T) {
-	k := newKeeper()
+	k := newStatefulSink()
 	h := NewSinkHandler(SinkHandlerConfig{Sink: k})
 	handle := func(b *Batch) {
 		t.Helper()
-		if err := h.Handle(t.Context(), b); err != nil || len(nacked(b)) > 0 {
-			t.Fatal(err, nacked(b))
+		if err := h.Handle(t.Context(), b); err != nil || len(nackedIndices(b)) > 0 {
+			t.Fatal(err, nackedIndices(b))
 		}
 	}
 	handle(batchOf(1, 7, "0=a", "1=b", "3=d"))
 	handle(batchOf(1, 7, "1=b", "2=c", "3=d"))
 	handle(batchOf(2, 7, "0=a of 2"))                         // another source
-	handle(batchOf(1, 8, "0=a of 8"))                         // another life of the first one
-	handle(batchOf(1, 7, "0=a"))                              // the old life's, once more
-	handle(batchOf(1, 7, "2=made otherwise", "2=c"))          // a handler that does not do the same twice
-	handle(batchOf(1, 7, "2=made otherwise", "4=e"))          // nor writes that twice
-	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 10}) // a late one is behind the mark
-	handle(batchOf(1, 7, "9=late", "10=k", "10=k"))           // and one is there twice
-	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 3})  // a mark never falls
-	handle(batchOf(1, 7, "5=late too"))                       //
+	handle(batchOf(1, 8, "0=a of 8"))                         // another generation of the first source
+	handle(batchOf(1, 7, "0=a"))                              // the old generation again
+	handle(batchOf(1, 7, "2=made otherwise", "2=c"))          // a nondeterministic handler
+	handle(batchOf(1, 7, "2=made otherwise", "4=e"))          // the alternate body is not written twice either
+	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 10}) // late records below this mark are dropped
+	handle(batchOf(1, 7, "9=late", "10=k", "10=k"))           // a duplicate within one batch
+	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 3})  // a mark never decreases
+	handle(batchOf(1, 7, "5=late too"))
 	st := h.Stats()
-	h = NewSinkHandler(SinkHandlerConfig{Sink: k})           // it starts again
-	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 2}) // an older mark comes before its first record
-	handle(batchOf(1, 7, "2=c", "9=late", "10=k"))           //
-	handle(batchOf(1, 8, "0=a of 8", "1=b of 8"))            //
-	handle(batchOf(2, 7, "0=a of 2"))                        //
+	h = NewSinkHandler(SinkHandlerConfig{Sink: k})           // restart
+	h.ForgetBelow(wire.LowWater{Source: 1, Gen: 7, Next: 2}) // an older mark arrives before the first record
+	handle(batchOf(1, 7, "2=c", "9=late", "10=k"))
+	handle(batchOf(1, 8, "0=a of 8", "1=b of 8"))
+	handle(batchOf(2, 7, "0=a of 2"))
 	want := []string{"a", "b", "d", "c", "a of 2", "a of 8", "made otherwise", "e", "k", "b of 8"}
 	if !slices.Equal(k.written, want) {
 		t.Errorf("written %q, want %q", k.written, want)
@@ -117,31 +118,31 @@ func TestSinkWritesOnce(t *testing.T) {
 	}
 }
 
-// An ID counts as had once its Write returned nil, not before: its samePending in the same batch waits.
-func TestSinkSameAsARefused(t *testing.T) {
-	k := newKeeper()
+// An ID counts as written only after its Write has succeeded. Until then, a duplicate in the same batch waits.
+func TestSinkWritesDuplicateOfRejectedRecord(t *testing.T) {
+	k := newStatefulSink()
 	fail := errors.New("no")
-	k.refuse = func([]Record) error { return fail }
+	k.reject = func([]Record) error { return fail }
 	h := NewSinkHandler(SinkHandlerConfig{Sink: k})
 	b := batchOf(1, 1, "0=a", "1=b", "0=a")
-	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nacked(b), []int{0, 1, 2}) {
-		t.Errorf("a samePending of one that was refused is acked: nacked %v, %v", nacked(b), err)
+	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nackedIndices(b), []int{0, 1, 2}) {
+		t.Errorf("a samePending of one that was refused is acked: nacked %v, %v", nackedIndices(b), err)
 	}
-	k.refuse = func([]Record) error { err := fail; fail = nil; return err } // the first only
+	k.reject = func([]Record) error { err := fail; fail = nil; return err } // only the first Write fails
 	fail = errors.New("no")
 	b = batchOf(1, 1, "0=a", "0=a")
-	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nacked(b), []int{0}) || !slices.Equal(k.written, []string{"a"}) {
-		t.Errorf("nacked %v, written %q, %v", nacked(b), k.written, err)
+	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nackedIndices(b), []int{0}) || !slices.Equal(k.written, []string{"a"}) {
+		t.Errorf("nacked %v, written %q, %v", nackedIndices(b), k.written, err)
 	}
 	if st := h.Stats(); st.Records != 1 || st.Duplicates != 0 {
 		t.Errorf("%+v", st)
 	}
 }
 
-// Of a batch with poison, the poison alone is nacked; the rest is written, in order.
+// In a batch with bad records, only those are nacked. The others are written, in order.
 func TestSinkFindsPoison(t *testing.T) {
-	k := newKeeper()
-	k.refuse = func(rs []Record) error {
+	k := newStatefulSink()
+	k.reject = func(rs []Record) error {
 		for _, r := range rs {
 			if strings.HasPrefix(string(r.Body), "bad") {
 				return fmt.Errorf("write: %w", Poison(errors.New("not a number")))
@@ -165,8 +166,8 @@ func TestSinkFindsPoison(t *testing.T) {
 	if err := h.Handle(t.Context(), b); err != nil {
 		t.Fatal(err)
 	}
-	if !slices.Equal(nacked(b), bad) || !IsPoison(b.emitters[417].nack) {
-		t.Errorf("nacked %v, want %v, as poison: %v", nacked(b), bad, b.emitters[417].nack)
+	if !slices.Equal(nackedIndices(b), bad) || !IsPoison(b.emitters[417].nackErr) {
+		t.Errorf("nacked %v, want %v, as poison: %v", nackedIndices(b), bad, b.emitters[417].nackErr)
 	}
 	if !slices.Equal(k.written, want) {
 		t.Errorf("written %d, want %d in order", len(k.written), len(want))
@@ -176,15 +177,15 @@ func TestSinkFindsPoison(t *testing.T) {
 	}
 	h = NewSinkHandler(SinkHandlerConfig{Sink: k})
 	b = batchOf(1, 1, rs...)
-	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nacked(b), bad) || len(k.written) != len(want) {
-		t.Errorf("again: nacked %v, written %d, %v", nacked(b), len(k.written), err)
+	if err := h.Handle(t.Context(), b); err != nil || !slices.Equal(nackedIndices(b), bad) || len(k.written) != len(want) {
+		t.Errorf("again: nacked %v, written %d, %v", nackedIndices(b), len(k.written), err)
 	}
 }
 
-// Of a block that is refused in part, the lines count that the sink took.
-func TestSinkCountsTheLinesThatAreThere(t *testing.T) {
-	k := newKeeper()
-	k.refuse = func([]Record) error { return PoisonLines(errors.New("no"), []byte("b\nd"), "2,4") }
+// If a sink rejects some lines of a block, only the written lines are counted.
+func TestSinkCountsOnlyWrittenLines(t *testing.T) {
+	k := newStatefulSink()
+	k.reject = func([]Record) error { return PoisonLines(errors.New("no"), []byte("b\nd"), "2,4") }
 	h := NewSinkHandler(SinkHandlerConfig{Sink: k})
 	if err := h.Handle(t.Context(), batchOf(1, 1, "0=a\nb\nc\nd\ne")); err != nil {
 		t.Fatal(err)
@@ -197,13 +198,13 @@ func TestSinkCountsTheLinesThatAreThere(t *testing.T) {
 	}
 }
 
-// A sink that has no room waits, shows why, and goes on within a second.
-func TestSinkWaits(t *testing.T) {
+// A sink whose store is full waits, reports why, and continues within a second after there is space again.
+func TestSinkRetriesUnavailableStore(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k := newKeeper()
+		k := newStatefulSink()
 		full := Retry(0, errors.New("write out: no space left on device"))
 		start := time.Now()
-		k.refuse = func([]Record) error {
+		k.reject = func([]Record) error {
 			if time.Since(start) < 20*time.Second {
 				return full
 			}
@@ -211,7 +212,7 @@ func TestSinkWaits(t *testing.T) {
 		}
 		h := NewSinkHandler(SinkHandlerConfig{Sink: k})
 		done := make(chan error, 1)
-		go func() { done <- h.Handle(t.Context(), batchOf(1, 1, "0=a", "1=b")) }() // ended by the room
+		go func() { done <- h.Handle(t.Context(), batchOf(1, 1, "0=a", "1=b")) }() // returns when the store has space
 		time.Sleep(10 * time.Second)
 		if why := h.Stats().Waits; why != "write out: no space left on device" {
 			t.Errorf("it waits for %q", why)
@@ -219,7 +220,7 @@ func TestSinkWaits(t *testing.T) {
 		if err := <-done; err != nil || !slices.Equal(k.written, []string{"a", "b"}) {
 			t.Errorf("written %q, %v", k.written, err)
 		}
-		if took := time.Since(start) - 20*time.Second; took > sinkRetryMax {
+		if took := time.Since(start) - 20*time.Second; took > maxSinkRetryDelay {
 			t.Errorf("it went on %v after there was room", took)
 		}
 		if st := h.Stats(); st.Waits != "" || st.Records != 2 {
@@ -229,13 +230,13 @@ func TestSinkWaits(t *testing.T) {
 			t.Errorf("%d attempts in 20 s", k.calls)
 		}
 
-		// The end of the role ends the waiting; nothing is noted.
+		// Stopping the role ends the wait, and the records are not marked as written.
 		start = time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		b := batchOf(1, 1, "2=c")
-		if err := h.Handle(ctx, b); err != nil || !errors.Is(b.emitters[0].nack, context.DeadlineExceeded) {
-			t.Errorf("%v, nack %v", err, b.emitters[0].nack)
+		if err := h.Handle(ctx, b); err != nil || !errors.Is(b.emitters[0].nackErr, context.DeadlineExceeded) {
+			t.Errorf("%v, nack %v", err, b.emitters[0].nackErr)
 		}
 		start = time.Time{}
 		if err := h.Handle(t.Context(), batchOf(1, 1, "2=c")); err != nil || len(k.written) != 3 {
@@ -244,10 +245,10 @@ func TestSinkWaits(t *testing.T) {
 	})
 }
 
-// What a sink kept and cannot be read stops the run, as bad data.
-func TestSinkKeptIsDamaged(t *testing.T) {
-	k := newKeeper()
-	k.kept[1] = []byte{99}
+// A stored dedup set that cannot be decoded stops the run, with the exit code for bad data.
+func TestCorruptDedupStateStopsRun(t *testing.T) {
+	k := newStatefulSink()
+	k.dedupState[1] = []byte{99}
 	err := NewSinkHandler(SinkHandlerConfig{Sink: k}).Handle(t.Context(), batchOf(1, 1, "0=a"))
 	if _, ok := errors.AsType[*ConfigError](err); !ok || ExitCode(err) != 65 ||
 		err.Error() != "what the sink has seen cannot be read: it was written by another version of weir" {
@@ -255,18 +256,18 @@ func TestSinkKeptIsDamaged(t *testing.T) {
 	}
 }
 
-// Sources come and go for ever; what is remembered of them is bounded, and a sink that keeps it
-// tells it again.
-func TestSinkForgetsSources(t *testing.T) {
-	k := newKeeper()
+// Sources keep coming and going. The number of dedup sets in memory is bounded, and evicted ones are reloaded from a
+// sink that stores them.
+func TestSinkEvictsAndReloadsSources(t *testing.T) {
+	k := newStatefulSink()
 	h := NewSinkHandler(SinkHandlerConfig{Sink: k})
-	for source := range uint64(sourcesMax + 10) {
+	for source := range uint64(maxTrackedSources + 10) {
 		if err := h.Handle(t.Context(), batchOf(source, 1, "0=a")); err != nil {
 			t.Fatal(err)
 		}
 		h.ForgetBelow(wire.LowWater{Source: 1 << 40, Gen: source})
 	}
-	if len(h.sources) > sourcesMax {
+	if len(h.sources) > maxTrackedSources {
 		t.Errorf("%d sources are remembered", len(h.sources))
 	}
 	if err := h.Handle(t.Context(), batchOf(3, 1, "0=a")); err != nil || h.Stats().Duplicates != 1 {
@@ -274,12 +275,12 @@ func TestSinkForgetsSources(t *testing.T) {
 	}
 }
 
-// What a sink that forgets costs for a record of 128 bytes, with as many at once as a link brings,
-// and 100,000 on their way.
+// BenchmarkSinkHandler measures the cost per 128-byte record of a sink that stores nothing, with batches of the size
+// that a link delivers and 100,000 records in flight.
 func BenchmarkSinkHandler(b *testing.B) {
 	const n = 1024
-	h := NewSinkHandler(SinkHandlerConfig{Sink: nothing{}})
-	batch := &Batch{Records: make([]Record, n), emitters: make([]*emitter, n)}
+	h := NewSinkHandler(SinkHandlerConfig{Sink: discardSink{}})
+	batch := &Batch{Records: make([]Record, n), emitters: make([]*recordEmitter, n)}
 	for i := range batch.Records {
 		batch.Records[i] = Record{ID: ID{Source: 1, Gen: 1, Path: 1}, Out: Out{Body: make([]byte, 128)}}
 	}
@@ -299,8 +300,8 @@ func BenchmarkSinkHandler(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(seq), "ns/record")
 }
 
-type nothing struct{}
+type discardSink struct{}
 
-func (nothing) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
-func (nothing) Write(context.Context, []Record, Seen) error  { return nil }
-func (nothing) Close() error                                 { return nil }
+func (discardSink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
+func (discardSink) Write(context.Context, []Record, Seen) error  { return nil }
+func (discardSink) Close() error                                 { return nil }

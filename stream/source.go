@@ -1,7 +1,6 @@
 package stream
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -20,38 +19,40 @@ import (
 )
 
 const (
-	// sourceSpan is how many records there may be from a source's low-water mark to its newest record. So one stuck record
-	// does not stop the tap at once.
-	sourceSpan = 1 << 20
-	// lowWaterEvery is how often a source's low-water mark travels: within 10 ms on an idle link,
-	// with the time of its hops.
-	lowWaterEvery = 5 * time.Millisecond
-	// positionBytesMax is the most a tap's position may hold, in bytes.
-	positionBytesMax = 4 << 10
-	// rootsPerSlab is how many roots share one allocation.
-	rootsPerSlab = 256
+	// maxSourceSpan limits the number of records from a source's low-water mark to its newest record. It is large, so
+	// that one stuck record does not stop the tap immediately.
+	maxSourceSpan = 1 << 20
+	// lowWaterInterval is the minimum time between two low-water marks of a source. On an idle link, a mark then
+	// arrives within 10 ms, including the time for its hops.
+	lowWaterInterval = 5 * time.Millisecond
+	// maxPositionBytes limits the size of a tap's Position.
+	maxPositionBytes = 4 << 10
+	// sourceRecordsPerSlab is how many source records share one allocation for their ack trackers.
+	sourceRecordsPerSlab = 256
 )
 
-// SourceConfig configures a Source. The fields above Claim are needed.
+// SourceConfig configures a Source. The fields above Claim are required.
 type SourceConfig struct {
-	ID, Gen   uint64 // one generation of a source reads at a time: an order forgets the old ones
+	ID, Gen   uint64 // only one generation of a source reads at a time, because ordered roles evict old ones
 	Partition string
 	Reader    Reader
 	Outlet    *Outlet
 	Budget    *Budget
 
-	Claim    uint64   // goes into each record and low-water mark
-	Next     uint64   // where the numbering goes on
-	Position Position // where the reader was opened, after the record before Next
-	// OnLowWater is told of each low-water mark that is sent, and of the last one if Run fails; it must not block.
+	Claim    uint64   // fencing token for the partition; goes into each record and low-water mark
+	Next     uint64   // sequence number of the first record
+	Position Position // where Reader was opened, which is just before the record Next
+	// OnLowWater is called with each low-water mark that is sent, and with the final mark if Run fails. It must not
+	// block.
 	OnLowWater func(wire.LowWater)
-	// OnFirst is told of the position after the first record, which is lent. Its error ends the source before the
-	// record is sent.
+	// OnFirst is called with the position after the first record, which is valid only during the call. If it returns an
+	// error, the source stops before that record is sent.
 	OnFirst func(context.Context, Position) error
-	// ReceiptsDir is a directory in which the source notes which records are acked. After a crash, it does not send these again.
-	// "": it notes nothing.
+	// ReceiptsDir is a directory in which the source records which records are acked, so that it does not resend them
+	// after a crash. If it is "", the source keeps no ack receipts.
 	ReceiptsDir string
-	// Quota has the lines that the tap may read in a run with a limit; nil: any number. The caller ends the reading when it is spent.
+	// Quota limits the lines that the tap may read in this run. nil means no limit. The caller must end the reading
+	// when the quota is used up.
 	Quota *linelimit.Tap
 
 	// OnHighWater is told the first seq that the source has not sent, within a few milliseconds of each change. If it is nil, roles
@@ -61,118 +62,125 @@ type SourceConfig struct {
 	HighWater uint64
 }
 
-// Source reads one partition of a tap into an outlet, and knows up to where all records are acked.
+// Source reads one partition of a tap, and emits its records into an Outlet. It gives each record the next sequence
+// number, and tracks which are acked end to end.
+//
+// From that it derives the low-water mark, the sequence number below which all records are acked. The mark is sent
+// downstream, where it bounds the state for deduplication. It is also reported to the caller, which stores it as the
+// checkpoint from which the tap resumes.
 type Source struct {
 	cfg      SourceConfig
-	gate     gate
-	receipts *receipts         // nil: it keeps none
-	quota    *linelimit.Source // nil: it has none; of the reading goroutine
+	gate     pauseGate
+	receipts *receiptFile      // nil if the source keeps no ack receipts
+	quota    *linelimit.Source // nil if there is no quota; used only by the reading goroutine
 
-	mu    sync.Mutex
-	roots roots
-	acked uint64
-	gaps  uint64 // numbers that stand for no record
-	lines uint64
-	bytes uint64
-	ended bool          // by the reader
-	done  bool          // and all of it is acked
-	first bool          // OnFirst was told; of the reading goroutine
-	room  chan struct{} // a flag: the low-water mark rose
-	moved chan struct{} // a flag: the same, for sendLowWater
+	mu              sync.Mutex
+	window          sourceWindow
+	acked           uint64
+	gaps            uint64 // sequence numbers that stand for no record
+	lines           uint64
+	bytes           uint64
+	reachedEOF      bool          // the reader has returned io.EOF
+	done            bool          // reachedEOF is set, and all records are acked
+	firstReported   bool          // OnFirst has been called; used only by the reading goroutine
+	windowAdvanced  chan struct{} // wakes waitForAcks when the low-water mark has advanced
+	lowWaterChanged chan struct{} // wakes lowWaterLoop for the same reason
 
-	numbered chan struct{} // a flag for publishHighWater: roots.next has risen
-	fenced   chan struct{} // a flag: a newer claim reads the partition
-	returned atomic.Bool   // Run has returned, so nobody waits for acks
+	numbered chan struct{} // a flag for publishHighWater: sourceWindow.next has risen
+	fenced   chan struct{} // signaled when a newer claim has taken over the partition
+	returned atomic.Bool   // Run has returned, so nobody awaits acks
 }
 
-// roots is the un-acked records of a source: a ring from the low-water mark on. Its fields
-// are guarded by the source's mu.
-type roots struct {
+// sourceWindow tracks the records of a source from the low-water mark (low) up to the next sequence number (next), in a
+// ring buffer. Protected by Source.mu.
+type sourceWindow struct {
 	low, next uint64
-	ring      []root
-	position  Position // of the record before low
+	ring      []sourceRecord
+	position  Position // the position just before the record low
 }
 
-type root struct {
+// sourceRecord is the state of one record in a sourceWindow.
+type sourceRecord struct {
 	position Position
-	receipt  uint64 // 0: it gets none
+	receipt  uint64 // its ack receipt, or 0 for none
 	acked    bool
 }
 
-func (r *roots) at(seq uint64) *root { return &r.ring[seq&uint64(len(r.ring)-1)] }
+func (w *sourceWindow) entryAt(seq uint64) *sourceRecord { return &w.ring[seq&uint64(len(w.ring)-1)] }
 
-// add gives a record the next seq.
-func (r *roots) push(position Position, receipt uint64) uint64 {
-	if r.next-r.low == uint64(len(r.ring)) {
-		ring := make([]root, max(1024, 2*len(r.ring)))
-		for seq := r.low; seq < r.next; seq++ {
-			ring[seq&uint64(len(ring)-1)] = *r.at(seq)
+// push adds a record, and returns its sequence number.
+func (w *sourceWindow) push(position Position, receipt uint64) uint64 {
+	if w.next-w.low == uint64(len(w.ring)) {
+		ring := make([]sourceRecord, max(1024, 2*len(w.ring)))
+		for seq := w.low; seq < w.next; seq++ {
+			ring[seq&uint64(len(ring)-1)] = *w.entryAt(seq)
 		}
-		r.ring = ring
+		w.ring = ring
 	}
-	seq := r.next
-	*r.at(seq) = root{position: position, receipt: receipt}
-	r.next++
+	seq := w.next
+	*w.entryAt(seq) = sourceRecord{position: position, receipt: receipt}
+	w.next++
 	return seq
 }
 
-// ack positions seqs as acked and reports whether the low-water mark rose.
-func (r *roots) ack(lo, hi uint64) (rose bool) {
+// markAcked marks the records [lo, hi) as acked, and reports whether the low-water mark has advanced.
+func (w *sourceWindow) markAcked(lo, hi uint64) (advanced bool) {
 	for seq := lo; seq < hi; seq++ {
-		r.at(seq).acked = true
+		w.entryAt(seq).acked = true
 	}
-	for r.low < r.next && r.at(r.low).acked {
-		r.position = r.at(r.low).position
-		*r.at(r.low) = root{}
-		r.low++
-		rose = true
+	for w.low < w.next && w.entryAt(w.low).acked {
+		w.position = w.entryAt(w.low).position
+		*w.entryAt(w.low) = sourceRecord{}
+		w.low++
+		advanced = true
 	}
-	return rose
+	return advanced
 }
 
-// NewSource makes a source; it reads nothing before Run.
+// NewSource returns a source, which reads nothing until Run is called.
 func NewSource(cfg SourceConfig) *Source {
-	s := &Source{cfg: cfg, room: make(chan struct{}, 1), moved: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
+	s := &Source{cfg: cfg, windowAdvanced: make(chan struct{}, 1), lowWaterChanged: make(chan struct{}, 1), fenced: make(chan struct{}, 1)}
 	s.numbered = make(chan struct{}, 1)
 	s.receipts = openReceipts(&cfg)
-	s.roots.low, s.roots.next = cfg.Next, cfg.Next
-	s.roots.position = cfg.Position
+	s.window.low, s.window.next = cfg.Next, cfg.Next
+	s.window.position = cfg.Position
 	if cfg.Next > 0 {
-		wait.Notify(s.moved) // the first mark says where it goes on
+		wait.Notify(s.lowWaterChanged) // the first mark announces where the source resumes
 	}
 	return s
 }
 
-// Run reads until the reader ends or reading, a child of ctx, is done. Then it returns nil when all that was read is acked. It
-// returns an error when the reader fails or ctx is done, and ErrFenced when another claim is newer.
+// Run reads records until the reader ends, or until reading, which must be a child of ctx, is done. It then waits until
+// all records are acked, and returns nil. It returns an error if the reader fails or ctx is done, and ErrFenced if
+// there is a newer claim on the partition.
 func (s *Source) Run(ctx, reading context.Context) error {
 	defer s.returned.Store(true)
-	s.watch(EventSource, s.cfg.Next)
-	s.cfg.Outlet.count(demand{running: 1})
-	defer s.cfg.Outlet.count(demand{running: -1})
+	s.traceEvent(EventSource, s.cfg.Next)
+	s.cfg.Outlet.addSourceCounts(sourceCounts{running: 1})
+	defer s.cfg.Outlet.addSourceCounts(sourceCounts{running: -1})
 	g, ctx := errgroup.WithContext(ctx)
-	reading = context.WithValue(reading, flushKey{}, s.cfg.Outlet.askFlush)
-	reading, stop := context.WithCancel(context.WithValue(reading, meterKey{}, s.cfg.Outlet.meter))
+	reading = context.WithValue(reading, flushContextKey{}, s.cfg.Outlet.requestFlush)
+	reading, stop := context.WithCancel(context.WithValue(reading, meterContextKey{}, s.cfg.Outlet.meter))
 	defer stop()
-	defer context.AfterFunc(ctx, stop)() // a fenced source reads no more
+	defer context.AfterFunc(ctx, stop)() // a fenced source stops reading
 	finished := make(chan struct{})
 	g.Go(func() error {
 		defer close(finished)
-		if err := s.read(ctx, reading); err != nil {
+		if err := s.readLoop(ctx, reading); err != nil {
 			return err
 		}
-		if err := s.waitBelow(ctx, 0, demand{ended: 1}); err != nil {
+		if err := s.waitForAcks(ctx, 0, sourceCounts{ended: 1}); err != nil {
 			return err
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.done = s.ended
+		s.done = s.reachedEOF
 		return nil
 	})
-	g.Go(func() error { return s.sendLowWater(ctx, finished) }) // ended by finished or ctx
+	g.Go(func() error { return s.lowWaterLoop(ctx, finished) }) // exits on finished or ctx
 	var writing sync.WaitGroup
 	if s.receipts != nil {
-		writing.Go(func() { s.receipts.run(ctx) }) // ended by ctx, so by Wait at the latest
+		writing.Go(func() { s.receipts.run(ctx) }) // exits on ctx, which g.Wait cancels at the latest
 	}
 	if s.cfg.OnHighWater != nil {
 		writing.Go(func() { s.publishHighWater(ctx) }) // likewise
@@ -181,29 +189,30 @@ func (s *Source) Run(ctx, reading context.Context) error {
 	if writing.Wait(); err == nil && s.receipts != nil {
 		s.receipts.remove()
 	}
-	// The failure may have overtaken the last mark. Without that mark, the next generation would read acked records again.
+	// A failure may have preempted the last low-water mark. Report it, or the next generation would reread acked
+	// records.
 	if m := s.lowWater(); err != nil && !errors.Is(err, ErrFenced) && m.Next > s.cfg.Next && s.cfg.OnLowWater != nil {
-		s.watch(EventLowWater, m.Next)
+		s.traceEvent(EventLowWater, m.Next)
 		s.cfg.OnLowWater(m)
 	}
 	return err
 }
 
-// lowWater returns the mark below which all records are acked.
+// lowWater returns the current low-water mark.
 func (s *Source) lowWater() wire.LowWater {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.roots.low, Position: s.roots.position}
+	return wire.LowWater{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Next: s.window.low, Position: s.window.position}
 }
 
-// ErrFenced says that another node has a newer claim on the partition.
+// ErrFenced means that another node has a newer claim on the partition.
 var ErrFenced = errors.New("the partition is another's now")
 
-// fence ends Run with ErrFenced. It may be called by any goroutine and under any lock.
+// fence implements ackOwner. It makes Run return ErrFenced, and may be called from any goroutine, with any lock held.
 func (s *Source) fence() { wait.Notify(s.fenced) }
 
-// read numbers what the reader returns and emits it.
-func (s *Source) read(ctx, reading context.Context) (err error) {
+// readLoop numbers and emits the records that the reader returns, until the input ends or the reading is stopped.
+func (s *Source) readLoop(ctx, reading context.Context) (err error) {
 	if s.cfg.Quota != nil {
 		s.quota, err = s.cfg.Quota.Source(s.cfg.ID, s.cfg.Gen, s.cfg.Next)
 		if err != nil {
@@ -211,124 +220,127 @@ func (s *Source) read(ctx, reading context.Context) (err error) {
 		}
 		defer s.quota.Close()
 	}
-	s.cfg.Outlet.meter.read(1, 1)
-	defer s.cfg.Outlet.meter.read(-1, -1)
-	path := rootPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
-	items := []item{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
-	it := &items[0] // of each record in turn
-	var sl *slab
-	var positions []byte // positions are copied into it, many to one allocation
-	for used := rootsPerSlab; ; used++ {
+	s.cfg.Outlet.meter.addSources(1, 1)
+	defer s.cfg.Outlet.meter.addSources(-1, -1)
+	path := rootIDPath(s.cfg.Outlet.cfg.Pipeline, s.cfg.Outlet.cfg.Role)
+	items := []outputItem{{rec: wire.Record{Source: s.cfg.ID, Gen: s.cfg.Gen, Claim: s.cfg.Claim, Path: path, Attempt: 1}}}
+	item := &items[0] // reused for every record
+	var slab *trackerSlab
+	var positions []byte // backing array for the copies of many positions
+	for used := sourceRecordsPerSlab; ; used++ {
 		var out Out
 		position, err := s.readNext(ctx, reading, &out)
 		if errors.Is(err, io.EOF) || errors.Is(err, errStopped) {
-			s.abandon(sl, used)
+			s.releaseUnusedTrackers(slab, used)
 			s.mu.Lock()
 			defer s.mu.Unlock()
-			s.ended = !errors.Is(err, errStopped)
+			s.reachedEOF = !errors.Is(err, errStopped)
 			return nil
 		}
-		gone := errors.Is(err, ErrGone)
-		if err != nil && !gone {
-			if s.finishesBefore(err) {
-				return cmp.Or(s.waitBelow(ctx, 0, demand{blocked: 1}), err)
+		skip := errors.Is(err, ErrGone)
+		if err != nil && !skip {
+			if s.mustDrainBefore(err) {
+				return cmp.Or(s.waitForAcks(ctx, 0, sourceCounts{blocked: 1}), err)
 			}
 			return err
 		}
-		if len(position) > positionBytesMax {
-			return fmt.Errorf("read %s: a position of %d bytes: at most %d", s.cfg.Partition, len(position), positionBytesMax)
+		if len(position) > maxPositionBytes {
+			return fmt.Errorf("read %s: a position of %d bytes: at most %d", s.cfg.Partition, len(position), maxPositionBytes)
 		}
-		if err := s.cfg.Outlet.check(&out); err != nil {
+		if err := s.cfg.Outlet.checkOutput(&out); err != nil {
 			return fmt.Errorf("read %s: %w", s.cfg.Partition, err)
 		}
 		if len(positions)+len(position) > cap(positions) {
 			positions = make([]byte, 0, 16<<10)
 		}
 		positions = append(positions, position...)
-		gap, sum, receipt := gone && errors.Is(err, ErrGap), xxh3.Hash(out.Body), uint64(0)
-		if s.receipts != nil && !gone {
-			if receipt, gone = s.receipts.of(s.roots.next, sum); gone { // Only this goroutine changes next.
+		gap, sum, receipt := skip && errors.Is(err, ErrGap), xxh3.Hash(out.Body), uint64(0)
+		if s.receipts != nil && !skip {
+			if receipt, skip = s.receipts.lookup(s.window.next, sum); skip { // no lock needed: only this goroutine changes next
 				gap, out = true, Out{}
 			}
 		}
-		seq, span := s.number(positions[len(positions)-len(position):], receipt, &out, gap)
+		seq, span := s.assignSeq(positions[len(positions)-len(position):], receipt, &out, gap)
 		if s.quota != nil {
 			s.quota.Sent()
 		}
-		if span >= sourceSpan {
-			if err := s.waitBelow(ctx, sourceSpan-1, demand{blocked: 1}); err != nil {
+		if span >= maxSourceSpan {
+			if err := s.waitForAcks(ctx, maxSourceSpan-1, sourceCounts{blocked: 1}); err != nil {
 				return err
 			}
 		}
-		gathered := s.cfg.Outlet.gathered()
-		if gathered {
-			if err := s.cfg.Outlet.awaitShare(ctx); err != nil {
+		sequenced := s.cfg.Outlet.feedsAssembler()
+		if sequenced {
+			if err := s.cfg.Outlet.waitUntilWithinBudget(ctx); err != nil {
 				return err
 			}
 		}
-		if used == rootsPerSlab {
-			sl, used = s.cfg.Budget.slabs.get(rootsPerSlab, s, seq), 0
+		if used == sourceRecordsPerSlab {
+			slab, used = s.cfg.Budget.slabs.get(sourceRecordsPerSlab, s, seq), 0
 		}
-		it.rec.Seq, it.rec.Key, it.rec.Body, it.rec.Header = seq, out.Key, out.Body, out.Header
-		it.rec.Lineage = wire.Lineage{Origin: originOf(sum), Redelivered: seq < s.cfg.HighWater}
-		it.port, it.t, it.at = out.Port, &sl.trees[used], place{}
-		if gathered {
-			it.at = place{of: rootTrail, root: true, none: gone, tombstone: tombstoneNothing, last: true}
+		item.rec.Seq, item.rec.Key, item.rec.Body, item.rec.Header = seq, out.Key, out.Body, out.Header
+		item.rec.Lineage = wire.Lineage{Origin: originHash(sum), Redelivered: seq < s.cfg.HighWater}
+		item.port, item.tracker, item.pos = out.Port, &slab.trackers[used], outputPosition{}
+		if sequenced {
+			item.pos = outputPosition{parentPath: rootSequencePath, isRoot: true, noOutput: skip, tombstoneKind: tombstoneNoOutput, last: true}
 		}
-		if gathered || !gone {
+		if sequenced || !skip {
 			if err := s.cfg.Outlet.emit(ctx, items); err != nil {
 				return err
 			}
 		}
-		s.cfg.Budget.slabs.done(it.t) // the handler's part of the count
+		s.cfg.Budget.slabs.releaseOne(item.tracker) // drop the tracker's initial reference
 	}
 }
 
-// finishesBefore reports whether all records must be acked before an error of the reader ends the source. That is so where the input is
-// wrong. It is also so where the input begins anew and roles ahead gather: they know no order of generations.
-func (s *Source) finishesBefore(err error) bool {
-	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.gathered()
+// mustDrainBefore reports whether all records must be acked before the reader's error may stop the source. That is
+// required for bad input (exit code 65). It is also required if the input was reset and a merge or an ordered role is
+// downstream, because those roles cannot order the generations of a source.
+func (s *Source) mustDrainBefore(err error) bool {
+	return ExitCode(err) == 65 || errors.Is(err, ErrReset) && s.cfg.Outlet.feedsAssembler()
 }
 
-// errStopped says that the reading was ended from outside.
+// errStopped means that the reading was stopped from outside, and not by the end of the input.
 var errStopped = errors.New("the source was stopped")
 
-// readNext calls the reader's Next. The end of reading ends the wait for a record. A record that was read is delivered.
+// readNext reads one record into out. When reading is done, it stops waiting for a record and returns errStopped, but
+// it still returns a record that was already read.
 func (s *Source) readNext(ctx, reading context.Context, out *Out) (position Position, err error) {
 	if reading.Err() != nil && ctx.Err() == nil {
 		return nil, errStopped
 	}
-	*out, position, err = s.next(reading)
-	var gone error
+	*out, position, err = s.nextWithinQuota(reading)
+	var skipErr error
 	if errors.Is(err, ErrGone) {
-		gone, err = err, nil
+		skipErr, err = err, nil
 	}
-	if err == nil && !s.first && s.cfg.OnFirst != nil && len(position) <= positionBytesMax {
-		s.first = true
+	if err == nil && !s.firstReported && s.cfg.OnFirst != nil && len(position) <= maxPositionBytes {
+		s.firstReported = true
 		err = s.cfg.OnFirst(reading, position)
 	}
 	if err != nil && reading.Err() != nil && ctx.Err() == nil {
 		err = errStopped
 	}
 	if err == nil {
-		err = s.gate.pass(ctx, reading)
+		err = s.gate.waitOpen(ctx, reading)
 	}
 	if err == nil && ctx.Err() != nil {
-		err = context.Cause(ctx) // what was read is not numbered, and comes again
+		err = context.Cause(ctx) // the record gets no sequence number, and will be read again
 	}
-	return position, cmp.Or(err, gone)
+	return position, cmp.Or(err, skipErr)
 }
 
-// abandon counts the trees of a slab that are not needed as done.
-func (s *Source) abandon(sl *slab, used int) {
-	if left := rootsPerSlab - used; left > 0 && sl.live.Add(int32(-left)) == 0 {
-		s.cfg.Budget.slabs.put(sl)
+// releaseUnusedTrackers releases the ack trackers of slab that no record will use.
+func (s *Source) releaseUnusedTrackers(slab *trackerSlab, used int) {
+	if unused := sourceRecordsPerSlab - used; unused > 0 && slab.live.Add(int32(-unused)) == 0 {
+		s.cfg.Budget.slabs.put(slab)
 	}
 }
 
-// number gives a record its seq; span is how many there are from the low-water mark to it.
-func (s *Source) number(position Position, receipt uint64, out *Out, gap bool) (seq, span uint64) {
-	lines := out.lines()
+// assignSeq gives a record its sequence number, and counts it. span is the number of records from the low-water mark up
+// to and including this one.
+func (s *Source) assignSeq(position Position, receipt uint64, out *Out, gap bool) (seq, span uint64) {
+	lines := out.lineCount()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if gap {
@@ -337,47 +349,45 @@ func (s *Source) number(position Position, receipt uint64, out *Out, gap bool) (
 		s.lines += lines
 		s.bytes += uint64(len(out.Body)) + 1
 	}
-	seq = s.roots.push(position, receipt)
+	seq = s.window.push(position, receipt)
 	wait.Notify(s.numbered)
-	return seq, s.roots.next - s.roots.low
+	return seq, s.window.next - s.window.low
 }
 
-// Lines is the number of lines of a body: blocks have no final newline.
-func Lines(body []byte) uint64 { return uint64(bytes.Count(body, []byte{'\n'})) + 1 }
-
-// waitBelow waits until at most n records from the low-water mark on are there. Meanwhile the outlet counts the source as why says.
-func (s *Source) waitBelow(ctx context.Context, n uint64, why demand) error {
-	s.cfg.Outlet.count(why)
-	defer s.cfg.Outlet.count(demand{ended: -why.ended, blocked: -why.blocked})
-	s.cfg.Outlet.meter.wait(1)
-	defer s.cfg.Outlet.meter.wait(-1)
+// waitForAcks blocks until the source's window has at most n records. In the meantime, it adds reason to the outlet's
+// source counts, which can make a BufferedSink flush.
+func (s *Source) waitForAcks(ctx context.Context, n uint64, reason sourceCounts) error {
+	s.cfg.Outlet.addSourceCounts(reason)
+	defer s.cfg.Outlet.addSourceCounts(sourceCounts{ended: -reason.ended, blocked: -reason.blocked})
+	s.cfg.Outlet.meter.addBlocked(1)
+	defer s.cfg.Outlet.meter.addBlocked(-1)
 	for {
 		s.mu.Lock()
-		there := s.roots.next - s.roots.low
+		span := s.window.next - s.window.low
 		s.mu.Unlock()
-		if there <= n {
+		if span <= n {
 			return nil
 		}
-		if err := wait.For(ctx, s.room); err != nil {
+		if err := wait.For(ctx, s.windowAdvanced); err != nil {
 			return err
 		}
 	}
 }
 
-// ack is told by the tree that these roots are acked end to end.
+// ack implements ackOwner. It is called when the records [lo, hi) are acked end to end.
 func (s *Source) ack(lo, hi uint64) {
-	var positions [64]Position // on the stack: the reader is told outside mu
+	var positions [64]Position // copied to the stack, so that Reader.Done runs without s.mu
 	var receipts [len(positions)]uint64
-	rose := false
+	advanced := false
 	for lo < hi {
 		n := min(hi-lo, uint64(len(positions)))
 		s.mu.Lock()
 		for i := range n {
-			positions[i] = s.roots.at(lo + i).position
-			receipts[i] = s.roots.at(lo + i).receipt
+			positions[i] = s.window.entryAt(lo + i).position
+			receipts[i] = s.window.entryAt(lo + i).receipt
 		}
 		s.acked += n
-		rose = s.roots.ack(lo, lo+n) || rose
+		advanced = s.window.markAcked(lo, lo+n) || advanced
 		s.mu.Unlock()
 		if s.receipts != nil {
 			s.receipts.add(lo, receipts[:n])
@@ -387,29 +397,29 @@ func (s *Source) ack(lo, hi uint64) {
 		}
 		lo += n
 	}
-	if rose {
-		wait.Notify(s.room)
-		wait.Notify(s.moved)
+	if advanced {
+		wait.Notify(s.windowAdvanced)
+		wait.Notify(s.lowWaterChanged)
 	}
 }
 
-// sendLowWater sends the low-water mark when it rose, at most once in lowWaterEvery.
-func (s *Source) sendLowWater(ctx context.Context, finished <-chan struct{}) error {
+// lowWaterLoop sends the low-water mark whenever it has advanced, at most once per lowWaterInterval.
+func (s *Source) lowWaterLoop(ctx context.Context, finished <-chan struct{}) error {
 	pause := time.NewTimer(0)
 	defer pause.Stop()
 	for {
 		ended := false
 		select {
-		case <-s.moved:
+		case <-s.lowWaterChanged:
 		case <-finished:
-			ended = true // the last mark may be before us
+			ended = true // the final mark may not have been sent yet
 		case <-s.fenced:
 			return ErrFenced
 		case <-ctx.Done():
 			return nil
 		}
 		m := s.lowWater()
-		s.watch(EventLowWater, m.Next)
+		s.traceEvent(EventLowWater, m.Next)
 		s.cfg.Outlet.SendLowWater(m)
 		if s.cfg.OnLowWater != nil {
 			s.cfg.OnLowWater(m)
@@ -417,7 +427,7 @@ func (s *Source) sendLowWater(ctx context.Context, finished <-chan struct{}) err
 		if ended {
 			return nil
 		}
-		pause.Reset(lowWaterEvery)
+		pause.Reset(lowWaterInterval)
 		select {
 		case <-pause.C:
 		case <-s.fenced:
@@ -428,18 +438,18 @@ func (s *Source) sendLowWater(ctx context.Context, finished <-chan struct{}) err
 	}
 }
 
-// SourceStats is what a source counts.
+// SourceStats holds the counters of a source.
 type SourceStats struct {
 	Partition   string
-	Read, Acked uint64 // records, of this Run
+	Read, Acked uint64 // records, in this Run
 	Lines       uint64
-	Bytes       uint64 // with the newline that a body lacks
-	Done        bool   // ended, and all of it acked
+	Bytes       uint64 // including one newline for each record
+	Done        bool   // the input has ended, and all of it is acked
 }
 
-// Stats returns the counts.
+// Stats returns the source's current statistics.
 func (s *Source) Stats() SourceStats {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return SourceStats{s.cfg.Partition, s.roots.next - s.cfg.Next - s.gaps, s.acked - min(s.gaps, s.acked), s.lines, s.bytes, s.done}
+	return SourceStats{s.cfg.Partition, s.window.next - s.cfg.Next - s.gaps, s.acked - min(s.gaps, s.acked), s.lines, s.bytes, s.done}
 }

@@ -5,129 +5,146 @@ import (
 	"errors"
 )
 
-// Position is a place in a partition, at most 4 KiB. Only its tap reads it.
+// Position is a position in a partition, like an offset in Kafka. It has at most 4 KiB, and only its tap interprets it.
 type Position []byte
 
-// Tap is where records come from. It may also implement [SharedTap], [ReplayableTap], [PartitionKeeper], [Comparer], [GrowingTap],
-// [RereadTap], [LagTap], [WholeTap] and [SpoolTap]. The type Abilities in internal/connector lists all that a node asks of a tap.
+// Tap is the origin of records, such as a set of files or a Kafka topic. It may also implement [SharedTap],
+// [ReplayableTap], [PartitionKeeper], [Comparer], [GrowingTap], [RereadTap], [LagTap], [WholeTap] and [SpoolTap]. The
+// type Abilities in internal/connector lists all optional methods that a node checks for.
 type Tap interface {
-	// Partitions names the parts that are read apart from each other. Names are stable.
+	// Partitions returns the names of the parts of the input that are read independently. Names must be stable.
 	Partitions(context.Context) ([]string, error)
-	// Open starts to read after a position; nil is the start. ErrReset says that what was read up to the position is no
-	// longer there: the caller opens the partition from the start, as a new generation. A Retry says that the tap was read
-	// beyond the position, and the records before are acked: the caller opens it again when it knows a newer one.
+	// Open starts reading a partition after the given position, or from the start if that is nil. Two errors are
+	// special:
+	//
+	//   - ErrReset means that the input up to the position no longer exists. The caller then opens the partition from
+	//     the start, as a new generation.
+	//   - A Retry error means that the tap has been read beyond the position, and that the records up to there are
+	//     acked. The caller opens it again when it has a newer position.
 	Open(ctx context.Context, partition string, after Position) (Reader, error)
 }
 
-// Reader reads one partition. One goroutine calls Next and Close. Any goroutine calls Done, once for each record, in
-// any order.
+// Reader reads one partition. A single goroutine calls Next and Close. Done is called once for each record, in any
+// order and from any goroutine.
 type Reader interface {
-	// Next returns the next record and the position after it. Both are the caller's until the next call of Next.
-	// io.EOF says that the partition is finished; ErrReset, that the partition has begun anew, as with Open. After an error
-	// of exit code 65 the run fails when all records before it are done with. An error says what could not be read. ErrGone
-	// comes with a position: nobody needs the record before it any more, and no other record gets its number. Next calls [Starved]
-	// while its input has nothing.
+	// Next returns the next record, and the position after it. Both must stay valid until the next call of Next. While
+	// no input is available, Next should call [Starved]. An error should say what could not be read. Some errors are
+	// special:
+	//
+	//   - io.EOF means that the partition is finished.
+	//   - ErrReset means that the partition has started over, as with Tap.Open.
+	//   - ErrGone comes with a position, and skips the record before it. No other record gets that record's sequence
+	//     number.
+	//   - An error with exit code 65 (bad input) fails the run once all earlier records are finished.
 	Next(context.Context) (Out, Position, error)
-	// Done says that the record before a position is acked end to end, or is a dead letter.
+	// Done reports that the record before the position is acked end to end, or has become a dead letter.
 	Done(Position, error)
 	Close() error
 }
 
-// ErrReset says that what was read of a partition before is no longer there.
+// ErrReset means that the previously read input of a partition no longer exists.
 var ErrReset = errors.New("what was read before is not there any more")
 
-// ErrGone says that nobody needs a record any more, though an earlier reader may have read it. The records after it keep their numbers, by
-// which sinks know what comes again.
+// ErrGone means that a record is no longer needed, although an earlier reader may have read it. The records after it
+// keep their sequence numbers, by which sinks recognize duplicates.
 var ErrGone = errors.New("nobody needs the record any more")
 
-// SharedTap may be implemented by a Tap. Shared reports whether all nodes of the role see the same partitions. Without
-// it, the partitions are those of the node.
+// SharedTap may be implemented by a Tap. Shared reports whether all nodes of the role see the same partitions. By
+// default, each node has its own partitions.
 type SharedTap interface {
 	Shared() bool
 }
 
-// ReplayableTap may be implemented by a Tap. Replayable reports whether Open reads again from a position. A tap that is
-// not replayable begins a new generation at each start. Without it, a tap is replayable.
+// ReplayableTap may be implemented by a Tap. Replayable reports whether Open can reread the input from a position. A
+// tap that cannot starts a new generation each time it starts. By default, a tap is replayable.
 type ReplayableTap interface {
 	Replayable() bool
 }
 
-// PartitionKeeper may be implemented by a Tap whose partitions follow from what is there when it is asked. Keep is given
-// the partitions that the cluster knows, and returns those that stand. They take the place of what Partitions names.
+// PartitionKeeper may be implemented by a Tap whose partitions depend on the state of the input at the time they are
+// listed. Keep receives the partitions that the cluster already knows, and returns those that remain valid. They
+// replace the result of Partitions.
 type PartitionKeeper interface {
 	Keep(known []string) []string
 }
 
-// Comparer may be implemented by a Tap. Again opens a partition from the start, as Open does, but returns ErrReset where
-// the first record is not the one that ends at the position first. For a tap without it, the caller opens the partition
-// twice to compare.
+// Comparer may be implemented by a Tap, to check cheaply whether its input has been replaced. Again opens a partition
+// from the start, like Open, but returns ErrReset if the first record is not the one that ended at the position first.
+// For other taps, the caller opens the partition twice to compare.
 type Comparer interface {
 	Again(ctx context.Context, partition string, first Position) (Reader, error)
 }
 
-// WholeTap is the tap of a role that also has a sink. It reads what a program makes of the records that the sink got.
+// WholeTap is the output side of a whole-input role (mode: whole). Such a role has a sink that collects all input, and
+// a tap that reads what a program makes of that input.
 type WholeTap interface {
 	Tap
-	// End says that the sink has all input.
+	// End reports that the sink has received all input.
 	End()
-	// Forget says that nobody opens a position before this one any more.
+	// Forget reports that no position before the given one will be opened again.
 	Forget(Position)
-	// Kept reports whether the next start of the node still has the input.
+	// Kept reports whether the collected input survives a restart of the node.
 	Kept() bool
-	// Waits returns how much input waits for the program, when the program runs, and why something is tried again.
-	Waits() (bytes int64, when, fault string)
+	// Waits returns how much input is waiting for the program, a description of when the program will run, and the
+	// reason for a pending retry, if any.
+	Waits() (bytes int64, when, retryReason string)
 }
 
-// WholeRuns is when the program of a WholeTap runs, while it does.
+// WholeRuns is the description that WholeTap.Waits returns while the program is running.
 const WholeRuns = "runs now"
 
-// RereadTap may be implemented by a Tap whose input may change after it was read. Each generation of a partition then reads what the
-// earlier ones have not. Between them the cluster keeps a ledger, which only the tap reads; nil says that nothing was read. If the
-// cluster lacks room, it keeps the first bytes of a ledger only.
+// RereadTap may be implemented by a Tap whose input can change after it was read. Each generation of a partition then
+// reads only what earlier generations have not. Between generations, the cluster stores a ledger, which is the
+// partition's read history in a format that only the tap interprets. A nil ledger means that nothing has been read. If
+// the cluster is short of space, it stores only a prefix of the ledger.
 type RereadTap interface {
-	// Beyond returns a tap that leaves out what a ledger has. Its readers are [LedgerReader]s.
+	// Beyond returns a tap that skips the input in the read history. Its readers are [LedgerReader]s.
 	Beyond(ledger []byte) Tap
-	// Unread reports whether a partition may have input that a ledger lacks.
+	// Unread reports whether a partition may have input that is not in the read history.
 	Unread(ctx context.Context, partition string, ledger []byte) (bool, error)
-	// Ledger returns a ledger with what Beyond(ledger) has read up to a position.
+	// Ledger returns the read history extended by what Beyond(ledger) has read up to the position at.
 	Ledger(ctx context.Context, partition string, ledger []byte, at Position) ([]byte, error)
-	// Input describes the input of a partition; zero: the tap has none of that name.
+	// Input describes the input of a partition. It returns the zero value if the tap has no such partition.
 	Input(partition string) Input
 }
 
 // LedgerReader is the Reader of a [RereadTap].
 type LedgerReader interface {
-	// Ledger is called after Close. If done, all records are acked, and the ledger has all input. Else it has what the reader knows
-	// at no cost of the input before at, and the same generation may go on with it.
+	// Ledger returns the partition's read history, and is called after Close. If done is set, all records are acked,
+	// and the history covers the entire input. Otherwise it covers as much of the input before at as the reader knows
+	// without extra work, and the same generation may continue with it.
 	Ledger(ctx context.Context, at Position, done bool) ([]byte, error)
 }
 
 // Input describes the files of a partition, and what this process has done with them.
 type Input struct {
-	Several bool // there may be several files, and some may go when they are read
-	Watched bool // the partition has no end: it waits for more files
+	Several bool // there may be several files, and some may be removed once they are read
+	Watched bool // the partition is unbounded, and waits for more files
 
-	Files    int // at the last look
+	Files    int // number of files at the last scan
 	New      int // files that were read for the first time
-	Resumed  int // files that were read from where an earlier reading had ended
-	Replaced int // files that were read from their start, since they had another content before
+	Resumed  int // files that were read from where an earlier read had stopped
+	Replaced int // files that were read from the start again, because their content had changed
 }
 
-// SpoolTap is a WholeTap that takes input after its end, can end a period early, and keeps a note beside its files. Any goroutine may
-// call its methods.
+// SpoolTap is a WholeTap that accepts input after End, can end a period early, and stores a small piece of metadata
+// next to its files. Its methods may be called from any goroutine.
 type SpoolTap interface {
 	WholeTap
-	// Ending returns a function that does what End does, unless the sink has got records in between.
+	// Ending returns a function that has the effect of End, unless the sink has received records between the two calls.
 	Ending() func()
-	// Late receives when the sink has got records after the end. The tap has more to read then, and needs another end.
+	// Late is signaled when the sink receives records after End. The tap then has more to read, and End must be called
+	// again.
 	Late() <-chan struct{}
-	// Holds reports whether the input that is being gathered has records, and whether an earlier input or its result is yet to be read.
+	// Holds reports whether the input that is currently being collected has any records (open), and whether an earlier
+	// input or its result has yet to be read (cut).
 	Holds() (open, cut bool)
-	// Periodic reports whether the program runs over the records of each period.
+	// Periodic reports whether the program runs once for the records of each period.
 	Periodic() bool
-	// Cut ends the present period now.
+	// Cut ends the current period immediately.
 	Cut()
-	// Note keeps a few hundred bytes for as long as the input, and Noted returns the last ones; nil: there are none.
+	// Note stores a few hundred bytes of metadata for as long as the input is retained. Noted returns the most recently
+	// stored bytes, or nil if there are none.
 	Note([]byte) error
 	Noted() []byte
 }

@@ -10,19 +10,19 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// benchBlock is how much is written at once, in bytes: what links write.
-const benchBlock = 128 << 10
+// benchWriteBytes is the size of each write. It matches the size that links write.
+const benchWriteBytes = 128 << 10
 
-// BenchmarkStream compares a stream of a mux with one of quic-go alone: they must not differ, for
-// the mux adds nothing between a stream and its user.
+// BenchmarkStream compares a Mux stream with a plain quic-go stream. The results should be equal, because the Mux
+// adds no work to the data path.
 func BenchmarkStream(b *testing.B) {
 	b.Run("quic-go", func(b *testing.B) { benchWrites(b, rawStream(b)) })
 	b.Run("mux", func(b *testing.B) {
-		n1 := start(b, udp(b), "n1")
-		n2 := start(b, udp(b), "n2", func(m *Mux) {
-			m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) { swallow(c) })
+		n1 := startNode(b, listenUDP(b), "n1")
+		n2 := startNode(b, listenUDP(b), "n2", func(m *Mux) {
+			m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) { discardStream(c) })
 		})
-		c, err := n1.Open(within(b, 5*time.Second), "n2", n2.addr, KindLink)
+		c, err := n1.Open(timeoutCtx(b, 5*time.Second), "n2", n2.addr, KindLink)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -30,8 +30,8 @@ func BenchmarkStream(b *testing.B) {
 	})
 }
 
-// swallow reads as links do, 64 KiB at a time, to the end.
-func swallow(c io.ReadWriteCloser) {
+// discardStream reads a stream to its end, 64 KiB at a time as links do.
+func discardStream(c io.ReadWriteCloser) {
 	buf := make([]byte, 64<<10)
 	for {
 		if _, err := c.Read(buf); err != nil {
@@ -42,8 +42,8 @@ func swallow(c io.ReadWriteCloser) {
 }
 
 func benchWrites(b *testing.B, w io.Writer) {
-	block := make([]byte, benchBlock)
-	b.SetBytes(benchBlock)
+	block := make([]byte, benchWriteBytes)
+	b.SetBytes(benchWriteBytes)
 	b.ReportAllocs()
 	for b.Loop() {
 		if _, err := w.Write(block); err != nil {
@@ -52,24 +52,24 @@ func benchWrites(b *testing.B, w io.Writer) {
 	}
 }
 
-// rawStream is a stream of quic-go between two transports, swallowed at the other end.
+// rawStream returns a plain quic-go stream between two transports. The other end discards the data.
 func rawStream(b *testing.B) io.Writer {
-	server := &quic.Transport{Conn: udp(b)}
-	client := &quic.Transport{Conn: udp(b)}
-	keys, err := deriveKeys(secret("s"), "n1")
+	server := &quic.Transport{Conn: listenUDP(b)}
+	client := &quic.Transport{Conn: listenUDP(b)}
+	keys, err := deriveKeys(testSecret("s"), "n1")
 	if err != nil {
 		b.Fatal(err)
 	}
-	cert, pool, err := keys.mint("n1")
+	cert, pool, err := keys.issueCertificate("n1")
 	if err != nil {
 		b.Fatal(err)
 	}
-	ln, err := server.Listen(serverTLS(cert, pool), quicConfig())
+	ln, err := server.Listen(newServerTLS(cert, pool), quicConfig())
 	if err != nil {
 		b.Fatal(err)
 	}
-	ctx := within(b, 5*time.Second)
-	conf := clientTLS(cert, pool)
+	ctx := timeoutCtx(b, 5*time.Second)
+	conf := newClientTLS(cert, pool)
 	conf.NextProtos = []string{classData.alpn()}
 	q, err := client.Dial(ctx, server.Conn.LocalAddr(), conf, quicConfig())
 	if err != nil {
@@ -93,7 +93,7 @@ func rawStream(b *testing.B) io.Writer {
 	joined := make(chan struct{})
 	go func() {
 		defer close(joined)
-		swallow(there)
+		discardStream(there)
 	}()
 	b.Cleanup(func() {
 		_ = q.CloseWithError(0, "")

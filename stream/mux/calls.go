@@ -9,59 +9,71 @@ import (
 	"weir/topology"
 )
 
-// KindShip is the stream that carries the files of a pipeline. It goes over the data connection, so it delays no heartbeat.
+// KindShip is the kind of stream that transfers the files of a pipeline. It uses a data connection, so that it
+// cannot delay heartbeats.
 const KindShip Kind = 17
 
-// KindReplica is the stream from the owner of a shard to one of its copies. It goes over the data connection too.
+// KindReplica is the kind of stream from the owner of a state shard to one of its replicas. It uses a data
+// connection.
 const KindReplica Kind = 18
 
-// KindAnswers is the stream from a node to a store of answers. It goes over the data connection too.
+// KindAnswers is the kind of stream from a node to a store of the response cache. It uses a data connection.
 const KindAnswers Kind = 19
 
-// People cause calls, in any number, and a connection carries streamsMax streams. So calls get only a part of the first control
-// connection, which raft, proposals and heartbeats need, and have further ones that are dialled when they are needed. A node of any
-// release serves calls on a control connection of any index.
+// Calls (RPC streams of KindCall) are triggered by users, so their number is unbounded, but a connection carries
+// only maxStreams streams. Raft, proposals and heartbeats depend on the primary control connection. Calls may
+// therefore use only part of it, and overflow to further control connections, which are dialed on demand:
+//
+//   - Connection 0, the primary, carries up to maxCallsOnPrimary short calls.
+//   - Connection 1 carries the remaining short calls, which block while it is full.
+//   - Connections 2 to 4 carry long-running calls, which fail when all three are full.
+//
+// Nodes of every release serve calls on a control connection of any index.
 const (
-	// firstCallsMax is how many streams of the first control connection may be calls.
-	firstCallsMax = streamsMax / 2
-	// indexLasting is the first control connection for calls that last, and ctlIndexMax is how many control connections there are.
-	// Connection 1 is for the short calls beyond firstCallsMax, which wait while it is full.
-	indexLasting, ctlIndexMax = 2, 5
+	// maxCallsOnPrimary is how many streams of the primary control connection may be calls.
+	maxCallsOnPrimary = maxStreams / 2
+	// longCallIndex is the index of the first control connection for long-running calls. maxControlConns is the total
+	// number of control connections to one peer.
+	longCallIndex, maxControlConns = 2, 5
 )
 
-// LastingMax is how many streams of OpenLasting a node may have to one peer.
-const LastingMax = (ctlIndexMax - indexLasting) * streamsMax
+// LastingMax is the maximum number of long-running calls (see OpenLasting) from a node to one peer.
+const LastingMax = (maxControlConns - longCallIndex) * maxStreams
 
-// ErrTooManyCalls says that LastingMax streams to the peer are open, or that the peer has not ended them yet.
+// ErrTooManyCalls is returned when LastingMax long-running calls to the peer are open, or not yet closed by the
+// peer.
 var ErrTooManyCalls = errors.New("too many lasting calls to one node: end some of them")
 
-// OpenLasting is Open of KindCall for a stream that stays open as long as somebody watches. No other stream ever waits for it.
+// OpenLasting opens a KindCall stream for a long-running call, such as a watch that stays open for as long as a
+// user follows it. Otherwise it behaves like Open. A long-running call never makes another stream wait.
 func (m *Mux) OpenLasting(ctx context.Context, id topology.NodeID, addr string) (net.Conn, error) {
 	if id == m.cfg.ID {
 		return m.openLocal(ctx, KindCall)
 	}
-	s, err := m.openFrom(ctx, target{id: id, addr: addr, class: classCtl, index: indexLasting}, KindCall)
+	s, err := m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: classControl, index: longCallIndex}, KindCall)
 	if err != nil {
-		return nil, fmt.Errorf("open stream %d to %s: %w", KindCall, subject(id, addr), err)
+		return nil, fmt.Errorf("open stream %d to %s: %w", KindCall, describeNode(id, addr), err)
 	}
 	return s, nil
 }
 
-// openCall opens a call on the first control connection, or returns errFull. The call counts until the peer has ended it. One that its
-// caller gives up counts as long as the connection lives: the peer may still work on it, and QUIC does not say when that is over.
-func (c *conn) openCall(ctx context.Context) (*stream, error) {
-	if c.calls.Add(1) > firstCallsMax {
-		c.calls.Add(-1)
-		return nil, errFull
+// openPrimaryCall opens a call on the primary control connection, or returns errConnFull. The call counts toward
+// the limit until the peer has closed its side. A call that its caller abandons counts for the lifetime of the
+// connection, because the peer may still be processing it, and QUIC does not report when that ends.
+func (c *peerConn) openPrimaryCall(ctx context.Context) (*peerStream, error) {
+	if c.openCalls.Add(1) > maxCallsOnPrimary {
+		c.openCalls.Add(-1)
+		return nil, errConnFull
 	}
 	s, err := c.openStream(ctx, KindCall)
 	if err != nil {
-		c.calls.Add(-1)
+		c.openCalls.Add(-1)
 		return nil, err
 	}
-	s.call.Store(true)
+	s.countsAsCall.Store(true)
 	return s, nil
 }
 
-// waits reports whether a stream waits for room on the connection. Otherwise it takes the next connection.
-func (p place) waits() bool { return p.class == classCtl && p.index < indexLasting }
+// blocksWhenFull reports whether opening a stream waits for capacity on this connection. Otherwise the caller moves
+// on to the connection with the next index.
+func (k connKey) blocksWhenFull() bool { return k.class == classControl && k.index < longCallIndex }

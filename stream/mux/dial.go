@@ -14,19 +14,26 @@ import (
 	"weir/topology"
 )
 
-// greetingsMax is how many accepted connections may be at their HELLO at once. All have shown a
-// certificate of the cluster; more than quic-go's queue of 32 wait there or are refused.
-const greetingsMax = 64
+// maxPendingHellos is how many accepted connections may be in their HELLO exchange concurrently. All of them have
+// presented a certificate of the cluster. Further connections wait in quic-go's accept queue, and beyond its 32
+// entries are rejected.
+const maxPendingHellos = 64
 
-// openRemote opens a stream over a live connection or a new one.
-func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k Kind) (*stream, error) {
-	return m.openFrom(ctx, target{id: id, addr: addr, class: k.class()}, k)
+// openRemote opens a stream to another node, and is the entry point for establishing connections. It reuses an open
+// connection if there is one. Otherwise it sets one up in three steps:
+//
+//  1. A QUIC handshake authenticates both ends, with certificates derived from the cluster secret (dialQUIC).
+//  2. The two ends exchange and validate HELLO messages, which identify the nodes (sendHello, respondToHello).
+//  3. Each end adds the connection to its table, which resolves duplicates (register).
+func (m *Mux) openRemote(ctx context.Context, id topology.NodeID, addr string, k Kind) (*peerStream, error) {
+	return m.openOnFreeConn(ctx, dialTarget{id: id, addr: addr, class: k.class()}, k)
 }
 
-// openFrom opens a stream over a connection, and over the next of its class if that is full.
-func (m *Mux) openFrom(ctx context.Context, to target, k Kind) (*stream, error) {
+// openOnFreeConn opens a stream on the connection that target names. While connections are full, it moves on to the
+// next index of the same class.
+func (m *Mux) openOnFreeConn(ctx context.Context, target dialTarget, k Kind) (*peerStream, error) {
 	for retried := false; ; {
-		c, err := m.connect(ctx, to)
+		c, err := m.connect(ctx, target)
 		if err != nil {
 			return nil, err
 		}
@@ -34,17 +41,17 @@ func (m *Mux) openFrom(ctx context.Context, to target, k Kind) (*stream, error) 
 		switch {
 		case err == nil:
 			return s, nil
-		case errors.Is(err, errFull):
-			if to.index++; to.index == indexMax {
+		case errors.Is(err, errConnFull):
+			if target.index++; target.index == maxDataConns {
 				return nil, ErrTooManyLinks
-			} else if to.class == classCtl && to.index == ctlIndexMax {
+			} else if target.class == classControl && target.index == maxControlConns {
 				return nil, ErrTooManyCalls
 			}
-			to.id = c.peer.ID
-		case errors.Is(err, ErrLost) && !retried: // it died between our look and our use
+			target.id = c.peer.ID
+		case errors.Is(err, ErrLost) && !retried: // the connection closed between lookup and use
 			retried = true
 			select {
-			case <-c.q.Context().Done(): // its streams hear of that a little earlier
+			case <-c.quicConn.Context().Done(): // streams report the failure slightly before the connection does
 			case <-ctx.Done():
 				return nil, err
 			}
@@ -54,150 +61,154 @@ func (m *Mux) openFrom(ctx context.Context, to target, k Kind) (*stream, error) 
 	}
 }
 
-// connect returns a live connection, and dials where there is none. Callers that want the same connection share one dial.
-func (m *Mux) connect(ctx context.Context, to target) (*conn, error) {
+// connect returns an open connection to the target, and dials one if there is none. Concurrent callers with the
+// same target share one dial.
+func (m *Mux) connect(ctx context.Context, target dialTarget) (*peerConn, error) {
 	for {
-		c, d, mine := m.table.begin(to)
+		c, pending, mustDial := m.conns.findOrStartDial(target)
 		if c != nil {
 			return c, nil
 		}
-		if mine {
-			err := m.post(ctx, func(ctx context.Context) {
-				c, err := m.dial(ctx, to)
-				m.table.end(to, d, c, err)
+		if mustDial {
+			err := m.submitTask(ctx, func(ctx context.Context) {
+				c, err := m.dial(ctx, target)
+				m.conns.finishDial(target, pending, c, err)
 			})
 			if err != nil {
-				m.table.end(to, d, nil, errAbandoned)
+				m.conns.finishDial(target, pending, nil, errDialAbandoned)
 				return nil, err
 			}
 		}
 		select {
-		case <-d.met: // The address may be that of the peer's last start, where nobody answers.
-			c = m.table.find(to)
-		case <-d.done:
+		case <-pending.keyFilled: // The peer may have dialed us, while we dial the dead address of its previous incarnation.
+			c = m.conns.find(target)
+		case <-pending.done:
 		case <-ctx.Done():
 		}
 		if c != nil {
 			return c, nil
 		}
-		if err := wait.For(ctx, d.done); err != nil {
+		if err := wait.For(ctx, pending.done); err != nil {
 			return nil, err
 		}
 		switch {
-		case d.err == nil:
-			return d.c, nil
-		case errors.Is(d.err, errAbandoned):
+		case pending.err == nil:
+			return pending.conn, nil
+		case errors.Is(pending.err, errDialAbandoned):
 			continue
 		}
-		if c := m.table.find(to); c != nil { // the peer has dialled us meanwhile
+		if c := m.conns.find(target); c != nil { // the peer has dialed us in the meantime
 			return c, nil
 		}
-		return nil, d.err
+		return nil, pending.err
 	}
 }
 
-// dial makes a connection and gives it its place. It returns the connection that has the place then, which may be another.
-func (m *Mux) dial(ctx context.Context, to target) (*conn, error) {
-	addrs, err := lookUp(ctx, to.addr)
+// dial establishes and registers a connection. It returns the connection that is then current for the target, which
+// is a different one if the new connection lost against a duplicate.
+func (m *Mux) dial(ctx context.Context, target dialTarget) (*peerConn, error) {
+	addrs, err := resolveAddresses(ctx, target.addr)
 	if err != nil {
 		return nil, err
 	}
-	c, err := m.dialAny(ctx, to, addrs)
+	c, err := m.dialAny(ctx, target, addrs)
 	if err != nil && ctx.Err() != nil {
 		return nil, ErrClosed
 	}
 	if err != nil {
 		return nil, err
 	}
-	if won := m.table.find(target{id: c.peer.ID, class: to.class, index: to.index}); won != nil {
-		return won, nil
+	if current := m.conns.find(dialTarget{id: c.peer.ID, class: target.class, index: target.index}); current != nil {
+		return current, nil
 	}
 	return c, nil
 }
 
-// shakeHands makes a QUIC connection with an address.
-func (m *Mux) shakeHands(ctx context.Context, to target, addr *net.UDPAddr) (*quic.Conn, error) {
-	t := m.trust.Load()
-	conf := t.client.Clone()
-	conf.NextProtos = append([]string{to.class.alpn()}, conf.NextProtos...)
-	ctx, cancel := context.WithTimeout(ctx, handshakeMax+m.cfg.Slack())
+// dialQUIC performs the QUIC handshake with one address.
+func (m *Mux) dialQUIC(ctx context.Context, target dialTarget, addr *net.UDPAddr) (*quic.Conn, error) {
+	secrets := m.secrets.Load()
+	conf := secrets.clientConfig.Clone()
+	conf.NextProtos = append([]string{target.class.alpn()}, conf.NextProtos...)
+	ctx, cancel := context.WithTimeout(ctx, handshakeTimeout+m.cfg.Slack())
 	defer cancel()
-	q, err := m.tr.Dial(ctx, addr, conf, m.quicConfigFor(addr))
+	q, err := m.transport.Dial(ctx, addr, conf, m.quicConfigFor(addr))
 	if err == nil {
 		return q, nil
 	}
-	if t.retiredBy(err) && t == m.trust.Load() {
+	if secrets.isRetiredSecretError(err) && secrets == m.secrets.Load() {
 		wait.Notify(m.lockedOut)
 		return nil, ErrOldSecret
 	}
-	if err = dialError(err); errors.Is(err, ErrOtherCluster) {
+	if err = translateDialError(err); errors.Is(err, ErrOtherCluster) {
 		err = fmt.Errorf("%w, cluster %s here", err, m.ClusterID())
 	}
 	return nil, err
 }
 
-// introduce says HELLO over a connection whose handshake is done, and gives it its place.
-func (m *Mux) introduce(ctx context.Context, h handshaken, to target) (c *conn, err error) {
-	if err = h.err; err == nil {
-		if c, err = m.greet(ctx, h.q, to); err == nil {
+// completeDial exchanges HELLO messages after a successful handshake, and registers the connection. On any failure,
+// it closes the connection with a code that gives the peer the reason.
+func (m *Mux) completeDial(ctx context.Context, result handshakeResult, target dialTarget) (c *peerConn, err error) {
+	if err = result.err; err == nil {
+		if c, err = m.sendHello(ctx, result.quicConn, target); err == nil {
 			err = m.register(ctx, c)
-		} else if errors.Is(err, ErrOldBoot) && m.oldBoot.extend(time.Now()) > supersededAfter {
+		} else if errors.Is(err, ErrOldBoot) && m.oldBootStreak.extend(time.Now()) > supersededDelay {
 			wait.Notify(m.superseded)
 		}
 	}
 	if err == nil {
 		return c, nil
 	}
-	m.turnedAway(h.addr.String(), err)
-	if h.q != nil {
-		_ = h.q.CloseWithError(refusal(err), err.Error())
+	m.logDialRejection(result.addr.String(), err)
+	if result.quicConn != nil {
+		_ = result.quicConn.CloseWithError(rejectionCode(err), err.Error())
 	}
 	return nil, err
 }
 
-// greet is the dialler's side of the HELLO.
-func (m *Mux) greet(ctx context.Context, q *quic.Conn, to target) (*conn, error) {
-	certified, cert, err := whose(q.ConnectionState().TLS)
+// sendHello is the dialer's side of the HELLO exchange. It checks the peer's certificate against the target, sends
+// our HELLO, and validates the response.
+func (m *Mux) sendHello(ctx context.Context, q *quic.Conn, target dialTarget) (*peerConn, error) {
+	certID, cert, err := peerIdentity(q.ConnectionState().TLS)
 	switch {
 	case err != nil:
 		return nil, err
-	case to.id != "" && certified != to.id: // also at our own address: a dead node may have had it before
-		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certified)
-	case certified == m.cfg.ID && m.ours(cert):
-		return nil, errSelf
+	case target.id != "" && certID != target.id: // possible even at our own address, which a dead node may have had
+		return nil, fmt.Errorf("%w: %s", ErrNotPeer, certID)
+	case certID == m.cfg.ID && m.isOwnCertificate(cert):
+		return nil, errDialedSelf
 	}
-	cluster, err := m.trust.Load().signer(q.ConnectionState().TLS)
+	secretID, err := m.secrets.Load().verifiedSecretID(q.ConnectionState().TLS)
 	if err != nil {
 		return nil, err
 	}
 	s, err := q.OpenStream()
 	if err != nil {
-		return nil, dialError(err)
+		return nil, translateDialError(err)
 	}
-	_ = s.SetDeadline(time.Now().Add(helloMax + m.cfg.Slack()))
+	_ = s.SetDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
-	ours := m.hello(cluster, to.index, m.serial.Add(1))
-	if _, err := s.Write(ours.append([]byte{byte(KindHello)})); err != nil {
-		return nil, dialError(err)
+	local := m.localHello(secretID, target.index, m.dialSeq.Add(1))
+	if _, err := s.Write(local.appendTo([]byte{byte(KindHello)})); err != nil {
+		return nil, translateDialError(err)
 	}
 	_ = s.Close()
-	theirs, err := readHello(s)
+	remote, err := readHello(s)
 	s.CancelRead(streamClosed)
 	if err != nil {
-		return nil, dialError(err)
+		return nil, translateDialError(err)
 	}
-	if err := match(ours, theirs, certified); err != nil {
+	if err := validateHello(local, remote, certID); err != nil {
 		return nil, err
 	}
-	return newConn(q, theirs, to.class, ours.serial, to.addr), nil
+	return newPeerConn(q, remote, target.class, local.dialSeq, target.addr), nil
 }
 
-// accept takes connections until ctx is done (nil) or the socket fails.
-func (m *Mux) accept(ctx context.Context, ln *quic.Listener) error {
-	places := make(chan struct{}, greetingsMax) // a semaphore
+// acceptLoop accepts connections until ctx is done, when it returns nil, or until the socket fails.
+func (m *Mux) acceptLoop(ctx context.Context, ln *quic.Listener) error {
+	slots := make(chan struct{}, maxPendingHellos) // a semaphore
 	for {
-		if wait.Acquire(ctx, places) != nil {
+		if wait.Acquire(ctx, slots) != nil {
 			return nil
 		}
 		q, err := ln.Accept(ctx)
@@ -207,140 +218,146 @@ func (m *Mux) accept(ctx context.Context, ln *quic.Listener) error {
 		if err != nil {
 			return fmt.Errorf("accept on %s: %w", m.cfg.Conn.LocalAddr(), err)
 		}
-		m.group.Go(func() { // ends after helloMax at the latest
-			defer func() { <-places }()
-			m.welcome(ctx, q)
+		m.group.Go(func() { // bounded by helloTimeout
+			defer func() { <-slots }()
+			m.handleInbound(ctx, q)
 		})
 	}
 }
 
-// welcome is the acceptor's side of the HELLO; it closes what it does not register.
-func (m *Mux) welcome(ctx context.Context, q *quic.Conn) {
-	if done, ok := q.Context().Value(handshake{}).(func()); ok {
+// handleInbound runs the HELLO exchange on an accepted connection. If that fails, it logs the reason and closes the
+// connection.
+func (m *Mux) handleInbound(ctx context.Context, q *quic.Conn) {
+	if done, ok := q.Context().Value(handshakeDoneKey{}).(func()); ok {
 		done()
 	}
-	err := m.answer(ctx, q)
+	err := m.respondToHello(ctx, q)
 	switch e, remote := errors.AsType[*quic.ApplicationError](err); {
 	case err == nil:
 		return
 	case ctx.Err() != nil:
-		_ = q.CloseWithError(codeBye, "the node stops")
+		_ = q.CloseWithError(codeShutdown, "the node stops")
 		return
 	case remote && e.Remote:
 		m.cfg.Log.Debug("connection closed before its HELLO", "addr", q.RemoteAddr().String(), "err", err)
 	default:
-		m.refused(q.RemoteAddr().String(), err)
+		m.logRejection(q.RemoteAddr().String(), err)
 	}
-	_ = q.CloseWithError(refusal(err), err.Error())
+	_ = q.CloseWithError(rejectionCode(err), err.Error())
 }
 
-func (m *Mux) answer(ctx context.Context, q *quic.Conn) error {
-	ctxHello, cancel := context.WithTimeout(ctx, helloMax+m.cfg.Slack())
+// respondToHello is the acceptor's side of the HELLO exchange. It validates the dialer's HELLO, registers the
+// connection, and sends our HELLO in response.
+func (m *Mux) respondToHello(ctx context.Context, q *quic.Conn) error {
+	helloCtx, cancel := context.WithTimeout(ctx, helloTimeout+m.cfg.Slack())
 	defer cancel()
-	s, err := q.AcceptStream(ctxHello)
+	s, err := q.AcceptStream(helloCtx)
 	if err != nil {
-		return helloError(err)
+		return translateHelloError(err)
 	}
-	_ = s.SetDeadline(time.Now().Add(helloMax + m.cfg.Slack()))
+	_ = s.SetDeadline(time.Now().Add(helloTimeout + m.cfg.Slack()))
 	stop := context.AfterFunc(ctx, func() { _ = s.SetDeadline(time.Unix(1, 0)) })
 	defer stop()
 	var kind [1]byte
 	if _, err := s.Read(kind[:]); err != nil {
-		return helloError(err)
+		return translateHelloError(err)
 	}
 	if Kind(kind[0]) != KindHello {
 		return fmt.Errorf("%w: the first stream has kind %d", ErrProtocol, kind[0])
 	}
-	theirs, err := readHello(s)
+	remote, err := readHello(s)
 	if err != nil {
-		return helloError(err)
+		return translateHelloError(err)
 	}
 	state := q.ConnectionState().TLS
-	certified, _, err := whose(state)
+	certID, _, err := peerIdentity(state)
 	if err != nil {
 		return err
 	}
-	cluster, err := m.trust.Load().signer(state)
+	secretID, err := m.secrets.Load().verifiedSecretID(state)
 	if err != nil {
 		return err
 	}
-	ours := m.hello(cluster, theirs.index, theirs.serial)
-	if err := match(ours, theirs, certified); err != nil {
+	local := m.localHello(secretID, remote.index, remote.dialSeq)
+	if err := validateHello(local, remote, certID); err != nil {
 		return err
 	}
-	cl := classData
-	if state.NegotiatedProtocol == classCtl.alpn() {
-		cl = classCtl
+	class := classData
+	if state.NegotiatedProtocol == classControl.alpn() {
+		class = classControl
 	}
-	c := newConn(q, theirs, cl, theirs.serial, "")
-	// The answer comes after the place: when the dialler has it, both know of the connection.
+	c := newPeerConn(q, remote, class, remote.dialSeq, "")
+	// Register before responding, so that both ends know the connection by the time the dialer has the response.
 	if err := m.register(ctx, c); err != nil {
 		return err
 	}
-	if _, err := s.Write(ours.append(nil)); err != nil {
-		return helloError(err)
+	if _, err := s.Write(local.appendTo(nil)); err != nil {
+		return translateHelloError(err)
 	}
 	s.CancelRead(streamClosed)
-	_ = s.Close() // an error says that the dialler has read the answer, and wants no more
+	_ = s.Close() // an error only means that the dialer has read the response and stopped reading
 	return nil
 }
 
-// newConn is a connection as the peer's HELLO describes it; dialled is "" if the peer dialled.
-func newConn(q *quic.Conn, theirs hello, cl class, serial uint64, dialled string) *conn {
-	c := &conn{
-		logID:   theirs.logID,
-		q:       q,
-		place:   place{theirs.id, cl, theirs.index},
-		peer:    Peer{ID: theirs.id, Boot: theirs.boot, Addr: q.RemoteAddr().String(), Epoch: theirs.epoch},
-		ours:    dialled != "",
-		serial:  serial,
-		dialled: dialled,
-		beaten:  make(chan struct{}, 1),
-		used:    make(chan struct{}, 1),
+// newPeerConn creates a connection from the peer's HELLO. dialedAddr is empty if the peer dialed.
+func newPeerConn(q *quic.Conn, remote helloMsg, class connClass, dialSeq uint64, dialedAddr string) *peerConn {
+	c := &peerConn{
+		logID:         remote.logID,
+		quicConn:      q,
+		key:           connKey{remote.nodeID, class, remote.index},
+		peer:          Peer{ID: remote.nodeID, Boot: remote.boot, Addr: q.RemoteAddr().String(), Epoch: remote.epoch},
+		outbound:      dialedAddr != "",
+		dialSeq:       dialSeq,
+		dialedAddr:    dialedAddr,
+		peerHeartbeat: make(chan struct{}, 1),
+		becameUnused:  make(chan struct{}, 1),
 	}
-	c.secret.Store(&theirs.cluster)
+	c.secretID.Store(&remote.clusterID)
 	return c
 }
 
-// register gives a connection its place and serves it; the one that lost is closed or drained.
-func (m *Mux) register(ctx context.Context, c *conn) error {
-	closing, draining, err := m.table.add(c)
+// register adds a connection to the table and starts serving it. It closes connections to earlier incarnations of
+// the peer, and drains the loser if there is a duplicate.
+func (m *Mux) register(ctx context.Context, c *peerConn) error {
+	obsolete, draining, err := m.conns.add(c)
 	if err != nil {
 		return err
 	}
-	if m.trust.Load().named(*c.secret.Load()) == nil { // it was dropped during the HELLO, and Challenge may have looked before the add
-		m.table.remove(c)
+	// The connection's secret may have been retired during the HELLO exchange. Challenge would have missed the
+	// connection if it scanned the table before the add.
+	if m.secrets.Load().keysFor(*c.secretID.Load()) == nil {
+		m.conns.remove(c)
 		return ErrOtherCluster
 	}
-	for _, earlier := range closing {
-		m.sometimes("a later start of a peer connects")
+	for _, earlier := range obsolete {
+		m.reportBranch("a later start of a peer connects")
 		earlier.close(codeSuperseded, "a later start of this node connected")
 	}
 	if draining != nil {
-		m.sometimes("two nodes dial each other at once")
-		m.group.Go(func() { draining.drain(ctx) }) // ends with its connection or ctx
+		m.reportBranch("two nodes dial each other at once")
+		m.group.Go(func() { draining.drain(ctx) }) // exits when the connection closes or ctx is done
 	}
-	m.group.Go(func() { m.serve(ctx, c) }) // ends with the connection
+	m.group.Go(func() { m.serveConn(ctx, c) }) // exits when the connection closes
 	return nil
 }
 
-// handshake is the key under which a stranger's connection carries the end of its handshake:
-// quic-go gives no other way to pass it.
-type handshake struct{}
+// handshakeDoneKey is the context key for the function that releases an inbound connection's slot in the handshake
+// limiter. The context is the only means that quic-go offers to pass it to the accept loop.
+type handshakeDoneKey struct{}
 
-// countHandshake counts a stranger's handshake until it is accepted or gone. One that fails is
-// nowhere else to be seen.
-func (m *Mux) countHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
-	if !m.crowd.enter(info.RemoteAddr) {
+// admitHandshake is quic-go's hook for new inbound connections. It counts the handshake in the limiter until the
+// connection is accepted or closed. It also logs failed handshakes, which are visible nowhere else.
+func (m *Mux) admitHandshake(ctx context.Context, info *quic.ClientInfo) (context.Context, error) {
+	if !m.handshakes.tryAcquire(info.RemoteAddr) {
 		return nil, errors.New("too many handshakes at once")
 	}
-	done := sync.OnceFunc(func() { m.crowd.leave(info.RemoteAddr) })
+	done := sync.OnceFunc(func() { m.handshakes.release(info.RemoteAddr) })
 	stop := context.AfterFunc(ctx, func() {
 		done()
-		// ErrNotPeer only says that the dialler looks for a node that had this address.
-		if err := dialError(context.Cause(ctx)); reasonOf(err) != nil && !errors.Is(err, ErrNotPeer) {
-			m.refused(info.RemoteAddr.String(), err)
+		// ErrNotPeer only means that the dialer was looking for a node that used to have this address.
+		if err := translateDialError(context.Cause(ctx)); rejectionReason(err) != nil && !errors.Is(err, ErrNotPeer) {
+			m.logRejection(info.RemoteAddr.String(), err)
 		}
 	})
-	return context.WithValue(ctx, handshake{}, func() { stop(); done() }), nil
+	return context.WithValue(ctx, handshakeDoneKey{}, func() { stop(); done() }), nil
 }

@@ -1,29 +1,36 @@
-// Package mux, which programs that use weir do not need, is the one UDP port of a node: QUIC connections for streams and bare packets for
-// gossip, on one socket, behind one identity. It knows peers and kinds of stream; what the streams say is for other packages. It never
-// retries for its caller, never queues a stream and has no plaintext mode.
+// Package mux multiplexes all network traffic of a node over a single UDP socket, under a single identity. It
+// provides QUIC streams, and raw (non-QUIC) packets for gossip. The package deals only with peers and stream kinds;
+// the content of a stream belongs to other packages. It never retries on behalf of its caller, never queues a
+// stream, and has no plaintext mode. Programs that use weir do not need this package.
 //
-//	          Open(id, addr, kind)                     Send(b, addr)
-//	                  │                                     │
-//	┌─ weir-ctl/1 ────┴── raft, gossip, watch, beats        │ 0x01 version b
-//	├─ weir-data/1 ────── links, 64 a connection            │
-//	└──────────────┬────────────────────────────────────────┘
-//	          quic.Transport ── one net.PacketConn ── the network
+//	            Open(id, addr, kind)                     Send(b, addr)
+//	                  │                                       │
+//	┌─ weir-ctl/1 ────┴── raft, gossip, watch, heartbeats     │  0x01 version b
+//	├─ weir-data/1 ────── links, 64 per connection            │
+//	└──────────────┬──────────────────────────────────────────┘
+//	        quic.Transport ── one net.PacketConn ── the network
 //	               │
-//	   Handle(kind, h) h(ctx, peer, conn)     HandlePacket(h) h(b, from)
+//	        Handle(kind, h): h(ctx, peer, conn)          HandlePacket(h): h(b, from)
 //
-// A connection begins with a HELLO and its answer on a first stream; nothing is up before the
-// answer (hello.go). Every later stream begins with one byte, its Kind. Connections are kept in
-// a table by node id, class and index (table.go) and used in both directions.
+// The first stream of a connection carries a HELLO message and its response, and the connection is not used until
+// the response has arrived (hello.go). Every later stream starts with one byte, its Kind. Connections are stored in
+// a table keyed by node ID, class and index (conn_table.go), and both ends open streams on them.
 //
-// The secret may change while connections are open: trust.go has the new connections, and proof.go the open ones.
+// The cluster secret can be rotated while connections are open. secret_set.go covers new connections, and
+// secret_proof.go covers those that are already open.
 //
-// Unread data must never delay a heartbeat: QUIC's flow control window of a connection is shared
-// by its streams, so control and data have connections of their own, and the window of each
-// holds all the streams it may carry at their fullest. Nor may calls use up the streams of the
-// control connection: they have further ones (calls.go).
+// Unread data must never delay a heartbeat. All streams of a QUIC connection share its flow control window, so
+// control traffic and data use separate connections, and each connection's window is large enough for all of its
+// streams at their maximum. RPC calls must not exhaust the streams of the control connection either, so they
+// overflow to additional connections (calls.go).
 //
-// Goroutines, all joined by Run: the accept loop; the packet reader and the packet handler; one
-// per connection, which accepts its streams; one per accepted stream, which runs the handler; one
-// per dial and per connection that drains. Beat runs two of its own and joins them. quic-go's own
-// end with their connection or with the transport.
+// Run waits for all of these goroutines:
+//
+//   - the accept loop, the packet reader and the packet handler;
+//   - one per connection, which accepts its streams;
+//   - one per accepted stream, which runs the handler;
+//   - one per dial, and one per draining connection.
+//
+// Beat starts two goroutines of its own and waits for them. The goroutines of quic-go exit with their connection or
+// with the transport.
 package mux

@@ -15,7 +15,9 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// Errors of connecting.
+// Errors from establishing a connection. Their messages are shown to operators. ErrNarrow means that the path's MTU
+// is too small, ErrCrowded that the peer has reached its handshake limit, and ErrOldBoot that a newer incarnation
+// of this node is connected.
 var (
 	ErrOtherCluster = errors.New("the peer belongs to another cluster (other secret): give both the same secret")
 	ErrOldSecret    = errors.New("weir cluster rotate has changed the cluster's secret, and this node has the old one: " +
@@ -29,14 +31,14 @@ var (
 	ErrOldBoot  = errors.New("a later start of this node is already connected")
 	ErrNoAnswer = errors.New("no answer: is the node running, and its UDP port open?")
 	ErrNarrow   = fmt.Errorf("the path there does not carry packets of %d bytes (of IPv6: %d), the least that QUIC needs: "+
-		"raise its MTU", packetBytes+28, packetBytes+48)
+		"raise its MTU", quicPacketBytes+28, quicPacketBytes+48)
 	ErrCrowded      = errors.New("that node has too many other handshakes under way: it may be flooded by strangers")
 	ErrClock        = errors.New("a node's clock is outside the certificates' validity, 1999 to 2099: check its date (NTP)")
 	ErrProtocol     = errors.New("the peer did not keep to the protocol")
 	ErrTooManyLinks = errors.New("too many links to one node: give its roles to several")
 )
 
-// Errors of streams.
+// Errors from using a stream.
 var (
 	ErrClosed    = errors.New("the mux is closed")
 	ErrLost      = errors.New("the connection to the peer is gone: open another stream")
@@ -44,27 +46,29 @@ var (
 	ErrNoHandler = errors.New("the peer does not serve this kind of stream")
 )
 
-// ErrDead is what Beat returns when the peer is gone.
+// ErrDead is returned by Beat when the peer has failed, shut down or restarted.
 var ErrDead = errors.New("the peer is dead")
 
-// Inside only.
+// Errors that are handled within this package.
 var (
-	errSelf      = errors.New("the address is our own")
-	errFull      = errors.New("the connection carries as many streams as it may")
-	errAbandoned = errors.New("the dial was abandoned by who asked for it")
+	errDialedSelf    = errors.New("the address is our own")
+	errConnFull      = errors.New("the connection carries as many streams as it may")
+	errDialAbandoned = errors.New("the dial was abandoned by who asked for it")
 )
 
-// Codes that close a connection. They travel: a number is never used again.
+// QUIC application error codes for closing a connection. They are part of the wire protocol, so a number must never
+// be reused.
 const (
-	codeBye        quic.ApplicationErrorCode = 0 // the node stops
-	codeRetired    quic.ApplicationErrorCode = 1 // another connection took its place
-	codeSuperseded quic.ApplicationErrorCode = 2 // a later start of the peer connected
-	codeDead       quic.ApplicationErrorCode = 3 // the peer missed its heartbeats
-	codeRefused    quic.ApplicationErrorCode = 4 // refused for a reason without a code
+	codeShutdown   quic.ApplicationErrorCode = 0 // the node is shutting down
+	codeRetired    quic.ApplicationErrorCode = 1 // the connection was replaced, or is no longer needed
+	codeSuperseded quic.ApplicationErrorCode = 2 // a newer incarnation of the peer has connected
+	codePeerDead   quic.ApplicationErrorCode = 3 // the peer missed its heartbeats
+	codeRejected   quic.ApplicationErrorCode = 4 // rejected for a reason that has no code of its own
 )
 
-// refusals are the codes by which a HELLO is refused; the text of the close says more.
-var refusals = map[quic.ApplicationErrorCode]error{
+// rejectionErrors maps the close codes that reject a HELLO to their sentinel errors. The close message carries the
+// details.
+var rejectionErrors = map[quic.ApplicationErrorCode]error{
 	16: ErrOtherCluster,
 	17: ErrOtherLog,
 	18: ErrVersion,
@@ -74,43 +78,44 @@ var refusals = map[quic.ApplicationErrorCode]error{
 	22: ErrProtocol,
 }
 
-// Codes that reset a stream.
+// QUIC error codes for canceling a stream.
 const (
 	streamClosed    quic.StreamErrorCode = 0 // closed by its user
 	streamReset     quic.StreamErrorCode = 1 // reset by its user
 	streamNoHandler quic.StreamErrorCode = 2
 )
 
-// TLS alerts as QUIC sees them (RFC 9001 section 4.8, RFC 8446 section 6.2).
+// TLS alerts in the form of QUIC transport error codes (RFC 9001 section 4.8, RFC 8446 section 6.2).
 const (
-	alertBadCertificate  quic.TransportErrorCode = 0x100 + 42
-	alertExpired         quic.TransportErrorCode = 0x100 + 45
-	alertUnknownCert     quic.TransportErrorCode = 0x100 + 46
-	alertUnknownCA       quic.TransportErrorCode = 0x100 + 48
-	alertNoCertificate   quic.TransportErrorCode = 0x100 + 116
-	alertNoApplicationPr quic.TransportErrorCode = 0x100 + 120
+	alertBadCertificate quic.TransportErrorCode = 0x100 + 42
+	alertExpired        quic.TransportErrorCode = 0x100 + 45
+	alertUnknownCert    quic.TransportErrorCode = 0x100 + 46
+	alertUnknownCA      quic.TransportErrorCode = 0x100 + 48
+	alertNoCertificate  quic.TransportErrorCode = 0x100 + 116
+	alertNoALPN         quic.TransportErrorCode = 0x100 + 120
 )
 
-// reasonBytesMax is how much of a peer's text goes into our errors, in bytes: a sentence or two.
-const reasonBytesMax = 256
+// maxReasonBytes limits how much text from a peer is quoted in our errors. It is enough for a sentence or two.
+const maxReasonBytes = 256
 
-// refusal is the code that tells err to the peer.
-func refusal(err error) quic.ApplicationErrorCode {
-	for code, e := range refusals {
+// rejectionCode returns the close code that reports err to the peer.
+func rejectionCode(err error) quic.ApplicationErrorCode {
+	for code, e := range rejectionErrors {
 		if errors.Is(err, e) {
 			return code
 		}
 	}
-	return codeRefused
+	return codeRejected
 }
 
-// dialError says in our words why a connection did not come up.
-func dialError(err error) error {
+// translateDialError converts a TLS, QUIC or socket error from connection setup into one of this package's errors,
+// which explain the likely cause to the operator. It returns unrecognized errors unchanged.
+func translateDialError(err error) error {
 	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok && invalid.Reason == x509.Expired {
 		return fmt.Errorf("%w (ours says %s)", ErrClock, time.Now().UTC().Format(time.RFC3339))
 	}
 	if unknown, ok := errors.AsType[x509.UnknownAuthorityError](err); ok {
-		if cluster := issuerOf(unknown.Cert); cluster != "" {
+		if cluster := clusterIDFromIssuer(unknown.Cert); cluster != "" {
 			return fmt.Errorf("%w: cluster %s there", ErrOtherCluster, cluster)
 		}
 		return ErrNotWeir
@@ -124,38 +129,39 @@ func dialError(err error) error {
 			return ErrOtherCluster
 		case alertExpired:
 			return fmt.Errorf("%w (the peer says so)", ErrClock)
-		case alertNoApplicationPr:
+		case alertNoALPN:
 			return ErrVersion
 		case quic.ConnectionRefused:
 			return ErrCrowded
 		}
 	}
 	if e, ok := errors.AsType[*quic.ApplicationError](err); ok && e.Remote {
-		if sentinel := refusals[e.ErrorCode]; sentinel != nil {
+		if sentinel := rejectionErrors[e.ErrorCode]; sentinel != nil {
 			detail := strings.TrimPrefix(strings.TrimPrefix(e.ErrorMessage, sentinel.Error()), ": ")
-			return fmt.Errorf("%w (the peer says: %.*q)", sentinel, reasonBytesMax, detail)
+			return fmt.Errorf("%w (the peer says: %.*q)", sentinel, maxReasonBytes, detail)
 		}
-		return fmt.Errorf("the peer closed the connection: %.*q", reasonBytesMax, e.ErrorMessage)
+		return fmt.Errorf("the peer closed the connection: %.*q", maxReasonBytes, e.ErrorMessage)
 	}
 	if errors.Is(err, syscall.EMSGSIZE) {
 		return ErrNarrow
 	}
-	if silent(err) {
+	if isPeerTimeout(err) {
 		return ErrNoAnswer
 	}
 	return err
 }
 
-// silent reports whether err means that nothing came from the peer in time.
-func silent(err error) bool {
+// isPeerTimeout reports whether err means that the peer did not respond in time.
+func isPeerTimeout(err error) bool {
 	var handshake *quic.HandshakeTimeoutError
 	var idle *quic.IdleTimeoutError
 	return errors.As(err, &handshake) || errors.As(err, &idle) ||
 		errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
 }
 
-// streamError says in our words why a stream failed; it keeps io.EOF and deadlines as they are.
-func streamError(err error) error {
+// translateStreamError converts a quic-go stream error into one of this package's errors, or into net.ErrClosed. It
+// returns io.EOF and deadline errors unchanged.
+func translateStreamError(err error) error {
 	if err == nil || err == io.EOF || errors.Is(err, os.ErrDeadlineExceeded) {
 		return err
 	}
@@ -174,8 +180,8 @@ func streamError(err error) error {
 	return fmt.Errorf("%w: %w", ErrLost, err)
 }
 
-// left reports whether err says that the peer's node stopped on purpose.
-func left(err error) bool {
+// isPeerShutdown reports whether err means that the peer closed the connection because it is shutting down.
+func isPeerShutdown(err error) bool {
 	e, ok := errors.AsType[*quic.ApplicationError](err)
-	return ok && e.Remote && e.ErrorCode == codeBye
+	return ok && e.Remote && e.ErrorCode == codeShutdown
 }

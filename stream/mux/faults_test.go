@@ -20,14 +20,14 @@ import (
 	"weir/internal/tier"
 )
 
-// A connection full of stalled links delays neither one more link nor a heartbeat.
+// A connection full of stalled links delays neither a further link nor a heartbeat.
 func TestStalledLinks(t *testing.T) {
 	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
+		wire := newMemNetwork()
 		end := make(chan struct{})
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
 			m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) {
 				first := make([]byte, 1)
 				if _, err := io.ReadFull(c, first); err == nil && first[0] == 'e' {
@@ -36,15 +36,15 @@ func TestStalledLinks(t *testing.T) {
 				<-end // all others stall
 			})
 		})
-		ctx := within(t, time.Hour)
-		block := make([]byte, 2*streamWindow)
-		for i := range streamsMax - 1 {
+		ctx := timeoutCtx(t, time.Hour)
+		block := make([]byte, 2*initialStreamWindow)
+		for i := range maxStreams - 1 {
 			c, err := n1.Open(ctx, "n2", n2.addr, KindLink)
 			if err != nil {
 				t.Fatalf("link %d: %v", i, err)
 			}
 			_ = c.SetWriteDeadline(time.Now().Add(10 * time.Second))
-			if n, err := c.Write(block); !errors.Is(err, os.ErrDeadlineExceeded) || n < streamWindow/2 {
+			if n, err := c.Write(block); !errors.Is(err, os.ErrDeadlineExceeded) || n < initialStreamWindow/2 {
 				t.Fatalf("link %d took %d bytes, %v", i, n, err)
 			}
 		}
@@ -53,7 +53,7 @@ func TestStalledLinks(t *testing.T) {
 			if err := f(); err != nil {
 				t.Errorf("%s: %v", what, err)
 			}
-			if d := time.Since(began); d > 100*time.Millisecond { // 10 ms a round trip
+			if d := time.Since(began); d > 100*time.Millisecond { // a round trip takes 10 ms
 				t.Errorf("%s took %s beside 63 stalled links", what, d)
 			}
 		}
@@ -66,16 +66,16 @@ func TestStalledLinks(t *testing.T) {
 			if _, err := c.Write([]byte("e")); err != nil {
 				return err
 			}
-			return say(c, "is there room?")
+			return checkEcho(c, "is there room?")
 		})
-		n1.table.find(target{id: "n2", class: classData}).opened.Add(1) // as if the 64th were stalled too
-		took("a heartbeat", func() error {                              // once the control connection is there
+		n1.conns.find(dialTarget{id: "n2", class: classData}).localStreams.Add(1) // as if the 64th were stalled too
+		took("a heartbeat", func() error {                                        // includes dialing the control connection
 			c, err := n1.Open(ctx, "n2", n2.addr, KindBeat)
 			if err != nil {
 				return err
 			}
 			defer c.Close()
-			return say(c, strings.Repeat("b", beatBytes))
+			return checkEcho(c, strings.Repeat("b", heartbeatBytes))
 		})
 		took("the 65th link", func() error {
 			c, err := n1.Open(ctx, "n2", n2.addr, KindLink)
@@ -86,24 +86,24 @@ func TestStalledLinks(t *testing.T) {
 			if _, err := c.Write([]byte("e")); err != nil {
 				return err
 			}
-			return say(c, "over another connection")
+			return checkEcho(c, "over another connection")
 		})
-		if n1.table.find(target{id: "n2", class: classData, index: 1}) == nil {
+		if n1.conns.find(dialTarget{id: "n2", class: classData, index: 1}) == nil {
 			t.Error("the 65th link went over the full connection")
 		}
 		close(end)
 	})
 }
 
-// Links beyond the last connection are refused in words.
+// When all data connections are full, Open fails with ErrTooManyLinks.
 func TestTooManyLinks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
-		ctx := within(t, time.Minute)
+		wire := newMemNetwork()
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
+		ctx := timeoutCtx(t, time.Minute)
 		var last net.Conn
-		for i := range indexMax * streamsMax {
+		for i := range maxDataConns * maxStreams {
 			c, err := n1.Open(ctx, "n2", n2.addr, KindLink)
 			if err != nil {
 				t.Fatalf("link %d: %v", i, err)
@@ -120,24 +120,24 @@ func TestTooManyLinks(t *testing.T) {
 		time.Sleep(time.Second)
 		if c, err := n1.Open(ctx, "n2", n2.addr, KindLink); err != nil {
 			t.Errorf("a link in the place of a closed one: %v", err)
-		} else if err := say(c, "again"); err != nil {
+		} else if err := checkEcho(c, "again"); err != nil {
 			t.Error(err)
 		}
 	})
 }
 
-// Every packet that memberlist may send passes, whatever its first byte.
-func TestFirstBytes(t *testing.T) {
+// Every packet that memberlist may send is delivered, regardless of its first byte.
+func TestRawPacketsAllowAnyFirstByte(t *testing.T) {
 	got := make(chan []byte, 256)
-	n1 := start(t, udp(t), "n1")
-	n2 := start(t, udp(t), "n2", func(m *Mux) {
+	n1 := startNode(t, listenUDP(t), "n1")
+	n2 := startNode(t, listenUDP(t), "n2", func(m *Mux) {
 		m.HandlePacket(func(b []byte, _ net.Addr) { got <- b })
 	})
-	if _, err := n1.Resolve(within(t, time.Minute), n2.addr); err != nil { // n2 is reading
+	if _, err := n1.Resolve(timeoutCtx(t, time.Minute), n2.addr); err != nil { // ensures that n2 is reading
 		t.Fatal(err)
 	}
-	// Message types 0 to 13 (the encryption versions 0 and 1 among them) and the label header 244
-	// of memberlist v0.7.0, and whatever a later one may use.
+	// This covers message types 0 to 13 (including the encryption versions 0 and 1) and the label header 244 of
+	// memberlist v0.7.0, and anything that a later version may use.
 	for first := range 256 {
 		sent := []byte{byte(first), 1, 2, 3}
 		if err := n1.Send(sent, n2.addr); err != nil {
@@ -152,7 +152,7 @@ func TestFirstBytes(t *testing.T) {
 			t.Fatalf("a packet that begins with %#x was lost", first)
 		}
 	}
-	for _, size := range []int{0, packetBytesMax} {
+	for _, size := range []int{0, maxPacketPayload} {
 		sent := bytes.Repeat([]byte{7}, size)
 		if err := n1.Send(sent, n2.addr); err != nil {
 			t.Fatal(err)
@@ -161,7 +161,7 @@ func TestFirstBytes(t *testing.T) {
 			t.Errorf("sent %d bytes, got %d", size, len(b))
 		}
 	}
-	if err := n1.Send(make([]byte, packetBytesMax+1), n2.addr); err == nil {
+	if err := n1.Send(make([]byte, maxPacketPayload+1), n2.addr); err == nil {
 		t.Error("a packet that would be cut off was sent")
 	}
 	if err := n1.Send(nil, "localhost:1"); err == nil {
@@ -169,23 +169,23 @@ func TestFirstBytes(t *testing.T) {
 	}
 }
 
-// A burst while the handler stalls is kept, up to the ring; beyond it the loss is counted.
-func TestBurst(t *testing.T) {
+// A burst of packets that arrives while the handler is stalled is queued without loss.
+func TestPacketBurstIsQueued(t *testing.T) {
 	tier.In(t, tier.E2E)
 	stall := make(chan struct{})
 	var got atomic.Uint64
-	n1 := start(t, udp(t), "n1")
-	n2 := start(t, udp(t), "n2", func(m *Mux) {
+	n1 := startNode(t, listenUDP(t), "n1")
+	n2 := startNode(t, listenUDP(t), "n2", func(m *Mux) {
 		m.HandlePacket(func([]byte, net.Addr) {
 			<-stall
 			got.Add(1)
 		})
 	})
-	if _, err := n1.Resolve(within(t, time.Minute), n2.addr); err != nil {
+	if _, err := n1.Resolve(timeoutCtx(t, time.Minute), n2.addr); err != nil {
 		t.Fatal(err)
 	}
-	// A step fits quic-go's queue, where packets pass it: on a busy machine the sender outruns any
-	// reader. Where they do not, all may come at once.
+	// Where packets pass through quic-go's queue, each step must fit into it, because on a busy machine the sender
+	// outruns any reader. On Linux they bypass that queue, so the entire burst can be sent in one step.
 	const burst = 500
 	step := 20
 	if runtime.GOOS == "linux" {
@@ -198,17 +198,17 @@ func TestBurst(t *testing.T) {
 			}
 		}
 		waitFor(t, "the packets to reach the ring", func() bool { // the handler holds one
-			return len(n2.ring)+1+int(n2.Dropped()) >= sent+step
+			return len(n2.packetQueue)+1+int(n2.Dropped()) >= sent+step
 		})
 	}
-	if d := n2.Dropped(); d > 0 { // without the ring, all but 33
+	if d := n2.Dropped(); d > 0 { // without packetQueue, all but 33 would be dropped
 		t.Errorf("%d of %d packets were dropped", d, burst)
 	}
 	close(stall)
 	waitFor(t, "the handler to see them", func() bool { return got.Load() == burst })
 }
 
-// waitFor looks until ok, for real sockets.
+// waitFor polls until ok returns true. It is for tests on real sockets.
 func waitFor(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(time.Millisecond)
@@ -223,18 +223,18 @@ func waitFor(t *testing.T, what string, ok func() bool) {
 	}
 }
 
-// What does not fit is dropped and counted.
-func TestRingIsBounded(t *testing.T) {
+// Packets that do not fit into the queue are dropped and counted.
+func TestPacketQueueIsBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
+		wire := newMemNetwork()
 		stall := make(chan struct{})
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
 			m.HandlePacket(func([]byte, net.Addr) { <-stall })
 		})
 		synctest.Wait()
 		const more = 100
-		for range ringPackets + 1 + more { // one is with the handler
+		for range packetQueueLen + 1 + more { // the handler holds one
 			if err := n1.Send([]byte("x"), n2.addr); err != nil {
 				t.Fatal(err)
 			}
@@ -248,73 +248,72 @@ func TestRingIsBounded(t *testing.T) {
 	})
 }
 
-// sizer is a socket that notes the largest packet sent, and loses those above a size; it keeps the methods quic-go looks
-// for.
-type sizer struct {
+// sizeTrackingConn is a socket that records the largest packet sent, and drops packets above a given size. It
+// embeds the UDPConn, so that quic-go finds the methods it needs.
+type sizeTrackingConn struct {
 	*net.UDPConn
-	largest, hole atomic.Int64 // hole 0: none is lost
+	largest, dropAbove atomic.Int64 // a dropAbove of 0 drops nothing
 }
 
-func (s *sizer) note(n int) {
+func (s *sizeTrackingConn) recordSize(n int) {
 	for old := s.largest.Load(); int64(n) > old && !s.largest.CompareAndSwap(old, int64(n)); old = s.largest.Load() {
 	}
 }
 
-func (s *sizer) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (int, int, error) {
-	if hole := s.hole.Load(); hole > 0 && int64(len(b)) > hole {
+func (s *sizeTrackingConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (int, int, error) {
+	if dropAbove := s.dropAbove.Load(); dropAbove > 0 && int64(len(b)) > dropAbove {
 		return len(b), len(oob), nil
 	}
-	s.note(len(b))
+	s.recordSize(len(b))
 	return s.UDPConn.WriteMsgUDP(b, oob, to)
 }
 
-// Packets are as small as QUIC allows, so that a path which carries these loses none; only on loopback they grow, and
-// they shrink again where large ones are lost.
+// Packets have QUIC's minimum size, so that any path that supports QUIC carries them. They grow only on loopback,
+// and shrink again if large ones are lost there.
 func TestSmallPackets(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Setenv("QUIC_GO_DISABLE_GSO", "true") // so that a write is a packet
-	here, there := &sizer{UDPConn: udp(t)}, &sizer{UDPConn: udp(t)}
-	n1 := start(t, here, "n1")
-	n2 := start(t, there, "n2", serveEcho(KindLink))
+	here, there := &sizeTrackingConn{UDPConn: listenUDP(t)}, &sizeTrackingConn{UDPConn: listenUDP(t)}
+	n1 := startNode(t, here, "n1")
+	n2 := startNode(t, there, "n2", serveEcho(KindLink))
 	exchange := func() error {
-		c, err := n1.Open(within(t, 20*time.Second), "n2", n2.addr, KindLink)
+		c, err := n1.Open(timeoutCtx(t, 20*time.Second), "n2", n2.addr, KindLink)
 		if err != nil {
 			return err
 		}
 		defer c.Close()
 		_ = c.SetDeadline(time.Now().Add(20 * time.Second))
-		return say(c, string(make([]byte, 10<<10)))
+		return checkEcho(c, string(make([]byte, 10<<10)))
 	}
-	waitFor(t, "packets on loopback to grow", func() bool { // discovery probes between the exchanges
+	waitFor(t, "packets on loopback to grow", func() bool { // MTU discovery sends probes between the exchanges
 		return exchange() != nil || min(here.largest.Load(), there.largest.Load()) > 1400
 	})
-	here.hole.Store(1300)
-	there.hole.Store(1300)
+	here.dropAbove.Store(1300)
+	there.dropAbove.Store(1300)
 	n1.Narrow("n3", "10.0.0.3:1")
-	if n1.narrow.Load() {
+	if n1.smallPacketsOnly.Load() {
 		t.Error("packets on loopback are small since those on another path were lost")
 	}
 	n1.Narrow("n2", n2.addr)
-	waitFor(t, "n2 to see its connections closed", func() bool { return len(n2.table.of("n1", 0)) == 0 })
+	waitFor(t, "n2 to see its connections closed", func() bool { return len(n2.conns.connsTo("n1", 0)) == 0 })
 	n2.Narrow("n1", n1.addr)
 	here.largest.Store(0)
 	there.largest.Store(0)
-	for range 50 { // discovery would probe between them
+	for range 50 { // MTU discovery would send probes between them
 		if err := exchange(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, s := range []*sizer{here, there} {
-		if n := s.largest.Load(); n == 0 || n > packetBytes {
+	for _, s := range []*sizeTrackingConn{here, there} {
+		if n := s.largest.Load(); n == 0 || n > quicPacketBytes {
 			t.Errorf("the largest packet has %d bytes", n)
 		}
 	}
 }
 
-// Only on loopback packets grow.
-func TestLoopback(t *testing.T) {
+func TestPacketsGrowOnlyOnLoopback(t *testing.T) {
 	tier.In(t, tier.E2E)
-	n1 := start(t, udp(t), "n1")
+	n1 := startNode(t, listenUDP(t), "n1")
 	for addr, grow := range map[string]bool{
 		"127.0.0.1:1": true, "127.8.9.10:1": true, "[::1]:1": true, "[::ffff:127.0.0.1]:1": true,
 		"10.0.0.1:1": false, "[fe80::1]:1": false, "0.0.0.0:1": false,
@@ -323,56 +322,56 @@ func TestLoopback(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := n1.quicConfigFor(to); got.DisablePathMTUDiscovery == grow || got.InitialPacketSize != packetBytes {
+		if got := n1.quicConfigFor(to); got.DisablePathMTUDiscovery == grow || got.InitialPacketSize != quicPacketBytes {
 			t.Errorf("packets to %s grow from %d: %t, want %t", addr, got.InitialPacketSize, !got.DisablePathMTUDiscovery, grow)
 		}
 	}
 }
 
-// A dial that succeeds is not an acceptance: nothing is up before the answer to HELLO.
-func TestDialIsNotAcceptance(t *testing.T) {
+// A successful QUIC handshake does not establish a connection. Only the response to HELLO does.
+func TestConnectionRequiresHelloResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
+		wire := newMemNetwork()
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
 
-		// A server of the cluster that takes the handshake and never says anything.
-		keys, err := deriveKeys(secret("s"), "mute")
+		// The server belongs to the cluster and completes the handshake, but never responds.
+		keys, err := deriveKeys(testSecret("s"), "mute")
 		if err != nil {
 			t.Fatal(err)
 		}
-		cert, pool, err := keys.mint("mute")
+		cert, pool, err := keys.issueCertificate("mute")
 		if err != nil {
 			t.Fatal(err)
 		}
 		tr := &quic.Transport{Conn: wire.listen("10.0.0.3:1")}
 		defer tr.Close()
-		ln, err := tr.Listen(serverTLS(cert, pool), quicConfig())
+		ln, err := tr.Listen(newServerTLS(cert, pool), quicConfig())
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer ln.Close()
 		began := time.Now()
-		if _, err := n1.Open(within(t, time.Minute), "mute", "10.0.0.3:1", KindLink); !errors.Is(err, ErrNoAnswer) {
+		if _, err := n1.Open(timeoutCtx(t, time.Minute), "mute", "10.0.0.3:1", KindLink); !errors.Is(err, ErrNoAnswer) {
 			t.Errorf("a peer that never answers HELLO: %v", err)
 		}
-		if d := time.Since(began); d > helloMax+time.Second {
+		if d := time.Since(began); d > helloTimeout+time.Second {
 			t.Errorf("that took %s", d)
 		}
 
-		// A client certificate of another cluster: Dial returns nil, the alert comes after.
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
-		other, err := deriveKeys(secret("o"), "n3")
+		// With a client certificate of another cluster, the QUIC dial succeeds, and the TLS alert arrives afterwards.
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
+		other, err := deriveKeys(testSecret("o"), "n3")
 		if err != nil {
 			t.Fatal(err)
 		}
-		foreign, _, err := other.mint("n3")
+		foreign, _, err := other.issueCertificate("n3")
 		if err != nil {
 			t.Fatal(err)
 		}
-		n3 := start(t, wire.listen("10.0.0.4:1"), "n3", func(m *Mux) {
-			m.trust.Load().client.Certificates[0] = foreign
+		n3 := startNode(t, wire.listen("10.0.0.4:1"), "n3", func(m *Mux) {
+			m.secrets.Load().clientConfig.Certificates[0] = foreign
 		})
-		if _, err := n3.Open(within(t, time.Minute), "n2", n2.addr, KindLink); !errors.Is(err, ErrOtherCluster) {
+		if _, err := n3.Open(timeoutCtx(t, time.Minute), "n2", n2.addr, KindLink); !errors.Is(err, ErrOtherCluster) {
 			t.Errorf("a certificate of another cluster: %v", err)
 		}
 		if len(n2.Peers())+len(n3.Peers())+len(n1.Peers()) != 0 {
@@ -381,18 +380,18 @@ func TestDialIsNotAcceptance(t *testing.T) {
 	})
 }
 
-// A refused node gets the reason in words, whichever side dials.
-func TestRefusals(t *testing.T) {
+// A rejected node gets a specific error, whichever side dials.
+func TestRejectionsGiveReason(t *testing.T) {
 	logID := func(id uint64) func(*Config) {
 		return func(c *Config) { c.LogID = func() uint64 { return id } }
 	}
-	otherSecret := func(c *Config) { c.Secret = secret("o") }
+	otherSecret := func(c *Config) { c.Secret = testSecret("o") }
 	for _, test := range []struct {
-		name   string
-		setup  any // of n2; n1 has log id 1
-		dialID string
-		want   error
-		words  string
+		name     string
+		setup    any // applies to n2; n1 has log ID 1
+		dialID   string
+		want     error
+		wantText string
 	}{
 		{"other secret", otherSecret, "n2", ErrOtherCluster, "another cluster (other secret)"},
 		{"other secret, seed", otherSecret, "", ErrOtherCluster, "another cluster (other secret)"},
@@ -403,22 +402,22 @@ func TestRefusals(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				wire := newMemnet()
-				n1 := start(t, wire.listen("10.0.0.1:1"), "n1", logID(1), serveEcho(KindLink))
-				n2 := start(t, wire.listen("10.0.0.2:1"), "n2", test.setup, serveEcho(KindLink))
+				wire := newMemNetwork()
+				n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1", logID(1), serveEcho(KindLink))
+				n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", test.setup, serveEcho(KindLink))
 				if test.dialID == "n3" {
-					_, err := n1.Open(within(t, time.Minute), "n3", n2.addr, KindLink)
-					checkRefusal(t, "n1 to n2", err, test.want, test.words)
+					_, err := n1.Open(timeoutCtx(t, time.Minute), "n3", n2.addr, KindLink)
+					checkRejection(t, "n1 to n2", err, test.want, test.wantText)
 					return
 				}
-				for _, way := range []struct{ from, to *node }{{n1, n2}, {n2, n1}} {
-					id := way.to.cfg.ID
+				for _, direction := range []struct{ from, to *testNode }{{n1, n2}, {n2, n1}} {
+					id := direction.to.cfg.ID
 					if test.dialID == "" {
 						id = ""
 					}
 					began := time.Now()
-					_, err := way.from.Open(within(t, time.Minute), id, way.to.addr, KindLink)
-					checkRefusal(t, fmt.Sprintf("%s to %s", way.from.addr, way.to.addr), err, test.want, "")
+					_, err := direction.from.Open(timeoutCtx(t, time.Minute), id, direction.to.addr, KindLink)
+					checkRejection(t, fmt.Sprintf("%s to %s", direction.from.addr, direction.to.addr), err, test.want, "")
 					if d := time.Since(began); d > time.Second {
 						t.Errorf("that took %s", d)
 					}
@@ -428,35 +427,35 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func checkRefusal(t *testing.T, what string, err, want error, words string) {
+func checkRejection(t *testing.T, what string, err, want error, wantText string) {
 	t.Helper()
 	t.Log(err)
 	if !errors.Is(err, want) || want == nil && err != nil {
 		t.Errorf("%s: %v, want %v", what, err, want)
 	}
-	if words != "" && !bytes.Contains([]byte(err.Error()), []byte(words)) {
-		t.Errorf("%s: %q does not say %q", what, err, words)
+	if wantText != "" && !bytes.Contains([]byte(err.Error()), []byte(wantText)) {
+		t.Errorf("%s: %q does not say %q", what, err, wantText)
 	}
 }
 
-// The peer of a node that crashed and started anew hears it at once, by stateless reset.
-func TestRestart(t *testing.T) {
+// When a node crashes and restarts, its peer finds out immediately through a stateless reset.
+func TestRestartIsDetectedByStatelessReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
-		ctx := within(t, time.Minute)
+		wire := newMemNetwork()
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
+		ctx := timeoutCtx(t, time.Minute)
 		c, err := n1.Open(ctx, "n2", n2.addr, KindLink)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := say(c, "before"); err != nil {
+		if err := checkEcho(c, "before"); err != nil {
 			t.Fatal(err)
 		}
-		again := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink), func(c *Config) { c.Boot = 2 })
-		n2.stop() // its socket is unplugged: nobody hears it go
+		again := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink), func(c *Config) { c.Boot = 2 })
+		n2.stop() // its socket is already detached, so no peer sees the shutdown
 		began := time.Now()
-		if err := say(c, strings.Repeat("anybody there? ", 10)); !errors.Is(err, ErrLost) {
+		if err := checkEcho(c, strings.Repeat("anybody there? ", 10)); !errors.Is(err, ErrLost) {
 			t.Errorf("a stream to a node that started anew: %v", err)
 		}
 		if d := time.Since(began); d > 50*time.Millisecond {
@@ -466,7 +465,7 @@ func TestRestart(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := say(c, "after"); err != nil {
+		if err := checkEcho(c, "after"); err != nil {
 			t.Error(err)
 		}
 		if ps := n1.Peers(); len(ps) != 1 || ps[0].Boot != 2 {

@@ -12,36 +12,37 @@ import (
 )
 
 const (
-	// coalescedBytesMax is the most that the kernel makes of several packets, in bytes: what one
-	// of IP may hold.
-	coalescedBytesMax = 1<<16 - 1
-	// controlBytesMax bounds what comes with them, in bytes: their size, TOS and the address they
-	// were sent to take 88. quic-go has room for as much.
-	controlBytesMax = 128
+	// maxCoalescedBytes is the most data that the kernel returns for a group of coalesced packets. It is the maximum
+	// size of an IP packet.
+	maxCoalescedBytes = 1<<16 - 1
+	// maxControlBytes bounds the control messages (ancillary data) of one read. The segment size, the TOS byte and the
+	// destination address take 88 bytes. quic-go's own buffer has the same size.
+	maxControlBytes = 128
 )
 
-// groConn is a UDP socket on which the kernel coalesces packets of one sender (UDP_GRO, udp(7)).
-// It gives quic-go the packets one by one, by the hook that quic-go has for batches, so that some
-// sixteen of them share a system call and a way through the kernel. Bare packets do not get that
-// far, so that none is lost in quic-go's short queue. All else is the UDPConn's: quic-go must
-// find it, or there is no GSO and no ECN.
+// groConn is a UDP socket with generic receive offload (UDP_GRO, see udp(7)). The kernel coalesces packets from one
+// sender, so that about sixteen of them share one system call and one pass through the network stack. groConn
+// splits them up again, and returns them through quic-go's ReadBatch hook.
+//
+// Raw (non-QUIC) packets bypass quic-go, whose short queue could drop them. All other methods come from the
+// embedded UDPConn. quic-go must be able to find them, or it disables segmentation offload (GSO) and ECN.
 type groConn struct {
 	*net.UDPConn
-	bare func(b []byte, from net.Addr) // b is lent
+	onRawPacket func(b []byte, from net.Addr) // must not retain b
 
-	// These are of the one goroutine that reads.
-	buf     []byte
-	control []byte
-	rest    []byte       // packets that are still to be given: a part of buf
-	size    int          // of each of them but the last, in bytes
-	n       int          // bytes in control, which are of all of them
-	from    *net.UDPAddr // of addr; quic-go keeps it, nobody changes it
-	addr    netip.AddrPort
+	// The following fields belong to the single reading goroutine.
+	buf          []byte
+	control      []byte
+	pending      []byte         // the part of buf whose packets have not been returned yet
+	segmentBytes int            // size of each packet in pending, except the last
+	controlLen   int            // bytes used in control, which apply to all packets in buf
+	from         *net.UDPAddr   // the sender; never modified, because quic-go retains it
+	fromKey      netip.AddrPort // from in comparable form, to avoid allocating for the same sender
 }
 
-// coalesce returns a conn that reads several packets at once where conn and the kernel can, and
-// hands bare ones to bare; else it returns conn.
-func coalesce(conn net.PacketConn, bare func(b []byte, from net.Addr)) net.PacketConn {
+// enableGRO wraps conn in a groConn, which passes raw packets to onRawPacket. It returns conn unchanged if conn is
+// not a UDP socket, or if the kernel does not support GRO.
+func enableGRO(conn net.PacketConn, onRawPacket func(b []byte, from net.Addr)) net.PacketConn {
 	udp, ok := conn.(*net.UDPConn)
 	if !ok {
 		return conn
@@ -50,33 +51,34 @@ func coalesce(conn net.PacketConn, bare func(b []byte, from net.Addr)) net.Packe
 	if err != nil {
 		return conn
 	}
-	var refused error // by a kernel before 5.0
-	err = raw.Control(func(fd uintptr) { refused = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
-	if err != nil || refused != nil {
+	var sockoptErr error // kernels before 5.0 reject the option
+	err = raw.Control(func(fd uintptr) { sockoptErr = unix.SetsockoptInt(int(fd), unix.SOL_UDP, unix.UDP_GRO, 1) })
+	if err != nil || sockoptErr != nil {
 		return conn
 	}
-	return &groConn{UDPConn: udp, bare: bare, buf: make([]byte, coalescedBytesMax), control: make([]byte, controlBytesMax)}
+	return &groConn{UDPConn: udp, onRawPacket: onRawPacket, buf: make([]byte, maxCoalescedBytes), control: make([]byte, maxControlBytes)}
 }
 
-// ReadBatch fills some of ms, one at least; quic-go calls it, without flags.
-func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
+// ReadBatch fills at least one of msgs with a QUIC packet, and returns the number filled. quic-go calls it without
+// flags.
+func (c *groConn) ReadBatch(msgs []ipv4.Message, _ int) (int, error) {
 	n := 0
 	for n == 0 {
-		if len(c.rest) == 0 {
-			if err := c.read(); err != nil {
+		if len(c.pending) == 0 {
+			if err := c.fill(); err != nil {
 				return 0, err
 			}
 		}
-		for len(c.rest) > 0 && n < len(ms) {
-			packet := c.rest[:min(c.size, len(c.rest))]
-			c.rest = c.rest[len(packet):]
+		for len(c.pending) > 0 && n < len(msgs) {
+			packet := c.pending[:min(c.segmentBytes, len(c.pending))]
+			c.pending = c.pending[len(packet):]
 			if !isQUIC(packet[0]) {
-				c.bare(packet, c.from)
+				c.onRawPacket(packet, c.from)
 				continue
 			}
-			m := &ms[n]
-			m.N = copy(m.Buffers[0], packet) // what is larger than quic-go reads is cut off, as by the kernel
-			m.NN = copy(m.OOB, c.control[:c.n])
+			m := &msgs[n]
+			m.N = copy(m.Buffers[0], packet) // truncates an oversized packet, as the kernel would
+			m.NN = copy(m.OOB, c.control[:c.controlLen])
 			m.Addr = c.from
 			n++
 		}
@@ -84,25 +86,25 @@ func (c *groConn) ReadBatch(ms []ipv4.Message, _ int) (int, error) {
 	return n, nil
 }
 
-// read waits for packets.
-func (c *groConn) read() error {
+// fill blocks until packets arrive, and stores them in c.pending.
+func (c *groConn) fill() error {
 	n, oobn, _, addr, err := c.ReadMsgUDPAddrPort(c.buf, c.control)
 	if err != nil {
 		return err
 	}
-	if addr != c.addr {
-		c.addr, c.from = addr, net.UDPAddrFromAddrPort(addr)
+	if addr != c.fromKey {
+		c.fromKey, c.from = addr, net.UDPAddrFromAddrPort(addr)
 	}
-	c.rest, c.size, c.n = c.buf[:n], n, oobn // one packet, unless told otherwise
-	for left := c.control[:oobn]; len(left) > 0; {
-		head, body, more, err := unix.ParseOneSocketControlMessage(left)
+	c.pending, c.segmentBytes, c.controlLen = c.buf[:n], n, oobn // a single packet, unless a UDP_GRO control message follows
+	for unparsed := c.control[:oobn]; len(unparsed) > 0; {
+		head, body, more, err := unix.ParseOneSocketControlMessage(unparsed)
 		if err != nil {
-			return nil // quic-go reads them as well, and says so
+			return nil // quic-go parses the control messages too, and reports the error
 		}
 		if head.Level == unix.SOL_UDP && head.Type == unix.UDP_GRO && len(body) >= 4 {
-			c.size = max(1, int(binary.NativeEndian.Uint32(body)))
+			c.segmentBytes = max(1, int(binary.NativeEndian.Uint32(body)))
 		}
-		left = more
+		unparsed = more
 	}
 	return nil
 }

@@ -22,8 +22,8 @@ import (
 // ect0 is the ECN mark that quic-go sends with (RFC 3168).
 const ect0 = 2
 
-// control is a control message with a number.
-func control[T uint8 | uint16 | int32](level, kind int32, v T) []byte {
+// controlMessage encodes a socket control message that holds one integer.
+func controlMessage[T uint8 | uint16 | int32](level, kind int32, v T) []byte {
 	size := int(unsafe.Sizeof(v))
 	b := make([]byte, unix.CmsgSpace(size))
 	h := (*unix.Cmsghdr)(unsafe.Pointer(&b[0]))
@@ -43,8 +43,8 @@ func dialUDP(t *testing.T, to *net.UDPAddr) *net.UDPConn {
 	return c
 }
 
-// messages is what quic-go reads into.
-func messages(n int) []ipv4.Message {
+// newMessages allocates read buffers like those of quic-go.
+func newMessages(n int) []ipv4.Message {
 	ms := make([]ipv4.Message, n)
 	for i := range ms {
 		ms[i] = ipv4.Message{Buffers: [][]byte{make([]byte, 1452)}, OOB: make([]byte, 128)}
@@ -52,8 +52,8 @@ func messages(n int) []ipv4.Message {
 	return ms
 }
 
-// tos is the TOS or traffic class that came with a packet, -1 for none.
-func tos(t *testing.T, m ipv4.Message) int {
+// trafficClass returns the TOS or traffic class that arrived with a packet, or -1 if there is none.
+func trafficClass(t *testing.T, m ipv4.Message) int {
 	t.Helper()
 	all, err := unix.ParseSocketControlMessage(m.OOB[:m.NN])
 	if err != nil {
@@ -70,9 +70,9 @@ func tos(t *testing.T, m ipv4.Message) int {
 	return -1
 }
 
-// What one write sent as many packets comes in one read and leaves packet by packet, with its
-// sender and its ECN mark; bare packets among them go their own way.
-func TestCoalesced(t *testing.T) {
+// Packets that were sent with one write arrive in one read, and are returned individually, each with its sender and
+// its ECN mark. Raw packets among them go to the raw packet callback.
+func TestGROSplitsCoalescedPackets(t *testing.T) {
 	for _, listen := range []string{"127.0.0.1:0", "[::1]:0", ":0"} {
 		t.Run(listen, func(t *testing.T) {
 			addr, err := net.ResolveUDPAddr("udp", listen)
@@ -85,7 +85,7 @@ func TestCoalesced(t *testing.T) {
 			}
 			defer udp.Close()
 			var bare []string
-			c, ok := coalesce(udp, func(b []byte, from net.Addr) {
+			c, ok := enableGRO(udp, func(b []byte, from net.Addr) {
 				bare = append(bare, fmt.Sprintf("%d bytes from %s", len(b), from))
 			}).(*groConn)
 			if !ok {
@@ -103,23 +103,23 @@ func TestCoalesced(t *testing.T) {
 			}
 
 			to := udp.LocalAddr().(*net.UDPAddr)
-			ecn := control(unix.IPPROTO_IPV6, unix.IPV6_TCLASS, int32(ect0))
+			ecn := controlMessage(unix.IPPROTO_IPV6, unix.IPV6_TCLASS, int32(ect0))
 			if to.IP.IsUnspecified() {
 				to.IP = net.IPv4(127, 0, 0, 1)
 			}
 			if to.IP.To4() != nil {
-				ecn = control(unix.IPPROTO_IP, unix.IP_TOS, uint8(ect0))
+				ecn = controlMessage(unix.IPPROTO_IP, unix.IP_TOS, uint8(ect0))
 			}
 			from, other := dialUDP(t, to), dialUDP(t, to)
 			const size, count, last = 1000, 20, 300
 			sent := make([]byte, (count-1)*size+last)
 			for i := range sent {
 				sent[i] = byte(i / size)
-				if i%size == 0 && i/size != 3 { // packet 3 is bare
+				if i%size == 0 && i/size != 3 { // packet 3 is a raw packet
 					sent[i] |= 0x40
 				}
 			}
-			oob := append(control(unix.SOL_UDP, unix.UDP_SEGMENT, uint16(size)), ecn...)
+			oob := append(controlMessage(unix.SOL_UDP, unix.UDP_SEGMENT, uint16(size)), ecn...)
 			if _, _, err := from.WriteMsgUDP(sent, oob, nil); err != nil {
 				t.Skip("this kernel has no UDP_SEGMENT: ", err)
 			}
@@ -134,20 +134,20 @@ func TestCoalesced(t *testing.T) {
 	}
 }
 
-// checkCoalesced reads what TestCoalesced sent.
+// checkCoalesced reads and verifies the packets that TestGROSplitsCoalescedPackets sent.
 func checkCoalesced(t *testing.T, c *groConn, from, other net.Addr, sent []byte, size int) {
 	t.Helper()
 	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	ms := messages(8)
+	ms := newMessages(8)
 	var got [][]byte
 	for reads := 0; len(got) < 20; reads++ {
 		n, err := c.ReadBatch(ms, 0)
 		if err != nil {
 			t.Fatalf("after %d packets: %v", len(got), err)
 		}
-		if reads == 0 && len(c.rest) == 0 {
+		if reads == 0 && len(c.pending) == 0 {
 			t.Error("the kernel coalesced nothing")
 		}
 		for _, m := range ms[:n] {
@@ -158,7 +158,7 @@ func checkCoalesced(t *testing.T, c *groConn, from, other net.Addr, sent []byte,
 			if m.Addr.String() != wantFrom.String() {
 				t.Errorf("packet %d is from %s, want %s", len(got), m.Addr, wantFrom)
 			}
-			if mark := tos(t, m); mark != wantMark {
+			if mark := trafficClass(t, m); mark != wantMark {
 				t.Errorf("packet %d is marked %d, want %d", len(got), mark, wantMark)
 			}
 			got = append(got, bytes.Clone(m.Buffers[0][:m.N]))
@@ -178,11 +178,11 @@ func checkCoalesced(t *testing.T, c *groConn, from, other net.Addr, sent []byte,
 	}
 }
 
-// An empty packet, and one larger than quic-go's buffers, harm nobody.
-func TestCoalescedOdd(t *testing.T) {
-	udp := udp(t)
+// An empty packet, and one larger than quic-go's buffers, cause no errors.
+func TestGROHandlesEmptyAndOversizedPackets(t *testing.T) {
+	udp := listenUDP(t)
 	defer udp.Close()
-	c := coalesce(udp, func([]byte, net.Addr) {})
+	c := enableGRO(udp, func([]byte, net.Addr) {})
 	from := dialUDP(t, udp.LocalAddr().(*net.UDPAddr))
 	for _, b := range [][]byte{nil, bytes.Repeat([]byte{0x40}, 9000), []byte("@after")} {
 		if _, err := from.Write(b); err != nil {
@@ -196,7 +196,7 @@ func TestCoalescedOdd(t *testing.T) {
 	if err := g.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
-	ms := messages(1)
+	ms := newMessages(1)
 	for _, want := range []int{1452, len("@after")} {
 		if n, err := g.ReadBatch(ms, 0); n != 1 || err != nil || ms[0].N != want {
 			t.Fatalf("read %d packets, of %d bytes, %v; want one of %d", n, ms[0].N, err, want)
@@ -210,26 +210,26 @@ func TestCoalescedOdd(t *testing.T) {
 	}
 }
 
-// What is no UDP socket, or none any more, stays as it is.
-func TestCoalesceOnlySockets(t *testing.T) {
-	mem := newMemnet().listen("10.0.0.1:1")
-	if c := coalesce(mem, nil); c != net.PacketConn(mem) {
+// enableGRO returns its argument unchanged if that is not a UDP socket, or is closed.
+func TestGRORequiresOpenUDPSocket(t *testing.T) {
+	mem := newMemNetwork().listen("10.0.0.1:1")
+	if c := enableGRO(mem, nil); c != net.PacketConn(mem) {
 		t.Errorf("a socket in memory became a %T", c)
 	}
-	shut := udp(t)
+	shut := listenUDP(t)
 	shut.Close()
-	if c := coalesce(shut, nil); c != net.PacketConn(shut) {
+	if c := enableGRO(shut, nil); c != net.PacketConn(shut) {
 		t.Errorf("a closed socket became a %T", c)
 	}
 }
 
-// watchedReads notes whether one read of the socket has filled a whole batch of quic-go.
-type watchedReads struct {
+// batchRecorder records whether a single socket read has filled an entire quic-go batch.
+type batchRecorder struct {
 	*groConn
 	filled atomic.Bool
 }
 
-func (c *watchedReads) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
+func (c *batchRecorder) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
 	n, err := c.groConn.ReadBatch(ms, flags)
 	if n == len(ms) {
 		c.filled.Store(true)
@@ -237,25 +237,26 @@ func (c *watchedReads) ReadBatch(ms []ipv4.Message, flags int) (int, error) {
 	return n, err
 }
 
-// On loopback, packets come in one read only if they left in one write. So this shows both offloads, at the dialler and at the listener.
+// On loopback, packets arrive in one read only if they were sent in one write. This test therefore covers both send
+// and receive offload, at the dialer and at the listener.
 func TestOffloadInBothDirections(t *testing.T) {
 	const size = 1 << 20
-	var sockets []*watchedReads
+	var sockets []*batchRecorder
 	watch := func(m *Mux) {
-		gro, ok := m.tr.Conn.(*groConn)
+		gro, ok := m.transport.Conn.(*groConn)
 		if !ok {
 			t.Skip("this kernel has no UDP_GRO")
 		}
-		socket := &watchedReads{groConn: gro}
-		m.tr.Conn = socket
+		socket := &batchRecorder{groConn: gro}
+		m.transport.Conn = socket
 		sockets = append(sockets, socket)
 		m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) {
 			_, _ = io.CopyN(io.Discard, c, size)
 			_, _ = c.Write(make([]byte, size))
 		})
 	}
-	n1, n2 := start(t, udp(t), "n1", watch), start(t, udp(t), "n2", watch)
-	c, err := n1.Open(within(t, time.Minute), "n2", n2.addr, KindLink)
+	n1, n2 := startNode(t, listenUDP(t), "n1", watch), startNode(t, listenUDP(t), "n2", watch)
+	c, err := n1.Open(timeoutCtx(t, time.Minute), "n2", n2.addr, KindLink)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -4,5 +4,5 @@ package mux
 
 import "net"
 
-// coalesce returns conn: only Linux reads several packets at once.
-func coalesce(conn net.PacketConn, _ func(b []byte, from net.Addr)) net.PacketConn { return conn }
+// enableGRO returns conn unchanged, because UDP generic receive offload (GRO) is available only on Linux.
+func enableGRO(conn net.PacketConn, _ func(b []byte, from net.Addr)) net.PacketConn { return conn }

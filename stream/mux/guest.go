@@ -8,19 +8,23 @@ import (
 	"weir/topology"
 )
 
-// AsGuest calls visit with a Mux that dials from this one's socket under a random name, and serves nothing. Its connections end with
-// visit or ctx. They displace no others, as those of a later start of a node do. Call it while Run runs.
-func (m *Mux) AsGuest(ctx context.Context, visit func(guest *Mux)) error {
+// AsGuest lets a node contact its peers anonymously, for example to check whether its ID is already in use.
+// Connecting under its real ID would make the peers close their connections to an earlier incarnation with that ID,
+// which may still be running.
+//
+// AsGuest calls fn with a temporary Mux that dials from m's socket under a random ID, and serves nothing. The
+// guest's connections close when fn returns or ctx is done. AsGuest must be called while Run is running.
+func (m *Mux) AsGuest(ctx context.Context, fn func(guest *Mux)) error {
 	guest, err := New(Config{Conn: m.cfg.Conn, Secret: m.cfg.Secret, ID: topology.NodeID("guest-" + rand.Text()), Boot: 1, Slack: m.cfg.Slack})
 	if err != nil {
 		return err
 	}
-	guest.tr = m.tr
+	guest.transport = m.transport
 	ctx, cancel := context.WithCancel(ctx)
-	var working sync.WaitGroup
-	working.Go(func() { guest.runPosted(ctx) }) // ended by cancel
-	visit(guest)
+	var wg sync.WaitGroup
+	wg.Go(func() { guest.runTasks(ctx) }) // stopped by cancel
+	fn(guest)
 	cancel()
-	working.Wait()
+	wg.Wait()
 	return nil
 }

@@ -9,14 +9,14 @@ import (
 	"weir/internal/base/wait"
 )
 
-// A later start of a node looks around as a guest, and the links of the earlier one stay.
-func TestGuestDisplacesNobody(t *testing.T) {
+// A newer incarnation of a node connects as a guest, and the links of the earlier incarnation stay open.
+func TestGuestKeepsExistingConnectionsOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire, n1, n2, link := linked(t)
-		later := start(t, wire.listen("10.0.0.3:1"), "n2", func(c *Config) { c.Boot = 2 })
+		wire, n1, n2, link := newLinkedPair(t)
+		later := startNode(t, wire.listen("10.0.0.3:1"), "n2", func(c *Config) { c.Boot = 2 })
 		err := later.AsGuest(t.Context(), func(guest *Mux) {
-			for _, n := range []*node{n1, n2} {
-				if peer, err := guest.Resolve(within(t, time.Second), n.addr); err != nil || peer.ID != n.id {
+			for _, n := range []*testNode{n1, n2} {
+				if peer, err := guest.Resolve(timeoutCtx(t, time.Second), n.addr); err != nil || peer.ID != n.id {
 					t.Errorf("at %s is %+v, %v, want %s", n.addr, peer, err, n.id)
 				}
 			}
@@ -34,26 +34,27 @@ func TestGuestDisplacesNobody(t *testing.T) {
 	})
 }
 
-// An earlier start is superseded only if the later one lives. A dead one has it refused for some seconds too.
+// An incarnation is superseded only if the newer one is alive. Even a dead newer incarnation causes rejections for
+// a few seconds.
 func TestSuperseded(t *testing.T) {
-	for _, lives := range []bool{true, false} {
+	for _, isAlive := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			wire := newMemnet()
-			n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-			earlier := start(t, wire.listen("10.0.0.2:1"), "n2")
-			later := start(t, wire.listen("10.0.0.3:1"), "n2", func(c *Config) { c.Boot = 2 })
+			wire := newMemNetwork()
+			n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+			earlier := startNode(t, wire.listen("10.0.0.2:1"), "n2")
+			later := startNode(t, wire.listen("10.0.0.3:1"), "n2", func(c *Config) { c.Boot = 2 })
 			if _, err := later.Resolve(t.Context(), n1.addr); err != nil {
 				t.Fatal(err)
 			}
-			wire.setCut(func(from, _ string, _ []byte) bool { return from == later.addr && !lives })
+			wire.setDropFilter(func(from, _ string, _ []byte) bool { return from == later.addr && !isAlive })
 			for second := range 20 {
 				if _, err := earlier.Resolve(t.Context(), n1.addr); second == 0 && !errors.Is(err, ErrOldBoot) {
 					t.Fatalf("the earlier start gets %v", err)
 				}
 				time.Sleep(time.Second)
 			}
-			if got := wait.Poll(earlier.Superseded()); got != lives {
-				t.Errorf("the later start lives: %v, superseded: %v", lives, got)
+			if got := wait.Poll(earlier.Superseded()); got != isAlive {
+				t.Errorf("the later start lives: %v, superseded: %v", isAlive, got)
 			}
 		})
 	}

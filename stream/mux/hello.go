@@ -10,142 +10,144 @@ import (
 	"weir/topology"
 )
 
-// The first stream of a connection, after its kind byte:
+// After the TLS handshake, two nodes exchange HELLO messages to confirm that they are compatible and belong to the
+// same cluster. The exchange uses the first stream of the connection, after its kind byte:
 //
-//	dialler  ── HELLO ──>  acceptor
-//	         <─ HELLO ───            HELLO-OK: the acceptor's own
-//	         <─ close code, text ──  HELLO-ERR: the connection is closed, the code names the sentinel
+//	dialer ── HELLO ─────────────> acceptor
+//	       <─ HELLO ──────────────  accepted: the acceptor's own HELLO
+//	       <─ close code, text ───  rejected: the connection is closed, and the code identifies the error
 //
-// A HELLO is 2 bytes of length and a body: version range, cluster id, log id, boot id, epoch,
-// index, serial, node id. Bytes behind the node id are for later versions, and skipped.
+// A HELLO is a 2-byte length followed by a body: version range, cluster ID, log ID, boot number, epoch, connection
+// index, dial sequence number and node ID. Any bytes after the node ID are reserved for later versions, and are
+// skipped.
 
-// The protocol versions we speak.
+// The range of protocol versions that this release supports.
 const (
-	versionMin = 1
-	versionMax = 1
+	minProtocolVersion = 1
+	maxProtocolVersion = 1
 )
 
-// helloBytesMax bounds the body of a HELLO, in bytes: ours has some 120, the rest is for later
+// maxHelloBytes bounds the body of a HELLO. The current format needs about 120 bytes, and the rest is for later
 // versions.
-const helloBytesMax = 4096
+const maxHelloBytes = 4096
 
-// helloMax is how long a HELLO, its answer, and the first byte of any stream may take: they are
-// sent at once, so this is round trips and a loaded machine.
-const helloMax = 3 * time.Second
+// helloTimeout bounds the wait for a HELLO, for its response, and for the first byte of any stream. All three are
+// sent immediately, so the timeout only has to cover round trips and a heavily loaded machine.
+const helloTimeout = 3 * time.Second
 
-// helloFixed is the body without the node id, in bytes.
-const helloFixed = 2 + 2 + clusterBytes + 8 + 8 + 8 + 4 + 8 + 2
+// helloFixedBytes is the size of the body without the node ID.
+const helloFixedBytes = 2 + 2 + clusterIDBytes + 8 + 8 + 8 + 4 + 8 + 2
 
-// hello is what each side tells the other before anything else.
-type hello struct {
-	versionMin, versionMax uint16
-	cluster                [clusterBytes]byte
-	logID                  uint64 // 0: none yet
-	boot                   uint64
-	epoch                  uint64
-	index                  uint32 // of the connection in its class; the answer repeats it
-	serial                 uint64 // of the dial: of two connections by one dialler the later stays
-	id                     topology.NodeID
+// helloMsg is the message with which each end of a connection identifies itself.
+type helloMsg struct {
+	minVersion, maxVersion uint16
+	clusterID              [clusterIDBytes]byte // derived from the secret that authenticated the connection
+	logID                  uint64               // ID of the node's Raft log, or 0 if it has none yet
+	boot                   uint64               // the node's incarnation number
+	epoch                  uint64               // epoch of the node's copy of the cluster state
+	index                  uint32               // index of the connection within its class; repeated in the response
+	dialSeq                uint64               // the dialer's counter; of two connections from one dialer, the later wins
+	nodeID                 topology.NodeID
 }
 
-// append appends length and body.
-func (h hello) append(b []byte) []byte {
-	b = binary.BigEndian.AppendUint16(b, uint16(helloFixed+len(h.id)))
-	b = binary.BigEndian.AppendUint16(b, h.versionMin)
-	b = binary.BigEndian.AppendUint16(b, h.versionMax)
-	b = append(b, h.cluster[:]...)
+// appendTo appends the encoded length and body to b.
+func (h helloMsg) appendTo(b []byte) []byte {
+	b = binary.BigEndian.AppendUint16(b, uint16(helloFixedBytes+len(h.nodeID)))
+	b = binary.BigEndian.AppendUint16(b, h.minVersion)
+	b = binary.BigEndian.AppendUint16(b, h.maxVersion)
+	b = append(b, h.clusterID[:]...)
 	b = binary.BigEndian.AppendUint64(b, h.logID)
 	b = binary.BigEndian.AppendUint64(b, h.boot)
 	b = binary.BigEndian.AppendUint64(b, h.epoch)
 	b = binary.BigEndian.AppendUint32(b, h.index)
-	b = binary.BigEndian.AppendUint64(b, h.serial)
-	b = binary.BigEndian.AppendUint16(b, uint16(len(h.id)))
-	return append(b, h.id...)
+	b = binary.BigEndian.AppendUint64(b, h.dialSeq)
+	b = binary.BigEndian.AppendUint16(b, uint16(len(h.nodeID)))
+	return append(b, h.nodeID...)
 }
 
-// readHello reads length and body.
-func readHello(r io.Reader) (hello, error) {
+// readHello reads and parses a length-prefixed HELLO.
+func readHello(r io.Reader) (helloMsg, error) {
 	var size [2]byte
 	if _, err := io.ReadFull(r, size[:]); err != nil {
-		return hello{}, fmt.Errorf("read HELLO: %w", err)
+		return helloMsg{}, fmt.Errorf("read HELLO: %w", err)
 	}
 	n := int(binary.BigEndian.Uint16(size[:]))
-	if n > helloBytesMax {
-		return hello{}, fmt.Errorf("%w: a HELLO of %d bytes, at most %d are allowed", ErrProtocol, n, helloBytesMax)
+	if n > maxHelloBytes {
+		return helloMsg{}, fmt.Errorf("%w: a HELLO of %d bytes, at most %d are allowed", ErrProtocol, n, maxHelloBytes)
 	}
 	body := make([]byte, n)
 	if _, err := io.ReadFull(r, body); err != nil {
-		return hello{}, fmt.Errorf("read HELLO of %d bytes: %w", n, err)
+		return helloMsg{}, fmt.Errorf("read HELLO of %d bytes: %w", n, err)
 	}
 	return parseHello(body)
 }
 
-// parseHello takes a body apart. A version that we do not speak is not an error here.
-func parseHello(b []byte) (hello, error) {
-	if len(b) < helloFixed {
-		return hello{}, fmt.Errorf("%w: a HELLO of %d bytes, at least %d are needed", ErrProtocol, len(b), helloFixed)
+// parseHello decodes the body of a HELLO. It leaves the version check to validateHello.
+func parseHello(b []byte) (helloMsg, error) {
+	if len(b) < helloFixedBytes {
+		return helloMsg{}, fmt.Errorf("%w: a HELLO of %d bytes, at least %d are needed", ErrProtocol, len(b), helloFixedBytes)
 	}
-	var h hello
-	h.versionMin = binary.BigEndian.Uint16(b)
-	h.versionMax = binary.BigEndian.Uint16(b[2:])
+	var h helloMsg
+	h.minVersion = binary.BigEndian.Uint16(b)
+	h.maxVersion = binary.BigEndian.Uint16(b[2:])
 	b = b[4:]
-	b = b[copy(h.cluster[:], b):]
+	b = b[copy(h.clusterID[:], b):]
 	h.logID = binary.BigEndian.Uint64(b)
 	h.boot = binary.BigEndian.Uint64(b[8:])
 	h.epoch = binary.BigEndian.Uint64(b[16:])
 	h.index = binary.BigEndian.Uint32(b[24:])
-	h.serial = binary.BigEndian.Uint64(b[28:])
+	h.dialSeq = binary.BigEndian.Uint64(b[28:])
 	n := int(binary.BigEndian.Uint16(b[36:]))
 	b = b[38:]
-	if n == 0 || n > idBytesMax || n > len(b) {
-		return hello{}, fmt.Errorf("%w: a node id of %d bytes in a HELLO", ErrProtocol, n)
+	if n == 0 || n > maxNodeIDBytes || n > len(b) {
+		return helloMsg{}, fmt.Errorf("%w: a node id of %d bytes in a HELLO", ErrProtocol, n)
 	}
-	h.id = topology.NodeID(b[:n])
-	if h.boot == 0 || h.index >= indexMax {
-		return hello{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.index)
+	h.nodeID = topology.NodeID(b[:n])
+	if h.boot == 0 || h.index >= maxDataConns {
+		return helloMsg{}, fmt.Errorf("%w: boot id %d, connection %d in a HELLO", ErrProtocol, h.boot, h.index)
 	}
 	return h, nil
 }
 
-// hello is what we say of ourselves, on a connection under the secret of that cluster.
-func (m *Mux) hello(cluster [clusterBytes]byte, index uint32, serial uint64) hello {
-	return hello{
-		versionMin: versionMin,
-		versionMax: versionMax,
-		cluster:    cluster,
+// localHello returns this node's HELLO for a connection that was authenticated with the secret of clusterID.
+func (m *Mux) localHello(clusterID [clusterIDBytes]byte, index uint32, dialSeq uint64) helloMsg {
+	return helloMsg{
+		minVersion: minProtocolVersion,
+		maxVersion: maxProtocolVersion,
+		clusterID:  clusterID,
 		logID:      m.cfg.LogID(),
 		boot:       m.cfg.Boot,
 		epoch:      m.cfg.Epoch(),
 		index:      index,
-		serial:     serial,
-		id:         m.cfg.ID,
+		dialSeq:    dialSeq,
+		nodeID:     m.cfg.ID,
 	}
 }
 
-// match checks a peer's HELLO, theirs, against ours and against the node id in the peer's certificate.
-func match(ours, theirs hello, certified topology.NodeID) error {
+// validateHello checks the peer's HELLO against our own, and against certID, the node ID in the peer's certificate.
+func validateHello(local, remote helloMsg, certID topology.NodeID) error {
 	switch {
-	case theirs.cluster != ours.cluster:
-		return fmt.Errorf("%w: %x here, %x there", ErrOtherCluster, ours.cluster, theirs.cluster)
-	case theirs.versionMin > ours.versionMax || theirs.versionMax < ours.versionMin:
+	case remote.clusterID != local.clusterID:
+		return fmt.Errorf("%w: %x here, %x there", ErrOtherCluster, local.clusterID, remote.clusterID)
+	case remote.minVersion > local.maxVersion || remote.maxVersion < local.minVersion:
 		return fmt.Errorf("%w: %d to %d here, %d to %d there", ErrVersion,
-			ours.versionMin, ours.versionMax, theirs.versionMin, theirs.versionMax)
-	case ours.logID != 0 && theirs.logID != 0 && theirs.logID != ours.logID:
-		return fmt.Errorf("%w: log %016x here, %016x there", ErrOtherLog, ours.logID, theirs.logID)
-	case theirs.id != certified:
-		return fmt.Errorf("%w: it says %q, its certificate %q", ErrNotPeer, theirs.id, certified)
-	case theirs.id == ours.id:
-		return fmt.Errorf("%w: %q", ErrSameID, ours.id)
-	case theirs.index != ours.index:
-		return fmt.Errorf("%w: connection %d was answered as %d", ErrProtocol, ours.index, theirs.index)
+			local.minVersion, local.maxVersion, remote.minVersion, remote.maxVersion)
+	case local.logID != 0 && remote.logID != 0 && remote.logID != local.logID:
+		return fmt.Errorf("%w: log %016x here, %016x there", ErrOtherLog, local.logID, remote.logID)
+	case remote.nodeID != certID:
+		return fmt.Errorf("%w: it says %q, its certificate %q", ErrNotPeer, remote.nodeID, certID)
+	case remote.nodeID == local.nodeID:
+		return fmt.Errorf("%w: %q", ErrSameID, local.nodeID)
+	case remote.index != local.index:
+		return fmt.Errorf("%w: connection %d was answered as %d", ErrProtocol, local.index, remote.index)
 	}
 	return nil
 }
 
-// helloError says what is wrong with a HELLO that did not arrive whole.
-func helloError(err error) error {
-	if silent(err) {
-		return fmt.Errorf("%w: no HELLO within %s", ErrProtocol, helloMax)
+// translateHelloError turns a timeout or an early EOF while reading a HELLO into an ErrProtocol.
+func translateHelloError(err error) error {
+	if isPeerTimeout(err) {
+		return fmt.Errorf("%w: no HELLO within %s", ErrProtocol, helloTimeout)
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: the HELLO ends too early", ErrProtocol)

@@ -23,125 +23,131 @@ import (
 
 // Sizes in bytes.
 const (
-	secretBytes  = 32
-	clusterBytes = 8 // names a cluster to people and in HELLO: short enough to type, it guards nothing
+	secretBytes    = 32
+	clusterIDBytes = 8 // identifies a cluster to users and in HELLO; short enough to type, and not a security measure
 )
 
-// serverName is the one name in every certificate: who a node is stands in the common name.
+// serverName is the DNS name in every certificate. A node's identity is in the certificate's common name instead.
 const serverName = "weir"
 
-// keys are those that derive from the cluster's secret, and the node's own. Each derivation has a label (RFC 5869, info),
-// so that no key tells anything about another.
-type keys struct {
-	node    ed25519.PrivateKey // nil: mint makes one
-	cluster [clusterBytes]byte
-	ca      ed25519.PrivateKey
-	proof   []byte // see conn.proof
-	mark    []byte // see RetiredMark
-	// reset follows from the node id too. It is the same after a restart, so that a peer hears of the restart at once;
-	// without it, after 12 s.
-	reset quic.StatelessResetKey
+// derivedKeys holds the keys that derive from one cluster secret, and the inputs for the node's certificate.
+//
+// Nodes authenticate each other with mutual TLS, but no certificates are distributed. Instead, every node derives
+// the same certificate authority (CA) from the shared secret, and issues a certificate to itself. Each key is
+// derived with its own HKDF label (RFC 5869, "info"), so no key reveals anything about another.
+type derivedKeys struct {
+	nodeKey       ed25519.PrivateKey // if nil, issueCertificate generates one
+	clusterID     [clusterIDBytes]byte
+	caKey         ed25519.PrivateKey
+	proofKey      []byte // HMAC key for peerConn.computeProof
+	retiredMarker []byte // see RetiredMark
+	// resetKey also depends on the node ID. It is the same after a restart, so peers detect the restart immediately
+	// through a QUIC stateless reset. Without it, they would take 12 s.
+	resetKey quic.StatelessResetKey
 
-	serial    *big.Int          // of the node's certificate; nil: mint draws one
-	retired   []string          // the marks that the certificate shows
-	authority *x509.Certificate // set by mint
+	certSerial     *big.Int          // serial number of the node's certificate; random if nil
+	retiredMarkers []string          // markers of retired secrets, to list in the certificate
+	caCert         *x509.Certificate // set by issueCertificate
 }
 
-// name is that of the cluster under this secret.
-func (k *keys) name() string { return hex.EncodeToString(k.cluster[:]) }
+// clusterIDHex returns the cluster ID that belongs to this secret, in hexadecimal.
+func (k *derivedKeys) clusterIDHex() string { return hex.EncodeToString(k.clusterID[:]) }
 
-func deriveKeys(secret []byte, id topology.NodeID) (keys, error) {
-	var k keys
-	cluster, errCluster := hkdf.Key(sha256.New, secret, nil, "weir cluster id", clusterBytes)
+// deriveKeys derives all keys from a cluster secret. Only the stateless reset key depends on id.
+func deriveKeys(secret []byte, id topology.NodeID) (derivedKeys, error) {
+	var k derivedKeys
+	cluster, errCluster := hkdf.Key(sha256.New, secret, nil, "weir cluster id", clusterIDBytes)
 	seed, errSeed := hkdf.Key(sha256.New, secret, nil, "weir certificate authority", ed25519.SeedSize)
-	reset, errReset := hkdf.Key(sha256.New, secret, nil, "weir stateless reset "+string(id), len(k.reset))
+	reset, errReset := hkdf.Key(sha256.New, secret, nil, "weir stateless reset "+string(id), len(k.resetKey))
 	proof, errProof := hkdf.Key(sha256.New, secret, nil, "weir proof", sha256.Size)
-	mark, errMark := hkdf.Key(sha256.New, secret, nil, "weir retired secret", clusterBytes)
+	mark, errMark := hkdf.Key(sha256.New, secret, nil, "weir retired secret", clusterIDBytes)
 	if err := cmp.Or(errCluster, errSeed, errReset, errProof, errMark); err != nil {
 		return k, err
 	}
-	copy(k.cluster[:], cluster)
-	copy(k.reset[:], reset)
-	k.ca, k.proof, k.mark = ed25519.NewKeyFromSeed(seed), proof, mark
+	copy(k.clusterID[:], cluster)
+	copy(k.resetKey[:], reset)
+	k.caKey, k.proofKey, k.retiredMarker = ed25519.NewKeyFromSeed(seed), proof, mark
 	return k, nil
 }
 
-// validity is that of every certificate. It is wide because certificates live no longer than
-// their process and membership ends with the secret, not with a date: a clock that is an hour or
-// ten years wrong must not stop the flow, and a simulation begins in 2000.
-func validity() (from, to time.Time) {
+// certValidity returns the validity period of every certificate. The period is very long, because a certificate is
+// discarded when its process exits, and membership is revoked by changing the secret and not by expiry. A clock
+// that is wrong by an hour or by ten years must not stop a pipeline, and simulated time starts in 2000.
+func certValidity() (notBefore, notAfter time.Time) {
 	return time.Date(1999, 1, 1, 0, 0, 0, 0, time.UTC), time.Date(2100, 1, 1, 0, 0, 0, 0, time.UTC)
 }
 
-// checkClock refuses a clock by which no certificate is valid: each handshake would fail.
+// checkClock returns an error if now is outside the validity period of the certificates, since every handshake
+// would then fail.
 func checkClock(now time.Time) error {
-	if from, to := validity(); now.Before(from) || now.After(to) {
+	if from, to := certValidity(); now.Before(from) || now.After(to) {
 		return fmt.Errorf("%w: this node's says %s", ErrClock, now.UTC().Format(time.DateOnly))
 	}
 	return nil
 }
 
-// issuer is the name of the authority less the cluster's: it tells a peer without our secret, which
-// cannot verify anything, of which cluster we are.
-const issuer = "weir cluster "
+// issuerPrefix precedes the cluster ID in the name of the CA. A peer without our secret cannot verify our
+// certificate, but can still read from it which cluster we belong to.
+const issuerPrefix = "weir cluster "
 
-// issuerOf is the cluster that a certificate names, which may lie; "" if it is none of ours.
-func issuerOf(c *x509.Certificate) string {
+// clusterIDFromIssuer returns the cluster ID that a certificate claims, without verifying it. It returns "" if the
+// certificate was not issued by a weir cluster.
+func clusterIDFromIssuer(c *x509.Certificate) string {
 	if c == nil {
 		return ""
 	}
-	cluster, ok := strings.CutPrefix(c.Issuer.CommonName, issuer)
-	if _, err := hex.DecodeString(cluster); !ok || err != nil || len(cluster) != hex.EncodedLen(clusterBytes) {
+	cluster, ok := strings.CutPrefix(c.Issuer.CommonName, issuerPrefix)
+	if _, err := hex.DecodeString(cluster); !ok || err != nil || len(cluster) != hex.EncodedLen(clusterIDBytes) {
 		return ""
 	}
 	return cluster
 }
 
-// mint makes a node's certificate, and the pool that verifies those of its peers: every node
-// makes the same authority from the secret.
-func (k *keys) mint(id topology.NodeID) (tls.Certificate, *x509.CertPool, error) {
-	from, to := validity()
-	authority := &x509.Certificate{
+// issueCertificate creates the CA certificate, and signs a certificate for the node with it. The returned pool
+// verifies the certificates of peers, because every node derives the same CA from the secret.
+func (k *derivedKeys) issueCertificate(id topology.NodeID) (tls.Certificate, *x509.CertPool, error) {
+	from, to := certValidity()
+	caCert := &x509.Certificate{
 		SerialNumber:          big.NewInt(1),
-		Subject:               pkix.Name{CommonName: issuer + k.name()},
+		Subject:               pkix.Name{CommonName: issuerPrefix + k.clusterIDHex()},
 		NotBefore:             from,
 		NotAfter:              to,
 		KeyUsage:              x509.KeyUsageCertSign,
 		BasicConstraintsValid: true,
 		IsCA:                  true,
 	}
-	der, err := x509.CreateCertificate(rand.Reader, authority, authority, k.ca.Public(), k.ca)
+	der, err := x509.CreateCertificate(rand.Reader, caCert, caCert, k.caKey.Public(), k.caKey)
 	if err != nil {
 		return tls.Certificate{}, nil, err
 	}
-	if authority, err = x509.ParseCertificate(der); err != nil {
+	if caCert, err = x509.ParseCertificate(der); err != nil {
 		return tls.Certificate{}, nil, err
 	}
-	k.authority = authority
-	private := k.node
+	k.caCert = caCert
+	private := k.nodeKey
 	if private == nil {
 		if _, private, err = ed25519.GenerateKey(rand.Reader); err != nil {
 			return tls.Certificate{}, nil, err
 		}
 	}
 	leaf := &x509.Certificate{
-		SerialNumber: k.serial,
-		Subject:      pkix.Name{CommonName: string(id), OrganizationalUnit: k.retired},
+		SerialNumber: k.certSerial,
+		Subject:      pkix.Name{CommonName: string(id), OrganizationalUnit: k.retiredMarkers},
 		DNSNames:     []string{serverName},
 		NotBefore:    from,
 		NotAfter:     to,
 		KeyUsage:     x509.KeyUsageDigitalSignature,
 		ExtKeyUsage:  []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	if der, err = x509.CreateCertificate(rand.Reader, leaf, authority, private.Public(), k.ca); err != nil {
+	if der, err = x509.CreateCertificate(rand.Reader, leaf, caCert, private.Public(), k.caKey); err != nil {
 		return tls.Certificate{}, nil, err
 	}
 	pool := x509.NewCertPool()
-	pool.AddCert(authority)
+	pool.AddCert(caCert)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, pool, nil
 }
 
-func clientTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
+func newClientTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
 	return &tls.Config{
 		MinVersion:   tls.VersionTLS13,
 		Certificates: []tls.Certificate{cert},
@@ -150,19 +156,19 @@ func clientTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
 	}
 }
 
-func serverTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
+func newServerTLS(cert tls.Certificate, pool *x509.CertPool) *tls.Config {
 	return &tls.Config{
 		MinVersion:             tls.VersionTLS13,
 		Certificates:           []tls.Certificate{cert},
 		ClientCAs:              pool,
 		ClientAuth:             tls.RequireAndVerifyClientCert,
-		NextProtos:             []string{classCtl.alpn(), classData.alpn()},
+		NextProtos:             []string{classControl.alpn(), classData.alpn()},
 		SessionTicketsDisabled: true, // a resumed session would skip the client's certificate
 	}
 }
 
-// whose is the node id in the certificate the peer has shown, and that.
-func whose(state tls.ConnectionState) (topology.NodeID, *x509.Certificate, error) {
+// peerIdentity returns the node ID in the peer's certificate, and the certificate itself.
+func peerIdentity(state tls.ConnectionState) (topology.NodeID, *x509.Certificate, error) {
 	if len(state.PeerCertificates) == 0 {
 		return "", nil, errors.New("the peer has shown no certificate")
 	}
@@ -170,8 +176,9 @@ func whose(state tls.ConnectionState) (topology.NodeID, *x509.Certificate, error
 	return topology.NodeID(leaf.Subject.CommonName), leaf, nil
 }
 
-// ours reports whether a certificate is our own: then the peer is ourselves. Each start draws
-// another serial number, so a node that has our id and key, from a copy of our data dir, is none of us.
-func (m *Mux) ours(c *x509.Certificate) bool {
+// isOwnCertificate reports whether c is this process's certificate, which means that we have dialed ourselves. Each
+// start generates a new serial number, so a node that has our ID and key from a copy of our data directory does not
+// match.
+func (m *Mux) isOwnCertificate(c *x509.Certificate) bool {
 	return c.SerialNumber.Cmp(m.certSerial) == 0
 }

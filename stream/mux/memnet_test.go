@@ -9,69 +9,69 @@ import (
 	"weir/internal/base/wait"
 )
 
-// memnet is a network in memory, for synctest bubbles: every packet takes latency, unless cut
-// says that it is lost.
-type memnet struct {
+// memNetwork is an in-memory network for synctest bubbles. It delivers each packet after latency, unless shouldDrop
+// returns true for it.
+type memNetwork struct {
 	latency time.Duration
 
-	mu    sync.Mutex
-	ports map[string]*memport
-	cut   func(from, to string, b []byte) bool
+	mu         sync.Mutex
+	sockets    map[string]*memSocket
+	shouldDrop func(from, to string, b []byte) bool
 }
 
-func newMemnet() *memnet {
-	return &memnet{latency: 5 * time.Millisecond, ports: make(map[string]*memport)}
+func newMemNetwork() *memNetwork {
+	return &memNetwork{latency: 5 * time.Millisecond, sockets: make(map[string]*memSocket)}
 }
 
-// setCut replaces the rule by which packets are lost; nil loses none.
-func (n *memnet) setCut(cut func(from, to string, b []byte) bool) {
+// setDropFilter replaces the function that decides which packets are lost. With nil, none are.
+func (n *memNetwork) setDropFilter(shouldDrop func(from, to string, b []byte) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.cut = cut
+	n.shouldDrop = shouldDrop
 }
 
-// listen binds an address; an older socket of that address hears nothing more.
-func (n *memnet) listen(addr string) *memport {
+// listen binds an address. An older socket with that address receives nothing more.
+func (n *memNetwork) listen(addr string) *memSocket {
 	a, err := net.ResolveUDPAddr("udp", addr)
 	if err != nil {
 		panic(err)
 	}
-	p := &memport{net: n, addr: a, in: make(chan mempacket, 4096), closed: make(chan struct{}), moved: make(chan struct{}, 1)}
+	p := &memSocket{net: n, addr: a, in: make(chan memPacket, 4096), closed: make(chan struct{}), deadlineChanged: make(chan struct{}, 1)}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.ports[addr] = p
+	n.sockets[addr] = p
 	return p
 }
 
-type mempacket struct {
+type memPacket struct {
 	b    []byte
 	from net.Addr
 }
 
-// memport is one socket.
-type memport struct {
-	net    *memnet
-	addr   *net.UDPAddr
-	in     chan mempacket // a socket buffer: full, it drops
-	closed chan struct{}
-	once   sync.Once
-	moved  chan struct{} // a flag: the deadline has moved
+// memSocket is one socket of a memNetwork.
+type memSocket struct {
+	net             *memNetwork
+	addr            *net.UDPAddr
+	in              chan memPacket // the receive buffer, which drops packets when full
+	closed          chan struct{}
+	once            sync.Once
+	deadlineChanged chan struct{} // a signal with a buffer of one
 
 	mu       sync.Mutex
 	deadline time.Time
 }
 
-func (p *memport) WriteTo(b []byte, to net.Addr) (int, error) {
+func (p *memSocket) WriteTo(b []byte, to net.Addr) (int, error) {
 	n := p.net
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.ports[p.addr.String()] != p || n.cut != nil && n.cut(p.addr.String(), to.String(), b) {
+	if n.sockets[p.addr.String()] != p || n.shouldDrop != nil && n.shouldDrop(p.addr.String(), to.String(), b) {
 		return len(b), nil
 	}
-	sent := mempacket{append([]byte(nil), b...), p.addr}
+	sent := memPacket{append([]byte(nil), b...), p.addr}
 	time.AfterFunc(n.latency, func() {
 		n.mu.Lock()
-		dst := n.ports[to.String()]
+		dst := n.sockets[to.String()]
 		n.mu.Unlock()
 		if dst == nil {
 			return
@@ -84,7 +84,7 @@ func (p *memport) WriteTo(b []byte, to net.Addr) (int, error) {
 	return len(b), nil
 }
 
-func (p *memport) ReadFrom(b []byte) (int, net.Addr, error) {
+func (p *memSocket) ReadFrom(b []byte) (int, net.Addr, error) {
 	for {
 		p.mu.Lock()
 		deadline := p.deadline
@@ -102,26 +102,26 @@ func (p *memport) ReadFrom(b []byte) (int, net.Addr, error) {
 		case <-p.closed:
 			return 0, nil, net.ErrClosed
 		case <-late:
-		case <-p.moved:
+		case <-p.deadlineChanged:
 		}
 	}
 }
 
-func (p *memport) Close() error {
+func (p *memSocket) Close() error {
 	p.once.Do(func() { close(p.closed) })
 	return nil
 }
 
-func (p *memport) SetReadDeadline(t time.Time) error {
+func (p *memSocket) SetReadDeadline(t time.Time) error {
 	p.mu.Lock()
 	p.deadline = t
 	p.mu.Unlock()
-	wait.Notify(p.moved)
+	wait.Notify(p.deadlineChanged)
 	return nil
 }
 
-func (p *memport) LocalAddr() net.Addr              { return p.addr }
-func (p *memport) SetDeadline(t time.Time) error    { return p.SetReadDeadline(t) }
-func (p *memport) SetWriteDeadline(time.Time) error { return nil }
-func (p *memport) SetReadBuffer(int) error          { return nil }
-func (p *memport) SetWriteBuffer(int) error         { return nil }
+func (p *memSocket) LocalAddr() net.Addr              { return p.addr }
+func (p *memSocket) SetDeadline(t time.Time) error    { return p.SetReadDeadline(t) }
+func (p *memSocket) SetWriteDeadline(time.Time) error { return nil }
+func (p *memSocket) SetReadBuffer(int) error          { return nil }
+func (p *memSocket) SetWriteBuffer(int) error         { return nil }

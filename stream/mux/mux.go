@@ -22,113 +22,119 @@ import (
 	"weir/topology"
 )
 
-// Kind is the first byte of every stream: it names who handles it.
+// Kind is the first byte of every stream. It selects the handler at the receiving node.
 type Kind byte
 
-// The kinds of stream. Those below KindLink go over the control connection.
+// The kinds of stream. Those below KindLink use a control connection, and the others use a data connection.
 const (
-	KindHello   Kind = 0 // mux's own: the first stream of a connection
+	KindHello   Kind = 0 // internal: the first stream of a connection
 	KindGossip  Kind = 1
 	KindRaft    Kind = 2
 	KindWatch   Kind = 3
 	KindPropose Kind = 4
-	KindBeat    Kind = 5  // mux's own: heartbeats
-	KindCall    Kind = 6  // questions of one node to another
-	kindProof   Kind = 15 // mux's own, on a connection of any class: see Challenge
-	KindLink    Kind = 16
+	KindBeat    Kind = 5  // internal: heartbeats
+	KindCall    Kind = 6  // RPC calls between nodes
+	kindProof   Kind = 15 // internal, on a connection of either class: see Challenge
+	KindLink    Kind = 16 // the records of one pipeline edge
 )
 
-func (k Kind) class() class {
+// class returns the class of connection that carries streams of this kind.
+func (k Kind) class() connClass {
 	if k < KindLink {
-		return classCtl
+		return classControl
 	}
 	return classData
 }
 
-// idBytesMax is the most a node id may hold, in bytes: it is a certificate's common name, which
-// X.509 bounds to 64 (RFC 5280, ub-common-name).
-const idBytesMax = 64
+// maxNodeIDBytes is the maximum length of a node ID. The ID is the common name of the node's certificate, which
+// X.509 limits to 64 (RFC 5280, ub-common-name).
+const maxNodeIDBytes = 64
 
-// Peer is a node as its HELLO told it, with the address it spoke from.
+// Peer describes a connected node, as it identified itself in its HELLO message.
 type Peer struct {
 	ID    topology.NodeID
-	Boot  uint64
-	Addr  string // of its UDP port
-	Epoch uint64 // of its State when it connected
+	Boot  uint64 // incarnation number, which increases with each start
+	Addr  string // the UDP address from which it connected
+	Epoch uint64 // epoch of its copy of the cluster state when it connected
 }
 
-// Config says who we are and on which socket.
+// Config holds the identity and the socket of a Mux.
 type Config struct {
-	// Conn is the one socket; Run closes it. A *net.UDPConn keeps batching, GSO and ECN.
+	// Conn is the node's only socket. Run closes it. Batched I/O, segmentation offload (GSO) and ECN require a
+	// *net.UDPConn.
 	Conn   net.PacketConn
-	Secret []byte          // 32 bytes; every key derives from it
+	Secret []byte          // the cluster secret, 32 bytes; all shared keys derive from it
 	ID     topology.NodeID // 1 to 64 bytes
-	Boot   uint64          // counts the node's starts, from 1
-	// Key is the node's own, the same over its restarts; nil: made for this one.
+	Boot   uint64          // incarnation number: increases with each start, from 1
+	// Key is the node's private key, which stays the same across restarts. If it is nil, a temporary key is generated.
 	Key ed25519.PrivateKey
-	// ResetSecret is what the key of stateless resets derives from, which cannot change while the Mux runs. It should be the same over
-	// the node's restarts; nil: Secret.
+	// ResetSecret is the source of the key for QUIC stateless resets, which cannot change while the Mux runs. It should
+	// be the same across restarts of the node. If it is nil, Secret is used.
 	ResetSecret []byte
-	LogID       func() uint64 // 0, or nil: none yet, which matches every other
-	Epoch       func() uint64 // nil: 0
-	Log         *slog.Logger  // nil: discard
-	// Slack is how much longer than usual to wait for a peer, since this process runs late; nil: 0.
+	LogID       func() uint64 // ID of the node's Raft log; 0 or nil means none yet, and matches any peer
+	Epoch       func() uint64 // epoch of the node's copy of the cluster state; nil means 0
+	Log         *slog.Logger  // nil discards the log
+	// Slack returns extra time to add to timeouts, because this process is itself being scheduled late. nil means none.
 	Slack func() time.Duration
-	// Doubts reports whether there are other signs that a peer has died. It may then miss fewer heartbeats; nil: never.
+	// Doubts reports whether a peer is suspect, because there is other evidence that it has died. A suspect peer is
+	// declared dead after fewer missed heartbeats. nil means that no peer is suspect.
 	Doubts func(topology.NodeID) bool
-	// Reached is told of rare branches taken: the simulator's; nil: nobody.
+	// Reached is the simulator's coverage hook, and is called when a rare branch is taken. It may be nil.
 	Reached func(branch string)
 }
 
-// Validate returns the first error with the field's name.
+// Validate returns an error that names the first invalid field.
 func (c Config) Validate() error {
 	switch {
 	case c.Conn == nil:
 		return errors.New("mux: Conn is nil")
 	case len(c.Secret) != secretBytes:
 		return fmt.Errorf("mux: Secret has %d bytes, it must have %d", len(c.Secret), secretBytes)
-	case c.ID == "" || len(c.ID) > idBytesMax:
-		return fmt.Errorf("mux: ID has %d bytes, it must have 1 to %d", len(c.ID), idBytesMax)
+	case c.ID == "" || len(c.ID) > maxNodeIDBytes:
+		return fmt.Errorf("mux: ID has %d bytes, it must have 1 to %d", len(c.ID), maxNodeIDBytes)
 	case c.Boot == 0:
 		return errors.New("mux: Boot is 0, starts are counted from 1")
 	}
 	return nil
 }
 
-// handler runs one stream.
-type handler func(ctx context.Context, p Peer, c net.Conn)
+// streamHandler serves one accepted stream.
+type streamHandler func(ctx context.Context, p Peer, c net.Conn)
 
-// Mux shares one socket. All methods may be called concurrently; those that need the network
-// wait for Run to begin.
+// Mux carries all traffic between this node and its peers over one UDP socket. Callers open streams by node ID and
+// Kind, and the Mux dials, authenticates and reuses the underlying QUIC connections. It also sends and receives raw
+// (non-QUIC) packets, which gossip uses.
+//
+// All methods may be called concurrently. Those that need the network block until Run has started.
 type Mux struct {
-	// constant after New
+	// The following fields are immutable after New.
 	cfg        Config
-	certSerial *big.Int      // of this start's certificates
-	lockedOut  chan struct{} // a flag
-	superseded chan struct{} // a flag
-	tr         *quic.Transport
+	certSerial *big.Int      // serial number of this process's certificates
+	lockedOut  chan struct{} // signal for LockedOut
+	superseded chan struct{} // signal for Superseded
+	transport  *quic.Transport
 
-	// constant once Run is called
-	handlers map[Kind]handler
-	packets  func(b []byte, from net.Addr)
+	// The handlers are immutable once Run is called.
+	handlers      map[Kind]streamHandler
+	packetHandler func(b []byte, from net.Addr)
 
-	table  *table
-	ring   chan packet                // length: see ringPackets
-	work   chan func(context.Context) // taken by Run, which runs each in group
-	done   chan struct{}              // closed when Run begins to end
-	group  sync.WaitGroup             // only Run and goroutines in it add to it
-	serial atomic.Uint64              // of our dials, see hello.serial
+	conns       *connTable
+	packetQueue chan rawPacket             // raw packets that wait for packetHandler
+	tasks       chan func(context.Context) // functions for Run to start in group
+	stopping    chan struct{}              // closed when Run starts to shut down
+	group       sync.WaitGroup             // only Run and the group's own goroutines add to it
+	dialSeq     atomic.Uint64              // numbers our dials; see helloMsg.dialSeq
 
-	trust      atomic.Pointer[trust]
-	narrow     atomic.Bool // full packets were lost on loopback, too
-	crowd      crowd       // of strangers
-	complaints complaints
-	oldBoot    streak // of peers that refuse this start with ErrOldBoot
-	dropped    atomic.Uint64
-	foreign    atomic.Uint64
+	secrets          atomic.Pointer[secretSet]
+	smallPacketsOnly atomic.Bool      // set once large packets have been lost on loopback
+	handshakes       handshakeLimiter // limits inbound handshakes
+	rejectionLog     logThrottle
+	oldBootStreak    streakTimer // how long peers have been rejecting us with ErrOldBoot
+	droppedPackets   atomic.Uint64
+	foreignPackets   atomic.Uint64
 }
 
-// New makes a Mux from a valid Config. It starts nothing; the socket is the Mux's from here on.
+// New validates cfg and creates a Mux, which takes ownership of the socket. Nothing runs until Run is called.
 func New(cfg Config) (*Mux, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -154,123 +160,130 @@ func New(cfg Config) (*Mux, error) {
 		return nil, fmt.Errorf("mux: %w", err)
 	}
 	var serial [16]byte
-	_, _ = rand.Read(serial[:]) // never fails (crypto/rand)
+	_, _ = rand.Read(serial[:]) // crypto/rand.Read never fails
 	m := &Mux{
-		cfg:        cfg,
-		certSerial: new(big.Int).SetBytes(serial[:]),
-		lockedOut:  make(chan struct{}, 1),
-		superseded: make(chan struct{}, 1),
-		handlers:   make(map[Kind]handler),
-		packets:    func([]byte, net.Addr) {},
-		table:      newTable(cfg.ID),
-		ring:       make(chan packet, ringPackets),
-		work:       make(chan func(context.Context)),
-		done:       make(chan struct{}),
+		cfg:           cfg,
+		certSerial:    new(big.Int).SetBytes(serial[:]),
+		lockedOut:     make(chan struct{}, 1),
+		superseded:    make(chan struct{}, 1),
+		handlers:      make(map[Kind]streamHandler),
+		packetHandler: func([]byte, net.Addr) {},
+		conns:         newConnTable(cfg.ID),
+		packetQueue:   make(chan rawPacket, packetQueueLen),
+		tasks:         make(chan func(context.Context)),
+		stopping:      make(chan struct{}),
 	}
 	if err := m.SetSecrets([][]byte{cfg.Secret}, nil); err != nil {
 		return nil, err
 	}
-	m.handlers[KindBeat] = echo
-	silenceQUIC()
-	m.tr = &quic.Transport{
-		Conn:                coalesce(cfg.Conn, m.arrived),
-		StatelessResetKey:   &keys.reset,
-		VerifySourceAddress: m.crowd.mustVerify,
-		ConnContext:         m.countHandshake,
-		Tracer:              dropCounter{&m.dropped},
+	m.handlers[KindBeat] = echoHeartbeats
+	disableQUICBufferWarning()
+	m.transport = &quic.Transport{
+		Conn:                enableGRO(cfg.Conn, m.enqueuePacket),
+		StatelessResetKey:   &keys.resetKey,
+		VerifySourceAddress: m.handshakes.mustVerifyAddress,
+		ConnContext:         m.admitHandshake,
+		Tracer:              dropCounter{&m.droppedPackets},
 	}
 	return m, nil
 }
 
-// Handle sets the handler of a kind of stream. Each stream has a goroutine, which Run joins. ctx ends with the connection,
-// and c is closed when h returns. Call Handle before Run.
+// Handle registers the handler for a kind of stream, and must be called before Run. Each stream is served on its
+// own goroutine, which Run waits for. The handler's ctx is canceled when the connection closes, and c is closed
+// when h returns.
 func (m *Mux) Handle(k Kind, h func(ctx context.Context, p Peer, c net.Conn)) {
-	if _, taken := m.handlers[k]; taken || k == KindHello || k == kindProof {
+	if _, exists := m.handlers[k]; exists || k == KindHello || k == kindProof {
 		panic(fmt.Sprintf("mux: kind %d has a handler", k))
 	}
 	m.handlers[k] = h
 }
 
-// HandlePacket sets the handler of bare packets. It gets them one after the other, and may keep b. Call it before Run.
-func (m *Mux) HandlePacket(h func(b []byte, from net.Addr)) { m.packets = h }
+// HandlePacket registers the handler for raw packets, and must be called before Run. The handler is called
+// sequentially, and may retain b.
+func (m *Mux) HandlePacket(h func(b []byte, from net.Addr)) { m.packetHandler = h }
 
-// Run serves the socket until ctx is done or the socket fails, and returns with nothing running:
-// it closes the connections with an error code, joins the handlers, closes transport and socket.
+// Run serves the socket until ctx is done or the socket fails. Before it returns, it closes all connections with an
+// error code, waits for all handlers, and closes the transport and the socket.
 func (m *Mux) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	conf := quicConfig()
 	conf.GetConfigForClient = func(c *quic.ClientInfo) (*quic.Config, error) { return m.quicConfigFor(c.RemoteAddr), nil }
-	server := m.trust.Load().servers[0].Clone()
-	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) { return m.trust.Load().serverFor(hello), nil }
-	ln, err := m.tr.Listen(server, conf)
+	server := m.secrets.Load().serverConfigs[0].Clone()
+	server.GetConfigForClient = func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
+		return m.secrets.Load().serverConfigFor(hello), nil
+	}
+	ln, err := m.transport.Listen(server, conf)
 	if err != nil {
-		close(m.done)
+		close(m.stopping)
 		return errors.Join(fmt.Errorf("listen on %s: %w", m.cfg.Conn.LocalAddr(), err), m.cfg.Conn.Close())
 	}
-	m.adviseBuffers()
-	var failed error // of the socket; written before cancel, read after group.Wait
+	m.logSmallSocketBuffer()
+	var socketErr error // written before cancel, read after group.Wait
 	m.group.Go(func() {
-		failed = m.accept(ctx, ln)
-		cancel(failed)
+		socketErr = m.acceptLoop(ctx, ln)
+		cancel(socketErr)
 	})
 	m.group.Go(func() { m.readPackets(ctx) })
-	m.group.Go(func() { m.handlePackets(ctx) })
-	m.runPosted(ctx)
-	return errors.Join(failed, ln.Close(), m.tr.Close(), m.cfg.Conn.Close())
+	m.group.Go(func() { m.dispatchPackets(ctx) })
+	m.runTasks(ctx)
+	return errors.Join(socketErr, ln.Close(), m.transport.Close(), m.cfg.Conn.Close())
 }
 
-// runPosted starts what is posted until ctx is done, and waits for the whole group.
-func (m *Mux) runPosted(ctx context.Context) {
+// runTasks starts a goroutine for each submitted task until ctx is done. It then rejects new tasks and connections,
+// and waits for all goroutines of the Mux.
+func (m *Mux) runTasks(ctx context.Context) {
 	for ctx.Err() == nil {
 		select {
-		case f := <-m.work:
+		case f := <-m.tasks:
 			m.group.Go(func() { f(ctx) })
 		case <-ctx.Done():
 		}
 	}
-	close(m.done)
-	m.table.close()
+	close(m.stopping)
+	m.conns.close()
 	m.group.Wait()
 }
 
-// post has Run start f; f's ctx ends with Run.
-func (m *Mux) post(ctx context.Context, f func(context.Context)) error {
+// submitTask has Run start f on a new goroutine. The ctx argument bounds only the submission. f receives Run's
+// context.
+func (m *Mux) submitTask(ctx context.Context, f func(context.Context)) error {
 	select {
-	case m.work <- f:
+	case m.tasks <- f:
 		return nil
-	case <-m.done:
+	case <-m.stopping:
 		return ErrClosed
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// Open returns a new stream to a node, over a connection that is there or is dialled at addr. Open has written the kind. The
-// peer may still refuse it: then the first Read fails. An id of "" stands for any node of the cluster at addr, a seed. Our
-// own id gives an in-memory pair.
+// Open opens a stream to the node id, over an existing connection or over one that it dials to addr. Open has
+// already written the kind byte when it returns. The peer may still reject the stream, in which case the first Read
+// fails. An empty id accepts whichever node of the cluster is at addr, which is useful for seed addresses. This
+// node's own ID yields an in-memory pipe.
 //
-// The Close of the net.Conn ends the writing side (what was written is delivered) and cancels the reading side. Reset,
-// found by an interface assertion, drops both.
+// Close on the returned net.Conn delivers the data written so far, and cancels reading. The value also has a Reset
+// method, available through a type assertion, which aborts both directions.
 func (m *Mux) Open(ctx context.Context, id topology.NodeID, addr string, k Kind) (net.Conn, error) {
 	if id == m.cfg.ID {
 		return m.openLocal(ctx, k)
 	}
 	s, err := m.openRemote(ctx, id, addr, k)
-	if errors.Is(err, errSelf) {
+	if errors.Is(err, errDialedSelf) {
 		return m.openLocal(ctx, k)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("open stream %d to %s: %w", k, subject(id, addr), err)
+		return nil, fmt.Errorf("open stream %d to %s: %w", k, describeNode(id, addr), err)
 	}
 	return s, nil
 }
 
-// Resolve dials a seed and returns which node it is; this node, if the address is our own.
+// Resolve dials a seed address and returns the identity of the node there. That may be this node itself.
 func (m *Mux) Resolve(ctx context.Context, addr string) (Peer, error) {
-	c, err := m.connect(ctx, target{addr: addr, class: classCtl})
-	if errors.Is(err, errSelf) {
-		return m.self(), nil
+	c, err := m.connect(ctx, dialTarget{addr: addr, class: classControl})
+	if errors.Is(err, errDialedSelf) {
+		return m.localPeer(), nil
 	}
 	if err != nil {
 		return Peer{}, fmt.Errorf("resolve %s: %w", addr, err)
@@ -278,57 +291,66 @@ func (m *Mux) Resolve(ctx context.Context, addr string) (Peer, error) {
 	return c.peer, nil
 }
 
-// LogAt dials an address and returns the LogID that the node there had when it connected; 0: it had none.
+// LogAt dials an address and returns the Raft log ID that the node there had when it connected, or 0 if it had
+// none.
 func (m *Mux) LogAt(ctx context.Context, addr string) (uint64, error) {
-	c, err := m.connect(ctx, target{addr: addr, class: classCtl})
+	c, err := m.connect(ctx, dialTarget{addr: addr, class: classControl})
 	if err != nil {
 		return 0, fmt.Errorf("ask %s for its log: %w", addr, err)
 	}
 	return c.logID, nil
 }
 
-// Peers lists the nodes with a live connection, by id.
+// Peers returns the nodes to which there is an open connection, sorted by ID.
 func (m *Mux) Peers() []Peer {
-	peers := m.table.peers()
+	peers := m.conns.peers()
 	slices.SortFunc(peers, func(a, b Peer) int { return strings.Compare(string(a.ID), string(b.ID)) })
 	return peers
 }
 
-// Path is what the connections for links to a peer have measured, since they began.
+// Path holds network statistics for the data connections to one peer, since those connections were established.
 type Path struct {
 	RTT  time.Duration `json:"rtt"`  // smoothed (RFC 9002, section 5.3)
 	Sent uint64        `json:"sent"` // packets
 	Lost uint64        `json:"lost"`
 }
 
-// Paths returns the path to each peer with which this node has links.
+// Paths returns the network statistics for each peer to which this node has a data connection.
 func (m *Mux) Paths() map[topology.NodeID]Path {
 	paths := make(map[topology.NodeID]Path)
-	for _, c := range m.table.ofLinks() {
-		sum, st := paths[c.peer.ID], c.q.ConnectionStats()
-		paths[c.peer.ID] = Path{max(sum.RTT, st.SmoothedRTT), sum.Sent + st.PacketsSent, sum.Lost + st.PacketsLost}
+	for _, c := range m.conns.dataConns() {
+		sum, stats := paths[c.peer.ID], c.quicConn.ConnectionStats()
+		paths[c.peer.ID] = Path{max(sum.RTT, stats.SmoothedRTT), sum.Sent + stats.PacketsSent, sum.Lost + stats.PacketsLost}
 	}
 	return paths
 }
 
-// ClusterID names the cluster: 16 hex digits that follow from its secret, during a rotation from the old one.
-func (m *Mux) ClusterID() string { return m.trust.Load().keys[0].name() }
+// ClusterID returns the ID of the cluster: 16 hex digits that derive from its secret. During a rotation, the old
+// secret is used.
+func (m *Mux) ClusterID() string { return m.secrets.Load().keys[0].clusterIDHex() }
 
-// ClusterID names the cluster of a secret.
+// ClusterID returns the cluster ID that derives from a secret.
 func ClusterID(secret []byte) (string, error) {
 	k, err := deriveKeys(secret, "")
-	return k.name(), err
+	return k.clusterIDHex(), err
 }
 
-// self is what a peer would see of us.
-func (m *Mux) self() Peer {
+// localPeer returns this node as a peer would see it.
+func (m *Mux) localPeer() Peer {
 	return Peer{ID: m.cfg.ID, Boot: m.cfg.Boot, Addr: m.cfg.Conn.LocalAddr().String(), Epoch: m.cfg.Epoch()}
 }
 
-// subject names a node in an error: by id if we know it.
-func subject(id topology.NodeID, addr string) string {
+// describeNode formats a node for an error message, with its ID if that is known.
+func describeNode(id topology.NodeID, addr string) string {
 	if id == "" {
 		return addr
 	}
 	return fmt.Sprintf("%s at %s", id, addr)
+}
+
+// reportBranch notifies the simulator's coverage hook, Config.Reached, that a rare branch was taken.
+func (m *Mux) reportBranch(branch string) {
+	if m.cfg.Reached != nil {
+		m.cfg.Reached(branch)
+	}
 }

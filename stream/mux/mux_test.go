@@ -21,21 +21,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// secret makes a secret of one letter.
-func secret(letter string) []byte { return []byte(strings.Repeat(letter, secretBytes)) }
+// testSecret returns a secret that repeats one letter.
+func testSecret(letter string) []byte { return []byte(strings.Repeat(letter, secretBytes)) }
 
-// node is a Mux that runs until the test ends or stop is called.
-type node struct {
+// testNode is a Mux that runs until the test ends or stop is called.
+type testNode struct {
 	*Mux
 	id   topology.NodeID
 	addr string
 	stop func()
 }
 
-// start runs a Mux on conn; setup may change the Config, and set handlers on the Mux.
-func start(t testing.TB, conn net.PacketConn, id topology.NodeID, setup ...any) *node {
+// startNode runs a Mux on conn. Each setup argument is a func(*Config) that edits the configuration, or a
+// func(*Mux) that registers handlers.
+func startNode(t testing.TB, conn net.PacketConn, id topology.NodeID, setup ...any) *testNode {
 	t.Helper()
-	cfg := Config{Conn: conn, Secret: secret("s"), ID: id, Boot: 1}
+	cfg := Config{Conn: conn, Secret: testSecret("s"), ID: id, Boot: 1}
 	if t, ok := t.(*testing.T); ok {
 		cfg.Log = slog.New(slog.NewTextHandler(testWriter{t}, &slog.HandlerOptions{Level: slog.LevelDebug}))
 	}
@@ -56,7 +57,7 @@ func start(t testing.TB, conn net.PacketConn, id topology.NodeID, setup ...any) 
 	ctx, cancel := context.WithCancel(context.Background())
 	joined := make(chan struct{})
 	var stopping sync.Once
-	n := &node{Mux: m, id: id, addr: conn.LocalAddr().String()}
+	n := &testNode{Mux: m, id: id, addr: conn.LocalAddr().String()}
 	n.stop = func() {
 		stopping.Do(func() {
 			cancel()
@@ -81,8 +82,8 @@ func (w testWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// udp binds a real socket on loopback.
-func udp(t testing.TB) *net.UDPConn {
+// listenUDP binds a real socket on loopback.
+func listenUDP(t testing.TB) *net.UDPConn {
 	t.Helper()
 	c, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -91,22 +92,22 @@ func udp(t testing.TB) *net.UDPConn {
 	return c
 }
 
-// serveEcho has a Mux answer streams of a kind with what they say.
+// serveEcho returns a setup function that makes a Mux echo the streams of one kind.
 func serveEcho(k Kind) func(*Mux) {
 	return func(m *Mux) {
 		m.Handle(k, func(_ context.Context, _ Peer, c net.Conn) { _, _ = io.Copy(c, c) })
 	}
 }
 
-// within is a context for one step of a test.
-func within(t testing.TB, d time.Duration) context.Context {
+// timeoutCtx returns a context with a timeout, for one step of a test.
+func timeoutCtx(t testing.TB, d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), d)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// say writes to a stream that echoes and wants the same back.
-func say(c net.Conn, text string) error {
+// checkEcho writes text to an echoing stream, and checks that the same text comes back.
+func checkEcho(c net.Conn, text string) error {
 	if err := c.SetDeadline(time.Now().Add(5 * time.Second)); err != nil {
 		return err
 	}
@@ -123,10 +124,10 @@ func say(c net.Conn, text string) error {
 	return nil
 }
 
-func TestStreamsBothWays(t *testing.T) {
+func TestStreamsInBothDirections(t *testing.T) {
 	tier.In(t, tier.Default, tier.E2E)
 	networks := []string{"memory"}
-	if tier.Running == tier.E2E { // on real sockets the limits of time below are real too
+	if tier.Running == tier.E2E { // on real sockets, the time limits below are wall-clock time
 		networks = append(networks, "udp")
 	}
 	for _, network := range networks {
@@ -134,20 +135,20 @@ func TestStreamsBothWays(t *testing.T) {
 			run := func(t *testing.T, a, b net.PacketConn) {
 				epoch := func(c *Config) { c.Epoch = func() uint64 { return 17 } }
 				seen := make(chan Peer, 1)
-				n1 := start(t, a, "n1", serveEcho(KindRaft), serveEcho(KindLink))
-				n2 := start(t, b, "n2", epoch, serveEcho(KindLink), func(m *Mux) {
+				n1 := startNode(t, a, "n1", serveEcho(KindRaft), serveEcho(KindLink))
+				n2 := startNode(t, b, "n2", epoch, serveEcho(KindLink), func(m *Mux) {
 					m.Handle(KindRaft, func(_ context.Context, p Peer, c net.Conn) {
 						seen <- p
 						_, _ = io.Copy(c, c)
 					})
 				})
-				ctx := within(t, 10*time.Second)
+				ctx := timeoutCtx(t, 10*time.Second)
 				for _, k := range []Kind{KindRaft, KindLink} {
 					c, err := n1.Open(ctx, "n2", n2.addr, k)
 					if err != nil {
 						t.Fatal(err)
 					}
-					if err := say(c, "there and back"); err != nil {
+					if err := checkEcho(c, "there and back"); err != nil {
 						t.Fatal(err)
 					}
 					c.Close()
@@ -155,12 +156,12 @@ func TestStreamsBothWays(t *testing.T) {
 				if p := <-seen; p != (Peer{ID: "n1", Boot: 1, Addr: n1.addr}) {
 					t.Errorf("the handler saw %+v", p)
 				}
-				// The other way over the same connections, whatever the address.
+				// The reverse direction reuses the same connections, regardless of the address.
 				c, err := n2.Open(ctx, "n1", n2.addr, KindLink)
 				if err != nil {
 					t.Fatal(err)
 				}
-				if err := say(c, "and over the same connection"); err != nil {
+				if err := checkEcho(c, "and over the same connection"); err != nil {
 					t.Fatal(err)
 				}
 				c.Close()
@@ -170,31 +171,31 @@ func TestStreamsBothWays(t *testing.T) {
 				}
 			}
 			if network == "udp" {
-				run(t, udp(t), udp(t))
+				run(t, listenUDP(t), listenUDP(t))
 				return
 			}
 			synctest.Test(t, func(t *testing.T) {
-				wire := newMemnet()
+				wire := newMemNetwork()
 				run(t, wire.listen("10.0.0.1:1"), wire.listen("10.0.0.2:1"))
 			})
 		})
 	}
 }
 
-// Close delivers what was written, ends the peer's reading, and fails its writing.
+// Close delivers the written data. The peer then reads EOF, and its writes fail.
 func TestCloseAndReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
+		wire := newMemNetwork()
 		conns := make(chan net.Conn)
 		end := make(chan struct{})
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", func(m *Mux) {
 			m.Handle(KindLink, func(_ context.Context, _ Peer, c net.Conn) {
 				conns <- c
 				<-end
 			})
 		})
-		ctx := within(t, time.Minute)
+		ctx := timeoutCtx(t, time.Minute)
 		open := func() (here, there net.Conn) {
 			here, err := n1.Open(ctx, "n2", n2.addr, KindLink)
 			if err != nil {
@@ -202,7 +203,7 @@ func TestCloseAndReset(t *testing.T) {
 			}
 			return here, <-conns
 		}
-		big := bytes.Repeat([]byte("x"), streamWindow/2)
+		big := bytes.Repeat([]byte("x"), initialStreamWindow/2)
 
 		here, there := open()
 		if _, err := here.Write(big); err != nil {
@@ -229,12 +230,12 @@ func TestCloseAndReset(t *testing.T) {
 			t.Errorf("read from a reset stream: %v", err)
 		}
 
-		// A Close while a Write is blocked by the window ends the Write, and the peer does not
-		// take the part for the whole.
+		// If a Write is blocked by flow control, Close aborts it, and the peer does not mistake the partial data for a
+		// complete message.
 		here, there = open()
 		blocked := make(chan error, 1)
 		go func() {
-			_, err := here.Write(make([]byte, 4*streamWindow))
+			_, err := here.Write(make([]byte, 4*initialStreamWindow))
 			blocked <- err
 		}()
 		time.Sleep(time.Second)
@@ -249,17 +250,17 @@ func TestCloseAndReset(t *testing.T) {
 	})
 }
 
-// Our own id, and an address that is our own, lead to our own handler without a socket.
+// Streams to our own ID or our own address reach the local handler through an in-memory pipe.
 func TestOwnID(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n1 := start(t, newMemnet().listen("10.0.0.1:1"), "n1", serveEcho(KindLink))
-		ctx := within(t, time.Minute)
+		n1 := startNode(t, newMemNetwork().listen("10.0.0.1:1"), "n1", serveEcho(KindLink))
+		ctx := timeoutCtx(t, time.Minute)
 		for _, id := range []topology.NodeID{"n1", ""} {
 			c, err := n1.Open(ctx, id, n1.addr, KindLink)
 			if err != nil {
 				t.Fatalf("open %q: %v", id, err)
 			}
-			if err := say(c, "to myself"); err != nil {
+			if err := checkEcho(c, "to myself"); err != nil {
 				t.Errorf("open %q: %v", id, err)
 			}
 			c.Close()
@@ -284,13 +285,13 @@ func TestOwnID(t *testing.T) {
 	})
 }
 
-// A seed is an address: the first stream there tells who it is, later ones reuse the connection.
+// A seed is only an address. The first stream to it identifies the node, and later ones reuse the connection.
 func TestSeed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindGossip))
-		ctx := within(t, time.Minute)
+		wire := newMemNetwork()
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindGossip))
+		ctx := timeoutCtx(t, time.Minute)
 		p, err := n1.Resolve(ctx, n2.addr)
 		if err != nil || p.ID != "n2" || p.Addr != n2.addr {
 			t.Fatalf("Resolve = %+v, %v", p, err)
@@ -300,12 +301,12 @@ func TestSeed(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := say(c, "hello"); err != nil {
+			if err := checkEcho(c, "hello"); err != nil {
 				t.Fatal(err)
 			}
 			c.Close()
 		}
-		if n := n1.serial.Load(); n != 1 {
+		if n := n1.dialSeq.Load(); n != 1 {
 			t.Errorf("%d dials to one node, want 1", n)
 		}
 		if _, err := n1.Resolve(ctx, "10.0.0.9:1"); !errors.Is(err, ErrNoAnswer) {
@@ -317,13 +318,13 @@ func TestSeed(t *testing.T) {
 	})
 }
 
-// A stream of a kind that nobody serves, or on the connection of the other class, is reset.
-func TestRefusedStreams(t *testing.T) {
+// A stream is reset if its kind has no handler, or if it arrives on a connection of the wrong class.
+func TestUnhandledStreamsAreReset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		n1 := start(t, wire.listen("10.0.0.1:1"), "n1")
-		n2 := start(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
-		ctx := within(t, time.Minute)
+		wire := newMemNetwork()
+		n1 := startNode(t, wire.listen("10.0.0.1:1"), "n1")
+		n2 := startNode(t, wire.listen("10.0.0.2:1"), "n2", serveEcho(KindLink))
+		ctx := timeoutCtx(t, time.Minute)
 		c, err := n1.Open(ctx, "n2", n2.addr, KindRaft)
 		if err != nil {
 			t.Fatal(err)
@@ -331,7 +332,7 @@ func TestRefusedStreams(t *testing.T) {
 		if _, err := c.Read(make([]byte, 1)); !errors.Is(err, ErrNoHandler) {
 			t.Errorf("a kind without a handler: %v", err)
 		}
-		ctl := n1.table.find(target{id: "n2", class: classCtl})
+		ctl := n1.conns.find(dialTarget{id: "n2", class: classControl})
 		s, err := ctl.open(ctx, KindLink)
 		if err != nil {
 			t.Fatal(err)
@@ -342,11 +343,11 @@ func TestRefusedStreams(t *testing.T) {
 	})
 }
 
-// Streams opened before Run wait for it; New refuses what cannot work.
+// Streams that are opened before Run block until it starts, and New rejects an invalid Config.
 func TestBeforeRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		wire := newMemnet()
-		cfg := Config{Conn: wire.listen("10.0.0.1:1"), Secret: secret("s"), ID: "n1", Boot: 1}
+		wire := newMemNetwork()
+		cfg := Config{Conn: wire.listen("10.0.0.1:1"), Secret: testSecret("s"), ID: "n1", Boot: 1}
 		m, err := New(cfg)
 		if err != nil {
 			t.Fatal(err)

@@ -13,98 +13,102 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The two bytes before every bare packet. The first must have neither of the two highest bits set. Otherwise quic-go takes
-// the packet for QUIC and drops it, as it does with memberlist's label header.
+// Raw packets are plain UDP datagrams that share the socket with QUIC. Gossip uses them. Each starts with a
+// two-byte header: a magic byte and a version. The two highest bits of the magic byte must be clear. Otherwise
+// quic-go would treat the packet as QUIC and drop it, as happens with memberlist's label header.
 const (
-	packetByte    = 0x01
-	packetVersion = 1
-	packetHeader  = 2
+	packetMagic       = 0x01
+	packetVersion     = 1
+	packetHeaderBytes = 2
 )
 
-// packetBytesMax is the most a bare packet may carry, in bytes: quic-go reads into buffers of
-// 1452 (its protocol.MaxPacketBufferSize) and cuts off the rest.
-const packetBytesMax = 1452 - packetHeader
+// maxPacketPayload is the maximum payload of a raw packet, in bytes. quic-go reads into buffers of 1452 bytes (its
+// protocol.MaxPacketBufferSize), and truncates anything longer.
+const maxPacketPayload = 1452 - packetHeaderBytes
 
-// ringPackets is how many bare packets wait for the handler. All that comes during a pause of the handler must fit here,
-// since quic-go holds 32 packets and drops the others silently. At most 6 MiB.
-const ringPackets = 4096
+// packetQueueLen is how many raw packets can wait for the handler, which amounts to at most 6 MiB. Everything that
+// arrives while the handler is stalled must fit here, because quic-go buffers only 32 packets and silently drops
+// the rest.
+const packetQueueLen = 4096
 
-// packet is a bare packet without our two bytes.
-type packet struct {
-	b    []byte
-	from net.Addr
+// rawPacket is a received raw packet, without its header.
+type rawPacket struct {
+	payload []byte
+	from    net.Addr
 }
 
-// Send sends a bare packet of at most 1450 bytes to ip:port. Like UDP it promises nothing.
+// Send sends a raw packet of at most 1450 bytes to addr, which must have the form ip:port. As with UDP, delivery is
+// not guaranteed.
 func (m *Mux) Send(b []byte, addr string) error {
-	if len(b) > packetBytesMax {
-		return fmt.Errorf("send packet to %s: %d bytes, at most %d fit", addr, len(b), packetBytesMax)
+	if len(b) > maxPacketPayload {
+		return fmt.Errorf("send packet to %s: %d bytes, at most %d fit", addr, len(b), maxPacketPayload)
 	}
 	to, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return fmt.Errorf("send packet to %q: the address must be ip:port: %w", addr, err)
 	}
 	select {
-	case <-m.done:
+	case <-m.stopping:
 		return ErrClosed
 	default:
 	}
-	wrapped := append(make([]byte, 0, packetHeader+len(b)), packetByte, packetVersion)
-	if _, err := m.tr.WriteTo(append(wrapped, b...), net.UDPAddrFromAddrPort(to)); err != nil {
+	wrapped := append(make([]byte, 0, packetHeaderBytes+len(b)), packetMagic, packetVersion)
+	if _, err := m.transport.WriteTo(append(wrapped, b...), net.UDPAddrFromAddrPort(to)); err != nil {
 		return fmt.Errorf("send packet to %s: %w", addr, err)
 	}
 	return nil
 }
 
-// Dropped counts packets that were lost here because something did not keep up with them.
-func (m *Mux) Dropped() uint64 { return m.dropped.Load() }
+// Dropped returns the number of packets that this node has dropped because a queue was full.
+func (m *Mux) Dropped() uint64 { return m.droppedPackets.Load() }
 
-// Foreign counts bare packets that were not ours.
-func (m *Mux) Foreign() uint64 { return m.foreign.Load() }
+// Foreign returns the number of non-QUIC packets that were discarded because they were not valid raw packets.
+func (m *Mux) Foreign() uint64 { return m.foreignPackets.Load() }
 
-// isQUIC reports whether quic-go takes a packet with this first byte for its own (RFC 9443).
+// isQUIC reports whether quic-go treats a packet with this first byte as QUIC (RFC 9443).
 func isQUIC(first byte) bool { return first&0xc0 != 0 }
 
-// readPackets moves bare packets from quic-go's short queue to the ring, where the socket does not
-// do so before quic-go sees them (coalesce). It must not do anything else, and there must be one
-// only (quic-go's first call is not safe beside a second).
+// readPackets moves raw packets from quic-go's short queue to packetQueue. It is needed where the socket does not
+// intercept them before quic-go does (see enableGRO). To keep up, it must do nothing else. Only one instance may
+// run, because the first call of ReadNonQUICPacket is not safe for concurrent use.
 func (m *Mux) readPackets(ctx context.Context) {
-	buf := make([]byte, packetHeader+packetBytesMax)
+	buf := make([]byte, packetHeaderBytes+maxPacketPayload)
 	for {
-		n, from, err := m.tr.ReadNonQUICPacket(ctx, buf)
+		n, from, err := m.transport.ReadNonQUICPacket(ctx, buf)
 		if err != nil {
-			return // ctx is done or the transport closed, which accept reports
+			return // ctx is done, or the transport is closed, which acceptLoop reports
 		}
-		m.arrived(buf[:n], from)
+		m.enqueuePacket(buf[:n], from)
 	}
 }
 
-// arrived puts a copy of a bare packet into the ring; it never waits.
-func (m *Mux) arrived(b []byte, from net.Addr) {
-	if len(b) < packetHeader || len(b) > packetHeader+packetBytesMax || b[0] != packetByte || b[1] != packetVersion {
-		m.foreign.Add(1)
+// enqueuePacket validates a raw packet and queues a copy of its payload. It never blocks, and drops the packet if
+// the queue is full.
+func (m *Mux) enqueuePacket(b []byte, from net.Addr) {
+	if len(b) < packetHeaderBytes || len(b) > packetHeaderBytes+maxPacketPayload || b[0] != packetMagic || b[1] != packetVersion {
+		m.foreignPackets.Add(1)
 		return
 	}
 	select {
-	case m.ring <- packet{append([]byte(nil), b[packetHeader:]...), from}:
+	case m.packetQueue <- rawPacket{append([]byte(nil), b[packetHeaderBytes:]...), from}:
 	default:
-		m.dropped.Add(1)
+		m.droppedPackets.Add(1)
 	}
 }
 
-// handlePackets hands the ring's packets to the handler.
-func (m *Mux) handlePackets(ctx context.Context) {
+// dispatchPackets passes queued packets to the handler, until ctx is done.
+func (m *Mux) dispatchPackets(ctx context.Context) {
 	for {
 		select {
-		case p := <-m.ring:
-			m.packets(p.b, p.from)
+		case p := <-m.packetQueue:
+			m.packetHandler(p.payload, p.from)
 		case <-ctx.Done():
 			return
 		}
 	}
 }
 
-// dropCounter counts what quic-go's transport drops because a queue is full.
+// dropCounter is a qlog recorder that counts the packets which quic-go's transport drops because a queue is full.
 type dropCounter struct {
 	dropped interface{ Add(uint64) uint64 }
 }
@@ -119,14 +123,16 @@ func (d dropCounter) RecordEvent(e qlogwriter.Event) {
 // Close implements qlogwriter.Recorder.
 func (d dropCounter) Close() error { return nil }
 
-// socketBytes is the receive buffer that quic-go asks for.
-const socketBytes = 7 << 20
+// wantedSocketBufferBytes is the size of the socket receive buffer that quic-go requests.
+const wantedSocketBufferBytes = 7 << 20
 
-// silenceQUIC keeps quic-go from printing on stderr that it got smaller socket buffers than it asked for. It has no other switch.
-var silenceQUIC = sync.OnceFunc(func() { _ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true") })
+// disableQUICBufferWarning stops quic-go from printing a warning to stderr when it gets smaller socket buffers than
+// it requested. The environment variable is the only switch for that.
+var disableQUICBufferWarning = sync.OnceFunc(func() { _ = os.Setenv("QUIC_GO_DISABLE_RECEIVE_BUFFER_WARNING", "true") })
 
-// adviseBuffers logs a small receive buffer, where other machines can reach the socket.
-func (m *Mux) adviseBuffers() {
+// logSmallSocketBuffer logs tuning advice if the receive buffer is small and the socket is reachable from other
+// machines.
+func (m *Mux) logSmallSocketBuffer() {
 	udp, ok := m.cfg.Conn.(*net.UDPConn)
 	if !ok || udp.LocalAddr().(*net.UDPAddr).IP.IsLoopback() {
 		return
@@ -136,7 +142,7 @@ func (m *Mux) adviseBuffers() {
 		return // the socket is closed, which Run reports
 	}
 	_ = raw.Control(func(fd uintptr) {
-		if size, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF); err == nil && size < socketBytes {
+		if size, err := unix.GetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_RCVBUF); err == nil && size < wantedSocketBufferBytes {
 			m.cfg.Log.Info("the UDP buffer is small for a fast network: raise the sysctls net.core.rmem_max and net.core.wmem_max to 7500000", "bytes", size)
 		}
 	})

@@ -11,93 +11,96 @@ import (
 	"weir/internal/base/wait"
 )
 
-// stream is a QUIC stream as a net.Conn. Its deadlines are quic.Stream's.
-type stream struct {
+// peerStream adapts a QUIC stream to net.Conn. It translates quic-go's errors into this package's, and maintains
+// the stream counts of its connection. The deadline methods are those of the embedded quic.Stream.
+type peerStream struct {
 	*quic.Stream
-	c    *conn
-	ours bool // opened here
+	conn          *peerConn
+	openedLocally bool
 
-	writing atomic.Int32
-	closed  atomic.Bool
-	call    atomic.Bool // it counts in c.calls
+	activeWrites atomic.Int32 // number of Write calls in progress
+	closed       atomic.Bool
+	countsAsCall atomic.Bool // the stream is included in conn.openCalls
 }
 
-func newStream(c *conn, q *quic.Stream, ours bool) *stream {
-	c.active.Add(1)
-	return &stream{Stream: q, c: c, ours: ours}
+func newPeerStream(c *peerConn, q *quic.Stream, openedLocally bool) *peerStream {
+	c.activeStreams.Add(1)
+	return &peerStream{Stream: q, conn: c, openedLocally: openedLocally}
 }
 
-// Read may return bytes and io.EOF together.
-func (s *stream) Read(p []byte) (int, error) {
+// Read implements io.Reader. It may return data and io.EOF together.
+func (s *peerStream) Read(p []byte) (int, error) {
 	n, err := s.Stream.Read(p)
 	if err != nil {
-		err = streamError(err)
+		err = translateStreamError(err)
 	}
-	if err == io.EOF && s.call.Swap(false) {
-		s.c.calls.Add(-1)
+	if err == io.EOF && s.countsAsCall.Swap(false) {
+		s.conn.openCalls.Add(-1)
 	}
 	return n, err
 }
 
-func (s *stream) Write(p []byte) (int, error) {
-	s.writing.Add(1)
-	defer s.writing.Add(-1)
+func (s *peerStream) Write(p []byte) (int, error) {
+	s.activeWrites.Add(1)
+	defer s.activeWrites.Add(-1)
 	if s.closed.Load() {
 		return 0, net.ErrClosed
 	}
 	n, err := s.Stream.Write(p)
 	if err != nil {
-		err = streamError(err)
+		err = translateStreamError(err)
 	}
 	return n, err
 }
 
-// Close ends the writing side, delivering what was written, and cancels the reading side. If a
-// Write is blocked, what it has written so far would look whole: then the peer gets a reset.
-func (s *stream) Close() error {
-	if !s.end() {
+// Close closes the sending side after delivering the written data, and cancels the receiving side. If a Write is
+// still blocked, Close resets the stream instead, because the peer would otherwise mistake the partial data for a
+// complete message.
+func (s *peerStream) Close() error {
+	if !s.markClosed() {
 		return nil
 	}
 	s.CancelRead(streamClosed)
-	if s.writing.Load() > 0 {
+	if s.activeWrites.Load() > 0 {
 		s.CancelWrite(streamReset)
 		return nil
 	}
-	return streamError(s.Stream.Close())
+	return translateStreamError(s.Stream.Close())
 }
 
-// Reset drops both sides; what was written may not arrive.
-func (s *stream) Reset() { s.resetWith(streamReset) }
+// Reset aborts both directions. Data that was already written may not arrive.
+func (s *peerStream) Reset() { s.resetWith(streamReset) }
 
-func (s *stream) resetWith(code quic.StreamErrorCode) {
-	if s.end() {
+func (s *peerStream) resetWith(code quic.StreamErrorCode) {
+	if s.markClosed() {
 		s.CancelRead(code)
 		s.CancelWrite(code)
 	}
 }
 
-// end gives the stream's places back; only the first call returns true.
-func (s *stream) end() bool {
+// markClosed marks the stream as closed, and removes it from its connection's stream counts. Only the first call
+// returns true.
+func (s *peerStream) markClosed() bool {
 	if s.closed.Swap(true) {
 		return false
 	}
-	if s.c.active.Add(-1) == 0 {
-		wait.Notify(s.c.used)
+	if s.conn.activeStreams.Add(-1) == 0 {
+		wait.Notify(s.conn.becameUnused)
 	}
-	if s.ours {
-		s.c.opened.Add(-1)
+	if s.openedLocally {
+		s.conn.localStreams.Add(-1)
 	}
 	return true
 }
 
-// RoundTrip is the shortest round trip that the connection has measured.
-func (s *stream) RoundTrip() time.Duration { return s.c.q.ConnectionStats().MinRTT }
+// RoundTrip returns the minimum round-trip time that the connection has measured.
+func (s *peerStream) RoundTrip() time.Duration { return s.conn.quicConn.ConnectionStats().MinRTT }
 
-func (s *stream) LocalAddr() net.Addr  { return s.c.q.LocalAddr() }
-func (s *stream) RemoteAddr() net.Addr { return s.c.q.RemoteAddr() }
+func (s *peerStream) LocalAddr() net.Addr  { return s.conn.quicConn.LocalAddr() }
+func (s *peerStream) RemoteAddr() net.Addr { return s.conn.quicConn.RemoteAddr() }
 
-// local is one end of the pair between two roles of one node.
-type local struct{ net.Conn }
+// localStream is one end of the in-memory pipe that replaces a QUIC stream when a node opens a stream to itself.
+type localStream struct{ net.Conn }
 
-// Reset is Close: a pipe holds nothing that could be delivered later.
-func (l local) Reset() { _ = l.Close() }
+// Reset is the same as Close, because a pipe buffers no data that could be delivered later.
+func (l localStream) Reset() { _ = l.Close() }

@@ -2,26 +2,30 @@ package wire
 
 import "encoding/binary"
 
-// Range is the link seqs from Lo up to, not including, Hi.
+// Range is a half-open range [Lo, Hi) of link sequence numbers. A link numbers the records that it carries
+// consecutively.
 type Range struct{ Lo, Hi uint64 }
 
-// Ack is what a receiver tells its sender. Taken and Limit are absolute within a link
-// generation, so a lost or repeated frame does no harm.
+// Ack is the frame with which the receiver of a link reports its progress, and grants the sender credit for more
+// records. Taken and Limit are absolute values within one generation of the link, so a lost or repeated frame does
+// no harm.
 type Ack struct {
-	Taken   uint64  // records a handler has taken so far
-	Limit   uint64  // records with a link seq below it may be sent
-	Handled []Range // the handler returned, outputs not yet all acked
-	Acked   []Range // done with, here and downstream
-	// Overdrawn says that this node, or one behind it, holds more than its memory of records that wait for others. It is a last byte of 1.
+	Taken   uint64  // number of records that handlers have dequeued so far
+	Limit   uint64  // credit: records with a link sequence number below Limit may be sent
+	Handled []Range // records whose handler has returned, but whose outputs are not all acked
+	Acked   []Range // records that are complete, both on this node and downstream
+	// Overdrawn is set if this node, or one downstream of it, has exceeded its memory budget with records that wait for
+	// other records, as at a merge. It is encoded as an optional final byte with the value 1.
 	Overdrawn bool
 }
 
-// RangesMax is the most ranges an ACK may carry, Handled and Acked together.
+// RangesMax is the maximum number of ranges in an ACK, counting Handled and Acked together.
 const RangesMax = 4096
 
-// Append appends the frame. Ranges ascend and do not touch.
+// Append appends the encoded frame to b. The ranges of each list must be in ascending order, with gaps between
+// them.
 func (a *Ack) Append(b []byte) []byte {
-	at := len(b)
+	start := len(b)
 	b = append(b, 0, 0, 0, 0, 0)
 	b = binary.AppendUvarint(b, a.Taken)
 	b = binary.AppendUvarint(b, a.Limit)
@@ -30,53 +34,56 @@ func (a *Ack) Append(b []byte) []byte {
 	if a.Overdrawn {
 		b = append(b, 1)
 	}
-	PutHeader(b[at:], TypeAck, len(b)-at-HeaderBytes)
+	PutHeader(b[start:], TypeAck, len(b)-start-HeaderBytes)
 	return b
 }
 
-// Parse reads the body of an ACK into a, reusing its slices.
+// Parse decodes the body of an ACK into a, reusing its slices.
 func (a *Ack) Parse(body []byte) error {
-	d := decoder{b: body}
-	a.Taken, a.Limit = d.uvarint(), d.uvarint()
-	a.Handled = d.ranges(a.Handled[:0])
-	a.Acked = d.ranges(a.Acked[:0])
-	if a.Overdrawn = len(d.b) == 1 && d.b[0] == 1; a.Overdrawn {
-		d.b = nil
+	d := decoder{buf: body}
+	a.Taken, a.Limit = d.readUvarint(), d.readUvarint()
+	a.Handled = d.readRanges(a.Handled[:0])
+	a.Acked = d.readRanges(a.Acked[:0])
+	if a.Overdrawn = len(d.buf) == 1 && d.buf[0] == 1; a.Overdrawn {
+		d.buf = nil
 	}
-	return d.end()
+	return d.finish()
 }
 
-// appendRanges codes each range as the gap before it and its length.
-func appendRanges(b []byte, rs []Range) []byte {
-	b = binary.AppendUvarint(b, uint64(len(rs)))
-	var at uint64
-	for _, r := range rs {
-		b = binary.AppendUvarint(b, r.Lo-at)
+// appendRanges encodes the number of ranges, and then each range as its distance from the previous one and its
+// length.
+func appendRanges(b []byte, ranges []Range) []byte {
+	b = binary.AppendUvarint(b, uint64(len(ranges)))
+	var prevEnd uint64
+	for _, r := range ranges {
+		b = binary.AppendUvarint(b, r.Lo-prevEnd)
 		b = binary.AppendUvarint(b, r.Hi-r.Lo)
-		at = r.Hi
+		prevEnd = r.Hi
 	}
 	return b
 }
 
-func (d *decoder) ranges(rs []Range) []Range {
-	n := d.uvarint()
+// readRanges decodes the output of appendRanges, and appends the result to ranges. It rejects empty or overflowing
+// ranges.
+func (d *decoder) readRanges(ranges []Range) []Range {
+	n := d.readUvarint()
 	if n > RangesMax {
 		d.fail(ErrLarge)
-		return rs
+		return ranges
 	}
-	var at uint64
+	var prevEnd uint64
 	for range n {
-		lo := at + d.uvarint()
-		hi := lo + d.uvarint()
+		lo := prevEnd + d.readUvarint()
+		hi := lo + d.readUvarint()
 		if d.err != nil {
-			return rs
+			return ranges
 		}
-		if lo < at || hi <= lo {
+		if lo < prevEnd || hi <= lo {
 			d.fail(ErrBad)
-			return rs
+			return ranges
 		}
-		rs = append(rs, Range{lo, hi})
-		at = hi
+		ranges = append(ranges, Range{lo, hi})
+		prevEnd = hi
 	}
-	return rs
+	return ranges
 }

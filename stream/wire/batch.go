@@ -6,81 +6,88 @@ import (
 	"math/bits"
 )
 
-// Record is a record as it travels. The hash of its body does not: the reader computes it.
+// Record is a record in the form in which it is sent over a link, the stream between two nodes of a pipeline. The
+// hash of the body is not transmitted, because the receiver computes it.
 type Record struct {
-	Source, Gen, Claim uint64
-	Seq, Path          uint64
-	Attempt            uint64 // from 1
-	Suspect            bool   // it waits for a TAKEN-ACK before it is handled
-	Keyed              bool   // its edge has a key, which falls into Slot
+	Source, Gen, Claim uint64 // the tap's source, its generation, and the reader's fencing token
+	Seq, Path          uint64 // the source record's sequence number, and a hash of the derivation from it
+	Attempt            uint64 // delivery attempt, starting at 1
+	Suspect            bool   // suspected of causing a crash, so it is not handled before its TAKEN-ACK
+	Keyed              bool   // the edge has a routing key, which hashes to Slot
 	Slot               uint8
-	Lane               uint8  // which part of the slot, up to Lanes; 0: it may have any key of the slot
-	Trail              []byte // where it comes among what became of its root or fork; nil: its edge has no trails
+	Lane               uint8  // subdivision of the slot, up to Lanes; 0 if the record may have any of its keys
+	Trail              []byte // sequence path: its position for downstream merges and ordered roles, or nil
 	Key, Body          []byte
-	Header             map[string]string // nil or up to 32 entries of 4 KiB together
+	Header             map[string]string // nil, or up to 32 entries with 4 KiB in total
 
-	// At is the header HeaderAt of a record that was decoded. It is kept apart, since a map for each line would cost more than its hop.
+	// At holds the value of the HeaderAt header in a decoded record. It is stored outside Header, because allocating a
+	// map for each line would cost more than transmitting the line.
 	At string
 
 	Lineage Lineage
 }
 
-// HeaderAt is the header that says where in the input a record begins.
+// HeaderAt is the name of the header that gives the position in the input at which a record starts.
 const HeaderAt = "weir-at"
 
-// Lanes is how many lanes a slot has. A node that knows none sends 0, and takes no notice of those that it gets.
+// Lanes is the number of lanes per slot. Records in different lanes of a slot have different keys, and need not
+// wait for each other. A node without lane support sends 0, and ignores the lanes that it receives.
 const Lanes = 63
 
-// A batch's body is a byte of flags, the link seq of its first record (8 bytes), the number of
-// records (4 bytes), and the records. A record is a byte of flags, the fields that these announce,
-// and its body with a length. What is not announced is as in the record before it; the seq
-// is one more than that one's.
+// The body of a BATCH frame consists of a flags byte, the link sequence number of the first record (8 bytes), the
+// number of records (4 bytes), and the records.
+//
+// Each record consists of a flags byte, the fields that the flags select, and the length-prefixed body. IDs are
+// delta-encoded: an omitted source or path is that of the previous record, and an omitted Seq is the previous one
+// plus 1.
 const (
 	batchHeaderBytes = 13
 
-	batchSpent = 1 << 0 // the sender's credit ends with this batch
+	batchCreditSpent = 1 << 0 // this batch uses up the sender's credit
 
-	flagSource  = 1 << 0 // source, generation (8 bytes each) and claim
-	flagSeq     = 1 << 1 // a signed difference to what was expected
-	flagPath    = 1 << 2 // 8 bytes
-	flagAttempt = 1 << 3 // other than 1
-	flagKey     = 1 << 4
-	flagHeader  = 1 << 5 // headers, a lineage, or both
-	flagMore    = 1 << 6 // a second byte of flags, the next three
-	flagSlot    = 1 << 7 // 1 byte
+	flagSource   = 1 << 0 // source, generation (8 bytes each) and claim
+	flagSeq      = 1 << 1 // a signed difference from the expected Seq
+	flagPath     = 1 << 2 // 8 bytes
+	flagAttempt  = 1 << 3 // present unless the attempt is 1
+	flagKey      = 1 << 4
+	flagHeader   = 1 << 5 // headers, a lineage, or both
+	flagExtended = 1 << 6 // a second flags byte follows, defined by the next three constants
+	flagSlot     = 1 << 7 // 1 byte
 
-	moreSuspect = 1 << 0
-	moreTrail   = 1 << 1 // with its length
-	laneShift   = 2      // the other six bits are the lane
+	extSuspect      = 1 << 0
+	extSequencePath = 1 << 1 // a length-prefixed sequence path follows
+	laneShift       = 2      // the upper six bits hold the lane
 
-	// trailBytesMax is more than a valid graph needs: each of the 64 roles of a path adds at most 24 bytes, and each of 31 forks adds 13.
-	trailBytesMax = 2 << 10
+	// maxSequencePathBytes is more than any valid graph needs. Each of the up to 64 roles along a path adds at most 24
+	// bytes, and each of the up to 31 forks adds 13.
+	maxSequencePathBytes = 2 << 10
 )
 
-// BatchPrefix is how many bytes of a batch's buffer come before its first record.
+// BatchPrefix is the number of bytes to reserve in a batch's buffer before the first record. FinishBatch fills them
+// in.
 const BatchPrefix = HeaderBytes + batchHeaderBytes
 
-// FinishBatch fills in the prefix of a whole batch in b; spent says that the sender's credit
-// ends with it.
-func FinishBatch(b []byte, first uint64, count int, spent bool) {
+// FinishBatch fills in the prefix of b, which must hold a complete batch. creditSpent indicates that this batch
+// uses up the sender's credit.
+func FinishBatch(b []byte, firstSeq uint64, count int, creditSpent bool) {
 	PutHeader(b, TypeBatch, len(b)-HeaderBytes)
 	b[HeaderBytes] = 0
-	if spent {
-		b[HeaderBytes] = batchSpent
+	if creditSpent {
+		b[HeaderBytes] = batchCreditSpent
 	}
-	binary.BigEndian.PutUint64(b[HeaderBytes+1:], first)
+	binary.BigEndian.PutUint64(b[HeaderBytes+1:], firstSeq)
 	binary.BigEndian.PutUint32(b[HeaderBytes+9:], uint32(count))
 }
 
-// Coder remembers the record before, which the next is coded against. Its zero value starts
-// a batch; one writer or reader has one.
+// Coder is the state of the delta encoding: the ID fields of the previous record. The zero value is the state at
+// the start of a batch. Each writer or reader needs its own Coder.
 type Coder struct {
 	source, gen, claim, seq, path uint64
 }
 
-// RecordBytes is the least upper bound, cheaply found, of what Append adds for r.
+// RecordBytes returns a cheap upper bound for the number of bytes that Coder.Append adds for r.
 func RecordBytes(r *Record) int {
-	n := 1 + 16 + 10 + 10 + 8 + 10 + lineageBytesMax + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
+	n := 1 + 16 + 10 + 10 + 8 + 10 + maxLineageBytes + uvarintBytes(uint64(len(r.Body))) + len(r.Body)
 	if r.Keyed {
 		n += 2
 	}
@@ -93,7 +100,7 @@ func RecordBytes(r *Record) int {
 	if r.At != "" {
 		n += 2*binary.MaxVarintLen32 + len(HeaderAt) + len(r.At)
 	}
-	if r.Header == nil { // a loop over no map takes its time too
+	if r.Header == nil { // even ranging over a nil map has a measurable cost
 		return n
 	}
 	for k, v := range r.Header {
@@ -104,29 +111,29 @@ func RecordBytes(r *Record) int {
 
 func uvarintBytes(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
-// Check refuses a key or headers above their limits.
+// Check returns an error if the record's key or headers exceed their limits.
 func (r *Record) Check() error {
-	if len(r.Key) > keyBytesMax {
-		return fmt.Errorf("a key of %d bytes: at most %d", len(r.Key), keyBytesMax)
+	if len(r.Key) > maxKeyBytes {
+		return fmt.Errorf("a key of %d bytes: at most %d", len(r.Key), maxKeyBytes)
 	}
 	n := 0
 	for k, v := range r.Header {
 		n += len(k) + len(v)
 	}
-	if len(r.Header) > headersMax || n > headerBytesMax {
-		return fmt.Errorf("%d headers of %d bytes: at most %d of %d together", len(r.Header), n, headersMax, headerBytesMax)
+	if len(r.Header) > maxRecordHeaders || n > maxRecordHeaderBytes {
+		return fmt.Errorf("%d headers of %d bytes: at most %d of %d together", len(r.Header), n, maxRecordHeaders, maxRecordHeaderBytes)
 	}
 	return nil
 }
 
-// Append appends r to a batch.
+// Append encodes r, and appends it to the batch in b.
 func (c *Coder) Append(b []byte, r *Record) []byte {
-	at := len(b)
+	flagsOffset := len(b)
 	b = append(b, 0)
 	var flags byte
 	if r.Suspect || r.Trail != nil || r.Lane != 0 {
-		flags |= flagMore
-		b = appendMore(b, r)
+		flags |= flagExtended
+		b = appendExtendedFlags(b, r)
 	}
 	if r.Source != c.source || r.Gen != c.gen || r.Claim != c.claim {
 		flags |= flagSource
@@ -152,49 +159,49 @@ func (c *Coder) Append(b []byte, r *Record) []byte {
 	}
 	if r.Key != nil {
 		flags |= flagKey
-		b = appendBytes(b, r.Key)
+		b = appendLengthPrefixed(b, r.Key)
 	}
 	if r.Lineage.Origin != 0 || len(r.Header) > 0 || r.At != "" {
 		flags |= flagHeader
-		b = appendHeader(b, r)
+		b = appendRecordHeaders(b, r)
 	}
 	*c = Coder{r.Source, r.Gen, r.Claim, r.Seq, r.Path}
-	b[at] = flags
-	return appendBytes(b, r.Body)
+	b[flagsOffset] = flags
+	return appendLengthPrefixed(b, r.Body)
 }
 
-// appendMore appends the second byte of flags, and what they announce.
-func appendMore(b []byte, r *Record) []byte {
-	more := r.Lane << laneShift
+// appendExtendedFlags appends the second flags byte, followed by the sequence path if the record has one.
+func appendExtendedFlags(b []byte, r *Record) []byte {
+	ext := r.Lane << laneShift
 	if r.Suspect {
-		more |= moreSuspect
+		ext |= extSuspect
 	}
 	if r.Trail == nil {
-		return append(b, more)
+		return append(b, ext)
 	}
-	return appendBytes(append(b, more|moreTrail), r.Trail)
+	return appendLengthPrefixed(append(b, ext|extSequencePath), r.Trail)
 }
 
-// Batch reads the records of a batch's body.
+// Batch is an iterator over the records in the body of a BATCH frame.
 type Batch struct {
-	First    uint64 // link seq of the first record
-	Count    int
-	Spent    bool // the sender's credit ends with it
-	left     int
-	trailMax int // bytes
-	d        decoder
-	c        Coder
+	First        uint64 // link sequence number of the first record
+	Count        int
+	Spent        bool // this batch uses up the sender's credit
+	remaining    int  // records not yet read
+	maxPathBytes int  // limit for a record's sequence path
+	dec          decoder
+	prev         Coder
 
-	firstRelease bool // it has written the records
+	legacyFormat bool // the records were encoded by release 0.1.0
 }
 
-// ParseBatch reads the header of a batch's body. Every record has two bytes at least, so a
-// count that the body cannot hold is refused here.
+// ParseBatch decodes the header of a BATCH frame's body. Every record takes at least two bytes, so ParseBatch
+// rejects a count that cannot fit into the body.
 func ParseBatch(body []byte) (Batch, error) {
 	if len(body) < batchHeaderBytes {
 		return Batch{}, ErrShort
 	}
-	if body[0]&^batchSpent != 0 {
+	if body[0]&^batchCreditSpent != 0 {
 		return Batch{}, fmt.Errorf("batch with flags %#x: %w", body[0], ErrBad)
 	}
 	n := binary.BigEndian.Uint32(body[9:])
@@ -202,105 +209,109 @@ func ParseBatch(body []byte) (Batch, error) {
 		return Batch{}, fmt.Errorf("batch of %d records in %d bytes: %w", n, len(body), ErrBad)
 	}
 	b := Records(body[batchHeaderBytes:], int(n))
-	b.trailMax = trailBytesMax
+	b.maxPathBytes = maxSequencePathBytes
 	b.First, b.Spent = binary.BigEndian.Uint64(body[1:]), body[0] != 0
 	return b, nil
 }
 
-// Records reads n records that follow a prefix, without it. It is for what this node has written, so trails may have any length.
+// Records returns an iterator over n encoded records in b, which has no batch prefix. It is meant for data that
+// this node encoded itself, so it does not limit the length of sequence paths.
 func Records(b []byte, n int) Batch {
-	return Batch{Count: n, left: n, trailMax: len(b), d: decoder{b: b}}
+	return Batch{Count: n, remaining: n, maxPathBytes: len(b), dec: decoder{buf: b}}
 }
 
-// Left is the number of records not yet read.
-func (b *Batch) Left() int { return b.left }
+// Left returns the number of records that have not been read yet.
+func (b *Batch) Left() int { return b.remaining }
 
-// Next reads a record into r; its slices are parts of the batch's body. After the last record
-// it checks that nothing follows.
+// Next decodes the next record into r, whose slices then alias the batch's body. After the last record, Next checks
+// that no bytes remain.
 func (b *Batch) Next(r *Record) error {
-	d := &b.d
-	flags := d.byte()
-	var more byte
-	var trail []byte
+	d := &b.dec
+	flags := d.readByte()
+	var ext byte
+	var seqPath []byte
 	switch {
-	case flags&flagMore == 0:
-	case b.firstRelease:
-		more = moreSuspect
+	case flags&flagExtended == 0:
+	case b.legacyFormat:
+		ext = extSuspect
 	default:
-		if more = d.byte(); more&moreTrail != 0 {
-			if trail = d.bytes(b.trailMax); len(trail) == 0 {
-				trail = nil // a trail has its first byte
+		if ext = d.readByte(); ext&extSequencePath != 0 {
+			if seqPath = d.readBytes(b.maxPathBytes); len(seqPath) == 0 {
+				seqPath = nil // a valid sequence path has at least one byte
 			}
 		}
 	}
 	if flags&flagSource != 0 {
-		b.c.source, b.c.gen, b.c.claim = d.uint64(), d.uint64(), d.uvarint()
+		b.prev.source, b.prev.gen, b.prev.claim = d.readUint64(), d.readUint64(), d.readUvarint()
 	}
-	b.c.seq++
+	b.prev.seq++
 	if flags&flagSeq != 0 {
-		b.c.seq += uint64(d.varint())
+		b.prev.seq += uint64(d.readVarint())
 	}
 	if flags&flagPath != 0 {
-		b.c.path = d.uint64()
+		b.prev.path = d.readUint64()
 	}
-	*r = Record{} // a literal with fields would be built elsewhere, and copied
-	r.Source, r.Gen, r.Claim, r.Seq, r.Path = b.c.source, b.c.gen, b.c.claim, b.c.seq, b.c.path
-	r.Attempt, r.Suspect, r.Trail = 1, more&moreSuspect != 0, trail
+	*r = Record{} // a literal with fields would be built in a temporary and copied
+	r.Source, r.Gen, r.Claim, r.Seq, r.Path = b.prev.source, b.prev.gen, b.prev.claim, b.prev.seq, b.prev.path
+	r.Attempt, r.Suspect, r.Trail = 1, ext&extSuspect != 0, seqPath
 	if flags&flagAttempt != 0 {
-		r.Attempt = d.uvarint()
+		r.Attempt = d.readUvarint()
 	}
 	if flags&flagSlot != 0 {
-		r.Keyed, r.Slot, r.Lane = true, d.byte(), more>>laneShift
+		r.Keyed, r.Slot, r.Lane = true, d.readByte(), ext>>laneShift
 	}
 	if flags&flagKey != 0 {
-		r.Key = d.bytes(keyBytesMax)
+		r.Key = d.readBytes(maxKeyBytes)
 	}
 	if flags&flagHeader != 0 {
-		if n := d.lineage(&r.Lineage); n > 0 {
-			r.Header, r.At = d.header(n)
+		if n := d.readLineage(&r.Lineage); n > 0 {
+			r.Header, r.At = d.readRecordHeaders(n)
 		}
 	}
-	r.Body = d.bytes(len(d.b))
-	b.left--
-	if b.left == 0 {
-		return d.end()
+	r.Body = d.readBytes(len(d.buf))
+	b.remaining--
+	if b.remaining == 0 {
+		return d.finish()
 	}
 	return d.err
 }
 
-func appendHeader(b []byte, r *Record) []byte {
+// appendRecordHeaders appends the number of headers, the lineage, and the headers. Record.At is encoded as an
+// ordinary header.
+func appendRecordHeaders(b []byte, r *Record) []byte {
 	if r.At == "" {
-		b = r.Lineage.append(b, len(r.Header))
+		b = r.Lineage.appendWithHeaderCount(b, len(r.Header))
 	} else {
-		b = appendBytes(appendBytes(r.Lineage.append(b, len(r.Header)+1), HeaderAt), r.At)
+		b = appendLengthPrefixed(appendLengthPrefixed(r.Lineage.appendWithHeaderCount(b, len(r.Header)+1), HeaderAt), r.At)
 	}
-	if r.Header == nil { // a loop over no map takes its time too
+	if r.Header == nil { // even ranging over a nil map has a measurable cost
 		return b
 	}
 	for k, v := range r.Header {
-		b = appendBytes(appendBytes(b, k), v)
+		b = appendLengthPrefixed(appendLengthPrefixed(b, k), v)
 	}
 	return b
 }
 
-// header reads n headers. It returns HeaderAt apart from the others, which are nil if there are none.
-func (d *decoder) header(n uint64) (h map[string]string, at string) {
-	if n > headersMax {
+// readRecordHeaders decodes n headers. It returns the value of HeaderAt separately, and a nil map if there are no
+// other headers.
+func (d *decoder) readRecordHeaders(n uint64) (headers map[string]string, inputPos string) {
+	if n > maxRecordHeaders {
 		d.fail(ErrLarge)
 		return nil, ""
 	}
-	left := headerBytesMax
+	budget := maxRecordHeaderBytes
 	for range n {
-		k := d.bytes(left)
-		v := d.string(left - len(k))
-		if left -= len(k) + len(v); string(k) == HeaderAt {
-			at = v
+		k := d.readBytes(budget)
+		v := d.readString(budget - len(k))
+		if budget -= len(k) + len(v); string(k) == HeaderAt {
+			inputPos = v
 			continue
 		}
-		if h == nil {
-			h = make(map[string]string, n)
+		if headers == nil {
+			headers = make(map[string]string, n)
 		}
-		h[string(k)] = v
+		headers[string(k)] = v
 	}
-	return h, at
+	return headers, inputPos
 }

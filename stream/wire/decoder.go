@@ -2,90 +2,104 @@ package wire
 
 import "encoding/binary"
 
-// decoder reads from b and remembers the first error; after it, every read gives zero.
+// decoder reads the fields of a frame body from a byte slice. Errors are sticky: after the first one, every read
+// returns a zero value. A caller can therefore decode all fields, and check for an error once at the end.
 type decoder struct {
-	b   []byte
+	buf []byte // the unread input
 	err error
 }
 
+// fail records err unless there is an earlier error, and discards the remaining input.
 func (d *decoder) fail(err error) {
 	if d.err == nil {
 		d.err = err
 	}
-	d.b = nil
+	d.buf = nil
 }
 
-// end is the first error, or ErrBad when bytes are left over.
-func (d *decoder) end() error {
-	if d.err == nil && len(d.b) > 0 {
+// finish returns the first error, or ErrBad if unread bytes remain.
+func (d *decoder) finish() error {
+	if d.err == nil && len(d.buf) > 0 {
 		d.err = ErrBad
 	}
 	return d.err
 }
 
-func (d *decoder) byte() byte {
-	if len(d.b) < 1 {
+func (d *decoder) readByte() byte {
+	if len(d.buf) < 1 {
 		d.fail(ErrShort)
 		return 0
 	}
-	v := d.b[0]
-	d.b = d.b[1:]
+	v := d.buf[0]
+	d.buf = d.buf[1:]
 	return v
 }
 
-func (d *decoder) uint64() uint64 {
-	if len(d.b) < 8 {
+func (d *decoder) readUint64() uint64 {
+	if len(d.buf) < 8 {
 		d.fail(ErrShort)
 		return 0
 	}
-	v := binary.BigEndian.Uint64(d.b)
-	d.b = d.b[8:]
+	v := binary.BigEndian.Uint64(d.buf)
+	d.buf = d.buf[8:]
 	return v
 }
 
-func (d *decoder) uvarint() uint64 {
-	if len(d.b) > 0 && d.b[0] < 0x80 { // the usual case, without a call
-		v := d.b[0]
-		d.b = d.b[1:]
+func (d *decoder) readUvarint() uint64 {
+	if len(d.buf) > 0 && d.buf[0] < 0x80 { // fast path for the common single-byte value
+		v := d.buf[0]
+		d.buf = d.buf[1:]
 		return uint64(v)
 	}
-	v, n := binary.Uvarint(d.b)
+	v, n := binary.Uvarint(d.buf)
 	if n <= 0 {
 		d.fail(ErrShort)
 		return 0
 	}
-	d.b = d.b[n:]
+	d.buf = d.buf[n:]
 	return v
 }
 
-func (d *decoder) varint() int64 {
-	v, n := binary.Varint(d.b)
+func (d *decoder) readVarint() int64 {
+	v, n := binary.Varint(d.buf)
 	if n <= 0 {
 		d.fail(ErrShort)
 		return 0
 	}
-	d.b = d.b[n:]
+	d.buf = d.buf[n:]
 	return v
 }
 
-// bytes reads a length, refuses one above max, and gives that part of the input.
-func (d *decoder) bytes(max int) []byte {
-	n := d.uvarint()
-	if n > uint64(max) {
+// readBytes reads a length-prefixed byte string, and rejects a length above maxLen. The result aliases the input.
+func (d *decoder) readBytes(maxLen int) []byte {
+	n := d.readUvarint()
+	if n > uint64(maxLen) {
 		d.fail(ErrLarge)
 		return nil
 	}
-	if n > uint64(len(d.b)) {
+	if n > uint64(len(d.buf)) {
 		d.fail(ErrShort)
 		return nil
 	}
-	v := d.b[:n:n]
-	d.b = d.b[n:]
+	v := d.buf[:n:n]
+	d.buf = d.buf[n:]
 	return v
 }
 
-func (d *decoder) string(max int) string { return string(d.bytes(max)) }
+func (d *decoder) readString(maxLen int) string { return string(d.readBytes(maxLen)) }
 
-func appendBytes[T string | []byte](b []byte, v T) []byte {
+// appendLengthPrefixed appends the length of v as a uvarint, followed by v. It is the counterpart of readBytes and
+// readString.
+func appendLengthPrefixed[T string | []byte](b []byte, v T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(v))), v...)
+}
+
+func (d *decoder) readUint32() uint32 {
+	if len(d.buf) < 4 {
+		d.fail(ErrShort)
+		return 0
+	}
+	v := binary.BigEndian.Uint32(d.buf)
+	d.buf = d.buf[4:]
+	return v
 }

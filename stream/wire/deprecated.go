@@ -1,31 +1,32 @@
 package wire
 
-// Mark is a low-water mark.
+// Mark is an alias for LowWater, the frame that carries a source's low-water mark.
 //
 // Deprecated: Use [LowWater].
 type Mark = LowWater
 
-// TypeMark is the type of a Mark's frame.
+// TypeMark is the frame type of a Mark.
 //
 // Deprecated: Use [TypeLowWater].
 const TypeMark = TypeLowWater
 
-// ParseMark reads the body of a Mark's frame.
+// ParseMark decodes the body of a Mark frame.
 //
 // Deprecated: Use [ParseLowWater].
 func ParseMark(body []byte) (Mark, error) { return ParseLowWater(body) }
 
-// Clear says which records the sender knows to be taken.
+// Clear is an alias for TakenAck, the frame with which a sender confirms which records it knows the receiver has
+// dequeued.
 //
 // Deprecated: Use [TakenAck].
 type Clear = TakenAck
 
-// TypeClear is the type of a Clear's frame.
+// TypeClear is the frame type of a Clear.
 //
 // Deprecated: Use [TypeTakenAck].
 const TypeClear = TypeTakenAck
 
-// ParseClear reads the body of a Clear's frame.
+// ParseClear decodes the body of a Clear frame.
 //
 // Deprecated: Use [ParseTakenAck].
 func ParseClear(body []byte) (Clear, error) { return ParseTakenAck(body) }

@@ -1,14 +1,17 @@
-// Package wire, which programs that use weir do not need, turns the frames of a link into bytes and back. It is pure: no I/O, no goroutine,
-// no clock.
+// Package wire encodes and decodes the frames of a link, the stream that carries the records of one pipeline edge
+// between two nodes. The package does no I/O, starts no goroutines and reads no clock. Programs that use weir do
+// not need this package.
 //
-// A link is one bidirectional stream, opened by the sender of records:
+// A link is one bidirectional stream, which the sender of the records opens:
 //
 //	sender   → HELLO, then any of BATCH, PART, LOW-WATER, TAKEN-ACK, CANCEL, FLUSH, SHARE, STANDING
 //	receiver → HELLO-OK or HELLO-ERR, then any of ACK, NACK, WINDOW, TRIAL, SHARE, VITALS
 //
-// Every frame is a type byte, a length of four bytes (big endian) and as many bytes. Types
-// from 0x80 on may be skipped by a reader that does not know them; others may not.
-// Integers inside are varints (encoding/binary) unless a width is given.
+// Every frame consists of a type byte, a 4-byte big-endian length, and a body of that length. A reader may skip an
+// unknown type of 0x80 or above, but no other unknown type. Integers within a body are varints (encoding/binary),
+// unless a width is given.
+//
+// The records of a link are numbered consecutively. Control frames refer to records by these link sequence numbers.
 package wire
 
 import (
@@ -17,11 +20,12 @@ import (
 	"fmt"
 )
 
-// The versions of the protocol. A HELLO offers a range of them, and its answer names the highest that both nodes speak.
+// The protocol versions. A HELLO offers a range of versions, and the response selects the highest that both nodes
+// support.
 const (
-	// Version is the one that all nodes speak.
+	// Version is the base version, which all nodes support.
 	Version = 1
-	// VersionFar adds PART and WINDOW.
+	// VersionFar adds the PART and WINDOW frames, which provide compression and flow control for long-distance links.
 	VersionFar = 2
 	// VersionLineage adds the [Lineage] of a record.
 	VersionLineage = 3
@@ -29,10 +33,10 @@ const (
 	VersionRepeats = 4
 )
 
-// Type is a frame's first byte.
+// Type is the first byte of a frame.
 type Type byte
 
-// The frames of a link.
+// The frame types.
 const (
 	TypeHello    Type = 1
 	TypeHelloOK  Type = 2
@@ -45,62 +49,64 @@ const (
 	TypePart     Type = 9
 	TypeWindow   Type = 10
 
-	typeSkippable Type = 0x80
-	TypeCancel    Type = 0x81
-	TypeFlush     Type = 0x82
-	TypeTrial     Type = 0x83
-	TypeVitals    Type = 0x84
-	TypeStanding  Type = 0x85
-	TypeHighWater Type = 0x86
+	firstSkippableType Type = 0x80
+	TypeCancel         Type = 0x81
+	TypeFlush          Type = 0x82
+	TypeTrial          Type = 0x83 // start or end of a suspect record's isolation run
+	TypeVitals         Type = 0x84 // the receiver's health stats
+	TypeStanding       Type = 0x85 // the health status that the sender assigns to the receiver
+	TypeHighWater      Type = 0x86
 )
 
-// Skippable reports whether a reader that does not know the type may go on.
-func (t Type) Skippable() bool { return t >= typeSkippable }
+// Skippable reports whether a reader that does not recognize the type may ignore the frame.
+func (t Type) Skippable() bool { return t >= firstSkippableType }
 
-// Limits of frames, in bytes.
+// Size limits of frames and their fields.
 const (
+	// HeaderBytes is the size of a frame header: the type and the length.
 	HeaderBytes = 5
-	// ControlBytesMax bounds every frame but BATCH and PART. It is checked before allocation.
+	// ControlBytesMax is the maximum body size of every frame except BATCH and PART. It is checked before any
+	// allocation.
 	ControlBytesMax = 64 << 10
-	// RecordOverheadMax is the most a record takes on the wire besides its body and its [Lineage]: flags, ID,
-	// attempt, slot, lengths, a trail, a key and headers.
-	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + trailBytesMax + keyBytesMax + headerBytesMax +
-		2*headersMax*binary.MaxVarintLen16 + 4*binary.MaxVarintLen32
-	// BatchBytes is how large a batch of several records may be: writes of 128 KiB measured best. A single record may be
-	// larger.
+	// RecordOverheadMax is the maximum encoded size of a record, excluding its body and its [Lineage]. It covers the
+	// flags, ID, attempt, slot, lengths, sequence path, key and headers.
+	RecordOverheadMax = 3 + 5*binary.MaxVarintLen64 + 8 + maxSequencePathBytes + maxKeyBytes + maxRecordHeaderBytes +
+		2*maxRecordHeaders*binary.MaxVarintLen16 + 4*binary.MaxVarintLen32
+	// BatchBytes is the maximum size of a batch with several records. Writes of 128 KiB performed best in measurements.
+	// A batch with a single record may be larger.
 	BatchBytes = 128 << 10
 
-	keyBytesMax      = 4 << 10
-	headersMax       = 32
-	headerBytesMax   = 4 << 10
-	nameBytesMax     = 256
-	reasonBytesMax   = 8 << 10
-	positionMax      = 4 << 10
-	lowWaterBytesMax = 2*8 + 3*binary.MaxVarintLen64 + positionMax
+	maxKeyBytes          = 4 << 10
+	maxRecordHeaders     = 32
+	maxRecordHeaderBytes = 4 << 10
+	maxNameBytes         = 256
+	maxReasonBytes       = 8 << 10
+	maxPositionBytes     = 4 << 10
+	maxLowWaterBytes     = 2*8 + 3*binary.MaxVarintLen64 + maxPositionBytes
 )
 
-// Errors of decoding: the stream is broken or hostile, and the link ends.
+// Decoding errors. They mean that the stream is corrupt or the peer is hostile, and the link must be closed.
 var (
 	ErrShort = errors.New("a frame ends early")
 	ErrLarge = errors.New("a frame is larger than its limit")
 	ErrBad   = errors.New("a frame makes no sense")
 )
 
-// PutHeader writes a frame's header into b, which has HeaderBytes.
+// PutHeader writes a frame header into b, which must have at least HeaderBytes bytes.
 func PutHeader(b []byte, t Type, bodyBytes int) {
 	b[0] = byte(t)
 	binary.BigEndian.PutUint32(b[1:], uint32(bodyBytes))
 }
 
-// Header reads a frame's header and refuses a body above its limit; recordMax is the most
-// bytes a record's body may have.
-func Header(b []byte, recordMax int) (t Type, bodyBytes int, err error) {
+// Header decodes a frame header, and rejects a body that exceeds the limit for its type. maxRecordBytes is the
+// maximum size of a record's body.
+func Header(b []byte, maxRecordBytes int) (t Type, bodyBytes int, err error) {
 	t = Type(b[0])
 	n := binary.BigEndian.Uint32(b[1:])
 	limit := ControlBytesMax
 	switch t {
 	case TypeBatch:
-		limit = batchBytesMax(recordMax)
+		limit = maxBatchBodyBytes(maxRecordBytes)
 	case TypePart:
 		limit = PartFrameMax - HeaderBytes
 	}
@@ -110,39 +116,40 @@ func Header(b []byte, recordMax int) (t Type, bodyBytes int, err error) {
 	return t, int(n), nil
 }
 
-// batchBytesMax is the limit of a BATCH's body.
-func batchBytesMax(recordMax int) int {
-	return max(BatchBytes, batchHeaderBytes+recordMax+RecordOverheadMax+lineageBytesMax)
+// maxBatchBodyBytes returns the size limit for the body of a BATCH frame.
+func maxBatchBodyBytes(maxRecordBytes int) int {
+	return max(BatchBytes, batchHeaderBytes+maxRecordBytes+RecordOverheadMax+maxLineageBytes)
 }
 
-// frame puts the header before a body that fill appends.
-func frame(b []byte, t Type, fill func([]byte) []byte) []byte {
-	at := len(b)
-	b = fill(append(b, make([]byte, HeaderBytes)...))
-	PutHeader(b[at:], t, len(b)-at-HeaderBytes)
+// appendFrame appends a frame of type t to b. It reserves the header, calls appendBody, and then fills in the
+// length.
+func appendFrame(b []byte, t Type, appendBody func([]byte) []byte) []byte {
+	start := len(b)
+	b = appendBody(append(b, make([]byte, HeaderBytes)...))
+	PutHeader(b[start:], t, len(b)-start-HeaderBytes)
 	return b
 }
 
-// Hello opens a link.
+// Hello is the first frame of a link. It identifies the pipeline edge whose records the link carries.
 type Hello struct {
-	Min, Max   uint64 // protocol versions
+	Min, Max   uint64 // range of supported protocol versions
 	Pipeline   string
-	From       string // role
+	From       string // source role of the edge
 	Port       string
-	To         string // role
-	Boot       uint64 // the sender's boot id and a counter make the link's generation
-	Generation uint64
-	Epoch      uint64 // of the State from which the sender planned the link
-	RecordMax  uint64 // bytes of a body
+	To         string // target role of the edge
+	Boot       uint64 // the sender's incarnation number
+	Generation uint64 // a counter; together with Boot, it orders successive links
+	Epoch      uint64 // epoch of the cluster state from which the sender computed the link
+	RecordMax  uint64 // maximum size of a record's body, in bytes
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (h Hello) Append(b []byte) []byte {
-	return frame(b, TypeHello, func(b []byte) []byte {
+	return appendFrame(b, TypeHello, func(b []byte) []byte {
 		b = binary.AppendUvarint(b, h.Min)
 		b = binary.AppendUvarint(b, h.Max)
 		for _, s := range []string{h.Pipeline, h.From, h.Port, h.To} {
-			b = appendBytes(b, s)
+			b = appendLengthPrefixed(b, s)
 		}
 		for _, n := range []uint64{h.Boot, h.Generation, h.Epoch, h.RecordMax} {
 			b = binary.AppendUvarint(b, n)
@@ -151,224 +158,227 @@ func (h Hello) Append(b []byte) []byte {
 	})
 }
 
-// ParseHello reads the body of a HELLO.
+// ParseHello decodes the body of a HELLO.
 func ParseHello(body []byte) (Hello, error) {
-	d := decoder{b: body}
+	d := decoder{buf: body}
 	h := Hello{
-		Min: d.uvarint(), Max: d.uvarint(),
-		Pipeline: d.string(nameBytesMax), From: d.string(nameBytesMax),
-		Port: d.string(nameBytesMax), To: d.string(nameBytesMax),
-		Boot: d.uvarint(), Generation: d.uvarint(), Epoch: d.uvarint(), RecordMax: d.uvarint(),
+		Min: d.readUvarint(), Max: d.readUvarint(),
+		Pipeline: d.readString(maxNameBytes), From: d.readString(maxNameBytes),
+		Port: d.readString(maxNameBytes), To: d.readString(maxNameBytes),
+		Boot: d.readUvarint(), Generation: d.readUvarint(), Epoch: d.readUvarint(), RecordMax: d.readUvarint(),
 	}
-	return h, d.end()
+	return h, d.finish()
 }
 
-// HelloOK accepts a link.
+// HelloOK is the response that accepts a link.
 type HelloOK struct {
 	Version     uint64
-	Limit       uint64     // credit: records with a link seq below it may be sent
-	Capacity    uint64     // the most records that its handlers have at once
-	Attempts    uint64     // how often a record may fail; one with a higher attempt is condemned
-	Incarnation uint64     // tells this start of the role from every other
-	LowWater    []LowWater // that it has; as many as fit
+	Limit       uint64     // credit: records with a link sequence number below Limit may be sent
+	Capacity    uint64     // the most records that the receiver's handlers process concurrently
+	Attempts    uint64     // attempts allowed per record; a record beyond that is treated as poison
+	Incarnation uint64     // distinguishes this start of the receiving role from all others
+	LowWater    []LowWater // the receiver's low-water marks, as many as fit into the frame
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b. It omits the low-water marks that do not fit.
 func (h HelloOK) Append(b []byte) []byte {
-	return frame(b, TypeHelloOK, func(b []byte) []byte {
+	return appendFrame(b, TypeHelloOK, func(b []byte) []byte {
 		for _, n := range []uint64{h.Version, h.Limit, h.Capacity, h.Attempts, h.Incarnation} {
 			b = binary.AppendUvarint(b, n)
 		}
 		var marks []byte
-		fit := uint64(0)
+		count := uint64(0)
 		for _, m := range h.LowWater {
-			if len(marks)+2*lowWaterBytesMax > ControlBytesMax { // one for what comes before them
+			if len(marks)+2*maxLowWaterBytes > ControlBytesMax { // reserve space for this mark, and as much again for the fixed fields
 				break
 			}
-			marks = m.append(marks)
-			fit++
+			marks = m.appendBody(marks)
+			count++
 		}
-		return append(binary.AppendUvarint(b, fit), marks...)
+		return append(binary.AppendUvarint(b, count), marks...)
 	})
 }
 
-// ParseHelloOK reads the body of a HELLO-OK; the marks' positions are parts of it.
+// ParseHelloOK decodes the body of a HELLO-OK. The positions of the low-water marks alias body.
 func ParseHelloOK(body []byte) (HelloOK, error) {
-	d := decoder{b: body}
-	h := HelloOK{Version: d.uvarint(), Limit: d.uvarint(), Capacity: d.uvarint(), Attempts: d.uvarint(), Incarnation: d.uvarint()}
-	for n := d.uvarint(); n > 0 && d.err == nil; n-- {
-		h.LowWater = append(h.LowWater, d.lowWater())
+	d := decoder{buf: body}
+	h := HelloOK{Version: d.readUvarint(), Limit: d.readUvarint(), Capacity: d.readUvarint(), Attempts: d.readUvarint(), Incarnation: d.readUvarint()}
+	for n := d.readUvarint(); n > 0 && d.err == nil; n-- {
+		h.LowWater = append(h.LowWater, d.readLowWater())
 	}
-	return h, d.end()
+	return h, d.finish()
 }
 
-// Code says why a link or a record was refused.
+// Code is the reason why a link or a record was rejected.
 type Code uint64
 
-// Codes of HELLO-ERR and of NACK.
+// The codes of HELLO-ERR (below 16) and of NACK.
 const (
-	CodeRefused Code = 1 // not in my State, or an older generation: do not ask again
-	CodeStale   Code = 2 // my State is behind: ask again later
-	CodeVersion Code = 3 // no protocol version in common
+	CodeRefused Code = 1 // the link is not in the receiver's cluster state, or is of an older generation: do not retry
+	CodeStale   Code = 2 // the receiver's cluster state is out of date: retry later
+	CodeVersion Code = 3 // there is no common protocol version
 
-	CodeAttempt Code = 16 // blamed on the record: give it to another node
-	CodeStop    Code = 17 // the run cannot go on: stop it, for the reason given
-	CodeRetry   Code = 18 // not blamed on the record: give it out again after the pause
-	CodeFenced  Code = 19 // a newer claim reads the source: forget the record, and stop reading
+	CodeAttempt Code = 16 // the failure counts as an attempt of the record: send it to another node
+	CodeStop    Code = 17 // the run cannot continue: stop it, and report the reason
+	CodeRetry   Code = 18 // the failure does not count as an attempt: resend the record after the delay
+	CodeFenced  Code = 19 // a newer claim (fencing token) owns the source: discard the record and stop reading
 )
 
-// HelloErr refuses a link.
+// HelloErr is the response that rejects a link.
 type HelloErr struct {
 	Code Code
 	Text string
 }
 
-// Append appends the frame; a longer text is cut.
+// Append appends the encoded frame to b. It truncates an overlong Text.
 func (h HelloErr) Append(b []byte) []byte {
-	return frame(b, TypeHelloErr, func(b []byte) []byte {
-		return appendBytes(binary.AppendUvarint(b, uint64(h.Code)), cut(h.Text))
+	return appendFrame(b, TypeHelloErr, func(b []byte) []byte {
+		return appendLengthPrefixed(binary.AppendUvarint(b, uint64(h.Code)), truncateReason(h.Text))
 	})
 }
 
-// ParseHelloErr reads the body of a HELLO-ERR.
+// ParseHelloErr decodes the body of a HELLO-ERR.
 func ParseHelloErr(body []byte) (HelloErr, error) {
-	d := decoder{b: body}
-	h := HelloErr{Code: Code(d.uvarint()), Text: d.string(reasonBytesMax)}
-	return h, d.end()
+	d := decoder{buf: body}
+	h := HelloErr{Code: Code(d.readUvarint()), Text: d.readString(maxReasonBytes)}
+	return h, d.finish()
 }
 
-// LowWater says that every record of a source's generation below Next is acked end to end. It needs no credit. Every hop
-// forwards it.
+// LowWater carries the low-water mark of a source: every record of the generation Gen with a sequence number below
+// Next has been acked end to end. The frame needs no credit, and every role forwards it downstream.
 type LowWater struct {
 	Source, Gen, Claim, Next uint64
-	Position                 []byte // the tap's own, at most 4 KiB
+	Position                 []byte // opaque read position of the tap, at most 4 KiB
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (m LowWater) Append(b []byte) []byte {
-	return frame(b, TypeLowWater, m.append)
+	return appendFrame(b, TypeLowWater, m.appendBody)
 }
 
-func (m LowWater) append(b []byte) []byte {
+func (m LowWater) appendBody(b []byte) []byte {
 	b = binary.BigEndian.AppendUint64(b, m.Source)
 	b = binary.BigEndian.AppendUint64(b, m.Gen)
 	b = binary.AppendUvarint(b, m.Claim)
 	b = binary.AppendUvarint(b, m.Next)
-	return appendBytes(b, m.Position)
+	return appendLengthPrefixed(b, m.Position)
 }
 
 // AppendHighWater appends m as a HIGH-WATER frame, which says that the source has sent no root from Next on under this claim. The frame
 // goes in both directions, and ParseLowWater reads its body.
 func (m LowWater) AppendHighWater(b []byte) []byte {
-	return frame(b, TypeHighWater, m.append)
+	return appendFrame(b, TypeHighWater, m.appendBody)
 }
 
-// ParseLowWater reads the body of a LOW-WATER; Position is a part of it.
+// ParseLowWater decodes the body of a LOW-WATER. Position aliases body.
 func ParseLowWater(body []byte) (LowWater, error) {
-	d := decoder{b: body}
-	m := d.lowWater()
-	return m, d.end()
+	d := decoder{buf: body}
+	m := d.readLowWater()
+	return m, d.finish()
 }
 
-func (d *decoder) lowWater() LowWater {
-	return LowWater{Source: d.uint64(), Gen: d.uint64(), Claim: d.uvarint(), Next: d.uvarint(), Position: d.bytes(positionMax)}
+func (d *decoder) readLowWater() LowWater {
+	return LowWater{Source: d.readUint64(), Gen: d.readUint64(), Claim: d.readUvarint(), Next: d.readUvarint(), Position: d.readBytes(maxPositionBytes)}
 }
 
-// TakenAck says that the sender knows of all records with a link seq below Below that they were taken: the
-// suspects among them may be handled.
+// TakenAck confirms that the sender knows that the receiver has dequeued all records with a link sequence number
+// below Below. The receiver waits for it before it handles a suspect record, so that the sender can attribute a
+// crash to that record.
 type TakenAck struct {
 	Below uint64
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (c TakenAck) Append(b []byte) []byte {
-	return frame(b, TypeTakenAck, func(b []byte) []byte { return binary.AppendUvarint(b, c.Below) })
+	return appendFrame(b, TypeTakenAck, func(b []byte) []byte { return binary.AppendUvarint(b, c.Below) })
 }
 
-// ParseTakenAck reads the body of a TAKEN-ACK.
+// ParseTakenAck decodes the body of a TAKEN-ACK.
 func ParseTakenAck(body []byte) (TakenAck, error) {
-	d := decoder{b: body}
-	c := TakenAck{Below: d.uvarint()}
-	return c, d.end()
+	d := decoder{buf: body}
+	c := TakenAck{Below: d.readUvarint()}
+	return c, d.finish()
 }
 
-// Trial says that a merge or an ordered role gives a suspect to its handler now, or with Over that the handler has returned.
+// Trial marks the start or the end of an isolation run. A merge or an ordered role sends it when it passes a
+// suspect record to its handler, and again when the handler returns.
 type Trial struct {
-	Seq  uint64 // of the link
-	Over bool
+	Seq  uint64 // link sequence number of the record
+	Over bool   // the handler has returned
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (t Trial) Append(b []byte) []byte {
 	n := t.Seq << 1
 	if t.Over {
 		n |= 1
 	}
-	return frame(b, TypeTrial, func(b []byte) []byte { return binary.AppendUvarint(b, n) })
+	return appendFrame(b, TypeTrial, func(b []byte) []byte { return binary.AppendUvarint(b, n) })
 }
 
-// ParseTrial reads the body of a TRIAL.
+// ParseTrial decodes the body of a TRIAL.
 func ParseTrial(body []byte) (Trial, error) {
-	d := decoder{b: body}
-	n := d.uvarint()
-	return Trial{Seq: n >> 1, Over: n&1 == 1}, d.end()
+	d := decoder{buf: body}
+	n := d.readUvarint()
+	return Trial{Seq: n >> 1, Over: n&1 == 1}, d.finish()
 }
 
-// Cancel says that the sender waits for no ack of these records. It replaces the CANCEL before it.
+// Cancel lists the records whose acks the sender no longer waits for. Each CANCEL replaces the previous one.
 type Cancel struct {
-	Seqs []Range // of the link; at most RangesMax, which ascend and do not touch
+	Seqs []Range // at most RangesMax, in ascending order and with gaps between them
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (c Cancel) Append(b []byte) []byte {
-	return frame(b, TypeCancel, func(b []byte) []byte { return appendRanges(b, c.Seqs) })
+	return appendFrame(b, TypeCancel, func(b []byte) []byte { return appendRanges(b, c.Seqs) })
 }
 
-// ParseCancel reads the body of a CANCEL.
+// ParseCancel decodes the body of a CANCEL.
 func ParseCancel(body []byte) (Cancel, error) {
-	d := decoder{b: body}
-	c := Cancel{Seqs: d.ranges(nil)}
-	return c, d.end()
+	d := decoder{buf: body}
+	c := Cancel{Seqs: d.readRanges(nil)}
+	return c, d.finish()
 }
 
-// AppendFlush appends a FLUSH, which has no body. It says that the sender waits for the acks of the records that are handled.
+// AppendFlush appends a FLUSH frame, which has no body. It notifies the receiver that the sender is waiting for the
+// acks of records that have already been handled.
 func AppendFlush(b []byte) []byte { return append(b, byte(TypeFlush), 0, 0, 0, 0) }
 
-// Nack gives one record back.
+// Nack returns one record to the sender, because the receiver could not process it.
 type Nack struct {
-	Seq    uint64 // of the link
+	Seq    uint64 // link sequence number of the record
 	Code   Code
-	Exit   uint64 // the exit code a run that stops for this should have; 0 = 1
-	After  uint64 // milliseconds that the record is to be kept at least; a CodeStop has them if another node may do better
+	Exit   uint64 // exit code for a run that stops because of this failure; 0 means 1
+	After  uint64 // minimum retry delay in ms; with CodeStop, nonzero if another node might succeed
 	Reason string
 
 	// OutputsSent says that the failed attempt has already sent outputs. It needs VersionRepeats.
 	OutputsSent bool
 }
 
-// Append appends the frame; a longer reason is cut.
+// Append appends the encoded frame to b. It truncates an overlong Reason.
 func (n Nack) Append(b []byte) []byte {
-	return frame(b, TypeNack, func(b []byte) []byte {
+	return appendFrame(b, TypeNack, func(b []byte) []byte {
 		for _, v := range []uint64{n.Seq, uint64(n.Code), n.Exit, n.After} {
 			b = binary.AppendUvarint(b, v)
 		}
-		if b = appendBytes(b, cut(n.Reason)); n.OutputsSent {
+		if b = appendLengthPrefixed(b, truncateReason(n.Reason)); n.OutputsSent {
 			b = append(b, 1)
 		}
 		return b
 	})
 }
 
-// ParseNack reads the body of a NACK.
+// ParseNack decodes the body of a NACK.
 func ParseNack(body []byte) (Nack, error) {
-	d := decoder{b: body}
-	n := Nack{Seq: d.uvarint(), Code: Code(d.uvarint()), Exit: d.uvarint(), After: d.uvarint(), Reason: d.string(reasonBytesMax)}
-	if len(d.b) > 0 {
-		if n.OutputsSent = d.byte() == 1; !n.OutputsSent {
+	d := decoder{buf: body}
+	n := Nack{Seq: d.readUvarint(), Code: Code(d.readUvarint()), Exit: d.readUvarint(), After: d.readUvarint(), Reason: d.readString(maxReasonBytes)}
+	if len(d.buf) > 0 {
+		if n.OutputsSent = d.readByte() == 1; !n.OutputsSent {
 			d.fail(ErrBad)
 		}
 	}
-	return n, d.end()
+	return n, d.finish()
 }
 
-func cut(reason string) string { return reason[:min(len(reason), reasonBytesMax)] }
+func truncateReason(reason string) string { return reason[:min(len(reason), maxReasonBytes)] }

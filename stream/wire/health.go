@@ -8,55 +8,58 @@ import (
 	"weir/internal/health"
 )
 
-// rateUnit is the resolution of a rate in VITALS.
-const rateUnit = 1000
+// rateScale is the fixed-point scale of the failure rates in a VITALS frame, which are encoded in thousandths.
+const rateScale = 1000
 
-// AppendVitals appends a VITALS, by which a receiver says how its role works. It replaces the one before.
+// AppendVitals appends a VITALS frame, with which the receiver of a link reports the health stats of its role. The
+// sender compares the stats of its receivers to detect an unhealthy node. Each VITALS replaces the previous one.
 func AppendVitals(b []byte, v health.Vitals) []byte {
-	return frame(b, TypeVitals, func(b []byte) []byte {
-		for _, n := range []uint64{v.Passed, v.Failed, v.Streak, uint64(v.Rate * rateUnit), v.Stored,
-			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), bit(v.Refused), uint64(v.BlameRate * rateUnit), bit(v.Later)} {
+	return appendFrame(b, TypeVitals, func(b []byte) []byte {
+		for _, n := range []uint64{v.Passed, v.Failed, v.Streak, uint64(v.Rate * rateScale), v.Stored,
+			uint64(v.Slowest.Milliseconds()), uint64(v.Hung.Milliseconds()), boolToUint(v.Refused), uint64(v.BlameRate * rateScale), boolToUint(v.Later)} {
 			b = binary.AppendUvarint(b, n)
 		}
-		return appendBytes(b, cut(v.Reason))
+		return appendLengthPrefixed(b, truncateReason(v.Reason))
 	})
 }
 
-// ParseVitals reads the body of a VITALS. It ignores bytes at the end, so a later release can add fields.
+// ParseVitals decodes the body of a VITALS frame. It ignores trailing bytes, so that a later release can add
+// fields.
 func ParseVitals(body []byte) (health.Vitals, error) {
-	d := decoder{b: body}
+	d := decoder{buf: body}
 	v := health.Vitals{
-		Passed: d.uvarint(), Failed: d.uvarint(), Streak: d.uvarint(), Rate: d.rate(),
-		Stored: d.uvarint(), Slowest: d.milliseconds(), Hung: d.milliseconds(), Refused: d.uvarint() == 1,
-		BlameRate: d.rate(), Later: d.uvarint() == 1, Reason: d.string(reasonBytesMax),
+		Passed: d.readUvarint(), Failed: d.readUvarint(), Streak: d.readUvarint(), Rate: d.readRate(),
+		Stored: d.readUvarint(), Slowest: d.readMillis(), Hung: d.readMillis(), Refused: d.readUvarint() == 1,
+		BlameRate: d.readRate(), Later: d.readUvarint() == 1, Reason: d.readString(maxReasonBytes),
 	}
 	return v, d.err
 }
 
-func bit(set bool) uint64 {
+func boolToUint(set bool) uint64 {
 	if set {
 		return 1
 	}
 	return 0
 }
 
-func (d *decoder) rate() float64 { return float64(min(d.uvarint(), rateUnit)) / rateUnit }
+func (d *decoder) readRate() float64 { return float64(min(d.readUvarint(), rateScale)) / rateScale }
 
-func (d *decoder) milliseconds() time.Duration {
-	return time.Duration(min(d.uvarint(), math.MaxUint32)) * time.Millisecond
+func (d *decoder) readMillis() time.Duration {
+	return time.Duration(min(d.readUvarint(), math.MaxUint32)) * time.Millisecond
 }
 
-// AppendStanding appends a STANDING, by which a sender tells its verdict on the receiver. A link begins with health.Unrated.
+// AppendStanding appends a STANDING frame, with which a sender notifies a receiver of the health status that it has
+// assigned to it. The initial status of a link is health.Unrated.
 func AppendStanding(b []byte, s health.Standing) []byte {
 	return append(b, byte(TypeStanding), 0, 0, 0, 1, byte(s))
 }
 
-// ParseStanding reads the body of a STANDING.
+// ParseStanding decodes the body of a STANDING frame.
 func ParseStanding(body []byte) (health.Standing, error) {
-	d := decoder{b: body}
-	s := health.Standing(d.byte())
+	d := decoder{buf: body}
+	s := health.Standing(d.readByte())
 	if s > health.Ejected {
 		d.fail(ErrBad)
 	}
-	return s, d.end()
+	return s, d.finish()
 }

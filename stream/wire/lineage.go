@@ -5,14 +5,19 @@ import (
 	"slices"
 )
 
-// Lineage says what a record was made from, in a way that is the same for all results of one root. A sink needs it to tell a second
-// result from another input. The zero value says nothing.
+// Lineage describes which source record (a record that a tap read) a record was derived from. Its form does not
+// depend on which outputs an attempt produced. A sink uses it to distinguish a second result for the same input,
+// which a retry has produced, from the result of a different input. The zero value means that the lineage is
+// unknown.
 type Lineage struct {
-	// Origin is a hash of the root's body, and never 0.
+	// Origin is a hash of the source record's body. It is never 0 in a known lineage.
 	Origin uint32
-	// Way tells apart the copies that forks have made of the root. It is 0 if the record has passed no fork.
+	// Way is the fork path. It distinguishes the copies that forks have made of the source record, and is 0 if the
+	// record has passed no fork.
 	Way uint32
-	// Share is 0 if the record is all that became of the root on that way. Otherwise the shares of all those records add up to 0.
+	// Share is the lineage weight. It is 0 if the record is the only descendant of the source record on that fork path.
+	// Otherwise the weights of all such descendants add up to 0, modulo 2^64, which lets a sink detect that it has the
+	// complete result.
 	Share uint64
 
 	// Redelivered says that a handler may have had the record before, in an attempt that nobody has reported. Outputs inherit the flag.
@@ -20,31 +25,32 @@ type Lineage struct {
 	Redelivered, OutputsRedelivered bool
 }
 
-// A lineage travels before the headers of a record. These bits announce its fields, and are added to the number of the headers.
+// A lineage is encoded before the headers of a record. The following bits indicate which of its fields are present.
+// They are combined with the number of headers into one uvarint.
 const (
-	hasOrigin = 1 << 6 // 4 bytes
-	hasWay    = 1 << 7 // 4 bytes
-	hasShare  = 1 << 8 // 8 bytes
+	hasOrigin   = 1 << 6 // 4 bytes
+	hasForkPath = 1 << 7 // 4 bytes
+	hasWeight   = 1 << 8 // 8 bytes
 
 	isRedelivered      = 1 << 9
 	outputsRedelivered = 1 << 10
 
-	hasAny = hasOrigin | hasWay | hasShare | isRedelivered | outputsRedelivered
+	lineageFlags = hasOrigin | hasForkPath | hasWeight | isRedelivered | outputsRedelivered
 
-	lineageBytesMax = 2 + 4 + 4 + 8
+	maxLineageBytes = 2 + 4 + 4 + 8
 )
 
-// append appends the number of a record's headers, and the lineage.
-func (l *Lineage) append(b []byte, headers int) []byte {
-	count := uint64(headers)
+// appendWithHeaderCount appends the number of a record's headers, followed by the lineage.
+func (l *Lineage) appendWithHeaderCount(b []byte, numHeaders int) []byte {
+	count := uint64(numHeaders)
 	if l.Origin == 0 {
 		return binary.AppendUvarint(b, count)
 	}
 	if l.Way != 0 {
-		count |= hasWay
+		count |= hasForkPath
 	}
 	if l.Share != 0 {
-		count |= hasShare
+		count |= hasWeight
 	}
 	if l.Redelivered {
 		count |= isRedelivered
@@ -62,37 +68,28 @@ func (l *Lineage) append(b []byte, headers int) []byte {
 	return b
 }
 
-// lineage reads what append has written, and returns the number of the headers.
-func (d *decoder) lineage(l *Lineage) (headers uint64) {
-	count := d.uvarint()
+// readLineage decodes the output of appendWithHeaderCount into l, and returns the number of headers.
+func (d *decoder) readLineage(l *Lineage) (numHeaders uint64) {
+	count := d.readUvarint()
 	if count&hasOrigin == 0 {
 		return count
 	}
-	l.Origin = d.uint32()
+	l.Origin = d.readUint32()
 	if l.Origin == 0 {
 		d.fail(ErrBad)
 	}
-	if count&hasWay != 0 {
-		l.Way = d.uint32()
+	if count&hasForkPath != 0 {
+		l.Way = d.readUint32()
 	}
-	if count&hasShare != 0 {
-		l.Share = d.uint64()
+	if count&hasWeight != 0 {
+		l.Share = d.readUint64()
 	}
 	l.Redelivered, l.OutputsRedelivered = count&isRedelivered != 0, count&outputsRedelivered != 0
-	return count &^ hasAny
+	return count &^ lineageFlags
 }
 
-func (d *decoder) uint32() uint32 {
-	if len(d.b) < 4 {
-		d.fail(ErrShort)
-		return 0
-	}
-	v := binary.BigEndian.Uint32(d.b)
-	d.b = d.b[4:]
-	return v
-}
-
-// WithoutLineage returns a whole BATCH frame as a node reads it that does not speak [VersionLineage].
+// WithoutLineage re-encodes a complete BATCH frame without lineages, for a node that does not support
+// [VersionLineage].
 func WithoutLineage(frame []byte) ([]byte, error) {
 	batch, err := ParseBatch(frame[HeaderBytes:])
 	if err != nil {

@@ -5,21 +5,23 @@ import (
 	"time"
 )
 
-// WindowBytes is how many bytes a sender may write after its HELLO before it has had a WINDOW. It lets a link run at full speed on a
-// LAN.
+// WindowBytes is the initial flow control window: the number of bytes that a sender may write after its HELLO,
+// before it has received a WINDOW frame. It is enough for a link to run at full speed on a LAN.
 const WindowBytes = 512 << 10
 
-// Window says how many bytes the sender may write. It replaces the WINDOW before it, and may allow less.
+// Window is the frame with which the receiver of a link limits how many bytes the sender may write. It keeps the
+// data in flight within the receiver's memory budget, which QUIC's own flow control does not consider. Each WINDOW
+// replaces the previous one, and may shrink the limit.
 type Window struct {
-	Read  uint64        // bytes after the HELLO that the receiver has read
-	Size  uint64        // bytes that may be written beyond these
-	Ahead time.Duration // the longest round trip from the receiver to a sink
-	Short bool          // Size would be larger if the receiver had more memory
+	Read  uint64        // bytes that the receiver has read since the HELLO
+	Size  uint64        // bytes that the sender may write beyond Read
+	Ahead time.Duration // the longest round-trip time from the receiver to a downstream sink
+	Short bool          // the receiver is low on memory, and would otherwise offer a larger Size
 }
 
-// Append appends the frame.
+// Append appends the encoded frame to b.
 func (w Window) Append(b []byte) []byte {
-	at := len(b)
+	start := len(b)
 	b = append(b, 0, 0, 0, 0, 0)
 	b = binary.AppendUvarint(b, w.Read)
 	b = binary.AppendUvarint(b, w.Size)
@@ -27,15 +29,15 @@ func (w Window) Append(b []byte) []byte {
 	if b = append(b, 0); w.Short {
 		b[len(b)-1] = 1
 	}
-	PutHeader(b[at:], TypeWindow, len(b)-at-HeaderBytes)
+	PutHeader(b[start:], TypeWindow, len(b)-start-HeaderBytes)
 	return b
 }
 
-// ParseWindow reads the body of a WINDOW.
+// ParseWindow decodes the body of a WINDOW.
 func ParseWindow(body []byte) (Window, error) {
-	d := decoder{b: body}
-	w := Window{Read: d.uvarint(), Size: d.uvarint()}
-	w.Ahead = time.Duration(min(d.uvarint(), uint64(time.Hour/time.Microsecond))) * time.Microsecond
-	w.Short = d.byte() == 1
-	return w, d.end()
+	d := decoder{buf: body}
+	w := Window{Read: d.readUvarint(), Size: d.readUvarint()}
+	w.Ahead = time.Duration(min(d.readUvarint(), uint64(time.Hour/time.Microsecond))) * time.Microsecond
+	w.Short = d.readByte() == 1
+	return w, d.finish()
 }

@@ -84,11 +84,11 @@ func TestBatchRoundTrip(t *testing.T) {
 	})
 }
 
-// An older node gets the bytes that it would have written itself.
+// An older node receives exactly the bytes that it would have encoded itself.
 func TestWithoutLineage(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		r := genRecord(t)
-		delete(r.Header, "x") // Several headers have no fixed order.
+		delete(r.Header, "x") // Several headers would be encoded in random order.
 		with := new(Coder).Append(make([]byte, BatchPrefix), &r)
 		r.Lineage = Lineage{}
 		want := new(Coder).Append(make([]byte, BatchPrefix), &r)
@@ -118,7 +118,7 @@ func TestControlRoundTrip(t *testing.T) {
 		if d := cmp.Diff(want, got); err != nil || d != "" {
 			t.Errorf("%s: %v (-want +got):\n%s", name, err, d)
 		}
-		for i := range frame[HeaderBytes:] { // every shorter body is refused
+		for i := range frame[HeaderBytes:] { // every truncated body is rejected
 			if _, err := parse(frame[HeaderBytes : HeaderBytes+i]); err == nil {
 				t.Errorf("%s: cut to %d bytes: no error", name, i)
 			}
@@ -139,11 +139,11 @@ func TestControlRoundTrip(t *testing.T) {
 	check("ack", ack.Append(nil), func(b []byte) (any, error) { var a Ack; err := a.Parse(b); return a, err }, ack)
 }
 
-// What does not fit a HELLO-OK is left out.
-func TestHelloOKFits(t *testing.T) {
+// Low-water marks that do not fit into a HELLO-OK are omitted.
+func TestHelloOKOmitsExcessMarks(t *testing.T) {
 	h := HelloOK{Version: 1}
 	for i := range uint64(100) {
-		h.LowWater = append(h.LowWater, LowWater{Source: i, Position: make([]byte, positionMax)})
+		h.LowWater = append(h.LowWater, LowWater{Source: i, Position: make([]byte, maxPositionBytes)})
 	}
 	frame := h.Append(nil)
 	if _, _, err := Header(frame, 0); err != nil {
@@ -154,7 +154,7 @@ func TestHelloOKFits(t *testing.T) {
 	}
 }
 
-// A stranger's lengths never make us allocate.
+// Lengths from a peer are validated before they can cause an allocation.
 func TestLengthsBeforeAllocation(t *testing.T) {
 	huge := make([]byte, HeaderBytes)
 	PutHeader(huge, TypeBatch, 1<<31-1)
@@ -235,8 +235,9 @@ func BenchmarkCoder(b *testing.B) {
 	}
 }
 
-// An ACK without the last byte is whole too, as nodes without merges and order send it.
-func TestOverdrawn(t *testing.T) {
+// An ACK without the final byte is valid too. Nodes that support neither merges nor ordered roles send it in that
+// form.
+func TestAckOverdrawnByteIsOptional(t *testing.T) {
 	var got Ack
 	for _, want := range []bool{true, false} {
 		if err := got.Parse((&Ack{Overdrawn: want}).Append(nil)[HeaderBytes:]); err != nil || got.Overdrawn != want {
@@ -245,15 +246,15 @@ func TestOverdrawn(t *testing.T) {
 	}
 }
 
-// A record that is at all its limits fits a frame. A link would break on it each time otherwise.
+// A record that is at all of its limits fits into a frame. Otherwise it would break the link on every delivery.
 func TestLargestRecordFits(t *testing.T) {
 	const recordMax = 1 << 20
 	r := Record{
 		Source: 1, Gen: 1, Claim: math.MaxUint64, Seq: math.MaxInt64, Path: 1, Attempt: math.MaxUint64, Keyed: true, Suspect: true,
-		Trail: make([]byte, trailBytesMax), Key: make([]byte, keyBytesMax), Header: make(map[string]string), Body: make([]byte, recordMax),
+		Trail: make([]byte, maxSequencePathBytes), Key: make([]byte, maxKeyBytes), Header: make(map[string]string), Body: make([]byte, recordMax),
 	}
-	for i := range headersMax {
-		r.Header[fmt.Sprintf("%0*d", headerBytesMax/headersMax, i)] = ""
+	for i := range maxRecordHeaders {
+		r.Header[fmt.Sprintf("%0*d", maxRecordHeaderBytes/maxRecordHeaders, i)] = ""
 	}
 	if err := r.Check(); err != nil {
 		t.Fatal(err)

@@ -1,0 +1,249 @@
+package stream
+
+import (
+	"math"
+	"time"
+
+	"weir/stream/wire"
+)
+
+// Gather makes an inlet assemble its records, which means that it holds them until all that belong together have
+// arrived. The role is then either a merge or an ordered role.
+type Gather struct {
+	// Order makes the role an ordered role, whose handler receives the records in the order in which their tap read
+	// them. Otherwise the role is a merge, whose handler receives all parts of a fork together, in Record.Parts.
+	Order bool
+	// Any makes a merge handle a fork even if some branch produced no output. Otherwise such a fork becomes a dead
+	// letter.
+	Any bool
+	// Timeout is how long the parts of a fork wait for the remaining ones. 0 means forever. After the timeout, missing
+	// parts are treated as if their branch had produced no output. The clock stops while the role has a backlog,
+	// because the missing parts may be in it.
+	Timeout time.Duration
+}
+
+const (
+	// minGroupsBeforeGC is the number of groups from which creating another one can trigger the eviction of acked
+	// groups.
+	minGroupsBeforeGC = 1024
+	// maxRetainedGroups is how many groups a merge with a Timeout retains before it also evicts acked groups above the
+	// low-water mark. They take about 12 MiB.
+	maxRetainedGroups = 1 << 15
+	// groupGCInterval is how often acked groups are evicted even if there are few. They may still pin the buffers of
+	// duplicate records.
+	groupGCInterval = time.Second
+)
+
+// maxAmplifiedBytes returns how many bytes of outputs one input line may produce upstream of a merge or an ordered
+// role. The limit is a quarter of the memory budget, and small enough that sums cannot overflow.
+func maxAmplifiedBytes(b *Budget) int { return int(min(b.limit/4, math.MaxInt/2)) }
+
+// assemblerOutput receives the records that an assembler releases. In an inlet, assemblyIntake implements it.
+type assemblerOutput interface {
+	// canDeliverNow reports whether a record may go directly into the batch that is being filled.
+	canDeliverNow(r *wire.Record) bool
+	// deliverNow delivers a record that canDeliverNow has accepted. rb holds its body, and group holds its merged
+	// parts. Either may be nil.
+	deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup)
+	// queueForHandler queues a record until a handler is free.
+	queueForHandler(qr queuedRecord)
+	// requestTick requests a call of assembler.tick after an eighth of the Timeout.
+	requestTick()
+}
+
+// assembler holds the records of an inlet that wait for other records. It implements both kinds of assembling roles: a
+// merge waits for all parts of a fork (assemble_merge.go), and an ordered role waits for all earlier records of the tap
+// (assemble_order.go). Records that belong together form an assemblyGroup, which is complete when their sequence paths
+// have no gap (assemble_path.go).
+//
+// Waiting records consume neither credit nor space in their sender's window. Otherwise they could block the very
+// records that they wait for, which may have to arrive on the same link.
+//
+// The assembler is a state machine without goroutines or a clock, so that the scripts in testdata/gather can drive it.
+// Its inputs are add, recordLowWater, tick and dropOrphans. It passes records to out, and acks to the owners of their
+// ack trackers. In an inlet, it is protected by Inlet.mu.
+type assembler struct {
+	Gather
+	out       assemblerOutput
+	budget    *Budget
+	hooks     *Hooks
+	marks     lowWaterMarks  // below its low-water mark, all records of a source are acked
+	partStore *forkPartStore // stores the parts of failed forks for a replay; if nil, they are discarded
+
+	groups        map[groupID]*assemblyGroup
+	groupsAfterGC int                           // len(groups) after the last eviction
+	freeGroups    []*assemblyGroup              // evicted groups, for reuse
+	lastGCAt      time.Time                     // time of the last periodic eviction
+	cursors       map[generationID]*orderCursor // only in an ordered role
+	lastCursor    *orderCursor                  // cursor of the most recent record
+	lastRingOwner *orderCursor                  // the cursor that most recently got a ring
+	totalRingSize int                           // total entries in the rings of all cursors
+	current       groupPart                     // the record that add is processing
+}
+
+// groupID identifies the records that belong together: those that descend from the source record seq and, in a merge,
+// from one fork.
+type groupID struct {
+	generationID
+	seq, forkKey uint64
+}
+
+func newAssembler(cfg *InletConfig, marks lowWaterMarks, out assemblerOutput) *assembler {
+	return &assembler{
+		Gather: *cfg.Gather, out: out, budget: cfg.Budget, hooks: cfg.Hooks, marks: marks,
+		groups: make(map[groupID]*assemblyGroup), cursors: make(map[generationID]*orderCursor),
+	}
+}
+
+// add consumes the peeked record of rb. The record is delivered to a handler once all records that it must wait for
+// have arrived.
+func (a *assembler) add(rb *receivedBatch) {
+	rb.rec.Lane = 0 // an assembling role has no lanes, whatever the peer sent
+	if a.Order {
+		rb.rec.Keyed, rb.rec.Slot = true, 0 // a single slot makes the records run one at a time
+		if a.tryDeliverDirect(rb) {
+			return
+		}
+	}
+	a.current = groupPart{rec: rb.rec, tracker: rb.take(), received: rb}
+	p := &a.current
+	if rb.receiver.isOrphanSeq(p.tracker.seq) { // its sender has since given it to another node
+		return
+	}
+	rb.refs.Add(1)
+	if a.Order {
+		p.elems = sequencePath(p.rec.Trail).elements()
+		a.addToOrder(p)
+		return
+	}
+	a.addToMerge(p)
+}
+
+// findOrCreateGroup returns the group with the given ID.
+func (a *assembler) findOrCreateGroup(id groupID) *assemblyGroup {
+	if len(a.groups) >= max(minGroupsBeforeGC, 2*a.groupsAfterGC) {
+		a.evictAckedGroups()
+	}
+	group := a.groups[id]
+	switch n := len(a.freeGroups); {
+	case group != nil:
+	case n > 0:
+		group, a.freeGroups = a.freeGroups[n-1], a.freeGroups[:n-1]
+		a.groups[id] = group
+	default:
+		group = &assemblyGroup{slabs: &a.budget.slabs}
+		a.groups[id] = group
+	}
+	return group
+}
+
+// evictAckedGroups removes the groups that are acked, and those whose source record is below the low-water mark. Two
+// kinds of acked groups stay until the mark passes them:
+//
+//   - A group that timed out, because its missing parts may still arrive.
+//   - Any group of a merge with a Timeout, because a part that is redelivered alone must not time out.
+func (a *assembler) evictAckedGroups() {
+	for id, group := range a.groups {
+		belowMark := id.seq < a.marks.firstUnacked(id.generationID)
+		if belowMark && !group.delivered {
+			group.ackWithoutDelivery()
+		}
+		switch {
+		case !group.reusable.Load():
+		case !belowMark && (group.timedOut || a.Timeout > 0 && len(a.groups) <= maxRetainedGroups):
+			group.parts, group.dataParts = nil, nil // drop the references to their buffers
+		default:
+			delete(a.groups, id)
+			if len(a.freeGroups) < minGroupsBeforeGC {
+				group.reset()
+				a.freeGroups = append(a.freeGroups, group)
+			}
+		}
+	}
+	a.groupsAfterGC = len(a.groups)
+}
+
+// isEvictedGeneration reports whether a generation has no low-water mark, while other generations of its source occupy
+// all entries for marks. That is common, because every put into a pipeline is a generation of its own. The result is
+// also true for a generation that is too new to have a mark.
+func (a *assembler) isEvictedGeneration(id generationID) bool {
+	return a.marks.find(id) == nil && len(a.marks[id.source]) == maxMarksPerSource
+}
+
+// deliverIfComplete delivers a group that has all its parts. In an ordered role, the group also waits for all earlier
+// source records.
+func (a *assembler) deliverIfComplete(id groupID, group *assemblyGroup) {
+	switch {
+	case !group.isComplete():
+	case !a.Order:
+		a.completeFork(group, nil)
+	case id.seq < a.cursors[id.generationID].nextSeq: // a redelivery
+		a.deliverGroup(id, group)
+	default:
+		a.deliverReady(a.cursors[id.generationID])
+	}
+}
+
+// deliverPart delivers a single record, which keeps its own ack tracker.
+func (a *assembler) deliverPart(p *groupPart) {
+	if a.out.canDeliverNow(&p.rec) {
+		a.out.deliverNow(&p.rec, p.tracker, p.received, nil)
+		return
+	}
+	a.out.queueForHandler(queuedRecord{rec: p.rec, tracker: p.tracker, received: p.received})
+}
+
+// recordLowWater records a low-water mark, and reports whether it is new. It also discards waiting records whose source
+// records are acked.
+func (a *assembler) recordLowWater(m wire.LowWater, now time.Time) bool {
+	if a.Timeout > 0 && a.isEvictedGeneration(generationID{m.Source, m.Gen}) {
+		a.evictAckedGroups() // m will evict a mark, the only evidence that its generation's forks are acked
+	}
+	if !a.marks.record(m) {
+		return false
+	}
+	if a.Order {
+		a.skipToLowWater(m)
+	}
+	if now.Sub(a.lastGCAt) >= groupGCInterval {
+		a.lastGCAt = now
+		a.evictAckedGroups()
+		a.evictIdleCursors()
+	}
+	return true
+}
+
+// dropAll discards all waiting records without acking them.
+func (a *assembler) dropAll() {
+	clear(a.groups)
+	clear(a.cursors)
+	a.lastCursor, a.lastRingOwner, a.totalRingSize = nil, nil, 0
+}
+
+// dropOrphans discards waiting orphans, which are records whose ack nobody awaits any more. It drops those in the rings
+// of an ordered role, and each group that consists only of orphans.
+func (a *assembler) dropOrphans() {
+	for _, cursor := range a.cursors {
+		for i := 0; cursor.ringCount > 0 && i < len(cursor.ring); i++ {
+			if p := &cursor.ring[i]; p.tracker != nil && p.tracker.isOrphan() {
+				p.release()
+				*p = groupPart{}
+				cursor.ringCount--
+			}
+		}
+	}
+	for id, group := range a.groups {
+		switch {
+		case group.hasOnlyOrphans():
+			group.abandoned.Store(true)
+			delete(a.groups, id) // a redelivered part starts a new group
+			if !group.delivered {
+				group.seal()
+				group.releaseBuffers()
+			}
+		case len(group.displaced) > 0:
+			group.restoreDisplaced()
+			a.deliverIfComplete(id, group)
+		}
+	}
+}

@@ -1,0 +1,112 @@
+package stream
+
+import (
+	"context"
+	"encoding/binary"
+)
+
+// Noter is implemented by the Emitters of a Batch. It lets a role between a fork and its merge annotate an output with
+// a note, which is a short byte string. The merge receives the note with each part that descends from that output. No
+// other role sees the note, and it ends at that merge.
+type Noter interface {
+	// NoteRoom returns the maximum size of the next note, in bytes. awaited is false if no downstream merge waits for
+	// the outputs.
+	NoteRoom() (bytes int, awaited bool)
+	// EmitNoted is like Emit, but attaches a note. A note that exceeds NoteRoom is dropped.
+	EmitNoted(ctx context.Context, o Out, note []byte) error
+	// Notes returns the notes of Record.Parts[part], oldest first, each padded with up to six zero bytes. direct
+	// reports that the fork sent the record directly to the role that added the first note or, if there is no note,
+	// directly to the merge.
+	Notes(part int) (notes [][]byte, direct bool)
+}
+
+// A note, called an annotation in the code below, is stored in the output's sequence path (assemble_path.go), after the
+// element for the output's index. It is encoded as elements that look like digests. Nodes that do not support
+// annotations therefore forward them, and records with different annotations are treated as coming from different
+// attempts.
+const (
+	annotationBytesPerElem     = 7                                   // payload bytes in one element
+	annotationFlag             = 1 << (8*annotationBytesPerElem + 2) // the bit above the payload, which no digest has
+	encodedAnnotationElemBytes = 9                                   // size of such an element as a varint
+	// maxAnnotationPathBytes is how much of a sequence path's 2 KiB the annotations may use. The remainder is enough
+	// for 64 roles at 14 bytes each, and 31 forks at 13 bytes each.
+	maxAnnotationPathBytes = 80 * encodedAnnotationElemBytes
+)
+
+func isAnnotation(elem uint64) bool { return elem >= annotationFlag && isDigest(elem) }
+
+// appendAnnotation appends the elements that encode data.
+func (p sequencePath) appendAnnotation(data []byte) sequencePath {
+	for len(data) > 0 {
+		var b [8]byte
+		data = data[copy(b[8-annotationBytesPerElem:], data):]
+		p = binary.AppendUvarint(p, annotationFlag|binary.BigEndian.Uint64(b[:])<<2|elemDigest)
+	}
+	return p
+}
+
+// annotationCapacity returns the maximum size of the next annotation, and whether the path contains a fork.
+func (p sequencePath) annotationCapacity() (bytes int, forked bool) {
+	used := 0
+	for rest := p.elements(); len(rest) > 0; {
+		if rest[0] == elemFork && len(rest) > 8 {
+			rest, forked = rest[9:], true
+			continue
+		}
+		var elem uint64
+		if elem, rest = rest.next(); isAnnotation(elem) || isForkSize(elem) {
+			used += encodedAnnotationElemBytes
+		}
+	}
+	return max(maxAnnotationPathBytes-used, 0) / encodedAnnotationElemBytes * annotationBytesPerElem, forked
+}
+
+// annotations returns the annotations since the last fork, as described at Noter.Notes.
+func (p sequencePath) annotations() (all [][]byte, direct bool) {
+	_, _, rest, _ := p.splitAtLastFork()
+	hops, inAnnotation := 0, false // hops counts the indices before the first annotation: the fork's copy, and each role
+	for len(rest) > 0 {
+		var elem uint64
+		switch elem, rest = rest.next(); {
+		case isAnnotation(elem):
+			if !inAnnotation {
+				all = append(all, nil)
+			}
+			var b [8]byte
+			binary.BigEndian.PutUint64(b[:], elem>>2)
+			all[len(all)-1] = append(all[len(all)-1], b[8-annotationBytesPerElem:]...)
+		case !isDigest(elem) && all == nil:
+			hops++
+		}
+		inAnnotation = isAnnotation(elem)
+	}
+	return all, hops == 1+min(len(all), 1)
+}
+
+func (e *recordEmitter) NoteRoom() (int, bool) { return e.seqPath.annotationCapacity() }
+
+func (e *recordEmitter) EmitNoted(ctx context.Context, o Out, note []byte) error {
+	if capacity, awaited := e.NoteRoom(); !awaited || len(note) > capacity {
+		return e.Emit(ctx, o)
+	}
+	e.batch.mu.Lock()
+	defer e.batch.mu.Unlock()
+	if err := e.checkOutput(&o); err != nil {
+		return e.storeUnrouted(&o, err)
+	}
+	if err := e.deferOutput(&o); err != nil {
+		return err
+	}
+	if e.annotations == nil {
+		e.annotations = make(map[int]sequencePath)
+	}
+	e.annotations[e.ordinal] = sequencePath(nil).appendAnnotation(note)
+	return nil
+}
+
+func (e *recordEmitter) Notes(part int) ([][]byte, bool) {
+	if e.group == nil || part >= len(e.group.dataParts) {
+		return nil, false
+	}
+	return sequencePath(e.group.dataParts[part].rec.Trail).annotations()
+}

@@ -1,0 +1,80 @@
+package stream
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"weir/internal/base/fieldpath"
+)
+
+// forkSize is the number of lines that a block had at its fork, and the number of those that were not blank. The merge
+// that joins the fork's branches needs it, for example to apply memory limits per line.
+//
+// The size travels in the record's sequence path (assemble_path.go), as an element that looks like a digest, so that
+// older nodes forward it unchanged. The zero value stands for a single line, or for a fork on an older node.
+type forkSize struct{ lines, nonBlank int }
+
+const (
+	// forkSizeBits is the width of each of the two counts. It is enough for the largest record.
+	forkSizeBits = 27
+	// forkSizeFlag is the bit that marks a path element as a fork size. It lies above both counts. No real digest has
+	// it set, and every annotation element is greater.
+	forkSizeFlag = annotationFlag >> 1
+	// maxPathBytesForSize is the length of the longest sequence path to which a fork size is still added. Fork sizes
+	// thus fit into the space that is reserved for annotations.
+	maxPathBytesForSize = maxAnnotationPathBytes - encodedAnnotationElemBytes
+)
+
+func isForkSize(elem uint64) bool { return elem/forkSizeFlag == 1 && isDigest(elem) }
+
+// forkSizeOf counts the lines of a block. It returns the zero value for a single line.
+func forkSizeOf(body []byte) (size forkSize) {
+	if bytes.IndexByte(body, '\n') < 0 {
+		return size
+	}
+	for line := range bytes.SplitSeq(body, newline) {
+		size.lines++
+		if !fieldpath.IsBlank(line) {
+			size.nonBlank++
+		}
+	}
+	return size
+}
+
+// appendForkSize appends an element that holds s.
+func (p sequencePath) appendForkSize(s forkSize) sequencePath {
+	return binary.AppendUvarint(p, forkSizeFlag|(uint64(s.lines)<<forkSizeBits|uint64(s.nonBlank))<<2|elemDigest)
+}
+
+// findForkSize returns the fork size among the elements that follow a fork, or the zero value if there is none.
+func (elems pathElements) findForkSize() forkSize {
+	const mask = 1<<forkSizeBits - 1
+	for len(elems) > 0 {
+		var elem uint64
+		if elem, elems = elems.next(); isForkSize(elem) {
+			return forkSize{lines: int(elem >> (2 + forkSizeBits) & mask), nonBlank: int(elem >> 2 & mask)}
+		}
+	}
+	return forkSize{}
+}
+
+// ForkLines returns the number of lines, and of non-blank lines, that a merged record had at its fork. Both are 0 if
+// the record was a single line or has no Parts.
+func (e *recordEmitter) ForkLines() (lines, nonBlank int) {
+	if e.group == nil || len(e.group.dataParts) == 0 {
+		return 0, 0
+	}
+	size := e.group.dataParts[0].elems.findForkSize()
+	return size.lines, size.nonBlank
+}
+
+// Branch returns the index of the fork's edge through which Record.Parts[part] came.
+func (e *recordEmitter) Branch(part int) int {
+	for elems := e.group.dataParts[part].elems; len(elems) > 0; {
+		var elem uint64
+		if elem, elems = elems.next(); !isDigest(elem) {
+			return int(elem >> 2)
+		}
+	}
+	return 0
+}

@@ -1,0 +1,284 @@
+package stream
+
+import (
+	"slices"
+	"sort"
+	"sync"
+	"sync/atomic"
+
+	"weir/stream/wire"
+)
+
+// truncatedBodyBytes is how much of each body is retained for a group that exceeds the size limit. It is enough to
+// identify the record in its dead letter.
+const truncatedBodyBytes = 256
+
+// assemblyGroup collects records that belong together. In a merge, these are the parts of one fork. In an ordered role,
+// they are the records that descend from one source record. The parts are sorted by sequence path (assemble_path.go),
+// and the group is complete when no gap is left.
+//
+// All parts are acked together, once everything that was produced from them is acked. A sender that has the ack for one
+// part can therefore conclude that the others are finished too (assemble_done.go).
+type assemblyGroup struct {
+	parts       []groupPart // sorted by sequence path; protected by Inlet.mu until delivery
+	displaced   []groupPart // parts replaced by a duplicate, or by a part from another attempt
+	gaps        int         // positions before, between or after the parts where something is missing
+	tombstones  int         // parts that are placeholders for missing outputs
+	bytes       int
+	alreadyDone bool // the group was finished earlier, so it needs no more parts
+	delivered   bool // the group has been released to a handler or closed
+	timedOut    bool // the group was delivered before all parts had arrived
+
+	merged     wire.Record // in a merge: the record that stands for all parts
+	dataParts  []groupPart // in a merge: the parts that are not tombstones
+	rejectErr  error       // why the fork becomes a dead letter, or nil
+	storedName string      // name of the fork, if its parts were stored for a replay
+	ticks      int         // ticks of the timeout clock since the first part arrived
+
+	slabs       *slabPool
+	unacked     atomic.Int32 // delivered records that are not acked yet
+	partlyAcked atomic.Bool  // some of the delivered records are acked
+
+	reusable  atomic.Bool // nothing refers to the group any more
+	abandoned atomic.Bool // nobody awaits the group's ack
+
+	mu         sync.Mutex
+	acked      bool
+	duplicates []*ackTracker // duplicates and parts of superseded attempts, to be acked with the group
+}
+
+// reset prepares the group for reuse.
+func (g *assemblyGroup) reset() {
+	clear(g.parts) // drop the references to their buffers
+	*g = assemblyGroup{slabs: g.slabs, parts: g.parts[:0]}
+}
+
+// groupPart is a record that waits for other records. Its slices point into the buffer of received.
+type groupPart struct {
+	rec      wire.Record
+	elems    pathElements
+	tracker  *ackTracker
+	received *receivedBatch
+}
+
+// conflictsWith reports whether two parts cannot be in the same group, because they have the same position or come from
+// different attempts.
+func (p *groupPart) conflictsWith(other *groupPart) bool {
+	_, relation := p.elems.compare(other.elems)
+	return relation == pathsConflict
+}
+
+// conflictRange finds the position of p. The parts in g.parts[from:to] conflict with p. If there are none, from equals
+// to and is the insertion index.
+func (g *assemblyGroup) conflictRange(p *groupPart) (from, to int) {
+	from = sort.Search(len(g.parts), func(i int) bool {
+		before, _ := g.parts[i].elems.compare(p.elems)
+		return !before
+	})
+	to = from
+	for from > 0 && g.parts[from-1].conflictsWith(p) {
+		from--
+	}
+	for to < len(g.parts) && g.parts[to].conflictsWith(p) {
+		to++
+	}
+	return from, to
+}
+
+// add inserts a part, and displaces any that conflict with it. If those came from another attempt, previously displaced
+// parts of p's own attempt may fit again, and are restored.
+func (g *assemblyGroup) add(p *groupPart) {
+	from, to := g.conflictRange(p)
+	otherAttempt := from < to && !slices.Equal(g.parts[from].elems, p.elems)
+	g.replaceRange(p, from, to)
+	if otherAttempt {
+		g.displaced = slices.DeleteFunc(g.displaced, func(old groupPart) bool {
+			from, to := g.conflictRange(&old)
+			if from == to {
+				g.replaceRange(&old, from, to)
+			}
+			return from == to
+		})
+	}
+}
+
+// replaceRange replaces g.parts[from:to] with p, and updates the count of gaps.
+func (g *assemblyGroup) replaceRange(p *groupPart, from, to int) {
+	for i := from; i <= to; i++ {
+		g.gaps -= g.gapBefore(i)
+	}
+	for i := from; i < to; i++ {
+		g.adjustTotals(&g.parts[i], -1)
+		g.displaced = append(g.displaced, g.parts[i])
+	}
+	if g.rejectErr != nil {
+		p.truncateBody()
+	}
+	if from == len(g.parts) {
+		g.parts = append(g.parts, *p) // the common case
+	} else {
+		g.parts = slices.Replace(g.parts, from, to, *p)
+	}
+	g.adjustTotals(p, 1)
+	g.gaps += g.gapBefore(from) + g.gapBefore(from+1)
+}
+
+// adjustTotals updates the group's counters for a part that is added (sign 1) or removed (sign -1).
+func (g *assemblyGroup) adjustTotals(p *groupPart, sign int) {
+	g.bytes += sign * (len(p.rec.Body) + queuedRecordOverhead)
+	if sequencePath(p.rec.Trail).tombstoneKind() != 0 {
+		g.tombstones += sign
+	}
+}
+
+// gapBefore returns 1 if a part is missing immediately before index i, and 0 otherwise. i may be len(g.parts).
+func (g *assemblyGroup) gapBefore(i int) int {
+	contiguous := true
+	switch {
+	case len(g.parts) == 0:
+	case i == 0:
+		contiguous = g.parts[0].elems.isFirst()
+	case i == len(g.parts):
+		contiguous = g.parts[i-1].elems.isLast()
+	default:
+		_, relation := g.parts[i-1].elems.compare(g.parts[i].elems)
+		contiguous = relation == pathsAdjacent
+	}
+	if contiguous {
+		return 0
+	}
+	return 1
+}
+
+// isComplete reports whether the group needs no more parts.
+func (g *assemblyGroup) isComplete() bool { return g.alreadyDone || len(g.parts) > 0 && g.gaps == 0 }
+
+// release drops the part's reference to the buffer that holds its body.
+func (p *groupPart) release() {
+	if p.received != nil {
+		p.received.release(p.received.receiver.inlet.cfg.Budget)
+		p.received = nil
+	}
+}
+
+// truncateBody copies the part's sequence path and the start of its body, and releases its buffer.
+func (p *groupPart) truncateBody() {
+	p.rec.Trail, p.elems, p.rec.Key = slices.Clone(p.rec.Trail), slices.Clone(p.elems), nil
+	p.rec.Body = slices.Clone(p.rec.Body[:min(len(p.rec.Body), truncatedBodyBytes)])
+	p.release()
+}
+
+// seal marks the group as delivered, so that it accepts no more parts. The displaced parts will be acked with it.
+func (g *assemblyGroup) seal() {
+	g.delivered = true
+	for i := range g.displaced {
+		g.displaced[i].release()
+		g.duplicates = append(g.duplicates, g.displaced[i].tracker)
+	}
+	g.displaced = nil
+}
+
+// ack implements ackOwner. It is called when records that were delivered from the group are acked. After the last one,
+// it acks all parts.
+func (g *assemblyGroup) ack(lo, hi uint64) {
+	g.partlyAcked.Store(true)
+	if g.unacked.Add(-int32(hi-lo)) == 0 {
+		g.ackAllParts()
+	}
+}
+
+// ackAllParts acks all parts and duplicates of the group.
+func (g *assemblyGroup) ackAllParts() {
+	g.mu.Lock()
+	g.acked = true
+	duplicates := g.duplicates
+	g.duplicates = nil
+	g.mu.Unlock()
+	acks := ackBatch{slabs: g.slabs}
+	for i := range g.parts {
+		acks.release(g.parts[i].tracker)
+	}
+	for _, t := range duplicates {
+		acks.release(t)
+	}
+	acks.flush()
+	g.reusable.Store(true)
+}
+
+// ackWithoutDelivery acks all parts that have arrived, because the group needs no further processing.
+func (g *assemblyGroup) ackWithoutDelivery() {
+	g.seal()
+	g.releaseBuffers()
+	g.ackAllParts()
+}
+
+// releaseBuffers releases the bodies of all parts.
+func (g *assemblyGroup) releaseBuffers() {
+	for i := range g.parts {
+		g.parts[i].release()
+	}
+}
+
+// reject marks the group as a dead letter, and releases all but the start of each body.
+func (g *assemblyGroup) reject(reason error) {
+	if g.rejectErr != nil {
+		return
+	}
+	g.rejectErr = reason
+	for i := range g.parts {
+		g.parts[i].truncateBody()
+	}
+}
+
+// retainBuffers keeps the buffers of the parts alive for one more attempt.
+func (g *assemblyGroup) retainBuffers() {
+	for i := range g.dataParts {
+		if rb := g.dataParts[i].received; rb != nil {
+			rb.refs.Add(1)
+		}
+	}
+}
+
+// addDuplicate accepts a record that arrived after the group was delivered. The record is acked together with the
+// group.
+func (g *assemblyGroup) addDuplicate(t *ackTracker) {
+	g.mu.Lock()
+	if !g.acked {
+		g.duplicates = append(g.duplicates, t)
+		g.mu.Unlock()
+		return
+	}
+	g.mu.Unlock()
+	g.slabs.releaseOne(t)
+}
+
+// fence implements ackOwner. It does nothing, because only sources can be fenced.
+func (g *assemblyGroup) fence() {}
+
+func (g *assemblyGroup) isOrphanSeq(uint64) bool { return g.abandoned.Load() }
+
+// isAwaited reports whether a sender still waits for the part's ack.
+func (p groupPart) isAwaited() bool { return !p.tracker.isOrphan() }
+
+// hasOnlyOrphans reports whether the group is unacked, and no sender waits for the ack of any of its records.
+func (g *assemblyGroup) hasOnlyOrphans() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return !g.acked && // after the ack, the trackers belong to other records
+		!slices.ContainsFunc(g.parts, groupPart.isAwaited) && !slices.ContainsFunc(g.displaced, groupPart.isAwaited) &&
+		!slices.ContainsFunc(g.duplicates, func(t *ackTracker) bool { return !t.isOrphan() })
+}
+
+// restoreDisplaced puts the displaced parts back into the group, and drops those that are orphans. They may have been
+// displaced by a late part from an earlier attempt.
+func (g *assemblyGroup) restoreDisplaced() {
+	displaced := g.displaced
+	g.displaced = nil
+	for _, p := range displaced {
+		if p.tracker.isOrphan() {
+			p.release()
+		} else {
+			g.add(&p)
+		}
+	}
+}

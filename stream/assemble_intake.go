@@ -1,0 +1,109 @@
+package stream
+
+import (
+	"maps"
+	"time"
+
+	"weir/stream/wire"
+)
+
+// assemblyIntake is the intake of a merge or an ordered role. It connects the assembler, which holds records until all
+// that belong together have arrived, to the inlet. It feeds each received record to the assembler, and runs the timer
+// for its timeout. A record that the assembler releases goes directly into the batch that is being filled, or else into
+// the queue of its slot. Protected by Inlet.mu.
+type assemblyIntake struct {
+	*assembler
+	inlet         *Inlet
+	filling       *Batch // the batch that is being filled, or nil
+	tickScheduled bool   // the timer for Gather.Timeout is running
+}
+
+func newAssemblyIntake(in *Inlet) *assemblyIntake {
+	ai := &assemblyIntake{inlet: in}
+	ai.assembler = newAssembler(&in.cfg, in.marks, ai)
+	return ai
+}
+
+// fillBatch drains the inlet's queue before the slot queues, because its records may go directly into the batch.
+func (ai *assemblyIntake) fillBatch(b *Batch, now time.Time) {
+	ai.filling = b
+	ai.inlet.fillFromQueue(b, now)
+	ai.filling = nil
+	ai.inlet.keyed.fillFromReady(b)
+	if b.hasSuspects && b.Len() > 0 && b.Records[0].Attempt <= ai.inlet.cfg.Attempts { // no isolation run for a known poison record
+		ai.inlet.keyed.isolation.start(b, now)
+	}
+}
+
+func (ai *assemblyIntake) admitRecord(rb *receivedBatch, _ *Batch) bool {
+	ai.add(rb)
+	return true
+}
+
+func (ai *assemblyIntake) retryRecord(b *Batch, i int, n wire.Nack) {
+	qr := ai.inlet.keyed.prepareRetry(b, i, n)
+	qr.receiver = nil // it must survive its link, like the records queued after it
+	if qr.group = b.emitters[i].group; qr.group != nil {
+		qr.group.retainBuffers()
+	}
+	b.retries = append(b.retries, qr)
+}
+
+// canDeliverNow admits a record to the batch that is being filled if no other record of its slot is ahead of it, and it
+// does not need a batch of its own.
+func (ai *assemblyIntake) canDeliverNow(r *wire.Record) bool {
+	b, queue := ai.filling, &ai.inlet.keyed.slots[r.Slot]
+	return b != nil && !b.singleOnly && len(queue.records) == 0 && queue.busyLanes == 0 && r.Attempt == 1 && !ai.inlet.cfg.singleAttempt() && sequencePath(r.Trail).tombstoneKind() == 0 &&
+		!r.Suspect && b.hasCapacity() && !b.isFromOtherSource(r)
+}
+
+func (ai *assemblyIntake) deliverNow(r *wire.Record, t *ackTracker, rb *receivedBatch, group *assemblyGroup) {
+	ai.inlet.keyed.markBusy(r, ai.filling)
+	ai.filling.add(r, t)
+	if rb != nil {
+		ai.filling.received = append(ai.filling.received, rb)
+	}
+	if group != nil {
+		ai.filling.attachParts(group)
+	}
+}
+
+func (ai *assemblyIntake) queueForHandler(qr queuedRecord) { ai.inlet.keyed.enqueue(qr) }
+
+// requestTick starts the timeout timer, unless it is already running. A tick is skipped while the role is paused,
+// halted or backlogged, because the missing parts may be among the unread records.
+func (ai *assemblyIntake) requestTick() {
+	if ai.tickScheduled || ai.Timeout == 0 {
+		return
+	}
+	ai.tickScheduled = true
+	in := ai.inlet
+	in.afterFuncLocked(max(ai.Timeout/ticksPerTimeout, time.Millisecond), func() {
+		switch ai.tickScheduled = false; {
+		case in.closed:
+		case in.paused || in.halt.requested != HaltNone || in.keyed.isFull() || len(in.queue) > 0 && time.Since(in.queue[0].receivedAt) > maxDispatchDelay:
+			ai.requestTick()
+		default:
+			ai.tick(maps.Keys(in.links))
+		}
+	})
+}
+
+// attachParts sets the Parts of the batch's last record to the merged parts of a fork.
+func (b *Batch) attachParts(group *assemblyGroup) {
+	i := len(b.Records) - 1
+	b.emitters[i].group = group
+	b.weights[i].parent = mergedLineage(group.dataParts)
+	b.Records[i].KeySlot = 0 // the slot of a fork does not correspond to any key
+	start := len(b.parts)
+	for k := range group.dataParts {
+		p := &group.dataParts[k]
+		b.parts = appendRecord(b.parts, &p.rec, p.tracker)
+		b.parts[len(b.parts)-1].restoreFrom()
+		b.bytes += len(p.rec.Body)
+		if p.received != nil {
+			b.received = append(b.received, p.received)
+		}
+	}
+	b.Records[i].Parts = b.parts[start:len(b.parts):len(b.parts)]
+}

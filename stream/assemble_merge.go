@@ -1,0 +1,232 @@
+package stream
+
+import (
+	"bytes"
+	"fmt"
+	"iter"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/stream/wire"
+)
+
+// HeaderPartial marks a record whose merges proceed even if a branch has turned it into a dead letter, as they do with
+// Gather.Any.
+const HeaderPartial = "weir-job-partial"
+
+// amplificationHint is the advice in the error for a record that has produced too much output.
+const amplificationHint = "make less of each record, or raise --memory"
+
+// ticksPerTimeout is how often the timeout clock ticks during one Gather.Timeout. A fork thus waits at most an eighth
+// longer than the timeout.
+const ticksPerTimeout = 8
+
+// addToMerge adds a part to the group of its fork, and delivers the group once it is complete.
+//
+// A fork is a record that an upstream role copied to several branches, and a merge joins what the branches made of it.
+// The part's sequence path identifies the innermost fork, and gives the part's position within it. A branch without
+// output sends a tombstone, so a fork is complete when its parts and tombstones leave no gap. The merged record
+// continues with the prefix of the path before the fork, which lets merges nest.
+func (a *assembler) addToMerge(p *groupPart) {
+	prefix, fork, elems, ok := sequencePath(p.rec.Trail).splitAtLastFork()
+	p.elems = elems
+	if tombstone := sequencePath(p.rec.Trail).tombstoneKind(); ok && tombstone > tombstoneForkLevel && tombstone%tombstoneForkLevel == tombstoneDone {
+		a.forwardDoneTombstone(p, prefix.withKind(tombstone-tombstoneForkLevel), fork)
+		return
+	}
+	gen := generationID{p.rec.Source, p.rec.Gen}
+	var group *assemblyGroup
+	if ok {
+		group = a.findOrCreateGroup(groupID{gen, p.rec.Seq, forkGroupKey(fork, prefix, elems)})
+	} else { // the record has not passed through a fork, so it is merged alone
+		prefix, fork = p.rec.Trail, p.rec.Path
+		group = &assemblyGroup{slabs: &a.budget.slabs}
+	}
+	if group.delivered {
+		a.handleLatePart(group, p, prefix)
+		return
+	}
+	if p.rec.Seq < a.marks.firstUnacked(gen) { // already acked end to end; its sender must have been partitioned
+		group.add(p)
+		group.ackWithoutDelivery()
+		return
+	}
+	if group.merged.Attempt == 0 {
+		group.merged = wire.Record{
+			Source: p.rec.Source, Gen: p.rec.Gen, Claim: p.rec.Claim, Seq: p.rec.Seq, Path: fork,
+			Attempt: 1, Keyed: true, Slot: p.rec.Slot,
+		}
+		if len(prefix) > 1 || prefix.isOrdered() { // another assembling role waits beyond this fork
+			group.merged.Trail = prefix.withKind(0)
+		}
+		a.out.requestTick()
+	}
+	if sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone {
+		a.hooks.Sometimes("a merge hears that a fork is done with")
+		group.ackWithoutDelivery()
+		a.handleLatePart(group, p, prefix)
+		return
+	}
+	group.add(p)
+	if p.rec.Suspect {
+		group.merged.Suspect = true
+		group.merged.Attempt = max(group.merged.Attempt, p.rec.Attempt) // a part that is a poison record makes the entire fork one
+	}
+	if limit := maxAmplifiedBytes(a.budget); group.bytes > limit && group.bytes/max(p.elems.findForkSize().lines, 1) > limit {
+		group.reject(fmt.Errorf("amplification: the parts of one record have more than %d bytes, a fourth of the memory: %s", limit, amplificationHint))
+	}
+	if group.isComplete() {
+		a.completeFork(group, nil)
+	}
+}
+
+// forwardDoneTombstone forwards a done tombstone that is addressed to an assembling role further downstream. The fork
+// is still merged here, because other roles may need the result.
+func (a *assembler) forwardDoneTombstone(p *groupPart, seqPath sequencePath, fork uint64) {
+	if p.elems.isFirst() { // every branch brings such a tombstone, and one is enough
+		p.rec.Path, p.rec.Trail = fork, seqPath
+		a.deliverPart(p)
+		return
+	}
+	p.release()
+	a.budget.slabs.releaseOne(p.tracker)
+}
+
+// forkGroupKey returns the key of a fork's group. It distinguishes forks that have the same ID, but different bodies or
+// different positions at an assembling role further downstream. Such forks come from different attempts, and must not
+// be mixed.
+func forkGroupKey(fork uint64, prefix sequencePath, elems pathElements) uint64 {
+	if len(elems) > 0 {
+		content, _ := elems.next()
+		fork ^= content
+	}
+	if len(prefix) <= 1 {
+		return fork
+	}
+	return xxh3.HashSeed(prefix.elements(), fork)
+}
+
+// handleLatePart handles a part that arrives after its fork has been delivered.
+func (a *assembler) handleLatePart(group *assemblyGroup, p *groupPart, prefix sequencePath) {
+	if group.timedOut && group.storedName != "" {
+		a.partStore.storeLatePart(p)
+	}
+	p.release()
+	// Forward a done tombstone. Downstream, the merged record may be waiting for records that are already acked, or
+	// redelivered records may be waiting for this one, which is already acked.
+	if group.merged.Trail != nil && (sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone || group.reusable.Load()) {
+		r := group.merged
+		r.Trail = prefix.withKind(tombstoneDone)
+		a.out.queueForHandler(queuedRecord{rec: r, tracker: p.tracker})
+		return
+	}
+	a.hooks.Sometimes("a part comes to a merge twice")
+	group.addDuplicate(p.tracker)
+}
+
+// completeFork delivers the merged record of a fork. missing names the roles from which nothing arrived before the
+// timeout.
+func (a *assembler) completeFork(group *assemblyGroup, missing []string) {
+	group.seal()
+	group.dataParts = group.parts
+	if group.tombstones > 0 || len(missing) > 0 {
+		fragments, fork := a.partStore.collectFragments(group)
+		tombstone := a.resolveMissingBranches(group, missing)
+		if fork != "" && (tombstone == tombstoneDeadLetter || group.rejectErr != nil) {
+			group.storedName = fork
+			a.partStore.storeAsync(fragments, group.parts)
+		}
+		if tombstone != 0 {
+			group.releaseBuffers()
+			group.dataParts, group.rejectErr = nil, nil
+			if group.merged.Trail == nil { // no downstream role is waiting for the fork
+				group.ackAllParts()
+				return
+			}
+			group.merged.Trail = sequencePath(group.merged.Trail).withKind(tombstone)
+		}
+	}
+	group.unacked.Store(1)
+	t := &group.slabs.get(1, group, 0).trackers[0]
+	if group.rejectErr == nil && a.out.canDeliverNow(&group.merged) {
+		a.out.deliverNow(&group.merged, t, nil, group)
+		return
+	}
+	a.out.queueForHandler(queuedRecord{rec: group.merged, tracker: t, group: group})
+}
+
+// resolveMissingBranches decides what becomes of a fork for which some branch produced no output. It returns the kind
+// of tombstone to forward instead of a merged record. If it returns 0, the group's data parts are merged, or become a
+// dead letter if group.rejectErr is set.
+func (a *assembler) resolveMissingBranches(group *assemblyGroup, missing []string) (tombstone byte) {
+	group.dataParts = nil
+	for i := range group.parts {
+		p := &group.parts[i]
+		if kind := sequencePath(p.rec.Trail).tombstoneKind(); kind == 0 {
+			group.dataParts = append(group.dataParts, *p)
+		} else {
+			tombstone, missing = max(tombstone, kind), append(missing, string(p.rec.Body))
+			p.release()
+		}
+	}
+	if tombstone >= tombstoneForkLevel { // the tombstone originated upstream of the fork
+		group.merged.Body = []byte(missing[len(missing)-1])
+		return tombstone - tombstoneForkLevel
+	}
+	missing = slices.DeleteFunc(missing, func(role string) bool { return role == placeholderBody })
+	switch {
+	case group.rejectErr != nil,
+		len(group.dataParts) > 0 && (len(missing) == 0 || a.Any || tombstone == tombstoneDeadLetter && group.dataParts[0].rec.Header[HeaderPartial] != ""):
+		return 0
+	case a.Any, tombstone == tombstoneDeadLetter: // nothing to merge, or the record already has its dead letter
+		return tombstone
+	}
+	slices.Sort(missing)
+	group.rejectErr = fmt.Errorf("nothing to merge came from %s", strings.Join(slices.Compact(missing), " and "))
+	if group.timedOut {
+		group.rejectErr = fmt.Errorf("%w within the timeout of %v", group.rejectErr, a.Timeout)
+	}
+	return 0
+}
+
+// tick advances the timeout clock of each waiting fork, and delivers those that have timed out. links lists the inbound
+// links, from which tick names the missing branches.
+func (a *assembler) tick(links iter.Seq[linkKey]) {
+	a.evictAckedGroups()
+	for _, group := range a.groups {
+		if group.delivered {
+			continue
+		}
+		if group.ticks++; group.ticks <= ticksPerTimeout {
+			a.out.requestTick()
+			continue
+		}
+		a.hooks.Sometimes("the parts of a fork wait no longer")
+		var missing []string
+		for key := range links {
+			if key.edge.From != "" && !slices.ContainsFunc(group.parts, func(p groupPart) bool { return p.senderRole() == key.edge.From }) {
+				missing = append(missing, key.edge.From)
+			}
+		}
+		if len(missing) == 0 {
+			missing = []string{"a branch"}
+		}
+		group.timedOut = true
+		a.completeFork(group, missing)
+	}
+}
+
+// joinParts flattens a merged record for use as a dead letter. The result has the bodies of all parts, separated by
+// newlines, and the headers of the first part.
+func (r Record) joinParts() Record {
+	if len(r.Parts) > 0 {
+		bodies := make([][]byte, len(r.Parts))
+		for i, p := range r.Parts {
+			bodies[i] = p.Body
+		}
+		r.Body, r.Header, r.Parts = bytes.Join(bodies, newline), r.Parts[0].Header, nil
+	}
+	return r
+}

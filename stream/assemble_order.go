@@ -1,0 +1,225 @@
+package stream
+
+import (
+	"math/bits"
+
+	"weir/stream/wire"
+)
+
+// maxTotalRingSize limits the total number of entries in the rings of an ordered role. A record that does not fit into
+// a ring is held in an assemblyGroup instead.
+const maxTotalRingSize = 1 << 17
+
+// orderCursor is the reorder buffer of an ordered role for one generation of a source. Such a role must handle records
+// in the order in which the tap read them, although they arrive through different nodes.
+//
+// Everything that descends from the source record nextSeq is delivered as soon as it is complete, and later records
+// wait. In the common case, a source record has exactly one descendant, which waits in ring. Several descendants are
+// collected in an assemblyGroup.
+type orderCursor struct {
+	generationID
+	nextSeq   uint64      // the next source record to deliver
+	ring      []groupPart // indexed by sequence number; an entry without a tracker is empty
+	ringCount int         // occupied entries in ring
+}
+
+// groupIDFor returns the ID of the group for the descendants of the source record seq.
+func (cursor *orderCursor) groupIDFor(seq uint64) groupID {
+	return groupID{generationID: cursor.generationID, seq: seq}
+}
+
+// ringEntry returns the ring entry for the source record seq, and grows the ring if necessary. It returns nil if seq is
+// too far ahead, or has already been delivered.
+func (a *assembler) ringEntry(cursor *orderCursor, seq uint64) *groupPart {
+	if last := a.lastRingOwner; last != cursor && cursor.ring == nil {
+		if last != nil && last.ringCount == 0 {
+			cursor.ring, last.ring = last.ring, nil // short sources that follow each other share one ring
+		}
+		a.lastRingOwner = cursor
+	}
+	if n := seq - cursor.nextSeq; n >= uint64(len(cursor.ring)) {
+		old, size := cursor.ring, max(64, 1<<bits.Len64(min(n, maxTotalRingSize)))
+		if a.totalRingSize+size-len(old) > maxTotalRingSize {
+			return nil
+		}
+		a.totalRingSize += size - len(old)
+		cursor.ring = make([]groupPart, size)
+		for i := range uint64(len(old)) {
+			if p := &old[(cursor.nextSeq+i)&uint64(len(old)-1)]; p.tracker != nil {
+				cursor.ring[p.rec.Seq&uint64(len(cursor.ring)-1)] = *p
+			}
+		}
+	}
+	return &cursor.ring[seq&uint64(len(cursor.ring)-1)]
+}
+
+// tryDeliverDirect is the fast path for a record that arrives in order. It puts the next record of rb directly into the
+// batch that is being filled, and reports whether it could.
+func (a *assembler) tryDeliverDirect(rb *receivedBatch) bool {
+	r := &rb.rec
+	if !a.out.canDeliverNow(r) {
+		return false
+	}
+	cursor := a.cursorFor(r)
+	if r.Seq != cursor.nextSeq || r.Trail == nil || !sequencePath(r.Trail).elements().isOnly() || a.groups[cursor.groupIDFor(r.Seq)] != nil ||
+		cursor.ringCount > 0 && a.ringEntry(cursor, r.Seq).tracker != nil {
+		return false
+	}
+	a.out.deliverNow(r, rb.take(), nil, nil) // Inlet.fillFromReceived attaches rb to the batch
+	cursor.nextSeq++
+	a.deliverReady(cursor)
+	return true
+}
+
+// addToOrder buffers a record, and delivers it once all earlier records have been delivered.
+func (a *assembler) addToOrder(p *groupPart) {
+	cursor := a.cursorFor(&p.rec)
+	if p.rec.Trail == nil {
+		a.deliverPart(p) // without a sequence path, it has no predecessor to wait for
+		return
+	}
+	id := cursor.groupIDFor(p.rec.Seq)
+	group := a.groups[id]
+	switch {
+	case group != nil && group.delivered:
+		p.release()
+		group.addDuplicate(p.tracker)
+		return
+	case group == nil && p.rec.Seq < cursor.nextSeq && (p.elems.isOnly() || p.rec.Seq < a.marks.firstUnacked(cursor.generationID)):
+		a.deliverPart(p) // a redelivery, which a sink will drop
+		return
+	}
+	done := sequencePath(p.rec.Trail).tombstoneKind() == tombstoneDone
+	if entry := a.ringEntry(cursor, p.rec.Seq); entry != nil && group == nil {
+		if entry.tracker == nil && !done && p.elems.isOnly() {
+			*entry = *p
+			cursor.ringCount++
+			a.deliverReady(cursor)
+			return
+		}
+		if entry.tracker != nil {
+			a.findOrCreateGroup(id).add(entry)
+			*entry = groupPart{}
+			cursor.ringCount--
+		}
+	}
+	group = a.findOrCreateGroup(id)
+	group.alreadyDone = group.alreadyDone || done
+	group.add(p)
+	a.deliverIfComplete(id, group)
+}
+
+// cursorFor returns the cursor for the generation of r. A new cursor starts at the low-water mark.
+func (a *assembler) cursorFor(r *wire.Record) *orderCursor {
+	id := generationID{r.Source, r.Gen}
+	if a.lastCursor == nil || a.lastCursor.generationID != id {
+		if a.cursors[id] == nil {
+			a.cursors[id] = &orderCursor{generationID: id, nextSeq: a.marks.firstUnacked(id)}
+		}
+		a.lastCursor = a.cursors[id]
+	}
+	return a.lastCursor
+}
+
+// evictIdleCursors frees the rings of generations that have no waiting records. It removes such a cursor entirely if
+// its low-water mark has been evicted.
+func (a *assembler) evictIdleCursors() {
+	if len(a.cursors) <= 1 {
+		return
+	}
+	used := make(map[generationID]bool)
+	for id := range a.groups {
+		used[id.generationID] = true
+	}
+	for id, cursor := range a.cursors {
+		if cursor == a.lastCursor || cursor.ringCount > 0 || used[id] {
+			continue
+		}
+		a.totalRingSize -= len(cursor.ring)
+		cursor.ring = nil
+		if a.isEvictedGeneration(id) {
+			delete(a.cursors, id)
+		}
+	}
+}
+
+// deliverReady delivers the descendants of consecutive source records, and stops at the first that is incomplete.
+func (a *assembler) deliverReady(cursor *orderCursor) {
+	for ; ; cursor.nextSeq++ {
+		if cursor.ringCount > 0 {
+			if p := a.ringEntry(cursor, cursor.nextSeq); p.tracker != nil {
+				a.deliverPart(p)
+				*p = groupPart{}
+				cursor.ringCount--
+				continue
+			}
+		}
+		if len(a.groups) == 0 {
+			return
+		}
+		id := cursor.groupIDFor(cursor.nextSeq)
+		group := a.groups[id]
+		if group == nil || !group.isComplete() {
+			return
+		}
+		a.deliverGroup(id, group)
+	}
+}
+
+// deliverGroup delivers all descendants of one source record, in order.
+func (a *assembler) deliverGroup(id groupID, group *assemblyGroup) {
+	group.seal()
+	switch n := len(group.parts); {
+	case group.alreadyDone:
+		group.ackWithoutDelivery()
+		delete(a.groups, id)
+	case n == 1 && len(group.duplicates) == 0:
+		a.deliverPart(&group.parts[0])
+		delete(a.groups, id)
+	default:
+		group.unacked.Store(int32(n))
+		var trackers []ackTracker
+		for i, p := range group.parts {
+			if len(trackers) == 0 {
+				trackers = group.slabs.get(min(n-i, maxSlabTrackers), group, uint64(i)).trackers[:min(n-i, maxSlabTrackers)]
+			}
+			a.out.queueForHandler(queuedRecord{rec: p.rec, tracker: &trackers[0], received: p.received})
+			trackers = trackers[1:]
+		}
+	}
+}
+
+// skipToLowWater advances a cursor to a low-water mark. The source records below the mark are acked end to end, so
+// their waiting descendants are acked without delivery.
+func (a *assembler) skipToLowWater(m wire.LowWater) {
+	cursor := a.cursors[generationID{m.Source, m.Gen}]
+	if cursor == nil || m.Next <= cursor.nextSeq {
+		return
+	}
+	for i := range cursor.ring {
+		if p := &cursor.ring[i]; p.tracker != nil && p.rec.Seq < m.Next {
+			a.findOrCreateGroup(cursor.groupIDFor(p.rec.Seq)).add(p)
+			*p = groupPart{}
+			cursor.ringCount--
+		}
+	}
+	a.evictAckedGroups()
+	cursor.nextSeq = m.Next
+	a.deliverReady(cursor)
+}
+
+// Awaited returns the IDs of the source records that an ordered role is waiting for: one for each generation in which
+// the role is ahead of the low-water mark. For other roles it returns nil.
+func (in *Inlet) Awaited() (roots []ID) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.assembly == nil {
+		return nil
+	}
+	for id, cursor := range in.assembly.cursors {
+		if cursor.nextSeq > in.assembly.marks.firstUnacked(id) {
+			roots = append(roots, ID{Source: id.source, Gen: id.gen, Seq: cursor.nextSeq})
+		}
+	}
+	return roots
+}

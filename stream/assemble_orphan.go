@@ -1,0 +1,68 @@
+package stream
+
+import (
+	"slices"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// An orphan is a record whose ack nobody awaits, because a link that its input came through has closed. Either an
+// upstream node will resend that input, or the tap has died.
+//
+// Most orphans simply reach their sinks and are acked. At a merge or an ordered role, however, an orphan may wait for
+// records that will never arrive. Senders therefore drop such orphans, and report that in a CANCEL frame. The outputs
+// that the next role made from them become orphans in turn. Dropping an orphan acks nothing, so it cannot lose a
+// record.
+
+// isOrphan reports whether nobody awaits the ack of the tracked input.
+func (t *ackTracker) isOrphan() bool { return t.slab.owner.isOrphanSeq(t.seq) }
+
+func (s *Source) isOrphanSeq(uint64) bool { return s.returned.Load() }
+
+// slotsWithUnhandledOrphans returns the slots of a keyed edge that have orphans which no handler has finished. The
+// earlier orphans in those slots must not be dropped. If the link closed, the next node would otherwise get the later
+// records of a key without the earlier ones. The caller must hold Outlet.mu.
+func (s *Sender) slotsWithUnhandledOrphans() (slots [topology.Slots]bool) {
+	k := s.edge.keyed
+	if k == nil || k.key.Gathers() {
+		return slots
+	}
+	for _, slot := range k.queuedSlots {
+		slots[slot] = slices.ContainsFunc(k.slots[slot].queue, func(u unassignedRecord) bool { return u.tracker.isOrphan() })
+	}
+	for seq := s.window.base; seq < s.window.next; seq++ {
+		if entry := s.window.entryAt(seq); entry.tracker != nil && !entry.handled && entry.tracker.isOrphan() {
+			slots[entry.slot] = true
+		}
+	}
+	return slots
+}
+
+// cancelRecord removes a record from the send window without acking it, and schedules a CANCEL frame. The caller must
+// hold Outlet.mu.
+func (s *Sender) cancelRecord(seq uint64) {
+	entry, _ := s.removeEntry(seq)
+	s.releaseRecords(entry.buffer, 1, int(entry.bytes))
+	s.traceEvent(EventWithdrawn, seq, seq+1)
+	s.cancelDue = true
+	wait.Notify(s.wakeWriter)
+}
+
+// appendCancelFrame appends a CANCEL frame that lists all link sequence numbers which have left the send window. Each
+// frame is cumulative, so neither end needs to remember earlier ones.
+func (s *Sender) appendCancelFrame(frames []byte) []byte {
+	var removed rangeSet
+	if s.window.base > 0 {
+		removed.add(0, s.window.base)
+	}
+	seq := s.window.base
+	for ; seq < s.window.next && len(removed) < wire.RangesMax; seq++ {
+		if s.window.entryAt(seq).tracker == nil {
+			removed.add(seq, seq+1)
+		}
+	}
+	s.cancelDue, s.cancelTruncated = false, seq < s.window.next
+	return wire.Cancel{Seqs: removed}.Append(frames)
+}

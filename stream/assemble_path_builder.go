@@ -1,0 +1,131 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/topology"
+)
+
+// outputPosition is the position of an output among the outputs of its input, which is called its parent. pathBuilder
+// turns it into a sequence path, by which a downstream merge or ordered role assembles the records. The zero value is
+// for an output that no such role waits for.
+//
+// Exactly one output of a parent has last set. siblings is set if index is above 0 or last is false.
+type outputPosition struct {
+	parentPath    sequencePath // nil if the parent has no sequence path
+	annotation    sequencePath // the encoded elements of the output's annotation
+	isRoot        bool         // the output is a source record, and has no parent
+	noOutput      bool         // there is no output, so only tombstones are sent
+	tombstoneKind byte         // for the edge groups that do not get the output
+	index         int          // from 0
+	last          bool
+	siblings      *siblingSet // nil if this is the only output, and its edge groups are independent
+	sentDirect    bool        // the edges without sequence paths already have their copies
+}
+
+// siblingSet is the state that all outputs of one parent share.
+type siblingSet struct {
+	ports        []string             // the ports of the outputs
+	digest       uint64               // hash of all outputs, in order
+	ackGroups    map[string]*ackGroup // keyed by topology.Trail.For
+	parentPath   sequencePath         // set only if there are several edge groups, and other records wait for the parent
+	doneSentAt   time.Time            // when sendDoneToOtherGroups last sent tombstones, or was first called
+	doneInterval time.Duration        // how long after doneSentAt it sends them again
+}
+
+func newSiblingSet() *siblingSet { return &siblingSet{ackGroups: make(map[string]*ackGroup)} }
+
+// add includes the next output in the set.
+func (s *siblingSet) add(item *outputItem) {
+	s.digest = xxh3.HashSeed(item.rec.Body, xxh3.HashStringSeed(item.port, s.digest))
+	if !slices.Contains(s.ports, item.port) {
+		s.ports = append(s.ports, item.port)
+	}
+}
+
+// pathBuilder builds the sequence paths for the copies of one output on one edge group, which is a set of edges that
+// lead to the same assembling roles. It keeps no pointer to the outputItem, because that would make every item escape
+// to the heap.
+type pathBuilder struct {
+	sequencing    topology.Trail // the same for all edges of the group
+	awaited       bool           // a downstream role waits for the parent's descendants
+	tombstoneKind byte           // 0 if the copies are records
+	copies        int
+	size          forkSize
+	bodyHash      uint64 // distinguishes attempts that produced different outputs
+	branchHash    uint64 // hash of the roles that get copies; distinguishes versions of the graph
+}
+
+func newPathBuilder(item *outputItem, copies []edgeCopy, isTombstone bool, hooks *Hooks) pathBuilder {
+	pb := pathBuilder{sequencing: copies[0].edge.sequencing, copies: len(copies)}
+	pb.awaited = pb.sequencing.For != "" && item.pos.parentPath != nil
+	if isTombstone {
+		if pb.tombstoneKind = item.pos.tombstoneKind; pb.sequencing.Fork {
+			pb.tombstoneKind += tombstoneForkLevel
+		}
+	}
+	if pb.sequencing.Fork && !isTombstone && item.rec.Header[HeaderRecord] != RecordFile {
+		pb.size = forkSizeOf(item.rec.Body)
+	}
+	if len(copies) > 1 && !item.pos.isRoot { // a source record is the same on every attempt
+		pb.bodyHash = xxh3.Hash(item.rec.Body)
+	}
+	if len(copies) > 1 && !hooks.Has(BugNoShape) {
+		for i := range copies {
+			pb.branchHash = xxh3.HashStringSeed(copies[i].edge.spec.To, pb.branchHash)
+		}
+	}
+	return pb
+}
+
+// appendPath appends the sequence path of copy i to p. After the byte with the record's kind, a path has these
+// sections:
+//
+//	the parent's elements                     if a role waits for the parent
+//	digest of the parent's outputs            if a role waits for the parent, and it has several outputs
+//	index of the output, and its annotation   if a role waits for the parent, and the output is not a source record
+//	fork ID, and digest of the body           if the copies will be merged
+//	number of lines                           if the copies will be merged, and the output is a block
+//	digest of the branches, index of the copy if there are several copies
+func (pb *pathBuilder) appendPath(p sequencePath, item *outputItem, i int) sequencePath {
+	pos, start := &item.pos, len(p)
+	p = append(p, pb.tombstoneKind)
+	if pb.awaited {
+		p = append(p, pos.parentPath[1:]...)
+		p[start] |= pos.parentPath[0] & pathOrderedFlag
+		if pos.index > 0 || !pos.last {
+			p = p.appendDigest(pos.siblings.digest)
+		}
+		if !pos.isRoot {
+			p = append(p.appendIndex(pos.index, pos.last), pos.annotation...)
+		}
+	}
+	if pb.sequencing.Fork {
+		p = p.appendFork(item.rec.Path).appendDigest(pb.bodyHash)
+	}
+	if pb.size.lines > 0 && len(p)-start <= maxPathBytesForSize {
+		p = p.appendForkSize(pb.size)
+	}
+	if pb.copies > 1 {
+		p = p.appendDigest(pb.branchHash^pb.bodyHash).appendIndex(i, i == pb.copies-1)
+	}
+	return p
+}
+
+// ackGroupFor returns the group with which the copies are acked, or nil if there is a single copy that is acked alone.
+// All outputs of the parent on this edge group share one ackGroup. The copies of a fork form a nested group within it.
+func (pb *pathBuilder) ackGroupFor(siblings *siblingSet) (group *ackGroup) {
+	if pb.awaited && siblings != nil {
+		if group = siblings.ackGroups[pb.sequencing.For]; group == nil {
+			group = &ackGroup{outputs: siblings}
+			siblings.ackGroups[pb.sequencing.For] = group
+		}
+	}
+	if pb.sequencing.Fork || group == nil && pb.copies > 1 {
+		group = &ackGroup{isFork: pb.sequencing.Fork, outer: group}
+	}
+	return group
+}

@@ -1,0 +1,89 @@
+package stream
+
+import (
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+
+	"weir/internal/tier"
+)
+
+// randomOutputs gives each of the records up to three outputs, or a tombstone, and returns their sequence paths.
+func randomOutputs(t *rapid.T, in []sequencePath) (out []sequencePath) {
+	for _, parent := range in {
+		n := rapid.IntRange(1, 3).Draw(t, "outputs")
+		for i := range n {
+			out = append(out, slices.Clone(parent).appendIndex(i, i == n-1))
+		}
+	}
+	return out
+}
+
+// A group is complete exactly when all parts of its fork have arrived, in any order. The parts end up in the order in
+// which they were produced.
+func TestGroupIsCompleteExactlyWithAllParts(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
+	rapid.Check(t, func(t *rapid.T) {
+		made := []sequencePath{{0}}
+		for range rapid.IntRange(1, 3).Draw(t, "hops") {
+			made = randomOutputs(t, made)
+		}
+		var g assemblyGroup
+		for i, at := range rapid.Permutation(indices(len(made))).Draw(t, "order") {
+			if g.isComplete() {
+				t.Fatalf("whole with %d of %d parts", i, len(made))
+			}
+			g.add(&groupPart{elems: made[at].elements()})
+			if rapid.Bool().Draw(t, "twice") {
+				g.add(&groupPart{elems: made[at].elements()})
+			}
+		}
+		if !g.isComplete() {
+			t.Fatalf("not whole with all of %v", made)
+		}
+		for i, p := range g.parts {
+			if !slices.Equal(p.elems, made[i].elements()) {
+				t.Fatalf("part %d is %v, not %v", i, p.elems, made[i])
+			}
+		}
+	})
+}
+
+func indices(n int) []int {
+	all := make([]int, n)
+	for i := range all {
+		all[i] = i
+	}
+	return all
+}
+
+// If a handler produces a different number of outputs on its second attempt, the leftovers of the first attempt do not
+// count.
+func TestLaterAttemptReplacesEarlierParts(t *testing.T) {
+	tier.In(t, tier.Default, tier.Soak)
+	rapid.Check(t, func(t *rapid.T) {
+		var g assemblyGroup
+		for range 2 {
+			n := rapid.IntRange(1, 4).Draw(t, "outputs")
+			for i := range n {
+				g.add(&groupPart{elems: sequencePath{0}.appendIndex(0, true).appendIndex(i, i == n-1).elements()})
+			}
+			if !g.isComplete() || len(g.parts) != n {
+				t.Fatalf("%d parts of %d, whole: %v", len(g.parts), n, g.isComplete())
+			}
+		}
+	})
+}
+
+func TestSplitAtLastFork(t *testing.T) {
+	outer := sequencePath{0}.appendIndex(4, false)
+	fork := slices.Clone(outer).appendFork(7).appendIndex(1, true).appendIndex(0, true)
+	before, id, since, ok := fork.splitAtLastFork()
+	if !ok || id != 7 || !slices.Equal(before, outer) || !slices.Equal(since, sequencePath{0}.appendIndex(1, true).appendIndex(0, true).elements()) {
+		t.Errorf("cut %v into %v, %d, %v, %v", fork, before, id, since, ok)
+	}
+	if _, _, _, ok := outer.splitAtLastFork(); ok {
+		t.Errorf("%v has a fork", outer)
+	}
+}

@@ -1,0 +1,260 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// If a record fails in one branch of a fork, replaying only its dead letter is not enough, because the merge also needs
+// the results of the other branches. A failed fork is therefore stored as a set of fragments:
+//
+//  1. The dead letter of a branch includes its sequence path, which is its position within the fork.
+//  2. A merge that abandons the fork, because of such a dead letter or its timeout, stores the other parts with their
+//     sequence paths.
+//  3. Together, these fragments fill every position of the fork (CompleteFork). A replay sends each one to its role, as
+//     an output of one new source record, and the merges assemble them as they would have the first time.
+
+// headerFrom carries the Record.From of a replayed part to its merge, because the link of a replay does not start at a
+// role.
+const headerFrom = "weir-from"
+
+// fromOutermostFork returns the path from its outermost fork on, or nil if it has no fork. The earlier elements are
+// dropped because a replay is a source of its own, and has no position in the order of the original source.
+func (p sequencePath) fromOutermostFork() sequencePath {
+	for rest := p.elements(); len(rest) > 0; _, rest = rest.next() {
+		if rest[0] == elemFork && len(rest) > 8 {
+			return append(sequencePath{p.tombstoneKind()}, rest...)
+		}
+	}
+	return nil
+}
+
+// flatten returns the elements of the path without its fork IDs, and the number of forks.
+func (p sequencePath) flatten() (elems pathElements, forks int) {
+	for rest := p.elements(); len(rest) > 0; {
+		if rest[0] == elemFork && len(rest) > 8 {
+			rest = rest[9:]
+			forks++
+			continue
+		}
+		var elem uint64
+		elem, rest = rest.next()
+		elems = binary.AppendUvarint(elems, elem)
+	}
+	return elems, forks
+}
+
+// forkName returns a name that is the same for all fragments of one fork. p must come from fromOutermostFork. The name
+// covers the digests after the fork's ID, which distinguish attempts and edge groups.
+func forkName(id ID, p sequencePath) string {
+	rest := p.elements()[9:]
+	for len(rest) > 0 {
+		elem, after := rest.next()
+		if !isDigest(elem) {
+			break
+		}
+		rest = after
+	}
+	return fmt.Sprintf("%016x-%016x-%d-%016x", id.Source, id.Gen, id.Seq, xxh3.Hash(p[1:len(p)-len(rest)]))
+}
+
+// setForkPosition sets Fork and Trail from the record's sequence path, if the record is within a fork.
+func (l *Letter) setForkPosition(p sequencePath) {
+	l.Trail = p.fromOutermostFork()
+	if l.Trail != nil {
+		l.Fork = forkName(l.Record.ID, l.Trail)
+	}
+}
+
+// Forks returns the number of nested forks that contain the dead letter.
+func (l Letter) Forks() int {
+	_, forks := sequencePath(l.Trail).flatten()
+	return forks
+}
+
+// CompleteFork checks whether the given dead letters and stored parts suffice to replay their fork. It returns the
+// indices of those that fill each position of the fork exactly once, or nil if some position stays empty. If two are
+// for the same position, the later one wins.
+func CompleteFork(fragments []Letter) (indices []int) {
+	var group assemblyGroup
+	for i := range fragments {
+		if len(fragments[i].Trail) > 0 {
+			elems, _ := sequencePath(fragments[i].Trail).flatten()
+			group.add(&groupPart{rec: wire.Record{Seq: uint64(i)}, elems: elems})
+		}
+	}
+	if !group.isComplete() {
+		return nil
+	}
+	for _, p := range group.parts {
+		indices = append(indices, int(p.rec.Seq))
+	}
+	return indices
+}
+
+// senderRole returns the role that produced the part.
+func (p *groupPart) senderRole() string {
+	receiver, _ := p.tracker.origin()
+	return cmp.Or(receiver.key.edge.From, p.rec.Header[headerFrom])
+}
+
+// restoreFrom restores the From field of a replayed part from headerFrom, and removes that header.
+func (r *Record) restoreFrom() {
+	from, has := r.Header[headerFrom]
+	if r.From != "" || !has {
+		return
+	}
+	r.From, r.Header = from, maps.Clone(r.Header)
+	delete(r.Header, headerFrom)
+	if len(r.Header) == 0 {
+		r.Header = nil
+	}
+}
+
+// headerWithFrom returns the headers of a part with headerFrom added, unless that would exceed the size limit.
+func (r *Record) headerWithFrom() map[string]string {
+	rec := wire.Record{Header: map[string]string{headerFrom: r.From}}
+	maps.Copy(rec.Header, r.Header)
+	if rec.Check() != nil {
+		return r.Header
+	}
+	return rec.Header
+}
+
+// forkPartStore stores the parts of the forks that a merge abandons. Its methods do not block, and the caller must hold
+// Inlet.mu.
+type forkPartStore struct {
+	inlet             *Inlet
+	storesDeadLetters func(role string) bool
+	store             func(context.Context, Letter) error
+}
+
+// KeepParts makes a merge store the parts of each fork that it abandons because of dead letters, so that the fork can
+// be replayed. It applies only if storesDeadLetters reports true for all roles that produced those dead letters.
+// storesDeadLetters must not block, and store has the same contract as InletConfig.Dead. Call KeepParts before Run.
+func (in *Inlet) KeepParts(storesDeadLetters func(role string) bool, store func(context.Context, Letter) error) {
+	if in.assembly != nil && !in.assembly.Order {
+		in.assembly.partStore = &forkPartStore{in, storesDeadLetters, store}
+	}
+}
+
+// collectFragments returns the fragments that this merge must store for a replay of the fork, and the fork's name. The
+// name is "" if no stored dead letter will refer to the fork. ps may be nil.
+func (ps *forkPartStore) collectFragments(group *assemblyGroup) (fragments []Letter, fork string) {
+	if ps == nil || group.rejectErr != nil {
+		return nil, ""
+	}
+	var failedRoles []string
+	for i := range group.parts {
+		if r := &group.parts[i].rec; sequencePath(r.Trail).tombstoneKind() == tombstoneDeadLetter {
+			failedRoles = append(failedRoles, string(r.Body))
+		}
+	}
+	if group.timedOut && len(failedRoles) == 0 {
+		failedRoles = []string{ps.inlet.cfg.Role}
+	}
+	if len(failedRoles) == 0 || slices.ContainsFunc(failedRoles, func(role string) bool { return !ps.storesDeadLetters(role) }) {
+		return nil, ""
+	}
+	for i := range group.parts {
+		l, needed := ps.toFragment(&group.parts[i])
+		fork = l.Fork
+		if needed {
+			fragments = append(fragments, l)
+		}
+	}
+	return fragments, fork
+}
+
+// toFragment returns a copy of a part in the form in which it is stored. needed is false if a dead letter already fills
+// the part's position.
+func (ps *forkPartStore) toFragment(p *groupPart) (_ Letter, needed bool) {
+	receiver, _ := p.tracker.origin()
+	r := appendRecord(nil, &p.rec, p.tracker)[0]
+	r.restoreFrom()
+	r.ID.Sum = xxh3.Hash(p.rec.Trail)
+	r.Body = slices.Clone(r.Body)
+	r.Key = slices.Clone(r.Key)
+	r.Header = maps.Clone(r.Header)
+	l := Letter{Pipeline: receiver.hello.Pipeline, Role: ps.inlet.cfg.Role, Record: r, Part: true}
+	l.setForkPosition(p.rec.Trail)
+	return l, sequencePath(p.rec.Trail).tombstoneKind()%tombstoneForkLevel <= tombstoneNoOutput
+}
+
+// storeAsync stores fragments in a new goroutine. It delays the acks of parts until all fragments are stored.
+func (ps *forkPartStore) storeAsync(fragments []Letter, parts []groupPart) {
+	in := ps.inlet
+	if len(fragments) == 0 {
+		return
+	}
+	trackers := make([]*ackTracker, len(parts))
+	for i := range parts {
+		trackers[i] = parts[i].tracker
+		atomic.AddInt32(&trackers[i].refs, 1)
+	}
+	if in.closed {
+		return // the parts stay unacked, and are redelivered when their links close
+	}
+	ctx := in.stealer.ctx
+	in.deadLetters.wg.Go(func() { // exits when the fragments are stored or ctx is done
+		if wait.Acquire(ctx, in.deadLetters.sem) != nil {
+			return
+		}
+		defer in.deadLetters.releasePermit()
+		for _, l := range fragments {
+			if ps.store(ctx, l) != nil {
+				return
+			}
+		}
+		for _, t := range trackers {
+			in.cfg.Budget.slabs.releaseOne(t)
+		}
+	})
+}
+
+// storeLatePart stores a part that arrives after its fork has timed out and its other parts have been stored.
+func (ps *forkPartStore) storeLatePart(p *groupPart) {
+	l, needed := ps.toFragment(p)
+	if needed {
+		ps.storeAsync([]Letter{l}, []groupPart{*p})
+	}
+}
+
+// emitReplayedFork sends the fragments of a fork in place of the source record root, each on the edge to its role. The
+// caller must hold o.mu.
+func (o *Outlet) emitReplayedFork(ctx context.Context, root *outputItem) error {
+	acks := &ackGroup{isFork: true}
+	for i, l := range o.cfg.Pieces() {
+		item := *root
+		item.rec.Path = childIDPath(root.rec.Path, 0, i, true)
+		item.rec.Key, item.rec.Header, item.rec.Body = l.Record.Key, l.Record.Header, l.Record.Body
+		if l.Part {
+			item.rec.Header = l.Record.headerWithFrom()
+		}
+		for {
+			edgeIndex := slices.IndexFunc(o.openEdges, func(e *outboundEdge) bool { return e.spec.To == l.Role })
+			if edgeIndex < 0 {
+				return fmt.Errorf("role %s is no longer in a branch of this merge", l.Role)
+			}
+			releaseSeq := o.cfg.Budget.releaseCount()
+			busy := trySendCopies([]edgeCopy{{edge: o.openEdges[edgeIndex], seqPath: l.Trail, ackGroup: acks}}, &item)
+			if busy == nil {
+				break
+			}
+			if err := busy.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,200 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"sync"
+	"sync/atomic"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// A dead letter is a record that a role cannot handle. It leaves through the port "dead" if an edge starts there, and
+// is otherwise passed to the dead letter store, InletConfig.Dead. The dead letter counts as an output of its record, so
+// the record is acked only when the dead letter is durable. Other records continue in the meantime.
+
+const (
+	// PortDead is the port through which dead letters leave a role.
+	PortDead = "dead"
+	// PortErr is the port for the lines that a program writes to stderr. If no edge starts there, the lines are
+	// discarded.
+	PortErr = "err"
+	// maxPendingDeadLetters limits the dead letters that an inlet writes concurrently. A further one blocks the handler
+	// loop that produced it. The limit is high enough to share a store's fsync, and needs little memory.
+	maxPendingDeadLetters = 16
+	// maxReasonBytes limits the reason in a dead letter's header. If the headers are too large, the reason is truncated
+	// down to minReasonBytes before the record's own headers are dropped.
+	maxReasonBytes = 1 << 10
+	minReasonBytes = 128
+	// deadLetterOrdinal is the output ordinal in the ID of a record that leaves through PortDead. Regular outputs have
+	// ordinals from 0 up, and outputs for ports without an edge have those below deadLetterOrdinal.
+	deadLetterOrdinal = -1
+	// minUnroutedOrdinal is the lowest ordinal of an output for a port without an edge. Outputs at PortErr have the
+	// ordinals below it.
+	minUnroutedOrdinal = deadLetterOrdinal - maxUnroutedOutputs
+)
+
+// The headers of a record that leaves through PortDead. A handler may also set HeaderReason on an output, to explain
+// why that output is a dead letter.
+const (
+	HeaderReason   = "weir-reason"
+	HeaderRole     = "weir-role"
+	HeaderAttempts = "weir-attempts"
+)
+
+// pendingDeadLetter is a dead letter that is being written.
+type pendingDeadLetter struct {
+	Letter
+	claim   uint64
+	tracker *ackTracker  // of the failed record; the dead letter counts as its output
+	seqPath sequencePath // the record's position at a downstream merge or ordered role, or nil
+}
+
+// deadLetterWriter writes the dead letters of an inlet to their destination. At most maxPendingDeadLetters dead
+// letters, or bundles of them, are in progress at a time. It is safe for concurrent use.
+type deadLetterWriter struct {
+	cfg     *InletConfig
+	wg      *sync.WaitGroup // Inlet.Run waits for it
+	sem     chan struct{}   // semaphore; its length is the number of writes in progress
+	written atomic.Uint64
+}
+
+// hasDestination reports whether the role has a dead letter store or an edge at PortDead.
+func (w *deadLetterWriter) hasDestination() bool {
+	return w.cfg.Dead != nil || w.cfg.Outlet != nil && w.cfg.Outlet.hasOpenEdge(PortDead)
+}
+
+// writeAsync copies rec, which derives from record i of b, and writes it as a dead letter in a new goroutine. It blocks
+// only while too many dead letters are pending.
+func (w *deadLetterWriter) writeAsync(ctx context.Context, b *Batch, i int, rec Record, err error) {
+	rec.Body, rec.Key, rec.Header = slices.Clone(rec.Body), slices.Clone(rec.Key), maps.Clone(rec.Header)
+	l := b.newDeadLetter(i, rec, err)
+	if !isPartialFailure(err) { // otherwise the outputs for the good lines fill the record's position
+		l.seqPath = slices.Clone(b.emitters[i].seqPath)
+	}
+	if group := b.emitters[i].group; group != nil {
+		l.Fork = group.storedName
+	} else if rec.Port == "" {
+		l.setForkPosition(l.seqPath)
+	}
+	atomic.AddInt32(&l.tracker.refs, 1)
+	if wait.Acquire(ctx, w.sem) != nil {
+		return // the record stays unacked, and is redelivered when its link closes
+	}
+	w.wg.Go(func() { // exits when the dead letter is stored or ctx is done
+		defer w.releasePermit()
+		if w.writeOrStopRun(ctx, l) == nil {
+			w.cfg.Budget.slabs.releaseOne(l.tracker)
+		}
+	})
+}
+
+// newDeadLetter returns a dead letter, without a sequence path, for rec, which is record i or a part of it.
+func (b *Batch) newDeadLetter(i int, rec Record, err error) *pendingDeadLetter {
+	r, _ := b.trackers[i].origin()
+	l := &pendingDeadLetter{tracker: b.trackers[i], claim: b.claims[i], Letter: Letter{
+		Pipeline: r.hello.Pipeline, Role: b.inlet.cfg.Role, Record: rec, Reason: err.Error(),
+	}}
+	var withStderr interface{ Stderr() string }
+	if errors.As(err, &withStderr) {
+		l.Stderr = withStderr.Stderr()
+	}
+	return l
+}
+
+func (w *deadLetterWriter) releasePermit() { <-w.sem }
+
+// writeOrStopRun writes a dead letter. If that fails, it asks the record's sender to stop the run.
+func (w *deadLetterWriter) writeOrStopRun(ctx context.Context, l *pendingDeadLetter) error {
+	err := w.deliver(ctx, l)
+	switch {
+	case err == nil:
+		w.written.Add(1)
+	case ctx.Err() == nil:
+		l.tracker.stopRun(wire.Nack{Reason: fmt.Sprintf("role %s has no place for a dead letter: %v", w.cfg.Role, err)})
+	}
+	return err
+}
+
+// writeUnrouted creates dead letters from the outputs of record i whose ports have no edge. Like regular outputs, they
+// get IDs that derive from the record's ID.
+func (w *deadLetterWriter) writeUnrouted(ctx context.Context, b *Batch, i int) {
+	for k, o := range b.emitters[i].unrouted {
+		rec := b.Records[i]
+		rec.ID.Path = childIDPath(rec.ID.Path, b.outlet.roleHash, deadLetterOrdinal-1-k, false)
+		rec.ID.Sum = xxh3.Hash(o.Body)
+		rec.Out = o
+		reason := cmp.Or(o.Header[HeaderReason], fmt.Sprintf("no edge starts at port %s of role %s", o.Port, w.cfg.Role))
+		w.writeAsync(ctx, b, i, rec, errors.New(reason))
+	}
+}
+
+// deliver sends a dead letter through PortDead if an edge starts there. It uses the dead letter store instead if there
+// is no such edge, if the dead letter is an output for another port, or if it is too large for an edge, as the joined
+// parts of a fork may be. If a downstream merge or ordered role is waiting for a stored record, it gets a tombstone.
+func (w *deadLetterWriter) deliver(ctx context.Context, l *pendingDeadLetter) error {
+	o := w.cfg.Outlet
+	if o == nil || l.Record.Port != "" {
+		return w.writeToStore(ctx, l)
+	}
+	id := &l.Record.ID
+	item := outputItem{port: PortDead, ackParent: ackParent{tracker: l.tracker}, rec: wire.Record{
+		Source: id.Source, Gen: id.Gen, Claim: l.claim, Seq: id.Seq,
+		Path:    childIDPath(id.Path, o.roleHash, deadLetterOrdinal, true),
+		Attempt: 1,
+	}}
+	item.pos = outputPosition{parentPath: l.seqPath, tombstoneKind: tombstoneDeadLetter, last: true}
+	if o.hasOpenEdge(PortDead) && len(l.Record.Body) <= o.cfg.RecordMax {
+		item := item
+		item.rec.Key, item.rec.Body, item.rec.Header = l.Record.Key, l.Record.Body, l.buildHeader()
+		if err := o.emit(ctx, []outputItem{item}); !errors.Is(err, ErrNoEdge) {
+			return err
+		}
+	}
+	if err := w.writeToStore(ctx, l); err != nil || l.seqPath == nil {
+		return err
+	}
+	item.pos.noOutput = true
+	return o.emit(ctx, []outputItem{item})
+}
+
+func (w *deadLetterWriter) writeToStore(ctx context.Context, l *pendingDeadLetter) error {
+	if w.cfg.Dead == nil {
+		return fmt.Errorf("port %s: %w", PortDead, ErrNoEdge)
+	}
+	return w.cfg.Dead(ctx, l.Letter)
+}
+
+// buildHeader returns the record's headers, together with those that describe the failure. If that exceeds the size
+// limit for headers, it first truncates the reason, and then drops the record's own headers.
+func (l *pendingDeadLetter) buildHeader() map[string]string {
+	reason := l.Reason[:min(len(l.Reason), maxReasonBytes)]
+	original := l.Record.Header
+	for {
+		h := map[string]string{HeaderRole: l.Role, HeaderAttempts: strconv.Itoa(l.Record.Attempt), HeaderReason: reason}
+		for k, v := range original {
+			if _, reserved := h[k]; !reserved {
+				h[k] = v
+			}
+		}
+		r := wire.Record{Header: h}
+		switch {
+		case r.Check() == nil:
+			return h
+		case len(reason) > minReasonBytes:
+			reason = reason[:max(len(reason)/2, minReasonBytes)]
+		case original != nil:
+			original = nil
+		default:
+			return nil
+		}
+	}
+}

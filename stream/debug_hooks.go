@@ -1,0 +1,151 @@
+package stream
+
+import "weir/topology"
+
+// Hooks let the simulator and dry runs observe the links of a node, and let the simulator inject bugs. In production
+// the *Hooks is nil, and each use costs one comparison.
+type Hooks struct {
+	// Watch receives each Event before any peer or caller can observe it. It may be called with locks held, so it must
+	// return immediately and must not call into this package.
+	Watch func(Event)
+	// Reached is called with the name of each rare branch that is taken, for coverage. The rules of Watch apply.
+	Reached func(branch string)
+	// Emitted receives a complete copy of each new record on an edge. It may be nil. The rules of Watch apply.
+	Emitted func(topology.Edge, Peeked)
+	// Bug is the bug to inject, in order to test that the simulator's checks detect it.
+	Bug Bug
+}
+
+// Event describes something that a link, a source or a sink did.
+type Event struct {
+	Kind EventKind
+	Hello
+	Lo, Hi uint64
+	Again  int // for EventSent: how many of the records are redeliveries
+	Held   int64
+	Text   string
+}
+
+// EventKind is the type of an Event, and determines the meaning of its fields Lo and Hi. The events of a receiver leave
+// Link.To empty, because it is the local node.
+type EventKind uint8
+
+// The kinds of events. Unless stated otherwise, Lo and Hi are link sequence numbers.
+const (
+	_              EventKind = iota
+	EventOpen                // sender: the link has opened, and may send records below Hi
+	EventClose               // sender: the link has closed, and its unacked records go elsewhere
+	EventSent                // sender: [Lo, Hi) are being written; the node holds Held bytes
+	EventGrant               // sender: records below Lo were taken, and those below Hi may be sent
+	EventFreed               // sender: [Lo, Hi) are acked, and no longer retained
+	EventAccept              // receiver: this link generation is accepted, and may send below Hi
+	EventEnd                 // receiver: this link generation is no longer read
+	EventTaken               // receiver: handlers took the records below Lo; those below Hi may be sent
+	EventDone                // receiver: [Lo, Hi) are acked
+	EventSource              // source Lo starts generation Generation of partition Text
+	EventClaimed             // receiver: records with claim Hi are accepted directly from source Lo
+	EventLowWater            // generation Generation of source Lo is acked below Hi
+	EventDropped             // sender: a lossy edge dropped Hi records; of Link, only Edge is set
+	EventSeen                // sink: for Generation of source Lo, the fullest ID path has Held IDs, all below Hi
+	EventHeld                // records were queued at an inlet, and the node holds Held bytes
+	EventWithdrawn           // sender: [Lo, Hi) leave the link unacked, being nacked or cancelled
+)
+
+// Bug names a defect that the simulator can inject to test its own checks. This package defines those that cannot be
+// injected from outside by wrapping a handler, a tap or a sink.
+type Bug string
+
+// The bugs that can be injected into this package.
+const (
+	BugCounter    Bug = "counter instead of set"    // the ack of a redelivered output counts twice
+	BugLostCredit Bug = "lost credit"               // the credit for a taken record is sometimes not returned
+	BugUnfenced   Bug = "generation not fenced"     // a receiver accepts any generation of a link
+	BugFreedEarly Bug = "record freed when written" // a sender retains a record only until it is written
+	BugNoMarks    Bug = "a sink without marks"      // a sink ignores low-water marks, so it never evicts IDs
+	BugNoVoid     Bug = "no void"                   // a role without an output sends no tombstone to the merge
+	BugNoShape    Bug = "versions mixed"            // the copies of a fork do not record the set of branches
+	BugOrphans    Bug = "orphans kept"              // a sender retains records that wait for those of a dead tap
+	BugUncounted  Bug = "uncounted drops"           // a lossy edge does not count drops due to a full queue
+)
+
+// Sometimes reports that a rare branch was taken. h may be nil.
+func (h *Hooks) Sometimes(branch string) {
+	if h != nil {
+		h.Reached(branch)
+	}
+}
+
+// Has reports whether the bug b is injected. h may be nil.
+func (h *Hooks) Has(b Bug) bool { return h != nil && h.Bug == b }
+
+// Divert lets the simulator intercept the outputs of a handler. While handle runs, Batch.To returns the given emitters,
+// one for each record. Divert returns which records are nacked afterward.
+func (b *Batch) Divert(to []Emitter, handle func()) (nacked []bool) {
+	b.diverted = to
+	defer func() { b.diverted = nil }()
+	handle()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for _, e := range b.emitters[:b.Len()] {
+		nacked = append(nacked, e.nackErr != nil)
+	}
+	return nacked
+}
+
+// traceEvent reports an event of this link to the hooks. The caller must hold Outlet.mu.
+func (s *Sender) traceEvent(kind EventKind, lo, hi uint64) {
+	if h := s.outlet.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: kind, Hello: s.hello, Lo: lo, Hi: hi})
+	}
+}
+
+// traceSent reports a batch that is about to be written. The caller must hold Outlet.mu.
+func (s *Sender) traceSent(buf *batchBuffer) {
+	h := s.outlet.cfg.Hooks
+	if h == nil {
+		return
+	}
+	e := Event{Kind: EventSent, Hello: s.hello, Lo: buf.seqs[0], Hi: buf.seqs[0] + uint64(len(buf.seqs)), Held: s.outlet.cfg.Budget.Held()}
+	for _, seq := range buf.seqs {
+		if s.window.entryAt(seq).redelivered {
+			e.Again++
+		}
+	}
+	h.Watch(e)
+}
+
+// traceHeld reports how much memory the node holds. h may be nil.
+func (h *Hooks) traceHeld(b *Budget) {
+	if h != nil && h.Watch != nil {
+		h.Watch(Event{Kind: EventHeld, Held: b.Held()})
+	}
+}
+
+// traceDropped reports records that a lossy edge has dropped. The caller must hold Outlet.mu, and the hooks must not be
+// nil.
+func (l *lossyEdge) traceDropped(n int) {
+	if h := l.edge.outlet.cfg.Hooks; !h.Has(BugUncounted) || !l.full {
+		h.Watch(Event{Kind: EventDropped, Hello: Hello{Link: topology.Link{Edge: l.edge.spec}}, Hi: uint64(n)})
+	}
+}
+
+// traceEvent reports an event of the source, with its low-water mark.
+func (s *Source) traceEvent(kind EventKind, low uint64) {
+	if h := s.cfg.Outlet.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: kind, Hello: Hello{Generation: s.cfg.Gen}, Lo: s.cfg.ID, Hi: low, Text: s.cfg.Partition})
+	}
+}
+
+// traceEvent reports an event of this link to the hooks, with its taken and limit. The caller must hold Inlet.mu.
+func (r *Receiver) traceEvent(kind EventKind) {
+	if h := r.inlet.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: kind, Hello: r.linkInfo(), Lo: r.taken, Hi: r.limit})
+	}
+}
+
+// traceDone reports records that are about to be acked.
+func (r *Receiver) traceDone(lo, hi uint64) {
+	if h := r.inlet.cfg.Hooks; h != nil {
+		h.Watch(Event{Kind: EventDone, Hello: r.linkInfo(), Lo: lo, Hi: hi})
+	}
+}

@@ -1,0 +1,97 @@
+package stream
+
+import (
+	"bytes"
+	"errors"
+	"maps"
+	"slices"
+
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+const (
+	// maxPeekRecords is how many records a Peek buffers between two calls of Take, and PeekBytesMax is how many bytes
+	// of each body. That is as much as a person can read, and too little to slow down the edge.
+	maxPeekRecords = 64
+	PeekBytesMax   = 4 << 10
+	// maxPeeksPerEdge limits the concurrent Peeks on one edge.
+	maxPeeksPerEdge = 16
+)
+
+// Peek lets a user watch the records that leave on one edge. If there are many, it shows only a sample. It never delays
+// a record.
+type Peek struct {
+	outlet         *Outlet
+	edge           *outboundEdge
+	forwardsToHook bool // pass each record to Hooks.Emitted instead of buffering it
+
+	// Protected by Outlet.mu.
+	samples []Peeked
+	missed  uint64
+}
+
+// Peeked is a copy of a record that a Peek has sampled.
+type Peeked struct {
+	ID    ID  // Sum is not set
+	Out       // Body is truncated to PeekBytesMax
+	Bytes int // size of the complete body
+}
+
+// Peek starts sampling the records of an edge, until Peek.Close is called. It returns ErrNoEdge if the outlet has no
+// such edge, and ErrBusy if the edge has too many Peeks.
+func (o *Outlet) Peek(edge topology.Edge) (*Peek, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	e := o.findEdgeLocked(edge)
+	switch {
+	case e == nil:
+		return nil, o.noEdgeError(edge.Port)
+	case len(e.peeks) == maxPeeksPerEdge:
+		return nil, errTooManyPeeks
+	}
+	p := &Peek{outlet: o, edge: e}
+	e.peeks = append(e.peeks, p)
+	return p, nil
+}
+
+var errTooManyPeeks = errors.Join(ErrBusy, errors.New("as many as may look at this edge already do"))
+
+// Take returns the records sampled since the last Take, and the number of records that were skipped.
+func (p *Peek) Take() (samples []Peeked, missed uint64) {
+	p.outlet.mu.Lock()
+	defer p.outlet.mu.Unlock()
+	samples, missed = p.samples, p.missed
+	p.samples, p.missed = nil, 0
+	return samples, missed
+}
+
+// Close stops the sampling.
+func (p *Peek) Close() {
+	p.outlet.mu.Lock()
+	defer p.outlet.mu.Unlock()
+	p.edge.peeks = slices.DeleteFunc(p.edge.peeks, func(other *Peek) bool { return other == p })
+}
+
+// sample copies a record into the buffer, unless that is full. The caller must hold Outlet.mu.
+func (p *Peek) sample(r *wire.Record) {
+	if len(p.samples) == maxPeekRecords {
+		p.missed++
+		return
+	}
+	header := maps.Clone(r.Header)
+	if delete(header, HeaderAt); len(header) == 0 {
+		header = nil
+	}
+	peeked := Peeked{
+		ID:    ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path},
+		Out:   Out{Body: bytes.Clone(r.Body[:min(len(r.Body), PeekBytesMax)]), Key: bytes.Clone(r.Key), Header: header},
+		Bytes: len(r.Body),
+	}
+	if !p.forwardsToHook {
+		p.samples = append(p.samples, peeked)
+	} else if sequencePath(r.Trail).tombstoneKind() == 0 {
+		peeked.Body = bytes.Clone(r.Body)
+		p.outlet.cfg.Hooks.Emitted(p.edge.spec, peeked)
+	}
+}

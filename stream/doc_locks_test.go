@@ -1,0 +1,241 @@
+package stream
+
+import (
+	"fmt"
+	"go/ast"
+	"go/build"
+	"go/importer"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/tier"
+)
+
+// The package comment lists the order in which locks may be acquired. This test checks it by static analysis: it finds
+// which locks are acquired while which others are held, in a function or in any function that it calls.
+func TestLockOrder(t *testing.T) {
+	tier.Slow(t)
+	text, err := os.ReadFile("doc.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	allowed, listed := make(map[string]bool), make(map[string]bool)
+	for _, line := range regexp.MustCompile(`(?m)^//\t.*\.mu.*$`).FindAllString(string(text), -1) {
+		row := regexp.MustCompile(`\w+\.mu`).FindAllString(line, -1)
+		for i, lock := range row {
+			listed[lock] = true
+			for _, inner := range row[i+1:] {
+				allowed[lock+" → "+inner] = true
+			}
+		}
+	}
+	r := analyzeLocks(t)
+	for lock := range r.locks {
+		if !listed[lock] {
+			t.Errorf("the package comment does not list %s", lock)
+		}
+	}
+	for order, where := range r.orders {
+		if !allowed[order] {
+			t.Errorf("%s: %s is not in the order of the package comment", where, order)
+		}
+	}
+	if len(r.orders) < 5 {
+		t.Errorf("only %d orders were found: %v", len(r.orders), slices.Sorted(maps.Keys(r.orders)))
+	}
+}
+
+// acquisition is a lock that a function acquires, along with those locks of its caller that it has released before.
+type acquisition struct{ lock, released string }
+
+// lockAnalyzer finds which locks are acquired while others are held.
+type lockAnalyzer struct {
+	info      *types.Info
+	fset      *token.FileSet
+	functions map[*types.Func]*ast.FuncDecl
+	byName    map[string][]*types.Func // for resolving calls of interface methods
+	acquired  map[*types.Func]map[acquisition]bool
+	locks     map[string]bool
+	orders    map[string]string // maps "a.mu → b.mu" to a source position with that order
+}
+
+func analyzeLocks(t *testing.T) *lockAnalyzer {
+	r := &lockAnalyzer{
+		fset: token.NewFileSet(), functions: make(map[*types.Func]*ast.FuncDecl), byName: make(map[string][]*types.Func),
+		acquired: make(map[*types.Func]map[acquisition]bool), locks: make(map[string]bool), orders: make(map[string]string),
+		info: &types.Info{Selections: make(map[*ast.SelectorExpr]*types.Selection), Defs: make(map[*ast.Ident]types.Object),
+			Uses: make(map[*ast.Ident]types.Object), Types: make(map[ast.Expr]types.TypeAndValue)},
+	}
+	names, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var files []*ast.File
+	for _, name := range names {
+		if strings.HasSuffix(name, "_test.go") {
+			continue
+		}
+		f, err := parser.ParseFile(r.fset, name, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, f)
+	}
+	goroot, err := exec.Command("go", "env", "GOROOT").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	build.Default.GOROOT = strings.TrimSpace(string(goroot)) // the importer needs it, and -trimpath omits it from the binary
+	config := types.Config{Importer: importer.ForCompiler(r.fset, "source", nil)}
+	if _, err := config.Check("weir/stream", r.fset, files, r.info); err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range files {
+		for _, d := range f.Decls {
+			if d, ok := d.(*ast.FuncDecl); ok {
+				fn := r.info.Defs[d.Name].(*types.Func)
+				r.functions[fn] = d
+				r.byName[fn.Name()] = append(r.byName[fn.Name()], fn)
+			}
+		}
+	}
+	for fn := range r.functions {
+		r.analyzeFunc(fn)
+	}
+	return r
+}
+
+// analyzeFunc returns the locks that a function acquires, and records the lock orders within it.
+func (r *lockAnalyzer) analyzeFunc(fn *types.Func) map[acquisition]bool {
+	if all, ok := r.acquired[fn]; ok {
+		return all
+	}
+	all := make(map[acquisition]bool)
+	r.acquired[fn] = all // set before the walk, so that recursion terminates
+	if d := r.functions[fn]; d != nil && d.Body != nil {
+		r.walk(d.Body, &lockState{all: all})
+	}
+	return all
+}
+
+// lockState is the locks that a function holds at some point, and those of its caller that it has released.
+type lockState struct {
+	locks, released []string
+	all             map[acquisition]bool
+}
+
+// walk visits statements in order. An unlock in a block that ends in a return or a branch does not affect the code
+// after that block.
+func (r *lockAnalyzer) walk(n ast.Node, h *lockState) {
+	ast.Inspect(n, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.BlockStmt:
+			inner := lockState{slices.Clone(h.locks), slices.Clone(h.released), h.all}
+			for _, s := range n.List {
+				r.walk(s, &inner)
+			}
+			if len(n.List) == 0 || !exitsBlock(n.List[len(n.List)-1]) {
+				h.locks, h.released = inner.locks, inner.released
+			}
+			return false
+		case *ast.GoStmt:
+			return false
+		case *ast.DeferStmt:
+			return r.lockOf(n.Call) == "" // a deferred unlock happens only at the end
+		case *ast.CallExpr:
+			if name := nameOf(n.Fun); name == "Go" || name == "AfterFunc" {
+				return false // runs in another goroutine
+			}
+			r.visitCall(n, h)
+		}
+		return true
+	})
+}
+
+func (r *lockAnalyzer) visitCall(c *ast.CallExpr, h *lockState) {
+	if lock := r.lockOf(c); lock != "" {
+		at := slices.Index(h.locks, lock)
+		switch {
+		case nameOf(c.Fun) == "Lock":
+			r.locks[lock] = true
+			r.recordOrder(acquisition{lock, strings.Join(h.released, " ")}, h, c)
+			h.locks = append(h.locks, lock)
+		case at >= 0:
+			h.locks = slices.Delete(h.locks, at, at+1)
+		default:
+			h.released = append(h.released, lock)
+		}
+		return
+	}
+	var callees []*types.Func
+	switch f := c.Fun.(type) {
+	case *ast.Ident:
+		if fn, ok := r.info.Uses[f].(*types.Func); ok {
+			callees = append(callees, fn)
+		}
+	case *ast.SelectorExpr:
+		fn, _ := r.info.Uses[f.Sel].(*types.Func)
+		ours := fn != nil && fn.Pkg() != nil && fn.Pkg().Path() == "weir/stream"
+		if s := r.info.Selections[f]; ours && s != nil && types.IsInterface(s.Recv()) {
+			callees = r.byName[fn.Name()]
+		} else if fn != nil {
+			callees = append(callees, fn)
+		}
+	}
+	for _, fn := range callees {
+		for x := range r.analyzeFunc(fn) {
+			r.recordOrder(acquisition{x.lock, strings.TrimSpace(x.released + " " + strings.Join(h.released, " "))}, h, c)
+		}
+	}
+}
+
+// recordOrder records that a lock is acquired while the locks in h are held.
+func (r *lockAnalyzer) recordOrder(x acquisition, h *lockState, at ast.Node) {
+	h.all[x] = true
+	for _, outer := range h.locks {
+		if !slices.Contains(strings.Fields(x.released), outer) {
+			r.orders[outer+" → "+x.lock] = r.fset.Position(at.Pos()).String()
+		}
+	}
+}
+
+// lockOf returns the lock in a call of x.mu.Lock or x.mu.Unlock, in the form Type.mu. It returns "" for any other call.
+func (r *lockAnalyzer) lockOf(c *ast.CallExpr) string {
+	f, ok := c.Fun.(*ast.SelectorExpr)
+	if !ok || f.Sel.Name != "Lock" && f.Sel.Name != "Unlock" {
+		return ""
+	}
+	mu, ok := f.X.(*ast.SelectorExpr)
+	if !ok {
+		return ""
+	}
+	owner := r.info.Types[mu.X].Type
+	if p, ok := owner.(*types.Pointer); ok {
+		owner = p.Elem()
+	}
+	return fmt.Sprintf("%s.%s", owner.(*types.Named).Obj().Name(), mu.Sel.Name)
+}
+
+func nameOf(f ast.Expr) string {
+	if f, ok := f.(*ast.SelectorExpr); ok {
+		return f.Sel.Name
+	}
+	return ""
+}
+
+func exitsBlock(s ast.Stmt) bool {
+	switch s.(type) {
+	case *ast.ReturnStmt, *ast.BranchStmt:
+		return true
+	}
+	return false
+}

@@ -1,0 +1,255 @@
+package stream
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/fieldpath"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// A keyed edge routes each record by its slot, which is the hash bucket of its key. A block has many lines with
+// different keys, so it must be split before it can be routed. It is split into one part per slot, and not into single
+// lines, so that programs still receive blocks. The parts depend only on the body, so they and their IDs are the same
+// on every attempt, regardless of which nodes exist.
+
+var newline = []byte{'\n'}
+
+// keySplitter extracts the keys of a record, and splits the record into parts by slot. It reuses its buffers from one
+// record to the next.
+type keySplitter struct {
+	parts     []wire.Record // their bodies point into the original record or into buf
+	lineSlots []uint8       // the slot of each line
+	buf       []byte
+	jsonPath  fieldpath.Path // parsed form of the most recently used JSON key
+	jsonKey   []byte         // buffer for the most recently extracted JSON key
+
+	// Statistics for the most recent record. Blank lines are not counted.
+	lineCount, missingKeyCount uint64 // all lines, and those without a key
+	missingKeySample           []byte // the last line without a key
+}
+
+var keySplitterPool = sync.Pool{New: func() any { return new(keySplitter) }}
+
+// split returns the parts of r, each with its slot set. The result is valid until the next call.
+func (ks *keySplitter) split(k *topology.Key, r *wire.Record) []wire.Record {
+	ks.parts, ks.lineCount, ks.missingKeyCount, ks.missingKeySample = append(ks.parts[:0], *r), 0, 0, nil
+	ks.parts[0].Keyed, ks.parts[0].Lane = true, 0
+	if k.Gathers() {
+		ks.parts[0].Slot = assemblySlot(k, r)
+		return ks.parts
+	}
+	if !hasKeyPerLine(k, r.Body) {
+		ks.parts[0].Slot, ks.parts[0].Lane = ks.slotAndLane(k, r, r.Body)
+		return ks.parts
+	}
+	var bytesPerSlot [topology.Slots]int // including newlines
+	slots := 0
+	ks.lineSlots = ks.lineSlots[:0]
+	for rest, more := r.Body, true; more; {
+		var line []byte
+		line, rest, more = bytes.Cut(rest, newline)
+		slot, _ := ks.slotAndLane(k, r, line)
+		ks.lineSlots = append(ks.lineSlots, slot)
+		if bytesPerSlot[slot] == 0 {
+			slots++
+		}
+		bytesPerSlot[slot] += len(line) + 1
+	}
+	if slots == 1 {
+		ks.parts[0].Slot = ks.lineSlots[0]
+		return ks.parts
+	}
+	if r.Trail != nil {
+		ks.splitIntoRuns(r)
+	} else {
+		ks.splitBySlot(r, &bytesPerSlot, slots)
+	}
+	splitLineage(ks.parts, r.Lineage)
+	return ks.parts
+}
+
+// splitIntoRuns creates one part for each run of adjacent lines with the same slot. It is used upstream of a merge or
+// an ordered role, which must be able to restore the order of the lines.
+func (ks *keySplitter) splitIntoRuns(r *wire.Record) {
+	ks.parts = ks.parts[:0]
+	start, rest := 0, r.Body
+	digest := xxh3.HashSeed(r.Body, xxh3.Hash(ks.lineSlots))                         // covers the slots, because another version may split elsewhere
+	basePath := slices.Clip(slices.Clip(sequencePath(r.Trail)).appendDigest(digest)) // clipped, so that each append copies it
+	for i, slot := range ks.lineSlots {
+		line, after, more := bytes.Cut(rest, newline)
+		end := len(r.Body) - len(rest) + len(line)
+		if rest = after; more && ks.lineSlots[i+1] == slot {
+			continue
+		}
+		part := *r
+		part.Keyed, part.Slot, part.Body = true, slot, r.Body[start:end]
+		part.Path = childIDPath(r.Path, 0, topology.Slots+len(ks.parts), !more && r.Path&1 == 1)
+		part.Trail = basePath.appendIndex(len(ks.parts), !more)
+		ks.parts, start = append(ks.parts, part), end+1
+	}
+}
+
+// splitBySlot creates one part for each slot, and copies the lines of that slot into it.
+func (ks *keySplitter) splitBySlot(r *wire.Record, bytesPerSlot *[topology.Slots]int, slots int) {
+	if cap(ks.buf) < len(r.Body)+1 {
+		ks.buf = make([]byte, len(r.Body)+1)
+	}
+	var bodies [topology.Slots][]byte
+	offset := 0
+	for slot, n := range bytesPerSlot {
+		bodies[slot] = ks.buf[offset : offset : offset+n]
+		offset += n
+	}
+	rest := r.Body
+	for _, slot := range ks.lineSlots {
+		var line []byte
+		line, rest, _ = bytes.Cut(rest, newline)
+		bodies[slot] = append(append(bodies[slot], line...), '\n')
+	}
+	ks.parts = ks.parts[:0]
+	for slot, body := range bodies {
+		if len(body) == 0 {
+			continue
+		}
+		part := *r
+		part.Keyed, part.Slot, part.Body = true, uint8(slot), body[:len(body)-1]
+		part.Path = partIDPath(r.Path, part.Slot, len(ks.parts) == slots-1)
+		ks.parts = append(ks.parts, part)
+	}
+}
+
+// hasKeyPerLine reports whether body has several lines, each with its own key. A single JSON value that spans several
+// lines has only one key.
+func hasKeyPerLine(k *topology.Key, body []byte) bool {
+	if !k.OfLines() {
+		return false
+	}
+	first, _, more := bytes.Cut(body, newline)
+	return more && (k.Kind != topology.KeyJSON || json.Valid(fieldpath.TrimLine(first)) || !json.Valid(fieldpath.TrimLine(body)))
+}
+
+// slotAndLane returns the slot for the key of a line, and the lane, which is a finer hash bucket within the slot.
+func (ks *keySplitter) slotAndLane(k *topology.Key, r *wire.Record, line []byte) (slot, lane uint8) {
+	key := ks.extractKey(k, r, line)
+	if len(key) > 0 {
+		ks.lineCount++
+	} else if k.Kind == topology.KeyHeader || !fieldpath.IsBlank(line) {
+		ks.lineCount, ks.missingKeyCount, ks.missingKeySample = ks.lineCount+1, ks.missingKeyCount+1, line
+	}
+	hash := xxh3.Hash(key) // all nodes and all versions must use the same hash
+	return uint8(hash), uint8(1 + hash>>8%wire.Lanes)
+}
+
+// extractKey returns the key of one line of r, or an empty slice if it has none. The result is valid until the next
+// call.
+func (ks *keySplitter) extractKey(k *topology.Key, r *wire.Record, line []byte) []byte {
+	switch k.Kind {
+	case topology.KeyField:
+		return nthField(fieldpath.TrimLine(line), k.Field, k.Sep)
+	case topology.KeyJSON:
+		if ks.jsonPath.String() != k.Name {
+			ks.jsonPath = fieldpath.Parse(k.Name)
+		}
+		ks.jsonKey = fieldpath.AppendCanonicalKey(ks.jsonKey[:0], ks.jsonPath.Find(line))
+		return ks.jsonKey
+	case topology.KeyHeader:
+		return fieldpath.TrimLine([]byte(r.Header[k.Name]))
+	case topology.KeyRecord:
+		return encodeID(r, r.Path)
+	}
+	return fieldpath.TrimLine(line)
+}
+
+// addKeyStats adds the line counts of r, the most recently split record, to the statistics of its edge.
+func (ks *keySplitter) addKeyStats(k *keyedEdge, r *wire.Record) {
+	k.keyStats.Lines += ks.lineCount
+	k.keyStats.Missing += ks.missingKeyCount
+	if ks.missingKeyCount > 0 && k.keyStats.WantsSample() {
+		k.keyStats.Near = suggestKey(k.key, r, ks.missingKeySample)
+	}
+}
+
+// suggestKey returns a key similar to k that is present in a line which lacks k, as a hint for the user. It returns ""
+// if there is none.
+func suggestKey(k topology.Key, r *wire.Record, line []byte) string {
+	switch k.Kind {
+	case topology.KeyJSON:
+		k.Name = fieldpath.SuggestPath(k.Name, line)
+	case topology.KeyHeader:
+		k.Name = fieldpath.SuggestHeader(k.Name, r.Header)
+	case topology.KeyField:
+		for _, sep := range []string{"\t", ",", ";", "|"} {
+			if len(nthField(fieldpath.TrimLine(line), k.Field, sep)) > 0 {
+				return fmt.Sprintf("field:%d with the separator %q", k.Field, sep)
+			}
+		}
+	}
+	if k.Name == "" {
+		return ""
+	}
+	return k.String()
+}
+
+// assemblySlot returns the slot of a record on an edge to a merge or an ordered role. For a merge, all parts of a fork
+// get the same slot. For an ordered role, all records do.
+func assemblySlot(k *topology.Key, r *wire.Record) uint8 {
+	if k.Kind == topology.KeyAll {
+		return 0
+	}
+	_, fork, _, ok := sequencePath(r.Trail).splitAtLastFork()
+	if !ok { // the record has not passed through a fork
+		fork = r.Path
+	}
+	return uint8(xxh3.Hash(encodeID(r, fork)))
+}
+
+// encodeID returns the ID of r as bytes, with path in place of the record's own ID path.
+func encodeID(r *wire.Record, path uint64) []byte {
+	id := make([]byte, 0, 32)
+	for _, n := range [...]uint64{r.Source, r.Gen, r.Seq, path} {
+		id = binary.LittleEndian.AppendUint64(id, n)
+	}
+	return id
+}
+
+// nthField returns field n of a line, counting from 1, or nil if the line has fewer fields. If sep is empty, runs of
+// blanks separate the fields, as in awk.
+func nthField(line []byte, n int, sep string) []byte {
+	if sep == "" {
+		return nthWord(line, n)
+	}
+	for ; n > 1; n-- {
+		_, rest, ok := bytes.Cut(line, []byte(sep))
+		if !ok {
+			return nil
+		}
+		line = rest
+	}
+	line, _, _ = bytes.Cut(line, []byte(sep))
+	return line
+}
+
+func nthWord(line []byte, n int) []byte {
+	isBlank := func(c byte) bool { return c == ' ' || c == '\t' }
+	for i := 0; i < len(line); n-- {
+		for i < len(line) && isBlank(line[i]) {
+			i++
+		}
+		start := i
+		for i < len(line) && !isBlank(line[i]) {
+			i++
+		}
+		if n == 1 {
+			return line[start:i]
+		}
+	}
+	return nil
+}

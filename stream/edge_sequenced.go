@@ -1,0 +1,195 @@
+package stream
+
+import (
+	"context"
+	"slices"
+
+	"weir/stream/wire"
+)
+
+// This file sends the outputs of a role that is upstream of an assembling role (a merge or an ordered role). The
+// assembling role must be able to tell when it has received everything that belongs together, so each output carries a
+// sequence path that gives its position among its siblings (assemble_path_builder.go). Three rules follow:
+//
+//   - The outputs of a record are sent together, after its handler has returned. Only then is their number known, and a
+//     failed attempt leaves nothing downstream.
+//   - All copies of one output are sent atomically.
+//   - An edge group that gets no copy of an output gets a tombstone in its place, which fills the gap in the sequence.
+//
+// An edge group is a set of edges that lead to the same assembling roles. Groups are numbered from 1 (the field Way of
+// topology.Trail), and group 0 stands for the edges without sequence paths.
+
+// edgeGroupSummary summarizes the edge groups among an outlet's open edges. It is immutable, so it can be read without
+// the lock.
+type edgeGroupSummary struct {
+	count       int
+	ports       []string // ports that have an edge in some group
+	splitsLines bool     // one of those edges has a key, and may turn each line into a record
+}
+
+func summarizeEdgeGroups(open []*outboundEdge) *edgeGroupSummary {
+	sum := new(edgeGroupSummary)
+	for _, e := range open {
+		if e.sequencing.Way > 0 && !slices.Contains(sum.ports, e.spec.Port) {
+			sum.ports = append(sum.ports, e.spec.Port)
+		}
+		sum.splitsLines = sum.splitsLines || e.sequencing.Way > 0 && e.keyed != nil && e.keyed.key.OfLines()
+		sum.count = max(sum.count, e.sequencing.Way)
+	}
+	return sum
+}
+
+// feedsAssembler reports whether a merge or an ordered role is downstream. o may be nil.
+func (o *Outlet) feedsAssembler() bool { return o != nil && o.edgeGroups.Load().count > 0 }
+
+// sequencedEdges sends all copies of an output atomically, as soon as all their edges have capacity. A change of the
+// graph can therefore never fall between two copies. Each of the edges is plain or keyed. Protected by Outlet.mu; the
+// buffers are valid only until that lock is released.
+type sequencedEdges struct {
+	outlet  *Outlet
+	copies  []edgeCopy   // the copies of the current output
+	pathBuf sequencePath // backing array for their sequence paths
+}
+
+// edgeCopy is the copy of an output for one edge.
+type edgeCopy struct {
+	edge          *outboundEdge
+	seqPath       sequencePath
+	tombstoneBody []byte // nil unless the copy is a tombstone
+	ackGroup      *ackGroup
+}
+
+// toRecord builds the record to send for this copy of item.
+func (c *edgeCopy) toRecord(item *outputItem) wire.Record {
+	r := c.edge.withForkPath(item.rec)
+	r.Trail = c.seqPath
+	if c.tombstoneBody != nil {
+		r.Key, r.Header, r.At, r.Body = nil, nil, "", c.tombstoneBody
+	}
+	return r
+}
+
+// emit sends an output and the tombstones that accompany it. It blocks until all their edges have capacity.
+func (se *sequencedEdges) emit(ctx context.Context, item *outputItem) error {
+	for {
+		releaseSeq := se.outlet.cfg.Budget.releaseCount()
+		busy, err := se.trySend(item)
+		if busy == nil {
+			return err
+		}
+		if err := busy.waitForCapacity(ctx, wire.RecordBytes(&item.rec), releaseSeq); err != nil {
+			return err
+		}
+	}
+}
+
+// trySend sends all copies of an output without blocking. If some edge has no capacity for its copy, trySend sends
+// nothing and returns that edge.
+func (se *sequencedEdges) trySend(item *outputItem) (busy *outboundEdge, err error) {
+	copies := se.buildCopies(item)
+	if busy := trySendCopies(copies, item); busy != nil {
+		return busy, nil
+	}
+	if !item.pos.noOutput && !item.pos.sentDirect && !se.outlet.lossy.sendItem(item) && len(copies) == 0 {
+		return nil, se.outlet.noEdgeError(item.port)
+	}
+	return nil, nil
+}
+
+// trySendCopies sends either all of the copies, or none. In the latter case it returns an edge that has no capacity.
+func trySendCopies(copies []edgeCopy, item *outputItem) (busy *outboundEdge) {
+	for i := range copies {
+		c := &copies[i]
+		if r := c.toRecord(item); !c.edge.kind.reserveCapacity(wire.RecordBytes(&r), true) {
+			return c.edge
+		}
+	}
+	for i := range copies { // may exceed the budget, because all edges checked the same free memory
+		c := &copies[i]
+		c.edge.kind.sendReserved(c.toRecord(item), ackParent{tracker: item.tracker, ackGroup: c.ackGroup})
+	}
+	return nil
+}
+
+// buildCopies returns the copies of an output: first those for each edge group, and then those for the edges without
+// sequence paths.
+func (se *sequencedEdges) buildCopies(item *outputItem) []edgeCopy {
+	se.copies, se.pathBuf = se.copies[:0], se.pathBuf[:0]
+	groups := se.outlet.edgeGroups.Load().count
+	if pos := &item.pos; groups > 1 && !pos.parentPath.elements().isOnly() && pos.tombstoneKind%tombstoneForkLevel != tombstoneDone {
+		if pos.siblings == nil {
+			pos.siblings = newSiblingSet()
+		}
+		pos.siblings.parentPath = append(pos.siblings.parentPath[:0], pos.parentPath...) // sendDoneToOtherGroups may need it
+	}
+	for group := 1; group <= groups; group++ {
+		se.addGroupCopies(group, item)
+	}
+	if !item.pos.noOutput && !item.pos.sentDirect { // if the role splits, a port's edges are all in one group, or in none
+		se.addEdgeCopies(0, &item.port, item)
+	}
+	return se.copies
+}
+
+// addGroupCopies adds the copies for one edge group, with their sequence paths. The copies are records if the group has
+// an edge at the item's port, and tombstones otherwise.
+func (se *sequencedEdges) addGroupCopies(group int, item *outputItem) {
+	firstCopy := len(se.copies)
+	if !item.pos.noOutput {
+		se.addEdgeCopies(group, &item.port, item)
+	}
+	var tombstoneBody []byte
+	if len(se.copies) == firstCopy {
+		tombstoneBody = se.tombstoneBodyFor(group, item)
+		se.addEdgeCopies(group, nil, item)
+	}
+	copies := se.copies[firstCopy:]
+	if len(copies) == 0 {
+		return
+	}
+	builder := newPathBuilder(item, copies, tombstoneBody != nil, se.outlet.cfg.Hooks)
+	switch {
+	case !builder.awaited && tombstoneBody != nil: // no role is waiting for this tombstone
+		se.copies = se.copies[:firstCopy]
+	case builder.awaited || builder.sequencing.Fork:
+		acks := builder.ackGroupFor(item.pos.siblings)
+		for i := range copies {
+			start := len(se.pathBuf)
+			se.pathBuf = builder.appendPath(se.pathBuf, item, i)
+			copies[i].seqPath, copies[i].tombstoneBody, copies[i].ackGroup = slices.Clip(se.pathBuf[start:]), tombstoneBody, acks
+		}
+	}
+}
+
+// addEdgeCopies adds a copy for each edge of a group at the given port, or at any port if port is nil. If the role
+// splits its output, it adds only one copy.
+func (se *sequencedEdges) addEdgeCopies(group int, port *string, item *outputItem) {
+	for _, e := range se.outlet.openEdges {
+		if e.sequencing.Way != group || port != nil && e.spec.Port != *port || e.lossy != nil || e.isSkippedBySplit(&item.rec) {
+			continue
+		}
+		se.copies = append(se.copies, edgeCopy{edge: e})
+		if se.outlet.isSplit() {
+			return
+		}
+	}
+}
+
+// placeholderBody is the body of a tombstone that only fills a gap: the output went to another edge group, while other
+// outputs of the same input go to this one. It is not a valid role name.
+const placeholderBody = "."
+
+// tombstoneBodyFor returns the body of the tombstone that an edge group gets in place of item. The body names the role
+// that produced no output, or is placeholderBody.
+func (se *sequencedEdges) tombstoneBodyFor(group int, item *outputItem) []byte {
+	getsSibling := func(e *outboundEdge) bool {
+		return e.sequencing.Way == group && slices.Contains(item.pos.siblings.ports, e.spec.Port)
+	}
+	switch {
+	case item.pos.noOutput && item.rec.Body != nil:
+		return item.rec.Body
+	case item.pos.siblings != nil && slices.ContainsFunc(se.outlet.openEdges, getsSibling):
+		return []byte(placeholderBody)
+	}
+	return []byte(se.outlet.cfg.Role)
+}

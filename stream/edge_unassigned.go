@@ -1,0 +1,134 @@
+package stream
+
+import (
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// unassignedRecord is an unacked record that is on no link: its link has closed, it was nacked, or it has not had a
+// link yet. It waits in a queue of its edge until a link takes it. Its buffer stays charged to the memory budget in the
+// meantime.
+type unassignedRecord struct {
+	ackParent
+	buffer    *batchBuffer
+	rec       wire.Record     // its slices point into buffer
+	avoidNode topology.NodeID // the node that nacked it
+	notBefore time.Time       // it must not be sent before this time
+	crashes   *crashHistory   // nil unless a node died while it had the record
+	neverSent bool            // sending it does not count as a redelivery
+}
+
+// copyFromWindow copies a record from a send window into a buffer of its own, because the rest of the old buffer stays
+// with the link.
+func (o *Outlet) copyFromWindow(entry windowEntry, seq uint64) unassignedRecord {
+	var r wire.Record
+	entry.buffer.decodeRecord(seq, &r)
+	u := o.newUnassigned(&r, entry.ackParent)
+	u.neverSent = false
+	if entry.sequenced && entry.handled { // all records that were parked at a node may come back together
+		mapped, spilled := o.held.spillIfOverBudget(u.buffer.data)
+		o.charge(o.moveToDisk(u.buffer, mapped, spilled))
+		u.buffer.decodeRecord(0, &u.rec)
+	}
+	return u
+}
+
+// newUnassigned copies r into a buffer of exactly the right size. A pooled buffer would waste memory, because thousands
+// of records may wait, and the smallest has 2 KiB.
+func (o *Outlet) newUnassigned(r *wire.Record, parent ackParent) unassignedRecord {
+	u := unassignedRecord{ackParent: parent, neverSent: true, buffer: newBatchBuffer(wire.BatchPrefix + wire.RecordBytes(r))}
+	u.buffer.appendRecord(0, r)
+	o.charge(int64(cap(u.buffer.data)))
+	u.buffer.decodeRecord(0, &u.rec)
+	return u
+}
+
+// reclaimWindow empties the send window of a link that has closed, and passes each unacked record to requeue. If the
+// outlet is closed, it discards the records instead.
+func (s *Sender) reclaimWindow(peerMayBeDead bool, requeue func(unassignedRecord)) {
+	if s.outlet.closed {
+		s.charge(-s.pinned)
+		return
+	}
+	classifier := s.edge.quarantine.newClassifier(s, peerMayBeDead)
+	mayHaveBegun := s.sentBelow() // The peer may have worked on after its last ACK, unless it has closed the link itself.
+	if s.closedByPeer {
+		mayHaveBegun = s.taken
+	}
+	for seq := s.window.base; seq < s.window.next; seq++ {
+		buf := s.window.entryAt(seq).buffer
+		if buf == nil {
+			continue
+		}
+		buf.forEachRecord(func(seq uint64, r *wire.Record) bool { // process the entire buffer, because it must be decoded in order
+			if entry, ok := s.removeEntry(seq); ok {
+				u := unassignedRecord{ackParent: entry.ackParent, buffer: buf, rec: *r, crashes: classifier.classify(&entry, seq)}
+				u.rec.Lineage.Redelivered = r.Lineage.Redelivered || seq < mayHaveBegun
+				requeue(u)
+				s.edge.inflight--
+			}
+			return true
+		})
+	}
+	if buf := s.pending; buf != nil && buf.unacked == 0 { // all its records have moved to other links
+		s.pending = nil
+		s.freeIfEmpty(buf)
+	}
+	for _, other := range s.edge.senders {
+		wait.Notify(other.wakeWriter) // the other link may have finished draining
+	}
+}
+
+// sendUnassigned puts an unassigned record on the link.
+func (s *Sender) sendUnassigned(u *unassignedRecord, size int) {
+	u.rec.Suspect = u.crashes.isQuarantined() || u.crashes.needsIsolationRun()
+	s.appendRecord(&u.rec, u.ackParent, size)
+	entry := s.window.entryAt(s.window.next - 1)
+	entry.redelivered, entry.crashes = !u.neverSent, u.crashes
+	s.edge.quarantine.recordSent(s, u.crashes)
+	if !u.neverSent {
+		s.edge.redelivered++
+	}
+	if u.buffer.unacked--; u.buffer.unacked == 0 {
+		s.outlet.charge(-int64(cap(u.buffer.data)))
+		s.outlet.cfg.Budget.buffers.put(u.buffer)
+	}
+}
+
+// reassignRecalled redistributes the records in r, which the peer has returned for work stealing. Up to limit of them
+// go to target, which may be nil. No handler had these records, so this does not count as a redelivery.
+func (s *Sender) reassignRecalled(r wire.Range, target *Sender, limit uint64) {
+	e := s.edge
+	s.traceEvent(EventWithdrawn, r.Lo, r.Hi)
+	for seq := max(r.Lo, s.window.base); seq < r.Hi; seq++ {
+		entry, ok := s.removeEntry(seq)
+		if !ok {
+			continue
+		}
+		u := s.outlet.copyFromWindow(entry, seq)
+		s.releaseCopied(entry)
+		e.quarantine.recordHandled(s, entry.crashes)
+		u.crashes = entry.crashes
+		u.neverSent = !entry.redelivered
+		e.deliveries--
+		if entry.redelivered {
+			e.redelivered--
+		}
+		switch size := wire.RecordBytes(&u.rec); {
+		case e.quarantine.admitIfSuspect(&u, e.senders):
+		case u.failure != nil:
+			u.avoidNode = topology.NodeID(u.failure.node.Name)
+			e.plain.nacked = append(e.plain.nacked, u)
+		case target != nil && limit > 0 && target.canSend(size):
+			limit--
+			target.sendUnassigned(&u, size)
+		default:
+			e.plain.unassigned = append(e.plain.unassigned, u)
+		}
+	}
+	wait.Notify(s.wakeWriter) // the link may have finished draining
+	e.resume()
+}

@@ -1,0 +1,378 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync/atomic"
+
+	"weir/internal/responsecache"
+	"weir/stream/wire"
+)
+
+// recordEmitter implements Emitter for one input record of a batch.
+//
+// The ID of an output says whether it is the last output of its input. The emitter therefore holds back the newest
+// output until the next one arrives or the handler returns. As a side benefit, the last outputs of all records in a
+// batch are sent together, under one lock. If a merge or an ordered role is downstream (Batch.sequenced), all outputs
+// are deferred until the handler returns.
+//
+// Protected by Batch.mu.
+type recordEmitter struct {
+	batch *Batch
+	index int // of the input in Batch.Records
+
+	last          Out               // the output that is held back; its slices point into buf
+	buf           []byte            // reused across batches
+	spareBuf      []byte            // alternates with buf while an output is being sent
+	headers       map[string]string // backing map for last.Header; reused like buf
+	hasLast       bool              // last is valid
+	ordinal       int               // number of last among the outputs, from 0
+	stderrCount   int               // outputs at PortErr so far
+	failedLines   int               // lines of the input that became dead letters
+	inputLocation string            // the input's HeaderAt
+	nackErr       error             // why the input failed; nil if it has not
+	closed        bool
+	keyed         bool // the input came on a keyed edge, so slot and lane are valid
+	slot          uint8
+	lane          uint8
+	group         *assemblyGroup // the merged parts that make up the input, or nil
+
+	seqPath        sequencePath // of the input
+	deferred       []Out        // in a sequenced batch, the outputs before last
+	deferredBytes  int64
+	inputLineCount int64                // cache for inputLines; 0 until it is computed
+	annotations    map[int]sequencePath // encoded annotations of the deferred outputs, by ordinal
+
+	// unrouted holds outputs for ports without an edge. They become dead letters once the input has been handled.
+	unrouted      []Out
+	unroutedBytes int
+
+	calls responsecache.Attempt // Record.Calls points here
+}
+
+// maxUnroutedOutputs limits the outputs of one record that go to ports without an edge. Every line of a block may be
+// such an output, and a tap's block rarely has more lines.
+const maxUnroutedOutputs = 1 << 16
+
+// maxRetainedBufferBytes limits the buffer space that an emitter retains between batches. The first emitter of a batch
+// is exempt, unless the handler takes records in bulk, in which case the role has hundreds of batches.
+const maxRetainedBufferBytes = 4 << 10
+
+// newItem converts an output into the form that the outlet sends, with its ID and lineage.
+func (e *recordEmitter) newItem(o *Out, ordinal int, last bool) outputItem {
+	id := &e.batch.Records[e.index].ID
+	return e.withLineage(outputItem{
+		rec: wire.Record{
+			Source: id.Source, Gen: id.Gen, Claim: e.batch.claims[e.index], Seq: id.Seq,
+			Path:    childIDPath(id.Path, e.batch.outlet.roleHash, ordinal, last),
+			Attempt: 1, Key: o.Key, Body: o.Body, Header: e.outputHeader(o),
+		},
+		port:      o.Port,
+		ackParent: ackParent{tracker: e.batch.trackers[e.index]},
+	})
+}
+
+// newStderrItem converts the next output at PortErr. These outputs are numbered separately, because a program may print
+// different diagnostics on each attempt, and that must not change the IDs of its other outputs.
+func (e *recordEmitter) newStderrItem(o *Out) outputItem {
+	e.stderrCount++
+	return e.newItem(o, minUnroutedOrdinal-e.stderrCount, false)
+}
+
+// lastOutputIndex returns the index of the last output that is not at PortErr, or -1 if there is none.
+func lastOutputIndex(outs []Out) int {
+	last := len(outs) - 1
+	for last >= 0 && outs[last].Port == PortErr {
+		last--
+	}
+	return last
+}
+
+// outputHeader returns the headers for an output, after applying OutletConfig.Stamp. If the stamped headers would
+// exceed the size limit, it returns the original ones.
+func (e *recordEmitter) outputHeader(o *Out) map[string]string {
+	stamp := e.batch.outlet.cfg.Stamp
+	if stamp == nil {
+		return o.Header
+	}
+	r := wire.Record{Key: o.Key, Header: stamp(&e.batch.Records[e.index], o.Header, e.batch.startedAt)}
+	if r.Check() != nil {
+		return o.Header
+	}
+	return r.Header
+}
+
+// setLast stores a copy of o as the held-back output.
+func (e *recordEmitter) setLast(o *Out) {
+	e.buf = append(append(e.buf[:0], o.Body...), o.Key...)
+	n := len(o.Body)
+	e.last = Out{Body: e.buf[:n:n], Port: o.Port}
+	if e.hasLast { // the previous output still uses the map
+		e.headers = nil
+	}
+	if o.Header != nil {
+		if clear(e.headers); e.headers == nil {
+			e.headers = make(map[string]string, len(o.Header))
+		}
+		maps.Copy(e.headers, o.Header)
+		e.last.Header = e.headers
+	}
+	if o.Key != nil {
+		e.last.Key = e.buf[n:]
+	}
+	e.hasLast = true
+	e.ordinal++
+}
+
+// checkOutput returns an error if o cannot be emitted.
+func (e *recordEmitter) checkOutput(o *Out) error {
+	if e.closed {
+		return ErrClosed
+	}
+	if e.batch.outlet == nil {
+		return ErrNoEdge
+	}
+	return e.batch.outlet.checkOutput(o)
+}
+
+// storeUnrouted handles an error from checkOutput. If the error means that no edge starts at the output's port, and the
+// role has a dead letter store, it saves the output as a future dead letter and returns nil. Otherwise it returns an
+// error. The caller must hold Batch.mu.
+func (e *recordEmitter) storeUnrouted(o *Out, err error) error {
+	if !errors.Is(err, ErrNoEdge) || o.Port == "" || o.Port == PortErr || e.batch.outlet == nil || e.batch.inlet.cfg.Dead == nil {
+		return err
+	}
+	if e.unroutedBytes += len(o.Body); len(e.unrouted) == maxUnroutedOutputs || e.unroutedBytes > e.batch.inlet.cfg.RecordMax {
+		return fmt.Errorf("more than %d outputs or %d bytes of one record: %w", maxUnroutedOutputs, e.batch.inlet.cfg.RecordMax, err)
+	}
+	e.unrouted = append(e.unrouted, Out{Body: slices.Clone(o.Body), Key: slices.Clone(o.Key), Header: maps.Clone(o.Header), Port: o.Port})
+	return nil
+}
+
+func (e *recordEmitter) Emit(ctx context.Context, o Out) error {
+	e.batch.mu.Lock()
+	if err := e.checkOutput(&o); err != nil {
+		err = e.storeUnrouted(&o, err)
+		e.batch.mu.Unlock()
+		return err
+	}
+	if e.batch.sequenced {
+		defer e.batch.mu.Unlock()
+		return e.deferOutput(&o)
+	}
+	if o.Port == PortErr {
+		return e.sendAndUnlock(ctx, []outputItem{e.newStderrItem(&o)}, nil)
+	}
+	if !e.hasLast {
+		e.setLast(&o)
+		e.batch.mu.Unlock()
+		return nil
+	}
+	items := [1]outputItem{e.newItem(&e.last, e.ordinal, false)}
+	inUseBuf := e.buf
+	e.buf, e.spareBuf = e.spareBuf, nil
+	e.setLast(&o)
+	return e.sendAndUnlock(ctx, items[:], inUseBuf)
+}
+
+// sendAndUnlock passes items to the outlet. The caller must hold Batch.mu, which sendAndUnlock releases. inUseBuf,
+// which may be nil, backs the items, and is recycled afterward.
+//
+// The input cannot be acked until sendAndUnlock returns, even if the handler returns first. An error nacks the input,
+// because one of its outputs is lost.
+func (e *recordEmitter) sendAndUnlock(ctx context.Context, items []outputItem, inUseBuf []byte) error {
+	t := items[0].tracker
+	atomic.AddInt32(&t.refs, 1)
+	e.batch.activeSends++
+	e.batch.mu.Unlock()
+	err := e.batch.outlet.emit(ctx, items)
+	e.batch.mu.Lock()
+	e.batch.activeSends--
+	if e.closed {
+		e.spareBuf = nil
+	} else if e.spareBuf = inUseBuf; err != nil && e.nackErr == nil {
+		e.nackErr = err
+	}
+	e.batch.mu.Unlock()
+	e.batch.outlet.cfg.Budget.slabs.releaseOne(t)
+	return err
+}
+
+// filterRoutable returns the outputs whose port has an edge, and saves the others as future dead letters. The caller
+// must hold Batch.mu.
+func (e *recordEmitter) filterRoutable(outs []Out) ([]Out, error) {
+	routable := outs
+	for i := range outs {
+		err := e.checkOutput(&outs[i])
+		if err != nil {
+			if err = e.storeUnrouted(&outs[i], err); err != nil {
+				return nil, err
+			}
+			if len(routable) == len(outs) {
+				routable = slices.Clone(outs[:i])
+			}
+		} else if len(routable) < len(outs) {
+			routable = append(routable, outs[i])
+		}
+	}
+	return routable, nil
+}
+
+func (e *recordEmitter) EmitBatch(ctx context.Context, outs []Out) error {
+	if len(outs) == 0 {
+		return nil
+	}
+	e.batch.mu.Lock()
+	outs, err := e.filterRoutable(outs)
+	if err != nil || len(outs) == 0 {
+		e.batch.mu.Unlock()
+		return err
+	}
+	if e.batch.sequenced {
+		defer e.batch.mu.Unlock()
+		for i := range outs {
+			if err := e.deferOutput(&outs[i]); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
+	items := make([]outputItem, 0, len(outs))
+	last := lastOutputIndex(outs)
+	if e.hasLast && last >= 0 {
+		items = append(items, e.newItem(&e.last, e.ordinal, false))
+		e.buf = nil // the item owns the buffer now
+	}
+	for i := range outs {
+		switch {
+		case outs[i].Port == PortErr:
+			items = append(items, e.newStderrItem(&outs[i]))
+		case i == last:
+			e.setLast(&outs[i])
+		default:
+			e.ordinal++
+			items = append(items, e.newItem(&outs[i], e.ordinal, false))
+		}
+	}
+	if len(items) == 0 {
+		e.batch.mu.Unlock()
+		return nil
+	}
+	return e.sendAndUnlock(ctx, items, nil)
+}
+
+func (e *recordEmitter) Offer(o Out) error {
+	e.batch.mu.Lock()
+	defer e.batch.mu.Unlock()
+	if err := e.checkOutput(&o); err != nil {
+		return e.storeUnrouted(&o, err)
+	}
+	if e.batch.sequenced {
+		return e.deferOutput(&o)
+	}
+	if o.Port == PortErr {
+		item := e.newStderrItem(&o)
+		err := e.batch.outlet.tryEmit(&item)
+		if err != nil {
+			e.stderrCount--
+			e.batch.Progress()
+		}
+		return err
+	}
+	if e.hasLast {
+		previous := e.newItem(&e.last, e.ordinal, false)
+		if err := e.batch.outlet.tryEmit(&previous); err != nil {
+			e.batch.Progress() // the handler is not the one that is stalled
+			return err
+		}
+	} else if !e.batch.outlet.Writable() {
+		e.batch.Progress()
+		return ErrBusy
+	}
+	e.setLast(&o)
+	return nil
+}
+
+// deferOutput retains an output until the handler returns, as required upstream of a merge or an ordered role. It fails
+// the input if its outputs need too much memory. The caller must hold Batch.mu.
+func (e *recordEmitter) deferOutput(o *Out) error {
+	limit := int64(maxAmplifiedBytes(e.batch.outlet.cfg.Budget))
+	records := 1
+	if e.batch.outlet.edgeGroups.Load().splitsLines {
+		records = int(Lines(o.Body))
+	}
+	e.deferredBytes += int64(len(o.Body) + records*queuedRecordOverhead)
+	if e.deferredBytes > limit && e.deferredBytes/e.inputLines() > limit {
+		e.nackErr = Poison(fmt.Errorf("amplification: the outputs of one line have more than %d bytes, a fourth of the memory, before a merge or an order: %s",
+			limit, amplificationHint))
+		return e.nackErr // the input fails even if the handler ignores this error
+	}
+	if e.hasLast {
+		e.chargeLastOutput()
+		e.deferred = append(e.deferred, e.last)
+		e.buf = nil // the deferred output owns the buffer now
+	}
+	e.setLast(o)
+	return nil
+}
+
+// inputLines returns the number of lines that the input has, or had at its fork. Memory limits apply per line, so that
+// they do not depend on the size of a block.
+func (e *recordEmitter) inputLines() int64 {
+	if e.inputLineCount == 0 {
+		atFork, _ := e.ForkLines()
+		e.inputLineCount = max(int64(e.batch.Records[e.index].lineCount()), int64(atFork), 1)
+	}
+	return e.inputLineCount
+}
+
+// appendPositioned appends all deferred outputs to items, each with its position among its siblings. If no output goes
+// toward a merge or an ordered role that is waiting for this input, it appends a tombstone.
+func (e *recordEmitter) appendPositioned(items []outputItem) []outputItem {
+	if e.hasLast {
+		e.deferred = append(e.deferred, e.last)
+	}
+	groups := e.batch.outlet.edgeGroups.Load()
+	isSequenced := func(o *Out) bool { return groups.count == 0 || slices.Contains(groups.ports, o.Port) }
+	total := 0
+	for i := range e.deferred {
+		if isSequenced(&e.deferred[i]) {
+			total++
+		}
+	}
+	var siblings *siblingSet
+	if total > 1 {
+		siblings = newSiblingSet()
+	}
+	items = slices.Grow(items, len(e.deferred))
+	n, last := 0, lastOutputIndex(e.deferred)
+	byPort := ordinalsByPort(e.batch.inlet.cfg.Handler, e.deferred)
+	for i := range e.deferred {
+		var item outputItem
+		switch {
+		case e.deferred[i].Port == PortErr:
+			item = e.newStderrItem(&e.deferred[i])
+		case byPort != nil:
+			item = e.newItem(&e.deferred[i], byPort[i], byPort[i] == len(byPort)-1)
+		default:
+			item = e.newItem(&e.deferred[i], i-e.stderrCount, i == last)
+		}
+		if isSequenced(&e.deferred[i]) {
+			item.pos = outputPosition{parentPath: e.seqPath, annotation: e.annotations[i], tombstoneKind: tombstoneNoOutput, index: n, last: n == total-1, siblings: siblings}
+			if siblings != nil {
+				siblings.add(&item)
+			}
+			n++
+		}
+		items = append(items, item)
+	}
+	if total == 0 && e.seqPath != nil && !e.batch.outlet.cfg.Hooks.Has(BugNoVoid) {
+		item := e.newItem(&Out{}, 0, true)
+		item.pos = outputPosition{parentPath: e.seqPath, noOutput: true, tombstoneKind: tombstoneNoOutput, last: true}
+		items = append(items, item)
+	}
+	return items
+}

@@ -1,0 +1,146 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+)
+
+// A node may break just before it runs the last attempt of a record, when no sender knows of the problem yet. The
+// record would become a dead letter through no fault of its own. The inlet therefore holds back such a failure until
+// there is evidence. If the node handles another record successfully, the failure stands. If the senders find the node
+// unhealthy instead, the attempt is refunded.
+
+const (
+	// failureHoldTimeout is how long a failure is held without evidence. It delays a dead letter only on a node that
+	// handles no other record in the meantime.
+	failureHoldTimeout = time.Second
+	// failureHoldPollInterval is how often a held failure checks for evidence. It is short, because the next record
+	// with the same key may be waiting.
+	failureHoldPollInterval = 10 * time.Millisecond
+	// maxHeldFailures limits the failures that an inlet holds at a time. Each occupies a goroutine and a batch.
+	maxHeldFailures = 256
+)
+
+// holdLastFailure runs after each call, with the error that the handler returned. It returns false immediately, unless
+// the call failed a record's last attempt and this node may be at fault. In that case it waits for evidence, and
+// refunds the attempt if the node is unhealthy.
+//
+// While it waits, the calling handler loop leaves the pool so that another can replace it. holdLastFailure then returns
+// true, and the loop must exit after this batch.
+func (in *Inlet) holdLastFailure(ctx context.Context, b *Batch, err error) (held bool) {
+	if !in.nodeMayBeAtFault(b) || ctx.Err() != nil {
+		return false
+	}
+	failure := b.finalAttemptError(err)
+	receiver, _ := b.trackers[0].origin()
+	if failure == nil || !in.detachFromPool(receiver) {
+		return false
+	}
+	in.health.recordCall(b)
+	if in.awaitRefundDecision(ctx, b, receiver) {
+		in.cfg.Hooks.Sometimes("a last attempt on a sick node is refunded")
+		b.mu.Lock()
+		b.emitters[0].nackErr = Retry(0, failure)
+		b.mu.Unlock()
+	}
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.holding--
+	in.pool.loops++
+	in.pool.busyRecords++
+	return true
+}
+
+// nodeMayBeAtFault reports whether the batch is a last attempt that another node could repeat, and whether other
+// records can provide evidence in the meantime. They cannot if the role is a sink that keeps keyed records in order, or
+// if the node owns only a few keys.
+func (in *Inlet) nodeMayBeAtFault(b *Batch) bool {
+	attempt := b.Records[0].Attempt
+	if attempt == 1 || attempt != in.cfg.Attempts || b.Len() > 1 || in.healthStatus() == health.Unrated {
+		return false
+	}
+	return !b.hasKeyed || !in.cfg.Serial && in.health.hasManyKeys()
+}
+
+// finalAttemptError returns the error of the batch's only record if that error uses up an attempt, and nil otherwise.
+// If it returns an error, it also closes the record's emitter.
+func (b *Batch) finalAttemptError(err error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	e := b.emitters[0]
+	nack := cmp.Or(e.nackErr, err)
+	_, isRetry := RetryAfter(nack)
+	_, isConfigError := errors.AsType[*ConfigError](nack)
+	if isRetry || isConfigError || IsPoison(nack) {
+		return nil
+	}
+	e.nackErr = nack
+	failure := e.handlerFailure()
+	e.closed = failure != nil
+	return failure
+}
+
+// detachFromPool removes the calling handler loop from the pool's counts, so that another loop can take its place. It
+// reports false if the failure must not be held.
+func (in *Inlet) detachFromPool(receiver *Receiver) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if receiver.closed || in.pool.holding == maxHeldFailures {
+		return false
+	}
+	in.pool.holding++
+	in.pool.loops--
+	in.pool.busyRecords--
+	in.pool.updateMeter(time.Now())
+	in.workCond.Signal()
+	in.dispatchCond.Signal()
+	return true
+}
+
+// awaitRefundDecision waits for evidence about the failure that has just occurred. It reports whether the node is at
+// fault, so that the attempt must be refunded.
+func (in *Inlet) awaitRefundDecision(ctx context.Context, b *Batch, receiver *Receiver) bool {
+	failedAt := time.Now()
+	deadline := failedAt.Add(failureHoldTimeout)
+	// If the peers fail too, the records are probably bad, so only the first failures of a streak are held. The
+	// exception is a short streak on a keyed edge, for which the senders' decision may still be in transit.
+	if stats, streakStartedAt := in.health.snapshot(); in.healthStatus() == health.FailingLikePeers && !(b.hasKeyed && stats.Streak < 2*health.MinFailedKeys) {
+		deadline = streakStartedAt.Add(failureHoldTimeout)
+	}
+	// wasBroken is set if the node was suspect for failing several keys. Such a node may recover before it is ejected,
+	// and must still refund the last attempts that failed in the meantime.
+	wasBroken := false
+	for {
+		status := in.healthStatus()
+		if stats, _ := in.health.snapshot(); b.hasKeyed && status == health.Suspect && stats.FailsKeys() {
+			wasBroken = true
+		}
+		switch {
+		case status == health.Ejected || in.isLinkClosed(receiver): // a sender closes a keyed link when it ejects the node
+			return true
+		case status == health.Unrated:
+			return false
+		case in.health.succeededAfter(failedAt):
+			return wasBroken
+		case time.Now().Before(deadline):
+		case !b.hasKeyed: // the record will go to a node that is not suspect
+			return status == health.Suspect
+		case !in.shouldDelayLastAttempt():
+			return false
+		}
+		if wait.Sleep(ctx, failureHoldPollInterval) != nil {
+			return false
+		}
+	}
+}
+
+func (in *Inlet) isLinkClosed(receiver *Receiver) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return receiver.closed
+}

@@ -1,0 +1,202 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+)
+
+// flakyRecord is the number of the record that fails twice on healthy nodes.
+const flakyRecord = 100
+
+// breaksAtLastAttempt returns a fault that breaks a node at the moment when it gets the third attempt of flakyRecord.
+func breaksAtLastAttempt() func(node, record int) error {
+	tries := 0
+	broken := -1
+	return func(node, record int) error {
+		if record == flakyRecord {
+			tries++
+		}
+		if record == flakyRecord && tries == 3 {
+			broken = node
+		}
+		return errIf(node == broken || record == flakyRecord && tries < 3, errNoModel)
+	}
+}
+
+func TestNodeBreaksAtALastAttempt(t *testing.T) {
+	const records = 1200
+	onBothEdges(t, "one of three", 3, func(t *testing.T, hr *healthRig) {
+		hr.startWorkers(3, breaksAtLastAttempt())
+		hr.run(&intervalReader{numberedReader{n: records}, 10 * time.Millisecond})
+		if len(hr.done) != records || len(hr.dead.stored) > 0 {
+			t.Errorf("%d of %d records, and the letters %q", len(hr.done), records, hr.dead.all())
+		}
+	})
+}
+
+func TestLastAttemptOfKeyWaitsForHealthStatus(t *testing.T) {
+	for name, c := range map[string]struct {
+		standing health.Standing
+		vitals   health.Vitals
+		age      time.Duration
+		want     bool
+	}{
+		"a young streak":                      {health.Healthy, health.Vitals{Passed: 9, Streak: 1}, 0, true},
+		"one bad key":                         {health.Healthy, health.Vitals{Passed: 9, Streak: 1}, minLastAttemptGrace, false},
+		"many keys fail":                      {health.Suspect, health.Vitals{Passed: 9, Streak: health.MinFailedKeys}, minLastAttemptGrace, true},
+		"the peers fail too":                  {health.FailingLikePeers, health.Vitals{Passed: 9, Streak: 10}, 0, false},
+		"a new node, and a verdict that lags": {health.FailingLikePeers, health.Vitals{Streak: 10}, 0, true},
+		"a new node, and only bad records":    {health.FailingLikePeers, health.Vitals{Streak: 10}, failureHoldTimeout, false},
+		"no peer":                             {health.Unrated, health.Vitals{Streak: 10}, 0, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				in := new(Inlet)
+				in.worstStatus.Store(uint32(c.standing))
+				in.health.stats, in.health.streakStartedAt = c.vitals, time.Now().Add(-c.age)
+				if got := in.shouldDelayLastAttempt(); got != c.want {
+					t.Errorf("awaitsVerdict() = %t, want %t", got, c.want)
+				}
+			})
+		})
+	}
+}
+
+// The senders' decision on a short streak of failures may still be in transit. A long streak while the peers fail too
+// indicates a run of bad records.
+func TestShortStreakOfKeysHoldsEachFailure(t *testing.T) {
+	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, 2 * health.MinFailedKeys: false} {
+		synctest.Test(t, func(t *testing.T) {
+			in := new(Inlet)
+			in.worstStatus.Store(uint32(health.FailingLikePeers))
+			in.health.stats = health.Vitals{Passed: 9, Streak: streak}
+			in.health.streakStartedAt = time.Now().Add(-failureHoldTimeout)
+			verdict := time.AfterFunc(failureHoldTimeout/2, func() { in.worstStatus.Store(uint32(health.Ejected)) })
+			defer verdict.Stop()
+			if got := in.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, new(Receiver)); got != want {
+				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
+			}
+		})
+	}
+}
+
+// The owner of some keys may recover before the senders eject it. The success that ends its streak says nothing about a
+// record that failed during the streak.
+func TestOwnerThatRecoversRefundsAHeldFailure(t *testing.T) {
+	for streak, want := range map[uint64]bool{health.MinFailedKeys: true, health.MinFailedKeys - 1: false} {
+		synctest.Test(t, func(t *testing.T) {
+			in := new(Inlet)
+			in.worstStatus.Store(uint32(health.Suspect))
+			in.health.stats = health.Vitals{Passed: 9, Streak: streak}
+			time.AfterFunc(failureHoldTimeout/2, func() {
+				in.health.mu.Lock()
+				defer in.health.mu.Unlock()
+				in.health.stats.Streak, in.health.lastSuccessStartedAt = 0, time.Now()
+				in.worstStatus.Store(uint32(health.Healthy))
+			})
+			if got := in.awaitRefundDecision(t.Context(), &Batch{hasKeyed: true}, new(Receiver)); got != want {
+				t.Errorf("after a streak of %d, the record keeps its attempt: %t, want %t", streak, got, want)
+			}
+		})
+	}
+}
+
+// After a pause, a sender reopens its links. While only the first is open, there is no evidence that the peers fail in
+// the same way.
+func TestFirstLinkOfABrokenOwnerAwaitsItsPeers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hr := newHealthRig(t, 3, true)
+		hr.size = 1 // the links to the other two nodes are wanted, but not open
+		hr.reassignSlots("", false)
+		hr.startWorkers(3, func(_, n int) error { return errIf(n >= 50, errNoModel) })
+		hr.source(hr.out, hr.budget, &intervalReader{numberedReader{n: 100}, 10 * time.Millisecond})
+		time.Sleep(maxLastAttemptGrace / 2) // virtual time
+		if letters := hr.dead.all(); len(letters) > 0 {
+			t.Errorf("%d dead letters before any peer was heard", len(letters))
+		}
+		time.Sleep(10 * time.Minute)
+		if letters := hr.dead.all(); len(letters) != 50 {
+			t.Errorf("%d dead letters of 50, though no peer has come", len(letters))
+		}
+	})
+}
+
+// An owner may have too few keys for the senders to decide. The records that follow its dead letters must then add to
+// the evidence.
+func TestStreakGrowsBeyondNumberOfKeys(t *testing.T) {
+	for keys, want := range map[int]uint64{1: 1, 2: 3 * 2, 3: 3 * 3} {
+		in := &Inlet{cfg: InletConfig{Attempts: 2}}
+		in.health.stats.Passed, in.health.manyKeysUntil = 9, 40
+		for range 3 {
+			for attempt := 1; attempt <= 2; attempt++ {
+				for slot := range keys {
+					b := &Batch{inlet: in, hasKeyed: true, Records: []Record{{Attempt: attempt}}}
+					b.emitters = []*recordEmitter{{batch: b, slot: uint8(slot), nackErr: errNoModel}}
+					in.health.recordCall(b)
+				}
+			}
+		}
+		if got := in.health.stats.Streak; got != want {
+			t.Errorf("three bad records of each of %d keys make a streak of %d, want %d", keys, got, want)
+		}
+	}
+}
+
+// A program fails the last attempt of a block line by line, so its handler returns no error.
+func TestNodeBreaksAtTheLastAttemptOfABlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		hr := newHealthRig(t, 3, false)
+		fault := breaksAtLastAttempt()
+		for node := range hr.size {
+			work := Each(func(ctx context.Context, r Record, e Emitter) error {
+				hr.mu.Lock()
+				err := fault(node, numberOf(string(r.Body)))
+				hr.mu.Unlock()
+				if err != nil && r.Attempt == 3 {
+					return e.Emit(ctx, Out{Port: PortDead, Body: r.Body, Header: map[string]string{HeaderAttempts: strconv.Itoa(r.Attempt)}})
+				}
+				if err != nil {
+					return err
+				}
+				return wait.Sleep(ctx, 20*time.Millisecond)
+			})
+			budget := NewBudget(0)
+			out := NewOutlet(OutletConfig{Pipeline: "p", Role: "work", Budget: budget})
+			defer out.Close()
+			hr.linkNode(node, hr.inlet(InletConfig{Role: "work", Handler: work, Capacity: 1, Attempts: 3, Backoff: Backoff{}.OrDefault(),
+				Outlet: out, Budget: budget, Dead: hr.dead.Dead}))
+		}
+		hr.run(&intervalReader{numberedReader{n: 1200}, 10 * time.Millisecond})
+		if len(hr.dead.stored) > 0 {
+			t.Errorf("letters: %q", hr.dead.all())
+		}
+	})
+}
+
+// Without other records there is no evidence against the node. A bad record therefore gets no further attempt, and its
+// dead letter is delayed by at most failureHoldTimeout.
+func TestHeldFailureEndsOnAnIdleNode(t *testing.T) {
+	for nodes, want := range map[int]time.Duration{1: 0, 3: failureHoldTimeout} {
+		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				hr := newHealthRig(t, nodes, false)
+				var last time.Time
+				hr.startWorkers(3, func(_, record int) error {
+					last = time.Now()
+					return errIf(record == flakyRecord, errNoModel)
+				})
+				hr.run(&intervalReader{numberedReader{n: flakyRecord + 1}, 10 * time.Millisecond})
+				if late := time.Since(last); hr.runs[flakyRecord] != 3 || len(hr.dead.stored) != 1 || late < want || late > want+failureHoldTimeout/2 {
+					t.Errorf("%d attempts and %d letters after %v, want 3 and 1 after %v", hr.runs[flakyRecord], len(hr.dead.stored), late, want)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,293 @@
+package stream
+
+import (
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// An inlet counts the successes and failures of its handler, and reports these health stats to its senders in VITALS
+// frames. The senders compare them across nodes (health_edge.go), and reply with the node's health status in STANDING
+// frames. Senders cannot collect the stats themselves: dead letters and tombstones are acked like any other record, and
+// a keyed record is retried without a nack.
+
+const (
+	// failureRateWindow is the number of calls over which the failure rate is averaged.
+	failureRateWindow = 64
+	// healthReportInterval is the minimum time between two reports on a link while nothing is wrong.
+	healthReportInterval = 100 * time.Millisecond
+	// maxHealthReasonBytes limits the length of the error text in a report.
+	maxHealthReasonBytes = 200
+	// ejectedRetryDelay is how long an ejected node waits before it retries a keyed record.
+	ejectedRetryDelay = time.Second
+	// The last attempt of a keyed record waits until minLastAttemptGrace after the first failure of a streak, so that
+	// other keys are tried first. If those fail too, it waits for the senders' decision, until maxLastAttemptGrace.
+	minLastAttemptGrace = 300 * time.Millisecond
+	maxLastAttemptGrace = 30 * time.Second
+)
+
+// healthTracker maintains the health stats of an inlet's handler. A streak is a run of consecutive failed calls.
+// healthTracker is safe for concurrent use.
+type healthTracker struct {
+	mu                   sync.Mutex
+	stats                health.Vitals
+	streakStartedAt      time.Time
+	lastSuccessStartedAt time.Time // start of the most recently started call that succeeded
+
+	// On a keyed edge, each slot counts toward the streak only once, and only if one of its records had its first
+	// attempt during the streak. The retries of a few bad records therefore do not look like a broken node. Once the
+	// streak reaches health.MinFailureStreak, a slot can count again after a last attempt.
+	sawFirstAttempt, counted [topology.Slots]bool
+	// The node is considered to own many keys if records of health.MinFailedKeys different slots have succeeded recently.
+	// succeededSlots collects such slots, and the condition holds until stats.Passed reaches manyKeysUntil.
+	succeededSlots []int
+	manyKeysUntil  uint64
+}
+
+// recordCall counts one call of the handler. A call is a success if it handled at least one record, or identified one
+// as bad.
+func (h *healthTracker) recordCall(b *Batch) {
+	if b.rejectionReason() != nil || b.wasHalted() { // the handler did not get the batch, or could not finish it
+		return
+	}
+	var failure error
+	for _, e := range b.emitters[:len(b.Records)] {
+		failure = e.handlerFailure()
+		if failure == nil {
+			break
+		}
+	}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	weight := 1 / float64(min(h.stats.Passed+h.stats.Failed+1, failureRateWindow))
+	if failure != nil {
+		_, h.stats.Later = RetryAfter(failure)
+	}
+	h.stats.Rate = updateMovingRate(h.stats.Rate, weight, failure != nil)
+	h.stats.BlameRate = updateMovingRate(h.stats.BlameRate, weight, failure != nil && !h.stats.Later)
+	if b.inlet.healthStatus() == health.Ejected { // an ejected node's failures say nothing about the records, so must not excuse a peer
+		h.stats.Rate = 0
+		h.stats.BlameRate = 0
+	}
+	if failure == nil {
+		h.stats.Passed++
+		h.recordSucceededSlots(b)
+		if b.startedAt.After(h.lastSuccessStartedAt) {
+			h.lastSuccessStartedAt = b.startedAt
+		}
+		if !b.hasKeyed || !b.startedAt.Before(h.streakStartedAt) { // an earlier call may have started before the node broke
+			h.stats.Streak = 0
+			h.stats.Reason = ""
+		}
+		return
+	}
+	if h.stats.Streak == 0 {
+		h.streakStartedAt = time.Now()
+		clear(h.sawFirstAttempt[:])
+		clear(h.counted[:])
+	}
+	h.stats.Failed++
+	h.stats.Reason = shortErrorText(failure)
+	if !b.hasKeyed || h.countNewSlot(b) || h.stats.Passed == 0 || health.IsLocal(failure) {
+		h.stats.Streak++
+	}
+	for _, t := range b.trackers {
+		r, _ := t.origin()
+		wait.Notify(r.wakeWriter)
+	}
+}
+
+// updateMovingRate adds one observation to an exponential moving average of a rate.
+func updateMovingRate(rate, weight float64, hit bool) float64 {
+	switch {
+	case hit:
+		return rate + weight*(1-rate)
+	case rate < 1e-6: // avoid subnormal numbers, which are slow
+		return 0
+	}
+	return rate - weight*rate
+}
+
+// recordSucceededSlots adds the slots of a successful batch to succeededSlots.
+func (h *healthTracker) recordSucceededSlots(b *Batch) {
+	for i := 0; b.hasKeyed && i < len(b.Records) && len(h.succeededSlots) < health.MinFailedKeys; i++ {
+		if slot := int(b.emitters[i].slot); !slices.Contains(h.succeededSlots, slot) {
+			h.succeededSlots = append(h.succeededSlots, slot)
+		}
+	}
+	if len(h.succeededSlots) == health.MinFailedKeys {
+		h.succeededSlots = h.succeededSlots[:0]
+		h.manyKeysUntil = h.stats.Passed + failureRateWindow/2
+	}
+}
+
+// handlerFailure returns the error with which the handler failed on the record. It returns nil if the handler
+// succeeded, or declared the record itself to be bad. On its last attempt, a block fails line by line, so a last
+// attempt that produced only dead letters also counts as a failure.
+func (e *recordEmitter) handlerFailure() error {
+	if e.nackErr != nil && !IsPoison(e.nackErr) {
+		return e.nackErr
+	}
+	if len(e.unrouted) == 0 || e.hasLast || e.unrouted[0].Header[HeaderAttempts] != strconv.Itoa(e.batch.inlet.cfg.Attempts) {
+		return nil
+	}
+	return errors.New(e.unrouted[0].Header[HeaderReason])
+}
+
+// countNewSlot reports whether a failed keyed batch extends the streak. It does if it has a slot that has not counted
+// yet, which is then marked as counted.
+func (h *healthTracker) countNewSlot(b *Batch) (found bool) {
+	// An ordered role has a single slot, and another node may own too few slots for a decision. In those cases each
+	// record counts, the first time that it fails in a batch of its own.
+	gather := b.inlet.cfg.Gather
+	ordered := gather != nil && gather.Order
+	if ordered || h.stats.Passed >= h.manyKeysUntil && !h.stats.Later {
+		return h.stats.Later || b.Records[0].Attempt == min(2, b.inlet.cfg.Attempts)
+	}
+	for i, e := range b.emitters[:len(b.Records)] {
+		h.sawFirstAttempt[e.slot] = h.sawFirstAttempt[e.slot] || b.Records[i].Attempt == 1
+		if !found && h.sawFirstAttempt[e.slot] && !h.counted[e.slot] {
+			h.counted[e.slot] = true
+			found = true
+		}
+		if h.stats.Streak >= health.MinFailureStreak && b.Records[i].Attempt == b.inlet.cfg.Attempts && !h.stats.Later { // the slot's next record is new evidence
+			h.sawFirstAttempt[e.slot] = false
+			h.counted[e.slot] = false
+		}
+	}
+	return found
+}
+
+// shortErrorText formats an error as one short line. It truncates the middle, because the end of a program's output is
+// the most informative part.
+func shortErrorText(err error) string {
+	text := strings.Join(strings.Fields(err.Error()), " ")
+	if len(text) > maxHealthReasonBytes {
+		text = text[:maxHealthReasonBytes/4] + "..." + text[len(text)-maxHealthReasonBytes*3/4:]
+	}
+	return strings.ToValidUTF8(text, "")
+}
+
+// snapshot returns the current stats, and the time at which the current streak started.
+func (h *healthTracker) snapshot() (health.Vitals, time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.stats, h.streakStartedAt
+}
+
+// succeededAfter reports whether a call that started after t has succeeded.
+func (h *healthTracker) succeededAfter(t time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.lastSuccessStartedAt.After(t)
+}
+
+func (h *healthTracker) hasManyKeys() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.stats.Passed < h.manyKeysUntil
+}
+
+// healthStats returns the health stats of the role on this node, and whether its sink is in a write.
+func (in *Inlet) healthStats() (stats health.Vitals, writing bool) {
+	stats, _ = in.health.snapshot()
+	if sink, ok := in.cfg.Handler.(*SinkHandler); ok {
+		writing = sink.writeTimer.fillStats(&stats)
+	}
+	return stats, writing
+}
+
+// healthStatus returns the worst health status that any sender has assigned to this node.
+func (in *Inlet) healthStatus() health.Standing { return health.Standing(in.worstStatus.Load()) }
+
+// Probe reports whether the senders consider this node unhealthy, so that the batch is a probe. The senders space
+// probes out, so the handler does not need to back off.
+func (b *Batch) Probe() bool { return b.inlet != nil && b.inlet.healthStatus() >= health.Suspect }
+
+// applyHealthStatus applies the status from a STANDING frame.
+func (r *Receiver) applyHealthStatus(s health.Standing) {
+	in := r.inlet
+	r.healthStatus.Store(uint32(s))
+	wait.Notify(r.wakeWriter)
+	in.mu.Lock()
+	in.updateHealthStatus()
+	if s == health.Ejected {
+		clear(in.failures)
+	}
+	in.mu.Unlock()
+	r.abandonWriteIfEjected()
+}
+
+// abandonWriteIfEjected cancels the sink's current Write if the sender has ejected this node. Such a sender closes its
+// link and gives the records to other nodes.
+func (r *Receiver) abandonWriteIfEjected() {
+	if sink, ok := r.inlet.cfg.Handler.(*SinkHandler); ok && r.healthStatus.Load() == uint32(health.Ejected) {
+		sink.writeTimer.abandon()
+	}
+}
+
+// updateHealthStatus recomputes the worst status over all links. The caller must hold in.mu.
+func (in *Inlet) updateHealthStatus() {
+	worst := uint32(health.Unrated)
+	for _, r := range in.links {
+		worst = max(worst, r.healthStatus.Load())
+	}
+	in.worstStatus.Store(worst)
+}
+
+// shouldDelayLastAttempt reports whether the last attempt of a keyed record must wait, because this node may be at
+// fault.
+func (in *Inlet) shouldDelayLastAttempt() bool {
+	stats, streakStartedAt := in.health.snapshot()
+	age := time.Since(streakStartedAt)
+	switch in.healthStatus() {
+	case health.Healthy, health.Suspect:
+		return stats.Streak > 0 && age < minLastAttemptGrace || stats.FailsKeys() && age < maxLastAttemptGrace
+	case health.FailingLikePeers: // two failures do not make a new node suspect, and a decision on later ones may be in transit
+		return stats.Passed == 0 && age < failureHoldTimeout
+	}
+	return false
+}
+
+// sentHealthStats is the last report that a link sent. Only the ack writer uses it.
+type sentHealthStats struct {
+	health.Vitals
+	sentAt time.Time
+}
+
+// appendHealthStats appends a VITALS frame if a report is due.
+func (r *Receiver) appendHealthStats(frames []byte) []byte {
+	stats, _ := r.inlet.healthStats()
+	if !r.hasStatsUpdate(stats) {
+		return frames
+	}
+	sent := &r.sentStats
+	now := time.Now()
+	urgent := stats.Failed != sent.Failed || stats.Streak != sent.Streak || sent.Passed == 0 || r.healthStatus.Load() >= uint32(health.Suspect)
+	if !urgent && now.Sub(sent.sentAt) < healthReportInterval {
+		return frames
+	}
+	*sent = sentHealthStats{stats, now}
+	return wire.AppendVitals(frames, stats)
+}
+
+// hasStatsUpdate reports whether stats differ from the last report, and are worth sending. A node without peers reports
+// only failures. It reports those in case a STANDING frame that announces peers is stuck after unread records.
+func (r *Receiver) hasStatsUpdate(stats health.Vitals) bool {
+	return (r.healthStatus.Load() != uint32(health.Unrated) || stats.Troubled() || r.sentStats.Troubled()) && stats != r.sentStats.Vitals
+}
+
+// hasPendingHealthReport reports whether the ack writer must keep its ticker running for health reports. A sender that
+// considers the node unhealthy must learn of its recovery, even if the successful records arrive on another link.
+func (r *Receiver) hasPendingHealthReport() bool {
+	stats, writing := r.inlet.healthStats()
+	return writing || r.hasStatsUpdate(stats) || r.healthStatus.Load() >= uint32(health.FailingLikePeers)
+}

@@ -1,0 +1,76 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+)
+
+// runCall produces the outputs for one batch. Inlet.beginCall has already decided whether the batch uses the output
+// journal, which stores the outputs of slow roles. runCall proceeds in this order:
+//
+//  1. It replays the records that the journal has. If that covers all records, the handler is not called.
+//  2. If the role has no deadline, it calls the handler, through the work stealer if other processes or nodes may help.
+//  3. Otherwise it calls the handler under a watchdog.
+//
+// ok is false if the handler missed its deadline. In that case the watchdog has already failed the batch, and the
+// calling goroutine no longer counts as a handler loop.
+func (in *Inlet) runCall(ctx context.Context, b *Batch) (err error, ok bool) {
+	if in.replayFromJournal(ctx, b) {
+		return nil, true
+	}
+	if in.cfg.Deadline <= 0 && b.receiver != nil {
+		return in.stealer.runStealable(ctx, b), true
+	}
+	if in.cfg.Deadline <= 0 {
+		return b.callHandler(ctx), true
+	}
+	callCtx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	w := &watchdog{inlet: in, batch: b, cancel: cancel, interval: min(in.cfg.Deadline/8+1, maxDeadlineCheckInterval), settled: make(chan struct{})}
+	w.lastProgress, _ = b.snapshotProgress()
+	w.mu.Lock()
+	w.timer = time.AfterFunc(w.interval, func() { w.checkProgress(ctx) }) // stopped when the handler returns
+	w.mu.Unlock()
+	err = b.callHandler(callCtx)
+	w.mu.Lock()
+	w.returned = true
+	w.timer.Stop()
+	expired := w.expired
+	w.mu.Unlock()
+	if expired {
+		<-w.settled
+	}
+	return err, !expired
+}
+
+// callHandler calls the role's handler, and converts a panic into an error. If the batch uses the output journal, the
+// outputs are also stored there.
+func (b *Batch) callHandler(ctx context.Context) (err error) {
+	defer func() {
+		if p := recover(); p != nil {
+			b.inlet.cfg.Log.Error("handler panicked", "role", b.inlet.cfg.Role, "panic", p, "stack", string(debug.Stack()))
+			err = fmt.Errorf("the handler panicked: %v", p)
+		}
+	}()
+	if b.call.journal != nil {
+		return b.callHandlerJournaled(ctx)
+	}
+	return b.inlet.cfg.Handler.Handle(ctx, b)
+}
+
+// beginCall decides how a batch that a handler loop has just taken will be processed: whether it goes back because the
+// role has halted, and whether it uses the output journal. The caller must hold in.mu.
+func (in *Inlet) beginCall(b *Batch) {
+	b.call = callState{halted: in.halt.isActive()}
+	in.trackCalls(b)
+	if in.cfg.Serial {
+		in.trackHighestSeqs(b)
+	}
+	// A tap without claims never rereads a record, and has no checkpoint that would expire the journal entries.
+	if in.cost.journal != nil && !b.call.halted && in.isSlow() && !slices.Contains(b.claims, 0) {
+		b.call.journal = in.cost.journal
+	}
+}

@@ -1,0 +1,123 @@
+package stream
+
+import "time"
+
+// Limits on credit, which is counted in records.
+const (
+	// maxLANCredit is the most credit that a role on one node grants on a LAN. 4096 records of 128 bytes saturate a
+	// link, and more credit measured no faster.
+	maxLANCredit = 4096
+	// maxWANCredit replaces maxLANCredit if a sender has a long round-trip time.
+	maxWANCredit = maxDistanceFactor * maxLANCredit
+	// maxQueueDelay is how long a record may wait for a handler before the total credit is halved.
+	maxQueueDelay = 10 * time.Millisecond
+	// maxCreditDuration limits the total credit to what the handlers can process in this time. Further records are
+	// better sent to another node.
+	maxCreditDuration = time.Second
+	// minHalvingInterval prevents one slow batch from halving the credit twice.
+	minHalvingInterval = 100 * time.Millisecond
+	// guaranteedLinkCredit is how much of its equal part a link gets regardless of what other links hold. Those links
+	// may take minutes to use up a large grant.
+	guaranteedLinkCredit = 64
+)
+
+// creditPool implements credit-based flow control for a role on one node. It limits how many records all inbound links
+// together may have sent that no handler has taken yet. The total doubles while the role is idle for lack of credit,
+// and halves when records queue up. The caller provides the clock and the lock.
+//
+// Each link has two link sequence numbers: handlers have taken all records below taken, and the sender may send all
+// records below limit. The limit never decreases. The difference, limit - taken, is the link's unused credit, and
+// counts toward the total.
+//
+// A link that has never sent gets credit for one record. Any other link gets the part of the total that the other links
+// leave, or else its equal part. Credit is never revoked, not even from a link that has gone silent. All unused credit
+// together may therefore reach twice the total, plus guaranteedLinkCredit for each link.
+type creditPool struct {
+	minTotal, total uint64 // in records
+	unused          uint64 // sum of limit - taken over all links
+	activeLinks     uint64 // links that have sent at least one record
+	halvedAt        time.Time
+}
+
+func newCreditPool(capacity int) creditPool {
+	n := uint64(min(2*capacity, maxLANCredit))
+	return creditPool{minTotal: n, total: n}
+}
+
+// addLink registers a new link and returns its initial limit.
+func (c *creditPool) addLink() (limit uint64) {
+	c.unused++
+	return 1
+}
+
+// removeLink unregisters a link and reclaims its unused credit.
+func (c *creditPool) removeLink(taken, limit uint64) {
+	if taken > 0 {
+		c.activeLinks--
+	}
+	c.unused -= limit - taken
+}
+
+// consume records that handlers took n more records from a link, and returns the link's new limit.
+func (c *creditPool) consume(taken, limit, n uint64) uint64 {
+	if taken == 0 {
+		c.activeLinks++
+	}
+	c.unused -= n
+	return c.raiseLimit(taken+n, limit)
+}
+
+// raiseLimit returns the new limit for a link that has sent before. The result is never below the current limit.
+func (c *creditPool) raiseLimit(taken, limit uint64) uint64 {
+	heldByOthers := c.unused - (limit - taken)
+	remaining := func(total uint64) uint64 { return total - min(total, heldByOthers) }
+	allowance := max(remaining(c.total), min(c.total/c.activeLinks, max(remaining(2*c.total), guaranteedLinkCredit)), 1)
+	if raised := taken + allowance; raised > limit {
+		c.unused += raised - limit
+		return raised
+	}
+	return limit
+}
+
+// grow doubles the total, up to maxTotal, and reports whether it increased. It is called when a handler found no work
+// while a sender was out of credit.
+func (c *creditPool) grow(maxTotal uint64) bool {
+	if maxTotal = min(maxTotal, maxWANCredit); c.total >= maxTotal {
+		return false
+	}
+	c.total = min(2*c.total, maxTotal)
+	return true
+}
+
+// shrinkIfQueued halves the total if a record waited too long for a handler. lastCallTime is the duration of the
+// handler's last call. A delay of that order is normal, and does not indicate a queue.
+func (c *creditPool) shrinkIfQueued(queueDelay, lastCallTime time.Duration, now time.Time) {
+	if queueDelay > max(maxQueueDelay, 2*lastCallTime) && now.Sub(c.halvedAt) >= minHalvingInterval {
+		c.halvedAt = now
+		c.total = max(c.total/2, c.minTotal)
+	}
+}
+
+// growCreditIfIdle grants more credit if a sender has used up its credit. It is called only when the entire role is
+// idle, because one idle handler loop among busy ones is merely waiting for a round trip. The caller must hold in.mu.
+func (in *Inlet) growCreditIfIdle() {
+	for _, r := range in.links {
+		if !r.creditSpent {
+			continue
+		}
+		r.creditSpent = false
+		if !in.credit.grow(min(in.pool.usefulCredit(), uint64(maxLANCredit*distanceFactor(roundTripOf(r.conn))))) {
+			return
+		}
+		in.cfg.Hooks.Sometimes("credit doubles")
+		for _, r := range in.links {
+			if r.taken == 0 {
+				continue // an unused link keeps its initial credit of one record
+			}
+			r.limit = in.credit.raiseLimit(r.taken, r.limit)
+			r.traceEvent(EventTaken)
+			r.sendCredit()
+		}
+		return
+	}
+}

@@ -1,0 +1,111 @@
+package stream
+
+import (
+	"errors"
+
+	"weir/stream/wire"
+)
+
+// maxTrackedFailures limits how many failed records an inlet remembers. It exceeds the number of records that handlers
+// have from a few links.
+const maxTrackedFailures = 1024
+
+// failureCounts maps a record to the number of attempts that it has failed at this inlet. Senders count attempts too,
+// but the NACK frame that reports a failure is lost if the link closes first. Without this count, a record that takes
+// long and then fails could be redelivered forever. Protected by Inlet.mu.
+type failureCounts map[ID]int
+
+// record stores that the given attempt of a record has failed.
+func (f *failureCounts) record(id ID, attempt int) {
+	if *f == nil {
+		*f = make(failureCounts)
+	}
+	if len(*f) == maxTrackedFailures {
+		for other := range *f { // evict an arbitrary entry
+			delete(*f, other)
+			break
+		}
+	}
+	id.Sum = 0 // the body hash is not known yet when a record arrives
+	(*f)[id] = attempt
+}
+
+// correctAttempt raises the attempt number of a redelivered record if its sender has missed a failure.
+func (f failureCounts) correctAttempt(r *wire.Record) {
+	if len(f) == 0 {
+		return
+	}
+	if n := f[ID{Source: r.Source, Gen: r.Gen, Seq: r.Seq, Path: r.Path}]; uint64(n) >= r.Attempt {
+		r.Attempt = uint64(n) + 1
+	}
+}
+
+// maxTrackedDeadLetters limits how many dead letters an inlet remembers. Only those since the last checkpoint of their
+// tap can be delivered again.
+const maxTrackedDeadLetters = 4096
+
+// deadLetterHistory holds the most recent records of keyed edges that became dead letters at this inlet. Such a record
+// is delivered again if its ack is lost or its tap rereads it. It must remain a dead letter, because later records with
+// the same key have already been handled. Protected by Inlet.mu.
+type deadLetterHistory struct {
+	attempts failureCounts
+	reasons  map[ID]error
+	order    []ID // oldest first
+}
+
+// record adds a dead letter to the history, and evicts the oldest one if the history is full.
+func (h *deadLetterHistory) record(id ID, attempt int, reason error) {
+	id.Sum = 0
+	if h.reasons[id] != nil {
+		return
+	}
+	if h.reasons == nil {
+		h.attempts = make(failureCounts)
+		h.reasons = make(map[ID]error)
+	}
+	if len(h.order) == maxTrackedDeadLetters {
+		delete(h.attempts, h.order[0])
+		delete(h.reasons, h.order[0])
+		h.order = h.order[1:]
+	}
+	h.attempts[id] = max(attempt, 1)
+	h.reasons[id] = reason
+	h.order = append(h.order, id)
+}
+
+// correctAttempt raises the attempt number of a keyed record that is a known dead letter. The record then gets a batch
+// of its own, in which Batch.rejectionReason recognizes it.
+func (h *deadLetterHistory) correctAttempt(r *wire.Record) {
+	if r.Keyed {
+		h.attempts.correctAttempt(r)
+	}
+}
+
+// Remember informs the inlet of a dead letter that its role produced earlier. Only the record's ID, its attempt number
+// and the reason are used. If the record arrives again on a keyed edge, it remains a dead letter and no handler
+// receives it. Call Remember with the oldest dead letter first.
+func (in *Inlet) Remember(l Letter) {
+	in.recordDeadLetter(&l.Record, errors.New(l.Reason))
+}
+
+// recordDeadLetter adds a record to the inlet's dead letter history. It acquires in.mu.
+func (in *Inlet) recordDeadLetter(rec *Record, reason error) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.deadHistory.record(rec.ID, rec.Attempt, reason)
+}
+
+// priorDeadLetterReason returns the reason why a keyed record became a dead letter at this inlet, or nil if it did not.
+func (in *Inlet) priorDeadLetterReason(id ID) error {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	id.Sum = 0
+	return in.deadHistory.reasons[id]
+}
+
+// recordFailure adds a failed attempt to the inlet's failure counts. It acquires in.mu.
+func (in *Inlet) recordFailure(id ID, attempt int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.failures.record(id, attempt)
+}

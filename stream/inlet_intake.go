@@ -1,0 +1,72 @@
+package stream
+
+import (
+	"time"
+
+	"weir/stream/wire"
+)
+
+// intake is the strategy by which an inlet moves records from its queue into the batches for its handler. There are
+// three:
+//
+//   - plainIntake takes records in the order of their arrival.
+//   - keyedIntake keeps the records of each key in order (inlet_keyed.go).
+//   - assemblyIntake holds records for a merge or an ordered role (assemble_intake.go).
+//
+// An inlet that is neither a merge nor ordered starts with plainIntake. Because an edge can get a key at any time, the
+// inlet switches permanently to keyedIntake when the first keyed record arrives.
+//
+// The caller must hold Inlet.mu, except for retryRecord.
+type intake interface {
+	// fillBatch fills an empty batch from the inlet's queue, and from the records that wait in the intake.
+	fillBatch(b *Batch, now time.Time)
+	// admitRecord consumes the peeked record of rb, and either adds it to b or queues it. It reports false if it leaves
+	// the record for another batch.
+	admitRecord(rb *receivedBatch, b *Batch) bool
+	// retryRecord arranges another attempt for record i of b, which the handler has rejected.
+	retryRecord(b *Batch, i int, n wire.Nack)
+}
+
+// plainIntake takes records in the order of their arrival. It returns a rejected record to its sender.
+type plainIntake struct{}
+
+func (plainIntake) fillBatch(b *Batch, now time.Time) { b.inlet.fillFromQueue(b, now) }
+
+func (plainIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
+	if rb.rec.Keyed {
+		b.inlet.intake = &b.inlet.keyed
+		return b.inlet.keyed.admitRecord(rb, b)
+	}
+	return b.tryAddNext(rb)
+}
+
+func (plainIntake) retryRecord(b *Batch, i int, n wire.Nack) {
+	r, _ := b.trackers[i].origin()
+	r.nack(n)
+}
+
+// hasCapacity reports whether the batch is below its size limits.
+func (b *Batch) hasCapacity() bool { return len(b.Records) < b.maxRecords && b.bytes < b.maxBytes }
+
+// isFromOtherSource reports whether r must stay out of a sink's batch, which has records of only one source.
+func (b *Batch) isFromOtherSource(r *wire.Record) bool {
+	return b.inlet.cfg.Serial && len(b.Records) > 0 && r.Source != b.Records[0].ID.Source
+}
+
+// tryAddNext moves the peeked record of rb into the batch, and reports false if the record may not share it. A record
+// that has failed before runs alone. Records that are suspected of crashing nodes share a batch only with other
+// suspects from the same received batch.
+func (b *Batch) tryAddNext(rb *receivedBatch) bool {
+	r := &rb.rec
+	if sequencePath(r.Trail).tombstoneKind() != 0 {
+		b.tombstones = append(b.tombstones, tombstoneRecord{*r, rb.take()})
+		return true
+	}
+	singleOnly := r.Attempt > 1 || b.inlet.cfg.singleAttempt()
+	if len(b.Records) > 0 && (singleOnly || b.singleOnly || r.Suspect != b.hasSuspects || b.hasSuspects && len(b.received) > 0 || b.isFromOtherSource(r)) {
+		return false
+	}
+	b.singleOnly, b.hasSuspects = singleOnly, r.Suspect
+	b.add(r, rb.take())
+	return true
+}

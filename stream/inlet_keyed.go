@@ -1,0 +1,310 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// The receiving side of a keyed edge must handle the records of each key one at a time, in the order of their arrival.
+// Each key hashes to a slot, and to a lane within that slot (inlet_lanes.go). A record whose lane is busy waits in its
+// slot's queue, while records in other lanes proceed. A failed record is retried on this node, ahead of the next record
+// in its lane, because later records would overtake one that went back to the sender.
+
+const (
+	// maxSlotQueueBytesPerLink is how many bytes of one link's records may wait in slot queues before the link is no
+	// longer read. It is enough that one slow key does not block the others for long.
+	maxSlotQueueBytesPerLink = 1 << 20
+	// queuedRecordOverhead is the memory, in bytes, that a waiting record needs in addition to its body.
+	queuedRecordOverhead = 256
+)
+
+// keyedIntake is the intake for keyed edges. It decides which records may go to a handler next. Handlers have at most
+// one record of each lane, except in a sink. Merges and ordered roles also use its queues, for records that are ready
+// for a handler. Protected by Inlet.mu.
+type keyedIntake struct {
+	cfg       *InletConfig
+	links     map[linkKey]*Receiver // shared with the inlet
+	afterFunc afterFunc
+	wake      func() // called when a slot becomes ready
+
+	slots          [topology.Slots]slotQueue
+	ready          []uint8         // slots that have a runnable record, in FIFO order and without duplicates
+	readySince     time.Time       // when ready was last empty
+	backoff        sharedBackoff   // for records that were rejected with Retry
+	assembledBytes int             // size of the queued records that belong to no link
+	isolation      isolationRunner // used only by a merge or an ordered role
+}
+
+// queuedRecord is a record that waits in the queue of its slot.
+type queuedRecord struct {
+	receiver  *Receiver   // nil if the record outlives its link
+	rec       wire.Record // its slices are copies, or point into received
+	tracker   *ackTracker
+	notBefore time.Time // the record must not run before this time
+	received  *receivedBatch
+	group     *assemblyGroup // set if the record is the merge of this group's parts
+}
+
+// newQueuedRecord returns a queuedRecord with its own copies of the slices in rec.
+func newQueuedRecord(r *Receiver, rec wire.Record, t *ackTracker) queuedRecord {
+	rec.Body, rec.Key, rec.Trail = slices.Clone(rec.Body), slices.Clone(rec.Key), slices.Clone(rec.Trail)
+	return queuedRecord{receiver: r, rec: rec, tracker: t}
+}
+
+// size returns the memory that the record is charged for, in bytes.
+func (qr *queuedRecord) size() int {
+	if qr.group != nil {
+		return qr.group.bytes
+	}
+	return len(qr.rec.Body) + len(qr.rec.Key) + queuedRecordOverhead
+}
+
+func (k *keyedIntake) fillBatch(b *Batch, now time.Time) {
+	k.fillFromReady(b)
+	b.inlet.fillFromQueue(b, now)
+}
+
+func (k *keyedIntake) admitRecord(rb *receivedBatch, b *Batch) bool {
+	r := &rb.rec
+	switch queue := &k.slots[r.Slot]; {
+	case !r.Keyed || sequencePath(r.Trail).tombstoneKind() != 0:
+		return b.tryAddNext(rb)
+	case k.mustDelayLastAttempt(r, b.inlet): // it failed on this node before, on another link
+		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
+	case (queue.busyLanes|queue.queuedLanes)&laneMask(r.Lane) == 0:
+		if !b.tryAddNext(rb) {
+			return false
+		}
+		k.markBusy(r, b)
+	case queue.lastBatch == b && k.cfg.HandlerLoops == 0:
+		return false // free again soon, because such handlers get short batches
+	default:
+		k.cfg.Hooks.Sometimes("a record waits for another one of its slot")
+		k.enqueue(newQueuedRecord(rb.receiver, *r, rb.take()))
+	}
+	return true
+}
+
+// mustDelayLastAttempt reports whether a record must wait before its last attempt, because this node may have been at
+// fault for the earlier failures.
+func (k *keyedIntake) mustDelayLastAttempt(r *wire.Record, in *Inlet) bool {
+	return r.Attempt > 1 && r.Attempt == uint64(k.cfg.Attempts) && in.shouldDelayLastAttempt()
+}
+
+// retryRecord retries a keyed record on this node. It returns any other record to its sender.
+func (k *keyedIntake) retryRecord(b *Batch, i int, n wire.Nack) {
+	if b.emitters[i].keyed {
+		b.retries = append(b.retries, k.prepareRetry(b, i, n))
+	} else {
+		plainIntake{}.retryRecord(b, i, n)
+	}
+}
+
+// enqueue appends a record to the queue of its slot.
+func (k *keyedIntake) enqueue(qr queuedRecord) {
+	k.slots[qr.rec.Slot].push(qr)
+	k.accountQueued(&qr, 1)
+	k.scheduleSlot(qr.rec.Slot) // the record's lane may be free already
+}
+
+// isFull reports whether so many assembled records are waiting for a handler that links must not be read.
+func (k *keyedIntake) isFull() bool { return k.assembledBytes >= maxSinkWriteBytes }
+
+// canReadLink reports whether the slot queues allow reading more from a link. If the memory budget is exceeded, they do
+// so only if none of the link's records is queued.
+func (k *keyedIntake) canReadLink(r *Receiver) bool {
+	return !k.isFull() && (r.slotQueueBytes == 0 || r.slotQueueBytes < maxSlotQueueBytesPerLink && !k.cfg.Budget.exceededOrNotify(r.capacityFreed))
+}
+
+// markBusy records that b has taken r, and occupies the record's lanes. A sink occupies none, because it writes the
+// records of a batch in order and may therefore have many of one lane.
+func (k *keyedIntake) markBusy(r *wire.Record, b *Batch) {
+	if !k.cfg.Serial {
+		queue := &k.slots[r.Slot]
+		queue.lastBatch, queue.busyLanes = b, queue.busyLanes|laneMask(r.Lane)
+	}
+}
+
+// accountQueued updates the memory accounting for a record that joins a queue (sign 1) or leaves it (sign -1).
+func (k *keyedIntake) accountQueued(qr *queuedRecord, sign int) {
+	if qr.receiver != nil {
+		qr.receiver.slotQueueBytes += sign * qr.size()
+		k.cfg.Budget.charge(int64(sign * qr.size()))
+		k.cfg.Hooks.traceHeld(k.cfg.Budget)
+		wait.Notify(qr.receiver.capacityFreed)
+		return
+	}
+	wasFull := k.isFull()
+	k.assembledBytes += sign * qr.size()
+	if wasFull && !k.isFull() {
+		for _, r := range k.links {
+			wait.Notify(r.capacityFreed)
+		}
+	}
+}
+
+// fillFromReady moves runnable records from the ready slots into b.
+func (k *keyedIntake) fillFromReady(b *Batch) {
+	for len(k.ready) > 0 && b.hasCapacity() && !b.singleOnly {
+		slot := k.ready[0]
+		queue := &k.slots[slot]
+		i, _ := queue.nextRunnable()
+		qr := queue.records[i]
+		if k.mustDelayLastAttempt(&qr.rec, b.inlet) {
+			queue.records[i].notBefore = time.Now().Add(healthCheckInterval)
+			k.unscheduleSlot(slot)
+			k.scheduleSlot(slot)
+			continue
+		}
+		b.inlet.deadHistory.correctAttempt(&qr.rec) // it may have been queued after its own earlier delivery
+		suspect := qr.rec.Suspect && k.isolation.totalTime < maxIsolationTime
+		singleOnly := qr.rec.Attempt > 1 || suspect || k.cfg.singleAttempt() || qr.group != nil && qr.group.rejectErr != nil
+		if len(b.Records) > 0 && (singleOnly || b.isFromOtherSource(&qr.rec)) {
+			return
+		}
+		b.singleOnly, b.hasSuspects = singleOnly, suspect
+		if b.addQueued(&qr); sequencePath(qr.rec.Trail).tombstoneKind() == 0 {
+			k.markBusy(&qr.rec, b)
+		}
+		queue.removeAt(i)
+		k.accountQueued(&qr, -1)
+		if k.cfg.Serial && len(queue.records) > 0 && queue.records[0].notBefore.IsZero() {
+			continue
+		}
+		k.ready, queue.ready = slices.Delete(k.ready, 0, 1), false
+		k.scheduleSlot(slot)
+	}
+}
+
+// scheduleSlot adds a slot to the ready list if one of its records is runnable. It also sets a timer for the next
+// record that is in backoff.
+func (k *keyedIntake) scheduleSlot(slot uint8) {
+	queue := &k.slots[slot]
+	if queue.ready {
+		return
+	}
+	i, due := queue.nextRunnable()
+	if !due.IsZero() && !due.Equal(queue.timerAt) {
+		queue.timerAt = due
+		k.afterFunc(time.Until(due), func() { k.scheduleSlot(slot) })
+	}
+	if i < 0 {
+		return
+	}
+	if len(k.ready) == 0 {
+		k.readySince = time.Now()
+	}
+	k.ready, queue.ready = append(k.ready, slot), true
+	k.wake()
+}
+
+// unscheduleSlot removes a slot from the ready list, because its queue has changed.
+func (k *keyedIntake) unscheduleSlot(slot uint8) {
+	if queue := &k.slots[slot]; queue.ready {
+		queue.ready = false
+		k.ready = slices.DeleteFunc(k.ready, func(other uint8) bool { return other == slot })
+	}
+}
+
+// releaseLanes frees the lanes of a settled batch. Records that must be retried go to the front of their queues, unless
+// their link has closed, in which case the sender resends them.
+func (k *keyedIntake) releaseLanes(b *Batch) {
+	if !b.hasKeyed {
+		return
+	}
+	for _, qr := range slices.Backward(b.retries) {
+		if qr.receiver == nil || !qr.receiver.closed {
+			queue := &k.slots[qr.rec.Slot]
+			queue.records, queue.queuedLanes = slices.Insert(queue.records, 0, qr), queue.queuedLanes|laneMask(qr.rec.Lane)
+			k.accountQueued(&qr, 1)
+			k.unscheduleSlot(qr.rec.Slot)
+		}
+	}
+	clear(b.retries)
+	b.retries = b.retries[:0]
+	for _, e := range b.emitters[:len(b.Records)] {
+		if e.keyed {
+			queue := &k.slots[e.slot]
+			queue.lastBatch, queue.busyLanes = nil, queue.busyLanes&^laneMask(e.lane)
+			k.scheduleSlot(e.slot)
+		}
+	}
+}
+
+// prepareRetry returns failed record i of b as a queuedRecord for its next attempt. It may acquire Inlet.mu.
+func (k *keyedIntake) prepareRetry(b *Batch, i int, n wire.Nack) queuedRecord {
+	e, rec := b.emitters[i], &b.Records[i]
+	k.cfg.Hooks.Sometimes("a record of a keyed edge is tried again here")
+	t := b.trackers[i]
+	r, _ := t.origin()
+	qr := newQueuedRecord(r, wire.Record{
+		Source: rec.ID.Source, Gen: rec.ID.Gen, Claim: b.claims[i], Seq: rec.ID.Seq, Path: rec.ID.Path,
+		Attempt: uint64(rec.Attempt), Keyed: true, Slot: e.slot, Lane: e.lane, Trail: e.seqPath, Key: rec.Key, Body: rec.Body, Header: rec.Header,
+		Lineage: b.lineage(i),
+	}, t)
+	qr.rec.Lineage.OutputsRedelivered = qr.rec.Lineage.OutputsRedelivered || n.OutputsSent
+	now := time.Now()
+	switch {
+	case n.Code == wire.CodeStop:
+		qr.notBefore = now.Add(nackDelay(n))
+	case n.Code == wire.CodeRetry && b.inlet.healthStatus() == health.Ejected:
+		qr.notBefore = now.Add(ejectedRetryDelay)
+	case n.Code == wire.CodeRetry:
+		b.inlet.mu.Lock()
+		qr.notBefore = now.Add(max(nackDelay(n), k.backoff.nextDelay(now)))
+		b.inlet.mu.Unlock()
+	default:
+		qr.rec.Attempt++
+		if n.After > 0 {
+			qr.notBefore = now.Add(nackDelay(n))
+		}
+	}
+	return qr
+}
+
+// backoffReason returns a status message if a record in backoff is blocking its slot, and "" otherwise.
+func (k *keyedIntake) backoffReason() string {
+	now := time.Now()
+	for i := range k.slots {
+		if queued := k.slots[i].records; len(queued) > 0 && queued[0].rec.Attempt > 1 && queued[0].notBefore.After(now) {
+			return "a record has failed, and those behind it wait for its next attempt"
+		}
+	}
+	return ""
+}
+
+// dropLink removes the queued records of a link that has closed.
+func (k *keyedIntake) dropLink(r *Receiver) {
+	if r.slotQueueBytes == 0 {
+		return
+	}
+	k.cfg.Budget.charge(-int64(r.slotQueueBytes))
+	r.slotQueueBytes = 0
+	for i := range k.slots {
+		slot := uint8(i)
+		k.slots[i].removeFromLink(r)
+		k.unscheduleSlot(slot)
+		k.scheduleSlot(slot)
+	}
+}
+
+// addQueued adds a record from a slot queue to the batch. Tombstones are collected separately, because no handler gets
+// them.
+func (b *Batch) addQueued(qr *queuedRecord) {
+	if qr.received != nil {
+		b.received = append(b.received, qr.received)
+	}
+	if sequencePath(qr.rec.Trail).tombstoneKind() != 0 {
+		b.tombstones = append(b.tombstones, tombstoneRecord{qr.rec, qr.tracker})
+		return
+	}
+	b.add(&qr.rec, qr.tracker)
+	if qr.group != nil {
+		b.attachParts(qr.group)
+	}
+}

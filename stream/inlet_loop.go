@@ -1,0 +1,321 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/wait"
+)
+
+// The handler loops of an inlet are the goroutines that run its handler. Each one repeats takeBatch → Handler.Handle →
+// finishBatch. Inlet.Run acts as their dispatcher, and starts loops only as the queue requires, so that a fast handler
+// runs on few goroutines.
+
+// dispatchOnce is one iteration of the dispatcher. It wakes or starts a handler loop if the queue is long enough to
+// justify one, or if records have waited for maxDispatchDelay because the running loops are slow. It then waits for the
+// next reason to check. The caller must hold in.mu.
+func (in *Inlet) dispatchOnce(ctx context.Context) {
+	since, hasQueued := in.queuedSince()
+	in.dispatcherPolling = !in.isIntakeBlocked() && hasQueued && in.pool.hasSpareLoop()
+	if !in.dispatcherPolling {
+		in.dispatchCond.Wait()
+		return
+	}
+	delay := maxDispatchDelay - time.Since(since)
+	if delay <= 0 || in.needsAnotherLoop() {
+		delay = maxDispatchDelay
+		if in.pool.idle > 0 {
+			in.workCond.Signal()
+		} else {
+			in.pool.loops++
+			in.pool.idle++
+			in.wg.Add(1)
+			go in.handlerLoop(ctx) // exits when the inlet closes or the loop is surplus
+		}
+	}
+	timer := in.afterFuncLocked(delay, in.dispatchCond.Signal) // takes in.mu, so that the signal cannot precede Wait
+	in.dispatchCond.Wait()
+	timer.Stop()
+}
+
+// isIntakeBlocked reports whether anything currently keeps the inlet from taking records, such as a pause, a halt or
+// the rate limit.
+func (in *Inlet) isIntakeBlocked() bool {
+	return in.callAllowance() <= 0 || in.paused || in.haltHoldsQueue() || in.rate.throttled || in.mustLimitExpansion() || in.keyed.isolation.batch != nil || in.stealer.isSaturated() ||
+		in.linger.active
+}
+
+// queuedSince reports whether there are records to take, and since when they have been waiting.
+func (in *Inlet) queuedSince() (since time.Time, hasQueued bool) {
+	switch {
+	case len(in.keyed.ready) > 0:
+		return in.keyed.readySince, true
+	case len(in.queue) > 0:
+		return in.queue[0].receivedAt, true
+	}
+	return since, false
+}
+
+// needsAnotherLoop reports whether enough records are queued to justify another handler loop.
+func (in *Inlet) needsAnotherLoop() bool {
+	queued := len(in.keyed.ready)
+	for _, rb := range in.queue {
+		queued += rb.remaining
+	}
+	return in.pool.justifiesLoop(queued)
+}
+
+// handlerLoop repeatedly takes a batch, passes it to the handler, and settles it.
+func (in *Inlet) handlerLoop(ctx context.Context) {
+	stuck := false
+	defer func() {
+		if !stuck { // abandonCall has already done this for a stuck loop
+			in.wg.Done()
+		}
+	}()
+	b := &Batch{inlet: in, outlet: in.cfg.Outlet}
+	for in.takeBatch(b) {
+		in.forwardTombstones(ctx, b)
+		if b.Len() == 0 {
+			b.releaseBuffers()
+			continue // only tombstones, corrupt records or fenced records arrived
+		}
+		for i := range b.Records {
+			r := &b.Records[i]
+			r.ID.Sum = xxh3.Hash(r.Body)
+		}
+		if err := b.rejectionReason(); err != nil { // such a batch has exactly one record
+			in.finishBatch(ctx, b, Poison(err), 0)
+			continue
+		}
+		if b.call.halted {
+			in.finishBatch(ctx, b, errHalted, 0)
+			continue
+		}
+		if b.hasSuspects && !in.waitForTakenAck(b) {
+			continue
+		}
+		b.startedAt = time.Now()
+		err, ok := in.runCall(ctx, b)
+		if stuck = !ok; stuck {
+			in.finishAbandonedCall(b)
+			return
+		}
+		if err == errHelperFinishedFirst {
+			in.finishSuperseded(b)
+			continue
+		}
+		took := time.Since(b.startedAt)
+		b.failureHeld = in.holdLastFailure(ctx, b, err)
+		switch {
+		case err == nil:
+			err = b.flushOutputs(ctx) // not part of took, because it may wait for credit
+		case b.Len() == 1 && isPartialFailure(err):
+			b.mu.Lock()
+			b.weights[0].withhold()
+			b.mu.Unlock()
+			err = cmp.Or(b.flushOutputs(ctx), err)
+		}
+		in.finishBatch(ctx, b, err, took)
+		if b.failureHeld {
+			in.removeIdleLoop()
+			return
+		}
+	}
+}
+
+// takeBatch waits for records, and fills b with as many as one call of the handler should get. It reports false if the
+// calling loop must exit.
+func (in *Inlet) takeBatch(b *Batch) bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for !in.closed {
+		_, hasQueued := in.queuedSince()
+		if !in.isIntakeBlocked() && hasQueued && (in.pool.busyRecords < in.cfg.Capacity || in.cfg.Serial) {
+			break
+		}
+		if !in.isIntakeBlocked() && !hasQueued && in.pool.busyRecords == 0 {
+			in.growCreditIfIdle()
+		}
+		if in.pool.removeSurplusLoop(len(b.emitters)) {
+			return false
+		}
+		in.workCond.Wait()
+	}
+	if in.closed {
+		return false
+	}
+	b.reset()
+	now := time.Now()
+	b.maxRecords, b.maxBytes = in.pool.batchLimits(min(in.rate.maxBatch(), in.stealer.maxBatch(), max(in.callAllowance(), 1)))
+	in.intake.fillBatch(b, now)
+	b.intake = in.intake
+	if len(b.Records) > 0 {
+		in.pool.idle--
+		in.pool.busyRecords += len(b.Records)
+		in.pool.bytes += uint64(b.bytes)
+		in.pool.updateMeter(now)
+		in.beginCall(b)
+		if !b.call.halted {
+			in.rate.consume(b, now)
+		}
+		in.stealer.onBatchTaken(b, now)
+		in.startLinger(b, now)
+	}
+	switch {
+	case !in.needsAnotherLoop():
+	case in.pool.idle > 0:
+		in.workCond.Signal()
+	default:
+		in.dispatchCond.Signal()
+	}
+	return true
+}
+
+// fillFromQueue passes queued records to the intake, until the queue is empty or b cannot take the next one.
+func (in *Inlet) fillFromQueue(b *Batch, now time.Time) {
+	for len(in.queue) > 0 && b.hasCapacity() {
+		if !in.fillFromReceived(in.queue[0], b, now) {
+			return
+		}
+	}
+}
+
+// fillFromReceived passes the records of one received batch to the intake, and grants their sender new credit. It
+// reports false if the next record needs a different batch.
+func (in *Inlet) fillFromReceived(rb *receivedBatch, b *Batch, now time.Time) bool {
+	taken := uint64(0)
+	more := true
+	for rb.remaining > 0 && b.hasCapacity() {
+		if err := rb.peek(); err != nil {
+			rb.receiver.fail(err)
+			rb.remaining = 0
+			break
+		}
+		in.failures.correctAttempt(&rb.rec)
+		in.deadHistory.correctAttempt(&rb.rec)
+		if rb.rec.Claim != 0 && !in.claims.isCurrent(rb) {
+			in.claims.rejectRecord(rb)
+		} else if more = in.intake.admitRecord(rb, b); !more {
+			break
+		}
+		taken++
+	}
+	r := rb.receiver
+	if taken > 0 {
+		if in.cfg.Hooks.Has(BugLostCredit) {
+			in.credit.total = max(in.credit.total, 1) - 1
+		}
+		if in.assembly != nil {
+			r.reportHandled(r.taken, r.taken+taken) // frees the sender's window for the records that these are waiting for
+		}
+		r.limit = in.credit.consume(r.taken, r.limit, taken)
+		r.taken += taken
+		r.traceEvent(EventTaken)
+		r.sendCredit()
+		b.received = append(b.received, rb)
+		rb.refs.Add(1)
+		in.credit.shrinkIfQueued(now.Sub(rb.receivedAt), in.pool.lastBatchTime, now)
+	}
+	if rb.remaining == 0 {
+		r.creditSpent = r.creditSpent || taken > 0 && rb.decoder.Spent
+		in.queue = append(in.queue[:0], in.queue[1:]...)
+		r.bufferedBytes -= cap(rb.buffer.data)
+		rb.buffer.held.dropPages()
+		rb.release(in.cfg.Budget) // the buffer may be reused from here on
+		wait.Notify(r.capacityFreed)
+	}
+	return more
+}
+
+// finishBatch settles a batch after its call: it acks, retries or dead-letters each record. It also feeds the call's
+// duration into the inlet's estimates.
+func (in *Inlet) finishBatch(ctx context.Context, b *Batch, err error, took time.Duration) {
+	deferredBytes := b.closeEmitters(err)
+	handled, retryErr := in.settleBatch(ctx, b)
+	callTime := took - b.call.lookupTime
+	lines := b.linesSentToHandler(callTime)
+	b.releaseBuffers()
+	in.mu.Lock()
+	in.pool.idle++
+	if handled == b.Len() {
+		in.recordCallCost(b, lines, callTime)
+	}
+	called := max(handled-b.call.replayed, 0)   // counting journal hits would make later batches too large
+	in.pool.recordServiceTime(called, callTime) // without lookups, which would keep batches too small for a cheap role to look cheap
+	in.pool.recordOutputSize(handled, deferredBytes)
+	in.stealer.onBatchFinished(b, called, took)
+	if handled > 0 {
+		in.keyed.backoff.reset()
+	}
+	in.releaseBatch(b)
+	shouldLog, flush := in.retryStatus.record(retryErr), in.flushPending
+	in.mu.Unlock()
+	if flush {
+		in.handleFlush()
+	}
+	if shouldLog && !errors.Is(retryErr, context.Canceled) { // cancellation only means that the role is stopping
+		in.cfg.Log.Warn("role tries again", "role", in.cfg.Role, "err", retryErr)
+	}
+}
+
+// releaseBatch frees the capacity and the key lanes that a batch has occupied. The caller must hold in.mu.
+func (in *Inlet) releaseBatch(b *Batch) {
+	in.pool.busyRecords -= len(b.Records)
+	in.keyed.releaseLanes(b)
+	if in.keyed.isolation.batch == b {
+		in.keyed.isolation.finish()
+		in.dispatchCond.Signal()
+	}
+	in.pool.updateMeter(time.Now())
+	in.stealer.reportIdle(true)
+	in.workCond.Signal()
+}
+
+// forwardTombstones forwards the tombstones of a batch, which are placeholders for missing records on the way to a
+// merge or an ordered role. Each is acked when its forwarded copies are acked.
+func (in *Inlet) forwardTombstones(ctx context.Context, b *Batch) {
+	if len(b.tombstones) == 0 {
+		return
+	}
+	in.addIdleLoops(-1)
+	defer in.addIdleLoops(1)
+	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
+	defer acks.flush()
+	for i := range b.tombstones {
+		tomb := &b.tombstones[i]
+		if o := b.outlet; o.feedsAssembler() {
+			item := outputItem{rec: tomb.rec, ackParent: ackParent{tracker: tomb.tracker}}
+			item.rec.Path = childIDPath(tomb.rec.Path, o.roleHash, 0, true)
+			item.rec.Keyed, item.rec.Slot, item.rec.Lane, item.rec.Attempt = false, 0, 0, 1
+			item.pos = outputPosition{parentPath: tomb.rec.Trail, noOutput: true, tombstoneKind: sequencePath(tomb.rec.Trail).tombstoneKind(), last: true}
+			if err := o.emit(ctx, []outputItem{item}); err != nil {
+				return // the role is stopping, and the senders still have the tombstones
+			}
+		}
+		r, seq := tomb.tracker.origin()
+		if !acks.release(tomb.tracker) {
+			r.reportHandled(seq, seq+1)
+		}
+	}
+}
+
+// addIdleLoops adds n to the number of idle handler loops.
+func (in *Inlet) addIdleLoops(n int) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.idle += n
+}
+
+// removeIdleLoop removes an idle handler loop that is about to exit from the pool's counts.
+func (in *Inlet) removeIdleLoop() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.loops--
+	in.pool.idle--
+	in.dispatchCond.Signal()
+}

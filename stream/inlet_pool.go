@@ -1,0 +1,159 @@
+package stream
+
+import (
+	"cmp"
+	"time"
+)
+
+// bulkHandler is implemented by a Handler that can work on all records of a batch concurrently, so that a large batch
+// takes no longer than a single record. TakesGroups reports whether it does. Such a handler gets bulk batches once its
+// records have proved to be fast.
+type bulkHandler interface{ TakesGroups() bool }
+
+const (
+	// bulkBatchTarget sizes a bulk batch: it has as many records as the role completes in this time.
+	bulkBatchTarget = 2 * time.Millisecond
+	// minFastRecordsForBulk is how many consecutive records must each have taken less than maxBulkLatency before bulk
+	// batches start. One slow record would delay its entire batch.
+	minFastRecordsForBulk = 2048
+	maxBulkLatency        = 200 * time.Millisecond
+	// maxIdleBulkLoops is how many idle handler loops may retain the buffers of a bulk batch. It is twice the number
+	// that fills the role's capacity. Before bulk batches start, a role has one loop per record. These loops take
+	// batches in rotation, so without a limit each would eventually hold such buffers.
+	maxIdleBulkLoops = 8
+)
+
+// handlerPool does the accounting for an inlet's handler loops, the goroutines that call its handler. It counts the
+// loops and their records, and estimates the handler's speed. From that it derives the size of the next batch, and
+// whether another loop is worthwhile. It starts no goroutines and reads no clock. Protected by Inlet.mu.
+type handlerPool struct {
+	cfg   *InletConfig
+	meter *utilizationMeter
+
+	loops                int           // excluding stuck and holding loops
+	idle                 int           // loops that have no records
+	stuck                int           // loops whose handler has missed its deadline
+	holding              int           // loops in Inlet.holdLastFailure; their records are not in busyRecords
+	busyRecords          int           // records that are in handlers
+	handled              uint64        // total records handled
+	bytes                uint64        // total bytes passed to handlers
+	serviceTime          time.Duration // smoothed handler time per record
+	lastBatchTime        time.Duration
+	outputBytesPerRecord int64 // smoothed; measured only upstream of a merge or an ordered role
+
+	bulk               bool          // the handler is a bulkHandler
+	fastStreak         int           // consecutive records that took less than maxBulkLatency
+	completionInterval time.Duration // smoothed time between the completion of two records
+}
+
+// maxLoops returns the maximum number of handler loops. As many stuck loops may exist in addition.
+func (p *handlerPool) maxLoops() int {
+	if p.cfg.Serial {
+		return 1
+	}
+	return cmp.Or(p.cfg.HandlerLoops, p.cfg.Capacity)
+}
+
+// hasSpareLoop reports whether a loop is idle, or another one may be started.
+func (p *handlerPool) hasSpareLoop() bool {
+	return p.idle > 0 || p.loops < p.maxLoops() && p.loops+p.stuck < 2*p.maxLoops()
+}
+
+// removeSurplusLoop reports whether an idle loop must exit to free its buffers, and if so, removes it from the counts.
+// largestBatch is the most records that the loop has had in one batch.
+func (p *handlerPool) removeSurplusLoop(largestBatch int) bool {
+	if !p.bulk || largestBatch <= 1 || p.idle <= maxIdleBulkLoops {
+		return false
+	}
+	p.loops--
+	p.idle--
+	return true
+}
+
+// justifiesLoop reports whether the given number of queued records justifies another handler loop.
+func (p *handlerPool) justifiesLoop(records int) bool {
+	return records > 0 && (p.loops == 0 || p.lastBatchTime == 0 || time.Duration(records)*p.serviceTime > targetBatchTime)
+}
+
+// batchLimits returns the maximum size of the next batch. It aims at the number of records that the handler processes
+// in targetBatchTime, and never exceeds maxRecords, except for a sink.
+func (p *handlerPool) batchLimits(maxRecords int) (records, bytes int) {
+	records, bytes = cmp.Or(p.cfg.BatchRecords, maxSinkWriteRecords), cmp.Or(p.cfg.BatchBytes, maxSinkWriteBytes)
+	if p.cfg.Serial {
+		return records, bytes
+	}
+	n, target := maxBatchRecords, targetBatchTime
+	if p.cfg.HandlerLoops > 0 {
+		target = targetFixedLoopBatchTime
+	}
+	if p.serviceTime > 0 {
+		n = int(target / p.serviceTime)
+	} else if p.lastBatchTime == 0 {
+		n = 1 // no measurement yet
+	}
+	if p.bulk && p.fastStreak >= minFastRecordsForBulk {
+		n = max(n, min(int(bulkBatchTarget/max(p.completionInterval, 1)), p.cfg.Capacity/4)) // the other three quarters keep the handler busy
+	}
+	return min(max(n, 1), records, maxBatchRecords, p.cfg.Capacity-p.busyRecords, maxRecords), bytes
+}
+
+// recordServiceTime updates the estimate of the handler's time per record. Rejected records do not count. A rejection
+// may take no time, and would then cause one loop to get a large batch while the others are idle.
+func (p *handlerPool) recordServiceTime(handled int, took time.Duration) {
+	if handled == 0 {
+		return
+	}
+	p.handled += uint64(handled)
+	p.lastBatchTime = took
+	if p.bulk {
+		p.completionInterval += (took/time.Duration(max(p.busyRecords, handled)) - p.completionInterval) / 16
+		if p.fastStreak = min(p.fastStreak+handled, minFastRecordsForBulk); took >= maxBulkLatency {
+			p.fastStreak = 0
+		}
+	}
+	perRecord := took / time.Duration(handled)
+	p.serviceTime += (perRecord - p.serviceTime) / 4
+	if perRecord > p.serviceTime { // adopt a slowdown immediately
+		p.serviceTime = perRecord
+	}
+}
+
+// recordOutputSize updates the estimate of the memory that the deferred outputs of one record need.
+func (p *handlerPool) recordOutputSize(handled int, bytes int64) {
+	if handled > 0 {
+		perRecord := bytes / int64(handled)
+		p.outputBytesPerRecord = max(perRecord, p.outputBytesPerRecord+(perRecord-p.outputBytesPerRecord)/4)
+	}
+}
+
+// usefulCredit returns the most credit that the role can make use of: the number of records that its handlers process
+// in maxCreditDuration.
+//
+// The result is 0 until some record has been handled, because rejections are not work. For a sink, which takes
+// everything available at once, it cannot be known, so the maximum applies. Upstream of a merge or an ordered role, it
+// is also limited to the records whose outputs fit into memory, because records that have credit still arrive after the
+// tap has been stopped.
+func (p *handlerPool) usefulCredit() uint64 {
+	switch {
+	case p.cfg.Serial:
+		return maxWANCredit
+	case p.handled == 0:
+		return 0
+	}
+	n := uint64(p.maxLoops()) * uint64(maxCreditDuration) / uint64(max(p.serviceTime, 1))
+	if p.outputBytesPerRecord > 0 {
+		n = min(n, uint64(p.cfg.Budget.limit/p.outputBytesPerRecord))
+	}
+	return n
+}
+
+// updateMeter reports the role's utilization to the meter, as the larger of the fraction of busy loops and the fraction
+// of used capacity.
+func (p *handlerPool) updateMeter(now time.Time) {
+	loops := p.loops - p.idle
+	fraction := float64(loops) / float64(p.maxLoops())
+	if !p.cfg.Serial {
+		fraction = max(fraction, float64(p.busyRecords)/float64(p.cfg.Capacity))
+	}
+	p.meter.setWorking(now, min(loops, p.meter.handlers), min(fraction, 1))
+}

@@ -1,0 +1,163 @@
+package stream
+
+import (
+	"context"
+	"math"
+	"time"
+)
+
+// A role can have a rate limit, in records or lines per second. Its inlet takes no records while the tokens are used
+// up. Records that wait for the limit stay with their sender, just as if the handlers were busy.
+
+// maxTokenSavings limits the tokens that an idle role accumulates, expressed as the time in which they are earned. It
+// is enough to make up for a late timer, and too little for a burst.
+const maxTokenSavings = 10 * time.Millisecond
+
+// Rate limits how fast an inlet takes records. The zero value means no limit.
+type Rate struct {
+	PerSecond float64
+	Lines     bool // count lines instead of records
+	Paced     bool // taking a record is free, because the handler calls Pace for all its work
+}
+
+// rateLimiter is a token bucket. Its balance can become negative, because a block of lines is taken as a unit. The
+// inlet is then throttled until the balance has recovered, and a timer ends the throttling. Protected by Inlet.mu.
+type rateLimiter struct {
+	Rate
+	afterFunc     afterFunc
+	wake          func() // called when a token is available again
+	tokens        float64
+	refilledAt    time.Time // when tokens was last updated
+	throttled     bool      // less than one token is available
+	timer         *time.Timer
+	throttledTime time.Duration // total time with less than one token, up to refilledAt
+}
+
+// maxBatch returns how many records the next batch may have.
+func (l *rateLimiter) maxBatch() int {
+	if l.PerSecond == 0 || l.Paced {
+		return maxBatchRecords
+	}
+	return max(int(l.tokens), 1)
+}
+
+// refill adds the tokens earned up to now. The bucket starts with one token.
+func (l *rateLimiter) refill(now time.Time) {
+	if l.refilledAt.IsZero() {
+		l.tokens = 1
+	} else {
+		l.throttledTime += min(now.Sub(l.refilledAt), l.timeUntilToken())
+		l.tokens = min(l.tokens+now.Sub(l.refilledAt).Seconds()*l.PerSecond, max(1, maxTokenSavings.Seconds()*l.PerSecond))
+	}
+	l.refilledAt = now
+}
+
+// timeUntilToken returns how long it takes until a full token is available, or 0 if one is.
+func (l *rateLimiter) timeUntilToken() time.Duration {
+	if l.PerSecond == 0 || l.tokens >= 1 {
+		return 0
+	}
+	return time.Duration((1-l.tokens)/l.PerSecond*float64(time.Second)) + 1 // rounded up, because a timer of 0 would spin
+}
+
+// throttledTime returns the total time during which the rate limit has allowed no record.
+func (in *Inlet) throttledTime() time.Duration {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.rate.throttledTime + min(time.Since(in.rate.refilledAt), in.rate.timeUntilToken())
+}
+
+// SetRate sets the rate limit for the records that are taken from now on.
+func (in *Inlet) SetRate(r Rate) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.rate.Rate == r {
+		return
+	}
+	in.rate.refill(time.Now())
+	in.rate.Rate = r
+	if r.PerSecond > 0 { // lower the credit, so that few records queue here
+		in.credit.minTotal = newCreditPool(min(in.cfg.Capacity, int(math.Ceil(min(r.PerSecond, maxLANCredit))))).minTotal
+		in.credit.total = in.credit.minTotal
+	}
+	in.rate.updateThrottle()
+}
+
+// consume takes the tokens for the records of a batch.
+func (l *rateLimiter) consume(b *Batch, now time.Time) {
+	if l.PerSecond == 0 || l.Paced {
+		return
+	}
+	l.refill(now)
+	for i := range b.Records {
+		if l.Lines {
+			l.tokens -= float64(b.Records[i].lineCount())
+		} else {
+			l.tokens--
+		}
+	}
+	l.updateThrottle()
+}
+
+// inletContextKey is the context key under which a handler's context carries its Inlet.
+type inletContextKey struct{}
+
+// Pace blocks until the role's rate limit allows extra work that a handler does beyond its records as they arrived,
+// such as a repeated request, or a request for a section of a block with the given number of lines. ctx must be the
+// handler's context. Without a rate limit, Pace does not block. Like Sleep, it returns an error if the role has halted.
+func Pace(ctx context.Context, lines int) error {
+	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
+	if !ok {
+		return nil
+	}
+	in.mu.Lock()
+	delay := in.rate.reserve(lines)
+	in.mu.Unlock()
+	return Sleep(ctx, delay)
+}
+
+// reserve takes the tokens for a request with the given number of lines, and returns the delay until the first of them
+// is available.
+func (l *rateLimiter) reserve(lines int) time.Duration {
+	if l.PerSecond == 0 {
+		return 0
+	}
+	if !l.Lines {
+		lines = 1
+	}
+	l.refill(time.Now())
+	delay := l.timeUntilToken()
+	l.tokens -= float64(lines)
+	l.updateThrottle()
+	return delay
+}
+
+// updateThrottle throttles the handler loops until a token is available, or wakes them if one is.
+func (l *rateLimiter) updateThrottle() {
+	delay := l.timeUntilToken()
+	l.throttled = delay > 0
+	switch {
+	case delay == 0:
+		l.wake()
+	case l.timer == nil:
+		l.timer = l.afterFunc(delay, func() {
+			l.refill(time.Now())
+			l.updateThrottle()
+		})
+	default:
+		l.timer.Reset(delay)
+	}
+}
+
+// refundTokens returns the rate limit tokens for a record with the given number of lines. The caller must hold in.mu.
+func (in *Inlet) refundTokens(lines int) {
+	limiter := &in.rate
+	if limiter.PerSecond == 0 {
+		return
+	}
+	if !limiter.Lines {
+		lines = 1
+	}
+	limiter.tokens += float64(lines)
+	limiter.updateThrottle()
+}

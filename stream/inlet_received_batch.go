@@ -1,0 +1,48 @@
+package stream
+
+import (
+	"sync/atomic"
+	"time"
+
+	"weir/stream/wire"
+)
+
+// receivedBatch is a BATCH frame that a receiver has read from its link, and that waits in the inlet's queue until
+// handler loops take its records. Records are decoded one at a time, and their slices point into buffer. The buffer is
+// reference counted, and returns to the pool when all records have been handled.
+type receivedBatch struct {
+	receiver   *Receiver
+	buffer     *batchBuffer
+	slab       *trackerSlab // one ack tracker for each record
+	decoder    wire.Batch
+	remaining  int // records not taken yet
+	receivedAt time.Time
+	refs       atomic.Int32 // one for the queue, and one for each Batch that uses its records
+
+	rec    wire.Record // the next record; valid if peeked is set
+	peeked bool
+}
+
+// peek decodes the next record into rb.rec, unless it is already there.
+func (rb *receivedBatch) peek() error {
+	if rb.peeked {
+		return nil
+	}
+	rb.peeked = true
+	return rb.decoder.Next(&rb.rec)
+}
+
+// take consumes the peeked record and returns its ack tracker.
+func (rb *receivedBatch) take() *ackTracker {
+	t := &rb.slab.trackers[rb.decoder.Count-rb.remaining]
+	rb.remaining--
+	rb.peeked = false
+	return t
+}
+
+// release drops one reference, and returns the buffer to the pool with the last one.
+func (rb *receivedBatch) release(budget *Budget) {
+	if rb.refs.Add(-1) == 0 {
+		budget.buffers.put(rb.buffer)
+	}
+}

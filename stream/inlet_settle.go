@@ -1,0 +1,202 @@
+package stream
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weir/internal/health"
+	"weir/stream/wire"
+)
+
+// This file settles the records of a batch after the handler has returned. Each record is acked, is retried, becomes a
+// dead letter, or stops the run.
+
+// maxExcerptBytes is how much of a record an error message quotes.
+const maxExcerptBytes = 60
+
+// repeatedLogInterval is the minimum time between two log messages about the same ongoing problem.
+const repeatedLogInterval = time.Minute
+
+// errPoisonRecord is the dead letter reason for a record that the quarantine has found to crash nodes (quarantine.go).
+var errPoisonRecord = errors.New("every node that worked on it alone died")
+
+// rejectionReason returns an error if the batch's only record must become a dead letter without going to the handler.
+// Otherwise it returns nil.
+func (b *Batch) rejectionReason() error {
+	switch {
+	case b.Records[0].Attempt > b.inlet.cfg.Attempts:
+		return cmp.Or(b.inlet.priorDeadLetterReason(b.Records[0].ID), errPoisonRecord)
+	case b.emitters[0].group != nil:
+		return b.emitters[0].group.rejectErr
+	case b.Records[0].Attempt > 1:
+		return b.inlet.priorDeadLetterReason(b.Records[0].ID)
+	}
+	return nil
+}
+
+// settleBatch releases the records that were handled, each of which is acked once its outputs are. It passes the others
+// to handleFailedRecord. It returns the number of handled records, and the last Retry error, if any.
+func (in *Inlet) settleBatch(ctx context.Context, b *Batch) (handled int, retryErr error) {
+	if ctx.Err() == nil && !b.failureHeld {
+		in.health.recordCall(b)
+	}
+	acks := ackBatch{slabs: &in.cfg.Budget.slabs}
+	for i, t := range b.trackers {
+		reason := b.emitters[i].nackErr
+		r, seq := t.origin()
+		if reason == nil {
+			handled++
+		}
+		if reason == nil && b.emitters[i].unrouted != nil {
+			in.deadLetters.writeUnrouted(ctx, b, i)
+		}
+		nacked := reason != nil && !in.handleFailedRecord(ctx, b, i, reason)
+		if nacked {
+			if _, retry := RetryAfter(reason); retry {
+				retryErr = reason
+			}
+		}
+		if n := len(b.retries); n > 0 && b.retries[n-1].tracker == t {
+			continue
+		}
+		t.nacked = nacked
+		if !acks.release(t) && !nacked { // t may be reused by now, so r and seq were read earlier
+			r.reportHandled(seq, seq+1)
+		}
+	}
+	acks.flush()
+	return handled, retryErr
+}
+
+// retryStatus remembers why records are waiting for a retry, for Inlet.Stats and the log.
+type retryStatus struct {
+	reason    error     // the Retry error of the last batch, or nil
+	expiresAt time.Time // by then the records have been retried, here or elsewhere
+	loggedAt  time.Time
+}
+
+// record stores the last Retry error of a batch, which may be nil. It reports whether to log the error: the first time,
+// and then once per repeatedLogInterval.
+func (s *retryStatus) record(retryErr error) (shouldLog bool) {
+	s.reason = retryErr
+	if retryErr == nil {
+		return false
+	}
+	after, _ := RetryAfter(retryErr)
+	now := time.Now()
+	s.expiresAt = now.Add(max(after, maxEdgeBackoff) + time.Second)
+	shouldLog = now.Sub(s.loggedAt) >= repeatedLogInterval
+	if shouldLog {
+		s.loggedAt = now
+	}
+	return shouldLog
+}
+
+// currentReason returns why records are waiting for a retry, or "" if none is.
+func (s *retryStatus) currentReason() string {
+	if s.reason == nil || time.Now().After(s.expiresAt) {
+		return ""
+	}
+	return s.reason.Error()
+}
+
+// handleFailedRecord classifies the error of record i, and either retries the record, stops the run, or creates a dead
+// letter. It reports true for a dead letter. In that case the record is acked once the dead letter is stored and all
+// its outputs are acked.
+func (in *Inlet) handleFailedRecord(ctx context.Context, b *Batch, i int, err error) (deadLettered bool) {
+	rec, t := &b.Records[i], b.trackers[i]
+	_, seq := t.origin()
+	n := wire.Nack{Seq: seq, Code: wire.CodeAttempt, Exit: uint64(ExitCode(err)), Reason: err.Error()}
+	var config *ConfigError
+	var retry *retryError
+	var poison *poisonError
+	switch {
+	case ctx.Err() != nil: // the record is redelivered when its link closes
+		return false
+	case errors.As(err, &config) && health.IsLocal(err) && !health.IsWorkStarted(err):
+		in.reportLocalError(b, i, n)
+		return false
+	case config != nil && !(health.IsWorkStarted(err) && in.peersMayWork()):
+		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s: %v", in.cfg.Role, err)
+	case in.healthStatus() == health.Ejected && in.cfg.Attempts > 1 && !IsPoison(err):
+		n.Code = wire.CodeRetry
+	case errors.As(err, &retry) && !(retry.usesAttempt && rec.Attempt < in.cfg.Attempts):
+		n.Code, n.After = wire.CodeRetry, uint64(max(retry.after, 0)/time.Millisecond)
+	case (retry != nil || !errors.As(err, &poison)) && rec.Attempt < in.cfg.Attempts:
+		n.After = uint64(in.cfg.Backoff.Pause(rec.Attempt) / time.Millisecond)
+	case in.deadLetters.hasDestination():
+		dead := rec.joinParts()
+		if poison != nil && poison.lines != nil {
+			dead = poison.lines.extractFrom(dead)
+		} else if e := b.emitters[i]; e.keyed && e.group == nil {
+			in.recordDeadLetter(rec, err)
+		}
+		in.deadLetters.writeAsync(ctx, b, i, dead, err)
+		return true
+	case poison != nil:
+		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s cannot handle %s: %v", in.cfg.Role, describeRecord(rec), err)
+		if poison.lines != nil { // quote the line, because the block's position in the input is unknown
+			line, _, _ := bytes.Cut(poison.lines.body, []byte{'\n'})
+			n.Reason += fmt.Sprintf(" (the line %s)", quoteExcerpt(line))
+		}
+	default:
+		n.Code, n.Reason = wire.CodeStop, fmt.Sprintf("role %s failed %d times on %s: %v", in.cfg.Role, in.cfg.Attempts, describeRecord(rec), err)
+	}
+	if n.Code == wire.CodeAttempt {
+		in.recordFailure(rec.ID, rec.Attempt)
+	}
+	if n.Code == wire.CodeStop {
+		t.stopRun(n)
+	} else {
+		rec.Calls.Discard()
+		n.OutputsSent = b.sentOutputs(i)
+		b.intake.retryRecord(b, i, n)
+	}
+	return false
+}
+
+// peersMayWork reports whether the role has other nodes that are not known to fail in the same way.
+func (in *Inlet) peersMayWork() bool {
+	s := in.healthStatus()
+	return s != health.Unrated && s != health.FailingLikePeers
+}
+
+// reportLocalError reports an error that may affect only this node, and lets the sender decide whether the run stops. A
+// keyed record keeps its position in the meantime, and is retried here.
+func (in *Inlet) reportLocalError(b *Batch, i int, n wire.Nack) {
+	n.Reason = fmt.Sprintf("role %s: %s", in.cfg.Role, n.Reason)
+	n.After = uint64(localErrorRetryDelay.Milliseconds())
+	b.Records[i].Calls.Discard()
+	b.trackers[i].stopRun(n)
+	if b.emitters[i].keyed || in.assembly != nil {
+		n.Code = wire.CodeStop
+		b.intake.retryRecord(b, i, n)
+	}
+}
+
+// describeRecord identifies a record in an error message, so that a user can find it.
+func describeRecord(rec *Record) string {
+	if path := rec.Header["path"]; rec.IsFile() && path != "" {
+		return "file " + path
+	}
+	if len(rec.Parts) > 0 {
+		rec = &rec.Parts[0] // a merged record has no body of its own
+	}
+	return fmt.Sprintf("record %d of its source, %s", rec.ID.Seq, quoteExcerpt(rec.Body))
+}
+
+// quoteExcerpt returns the start of the first line of body, in quotes.
+func quoteExcerpt(body []byte) string {
+	line, _, more := bytes.Cut(body, []byte{'\n'})
+	if len(line) > maxExcerptBytes {
+		line, more = line[:maxExcerptBytes], true
+	}
+	if more {
+		return fmt.Sprintf("which begins %q", line)
+	}
+	return fmt.Sprintf("%q", line)
+}

@@ -1,0 +1,135 @@
+package stream
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/brokermsg"
+	"weir/internal/responsecache"
+	"weir/stream/wire"
+)
+
+// The output journal saves a slow role from repeating expensive calls. It stores the outputs of each call under the ID
+// of the input, until the tap's checkpoint has passed that record. If the record is delivered again, the inlet replays
+// the stored outputs instead of calling the handler:
+//
+//  1. Inlet.beginCall decides whether a batch uses the journal.
+//  2. Inlet.replayFromJournal emits the outputs of the records that the journal has.
+//  3. Batch.callHandlerJournaled calls the handler for the others, and stores their outputs (journal_emitter.go).
+//
+// A block that is processed in chunks of lines has one entry for each chunk. Replayed outputs get the same IDs as the
+// originals, so sinks drop them as duplicates.
+
+// callState records how the halt and the output journal affect one batch.
+type callState struct {
+	halted        bool                  // the role has halted, so the records go back to their senders
+	journal       responsecache.Journal // nil if the batch does not use the journal
+	entries       []journalEntry        // one for each record, if journal is set
+	replayed      int                   // records that need no call
+	replayedLines int
+	// lookupTime is the time spent on the journal. It is not counted as a cost of the role, because a slow journal
+	// would otherwise keep a cheap role classified as slow.
+	lookupTime time.Duration
+}
+
+// journalEntry is the result of looking up one record in the journal.
+type journalEntry struct {
+	key      responsecache.Record
+	chunks   []responsecache.Piece // a chunk with Lines == 0 covers the entire record
+	replayed bool
+}
+
+// journalKey returns the journal key of a record. Besides the record's ID, it has a hash of the salt and of everything
+// that a handler sees.
+func journalKey(r *Record, salt uint64) responsecache.Record {
+	sum := xxh3.HashSeed(r.Key, r.ID.Sum^salt)
+	for i := range r.Parts {
+		sum = xxh3.HashSeed(r.Parts[i].Body, sum)
+	}
+	for name, value := range r.Header {
+		if !strings.HasPrefix(name, brokermsg.HeaderJobStepPrefix) { // these headers have timestamps, which differ in each run
+			sum += xxh3.HashStringSeed(value, xxh3.HashString(name))
+		}
+	}
+	return responsecache.Record{Source: r.ID.Source, Gen: r.ID.Gen, Seq: r.ID.Seq, Path: r.ID.Path, Sum: sum}
+}
+
+// replayFromJournal emits the stored outputs of each record that the journal has in full, and refunds its rate limit
+// tokens. It reports whether that covered all records of the batch.
+func (in *Inlet) replayFromJournal(ctx context.Context, b *Batch) bool {
+	c := &b.call
+	if c.journal == nil {
+		return false
+	}
+	defer func() { c.lookupTime = time.Since(b.startedAt) }()
+	c.entries = make([]journalEntry, b.Len())
+	for i, e := range b.emitters[:b.Len()] {
+		entry := &c.entries[i]
+		annotationBytes, _ := e.NoteRoom() // after an edit downstream, a merge may need annotations that the entry lacks
+		entry.key = journalKey(&b.Records[i], uint64(annotationBytes))
+		entry.chunks = c.journal.Find(ctx, entry.key)
+		complete := slices.IndexFunc(entry.chunks, func(p responsecache.Piece) bool { return p.Lines == 0 })
+		if complete < 0 {
+			continue
+		}
+		outputs, ok := decodeOutputs(entry.chunks[complete].Outputs)
+		if !ok {
+			continue
+		}
+		for k := range outputs {
+			if err := e.emitCaptured(ctx, &outputs[k]); err != nil {
+				b.Nack(i, err)
+				break
+			}
+		}
+		lines := int(b.Records[i].lineCount())
+		entry.replayed = true
+		c.replayed++
+		c.replayedLines += lines
+		in.mu.Lock()
+		in.recordJournalHit(lines)
+		in.cost.replayedRecords++
+		in.refundTokens(lines)
+		in.mu.Unlock()
+	}
+	return c.replayed == b.Len()
+}
+
+// journalChunk holds the journaled outputs for a range of lines of a block.
+type journalChunk struct {
+	first, lines int
+	outputs      []wire.Record
+}
+
+// journaledChunks returns the chunks that the journal has for the batch's only record, in order and without overlaps.
+func (b *Batch) journaledChunks() (chunks []journalChunk) {
+	if b.call.journal == nil {
+		return nil
+	}
+	next, end := 0, int(b.Records[0].lineCount())
+	for _, p := range b.call.entries[0].chunks {
+		if p.Lines <= 0 || p.First < next || p.Lines > end-p.First {
+			continue
+		}
+		if outputs, ok := decodeOutputs(p.Outputs); ok {
+			chunks = append(chunks, journalChunk{p.First, p.Lines, outputs})
+			next = p.First + p.Lines
+		}
+	}
+	return chunks
+}
+
+// journalChunkOutputs stores the outputs for a range of lines of the batch's only record, unless they include a dead
+// letter. It does not block.
+func (b *Batch) journalChunkOutputs(first, lines int, outputs []wire.Record) (added bool) {
+	isDeadLetter := func(o wire.Record) bool { return string(o.Body[:o.Path]) == PortDead }
+	if c := &b.call; c.journal != nil && !slices.ContainsFunc(outputs, isDeadLetter) {
+		c.journal.Add(c.entries[0].key, responsecache.Piece{First: first, Lines: lines, Outputs: encodeOutputs(outputs)})
+		return true
+	}
+	return false
+}

@@ -1,0 +1,109 @@
+package stream
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/klauspost/compress/s2"
+	"github.com/klauspost/compress/zstd"
+
+	"weir/stream/wire"
+)
+
+// partCodec compresses and decompresses batches for links that cross a network. A batch is cut into parts of
+// wire.PartBytes, and each part is compressed independently and sent as a PART frame. A link holds a partCodec only
+// while it writes or reads a batch.
+type partCodec struct {
+	buf  []byte // space for one PART frame
+	pool *codecPool
+}
+
+// codecPool pools the codecs of a node. The large zstd encoders and decoders are taken from their pools for only one
+// part at a time, so that a blocked link holds none.
+type codecPool struct{ pool, encoders, decoders sync.Pool }
+
+func (p *codecPool) get() *partCodec {
+	if c, _ := p.pool.Get().(*partCodec); c != nil {
+		return c
+	}
+	return &partCodec{buf: make([]byte, wire.PartFrameMax), pool: p}
+}
+
+func (p *codecPool) put(c *partCodec) { p.pool.Put(c) }
+
+// compress returns the PART frame for src, which is a section of a batch body of batchBytes bytes. The frame is valid
+// until the next call.
+func (c *partCodec) compress(algorithm wire.Codec, src []byte, batchBytes int) []byte {
+	var frame []byte
+	if algorithm == wire.CodecS2 {
+		frame = c.buf[:wire.PartPrefix+len(s2.Encode(c.buf[wire.PartPrefix:], src))]
+	} else {
+		encoder, _ := c.pool.encoders.Get().(*zstd.Encoder)
+		if encoder == nil { // no checksum, because QUIC already authenticates every byte
+			encoder, _ = zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithEncoderConcurrency(1),
+				zstd.WithWindowSize(wire.PartBytes), zstd.WithEncoderCRC(false), zstd.WithAllLitEntropyCompression(true)) // cannot fail
+		}
+		frame = encoder.EncodeAll(src, c.buf[:wire.PartPrefix])
+		c.pool.encoders.Put(encoder)
+	}
+	wire.FinishPart(frame, algorithm, batchBytes)
+	return frame
+}
+
+// decompress fills dst from a part, which must decompress to exactly len(dst) bytes. It never allocates based on a size
+// that the part claims.
+func (c *partCodec) decompress(dst []byte, p wire.Part) error {
+	var n int
+	var err error
+	if p.Codec == wire.CodecS2 {
+		if n, err = s2.DecodedLen(p.Data); err == nil && n == len(dst) {
+			_, err = s2.Decode(dst, p.Data)
+		}
+	} else {
+		decoder, _ := c.pool.decoders.Get().(*zstd.Decoder)
+		if decoder == nil {
+			decoder, _ = zstd.NewReader(nil, zstd.WithDecoderConcurrency(1), zstd.WithDecodeAllCapLimit(true),
+				zstd.WithDecoderMaxMemory(wire.PartBytes)) // cannot fail
+		}
+		var out []byte
+		out, err = decoder.DecodeAll(p.Data, dst[:0:len(dst)])
+		c.pool.decoders.Put(decoder)
+		n = len(out)
+		copy(dst, out) // in case the decoder reallocated
+	}
+	if err != nil || n != len(dst) {
+		return fmt.Errorf("a compressed part of %d bytes where %d belong: %w", n, len(dst), errors.Join(wire.ErrBad, err))
+	}
+	return nil
+}
+
+// readCompressedBatch reads all PART frames of one batch. It returns a buffer with the same layout as if an
+// uncompressed BATCH frame had been read.
+func readCompressedBatch(r *bufio.Reader, budget *Budget, maxRecordBytes int) (*batchBuffer, error) {
+	codec := budget.codecs.get()
+	defer budget.codecs.put(codec)
+	var buf *batchBuffer
+	for offset := wire.HeaderBytes; buf == nil || offset < len(buf.data); offset += wire.PartBytes {
+		t, body, err := readFrame(r, codec.buf, 0)
+		if err != nil {
+			return nil, err
+		}
+		p, err := wire.ParsePart(body, maxRecordBytes)
+		if t != wire.TypePart || buf != nil && wire.HeaderBytes+p.BatchBytes != len(buf.data) {
+			err = fmt.Errorf("a frame of type %d is no part of the batch before it: %w", t, wire.ErrBad)
+		}
+		if err != nil {
+			return nil, err
+		}
+		if buf == nil {
+			buf = budget.buffers.get(wire.HeaderBytes + p.BatchBytes)
+			buf.data = buf.data[:wire.HeaderBytes+p.BatchBytes]
+		}
+		if err := codec.decompress(buf.data[offset:min(offset+wire.PartBytes, len(buf.data))], p); err != nil {
+			return nil, err
+		}
+	}
+	return buf, nil
+}

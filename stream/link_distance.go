@@ -1,0 +1,125 @@
+package stream
+
+import (
+	"net"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// The default limits on a link's records in flight, and on the bytes that its sender retains, suit a LAN. Over a long
+// distance they would cap the throughput at one window per round trip. They are therefore multiplied by a distance
+// factor, which grows with the round-trip time (RTT). The separate limit on bytes in transit adapts to the measured
+// throughput (link_receive_window.go).
+
+const (
+	// lanRoundTrip is the longest RTT at which the default limits keep a link saturated.
+	lanRoundTrip = 2 * time.Millisecond
+	// maxDistanceFactor caps the distance factor. It is reached at an RTT of 62 ms, and allows 131,072 records in
+	// flight.
+	maxDistanceFactor = 32
+	// inflightRecordOverhead is about twice the memory, in bytes, that a record in flight needs apart from its
+	// encoding: a windowEntry, an ackTracker and a sourceRecord.
+	inflightRecordOverhead = 256
+	// memoryLimitedReportTime is how long Outlet.Stats keeps reporting that a distant link was limited by memory.
+	memoryLimitedReportTime = 2 * time.Second
+)
+
+// networkConn is implemented by connections that cross a network, as opposed to links within one node.
+type networkConn interface {
+	// RoundTrip returns the minimum measured RTT. Using the minimum keeps queues and a busy machine from counting as
+	// distance.
+	RoundTrip() time.Duration
+}
+
+// roundTripOf returns the RTT of conn, or 0 for a link within one node.
+func roundTripOf(conn net.Conn) time.Duration {
+	if remote, ok := conn.(networkConn); ok {
+		return remote.RoundTrip()
+	}
+	return 0
+}
+
+// distanceFactor returns the factor by which the limits of a link with the given RTT are multiplied.
+func distanceFactor(rtt time.Duration) int {
+	return 1 + int(min(rtt/lanRoundTrip, maxDistanceFactor-1))
+}
+
+// linkDistance is what a sender knows about the route from its link to the sinks. Protected by Outlet.mu.
+type linkDistance struct {
+	rtt             time.Duration // the link's RTT plus the longest downstream RTT, truncated to lanRoundTrip
+	peerLowOnMemory bool          // from the receiver's last WINDOW frame
+	memoryLimitedAt time.Time     // when the link last waited for memory although acks arrived promptly
+}
+
+// recordMemoryShortage records that the link could not get more memory. The shortage counts only if the oldest unacked
+// record is recent. Otherwise a slow downstream role is the real limit.
+func (s *Sender) recordMemoryShortage() {
+	d := &s.distance
+	if d.rtt > 0 && !s.feedsBufferedSink() && s.window.records > 0 && time.Since(s.window.entryAt(s.window.base).buffer.sentAt) < 2*(d.rtt+lanRoundTrip) {
+		d.memoryLimitedAt = time.Now()
+	}
+}
+
+// updateDistance applies the distance in a WINDOW frame, and resizes the send window. A record is acked only after it
+// has reached the sinks, so the window must cover the RTT of the entire downstream route.
+func (s *Sender) updateDistance(w wire.Window) {
+	rtt := (roundTripOf(s.conn) + w.Ahead).Truncate(lanRoundTrip)
+	if rtt == s.distance.rtt && w.Short == s.distance.peerLowOnMemory { // no lock needed: only this goroutine writes them
+		return
+	}
+	o := s.outlet
+	if in := o.inlet.Load(); in != nil && rtt >= bufferedSinkRTT {
+		defer in.announceDownstreamRTT() // runs after o.mu is released
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.distance.rtt, s.distance.peerLowOnMemory = rtt, w.Short
+	s.window.extraRecords = max(0, min(maxWindowRecords*distanceFactor(rtt), int(o.cfg.Share/inflightRecordOverhead))-maxWindowRecords)
+	o.updateDownstreamRTT()
+	s.edge.resume()
+	if s.feedsBufferedSink() {
+		wait.Notify(s.wakeWriter)
+		wait.Notify(s.wakeMonitor)
+	}
+}
+
+// updateDownstreamRTT recomputes the longest RTT from this outlet to a sink. It ignores lossy edges, because nothing
+// waits for their acks. The caller must hold o.mu.
+func (o *Outlet) updateDownstreamRTT() {
+	var longest time.Duration
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if e.lossy == nil {
+				longest = max(longest, s.distance.rtt)
+			}
+		}
+	}
+	o.maxRTT.Store(int64(longest))
+}
+
+// downstreamRTT returns the longest RTT from this outlet to a sink. o may be nil.
+func (o *Outlet) downstreamRTT() time.Duration {
+	if o == nil {
+		return 0
+	}
+	return time.Duration(o.maxRTT.Load())
+}
+
+// Cramped describes a memory-limited link: a long-distance link that could carry more if one of its nodes had a larger
+// memory budget.
+type Cramped struct {
+	Peer      topology.NodeID
+	RoundTrip time.Duration // from the sender to the sinks
+	AtPeer    bool          // the receiver, and not the sender, is low on memory
+}
+
+// memoryLimitReport describes the link if memory limits it, and returns nil otherwise. The caller must hold Outlet.mu.
+func (s *Sender) memoryLimitReport() *Cramped {
+	if d := s.distance; d.peerLowOnMemory || time.Since(d.memoryLimitedAt) < memoryLimitedReportTime {
+		return &Cramped{s.peer, d.rtt % bufferedSinkRTT, d.peerLowOnMemory}
+	}
+	return nil
+}

@@ -1,0 +1,180 @@
+package stream
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+)
+
+// A BufferedSink withholds its acks until it has stored a large object. That could stall an upstream role that needs
+// those acks, for example because its window is full or its input has ended. FLUSH frames tell the sink when to store
+// early:
+//
+//  1. The sink advertises an artificial round-trip time in its WINDOW frames, which marks all links upstream of it.
+//  2. A sender on such a link sends FLUSH when it cannot proceed without acks, once all records in question have been
+//     handled.
+//  3. A role that receives FLUSH forwards it under the same rule, until it reaches the sink.
+//
+// A sender repeats FLUSH for as long as it waits, so no node needs to remember one. Links that lead to no BufferedSink
+// never send it.
+
+// bufferedSinkRTT is the round-trip time that a BufferedSink advertises. It is longer than that of any real network, so
+// upstream links can recognize it. It also gives them the largest send window.
+const bufferedSinkRTT = time.Minute
+
+// flushState tracks whether a sender needs to send FLUSH. All fields are link sequence numbers. Protected by Outlet.mu.
+type flushState struct {
+	blockedAtSeq   uint64 // the next sequence number when an emitter blocked; a later record means the wait is over
+	requestedBelow uint64 // something is waiting for the acks of the records below this
+	handledBelow   uint64 // all records below this have been handled
+}
+
+// sourceCounts counts the sources that emit into an outlet, by state. Protected by Outlet.mu.
+type sourceCounts struct {
+	running int // sources whose Run has not returned
+	ended   int // running sources that have stopped reading
+	blocked int // running sources that need acks before they can continue
+}
+
+// feedsBufferedSink reports whether a BufferedSink is downstream of the link.
+func (s *Sender) feedsBufferedSink() bool { return s.distance.rtt >= bufferedSinkRTT }
+
+// FeedsBuffer reports whether a [BufferedSink] is downstream, and therefore delays the acks of the outlet's records.
+func (o *Outlet) FeedsBuffer() bool { return o.downstreamRTT() >= bufferedSinkRTT }
+
+// flushContextKey is the context key under which a source passes its flush function to Reader.Next.
+type flushContextKey struct{}
+
+// AskFlush asks every downstream [BufferedSink] to store the records that a Reader has returned so far, because
+// something is waiting for their acks. ctx must be the context passed to Reader.Next.
+func AskFlush(ctx context.Context) {
+	if flush, ok := ctx.Value(flushContextKey{}).(func()); ok {
+		flush()
+	}
+}
+
+// requestFlush requests a FLUSH on each link that has unacked records for a BufferedSink.
+func (o *Outlet) requestFlush() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.forEachBufferedLink((*Sender).requestFlush)
+}
+
+// requestFlush makes the link send FLUSH once its current records have been handled, unless a FLUSH for earlier records
+// is still pending.
+func (s *Sender) requestFlush() {
+	if s.flush.requestedBelow <= s.window.base {
+		s.flush.requestedBelow = s.window.next
+	}
+	wait.Notify(s.wakeWriter)
+}
+
+// hasAckWaiter reports whether something other than a blocked emitter is waiting for the link's acks: a drain, a
+// removed edge, a client, a source, or a slot that is moving to another node.
+func (s *Sender) hasAckWaiter() bool {
+	sources, k := s.outlet.sources, s.edge.keyed
+	if s.draining || s.edge.closed || s.outlet.cfg.Awaited || sources.blocked > 0 || sources.ended > 0 && sources.ended == sources.running {
+		return true
+	}
+	if l := s.edge.lossy; l != nil { // a lossy edge drops records where other edges would block
+		return s.window.isFull() || !l.canPin(2*newBufferBytes(0))
+	}
+	return k != nil && slices.ContainsFunc(k.queuedSlots, func(slot uint8) bool { return k.slots[slot].inflightOn == s && k.slots[slot].owner != s })
+}
+
+// shouldSendFlush reports whether the writer must send FLUSH now, and if so, clears the request. It is called only for
+// links that feed a BufferedSink.
+func (s *Sender) shouldSendFlush() bool {
+	f := &s.flush
+	if f.requestedBelow <= s.window.base && s.hasAckWaiter() {
+		f.requestedBelow = s.window.next
+	}
+	for f.handledBelow = max(f.handledBelow, s.window.base); f.handledBelow < s.window.next; f.handledBelow++ {
+		if entry := s.window.entryAt(f.handledBelow); entry.tracker != nil && !entry.handled {
+			break
+		}
+	}
+	due := f.requestedBelow > s.window.base && f.handledBelow >= f.requestedBelow || f.blockedAtSeq == s.window.next && f.handledBelow == s.window.next && s.window.records > 0
+	if due {
+		f.requestedBelow, f.blockedAtSeq = 0, 0
+	}
+	return due
+}
+
+// forEachBufferedLink calls fn for each link that has unacked records for a BufferedSink. The caller must hold o.mu.
+func (o *Outlet) forEachBufferedLink(fn func(*Sender)) {
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if s.feedsBufferedSink() && s.window.records > 0 {
+				fn(s)
+			}
+		}
+	}
+}
+
+// flushIfBlocked is called when an emitter blocks with a record of size bytes. It requests a FLUSH on the links that
+// are short of window or memory. A mere lack of credit is no reason to flush. The caller must hold o.mu.
+func (o *Outlet) flushIfBlocked(size int) {
+	o.forEachBufferedLink(func(s *Sender) {
+		if s.window.isFull() || s.peerOverBudget || !s.canPin(newBufferBytes(size)) {
+			s.flush.blockedAtSeq = s.window.next
+			wait.Notify(s.wakeWriter)
+		}
+	})
+}
+
+// addSourceCounts adds delta to the outlet's source counts, and makes the links reconsider a FLUSH.
+func (o *Outlet) addSourceCounts(delta sourceCounts) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.sources = sourceCounts{o.sources.running + delta.running, o.sources.ended + delta.ended, o.sources.blocked + delta.blocked}
+	o.forEachBufferedLink(func(s *Sender) { wait.Notify(s.wakeWriter) })
+}
+
+// handleFlush passes a received FLUSH to the role's sink, and forwards it through the outlet. A merge or an ordered
+// role reports records as handled as soon as it has taken them, so it postpones the FLUSH until its handlers are idle.
+func (in *Inlet) handleFlush() {
+	in.mu.Lock()
+	_, hasQueued := in.queuedSince()
+	postpone := in.assembly != nil && (hasQueued && !in.paused || in.pool.busyRecords > 0)
+	in.flushPending = postpone
+	in.mu.Unlock()
+	if postpone {
+		return
+	}
+	if in.cfg.OnFlush != nil {
+		in.cfg.OnFlush()
+	}
+	if o := in.cfg.Outlet; o != nil { // a sink may have an outlet too, for its dead letters
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		o.forEachBufferedLink((*Sender).requestFlush)
+	}
+}
+
+// announceDownstreamRTT wakes the ack writers of all inbound links, so that they send a WINDOW frame if the downstream
+// round-trip time has changed. Otherwise the update would wait for the next ACK, which may itself require a FLUSH.
+func (in *Inlet) announceDownstreamRTT() {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	for _, r := range in.links {
+		wait.Notify(r.wakeWriter)
+	}
+}
+
+// downstreamRTT returns the longest round-trip time from this role to a sink.
+func (in *Inlet) downstreamRTT() time.Duration {
+	if in.cfg.OnFlush != nil {
+		return bufferedSinkRTT
+	}
+	return in.cfg.Outlet.downstreamRTT()
+}
+
+// FlushBuffer asks the role's [BufferedSink], if it has one, to store its buffered records.
+func (in *Inlet) FlushBuffer() {
+	if in.cfg.OnFlush != nil {
+		in.cfg.OnFlush()
+	}
+}

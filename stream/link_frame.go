@@ -1,0 +1,41 @@
+package stream
+
+import (
+	"bufio"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"weir/stream/wire"
+)
+
+// readFrame reads one frame of the link protocol, and returns its type and body. It uses buf for the body if buf is
+// large enough.
+func readFrame(r *bufio.Reader, buf []byte, maxRecordBytes int) (wire.Type, []byte, error) {
+	t, n, err := peekHeader(r, maxRecordBytes)
+	if err != nil {
+		return 0, nil, err
+	}
+	if _, err := r.Discard(wire.HeaderBytes); err != nil {
+		return 0, nil, err
+	}
+	body := slices.Grow(buf[:0], n)[:n]
+	if _, err := io.ReadFull(r, body); err != nil {
+		return 0, nil, fmt.Errorf("frame of %d bytes: %w", n, err)
+	}
+	return t, body, nil
+}
+
+// peekHeader returns the type and body length of the next frame without consuming it. It returns io.EOF only if the
+// stream ends between frames.
+func peekHeader(r *bufio.Reader, maxRecordBytes int) (t wire.Type, n int, err error) {
+	header, err := r.Peek(wire.HeaderBytes)
+	if len(header) > 0 && errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	return wire.Header(header, maxRecordBytes)
+}

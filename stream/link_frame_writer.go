@@ -1,0 +1,198 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+const (
+	// minTimedWriteBytes is the smallest write whose duration indicates the speed of the link. A smaller one just fills
+	// a buffer.
+	minTimedWriteBytes = 8 << 10
+	// speedAveragingWindow is roughly how much time spent writing the speed estimate covers.
+	speedAveragingWindow = 200 * time.Millisecond
+	// maxQueuedParts is how many compressed parts may be unwritten while the next one is being compressed. Each pins a
+	// buffer, and more measured no faster.
+	maxQueuedParts = 1
+)
+
+// frameWriter writes the frames of a link to its connection. On a network link, it also stays within the receiver's
+// byte window, measures the speed of the connection, and compresses batches.
+//
+// A write to QUIC returns only after its bytes have been encrypted and sent. To overlap that with compression, a
+// separate goroutine (run) writes one compressed part while the link's writer goroutine compresses the next. Only run
+// and updateWindow may be called from a goroutine other than the link's writer.
+type frameWriter struct {
+	conn         net.Conn
+	codecs       *codecPool
+	firstRelease bool // the receiver runs release 0.1.0
+	omitLineage  bool // the receiver does not support wire.VersionLineage
+	// flowControlled is set if the link crosses a network and the receiver supports wire.VersionFar. Otherwise frames
+	// are written directly, without a window or compression.
+	flowControlled bool
+
+	limit        atomic.Uint64 // the total number of bytes that may be written
+	limitChanged chan struct{} // signaled by updateWindow
+
+	compression compressionPolicy
+	parts       chan queuedPart // has capacity for maxQueuedParts, plus the one compressed meanwhile
+	queued      atomic.Int32    // parts that run has not finished writing
+	partWritten chan struct{}   // signaled when queued decreases
+	speedBits   atomic.Uint64   // math.Float64bits of nanosPerByte
+
+	// The following fields belong to run while queued is positive, and to the link's writer otherwise.
+	written       uint64
+	timedBytes    float64
+	timedDuration time.Duration
+}
+
+// queuedPart is a compressed PART frame that waits to be written. The frame is in the buffer of codec.
+type queuedPart struct {
+	frame []byte
+	codec *partCodec
+}
+
+func newFrameWriter(conn net.Conn, version uint64, firstRelease bool, codecs *codecPool) *frameWriter {
+	_, remote := conn.(networkConn)
+	fw := &frameWriter{
+		conn: conn, codecs: codecs, firstRelease: firstRelease, omitLineage: version < wire.VersionLineage, flowControlled: remote && version >= wire.VersionFar,
+		limitChanged: make(chan struct{}, 1), parts: make(chan queuedPart, maxQueuedParts+1), partWritten: make(chan struct{}, 1),
+	}
+	fw.limit.Store(wire.WindowBytes)
+	fw.recordWriteTime(1<<15, 100*time.Microsecond) // assume a LAN until the first writes are measured
+	return fw
+}
+
+// updateWindow applies the receiver's latest WINDOW frame.
+func (fw *frameWriter) updateWindow(window wire.Window) {
+	fw.limit.Store(window.Read + window.Size)
+	wait.Notify(fw.limitChanged)
+}
+
+// write writes all of p, after any queued parts.
+func (fw *frameWriter) write(ctx context.Context, p []byte) error {
+	if !fw.flowControlled {
+		_, err := fw.conn.Write(p)
+		return err
+	}
+	if err := fw.waitForQueuedParts(ctx, 0); err != nil {
+		return err
+	}
+	return fw.writeWithinWindow(ctx, p)
+}
+
+// writeWithinWindow writes p, and blocks whenever the receiver's window is full. That wait is excluded from the speed
+// estimate, so that a slow role does not look like a slow network.
+func (fw *frameWriter) writeWithinWindow(ctx context.Context, p []byte) error {
+	for len(p) > 0 {
+		limit := fw.limit.Load()
+		if limit <= fw.written {
+			select {
+			case <-fw.limitChanged:
+				continue
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
+		n, start := int(min(uint64(len(p)), limit-fw.written)), time.Now()
+		if _, err := fw.conn.Write(p[:n]); err != nil {
+			return err
+		}
+		if fw.written, p = fw.written+uint64(n), p[n:]; n >= minTimedWriteBytes {
+			fw.recordWriteTime(n, time.Since(start))
+		}
+	}
+	return nil
+}
+
+// recordWriteTime adds a write to the speed estimate, in which older writes decay exponentially.
+func (fw *frameWriter) recordWriteTime(bytes int, took time.Duration) {
+	if fw.timedDuration > speedAveragingWindow {
+		fw.timedBytes, fw.timedDuration = fw.timedBytes/2, fw.timedDuration/2
+	}
+	fw.timedBytes, fw.timedDuration = fw.timedBytes+float64(bytes), fw.timedDuration+took
+	fw.speedBits.Store(math.Float64bits(float64(fw.timedDuration) / fw.timedBytes))
+}
+
+// nanosPerByte returns the estimated time that the connection needs to send one byte.
+func (fw *frameWriter) nanosPerByte() float64 { return math.Float64frombits(fw.speedBits.Load()) }
+
+// writeBatch writes a BATCH frame in a format that the receiver supports, compressed if worthwhile. It returns the size
+// on the wire. It does not retain frame.
+func (fw *frameWriter) writeBatch(ctx context.Context, frame []byte, mode topology.Compression) (written int, err error) {
+	switch {
+	case fw.firstRelease:
+		frame, err = wire.ForFirstRelease(frame)
+	case fw.omitLineage:
+		frame, err = wire.WithoutLineage(frame)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if fw.flowControlled {
+		if codec := fw.compression.chooseCodec(mode, len(frame), fw.nanosPerByte()); codec != 0 {
+			written, err = fw.writeCompressed(ctx, frame, codec)
+			fw.compression.recordResult(codec, len(frame), written, fw.nanosPerByte())
+			return written, err
+		}
+	}
+	return len(frame), fw.write(ctx, frame)
+}
+
+// writeCompressed compresses a batch part by part, and queues the parts for run. If the first part does not compress
+// well, it writes the batch uncompressed instead.
+func (fw *frameWriter) writeCompressed(ctx context.Context, frame []byte, codec wire.Codec) (written int, err error) {
+	body := frame[wire.HeaderBytes:]
+	for chunk := range slices.Chunk(body, wire.PartBytes) {
+		if err := fw.waitForQueuedParts(ctx, maxQueuedParts); err != nil {
+			return written, err
+		}
+		c := fw.codecs.get()
+		part := c.compress(codec, chunk, len(body))
+		if written == 0 && !isWorthCompressing(len(chunk), len(part)) {
+			fw.codecs.put(c)
+			return len(frame), fw.write(ctx, frame)
+		}
+		fw.queued.Add(1)
+		fw.parts <- queuedPart{part, c} // cannot block after waitForQueuedParts
+		written += len(part)
+	}
+	return written, nil
+}
+
+// waitForQueuedParts blocks until at most limit parts are unwritten.
+func (fw *frameWriter) waitForQueuedParts(ctx context.Context, limit int) error {
+	for int(fw.queued.Load()) > limit {
+		if err := wait.For(ctx, fw.partWritten); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run writes queued parts until ctx is done or a write fails. When it returns, the caller must cancel the context of
+// the link's writer.
+func (fw *frameWriter) run(ctx context.Context) error {
+	for {
+		select {
+		case p := <-fw.parts:
+			if err := fw.writeWithinWindow(ctx, p.frame); err != nil {
+				return fmt.Errorf("write batch: %w", err)
+			}
+			fw.codecs.put(p.codec)
+			fw.queued.Add(-1)
+			wait.Notify(fw.partWritten)
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

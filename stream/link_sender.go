@@ -1,0 +1,351 @@
+package stream
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+const (
+	// helloTimeout is how long either end of a link waits for the other's first frame.
+	helloTimeout = 5 * time.Second
+	// dataReadBufferBytes is the size of the read buffer for a link's data direction. It is small, because bytes that
+	// pass through it are copied twice.
+	dataReadBufferBytes = 4 << 10
+	// ackReadBufferBytes is the size of the read buffer for the ack direction, whose frames are small.
+	ackReadBufferBytes = 4 << 10
+	// finalAckTimeout is how long a link keeps reading after a write has failed. In that time it may get the peer's
+	// last acks, and the end of the stream, which shows that the peer closed the link and did not crash.
+	finalAckTimeout = 100 * time.Millisecond
+	// maxOutstandingCredit is the most credit that a receiver may grant beyond the records that it has taken.
+	maxOutstandingCredit = 1 << 20
+)
+
+// Refused is the error for a link that the receiver has rejected in the handshake.
+type Refused struct {
+	Code wire.Code
+	Text string
+}
+
+func (r *Refused) Error() string { return "link refused: " + r.Text }
+
+// ErrDrained means that a link has closed after a drain, with all its records acked.
+var ErrDrained = errors.New("link drained")
+
+// Sender is the sending end of a link. It writes the records that the outlet assigns to it, and retains each in its
+// send window until the receiver acks it. The records of a link are numbered consecutively, and frames refer to them by
+// these link sequence numbers.
+//
+// Outlet.Serve runs its goroutines: writeLoop writes batches, readAckLoop applies the receiver's frames, and
+// monitorLink closes a link that has gone silent. In addition, balancer does work stealing for the link, and health
+// keeps records away from an unhealthy peer.
+//
+// Outlet.mu protects the second group of fields.
+type Sender struct {
+	outlet      *Outlet
+	edge        *outboundEdge
+	peer        topology.NodeID
+	incarnation uint64 // identifies one start of the role on the peer
+	capacity    uint64 // the most records that the peer's handlers have at a time
+	version     uint64 // of the link protocol
+	conn        net.Conn
+	writer      *frameWriter
+	hello       Hello         // what this sender sent in the handshake
+	wakeWriter  chan struct{} // signaled when there is something to write, or a drain may be complete
+	wakeMonitor chan struct{} // signaled when monitorLink must restart its ticker
+	ejected     chan struct{} // signaled when monitorLink must close the link to an unhealthy peer
+
+	openedAt             time.Time
+	window               sendWindow
+	pending              *batchBuffer   // the batch that is being filled, or nil
+	lowWaterDue          []generationID // generations whose low-water mark must be sent
+	cancelDue            bool           // a CANCEL frame must be sent
+	cancelTruncated      bool           // the last CANCEL frame could not hold all ranges
+	taken, limit         uint64         // the receiver took the records below taken, and gave credit up to limit
+	pinned, unackedBytes int64          // capacity of the link's buffers, and size of the unacked records in them
+	pinnedAtCompaction   int64          // the value of pinned after the last compactBuffers
+	suspects             linkSuspects
+	distance             linkDistance
+	flush                flushState
+	balancer             linkBalancer
+	health               linkHealth
+	scansSinceAck        int            // scans of parked records since the last ack or the start of the drain
+	highWaterDue         []generationID // generations whose high-water mark is to be sent
+	draining             bool
+	monitorIdle          bool // monitorLink has stopped its ticker until wakeMonitor is signaled
+	gotAck               bool // an ACK frame has arrived
+	peerOverBudget       bool // from the last ACK frame
+
+	gotFrame atomic.Bool // a frame has arrived since monitorLink last checked
+
+	// These record who closed the link. In both cases the peer is presumed alive. They are set before Serve returns.
+	closedByPeer, closedByMonitor bool
+}
+
+// Hello identifies a link to its receiver. Boot and Generation order the successive links of one sender, so that a
+// receiver can reject a stale one.
+type Hello struct {
+	Link       topology.Link
+	Boot       uint64
+	Generation uint64
+	Epoch      uint64
+
+	FirstRelease bool // the receiver runs release 0.1.0
+}
+
+// Serve opens a link on conn, and runs it until ctx is done or the link breaks. Its unacked records then go to other
+// links. Once drain is closed, the link accepts no more records, and Serve returns ErrDrained when all are acked. Serve
+// closes conn.
+func (o *Outlet) Serve(ctx context.Context, conn net.Conn, h Hello, drain <-chan struct{}) error {
+	defer conn.Close()
+	e := o.findEdge(h.Link.Edge)
+	if e == nil {
+		return fmt.Errorf("role %s has no edge %v", o.cfg.Role, h.Link.Edge)
+	}
+	r := bufio.NewReaderSize(conn, ackReadBufferBytes)
+	stop := context.AfterFunc(ctx, func() { interruptIO(conn) })
+	helloOK, err := o.handshake(conn, r, h)
+	if !stop() || err != nil {
+		return errors.Join(context.Cause(ctx), err)
+	}
+	s := &Sender{outlet: o, edge: e, peer: h.Link.To, conn: conn, hello: h, wakeWriter: make(chan struct{}, 1), wakeMonitor: make(chan struct{}, 1),
+		writer:      newFrameWriter(conn, helloOK.Version, h.FirstRelease, &o.cfg.Budget.codecs),
+		ejected:     make(chan struct{}, 1),
+		incarnation: helloOK.Incarnation, capacity: helloOK.Capacity, limit: helloOK.Limit, version: helloOK.Version}
+	o.addSender(s, max(helloOK.Attempts, 1))
+	parentCtx := ctx
+	defer func() { o.removeSender(s, !s.closedByPeer && !s.closedByMonitor && parentCtx.Err() == nil) }()
+	g, ctx := errgroup.WithContext(ctx)
+	g.Go(func() error { // exits on interruptIO
+		err := s.readAckLoop(r)
+		s.closedByPeer = errors.Is(err, io.EOF)
+		return err
+	})
+	g.Go(func() error { // exits on ctx or interruptIO
+		err := s.writeLoop(ctx)
+		if ctx.Err() == nil && !errors.Is(err, ErrDrained) {
+			_ = wait.Sleep(ctx, finalAckTimeout)
+		}
+		return err
+	})
+	if s.writer.flowControlled {
+		g.Go(func() error { // exits on ctx or interruptIO
+			err := s.writer.run(ctx)
+			_ = wait.Sleep(ctx, finalAckTimeout)
+			return err
+		})
+	}
+	g.Go(func() error { return s.monitorLink(ctx, drain) }) // exits on ctx, or if the link is silent
+	<-ctx.Done()                                            // interrupt only now, so that I/O timeouts do not hide the first error
+	interruptIO(conn)
+	return g.Wait()
+}
+
+// interruptIO makes all current and future reads and writes on conn fail. It is used instead of Close, because a stream
+// must not be closed while another goroutine writes to it.
+func interruptIO(conn net.Conn) { _ = conn.SetDeadline(time.Unix(1, 0)) }
+
+// startDrain makes the link accept no more records.
+func (s *Sender) startDrain() {
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	s.draining, s.scansSinceAck = true, 0
+	s.edge.health.evaluateNodes(time.Now())
+	wait.Notify(s.wakeWriter)
+}
+
+// handshake sends the HELLO frame, and returns the receiver's response.
+func (o *Outlet) handshake(conn net.Conn, r *bufio.Reader, h Hello) (ok wire.HelloOK, err error) {
+	if err := conn.SetDeadline(time.Now().Add(helloTimeout)); err != nil {
+		return ok, err
+	}
+	hello := wire.Hello{
+		Min: wire.Version, Max: wire.VersionRepeats,
+		Pipeline: h.Link.Pipeline, From: h.Link.Edge.From, Port: h.Link.Edge.Port, To: h.Link.Edge.To,
+		Boot: h.Boot, Generation: h.Generation, Epoch: h.Epoch, RecordMax: uint64(o.cfg.RecordMax),
+	}
+	if _, err := conn.Write(hello.Append(nil)); err != nil {
+		return ok, fmt.Errorf("send hello: %w", err)
+	}
+	t, body, err := readFrame(r, nil, o.cfg.RecordMax)
+	if err != nil {
+		return ok, fmt.Errorf("wait for hello-ok: %w", err)
+	}
+	switch t {
+	case wire.TypeHelloOK:
+		ok, err := wire.ParseHelloOK(body)
+		if err != nil || ok.Version < hello.Min || ok.Version > hello.Max || ok.Limit > maxOutstandingCredit {
+			return ok, fmt.Errorf("hello-ok of version %d, limit %d: %w", ok.Version, ok.Limit, errors.Join(wire.ErrBad, err))
+		}
+		o.recordKnownMarks(ok.LowWater)
+		return ok, conn.SetDeadline(time.Time{})
+	case wire.TypeHelloErr:
+		rejection, err := wire.ParseHelloErr(body)
+		if err != nil {
+			return ok, err
+		}
+		return ok, &Refused{rejection.Code, rejection.Text}
+	}
+	return ok, fmt.Errorf("frame of type %d instead of hello-ok: %w", t, wire.ErrBad)
+}
+
+// addSender adds a newly opened link to its edge. attempts is the receiver's limit on the attempts per record.
+func (o *Outlet) addSender(s *Sender, attempts uint64) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.traceEvent(EventOpen, 0, s.limit)
+	s.openedAt = time.Now()
+	s.edge.senders = append(s.edge.senders, s)
+	s.edge.quarantine.linksChangedAt, s.edge.quarantine.maxAttempts = s.openedAt, attempts
+	s.balancer = linkBalancer{sender: s, shared: &s.edge.balancer}
+	s.edge.health.addLink(s)
+	for m := range s.edge.marks.all {
+		s.queueLowWater(m)
+	}
+	for _, id := range o.highWaters.generations() {
+		s.queueHighWater(id)
+	}
+	if s.edge.keyed != nil {
+		s.edge.keyed.reroute()
+	}
+	s.edge.resume()
+}
+
+// removeSender removes a closed link from its edge, which takes over the link's unacked records.
+func (o *Outlet) removeSender(s *Sender, peerMayBeDead bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	s.traceEvent(EventClose, 0, 0)
+	e := s.edge
+	e.senders = slices.DeleteFunc(e.senders, func(other *Sender) bool { return other == s })
+	e.quarantine.linksChangedAt = time.Now()
+	s.balancer.cancelTasks()
+	if e.kind.handleLinkClosed(s, peerMayBeDead); o.closed {
+		o.closeHeldBuffers()
+	}
+	e.health.removeLink(s)
+	o.updateDownstreamRTT()
+	e.resume()
+}
+
+// queueLowWater makes the writer send the low-water mark m, or a later mark of the same generation.
+func (s *Sender) queueLowWater(m wire.LowWater) {
+	if id := (generationID{m.Source, m.Gen}); !slices.Contains(s.lowWaterDue, id) {
+		s.lowWaterDue = append(s.lowWaterDue, id)
+	}
+	wait.Notify(s.wakeWriter)
+}
+
+// untakenCount returns the number of the link's records that no handler has taken yet.
+func (s *Sender) untakenCount() uint64 { return s.window.next - s.taken }
+
+// writeLoop writes batches and control frames until the link fails or is drained. It writes whatever is pending, and
+// never waits for a batch to fill.
+func (s *Sender) writeLoop(ctx context.Context) error {
+	var frames []byte
+	for {
+		var buf *batchBuffer
+		var compression topology.Compression
+		buf, compression, frames = s.takePending(frames[:0])
+		if len(frames) > 0 {
+			if err := s.writer.write(ctx, frames); err != nil {
+				if buf != nil {
+					s.finishWrite(buf, 0) // free the buffer if all its records were cancelled
+				}
+				return fmt.Errorf("write control frames: %w", err)
+			}
+		}
+		if buf != nil {
+			first, n := buf.seqs[0], uint64(len(buf.seqs))
+			written, err := s.writer.writeBatch(ctx, buf.data, compression)
+			s.finishWrite(buf, written)
+			if err != nil {
+				return fmt.Errorf("write batch: %w", err)
+			}
+			if s.outlet.cfg.dropAcks || s.outlet.cfg.Hooks.Has(BugFreedEarly) {
+				_, _ = s.handleAck(&wire.Ack{Acked: []wire.Range{{Lo: first, Hi: first + n}}}, nil)
+			}
+			continue
+		}
+		if s.isDrained() {
+			return cmp.Or(s.writer.waitForQueuedParts(ctx, 0), ErrDrained)
+		}
+		if err := wait.For(ctx, s.wakeWriter); err != nil {
+			return err
+		}
+	}
+}
+
+// takePending takes the pending batch, if any, for the writer. It also appends the control frames that are due to
+// frames.
+func (s *Sender) takePending(frames []byte) (*batchBuffer, topology.Compression, []byte) {
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	frames = s.health.appendStatusFrame(frames)
+	for _, id := range s.lowWaterDue {
+		if m := s.edge.marks.find(id); m != nil {
+			frames = m.Append(frames)
+		}
+	}
+	s.lowWaterDue = s.lowWaterDue[:0]
+	frames = s.appendHighWaters(frames)
+	frames = s.balancer.appendPendingFrames(frames)
+	if s.cancelDue {
+		frames = s.appendCancelFrame(frames)
+	}
+	if s.suspects.needsTakenAck(s.taken) {
+		s.suspects.confirmedBelow = s.taken
+		frames = wire.TakenAck{Below: s.taken}.Append(frames)
+	}
+	if s.feedsBufferedSink() && s.shouldSendFlush() {
+		frames = wire.AppendFlush(frames)
+	}
+	buf := s.pending
+	if s.suspects.blocksNextBatch() {
+		buf = nil
+	}
+	if buf != nil {
+		s.pending = nil
+		s.suspects.writtenBelow = s.suspects.appendedBelow
+		buf.writing, buf.sentAt = true, time.Now()
+		buf.finishFrame(s.window.next >= s.limit)
+		s.traceSent(buf)
+		if s.monitorIdle {
+			s.monitorIdle = false
+			wait.Notify(s.wakeMonitor)
+		}
+		s.edge.resume() // emitters can now start a new batch
+	}
+	return buf, s.edge.compression, frames
+}
+
+// isDrained reports whether a draining link is finished. Normally all its records must be acked. The link is also
+// finished if all its records are parked at a merge or an ordered role, and the records that they wait for may need the
+// link that replaces this one.
+func (s *Sender) isDrained() bool {
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	return s.draining && s.balancer.helpingCount == 0 && (s.window.records == 0 || s.window.records == s.window.parked && s.blocksSuccessor())
+}
+
+// blocksSuccessor reports whether records may be waiting for the link that will replace this one. If the last node of a
+// role is leaving, that is assumed once the node has stopped acking. The caller must hold Outlet.mu.
+func (s *Sender) blocksSuccessor() bool {
+	if k := s.edge.keyed; k != nil {
+		return slices.ContainsFunc(k.slots[:], func(slot outboundSlot) bool { return slot.owner == s || slot.owner == nil && s.scansSinceAck > 1 })
+	}
+	return !slices.ContainsFunc(s.edge.senders, func(other *Sender) bool { return !other.draining })
+}

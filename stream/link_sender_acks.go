@@ -1,0 +1,192 @@
+package stream
+
+import (
+	"bufio"
+	"fmt"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// readAckLoop reads the frames that the receiver sends back over a link, and dispatches them: acks and credit, nacks,
+// flow control, health stats and work stealing. It never waits for a write, so acks are processed even while the link's
+// writer is blocked.
+func (s *Sender) readAckLoop(r *bufio.Reader) error {
+	var buf []byte
+	var ack wire.Ack
+	var trackers []*ackTracker // reused for every ACK frame
+	for {
+		t, body, err := readFrame(r, buf, 0)
+		if err != nil {
+			return fmt.Errorf("read acks: %w", err)
+		}
+		buf = body
+		s.gotFrame.Store(true)
+		switch t {
+		case wire.TypeAck:
+			if err := ack.Parse(body); err != nil {
+				return fmt.Errorf("ack: %w", err)
+			}
+			if trackers, err = s.handleAck(&ack, trackers[:0]); err != nil {
+				return err
+			}
+		case wire.TypeWindow:
+			w, err := wire.ParseWindow(body)
+			if err != nil {
+				return fmt.Errorf("window: %w", err)
+			}
+			s.writer.updateWindow(w)
+			s.updateDistance(w)
+		case wire.TypeHighWater:
+			m, err := wire.ParseLowWater(body)
+			if err != nil {
+				return fmt.Errorf("high-water: %w", err)
+			}
+			s.outlet.highWaters.raise(m)
+		case wire.TypeTrial:
+			if err := s.handleTrialFrame(body); err != nil {
+				return err
+			}
+		case wire.TypeVitals:
+			stats, err := wire.ParseVitals(body)
+			if err != nil {
+				return fmt.Errorf("vitals: %w", err)
+			}
+			s.health.applyStats(stats)
+		case wire.TypeShare:
+			if err := s.balancer.handleShareFrame(body); err != nil {
+				return err
+			}
+		case wire.TypeNack:
+			n, err := wire.ParseNack(body)
+			if err != nil {
+				return fmt.Errorf("nack: %w", err)
+			}
+			if err := s.handleNack(n); err != nil {
+				return err
+			}
+		default:
+			if !t.Skippable() {
+				return fmt.Errorf("frame of type %d on the ack direction: %w", t, wire.ErrBad)
+			}
+		}
+	}
+}
+
+// handleAck applies an ACK frame. The frame reports three stages of progress: records that a handler has taken, which
+// frees credit; records that are handled; and records that are acked end to end, which leave the send window.
+//
+// After releasing Outlet.mu, handleAck counts each acked record off the ack tracker of its input, which may in turn ack
+// that input. trackers is scratch space, and is returned for reuse.
+func (s *Sender) handleAck(a *wire.Ack, trackers []*ackTracker) ([]*ackTracker, error) {
+	o := s.outlet
+	o.mu.Lock()
+	sent := s.sentBelow()
+	if n := len(a.Acked); a.Taken > sent || n > 0 && a.Acked[n-1].Hi > sent || a.Limit > a.Taken+maxOutstandingCredit {
+		o.mu.Unlock()
+		return nil, fmt.Errorf("ack of records that were never sent: %w", wire.ErrBad)
+	}
+	s.gotAck, s.peerOverBudget = true, a.Overdrawn
+	if a.Taken > s.taken || a.Limit > s.limit { // otherwise the frame is a keepalive, or only has acks
+		s.taken, s.limit = max(s.taken, a.Taken), max(s.limit, a.Limit)
+		s.traceEvent(EventGrant, s.taken, s.limit)
+	}
+	now := time.Now()
+	for _, r := range a.Handled {
+		s.markHandled(r, now)
+	}
+	for _, r := range a.Acked {
+		s.traceEvent(EventFreed, r.Lo, r.Hi)
+		before := len(trackers)
+		trackers = s.releaseAcked(r, now, trackers)
+		s.scansSinceAck = 0
+		s.edge.acks += uint64(len(trackers) - before)
+	}
+	s.edge.resume()
+	if s.suspects.needsTakenAck(s.taken) || s.draining && s.window.records == s.window.parked || s.feedsBufferedSink() {
+		wait.Notify(s.wakeWriter)
+	}
+	o.mu.Unlock()
+
+	acks := ackBatch{slabs: &o.cfg.Budget.slabs}
+	for _, t := range trackers {
+		acks.release(t)
+	}
+	acks.flush()
+	return trackers, nil
+}
+
+// sentBelow returns the first link sequence number that has not been passed to the writer.
+func (s *Sender) sentBelow() uint64 {
+	if s.pending != nil {
+		return s.pending.seqs[0]
+	}
+	return s.window.next
+}
+
+// markHandled marks the records in r as handled, and records their latency from the write to the handler's return. A
+// handled record with a sequence path counts as parked, because it may be waiting at a merge or an ordered role.
+func (s *Sender) markHandled(r wire.Range, now time.Time) {
+	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
+		if entry := s.window.entryAt(seq); entry.tracker != nil && !entry.handled {
+			entry.handled = true
+			if entry.sequenced {
+				s.window.parked++
+				s.edge.parked++
+				s.outlet.timer.scheduleScan(now)
+				if entry.keyed {
+					s.edge.keyed.slots[entry.slot].inflight--
+				}
+			}
+			s.edge.quarantine.recordHandled(s, entry.crashes)
+			if entry.failure != nil {
+				s.health.recordSuccessElsewhere(entry.failure, now)
+			}
+			s.edge.backoff.reset()
+			s.edge.latency.observe(now.Sub(entry.buffer.sentAt))
+		}
+	}
+}
+
+// releaseAcked removes the acked records in r from the send window, and appends the trackers of their inputs to
+// trackers. It updates each buffer only once for a run of adjacent records.
+func (s *Sender) releaseAcked(r wire.Range, now time.Time, trackers []*ackTracker) []*ackTracker {
+	var buf *batchBuffer
+	var records, bytes, bucket int
+	newlyHandled := false // some of the records were not known to be handled
+	for seq := max(r.Lo, s.window.base); seq < min(r.Hi, s.window.next); seq++ {
+		entry, ok := s.removeEntry(seq)
+		if !ok {
+			continue
+		}
+		if entry.buffer != buf {
+			s.releaseRecords(buf, records, bytes)
+			buf, records, bytes = entry.buffer, 0, 0
+			bucket = latencyBucket(now.Sub(buf.sentAt))
+		}
+		records++
+		bytes += int(entry.bytes)
+		if !entry.handled {
+			s.edge.quarantine.recordHandled(s, entry.crashes)
+			if entry.failure != nil {
+				s.health.recordSuccessElsewhere(entry.failure, now)
+			}
+			newlyHandled = true
+			s.edge.latency.counts[bucket]++
+		}
+		if entry.redelivered && s.edge.firstRedeliveryAckedAt.IsZero() {
+			s.edge.firstRedeliveryAckedAt = now
+		}
+		if entry.redelivered && s.outlet.cfg.Hooks.Has(BugCounter) {
+			trackers = append(trackers, entry.tracker)
+		}
+		trackers = append(trackers, entry.tracker)
+		entry.ackGroup.markAcked()
+	}
+	s.releaseRecords(buf, records, bytes)
+	if newlyHandled {
+		s.edge.backoff.reset()
+	}
+	return trackers
+}

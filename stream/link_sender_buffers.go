@@ -1,0 +1,211 @@
+package stream
+
+import (
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// This file adds records to the send window of a link and removes them, and accounts for the memory that they pin. A
+// record stays in the buffer of the batch in which it was written, and the entire buffer is charged to the node's
+// memory budget until its last record is acked.
+//
+// The caller must hold Outlet.mu, except for finishWrite.
+
+// canSend reports whether the link has the credit, window space and memory for a record of size bytes.
+func (s *Sender) canSend(size int) bool {
+	if s.draining || s.window.next >= s.limit || s.window.isFull() || s.health.blocked {
+		s.outlet.cfg.Hooks.Sometimes("a link has no credit")
+		return false
+	}
+	if buf := s.pending; buf != nil {
+		return len(buf.data)+size <= cap(buf.data)
+	}
+	if s.edge.inflight == s.edge.parked {
+		return true // an edge may always have one record in flight, which prevents deadlock
+	}
+	bufSize := newBufferBytes(size)
+	if s.edge.lossy != nil && !s.edge.lossy.canPin(bufSize) {
+		return false
+	}
+	if s.canPin(bufSize) {
+		return true
+	}
+	s.outlet.cfg.Hooks.Sometimes("a window has no room for another chunk")
+	if s.unackedBytes*2 < s.pinned && s.pinned != s.pinnedAtCompaction {
+		s.outlet.cfg.Hooks.Sometimes("chunks are packed")
+		s.compactBuffers()
+	}
+	return s.canPin(bufSize)
+}
+
+// newBufferBytes returns the capacity of a new batch buffer whose first record has size bytes.
+func newBufferBytes(size int) int64 {
+	return int64(bufferCapacityFor(max(wire.BatchPrefix+size, wire.BatchBytes)))
+}
+
+// canPin reports whether the link may use size more bytes of memory.
+func (s *Sender) canPin(size int64) bool {
+	if !s.outlet.hasMemoryFor(size) {
+		s.recordMemoryShortage()
+		return false
+	}
+	return s.pinned+size <= maxWindowBytes*int64(distanceFactor(s.distance.rtt)) || s.window.records == 0 || s.outlet.cfg.BlockMax > 0
+}
+
+// sendNew puts a record that is new to the edge on the link.
+func (s *Sender) sendNew(r *wire.Record, parent ackParent, size int) {
+	s.edge.trackNewRecord(r, parent.tracker)
+	s.appendRecord(r, parent, size)
+}
+
+// appendRecord adds a record to the pending batch and to the send window.
+func (s *Sender) appendRecord(r *wire.Record, parent ackParent, size int) {
+	if s.pending == nil {
+		s.pending = s.outlet.cfg.Budget.buffers.get(max(wire.BatchPrefix+size, wire.BatchBytes))
+		s.charge(int64(cap(s.pending.data)))
+		wait.Notify(s.wakeWriter)
+	}
+	if s.health.probeDue {
+		s.health.startProbe()
+	}
+	if s.version < wire.VersionRepeats {
+		r.Lineage.Redelivered, r.Lineage.OutputsRedelivered = false, false
+	}
+	bytes := s.pending.appendRecord(s.window.next, r)
+	entry := s.window.entryAt(s.window.add(parent))
+	entry.buffer, entry.bytes, entry.keyed, entry.slot, entry.sequenced = s.pending, uint32(bytes), r.Keyed, r.Slot, r.Trail != nil
+	s.pending.hasSequenced = s.pending.hasSequenced || entry.sequenced
+	if r.Keyed {
+		entry.lane = r.Lane
+		s.edge.keyed.slots[r.Slot].recordSent(s)
+	}
+	s.unackedBytes += int64(bytes)
+	s.edge.inflight++
+	s.edge.deliveries++
+}
+
+// charge adds bytes, which may be negative, to the memory usage of the link and of its outlet.
+func (s *Sender) charge(bytes int64) {
+	s.pinned += bytes
+	s.outlet.charge(bytes)
+}
+
+// removeEntry removes a record from the send window. It reports false if the record is not there.
+func (s *Sender) removeEntry(seq uint64) (windowEntry, bool) {
+	entry, ok := s.window.remove(seq)
+	switch {
+	case entry.sequenced && entry.handled:
+		s.window.parked--
+		s.edge.parked--
+	case entry.keyed:
+		s.edge.keyed.slots[entry.slot].inflight--
+	}
+	return entry, ok
+}
+
+// finishWrite is called after a batch has been written, with its size on the wire. It frees the buffer if all its
+// records are acked, and moves a small batch into a smaller buffer. If the node is over budget, and the records may
+// have to wait at a merge or an ordered role, it spills the buffer to disk.
+func (s *Sender) finishWrite(buf *batchBuffer, written int) {
+	var mapped []byte
+	var spilled *heldBuffer
+	if buf.hasSequenced {
+		mapped, spilled = s.outlet.held.spillIfOverBudget(buf.data)
+	}
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	buf.writing = false
+	if _, remote := s.conn.(networkConn); remote && written > 0 {
+		s.edge.batchBytes, s.edge.wireBytes = s.edge.batchBytes+uint64(len(buf.data)), s.edge.wireBytes+uint64(written)
+	}
+	if spilled != nil {
+		s.charge(s.outlet.moveToDisk(buf, mapped, spilled))
+	} else if buf.unacked > 0 && len(buf.data)*4 <= cap(buf.data) {
+		small := s.outlet.cfg.Budget.buffers.get(len(buf.data))
+		s.charge(int64(cap(small.data) - cap(buf.data)))
+		buf.data, small.data = append(small.data[:0], buf.data...), buf.data
+		s.outlet.cfg.Budget.buffers.put(small)
+		buf.decodedCount = 0 // the decoder refers to the old buffer
+	}
+	s.freeIfEmpty(buf)
+	s.outlet.wakeEmitters()
+}
+
+// freeIfEmpty frees a buffer that has no unacked records and is not in use.
+func (s *Sender) freeIfEmpty(buf *batchBuffer) {
+	if buf.unacked == 0 && !buf.writing && buf != s.pending {
+		s.charge(-int64(cap(buf.data)))
+		s.outlet.cfg.Budget.buffers.put(buf)
+	}
+}
+
+// releaseRecords updates the counts for records of buf that have left the send window.
+func (s *Sender) releaseRecords(buf *batchBuffer, records, bytes int) {
+	if records == 0 {
+		return
+	}
+	s.edge.inflight -= records
+	s.unackedBytes -= int64(bytes)
+	buf.unacked -= records
+	buf.unackedBytes -= bytes
+	s.freeIfEmpty(buf)
+}
+
+// compactBuffers moves the unacked records out of buffers in which they take up less than a quarter. Otherwise one slow
+// record would pin an entire batch.
+func (s *Sender) compactBuffers() {
+	for seq := s.window.base; seq < s.window.next; seq++ {
+		buf := s.window.entryAt(seq).buffer
+		if buf == nil || !s.canRelocate(buf) || buf.unackedBytes*4 >= cap(buf.data) || bufferCapacityFor(wire.BatchPrefix+buf.unackedBytes) >= cap(buf.data) {
+			continue
+		}
+		s.relocate(buf, s.outlet.cfg.Budget.buffers.get(wire.BatchPrefix+buf.unackedBytes))
+	}
+	s.pinnedAtCompaction = s.pinned
+}
+
+// releaseCopied is like releaseRecords, for a record that has been copied to a buffer of its own. If the node is over
+// budget, it also shrinks the old buffer once a quarter of it is unused. Otherwise a few remaining records in each
+// buffer would make the node hold all the others twice.
+func (s *Sender) releaseCopied(entry windowEntry) {
+	buf := entry.buffer
+	last := buf.unacked == 1
+	s.releaseRecords(buf, 1, int(entry.bytes))
+	if last || s.outlet.hasMemoryFor(0) || !s.canRelocate(buf) {
+		return
+	}
+	if size := wire.BatchPrefix + buf.unackedBytes + buf.unacked*maxReencodeGrowth; size*4 <= cap(buf.data)*3 {
+		s.relocate(buf, newBatchBuffer(size))
+	}
+}
+
+// maxReencodeGrowth is roughly how many bytes a record can grow by when it is delta-encoded against a different
+// predecessor.
+const maxReencodeGrowth = 32
+
+// canRelocate reports whether the records of buf may be moved to another buffer.
+func (s *Sender) canRelocate(buf *batchBuffer) bool {
+	return !buf.writing && !buf.held.onDisk() && buf != s.pending
+}
+
+// relocate copies the unacked records of buf into the empty buffer dst, and frees buf.
+func (s *Sender) relocate(buf, dst *batchBuffer) {
+	dst.sentAt = buf.sentAt
+	buf.forEachRecord(func(seq uint64, r *wire.Record) bool {
+		if seq < s.window.base || s.window.entryAt(seq).buffer != buf {
+			return true
+		}
+		entry := s.window.entryAt(seq)
+		s.unackedBytes -= int64(entry.bytes) // the encoded size depends on the preceding record
+		entry.buffer, entry.bytes = dst, uint32(dst.appendRecord(seq, r))
+		s.unackedBytes += int64(entry.bytes)
+		return true
+	})
+	s.charge(int64(cap(dst.data) - cap(buf.data)))
+	s.outlet.cfg.Budget.buffers.put(buf)
+}
+
+// isUnhandled reports whether the record seq is in the send window, and no handler has finished it.
+func (s *Sender) isUnhandled(seq uint64) bool {
+	return seq >= s.window.base && s.window.entryAt(seq).tracker != nil && !s.window.entryAt(seq).handled
+}

@@ -1,0 +1,92 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/base/wait"
+)
+
+// A link can stop carrying data although its peer is alive and heartbeats pass, for example on a network path that
+// drops full-size packets but not small ones. To detect this, a receiver that has work, or is receiving bytes, sends an
+// ACK frame at least once per keepaliveInterval. A sender that has written records which no handler has taken closes
+// its link after maxSilentChecks intervals without any frame.
+const (
+	keepaliveInterval = 500 * time.Millisecond
+	maxSilentChecks   = 5
+	// Silence is how long a link has been silent when it closes with ErrSilent.
+	Silence = maxSilentChecks * keepaliveInterval
+)
+
+// ErrSilent means that a link was closed because the receiver did not respond to anything written on it. The peer may
+// still be alive.
+var ErrSilent = errors.New("the link carries nothing")
+
+// silenceDetector counts the consecutive checks at which a frame was expected, but none had arrived. The caller
+// provides the clock.
+type silenceDetector struct {
+	lastCheckAt  time.Time
+	silentChecks int
+}
+
+// check performs one check, and reports whether the link is silent. A check that runs late resets the count, because
+// this process was suspended and so has learned nothing about the peer. slack extends the time that the peer is given.
+func (d *silenceDetector) check(now time.Time, frameExpected, gotFrame bool, slack time.Duration) bool {
+	late := now.Sub(d.lastCheckAt) >= 2*keepaliveInterval
+	d.lastCheckAt = now
+	d.silentChecks++
+	if !frameExpected || gotFrame || late {
+		d.silentChecks = 0
+	}
+	return d.silentChecks >= maxSilentChecks+int(slack/keepaliveInterval)
+}
+
+// monitorLink watches a link until ctx is done. It returns an error, which closes the link, if the link is silent or
+// its peer has been ejected. It also starts the drain when the drain channel is closed.
+func (s *Sender) monitorLink(ctx context.Context, drain <-chan struct{}) error {
+	tick := time.NewTicker(keepaliveInterval)
+	defer tick.Stop()
+	for detector := (silenceDetector{lastCheckAt: time.Now()}); ; {
+		select {
+		case <-tick.C:
+			frameExpected, busy := s.pollActivity()
+			if detector.check(time.Now(), frameExpected, s.gotFrame.Swap(false), s.outlet.cfg.Slack()) {
+				s.closedByMonitor = true
+				return ErrSilent
+			}
+			if !busy {
+				tick.Stop()
+			}
+		case <-s.wakeMonitor:
+			detector.lastCheckAt = time.Now()
+			tick.Reset(keepaliveInterval)
+		case <-s.ejected:
+			s.closedByMonitor = true
+			return errNodeEjected
+		case <-drain:
+			s.startDrain()
+			drain = nil
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// pollActivity reports whether a frame is expected, which is the case if records have been written that no handler has
+// taken.
+//
+// The link is busy if a frame is expected, or if a BufferedSink holds its records. In the latter case, pollActivity
+// wakes the goroutines that wait for acks, so that they repeat their FLUSH. If the link is not busy, monitorLink sleeps
+// until the next batch is written.
+func (s *Sender) pollActivity() (frameExpected, busy bool) {
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	frameExpected, buffered := s.sentBelow() > s.taken, s.feedsBufferedSink() && s.window.records > 0
+	if buffered {
+		s.outlet.wakeEmitters()
+		wait.Notify(s.wakeWriter)
+	}
+	s.monitorIdle = !frameExpected && !buffered
+	return frameExpected, !s.monitorIdle
+}

@@ -1,0 +1,119 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/topology"
+)
+
+func TestSilenceDetector(t *testing.T) {
+	start := time.Now()
+	for _, test := range []struct {
+		name   string
+		check  func(i int) (after time.Duration, due, heard bool)
+		silent int // the check that detects silence; 0 for none
+		slack  time.Duration
+	}{
+		{"nothing comes", func(int) (time.Duration, bool, bool) { return keepaliveInterval, true, false }, maxSilentChecks, 0},
+		{"nothing comes, and we run late",
+			func(int) (time.Duration, bool, bool) { return keepaliveInterval, true, false }, maxSilentChecks + 2, 2 * keepaliveInterval},
+		{"nothing is due", func(int) (time.Duration, bool, bool) { return keepaliveInterval, false, false }, 0, 0},
+		{"a word now and then", func(i int) (time.Duration, bool, bool) { return keepaliveInterval, true, i%maxSilentChecks == 0 }, 0, 0},
+		{"we look late", func(i int) (time.Duration, bool, bool) { return time.Duration(1+i%2) * keepaliveInterval, true, false }, 0, 0},
+	} {
+		s, now, silent := silenceDetector{lastCheckAt: start}, start, 0
+		for i := 1; i < 100 && silent == 0; i++ {
+			after, due, heard := test.check(i)
+			if now = now.Add(after); s.check(now, due, heard, test.slack) {
+				silent = i
+			}
+		}
+		if silent != test.silent {
+			t.Errorf("%s: silent at look %d, want %d", test.name, silent, test.silent)
+		}
+	}
+}
+
+// lossyConn is a connection that can delay each read, like a slow network, or discard what is written to it.
+type lossyConn struct {
+	net.Conn
+	pause time.Duration
+	lost  atomic.Bool
+}
+
+func (s *lossyConn) Read(p []byte) (int, error) {
+	time.Sleep(s.pause)
+	return s.Conn.Read(p[:min(len(p), 100)])
+}
+
+func (s *lossyConn) Write(p []byte) (int, error) {
+	if s.lost.Load() {
+		return len(p), nil
+	}
+	return s.Conn.Write(p)
+}
+
+// A link that is slow, or whose handler is slow, stays open. A link that carries nothing is closed, and its peer is not
+// presumed dead.
+func TestSilentLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestRig(t)
+		b := NewBudget(0)
+		tap := r.outlet("tap", b, "", "work")
+		slow := Each(func(context.Context, Record, Emitter) error { time.Sleep(time.Minute); return nil })
+		in := r.inlet(InletConfig{Role: "work", Handler: slow, Capacity: 1, Deadline: time.Hour})
+		here, there := net.Pipe()
+		path, narrow := &lossyConn{Conn: here}, &lossyConn{Conn: there, pause: 200 * time.Millisecond}
+		ended := make(chan error, 1)
+		link := topology.Link{Pipeline: "p", Edge: topology.Edge{From: "tap", To: "work"}, From: "n0", To: "n1"}
+		r.group.Go(func() { ended <- tap.Serve(r.ctx, path, Hello{Link: link, Boot: 1, Generation: 1}, nil) })
+		r.group.Go(func() {
+			if inc, err := Accept(narrow); err == nil {
+				_ = in.Serve(r.ctx, inc, "n0")
+			}
+		})
+		_, done := r.source(tap, b, &longRecordReader{bytes: 20 << 10})
+		time.Sleep(50 * time.Second) // the first record is in transit for 40 s, and the second is taken 60 s later
+		if st := tap.Stats()[0]; st.Links != 1 || st.CreditUsed == 0 {
+			t.Fatalf("before the records are through: %+v", st)
+		}
+		time.Sleep(5 * time.Minute)
+		path.lost.Store(true)
+		select {
+		case err := <-ended:
+			t.Fatalf("while it carries: %v", err)
+		default:
+		}
+		began := time.Now()
+		err := <-ended
+		if took := time.Since(began); !errors.Is(err, ErrSilent) || took > 5*time.Minute {
+			t.Errorf("after %s: %v", took, err)
+		}
+		if st := tap.Stats()[0]; st.Suspects != 0 || len(st.Carrying) != 0 {
+			t.Errorf("%+v", st)
+		}
+		r.stop()
+		<-done
+	})
+}
+
+// longRecordReader is a numberedReader whose records have the given size.
+type longRecordReader struct {
+	bytes int
+	numberedReader
+}
+
+func (r *longRecordReader) Next(ctx context.Context) (Out, Position, error) {
+	if ctx.Err() != nil {
+		return Out{}, nil, io.EOF
+	}
+	r.at++
+	return Out{Body: make([]byte, r.bytes)}, Position("x"), nil
+}

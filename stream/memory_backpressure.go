@@ -1,0 +1,72 @@
+package stream
+
+import (
+	"context"
+	"slices"
+)
+
+// waitUntilWithinBudget blocks a tap until its outlet is within its part of the memory budget, and no downstream node
+// is over budget.
+//
+// A tap needs this extra backpressure if a merge or an ordered role is downstream. Edges that lead to such a role
+// accept records even beyond the budget, because those may be the records that others are waiting for. Only the tap can
+// stop without risking a deadlock, so nodes report in their ACK frames when they are over budget, and the report
+// propagates upstream to the tap.
+func (o *Outlet) waitUntilWithinBudget(ctx context.Context) error {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	hasInflight := func(e *outboundEdge) bool { return e.inflight > 0 && e.lossy == nil }
+	for o.pinned > o.cfg.Share && slices.ContainsFunc(o.edges, hasInflight) || o.downstreamOverBudgetLocked() {
+		if err := o.waitForCapacity(ctx, 0, o.cfg.Budget.releaseCount()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// isOverBudget reports whether this node or a downstream one exceeds its budget with parked records, which wait for
+// other records at a merge or an ordered role. o may be nil.
+func (o *Outlet) isOverBudget() bool {
+	if !o.feedsAssembler() {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	parked := int64(0)
+	for _, e := range o.edges {
+		parked += int64(e.parked)
+	}
+	return parked > 0 && o.cfg.Budget.used.Load()+parked*parkedRecordOverhead > o.cfg.Budget.limit || o.downstreamOverBudgetLocked()
+}
+
+// downstreamOverBudgetLocked reports whether a downstream node has reported that it is over budget. It considers only
+// links with records in flight, so a tap whose records are all acked can always continue. The caller must hold o.mu.
+func (o *Outlet) downstreamOverBudgetLocked() bool {
+	for _, e := range o.edges {
+		for _, s := range e.senders {
+			if s.peerOverBudget && s.window.records > 0 && e.lossy == nil {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// isOverBudget reports whether the records that wait for other records exceed the memory budget, at this inlet, at the
+// role's outlet, or further downstream. The normal read-ahead of a sink does not count as exceeding it.
+func (in *Inlet) isOverBudget() bool {
+	downstream := in.cfg.Outlet.isOverBudget()
+	if in.outletOverBudget.Swap(downstream) && !downstream {
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		in.dispatchCond.Signal() // Run wakes the handler loops
+	}
+	return downstream || in.held.receivedBytes.Load() > max(in.cfg.Budget.limit, 2*maxSinkWriteBytes)
+}
+
+// mustLimitExpansion reports whether a role whose outputs are much larger than its inputs must stop taking records,
+// because the outputs would only add to an exceeded budget. This cannot deadlock, because the role takes the next batch
+// once all its handlers are idle. The caller must hold in.mu.
+func (in *Inlet) mustLimitExpansion() bool {
+	return in.pool.busyRecords > 0 && in.pool.outputBytesPerRecord > in.cfg.Budget.limit/int64(2*in.cfg.Capacity) && in.outletOverBudget.Load()
+}

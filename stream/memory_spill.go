@@ -1,0 +1,170 @@
+package stream
+
+import (
+	"cmp"
+	"errors"
+	"log/slog"
+	"os"
+	"runtime"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"golang.org/x/sys/unix"
+)
+
+// segmentBytes is the size of a spill file, unless a single buffer is larger. A file's disk space is freed when all its
+// buffers are.
+const segmentBytes = 16 << 20
+
+// evictIntervalBytes is how many bytes are written before the pages of all segments are dropped from memory. That
+// releases pages which were read only to be spilled again elsewhere.
+const evictIntervalBytes = 4 << 20
+
+// spillStore holds buffers on disk, for records that wait at a merge or an ordered role when the node is over its
+// memory budget. It uses unlinked temporary files, which are memory-mapped, so a spilled buffer is read like any other
+// slice. It is safe for concurrent use, and never holds its lock during a write.
+type spillStore struct {
+	dir          string       // "" means $TMPDIR
+	log          *slog.Logger // nil discards the log
+	bytes        atomic.Int64 // bytes currently spilled
+	totalWritten atomic.Int64
+
+	mu       sync.Mutex
+	segments []*spillSegment // append-only
+	current  *spillSegment   // receives the next buffer
+	empty    []*spillSegment // free segments; they stay mapped, so that a handler's stale slice cannot crash the node
+	failedAt time.Time       // when a write last failed
+	loggedAt time.Time       // when a failure was last logged
+}
+
+// spillSegment is one spill file, which is filled sequentially. spillStore.mu protects used and buffers.
+type spillSegment struct {
+	file    *os.File
+	mapped  []byte
+	used    int
+	buffers int
+}
+
+// SpillTo sets the directory for records that wait at a merge or an ordered role and do not fit into the budget. ""
+// means $TMPDIR. Failures to write there are reported to log. Call SpillTo before the budget is used.
+func (b *Budget) SpillTo(dir string, log *slog.Logger) { b.spill.dir, b.spill.log = dir, log }
+
+func newSpillSegment(dir string, size int) (*spillSegment, error) {
+	f, err := os.CreateTemp(dir, "weir-spill-")
+	if err != nil {
+		return nil, err
+	}
+	seg := &spillSegment{file: f}
+	if err = errors.Join(os.Remove(f.Name()), f.Truncate(int64(size))); err == nil {
+		seg.mapped, err = unix.Mmap(int(f.Fd()), 0, size, unix.PROT_READ|unix.PROT_WRITE, unix.MAP_SHARED)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	runtime.AddCleanup(seg, func(mapped []byte) { _ = unix.Munmap(mapped) }, seg.mapped)
+	return seg, nil
+}
+
+// dropPages removes the segment's pages from the process's resident memory. They are paged in again on the next read.
+// seg may be nil.
+func (seg *spillSegment) dropPages() {
+	if seg != nil {
+		_ = unix.Madvise(seg.mapped, unix.MADV_DONTNEED) // best effort: the kernel reclaims them under pressure anyway
+	}
+}
+
+// dropAllPages calls dropPages on all segments.
+func (s *spillStore) dropAllPages() {
+	s.mu.Lock()
+	segments := s.segments
+	s.mu.Unlock()
+	for _, seg := range segments {
+		seg.dropPages()
+	}
+}
+
+// write copies buf to disk. It returns the mapped copy, and the segment to pass to free. Both are nil if the write
+// fails.
+func (s *spillStore) write(buf []byte) ([]byte, *spillSegment) {
+	if n := int64(len(buf)); s.totalWritten.Add(n)%evictIntervalBytes < n {
+		s.dropAllPages()
+	}
+	seg, offset, err := s.reserve(len(buf))
+	if seg != nil {
+		if _, err = seg.file.WriteAt(buf, int64(offset)); err == nil { // unlike a store to the mapping, this reports a full disk
+			return seg.mapped[offset : offset+len(buf) : offset+len(buf)], seg
+		}
+		s.free(seg)
+	}
+	if err != nil {
+		s.recordFailure(err)
+	}
+	return nil, nil
+}
+
+// reserve allocates n bytes in a segment. For one second after a failure, it returns a nil segment without trying.
+func (s *spillStore) reserve(n int) (seg *spillSegment, offset int, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if time.Since(s.failedAt) < time.Second {
+		return nil, 0, nil
+	}
+	if seg = s.current; seg == nil || seg.used+n > len(seg.mapped) {
+		if i := slices.IndexFunc(s.empty, func(seg *spillSegment) bool { return n <= len(seg.mapped) }); i >= 0 {
+			seg = s.empty[i]
+			s.empty = slices.Delete(s.empty, i, i+1)
+		} else if seg, err = newSpillSegment(s.dir, max(n, segmentBytes)); err != nil {
+			return nil, 0, err
+		} else {
+			s.segments = append(s.segments, seg)
+		}
+		if old := s.current; old != nil && old.buffers == 0 {
+			go s.recycle(old) // blocks only on the disk
+		}
+		s.current = seg
+	}
+	offset = seg.used
+	seg.used += n
+	seg.buffers++
+	return seg, offset, nil
+}
+
+// free releases one buffer of a segment.
+func (s *spillStore) free(seg *spillSegment) {
+	seg.dropPages()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if seg.buffers--; seg.buffers > 0 {
+		return
+	}
+	if seg.used = 0; seg != s.current {
+		go s.recycle(seg) // blocks only on the disk
+	}
+}
+
+// recycle returns the disk space of an empty segment to the file system, and makes the segment available for reuse.
+func (s *spillStore) recycle(seg *spillSegment) {
+	if seg.file.Truncate(0) != nil || seg.file.Truncate(int64(len(seg.mapped))) != nil {
+		return // the segment is not reused
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.empty = append(s.empty, seg)
+}
+
+// recordFailure records that a write has failed, and logs that at most once per repeatedLogInterval.
+func (s *spillStore) recordFailure(err error) {
+	s.mu.Lock()
+	s.failedAt = time.Now()
+	shouldLog := s.log != nil && s.failedAt.Sub(s.loggedAt) >= repeatedLogInterval
+	if shouldLog {
+		s.loggedAt = s.failedAt
+	}
+	s.mu.Unlock()
+	if shouldLog {
+		s.log.Warn("records that wait for a merge or an order cannot spill to disk, so they stay in memory beyond --memory",
+			"dir", cmp.Or(s.dir, os.TempDir()), "err", err)
+	}
+}

@@ -1,0 +1,267 @@
+package mux
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+// connKey identifies a connection by its peer, its class (control or data), and its index within that class. Each
+// key has at most one current connection, regardless of which side dialed it.
+type connKey struct {
+	id    topology.NodeID
+	class connClass
+	index uint32
+}
+
+// dialTarget describes a connection to dial: the fields of a connKey, plus an address. The node ID may be unknown.
+type dialTarget struct {
+	id    topology.NodeID // if empty, any node of the cluster is accepted
+	addr  string          // host:port
+	class connClass
+	index uint32
+}
+
+// pendingDial is a dial in progress, on which several callers may wait. conn and err are set before done is closed.
+type pendingDial struct {
+	done      chan struct{}
+	keyFilled chan struct{} // closed when any connection with the target's key is added, even an inbound one
+	conn      *peerConn
+	err       error
+}
+
+// connTable tracks a node's open connections and its dials in progress.
+//
+// Two nodes may dial each other simultaneously, and a restarted peer may connect while connections to its previous
+// incarnation are still open. The table resolves such duplicates with a rule that gives the same result at both
+// ends (resolveDuplicate). A connection that loses against another to the same incarnation drains: it gets no new
+// streams, and closes once its open streams have finished.
+type connTable struct {
+	self topology.NodeID
+
+	mu      sync.Mutex
+	current map[connKey]*peerConn  // the connections on which new streams are opened
+	all     map[*peerConn]struct{} // the current and the draining connections
+	dials   map[dialTarget]*pendingDial
+	closed  bool
+}
+
+func newConnTable(self topology.NodeID) *connTable {
+	return &connTable{
+		self:    self,
+		current: make(map[connKey]*peerConn),
+		all:     make(map[*peerConn]struct{}),
+		dials:   make(map[dialTarget]*pendingDial),
+	}
+}
+
+// find returns the current connection for a target, or nil. A target without a node ID is matched by its address.
+func (t *connTable) find(target dialTarget) *peerConn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.findLocked(target)
+}
+
+func (t *connTable) findLocked(target dialTarget) *peerConn {
+	if target.id != "" {
+		if c := t.current[connKey{target.id, target.class, target.index}]; c != nil && !c.isClosed() {
+			return c
+		}
+		return nil
+	}
+	for key, c := range t.current {
+		if key.class == target.class && key.index == target.index && (c.peer.Addr == target.addr || c.dialedAddr == target.addr) && !c.isClosed() {
+			return c
+		}
+	}
+	return nil
+}
+
+// findOrStartDial returns the current connection for a target. If there is none, it returns a pending dial to wait
+// for. mustDial is true if that dial is new, in which case the caller must perform it and call finishDial.
+func (t *connTable) findOrStartDial(target dialTarget) (c *peerConn, d *pendingDial, mustDial bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if c := t.findLocked(target); c != nil {
+		return c, nil, false
+	}
+	if d := t.dials[target]; d != nil {
+		return nil, d, false
+	}
+	d = &pendingDial{done: make(chan struct{}), keyFilled: make(chan struct{})}
+	t.dials[target] = d
+	return nil, d, true
+}
+
+// finishDial publishes the result of a dial to all callers that wait for it.
+func (t *connTable) finishDial(target dialTarget, d *pendingDial, c *peerConn, err error) {
+	t.mu.Lock()
+	delete(t.dials, target)
+	t.mu.Unlock()
+	d.conn, d.err = c, err
+	close(d.done)
+}
+
+// add inserts c, and resolves any conflict with existing connections. It returns the connections to earlier
+// incarnations of the peer, which the caller must close immediately. It also returns the loser of a duplicate,
+// either the old connection or c, which the caller must drain.
+func (t *connTable) add(c *peerConn) (obsolete []*peerConn, draining *peerConn, err error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		return nil, nil, ErrClosed
+	}
+	if n := len(t.connsToLocked(c.peer.ID, c.peer.Boot)); n >= maxConnsPerPeer {
+		return nil, nil, fmt.Errorf("%w: %d connections to one node", ErrProtocol, n+1)
+	}
+	for other := range t.all {
+		switch {
+		case other.peer.ID != c.peer.ID || other.isClosed():
+		case other.peer.Boot > c.peer.Boot:
+			return nil, nil, ErrOldBoot
+		case other.peer.Boot < c.peer.Boot:
+			obsolete = append(obsolete, other)
+		}
+	}
+	for target, d := range t.dials {
+		if (connKey{target.id, target.class, target.index}) == c.key && !wait.Poll(d.keyFilled) {
+			close(d.keyFilled)
+		}
+	}
+	old := t.current[c.key]
+	if old == nil || old.isClosed() {
+		t.current[c.key], t.all[c] = c, struct{}{}
+		return obsolete, nil, nil
+	}
+	switch resolveDuplicate(t.self < c.key.id, old.rank(), c.rank()) {
+	case closeOld:
+		t.current[c.key], t.all[c] = c, struct{}{}
+		return obsolete, nil, nil
+	case drainOld:
+		t.current[c.key], t.all[c] = c, struct{}{}
+		return nil, old, nil
+	case drainNew:
+		t.all[c] = struct{}{}
+		return nil, c, nil
+	}
+	return nil, nil, ErrOldBoot
+}
+
+// remove deletes a closed connection from the table.
+func (t *connTable) remove(c *peerConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	delete(t.all, c)
+	if t.current[c.key] == c {
+		delete(t.current, c.key)
+	}
+}
+
+// markDraining stops c from being the current connection for its key, so that new streams use another.
+func (t *connTable) markDraining(c *peerConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.current[c.key] == c {
+		delete(t.current, c.key)
+	}
+}
+
+// connsTo returns all connections to the incarnation boot of a node, including draining ones. A boot of 0 matches
+// every incarnation.
+func (t *connTable) connsTo(id topology.NodeID, boot uint64) []*peerConn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.connsToLocked(id, boot)
+}
+
+func (t *connTable) connsToLocked(id topology.NodeID, boot uint64) []*peerConn {
+	var conns []*peerConn
+	for c := range t.all {
+		if c.peer.ID == id && (c.peer.Boot == boot || boot == 0) {
+			conns = append(conns, c)
+		}
+	}
+	return conns
+}
+
+// peers returns one entry for each connected node, taken from its connection with the highest epoch.
+func (t *connTable) peers() []Peer {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	byID := make(map[topology.NodeID]Peer)
+	for _, c := range t.current {
+		if p, seen := byID[c.peer.ID]; !c.isClosed() && (!seen || p.Epoch < c.peer.Epoch) {
+			byID[c.peer.ID] = c.peer
+		}
+	}
+	return slices.AppendSeq(make([]Peer, 0, len(byID)), maps.Values(byID))
+}
+
+// allConns returns all connections, including draining ones.
+func (t *connTable) allConns() []*peerConn {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.Collect(maps.Keys(t.all))
+}
+
+// dataConns returns all connections of the data class.
+func (t *connTable) dataConns() (conns []*peerConn) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for c := range t.all {
+		if c.key.class == classData {
+			conns = append(conns, c)
+		}
+	}
+	return conns
+}
+
+// close makes the table reject new connections. The existing ones are closed when Mux.Run shuts down.
+func (t *connTable) close() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.closed = true
+}
+
+// connRank holds the attributes that decide between two connections with the same key.
+type connRank struct {
+	boot     uint64 // the peer's incarnation number
+	outbound bool   // dialed by this node
+	dialSeq  uint64 // the dialer's sequence number for this dial
+}
+
+// duplicateOutcome is the decision between an existing and a new connection with the same key.
+type duplicateOutcome int
+
+const (
+	closeOld  duplicateOutcome = iota // the old connection is to an earlier incarnation of the peer
+	drainOld                          // the new connection wins
+	drainNew                          // the old connection wins
+	rejectNew                         // the new connection is to an earlier incarnation of the peer
+)
+
+// resolveDuplicate decides between two connections with the same key. It is a pure function, and both ends reach
+// the same decision regardless of the order in which they saw the connections:
+//
+//  1. The connection to the newer incarnation of the peer wins.
+//  2. If each side dialed one, the connection that the lower node ID dialed wins.
+//  3. If one side dialed both, the later dial wins.
+func resolveDuplicate(localIDIsLower bool, old, new connRank) duplicateOutcome {
+	switch {
+	case new.boot > old.boot:
+		return closeOld
+	case new.boot < old.boot:
+		return rejectNew
+	case new.outbound != old.outbound && new.outbound == localIDIsLower:
+		return drainOld
+	case new.outbound != old.outbound:
+		return drainNew
+	case new.dialSeq > old.dialSeq:
+		return drainOld
+	}
+	return drainNew
+}

@@ -1,0 +1,95 @@
+package mux
+
+import (
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/quic-go/quic-go"
+
+	"weir/topology"
+)
+
+// QUIC flow control windows, in bytes, and the stream limit that they are sized for. These bounds are fixed during
+// the handshake. They are the same for control and data connections, because a server must choose them before it
+// knows the ALPN protocol.
+const (
+	// initialStreamWindow lets one stream run at full speed on a LAN: 512 KiB measured 100%, and 256 KiB 93%. It is
+	// also the amount of memory that a stalled stream pins at its receiver.
+	initialStreamWindow = 512 << 10
+	// maxStreamWindow is how far QUIC may grow the window of a stream that is read faster than one window per round
+	// trip. A link (a stream of records) has its own window within this one, which package stream charges to the
+	// receiver's memory budget.
+	maxStreamWindow = 32 << 20
+	// maxStreams is how many streams each side may open on one connection.
+	maxStreams = 64
+	// connWindow covers all streams that one side opens, at their maximum window, plus the responses on the other
+	// side's streams. Unread data on one stream therefore never blocks another.
+	connWindow = 2 * maxStreams * maxStreamWindow
+)
+
+// Connection timeouts.
+const (
+	idleTimeout       = 10 * time.Second // closes connections without heartbeats, which detect failures sooner
+	keepAliveInterval = idleTimeout / 2  // the longest that quic-go accepts; it retransmits a lost keep-alive
+	handshakeTimeout  = 3 * time.Second  // several round trips on a bad network path
+)
+
+// quicPacketBytes is the maximum size of a QUIC packet, except on loopback. It is the minimum that QUIC requires of
+// a path (RFC 9000, section 14). A VPN often carries at most 1280 bytes including the IP and UDP headers, and a
+// path drops oversized packets silently. Path MTU discovery is disabled, because a later decrease of the MTU would
+// kill the connection.
+const quicPacketBytes = 1200
+
+func quicConfig() *quic.Config {
+	return &quic.Config{
+		HandshakeIdleTimeout:           handshakeTimeout,
+		MaxIdleTimeout:                 idleTimeout,
+		KeepAlivePeriod:                keepAliveInterval,
+		InitialStreamReceiveWindow:     initialStreamWindow,
+		MaxStreamReceiveWindow:         maxStreamWindow,
+		InitialConnectionReceiveWindow: connWindow,
+		MaxConnectionReceiveWindow:     connWindow,
+		MaxIncomingStreams:             maxStreams + 1, // one more for the HELLO stream, which may close slightly late
+		MaxIncomingUniStreams:          -1,
+		InitialPacketSize:              quicPacketBytes,
+		DisablePathMTUDiscovery:        true,
+	}
+}
+
+// quicConfigFor returns the configuration for a connection with a peer at addr. On loopback, packets may grow to
+// quic-go's maximum of 1452 bytes, which saves 5% of a link's CPU time compared with 1280.
+func (m *Mux) quicConfigFor(addr net.Addr) *quic.Config {
+	c := quicConfig()
+	c.DisablePathMTUDiscovery = m.smallPacketsOnly.Load() || !isLoopback(addr)
+	c.HandshakeIdleTimeout += m.cfg.Slack()
+	return c
+}
+
+// Narrow reports that full-size packets to the peer at addr appear to be lost. It has an effect only on loopback,
+// where packets are larger than elsewhere. There it permanently disables large packets, and closes the peer's
+// connections so that new ones are dialed. The decision is based on the address and not on an open connection,
+// because the peer may have just closed them all for the same reason.
+func (m *Mux) Narrow(id topology.NodeID, addr string) {
+	if ap, err := netip.ParseAddrPort(addr); err != nil || !ap.Addr().Unmap().IsLoopback() || m.smallPacketsOnly.Swap(true) {
+		return
+	}
+	m.cfg.Log.Warn("loopback loses large packets, smaller ones are sent from now on", "bytes", quicPacketBytes)
+	for _, c := range m.conns.connsTo(id, 0) {
+		c.close(codeRetired, "large packets are lost")
+	}
+}
+
+func isLoopback(addr net.Addr) bool {
+	udp, ok := addr.(*net.UDPAddr)
+	return ok && udp.IP.IsLoopback()
+}
+
+// PathBytesMin returns the minimum MTU that the path to addr must have, in bytes. It includes the UDP header (8
+// bytes) and the IP header (20 or 40 bytes).
+func PathBytesMin(addr string) int {
+	if ap, err := netip.ParseAddrPort(addr); err == nil && ap.Addr().Unmap().Is6() {
+		return quicPacketBytes + 48
+	}
+	return quicPacketBytes + 28
+}

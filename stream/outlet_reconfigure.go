@@ -1,0 +1,120 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"weir/topology"
+)
+
+// This file has the operations that reconfigure or shut down an outlet while its role is running, for example when the
+// user edits the pipeline's graph or the cluster moves keys to other nodes.
+
+// Revise replaces the outlet's edges, all of which must start at the outlet's role. Records in flight on a removed edge
+// are still delivered, to another node of that edge if necessary. A removed lossy edge drops its remaining records
+// after at most one second.
+//
+// Revise changes nothing and reports false if an edge that is in use would get a different key, or would change between
+// lossy and lossless.
+func (o *Outlet) Revise(edges []topology.Edge, send topology.Send) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, edge := range edges {
+		if e := o.findEdgeLocked(edge); e != nil && e.unackedCount()+e.blockedEmitters > 0 && !e.matchesRoute(o.routes[edge]) {
+			return false
+		}
+	}
+	for _, e := range o.edges {
+		e.closed, e.isDirect = true, false
+	}
+	if len(o.lossy) > 0 {
+		o.timer.scheduleScan(time.Now())
+	}
+	var marks lowWaterMarks
+	if len(o.edges) > 0 {
+		marks = o.edges[0].marks // all edges have the same low-water marks
+	}
+	var ports []string
+	o.openEdges, o.lossy = nil, nil
+	for _, edge := range edges {
+		e := o.findEdgeLocked(edge)
+		if e == nil {
+			e = newOutboundEdge(o, edge)
+			for m := range marks.all {
+				e.marks.record(m)
+			}
+			o.edges = append(o.edges, e)
+		}
+		e.open(o.routes[edge])
+		e.forkPathHash = forkPathHashOf(edge, edges, send)
+		o.openEdges = append(o.openEdges, e)
+		if e.lossy != nil {
+			o.lossy = append(o.lossy, e.lossy)
+		}
+		if !slices.Contains(ports, edge.Port) {
+			ports = append(ports, edge.Port)
+		}
+	}
+	o.sendMode = send
+	o.ports.Store(&ports)
+	o.edgeGroups.Store(summarizeEdgeGroups(o.openEdges))
+	o.wakeEmitters()
+	return true
+}
+
+// Closing returns the edges that Revise has removed, but that still have records which must not be lost.
+func (o *Outlet) Closing() (edges []topology.Edge) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, e := range o.edges {
+		if e.closed && e.lossy == nil && e.unackedCount() > 0 {
+			edges = append(edges, e.spec)
+		}
+	}
+	return edges
+}
+
+// Route updates the routes of the outlet's edges: the nodes that own the slots of keyed edges, and the sequence path
+// settings of edges that lead to a merge or an ordered role. Route must be given an edge before Revise opens it. The
+// key of an open edge does not change.
+func (o *Outlet) Route(routes map[topology.Edge]topology.Route) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.routes = routes
+	for _, e := range o.edges {
+		route := routes[e.spec]
+		if e.compression = route.Compress; route.Owners != nil && e.keyed != nil {
+			e.keyed.owners = route.Owners
+			e.keyed.reroute()
+			e.health.evaluateNodes(time.Now())
+			e.resume()
+		}
+	}
+	o.wakeEmitters()
+}
+
+// Close releases the memory of all unacked records. The upstream senders still have the corresponding inputs, and will
+// resend them. No record may be emitted after Close. Open links retain their records until they close.
+func (o *Outlet) Close() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.closed = true
+	o.timer.stop()
+	pinnedByLinks := int64(0)
+	for _, e := range o.edges {
+		if queued := len(e.plain.unassigned) + e.requeuedCount(); e.lossy != nil {
+			e.lossy.dropTracked(queued)
+		} else {
+			e.inflight += queued // so that Stats still reports the final count
+		}
+		e.plain.unassigned, e.plain.nacked, e.plain.retries, e.quarantine.waiting, e.quarantine.pending = nil, nil, nil, nil, nil
+		if e.keyed != nil {
+			e.keyed.dropQueued()
+		}
+		for _, s := range e.senders {
+			pinnedByLinks += s.pinned
+		}
+	}
+	o.charge(pinnedByLinks - o.pinned)
+	o.closeHeldBuffers()
+}

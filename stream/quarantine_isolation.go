@@ -1,0 +1,135 @@
+package stream
+
+import (
+	"fmt"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/stream/wire"
+)
+
+// Isolation runs are the quarantine for merges and ordered roles: they find a record that crashes the role's nodes. The
+// usual method (quarantine.go) does not work for these roles. A sender cannot hold back a suspect record, because other
+// records wait for it, and it cannot know when a handler gets the record. Instead:
+//
+//  1. The sender only marks the record as a suspect.
+//  2. The receiver runs each suspect alone, and sends a TRIAL frame before and after the call.
+//  3. If the node dies between the two frames, the sender counts that against the suspect. With enough such deaths,
+//     quarantine.evaluateSuspect declares it poison, as on any other edge.
+
+const (
+	// minCrashesForIsolation is how many nodes must have died with a record before it becomes a suspect. A single crash
+	// thus causes no isolation runs.
+	minCrashesForIsolation = 2
+	// isolationNoticeDelay is the time that a TRIAL frame gets to leave the node before the handler is called. The
+	// receiver cannot wait for a response, which might be stuck after batches that it has no capacity to read. A lost
+	// frame costs one more crash.
+	isolationNoticeDelay = 2 * time.Millisecond
+	// maxIsolationTime limits the total time of an inlet's isolation runs, because thousands of harmless records may be
+	// suspects. If the fatal record comes later, the next node continues where this one stopped.
+	maxIsolationTime = 5 * time.Second
+)
+
+// isolationState is what a sender knows about the crashes of a record on an edge to a merge or an ordered role.
+type isolationState struct {
+	lostIncarnation uint64 // the incarnation that had the record when its link broke; 0 once resent
+	crashCount      int    // how many such incarnations did not come back for the record
+	running         bool   // an isolation run is in progress
+	survived        bool   // an isolation run has finished without a crash
+}
+
+// needsIsolationRun reports whether the record must be marked as a suspect for a merge or an ordered role. h may be
+// nil.
+func (h *crashHistory) needsIsolationRun() bool {
+	return h != nil && h.isolation.crashCount >= minCrashesForIsolation && !h.isolation.survived
+}
+
+// recordResend records which incarnation of the role gets the record next. A different one than before means a crash.
+func (s *isolationState) recordResend(incarnation uint64) {
+	if s.lostIncarnation != 0 && s.lostIncarnation != incarnation {
+		s.crashCount++
+	}
+	s.lostIncarnation = 0
+	s.running = false
+}
+
+// classifyAssembled is the variant of classify for a link to a merge or an ordered role.
+func (c *closedLinkClassifier) classifyAssembled(crashes *crashHistory, seq uint64) *crashHistory {
+	if !c.peerMayBeDead || seq >= c.sentBelow {
+		return crashes
+	}
+	if crashes == nil {
+		crashes = new(crashHistory)
+	}
+	crashes.isolation.lostIncarnation = c.sender.incarnation
+	if crashes.isolation.running {
+		crashes.recordDeath(c.sender)
+	}
+	return crashes
+}
+
+// handleTrialFrame applies a TRIAL frame, which announces the start or the end of an isolation run.
+func (s *Sender) handleTrialFrame(body []byte) error {
+	t, err := wire.ParseTrial(body)
+	if err != nil {
+		return fmt.Errorf("trial: %w", err)
+	}
+	s.outlet.mu.Lock()
+	defer s.outlet.mu.Unlock()
+	if t.Seq < s.window.base || t.Seq >= s.window.next {
+		return nil
+	}
+	if crashes := s.window.entryAt(t.Seq).crashes; crashes != nil {
+		crashes.isolation.running = !t.Over
+		crashes.isolation.survived = t.Over
+	}
+	return nil
+}
+
+// isolationRunner tracks the isolation runs of an inlet. Protected by Inlet.mu.
+type isolationRunner struct {
+	batch     *Batch          // the batch with the suspect, or nil between runs; while set, no other batch is taken
+	parts     []linkRecordRef // the received records that make up the suspect
+	startedAt time.Time
+	totalTime time.Duration
+}
+
+// linkRecordRef identifies a record by its link. Unlike an ackTracker, it stays valid after the record is acked.
+type linkRecordRef struct {
+	receiver *Receiver
+	seq      uint64
+}
+
+// start announces the isolation run for the batch's only record.
+func (ir *isolationRunner) start(b *Batch, now time.Time) {
+	ir.batch = b
+	ir.startedAt = now
+	tracker := b.trackers[0]
+	parts := []groupPart{{tracker: tracker}}
+	if fork := b.emitters[0].group; fork != nil {
+		parts = fork.parts
+	} else if group, ok := tracker.slab.owner.(*assemblyGroup); ok {
+		parts = group.parts[tracker.seq : tracker.seq+1]
+	}
+	for i := range parts {
+		r, seq := parts[i].tracker.origin()
+		ir.parts = append(ir.parts, linkRecordRef{r, seq})
+		r.sendTrialFrame(wire.Trial{Seq: seq})
+	}
+}
+
+// finish announces that the node has survived the isolation run.
+func (ir *isolationRunner) finish() {
+	for _, p := range ir.parts {
+		p.receiver.sendTrialFrame(wire.Trial{Seq: p.seq, Over: true})
+	}
+	*ir = isolationRunner{totalTime: ir.totalTime + time.Since(ir.startedAt)}
+}
+
+// sendTrialFrame makes the ack writer send a TRIAL frame.
+func (r *Receiver) sendTrialFrame(t wire.Trial) {
+	r.mu.Lock()
+	r.pendingFrames = t.Append(r.pendingFrames)
+	r.mu.Unlock()
+	wait.Notify(r.wakeWriter)
+}

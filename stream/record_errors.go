@@ -1,0 +1,133 @@
+package stream
+
+import (
+	"errors"
+	"time"
+)
+
+// ExitCode returns the process exit code that err requests through a method named ExitCode, or 0 if it has none.
+func ExitCode(err error) int {
+	var e interface{ ExitCode() int }
+	if errors.As(err, &e) {
+		return e.ExitCode()
+	}
+	return 0
+}
+
+// Retry wraps a transient error that is not the record's fault, such as HTTP status 429 or exit code 75. The record is
+// retried after the given delay, on this or another node, and uses no attempt. If after is 0, the sender chooses the
+// delay.
+//
+// Retry, Defer, Doubt, Poison and ConfigError are how handlers and sinks classify their errors. An error without a
+// class counts as a failed attempt.
+func Retry(after time.Duration, err error) error { return &retryError{error: err, after: after} }
+
+// Defer is like Retry, but concerns only one record. If a sink returns it, that record waits while the others proceed.
+func Defer(after time.Duration, err error) error {
+	return &retryError{error: err, after: after, singleRecord: true}
+}
+
+// Doubt wraps an error that may or may not be the record's fault. It counts as a failed attempt, but never creates a
+// dead letter: on the last attempt it acts like Defer.
+func Doubt(after time.Duration, err error) error {
+	return &retryError{error: err, after: after, singleRecord: true, usesAttempt: true}
+}
+
+// IsDeferred reports whether err came from Defer or Doubt.
+func IsDeferred(err error) bool {
+	e, ok := errors.AsType[*retryError](err)
+	return ok && e.singleRecord
+}
+
+// Poison wraps a permanent error, for which retrying cannot help (exit code 65). The record becomes a dead letter
+// immediately.
+func Poison(err error) error { return &poisonError{err, nil} }
+
+// HeaderLine is the header of a dead letter that consists of some lines of its record. It gives their numbers, such as
+// 7 or 7-9, or several such items.
+const HeaderLine = "weir-line"
+
+// PoisonLines is like Poison, but for only some lines of a block whose other lines were handled. The dead letter has
+// only these lines, and has numbers as its HeaderLine.
+func PoisonLines(err error, lines []byte, numbers string) error {
+	return &poisonError{err, &poisonedLines{lines, numbers}}
+}
+
+type retryError struct {
+	error
+	after        time.Duration
+	singleRecord bool // the error concerns one record, and not the entire store or service
+	usesAttempt  bool // the error uses an attempt, unless that would be the last one
+}
+
+func (e *retryError) Unwrap() error { return e.error }
+
+// ExitCode returns EX_TEMPFAIL of sysexits.h.
+func (e *retryError) ExitCode() int { return 75 }
+
+// RetryAfter reports whether err came from Retry, Defer or Doubt, and returns the requested delay.
+func RetryAfter(err error) (after time.Duration, ok bool) {
+	e, ok := errors.AsType[*retryError](err)
+	if !ok {
+		return 0, false
+	}
+	return e.after, true
+}
+
+// IsPoison reports whether err came from Poison or PoisonLines.
+func IsPoison(err error) bool {
+	_, ok := errors.AsType[*poisonError](err)
+	return ok
+}
+
+type poisonError struct {
+	error
+	lines *poisonedLines // nil if the entire record is bad
+}
+
+type poisonedLines struct {
+	body    []byte
+	numbers string
+}
+
+// isPartialFailure reports whether err concerns only some lines of a record. The outputs for the other lines are still
+// sent.
+func isPartialFailure(err error) bool {
+	poison, ok := errors.AsType[*poisonError](err)
+	return ok && poison.lines != nil
+}
+
+// extractFrom returns r reduced to the bad lines, for use as a dead letter.
+func (l *poisonedLines) extractFrom(r Record) Record {
+	header := map[string]string{HeaderLine: l.numbers}
+	for k, v := range r.Header {
+		if k != HeaderLine {
+			header[k] = v
+		}
+	}
+	r.Body, r.Header = l.body, header
+	return r
+}
+
+func (e *poisonError) Unwrap() error { return e.error }
+
+// ExitCode returns EX_DATAERR of sysexits.h.
+func (e *poisonError) ExitCode() int { return 65 }
+
+// Errors that an Emitter returns.
+var (
+	ErrBusy   = errors.New("no credit downstream: try again later")
+	ErrClosed = errors.New("the emitter is closed: its handler has returned")
+	ErrNoEdge = errors.New("no edge starts at this port")
+)
+
+// ConfigError means that a role can never work as configured, for example because its program does not exist. It stops
+// the run immediately.
+type ConfigError struct{ Err error }
+
+func (e *ConfigError) Error() string { return e.Err.Error() }
+
+func (e *ConfigError) Unwrap() error { return e.Err }
+
+// ExitCode returns EX_CONFIG of sysexits.h.
+func (e *ConfigError) ExitCode() int { return 78 }

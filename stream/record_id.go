@@ -1,0 +1,46 @@
+package stream
+
+import (
+	"encoding/binary"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/topology"
+)
+
+func hashString(s string) uint64 { return xxh3.HashString(s) }
+
+// SourceID returns the ID of the source that reads the given partition of a tap.
+func SourceID(pipeline, role, partition string) uint64 {
+	return hashString(topology.FirstPass(pipeline) + "\x00" + role + "\x00" + partition)
+}
+
+// roleHash returns the hash of a role, which goes into the ID paths of its outputs.
+func roleHash(pipeline, role string) uint64 {
+	return hashString(topology.FirstPass(pipeline) + "/" + role)
+}
+
+// rootIDPath returns the ID path (ID.Path) of the records that a tap role reads. Its lowest bit is set, because such a
+// record counts as the last output of its parent.
+func rootIDPath(pipeline, role string) uint64 { return roleHash(pipeline, role) | 1 }
+
+// childIDPath returns the ID path of an output. It hashes the ID path of the input, the hash of the role, and the
+// output's ordinal, so every attempt computes the same value. The lowest bit says whether the output is the last one of
+// its input.
+func childIDPath(parent, role uint64, ordinal int, last bool) uint64 {
+	var b [24]byte
+	binary.LittleEndian.PutUint64(b[:], parent)
+	binary.LittleEndian.PutUint64(b[8:], role)
+	binary.LittleEndian.PutUint64(b[16:], uint64(ordinal))
+	h := xxh3.Hash(b[:]) &^ 1
+	if last {
+		h |= 1
+	}
+	return h
+}
+
+// partIDPath returns the ID path of the part of a block that has the lines of one slot. Only the last part of a last
+// output is marked as last.
+func partIDPath(path uint64, slot uint8, last bool) uint64 {
+	return childIDPath(path, 0, int(slot), last && path&1 == 1)
+}

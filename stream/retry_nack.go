@@ -1,0 +1,126 @@
+package stream
+
+import (
+	"fmt"
+	"time"
+
+	"weir/internal/health"
+	"weir/stream/wire"
+)
+
+// This file decides what a sender does when a receiver nacks a record. Depending on the nack's code, it sends the
+// record to another node, immediately or after a delay, drops the record, or stops the run.
+
+const (
+	// minEdgeBackoff and maxEdgeBackoff bound the backoff for records that a handler rejects with Retry. The backoff
+	// doubles for as long as no record is handled successfully.
+	minEdgeBackoff = 100 * time.Millisecond
+	maxEdgeBackoff = 30 * time.Second
+	// maxRetryAfter caps the delay that a handler or a sink may request. An HTTP endpoint can specify any 32-bit number
+	// of seconds.
+	maxRetryAfter = (1<<32 - 1) * time.Second
+	// minRetryScanInterval limits how often an outlet scans its pending retries. Because of jitter, each of them is due
+	// at a different time.
+	minRetryScanInterval = 5 * time.Millisecond
+)
+
+// nackDelay returns the delay that a nack requests before its record is retried.
+func nackDelay(n wire.Nack) time.Duration {
+	return time.Duration(min(n.After, uint64(maxRetryAfter/time.Millisecond))) * time.Millisecond
+}
+
+// sharedBackoff is the exponential backoff that all records of an edge share after Retry errors. It doubles once per
+// round of retries and not once per record, because many simultaneous rejections usually have one cause. The caller
+// provides the clock.
+type sharedBackoff struct {
+	delay       time.Duration // 0 if the last record was handled successfully
+	roundEndsAt time.Time     // Retry errors before this time do not double the delay
+}
+
+// nextDelay records a Retry error, and returns the delay for its record.
+func (b *sharedBackoff) nextDelay(now time.Time) time.Duration {
+	if b.delay == 0 {
+		b.delay = minEdgeBackoff
+		b.roundEndsAt = now.Add(b.delay)
+	} else if !now.Before(b.roundEndsAt) {
+		b.delay = min(2*b.delay, maxEdgeBackoff)
+		b.roundEndsAt = now.Add(b.delay)
+	}
+	return b.delay
+}
+
+// reset ends the backoff after a record has been handled.
+func (b *sharedBackoff) reset() { b.delay = 0 }
+
+// handleNack processes a NACK frame. It calls OutletConfig.Fail if the run must stop.
+func (s *Sender) handleNack(n wire.Nack) error {
+	s.outlet.mu.Lock()
+	keyed := s.edge.keyed != nil
+	s.outlet.mu.Unlock()
+	if keyed && n.Code != wire.CodeStop && n.Code != wire.CodeFenced {
+		return fmt.Errorf("a record of a keyed edge came back with code %d: %w", n.Code, wire.ErrBad) // the receiver retries keyed records itself
+	}
+	if s.requeueNacked(n) && s.outlet.cfg.Fail != nil {
+		s.outlet.cfg.Fail(n.Reason, int(n.Exit))
+	}
+	return nil
+}
+
+// requeueNacked removes a nacked record from the send window, and queues it for another link. It reports whether the
+// run must stop, which it does only once per outlet.
+func (s *Sender) requeueNacked(n wire.Nack) (stop bool) {
+	o := s.outlet
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if n.Seq >= s.sentBelow() || o.closed { // the record is freed when its link closes
+		return false
+	}
+	if s.edge.keyed != nil && isLocalStop(n) && s.health.awaitOwnerChange(n.Seq) {
+		return false
+	}
+	entry, ok := s.removeEntry(n.Seq)
+	if !ok {
+		return false
+	}
+	s.traceEvent(EventWithdrawn, n.Seq, n.Seq+1)
+	o.cfg.Hooks.Sometimes("a record is nacked")
+	s.edge.nacks++
+	if !entry.handled {
+		s.edge.quarantine.recordHandled(s, entry.crashes)
+	}
+	if n.Code == wire.CodeFenced || s.edge.lossy != nil && s.edge.lossy.shouldDropNacked(n.Code) {
+		s.releaseRecords(entry.buffer, 1, int(entry.bytes))
+		if s.edge.lossy != nil {
+			s.edge.lossy.dropTracked(1)
+		} else {
+			entry.tracker.slab.owner.fence()
+		}
+		s.edge.resume()
+		return false
+	}
+	u := o.copyFromWindow(entry, n.Seq)
+	s.releaseCopied(entry)
+	u.avoidNode = s.peer
+	u.rec.Lineage.OutputsRedelivered = u.rec.Lineage.OutputsRedelivered || n.OutputsSent
+	u.failure = s.health.recordFailure(n, u.failure)
+	switch {
+	case isLocalStop(n) && s.edge.keyed == nil && s.edge.health.retryOnOtherNode(&u, nackDelay(n)):
+	case n.Code == wire.CodeStop:
+		stop = !o.failed
+		o.failed = true
+	case s.health.Standing == health.Ejected:
+		s.edge.health.handleEjectedFailure(&u)
+	case n.Code == wire.CodeRetry:
+		o.cfg.Hooks.Sometimes("a record is to be tried later")
+		s.edge.plain.scheduleRetry(&u, max(nackDelay(n), s.edge.backoff.nextDelay(time.Now())))
+	default:
+		u.failure.usedAttempt = true
+		u.rec.Attempt++
+		s.edge.health.applyBackoff(&u, nackDelay(n))
+	}
+	if u.notBefore.IsZero() {
+		s.edge.plain.nacked = append(s.edge.plain.nacked, u)
+	}
+	s.edge.resume()
+	return stop
+}

@@ -1,0 +1,60 @@
+package stream
+
+import "time"
+
+// Each Write of a sink ends in an fsync, which costs as much as a hundred records. When records arrive in a fast,
+// steady flow, the inlet therefore delays the next Write by up to InletConfig.Linger, so that it gets a larger batch.
+// This is like linger.ms in a Kafka producer.
+
+const (
+	// maxLingerRecordGap is the mean time between records up to which a flow counts as fast. A slower flow is never
+	// delayed.
+	maxLingerRecordGap = 250 * time.Microsecond
+	// minLingerRecords is the smallest batch that counts as a flow.
+	minLingerRecords = 4
+	// maxLingerRecords and maxLingerBytes end the delay early, because they are enough for a Write. They are a small
+	// fraction of a sender's window.
+	maxLingerRecords = maxWindowRecords / 4
+	maxLingerBytes   = maxWindowBytes / 8
+)
+
+// lingerState tracks the delay before a sink's next Write. Protected by Inlet.mu.
+type lingerState struct {
+	active      bool      // the next Write is being delayed
+	lastWriteAt time.Time // when the last Write started
+	timer       *time.Timer
+	records     int // records in the inlet's queue
+	bytes       int // capacity of the buffers in the inlet's queue
+}
+
+// startLinger is called when the sink gets a batch. If the flow is fast, it starts the delay for the next batch. The
+// caller must hold in.mu.
+func (in *Inlet) startLinger(b *Batch, now time.Time) {
+	if in.cfg.Linger == 0 {
+		return
+	}
+	l := &in.linger
+	isFast := b.Len() >= minLingerRecords && now.Sub(l.lastWriteAt) <= time.Duration(b.Len())*maxLingerRecordGap
+	*l = lingerState{active: isFast && len(in.keyed.ready) == 0, lastWriteAt: now, timer: l.timer}
+	for _, rb := range in.queue {
+		l.addQueued(rb)
+	}
+	switch {
+	case !l.active:
+	case l.timer != nil:
+		l.timer.Reset(in.cfg.Linger)
+	default:
+		l.timer = in.afterFuncLocked(in.cfg.Linger, func() {
+			l.active = false
+			in.workCond.Signal()
+			in.dispatchCond.Signal()
+		})
+	}
+}
+
+// addQueued counts a newly queued batch, and ends the delay if enough has accumulated.
+func (l *lingerState) addQueued(rb *receivedBatch) {
+	l.records += rb.remaining
+	l.bytes += cap(rb.buffer.data)
+	l.active = l.active && l.records < maxLingerRecords && l.bytes < maxLingerBytes
+}

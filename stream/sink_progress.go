@@ -1,0 +1,37 @@
+package stream
+
+// trackHighestSeqs records, for each generation of a source, the highest sequence number in a batch that is about to go
+// to a sink. Inlet.Ahead compares these numbers with the low-water marks, from which a tap resumes after a restart. The
+// caller must hold in.mu.
+func (in *Inlet) trackHighestSeqs(b *Batch) {
+	h := &in.halt
+	if h.highestSeqs == nil || len(h.highestSeqs) >= maxTrackedSources {
+		h.highestSeqs = make(map[generationID]uint64)
+	}
+	for i := 0; i < b.Len(); {
+		first := &b.Records[i].ID
+		gen := generationID{first.Source, first.Gen}
+		seq := h.highestSeqs[gen]
+		for ; i < b.Len() && b.Records[i].ID.Gen == first.Gen; i++ {
+			seq = max(seq, b.Records[i].ID.Seq)
+		}
+		h.highestSeqs[gen] = seq
+	}
+}
+
+// Ahead reports whether the role's sink may have stored a result for a record that its tap would read again after a
+// restart.
+func (in *Inlet) Ahead() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	marks := in.marks
+	if in.assembly != nil {
+		marks = in.assembly.marks
+	}
+	for gen, seq := range in.halt.highestSeqs {
+		if seq >= marks.firstUnacked(gen) {
+			return true
+		}
+	}
+	return false
+}

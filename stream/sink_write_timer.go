@@ -1,0 +1,101 @@
+package stream
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"weir/internal/health"
+)
+
+const (
+	// hungWriteThreshold is how long a write must take before it is reported as hung.
+	hungWriteThreshold = time.Second
+	// slowestWriteTTL is how long the slowest write is remembered while faster ones follow.
+	slowestWriteTTL = 10 * time.Second
+)
+
+// writeTimer measures the calls of a sink, including their retries. The results go into the node's health stats, from
+// which senders detect a node whose writes hang. writeTimer can also cancel such a write. It is safe for concurrent
+// use.
+type writeTimer struct {
+	mu          sync.Mutex
+	startedAt   time.Time // zero while no call is running
+	retryErr    error     // why the current call is being retried, or nil
+	storedCount uint64
+	slowest     time.Duration
+	slowestAt   time.Time
+
+	// ctx is the context for the Writes of a sink that does not buffer. Only Handle sets it, and may therefore read it
+	// without mu.
+	parent, ctx context.Context
+	cancel      context.CancelCauseFunc
+}
+
+func (w *writeTimer) start() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.startedAt = time.Now()
+}
+
+func (w *writeTimer) recordRetry(err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.retryErr = err
+}
+
+// finish records the end of a call. stored reports whether the call has made records durable.
+func (w *writeTimer) finish(stored bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	if took := now.Sub(w.startedAt); stored && (took > w.slowest || w.startedAt.Sub(w.slowestAt) > max(slowestWriteTTL, w.slowest)) {
+		w.slowest = took
+		w.slowestAt = now
+	}
+	if stored {
+		w.storedCount++
+	}
+	w.startedAt = time.Time{}
+	w.retryErr = nil
+}
+
+// fillStats adds the write statistics to stats, and reports whether a call is running.
+func (w *writeTimer) fillStats(stats *health.Vitals) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	stats.Stored = w.storedCount
+	stats.Slowest = w.slowest
+	if w.startedAt.IsZero() {
+		return false
+	}
+	if elapsed := time.Since(w.startedAt); elapsed >= hungWriteThreshold {
+		stats.Hung = elapsed.Truncate(healthReportInterval)
+	}
+	if stats.Hung > 0 && w.retryErr != nil {
+		stats.Reason = shortErrorText(w.retryErr)
+		stats.Refused = !health.IsLocal(w.retryErr)
+	}
+	return true
+}
+
+// prepareContext ensures that w.ctx is usable for the Writes of the next batch. The context outlives those Writes,
+// because a sink may have tied a connection to it.
+func (w *writeTimer) prepareContext(parent context.Context) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if parent != w.parent || w.ctx.Err() != nil {
+		w.parent = parent
+		w.ctx, w.cancel = context.WithCancelCause(parent)
+	}
+}
+
+// abandon cancels the Writes of the current batch. Another node has been given its records, so a late success could
+// overwrite newer data.
+func (w *writeTimer) abandon() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.cancel != nil && !w.startedAt.IsZero() {
+		w.cancel(health.ErrAbandoned)
+	}
+}

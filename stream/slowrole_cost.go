@@ -1,0 +1,168 @@
+package stream
+
+import (
+	"slices"
+	"time"
+
+	"weir/internal/responsecache"
+)
+
+// An inlet measures its handler's calls to distinguish slow roles, such as one that calls a remote model, from cheap
+// ones. Only a slow role stores its outputs in the output journal, so that a redelivered record needs no second call
+// (journal_replay.go). Likewise, only a slow role obeys Inlet.Halt (slowrole_halt.go).
+
+const (
+	// maxSlowThresholdFactor caps the threshold above which a role is slow, as a multiple of responsecache.SlowLineThreshold. The
+	// threshold rises with the duration of a journal lookup, which can be long on a busy cluster, because the journal
+	// must not cost more than the calls that it saves.
+	maxSlowThresholdFactor = 10
+	// maxMeasuredConcurrency is the maximum number of calls that are assumed to run concurrently. Any further calls are
+	// assumed to spend their time in a queue.
+	maxMeasuredConcurrency = 16
+	// costWindowLines and costWindowTime limit how much history the measurement covers. They are large enough that a
+	// scheduling pause on a busy machine cannot make a cheap role look slow.
+	costWindowLines = 4096
+	costWindowTime  = 4 * time.Second
+)
+
+// callCost measures the time per line that a role's handler takes. Protected by Inlet.mu.
+type callCost struct {
+	enabled        bool                  // WatchCalls was called; constant once the inlet runs
+	alwaysSlow     bool                  // treat the role as slow regardless of measurements
+	remainingCalls func() int64          // how many more records may get a call; nil if unlimited
+	journal        responsecache.Journal // nil if the role has no output journal
+	totalTime      time.Duration         // time that the handler took for the last totalLines lines
+	totalLines     int
+	longestCall    time.Duration // longest time for one batch
+	lookupTime     time.Duration // smoothed journal lookup time per line; see maxSlowThresholdFactor
+
+	journaledBatches int    // batches in a handler whose outputs go to the journal
+	savedCalls       uint64 // journal hits, in records, or in lines if the rate limit counts lines
+	replayedRecords  uint64 // records that were replayed entirely from the journal
+
+	lastBlockedTime time.Duration // Times.Blocked at the last check
+	blockedAt       time.Time     // time of the last check that saw Times.Blocked grow
+}
+
+// WatchCalls declares that the handler's calls may be expensive. While they are slow, the inlet obeys Halt, and stores
+// their outputs in the output journal j, unless j is nil. If always is set, the calls count as slow regardless of their
+// duration. Call WatchCalls before Run, and again whenever the handler is replaced.
+func (in *Inlet) WatchCalls(j responsecache.Journal, always bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if !in.cost.enabled {
+		in.cost.enabled = true
+	}
+	in.cost.journal = j
+	in.cost.alwaysSlow = always
+}
+
+// LimitCalls limits the number of records that handlers have at a time to the result of remaining. That function is
+// called with the inlet's lock held.
+func (in *Inlet) LimitCalls(remaining func() int64) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.cost.remainingCalls = remaining
+}
+
+// callAllowance returns how many more records the inlet may take under LimitCalls. Records that are already in a
+// handler count against the limit, because each may still need a call. The caller must hold in.mu.
+func (in *Inlet) callAllowance() int {
+	if in.cost.remainingCalls == nil || in.halt.isActive() {
+		return maxBatchRecords
+	}
+	return int(min(in.cost.remainingCalls()-int64(in.pool.busyRecords), maxBatchRecords))
+}
+
+// Recalled returns how many calls the output journal has saved. It counts lines if the role's rate limit does, and
+// records otherwise.
+func (in *Inlet) Recalled() uint64 {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.cost.savedCalls
+}
+
+// LongestCall returns the longest time that the handler has taken for a batch, and whether the role counts as slow.
+func (in *Inlet) LongestCall() (took time.Duration, slow bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.cost.longestCall, in.isSlow()
+}
+
+// isSlow reports whether the role counts as slow. A watched role that has a rate limit, or that has not been measured
+// yet, always does. The caller must hold in.mu.
+func (in *Inlet) isSlow() bool {
+	c := &in.cost
+	return c.enabled && (c.alwaysSlow || in.rate.PerSecond > 0 || c.totalTime >= time.Duration(c.totalLines)*c.slowThreshold())
+}
+
+// slowThreshold returns the time per line at which a role becomes slow.
+func (c *callCost) slowThreshold() time.Duration {
+	return max(responsecache.SlowLineThreshold, c.lookupTime)
+}
+
+// addSample adds the time for some lines to the measurement. It first halves the totals until they fit the window.
+func (c *callCost) addSample(lines int, took time.Duration) {
+	for c.totalLines > costWindowLines || c.totalTime > costWindowTime && c.totalLines > 1 {
+		c.totalLines /= 2
+		c.totalTime /= 2
+	}
+	c.totalLines += lines
+	c.totalTime += took
+}
+
+// linesSentToHandler returns how many lines of the batch went to the handler and not to the journal. If the call was
+// fast, it saves the effort of counting lines, and counts records instead.
+func (b *Batch) linesSentToHandler(took time.Duration) (lines int) {
+	if !b.inlet.cost.enabled || took < responsecache.SlowLineThreshold {
+		return b.Len() - b.call.replayed
+	}
+	for i := range b.Records {
+		lines += int(b.Records[i].lineCount())
+	}
+	return lines - b.call.replayedLines
+}
+
+// recordCallCost records that the handler processed the given number of lines of b in the given time. The caller must
+// hold in.mu.
+func (in *Inlet) recordCallCost(b *Batch, lines int, took time.Duration) {
+	c := &in.cost
+	if !c.enabled || lines == 0 || took >= responsecache.SlowLineThreshold && in.mayHaveBlockedOnCredit(b) {
+		return
+	}
+	c.longestCall = max(c.longestCall, took)
+	if b.call.journal != nil { // adapt slowly, because a few lookups stall whenever a node dies
+		c.lookupTime += (min(b.call.lookupTime/time.Duration(lines), maxSlowThresholdFactor*responsecache.SlowLineThreshold) - c.lookupTime) / 256
+	}
+	if maxConcurrent := min(in.stealer.concurrency(), maxMeasuredConcurrency) * b.Len(); in.pool.busyRecords > maxConcurrent {
+		took = took * time.Duration(maxConcurrent) / time.Duration(in.pool.busyRecords)
+	}
+	c.addSample(lines, took)
+	in.reevaluateHalt()
+}
+
+// mayHaveBlockedOnCredit reports whether the duration of a call may include a wait for downstream credit. That is
+// possible only if a record had several outputs or wrote to stderr, because the last output of a record is sent after
+// the handler returns.
+func (in *Inlet) mayHaveBlockedOnCredit(b *Batch) bool {
+	if b.sequenced || !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.ordinal+e.stderrCount > 0 }) {
+		return false
+	}
+	c := &in.cost
+	if blocked := in.pool.meter.snapshot().Blocked; blocked != c.lastBlockedTime {
+		c.lastBlockedTime = blocked
+		c.blockedAt = time.Now()
+	}
+	return c.blockedAt.After(b.startedAt)
+}
+
+// recordJournalHit records that the journal has supplied the outputs for some lines in place of one call. The lines
+// count as a slow call. Otherwise the role would look cheap and stop consulting the journal. The caller must hold
+// in.mu.
+func (in *Inlet) recordJournalHit(lines int) {
+	in.cost.addSample(lines, 4*in.cost.slowThreshold()*time.Duration(lines))
+	if !in.rate.Lines {
+		lines = 1
+	}
+	in.cost.savedCalls += uint64(lines)
+}

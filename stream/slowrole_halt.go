@@ -1,0 +1,172 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/base/wait"
+)
+
+// Halting stops a slow role without wasting expensive calls, for example when a node leaves or a run is interrupted. A
+// halted role starts no new calls, but finishes those in flight. The records that it has not started are never acked,
+// so they either go to another node or are read again by the next run. Cheap roles ignore a halt; slowrole_cost.go
+// decides which roles are slow.
+
+// Halt specifies what a slow role does with the records that it has not started.
+type Halt int
+
+const (
+	// HaltNone handles the records normally.
+	HaltNone Halt = iota
+	// HaltReturning returns the records to their senders, so that other nodes can take them. If the role has keyed
+	// input, is a merge or is ordered, it behaves like HaltHolding.
+	HaltReturning
+	// HaltHolding leaves the records in the queue.
+	HaltHolding
+)
+
+// errHalted is the nack reason for a record whose processing a halt has prevented or interrupted.
+var errHalted = Retry(0, haltError{})
+
+// haltError matches context.Canceled, so that it is not logged.
+type haltError struct{}
+
+func (haltError) Error() string     { return "the role has halted" }
+func (haltError) Is(err error) bool { return err == context.Canceled }
+
+// haltState is the state of an inlet's halt. Protected by Inlet.mu.
+type haltState struct {
+	requested   Halt
+	ctx         context.Context // done while the role starts no calls
+	cancel      context.CancelFunc
+	highestSeqs map[generationID]uint64 // in a sink: the highest source sequence number received; see Inlet.Ahead
+}
+
+// isActive reports whether the role has stopped starting calls.
+func (h *haltState) isActive() bool { return h.requested != HaltNone && h.ctx.Err() != nil }
+
+// Halt halts the role if it is slow. HaltNone resumes it. In a merge, any other mode also stops the timeout clock, even
+// if the role is cheap.
+func (in *Inlet) Halt(mode Halt) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	if in.halt.requested == mode {
+		return
+	}
+	in.halt.requested = mode
+	in.updateHaltContext()
+	in.dispatchCond.Signal()
+}
+
+// reevaluateHalt updates the halt after a new measurement, because a role that was not measured before may have turned
+// out to be cheap. The caller must hold in.mu.
+func (in *Inlet) reevaluateHalt() {
+	if in.halt.requested != HaltNone {
+		in.updateHaltContext()
+		in.dispatchCond.Signal()
+	}
+}
+
+// updateHaltContext cancels or replaces in.halt.ctx, so that it is done exactly while a halt is requested and the role
+// is slow. The caller must hold in.mu.
+func (in *Inlet) updateHaltContext() {
+	h := &in.halt
+	shouldHalt := h.requested != HaltNone && in.isSlow()
+	if h.ctx == nil || !shouldHalt && h.ctx.Err() != nil {
+		h.ctx, h.cancel = context.WithCancel(context.Background())
+	}
+	if shouldHalt && h.ctx.Err() == nil {
+		h.cancel()
+		for _, cb := range in.stealer.batches {
+			wait.Notify(cb.chunkReturned)
+		}
+	}
+}
+
+// haltHoldsQueue reports whether a halt is leaving records in the queue. The caller must hold in.mu.
+func (in *Inlet) haltHoldsQueue() bool {
+	return in.halt.isActive() && (in.halt.requested == HaltHolding || in.intake != plainIntake{})
+}
+
+// haltContext returns a context that is done while the role starts no calls.
+func (in *Inlet) haltContext() context.Context {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.updateHaltContext()
+	return in.halt.ctx
+}
+
+// Sleep waits for d on behalf of a handler that is about to make another call. ctx must be the handler's context. Sleep
+// returns an error if ctx is done or the role has halted. As with Pace, the handler must then start no further call,
+// and must return that error.
+func Sleep(ctx context.Context, d time.Duration) error {
+	in, ok := ctx.Value(inletContextKey{}).(*Inlet)
+	if !ok {
+		_ = wait.Sleep(ctx, d)
+		return context.Cause(ctx)
+	}
+	haltCtx := in.haltContext()
+	if d > 0 {
+		timer := time.NewTimer(d)
+		defer timer.Stop()
+		select {
+		case <-timer.C:
+		case <-haltCtx.Done():
+		case <-ctx.Done():
+		}
+	}
+	if ctx.Err() == nil && haltCtx.Err() != nil {
+		return errHalted
+	}
+	return context.Cause(ctx)
+}
+
+// wasHalted reports whether a halt has kept the handler from finishing some record of the batch.
+func (b *Batch) wasHalted() bool {
+	for _, e := range b.emitters[:b.Len()] {
+		if e.nackErr != nil && errors.Is(e.nackErr, errHalted) {
+			return true
+		}
+	}
+	return false
+}
+
+// HaltStatus reports the progress of an inlet's halt.
+type HaltStatus struct {
+	// Halt is the mode in which the role has halted. It is HaltNone if the role is cheap, or has never received a
+	// record.
+	Halt Halt
+	// Works reports that the role is still busy: a handler has records and is not merely waiting for credit, or outputs
+	// are still being written to the output journal.
+	Works bool
+}
+
+// HaltStatus returns the progress of the halt. Once no handler is busy, it blocks until the output journal is flushed
+// or ctx is done.
+func (in *Inlet) HaltStatus(ctx context.Context) HaltStatus {
+	in.mu.Lock()
+	m := in.pool.meter
+	m.mu.Lock()
+	st := HaltStatus{Works: in.cost.journaledBatches+in.stealer.remoteExecutions > 0 || in.pool.loops-in.pool.idle > m.blocked}
+	m.mu.Unlock()
+	if _, hasQueued := in.queuedSince(); in.halt.isActive() && (hasQueued || in.pool.bytes > 0) {
+		st.Halt = HaltReturning
+		if in.haltHoldsQueue() {
+			st.Halt = HaltHolding
+		}
+	}
+	journal := in.cost.journal
+	in.mu.Unlock()
+	if journal != nil && st.Halt != HaltNone && !st.Works {
+		st.Works = journal.Flush(ctx) != nil
+	}
+	return st
+}
+
+// Halted reports whether the role has stopped starting calls.
+func (in *Inlet) Halted() bool {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	return in.halt.isActive()
+}

@@ -1,0 +1,142 @@
+package stream
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/wait"
+)
+
+const (
+	// receiptBytes is the size of one receipt. It makes the file at most 8 MiB.
+	receiptBytes = 8
+	// receiptWriteInterval is the minimum time between two writes. A crash loses the receipts of that interval.
+	receiptWriteInterval = time.Millisecond
+)
+
+// receiptFile records on disk which records of a source are acked. One slow record holds back the checkpoint, so after
+// a crash the tap rereads all later records. Those that have an ack receipt are not sent again, and so no role produces
+// a second result for them.
+//
+// The file is a ring of maxSourceSpan slots, indexed by sequence number. A receipt is a hash of the generation, the
+// sequence number and the body. A stale or corrupt receipt therefore never matches, and neither does one for input that
+// has changed. A missing receipt only causes the record to be sent again, as it would be on another node. For that
+// reason the file is never synced, and errors are ignored.
+type receiptFile struct {
+	path               string
+	gen                uint64
+	previous           []byte        // the file as the previous run left it; used only by the reading goroutine
+	previousValidBelow uint64        // previous is discarded at this sequence number
+	hasUnwritten       chan struct{} // signaled when unwritten gets receipts
+
+	mu        sync.Mutex
+	unwritten receiptRuns
+}
+
+// receiptRuns holds encoded receipts, grouped into runs of adjacent slots so that each run needs one write.
+type receiptRuns struct {
+	runs  []receiptRun
+	bytes []byte
+}
+
+type receiptRun struct{ slot, count int }
+
+// openReceipts reads the receipts that a previous run left for a source. It returns nil if the source does not use
+// receipts.
+func openReceipts(cfg *SourceConfig) *receiptFile {
+	if cfg.ReceiptsDir == "" {
+		return nil
+	}
+	r := &receiptFile{
+		path: filepath.Join(cfg.ReceiptsDir, fmt.Sprintf("%016x", cfg.ID)), gen: cfg.Gen, previousValidBelow: cfg.Next + 2*maxSourceSpan,
+		hasUnwritten: make(chan struct{}, 1),
+	}
+	if info, err := os.Stat(r.path); err == nil && info.Size() <= maxSourceSpan*receiptBytes {
+		r.previous, _ = os.ReadFile(r.path)
+	}
+	return r
+}
+
+// lookup computes the receipt for a record whose body has the hash sum, and reports whether the previous run stored
+// that receipt. A receipt is never 0.
+func (r *receiptFile) lookup(seq, sum uint64) (receipt uint64, acked bool) {
+	const golden = 0x9e3779b97f4a7c15 // spreads seq over all bits (Knuth, TAOCP 6.4)
+	receipt = (sum ^ r.gen ^ seq*golden) | 1
+	if seq >= r.previousValidBelow {
+		r.previous = nil
+	}
+	offset := int(seq%maxSourceSpan) * receiptBytes
+	return receipt, offset+receiptBytes <= len(r.previous) && binary.LittleEndian.Uint64(r.previous[offset:]) == receipt
+}
+
+// add queues the receipts of consecutive acked records, starting at the sequence number lo.
+func (r *receiptFile) add(lo uint64, receipts []uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	u := &r.unwritten
+	if len(u.bytes) >= maxSourceSpan*receiptBytes { // the disk is hanging, so drop them
+		return
+	}
+	for i, receipt := range receipts {
+		slot, last := int((lo+uint64(i))%maxSourceSpan), len(u.runs)-1
+		if last >= 0 && u.runs[last].slot+u.runs[last].count == slot {
+			u.runs[last].count++
+		} else {
+			u.runs = append(u.runs, receiptRun{slot, 1})
+		}
+		u.bytes = binary.LittleEndian.AppendUint64(u.bytes, receipt)
+	}
+	wait.Notify(r.hasUnwritten)
+}
+
+// run writes queued receipts until ctx is done, and then writes the remaining ones.
+func (r *receiptFile) run(ctx context.Context) {
+	if wait.For(ctx, r.hasUnwritten) != nil {
+		return
+	}
+	_ = os.MkdirAll(filepath.Dir(r.path), 0o700) // on failure, OpenFile fails too
+	f, err := os.OpenFile(r.path, os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return
+	}
+	defer f.Close()
+	var spare receiptRuns
+	for r.writePending(f, &spare); ctx.Err() == nil; r.writePending(f, &spare) {
+		if wait.Sleep(ctx, receiptWriteInterval) == nil {
+			_ = wait.For(ctx, r.hasUnwritten)
+		}
+	}
+}
+
+// writePending writes the queued receipts. It swaps the buffers of r.unwritten with those of spare, so that it does not
+// hold the lock during the write.
+func (r *receiptFile) writePending(f *os.File, spare *receiptRuns) {
+	r.mu.Lock()
+	*spare, r.unwritten = r.unwritten, receiptRuns{spare.runs[:0], spare.bytes[:0]}
+	r.mu.Unlock()
+	rest := spare.bytes
+	for _, run := range spare.runs {
+		size := run.count * receiptBytes
+		_, _ = f.WriteAt(rest[:size], int64(run.slot)*receiptBytes)
+		rest = rest[size:]
+	}
+}
+
+// remove deletes the file. It is called once everything that the source has read is acked.
+func (r *receiptFile) remove() { _ = os.Remove(r.path) }
+
+// hasReceipt reports whether an earlier run left an ack receipt for the record.
+func (s *Source) hasReceipt(seq uint64, body []byte) bool {
+	if s.receipts == nil {
+		return false
+	}
+	_, acked := s.receipts.lookup(seq, xxh3.Hash(body))
+	return acked
+}

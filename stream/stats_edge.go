@@ -1,0 +1,83 @@
+package stream
+
+import (
+	"cmp"
+	"time"
+
+	"weir/internal/health"
+	"weir/topology"
+)
+
+// EdgeStats holds the counters and the current state of one edge of an outlet.
+type EdgeStats struct {
+	Edge             topology.Edge
+	Links            int
+	Inflight         int    // unacked records, whether on a link or waiting for one
+	Waiting          int    // emitters that are blocked on a link or on its capacity
+	CreditUsed       uint64 // records sent that no handler has taken yet
+	CreditLimit      uint64 // CreditUsed plus the remaining credit
+	Records          uint64 // distinct records, not counting redeliveries
+	Deliveries       uint64
+	Redelivered      uint64
+	Acked, Nacked    uint64
+	Lossy            bool
+	Dropped          uint64            // records that a lossy edge has dropped
+	FirstRedelivered time.Time         // when a redelivered record was first acked; zero if none was
+	Retries          int               // records that are waiting for a retry
+	Suspects         int               // records in quarantine, each of which may have crashed a node
+	Pinned           int64             // bytes that the links retain
+	Carrying         []topology.NodeID // peers that have responded on their link, or have nothing to respond to
+	Latency          [LatencyBuckets]uint64
+	NoKey            uint64   // on a keyed edge: lines without a key
+	KeyLines         uint64   // on a keyed edge: all lines
+	NearKey          string   // a similar key that was found in a line without the key
+	WaitingSlots     int      // slots whose records are waiting for their owner
+	BatchBytes       uint64   // uncompressed size of the batches written to other nodes
+	WireBytes        uint64   // their size after compression
+	Cramped          *Cramped // a long-distance link that memory limits; nil if there is none
+
+	Blocked time.Duration // how long at least one emitter has waited for the edge
+
+	Sick []health.Finding // health findings about the downstream nodes, sorted by node
+}
+
+// Stats returns the statistics of each edge.
+func (o *Outlet) Stats() []EdgeStats {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	var all []EdgeStats
+	for _, e := range o.edges {
+		st := EdgeStats{
+			Edge: e.spec, Links: len(e.senders), Inflight: e.unackedCount(), Waiting: e.blockedEmitters,
+			Retries: len(e.plain.retries), Suspects: e.quarantine.queuedCount() + e.quarantine.inflight,
+			Records: e.records, Deliveries: e.deliveries, Redelivered: e.redelivered, Acked: e.acks, Nacked: e.nacks,
+			FirstRedelivered: e.firstRedeliveryAckedAt, Latency: e.latency.counts, BatchBytes: e.batchBytes, WireBytes: e.wireBytes,
+		}
+		st.Sick, st.Blocked = e.health.currentFindings(), e.blockedTime()
+		if e.keyed != nil {
+			st.NoKey, st.KeyLines, st.NearKey = e.keyed.keyStats.Missing, e.keyed.keyStats.Lines, e.keyed.keyStats.Near
+			st.WaitingSlots = len(e.keyed.queuedSlots)
+		}
+		if e.lossy != nil {
+			st.Lossy, st.Dropped = true, e.lossy.dropped
+		}
+		for _, s := range e.senders {
+			st.CreditUsed += s.untakenCount()
+			st.CreditLimit += s.untakenCount() + max(s.limit, s.window.next) - s.window.next
+			st.Pinned += s.pinned
+			st.Cramped = cmp.Or(st.Cramped, s.memoryLimitReport())
+			if s.gotAck || s.sentBelow() == s.taken {
+				st.Carrying = append(st.Carrying, s.peer)
+			}
+		}
+		all = append(all, st)
+	}
+	return all
+}
+
+// LacksMemory reports whether the memory budget was exhausted the last time an emitter blocked.
+func (o *Outlet) LacksMemory() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.lowOnMemory
+}

@@ -1,0 +1,55 @@
+package stream
+
+import (
+	"math/bits"
+	"time"
+)
+
+// LatencyBuckets is the number of buckets in a latency histogram. There are four buckets for each power of two of
+// microseconds, up to 2^40 µs (12 days).
+const LatencyBuckets = 4 * 40
+
+// latencyHistogram counts durations in logarithmic buckets. The upper bound of a bucket is at most 25% above its lower
+// bound. The zero value is an empty histogram.
+type latencyHistogram struct {
+	counts [LatencyBuckets]uint64
+}
+
+func (h *latencyHistogram) observe(d time.Duration) {
+	h.counts[latencyBucket(d)]++
+}
+
+// latencyBucket returns the index of the bucket for d.
+func latencyBucket(d time.Duration) int {
+	us := uint64(max(d, 0) / time.Microsecond)
+	if us < 4 {
+		return int(us)
+	}
+	log := bits.Len64(us) - 1
+	return min(4*(log-1)+int(us>>(log-2)&3), LatencyBuckets-1)
+}
+
+// BucketMax returns the largest duration, in microseconds, that falls into bucket i.
+func BucketMax(i int) uint64 {
+	if i < 4 {
+		return uint64(i)
+	}
+	log := i/4 + 1
+	return uint64(4+i%4+1)<<(log-2) - 1
+}
+
+// Quantile returns the q-quantile of a latency histogram in microseconds, rounded up to the upper bound of its bucket.
+// It returns 0 for an empty histogram.
+func Quantile(counts *[LatencyBuckets]uint64, q float64) uint64 {
+	var total, cumulative uint64
+	for _, n := range counts {
+		total += n
+	}
+	for i, n := range counts {
+		cumulative += n
+		if n > 0 && float64(cumulative) >= q*float64(total) {
+			return BucketMax(i)
+		}
+	}
+	return 0
+}

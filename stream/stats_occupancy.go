@@ -1,0 +1,61 @@
+package stream
+
+import (
+	"math"
+	"time"
+)
+
+// rateLookahead is how far ahead the tokens of a rate limit are counted as free capacity.
+const rateLookahead = 50 * time.Millisecond
+
+// Occupancy describes the current load of an inlet, and how many more records it could start.
+type Occupancy struct {
+	Busy    int           // records that are in handlers
+	Free    int           // records that could start immediately; if negative, records of Busy queued inside a program
+	Lined   int           // records that are taken, but queued after others of their key or order
+	Handled uint64        // records handled so far
+	Service time.Duration // recent handler time per record
+	Rate    float64       // rate limit in records per second; 0 if there is none
+}
+
+// Occupancy returns the current load. wantsInput tells it that the role's program has read all the input that it was
+// given.
+func (in *Inlet) Occupancy(wantsInput bool) Occupancy {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	p := &in.pool
+	o := Occupancy{Busy: p.busyRecords, Handled: p.handled, Service: p.serviceTime, Rate: in.rate.PerSecond}
+	o.Free = estimateFreeCapacity(p.busyRecords, p.meter.handlers, min(p.maxLoops(), in.cfg.Capacity), wantsInput)
+	if o.Rate > 0 {
+		o.Free = int(min(float64(o.Free), math.Ceil(o.Rate*rateLookahead.Seconds())))
+	}
+	for i := range in.keyed.slots {
+		o.Lined += len(in.keyed.slots[i].records)
+	}
+	return o
+}
+
+// estimateFreeCapacity estimates how many more records could start, if procs processes have busy records and may have
+// up to limit. A process reveals that it works on several records concurrently only by reading more input.
+func estimateFreeCapacity(busy, procs, limit int, wantsInput bool) int {
+	if wantsInput && busy >= procs && procs < limit {
+		return min(max(busy-2*procs, 1), limit-busy)
+	}
+	return max(procs-busy, -max(procs, busy/4)) // the number of unread records is a guess
+}
+
+// Queued returns, for each downstream role, the number of records that are waiting for a handler. Records that wait for
+// a retry are not counted.
+func (o *Outlet) Queued() map[string]int {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	queued := make(map[string]int, len(o.edges))
+	for _, e := range o.edges {
+		n := e.unackedCount() - e.inflight - len(e.plain.retries) - e.quarantine.queuedCount()
+		for _, s := range e.senders {
+			n += int(s.untakenCount())
+		}
+		queued[e.spec.To] += n
+	}
+	return queued
+}

@@ -1,0 +1,404 @@
+package stream
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/chunksize"
+	"weir/stream/wire"
+)
+
+// Work stealing evens out the load among the nodes of a role, so that a slow node does not delay the end of a run. This
+// file is the inlet's side of it. The inlet:
+//
+//   - grants little credit, so that few records are committed to it in advance;
+//   - reports to its senders, in SHARE frames, when it is backlogged or idle, and how fast it is;
+//   - returns queued records when a sender recalls them.
+//
+// The senders make all decisions (steal_balancer.go). A record that a handler has already taken cannot be returned, but
+// other processes (steal_chunk.go) and other nodes (steal_owner.go) can help with it.
+
+const (
+	// backlogCheckInterval is how often a busy inlet checks whether it is backlogged.
+	backlogCheckInterval = 25 * time.Millisecond
+	// backlogThreshold is how long work must wait before it is offered to other nodes. It also limits the amount of
+	// work in one batch.
+	backlogThreshold = 50 * time.Millisecond
+	// minCreditPerProcess is the minimum credit for each process that takes batches, in a role with a single node. It
+	// is half of the default capacity of such a process.
+	minCreditPerProcess = 128
+	// speedReportInterval is the minimum time between two speed reports on a link.
+	speedReportInterval = 100 * time.Millisecond
+	// warmupPeriod is how long a program that has not responded yet gets only one record per process. By then, a sender
+	// will have recalled the other records if the peers are much faster.
+	warmupPeriod = 500 * time.Millisecond
+)
+
+// The kinds of work that a node can offer to others, as bit flags.
+const (
+	offerQueued      = 1 << iota // records that no handler has taken
+	offerLines                   // lines of a block that the handler has not started
+	offerSpeculative             // running work that may be repeated speculatively
+)
+
+// Sharing configures work stealing. It declares how other processes and nodes of a role may help with records that a
+// handler has already taken.
+type Sharing struct {
+	// Lines declares that the handler produces one output line for each line of a block, so that others may process
+	// some of the lines.
+	Lines bool
+	// Blocks declares that the handler starts a program for each block, and that the program treats each line
+	// independently, so that others may process some of the lines.
+	Blocks bool
+	// Speculate lets an idle node repeat work that is taking long. Only the first result is sent downstream.
+	Speculate bool
+}
+
+// pipelinedHandler is implemented by a Handler whose processes may be given more records than they are working on, so
+// that records queue up inside it. Hungry reports whether some process has read all its input.
+type pipelinedHandler interface{ Hungry() bool }
+
+// workStealer is the work stealing state of an inlet. Protected by Inlet.mu.
+type workStealer struct {
+	inlet           *Inlet
+	ctx             context.Context  // the context of Inlet.Run; nil until that is called
+	enabled         bool             // the role has other nodes; see Inlet.Share
+	pipelined       pipelinedHandler // nil unless records can queue inside the handler
+	timer           *time.Timer
+	checkScheduled  bool      // the timer is running
+	firstBatchAt    time.Time // when a handler got the first record
+	responsePending bool      // some link may have idleRequested or recalled set
+
+	batches          []*chunkedBatch // batches that others may help with, oldest first
+	stolenChunks     int             // chunks of those batches that are at helper nodes
+	remoteExecutions int             // chunks that this node is running for other nodes
+	chunkLines       int             // lines that the handler processes in targetChunkTime
+	localChunks      int             // chunks of those batches that are running on this node
+
+	sizer         chunksize.Sizer // replaces chunkLines if Sharing.Blocks is set
+	splitDisabled bool            // a block's outputs were too large to buffer, so blocks are no longer split
+
+	handledHistory [2]uint64 // handlerPool.handled at the last two checks, older first
+	wantsInput     bool      // the result of pipelined.Hungry at the last check
+	feedIncrement  int       // doubles at each check at which the handler wants input
+	feedLimit      int       // records that a handler which wants input may have
+}
+
+// linkStealState is the work stealing state of one inbound link. Inlet.mu protects all fields except reader.
+type linkStealState struct {
+	reader        wire.ShareReader
+	idleRequested bool // the sender is waiting for a wire.ShareIdle
+	recalled      bool // the sender has recalled records, and is waiting for a wire.ShareSpeed
+	offeredAt     time.Time
+	stolen        map[uint64]*workChunk         // this node's chunks that are at helpers, by task ID
+	executions    map[uint64]context.CancelFunc // tasks that this node runs as a helper, by task ID
+	speed         speedSample
+}
+
+// speedSample accumulates the handlers' work since the last speed report on a link.
+type speedSample struct {
+	since          time.Time
+	records, bytes int
+	total, fastest time.Duration
+}
+
+// Share turns work stealing on or off. It should be on if the role has other nodes that could take any of its records.
+// It has no effect on a sink, a merge or an ordered role.
+func (in *Inlet) Share(on bool) {
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	ws := &in.stealer
+	if on == ws.enabled || in.cfg.Serial || in.assembly != nil {
+		return
+	}
+	ws.enabled = on
+	if in.cfg.HandlerLoops == 0 && ws.concurrency() < in.cfg.Capacity {
+		ws.pipelined, _ = in.cfg.Handler.(pipelinedHandler)
+	}
+	ws.adjustMinCredit()
+	in.credit.total = in.credit.minTotal
+	ws.scheduleCheck()
+	in.dispatchCond.Signal()
+}
+
+// concurrency returns the number of batches that the role can work on at a time.
+func (ws *workStealer) concurrency() int { return ws.inlet.pool.meter.handlers }
+
+// adjustMinCredit lowers the minimum credit to a quarter of maxCreditDuration's worth of work, but not below two
+// records per handler. It leaves a role with a rate limit alone, because Inlet.SetRate sets that role's minimum.
+//
+// If the role has a single node, the minimum is lowered only for processes that take batches. Their capacity is sized
+// for fast records, and as many slow ones would queue for minutes.
+func (ws *workStealer) adjustMinCredit() {
+	in := ws.inlet
+	if in.rate.PerSecond > 0 {
+		return
+	}
+	in.credit.minTotal = newCreditPool(in.cfg.Capacity).minTotal
+	if ws.enabled {
+		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(2*ws.concurrency())))
+	} else if in.cfg.HandlerLoops > 0 && in.cfg.Procs > 0 {
+		in.credit.minTotal = min(in.credit.minTotal, max(in.pool.usefulCredit()/4, uint64(max(minCreditPerProcess*in.cfg.Procs, in.cfg.Capacity/2))))
+	}
+	in.credit.total = max(in.credit.total, in.credit.minTotal)
+}
+
+// maxBatch returns how many records the next batch may have. Batches are kept short, because no other node can take
+// over some of a batch's records.
+func (ws *workStealer) maxBatch() int {
+	if service := ws.inlet.pool.serviceTime; ws.enabled && service > 0 {
+		return max(int(backlogThreshold/service), 1)
+	}
+	return maxBatchRecords
+}
+
+// isSaturated reports whether a pipelinedHandler has enough records. It gets three for each record that it has recently
+// completed. With only two, a program that responds to everything it has read in one go would never get to read more.
+func (ws *workStealer) isSaturated() bool {
+	p := &ws.inlet.pool
+	return ws.enabled && ws.pipelined != nil && p.busyRecords >= max(ws.concurrency(), ws.feedLimit, 3*int(p.handled-ws.handledHistory[0]))
+}
+
+// onBatchTaken is called when a handler loop has taken a batch. It sets b.receiver if the batch takes part in work
+// stealing.
+func (ws *workStealer) onBatchTaken(b *Batch, now time.Time) {
+	b.receiver = nil
+	if !ws.enabled && !ws.canSplitBlocks() || b.hasKeyed {
+		return
+	}
+	b.receiver, _ = b.trackers[0].origin()
+	b.timedUnits = b.Len()
+	if !ws.enabled {
+		return
+	}
+	if ws.firstBatchAt.IsZero() {
+		ws.firstBatchAt = now
+	}
+	ws.scheduleCheck()
+}
+
+// scheduleCheck starts the timer for checkBacklog, unless it is running.
+func (ws *workStealer) scheduleCheck() {
+	switch {
+	case ws.checkScheduled:
+	case ws.timer == nil:
+		ws.timer = time.AfterFunc(backlogCheckInterval, ws.checkBacklog) // the callback never blocks
+	default:
+		ws.timer.Reset(backlogCheckInterval)
+	}
+	ws.checkScheduled = true
+}
+
+// checkBacklog offers waiting work to the senders, and expires stolen tasks whose helpers take too long. It repeats for
+// as long as handlers have records.
+func (ws *workStealer) checkBacklog() {
+	in := ws.inlet
+	in.mu.Lock()
+	pipelined := ws.pipelined
+	in.mu.Unlock()
+	wantsInput := pipelined != nil && pipelined.Hungry()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	ws.checkScheduled = false
+	now := time.Now()
+	if pipelined != nil {
+		ws.adjustFeedLimit(wantsInput && (in.pool.handled > 0 || now.Sub(ws.firstBatchAt) >= warmupPeriod))
+	}
+	if in.closed || in.pool.busyRecords == 0 || !ws.enabled && ws.stolenChunks == 0 {
+		return
+	}
+	ws.scheduleCheck()
+	for _, rb := range in.queue {
+		ws.offerWork(rb.receiver, rb.receivedAt, now)
+	}
+	for _, cb := range ws.batches {
+		cb.cancelExpired(now)
+		ws.offerWork(cb.batch.receiver, cb.batch.startedAt, now)
+	}
+}
+
+// adjustFeedLimit lets a pipelinedHandler that wants input have more records.
+func (ws *workStealer) adjustFeedLimit(wantsInput bool) {
+	in := ws.inlet
+	ws.handledHistory = [2]uint64{ws.handledHistory[1], in.pool.handled}
+	if wantsInput && len(in.queue) > 0 {
+		ws.feedIncrement = min(max(2*ws.feedIncrement, 1), in.cfg.Capacity)
+		ws.feedLimit = in.pool.busyRecords + ws.feedIncrement
+	} else {
+		ws.feedIncrement = 0
+		ws.feedLimit = 0
+	}
+	ws.wantsInput = wantsInput
+	ws.reportIdle(false)
+	in.dispatchCond.Signal()
+}
+
+// offerWork reports to a link's sender that some of its work has been waiting since the given time. The reports become
+// less frequent as the wait grows.
+func (ws *workStealer) offerWork(r *Receiver, since, now time.Time) {
+	age := now.Sub(since)
+	if age < backlogThreshold || now.Sub(r.steal.offeredAt) < min(max(age/8, backlogThreshold), keepaliveInterval) {
+		return
+	}
+	r.steal.offeredAt = now
+	wait.Notify(r.capacityFreed) // the link may read ahead now
+	var kinds uint64
+	if r.taken < r.nextSeq {
+		kinds = offerQueued
+	}
+	for _, cb := range ws.batches {
+		if cb.batch.receiver == r {
+			kinds |= cb.offerKind(now)
+		}
+	}
+	if kinds != 0 && !ws.inlet.paused {
+		r.sendShare(wire.Share{Kind: wire.ShareBehind, Count: kinds, Width: uint64(ws.concurrency())})
+	}
+}
+
+// shouldReadAhead reports whether links should keep reading although records are queued, because a recall or a helper's
+// result may follow the unread batches. Reading ahead uses at most a quarter of the memory budget. While a handler
+// waits for a helper's result, only credit and the senders' windows limit it.
+func (ws *workStealer) shouldReadAhead() bool {
+	in := ws.inlet
+	if ws.stolenChunks > 0 {
+		return true
+	}
+	if !ws.enabled || in.paused || len(in.queue) == 0 || time.Since(in.queue[0].receivedAt) < backlogThreshold {
+		return false
+	}
+	bytes := 0
+	for _, r := range in.links {
+		bytes += r.bufferedBytes
+	}
+	return int64(bytes) < in.cfg.Budget.limit/4
+}
+
+// onBatchFinished records how long the handler took for a batch, of which it handled the given number of records.
+func (ws *workStealer) onBatchFinished(b *Batch, handled int, took time.Duration) {
+	if b.receiver != nil || ws.inlet.cfg.HandlerLoops > 0 && ws.inlet.cfg.Procs > 0 {
+		ws.adjustMinCredit()
+	}
+	if b.receiver == nil {
+		return
+	}
+	if handled == b.Len() && b.timedUnits > 0 {
+		ws.recordSpeed(b.receiver, b.timedUnits, b.bytes, b.startedAt, took)
+	}
+}
+
+// recordSpeed records how long the handler took for some records of a link, and sends a speed report if one is due.
+// With Sharing.Lines, each line counts as a record.
+func (ws *workStealer) recordSpeed(r *Receiver, records, bytes int, startedAt time.Time, took time.Duration) {
+	perRecord := took / time.Duration(records)
+	ws.chunkLines = min(int(targetChunkTime/max(perRecord, 1)), max(ws.chunkLines, 4*records))
+	if !ws.enabled {
+		return
+	}
+	sample := &r.steal.speed
+	if sample.records == 0 || perRecord < sample.fastest {
+		sample.fastest = perRecord
+	}
+	sample.records += records
+	sample.bytes += bytes
+	sample.total += took
+	if now := startedAt.Add(took); r.steal.recalled || now.Sub(sample.since) >= speedReportInterval {
+		r.sendShare(wire.Share{
+			Kind: wire.ShareSpeed, Width: uint64(ws.concurrency()), Count: uint64(sample.bytes / sample.records),
+			Mean: sample.total / time.Duration(sample.records), Least: sample.fastest,
+		})
+		*sample = speedSample{since: now}
+	}
+}
+
+// reportIdle sends the reports that senders are waiting for: that the role is idle, or that a handler has returned
+// since a recall. If handlerReturned is set, it first starts waiting chunks on the freed process.
+func (ws *workStealer) reportIdle(handlerReturned bool) {
+	if handlerReturned && len(ws.batches) > 0 {
+		ws.startLocalChunks()
+	}
+	if !ws.responsePending {
+		return
+	}
+	in := ws.inlet
+	free := min(ws.freeWorkers(), ws.concurrency()-(in.pool.loops-in.pool.idle)-in.pool.stuck-ws.remoteExecutions)
+	if ws.hasPipelineCapacity() {
+		free = 1
+	}
+	idle := free > 0 && len(in.queue) == 0 && !in.paused && !in.rate.throttled
+	ws.responsePending = false
+	for _, r := range in.links {
+		if r.steal.recalled && handlerReturned {
+			r.steal.recalled = false
+			r.sendShare(wire.Share{Kind: wire.ShareSpeed})
+		}
+		if r.steal.idleRequested && idle {
+			r.steal.idleRequested = false
+			r.sendShare(wire.Share{Kind: wire.ShareIdle, Count: uint64(free)})
+		}
+		ws.responsePending = ws.responsePending || r.steal.idleRequested || r.steal.recalled
+	}
+}
+
+// hasPipelineCapacity reports whether the role's processes work on many records concurrently, and could take another.
+func (ws *workStealer) hasPipelineCapacity() bool {
+	busy := ws.inlet.pool.busyRecords
+	return ws.wantsInput && busy > 3*ws.concurrency() && busy < ws.inlet.cfg.Capacity
+}
+
+// handleShareFrame processes a SHARE frame from the sender.
+func (r *Receiver) handleShareFrame(body []byte) error {
+	m, err := r.steal.reader.Read(body)
+	if err != nil {
+		return fmt.Errorf("share: %w", err)
+	}
+	r.inlet.mu.Lock()
+	defer r.inlet.mu.Unlock()
+	if r.closed || r.inlet.closed {
+		return nil
+	}
+	switch ws := &r.inlet.stealer; m.Kind {
+	case wire.ShareAsk:
+		r.steal.idleRequested = true
+		ws.responsePending = true
+		ws.reportIdle(false)
+	case wire.ShareRecall:
+		ws.returnQueued(r)
+	case wire.ShareBorrow:
+		ws.handleStealRequest(r, m)
+	case wire.ShareLoan:
+		return ws.startRemoteExecution(r, m)
+	case wire.ShareResult, wire.ShareOver:
+		return ws.handleTaskEnd(r, m)
+	}
+	return nil
+}
+
+// returnQueued responds to a recall by returning the link's records that no handler has taken. It ignores the recall if
+// the handlers are free to take them now.
+func (ws *workStealer) returnQueued(r *Receiver) {
+	in := ws.inlet
+	count := r.nextSeq - r.taken
+	if count == 0 || in.paused || in.pool.busyRecords == 0 || ws.hasPipelineCapacity() && !in.isIntakeBlocked() {
+		return
+	}
+	in.dropQueued(r)
+	r.sendShare(wire.Share{Kind: wire.ShareReturned, ID: r.taken, Count: count})
+	r.steal.recalled = true
+	ws.responsePending = true
+	r.bufferedBytes = 0
+	r.limit = in.credit.consume(r.taken, r.limit, count)
+	r.taken = r.nextSeq
+	r.traceEvent(EventTaken)
+	r.sendCredit()
+}
+
+// sendShare makes the ack writer send a SHARE message.
+func (r *Receiver) sendShare(m wire.Share) {
+	r.mu.Lock()
+	r.pendingFrames = m.Append(r.pendingFrames)
+	r.mu.Unlock()
+	wait.Notify(r.wakeWriter)
+}

@@ -1,0 +1,346 @@
+package stream
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/stream/wire"
+)
+
+// This file is the sender's side of work stealing, which moves work from backlogged nodes of a role to idle ones.
+// Receivers report their state in SHARE frames (steal.go), and the sender on a plain edge reacts in one of three ways:
+//
+//  1. It recalls records that no handler has taken yet, and sends them to other links.
+//  2. It creates a stolen task for work that a handler has already taken. The node that has the record remains its
+//     owner. The sender relays the input to a helper node, and relays the outputs back.
+//  3. It stops sending to a node that is much slower than its peers for a cool-down period.
+//
+// The sender acts only on messages from its receivers, so it needs no timer, and older nodes simply do not participate.
+// All state is protected by Outlet.mu.
+
+const (
+	// recallAfterRounds is how many records each handler of the role must finish, while one node takes none, before
+	// that node's queued records are recalled.
+	recallAfterRounds = 4
+	// maxStallTime is how long a node gets no new records after a recall, unless one of its handlers returns earlier.
+	maxStallTime = time.Minute
+	// burstIdleGap is how long an edge must be idle for its next work to count as a new burst.
+	burstIdleGap = time.Second
+	// helperFailurePenalty is how long a node gets no stolen task after it has failed one. On top of that, it waits
+	// probeBackoffFactor times as long as it spent on the failed task.
+	helperFailurePenalty = time.Second
+	// maxStolenTasks limits the concurrent stolen tasks of an edge.
+	maxStolenTasks = 64
+	// stealMemoryDivisor limits memory use to 1/stealMemoryDivisor of the node's budget. The limit applies to all
+	// stolen tasks together, and separately to the results that are queued for one link.
+	stealMemoryDivisor = 4
+	// maxComparedPeers limits the number of peers with which a node's speed is compared.
+	maxComparedPeers = 15
+)
+
+// edgeBalancer is the state that all linkBalancers of an edge share.
+type edgeBalancer struct {
+	burstStartedAt time.Time             // start of the current burst of work
+	lastWorkAt     time.Time             // when a node last finished work
+	tasks          map[uint64]stolenTask // stolen tasks in progress, by ID
+	lastTaskID     uint64                // ID of the newest stolen task
+}
+
+// stolenTask is work that a helper node performs for the owner, which is the node that received the record.
+type stolenTask struct {
+	owner, helper *linkBalancer
+	startedAt     time.Time
+	reservedBytes int64 // bytes reserved with Budget.reserveStolen
+}
+
+// linkBalancer is the work stealing state of one link. It finds work for the link's node, and offloads that node's work
+// to others. It tracks the node's speed, the work it offers and the tasks it helps with. Records stay in the Sender's
+// window throughout; only Sender.reassignRecalled moves them.
+type linkBalancer struct {
+	sender *Sender
+	shared *edgeBalancer
+
+	reader          wire.ShareReader // used only by the link's ack reader, without the lock
+	pendingFrames   []byte           // encoded SHARE frames that the writer has yet to send
+	speed           health.SpeedTracker
+	idleRequestedAt time.Time // zero unless a wire.ShareAsk awaits its response
+	offerKinds      uint64    // work on offer: offerQueued, offerLines, offerSpeculative
+	offeredAt       time.Time // when the node last offered work
+	helpingCount    int       // stolen tasks that the node is working on
+	penaltyFrom     time.Time // helperFailurePenalty counts from this time
+
+	// takenAtOffer and handledAtOffer are snapshots from the node's first offer since it last took a record: the number
+	// of records that it had taken, and the number that all nodes had handled.
+	takenAtOffer, handledAtOffer uint64
+
+	recallTarget      *linkBalancer // gets the first of the recalled records; may be nil
+	recallTargetLimit uint64        // maximum number of records for recallTarget
+
+	maybeThrottled bool      // stalledUntil or coolDownUntil may be in the future
+	stalledUntil   time.Time // after a recall, the node gets no new records until this time
+	coolDownUntil  time.Time // a lagging node gets no new records until this time
+}
+
+// queueMessage queues a SHARE message for the link's writer.
+func (b *linkBalancer) queueMessage(m wire.Share) {
+	b.pendingFrames = m.Append(b.pendingFrames)
+	wait.Notify(b.sender.wakeWriter)
+}
+
+// appendPendingFrames appends the frames that queueMessage has queued, and clears the queue.
+func (b *linkBalancer) appendPendingFrames(frames []byte) []byte {
+	frames = append(frames, b.pendingFrames...)
+	b.pendingFrames = nil
+	return frames
+}
+
+// handleShareFrame processes a SHARE frame from the receiver. It acquires Outlet.mu.
+func (b *linkBalancer) handleShareFrame(body []byte) error {
+	m, err := b.reader.Read(body)
+	if err != nil {
+		return fmt.Errorf("share: %w", err)
+	}
+	e := b.sender.edge
+	e.outlet.mu.Lock()
+	defer e.outlet.mu.Unlock()
+	if e.outlet.closed || e.keyed != nil || e.lossy != nil {
+		return nil
+	}
+	switch now := time.Now(); m.Kind {
+	case wire.ShareBehind:
+		b.handleBacklogged(m, now)
+	case wire.ShareIdle:
+		b.idleRequestedAt = time.Time{}
+		b.findWork(m.Count, now)
+	case wire.ShareSpeed:
+		b.handleSpeedReport(m, now)
+	case wire.ShareReturned:
+		return b.handleReturned(m, now)
+	case wire.ShareLoan, wire.ShareResult, wire.ShareOver:
+		b.relayTaskMessage(m, now)
+	}
+	return nil
+}
+
+// isThrottled reports whether the node should currently get no new records.
+func (b *linkBalancer) isThrottled(now time.Time) bool {
+	b.maybeThrottled = now.Before(b.stalledUntil) || now.Before(b.coolDownUntil)
+	return b.maybeThrottled
+}
+
+// canHelp reports whether the node may be given the work of another node.
+func (b *linkBalancer) canHelp(now time.Time) bool {
+	return !b.sender.draining && !b.sender.health.isUnhealthy() && !b.isThrottled(now)
+}
+
+// hasAvailablePeer reports whether some other node could take over this node's work.
+func (b *linkBalancer) hasAvailablePeer(now time.Time) bool {
+	return slices.ContainsFunc(b.sender.edge.senders, func(other *Sender) bool { return other != b.sender && other.balancer.canHelp(now) })
+}
+
+// shouldSkip reports whether a record should wait for another node instead of going to this one. That is the case if
+// this node is throttled and an available node passes the filter.
+func (b *linkBalancer) shouldSkip(exclude linkFilter) bool {
+	now := time.Now()
+	if now.Before(b.coolDownUntil) {
+		b.sender.outlet.timer.schedule(b.coolDownUntil, now)
+	}
+	return b.isThrottled(now) && slices.ContainsFunc(b.sender.edge.senders, func(other *Sender) bool {
+		return other.balancer.canHelp(now) && other.peer != exclude.node && !exclude.lowerRanked.excludes(other) && !(exclude.withIsolated && other.suspects.count > 0)
+	})
+}
+
+// handleBacklogged records the work that a backlogged node offers, and asks the nodes to report when they are idle. If
+// the node has fallen far behind, its queue is recalled even though its peers are busy.
+func (b *linkBalancer) handleBacklogged(m wire.Share, now time.Time) {
+	e := b.sender.edge
+	var handled uint64
+	for _, n := range e.latency.counts {
+		handled += n
+	}
+	if b.takenAtOffer != b.sender.taken || b.offerKinds&offerQueued == 0 {
+		b.takenAtOffer = b.sender.taken
+		b.handledAtOffer = handled
+	}
+	b.offerKinds = m.Count
+	b.offeredAt = now
+	farBehind := handled-b.handledAtOffer >= recallAfterRounds*m.Width*uint64(len(e.senders))
+	if b.offerKinds&offerQueued != 0 && (farBehind || b.isThrottled(now)) && b.hasAvailablePeer(now) {
+		b.recallQueued(nil, 0)
+	}
+	for _, other := range e.senders {
+		other.balancer.requestIdleReport(now)
+		other.balancer.helpLaggingOwner(b, now)
+	}
+}
+
+// requestIdleReport asks the node to report when it is idle. The request is repeated periodically, because the node may
+// have been paused.
+func (b *linkBalancer) requestIdleReport(now time.Time) {
+	if now.Sub(b.idleRequestedAt) >= keepaliveInterval && b.canHelp(now) {
+		b.idleRequestedAt = now
+		b.queueMessage(wire.Share{Kind: wire.ShareAsk})
+	}
+}
+
+// helpLaggingOwner makes the node process lines of a lagging owner in between its own records.
+func (b *linkBalancer) helpLaggingOwner(owner *linkBalancer, now time.Time) {
+	speedKnown := b.speed.LatestMean() > 0
+	if owner.speed.IsLagging() && speedKnown && b.helpingCount == 0 && b.canHelp(now) {
+		b.stealFrom(owner, offerLines, now)
+	}
+}
+
+// findWork finds work for a node with freeHandlers idle handlers. It prefers the longest queue of another node, then
+// unstarted lines of a block, and finally slow work that can be repeated speculatively.
+func (b *linkBalancer) findWork(freeHandlers uint64, now time.Time) {
+	if !b.canHelp(now) || b.speed.IsLagging() {
+		return
+	}
+	var longest *linkBalancer
+	for _, link := range b.sender.edge.senders {
+		other := &link.balancer
+		if now.Sub(other.offeredAt) > 2*keepaliveInterval {
+			other.offerKinds = 0
+		}
+		queued := other != b && other.offerKinds&offerQueued != 0 && link.untakenCount() > 0
+		if queued && (longest == nil || link.untakenCount() > longest.sender.untakenCount()) {
+			longest = other
+		}
+	}
+	s := b.sender
+	if s.untakenCount() > 0 { // work is already on its way to this node
+		return
+	}
+	if longest != nil && s.window.next < s.limit && !s.window.isFull() {
+		longest.recallQueued(b, freeHandlers)
+		return
+	}
+	freeHandlers -= min(freeHandlers, uint64(b.helpingCount))
+	for _, kind := range [...]uint64{offerLines, offerSpeculative} {
+		for k := range s.edge.senders {
+			owner := &s.edge.senders[(k+int(b.shared.lastTaskID%maxStolenTasks))%len(s.edge.senders)].balancer
+			for freeHandlers > 0 && (owner != b || kind == offerLines) && b.stealFrom(owner, kind, now) {
+				freeHandlers--
+			}
+		}
+	}
+}
+
+// recallQueued asks the node to return the records that no handler has taken. Up to limit of them will go to target,
+// which may be nil.
+func (b *linkBalancer) recallQueued(target *linkBalancer, limit uint64) {
+	b.offerKinds &^= offerQueued
+	b.recallTarget = target
+	b.recallTargetLimit = limit
+	b.queueMessage(wire.Share{Kind: wire.ShareRecall})
+}
+
+// handleReturned sends the records that the node has returned after a recall to other nodes.
+func (b *linkBalancer) handleReturned(m wire.Share, now time.Time) error {
+	s := b.sender
+	if m.ID > s.sentBelow() || m.Count > s.sentBelow()-m.ID {
+		return fmt.Errorf("return of records that were never sent: %w", wire.ErrBad)
+	}
+	b.stalledUntil = now.Add(maxStallTime)
+	b.maybeThrottled = true
+	var target *Sender
+	if b.recallTarget != nil && slices.Contains(s.edge.senders, b.recallTarget.sender) && b.recallTarget.canHelp(now) && !s.outlet.failed {
+		target = b.recallTarget.sender
+	}
+	b.recallTarget = nil
+	s.reassignRecalled(wire.Range{Lo: m.ID, Hi: m.ID + m.Count}, target, b.recallTargetLimit)
+	return nil
+}
+
+// handleSpeedReport records that a handler on the node has returned. If the message has a speed sample, it also
+// compares the node with its peers, and updates the node's cool-down.
+func (b *linkBalancer) handleSpeedReport(m wire.Share, now time.Time) {
+	b.stalledUntil = time.Time{}
+	if m.Width > 0 {
+		if startedAt := now.Add(-m.Mean); startedAt.Sub(b.shared.lastWorkAt) > burstIdleGap {
+			b.shared.burstStartedAt = startedAt
+		}
+		b.shared.lastWorkAt = now
+		peers := make([]*health.SpeedTracker, 0, maxComparedPeers)
+		for _, other := range b.sender.edge.senders {
+			if other != b.sender && !other.health.isUnhealthy() && len(peers) < maxComparedPeers {
+				peers = append(peers, &other.balancer.speed)
+			}
+		}
+		oldEvidence := b.speed.Evidence()
+		b.speed.AddSample(health.SpeedSample{Mean: m.Mean, Least: m.Least, Bytes: m.Count, Width: m.Width}, peers)
+		if evidence := b.speed.Evidence(); evidence != oldEvidence {
+			b.sender.health.reportSlowness(evidence)
+		}
+		b.coolDownUntil = now.Add(b.speed.CoolDown(now.Sub(b.shared.burstStartedAt)))
+	}
+	if !b.isThrottled(now) {
+		b.sender.edge.resume()
+	}
+}
+
+// stealFrom asks owner for work of the given kind on behalf of this node. It reports whether it sent the request.
+func (b *linkBalancer) stealFrom(owner *linkBalancer, kind uint64, now time.Time) bool {
+	shared := b.shared
+	if owner.offerKinds&kind == 0 || len(shared.tasks) == maxStolenTasks || b.speed.IsLagging() || now.Sub(b.penaltyFrom) < helperFailurePenalty {
+		return false
+	}
+	if shared.tasks == nil {
+		shared.tasks = make(map[uint64]stolenTask)
+	}
+	shared.lastTaskID++
+	shared.tasks[shared.lastTaskID] = stolenTask{owner: owner, helper: b, startedAt: now}
+	b.helpingCount++
+	owner.queueMessage(wire.Share{Kind: wire.ShareBorrow, ID: shared.lastTaskID, Count: kind, Mean: b.speed.LatestMean()})
+	return true
+}
+
+// relayTaskMessage forwards a message about a stolen task from the owner to the helper, or the reverse. Unless the
+// message has delivered the task's input, the task ends.
+func (b *linkBalancer) relayTaskMessage(m wire.Share, now time.Time) {
+	task, open := b.shared.tasks[m.ID]
+	budget, size := b.sender.outlet.cfg.Budget, int64(len(m.Data))
+	switch {
+	case !open:
+		if m.Kind == wire.ShareResult && m.Width > 0 {
+			b.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
+		}
+		return
+	case m.Kind == wire.ShareLoan && budget.reserveStolen(size):
+		task.reservedBytes += size
+		b.shared.tasks[m.ID] = task
+		task.helper.queueMessage(m)
+		return
+	case m.Kind == wire.ShareResult && int64(len(task.owner.pendingFrames)) <= budget.limit/stealMemoryDivisor:
+		task.owner.queueMessage(m)
+	case m.Kind != wire.ShareOver: // no memory to relay it, so the owner does the work itself
+		task.owner.queueMessage(wire.Share{Kind: wire.ShareOver, ID: m.ID, Width: m.Width})
+		task.helper.penaltyFrom = now
+	case b == task.owner: // the owner has no work to offload, or no longer needs the result
+		task.helper.queueMessage(m)
+		b.offerKinds &= offerQueued
+	default:
+		task.owner.queueMessage(m)
+		b.penaltyFrom = now.Add(probeBackoffFactor * now.Sub(task.startedAt))
+	}
+	budget.stolenBytes.Add(-task.reservedBytes)
+	delete(b.shared.tasks, m.ID)
+	task.helper.helpingCount--
+	wait.Notify(task.helper.sender.wakeWriter) // the helper's link may have finished draining
+	task.helper.helpLaggingOwner(task.owner, now)
+	task.helper.requestIdleReport(now)
+}
+
+// cancelTasks ends all stolen tasks in which the node of a closed link was the owner or the helper.
+func (b *linkBalancer) cancelTasks() {
+	b.offerKinds = 0
+	for id, task := range b.shared.tasks {
+		if b == task.owner || b == task.helper {
+			b.relayTaskMessage(wire.Share{Kind: wire.ShareOver, ID: id, Count: peerLost}, time.Now())
+		}
+	}
+}

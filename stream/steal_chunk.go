@@ -1,0 +1,239 @@
+package stream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/chunksize"
+	"weir/stream/wire"
+)
+
+// A block of slow lines would occupy one process while the role's other processes sit idle. The work stealer therefore
+// splits such a block into chunks of lines, and runs them in parallel on this node. Other nodes can take chunks too
+// (steal_owner.go).
+//
+// The outputs of each chunk are captured, and are joined in line order when all chunks are done. Downstream roles thus
+// see the same records as for the unsplit block, wherever timing has put the chunk boundaries.
+
+// cheapChunkLines is the chunk size at which lines count as cheap. From this size on, the blocks of a long-running
+// program are split only if other nodes can help.
+const cheapChunkLines = 100
+
+// firstLineContextKey is the context key for the index of a chunk's first line within its block.
+type firstLineContextKey struct{}
+
+// FirstLine returns the number, counting from 1, that the first line of a handler's record has within its block. The
+// result is 1 unless the record is a chunk of a block that was split under [Sharing]. ctx must be the handler's
+// context.
+func FirstLine(ctx context.Context) int {
+	first, _ := ctx.Value(firstLineContextKey{}).(int)
+	return first + 1
+}
+
+// canSplitBlocks reports whether the role's blocks may be split, and whether that has any benefit: other nodes, other
+// processes, or finer entries in the output journal.
+func (ws *workStealer) canSplitBlocks() bool {
+	cfg := &ws.inlet.cfg
+	splittable := cfg.Sharing.Lines && !cfg.singleAttempt() || cfg.Sharing.Blocks && !ws.splitDisabled
+	return splittable && !cfg.Serial && ws.inlet.assembly == nil && (ws.enabled || ws.concurrency() > 1 || ws.inlet.cost.journal != nil && ws.inlet.isSlow())
+}
+
+// shouldSplit reports whether a batch that consists of one block with the given number of lines is processed in chunks.
+// A block that has failed before is split only if the handler's speed is already known, because it is unsuitable for
+// measuring that.
+func (ws *workStealer) shouldSplit(b *Batch, lines int) bool {
+	measured := ws.chunkLines > 0
+	if ws.inlet.cfg.Sharing.Blocks {
+		measured = ws.sizer.HasSamples()
+	}
+	return ws.canSplitBlocks() && (measured || b.Records[0].Attempt == 1) && ws.nextChunkLines(lines) < lines
+}
+
+// nextChunkLines returns how many of a block's remaining lines go into the next chunk.
+func (ws *workStealer) nextChunkLines(remaining int) int {
+	switch {
+	case ws.inlet.cfg.Sharing.Blocks:
+		return ws.sizer.NextSize(remaining, ws.concurrency())
+	case ws.chunkLines >= cheapChunkLines && !ws.enabled, ws.chunkLines > 1 && remaining <= 2*ws.chunkLines:
+		return remaining
+	}
+	return max(ws.chunkLines, 1)
+}
+
+// freeWorkers returns how many more calls of the handler could run now. The handler loop of a split block does not
+// count as busy, because it only waits for its chunks.
+func (ws *workStealer) freeWorkers() int {
+	p := &ws.inlet.pool
+	free := ws.concurrency() - (p.loops - p.idle) - p.stuck - ws.remoteExecutions - ws.localChunks
+	for _, cb := range ws.batches {
+		if cb.isSplit {
+			free++
+		}
+	}
+	return free
+}
+
+// startLocalChunks starts chunks on this node while processes are free, beginning with the oldest block. The caller
+// must hold Inlet.mu.
+func (ws *workStealer) startLocalChunks() {
+	if ws.inlet.halt.isActive() {
+		return
+	}
+	free := ws.freeWorkers()
+	if ws.localChunks == 0 { // unsplit batches must not starve the chunks
+		free = max(free, 1)
+	}
+	for _, cb := range ws.batches {
+		for ; free > 0 && cb.isSplit && (cb.localChunks == 0 || cb.runsInParallel) && cb.ctx.Err() == nil; free-- {
+			i := cb.firstUnclaimed(math.MaxInt)
+			if i < 0 {
+				break
+			}
+			cb.localChunks++
+			ws.localChunks++
+			go cb.runChunk(cb.claimChunk(i, ws.nextChunkLines(cb.chunks[i].units))) // the batch's handler loop waits for this goroutine
+		}
+	}
+}
+
+// applyJournaled completes the chunks whose outputs are in the output journal. No node may have started the block yet.
+func (cb *chunkedBatch) applyJournaled(journaled []journalChunk) {
+	in := cb.stealer.inlet
+	for _, f := range journaled {
+		if rest := cb.chunks[len(cb.chunks)-1]; f.first > rest.firstLine {
+			cb.claimChunk(len(cb.chunks)-1, f.first-rest.firstLine).workers--
+		}
+		chunk := cb.claimChunk(len(cb.chunks)-1, f.lines)
+		chunk.workers--
+		chunk.fromJournal = true
+		chunk.setResult(f.outputs, 0)
+		in.recordJournalHit(f.lines)
+		in.refundTokens(f.lines)
+	}
+}
+
+// waitForChunks drives a split block, and returns when all its chunks are done. After a failure, it returns once no
+// chunk is running on this node.
+func (cb *chunkedBatch) waitForChunks(ctx context.Context) error {
+	ws := cb.stealer
+	parallelTimer := ws.inlet.afterFuncLocked(chunksize.ParallelizeDelay, func() {
+		cb.runsInParallel = true
+		ws.startLocalChunks()
+	})
+	defer parallelTimer.Stop()
+	defer context.AfterFunc(ctx, func() { wait.Notify(cb.chunkReturned) })()
+	for {
+		ws.inlet.mu.Lock()
+		if ctx.Err() != nil {
+			cb.fail(context.Cause(ctx))
+		}
+		if ws.inlet.halt.isActive() && !cb.isComplete() && !slices.ContainsFunc(cb.chunks, func(chunk *workChunk) bool { return !chunk.done && chunk.workers > 0 }) {
+			cb.fail(errHalted)
+		}
+		ws.startLocalChunks()
+		finished := cb.localChunks == 0 && (cb.err != nil || cb.isComplete())
+		err := cb.err
+		ws.inlet.mu.Unlock()
+		if finished {
+			return err
+		}
+		<-cb.chunkReturned
+	}
+}
+
+// fail marks a split block as failed, unless it already is. No further chunks start.
+func (cb *chunkedBatch) fail(err error) {
+	if cb.err == nil {
+		cb.err = err
+		wait.Notify(cb.chunkReturned)
+	}
+}
+
+// failChunk is like fail, for the error of a chunk. If several chunks fail, the one with the earliest lines determines
+// the error, regardless of which failed first.
+func (cb *chunkedBatch) failChunk(chunk *workChunk, err error) {
+	if cb.err == nil || cb.failedChunk != nil && chunk.firstLine < cb.failedChunk.firstLine {
+		cb.err, cb.failedChunk = err, chunk
+		wait.Notify(cb.chunkReturned)
+	}
+}
+
+// runChunk processes a chunk on this node.
+func (cb *chunkedBatch) runChunk(chunk *workChunk) {
+	ws := cb.stealer
+	outputs, calls, err := ws.runCaptured(context.WithValue(cb.ctx, firstLineContextKey{}, chunk.firstLine), cb.batch.receiver, chunk.inputRecords())
+	if err != nil && cb.ctx.Err() == nil {
+		outputs, err = chunk.classifyFailure(err)
+	}
+	ws.inlet.mu.Lock()
+	defer ws.inlet.mu.Unlock()
+	if err == nil {
+		chunk.setResult(outputs, calls)
+	} else {
+		cb.batch.Records[0].Calls.Add(calls)
+		cb.failChunk(chunk, err)
+	}
+	cb.localChunks--
+	ws.localChunks--
+	ws.reportIdle(true)
+	wait.Notify(cb.chunkReturned)
+}
+
+// classifyFailure decides whether the failure of a chunk is final. If so, it returns the chunk's dead letter and its
+// stderr lines as the chunk's outputs. Otherwise it returns an error, which fails the entire block.
+func (chunk *workChunk) classifyFailure(err error) ([]wire.Record, error) {
+	in, block := chunk.parent.stealer.inlet, &chunk.parent.batch.Records[0]
+	if poison, ok := errors.AsType[*poisonError](err); ok && in.cfg.Sharing.Lines && block.Attempt == 1 {
+		return nil, poison.error // the next attempt will isolate the bad line
+	}
+	_, retry := RetryAfter(err)
+	_, config := errors.AsType[*ConfigError](err)
+	if retry || config || !IsPoison(err) && block.Attempt < in.cfg.Attempts {
+		return nil, err
+	}
+	numbers := strconv.Itoa(chunk.firstLine + 1)
+	if chunk.units > 1 {
+		numbers += "-" + strconv.Itoa(chunk.firstLine+chunk.units)
+	}
+	switch {
+	case !in.deadLetters.hasDestination() && chunk.units == 1:
+		return nil, fmt.Errorf("line %s of it: %w", numbers, err)
+	case !in.deadLetters.hasDestination():
+		return nil, err
+	}
+	reason := err.Error()
+	header := make(map[string]string)
+	maps.Copy(header, block.Header)
+	header[HeaderLine] = numbers
+	header[HeaderReason] = reason[:min(len(reason), maxReasonBytes)]
+	header[HeaderRole] = in.cfg.Role
+	header[HeaderAttempts] = strconv.Itoa(block.Attempt)
+	outputs := []wire.Record{packOutput(0, Out{Port: PortDead, Body: chunk.body, Key: block.Key, Header: header}, nil)}
+	if withStderr, ok := errors.AsType[stderrError](err); ok && in.cfg.Outlet.checkOutput(&Out{Port: PortErr}) == nil {
+		for line := range bytes.Lines(withStderr.StderrLines()) {
+			outputs = append(outputs, packOutput(0, Out{Port: PortErr, Body: bytes.TrimSuffix(line, newline), Key: block.Key, Header: block.Header}, nil))
+		}
+	}
+	return outputs, nil
+}
+
+// stderrError is the error of a program that wrote to stderr before it failed.
+type stderrError interface {
+	error
+	StderrLines() []byte
+}
+
+// recordBlockTime feeds the duration of a call into the chunk sizer, for a role that starts a program for each block.
+func (ws *workStealer) recordBlockTime(b *Batch, lines int) {
+	if ws.inlet.cfg.Sharing.Blocks && b.Len() == 1 {
+		ws.sizer.Observe(lines, time.Since(b.startedAt))
+	}
+}

@@ -1,0 +1,163 @@
+package stream
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/stream/wire"
+)
+
+// This file is the helper's side of work stealing. A helper is an idle node that processes records, or some lines of a
+// block, on behalf of their owner, the node that originally received them:
+//
+//  1. The upstream sender relays the input from the owner, as a stolen task.
+//  2. The helper runs its handler on a batch that captures the outputs instead of emitting them.
+//  3. The sender relays the captured outputs to the owner, which emits them (steal_owner.go).
+//
+// handler_capture.go describes how captured outputs are encoded.
+
+// maxCapturedRecords limits the number of records in the input or in the result of a stolen task.
+const maxCapturedRecords = 1 << 17
+
+// errCapturedFailure means that a handler produced a dead letter while its outputs were being captured. Only the owner
+// of a record may decide that it is a dead letter.
+var errCapturedFailure = errors.New("a part of the work has failed")
+
+// encodeTaskMessage returns a SHARE message of the given kind that contains records. If they do not fit, it returns a
+// wire.ShareOver, which cancels the task.
+func encodeTaskMessage(kind wire.ShareKind, id uint64, records []wire.Record) wire.Share {
+	m := wire.Share{Kind: kind, ID: id, Count: uint64(len(records))}
+	var coder wire.Coder
+	for i := range records {
+		if i == maxCapturedRecords || len(m.Data)+wire.RecordBytes(&records[i]) > wire.ShareBytesMax {
+			return wire.Share{Kind: wire.ShareOver, ID: id}
+		}
+		m.Data = coder.Append(m.Data, &records[i])
+	}
+	return m
+}
+
+// decodeTaskRecords returns the records in a SHARE message.
+func decodeTaskRecords(m wire.Share) ([]wire.Record, error) {
+	if m.Count > min(maxCapturedRecords, uint64(len(m.Data))) {
+		return nil, fmt.Errorf("a loan of %d records in %d bytes: %w", m.Count, len(m.Data), wire.ErrBad)
+	}
+	records := make([]wire.Record, m.Count)
+	batch := wire.Records(m.Data, len(records))
+	for i := range records {
+		if err := batch.Next(&records[i]); err != nil {
+			return nil, fmt.Errorf("loan: %w", err)
+		}
+	}
+	return records, nil
+}
+
+// startRemoteExecution starts a goroutine that runs a stolen task, or rejects the task if this node cannot help. The
+// caller must hold Inlet.mu.
+func (ws *workStealer) startRemoteExecution(r *Receiver, m wire.Share) error {
+	records, err := decodeTaskRecords(m)
+	if err != nil {
+		return err
+	}
+	in, response := ws.inlet, wire.Share{Kind: wire.ShareOver, ID: m.ID}
+	canHelp := ws.ctx != nil && !in.paused && !in.halt.isActive() && in.cfg.Sharing != Sharing{} && in.cfg.Outlet != nil
+	atCapacity := ws.remoteExecutions >= ws.concurrency() || in.pool.busyRecords+len(records) > in.cfg.Capacity
+	if !canHelp || len(records) == 0 || atCapacity || !in.cfg.Budget.reserveStolen(int64(len(m.Data))) {
+		r.sendShare(response)
+		return nil
+	}
+	if r.steal.executions == nil {
+		r.steal.executions = make(map[uint64]context.CancelFunc)
+	}
+	ctx, cancel := context.WithCancel(ws.ctx)
+	r.steal.executions[m.ID] = cancel
+	ws.remoteExecutions++
+	in.pool.busyRecords += len(records)
+	ws.scheduleCheck()
+	in.wg.Add(1)
+	go func() { // cancelled by the owner, or when the link or the role stops
+		defer in.wg.Done()
+		defer cancel()
+		defer in.cfg.Budget.stolenBytes.Add(-int64(len(m.Data)))
+		if w, ok := in.cfg.Handler.(HandlerWaiter); !ok || w.Waits() == "" { // do not make the owner wait for a restart
+			if outputs, calls, err := ws.runCaptured(ctx, r, records); err == nil {
+				response = encodeTaskMessage(wire.ShareResult, m.ID, outputs)
+				response.Width = calls
+			} else {
+				in.repeats.AddDiscarded(calls)
+			}
+		}
+		in.mu.Lock()
+		defer in.mu.Unlock()
+		r.sendShare(response)
+		delete(r.steal.executions, m.ID)
+		ws.remoteExecutions--
+		in.pool.busyRecords -= len(records)
+		ws.reportIdle(true)
+		in.workCond.Signal()
+		in.dispatchCond.Signal()
+	}()
+	return nil
+}
+
+// runCaptured gives records to the handler as if they had come on a link, and returns their outputs. It fails unless all were handled.
+// Only a piece of the node's own block may have dead letters among its outputs. calls counts the calls whose only result they are.
+func (ws *workStealer) runCaptured(ctx context.Context, r *Receiver, records []wire.Record) (outputs []wire.Record, calls uint64, err error) {
+	unacked := []*ackTracker{{slab: &trackerSlab{owner: r}}}
+	b := ws.inlet.newStandaloneBatch(records, slices.Repeat(unacked, len(records)), true) // a sequenced batch defers all outputs
+	b.captureOnly = true
+	defer b.closeEmitters(nil)
+	ws.inlet.trackCalls(b)
+	ownPiece := ctx.Value(firstLineContextKey{}) != nil
+	discardIfOvertaken := func() {
+		if cause := context.Cause(ctx); cause == errHelperFinishedFirst || cause != nil && !ownPiece {
+			ws.inlet.repeats.AddDiscarded(b.takeCalls())
+		}
+	}
+	defer context.AfterFunc(ctx, discardIfOvertaken)() // The run may end before the handler returns.
+	if err = cmp.Or(b.callHandler(ctx), context.Cause(ctx)); err == nil {
+		outputs, err = b.capturedOutputs(ownPiece)
+	}
+	discardIfOvertaken()
+	if calls = b.takeCalls(); err != nil {
+		return nil, calls, err
+	}
+	units := b.workUnits()
+	ws.inlet.mu.Lock()
+	defer ws.inlet.mu.Unlock()
+	ws.recordBlockTime(b, int(b.Records[0].lineCount()))
+	ws.recordSpeed(r, units, b.bytes, b.startedAt, time.Since(b.startedAt))
+	return outputs, calls, nil
+}
+
+// newStandaloneBatch builds a batch outside of any handler loop.
+func (in *Inlet) newStandaloneBatch(records []wire.Record, trackers []*ackTracker, sequenced bool) *Batch {
+	b := &Batch{inlet: in, outlet: in.cfg.Outlet, intake: plainIntake{}, sequenced: sequenced, startedAt: time.Now()}
+	for i := range records {
+		b.add(&records[i], trackers[i])
+		b.Records[i].ID.Sum = xxh3.Hash(records[i].Body)
+		b.weights[i].parent.Redelivered = records[i].Suspect
+	}
+	return b
+}
+
+// inputRecords returns the records of the batch in the form in which they arrived.
+func (b *Batch) inputRecords() []wire.Record {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	records := make([]wire.Record, b.Len())
+	for i, r := range b.Records {
+		records[i] = wire.Record{
+			Source: r.ID.Source, Gen: r.ID.Gen, Claim: b.claims[i], Seq: r.ID.Seq, Path: r.ID.Path, Attempt: uint64(r.Attempt),
+			Trail: b.emitters[i].seqPath, At: b.emitters[i].inputLocation, Key: r.Key, Body: r.Body, Header: r.Header,
+			Suspect: r.Calls.Redelivered(), // A loan has no lineage, which older nodes could not read.
+		}
+	}
+	return records
+}

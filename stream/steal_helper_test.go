@@ -1,0 +1,80 @@
+package stream
+
+import (
+	"context"
+	"errors"
+	"reflect"
+	"testing"
+
+	"weir/stream/wire"
+	"weir/topology"
+)
+
+// batchHandlerFunc adapts a function to the Handler interface.
+type batchHandlerFunc func(context.Context, *Batch) error
+
+func (f batchHandlerFunc) Handle(ctx context.Context, b *Batch) error { return f(ctx, b) }
+
+// newTwoRecordTask returns an inlet with several ports, and a batch of two records that come from a fork.
+func newTwoRecordTask(t *testing.T, h Handler) (*Inlet, *Batch) {
+	budget := NewBudget(0)
+	edges := []topology.Edge{{From: "f", To: "a"}, {From: "f", Port: "big", To: "b"}, {From: "f", Port: PortDead, To: "c"}}
+	in := NewInlet(InletConfig{
+		Role: "f", Handler: h, Budget: budget, Outlet: NewOutlet(OutletConfig{Role: "f", Edges: edges, Budget: budget}),
+		Dead: func(context.Context, Letter) error { t.Error("a helper has kept a letter"); return nil },
+	})
+	forked := append([]byte{0, elemFork}, make([]byte, 9)...)
+	records := []wire.Record{{Attempt: 1, Body: []byte("a\nb"), At: "7", Trail: forked}, {Attempt: 1, Body: []byte("c"), At: "9", Trail: forked}}
+	input := &ackTracker{slab: &trackerSlab{owner: new(Receiver)}}
+	return in, in.newStandaloneBatch(records, []*ackTracker{input, input}, true)
+}
+
+func TestHelperOutputsEqualLocalOutputs(t *testing.T) {
+	h := batchHandlerFunc(func(ctx context.Context, b *Batch) (err error) {
+		for i, r := range b.Records {
+			err = errors.Join(err, b.To(i).Emit(ctx, Out{Body: r.Body, Port: "big", Key: []byte("k")}),
+				b.emitters[i].EmitNoted(ctx, Out{Header: map[string]string{HeaderAt: b.At(i), "a": "b"}}, r.Body))
+		}
+		return err
+	})
+	must := func(records []wire.Record, err error) []wire.Record {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+		return records
+	}
+	in, owner := newTwoRecordTask(t, h)
+	stolen := must(decodeTaskRecords(encodeTaskMessage(wire.ShareLoan, 1, owner.inputRecords())))
+	outputs, _, asideErr := in.stealer.runCaptured(t.Context(), new(Receiver), stolen)
+	if asideErr != nil {
+		t.Fatal(asideErr)
+	}
+	done := chunkedBatch{chunks: []*workChunk{{outputs: must(decodeTaskRecords(encodeTaskMessage(wire.ShareResult, 1, outputs)))}}}
+	_, alone := newTwoRecordTask(t, h)
+	if err := errors.Join(done.emitOutputs(t.Context(), owner), h(t.Context(), alone)); err != nil {
+		t.Fatal(err)
+	}
+	for i, want := range alone.emitters {
+		got := owner.emitters[i]
+		if !reflect.DeepEqual(got.appendPositioned(nil)[1].pos.annotation, want.appendPositioned(nil)[1].pos.annotation) || !reflect.DeepEqual(got.deferred, want.deferred) || len(got.annotations) != 1 {
+			t.Errorf("record %d: %v with notes %v, want %v with %v", i, got.deferred, got.annotations, want.deferred, want.annotations)
+		}
+	}
+}
+
+func TestHelperCreatesNoDeadLetter(t *testing.T) {
+	for name, h := range map[string]batchHandlerFunc{
+		"a failed line": func(ctx context.Context, b *Batch) error {
+			_ = b.PoisonLine(ctx, 0, FailedLine{Body: []byte("a"), Err: errors.New("bad")})
+			return nil
+		},
+		"the port dead":          func(ctx context.Context, b *Batch) error { return b.To(1).Emit(ctx, Out{Port: PortDead}) },
+		"a port without an edge": func(ctx context.Context, b *Batch) error { return b.To(1).Emit(ctx, Out{Port: "none"}) },
+	} {
+		in, owner := newTwoRecordTask(t, h)
+		if _, _, err := in.stealer.runCaptured(t.Context(), new(Receiver), owner.inputRecords()); !errors.Is(err, errCapturedFailure) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+}

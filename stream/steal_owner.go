@@ -1,0 +1,470 @@
+package stream
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/outputsplit"
+	"weir/stream/wire"
+)
+
+// This file is the owner's side of work stealing, which lets an idle node help with slow work that a handler on this
+// node has already taken. The node that received the record remains its owner:
+//
+//  1. The owner splits a block into chunks of about 100 ms. Any other batch is a single chunk, which a helper can only
+//     repeat speculatively.
+//  2. The upstream sender relays a chunk to an idle helper as a stolen task, and relays the outputs back
+//     (steal_helper.go).
+//  3. The owner emits all outputs in their original order.
+//
+// Only the owner ever emits. Outputs therefore keep their usual IDs, and if two nodes finish the same chunk, the owner
+// keeps the first result without any coordination.
+
+const (
+	// targetChunkTime is how long one chunk of a block should take. It must amortize the three round trips that a
+	// stolen task costs.
+	targetChunkTime = 100 * time.Millisecond
+	// minSpeculationDelay is how long a chunk must have been running before a helper may repeat it.
+	minSpeculationDelay = 250 * time.Millisecond
+	// helperTimeout is how long the owner waits for a helper whose link stays open, on top of ten times the expected
+	// duration.
+	helperTimeout = time.Minute
+	// maxHelpersPerChunk limits how many helpers get the same chunk, because the chunk may be what made the previous
+	// helper fail.
+	maxHelpersPerChunk = 2
+	// maxBlockOutputBytes limits the total output of a split block. The same limit applies to a block that is not
+	// split.
+	maxBlockOutputBytes = 64 << 20
+)
+
+// errHelperFinishedFirst means that a batch has already been settled with the result of another node.
+var errHelperFinishedFirst = errors.New("another node has finished the work first")
+
+// chunkedBatch tracks the work on one batch as a list of chunks, which local processes and helper nodes can run. If
+// isSplit is set, the batch is one block, from which chunks are split off on demand. Otherwise the entire batch is one
+// chunk. Protected by Inlet.mu.
+type chunkedBatch struct {
+	stealer         *workStealer
+	batch           *Batch
+	isSplit         bool
+	chunks          []*workChunk            // in the order of their lines
+	completedChunks int                     // chunks whose outputs have arrived
+	outputBytes     int                     // total size of the output bodies so far
+	cancel          context.CancelCauseFunc // cancels ctx, which stops the handler on this node
+	chunkReturned   chan struct{}           // signaled when a chunk of a split block finishes or is abandoned
+	settled         chan struct{}           // non-nil once a helper has finished first; closed when the batch is settled
+
+	ctx            context.Context // context for the chunks that run on this node
+	stealable      bool            // other nodes may help
+	runsInParallel bool            // the block has taken long enough to use several processes
+	localChunks    int             // chunks that are running on this node
+	err            error           // the error with which the block has failed
+	failedChunk    *workChunk      // the chunk that caused err; nil if err has another cause
+}
+
+// workChunk is the work for one call of a handler.
+type workChunk struct {
+	parent         *chunkedBatch
+	body           []byte        // the chunk's lines; used only if the batch is split
+	firstLine      int           // index of the chunk's first line in the block
+	units          int           // size: in lines for a split block or with Sharing.Lines, else in records
+	startedAt      time.Time     // when a node last started the chunk
+	helperDeadline time.Time     // when the owner stops waiting for the helper
+	workers        int           // nodes that are currently running the chunk
+	helperCount    int           // helpers that have been given the chunk so far
+	fromJournal    bool          // the outputs came from the output journal
+	done           bool          // some node has finished the chunk
+	outputs        []wire.Record // from the first node that finished
+}
+
+// runStealable calls the handler in a way that lets other processes and nodes help. Records that have failed before are
+// never given to other nodes. Records that are suspected of crashing nodes are not split either.
+func (ws *workStealer) runStealable(ctx context.Context, b *Batch) error {
+	in, first := ws.inlet, &b.Records[0]
+	if b.hasSuspects || b.outlet == nil {
+		return b.callHandler(ctx)
+	}
+	b.timedUnits = b.workUnits()
+	lines := b.timedUnits
+	if in.cfg.Sharing.Blocks {
+		lines = int(first.lineCount())
+	} else if (b.Len() > 1 || lines == 1) && !in.cfg.Sharing.Speculate {
+		return b.callHandler(ctx)
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	cb := &chunkedBatch{stealer: ws, batch: b, ctx: ctx, cancel: cancel}
+	journaled := b.journaledChunks()
+	in.mu.Lock()
+	cb.isSplit = b.Len() == 1 && (ws.shouldSplit(b, lines) || len(journaled) > 0 && ws.canSplitBlocks())
+	cb.stealable = first.Attempt == 1 && !(cb.isSplit && in.cfg.singleAttempt())
+	initial := &workChunk{parent: cb, body: first.Body, units: b.timedUnits, startedAt: b.startedAt}
+	cb.chunks = []*workChunk{initial}
+	if cb.isSplit {
+		cb.chunkReturned = make(chan struct{}, 1)
+		initial.units = lines
+		cb.applyJournaled(journaled)
+	} else {
+		initial.workers = 1
+	}
+	ws.batches = append(ws.batches, cb)
+	in.mu.Unlock()
+
+	var err error
+	if cb.isSplit {
+		b.timedUnits = 0 // each chunk is timed separately
+		err = cb.waitForChunks(ctx)
+	} else {
+		err = b.callHandler(ctx)
+	}
+	handled := !cb.isSplit && err == nil && b.handledAll()
+	in.mu.Lock()
+	cb.unregister()
+	if handled {
+		ws.recordBlockTime(b, lines)
+	}
+	in.mu.Unlock()
+	switch {
+	case cb.settled != nil:
+		<-cb.settled
+		return errHelperFinishedFirst
+	case cb.isSplit && err == nil:
+		return cb.emitOutputs(ctx, b)
+	}
+	return err
+}
+
+// workUnits returns the number of records in the batch, or the number of lines if Sharing.Lines is set.
+func (b *Batch) workUnits() (n int) {
+	if !b.inlet.cfg.Sharing.Lines {
+		return b.Len()
+	}
+	for i := range b.Records {
+		n += int(b.Records[i].lineCount())
+	}
+	return n
+}
+
+// handledAll reports whether the handler has nacked none of the batch's records.
+func (b *Batch) handledAll() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return !slices.ContainsFunc(b.emitters[:b.Len()], func(e *recordEmitter) bool { return e.nackErr != nil })
+}
+
+// firstUnclaimed returns the index of the first unfinished chunk that no node is running, and that has had fewer than
+// maxHelpers helpers. It returns -1 if there is none.
+func (cb *chunkedBatch) firstUnclaimed(maxHelpers int) int {
+	if cb.err != nil {
+		return -1
+	}
+	return slices.IndexFunc(cb.chunks, func(chunk *workChunk) bool {
+		return !chunk.done && chunk.workers == 0 && chunk.helperCount < maxHelpers
+	})
+}
+
+// claimChunk marks chunk i as started by some node, and returns it. If the chunk has more than the given number of
+// lines (at least one), the excess is split off as the next chunk. claimChunk returns nil if i is -1.
+func (cb *chunkedBatch) claimChunk(i, lines int) *workChunk {
+	if i < 0 {
+		return nil
+	}
+	chunk := cb.chunks[i]
+	if lines = max(lines, 1); lines < chunk.units {
+		rest := *chunk
+		rest.firstLine += lines
+		rest.units -= lines
+		for range lines {
+			_, rest.body, _ = bytes.Cut(rest.body, newline)
+		}
+		chunk.units = lines
+		chunk.body = chunk.body[:len(chunk.body)-len(rest.body)-1]
+		cb.chunks = slices.Insert(cb.chunks, i+1, &rest)
+	}
+	chunk.startedAt = time.Now()
+	chunk.workers++
+	return chunk
+}
+
+func (cb *chunkedBatch) isComplete() bool { return cb.completedChunks == len(cb.chunks) }
+
+// findStraggler returns a running chunk that is worth repeating on a node which takes perUnit for each record or line.
+// It returns nil if there is none.
+func (cb *chunkedBatch) findStraggler(perUnit time.Duration, now time.Time) *workChunk {
+	if !cb.stealer.inlet.cfg.Sharing.Speculate {
+		return nil
+	}
+	for _, chunk := range cb.chunks {
+		late := now.Sub(chunk.startedAt) >= max(minSpeculationDelay, 2*perUnit*time.Duration(chunk.units))
+		if late && !chunk.done && chunk.workers == 1 && chunk.helperCount < maxHelpersPerChunk && cb.batch.canReplaceResult(false) {
+			return chunk
+		}
+	}
+	return nil
+}
+
+// offerKind returns the kind of work that the batch can offer to other nodes, or 0 for none.
+func (cb *chunkedBatch) offerKind(now time.Time) uint64 {
+	switch {
+	case !cb.stealable:
+	case cb.firstUnclaimed(maxHelpersPerChunk) >= 0:
+		return offerLines
+	case cb.findStraggler(0, now) != nil:
+		return offerSpeculative
+	}
+	return 0
+}
+
+// inputRecords returns the records to pass to the handler for this chunk.
+func (chunk *workChunk) inputRecords() []wire.Record {
+	records := chunk.parent.batch.inputRecords()
+	if chunk.parent.isSplit {
+		records[0].Body = chunk.body
+	}
+	return records
+}
+
+// setResult keeps the outputs of a piece, unless it has some. calls counts the calls whose only result they are.
+func (chunk *workChunk) setResult(outputs []wire.Record, calls uint64) {
+	if chunk.done {
+		chunk.parent.stealer.inlet.repeats.AddDiscarded(calls)
+		return
+	}
+	chunk.done = true
+	chunk.outputs = outputs
+	chunk.parent.completedChunks++
+	if chunk.parent.isSplit && !chunk.fromJournal && !chunk.parent.batch.journalChunkOutputs(chunk.firstLine, chunk.units, outputs) {
+		chunk.parent.batch.Records[0].Calls.Add(calls)
+	}
+	for i := range outputs {
+		chunk.parent.outputBytes += len(outputs[i].Body)
+	}
+	if chunk.parent.isSplit && chunk.parent.outputBytes > maxBlockOutputBytes {
+		chunk.parent.fail(chunk.parent.stealer.outputTooLarge())
+	}
+}
+
+// outputTooLarge returns the error for a block whose outputs exceed maxBlockOutputBytes. If the role starts a program
+// for each block, splitting is disabled, and the block is retried in one call.
+func (ws *workStealer) outputTooLarge() error {
+	err := fmt.Errorf("the answers to a block have more than %d bytes", maxBlockOutputBytes)
+	if !ws.inlet.cfg.Sharing.Blocks {
+		return err
+	}
+	ws.splitDisabled = true
+	return Retry(0, err)
+}
+
+// handleStealRequest responds to a wire.ShareBorrow with the input of a chunk, or declines it.
+func (ws *workStealer) handleStealRequest(r *Receiver, m wire.Share) {
+	chunk := ws.claimForHelper(r, m)
+	if chunk == nil {
+		r.sendShare(wire.Share{Kind: wire.ShareOver, ID: m.ID})
+		return
+	}
+	if r.steal.stolen == nil {
+		r.steal.stolen = make(map[uint64]*workChunk)
+	}
+	r.steal.stolen[m.ID] = chunk
+	ws.stolenChunks++
+	chunk.helperCount++
+	chunk.helperDeadline = time.Now().Add(helperTimeout + 10*m.Mean*time.Duration(chunk.units))
+	msg := encodeTaskMessage(wire.ShareLoan, m.ID, chunk.inputRecords())
+	r.sendShare(msg)
+	if msg.Kind == wire.ShareOver {
+		ws.removeStolenTask(r, m.ID)
+	}
+}
+
+// claimForHelper selects and claims a chunk for the helper that m describes, or returns nil. With Sharing.Lines, a
+// helper gets at most a quarter of the remaining lines, because other helpers may follow.
+func (ws *workStealer) claimForHelper(r *Receiver, m wire.Share) *workChunk {
+	for _, cb := range ws.batches {
+		switch i := cb.firstUnclaimed(maxHelpersPerChunk); {
+		case ws.inlet.halt.isActive():
+		case cb.batch.receiver != r || !cb.stealable:
+		case i >= 0 && ws.inlet.cfg.Sharing.Blocks:
+			return cb.claimChunk(i, ws.sizer.NextSize(cb.chunks[i].units, 2*ws.concurrency()))
+		case i >= 0 && m.Mean == 0:
+			return cb.claimChunk(i, 1)
+		case i >= 0:
+			return cb.claimChunk(i, min(int(targetChunkTime/m.Mean), cb.chunks[i].units/4))
+		case m.Count == offerSpeculative:
+			if chunk := cb.findStraggler(m.Mean, time.Now()); chunk != nil {
+				chunk.workers++
+				return chunk
+			}
+		}
+	}
+	return nil
+}
+
+// handleTaskEnd processes the message that ends a stolen task. On the helper, it cancels the execution. On the owner,
+// it stores the result, if the message has one.
+func (ws *workStealer) handleTaskEnd(r *Receiver, m wire.Share) error {
+	if cancel := r.steal.executions[m.ID]; cancel != nil {
+		cancel()
+	}
+	chunk := r.steal.stolen[m.ID]
+	if chunk == nil || m.Kind == wire.ShareOver {
+		ws.inlet.repeats.AddDiscarded(m.Width)
+	}
+	if chunk == nil {
+		return nil
+	}
+	ws.removeStolenTask(r, m.ID)
+	if m.Kind == wire.ShareOver {
+		if m.Count == peerLost {
+			ws.inlet.repeats.AddRedelivered(chunk.maxCalls())
+		}
+		return nil
+	}
+	outputs, err := decodeTaskRecords(m)
+	if err != nil {
+		return err
+	}
+	cb := chunk.parent
+	if slices.ContainsFunc(outputs, func(o wire.Record) bool { return o.Seq >= uint64(cb.batch.Len()) || o.Path > uint64(len(o.Body)) }) {
+		return fmt.Errorf("a result that does not fit its loan: %w", wire.ErrBad)
+	}
+	first := !chunk.done
+	chunk.setResult(outputs, m.Width)
+	if cb.isComplete() && cb.batch.canReplaceResult(true) {
+		cb.unregister()
+		cb.settled = make(chan struct{})
+		cb.cancel(errHelperFinishedFirst)
+		go cb.settleWithHelperResult(ws.ctx) // the batch's handler loop waits for this goroutine
+	} else if first && !cb.isSplit { // The owner's handler has emitted meanwhile, so its result counts.
+		ws.inlet.repeats.AddDiscarded(m.Width)
+	}
+	return nil
+}
+
+// removeStolenTask forgets a stolen task. Unless its chunk gets a result, the chunk becomes available to other nodes
+// again.
+func (ws *workStealer) removeStolenTask(r *Receiver, id uint64) {
+	chunk := r.steal.stolen[id]
+	delete(r.steal.stolen, id)
+	ws.stolenChunks--
+	chunk.workers--
+	wait.Notify(chunk.parent.chunkReturned)
+}
+
+// cancelLinkTasks ends all stolen tasks that were relayed over a link which has closed, whether this node was their
+// owner or their helper.
+func (ws *workStealer) cancelLinkTasks(r *Receiver) {
+	for id := range r.steal.stolen {
+		ws.removeStolenTask(r, id)
+	}
+	for _, cancel := range r.steal.executions {
+		cancel()
+	}
+}
+
+// cancelStolen cancels the stolen tasks for those chunks of the batch that match.
+func (cb *chunkedBatch) cancelStolen(match func(*workChunk) bool) {
+	r := cb.batch.receiver
+	for id, chunk := range r.steal.stolen {
+		if chunk.parent == cb && match(chunk) {
+			cb.stealer.removeStolenTask(r, id)
+			r.sendShare(wire.Share{Kind: wire.ShareOver, ID: id})
+		}
+	}
+}
+
+// cancelExpired cancels the stolen tasks whose helpers have missed their deadline.
+func (cb *chunkedBatch) cancelExpired(now time.Time) {
+	cb.cancelStolen(func(chunk *workChunk) bool { return cb.isSplit && now.After(chunk.helperDeadline) })
+}
+
+// unregister stops offering the batch to other nodes, and cancels its stolen tasks.
+func (cb *chunkedBatch) unregister() {
+	cb.stealer.batches = slices.DeleteFunc(cb.stealer.batches, func(other *chunkedBatch) bool { return other == cb })
+	cb.cancelStolen(func(*workChunk) bool { return true })
+}
+
+// canReplaceResult reports whether a helper's result can still replace the local one, which requires that no output or
+// dead letter of the batch can have been sent. If so, and closeEmitters is set, it ensures that none will be.
+func (b *Batch) canReplaceResult(closeEmitters bool) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	emitters := b.emitters[:b.Len()]
+	if slices.ContainsFunc(emitters, func(e *recordEmitter) bool {
+		return e.failedLines > 0 || !b.sequenced && (e.ordinal > 0 || e.stderrCount > 0)
+	}) {
+		return false
+	}
+	for _, e := range emitters {
+		e.closed = e.closed || closeEmitters
+	}
+	return true
+}
+
+// settleWithHelperResult emits the outputs of a complete chunkedBatch, and settles its records. It uses a new Batch,
+// because the local handler may keep the original for a long time.
+func (cb *chunkedBatch) settleWithHelperResult(ctx context.Context) {
+	defer close(cb.settled)
+	in := cb.stealer.inlet
+	cb.batch.discardOvertaken() // The run may end before the handler returns.
+	b := in.newStandaloneBatch(cb.batch.inputRecords(), cb.batch.trackers, cb.batch.sequenced)
+	b.startedAt = cb.batch.startedAt
+	for i := range b.weights {
+		b.weights[i].parent = cb.batch.lineage(i)
+	}
+	err := cb.emitOutputs(ctx, b)
+	if err == nil {
+		err = b.flushOutputs(ctx)
+	}
+	b.closeEmitters(err)
+	handled, _ := in.settleBatch(ctx, b)
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.handled += uint64(handled)
+}
+
+// finishSuperseded replaces finishBatch for a batch that settleWithHelperResult has already settled.
+func (in *Inlet) finishSuperseded(b *Batch) {
+	b.closeEmitters(errHelperFinishedFirst)
+	b.discardOvertaken()
+	b.releaseBuffers()
+	in.mu.Lock()
+	defer in.mu.Unlock()
+	in.pool.idle++
+	in.releaseBatch(b)
+}
+
+// emitOutputs emits the outputs of all chunks through b. For a split block, it joins the chunks' outputs at the default
+// port, and splits them into records as if one call had produced them.
+func (cb *chunkedBatch) emitOutputs(ctx context.Context, b *Batch) error {
+	var joined []byte
+	var outputs []wire.Record
+	for _, chunk := range cb.chunks {
+		for _, o := range chunk.outputs {
+			if cb.isSplit && o.Path == 0 {
+				joined = append(append(joined, o.Body...), '\n')
+			} else {
+				outputs = append(outputs, o)
+			}
+		}
+	}
+	split := outputsplit.Records
+	if b.inlet.cfg.Sharing.Blocks {
+		split = outputsplit.FullRecords
+	}
+	for body := range split(joined, b.outlet.cfg.RecordMax) {
+		if err := b.To(0).Emit(ctx, Out{Body: body, Key: b.Records[0].Key, Header: b.Records[0].Header}); err != nil {
+			return err
+		}
+	}
+	for i := range outputs {
+		if err := b.emitters[outputs[i].Seq].emitCaptured(ctx, &outputs[i]); err != nil {
+			return err
+		}
+	}
+	return nil
+}

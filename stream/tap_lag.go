@@ -1,0 +1,36 @@
+package stream
+
+import "context"
+
+// LagTap may be implemented by a Tap that can measure its lag, the amount of input that is not acked yet.
+//
+// Lag may be called from any goroutine, with a deadline, and for several partitions concurrently. While a user is
+// watching, it is called about once a second for each partition that the node reads or that waits for a node, and five
+// times a second if it returns quickly. It is also called occasionally with a position that was acked a few seconds
+// ago, to estimate the rate of progress. For a [RereadTap], Lag is called on the tap that Beyond returns.
+type LagTap interface {
+	// Lag measures the input of a partition that follows the position acked, which is nil if nothing has been acked. An
+	// error means that the lag is unknown at the moment, and the zero Lag means that this input has none. If acks
+	// arrive out of order, the position is the estimate from [Source.Progress], so Lag must not release the input
+	// before it.
+	Lag(ctx context.Context, partition string, acked Position) (Lag, error)
+}
+
+// Lag is the amount of a tap's input that has not been acked yet.
+type Lag struct {
+	Unit   LagUnit
+	Behind int64 // input that is not acked, in Unit
+	Total  int64 // the entire input, including the acked part; 0 if unbounded or unknown
+	Files  int64 // number of files or objects that Behind spans; 0 if the input has none
+}
+
+// LagUnit is the unit in which a Lag is measured.
+type LagUnit string
+
+// The units of lag.
+const (
+	LagBytes   LagUnit = "bytes"
+	LagOffsets LagUnit = "offsets"
+	LagEntries LagUnit = "entries"
+	LagRows    LagUnit = "rows"
+)

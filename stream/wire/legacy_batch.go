@@ -1,0 +1,47 @@
+package wire
+
+import (
+	"errors"
+	"slices"
+)
+
+// This file provides compatibility with the first release, 0.1.0. That release also announces protocol Version 1,
+// but its format differs:
+//
+//   - The bit flagExtended marks a record as suspect, and no second flags byte follows.
+//   - Records have neither a slot nor a sequence path (Record.Trail).
+//   - An ACK cannot carry Ack.Overdrawn.
+//
+// A link's handshake does not reveal the peer's release, so the node has to determine it by other means. Any
+// further change to a frame requires a new protocol version.
+
+// FromFirstRelease makes b decode its records in the format of release 0.1.0.
+func (b *Batch) FromFirstRelease() { b.legacyFormat = true }
+
+// ForFirstRelease re-encodes a complete BATCH frame in the format of release 0.1.0. It drops the lineage of each
+// record, and fails if a record has a slot or a sequence path.
+func ForFirstRelease(frame []byte) ([]byte, error) {
+	batch, err := ParseBatch(frame[HeaderBytes:])
+	if err != nil {
+		return nil, err
+	}
+	out := slices.Grow(slices.Clone(frame[:BatchPrefix]), len(frame))
+	var c Coder
+	var r Record
+	for batch.Left() > 0 {
+		if err := batch.Next(&r); err != nil {
+			return nil, err
+		}
+		if r.Keyed || r.Trail != nil {
+			return nil, errors.New("the peer runs a release without keys, merges and orders: upgrade it")
+		}
+		flagsOffset, suspect := len(out), r.Suspect
+		r.Suspect = false
+		r.Lineage = Lineage{}
+		if out = c.Append(out, &r); suspect {
+			out[flagsOffset] |= flagExtended
+		}
+	}
+	PutHeader(out, TypeBatch, len(out)-HeaderBytes)
+	return out, nil
+}

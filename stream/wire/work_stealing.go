@@ -1,0 +1,107 @@
+package wire
+
+import (
+	"encoding/binary"
+	"time"
+)
+
+// TypeShare is the frame type for work stealing, which lets an idle node of a role take over work from a backlogged
+// one. The nodes of a role have no links to each other, so their common upstream sender coordinates them and relays
+// the work. SHARE frames flow in both directions.
+const TypeShare Type = 0x88
+
+// ShareKind is the type of a Share message, and determines which of its fields are set. A reader ignores unknown
+// kinds.
+type ShareKind uint8
+
+// The kinds that a receiver sends.
+const (
+	// ShareBehind reports that the receiver is backlogged and has work to offload. Count is a bit mask of the types of
+	// work available, and Width is the number of its handlers.
+	ShareBehind ShareKind = 1
+	// ShareIdle reports that Count handlers are idle. It is the response to ShareAsk.
+	ShareIdle ShareKind = 2
+	// ShareSpeed reports that the receiver's Width handlers took Mean on average, and at least Least, for a record of
+	// Count bytes. With a Width of 0, it only reports that a handler has returned.
+	ShareSpeed ShareKind = 3
+	// ShareReturned gives back Count records, starting at the link sequence number ID, which no handler will process.
+	// It is the response to ShareRecall.
+	ShareReturned ShareKind = 4
+)
+
+// The kinds that a sender sends.
+const (
+	// ShareAsk requests one ShareIdle, as soon as the receiver has idle handlers.
+	ShareAsk ShareKind = 5
+	// ShareRecall requests the return of all queued records that no handler has started.
+	ShareRecall ShareKind = 6
+	// ShareBorrow requests a task to steal, and assigns it an ID. Count is a bit mask of the acceptable types of work,
+	// and Mean is the time per record of the helper that will run the task.
+	ShareBorrow ShareKind = 7
+)
+
+// The kinds that a sender relays from one receiver to another.
+const (
+	ShareLoan   ShareKind = 8  // Data holds the Count input records of the stolen task ID.
+	ShareResult ShareKind = 9  // Data has the Count outputs of loan ID, which took Width calls.
+	ShareOver   ShareKind = 10 // Loan ID ends without a result. That of Width calls was dropped. Count is 1 if the peer is lost.
+)
+
+const (
+	// ShareBytesMax is the maximum size of Share.Data. It is twice the size of the largest block of lines.
+	ShareBytesMax = 8 << 20
+	// maxShareChunkBytes is the most Data that one frame carries. The rest of a control frame suffices for the other
+	// fields.
+	maxShareChunkBytes = ControlBytesMax - 64
+)
+
+// Share is a work-stealing message. The meaning of its fields depends on Kind.
+type Share struct {
+	Kind             ShareKind
+	ID, Count, Width uint64
+	Mean, Least      time.Duration
+	Data             []byte
+}
+
+// Append encodes s as one or more frames, depending on the size of Data, and appends them to b. Each frame repeats
+// the other fields, and states how many bytes of Data follow in later frames.
+func (s Share) Append(b []byte) []byte {
+	for rest := s.Data; ; {
+		chunk := rest[:min(len(rest), maxShareChunkBytes)]
+		rest = rest[len(chunk):]
+		b = appendFrame(b, TypeShare, func(b []byte) []byte {
+			b = append(b, byte(s.Kind))
+			for _, n := range [...]uint64{s.ID, s.Count, s.Width, uint64(s.Mean), uint64(s.Least), uint64(len(rest))} {
+				b = binary.AppendUvarint(b, n)
+			}
+			return append(b, chunk...)
+		})
+		if len(rest) == 0 {
+			return b
+		}
+	}
+}
+
+// ShareReader reassembles a Share from its frames. The zero value is ready to use.
+type ShareReader struct{ data []byte }
+
+// Read decodes the body of one frame, and copies its data. The returned Kind is 0 until the last frame of the
+// message has been read.
+func (r *ShareReader) Read(body []byte) (Share, error) {
+	const maxDuration = uint64(24 * time.Hour)
+	d := decoder{buf: body}
+	s := Share{Kind: ShareKind(d.readByte()), ID: d.readUvarint(), Count: d.readUvarint(), Width: d.readUvarint()}
+	s.Mean = time.Duration(min(d.readUvarint(), maxDuration))
+	s.Least = time.Duration(min(d.readUvarint(), maxDuration))
+	more := d.readUvarint() > 0
+	if len(r.data)+len(d.buf) > ShareBytesMax {
+		d.fail(ErrLarge)
+	}
+	r.data = append(r.data, d.buf...)
+	if more || d.err != nil {
+		return Share{}, d.err
+	}
+	s.Data = r.data
+	r.data = nil
+	return s, nil
+}
