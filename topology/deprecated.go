@@ -1,6 +1,6 @@
 package topology
 
-// LayoutVersion numbers the algorithm of ComputeFor.
+// LayoutVersion is the version of the algorithm that ComputeFor uses.
 //
 // Deprecated: Every release computes the same links for a pipeline that it can run, so there is nothing to compare.
 const LayoutVersion = 1

@@ -10,8 +10,9 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the answers in testdata")
 
-// golden runs the cases in testdata/NAME. A case is an input, a line "----" and the answer. Lines "====" separate the cases.
-func golden(t *testing.T, name string, answer func(input string) string) {
+// runGoldenCases runs the test cases in testdata/NAME. A case consists of an input, a line "----" and the expected
+// output. Lines "====" separate the cases.
+func runGoldenCases(t *testing.T, name string, compute func(input string) string) {
 	t.Helper()
 	path := filepath.Join("testdata", name)
 	text, err := os.ReadFile(path)
@@ -21,7 +22,7 @@ func golden(t *testing.T, name string, answer func(input string) string) {
 	var out []string
 	for c := range strings.SplitSeq(string(text), "====\n") {
 		input, want, _ := strings.Cut(c, "----\n")
-		got := strings.TrimSuffix(answer(input), "\n") + "\n"
+		got := strings.TrimSuffix(compute(input), "\n") + "\n"
 		out = append(out, input+"----\n"+got)
 		if got != want && !*update {
 			t.Errorf("%s: of\n%sgot\n%swant\n%s", path, input, got, want)

@@ -7,15 +7,15 @@ import (
 	"strings"
 )
 
-// Limits of a graph. They keep it small enough for one entry of the log and for ComputeFor.
+// Limits of a graph. They keep it small enough to fit into one Raft log entry and to be cheap for ComputeFor.
 const (
-	rolesMax     = 1000
-	edgesMax     = 10_000
-	depthMax     = 64 // roles on the longest path
-	nameBytesMax = 64 // the name of a role, port, tag or pipeline
+	maxRoles     = 1000
+	maxEdges     = 10_000
+	maxDepth     = 64 // roles on the longest path
+	maxNameBytes = 64 // length of the name of a role, port, tag or pipeline
 )
 
-// Roles returns the names of the roles, in the order of their first appearance.
+// Roles returns the names of the graph's roles (its vertices), in the order in which they first appear in Edges.
 func (g Graph) Roles() []string {
 	seen := make(map[string]bool)
 	var roles []string
@@ -30,7 +30,7 @@ func (g Graph) Roles() []string {
 	return roles
 }
 
-// Starters returns the roles without an input, in the order of Roles.
+// Starters returns the graph's source vertices, the roles without inbound edges, in the order of Roles.
 func (g Graph) Starters() []string {
 	targets := make(map[string]bool)
 	for _, e := range g.Edges {
@@ -39,7 +39,7 @@ func (g Graph) Starters() []string {
 	return slices.DeleteFunc(g.Roles(), func(r string) bool { return targets[r] })
 }
 
-// Ends returns the roles without an output, in the order of Roles.
+// Ends returns the graph's terminal vertices, the roles without outbound edges, in the order of Roles.
 func (g Graph) Ends() []string {
 	sources := make(map[string]bool)
 	for _, e := range g.Edges {
@@ -48,27 +48,27 @@ func (g Graph) Ends() []string {
 	return slices.DeleteFunc(g.Roles(), func(r string) bool { return sources[r] })
 }
 
-// In returns the edges that lead to a role.
+// In returns the inbound edges of a role.
 func (g Graph) In(role string) []Edge {
-	return g.edges(func(e Edge) bool { return e.To == role })
+	return g.filterEdges(func(e Edge) bool { return e.To == role })
 }
 
-// Out returns the edges that start at a role, at any of its ports.
+// Out returns the outbound edges of a role, from all of its ports (named outputs).
 func (g Graph) Out(role string) []Edge {
-	return g.edges(func(e Edge) bool { return e.From == role })
+	return g.filterEdges(func(e Edge) bool { return e.From == role })
 }
 
-func (g Graph) edges(keep func(Edge) bool) []Edge {
-	var es []Edge
+func (g Graph) filterEdges(keep func(Edge) bool) []Edge {
+	var edges []Edge
 	for _, e := range g.Edges {
 		if keep(e) {
-			es = append(es, e)
+			edges = append(edges, e)
 		}
 	}
-	return es
+	return edges
 }
 
-// Source returns the role and port where an edge starts: "a" or "a.err".
+// Source returns the role and port at which the edge starts, such as "a" or "a.err".
 func (e Edge) Source() string {
 	if e.Port == "" {
 		return e.From
@@ -78,17 +78,18 @@ func (e Edge) Source() string {
 
 func (e Edge) String() string { return e.Source() + " -> " + e.To }
 
-// String returns a text that Parse turns into the same graph. It joins edges to chains where their order allows it.
+// String returns a text form that Parse turns back into the same graph. It combines edges into chains, such as
+// "a -> b, c -> d", where that preserves their order.
 func (g Graph) String() string {
 	var b strings.Builder
 	for rest := g.Edges; len(rest) > 0; {
-		to, n := fanOut(rest)
-		fmt.Fprintf(&b, "%s -> %s", rest[0].Source(), strings.Join(to, ", "))
+		targets, n := leadingFanOut(rest)
+		fmt.Fprintf(&b, "%s -> %s", rest[0].Source(), strings.Join(targets, ", "))
 		rest = rest[n:]
-		for len(to) > 0 {
-			to, n = nextTargets(rest, to)
+		for len(targets) > 0 {
+			targets, n = continueChain(rest, targets)
 			if n > 0 {
-				fmt.Fprintf(&b, " -> %s", strings.Join(to, ", "))
+				fmt.Fprintf(&b, " -> %s", strings.Join(targets, ", "))
 			}
 			rest = rest[n:]
 		}
@@ -97,37 +98,38 @@ func (g Graph) String() string {
 	return strings.TrimSuffix(b.String(), "\n")
 }
 
-// fanOut returns the targets of the first edges in es that have the same source, and their number.
-func fanOut(es []Edge) (to []string, n int) {
-	for n < len(es) && es[n].Source() == es[0].Source() {
-		to = append(to, es[n].To)
+// leadingFanOut returns the targets of the leading run of edges that share one source, and the length of that run.
+func leadingFanOut(edges []Edge) (targets []string, n int) {
+	for n < len(edges) && edges[n].Source() == edges[0].Source() {
+		targets = append(targets, edges[n].To)
 		n++
 	}
-	return to, n
+	return targets, n
 }
 
-// nextTargets returns targets such that es begins with an edge from each role in from to each of them, and the number of
-// these edges. It returns nil if there are none.
-func nextTargets(es []Edge, from []string) (to []string, n int) {
-	if len(es) == 0 || es[0].Source() != from[0] {
+// continueChain finds the next element of a chain whose last element is sources. It returns targets such that edges
+// begins with an edge from each source to each target, and the number of those edges. It returns nil if the chain
+// cannot continue.
+func continueChain(edges []Edge, sources []string) (targets []string, n int) {
+	if len(edges) == 0 || edges[0].Source() != sources[0] {
 		return nil, 0
 	}
-	to, _ = fanOut(es)
-	for _, f := range from {
-		for _, t := range to {
-			if n == len(es) || es[n].Source() != f || es[n].To != t {
+	targets, _ = leadingFanOut(edges)
+	for _, f := range sources {
+		for _, t := range targets {
+			if n == len(edges) || edges[n].Source() != f || edges[n].To != t {
 				return nil, 0
 			}
 			n++
 		}
 	}
-	return to, n
+	return targets, n
 }
 
-// cycle returns the roles of a cycle, or nil. The first role is also the last.
-func (g Graph) cycle(x *Index) []string {
+// findCycle returns the roles along a cycle, or nil if the graph is acyclic. The first role is repeated at the end.
+func (g Graph) findCycle(index *Index) []string {
 	done := make(map[string]bool)
-	var path []string // to the role that is visited
+	var path []string // the depth-first search stack
 	var visit func(string) []string
 	visit = func(role string) []string {
 		if done[role] {
@@ -137,7 +139,7 @@ func (g Graph) cycle(x *Index) []string {
 			return append(path[i:], role)
 		}
 		path = append(path, role)
-		for _, e := range x.Out(role) {
+		for _, e := range index.Out(role) {
 			if c := visit(e.To); c != nil {
 				return c
 			}
@@ -154,17 +156,17 @@ func (g Graph) cycle(x *Index) []string {
 	return nil
 }
 
-// longestPath returns the roles of a longest path. The graph must have no cycle.
-func (g Graph) longestPath(x *Index) []string {
-	memo := make(map[string][]string) // by role: a longest path that starts there, in reverse order
-	var from func(string) []string
-	from = func(role string) []string {
+// longestPath returns the roles along a longest path. The graph must be acyclic.
+func (g Graph) longestPath(index *Index) []string {
+	memo := make(map[string][]string) // for each role, a longest path that starts there, in reverse order
+	var longestFrom func(string) []string
+	longestFrom = func(role string) []string {
 		if p, ok := memo[role]; ok {
 			return p
 		}
 		var best []string
-		for _, e := range x.Out(role) {
-			if p := from(e.To); len(p) > len(best) {
+		for _, e := range index.Out(role) {
+			if p := longestFrom(e.To); len(p) > len(best) {
 				best = p
 			}
 		}
@@ -173,7 +175,7 @@ func (g Graph) longestPath(x *Index) []string {
 	}
 	var best []string
 	for _, r := range g.Starters() {
-		if p := from(r); len(p) > len(best) {
+		if p := longestFrom(r); len(p) > len(best) {
 			best = p
 		}
 	}
@@ -183,36 +185,37 @@ func (g Graph) longestPath(x *Index) []string {
 
 // Check returns an error if the graph has a cycle or exceeds a limit.
 func (g Graph) Check() error {
-	if n := len(g.Edges); n > edgesMax {
-		return fmt.Errorf("the graph has %d edges, at most %d are allowed", n, edgesMax)
+	if n := len(g.Edges); n > maxEdges {
+		return fmt.Errorf("the graph has %d edges, at most %d are allowed", n, maxEdges)
 	}
-	if n := len(g.Roles()); n > rolesMax {
-		return fmt.Errorf("the graph has %d roles, at most %d are allowed", n, rolesMax)
+	if n := len(g.Roles()); n > maxRoles {
+		return fmt.Errorf("the graph has %d roles, at most %d are allowed", n, maxRoles)
 	}
-	x := Pipeline{Graph: g}.Index()
-	if c := g.cycle(x); c != nil {
+	index := Pipeline{Graph: g}.Index()
+	if c := g.findCycle(index); c != nil {
 		return &cycleError{c}
 	}
-	if p := g.longestPath(x); len(p) > depthMax {
+	if p := g.longestPath(index); len(p) > maxDepth {
 		return fmt.Errorf("the path from %s to %s is %d roles long, at most %d are allowed",
-			p[0], p[len(p)-1], len(p), depthMax)
+			p[0], p[len(p)-1], len(p), maxDepth)
 	}
 	return nil
 }
 
-type cycleError struct{ roles []string } // as cycle returns them
+// cycleError reports a cycle. Its roles have the form that findCycle returns.
+type cycleError struct{ roles []string }
 
 func (e *cycleError) Error() string {
 	return "the graph has a cycle: " + strings.Join(e.roles, " -> ") + ": take one of these edges away"
 }
 
-// CheckName returns an error if name cannot name a role, port, tag or pipeline.
+// CheckName returns an error if name is not a valid name for a role, port, tag or pipeline.
 func CheckName(name string) error {
 	switch {
 	case name == "":
 		return errors.New("a name is empty")
-	case len(name) > nameBytesMax:
-		return fmt.Errorf("the name %.16q… is %d bytes long, at most %d are allowed", name, len(name), nameBytesMax)
+	case len(name) > maxNameBytes:
+		return fmt.Errorf("the name %.16q… is %d bytes long, at most %d are allowed", name, len(name), maxNameBytes)
 	}
 	for _, r := range name {
 		if !isNameRune(r) {

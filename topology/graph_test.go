@@ -11,7 +11,7 @@ import (
 )
 
 func TestParse(t *testing.T) {
-	golden(t, "parse.txt", func(input string) string {
+	runGoldenCases(t, "parse.txt", func(input string) string {
 		g, err := topology.Parse(input)
 		if err != nil {
 			return err.Error()

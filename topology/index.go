@@ -1,22 +1,25 @@
 package topology
 
-// Index answers questions about a pipeline at once. The methods of Pipeline and Graph go through all edges for each answer, so a loop
-// over roles or edges asks an Index. It does not see later changes of the pipeline. Callers must not change the slices that it returns.
+// Index provides constant-time lookups of a pipeline's edges and their settings. The equivalent methods of Pipeline
+// and Graph scan all edges on every call, so code that loops over roles or edges should use an Index instead.
+//
+// An Index is a snapshot, and does not reflect later changes to the pipeline. Callers must not modify the slices
+// that it returns.
 type Index struct {
-	in, out  map[string][]Edge
-	edges    map[Edge]bool
-	keys     map[Edge]Key
-	lossy    map[Edge]Lossy
-	compress map[Edge]Compression
-	gathers  map[string]Gather
-	kinds    map[string]Kind
+	in, out       map[string][]Edge // inbound and outbound edges, by role name
+	edges         map[Edge]bool
+	keys          map[Edge]Key
+	lossy         map[Edge]Lossy
+	compress      map[Edge]Compression
+	assemblyModes map[string]Gather // by role name: whether the role merges or orders its input
+	kinds         map[string]Kind   // by role name
 }
 
-// Index indexes the pipeline, which need not be valid.
+// Index builds an Index of the pipeline, which need not be valid.
 func (p Pipeline) Index() *Index {
 	x := &Index{
 		in: make(map[string][]Edge), out: make(map[string][]Edge), edges: make(map[Edge]bool, len(p.Graph.Edges)),
-		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), gathers: make(map[string]Gather), kinds: make(map[string]Kind),
+		keys: make(map[Edge]Key), lossy: make(map[Edge]Lossy), assemblyModes: make(map[string]Gather), kinds: make(map[string]Kind),
 		compress: make(map[Edge]Compression),
 	}
 	for _, e := range p.Graph.Edges {
@@ -32,53 +35,56 @@ func (p Pipeline) Index() *Index {
 		x.compress[c.Edge] = c.With
 	}
 	for _, r := range p.Roles {
-		x.gathers[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
+		x.assemblyModes[r.Name], x.kinds[r.Name] = r.Gather, r.Kind
 	}
 	return x
 }
 
-// In is Graph.In.
+// In returns the inbound edges of a role, like Graph.In.
 func (x *Index) In(role string) []Edge { return x.in[role] }
 
-// Out is Graph.Out.
+// Out returns the outbound edges of a role, like Graph.Out.
 func (x *Index) Out(role string) []Edge { return x.out[role] }
 
-// Has reports whether the graph has an edge.
+// Has reports whether the graph contains the edge.
 func (x *Index) Has(e Edge) bool { return x.edges[e] }
 
-// LossyOf is Pipeline.LossyOf.
+// LossyOf returns the drop policy of an edge, like Pipeline.LossyOf.
 func (x *Index) LossyOf(e Edge) Lossy { return x.lossy[e] }
 
-// CompressOf is Pipeline.CompressOf.
+// CompressOf returns the compression mode of an edge, like Pipeline.CompressOf.
 func (x *Index) CompressOf(e Edge) Compression { return x.compress[e] }
 
-// Key is Pipeline.Key.
+// Key returns the routing key of an edge, like Pipeline.Key. A role that merges or orders its input implies a key
+// for all of its inbound edges.
 func (x *Index) Key(e Edge) (Key, bool) {
-	if key, ok := x.gathers[e.To].key(); ok {
+	if key, ok := x.assemblyModes[e.To].implicitKey(); ok {
 		return key, true
 	}
 	key, ok := x.keys[e]
 	return key, ok
 }
 
-// Downstream returns the roles that one or more edges lead to from these roles. It does not go on from a role for which stop, if it is
-// not nil, reports true.
+// Downstream returns the set of roles that are reachable from the given roles over one or more edges. If stop is
+// not nil, a role for which it returns true is included, but the search does not continue past it.
 func (x *Index) Downstream(stop func(role string) bool, roles ...string) map[string]bool {
-	return walk(x.out, func(e Edge) string { return e.To }, stop, roles)
+	return reachableRoles(x.out, func(e Edge) string { return e.To }, stop, roles)
 }
 
-// Upstream is Downstream against the direction of the edges.
+// Upstream is like Downstream, but follows the edges backward.
 func (x *Index) Upstream(stop func(role string) bool, roles ...string) map[string]bool {
-	return walk(x.in, func(e Edge) string { return e.From }, stop, roles)
+	return reachableRoles(x.in, func(e Edge) string { return e.From }, stop, roles)
 }
 
-func walk(edges map[string][]Edge, end func(Edge) string, stop func(string) bool, roles []string) map[string]bool {
+// reachableRoles runs a breadth-first search from roles. farEnd returns the role to which the search follows an
+// edge.
+func reachableRoles(edges map[string][]Edge, farEnd func(Edge) string, stop func(string) bool, roles []string) map[string]bool {
 	found := make(map[string]bool)
-	for open := append([]string(nil), roles...); len(open) > 0; open = open[1:] {
-		for _, e := range edges[open[0]] {
-			if role := end(e); !found[role] {
+	for queue := append([]string(nil), roles...); len(queue) > 0; queue = queue[1:] {
+		for _, e := range edges[queue[0]] {
+			if role := farEnd(e); !found[role] {
 				if found[role] = true; stop == nil || !stop(role) {
-					open = append(open, role)
+					queue = append(queue, role)
 				}
 			}
 		}

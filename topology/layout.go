@@ -7,41 +7,44 @@ import (
 )
 
 const (
-	// meshLinksMax is how many links an edge may have with a link for every pair of nodes: 16 x 16. A link costs a stream
-	// and two goroutines at either end.
-	meshLinksMax = 256
-	// picksMax is how many nodes each node picks on a larger edge. With 8, the death of one moves little load to each of
-	// the others.
-	picksMax = 8
+	// maxMeshLinks is the largest number of node pairs (16 x 16) for which an edge is a full mesh, with a link for each
+	// pair. Each link costs a stream, and two goroutines at either end.
+	maxMeshLinks = 256
+	// peersPerNode is how many peers each node selects on an edge that is too large for a full mesh. With 8, the
+	// failure of one peer shifts little load to each of the others.
+	peersPerNode = 8
 )
 
-// ComputeFor returns the links of node self. The pipelines must be valid, and the roster must not have a node twice. All nodes
-// of a cluster must use the same algorithm, because each computes its own links.
+// ComputeFor returns the links of the node self. A link is a stream that carries the records of one graph edge from
+// a node of the source role to a node of the target role. The pipelines must be valid, and the roster must not list
+// a node twice. Each node computes its own links without coordination, so all nodes of a cluster must use the same
+// algorithm.
 //
-// If an edge connects at most 256 pairs of nodes, it has a link for each pair. On a larger edge every node picks 8 nodes of the
-// other role by rendezvous hashing, and a link exists if either end picked the other. So when a node leaves, each node that
-// had picked it gets at most one new link, and all other links stay. A keyed edge always has a link for each pair.
+// An edge with at most 256 pairs of nodes is a full mesh. On a larger edge, every node selects 8 nodes of the other
+// role by rendezvous hashing, and a link exists if either end selected the other. When a node leaves, each node
+// that had selected it therefore gets at most one new link, and all other links are unaffected. A keyed edge is
+// always a full mesh, because any node may own a record's key.
 func ComputeFor(pipelines []Pipeline, roster []Node, self NodeID) Layout {
-	nodes := make([]hashed, len(roster))
+	nodes := make([]hashedNode, len(roster))
 	for i, n := range roster {
-		nodes[i] = hashed{n, hashString(string(n.ID))}
+		nodes[i] = hashedNode{n, hashString(string(n.ID))}
 	}
-	i := slices.IndexFunc(nodes, func(n hashed) bool { return n.ID == self })
+	i := slices.IndexFunc(nodes, func(n hashedNode) bool { return n.ID == self })
 	if i < 0 {
 		return Layout{}
 	}
 	var links []Link
 	for _, p := range pipelines {
-		c := computation{p, p.Index(), nodes, make(map[string][]hashed), make(map[string]bool)}
+		builder := linkBuilder{p, p.Index(), nodes, make(map[string][]hashedNode), make(map[string]bool)}
 		for _, role := range p.Graph.Roles() {
-			c.mine[role] = p.ServedBy(nodes[i].Node, role)
+			builder.localRoles[role] = p.ServedBy(nodes[i].Node, role)
 		}
 		for _, e := range p.Graph.Edges {
-			links = c.appendLinks(links, e, nodes[i])
+			links = builder.appendLinks(links, e, nodes[i])
 		}
 	}
 	slices.SortFunc(links, Link.Compare)
-	return Layout{slices.Compact(links)} // a link of self to itself was found from both ends
+	return Layout{slices.Compact(links)} // a link from self to self is found once from each end
 }
 
 // Compare orders links by pipeline, edge and nodes.
@@ -56,7 +59,8 @@ func (l Link) Compare(m Link) int {
 	)
 }
 
-// Diff returns the links that are only in new, and those that are only in old.
+// Diff compares two layouts. It returns the links to open, which are only in new, and the links to drain, which are
+// only in old.
 func Diff(old, new Layout) (open, drain []Link) {
 	a, b := old.Links, new.Links
 	for len(a) > 0 && len(b) > 0 {
@@ -72,94 +76,97 @@ func Diff(old, new Layout) (open, drain []Link) {
 	return append(open, b...), append(drain, a...)
 }
 
-// hashed is a node with the hash of its ID.
-type hashed struct {
+// hashedNode is a node with the precomputed hash of its ID.
+type hashedNode struct {
 	Node
 	hash uint64
 }
 
-// computation computes the links of one pipeline.
-type computation struct {
-	pipeline Pipeline
-	index    *Index
-	nodes    []hashed
-	serving  map[string][]hashed // by role, filled by nodesOf
-	mine     map[string]bool     // the roles of the node whose links these are
+// linkBuilder computes the local node's links for one pipeline.
+type linkBuilder struct {
+	pipeline    Pipeline
+	index       *Index
+	nodes       []hashedNode            // the entire roster
+	nodesByRole map[string][]hashedNode // cache for nodesServing
+	localRoles  map[string]bool         // the roles that the local node serves
 }
 
-func (c computation) nodesOf(role string) []hashed {
-	ns, ok := c.serving[role]
+// nodesServing returns the nodes of the roster that serve a role.
+func (b linkBuilder) nodesServing(role string) []hashedNode {
+	nodes, ok := b.nodesByRole[role]
 	if !ok {
-		for _, n := range c.nodes {
-			if c.pipeline.ServedBy(n.Node, role) {
-				ns = append(ns, n)
+		for _, n := range b.nodes {
+			if b.pipeline.ServedBy(n.Node, role) {
+				nodes = append(nodes, n)
 			}
 		}
-		c.serving[role] = ns
+		b.nodesByRole[role] = nodes
 	}
-	return ns
+	return nodes
 }
 
-// appendLinks appends the links that node me has on edge e.
-func (c computation) appendLinks(links []Link, e Edge, me hashed) []Link {
-	sends, receives := c.mine[e.From], c.mine[e.To]
+// appendLinks appends the links of edge e on which self is the sender or the receiver.
+func (b linkBuilder) appendLinks(links []Link, e Edge, self hashedNode) []Link {
+	sends, receives := b.localRoles[e.From], b.localRoles[e.To]
 	if !sends && !receives {
 		return links
 	}
-	from, to := c.nodesOf(e.From), c.nodesOf(e.To)
-	edge := hashString(c.pipeline.Name + "\x00" + e.String())
-	_, keyed := c.index.Key(e)
-	mesh := keyed || len(from)*len(to) <= meshLinksMax
+	senders, receivers := b.nodesServing(e.From), b.nodesServing(e.To)
+	edgeHash := hashString(b.pipeline.Name + "\x00" + e.String())
+	_, keyed := b.index.Key(e)
+	fullMesh := keyed || len(senders)*len(receivers) <= maxMeshLinks
 	if sends {
-		for _, t := range peers(edge, mesh, me, from, to) {
-			links = append(links, Link{c.pipeline.Name, e, me.ID, t})
+		for _, t := range linkedPeers(edgeHash, fullMesh, self, senders, receivers) {
+			links = append(links, Link{b.pipeline.Name, e, self.ID, t})
 		}
 	}
 	if receives {
-		for _, f := range peers(edge, mesh, me, to, from) {
-			links = append(links, Link{c.pipeline.Name, e, f, me.ID})
+		for _, f := range linkedPeers(edgeHash, fullMesh, self, receivers, senders) {
+			links = append(links, Link{b.pipeline.Name, e, f, self.ID})
 		}
 	}
 	return links
 }
 
-// peers returns the nodes in other to which me has a link: with mesh all of them. mine are the nodes of the same role as me.
-func peers(edge uint64, mesh bool, me hashed, mine, other []hashed) []NodeID {
+// linkedPeers returns the nodes of otherRole that have a link with self, which in a full mesh is all of them.
+// sameRole lists the nodes at self's end of the edge.
+func linkedPeers(edgeHash uint64, fullMesh bool, self hashedNode, sameRole, otherRole []hashedNode) []NodeID {
 	var ids []NodeID
-	for _, o := range other {
-		if mesh || picks(edge, me, o, other) || picks(edge, o, me, mine) {
+	for _, o := range otherRole {
+		if fullMesh || selectsPeer(edgeHash, self, o, otherRole) || selectsPeer(edgeHash, o, self, sameRole) {
 			ids = append(ids, o.ID)
 		}
 	}
 	return ids
 }
 
-// picks reports whether a picks b: b is one of the picksMax nodes in among with the highest scores.
-func picks(edge uint64, a, b hashed, among []hashed) bool {
-	score := mix(edge + a.hash + b.hash)
-	better := 0
-	for _, n := range among {
-		s := mix(edge + a.hash + n.hash)
+// selectsPeer reports whether a selects b, that is, whether b is among the peersPerNode candidates with the highest
+// rendezvous scores for a. Ties go to the lower node ID.
+func selectsPeer(edgeHash uint64, a, b hashedNode, candidates []hashedNode) bool {
+	score := mix64(edgeHash + a.hash + b.hash)
+	rank := 0
+	for _, n := range candidates {
+		s := mix64(edgeHash + a.hash + n.hash)
 		if s > score || s == score && n.ID < b.ID {
-			better++
+			rank++
 		}
-		if better == picksMax {
+		if rank == peersPerNode {
 			return false
 		}
 	}
 	return true
 }
 
-// hashString returns the same hash in every process and on every machine.
+// hashString returns a hash that is identical in every process and on every machine.
 func hashString(s string) uint64 {
 	h := fnv.New64a()
 	h.Write([]byte(s))
-	return mix(h.Sum64())
+	return mix64(h.Sum64())
 }
 
-// mix is the finalizer of SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014). Each bit of x
-// changes half of the bits of the result.
-func mix(x uint64) uint64 {
+// mix64 is the finalizer of SplitMix64 (Steele, Lea, Flood: Fast Splittable Pseudorandom Number Generators, 2014).
+// Flipping any bit of x flips about half the bits of the result.
+func mix64(x uint64) uint64 {
 	x = (x ^ x>>30) * 0xbf58476d1ce4e5b9
 	x = (x ^ x>>27) * 0x94d049bb133111eb
 	return x ^ x>>31

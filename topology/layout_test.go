@@ -14,12 +14,12 @@ import (
 )
 
 const (
-	meshMax = 256 // up to so many links an edge connects all nodes with all
-	picks   = 8
+	maxMeshLinks = 256 // an edge with up to this many node pairs is a full mesh
+	peersPerNode = 8
 )
 
-// nodes returns n nodes that serve roles.
-func nodes(prefix string, n int, roles ...string) []topology.Node {
+// newNodes returns n nodes that serve the given roles.
+func newNodes(prefix string, n int, roles ...string) []topology.Node {
 	ns := make([]topology.Node, n)
 	for i := range ns {
 		ns[i] = topology.Node{ID: topology.NodeID(fmt.Sprintf("%s%d", prefix, i)), Roles: roles}
@@ -27,7 +27,7 @@ func nodes(prefix string, n int, roles ...string) []topology.Node {
 	return ns
 }
 
-func pipeline(t rapid.TB, name, graph string) topology.Pipeline {
+func mustParsePipeline(t rapid.TB, name, graph string) topology.Pipeline {
 	t.Helper()
 	g, err := topology.Parse(graph)
 	if err != nil {
@@ -36,7 +36,8 @@ func pipeline(t rapid.TB, name, graph string) topology.Pipeline {
 	return topology.Pipeline{Name: name, Graph: g}
 }
 
-// computeAll returns the links of all nodes. It fails if only one end has a link, or if a node has a link of others.
+// computeAll returns the links of all nodes. It fails the test if only one end computes a link, or if a node
+// computes a link that it is not part of.
 func computeAll(t rapid.TB, ps []topology.Pipeline, roster []topology.Node) map[topology.Link]bool {
 	t.Helper()
 	ends := make(map[topology.Link]int)
@@ -67,7 +68,7 @@ func computeAll(t rapid.TB, ps []topology.Pipeline, roster []topology.Node) map[
 
 // A role that needs a tag has links only with nodes that have it.
 func TestComputeForTags(t *testing.T) {
-	p := pipeline(t, "p", "in -> encode -> out")
+	p := mustParsePipeline(t, "p", "in -> encode -> out")
 	p.Roles = []topology.Role{{Name: "encode", Needs: []string{"gpu", "pipe-29"}}, {Name: "in"}, {Name: "out"}}
 	roster := []topology.Node{
 		{ID: "n1", Roles: []string{"in"}},
@@ -98,7 +99,7 @@ func TestComputeForTags(t *testing.T) {
 }
 
 func TestComputeForSmall(t *testing.T) {
-	ps := []topology.Pipeline{pipeline(t, "p", "in -> work -> out\nwork.err -> log"), pipeline(t, "q", "in -> out")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "in -> work -> out\nwork.err -> log"), mustParsePipeline(t, "q", "in -> out")}
 	roster := []topology.Node{
 		{ID: "n1", Roles: []string{"in", "p/log"}},
 		{ID: "n2", Roles: []string{"work"}},
@@ -126,11 +127,11 @@ stranger:
 	}
 }
 
-// TestComputeForStable fails if another build, process or machine would compute other links.
+// TestComputeForStable fails if another build, process or machine would compute different links.
 func TestComputeForStable(t *testing.T) {
-	roster := append(nodes("a", 20, "a"), nodes("b", 20, "b")...)
+	roster := append(newNodes("a", 20, "a"), newNodes("b", 20, "b")...)
 	var got []topology.NodeID
-	for _, l := range topology.ComputeFor([]topology.Pipeline{pipeline(t, "p", "a -> b")}, roster, "a7").Links {
+	for _, l := range topology.ComputeFor([]topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}, roster, "a7").Links {
 		got = append(got, l.To)
 	}
 	want := "[b0 b10 b11 b14 b15 b18 b2 b3 b6 b7 b8 b9]"
@@ -140,13 +141,13 @@ func TestComputeForStable(t *testing.T) {
 }
 
 func TestComputeForSelfLink(t *testing.T) {
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}
 	for _, n := range []int{1, 3, 17, 40} {
-		all := computeAll(t, ps, nodes("n", n, "a", "b"))
-		if n*n <= meshMax && len(all) != n*n {
+		all := computeAll(t, ps, newNodes("n", n, "a", "b"))
+		if n*n <= maxMeshLinks && len(all) != n*n {
 			t.Errorf("%d nodes of both roles: %d links", n, len(all))
 		}
-		if n*n > meshMax && len(all) > 2*picks*n {
+		if n*n > maxMeshLinks && len(all) > 2*peersPerNode*n {
 			t.Errorf("%d nodes of both roles: %d links", n, len(all))
 		}
 	}
@@ -154,25 +155,25 @@ func TestComputeForSelfLink(t *testing.T) {
 
 // Up to 256 pairs of nodes, every pair has a link.
 func TestMeshLimit(t *testing.T) {
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}
 	for _, c := range []struct{ a, b, most int }{{16, 16, 256}, {1, 256, 256}, {1, 257, 257}, {16, 17, 16*17 - 1}} {
-		all := computeAll(t, ps, append(nodes("a", c.a, "a"), nodes("b", c.b, "b")...))
-		if len(all) > c.most || c.a*c.b <= meshMax && len(all) != c.a*c.b {
+		all := computeAll(t, ps, append(newNodes("a", c.a, "a"), newNodes("b", c.b, "b")...))
+		if len(all) > c.most || c.a*c.b <= maxMeshLinks && len(all) != c.a*c.b {
 			t.Errorf("%d x %d nodes have %d links, want at most %d", c.a, c.b, len(all), c.most)
 		}
 	}
 }
 
-// rosters generates nodes for both roles of an edge a -> b. Some nodes serve both.
-func rosters(t *rapid.T) []topology.Node {
-	roster := nodes("a", rapid.IntRange(0, 40).Draw(t, "a"), "a")
-	roster = append(roster, nodes("b", rapid.IntRange(0, 40).Draw(t, "b"), "b")...)
-	roster = append(roster, nodes("ab", rapid.IntRange(0, 3).Draw(t, "ab"), "a", "b")...)
+// genRoster generates nodes for both roles of an edge a -> b. Some nodes serve both.
+func genRoster(t *rapid.T) []topology.Node {
+	roster := newNodes("a", rapid.IntRange(0, 40).Draw(t, "a"), "a")
+	roster = append(roster, newNodes("b", rapid.IntRange(0, 40).Draw(t, "b"), "b")...)
+	roster = append(roster, newNodes("ab", rapid.IntRange(0, 3).Draw(t, "ab"), "a", "b")...)
 	return rapid.Permutation(roster).Draw(t, "roster")
 }
 
-// sides returns the nodes of either role.
-func sides(roster []topology.Node) (a, b []topology.NodeID) {
+// nodesByRole returns the IDs of the nodes that serve a, and of those that serve b.
+func nodesByRole(roster []topology.Node) (a, b []topology.NodeID) {
 	for _, n := range roster {
 		if n.Serves("p", "a") {
 			a = append(a, n.ID)
@@ -186,15 +187,15 @@ func sides(roster []topology.Node) (a, b []topology.NodeID) {
 
 func TestComputeForProperties(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}
 	rapid.Check(t, func(t *rapid.T) {
-		roster := rosters(t)
+		roster := genRoster(t)
 		all := computeAll(t, ps, roster)
-		a, b := sides(roster)
-		if len(a)*len(b) <= meshMax && len(all) != len(a)*len(b) {
+		a, b := nodesByRole(roster)
+		if len(a)*len(b) <= maxMeshLinks && len(all) != len(a)*len(b) {
 			t.Fatalf("%d x %d nodes have %d links", len(a), len(b), len(all))
 		}
-		if len(all) > max(meshMax, picks*(len(a)+len(b))) {
+		if len(all) > max(maxMeshLinks, peersPerNode*(len(a)+len(b))) {
 			t.Fatalf("%d x %d nodes have %d links", len(a), len(b), len(all))
 		}
 		downstream, upstream := make(map[topology.NodeID]int), make(map[topology.NodeID]int)
@@ -203,12 +204,12 @@ func TestComputeForProperties(t *testing.T) {
 			upstream[l.To]++
 		}
 		for _, id := range a {
-			if downstream[id] < min(picks, len(b)) {
+			if downstream[id] < min(peersPerNode, len(b)) {
 				t.Fatalf("%s has %d of %d nodes downstream", id, downstream[id], len(b))
 			}
 		}
 		for _, id := range b {
-			if upstream[id] < min(picks, len(a)) {
+			if upstream[id] < min(peersPerNode, len(a)) {
 				t.Fatalf("%s has %d of %d nodes upstream", id, upstream[id], len(a))
 			}
 		}
@@ -219,30 +220,30 @@ func TestComputeForProperties(t *testing.T) {
 	})
 }
 
-// When a node leaves, only its links go, and each node that had one gets at most one new link. A join is the reverse. All links may
-// change only if the number of pairs crosses 256.
-func TestLeaveIsMinimal(t *testing.T) {
+// When a node leaves, only its own links are removed, and each of its peers gets at most one new link. A join is
+// the reverse. Other links may change only if the number of pairs crosses 256.
+func TestNodeDepartureChangesFewestLinks(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}
 	rapid.Check(t, func(t *rapid.T) {
-		roster := rosters(t)
+		roster := genRoster(t)
 		if len(roster) == 0 {
 			return
 		}
-		gone := rapid.SampledFrom(roster).Draw(t, "gone").ID
-		left := slices.DeleteFunc(slices.Clone(roster), func(n topology.Node) bool { return n.ID == gone })
-		a, b := sides(roster)
-		a2, b2 := sides(left)
-		if len(a)*len(b) > meshMax && len(a2)*len(b2) <= meshMax {
+		departed := rapid.SampledFrom(roster).Draw(t, "gone").ID
+		remaining := slices.DeleteFunc(slices.Clone(roster), func(n topology.Node) bool { return n.ID == departed })
+		a, b := nodesByRole(roster)
+		a2, b2 := nodesByRole(remaining)
+		if len(a)*len(b) > maxMeshLinks && len(a2)*len(b2) <= maxMeshLinks {
 			return
 		}
-		before, after := computeAll(t, ps, roster), computeAll(t, ps, left)
+		before, after := computeAll(t, ps, roster), computeAll(t, ps, remaining)
 		peers := make(map[topology.NodeID]bool)
 		for l := range before {
-			if l.From == gone || l.To == gone {
+			if l.From == departed || l.To == departed {
 				peers[l.From], peers[l.To] = true, true
 			} else if !after[l] {
-				t.Fatalf("%v is gone, though %s left", l, gone)
+				t.Fatalf("%v is gone, though %s left", l, departed)
 			}
 		}
 		added := 0
@@ -252,41 +253,41 @@ func TestLeaveIsMinimal(t *testing.T) {
 			}
 			added++
 			if !peers[l.From] && !peers[l.To] {
-				t.Fatalf("%v is new, but neither end had a link with %s", l, gone)
+				t.Fatalf("%v is new, but neither end had a link with %s", l, departed)
 			}
 		}
-		delete(peers, gone)
+		delete(peers, departed)
 		lost := len(peers)
-		if slices.Contains(a, gone) && slices.Contains(b, gone) {
-			lost *= 2 // once on either side
+		if slices.Contains(a, departed) && slices.Contains(b, departed) {
+			lost *= 2 // once for each role
 		}
 		if added > lost {
-			t.Fatalf("%d links are new, %d nodes had a link with %s", added, len(peers), gone)
+			t.Fatalf("%d links are new, %d nodes had a link with %s", added, len(peers), departed)
 		}
 	})
 }
 
-// No node is picked far more often than others.
-func TestPicksSpread(t *testing.T) {
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b")}
-	roster := append(nodes("worker-", 100, "a"), nodes("10.0.0.1:74", 100, "b")...)
+// No node is selected as a peer far more often than the others.
+func TestPeerSelectionIsBalanced(t *testing.T) {
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b")}
+	roster := append(newNodes("worker-", 100, "a"), newNodes("10.0.0.1:74", 100, "b")...)
 	count := make(map[topology.NodeID]int)
 	for l := range computeAll(t, ps, roster) {
 		count[l.From]++
 		count[l.To]++
 	}
 	most := slices.MaxFunc(slices.Collect(maps.Keys(count)), func(a, b topology.NodeID) int { return cmp.Compare(count[a], count[b]) })
-	if count[most] > 4*picks {
-		t.Errorf("%s has %d links, the mean is below %d", most, count[most], 2*picks)
+	if count[most] > 4*peersPerNode {
+		t.Errorf("%s has %d links, the mean is below %d", most, count[most], 2*peersPerNode)
 	}
 }
 
 func TestDiff(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
-	ps := []topology.Pipeline{pipeline(t, "p", "a -> b -> c")}
+	ps := []topology.Pipeline{mustParsePipeline(t, "p", "a -> b -> c")}
 	rapid.Check(t, func(t *rapid.T) {
-		old := topology.ComputeFor(ps, append(rosters(t), nodes("c", 2, "c")...), "ab0")
-		now := topology.ComputeFor(ps, append(rosters(t), nodes("c", 3, "c")...), "ab0")
+		old := topology.ComputeFor(ps, append(genRoster(t), newNodes("c", 2, "c")...), "ab0")
+		now := topology.ComputeFor(ps, append(genRoster(t), newNodes("c", 3, "c")...), "ab0")
 		open, drain := topology.Diff(old, now)
 		have := make(map[topology.Link]bool)
 		for _, l := range old.Links {
@@ -315,8 +316,8 @@ func TestDiff(t *testing.T) {
 }
 
 func BenchmarkComputeFor(b *testing.B) {
-	roster := append(nodes("a", 250, "a"), nodes("b", 250, "b")...)
-	ps := []topology.Pipeline{pipeline(b, "p", "a -> b")}
+	roster := append(newNodes("a", 250, "a"), newNodes("b", 250, "b")...)
+	ps := []topology.Pipeline{mustParsePipeline(b, "p", "a -> b")}
 	b.ReportAllocs()
 	for b.Loop() {
 		topology.ComputeFor(ps, roster, "a7")

@@ -5,38 +5,41 @@ import (
 	"fmt"
 	"slices"
 	"sort"
-	"strconv"
 	"strings"
 )
 
-// RecordBytesCeiling is the highest RecordMax that a pipeline may have, in bytes.
+// RecordBytesCeiling is the upper bound for Pipeline.RecordMax, in bytes.
 const RecordBytesCeiling = 64 << 20
 
-// TagsMax is how many tags a node may have and a role may need. A node gossips its tags and roles in at most 512 bytes.
+// TagsMax is the maximum number of tags that a node may have, or that a role may require. A node's tags and roles
+// must fit into 512 bytes of gossip metadata.
 const TagsMax = 16
 
-// TagExec is the tag of nodes that run the commands of roles with Sh or Spec. No other node may have it.
+// TagExec marks nodes that agree to run commands sent by the cluster, which are those of roles with Role.Sh or
+// Role.Spec. No other node may have this tag.
 const TagExec = "allow-exec"
 
-// TagCaller is the tag of the node within a command that runs a pipeline on a cluster. It gets no vote, since it will soon be gone.
+// TagCaller marks a caller: the node embedded in a CLI command that runs a pipeline on a cluster. A caller never
+// becomes a voter, because it is short-lived.
 const TagCaller = "weir-caller"
 
-// TagKeeps is the further tag of a caller with a data directory. All nodes send it the dead letters of its pipeline.
+// TagKeeps additionally marks a caller that has a data directory. All nodes send it the dead letters of its
+// pipeline.
 const TagKeeps = "weir-keeps"
 
-// TagEphemeral is the tag of a node that may vanish for good.
+// TagEphemeral marks a node that may disappear permanently.
 const TagEphemeral = "weir-ephemeral"
 
-// shBytesMax is the longest Role.Sh, in bytes. The log of each node has the command.
-const shBytesMax = 64 << 10
+// maxCommandBytes is the maximum length of Role.Sh. The command is stored in every node's copy of the Raft log.
+const maxCommandBytes = 64 << 10
 
-// Problem is a reason why a pipeline is not valid.
+// Problem is one reason why a pipeline is invalid.
 type Problem struct {
-	Role string // "" if the problem is not about one role
+	Role string // empty if the problem does not concern a single role
 	Text string
 }
 
-// Problems is the error of Validate. It has at least one Problem.
+// Problems is the error type that Pipeline.Validate returns. It contains at least one Problem.
 type Problems []Problem
 
 func (ps Problems) Error() string {
@@ -51,10 +54,10 @@ func (ps *Problems) add(role, format string, args ...any) {
 	*ps = append(*ps, Problem{role, fmt.Sprintf(format, args...)})
 }
 
-// Role returns the role of that name.
+// Role returns the role with the given name.
 func (p Pipeline) Role(name string) (Role, bool) {
 	i, found := sort.Find(len(p.Roles), func(i int) int { return strings.Compare(name, p.Roles[i].Name) })
-	if !found { // the roles of a pipeline that is not valid may have any order
+	if !found { // the roles of an invalid pipeline may be unsorted
 		i = slices.IndexFunc(p.Roles, func(r Role) bool { return r.Name == name })
 	}
 	if i < 0 {
@@ -63,162 +66,169 @@ func (p Pipeline) Role(name string) (Role, bool) {
 	return p.Roles[i], true
 }
 
-// HasProcessors reports whether registered processors do the work of the pipeline.
+// HasProcessors reports whether any role is executed by registered processors instead of by nodes (see
+// Role.Processor).
 func (p Pipeline) HasProcessors() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Processor != "" })
 }
 
-// ServedBy reports whether n serves a role of the pipeline and has the tags that the role needs.
+// ServedBy reports whether node n runs a role of the pipeline. The node must either list the role in Node.Roles, or
+// accept the role's shipped command through TagExec. It must also have the tags that the role requires, and not be
+// listed in Pipeline.Unfit. If the pipeline has a Home node, that node alone runs all roles.
 func (p Pipeline) ServedBy(n Node, role string) bool {
 	if p.Home != "" {
 		return n.ID == p.Home
 	}
 	r, _ := p.Role(role)
-	// A node that has a role of the same name takes no part in a command's run. The nodes of a whole role are those that have claimed it.
-	named := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
-	sent := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
-	return (named || sent) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
+	// In a pipeline that a CLI command owns, a node that merely lists a role of the same name does not take part. The
+	// exception is a role with "mode: whole", whose nodes are those that have claimed it.
+	servesByName := n.Serves(p.Name, role) && (p.Owner == "" || n.ID == p.Owner || r.Kind == KindWhole)
+	acceptsShipped := (r.Sh != "" || r.Spec != "") && slices.Contains(n.Tags, TagExec)
+	return (servesByName || acceptsShipped) && r.Lacks(n) == "" && !slices.Contains(p.Unfit, Unfit{role, n.ID})
 }
 
-// Ships reports whether a role of the pipeline has a Spec.
+// Ships reports whether the pipeline ships any role's definition (Role.Spec) to other nodes.
 func (p Pipeline) Ships() bool {
 	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Spec != "" })
 }
 
-// BundleOf returns the hash of the files that a role with a Spec runs among; "" = none.
+// BundleOf returns the hash of the bundle of shipped files that a role with a Spec runs in, or "" if it has none.
 func (p Pipeline) BundleOf(r Role) string { return cmp.Or(r.Bundle, p.Bundle) }
 
-// Validate returns nil or all Problems of the pipeline.
+// Validate checks the pipeline's name, limits, graph and roles. It returns nil, or a Problems error that lists
+// every defect found.
 func (p Pipeline) Validate() error {
-	var ps Problems
-	if err := p.checkName(); err != nil {
-		ps.add("", "the pipeline's name: %v", err)
+	var problems Problems
+	if err := p.validateName(); err != nil {
+		problems.add("", "the pipeline's name: %v", err)
 	}
 	if p.RecordMax < 0 || p.RecordMax > RecordBytesCeiling {
-		ps.add("", "record-max is %d bytes, it can be up to %d", p.RecordMax, RecordBytesCeiling)
+		problems.add("", "record-max is %d bytes, it can be up to %d", p.RecordMax, RecordBytesCeiling)
 	}
-	if n := len(p.Roles); n > rolesMax {
-		ps.add("", "the pipeline has %d roles, at most %d are allowed", n, rolesMax)
-		return ps
+	if n := len(p.Roles); n > maxRoles {
+		problems.add("", "the pipeline has %d roles, at most %d are allowed", n, maxRoles)
+		return problems
 	}
 	if err := p.Graph.Check(); err != nil {
-		ps.add("", "%v", err)
-		if len(p.Graph.Edges) > edgesMax {
-			return ps
+		problems.add("", "%v", err)
+		if len(p.Graph.Edges) > maxEdges {
+			return problems
 		}
 	}
-	p.checkRoles(&ps)
-	x := p.Index()
-	p.checkEdges(&ps, x)
-	p.checkKeys(&ps, x)
-	p.checkLossy(&ps, x)
-	p.checkCompress(&ps, x)
-	p.checkEnds(&ps, x)
-	p.checkJobs(&ps)
-	p.checkSchedule(&ps)
-	if len(ps) == 0 {
-		p.checkGather(&ps, x)
+	p.validateRoles(&problems)
+	index := p.Index()
+	p.validateEdges(&problems, index)
+	p.validateKeys(&problems, index)
+	p.validateLossy(&problems, index)
+	p.validateCompression(&problems, index)
+	p.validateTapsAndSinks(&problems, index)
+	p.validateJobTaps(&problems)
+	p.validateSchedule(&problems)
+	if len(problems) == 0 {
+		p.validateAssemblers(&problems, index)
 	}
-	if len(ps) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	return ps
+	return problems
 }
 
-func (p Pipeline) checkRoles(ps *Problems) {
+// validateRoles checks the fields of each role, and that the roles are sorted and unique.
+func (p Pipeline) validateRoles(problems *Problems) {
 	for i, r := range p.Roles {
 		if err := CheckName(r.Name); err != nil {
-			ps.add(r.Name, "a role's name: %v", err)
+			problems.add(r.Name, "a role's name: %v", err)
 		}
 		if i > 0 {
-			switch last := p.Roles[i-1].Name; {
-			case last == r.Name:
-				ps.add(r.Name, "role %s is there twice", r.Name)
-			case last > r.Name:
-				ps.add(r.Name, "role %s comes after %s: roles are sorted by name", r.Name, last)
+			switch previous := p.Roles[i-1].Name; {
+			case previous == r.Name:
+				problems.add(r.Name, "role %s is there twice", r.Name)
+			case previous > r.Name:
+				problems.add(r.Name, "role %s comes after %s: roles are sorted by name", r.Name, previous)
 			}
 		}
 		switch r.Kind {
 		case KindTap, KindSink, KindEach, KindLine, KindFrame, KindHTTP, KindGo, KindMerge, KindWhole:
 		default:
-			ps.add(r.Name, "role %s has the unknown kind %q", r.Name, r.Kind)
+			problems.add(r.Name, "role %s has the unknown kind %q", r.Name, r.Kind)
 		}
 		switch r.Send {
 		case "", SendCopy, SendSplit:
 		default:
-			ps.add(r.Name, "role %s sends by %q: it can be copy or split", r.Name, r.Send)
+			problems.add(r.Name, "role %s sends by %q: it can be copy or split", r.Name, r.Send)
 		}
 		switch r.Records {
 		case "", "line", "block", "file":
 		default:
-			ps.add(r.Name, "role %s cuts records by %q: it can be line, block or file", r.Name, r.Records)
+			problems.add(r.Name, "role %s cuts records by %q: it can be line, block or file", r.Name, r.Records)
 		}
 		switch {
-		case len(r.Sh) > shBytesMax:
-			ps.add(r.Name, "the command of role %s has %d bytes, at most %d are allowed", r.Name, len(r.Sh), shBytesMax)
+		case len(r.Sh) > maxCommandBytes:
+			problems.add(r.Name, "the command of role %s has %d bytes, at most %d are allowed", r.Name, len(r.Sh), maxCommandBytes)
 		case r.Spec != "" && (r.Kind == KindTap || r.Kind == KindSink):
-			ps.add(r.Name, "role %s is a %s and cannot be shipped", r.Name, r.Kind)
+			problems.add(r.Name, "role %s is a %s and cannot be shipped", r.Name, r.Kind)
 		case r.Sh != "" && r.Kind != KindEach && r.Kind != KindWhole:
-			ps.add(r.Name, "role %s is a %s and has a command", r.Name, r.Kind)
+			problems.add(r.Name, "role %s is a %s and has a command", r.Name, r.Kind)
 		}
 		if r.Kind != KindTap && (r.Shared || r.Takeover != 0 || r.Put) {
-			ps.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
+			problems.add(r.Name, "role %s is no tap: it cannot be shared, taken over or put to", r.Name)
 		}
 		if j := r.Jobs; j != nil && (r.Kind != KindTap || j.Max < 0 || j.History < 0 || j.Timeout < 0) {
-			ps.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)
+			problems.add(r.Name, "role %s takes jobs: it must be a tap, and no limit may be negative", r.Name)
 		}
 		if len(r.Needs) > TagsMax {
-			ps.add(r.Name, "role %s needs %d tags, at most %d are allowed", r.Name, len(r.Needs), TagsMax)
+			problems.add(r.Name, "role %s needs %d tags, at most %d are allowed", r.Name, len(r.Needs), TagsMax)
 		}
 		for _, tag := range r.Needs {
 			if err := CheckName(tag); err != nil {
-				ps.add(r.Name, "a tag that role %s needs: %v", r.Name, err)
+				problems.add(r.Name, "a tag that role %s needs: %v", r.Name, err)
 			}
 		}
 	}
 }
 
-// checkEdges checks each edge, that its roles exist, and that every role has an edge.
-func (p Pipeline) checkEdges(ps *Problems, x *Index) {
+// validateEdges checks that each edge is unique and connects existing roles and ports, and that every role has an
+// edge.
+func (p Pipeline) validateEdges(problems *Problems, index *Index) {
 	used := make(map[string]bool)
 	seen := make(map[Edge]bool)
 	for _, e := range p.Graph.Edges {
 		if seen[e] {
-			ps.add(e.From, "the edge %s is there twice", e)
+			problems.add(e.From, "the edge %s is there twice", e)
 		}
 		seen[e] = true
 		if e.Port != "" {
 			if err := CheckName(e.Port); err != nil {
-				ps.add(e.From, "the port of %s: %v", e, err)
-			} else if has := p.portsOf(e.From, x); has != nil && !slices.Contains(has, e.Port) {
-				ps.add(e.From, "role %s has no port %s: it has %s", e.From, e.Port, cmp.Or(strings.Join(has, " and "), "none"))
+				problems.add(e.From, "the port of %s: %v", e, err)
+			} else if ports := p.allowedPorts(e.From, index); ports != nil && !slices.Contains(ports, e.Port) {
+				problems.add(e.From, "role %s has no port %s: it has %s", e.From, e.Port, cmp.Or(strings.Join(ports, " and "), "none"))
 			}
 		}
 		for _, r := range [2]string{e.From, e.To} {
-			if x.kinds[r] == "" && !used[r] {
-				ps.add(r, "the graph names %s, which is no role of the pipeline", r)
+			if index.kinds[r] == "" && !used[r] {
+				problems.add(r, "the graph names %s, which is no role of the pipeline", r)
 			}
 			used[r] = true
 		}
 	}
 	for _, r := range p.Roles {
 		if !used[r.Name] {
-			ps.add(r.Name, "role %s is not in the graph", r.Name)
+			problems.add(r.Name, "role %s is not in the graph", r.Name)
 		}
 	}
 }
 
-// Ports with a fixed meaning.
+// Ports (named outputs of a role) with a predefined meaning.
 const (
-	PortDead = "dead" // records that the role cannot handle; without an edge here they become dead letters
-	PortErr  = "err"  // what the program writes to stderr
+	PortDead = "dead" // records that the role cannot process; they become dead letters if no edge starts here
+	PortErr  = "err"  // the program's stderr
 )
 
-// portsOf returns the ports that a role has. nil = a port may have any name
-func (p Pipeline) portsOf(role string, x *Index) []string {
-	switch x.kinds[role] {
+// allowedPorts returns the names of the ports that a role has. A nil result means that any port name is allowed.
+func (p Pipeline) allowedPorts(role string, index *Index) []string {
+	switch index.kinds[role] {
 	case KindWhole:
-		if r, _ := p.Role(role); r.Gather == GatherOrder { // It may be a step with state, whose ports only the file knows.
+		if r, _ := p.Role(role); r.Gather == GatherOrder { // possibly a stateful step, whose ports only the pipeline file defines
 			return nil
 		}
 		return []string{}
@@ -232,80 +242,55 @@ func (p Pipeline) portsOf(role string, x *Index) []string {
 	return nil
 }
 
-// checkEnds checks that records begin at taps and end at sinks.
-func (p Pipeline) checkEnds(ps *Problems, x *Index) {
+// validateTapsAndSinks checks that every path through the graph starts at a tap and ends at a sink.
+func (p Pipeline) validateTapsAndSinks(problems *Problems, index *Index) {
 	var taps, sinks int
 	in, out := make(map[string]string), make(map[string]string)
 	for _, e := range p.Graph.Edges {
 		in[e.To] = e.From
-		if e.Port == "" || p.portsOf(e.From, x) == nil { // dead and err do not replace the ordinary output
+		if e.Port == "" || p.allowedPorts(e.From, index) == nil { // the dead and err ports do not count as the role's output
 			out[e.From] = e.To
 		}
 	}
 	for _, r := range p.Roles {
-		from, fed := in[r.Name]
-		to, feeds := out[r.Name]
+		from, hasInput := in[r.Name]
+		to, hasOutput := out[r.Name]
 		switch {
 		case r.Kind == KindTap:
 			taps++
-			if fed {
-				ps.add(r.Name, "role %s is a tap and cannot have an input: %s leads to it", r.Name, from)
+			if hasInput {
+				problems.add(r.Name, "role %s is a tap and cannot have an input: %s leads to it", r.Name, from)
 			}
 		case r.Kind == KindSink:
 			sinks++
-			if feeds {
-				ps.add(r.Name, "role %s is a sink and cannot have an output: it leads to %s", r.Name, to)
+			if hasOutput {
+				problems.add(r.Name, "role %s is a sink and cannot have an output: it leads to %s", r.Name, to)
 			}
-		case feeds && !fed:
-			ps.add(r.Name, "role %s has no input and is no tap", r.Name)
-		case fed && !feeds && r.Kind == KindGo:
-			sinks++ // a handler need not emit records
-		case fed && !feeds:
-			ps.add(r.Name, "role %s has no output and is no sink", r.Name)
+		case hasOutput && !hasInput:
+			problems.add(r.Name, "role %s has no input and is no tap", r.Name)
+		case hasInput && !hasOutput && r.Kind == KindGo:
+			sinks++ // a Go handler need not emit records
+		case hasInput && !hasOutput:
+			problems.add(r.Name, "role %s has no output and is no sink", r.Name)
 		}
 	}
 	if taps == 0 {
-		ps.add("", "the pipeline has no tap: nothing would flow")
+		problems.add("", "the pipeline has no tap: nothing would flow")
 	}
 	if sinks == 0 {
-		ps.add("", "the pipeline has no sink: records would never end")
+		problems.add("", "the pipeline has no sink: records would never end")
 	}
 }
 
-// checkJobs checks that at most one tap reads the jobs. The first tap that is done with a job would end it for the others.
-func (p Pipeline) checkJobs(ps *Problems) {
+// validateJobTaps checks that at most one tap reads the job queue. With several, the first tap to finish a job
+// would complete it for the others too.
+func (p Pipeline) validateJobTaps(problems *Problems) {
 	first := ""
 	for _, r := range p.Roles {
 		if r.Jobs != nil && first != "" {
-			ps.add(r.Name, "roles %s and %s both have tap: jobs: keep one, and give it the edges of both", first, r.Name)
+			problems.add(r.Name, "roles %s and %s both have tap: jobs: keep one, and give it the edges of both", first, r.Name)
 		} else if r.Jobs != nil {
 			first = r.Name
 		}
 	}
-}
-
-// Each run of a caller with a data directory is a pass, and so is a rerun of release 0.3.0. A pass is a pipeline of its own, so that no link of one
-// leads into another. But it has the roles of the first pass, and its records have the same IDs.
-
-// passMark stands between the name of the first pass and the number of a later one. No other name has it.
-const passMark = "~"
-
-// PassName returns the name of the pass with that number, from 2.
-func PassName(pipeline string, number int) string {
-	return FirstPass(pipeline) + passMark + strconv.Itoa(number)
-}
-
-// FirstPass returns the name of the first pass of a pipeline. That is its own name, unless PassName has made it.
-func FirstPass(pipeline string) string {
-	first, _, _ := strings.Cut(pipeline, passMark)
-	return first
-}
-
-// checkName is CheckName for the name of a pipeline, which may be that of a later pass.
-func (p Pipeline) checkName() error {
-	first, number, _ := strings.Cut(p.Name, passMark)
-	if _, err := strconv.ParseUint(number, 10, 8); err != nil || p.Owner == "" || len(p.Name) > nameBytesMax {
-		return CheckName(p.Name)
-	}
-	return CheckName(first)
 }

@@ -9,9 +9,9 @@ import (
 	"weir/topology"
 )
 
-// A case in testdata has a line "NAME KIND" for each role, then edges "a -> b".
+// Each case in testdata has a line "NAME KIND" for each role, followed by edges such as "a -> b".
 func TestValidate(t *testing.T) {
-	golden(t, "validate.txt", func(input string) string {
+	runGoldenCases(t, "validate.txt", func(input string) string {
 		p := topology.Pipeline{Name: "p"}
 		for line := range strings.Lines(input) {
 			f := strings.Fields(line)

@@ -5,30 +5,34 @@ import (
 	"slices"
 )
 
-// Schedule says when a pipeline runs, or gets a job. The zero value is no schedule.
+// Schedule is a cron schedule that either starts a run of a pipeline, or submits a job to it. The zero value means
+// that the pipeline has no schedule.
 type Schedule struct {
 	Cron string `json:"cron"`
-	Zone string `json:"zone,omitempty"` // "" = UTC
+	Zone string `json:"zone,omitempty"` // time zone; empty means UTC
 
-	// Document is the JSON of the job that is submitted at each due time. "" = the taps read what is new instead.
+	// Document is the JSON body of the job to submit at each scheduled time. If it is empty, the pipeline's taps read
+	// their new input at that time instead.
 	Document string `json:"document,omitempty"`
 }
 
-// Reads reports whether the taps read only during the runs of the schedule.
+// Reads reports whether the schedule triggers reading instead of submitting jobs. The taps then read only during
+// scheduled runs.
 func (s Schedule) Reads() bool { return s.Cron != "" && s.Document == "" }
 
-func (p Pipeline) checkSchedule(ps *Problems) {
+// validateSchedule checks that the schedule is complete and suits the pipeline's taps.
+func (p Pipeline) validateSchedule(problems *Problems) {
 	s := p.Schedule
 	if s == (Schedule{}) {
 		return
 	}
-	jobs := slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Jobs != nil })
+	hasJobTap := slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Jobs != nil })
 	switch {
 	case s.Cron == "":
-		ps.add("", "the schedule has no cron line")
-	case s.Reads() && (jobs || slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Put })):
-		ps.add("", "a schedule needs a pipeline that ends, and this one waits for jobs or for weir put")
-	case !s.Reads() && (!jobs || !json.Valid([]byte(s.Document))):
-		ps.add("", "the document of a schedule must be JSON, and needs a tap of jobs")
+		problems.add("", "the schedule has no cron line")
+	case s.Reads() && (hasJobTap || slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Put })):
+		problems.add("", "a schedule needs a pipeline that ends, and this one waits for jobs or for weir put")
+	case !s.Reads() && (!hasJobTap || !json.Valid([]byte(s.Document))):
+		problems.add("", "the document of a schedule must be JSON, and needs a tap of jobs")
 	}
 }

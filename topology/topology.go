@@ -1,7 +1,10 @@
-// Package topology defines nodes, roles, graphs and links, and computes the links of a cluster from its pipelines and nodes.
+// Package topology defines the data model of a cluster: nodes, roles, graphs and links. A pipeline is a directed
+// acyclic graph of roles (processing stages), and each role runs on one or more nodes. A link is the stream between
+// two nodes that carries the records of one edge. The package computes the links from the pipelines and the roster,
+// the list of the cluster's nodes.
 //
-// It does no I/O, starts no goroutine and keeps no state. Every node computes the same links from the same input, so nodes
-// never send each other links.
+// The package does no I/O, starts no goroutines and keeps no state. Every node computes the same links from the
+// same input, so nodes never need to exchange them.
 //
 //	Graph + roster ── ComputeFor ──> Layout ── Diff ──> links to open, links to drain
 package topology
@@ -12,146 +15,161 @@ import (
 	"time"
 )
 
-// NodeID names a node. A node without a data dir has a new one after each start.
+// NodeID identifies a node. A node without a data directory gets a new ID on every start.
 type NodeID string
 
-// Node is a node of the roster.
+// Node describes one member of the cluster's roster.
 type Node struct {
 	ID   NodeID `json:"id"`
-	Boot uint64 `json:"boot"` // counts the node's starts, from 1
-	Addr string `json:"addr"` // host:port of its one UDP port
+	Boot uint64 `json:"boot"` // incarnation number: increases with each start, from 1
+	Addr string `json:"addr"` // host:port of the node's single UDP port
 
-	// Roles are the roles that the node serves: "role" in every pipeline, "pipeline/role" in one.
+	// Roles lists the roles that the node offers to run: "role" in every pipeline, or "pipeline/role" in a specific
+	// one.
 	Roles []string `json:"roles,omitempty"`
 	Tags  []string `json:"tags,omitempty"`
-	Disk  bool     `json:"disk,omitempty"` // it has a data dir, so it keeps its vote over a restart
+	Disk  bool     `json:"disk,omitempty"` // the node has a data directory, so its Raft vote survives a restart
 }
 
-// Equal compares all fields.
+// Equal reports whether all fields of the two nodes are equal.
 func (n Node) Equal(o Node) bool {
 	return n.ID == o.ID && n.Boot == o.Boot && n.Addr == o.Addr && n.Disk == o.Disk &&
 		slices.Equal(n.Roles, o.Roles) && slices.Equal(n.Tags, o.Tags)
 }
 
-// Ephemeral reports whether the node may vanish for good. It never votes, and holds nothing that another node could hold.
+// Ephemeral reports whether the node may disappear permanently. Such a node never votes, and stores nothing that
+// another node could store instead.
 func (n Node) Ephemeral() bool { return slices.Contains(n.Tags, TagEphemeral) }
 
-// Serves reports whether Roles has a role of a pipeline. Pipeline.ServedBy also checks the tags.
+// Serves reports whether n.Roles lists the given role of a pipeline. Pipeline.ServedBy also checks the node's tags.
 func (n Node) Serves(pipeline, role string) bool {
 	return slices.Contains(n.Roles, role) || slices.Contains(n.Roles, FirstPass(pipeline)+"/"+role)
 }
 
-// Place says where a node runs. The nodes of one machine or one zone may fail together.
+// Place is the location of a node, in terms of failure domains. Nodes on one machine or in one zone may fail
+// together.
 type Place struct {
-	Zone    string // "" = none was given
+	Zone    string // empty if no zone was configured
 	Machine string
 }
 
-// Kind is what a role does.
+// Kind is the type of a role, which determines how it processes records.
 type Kind string
 
 // The kinds of role.
 const (
-	KindTap   Kind = "tap"
-	KindSink  Kind = "sink"
+	KindTap   Kind = "tap"   // a source, which reads records into the pipeline
+	KindSink  Kind = "sink"  // a destination, which writes records out
 	KindEach  Kind = "each"  // a program that runs once per record
-	KindLine  Kind = "line"  // a program that stays: it reads a line and writes a line
-	KindFrame Kind = "frame" // a program that stays: it reads and writes envelopes
+	KindLine  Kind = "line"  // a long-running program that reads a line and writes a line
+	KindFrame Kind = "frame" // a long-running program that reads and writes envelopes
 	KindHTTP  Kind = "http"
 	KindGo    Kind = "go"
 	KindMerge Kind = "merge"
-	KindWhole Kind = "whole" // a program that runs once, when all of its input is there
+	KindWhole Kind = "whole" // a program that runs once, after its entire input has arrived
 )
 
-// Reads reports whether a role of that kind begins records: a tap, and a whole role with what its program printed.
+// Reads reports whether a role of this kind is a source of new records. That is true of a tap, and of a whole-input
+// role (KindWhole), whose program's output starts new records.
 func (k Kind) Reads() bool { return k == KindTap || k == KindWhole }
 
-// Ends reports whether records end at a role of that kind: at a sink, and at a whole role, which keeps them for its program.
+// Ends reports whether records terminate at a role of this kind. That is true of a sink, and of a whole-input role
+// (KindWhole), which stores them as the input of its program.
 func (k Kind) Ends() bool { return k == KindSink || k == KindWhole }
 
-// Send says which of the roles after a role get its records. The zero value means SendCopy.
+// Send selects how a role distributes its output among its downstream roles. The zero value means SendCopy.
 type Send string
 
-// The ways to send.
+// The distribution modes.
 const (
-	SendCopy  Send = "copy"  // every role
-	SendSplit Send = "split" // one of them
+	SendCopy  Send = "copy"  // every downstream role gets each record
+	SendSplit Send = "split" // exactly one downstream role gets each record
 )
 
-// Role is what all nodes know of a role. Its program, tap or sink is in the pipeline file of each node.
+// Role is the cluster-wide description of one stage of a pipeline. The configuration of its program, tap or sink is
+// in each node's pipeline file.
 type Role struct {
 	Name    string   `json:"name"`
 	Kind    Kind     `json:"kind"`
-	Records string   `json:"records,omitempty"` // line, block or file; "" = the roles after it decide
+	Records string   `json:"records,omitempty"` // framing: line, block or file; if empty, the downstream roles decide
 	Send    Send     `json:"send,omitempty"`
 	Needs   []string `json:"needs,omitempty"` // tags that a node must have to serve the role
 
-	// AnyRecords says that lines and blocks would both do. A role that has begun with the other of the two keeps that.
+	// AnyRecords is set if either line or block framing is acceptable. A role that has already started with the other
+	// of the two keeps that framing.
 	AnyRecords bool `json:"any_records,omitempty"`
 
-	// Sh is a command for sh -c. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
+	// Sh is a command for sh -c, which every node with TagExec runs to serve the role. If it is empty, only nodes that
+	// list the role serve it.
 	Sh string `json:"sh,omitempty"`
 
-	// Spec is the role as its file has it. Each node with TagExec serves the role by it. "" = only nodes that name the role serve it.
-	// It may hold a credential that the file has as text, so nothing shows it.
+	// Spec is the role's definition from the pipeline file, which every node with TagExec uses to serve the role. If it
+	// is empty, only nodes that list the role serve it. Spec may contain a credential in plain text, so it is never
+	// displayed.
 	Spec string `json:"spec,omitempty"`
 
-	// Bundle is the Pipeline.Bundle that a role with a Spec had when a new version left the role out. "" = that of the pipeline.
+	// Bundle preserves the Pipeline.Bundle that a role with a Spec was using when a new pipeline version omitted the
+	// role. If it is empty, the role uses the pipeline's current bundle.
 	Bundle string `json:"bundle,omitempty"`
 
-	// Processor names the registered processors that do the work of the role. "" = nodes do it.
+	// Processor names the registered processors that execute the role. If it is empty, nodes execute the role.
 	Processor string `json:"processor,omitempty"`
 
-	// Nodes is how many nodes a whole role has: the first ones that claim it. Each gets a part of the keys.
+	// Nodes is the number of nodes of a whole-input role. The first nodes to claim the role get it, and each handles a
+	// subset of the keys.
 	Nodes int `json:"nodes,omitempty"`
 
-	// Gather says which records the role waits for; "" = none.
+	// Gather is the assembly mode: whether the role waits for related records in order to merge or order them. It is
+	// empty for a role that does neither.
 	Gather Gather `json:"gather,omitempty"`
 
-	// Settings are the other keys that say how the role behaves, such as output and attempts, each with its value as a line of YAML.
-	// nil = they are not known, and the file of each node decides.
+	// Settings holds the remaining configuration keys that affect the role's behavior, such as output and attempts.
+	// Each value is one line of YAML. If Settings is nil, the settings are unknown, and each node uses those of its own
+	// file.
 	Settings map[string]string `json:"settings,omitzero"`
 
-	// The other fields are only for taps.
+	// The remaining fields apply only to taps.
 
-	// Shared says that all nodes of the role see the same partitions. Otherwise each node has its own.
+	// Shared is set if all nodes of the role see the same partitions. Otherwise each node has its own partitions.
 	Shared bool `json:"shared,omitempty"`
 
-	// Takeover is how long a shared partition waits for the node that reads it, before another node reads on. 0 = 10 s
+	// Takeover is how long a shared partition waits for its unresponsive reader before another node resumes it. Zero
+	// means 10 s.
 	Takeover time.Duration `json:"takeover,omitempty"`
 
-	// Put says that the records come from `weir put`. No node serves the role.
+	// Put is set if the records come from `weir put`. No node serves such a role.
 	Put bool `json:"put,omitempty"`
 
-	// Jobs says that the records are jobs, which the log has.
+	// Jobs is set if the tap's records are jobs, which are stored in the Raft log.
 	Jobs *Jobs `json:"jobs,omitempty"`
 
-	// Origin says that the records of a Put tap have headers with their origin.
+	// Origin is set if the records of a Put tap carry headers that identify where they came from.
 	Origin bool `json:"origin,omitempty"`
 
-	// CSV says that the lines of a Put tap are rows of CSV.
+	// CSV is set if the lines of a Put tap are CSV rows.
 	CSV bool `json:"csv,omitempty"`
 }
 
-// Jobs limits the jobs of a pipeline.
+// Jobs holds the limits of a pipeline's job queue.
 type Jobs struct {
-	Max     int `json:"max"`     // that are accepted and have not ended
-	History int `json:"history"` // that have ended and are kept
+	Max     int `json:"max"`     // maximum number of accepted, unfinished jobs
+	History int `json:"history"` // number of finished jobs to retain
 
-	Bytes   int           `json:"bytes,omitempty"`   // of those that have not ended; 0 = as many as the cluster holds
-	Timeout time.Duration `json:"timeout,omitempty"` // of each, where its submitter says none; 0 = for ever
-	Partial bool          `json:"partial,omitempty"` // a job that has a result is done, though a part of it failed
+	Bytes   int           `json:"bytes,omitempty"`   // total size of unfinished jobs; 0 leaves only the cluster's limit
+	Timeout time.Duration `json:"timeout,omitempty"` // per job, unless its submitter sets one; 0 means no timeout
+	Partial bool          `json:"partial,omitempty"` // a job that has a result succeeds even if a part of it failed
 }
 
-// TakeoverNever is a Takeover: the partition waits for ever.
+// TakeoverNever is a value for Role.Takeover that makes a partition wait for its reader indefinitely.
 const TakeoverNever time.Duration = -1
 
-// SameSettings reports whether two roles have the same Kind, Gather and Settings. Settings that are not known count as none.
+// SameSettings reports whether two roles have the same Kind, Gather and Settings. Unknown (nil) settings count as
+// empty.
 func (r Role) SameSettings(other Role) bool {
 	return r.Kind == other.Kind && r.Gather == other.Gather && maps.Equal(r.Settings, other.Settings)
 }
 
-// Lacks returns the first tag that the role needs and n does not have, or "".
+// Lacks returns the first tag that the role requires and n is missing, or "" if n has them all.
 func (r Role) Lacks(n Node) string {
 	for _, tag := range r.Needs {
 		if !slices.Contains(n.Tags, tag) {
@@ -161,59 +179,64 @@ func (r Role) Lacks(n Node) string {
 	return ""
 }
 
-// Edge leads from a port of one role to another role.
+// Edge connects an output port of one role to another role.
 type Edge struct {
 	From string `json:"from"`
-	Port string `json:"port,omitempty"` // "" = ordinary output
+	Port string `json:"port,omitempty"` // empty for the role's default output
 	To   string `json:"to"`
 }
 
-// Graph is a list of edges, in the order of the text that it was read from.
+// Graph is a list of edges, in the order in which they appear in the graph's text.
 type Graph struct {
 	Edges []Edge `json:"edges"`
 }
 
-// Pipeline is a graph with a name and its roles.
+// Pipeline is a named graph together with the descriptions of its roles and the settings of its edges.
 type Pipeline struct {
 	Name      string      `json:"name"`
-	Version   uint64      `json:"version"` // rises with each apply, from 1
+	Version   uint64      `json:"version"` // starts at 1 and increases with each apply
 	Graph     Graph       `json:"graph"`
-	Keys      []EdgeKey   `json:"keys,omitempty"`       // of keyed edges, sorted by Edge.String
+	Keys      []EdgeKey   `json:"keys,omitempty"`       // routing keys of the keyed edges, sorted by Edge.String
 	Lossy     []EdgeLossy `json:"lossy,omitempty"`      // sorted by Edge.String
 	Roles     []Role      `json:"roles"`                // sorted by name
-	RecordMax int         `json:"record_max,omitempty"` // bytes of a record's body; 0 = 1 MiB
+	RecordMax int         `json:"record_max,omitempty"` // maximum size of a record's body, in bytes; 0 means 1 MiB
 
 	Compress []EdgeCompress `json:"compress,omitempty"` // sorted by Edge.String
 
 	Schedule Schedule `json:"schedule,omitzero"`
 
-	// Home is the node that serves all roles of a pipeline whose roles have Processors. "" = each node serves the roles that it names.
+	// Home is the node that serves all roles of a pipeline that uses registered processors. If it is empty, each node
+	// serves the roles that it lists.
 	Home NodeID `json:"home,omitempty"`
 
-	// Bundle is the hash of the files that roles with a Spec run among. "" = they need none.
+	// Bundle is the hash of the shipped files that roles with a Spec run in. It is empty if they need no files.
 	Bundle string `json:"bundle,omitempty"`
 
-	// Owner is the node of the command that runs the pipeline. The cluster removes the pipeline when that node is gone. "" = it stays.
+	// Owner is the node of the CLI command that runs the pipeline. The cluster removes the pipeline when that node
+	// departs. Owner is empty for a long-running pipeline.
 	Owner NodeID `json:"owner,omitempty"`
 
-	// Basis is what the positions, the state and the output of a standing pipeline depend on, in a format of its own; "" = unknown.
-	// Releases before 0.5.0 drop it. So it is no part of a version, and no entry of the log may have another effect because of it.
+	// Basis is the stored plan of a long-running pipeline: an opaque description of what its positions, state and
+	// output depend on. It is empty if unknown. Releases before 0.5.0 discard this field. It is therefore not part of a
+	// pipeline version, and the effect of a log entry must never depend on it.
 	Basis string `json:"basis,omitempty"`
 
-	// Unfit lists the nodes that cannot start a role with a Spec. They do not serve it. Only the cluster sets it.
+	// Unfit lists the nodes that failed to start a role with a Spec, and that therefore do not serve that role. Only
+	// the cluster sets this field.
 	Unfit []Unfit `json:"unfit,omitempty"`
 }
 
-// BasisBytesMax is the most that Pipeline.Basis may hold: enough for some 130 roles. The State of all pipelines must fit into a frame.
+// BasisBytesMax is the maximum size of Pipeline.Basis, which is enough for about 130 roles. The limit exists
+// because the cluster state, with all pipelines, must fit into one frame.
 const BasisBytesMax = 32 << 10
 
-// Unfit is a node that cannot start a role.
+// Unfit records that a node is unable to start a role.
 type Unfit struct {
 	Role string `json:"role"`
 	Node NodeID `json:"node"`
 }
 
-// Link is a pair of nodes that an edge connects.
+// Link identifies the stream that carries the records of one edge from one node to another.
 type Link struct {
 	Pipeline string
 	Edge     Edge

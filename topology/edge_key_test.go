@@ -15,11 +15,11 @@ func ownersOf(roster []topology.Node) *topology.Owners {
 	return p.OwnersOf("b", roster)
 }
 
-// A node that comes takes slots from the others, and gives them back when it goes. No other slot moves.
-func TestOwnersMoveLittle(t *testing.T) {
+// A node that joins takes over slots from the others, and they return when it leaves. No other slot moves.
+func TestMembershipChangeMovesFewestSlots(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
-		roster := nodes("b", rapid.IntRange(1, 40).Draw(t, "nodes"), "b")
+		roster := newNodes("b", rapid.IntRange(1, 40).Draw(t, "nodes"), "b")
 		at := rapid.IntRange(0, len(roster)-1).Draw(t, "one")
 		with := ownersOf(roster)
 		one := roster[at].ID
@@ -36,10 +36,10 @@ func TestOwnersMoveLittle(t *testing.T) {
 	})
 }
 
-func TestOwnersShareSlots(t *testing.T) {
+func TestSlotsAreSpreadEvenly(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 8} {
 		slots := make(map[topology.NodeID]int)
-		for _, owner := range ownersOf(append(nodes("b", n, "b"), nodes("c", 3, "c")...)) {
+		for _, owner := range ownersOf(append(newNodes("b", n, "b"), newNodes("c", 3, "c")...)) {
 			slots[owner]++
 		}
 		for owner, got := range slots {
@@ -56,12 +56,12 @@ func TestOwnersShareSlots(t *testing.T) {
 	}
 }
 
-// A slot's owner may be any node, so each sender has a link to it.
+// Any node may own a slot, so every sender needs a link to every receiver.
 func TestKeyedEdgeIsAMesh(t *testing.T) {
-	const n = 20 // more pairs than other edges connect
-	p := pipeline(t, "p", "a -> b")
+	const n = 20 // too many pairs for an unkeyed edge to be a full mesh
+	p := mustParsePipeline(t, "p", "a -> b")
 	p.Keys = []topology.EdgeKey{{Edge: p.Graph.Edges[0], Key: topology.Key{Kind: topology.KeyLine}}}
-	links := computeAll(t, []topology.Pipeline{p}, append(nodes("a", n, "a"), nodes("b", n, "b")...))
+	links := computeAll(t, []topology.Pipeline{p}, append(newNodes("a", n, "a"), newNodes("b", n, "b")...))
 	if len(links) != n*n {
 		t.Errorf("%d links, not %d", len(links), n*n)
 	}

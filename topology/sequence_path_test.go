@@ -12,10 +12,11 @@ import (
 	"weir/topology"
 )
 
-// A case in testdata has a line "NAME KIND" for each role, with parts or order where it gathers and split where it sends so, then
-// edges "a -> b". The answer has the trails.
-func TestTrails(t *testing.T) {
-	golden(t, "trails.txt", func(input string) string {
+// Each case in testdata has a line "NAME KIND" for each role, followed by edges such as "a -> b". A role's line may
+// also have its assembly mode ("parts" or "order") and "split". The expected output lists the sequence path
+// settings of the edges.
+func TestSequencePaths(t *testing.T) {
+	runGoldenCases(t, "trails.txt", func(input string) string {
 		p := topology.Pipeline{Name: "p"}
 		var graph string
 		for line := range strings.Lines(input) {
@@ -61,17 +62,17 @@ func TestTrails(t *testing.T) {
 	})
 }
 
-// A record on any path has a fork for each merge that is still to come, and the tap for an order. It takes one along where its trail
-// says so, and a merge takes the last one away.
-func TestTrailsLeadToWhatGathers(t *testing.T) {
+// On every path, a record's stack of open forks has an entry for each merge still to come, and the tap for an
+// ordered role. An edge with Trail.Fork pushes an entry, and a merge pops one.
+func TestSequencePathsMatchAssemblers(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
-		p := gathering(t)
+		p := genAssemblingPipeline(t)
 		for range 20 { // few pipelines are valid
 			if p.Validate() == nil {
 				break
 			}
-			p = gathering(t)
+			p = genAssemblingPipeline(t)
 		}
 		if p.Validate() != nil {
 			return
@@ -81,7 +82,7 @@ func TestTrailsLeadToWhatGathers(t *testing.T) {
 			r, _ := p.Role(role)
 			switch {
 			case r.Gather == topology.GatherParts:
-				if want := forkOf(p, role); len(forks) == 0 || forks[len(forks)-1] != want {
+				if want := referenceFork(p, role); len(forks) == 0 || forks[len(forks)-1] != want {
 					t.Fatalf("%s: merge %s gets a part of %q, and its fork is %s", p.Graph, role, forks, want)
 				}
 				forks = forks[:len(forks)-1]
@@ -103,7 +104,7 @@ func TestTrailsLeadToWhatGathers(t *testing.T) {
 					next = append(next, role)
 				}
 				for _, o := range p.Graph.Out(role) {
-					if mine, other := waiting(p, e), waiting(p, o); trails[e].Way == trails[o].Way && !slices.Equal(mine, other) {
+					if mine, other := waitingAssemblers(p, e), waitingAssemblers(p, o); trails[e].Way == trails[o].Way && !slices.Equal(mine, other) {
 						t.Fatalf("%s: %s leads to %q, and %s, of the same way, to %q", p.Graph, e, mine, o, other)
 					}
 				}
@@ -116,10 +117,10 @@ func TestTrailsLeadToWhatGathers(t *testing.T) {
 	})
 }
 
-// gathering draws a pipeline of few roles, some of which gather.
-func gathering(t *rapid.T) topology.Pipeline {
+// genAssemblingPipeline generates a small pipeline in which some roles are merges or ordered roles.
+func genAssemblingPipeline(t *rapid.T) topology.Pipeline {
 	p := topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "tap", Kind: topology.KindTap}}}
-	gathers := rapid.SampledFrom([]topology.Gather{"", "", topology.GatherParts, topology.GatherParts, topology.GatherOrder})
+	modes := rapid.SampledFrom([]topology.Gather{"", "", topology.GatherParts, topology.GatherParts, topology.GatherOrder})
 	for i := range rapid.IntRange(3, 8).Draw(t, "roles") {
 		r := topology.Role{Name: fmt.Sprintf("x%d", i), Kind: topology.KindGo}
 		first := rapid.IntRange(0, i).Draw(t, "from")
@@ -129,7 +130,7 @@ func gathering(t *rapid.T) topology.Pipeline {
 			}
 		}
 		if len(p.Graph.In(r.Name)) > 1 || i%2 == 0 {
-			r.Gather = gathers.Draw(t, "gather")
+			r.Gather = modes.Draw(t, "gather")
 		}
 		p.Roles = append(p.Roles, r)
 	}
@@ -140,34 +141,35 @@ func gathering(t *rapid.T) topology.Pipeline {
 	return p
 }
 
-// waiting returns the roles that wait for what comes of a record of an edge.
-func waiting(p topology.Pipeline, e topology.Edge) (roles []string) {
+// waitingAssemblers returns the assembling roles that wait for the descendants of a record on edge e.
+func waitingAssemblers(p topology.Pipeline, e topology.Edge) (roles []string) {
 	for _, r := range p.Roles {
-		behind := r.Gather == topology.GatherOrder || r.Gather == topology.GatherParts && !reached(p, e.From, forkOf(p, r.Name))
-		if behind && leads(p, e.To, r.Name) {
+		inScope := r.Gather == topology.GatherOrder || r.Gather == topology.GatherParts && !isReachableWithout(p, e.From, referenceFork(p, r.Name))
+		if inScope && hasPath(p, e.To, r.Name) {
 			roles = append(roles, r.Name)
 		}
 	}
 	return roles
 }
 
-func leads(p topology.Pipeline, from, to string) bool {
-	return from == to || slices.ContainsFunc(p.Graph.Out(from), func(e topology.Edge) bool { return leads(p, e.To, to) })
+func hasPath(p topology.Pipeline, from, to string) bool {
+	return from == to || slices.ContainsFunc(p.Graph.Out(from), func(e topology.Edge) bool { return hasPath(p, e.To, to) })
 }
 
-// forkOf returns the last role without which no record of a tap comes to a merge.
-func forkOf(p topology.Pipeline, merge string) (fork string) {
-	for _, r := range p.Roles { // sorted from the tap on; no second tap is a fork
-		if r.Name != merge && !reached(p, merge, r.Name) && reached(p, r.Name, merge) {
+// referenceFork finds the fork of a merge by brute force: the last role that lies on every path from a tap to the
+// merge.
+func referenceFork(p topology.Pipeline, merge string) (fork string) {
+	for _, r := range p.Roles { // in topological order, except for the second tap, which is never a fork
+		if r.Name != merge && !isReachableWithout(p, merge, r.Name) && isReachableWithout(p, r.Name, merge) {
 			fork = r.Name
 		}
 	}
 	return fork
 }
 
-// reached reports whether a tap leads to a role by a path without another one.
-func reached(p topology.Pipeline, role, without string) bool {
+// isReachableWithout reports whether some path from a tap to role avoids the role named without.
+func isReachableWithout(p topology.Pipeline, role, without string) bool {
 	return role != without && (len(p.Graph.In(role)) == 0 || slices.ContainsFunc(p.Graph.In(role), func(e topology.Edge) bool {
-		return reached(p, e.From, without)
+		return isReachableWithout(p, e.From, without)
 	}))
 }

@@ -6,11 +6,12 @@ import (
 	"strings"
 )
 
-// svgMeasures fit a monospace font of 14 pixels.
+// svgMeasures holds dimensions that suit a 14-pixel monospace font.
 var svgMeasures = Measures{Row: 26, Box: 30, Port: 20, Char: 8.4, Padding: 12, Gutter: 56, Margin: 12}
 
-// svgHead has colours for light and dark pages. The background is transparent.
-const svgHead = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img">
+// svgHeader is the format string for the start of the document. It defines colors for both light and dark pages,
+// and leaves the background transparent.
+const svgHeader = `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 %d %d" width="%d" height="%d" role="img">
 <title>%s</title>
 <style>
 text { font: 14px ui-monospace, "DejaVu Sans Mono", Menlo, Consolas, monospace; fill: #1f2328; }
@@ -32,15 +33,16 @@ path { stroke: #9198a1; }
 	`<path class="head" d="M0 0L8 4L0 8z"/></marker></defs>
 `
 
-// SVG draws a graph as a picture without scripts that loads nothing. The graph must have no cycle. Roles without an input or
-// an output have another colour. Ports have a dashed box below their role.
+// SVG renders the graph as a self-contained image, without scripts or external resources. The graph must be
+// acyclic. Roles without inputs or without outputs are highlighted in a different color. A port (a named output) is
+// drawn as a dashed box below its role.
 func (g Graph) SVG(title string) string {
 	if len(g.Edges) == 0 {
 		return ""
 	}
 	p := g.Picture(svgMeasures)
 	var b strings.Builder
-	fmt.Fprintf(&b, svgHead, p.Width, p.Height, p.Width, p.Height, escape(title))
+	fmt.Fprintf(&b, svgHeader, p.Width, p.Height, p.Width, p.Height, escapeXML(title))
 	for _, line := range p.Lines {
 		fmt.Fprintf(&b, "<path d=\"%s\" marker-end=\"url(#arrow)\"/>\n", line.Path)
 	}
@@ -50,14 +52,14 @@ func (g Graph) SVG(title string) string {
 			class = fmt.Sprintf(" class=%q", box.Kind)
 		}
 		fmt.Fprintf(&b, "<rect%s x=\"%d\" y=\"%d\" width=\"%d\" height=\"%d\" rx=\"6\"/><text x=\"%d\" y=\"%d\">%s</text>\n",
-			class, box.X, box.Y, box.Width, box.Height, box.X+svgMeasures.Padding, box.Y+box.Height/2+5, escape(box.Name))
+			class, box.X, box.Y, box.Width, box.Height, box.X+svgMeasures.Padding, box.Y+box.Height/2+5, escapeXML(box.Name))
 	}
 	b.WriteString("</svg>\n")
 	return b.String()
 }
 
-func escape(text string) string {
+func escapeXML(text string) string {
 	var b strings.Builder
-	_ = xml.EscapeText(&b, []byte(text)) // a Builder returns no errors
+	_ = xml.EscapeText(&b, []byte(text)) // writing to a strings.Builder never fails
 	return b.String()
 }

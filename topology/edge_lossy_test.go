@@ -8,10 +8,10 @@ import (
 
 func TestValidateLossy(t *testing.T) {
 	for _, c := range []struct {
-		graph string
-		lossy string // the edges
-		spoil func(*topology.Pipeline)
-		want  string
+		graph  string
+		lossy  string // the edges that are lossy
+		mutate func(*topology.Pipeline)
+		want   string
 	}{
 		{graph: "a -> b, c", lossy: "a -> c"},
 		{graph: "a -> b -> c; b.err -> d", lossy: "b.err -> d"}, // stderr may be lost anyway
@@ -22,18 +22,18 @@ func TestValidateLossy(t *testing.T) {
 			want: "the edge b.dead -> d is lossy, and its records go nowhere else: all of them could be lost: take lossy away"},
 		{graph: "a -> b", lossy: "a -> c", want: "the graph has no edge a -> c, which is lossy"},
 		{graph: "a -> b, c", lossy: "a -> c", want: `the edge a -> c drops "some": it can be newest or oldest`,
-			spoil: func(p *topology.Pipeline) { p.Lossy[0].Drops = "some" }},
+			mutate: func(p *topology.Pipeline) { p.Lossy[0].Drops = "some" }},
 		{graph: "a -> b, c", lossy: "a -> c", want: "the edge a -> c is lossy and has a key: it can have one of both",
-			spoil: func(p *topology.Pipeline) {
+			mutate: func(p *topology.Pipeline) {
 				p.Keys = []topology.EdgeKey{{Edge: p.Lossy[0].Edge, Key: topology.Key{Kind: topology.KeyLine}}}
 			}},
 		{graph: "a -> b, c", lossy: "a -> c",
-			want:  "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
-			spoil: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
+			want:   "role a has send: split, and the edge a -> c is lossy: it would get records that then go nowhere",
+			mutate: func(p *topology.Pipeline) { p.Roles[0].Send = topology.SendSplit }},
 		{graph: "a -> b, c -> d -> e", lossy: "a -> c", want: "the edge a -> c is lossy and leads to role d, which needs all records: take lossy away",
-			spoil: func(p *topology.Pipeline) { p.Roles[3].Gather = topology.GatherParts }},
+			mutate: func(p *topology.Pipeline) { p.Roles[3].Gather = topology.GatherParts }},
 	} {
-		p := pipeline(t, "p", c.graph)
+		p := mustParsePipeline(t, "p", c.graph)
 		for _, name := range p.Graph.Roles() {
 			kind := topology.KindEach
 			if len(p.Graph.In(name)) == 0 {
@@ -50,8 +50,8 @@ func TestValidateLossy(t *testing.T) {
 		for _, e := range lossy.Edges {
 			p.Lossy = append(p.Lossy, topology.EdgeLossy{Edge: e, Drops: topology.LossyNewest})
 		}
-		if c.spoil != nil {
-			c.spoil(&p)
+		if c.mutate != nil {
+			c.mutate(&p)
 		}
 		got := ""
 		if err := p.Validate(); err != nil {
@@ -64,7 +64,7 @@ func TestValidateLossy(t *testing.T) {
 }
 
 func TestBehindLossy(t *testing.T) {
-	p := pipeline(t, "p", "a -> b -> c; a -> d -> e -> f; b -> f")
+	p := mustParsePipeline(t, "p", "a -> b -> c; a -> d -> e -> f; b -> f")
 	p.Lossy = []topology.EdgeLossy{{Edge: topology.Edge{From: "a", To: "d"}, Drops: topology.LossyOldest}}
 	for role, want := range map[string]bool{"a": false, "b": false, "c": false, "d": true, "e": true, "f": true} {
 		if p.BehindLossy(role) != want {

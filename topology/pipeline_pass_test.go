@@ -14,7 +14,7 @@ func TestPassNames(t *testing.T) {
 		{"run", "", true}, {"run~2", "n", true}, {"run~2", "", false}, {"run~", "n", false}, {"~2", "n", false}, {"run~2~3", "n", false},
 		{"a/b~2", "n", false},
 	} {
-		if err := (Pipeline{Name: tt.name, Owner: tt.owner}).checkName(); (err == nil) != tt.valid {
+		if err := (Pipeline{Name: tt.name, Owner: tt.owner}).validateName(); (err == nil) != tt.valid {
 			t.Errorf("%q with the owner %q: %v", tt.name, tt.owner, err)
 		}
 	}

@@ -18,7 +18,7 @@ import (
 func init() { tier.SeedRapid() }
 
 func TestASCII(t *testing.T) {
-	golden(t, "draw.txt", func(input string) string {
+	runGoldenCases(t, "draw.txt", func(input string) string {
 		g, err := topology.Parse(input)
 		if err != nil {
 			return err.Error()
@@ -27,9 +27,9 @@ func TestASCII(t *testing.T) {
 	})
 }
 
-// The first line of a case is the format.
+// The first line of each test case names the output format.
 func TestFormats(t *testing.T) {
-	golden(t, "formats.txt", func(input string) string {
+	runGoldenCases(t, "formats.txt", func(input string) string {
 		format, text, _ := strings.Cut(input, "\n")
 		g, err := topology.Parse(text)
 		if err != nil {
@@ -45,8 +45,8 @@ func TestFormats(t *testing.T) {
 	})
 }
 
-// dags generates small graphs with ports, long edges and edges that cross.
-func dags(t *rapid.T) topology.Graph {
+// genGraph generates small acyclic graphs with ports, long edges and crossing edges.
+func genGraph(t *rapid.T) topology.Graph {
 	n := rapid.IntRange(2, 9).Draw(t, "roles")
 	var g topology.Graph
 	for from := range n - 1 {
@@ -63,47 +63,47 @@ func dags(t *rapid.T) topology.Graph {
 	return g
 }
 
-// The lines of a drawing connect the same roles as the graph.
-func TestASCIISaysTheGraph(t *testing.T) {
+// The lines of an ASCII diagram connect exactly the roles that the graph connects.
+func TestASCIIPreservesEdges(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	drawn := 0
 	rapid.Check(t, func(t *rapid.T) {
-		g := dags(t)
+		g := genGraph(t)
 		text := g.ASCII()
 		if text == g.String()+"\n" && strings.Contains(text, ",") {
-			return // it cannot be drawn
+			return // ASCII fell back to the text form
 		}
 		drawn++
 		var want []string
 		for _, e := range g.Edges {
 			want = append(want, e.Source()+" -> "+e.To)
 		}
-		got := read(strings.Split(text, "\n"))
+		got := traceEdges(strings.Split(text, "\n"))
 		slices.Sort(got)
 		slices.Sort(want)
 		if !slices.Equal(slices.Compact(got), want) {
 			t.Fatalf("the drawing\n%s says %q\nthe graph  %q", text, got, want)
 		}
 	})
-	if drawn < 10 { // of 20 with -short
+	if drawn < 10 { // -short generates only 20
 		t.Errorf("only %d graphs were drawn", drawn)
 	}
 }
 
-// read follows the lines from every name and returns the edges.
-func read(lines []string) (edges []string) {
+// traceEdges follows the lines that start at each name of a diagram, and returns the edges that they represent.
+func traceEdges(lines []string) (edges []string) {
 	for row, line := range lines {
 		for x := 0; x < len(line); x++ {
 			end := x
-			for end < len(line) && isName(line[end]) {
+			for end < len(line) && isNameByte(line[end]) {
 				end++
 			}
 			if end == x || line[x] == '.' || line[x] == '-' || line[x] == 'v' && end == x+1 {
 				continue
 			}
-			r := reader{lines: lines, seen: make(map[step]bool)}
+			r := lineTracer{lines: lines, seen: make(map[tracePosition]bool)}
 			if end+1 < len(line) && line[end+1] != ' ' {
-				r.follow(step{end + 1, row, 0})
+				r.follow(tracePosition{end + 1, row, 0})
 			}
 			for _, to := range r.found {
 				edges = append(edges, line[x:end]+" -> "+to)
@@ -114,40 +114,41 @@ func read(lines []string) (edges []string) {
 	return edges
 }
 
-func isName(c byte) bool { return c == '.' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' }
+func isNameByte(c byte) bool { return c == '.' || c >= '0' && c <= '9' || c >= 'a' && c <= 'z' }
 
-// step is a place of a drawing and the direction that led to it: 0 = right, 1 = down, -1 = up.
-type step struct{ x, row, down int }
+// tracePosition is a position in a diagram, and the direction from which it was reached: down is 0 for right, 1 for
+// down and -1 for up.
+type tracePosition struct{ x, row, down int }
 
-type reader struct {
+type lineTracer struct {
 	lines []string
-	seen  map[step]bool
+	seen  map[tracePosition]bool
 	found []string
 }
 
-func (r *reader) at(x, row int) byte {
+func (r *lineTracer) charAt(x, row int) byte {
 	if row < 0 || row >= len(r.lines) || x >= len(r.lines[row]) {
 		return ' '
 	}
 	return r.lines[row][x]
 }
 
-func (r *reader) follow(s step) {
-	c := r.at(s.x, s.row)
+func (r *lineTracer) follow(s tracePosition) {
+	c := r.charAt(s.x, s.row)
 	if r.seen[s] || c == ' ' || s.down != 0 && c == '-' {
 		return
 	}
 	r.seen[s] = true
-	right, up, down := step{s.x + 1, s.row, 0}, step{s.x, s.row - 1, -1}, step{s.x, s.row + 1, 1}
+	right, up, down := tracePosition{s.x + 1, s.row, 0}, tracePosition{s.x, s.row - 1, -1}, tracePosition{s.x, s.row + 1, 1}
 	switch {
 	case c == '>':
 		name := r.lines[s.row][s.x+2:]
-		end := strings.IndexFunc(name+" ", func(c rune) bool { return !isName(byte(c)) })
+		end := strings.IndexFunc(name+" ", func(c rune) bool { return !isNameByte(byte(c)) })
 		r.found = append(r.found, name[:end])
 	case c == '-', s.down == 0 && (c == '|' || c == '^' || c == 'v'):
 		r.follow(right)
 	case c == '|':
-		r.follow(step{s.x, s.row + s.down, s.down})
+		r.follow(tracePosition{s.x, s.row + s.down, s.down})
 	case c == '^' || c == 'v':
 		r.follow(right)
 	case c == '.':
@@ -163,11 +164,11 @@ func (r *reader) follow(s step) {
 	}
 }
 
-// With any title, a picture is well-formed and loads nothing.
+// For any title, the SVG is well-formed XML and references no external resources.
 func TestSVGIsXML(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
-		svg := dags(t).SVG(rapid.String().Draw(t, "title"))
+		svg := genGraph(t).SVG(rapid.String().Draw(t, "title"))
 		for d := xml.NewDecoder(strings.NewReader(svg)); ; {
 			token, err := d.Token()
 			if errors.Is(err, io.EOF) {
@@ -183,8 +184,8 @@ func TestSVGIsXML(t *testing.T) {
 	})
 }
 
-// ASCII is fast for the largest graphs.
-func TestDrawLarge(t *testing.T) {
+// ASCII finishes quickly on the largest valid graphs.
+func TestASCIIHandlesLargestGraphs(t *testing.T) {
 	var g topology.Graph
 	for i := range 100 {
 		for j := range 100 {

@@ -1,0 +1,64 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Compression selects how records are compressed on the links (node-to-node streams) of an edge. The empty string
+// is equivalent to CompressAuto.
+type Compression string
+
+// The compression modes.
+const (
+	CompressAuto Compression = "auto" // compress if it saves time at the link's current speed
+	CompressOff  Compression = "off"
+	CompressS2   Compression = "s2"
+	CompressZstd Compression = "zstd"
+)
+
+// EdgeCompress sets the compression of one edge. Only edges with a mode other than CompressAuto have an entry.
+type EdgeCompress struct {
+	Edge
+	With Compression `json:"with"`
+}
+
+// CompressOf returns the compression mode of an edge, or "" for CompressAuto.
+func (p Pipeline) CompressOf(e Edge) Compression {
+	i := slices.IndexFunc(p.Compress, func(c EdgeCompress) bool { return c.Edge == e })
+	if i < 0 {
+		return ""
+	}
+	return p.Compress[i].With
+}
+
+// CompressInto returns the compression mode for records that are sent to a role outside the graph's edges, such as
+// replayed dead letters. Such a record may originally have arrived over any inbound edge, so CompressOff on one of
+// them takes precedence. Otherwise the first configured mode applies.
+func (p Pipeline) CompressInto(role string) (mode Compression) {
+	for _, c := range p.Compress {
+		if c.To == role && c.With == CompressOff {
+			return CompressOff
+		} else if c.To == role {
+			mode = cmp.Or(mode, c.With)
+		}
+	}
+	return mode
+}
+
+// validateCompression checks that each compression setting names a known mode and an edge of the graph, and that no
+// edge has two settings.
+func (p Pipeline) validateCompression(problems *Problems, index *Index) {
+	seen := make(map[Edge]bool)
+	for _, c := range p.Compress {
+		switch {
+		case !index.Has(c.Edge):
+			problems.add(c.From, "the graph has no edge %s, which has compress", c.Edge)
+		case seen[c.Edge]:
+			problems.add(c.From, "the edge %s has compress twice", c.Edge)
+		case c.With != CompressOff && c.With != CompressS2 && c.With != CompressZstd:
+			problems.add(c.From, "the edge %s has compress %q: it can be off, s2 or zstd, and an edge that is not listed has auto", c.Edge, c.With)
+		}
+		seen[c.Edge] = true
+	}
+}

@@ -1,0 +1,97 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A lossy edge applies no backpressure. When the downstream nodes cannot accept more records, the edge drops
+// records instead of blocking the role that sends them.
+
+// Lossy is the drop policy of an edge: it selects which record to drop when no downstream node has capacity. The
+// empty string means that the edge is not lossy.
+type Lossy string
+
+// The drop policies.
+const (
+	LossyNewest Lossy = "newest" // drop the incoming record
+	LossyOldest Lossy = "oldest" // queue some records, and drop the one that has waited longest
+)
+
+// EdgeLossy marks an edge as lossy and gives its drop policy.
+type EdgeLossy struct {
+	Edge
+	Drops Lossy `json:"drops"`
+}
+
+// LossyOf returns the drop policy of an edge, or "" if the edge is not lossy.
+func (p Pipeline) LossyOf(e Edge) Lossy {
+	i := slices.IndexFunc(p.Lossy, func(l EdgeLossy) bool { return l.Edge == e })
+	if i < 0 {
+		return ""
+	}
+	return p.Lossy[i].Drops
+}
+
+// BehindLossy reports whether a role is downstream of a lossy edge, directly or through other roles.
+func (p Pipeline) BehindLossy(role string) bool { return p.LossyRoles()[role] }
+
+// LossyRoles returns the set of all roles that are downstream of a lossy edge.
+func (p Pipeline) LossyRoles() map[string]bool {
+	if len(p.Lossy) == 0 {
+		return nil
+	}
+	var targets []string
+	for _, l := range p.Lossy {
+		targets = append(targets, l.To)
+	}
+	roles := p.Index().Downstream(nil, targets...)
+	for _, role := range targets {
+		roles[role] = true
+	}
+	return roles
+}
+
+// validateLossy checks that no role downstream of a lossy edge requires complete input, and that the records of a
+// lossy edge also travel over a lossless one. The stderr port is exempt from the second rule.
+func (p Pipeline) validateLossy(problems *Problems, index *Index) {
+	if len(p.Lossy) == 0 {
+		return
+	}
+	hasLosslessEdge := make(map[outputPort]bool)
+	for _, e := range p.Graph.Edges {
+		if index.LossyOf(e) == "" {
+			hasLosslessEdge[outputPort{e.From, e.Port}] = true
+		}
+	}
+	// requiredBy maps a role to a role that requires complete input, and is either the same role or downstream of it.
+	// Merges, ordered roles and roles with "mode: whole" require complete input.
+	requiredBy := make(map[string]string)
+	for _, r := range p.Roles {
+		if r.Gather != "" || r.Kind == KindWhole || r.Kind == KindMerge {
+			requiredBy[r.Name] = r.Name
+			for role := range index.Upstream(func(role string) bool { return requiredBy[role] != "" }, r.Name) {
+				requiredBy[role] = cmp.Or(requiredBy[role], r.Name)
+			}
+		}
+	}
+	for _, l := range p.Lossy {
+		from, _ := p.Role(l.From)
+		_, keyed := index.keys[l.Edge]
+		switch {
+		case !index.Has(l.Edge):
+			problems.add(l.From, "the graph has no edge %s, which is lossy", l.Edge)
+		case l.Drops != LossyNewest && l.Drops != LossyOldest:
+			problems.add(l.From, "the edge %s drops %q: it can be newest or oldest", l.Edge, l.Drops)
+		case keyed:
+			problems.add(l.From, "the edge %s is lossy and has a key: it can have one of both", l.Edge)
+		case from.Send == SendSplit:
+			problems.add(l.From, "role %s has send: split, and the edge %s is lossy: it would get records that then go nowhere", l.From, l.Edge)
+		case l.Port != PortErr && !hasLosslessEdge[outputPort{l.From, l.Port}]:
+			problems.add(l.From, "the edge %s is lossy, and its records go nowhere else: all of them could be lost: take lossy away", l.Edge)
+		}
+		if name := requiredBy[l.To]; name != "" {
+			problems.add(name, "the edge %s is lossy and leads to role %s, which needs all records: take lossy away", l.Edge, name)
+		}
+	}
+}

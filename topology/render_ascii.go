@@ -1,0 +1,217 @@
+package topology
+
+import (
+	"slices"
+	"strings"
+)
+
+// maxASCIIWidth is the maximum width of an ASCII diagram, in characters. It equals two terminals side by side.
+const maxASCIIWidth = 160
+
+// ASCII renders the graph as a text diagram for terminals. The graph must be acyclic.
+//
+//	        .-> facebook -.
+//	parser -+             +-> merger -> database
+//	        '-> twitter --'
+//
+// A line that ends in ^ or v joins the line that it meets. Lines that cross are not connected. If the diagram would
+// be ambiguous or too wide, ASCII falls back to the graph's String form.
+func (g Graph) ASCII() string {
+	if len(g.Edges) == 0 {
+		return ""
+	}
+	d := newLayeredGraph(g)
+	a := &asciiCanvas{lines: make([][]byte, d.numRows)}
+	for i, column := range d.columns {
+		a.drawNames(column)
+		if i < len(d.columns)-1 && !a.drawConnectors(column) || a.width > maxASCIIWidth {
+			return g.String() + "\n"
+		}
+	}
+	var b strings.Builder
+	for _, line := range a.lines {
+		b.WriteString(strings.TrimRight(string(line), " ") + "\n")
+	}
+	return b.String()
+}
+
+// asciiCanvas is a grid of characters that is filled from left to right. Each column of role names is followed by
+// the connectors that lead to the next column.
+type asciiCanvas struct {
+	lines [][]byte // one slice per row, extended on demand
+	width int      // characters used so far; the next column starts here
+}
+
+func (a *asciiCanvas) set(x, row int, c byte) {
+	for len(a.lines[row]) <= x {
+		a.lines[row] = append(a.lines[row], ' ')
+	}
+	a.lines[row][x] = c
+	a.width = max(a.width, x+1)
+}
+
+// drawHorizontal draws a horizontal line in a row, over the x range [from, to).
+func (a *asciiCanvas) drawHorizontal(from, to, row int) {
+	for x := from; x < to; x++ {
+		a.set(x, row, '-')
+	}
+}
+
+func (a *asciiCanvas) hasHorizontalLine(x, row int) bool {
+	return x < len(a.lines[row]) && a.lines[row][x] == '-'
+}
+
+// drawNames writes the names of a column, and extends each cell that has outgoing edges with a line to the column's
+// right edge.
+func (a *asciiCanvas) drawNames(column []*gridCell) {
+	from, width := a.width, 0
+	for _, c := range column {
+		width = max(width, len(c.name))
+	}
+	end := from + width + 1
+	for _, c := range column {
+		x := from
+		if c.name != "" {
+			for _, char := range []byte(c.name + " ") {
+				a.set(x, c.row, char)
+				x++
+			}
+		}
+		if len(c.next) > 0 {
+			a.drawHorizontal(x, end, c.row)
+		}
+	}
+	a.width = end
+}
+
+// edgeBundle is one connector between two adjacent columns. It represents an edge from each of its source rows to
+// each of its target rows.
+type edgeBundle struct {
+	sourceRows, targetRows []int
+	verticalX              int // x position of the vertical segment, or -1 if the bundle has none
+}
+
+// isStraight reports whether the bundle is a single horizontal line, which needs no vertical segment.
+func (b *edgeBundle) isStraight() bool {
+	return len(b.sourceRows) == 1 && slices.Equal(b.sourceRows, b.targetRows)
+}
+
+// drawConnectors draws the lines and arrowheads from a column to the next one. It returns false if lines would
+// overlap.
+func (a *asciiCanvas) drawConnectors(column []*gridCell) bool {
+	bundles, ok := sortBundles(bundleEdges(column))
+	if !ok {
+		return false
+	}
+	left, x := a.width, a.width+1
+	for _, b := range bundles {
+		if b.verticalX = -1; !b.isStraight() {
+			b.verticalX = x
+			x += 2
+		}
+	}
+	arrowX := x
+	for _, b := range bundles {
+		from, to := b.verticalX, b.verticalX+1
+		if b.isStraight() {
+			from, to = arrowX, arrowX
+		}
+		for _, row := range b.sourceRows {
+			a.drawHorizontal(left, from, row)
+		}
+		for _, row := range b.targetRows {
+			a.drawHorizontal(to, arrowX, row)
+		}
+	}
+	for _, b := range bundles {
+		if b.verticalX >= 0 && !a.drawVertical(b) {
+			return false
+		}
+	}
+	for _, c := range column {
+		for _, to := range c.next {
+			if to.name == "" {
+				a.drawHorizontal(arrowX, arrowX+2, to.row)
+				continue
+			}
+			a.set(arrowX, to.row, '>')
+			a.set(arrowX+1, to.row, ' ')
+		}
+	}
+	a.width = arrowX + 2
+	return true
+}
+
+// drawVertical draws the vertical segment of a bundle, with its corners and junctions. It returns false if the
+// segment would appear to be connected to an unrelated line.
+func (a *asciiCanvas) drawVertical(b *edgeBundle) bool {
+	rows := slices.Concat(b.sourceRows, b.targetRows)
+	top, bottom := slices.Min(rows), slices.Max(rows)
+	for row := top; row <= bottom; row++ {
+		isSource, isTarget := slices.Contains(b.sourceRows, row), slices.Contains(b.targetRows, row)
+		char := byte('+')
+		switch meetsOtherLine := a.hasHorizontalLine(b.verticalX, row); {
+		case !isSource && !isTarget:
+			char = '|'
+		case meetsOtherLine && (isSource || row != top && row != bottom):
+			return false
+		case meetsOtherLine && row == top:
+			char = '^'
+		case meetsOtherLine:
+			char = 'v'
+		case isSource && isTarget || row != top && row != bottom:
+		case row == top:
+			char = '.'
+		default:
+			char = '\''
+		}
+		a.set(b.verticalX, row, char)
+	}
+	return true
+}
+
+// bundleEdges groups the edges from a column to the next one into bundles. Sources with identical targets share a
+// bundle.
+func bundleEdges(column []*gridCell) (bundles []*edgeBundle) {
+	for _, c := range column {
+		var targetRows []int
+		for _, next := range c.next {
+			targetRows = append(targetRows, next.row)
+		}
+		slices.Sort(targetRows)
+		i := slices.IndexFunc(bundles, func(b *edgeBundle) bool { return slices.Equal(b.targetRows, targetRows) })
+		switch {
+		case len(targetRows) == 0:
+		case i >= 0:
+			bundles[i].sourceRows = append(bundles[i].sourceRows, c.row)
+		default:
+			bundles = append(bundles, &edgeBundle{sourceRows: []int{c.row}, targetRows: targetRows})
+		}
+	}
+	return bundles
+}
+
+// mustPrecede reports whether b must be drawn to the left of other, because b starts in a row in which other ends.
+func (b *edgeBundle) mustPrecede(other *edgeBundle) bool {
+	return b != other && !b.isStraight() &&
+		slices.ContainsFunc(b.sourceRows, func(row int) bool { return slices.Contains(other.targetRows, row) })
+}
+
+// sortBundles orders bundles from left to right so that their horizontal lines do not overlap. ok is false if there
+// is no such order, or if there are more bundles than could fit into a diagram.
+func sortBundles(bundles []*edgeBundle) (sorted []*edgeBundle, ok bool) {
+	if len(bundles) > maxASCIIWidth {
+		return nil, false
+	}
+	for len(bundles) > 0 {
+		i := slices.IndexFunc(bundles, func(b *edgeBundle) bool {
+			return b.isStraight() || !slices.ContainsFunc(bundles, func(other *edgeBundle) bool { return other.mustPrecede(b) })
+		})
+		if i < 0 {
+			return nil, false
+		}
+		sorted = append(sorted, bundles[i])
+		bundles = slices.Delete(bundles, i, i+1)
+	}
+	return sorted, true
+}

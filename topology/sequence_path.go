@@ -1,0 +1,367 @@
+package topology
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// An assembling role waits for related records before it processes them. There are two kinds. A merge joins the
+// copies that an upstream role, its fork, sent down several branches. An ordered role restores the order in which a
+// tap read its records.
+//
+// On its way to an assembling role, a record may be copied or turned into several outputs. Each resulting record
+// therefore carries a sequence path (a "trail" in exported names), which gives its position among all descendants
+// of its source record or fork. From these paths, the assembling role can tell when it has received a complete set.
+//
+// This file determines which edges need sequence paths, and rejects graphs in which an assembling role would wait
+// forever.
+
+// Gather is the assembly mode of a role. It selects which records the role waits for.
+type Gather string
+
+// The assembly modes.
+const (
+	GatherParts Gather = "parts" // a merge: waits for the parts from all branches of a fork
+	GatherOrder Gather = "order" // an ordered role: waits for all records that the tap read earlier
+)
+
+// Trail describes the sequence path that the records of an edge carry for downstream assembling roles. The zero
+// value means that the edge needs no sequence path: either no assembling role is downstream, or all of them are
+// merges whose fork is also still downstream.
+type Trail struct {
+	// Way is the number of the edge's group, starting at 1. The outbound edges of a role that lead to a common
+	// assembling role form one group.
+	Way int `json:"way"`
+	// For is a space-separated list of the downstream assembling roles that wait for the outputs of the edge's source
+	// role. The source role lies between each of them and its fork or tap. Unlike Way, For does not depend on the order
+	// of the edges.
+	For string `json:"for,omitempty"`
+	// Fork is set if each record that leaves through this edge group starts a fork, so that its copies are merged
+	// downstream.
+	Fork bool `json:"fork,omitempty"`
+}
+
+// Trails returns the sequence path settings for the outbound edges of a role. Edges that need no sequence path are
+// omitted.
+func (p Pipeline) Trails(role string) map[Edge]Trail {
+	paths := make(map[Edge]Trail)
+	if p.hasAssemblers() {
+		index := p.Index()
+		addSequencePaths(paths, role, index.Out(role), p.findAssemblers(index))
+	}
+	return paths
+}
+
+// AllTrails returns the combined Trails of all roles. It costs little more than a single call of Trails.
+func (p Pipeline) AllTrails() map[Edge]Trail {
+	paths, index := make(map[Edge]Trail), p.Index()
+	assemblers := p.findAssemblers(index)
+	for role, edges := range index.out {
+		addSequencePaths(paths, role, edges, assemblers)
+	}
+	return paths
+}
+
+// addSequencePaths adds the settings for edges, the outbound edges of a role, to paths.
+func addSequencePaths(paths map[Edge]Trail, role string, edges []Edge, assemblers []assembler) {
+	// A group is identified by the first assembling role that it feeds. That is sufficient because validateEdgeGroups
+	// ensures that all edges of a group feed the same assembling roles.
+	groupNumbers := make(map[string]int)
+	for _, e := range edges {
+		var t Trail
+		for _, a := range assemblers {
+			if !a.isFedBy(e) {
+				continue
+			}
+			if t.Way == 0 {
+				if groupNumbers[a.Name] == 0 {
+					groupNumbers[a.Name] = len(groupNumbers) + 1
+				}
+				t.Way = groupNumbers[a.Name]
+			}
+			if a.forkRole == role {
+				t.Fork = true
+			} else {
+				t.For = strings.TrimSpace(t.For + " " + a.Name)
+			}
+		}
+		if t.Way > 0 {
+			paths[e] = t
+		}
+	}
+}
+
+// assembler describes an assembling role, and the part of the graph from which it collects records.
+type assembler struct {
+	Role
+	// forkRole is, for a merge, the last role through which all of its records pass (its immediate dominator). It is
+	// empty if there is no such role, and for an ordered role.
+	forkRole string
+	// upstream holds the roles on the paths from the fork to a merge, or from the taps to an ordered role. It includes
+	// the fork or the taps.
+	upstream map[string]Kind
+}
+
+// isFedBy reports whether the records of an edge, or their descendants, reach the assembling role. They do not if
+// they first terminate at a sink or at a role with "mode: whole".
+func (a assembler) isFedBy(e Edge) bool {
+	if _, fromUpstream := a.upstream[e.From]; !fromUpstream {
+		return false
+	}
+	toKind, toUpstream := a.upstream[e.To]
+	return e.To == a.Name || toUpstream && !toKind.Ends()
+}
+
+// hasAssemblers reports whether the pipeline has any merge or ordered role.
+func (p Pipeline) hasAssemblers() bool {
+	return slices.ContainsFunc(p.Roles, func(r Role) bool { return r.Gather != "" })
+}
+
+// findAssemblers returns the pipeline's assembling roles. The graph must be acyclic.
+//
+// For each one, it searches upstream in reverse topological order. The fork of a merge is the role at which the
+// frontier of that search first narrows to a single role.
+func (p Pipeline) findAssemblers(index *Index) (assemblers []assembler) {
+	if !p.hasAssemblers() {
+		return nil
+	}
+	column := assignColumns(p.Graph, index)
+	reverseOrder := p.Graph.Roles() // sorted so that each role follows all roles downstream of it
+	slices.SortStableFunc(reverseOrder, func(a, b string) int { return cmp.Compare(column[b], column[a]) })
+	for _, r := range p.Roles {
+		if r.Gather == "" {
+			continue
+		}
+		a := assembler{Role: r, upstream: make(map[string]Kind)}
+		// frontier counts the roles that have been found, but whose inputs have not been followed. A tap never leaves the
+		// frontier, so all taps that feed a merge must pass through its fork.
+		frontier := 0
+		addInputs := func(role string) {
+			for _, e := range index.In(role) {
+				if _, seen := a.upstream[e.From]; !seen {
+					a.upstream[e.From] = index.kinds[e.From]
+					frontier++
+				}
+			}
+		}
+		addInputs(r.Name)
+		for _, role := range reverseOrder {
+			if _, found := a.upstream[role]; !found {
+				continue
+			}
+			if frontier == 1 && r.Gather == GatherParts {
+				a.forkRole = role
+				break
+			}
+			if !index.kinds[role].Reads() {
+				frontier--
+				addInputs(role)
+			}
+		}
+		assemblers = append(assemblers, a)
+	}
+	return assemblers
+}
+
+// Limits on assembling roles.
+const (
+	maxAssemblers = 31 // per pipeline, because a sequence path has five bits for the nesting depth of forks
+	maxBranches   = 64 // per fork, because the copy for each branch may pin a batch of 128 KiB
+)
+
+// validateAssemblers checks that each assembling role will receive all the records that it waits for. The rest of
+// the pipeline must be valid.
+func (p Pipeline) validateAssemblers(problems *Problems, index *Index) {
+	assemblers := p.findAssemblers(index)
+	if n := len(assemblers); n > maxAssemblers {
+		problems.add("", "%d roles merge or keep an order, at most %d are allowed", n, maxAssemblers)
+		return
+	}
+	for _, a := range assemblers {
+		switch {
+		case a.Gather != GatherParts && a.Gather != GatherOrder:
+			problems.add(a.Name, "role %s gathers %q: it can be parts or order", a.Name, a.Gather)
+		case a.Kind == KindTap || a.Kind.Ends() && a.Gather == GatherParts:
+			problems.add(a.Name, "role %s is a %s and gathers %s: it cannot", a.Name, a.Kind, a.Gather)
+		case a.Gather == GatherParts:
+			p.validateFork(problems, a)
+		}
+		for _, k := range p.Keys {
+			if k.To == a.Name {
+				problems.add(a.Name, "the edge %s has a key, but what role %s waits for comes to one node anyway: take the key away", k.Edge, a.Name)
+			}
+		}
+		for _, inner := range assemblers {
+			if _, found := a.upstream[inner.Name]; found && a.Gather == GatherParts && inner.Gather == GatherOrder && inner.Name != a.forkRole {
+				problems.add(inner.Name, "role %s keeps an order between %s and %s, where records split up and are merged: "+
+					"let a role behind %s keep the order", inner.Name, a.forkRole, a.Name, a.Name)
+			}
+		}
+	}
+	if len(*problems) == 0 {
+		p.validateEdgeGroups(problems, index, assemblers)
+		p.validateForkNesting(problems, index, assemblers)
+		p.validateSplits(problems, index, assemblers)
+	}
+}
+
+// validateFork checks that a merge has a fork, and that this fork copies each record to several branches.
+func (p Pipeline) validateFork(problems *Problems, merge assembler) {
+	var branches []Edge
+	for _, e := range p.Graph.Out(merge.forkRole) {
+		if merge.isFedBy(e) {
+			branches = append(branches, e)
+		}
+	}
+	fork, _ := p.Role(merge.forkRole)
+	wholeInputIdx := slices.IndexFunc(p.Roles, func(r Role) bool { return merge.upstream[r.Name] == KindWhole })
+	switch {
+	case merge.forkRole == "" && wholeInputIdx >= 0:
+		problems.add(merge.Name, "merge %s has no fork: role %s has mode: whole, so its lines belong to no record before it; put it before the fork",
+			merge.Name, p.Roles[wholeInputIdx].Name)
+	case merge.forkRole == "":
+		problems.add(merge.Name, "merge %s has no fork: its records come from several taps, and no role gets them all; "+
+			"let the taps lead to one role, and that role to the branches", merge.Name)
+	case len(branches) == 1:
+		problems.add(merge.Name, "merge %s has no fork: only %s leads to it; let one role send to several, and let these lead to %s",
+			merge.Name, branches[0].Source(), merge.Name)
+	case len(branches) > maxBranches:
+		problems.add(merge.Name, "merge %s has %d branches from %s, at most %d are allowed: fork and merge in two stages",
+			merge.Name, len(branches), merge.forkRole, maxBranches)
+	case fork.Send == SendSplit:
+		problems.add(merge.forkRole, "role %s has send: split, so merge %s never gets two parts of a record: take send: split away", merge.forkRole, merge.Name)
+	}
+	for _, e := range branches {
+		if e.Port != branches[0].Port {
+			problems.add(merge.forkRole, "%s and %s lead to merge %s, but no record leaves by both: let one of them lead to all branches",
+				branches[0].Source(), e.Source(), merge.Name)
+			return
+		}
+	}
+}
+
+// validateEdgeGroups checks that all edges of a group feed the same assembling roles. The records that leave
+// through a group are numbered together, so an assembling role would wait forever for one that bypassed it.
+func (p Pipeline) validateEdgeGroups(problems *Problems, index *Index, assemblers []assembler) {
+	for _, role := range p.Graph.Roles() {
+		edges := index.Out(role)
+		for _, a := range assemblers {
+			group := slices.DeleteFunc(slices.Clone(edges), func(e Edge) bool { return !a.isFedBy(e) })
+			if len(group) < 2 {
+				continue
+			}
+			for _, other := range assemblers {
+				validateEdgeGroup(problems, role, group, a, other)
+			}
+		}
+	}
+}
+
+// validateEdgeGroup checks that the edges from role that feed a either all feed other too, or none of them does.
+func validateEdgeGroup(problems *Problems, role string, edges []Edge, a, other assembler) {
+	feeding := slices.IndexFunc(edges, other.isFedBy)
+	bypassing := slices.IndexFunc(edges, func(e Edge) bool { return !other.isFedBy(e) })
+	switch {
+	case feeding < 0 || bypassing < 0:
+	case other.forkRole == role:
+		problems.add(role, "%s leads to %s, but %s leads past it to %s: put one role between %s and the branches of %s",
+			edges[feeding], other.Name, edges[bypassing], a.Name, role, other.Name)
+	default:
+		problems.add(role, "%s leads to %s, but %s leads past it to %s: let both edges lead to %s", edges[feeding], other.Name, edges[bypassing], a.Name, other.Name)
+	}
+}
+
+// validateForkNesting checks that forks and merges nest properly. If a fork lies between an assembling role and
+// that role's own fork or tap, its branches must be merged before they reach the assembling role.
+func (p Pipeline) validateForkNesting(problems *Problems, index *Index, assemblers []assembler) {
+	forks := make(map[string]string) // by the name of the merge
+	for _, a := range assemblers {
+		forks[a.Name] = a.forkRole
+	}
+	for _, outer := range assemblers {
+		for _, inner := range assemblers {
+			if inner.forkRole == "" || !outer.encloses(inner.forkRole) {
+				continue
+			}
+			// Search downstream from the inner fork, without passing through any of its merges.
+			roles, found := []string{inner.forkRole}, make(map[string]bool)
+			for i := 0; i < len(roles) && !found[outer.Name]; i++ {
+				for _, e := range index.Out(roles[i]) {
+					if !found[e.To] && outer.isFedBy(e) && (i > 0 || inner.isFedBy(e)) && forks[e.To] != inner.forkRole {
+						roles, found[e.To] = append(roles, e.To), true
+					}
+				}
+			}
+			switch {
+			case !found[outer.Name]:
+			case outer.Gather == GatherOrder:
+				problems.add(inner.forkRole, "role %s keeps an order, and the branches from %s to merge %s lead to it past the merge: "+
+					"take the order away, or let only %[3]s lead to %[1]s", outer.Name, inner.forkRole, inner.Name)
+			default:
+				problems.add(inner.forkRole, "the branches from %s to merge %s also lead past it to %s: let only %s lead to %s",
+					inner.forkRole, inner.Name, outer.Name, inner.Name, outer.Name)
+			}
+		}
+	}
+}
+
+// validateSplits checks that an assembling role receives either all or none of the records of a role with "send:
+// split", whichever edge they take. An edge directly into the assembling role is keyed, so it cannot be one of the
+// alternatives of a split.
+func (p Pipeline) validateSplits(problems *Problems, index *Index, assemblers []assembler) {
+	for _, a := range assemblers {
+		for _, r := range p.Roles {
+			if r.Send != SendSplit {
+				continue
+			}
+			edges, feeding, direct := make(map[string]int), make(map[string]int), make(map[string]bool) // by port
+			for _, e := range index.Out(r.Name) {
+				edges[e.Port]++
+				if a.isFedBy(e) {
+					feeding[e.Port]++
+					direct[e.Port] = direct[e.Port] || e.To == a.Name
+				}
+			}
+			for port, n := range feeding {
+				if edges[port] > 1 && (direct[port] || n < edges[port]) {
+					problems.add(r.Name, "role %s has send: split, and %s waits for all its records: let each of its edges lead to a role before %s",
+						r.Name, a.Name, a.Name)
+					return
+				}
+			}
+		}
+	}
+}
+
+// ForkOf returns the fork of a merge, which is the role whose copies it joins. It returns "" if role is not a
+// merge.
+func (p Pipeline) ForkOf(role string) string {
+	for _, a := range p.findAssemblers(p.Index()) {
+		if a.Name == role {
+			return a.forkRole
+		}
+	}
+	return ""
+}
+
+// MergeOf returns the first result of MergesOf, or "" if there is none.
+func (p Pipeline) MergeOf(role string) string { return append(p.MergesOf(role), "")[0] }
+
+// MergesOf returns the merges that a role belongs to: the role itself if it is a merge, and each merge on one of
+// whose branches it lies.
+func (p Pipeline) MergesOf(role string) (merges []string) {
+	for _, a := range p.findAssemblers(p.Index()) {
+		if a.Gather == GatherParts && (a.Name == role || a.encloses(role)) {
+			merges = append(merges, a.Name)
+		}
+	}
+	return merges
+}
+
+// encloses reports whether a role lies between the assembling role and its fork or taps. The fork itself is
+// excluded, and the taps are included.
+func (a assembler) encloses(role string) bool {
+	_, isUpstream := a.upstream[role]
+	return isUpstream && role != a.forkRole
+}
