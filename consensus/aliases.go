@@ -5,7 +5,7 @@ import (
 	"weir/topology"
 )
 
-// The types of the state machine, which package state documents.
+// These aliases let callers use the replicated state machine without importing package state, which documents them.
 type (
 	Checkpoint      = state.Checkpoint
 	Claim           = state.Claim
@@ -36,7 +36,7 @@ type (
 	Token           = state.Token
 )
 
-// Its constants.
+// Constants of package state.
 const (
 	AnswersName    = state.AnswersName
 	CheckpointsMax = state.CheckpointsMax
@@ -63,7 +63,7 @@ const (
 	Vacant         = state.Vacant
 )
 
-// Its commands and errors.
+// Command constructors and helper functions of package state.
 var (
 	Admit       = state.Admit
 	Apply       = state.Apply
@@ -98,15 +98,16 @@ var (
 	Withdraw    = state.Withdraw
 )
 
-// Unfit says that a node cannot start a role with a Spec, or that it can again.
+// Unfit returns a command that records whether a node is unable to start a shipped role, that is, a role with a Spec.
 func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
 	return state.Unfit(pipeline, role, id, unfit)
 }
 
-// RulesKnown is the newest version of the rules that 0.4.0 knows.
+// RulesKnown is the newest feature version that release 0.4.0 supports.
 //
 // Deprecated: Use NewestRules.
 const RulesKnown = state.RulesQueue
 
-// NewestRules is state.NewestRules.
+// NewestRules returns the newest feature version that this program supports. The cluster's feature version,
+// State.Rules, determines which commands and fields the log may contain.
 func NewestRules() int { return state.NewestRules() }

@@ -15,21 +15,23 @@ import (
 )
 
 const (
-	// StagedSuffix follows the path of a store in the name of a backup that the node restores at its start.
+	// StagedSuffix is appended to the path of a Store to name a staged backup: a file that the node restores when it
+	// starts.
 	StagedSuffix = ".restore"
-	// restoreTerms is how many terms a restored log skips, so that the voters of an empty log that it replaces cannot depose its leader.
-	restoreTerms = 1000
+	// restoreTermGap is the number of raft terms that a restored log skips. The gap keeps the voters of the empty log
+	// that is being replaced from deposing the new leader.
+	restoreTermGap = 1000
 )
 
-// Errors of restoring.
+// Errors of a restore.
 var (
-	// ErrNotEmpty says that a restore would replace a State that has something in it.
+	// ErrNotEmpty is returned if a restore would overwrite a State that is not empty.
 	ErrNotEmpty = errors.New("it has pipelines, tokens or processors already")
-	// ErrCannotApply says that a newer program has made the State.
+	// ErrCannotApply is returned if the State was produced by a newer release.
 	ErrCannotApply = state.ErrCannotApply
 )
 
-// Backup returns what StreamBackup writes.
+// Backup is like StreamBackup, but returns the backup as a byte slice.
 func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err error) {
 	var b bytes.Buffer
 	write, stale := c.StreamBackup(ctx)
@@ -37,14 +39,16 @@ func (c *Consensus) Backup(ctx context.Context) (backup []byte, stale bool, err 
 	return b.Bytes(), stale, err
 }
 
-// StreamBackup returns a function that writes the lasting part of the leader's State. If no leader answers, it takes this node's, which
-// may be stale.
+// StreamBackup returns a function that writes a backup of the cluster. A backup is the durable part of the replicated
+// State: the part that does not depend on the current nodes, such as pipelines, their checkpoints and tokens.
+//
+// The State is fetched from the leader. If no leader responds, this node's own State is used and stale is true.
 func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) error, stale bool) {
 	s := c.State()
 	if !c.IsLeader() {
-		f, err := c.askLeader(ctx, s, askState)
-		if stale = err != nil || f.State == nil; !stale {
-			s = f.State
+		resp, err := c.queryLeader(ctx, s, queryState)
+		if stale = err != nil || resp.State == nil; !stale {
+			s = resp.State
 		}
 	}
 	return func(w io.Writer) error {
@@ -56,55 +60,58 @@ func (c *Consensus) StreamBackup(ctx context.Context) (write func(io.Writer) err
 	}, stale
 }
 
-// ReadBackup decodes what Backup has returned. The notes tell the user what does not simply go on after a restore.
-func ReadBackup(backup []byte) (s *State, notes []string, err error) {
+// ReadBackup decodes the output of Backup. The warnings tell the user about anything that will not simply resume
+// after a restore.
+func ReadBackup(backup []byte) (s *State, warnings []string, err error) {
 	return DecodeBackup(bytes.NewReader(backup))
 }
 
-// DecodeBackup is ReadBackup for a stream.
-func DecodeBackup(backup io.Reader) (s *State, notes []string, err error) {
+// DecodeBackup is like ReadBackup, but reads from a stream.
+func DecodeBackup(backup io.Reader) (s *State, warnings []string, err error) {
 	if s, err = state.Decode(backup, nil); err != nil {
 		return nil, nil, err
 	}
-	s, notes = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
-	return s, notes, nil
+	s, warnings = state.Restored(s, 1+rand.Uint64N(math.MaxUint64))
+	return s, warnings, nil
 }
 
-// Restore begins a log with a State of ReadBackup, and returns when it has a leader. A node without a log does so as Init does, with the
-// same error. A node with one replaces it as Recover does, or returns ErrNotEmpty.
+// Restore starts a new log from a State returned by ReadBackup, and returns once that log has a leader.
+//
+// A node that has no log yet creates a cluster as Init does, and may fail with ErrInitialised. A node that already has
+// a log replaces it as Recover does, but only if the cluster is empty. Otherwise Restore returns ErrNotEmpty.
 func (c *Consensus) Restore(ctx context.Context, backup *State, others ...string) error {
 	if c.restoring.Swap(true) {
 		return ErrNotEmpty
 	}
 	defer c.restoring.Store(false)
-	first, now := *backup, c.State()
-	if first.LogID = now.LogID; now.LogID == 0 {
-		defer c.making.Store(0)
-		if err := c.awaitTurn(ctx, slices.Concat(c.seeds, others)); err != nil {
+	next, cur := *backup, c.State()
+	if next.LogID = cur.LogID; cur.LogID == 0 {
+		defer c.initNonce.Store(0)
+		if err := c.winInitRace(ctx, slices.Concat(c.seeds, others)); err != nil {
 			return err
 		}
-		if err := c.uninitialised(); err != nil {
+		if err := c.checkNoCluster(); err != nil {
 			return err
 		}
-		first.LogID = 1 + rand.Uint64N(math.MaxUint64)
+		next.LogID = 1 + rand.Uint64N(math.MaxUint64)
 	} else if !c.IsLeader() {
-		f, err := c.askLeader(ctx, now, askState)
-		if err == nil && f.State != nil {
-			now = f.State
-		} else if now.Empty() {
-			return ErrNoLeader // Only the leader knows that it is empty.
+		resp, err := c.queryLeader(ctx, cur, queryState)
+		if err == nil && resp.State != nil {
+			cur = resp.State
+		} else if cur.Empty() {
+			return ErrNoLeader // Only the leader can confirm that the cluster is empty.
 		}
 	}
-	if !now.Empty() {
+	if !cur.Empty() {
 		return ErrNotEmpty
 	}
-	first.Index, first.Epoch, first.Term = max(first.Index, now.Index), max(first.Epoch, now.Epoch)+1, max(first.Term, now.Term)+restoreTerms
-	first.Rotation = now.Rotation // It is about the secret of these nodes.
-	return c.beginLog(ctx, &first)
+	next.Index, next.Epoch, next.Term = max(next.Index, cur.Index), max(next.Epoch, cur.Epoch)+1, max(next.Term, cur.Term)+restoreTermGap
+	next.Rotation = cur.Rotation // Secret rotation concerns the current nodes, not those of the backup.
+	return c.startNewLog(ctx, &next)
 }
 
-// staged returns the backup that waits beside the store; nil: there is none.
-func (s *Store) staged() (*State, error) {
+// loadStagedBackup reads the backup that was staged next to the store's file. It returns nil if there is none.
+func (s *Store) loadStagedBackup() (*State, error) {
 	if s == nil {
 		return nil, nil
 	}
@@ -120,15 +127,15 @@ func (s *Store) staged() (*State, error) {
 	return backup, nil
 }
 
-// restoreStaged restores the backup that waits beside the store, and removes it.
-func (c *Consensus) restoreStaged(ctx context.Context, staged *State) error {
-	if staged == nil {
+// restoreStagedBackup restores the backup that was staged next to the store's file, if any, and then deletes it.
+func (c *Consensus) restoreStagedBackup(ctx context.Context, backup *State) error {
+	if backup == nil {
 		return nil
 	}
-	err := c.Restore(ctx, staged)
-	for errors.Is(err, ErrInitialised) || errors.Is(err, ErrNoLeader) { // The node joins a cluster, which may be empty.
+	err := c.Restore(ctx, backup)
+	for errors.Is(err, ErrInitialised) || errors.Is(err, ErrNoLeader) { // The node is joining a cluster, which may be empty.
 		if _, err = c.Wait(ctx, c.State().Index); err == nil {
-			err = c.Restore(ctx, staged)
+			err = c.Restore(ctx, backup)
 		}
 	}
 	switch {
@@ -139,7 +146,7 @@ func (c *Consensus) restoreStaged(ctx context.Context, staged *State) error {
 	case err != nil:
 		return err
 	default:
-		c.log.Info("the cluster was restored from a backup", "pipelines", len(staged.Pipelines))
+		c.log.Info("the cluster was restored from a backup", "pipelines", len(backup.Pipelines))
 	}
 	return os.Remove(c.store.path + StagedSuffix)
 }

@@ -9,11 +9,12 @@ import (
 	"weir/topology"
 )
 
-// A backup from a watcher has the checkpoints that only voters get. Any node of an empty cluster can restore it, and all others follow.
-func TestRestore(t *testing.T) {
+// A backup taken on an observer includes the checkpoints, which only voters receive. Any node of an empty cluster can
+// restore it, and all other nodes follow.
+func TestBackupRestoresOnAnyNode(t *testing.T) {
 	var backup []byte
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(4, 3)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
 		propose := func(c Command) {
 			if err := ms[0].Propose(ms[0].ctx, c); err != nil {
 				t.Fatal(err)
@@ -24,7 +25,7 @@ func TestRestore(t *testing.T) {
 		propose(Claims("p", Claim{Role: "in", Partition: "n1:f", Holder: "n1", Boot: 1, Gen: 7}))
 		p, _ := ms[0].State().Pipeline("p")
 		propose(Checkpoints(Checkpoint{Pipeline: "p", Role: "in", Partition: "n1:f", Claim: p.Claims[0].Number, Gen: 7, Next: 9, Position: []byte("x")}))
-		await(t, ms[3], time.Second, "with the pipelines", func(s *State) bool { return len(s.Pipelines) == 2 })
+		awaitState(t, ms[3], time.Second, "with the pipelines", func(s *State) bool { return len(s.Pipelines) == 2 })
 		var stale bool
 		var err error
 		if backup, stale, err = ms[3].Backup(ms[3].ctx); stale || err != nil {
@@ -37,9 +38,9 @@ func TestRestore(t *testing.T) {
 	})
 	for at := range 4 {
 		t.Run(fmt.Sprint("at node ", at), func(t *testing.T) {
-			bubble(t, func(t *testing.T, net *fabric) {
-				ms := net.cluster(4, 3)
-				time.Sleep(10 * time.Second) // The cluster rests.
+			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+				ms := net.startCluster(4, 3)
+				time.Sleep(10 * time.Second) // The cluster enters idle mode.
 				s, _, err := ReadBackup(backup)
 				if err == nil {
 					err = ms[at].Restore(ms[at].ctx, s)
@@ -48,7 +49,7 @@ func TestRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, m := range ms {
-					await(t, m, 30*time.Second, "restored", func(s *State) bool { return len(s.Pipelines) == 1 })
+					awaitState(t, m, 30*time.Second, "restored", func(s *State) bool { return len(s.Pipelines) == 1 })
 					if c := m.State().Pipelines[0].Claims[0]; c.Next != 9 || c.Gen == 7 || c.Holder != "" || c.Heir != Vacant {
 						t.Errorf("%s has %+v", m.node.ID, c)
 					}

@@ -1,21 +1,30 @@
-// Package consensus, which programs that use weir do not need, replicates the State of package state by raft, and knows the leader.
+// Package consensus replicates the cluster's metadata, the State of package state, with Raft, and tracks who the leader
+// is. Programs that use weir do not need this package.
 //
-// A few nodes are voters and run raft. All others watch: they get the State from a node that has a newer one, then its
-// entries one by one. When that node dies, they watch another. Voters and watchers apply the same entries with the same
-// pure function, so every node has the same States in the same order. A node with a Store starts with its last State,
-// a voter also with its vote and its log.
+// Only a few nodes are voters and run raft. All others are observers. An observer opens a watch stream to a node with a
+// newer State, receives that State, and then receives the committed entries one by one. If that node dies, the observer
+// watches another. Voters and observers apply the same entries with the same pure function, so every node passes
+// through the same States in the same order. A node with a Store restarts from its last saved State, and a voter also
+// from its raft log and vote.
 //
-//	Propose ──> leader ──raft──> voters ──watch──> all others
-//	                │              │                  │
-//	                └───────── State, Wait ───────────┘
+//	Propose ──> leader ──raft──> voters ──watch──> observers
+//	               │                │                  │
+//	               └────────── State, Wait ────────────┘
 //
-// It does not use gossip and does not choose the voters: the orchestrator calls AddVoters and RemoveVoter. Only a call from
-// a voter can start raft on another node.
+// The package does not use gossip, and does not change the voters on its own: the orchestrator calls AddVoters and
+// RemoveVoter. Only a request from a voter can start raft on another node.
 //
-// Goroutines: Run has five. One owns the vote: it starts and stops raft, and proposes the first entry of a leader. One
-// watches a peer while raft does not replicate to this node. One tells the other voters of commits. One compares the
-// State with the leader's. One hands over when this node leads badly. A sixth ends when a staged backup is restored.
-// Raft's goroutines are joined by its Shutdown. Handlers run in the goroutine of their caller and return when their ctx is done.
+// Run starts six goroutines:
+//
+//   - raftLoop owns the local raft server. It starts and stops raft, and proposes a new leader's first entry.
+//   - watchLoop watches a peer while raft is not replicating to this node.
+//   - commitBroadcastLoop notifies the other voters of commits.
+//   - stateCheckLoop compares the local State with the leader's.
+//   - stepDownLoop transfers leadership away if this node is an unhealthy leader.
+//   - restoreStagedBackup restores a backup found in the data directory, and then exits.
+//
+// Raft's own goroutines are joined by its Shutdown. Stream handlers run on their caller's goroutine, and return when
+// their ctx is done.
 package consensus
 
 import (
@@ -36,10 +45,10 @@ import (
 	"weir/topology"
 )
 
-// Stream says what a stream between nodes is for, and which handler takes it.
+// Stream identifies the purpose of a stream between two nodes, and thereby the handler that serves it.
 type Stream byte
 
-// The streams.
+// The kinds of stream, with their handlers.
 const (
 	StreamRaft    Stream = iota + 1 // HandleRaft
 	StreamWatch                     // HandleWatch
@@ -52,100 +61,105 @@ type Net interface {
 	Open(ctx context.Context, id topology.NodeID, addr string, s Stream) (net.Conn, error)
 }
 
-// Errors of proposing and leading.
+// Errors of operations that need a leader.
 var (
-	// ErrNoLeader says that there is no leader at the moment: try again later.
+	// ErrNoLeader means that the cluster has no leader at the moment. The caller should retry later.
 	ErrNoLeader = errors.New("there is no leader, try again later")
-	// ErrNotLeader says that this node does not lead: ask the leader.
+	// ErrNotLeader means that this node is not the leader. The caller should send the request to the leader.
 	ErrNotLeader = errors.New("this node is not the leader")
 )
 
 const (
-	// checkEvery is how often Run checks the vote when nothing else wakes it.
-	checkEvery = 250 * time.Millisecond
-	// idleMax is how long raft runs without being a voter and without a call from a leader. The orchestrator looks
-	// several times in this time.
-	idleMax = 10 * time.Second
-	// leadAgain is how long a new leader waits for its first entry before it proposes another.
-	leadAgain = time.Second
-	// quorumAge is how old the last contact with a leader may be before Quorum reports that there is no quorum. Several
-	// elections fit into it.
-	quorumAge = 3 * time.Second
+	// voterCheckInterval is how often raftLoop calls maintainVoter if nothing else wakes it.
+	voterCheckInterval = 250 * time.Millisecond
+	// unusedVoterTimeout is how long a raft server keeps running while it is not a voter and no leader contacts it. The
+	// orchestrator, which would promote it, runs several rounds in this time.
+	unusedVoterTimeout = 10 * time.Second
+	// leaderEntryRetryDelay is how long a new leader waits for its first entry to commit before it proposes it again.
+	leaderEntryRetryDelay = time.Second
+	// quorumTimeout is how long after the last contact with a leader Quorum starts to report false. It is long enough
+	// for several elections.
+	quorumTimeout = 3 * time.Second
 )
 
-// Config describes this node.
+// Config configures the local node.
 type Config struct {
 	ID        topology.NodeID
-	Bootstrap bool     // make a cluster of one
-	Seeds     []string // host:port of nodes to watch while no other is known
+	Bootstrap bool     // create a single-node cluster
+	Seeds     []string // host:port of nodes to watch while no others are known
 	Net       Net
-	Store     *Store // what the node remembers after a restart; nil = nothing
+	Store     *Store // persists the node's state across restarts; nil keeps everything in memory
 	Log       *slog.Logger
-	Hooks     *Hooks // of the simulator; nil = none
-	// Slack returns how much longer to wait for other nodes because this process runs late. nil = 0
+	Hooks     *Hooks // set by the simulator; may be nil
+	// Slack returns the extra time to add to timeouts, because this process is being scheduled late. Nil means zero.
 	Slack func() time.Duration
-	// Others returns the living nodes that have a log. This node also watches those that its roster lacks. nil = none
+	// Others returns the live nodes that have a log. The node also watches those that are missing from its roster, the
+	// log's list of nodes. May be nil.
 	Others func() []topology.NodeID
-	// FirstRelease returns the nodes of a State's roster that run release 0.1.0. nil = none
+	// FirstRelease returns the nodes in a State's roster that run release 0.1.0. May be nil.
 	FirstRelease func(context.Context, *State) []topology.NodeID
-	// Progress counts the steps of what a leader does besides leading. If it stands still, the leader hands over. nil = not watched
+	// Progress returns a counter that advances while the leader's other work, the orchestrator, makes progress. If the
+	// counter stalls, the leader steps down. Nil disables this check.
 	Progress func() uint64
-	// ClusterEnds reports whether all nodes are ending, so that a leader needs no successor. nil = never
+	// ClusterEnds reports whether all nodes are shutting down, in which case a leader needs no successor. May be nil.
 	ClusterEnds func() bool
-	// Leaving reports whether this node is about to end, and so takes no new vote. nil = never
+	// Leaving reports whether this node is about to shut down, and so must not become a voter. May be nil.
 	Leaving func() bool
-	// UntilTick returns the time until the next multiple of a period, in phase with other timers of the process. nil = a phase of its own
+	// UntilTick returns the time until the next multiple of period, aligned with the other timers of the process so
+	// that they share wake-ups. If nil, the ticks are counted from the call of New.
 	UntilTick func(period time.Duration) time.Duration
 }
 
-// Consensus is this node's view of the log, and its vote. Its methods are safe for concurrent use.
+// Consensus is a node's handle on the replicated log. It holds the latest State, forwards proposals to the leader, and
+// runs a raft server while the node is a voter. Its methods are safe for concurrent use.
 type Consensus struct {
-	id        topology.NodeID
-	bootstrap bool
-	seeds     []string
-	net       Net
-	store     *Store // nil: none
-	staged    *State // a backup that waits beside the store, until Run takes it; nil: none
-	log       *slog.Logger
-	hooks     *Hooks
-	untilTick func(time.Duration) time.Duration
-	slack     func() time.Duration
-	others    func() []topology.NodeID // Config.Others, may be nil
-	progress  func() uint64            // Config.Progress, may be nil
-	allEnd    func() bool              // Config.ClusterEnds, may be nil
-	leaving   func() bool              // Config.Leaving, may be nil
+	id            topology.NodeID
+	bootstrap     bool
+	seeds         []string
+	net           Net
+	store         *Store // may be nil
+	stagedBackup  *State // found next to the store, and consumed by Run; may be nil
+	log           *slog.Logger
+	hooks         *Hooks
+	untilTick     func(time.Duration) time.Duration
+	slack         func() time.Duration
+	livePeers     func() []topology.NodeID // Config.Others, may be nil
+	progressCount func() uint64            // Config.Progress, may be nil
+	clusterEnding func() bool              // Config.ClusterEnds, may be nil
+	isLeaving     func() bool              // Config.Leaving, may be nil
 
-	firstRelease func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
-	applying     turn                                            // held while entries are applied or the State is replaced; taken before mu
+	legacyNodes func(context.Context, *State) []topology.NodeID // Config.FirstRelease, may be nil
+	// applyLock is held while entries are applied or the State is replaced. It is acquired before mu.
+	applyLock chanMutex // held while entries are applied or the State is replaced; acquired before mu
 
-	starts     chan chan<- response // Run starts raft and answers with the vote
-	inits      chan chan<- error    // Run makes a cluster of one
-	recoveries chan recovery        // Run starts a new log
-	fatal      chan error           // length 1: why the node must stop
-	committed  chan struct{}        // a flag: spreadLoop has work
-	making     atomic.Uint64        // the number that Init announces while it makes a cluster, else 0
-	restoring  atomic.Bool          // Restore runs
-	receiving  atomic.Int32         // how many States are arriving
+	startRequests    chan chan<- raftResponse // asks raftLoop to start raft and respond with the server ID
+	initRequests     chan chan<- error        // asks raftLoop to create a single-node cluster
+	recoverRequests  chan recoverRequest      // asks raftLoop to start a new log
+	fatalErr         chan error               // capacity 1; the reason why the node must stop
+	commandCommitted chan struct{}            // capacity 1; wakes commitBroadcastLoop
+	initNonce        atomic.Uint64            // advertised to peers while Init is creating a cluster, else 0
+	restoring        atomic.Bool              // true while Restore runs
+	incomingStates   atomic.Int32             // number of States that are being received
 
-	saved   lastSave
-	forming *forming
+	lastSave  saveTracker
+	formation *formationState
 
 	mu                sync.Mutex
 	state             *State
-	advanced          time.Time // when state was last replaced
-	notified          uint64    // index of the last State that Moved told of
-	told              uint64    // the same of Changed
-	healed            bool      // the State was replaced by the leader's, and is not saved yet
-	history           history
-	awaited           state.Awaited
-	changed           chan struct{} // closed and replaced when state changes in more than jobs
-	moved             chan struct{} // the same for all changes that watchers get
-	voter             *voter
-	resignation       resignation
-	lastLeaderContact time.Time // except contacts of the running voter; zero = none
+	advancedAt        time.Time // when state was last replaced
+	movedIndex        uint64    // index of the last State that was signaled through Moved
+	changedIndex      uint64    // index of the last State that was signaled through Changed
+	repairUnsaved     bool      // state was replaced by the leader's, and has not been saved yet
+	history           entryHistory
+	awaitedJobs       state.Awaited
+	changed           chan struct{} // closed and replaced when state changes in more than checkpoints and jobs
+	moved             chan struct{} // closed and replaced when state changes in more than checkpoints
+	voter             *voter        // nil unless raft is running
+	lastStepDown      stepDownNotice
+	lastLeaderContact time.Time // excludes contacts of the running raft server; zero if there was none
 }
 
-// New checks the config. It does nothing before Run.
+// New validates the config and loads the saved State. Nothing else happens until Run is called.
 func New(c Config) (*Consensus, error) {
 	switch {
 	case c.ID == "":
@@ -160,125 +174,127 @@ func New(c Config) (*Consensus, error) {
 		c.Slack = func() time.Duration { return 0 }
 	}
 	if c.UntilTick == nil {
-		began := time.Now()
-		c.UntilTick = func(period time.Duration) time.Duration { return period - time.Since(began)%period }
+		startedAt := time.Now()
+		c.UntilTick = func(period time.Duration) time.Duration { return period - time.Since(startedAt)%period }
 	}
-	state, err := c.Store.state()
+	state, err := c.Store.loadState()
 	if err != nil {
 		return nil, err
 	}
-	staged, err := c.Store.staged()
+	staged, err := c.Store.loadStagedBackup()
 	if err != nil {
 		return nil, err
 	}
-	forming, err := loadForming(c.ID, c.Store)
+	formation, err := loadFormationState(c.ID, c.Store)
 	if err != nil {
 		return nil, err
 	}
 	return &Consensus{
-		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, staged: staged,
-		log: c.Log, hooks: c.Hooks, slack: c.Slack, others: c.Others, firstRelease: c.FirstRelease, progress: c.Progress,
-		allEnd:     c.ClusterEnds,
-		leaving:    c.Leaving,
-		forming:    forming,
-		applying:   make(turn, 1),
-		starts:     make(chan chan<- response),
-		inits:      make(chan chan<- error),
-		recoveries: make(chan recovery),
-		fatal:      make(chan error, 1),
-		committed:  make(chan struct{}, 1),
-		untilTick:  c.UntilTick,
-		advanced:   time.Now(),
-		state:      state,
-		history:    history{before: state.Index},
-		notified:   state.Index,
-		told:       state.Index,
-		saved:      lastSave{index: state.Index, logID: state.LogID, large: isLarge(state)},
-		changed:    make(chan struct{}),
-		moved:      make(chan struct{}),
+		id: c.ID, bootstrap: c.Bootstrap, seeds: c.Seeds, net: c.Net, store: c.Store, stagedBackup: staged,
+		log: c.Log, hooks: c.Hooks, slack: c.Slack, livePeers: c.Others, legacyNodes: c.FirstRelease, progressCount: c.Progress,
+		clusterEnding:    c.ClusterEnds,
+		isLeaving:        c.Leaving,
+		formation:        formation,
+		applyLock:        make(chanMutex, 1),
+		startRequests:    make(chan chan<- raftResponse),
+		initRequests:     make(chan chan<- error),
+		recoverRequests:  make(chan recoverRequest),
+		fatalErr:         make(chan error, 1),
+		commandCommitted: make(chan struct{}, 1),
+		untilTick:        c.UntilTick,
+		advancedAt:       time.Now(),
+		state:            state,
+		history:          entryHistory{baseIndex: state.Index},
+		movedIndex:       state.Index,
+		changedIndex:     state.Index,
+		lastSave:         saveTracker{index: state.Index, logID: state.LogID, isLarge: hasLargeBacklog(state)},
+		changed:          make(chan struct{}),
+		moved:            make(chan struct{}),
 	}, nil
 }
 
-// Run takes part until ctx is done. An error means that this node's State would differ from the others': the process
-// must end.
+// Run participates in the cluster until ctx is done. An error means that this node's State could diverge from that of
+// the others, so the process must exit.
 func (c *Consensus) Run(ctx context.Context) error {
-	staged, restores := c.staged, c.staged != nil
-	c.staged = nil
+	staged, willRestore := c.stagedBackup, c.stagedBackup != nil
+	c.stagedBackup = nil
 	group, ctx := errgroup.WithContext(ctx)
 	group.Go(func() error { c.watchLoop(ctx); return nil })
-	group.Go(func() error { c.spreadLoop(ctx); return nil })
-	group.Go(func() error { c.compareLoop(ctx); return nil })
-	group.Go(func() error { c.resignLoop(ctx); return nil })
-	group.Go(func() error { return c.voteLoop(ctx, restores) })
-	group.Go(func() error { return c.restoreStaged(ctx, staged) })
+	group.Go(func() error { c.commitBroadcastLoop(ctx); return nil })
+	group.Go(func() error { c.stateCheckLoop(ctx); return nil })
+	group.Go(func() error { c.stepDownLoop(ctx); return nil })
+	group.Go(func() error { return c.raftLoop(ctx, willRestore) })
+	group.Go(func() error { return c.restoreStagedBackup(ctx, staged) })
 	return group.Wait()
 }
 
-// voteLoop is the loop that owns the vote.
-func (c *Consensus) voteLoop(ctx context.Context, restores bool) (err error) {
-	defer c.saved.writer.Wait()
+// raftLoop owns the local raft server. It starts and stops raft on request, and after every wake-up it saves the State
+// and calls maintainVoter. willRestore suppresses the bootstrap, because the restore of a backup creates the log
+// instead.
+func (c *Consensus) raftLoop(ctx context.Context, willRestore bool) (err error) {
+	defer c.lastSave.writer.Wait()
 	defer func() { err = errors.Join(err, c.stopRaft()) }()
-	id, err := c.store.server()
-	bootstrap := c.bootstrap && c.State().LogID == 0 // A later vote of the first node may have an empty log too.
-	if err == nil && (id != "" || bootstrap && !restores) {
+	id, err := c.store.serverID()
+	bootstrap := c.bootstrap && c.State().LogID == 0 // An empty raft log is no proof: the first node may have become a voter again.
+	if err == nil && (id != "" || bootstrap && !willRestore) {
 		err = c.startVoter(ctx, bootstrap)
 	}
 	if err != nil {
 		return err
 	}
 	for {
-		v := c.vote()
-		var elected <-chan bool
-		var stirred <-chan struct{}
+		v := c.currentVoter()
+		var leaderCh <-chan bool
+		var idleEnded <-chan struct{}
 		if v != nil {
-			elected, stirred = v.raft.LeaderCh(), v.trans.stirred
+			leaderCh, idleEnded = v.raft.LeaderCh(), v.transport.idleEnded
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case err := <-c.fatal:
+		case err := <-c.fatalErr:
 			return err
-		case <-c.store.failure():
+		case <-c.store.failedChan():
 			return c.store.Err()
-		case reply := <-c.starts:
-			reply <- c.answerStart(ctx) // length 1
-		case made := <-c.inits:
-			made <- c.initHere(ctx) // length 1
-		case <-c.forming.chosen:
-			if err := c.found(ctx); err != nil {
+		case reply := <-c.startRequests:
+			reply <- c.handleStartRequest(ctx) // buffered
+		case result := <-c.initRequests:
+			result <- c.handleInitRequest(ctx) // buffered
+		case <-c.formation.votersChosen:
+			if err := c.startInitialVoter(ctx); err != nil {
 				return err
 			}
-		case r := <-c.recoveries:
-			r.made <- c.recoverHere(ctx, r.state) // length 1
-		case won := <-elected:
-			if !won && c.slack() > 0 {
-				v.standAgain()
+		case r := <-c.recoverRequests:
+			r.result <- c.handleRecoverRequest(ctx, r.state) // buffered
+		case isLeader := <-leaderCh:
+			if !isLeader && c.slack() > 0 {
+				v.campaignAgain()
 			}
 		case <-c.Changed():
-		case <-stirred:
-		case <-time.After(c.pause(checkEvery, c.resting())):
+		case <-idleEnded:
+		case <-time.After(c.tickInterval(voterCheckInterval, c.isRaftIdle())):
 		}
 		now := time.Now()
-		if err := errors.Join(c.save(now), c.checkVote(now)); err != nil {
+		if err := errors.Join(c.maybeSave(now), c.maintainVoter(now)); err != nil {
 			return err
 		}
 	}
 }
 
-// startVoter starts raft if it does not run. With bootstrap it makes a cluster of one.
+// startVoter starts raft unless it is already running. With bootstrap, it creates a single-node cluster.
 func (c *Consensus) startVoter(ctx context.Context, bootstrap bool) error {
-	if c.vote() != nil {
+	if c.currentVoter() != nil {
 		return nil
 	}
-	k, err := c.voteStorage()
+	storage, err := c.openRaftStorage()
 	if err != nil {
 		return err
 	}
-	return c.startVoterWith(ctx, k, bootstrap)
+	return c.startVoterWith(ctx, storage, bootstrap)
 }
 
-func (c *Consensus) startVoterWith(ctx context.Context, k storage, bootstrap bool) error {
-	v, err := c.newVoter(ctx, k, bootstrap)
+func (c *Consensus) startVoterWith(ctx context.Context, storage raftStorage, bootstrap bool) error {
+	v, err := c.newVoter(ctx, storage, bootstrap)
 	if err != nil {
 		return err
 	}
@@ -289,29 +305,31 @@ func (c *Consensus) startVoterWith(ctx context.Context, k storage, bootstrap boo
 	return nil
 }
 
-func (c *Consensus) answerStart(ctx context.Context) response {
-	if err := errors.Join(c.checkVote(time.Now()), c.startVoter(ctx, false)); err != nil { // removes a vote that was replaced
-		return response{Err: err.Error()}
+// handleStartRequest starts raft for a leader that wants to promote this node, and reports how far it has caught up.
+func (c *Consensus) handleStartRequest(ctx context.Context) raftResponse {
+	if err := errors.Join(c.maintainVoter(time.Now()), c.startVoter(ctx, false)); err != nil { // discards a server of a replaced log first
+		return raftResponse{Err: err.Error()}
 	}
-	// A node that leaves asks HasVote. This check follows the start of raft, so either the node sees its vote, or the leader is refused.
-	if c.leaving != nil && c.leaving() && !c.State().Votes(c.id) {
-		return response{Err: "it is leaving"}
+	// A node that is leaving calls HasVote. Because this check comes after raft has started, either that node sees that
+	// it is a voter, or the leader's request is rejected.
+	if c.isLeaving != nil && c.isLeaving() && !c.State().Votes(c.id) {
+		return raftResponse{Err: "it is leaving"}
 	}
-	v := c.vote()
-	return response{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.underWay()}
+	v := c.currentVoter()
+	return raftResponse{Server: v.id, Applied: v.raft.AppliedIndex(), Behind: v.catchUp.inProgress()}
 }
 
-// dropVote stops raft and deletes the vote. The node watches from then on.
-func (c *Consensus) dropVote(why string) error {
-	c.hooks.sometimes("a vote is given up")
-	c.log.Info("vote given up", "server", c.vote().id, "why", why)
+// discardVoter stops raft and deletes its stored log, vote and server ID. The node continues as an observer.
+func (c *Consensus) discardVoter(reason string) error {
+	c.hooks.reportBranch("a vote is given up")
+	c.log.Info("vote given up", "server", c.currentVoter().id, "why", reason)
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
-	return c.store.deleteVote()
+	return c.store.deleteRaftState()
 }
 
-// stopRaft stops raft. A vote in the store can be taken up again.
+// stopRaft stops raft, after trying to transfer leadership. The stored raft state remains, so raft can be restarted.
 func (c *Consensus) stopRaft() error {
 	c.mu.Lock()
 	v := c.voter
@@ -321,79 +339,81 @@ func (c *Consensus) stopRaft() error {
 		return nil
 	}
 	contact := v.raft.LastContact()
-	if v.elected() {
+	if v.isRaftLeader() {
 		contact = time.Now()
 	}
 	c.mu.Lock()
-	if contact.After(c.lastLeaderContact) { // the node does not watch yet
+	if contact.After(c.lastLeaderContact) { // The node has no watch yet that would report on the leader.
 		c.lastLeaderContact = contact
 	}
 	c.mu.Unlock()
-	if c.allEnd == nil || !c.allEnd() {
-		v.abdicate()
+	if c.clusterEnding == nil || !c.clusterEnding() {
+		v.tryTransferLeadership()
 	}
 	return v.close()
 }
 
-// checkVote drops a vote that no other node counts, and proposes the first entry of a new leader.
-func (c *Consensus) checkVote(now time.Time) error {
-	v, s := c.vote(), c.State()
+// maintainVoter does the periodic upkeep of the local raft server. It tunes raft's settings, discards a server that is
+// no longer part of the cluster's configuration, and proposes the first entry after winning an election.
+func (c *Consensus) maintainVoter(now time.Time) error {
+	v, s := c.currentVoter(), c.State()
 	if v == nil {
 		return nil
 	}
-	if err := errors.Join(v.setTimeouts(c.slack(), c.resting()), v.setCompaction(s)); err != nil {
+	if err := errors.Join(v.setTimeouts(c.slack(), c.isRaftIdle()), v.tuneCompaction(s)); err != nil {
 		return err
 	}
 	switch {
-	case v.replaced(s):
+	case v.isSuperseded(s):
 		c.log.Warn("the cluster was recovered without this node's vote: the node follows the new log", "server", v.id, "voters", s.Voters)
-		return c.dropVote("the log began anew")
+		return c.discardVoter("the log began anew")
 	case slices.Contains(s.Servers, Server(v.id)):
-		v.listed = true
-	case v.listed && (!v.votes() || s.Index > v.raft.LastIndex()): // a State that is older than raft's log proves nothing
-		return c.dropVote("the others took it")
-	case !c.Quorum(): // A candidate's log may count this vote, by an entry that this node lacks.
-	case v.idle(now) > idleMax && (!v.votes() || s.Index > v.raft.LastIndex()):
-		return c.dropVote("nobody asked for it again")
+		v.wasVoter = true
+	case v.wasVoter && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()): // A State older than raft's log proves nothing.
+		return c.discardVoter("the others took it")
+	case !c.Quorum(): // Keep the server: a candidate's log may have promoted it, in an entry that this node lacks.
+	case v.sinceLeaderContact(now) > unusedVoterTimeout && (!v.inRaftConfig() || s.Index > v.raft.LastIndex()):
+		return c.discardVoter("nobody asked for it again")
 	}
-	if term := v.raft.CurrentTerm(); v.elected() && s.Term < term && (term > v.proposedTerm || now.Sub(v.proposed) > leadAgain) {
-		c.hooks.elected(v, term)
+	if term := v.raft.CurrentTerm(); v.isRaftLeader() && s.Term < term && (term > v.proposedTerm || now.Sub(v.proposedAt) > leaderEntryRetryDelay) {
+		c.hooks.reportElected(v, term)
 		if term == v.proposedTerm {
-			c.hooks.sometimes("a leader proposes its first entry again")
+			c.hooks.reportBranch("a leader proposes its first entry again")
 		}
-		v.proposed, v.proposedTerm = now, term
-		return c.lead(v)
+		v.proposedAt, v.proposedTerm = now, term
+		return c.proposeLeaderEntry(v)
 	}
 	return nil
 }
 
-// State returns the newest State of this node. It is never nil, and nobody changes it.
+// State returns this node's latest State. It is never nil, and must not be modified.
 func (c *Consensus) State() *State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.state
 }
 
-// Changed returns a channel that is closed when the State changes by more than checkpoints and jobs. Call it before State.
+// Changed returns a channel that is closed when the State changes in more than checkpoints and jobs. Call it before
+// State, so as not to miss a change.
 func (c *Consensus) Changed() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.changed
 }
 
-// Moved returns a channel that is closed when the State changes by more than checkpoints. Call it before State.
+// Moved is like Changed, but also signals changes to jobs. Only checkpoint updates are not signaled.
 func (c *Consensus) Moved() <-chan struct{} {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.moved
 }
 
-// Wait returns the first State that it sees beyond index.
+// Wait blocks until this node has a State whose Index is greater than index, and returns that State.
 func (c *Consensus) Wait(ctx context.Context, index uint64) (*State, error) {
 	return c.waitUntil(ctx, func(s *State) bool { return s.Index > index })
 }
 
-// waitUntil returns the first State that it sees for which ok is true.
+// waitUntil blocks until this node has a State that satisfies ok, and returns that State.
 func (c *Consensus) waitUntil(ctx context.Context, ok func(*State) bool) (*State, error) {
 	var s *State
 	reached := func() bool {
@@ -406,32 +426,32 @@ func (c *Consensus) waitUntil(ctx context.Context, ok func(*State) bool) (*State
 	return s, nil
 }
 
-// IsLeader reports whether this node leads and has committed an entry as leader.
+// IsLeader reports whether this node is the leader and has committed an entry in its term.
 func (c *Consensus) IsLeader() bool {
-	v, s := c.vote(), c.State()
-	return v != nil && v.elected() && s.Leader == c.id && s.Term == v.raft.CurrentTerm()
+	v, s := c.currentVoter(), c.State()
+	return v != nil && v.isRaftLeader() && s.Leader == c.id && s.Term == v.raft.CurrentTerm()
 }
 
-// HasVote reports whether this node is a voter or will be one soon. Then raft runs here.
-func (c *Consensus) HasVote() bool { return c.vote() != nil }
+// HasVote reports whether raft is running on this node, which means that it is a voter or is about to become one.
+func (c *Consensus) HasVote() bool { return c.currentVoter() != nil }
 
-// Server returns the server ID of this node's vote, or "" if it has none. Raft need not run yet.
+// Server returns this node's raft server ID, or "" if it has none. Raft need not be running yet.
 func (c *Consensus) Server() Server {
-	if v := c.vote(); v != nil {
+	if v := c.currentVoter(); v != nil {
 		return Server(v.id)
 	}
-	id, _ := c.store.server() // a store that cannot be read ends the node
+	id, _ := c.store.serverID() // An unreadable store stops the node anyway.
 	return Server(id)
 }
 
-// Quorum reports whether there was a leader within the last seconds.
+// Quorum reports whether the cluster is known to have had a leader within the last few seconds.
 func (c *Consensus) Quorum() bool {
 	age := c.Age()
-	return age >= 0 && age < quorumAge+c.slack()
+	return age >= 0 && age < quorumTimeout+c.slack()
 }
 
-// Age returns the time since the last contact with a leader, or -1 if there was none. For a watcher it is the last contact
-// of the voter that it watches, directly or through others.
+// Age returns the time since the last contact with a leader, or -1 if there was none. An observer reports the last
+// contact of the voter that it watches, directly or through other observers.
 func (c *Consensus) Age() time.Duration {
 	c.mu.Lock()
 	v, contact := c.voter, c.lastLeaderContact
@@ -450,15 +470,16 @@ func (c *Consensus) Age() time.Duration {
 	return max(0, time.Since(contact))
 }
 
-// stop ends Run with err.
-func (c *Consensus) stop(err error) {
+// abort makes Run return err.
+func (c *Consensus) abort(err error) {
 	select {
-	case c.fatal <- err:
-	default: // Run is ending already
+	case c.fatalErr <- err:
+	default: // Run is already stopping.
 	}
 }
 
-func (c *Consensus) vote() *voter {
+// currentVoter returns the running raft server, or nil.
+func (c *Consensus) currentVoter() *voter {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.voter

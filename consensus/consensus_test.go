@@ -17,17 +17,17 @@ import (
 	"weir/topology"
 )
 
-// bubble runs f on a network in virtual time, and fails if anything is left running.
-func bubble(t *testing.T, f func(t *testing.T, net *fabric)) {
+// withTestNetwork runs f with an in-memory network in a synctest bubble, and fails if any goroutine is left running.
+func withTestNetwork(t *testing.T, f func(t *testing.T, net *testNetwork)) {
 	synctest.Test(t, func(t *testing.T) {
-		net := newFabric(t)
+		net := newTestNetwork(t)
 		defer net.stopAll()
 		f(t, net)
 	})
 }
 
-// await waits until ok holds for the member's state.
-func await(t *testing.T, m *member, limit time.Duration, what string, ok func(*State) bool) *State {
+// awaitState waits until the member's State satisfies ok.
+func awaitState(t *testing.T, m *testMember, limit time.Duration, what string, ok func(*State) bool) *State {
 	t.Helper()
 	deadline := time.After(limit)
 	for {
@@ -37,16 +37,16 @@ func await(t *testing.T, m *member, limit time.Duration, what string, ok func(*S
 		}
 		select {
 		case <-changed:
-		case <-time.After(50 * time.Millisecond): // leadership changes without a new state
+		case <-time.After(50 * time.Millisecond): // Leadership can change without a new State.
 		case <-deadline:
 			t.Fatalf("%s: not %s after %v: %+v", m.node.ID, what, limit, m.State())
 		}
 	}
 }
 
-func awaitLeader(t *testing.T, limit time.Duration, ms ...*member) *member {
+func awaitLeader(t *testing.T, limit time.Duration, ms ...*testMember) *testMember {
 	t.Helper()
-	for deadline := time.Now().Add(limit); ; time.Sleep(time.Millisecond) { // between two looks, in virtual time
+	for deadline := time.Now().Add(limit); ; time.Sleep(time.Millisecond) { // polls in virtual time
 		for _, m := range ms {
 			if m.IsLeader() {
 				return m
@@ -58,10 +58,10 @@ func awaitLeader(t *testing.T, limit time.Duration, ms ...*member) *member {
 	}
 }
 
-// cluster starts n nodes, admits all and makes the first voters of them voters.
-func (f *fabric) cluster(n, voters int) []*member {
+// startCluster starts and admits n nodes, and makes the given number of them voters, starting with the first.
+func (f *testNetwork) startCluster(n, voters int) []*testMember {
 	f.t.Helper()
-	var ms []*member
+	var ms []*testMember
 	for i := 1; i <= n; i++ {
 		ms = append(ms, f.start(i))
 	}
@@ -77,24 +77,24 @@ func (f *fabric) cluster(n, voters int) []*member {
 		f.addVoter(first, m)
 	}
 	for _, m := range ms {
-		await(f.t, m, 5*time.Second, fmt.Sprintf("%d nodes and %d voters", n, voters), func(s *State) bool {
+		awaitState(f.t, m, 5*time.Second, fmt.Sprintf("%d nodes and %d voters", n, voters), func(s *State) bool {
 			return len(s.Roster) == n && len(s.Voters) == voters
 		})
 	}
 	return ms
 }
 
-func (f *fabric) addVoter(leader, m *member) {
+func (f *testNetwork) addVoter(leader, m *testMember) {
 	f.t.Helper()
-	await(f.t, m, 5*time.Second, "watching", func(s *State) bool { return s.Votes(leader.node.ID) })
+	awaitState(f.t, m, 5*time.Second, "watching", func(s *State) bool { return s.Votes(leader.node.ID) })
 	if _, err := leader.AddVoters(leader.ctx, []topology.NodeID{m.node.ID}, leader.State().ConfigIndex); err != nil {
 		f.t.Fatal(err)
 	}
-	await(f.t, leader, 5*time.Second, "with another voter", func(s *State) bool { return s.Votes(m.node.ID) })
+	awaitState(f.t, leader, 5*time.Second, "with another voter", func(s *State) bool { return s.Votes(m.node.ID) })
 }
 
-func TestClusterOfOne(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
+func TestSingleNodeCluster(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		start := time.Now()
 		m := net.start(1)
 		awaitLeader(t, 2*time.Second, m)
@@ -116,17 +116,17 @@ func TestClusterOfOne(t *testing.T) {
 }
 
 func TestEveryNodeHasTheSameStateAndMayPropose(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(10, 3)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(10, 3)
 		for i, m := range ms {
 			if err := m.Propose(m.ctx, Create(topology.Pipeline{Name: fmt.Sprintf("p%d", i)})); err != nil {
 				t.Fatalf("%s: %v", m.node.ID, err)
 			}
 		}
-		if err := ms[9].Propose(ms[9].ctx, Fail("none", "", 1)); !isRefusal(err, "the cluster has none of that name") {
+		if err := ms[9].Propose(ms[9].ctx, Fail("none", "", 1)); !matchesRejection(err, "the cluster has none of that name") {
 			t.Errorf("refused at the leader: %v", err)
 		}
-		time.Sleep(time.Second) // virtual: the last entry reaches all nodes
+		time.Sleep(time.Second) // Let the last entry reach all nodes.
 		want := ms[0].State()
 		if len(want.Pipelines) != 10 || len(want.Roster) != 10 || want.Epoch != 11 {
 			t.Errorf("%d pipelines, %d nodes, epoch %d, want 10, 10, 11", len(want.Pipelines), len(want.Roster), want.Epoch)
@@ -144,19 +144,19 @@ func TestEveryNodeHasTheSameStateAndMayPropose(t *testing.T) {
 	})
 }
 
-// The new leader must commit within 1 s after a kill -9, as the median of ten.
+// After a kill -9 of the leader, a new leader must commit within 1 s, as the median of ten runs.
 func TestNewLeaderCommitsWithinASecondOfAKill(t *testing.T) {
 	const kills = 10
 	var took []time.Duration
 	for range kills {
-		bubble(t, func(t *testing.T, net *fabric) {
-			ms := net.cluster(5, 3)
-			time.Sleep(time.Second) // virtual: every voter gets the last list of voters
+		withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+			ms := net.startCluster(5, 3)
+			time.Sleep(time.Second) // Let every voter receive the latest configuration.
 			old := awaitLeader(t, time.Second, ms...)
 			term := old.State().Term
 			killed := time.Now()
 			net.kill(old)
-			s := await(t, ms[4], 5*time.Second, "under a new leader", func(s *State) bool { return s.Term > term })
+			s := awaitState(t, ms[4], 5*time.Second, "under a new leader", func(s *State) bool { return s.Term > term })
 			if s.Leader == old.node.ID {
 				t.Errorf("the dead node leads")
 			}
@@ -173,27 +173,27 @@ func TestNewLeaderCommitsWithinASecondOfAKill(t *testing.T) {
 	}
 }
 
-// A node is stopped by SIGSTOP while it sends a pause. Its caller asks another node to pause, and later to resume. Then the first
-// node goes on, and its old command arrives.
+// A node is suspended by SIGSTOP while it forwards a pause command. Its client asks another node to pause the pipeline,
+// and later to resume it. Then the first node continues, and its stale command arrives. It must be rejected.
 func TestCallOfAThawedNode(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(4, 3)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
 		leader, frozen := ms[0], ms[3]
 		if err := leader.Propose(leader.ctx, Create(tapAndSink)); err != nil {
 			t.Fatal(err)
 		}
 		for _, m := range ms {
-			await(t, m, time.Second, "the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
+			awaitState(t, m, time.Second, "the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
 		}
 		stream, err := frozen.Open(frozen.ctx, leader.node.ID, "", StreamPropose)
 		if err != nil {
 			t.Fatal(err)
 		}
 		defer stream.Close()
-		net.sever(frozen, leader, true)
+		net.blockDirection(frozen, leader, true)
 		b, err := json.Marshal(Pause("p", "", true, frozen.State().Index))
 		if err == nil {
-			err = writeFrame(stream, proposal{b})
+			err = writeFrame(stream, proposeRequest{b})
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -202,11 +202,11 @@ func TestCallOfAThawedNode(t *testing.T) {
 			if err := ms[1].Propose(ms[1].ctx, Pause("p", "", on, ms[1].State().Index)); err != nil {
 				t.Fatal(err)
 			}
-			await(t, ms[1], time.Second, "told", func(s *State) bool { return s.Pipelines[0].Paused == on })
+			awaitState(t, ms[1], time.Second, "told", func(s *State) bool { return s.Pipelines[0].Paused == on })
 		}
-		net.sever(frozen, leader, false)
-		var v outcome
-		if err := readFrame(stream, frameBytesMax, &v); err != nil {
+		net.blockDirection(frozen, leader, false)
+		var v proposeResponse
+		if err := readFrame(stream, maxFrameBytes, &v); err != nil {
 			t.Fatal(err)
 		}
 		if p := leader.State().Pipelines[0]; p.Paused || !strings.Contains(v.Refused, "meanwhile") {
@@ -215,96 +215,96 @@ func TestCallOfAThawedNode(t *testing.T) {
 	})
 }
 
-func TestWatcherGoesOnElsewhere(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(4, 3)
+func TestObserverSwitchesToReachableVoter(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
 		w := ms[3]
-		if w.vote() != nil {
+		if w.currentVoter() != nil {
 			t.Fatal("a node without a vote runs raft")
 		}
 		joined := w.State().Index
-		// One after the other, every voter except one becomes unreachable for the watcher.
+		// Each voter in turn is the only one that the observer can reach.
 		for i := range 3 {
 			for j := range 3 {
-				net.sever(ms[j], w, j != i)
-				net.sever(w, ms[j], j != i)
+				net.blockDirection(ms[j], w, j != i)
+				net.blockDirection(w, ms[j], j != i)
 			}
 			start := time.Now()
 			name := fmt.Sprintf("p%d", i)
 			if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: name})); err != nil {
 				t.Fatal(err)
 			}
-			await(t, w, 5*time.Second, "with "+name, func(s *State) bool { _, ok := s.Pipeline(name); return ok })
+			awaitState(t, w, 5*time.Second, "with "+name, func(s *State) bool { _, ok := s.Pipeline(name); return ok })
 			t.Logf("with one voter left to watch: after %v", time.Since(start))
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.history.before > joined {
-			t.Errorf("the watcher's history starts after entry %d: it got a whole state again", w.history.before)
+		if w.history.baseIndex > joined {
+			t.Errorf("the watcher's history starts after entry %d: it got a whole state again", w.history.baseIndex)
 		}
 	})
 }
 
-// The voter that was watched last comes after the other voters, but before nodes without a vote, because these hear of a new
-// leader later.
-func TestPeersOrder(t *testing.T) {
+// The voter that was watched last comes after the other voters. It still comes before the non-voters, because these
+// learn of a new leader later.
+func TestWatchCandidatesOrder(t *testing.T) {
 	c := &Consensus{id: "n4", seeds: []string{testNode(1).Addr, "10.0.0.9:7411"}}
 	s := &State{
 		LogID: 1, Roster: []topology.Node{testNode(1), testNode(2), testNode(3), testNode(5)},
 		Servers: []Server{"n1/a", "n2/b", "n3/c"}, Voters: []topology.NodeID{"n1", "n2", "n3"},
 	}
-	for _, last := range []peer{{addr: testNode(1).Addr}, {id: "n1"}} {
+	for _, last := range []watchTarget{{addr: testNode(1).Addr}, {id: "n1"}} {
 		for range 20 { // the voters are shuffled
-			if got := c.peers(s, last); !slices.Equal(got[2:], []peer{{id: "n1"}, {id: "n5"}, {addr: "10.0.0.9:7411"}}) {
+			if got := c.watchCandidates(s, last); !slices.Equal(got[2:], []watchTarget{{id: "n1"}, {id: "n5"}, {addr: "10.0.0.9:7411"}}) {
 				t.Fatalf("after %v: %v, want n1, n5 and the seed at the end", last, got)
 			}
 		}
 	}
 }
 
-// Without pre-vote, a voter that receives nothing would raise the term again and again.
-func TestOneWayCutRaisesNoTerm(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(3, 3)
+// Without pre-vote, a voter that receives no messages would keep raising the term.
+func TestOneWayPartitionDoesNotRaiseTerm(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 3)
 		old := awaitLeader(t, time.Second, ms...)
 		i := slices.Index(ms, old)
 		deaf := ms[(i+1)%3]
 		term := old.State().Term
-		net.sever(old, deaf, true)
-		time.Sleep(6 * time.Second) // virtual: many election timeouts
-		if got := old.vote().raft.CurrentTerm(); got != term || !old.IsLeader() {
+		net.blockDirection(old, deaf, true)
+		time.Sleep(6 * time.Second) // many election timeouts
+		if got := old.currentVoter().raft.CurrentTerm(); got != term || !old.IsLeader() {
 			t.Errorf("term %d, leads %v; want term %d and the same leader", got, old.IsLeader(), term)
 		}
-		net.sever(old, deaf, false)
+		net.blockDirection(old, deaf, false)
 		if err := old.Propose(old.ctx, Create(topology.Pipeline{Name: "after"})); err != nil {
 			t.Fatal(err)
 		}
-		await(t, deaf, 3*time.Second, "caught up", func(s *State) bool { _, ok := s.Pipeline("after"); return ok })
-		if got := old.vote().raft.CurrentTerm(); got != term {
+		awaitState(t, deaf, 3*time.Second, "caught up", func(s *State) bool { _, ok := s.Pipeline("after"); return ok })
+		if got := old.currentVoter().raft.CurrentTerm(); got != term {
 			t.Errorf("term %d after the cut is mended, want %d", got, term)
 		}
 	})
 }
 
-func TestVoteIsTakenAndGivenAgain(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(4, 3)
+func TestVoterIsRemovedAndAddedAgain(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
 		lead, m := ms[0], ms[2]
 		stale := lead.State().ConfigIndex - 1
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, stale); err == nil {
 			t.Error("a decision on an old configuration was carried out")
 		}
-		first := m.vote().id
+		first := m.currentVoter().id
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		await(t, m, 5*time.Second, "without a vote", func(s *State) bool { return !s.Votes(m.node.ID) && m.vote() == nil })
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *State) bool { return !s.Votes(m.node.ID) && m.currentVoter() == nil })
 		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
 			t.Fatal(err)
 		}
-		await(t, m, 3*time.Second, "watching", func(s *State) bool { _, ok := s.Pipeline("p"); return ok })
+		awaitState(t, m, 3*time.Second, "watching", func(s *State) bool { _, ok := s.Pipeline("p"); return ok })
 		net.addVoter(lead, m)
-		if id := m.vote().id; id == first {
+		if id := m.currentVoter().id; id == first {
 			t.Errorf("the lost store's id %s votes again", id)
 		}
 
@@ -318,38 +318,38 @@ func TestVoteIsTakenAndGivenAgain(t *testing.T) {
 	})
 }
 
-// A voter that loses its vote while it is cut off sees this later, when it watches.
-func TestVoteRemovedWhileCutOff(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(4, 3)
+// A voter that is removed during a network partition finds out afterwards, by watching another node.
+func TestVoterRemovedWhilePartitioned(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
 		lead, m := ms[0], ms[2]
 		net.isolate(m, true)
-		time.Sleep(2 * time.Second) // virtual: its calls time out
+		time.Sleep(2 * time.Second) // Let its RPCs time out.
 		if err := lead.RemoveVoter(lead.ctx, m.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
 		term := lead.State().Term
-		time.Sleep(5 * time.Second) // virtual: nothing may reach it meanwhile
-		if m.vote() == nil || m.Quorum() {
+		time.Sleep(5 * time.Second) // Nothing may reach it during this time.
+		if m.currentVoter() == nil || m.Quorum() {
 			t.Error("an isolated voter knows what it cannot know")
 		}
 		net.isolate(m, false)
-		await(t, m, 5*time.Second, "without a vote", func(s *State) bool { return m.vote() == nil && !s.Votes(m.node.ID) && m.Quorum() })
-		if got := lead.vote().raft.CurrentTerm(); got != term {
+		awaitState(t, m, 5*time.Second, "without a vote", func(s *State) bool { return m.currentVoter() == nil && !s.Votes(m.node.ID) && m.Quorum() })
+		if got := lead.currentVoter().raft.CurrentTerm(); got != term {
 			t.Errorf("its return raised the term from %d to %d", term, got)
 		}
 	})
 }
 
 func TestProbe(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(3, 1)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 1)
 		ctx, cancel := context.WithTimeout(ms[0].ctx, time.Second)
 		defer cancel()
 		if err := ms[0].Probe(ctx, ms[1].node.ID); err != nil {
 			t.Errorf("probe of a living node: %v", err)
 		}
-		net.sever(ms[2], ms[0], true)
+		net.blockDirection(ms[2], ms[0], true)
 		if err := ms[0].Probe(ctx, ms[2].node.ID); err == nil {
 			t.Error("probe of a node that cannot answer: no error")
 		}
@@ -357,31 +357,31 @@ func TestProbe(t *testing.T) {
 }
 
 func TestNoQuorum(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(5, 3)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(5, 3)
 		net.kill(ms[0])
 		net.kill(ms[1])
-		time.Sleep(quorumAge + 2*time.Second) // virtual: the last word of a leader grows old
+		time.Sleep(quorumTimeout + 2*time.Second) // Let the last contact with a leader expire.
 		for _, m := range ms[2:] {
-			if ok, age := m.Quorum(), m.Age(); ok || age < quorumAge {
+			if ok, age := m.Quorum(), m.Age(); ok || age < quorumTimeout {
 				t.Errorf("%s: quorum %v, age %v; want none", m.node.ID, ok, age)
 			}
 			start := time.Now()
 			err := m.Propose(m.ctx, Evict(false, "n1"))
-			if took := time.Since(start); !errors.Is(err, ErrNoLeader) || took > proposeWait+2*proposeCall {
+			if took := time.Since(start); !errors.Is(err, ErrNoLeader) || took > proposeTimeout+2*proposeCallTimeout {
 				t.Errorf("%s: propose: %v after %v, want %v", m.node.ID, err, took, ErrNoLeader)
 			}
 		}
-		if m := ms[4]; m.State().Epoch != 1 || m.vote() != nil {
+		if m := ms[4]; m.State().Epoch != 1 || m.currentVoter() != nil {
 			t.Errorf("the watcher changed: %+v", m.State())
 		}
 	})
 }
 
-func TestLateNodesGetSnapshots(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
+func TestLateVoterReceivesSnapshot(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		lead := awaitLeader(t, 5*time.Second, net.start(1))
-		for boot := range uint64(snapshotEvery + 2*snapshotTrail) {
+		for boot := range uint64(defaultSnapshotThreshold + 2*defaultTrailingEntries) {
 			n := testNode(1)
 			n.Boot = boot
 			if err := lead.Propose(lead.ctx, Admit(n)); err != nil {
@@ -392,8 +392,8 @@ func TestLateNodesGetSnapshots(t *testing.T) {
 		late := net.start(2)
 		net.addVoter(lead, late)
 		time.Sleep(time.Second)
-		got := late.vote().raft.Stats()
-		if got["last_snapshot_index"] == "0" || late.vote().raft.AppliedIndex() != lead.vote().raft.AppliedIndex() {
+		got := late.currentVoter().raft.Stats()
+		if got["last_snapshot_index"] == "0" || late.currentVoter().raft.AppliedIndex() != lead.currentVoter().raft.AppliedIndex() {
 			t.Errorf("late voter: %v, want a snapshot and all entries", got)
 		}
 		if d := cmp.Diff(lead.State().Roster, late.State().Roster); d != "" {
@@ -402,24 +402,24 @@ func TestLateNodesGetSnapshots(t *testing.T) {
 	})
 }
 
-func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
+func TestEntryFromNewerReleaseStopsNode(t *testing.T) {
 	for _, command := range []string{`{"version":1,"kind":"shuffle"}`, `{"version":2,"kind":"admit"}`, `what`} {
-		bubble(t, func(t *testing.T, net *fabric) {
-			ms := net.cluster(3, 2)
-			if err := ms[0].proposeFor(t.Context(), []byte(command)); err == nil {
+		withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+			ms := net.startCluster(3, 2)
+			if err := ms[0].proposeForPeer(t.Context(), []byte(command)); err == nil {
 				t.Errorf("%s is taken from a peer", command)
 			}
 			before := ms[2].State().Index
-			ms[0].vote().raft.Apply([]byte(command), time.Second)
+			ms[0].currentVoter().raft.Apply([]byte(command), time.Second)
 			time.Sleep(time.Second)
 			if err := ms[0].stop(); !errors.Is(err, state.ErrCannotApply) {
 				t.Errorf("run after %s: %v, want %v", command, err, state.ErrCannotApply)
 			}
-			if err := ms[1].stop(); err != nil && !errors.Is(err, state.ErrCannotApply) { // the leader may have told it of the commit
+			if err := ms[1].stop(); err != nil && !errors.Is(err, state.ErrCannotApply) { // The leader may have notified it of the commit.
 				t.Errorf("the other voter: %v", err)
 			}
 			net.mu.Lock()
-			delete(net.members, ms[0].node.ID) // they have ended, as they should
+			delete(net.members, ms[0].node.ID) // They have stopped, as expected.
 			delete(net.members, ms[1].node.ID)
 			net.mu.Unlock()
 			if s := ms[2].State(); s.Index != before {
@@ -432,23 +432,23 @@ func TestEntryOfANewerProgramStopsTheNode(t *testing.T) {
 			if err := ms[2].applyFrame(f, time.Now()); !errors.Is(err, state.ErrCannotApply) {
 				t.Errorf("watched %s: %v, want %v", command, err, state.ErrCannotApply)
 			}
-			if err := <-ms[2].fatal; !errors.Is(err, state.ErrCannotApply) {
+			if err := <-ms[2].fatalErr; !errors.Is(err, state.ErrCannotApply) {
 				t.Errorf("lost: %v", err)
 			}
 		})
 	}
 }
 
-func TestAnotherLogIsNotWatched(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
+func TestObserverIgnoresOtherCluster(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
 		a := awaitLeader(t, 5*time.Second, net.start(1))
 		b := net.start(2)
-		await(t, b, 5*time.Second, "watching", func(s *State) bool { return s.LogID != 0 })
+		awaitState(t, b, 5*time.Second, "watching", func(s *State) bool { return s.LogID != 0 })
 		log := b.State().LogID
 		if err := a.stop(); err != nil {
 			t.Fatal(err)
 		}
-		awaitLeader(t, 5*time.Second, net.start(1)) // the same address, another cluster
+		awaitLeader(t, 5*time.Second, net.start(1)) // a different cluster at the same address
 		time.Sleep(10 * time.Second)
 		if got := b.State().LogID; got != log {
 			t.Errorf("log %x became %x", log, got)
@@ -456,8 +456,8 @@ func TestAnotherLogIsNotWatched(t *testing.T) {
 	})
 }
 
-func TestNewRefuses(t *testing.T) {
-	good := Config{ID: "n1", Net: &member{}, Bootstrap: true}
+func TestNewRejectsInvalidConfig(t *testing.T) {
+	good := Config{ID: "n1", Net: &testMember{}, Bootstrap: true}
 	if _, err := New(good); err != nil {
 		t.Fatal(err)
 	}
@@ -475,10 +475,10 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-// A refusal is an entry of the log too. It does not make ProposeUntil try again at once.
-func TestRefusalsComeSlowly(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		leader := net.cluster(1, 1)[0]
+// A rejected command is a log entry too, but must not make ProposeUntil retry immediately.
+func TestProposeUntilBacksOffAfterRejection(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		leader := net.startCluster(1, 1)[0]
 		ctx, cancel := context.WithTimeout(leader.ctx, 10*time.Second)
 		defer cancel()
 		most := leader.State().Index + 20

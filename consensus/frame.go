@@ -9,31 +9,34 @@ import (
 )
 
 const (
-	// frameBytesMax is the greatest size of a message between nodes: appendMax entries of state.EntryBytesMax in base64, or a State.
-	frameBytesMax = 16 << 20
+	// maxFrameBytes is the maximum size of a message between nodes. It is enough for maxAppendEntries entries of the
+	// maximum size in base64, or for a State without its job backlogs.
+	maxFrameBytes = 16 << 20
 )
 
-// writeFrame writes the length of v as JSON, then the JSON, in one write.
+// writeFrame sends v as one frame, in a single Write. Raft RPCs, proposals and watches all use this framing: a 4-byte
+// big-endian length, followed by that many bytes of JSON.
 func writeFrame(w io.Writer, v any) error {
 	b := bytes.NewBuffer(make([]byte, 4))
 	if err := json.NewEncoder(b).Encode(v); err != nil {
 		return fmt.Errorf("encode %T: %w", v, err)
 	}
-	if b.Len()-4 > frameBytesMax {
-		return fmt.Errorf("%T holds %d bytes, %d is the most", v, b.Len()-4, frameBytesMax)
+	if b.Len()-4 > maxFrameBytes {
+		return fmt.Errorf("%T holds %d bytes, %d is the most", v, b.Len()-4, maxFrameBytes)
 	}
 	binary.BigEndian.PutUint32(b.Bytes(), uint32(b.Len()-4))
 	_, err := w.Write(b.Bytes())
 	return err
 }
 
-// readFrame reads a frame of at most limit bytes. It allocates memory only for bytes that have arrived.
+// readFrame reads a frame of at most limit bytes and decodes it into v. It allocates memory only as bytes arrive, so a
+// bogus length cannot cause a large allocation.
 func readFrame(r io.Reader, limit int, v any) error {
-	var head [4]byte
-	if _, err := io.ReadFull(r, head[:]); err != nil {
+	var header [4]byte
+	if _, err := io.ReadFull(r, header[:]); err != nil {
 		return err
 	}
-	n := int64(binary.BigEndian.Uint32(head[:]))
+	n := int64(binary.BigEndian.Uint32(header[:]))
 	if n > int64(limit) {
 		return fmt.Errorf("a message announces %d bytes, %d is the most", n, limit)
 	}

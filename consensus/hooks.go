@@ -7,26 +7,28 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Hooks let the simulator observe a voter, and add a bug that its checks must find. No flag sets them.
+// Hooks let the cluster simulator observe a voter, and inject a bug that the simulator's checks must detect. No
+// command-line flag sets them. The unexported methods are safe to call on a nil *Hooks.
 type Hooks struct {
-	Elected     func(term uint64)   // this node was elected
-	Reached     func(branch string) // a rare branch was taken
-	ForgetVotes bool                // the bug: a voter may vote twice in a term
+	Elected     func(term uint64)   // called when this node wins an election
+	Reached     func(branch string) // called when a rare code path is taken
+	ForgetVotes bool                // injects the bug: a voter may vote twice in one term
 	Wraps
 }
 
-// Wraps stand between a node and its log, so that a test can plant bugs there. Each may be nil.
+// Wraps are interceptors between a node and its log, with which a test can inject faults. Each may be nil.
 type Wraps struct {
-	// Propose is called in place of Consensus.Propose, which is next.
+	// Propose is called instead of Consensus.Propose. next is the real implementation.
 	Propose func(ctx context.Context, c Command, next func(context.Context, Command) error) error
-	// Snapshot returns what a voter writes in place of a State. With it a voter compacts its log after a few entries.
+	// Snapshot returns the State that a voter writes to a snapshot instead of the real one. If it is set, the voter
+	// also compacts its log after only a few entries.
 	Snapshot func(*State) *State
 	// Disk is called before a voter writes entries or tests its disk. It sleeps to simulate a slow disk.
 	Disk func()
 }
 
-// compact applies Wraps.Snapshot to a voter that is about to start.
-func (h *Hooks) compact(conf *raft.Config, f *fsm) raft.FSM {
+// wrapFSM applies Wraps.Snapshot to the config and the FSM of a voter that is about to start.
+func (h *Hooks) wrapFSM(conf *raft.Config, f *raftFSM) raft.FSM {
 	if h == nil || h.Snapshot == nil {
 		return f
 	}
@@ -34,48 +36,50 @@ func (h *Hooks) compact(conf *raft.Config, f *fsm) raft.FSM {
 	return wrappedFSM{f, h.Snapshot}
 }
 
+// wrappedFSM passes the State of each snapshot through Wraps.Snapshot.
 type wrappedFSM struct {
-	*fsm
+	*raftFSM
 	wrap func(*State) *State
 }
 
 func (f wrappedFSM) Snapshot() (raft.FSMSnapshot, error) {
-	s, err := f.toSave()
+	s, err := f.stateForSnapshot()
 	if err != nil {
 		return nil, err
 	}
-	return snapshot{f.wrap(s)}, nil
+	return fsmSnapshot{f.wrap(s)}, nil
 }
 
-func (h *Hooks) elected(v *voter, term uint64) {
-	if h != nil && v.raft.CurrentTerm() == term { // the term may have ended since the caller read it
+func (h *Hooks) reportElected(v *voter, term uint64) {
+	if h != nil && v.raft.CurrentTerm() == term { // The term may have ended since the caller read it.
 		h.Elected(term)
 	}
 }
 
-func (h *Hooks) sometimes(branch string) {
+func (h *Hooks) reportBranch(branch string) {
 	if h != nil {
 		h.Reached(branch)
 	}
 }
 
-func (h *Hooks) disk() {
+func (h *Hooks) delayDisk() {
 	if h != nil && h.Disk != nil {
 		h.Disk()
 	}
 }
 
-func (h *Hooks) stable(s raft.StableStore) raft.StableStore {
+func (h *Hooks) wrapStableStore(s raft.StableStore) raft.StableStore {
 	if h != nil && h.ForgetVotes {
-		return forgetful{s}
+		return voteForgettingStore{s}
 	}
 	return s
 }
 
-type forgetful struct{ raft.StableStore }
+// voteForgettingStore implements Hooks.ForgetVotes.
+type voteForgettingStore struct{ raft.StableStore }
 
-// GetUint64 forgets the term of the last vote (raft.go, keyLastVoteTerm).
-func (f forgetful) GetUint64(key []byte) (uint64, error) {
+// GetUint64 returns 0 for the term of the last vote (keyLastVoteTerm in hashicorp/raft).
+func (f voteForgettingStore) GetUint64(key []byte) (uint64, error) {
 	if string(key) == "LastVoteTerm" {
 		return 0, nil
 	}

@@ -17,45 +17,50 @@ import (
 )
 
 const (
-	// proposeWait is how long Propose looks for a leader. Several elections fit into it.
-	proposeWait = 3 * time.Second
-	// proposeAgain is the pause before Propose asks the voters again.
-	proposeAgain = 50 * time.Millisecond
-	// proposeOpen is how long a node may take to open a stream. A dead leader is skipped after this time. It is enough for a
-	// handshake and a greeting with a round trip of 100 ms.
-	proposeOpen = 500 * time.Millisecond
-	// proposeCall is how long a node may take to carry out a proposal.
-	proposeCall = time.Second
-	// proposeOverdue is how long it may take if another node is elected meanwhile.
-	proposeOverdue = 100 * time.Millisecond
-	// untilMin and untilMax are the pauses of ProposeUntil between two tries.
-	untilMin = 100 * time.Millisecond
-	untilMax = 5 * time.Second
+	// proposeTimeout is how long Propose tries to find a leader. It is long enough for several elections.
+	proposeTimeout = 3 * time.Second
+	// proposeRetryDelay is the pause before Propose tries all voters again.
+	proposeRetryDelay = 50 * time.Millisecond
+	// proposeDialTimeout limits the opening of a stream, so a dead leader is skipped after this time. It is enough for
+	// a handshake and a hello message at a round-trip time of 100 ms.
+	proposeDialTimeout = 500 * time.Millisecond
+	// proposeCallTimeout is how long a node may take to handle a forwarded proposal.
+	proposeCallTimeout = time.Second
+	// deposedLeaderGrace replaces proposeCallTimeout if another node is elected during the call.
+	deposedLeaderGrace = 100 * time.Millisecond
+	// minProposeBackoff and maxProposeBackoff bound the pause between two attempts of ProposeUntil.
+	minProposeBackoff = 100 * time.Millisecond
+	maxProposeBackoff = 5 * time.Second
 )
 
-// proposal is a command sent to the leader.
-type proposal struct {
+// proposeRequest carries a command that is forwarded to the leader.
+type proposeRequest struct {
 	Command json.RawMessage `json:"command"`
 }
 
-// outcome is the answer to a proposal. If it is empty, the leader has applied the command.
-type outcome struct {
+// proposeResponse is the result of a proposeRequest. The zero value means that the leader has applied the command.
+type proposeResponse struct {
 	NotLeader bool   `json:"not_leader,omitempty"`
 	Refused   string `json:"refused,omitempty"`
 }
 
-// Propose puts a command into the log, through the leader on any node. It returns nil after the leader has applied the command,
-// a Refusal if the State refuses it, and ErrNoLeader if there is no leader within 3 s or before ctx is done. After ErrNoLeader the
-// command may still be in the log. Every command may be proposed twice. Propose may return up to an election after ctx is done.
+// Propose appends a command to the replicated log. It may be called on any node, and forwards the command to the
+// leader. It returns:
+//
+//   - nil once the leader has applied the command.
+//   - A Refusal if the state machine rejects the command.
+//   - ErrNoLeader if no leader is found within 3 s, or before ctx is done. The command may still have been appended.
+//
+// Every command is safe to propose twice. Propose may return up to one election timeout after ctx is done.
 func (c *Consensus) Propose(ctx context.Context, cmd Command) error {
 	if c.hooks != nil && c.hooks.Propose != nil {
-		return c.hooks.Propose(ctx, cmd, c.proposeAnywhere)
+		return c.hooks.Propose(ctx, cmd, c.proposeWithRetry)
 	}
-	return c.proposeAnywhere(ctx, cmd)
+	return c.proposeWithRetry(ctx, cmd)
 }
 
-func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
-	cmd, err := c.screen(ctx, cmd)
+func (c *Consensus) proposeWithRetry(ctx context.Context, cmd Command) error {
+	cmd, err := c.adaptForLegacyNodes(ctx, cmd)
 	if err != nil {
 		return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 	}
@@ -66,7 +71,7 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 	if len(b) > state.EntryBytesMax {
 		return fmt.Errorf("propose %s: it holds %d bytes, %d is the most", cmd.Kind, len(b), state.EntryBytesMax)
 	}
-	ctx, cancel := context.WithTimeout(ctx, proposeWait)
+	ctx, cancel := context.WithTimeout(ctx, proposeTimeout)
 	defer cancel()
 	for {
 		changed := c.Changed()
@@ -77,106 +82,109 @@ func (c *Consensus) proposeAnywhere(ctx context.Context, cmd Command) error {
 		if !errors.Is(err, ErrNoLeader) {
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
 		}
-		c.hooks.sometimes("a proposal waits for a leader")
+		c.hooks.reportBranch("a proposal waits for a leader")
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("propose %s: %w", cmd.Kind, err)
-		case <-changed: // it may have a leader
-		case <-time.After(proposeAgain):
+		case <-changed: // There may be a new leader.
+		case <-time.After(proposeRetryDelay):
 		}
 	}
 }
 
-// ProposeUntil proposes a command until done reports that the State shows its effect, or ctx is done.
+// ProposeUntil proposes a command repeatedly, with backoff, until done reports that the local State shows its effect,
+// or until ctx is done.
 func (c *Consensus) ProposeUntil(ctx context.Context, cmd Command, done func(*State) bool) error {
-	for pause := (wait.Backoff{Min: untilMin, Max: untilMax}); ; {
+	for backoff := (wait.Backoff{Min: minProposeBackoff, Max: maxProposeBackoff}); ; {
 		changed := c.Moved()
 		if done(c.State()) {
 			return nil
 		}
 		if err := c.Propose(ctx, cmd); err != nil {
 			c.log.Debug("propose again later", "err", err)
-			if _, refused := errors.AsType[Refusal](err); refused {
-				changed = nil // the refusal itself has moved the State
+			if _, rejected := errors.AsType[Refusal](err); rejected {
+				changed = nil // A rejected command is a log entry too, and would trigger an immediate retry.
 			}
 		}
 		select {
 		case <-changed:
-		case <-time.After(pause.Next()):
+		case <-time.After(backoff.Next()):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// proposeOnce asks this node, then the last leader, then the other voters.
-func (c *Consensus) proposeOnce(ctx context.Context, b []byte) error {
-	err := c.proposeHere(b)
+// proposeOnce tries this node, then the last known leader, and then the other voters.
+func (c *Consensus) proposeOnce(ctx context.Context, encoded []byte) error {
+	err := c.proposeLocally(encoded)
 	if !errors.Is(err, ErrNotLeader) {
 		return err
 	}
 	s := c.State()
-	last := ErrNoLeader
-	for _, server := range leaderFirst(s) {
+	lastErr := ErrNoLeader
+	for _, server := range serversLeaderFirst(s) {
 		if server.Node() == c.id {
 			continue
 		}
-		v, err := c.proposeAt(ctx, server, b)
+		resp, err := c.forwardProposal(ctx, server, encoded)
 		switch {
 		case err != nil && c.State().Term != s.Term:
-			return fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err) // The next round begins with the new leader.
+			return fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err) // The next attempt starts with the new leader.
 		case err != nil:
-			last = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
-		case v.Refused != "":
-			return Refusal(v.Refused)
-		case !v.NotLeader:
+			lastErr = fmt.Errorf("%w (%s: %v)", ErrNoLeader, server.Node(), err)
+		case resp.Refused != "":
+			return Refusal(resp.Refused)
+		case !resp.NotLeader:
 			return nil
 		}
 	}
-	return last
+	return lastErr
 }
 
-func leaderFirst(s *State) []Server {
+func serversLeaderFirst(s *State) []Server {
 	return slices.SortedStableFunc(slices.Values(s.Servers), func(a, b Server) int {
-		return toInt(b.Node() == s.Leader) - toInt(a.Node() == s.Leader)
+		return boolToInt(b.Node() == s.Leader) - boolToInt(a.Node() == s.Leader)
 	})
 }
 
-func (c *Consensus) proposeAt(ctx context.Context, s Server, b []byte) (outcome, error) {
-	ctx, cancel := context.WithTimeout(ctx, proposeCall)
+// forwardProposal sends an encoded command to a voter, and returns its response.
+func (c *Consensus) forwardProposal(ctx context.Context, s Server, encoded []byte) (proposeResponse, error) {
+	ctx, cancel := context.WithTimeout(ctx, proposeCallTimeout)
 	defer cancel()
-	defer c.cancelIfReplaced(ctx, s.Node(), cancel)()
-	openCtx, opened := context.WithTimeout(ctx, proposeOpen)
+	defer c.cancelOnNewLeader(ctx, s.Node(), cancel)()
+	openCtx, cancelOpen := context.WithTimeout(ctx, proposeDialTimeout)
 	conn, err := c.net.Open(openCtx, s.Node(), "", StreamPropose)
-	opened()
+	cancelOpen()
 	if err != nil {
-		return outcome{}, err
+		return proposeResponse{}, err
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() {
 		if c, ok := conn.(interface{ Reset() }); ok {
-			c.Reset() // Close would have the proposal arrive late, when the caller has given up
+			c.Reset() // After a mere Close, the proposal could still arrive when the caller has given up.
 		}
 		conn.Close()
 	})()
-	if err := writeFrame(conn, proposal{b}); err != nil {
-		return outcome{}, err
+	if err := writeFrame(conn, proposeRequest{encoded}); err != nil {
+		return proposeResponse{}, err
 	}
-	var v outcome
-	err = readFrame(conn, frameBytesMax, &v)
-	return v, err
+	var resp proposeResponse
+	err = readFrame(conn, maxFrameBytes, &resp)
+	return resp, err
 }
 
-// cancelIfReplaced cancels a slow call to a node once another node is elected. A dead leader would hold the call for all of proposeCall.
-// A leader that hands over answers within proposeOverdue. The caller must call stop.
-func (c *Consensus) cancelIfReplaced(ctx context.Context, called topology.NodeID, cancel func()) (stop func()) {
+// cancelOnNewLeader cancels a slow call to target as soon as a different node is elected. A dead leader would otherwise
+// block the call for all of proposeCallTimeout. A leader that transfers leadership responds within deposedLeaderGrace,
+// so its calls are not cancelled. The caller must call stop.
+func (c *Consensus) cancelOnNewLeader(ctx context.Context, target topology.NodeID, cancel func()) (stop func()) {
 	term, done := c.State().Term, make(chan struct{})
-	timer := time.AfterFunc(proposeOverdue, func() { // ended by ctx
+	timer := time.AfterFunc(deposedLeaderGrace, func() { // returns when ctx is done
 		defer close(done)
 		defer cancel()
-		_ = wait.Until(ctx, c.Changed, func() bool { // the call ends either way
+		_ = wait.Until(ctx, c.Changed, func() bool { // The call is cancelled either way.
 			s := c.State()
-			return s.Term > term && s.Leader != called
+			return s.Term > term && s.Leader != target
 		})
 	})
 	return func() {
@@ -187,20 +195,21 @@ func (c *Consensus) cancelIfReplaced(ctx context.Context, called topology.NodeID
 	}
 }
 
-// proposeHere puts b into the log if this node leads, else it returns ErrNotLeader.
-func (c *Consensus) proposeHere(b []byte) error {
-	v := c.vote()
+// proposeLocally appends an encoded command to the log and waits until it is applied. It returns ErrNotLeader unless
+// this node is the leader.
+func (c *Consensus) proposeLocally(encoded []byte) error {
+	v := c.currentVoter()
 	if v == nil || !c.IsLeader() {
 		return ErrNotLeader
 	}
-	f := v.raft.Apply(b, callWait)
-	switch err := v.resultOf(f); {
+	f := v.raft.Apply(encoded, rpcTimeout)
+	switch err := v.awaitFuture(f); {
 	case err == nil:
-		if refused, _ := f.Response().(error); refused != nil {
-			return Refusal(refused.Error())
+		if rejection, _ := f.Response().(error); rejection != nil {
+			return Refusal(rejection.Error())
 		}
-		if isAwaited(b) {
-			wait.Notify(c.committed)
+		if needsCommitBroadcast(encoded) {
+			wait.Notify(c.commandCommitted)
 		}
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):
@@ -213,38 +222,40 @@ func (c *Consensus) proposeHere(b []byte) error {
 	}
 }
 
-// HandlePropose carries out one proposal of another node if this one leads, and closes the stream.
+// HandlePropose serves a StreamPropose stream. It reads one proposal from another node, appends it if this node is the
+// leader, responds, and closes the stream.
 func (c *Consensus) HandlePropose(ctx context.Context, from topology.NodeID, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := conn.SetDeadline(time.Now().Add(proposeWait)); err != nil {
-		return // it is closed
+	if err := conn.SetDeadline(time.Now().Add(proposeTimeout)); err != nil {
+		return // The stream is closed.
 	}
-	var p proposal
-	if err := readFrame(conn, 2*state.EntryBytesMax, &p); err != nil {
+	var req proposeRequest
+	if err := readFrame(conn, 2*state.EntryBytesMax, &req); err != nil {
 		c.log.Debug("proposal is not read", "peer", from, "err", err)
 		return
 	}
-	var v outcome
-	switch err := c.proposeFor(ctx, p.Command); {
+	var resp proposeResponse
+	switch err := c.proposeForPeer(ctx, req.Command); {
 	case errors.Is(err, ErrNotLeader), errors.Is(err, ErrNoLeader):
-		v.NotLeader = true
+		resp.NotLeader = true
 	case err != nil:
-		v.Refused = err.Error()
+		resp.Refused = err.Error()
 	}
-	if err := writeFrame(conn, v); err != nil {
+	if err := writeFrame(conn, resp); err != nil {
 		c.log.Debug("proposal is not answered", "peer", from, "err", err)
 	}
 }
 
-// proposeFor checks a peer's command before it reaches the log, where a command that no node can apply would stop all nodes.
-func (c *Consensus) proposeFor(ctx context.Context, b []byte) error {
+// proposeForPeer validates a command from a peer and appends it. The validation is essential, because a log entry that
+// cannot be applied stops every node.
+func (c *Consensus) proposeForPeer(ctx context.Context, encoded []byte) error {
 	var cmd Command
-	if err := json.Unmarshal(b, &cmd); err != nil {
+	if err := json.Unmarshal(encoded, &cmd); err != nil {
 		return fmt.Errorf("decode proposal: %w", err)
 	}
-	if len(b) > state.EntryBytesMax {
-		return fmt.Errorf("the proposal holds %d bytes, %d is the most", len(b), state.EntryBytesMax)
+	if len(encoded) > state.EntryBytesMax {
+		return fmt.Errorf("the proposal holds %d bytes, %d is the most", len(encoded), state.EntryBytesMax)
 	}
 	if err := state.CheckProposal(cmd); err != nil {
 		return err
@@ -252,21 +263,22 @@ func (c *Consensus) proposeFor(ctx context.Context, b []byte) error {
 	if !c.IsLeader() {
 		return ErrNotLeader
 	}
-	screened, err := c.screen(ctx, cmd) // an older program has not done that
-	if err == nil && screened.Pipeline != cmd.Pipeline {
-		b, err = json.Marshal(screened)
+	adapted, err := c.adaptForLegacyNodes(ctx, cmd) // A peer that runs an older release has not done this.
+	if err == nil && adapted.Pipeline != cmd.Pipeline {
+		encoded, err = json.Marshal(adapted)
 	}
 	if err != nil {
 		return err
 	}
-	return c.proposeHere(b)
+	return c.proposeLocally(encoded)
 }
 
-// screen returns the command to propose in place of cmd, or a Refusal.
-func (c *Consensus) screen(ctx context.Context, cmd Command) (Command, error) {
+// adaptForLegacyNodes protects a cluster that still includes nodes of release 0.1.0, which supports fewer commands and
+// fields. It returns the command to propose instead of cmd, or a Refusal if those nodes would apply it differently.
+func (c *Consensus) adaptForLegacyNodes(ctx context.Context, cmd Command) (Command, error) {
 	s := c.State()
-	if s.Rules > 0 || c.firstRelease == nil {
+	if s.Rules > 0 || c.legacyNodes == nil {
 		return cmd, nil
 	}
-	return state.Screen(s, cmd, func() []topology.NodeID { return c.firstRelease(ctx, s) })
+	return state.Screen(s, cmd, func() []topology.NodeID { return c.legacyNodes(ctx, s) })
 }

@@ -16,30 +16,37 @@ import (
 	"weir/topology"
 )
 
-// A recovery starts a new log at one node after a majority of the voters is gone for good. The new log begins with the newest State
-// that is left. DESIGN.md says why the voters of the old log cannot undo this.
+// Recovery revives a cluster that has permanently lost a majority of its voters:
+//
+//  1. The caller collects the newest State of each surviving node (Newest, NewestOf).
+//  2. Recover starts a new raft log from the newest of them, with this node as the only voter. The new log starts at a
+//     far higher index, which State.Began records.
+//  3. Other nodes adopt the new log when they see it. Voters of the old log keep checking their peers for a newer log,
+//     and discard their raft state when they find one.
+//
+// DESIGN.md explains why the voters of the old log cannot undo a recovery.
 
 const (
-	// otherLogEvery is how often a voter with a leader asks another node for a newer log. The cluster may have been recovered
-	// while the voter was away.
-	otherLogEvery = time.Second
-	// otherLogWait is how long the answer may take.
-	otherLogWait = time.Second
+	// newerLogCheckInterval is how often a voter that has a leader checks another node for a newer log. The cluster may
+	// have been recovered while the voter was unreachable.
+	newerLogCheckInterval = time.Second
+	// newerLogCheckTimeout is how long that node may take to respond.
+	newerLogCheckTimeout = time.Second
 )
 
-// ErrQuorum says that there is a quorum, so there is nothing to recover.
+// ErrQuorum is returned by Recover if the cluster has a quorum, so there is nothing to recover.
 var ErrQuorum = errors.New("a leader was heard of a moment ago")
 
-// recovery asks Run to start a new log with state.
-type recovery struct {
-	state *State
-	made  chan<- error
+// recoverRequest asks raftLoop to start a new log from state.
+type recoverRequest struct {
+	state  *State
+	result chan<- error
 }
 
-// Newest returns the newest State that this node can give to a recovery. A voter applies all entries of its log, also those that it
-// does not know to be committed: the dead leader may have told a proposer that they are.
+// Newest returns the newest State that this node can contribute to a recovery. A voter applies all entries in its log,
+// even those that it does not know to be committed, because the dead leader may have acknowledged them to a client.
 func (c *Consensus) Newest() (*State, error) {
-	v, s := c.vote(), c.State()
+	v, s := c.currentVoter(), c.State()
 	if v == nil {
 		return s, nil
 	}
@@ -47,18 +54,18 @@ func (c *Consensus) Newest() (*State, error) {
 	for i := s.Index + 1; err == nil && i <= last; i++ {
 		var l raft.Log
 		if err = v.logs.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
-			return s, nil // the log of a new voter begins later
+			return s, nil // The log of a new voter starts at a later index.
 		} else if err != nil {
 			break
 		}
 		if l.Term < s.Term {
-			return s, nil // a later leader has overwritten the rest of this log
+			return s, nil // A later leader has overwritten the rest of this log.
 		}
 		e := &state.Entry{Index: l.Index, Term: l.Term, Command: l.Data}
 		switch l.Type {
 		case raft.LogCommand:
 		case raft.LogConfiguration:
-			e = entryOf(l.Index, raft.DecodeConfiguration(l.Data))
+			e = configurationEntry(l.Index, raft.DecodeConfiguration(l.Data))
 		default:
 			continue
 		}
@@ -70,19 +77,20 @@ func (c *Consensus) Newest() (*State, error) {
 	return s, nil
 }
 
-// NewestOf returns Newest of another node, of any size. That node must run release 0.4.0 or a later one.
+// NewestOf returns the result of Newest on another node, however large it is. That node must run release 0.4.0 or
+// later.
 func (c *Consensus) NewestOf(ctx context.Context, id topology.NodeID) (*State, error) {
 	s := c.State()
-	r := requestAfter(s)
-	r.Ask = askNewest
-	f, err := c.answerTo(ctx, peer{id: id}, r, snapshotWait+StoreTime(s))
-	if err == nil && f.State == nil {
-		err = errors.New(cmp.Or(f.Err, "it has none"))
+	r := newWatchRequest(s)
+	r.Ask = queryNewest
+	resp, err := c.queryPeer(ctx, watchTarget{id: id}, r, snapshotAckTimeout+StoreTime(s))
+	if err == nil && resp.State == nil {
+		err = errors.New(cmp.Or(resp.Err, "it has none"))
 	}
-	return f.State, err
+	return resp.State, err
 }
 
-func (c *Consensus) newestFrame() watchFrame {
+func (c *Consensus) handleNewestQuery() watchFrame {
 	s, err := c.Newest()
 	if err != nil {
 		return watchFrame{Err: err.Error()}
@@ -90,72 +98,74 @@ func (c *Consensus) newestFrame() watchFrame {
 	return watchFrame{State: s}
 }
 
-// Recover starts a new log with this node as its only voter. The log begins with the newest of states and the highest checkpoints of
-// all. Recover returns when the log has a leader. The other nodes follow the new log as soon as they see it.
+// Recover starts a new log with this node as its only voter. The log starts from the newest of states, combined with
+// the highest checkpoints in any of them. Recover returns once the log has a leader. The other nodes follow the new log
+// as soon as they see it.
 func (c *Consensus) Recover(ctx context.Context, states ...*State) error {
 	if c.Quorum() {
 		return ErrQuorum
 	}
-	return c.beginLog(ctx, states...)
+	return c.startNewLog(ctx, states...)
 }
 
-// beginLog is Recover, whether there is a quorum or not.
-func (c *Consensus) beginLog(ctx context.Context, states ...*State) error {
+// startNewLog is like Recover, but does not check that the quorum is lost.
+func (c *Consensus) startNewLog(ctx context.Context, states ...*State) error {
 	var random [4]byte
 	rand.Read(random[:])
-	first := state.Recovered(states, newServer(c.id), binary.BigEndian.Uint32(random[:]))
-	made := make(chan error, 1)
+	initial := state.Recovered(states, randomServerID(c.id), binary.BigEndian.Uint32(random[:]))
+	result := make(chan error, 1)
 	select {
-	case c.recoveries <- recovery{first, made}:
-		if err := <-made; err != nil { // Run answers at once
+	case c.recoverRequests <- recoverRequest{initial, result}:
+		if err := <-result; err != nil { // raftLoop responds immediately
 			return err
 		}
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	_, err := c.waitUntil(ctx, func(s *State) bool { return s.Index > first.Index && s.Term > first.Term })
+	_, err := c.waitUntil(ctx, func(s *State) bool { return s.Index > initial.Index && s.Term > initial.Term })
 	return err
 }
 
-// recoverHere is the part of Recover that runs in Run's goroutine.
-func (c *Consensus) recoverHere(ctx context.Context, s *State) error {
-	c.saved.writer.Wait() // It would overwrite s.
+// handleRecoverRequest is the part of Recover that runs on raftLoop's goroutine. It replaces the local raft server with
+// a new one whose log starts with a snapshot of s.
+func (c *Consensus) handleRecoverRequest(ctx context.Context, s *State) error {
+	c.lastSave.writer.Wait() // A background save would overwrite s.
 	if err := c.stopRaft(); err != nil {
 		return err
 	}
 	id := raft.ServerID(s.Servers[0])
-	first := &savedSnapshot{state: s, meta: raft.SnapshotMeta{
+	snap := &savedSnapshot{state: s, meta: raft.SnapshotMeta{
 		Version: raft.SnapshotVersionMax, ID: fmt.Sprintf("%d-%d", s.Term, s.Index), Index: s.Index, Term: s.Term,
 		Configuration:      raft.Configuration{Servers: []raft.Server{{ID: id, Address: raft.ServerAddress(id)}}},
 		ConfigurationIndex: s.Index,
 	}}
-	var k storage
+	var storage raftStorage
 	var err error
 	if c.store == nil {
-		k = inMemory(id, first)
-		err = k.stable.SetUint64(keyTerm, s.Term)
-	} else if err = c.store.replaceVote(id, first); err == nil {
-		k = c.store.storage(id, first)
+		storage = newMemoryStorage(id, snap)
+		err = storage.stable.SetUint64(keyTerm, s.Term)
+	} else if err = c.store.replaceRaftState(id, snap); err == nil {
+		storage = c.store.raftStorage(id, snap)
 	}
 	if err != nil {
 		return err
 	}
-	return c.startVoterWith(ctx, k, false)
+	return c.startVoterWith(ctx, storage, false)
 }
 
-// replaced reports whether s belongs to a newer log than this vote.
-func (v *voter) replaced(s *State) bool {
+// isSuperseded reports whether s belongs to a log that a recovery has started after this voter's log.
+func (v *voter) isSuperseded(s *State) bool {
 	last := v.raft.LastIndex()
-	return last > 0 && last < s.Began // 0 = a new vote that has no entries yet
+	return last > 0 && last < s.Began // last is 0 for a new server that has no entries yet.
 }
 
-// checkOtherLog takes the State of p if it belongs to a newer log.
-func (c *Consensus) checkOtherLog(ctx context.Context, p peer) {
-	asking, cancel := context.WithTimeout(ctx, otherLogWait)
+// checkForNewerLog adopts the State of p if it belongs to a log that was started by a later recovery.
+func (c *Consensus) checkForNewerLog(ctx context.Context, p watchTarget) {
+	queryCtx, cancel := context.WithTimeout(ctx, newerLogCheckTimeout)
 	defer cancel()
-	f, err := c.firstFrame(asking, p)
+	f, err := c.fetchStatus(queryCtx, p)
 	if s := c.State(); err == nil && f.Began > s.Began {
-		f, err = c.answerTo(ctx, p, requestAfter(s), healWait)
+		f, err = c.queryPeer(ctx, p, newWatchRequest(s), stateQueryTimeout)
 	}
 	if err == nil && f.State != nil && f.State.Began > c.State().Began {
 		err = c.applyFrame(&f, time.Now())
@@ -165,7 +175,7 @@ func (c *Consensus) checkOtherLog(ctx context.Context, p peer) {
 	}
 }
 
-// newServer returns a new server ID for a node.
-func newServer(id topology.NodeID) Server {
+// randomServerID returns a new raft server ID for a node: the node ID, a slash and a random suffix.
+func randomServerID(id topology.NodeID) Server {
 	return Server(string(id) + "/" + strings.ToLower(rand.Text()[:8]))
 }

@@ -10,8 +10,8 @@ import (
 	"weir/topology"
 )
 
-// recoverAt starts a new log at m with the States of all nodes that are left.
-func recoverAt(t *testing.T, m *member, left ...*member) {
+// recoverAt starts a new log on m, from the States of all surviving nodes.
+func recoverAt(t *testing.T, m *testMember, left ...*testMember) {
 	t.Helper()
 	var states []*State
 	for _, other := range append(left, m) {
@@ -26,38 +26,38 @@ func recoverAt(t *testing.T, m *member, left ...*member) {
 	}
 }
 
-// Two of three voters are gone for good. The new log can start at any other node, with or without a vote and a disk. Nodes that come back
-// follow it, even a majority of the old voters.
-func TestRecover(t *testing.T) {
+// Two of three voters are permanently lost. The new log can be started on any other node, whether or not it is a voter
+// or has a disk. Nodes that come back follow the new log, even if they are a majority of the old voters.
+func TestRecoverAfterQuorumLoss(t *testing.T) {
 	for _, test := range []struct {
 		name      string
 		at, disks int
 	}{{"at the voter", 1, 4}, {"at the voter without a disk", 1, 0}, {"where no voter is left", 4, 4}} {
 		t.Run(test.name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, net *fabric) {
-				net.onDisk(test.disks)
-				ms := net.cluster(5, 3)
+			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+				net.addStores(test.disks)
+				ms := net.startCluster(5, 3)
 				if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Fatal(err)
 				}
 				here, other := ms[test.at-1], ms[4]
-				await(t, here, time.Second, "with the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
-				gone := slices.DeleteFunc(slices.Clone(ms[:3]), func(m *member) bool { return m == here })
+				awaitState(t, here, time.Second, "with the pipeline", func(s *State) bool { return len(s.Pipelines) == 1 })
+				gone := slices.DeleteFunc(slices.Clone(ms[:3]), func(m *testMember) bool { return m == here })
 				if err := here.Recover(here.ctx, here.State()); !errors.Is(err, ErrQuorum) {
 					t.Errorf("recover with a quorum: %v", err)
 				}
 				net.crash(gone...)
-				time.Sleep(quorumAge + time.Second)
+				time.Sleep(quorumTimeout + time.Second)
 				before, start := here.State(), time.Now()
 				recoverAt(t, here, other)
 				if err := here.Propose(here.ctx, Create(topology.Pipeline{Name: "q"})); err != nil {
 					t.Fatal(err)
 				}
 				follows := func(s *State) bool { return len(s.Pipelines) == 2 && s.Began > before.Index && s.LogID == before.LogID }
-				await(t, other, 5*time.Second, "with the new log", follows)
+				awaitState(t, other, 5*time.Second, "with the new log", follows)
 				t.Logf("all follow after %v", time.Since(start))
 				if test.disks == 0 {
-					return // who was away has nothing of the old log
+					return // The nodes that were down have kept nothing of the old log.
 				}
 				for i, m := range ms[:3] {
 					if slices.Contains(gone, m) {
@@ -65,7 +65,7 @@ func TestRecover(t *testing.T) {
 					}
 				}
 				for _, m := range ms[:3] {
-					await(t, m, 20*time.Second, "with the new log", follows)
+					awaitState(t, m, 20*time.Second, "with the new log", follows)
 				}
 				time.Sleep(time.Second)
 				for i, m := range ms[:3] {
@@ -74,21 +74,21 @@ func TestRecover(t *testing.T) {
 					}
 				}
 				net.addVoter(here, ms[1])
-				net.crash(here) // and its disk has the new log
+				net.crash(here) // Its disk must have the new log too.
 				here = net.restart(test.at)
 				awaitLeader(t, 5*time.Second, here, ms[1])
-				await(t, here, 5*time.Second, "with the new log", follows)
+				awaitState(t, here, 5*time.Second, "with the new log", follows)
 			})
 		})
 	}
 }
 
-// After two recoveries at once there is one log.
-func TestRecoverTwiceAtOnce(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		ms := net.cluster(5, 3)
+// After two concurrent recoveries, a single log remains.
+func TestConcurrentRecoveriesConverge(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(5, 3)
 		net.crash(ms[:2]...)
-		time.Sleep(quorumAge + time.Second)
+		time.Sleep(quorumTimeout + time.Second)
 		done := make(chan error)
 		for _, m := range ms[2:4] {
 			go func() { done <- m.Recover(m.ctx, m.State()) }()
@@ -106,7 +106,7 @@ func TestRecoverTwiceAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range ms[2:] {
-			s := await(t, m, 10*time.Second, "with the log of "+string(lead.node.ID), func(s *State) bool { return len(s.Pipelines) == 1 })
+			s := awaitState(t, m, 10*time.Second, "with the log of "+string(lead.node.ID), func(s *State) bool { return len(s.Pipelines) == 1 })
 			if m != lead && m.HasVote() || s.Leader != lead.node.ID {
 				t.Errorf("%s stands: %v, has leader %s", m.node.ID, m.HasVote(), s.Leader)
 			}
@@ -114,22 +114,22 @@ func TestRecoverTwiceAtOnce(t *testing.T) {
 	})
 }
 
-// The last entry is in the log of the voter that is left, but this voter does not know that it was committed.
-func TestRecoverCountsAllEntries(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(3)
-		ms := net.cluster(3, 3)
+// The surviving voter has the last entry in its log, but does not know that it was committed.
+func TestRecoverIncludesUncommittedEntries(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(3)
+		ms := net.startCluster(3, 3)
 		for i := range 3 {
 			if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: fmt.Sprint("p", i)})); err != nil {
 				t.Fatal(err)
 			}
 		}
-		for ms[2].vote().raft.LastIndex() < ms[0].vote().raft.LastIndex() {
+		for ms[2].currentVoter().raft.LastIndex() < ms[0].currentVoter().raft.LastIndex() {
 			time.Sleep(time.Millisecond)
 		}
 		net.crash(ms...)
 		m := net.restart(3)
-		time.Sleep(quorumAge + time.Second)
+		time.Sleep(quorumTimeout + time.Second)
 		recoverAt(t, m)
 		if s := m.State(); len(s.Pipelines) != 3 {
 			t.Errorf("the new log has %d pipelines of 3", len(s.Pipelines))

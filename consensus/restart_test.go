@@ -16,8 +16,8 @@ import (
 	"weir/topology"
 )
 
-// onDisk gives the first n nodes a store.
-func (f *fabric) onDisk(n int) {
+// addStores gives each of the first n nodes a store.
+func (f *testNetwork) addStores(n int) {
 	dir := f.t.TempDir()
 	for i := 1; i <= n; i++ {
 		id := testNode(i).ID
@@ -25,8 +25,8 @@ func (f *fabric) onDisk(n int) {
 	}
 }
 
-// crash kills nodes at once and waits until they are gone.
-func (f *fabric) crash(ms ...*member) {
+// crash kills nodes simultaneously, and waits until they have stopped.
+func (f *testNetwork) crash(ms ...*testMember) {
 	f.t.Helper()
 	for _, m := range ms {
 		f.isolate(m, true)
@@ -42,8 +42,8 @@ func (f *fabric) crash(ms ...*member) {
 	group.Wait()
 }
 
-// restart starts a node again, reachable by all.
-func (f *fabric) restart(i int) *member {
+// restart starts node i again, reachable by all others.
+func (f *testNetwork) restart(i int) *testMember {
 	m := f.start(i)
 	f.isolate(m, false)
 	return m
@@ -52,15 +52,15 @@ func (f *fabric) restart(i int) *member {
 func TestAllRestartInAnyOrder(t *testing.T) {
 	for _, order := range [][]int{{1, 2, 3, 4}, {4, 3, 2, 1}, {2, 4, 1, 3}} {
 		t.Run(fmt.Sprint(order), func(t *testing.T) {
-			bubble(t, func(t *testing.T, net *fabric) {
-				net.onDisk(4)
-				ms := net.cluster(4, 3)
+			withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+				net.addStores(4)
+				ms := net.startCluster(4, 3)
 				if err := ms[0].Propose(ms[0].ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
 					t.Fatal(err)
 				}
-				before := ms[3].State() // what they keep is a second old
+				before := ms[3].State() // The saved States lag by up to a second.
 				net.crash(ms...)
-				var again []*member
+				var again []*testMember
 				for _, i := range order {
 					m := net.restart(i)
 					if s := m.State(); s.LogID != before.LogID {
@@ -74,7 +74,7 @@ func TestAllRestartInAnyOrder(t *testing.T) {
 					t.Fatal(err)
 				}
 				for _, m := range again {
-					s := await(t, m, 2*time.Second, "up to date", func(s *State) bool { return len(s.Pipelines) == 2 })
+					s := awaitState(t, m, 2*time.Second, "up to date", func(s *State) bool { return len(s.Pipelines) == 2 })
 					if s.LogID != before.LogID || !slices.Equal(s.Servers, before.Servers) || s.Term <= before.Term {
 						t.Errorf("%s has log %x, servers %v, term %d, before %x, %v, %d", m.node.ID,
 							s.LogID, s.Servers, s.Term, before.LogID, before.Servers, before.Term)
@@ -85,11 +85,11 @@ func TestAllRestartInAnyOrder(t *testing.T) {
 	}
 }
 
-// A node that is killed while it makes a cluster does not make a second one after its restart.
-func TestBootstrapKilledAtOnce(t *testing.T) {
+// A node that is killed while it bootstraps a cluster does not create a second one after its restart.
+func TestCrashDuringBootstrapCreatesNoSecondCluster(t *testing.T) {
 	for _, after := range []time.Duration{0, time.Millisecond, 10 * time.Millisecond, time.Second} {
-		bubble(t, func(t *testing.T, net *fabric) {
-			net.onDisk(1)
+		withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+			net.addStores(1)
 			m := net.start(1)
 			time.Sleep(after)
 			var log uint64
@@ -105,26 +105,26 @@ func TestBootstrapKilledAtOnce(t *testing.T) {
 	}
 }
 
-// A node that is killed between the two writes that make a cluster makes it after its restart.
-func TestBootstrapKilledHalfWay(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(1)
-		s := openTest(t, net.stores[testNode(1).ID])
-		if err := errors.Join(s.setServer("n1/abc"), s.SetUint64(keyTerm, 1), s.Close()); err != nil {
+// A node that is killed between the two writes of the bootstrap completes it after its restart.
+func TestPartialBootstrapCompletesAfterRestart(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(1)
+		s := openTestStore(t, net.stores[testNode(1).ID])
+		if err := errors.Join(s.setServerID("n1/abc"), s.SetUint64(keyTerm, 1), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 		m := awaitLeader(t, 2*time.Second, net.start(1))
-		if id, err := m.store.server(); id != "n1/abc" || err != nil {
+		if id, err := m.store.serverID(); id != "n1/abc" || err != nil {
 			t.Errorf("it votes as %s, %v", id, err)
 		}
 	})
 }
 
-// A node that lost its vote while it was away deletes it, and can get another one.
-func TestVoterReplacedWhileAway(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(4)
-		ms := net.cluster(4, 3)
+// A voter that was removed while it was down deletes its raft state, and can be promoted again.
+func TestVoterReplacedWhileDown(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(4)
+		ms := net.startCluster(4, 3)
 		lead, away := ms[0], ms[2]
 		old, _ := lead.State().Server(away.node.ID)
 		net.crash(away)
@@ -132,10 +132,10 @@ func TestVoterReplacedWhileAway(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, away.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(time.Minute) // raft's last call to the removed server is lost
+		time.Sleep(time.Minute) // Let raft's last RPC to the removed server get lost.
 		away = net.restart(3)
 		time.Sleep(2 * time.Second)
-		if id, err := away.store.server(); id != "" || err != nil {
+		if id, err := away.store.serverID(); id != "" || err != nil {
 			t.Errorf("its store still holds the vote of %s, %v", id, err)
 		}
 		net.addVoter(lead, away)
@@ -145,11 +145,11 @@ func TestVoterReplacedWhileAway(t *testing.T) {
 	})
 }
 
-// A voter whose disk fails stops, and does not answer that it voted.
-func TestVoterEndsWithItsDisk(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(3)
-		ms := net.cluster(3, 3)
+// A voter whose disk fails stops, and does not claim to have voted.
+func TestVoterStopsOnDiskFailure(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(3)
+		ms := net.startCluster(3, 3)
 		bad := ms[1]
 		_ = bad.store.fail("test", fmt.Errorf("no space"))
 		if err := bad.store.Set([]byte("LastVoteTerm"), nil); err == nil {
@@ -169,19 +169,19 @@ func TestVoterEndsWithItsDisk(t *testing.T) {
 	})
 }
 
-// A snapshot keeps the log short. After a restart the State comes from the snapshot and the log.
+// A snapshot keeps the log short. After a restart, the State is rebuilt from the snapshot and the log.
 func TestRestartFromASnapshot(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(1)
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(1)
 		m := awaitLeader(t, 2*time.Second, net.start(1))
-		for i := range snapshotEvery + 100 {
+		for i := range defaultSnapshotThreshold + 100 {
 			n := testNode(2)
 			n.Boot = uint64(i + 1)
 			if err := m.Propose(m.ctx, Admit(n)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if err := m.vote().raft.Snapshot().Error(); err != nil && err != raft.ErrNothingNewToSnapshot {
+		if err := m.currentVoter().raft.Snapshot().Error(); err != nil && err != raft.ErrNothingNewToSnapshot {
 			t.Fatal(err)
 		}
 		before := m.State()
@@ -197,28 +197,29 @@ func TestRestartFromASnapshot(t *testing.T) {
 	})
 }
 
-// All nodes are killed when only the leader has the entry that gives a second node its vote. No leader can be elected without that node,
-// so it must keep its vote, however long it waits.
-func TestKilledWhileAVoteIsGiven(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(2)
-		ms := net.cluster(2, 1)
-		id := teach(t, ms[0], ms[1])
+// All nodes are killed when only the leader has the entry that promotes a second node. No leader can be elected without
+// that node, so it must keep its raft server however long it has to wait.
+func TestCrashDuringPromotion(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(2)
+		ms := net.startCluster(2, 1)
+		id := addLearner(t, ms[0], ms[1])
 		net.crash(ms[1])
-		ms[0].vote().raft.AddVoter(id, raft.ServerAddress(id), 0, changeWait)
+		ms[0].currentVoter().raft.AddVoter(id, raft.ServerAddress(id), 0, configChangeTimeout)
 		synctest.Wait()
 		net.crash(ms[0])
 		second := net.restart(2)
-		time.Sleep(2 * idleMax)
+		time.Sleep(2 * unusedVoterTimeout)
 		awaitLeader(t, 5*time.Second, net.restart(1), second)
 	})
 }
 
-// The node that made the cluster has passed its vote on, and is killed when its next vote has no log yet. It must not make a cluster again.
-func TestFirstNodeKilledWithAnEmptyVote(t *testing.T) {
-	bubble(t, func(t *testing.T, net *fabric) {
-		net.onDisk(2)
-		ms := net.cluster(2, 2)
+// The node that bootstrapped the cluster has been removed from the voters. It is killed while it is being promoted
+// again and its new log is still empty. It must not bootstrap another cluster.
+func TestFirstNodeWithEmptyLogDoesNotBootstrapAgain(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.addStores(2)
+		ms := net.startCluster(2, 2)
 		first, lead := ms[0], ms[1]
 		if err := first.TransferLeadership(first.ctx, lead.node.ID); err != nil {
 			t.Fatal(err)
@@ -227,17 +228,17 @@ func TestFirstNodeKilledWithAnEmptyVote(t *testing.T) {
 		if err := lead.RemoveVoter(lead.ctx, first.node.ID, lead.State().ConfigIndex); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(idleMax)
-		if _, _, err := lead.askToStart(lead.ctx, first.node.ID); err != nil {
+		time.Sleep(unusedVoterTimeout)
+		if _, _, err := lead.requestStart(lead.ctx, first.node.ID); err != nil {
 			t.Fatal(err)
 		}
 		net.crash(first)
 		first = net.restart(1)
 		synctest.Wait()
-		if v := first.vote(); v == nil || v.votes() {
+		if v := first.currentVoter(); v == nil || v.inRaftConfig() {
 			t.Fatal("it has not taken up its empty vote")
 		}
-		time.Sleep(2 * idleMax)
+		time.Sleep(2 * unusedVoterTimeout)
 		if first.HasVote() {
 			t.Error("it keeps a vote that the leader does not ask for")
 		}

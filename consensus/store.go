@@ -14,46 +14,46 @@ import (
 )
 
 const (
-	// storeWait is how long a write may take. A busy disk needs far less. A leader whose disk hangs commits nothing
-	// but does not lose its leadership, so its process must end.
-	storeWait = 5 * time.Second
-	// storeStep is the unit in which storeWait is counted. If the process itself stood still during a write (SIGSTOP, a
-	// paused machine), this counts as one step, however long it was.
-	storeStep = time.Second
-	// storeVersion is the version of the file's format.
+	// storeWriteTimeout is how long a write may take. Even a busy disk needs far less. A leader whose disk hangs
+	// commits nothing but keeps its leadership, so its process must exit.
+	storeWriteTimeout = 5 * time.Second
+	// storeTimeoutTick is the unit in which storeWriteTimeout is counted. If the process is suspended during a write,
+	// by SIGSTOP or a paused VM, that counts as one tick however long it lasts.
+	storeTimeoutTick = time.Second
+	// storeVersion is the version of the file format.
 	storeVersion = 1
 )
 
-// The buckets of the file and their keys. Every value has a checksum, see sealed.go.
+// The bbolt buckets and their keys. Every value carries a checksum (see store_checksum.go).
 var (
-	bucketSum    = []byte("sum")    // the sum of all values in the others
-	bucketLog    = []byte("log")    // raft.Log by index, big-endian
+	bucketSum    = []byte("sum")    // the storeDigest of all values in the other buckets
+	bucketLog    = []byte("log")    // raft.Log entries, keyed by big-endian index
 	bucketStable = []byte("stable") // raft's StableStore
 	bucketNode   = []byte("node")
 
 	keyVersion      = []byte("version")
-	keyServer       = []byte("server") // the server ID of the node's vote, if it has one
-	keyState        = []byte("state")  // the newest State
+	keyServer       = []byte("server") // the node's raft server ID, if it has one
+	keyState        = []byte("state")  // the last saved State
 	keySnapshot     = []byte("snapshot")
 	keySnapshotMeta = []byte("snapshot meta")
 	keySum          = []byte("sum")
-	keyTerm         = []byte("CurrentTerm") // raft's key in bucketStable (raft.go)
+	keyTerm         = []byte("CurrentTerm") // the key under which hashicorp/raft stores its term in bucketStable
 )
 
-// errNotFound has the text that raft looks for (api.go, HasExistingState).
+// errNotFound has the exact text that hashicorp/raft checks for, for example in HasExistingState.
 var errNotFound = errors.New("not found")
 
-// StoreError says why a store cannot be used.
+// StoreError reports why a store cannot be used.
 type StoreError struct {
 	Path  string
 	Err   error
-	Newer bool // it was written by a later version of this program
+	Newer bool // the store was written by a newer release
 }
 
 func (e *StoreError) Error() string { return fmt.Sprintf("log store %s: %v", e.Path, e.Err) }
 func (e *StoreError) Unwrap() error { return e.Err }
 
-// ExitCode is EX_IOERR of sysexits.h, or EX_CONFIG for a store of a newer program.
+// ExitCode returns EX_IOERR from sysexits.h, or EX_CONFIG if the store was written by a newer release.
 func (e *StoreError) ExitCode() int {
 	if e.Newer {
 		return 78
@@ -61,29 +61,34 @@ func (e *StoreError) ExitCode() int {
 	return 74
 }
 
-// Store keeps what a node must not forget: raft's log, vote and snapshot, the server ID that they belong
-// to, and the newest State. All methods may be called concurrently.
+// Store is a node's durable consensus state, in one bbolt file. Every node saves its latest State there. A voter also
+// stores its raft log, term, vote and snapshot, and the server ID that these belong to. All methods are safe for
+// concurrent use.
 //
-// After the first failed write, or one that takes more than 5 s, every call fails with that error. A second fsync
-// after a failed one may seem to work although data is lost. StoreConfig.Broken is called once.
+// The store is fail-stop. After the first write that fails or takes more than 5 s, every call returns that error, and
+// StoreConfig.Broken is called once. Retrying is unsafe, because an fsync after a failed one can appear to succeed
+// although data was lost.
 type Store struct {
-	db     *bbolt.DB
-	path   string
-	broken func(error)
-	commit func(path string, next func() error) error // as StoreConfig has it
+	db         *bbolt.DB
+	path       string
+	onFailure  func(error)                                // StoreConfig.Broken
+	wrapCommit func(path string, next func() error) error // StoreConfig.Commit
 
-	failed chan struct{} // closed by the first error
+	failed chan struct{} // closed on the first error
 
-	// writing is held during a write, so that storeWait does not count the wait for other writes. An election brings several at once.
-	writing       sync.Mutex
-	reservedBytes int64 // how much of the file has its disk space; see reserve.go
+	// writeMu is held during a write, so that storeWriteTimeout does not include the wait for other writes. An election
+	// causes several concurrent writes.
+	writeMu       sync.Mutex
+	reservedBytes int64 // how much disk space is allocated to the file; see reserveSpace
 
-	filing   turn   // held while files of backlogs are written or removed; taken before writing
-	hasFiles bool   // There may be such files.
-	prepared string // the hash of one that no value names yet
+	// fileLock is held while backlog files, which hold large job queues outside bbolt, are written or removed. It
+	// guards the next two fields, and is acquired before writeMu.
+	fileLock     chanMutex
+	mayHaveFiles bool   // false only if no backlog file exists
+	preparedHash string // hash of a backlog file that no stored value refers to yet
 
 	mu  sync.Mutex
-	err error // the first
+	err error // the first error
 }
 
 // Close closes the file.
@@ -94,92 +99,92 @@ func (s *Store) Close() error {
 	return nil
 }
 
-// failure returns a channel that is closed at the first error. It is nil without a store.
-func (s *Store) failure() <-chan struct{} {
+// failedChan returns a channel that is closed on the first error. It returns nil for a nil store.
+func (s *Store) failedChan() <-chan struct{} {
 	if s == nil {
 		return nil
 	}
 	return s.failed
 }
 
-// Err returns the first error.
+// Err returns the error that made the store fail, or nil.
 func (s *Store) Err() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.err
 }
 
-// fail notes err, unless there was an error before, and returns the first one.
-func (s *Store) fail(what string, err error) error {
-	last := &StoreError{Path: s.path, Err: fmt.Errorf("%s: %w", what, diskError(s.path, err))}
+// fail marks the store as failed with err, unless it has failed before. It returns the first error.
+func (s *Store) fail(op string, err error) error {
+	storeErr := &StoreError{Path: s.path, Err: fmt.Errorf("%s: %w", op, describeDiskError(s.path, err))}
 	s.mu.Lock()
-	first := s.err == nil
-	if first {
-		s.err = last
+	isFirst := s.err == nil
+	if isFirst {
+		s.err = storeErr
 	}
 	err = s.err
 	s.mu.Unlock()
-	if first {
+	if isFirst {
 		close(s.failed)
-		if s.broken != nil {
-			s.broken(err)
+		if s.onFailure != nil {
+			s.onFailure(err)
 		}
 	}
 	return err
 }
 
-// update runs f and returns when its changes are on the disk.
-func (s *Store) update(what string, f func(*bbolt.Tx) error) error {
+// update runs f in a write transaction, and returns once its changes are durable. op names the operation in errors.
+func (s *Store) update(op string, f func(*bbolt.Tx) error) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
-	s.writing.Lock()
-	defer s.writing.Unlock()
-	return s.inTime(what, func() error { return s.transact(f) })
+	s.writeMu.Lock()
+	defer s.writeMu.Unlock()
+	return s.withWatchdog(op, func() error { return s.runTransaction(f) })
 }
 
-// inTime fails the store if a write fails or takes longer than storeWait.
-func (s *Store) inTime(what string, write func() error) error {
+// withWatchdog calls write, and marks the store as failed if write fails or takes longer than storeWriteTimeout.
+func (s *Store) withWatchdog(op string, write func() error) error {
 	done := make(chan struct{})
-	var timer sync.WaitGroup
-	timer.Go(func() { s.failLate(what, done) }) // ended by done
+	var watchdog sync.WaitGroup
+	watchdog.Go(func() { s.failAfterTimeout(op, done) }) // returns when done is closed
 	err := write()
 	close(done)
-	timer.Wait()
+	watchdog.Wait()
 	if err != nil {
-		return s.fail(what, err)
+		return s.fail(op, err)
 	}
 	return s.Err()
 }
 
-func (s *Store) transact(f func(*bbolt.Tx) error) error {
-	if s.commit == nil {
-		defer s.reserve()
+func (s *Store) runTransaction(f func(*bbolt.Tx) error) error {
+	if s.wrapCommit == nil {
+		defer s.reserveSpace()
 		return s.db.Update(f)
 	}
-	return s.commit(s.path, func() error { return s.db.Update(f) })
+	return s.wrapCommit(s.path, func() error { return s.db.Update(f) })
 }
 
-// failLate fails the store if done is not closed within storeWait.
-func (s *Store) failLate(what string, done <-chan struct{}) {
-	for range storeWait / storeStep {
+// failAfterTimeout marks the store as failed unless done is closed within storeWriteTimeout.
+func (s *Store) failAfterTimeout(op string, done <-chan struct{}) {
+	for range storeWriteTimeout / storeTimeoutTick {
 		select {
 		case <-done:
 			return
-		case <-time.After(storeStep):
+		case <-time.After(storeTimeoutTick):
 		}
 	}
-	_ = s.fail(what, fmt.Errorf("the disk does not answer within %v", storeWait))
+	_ = s.fail(op, fmt.Errorf("the disk does not answer within %v", storeWriteTimeout))
 }
 
-// view runs f, which only reads. Damage is an error of the store.
-func (s *Store) view(what string, f func(*bbolt.Tx) error) error {
+// view runs f in a read-only transaction. If f finds corruption, the store is marked as failed.
+func (s *Store) view(op string, f func(*bbolt.Tx) error) error {
 	if err := s.Err(); err != nil {
 		return err
 	}
 	err := s.db.View(f)
 	if errors.Is(err, ErrDamaged) {
-		return s.fail(what, err)
+		return s.fail(op, err)
 	}
 	return err
 }
@@ -187,14 +192,15 @@ func (s *Store) view(what string, f func(*bbolt.Tx) error) error {
 // The methods from here to GetUint64 implement raft.LogStore and raft.StableStore.
 
 // FirstIndex returns 0 for an empty log.
-func (s *Store) FirstIndex() (uint64, error) { return s.indexAt((*bbolt.Cursor).First) }
+func (s *Store) FirstIndex() (uint64, error) { return s.boundaryIndex((*bbolt.Cursor).First) }
 
 // LastIndex returns 0 for an empty log.
-func (s *Store) LastIndex() (uint64, error) { return s.indexAt((*bbolt.Cursor).Last) }
+func (s *Store) LastIndex() (uint64, error) { return s.boundaryIndex((*bbolt.Cursor).Last) }
 
-func (s *Store) indexAt(end func(*bbolt.Cursor) (k, v []byte)) (index uint64, err error) {
+// boundaryIndex returns the index of the entry that seek moves the cursor to, or 0 if the log is empty.
+func (s *Store) boundaryIndex(seek func(*bbolt.Cursor) (k, v []byte)) (index uint64, err error) {
 	err = s.view("read the log", func(tx *bbolt.Tx) error {
-		if k, _ := end(tx.Bucket(bucketLog).Cursor()); k != nil {
+		if k, _ := seek(tx.Bucket(bucketLog).Cursor()); k != nil {
 			index = binary.BigEndian.Uint64(k)
 		}
 		return nil
@@ -202,24 +208,24 @@ func (s *Store) indexAt(end func(*bbolt.Cursor) (k, v []byte)) (index uint64, er
 	return index, err
 }
 
-// GetLog returns raft.ErrLogNotFound if there is no entry.
+// GetLog returns raft.ErrLogNotFound if the entry does not exist.
 func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	return s.view("read the log", func(tx *bbolt.Tx) error {
-		b, err := get(tx, bucketLog, indexKey(index))
+		b, err := getValue(tx, bucketLog, encodeUint64(index))
 		if err == errNotFound {
 			return raft.ErrLogNotFound // raft compares with ==
 		}
 		if err != nil {
 			return err
 		}
-		return decode(b, out)
+		return decodeStoredJSON(b, out)
 	})
 }
 
 // StoreLog stores one entry.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs stores all or none.
+// StoreLogs stores the entries atomically.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	return s.update("write the log", func(tx *bbolt.Tx) error {
 		for _, l := range logs {
@@ -227,7 +233,7 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 			if err != nil {
 				return err
 			}
-			if err := put(tx, bucketLog, indexKey(l.Index), b); err != nil {
+			if err := putValue(tx, bucketLog, encodeUint64(l.Index), b); err != nil {
 				return err
 			}
 		}
@@ -235,17 +241,17 @@ func (s *Store) StoreLogs(logs []*raft.Log) error {
 	})
 }
 
-// DeleteRange deletes the entries from first to last. The range may be far longer than the log: after a snapshot has emptied the log,
-// raft's range begins with 0.
+// DeleteRange deletes the entries from first to last, inclusive. The range may be far larger than the log: after a
+// snapshot has emptied the log, raft passes a range that starts at 0.
 func (s *Store) DeleteRange(first, last uint64) error {
 	return s.update("shorten the log", func(tx *bbolt.Tx) error {
-		var keys [][]byte // a cursor may skip what follows a deleted key
+		var keys [][]byte // Collect the keys first, because a cursor may skip the key after a deleted one.
 		cursor := tx.Bucket(bucketLog).Cursor()
-		for k, _ := cursor.Seek(indexKey(first)); k != nil && bytes.Compare(k, indexKey(last)) <= 0; k, _ = cursor.Next() {
+		for k, _ := cursor.Seek(encodeUint64(first)); k != nil && bytes.Compare(k, encodeUint64(last)) <= 0; k, _ = cursor.Next() {
 			keys = append(keys, k)
 		}
 		for _, k := range keys {
-			if err := drop(tx, bucketLog, k); err != nil {
+			if err := deleteValue(tx, bucketLog, k); err != nil {
 				return err
 			}
 		}
@@ -253,18 +259,18 @@ func (s *Store) DeleteRange(first, last uint64) error {
 	})
 }
 
-// Set writes a value for raft.
+// Set stores a value for raft.
 func (s *Store) Set(key, value []byte) error {
-	return s.update("write the vote", func(tx *bbolt.Tx) error { return put(tx, bucketStable, key, value) })
+	return s.update("write the vote", func(tx *bbolt.Tx) error { return putValue(tx, bucketStable, key, value) })
 }
 
-// Get returns a value of raft, or an error with the text that raft expects.
+// Get returns a value stored by Set. If there is none, the error has the text that raft expects.
 func (s *Store) Get(key []byte) (value []byte, err error) { return s.read(bucketStable, key) }
 
-// SetUint64 writes a number for raft.
-func (s *Store) SetUint64(key []byte, n uint64) error { return s.Set(key, indexKey(n)) }
+// SetUint64 stores a number for raft.
+func (s *Store) SetUint64(key []byte, n uint64) error { return s.Set(key, encodeUint64(n)) }
 
-// GetUint64 returns 0 if there is no number.
+// GetUint64 returns a number stored by SetUint64, or 0 if there is none.
 func (s *Store) GetUint64(key []byte) (uint64, error) {
 	b, err := s.Get(key)
 	switch {
@@ -281,15 +287,15 @@ func (s *Store) GetUint64(key []byte) (uint64, error) {
 // read returns a copy of a value, or errNotFound.
 func (s *Store) read(bucket, key []byte) (value []byte, err error) {
 	err = s.view("read "+string(key), func(tx *bbolt.Tx) error {
-		b, err := get(tx, bucket, key)
-		value = append([]byte(nil), b...) // b lives as long as tx
+		b, err := getValue(tx, bucket, key)
+		value = append([]byte(nil), b...) // b is valid only until tx ends
 		return err
 	})
 	return value, err
 }
 
-// server returns the server ID of the node's vote, or "" if it has no vote or no store.
-func (s *Store) server() (raft.ServerID, error) {
+// serverID returns the node's raft server ID, or "" if it has none or the store is nil.
+func (s *Store) serverID() (raft.ServerID, error) {
 	if s == nil {
 		return "", nil
 	}
@@ -300,13 +306,13 @@ func (s *Store) server() (raft.ServerID, error) {
 	return raft.ServerID(b), err
 }
 
-func (s *Store) setServer(id raft.ServerID) error {
-	return s.update("write the server id", func(tx *bbolt.Tx) error { return put(tx, bucketNode, keyServer, []byte(id)) })
+func (s *Store) setServerID(id raft.ServerID) error {
+	return s.update("write the server id", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyServer, []byte(id)) })
 }
 
-// undoHalfBootstrap repairs a store whose process died between the two writes that make a cluster (raft.BootstrapCluster). Only
-// then is the term 1 while the log is empty.
-func (s *Store) undoHalfBootstrap() error {
+// undoPartialBootstrap repairs a store whose process died between the two writes of raft.BootstrapCluster. That is the
+// only case in which the term is 1 while the log is empty.
+func (s *Store) undoPartialBootstrap() error {
 	if s == nil {
 		return nil
 	}
@@ -320,8 +326,9 @@ func (s *Store) undoHalfBootstrap() error {
 	return s.SetUint64(keyTerm, 0)
 }
 
-// checkLogAfter returns an error if an entry between index and the end of the log is missing. Raft would panic.
-func (s *Store) checkLogAfter(index uint64) error {
+// checkNoGapAfter returns an error if an entry between index and the end of the log is missing. Raft would panic on
+// such a gap.
+func (s *Store) checkNoGapAfter(index uint64) error {
 	last, err := s.LastIndex()
 	for i := index + 1; err == nil && i <= last; i++ {
 		if err = s.GetLog(i, new(raft.Log)); err == raft.ErrLogNotFound {
@@ -331,30 +338,31 @@ func (s *Store) checkLogAfter(index uint64) error {
 	return err
 }
 
-// deleteVote deletes the vote and all that belongs to it. The State stays.
-func (s *Store) deleteVote() error {
+// deleteRaftState deletes the raft log, term, vote, snapshot and server ID. The saved State remains.
+func (s *Store) deleteRaftState() error {
 	if s == nil {
 		return nil
 	}
-	defer s.tidy()
+	defer s.removeUnusedFiles()
 	return s.update("drop the vote", func(tx *bbolt.Tx) error {
-		if err := errors.Join(empty(tx, bucketLog), empty(tx, bucketStable)); err != nil {
+		if err := errors.Join(clearBucket(tx, bucketLog), clearBucket(tx, bucketStable)); err != nil {
 			return err
 		}
-		return errors.Join(drop(tx, bucketNode, keyServer), drop(tx, bucketNode, keySnapshotMeta), storedState{}.put(tx, keySnapshot))
+		return errors.Join(deleteValue(tx, bucketNode, keyServer), deleteValue(tx, bucketNode, keySnapshotMeta), storedState{}.put(tx, keySnapshot))
 	})
 }
 
-// replaceVote replaces the node's vote by that of another server, whose log begins with a snapshot.
-func (s *Store) replaceVote(id raft.ServerID, snap *savedSnapshot) error {
-	return s.updateWith("replace the vote", snap.state, func(tx *bbolt.Tx, v storedState) error {
+// replaceRaftState atomically replaces all raft state with that of a new server, whose log starts with snap. The
+// snapshot's State also becomes the saved State.
+func (s *Store) replaceRaftState(id raft.ServerID, snap *savedSnapshot) error {
+	return s.updateWithState("replace the vote", snap.state, func(tx *bbolt.Tx, v storedState) error {
 		return errors.Join(
-			empty(tx, bucketLog), empty(tx, bucketStable),
-			put(tx, bucketStable, keyTerm, indexKey(snap.meta.Term)),
-			put(tx, bucketNode, keyServer, []byte(id)),
+			clearBucket(tx, bucketLog), clearBucket(tx, bucketStable),
+			putValue(tx, bucketStable, keyTerm, encodeUint64(snap.meta.Term)),
+			putValue(tx, bucketNode, keyServer, []byte(id)),
 			snap.put(tx, v), v.put(tx, keyState),
 		)
 	})
 }
 
-func indexKey(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
+func encodeUint64(n uint64) []byte { return binary.BigEndian.AppendUint64(nil, n) }

@@ -14,9 +14,9 @@ import (
 	"weir/internal/tier"
 )
 
-// After the first failed write all writes fail, even if the disk has room again.
-func TestStorePoisoned(t *testing.T) {
-	var held []int // descriptors of the database
+// After the first failed write, all writes fail, even if the disk has free space again.
+func TestStoreStaysFailedAfterWriteError(t *testing.T) {
+	var dbFDs []int // file descriptors of the database
 	path := filepath.Join(t.TempDir(), "log")
 	var told []error
 	s, err := OpenStore(StoreConfig{Path: path, Broken: func(err error) { told = append(told, err) }})
@@ -24,7 +24,7 @@ func TestStorePoisoned(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	fill(t, s)
+	fillStore(t, s)
 	fds, _ := filepath.Glob("/proc/self/fd/*")
 	for _, fd := range fds {
 		if to, _ := os.Readlink(fd); to == path {
@@ -32,20 +32,20 @@ func TestStorePoisoned(t *testing.T) {
 			if _, err := fmt.Sscan(filepath.Base(fd), &n); err != nil {
 				t.Fatal(err)
 			}
-			held = append(held, n) // no os.File: its finalizer would close it once more
+			dbFDs = append(dbFDs, n) // Not an os.File, whose finalizer would close the descriptor again.
 		}
 	}
-	if len(held) != 1 {
-		t.Fatalf("the database has %d descriptors, want 1", len(held))
+	if len(dbFDs) != 1 {
+		t.Fatalf("the database has %d descriptors, want 1", len(dbFDs))
 	}
-	fd := held[0]
+	fd := dbFDs[0]
 	saved, err := syscall.Dup(fd)
 	if err != nil {
 		t.Fatal(err)
 	}
 	full, err := os.OpenFile("/dev/full", os.O_RDWR, 0)
 	if err != nil {
-		t.Fatal(err) // every Linux has it
+		t.Fatal(err) // It exists on every Linux system.
 	}
 	defer full.Close()
 	if err := syscall.Dup3(int(full.Fd()), fd, 0); err != nil {
@@ -68,13 +68,13 @@ func TestStorePoisoned(t *testing.T) {
 		t.Errorf("told %v", told)
 	}
 	select {
-	case <-s.failure():
+	case <-s.failedChan():
 	default:
 		t.Error("Run is not told")
 	}
 }
 
-// A disk that another file has filled does not fail the store, also after the log has outgrown its first reserve.
+// The store keeps working when another file has filled the disk, even after the log has outgrown its first reservation.
 func TestStoreOnFullDisk(t *testing.T) {
 	dir := t.TempDir()
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=4m")
@@ -115,8 +115,8 @@ func TestStoreOnFullDisk(t *testing.T) {
 	}
 }
 
-// A voter's reserve holds the checkpoints between two snapshots, so it lasts for as long as its disk is full.
-func TestVoterOutlastsFullDisk(t *testing.T) {
+// A voter's reserved space holds all checkpoints between two snapshots, so it lasts however long the disk stays full.
+func TestVoterSurvivesFullDisk(t *testing.T) {
 	tier.Slow(t)
 	dir := t.TempDir()
 	err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=20m")
@@ -130,10 +130,10 @@ func TestVoterOutlastsFullDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	for index := uint64(1); index <= 4*snapshotEvery; index++ {
+	for index := uint64(1); index <= 4*defaultSnapshotThreshold; index++ {
 		err = s.StoreLog(&raft.Log{Index: index, Term: 1, Data: make([]byte, 1<<10)})
-		if err == nil && index%snapshotEvery == 0 {
-			err = s.DeleteRange(1, index-snapshotTrail)
+		if err == nil && index%defaultSnapshotThreshold == 0 {
+			err = s.DeleteRange(1, index-defaultTrailingEntries)
 		}
 		if err != nil {
 			t.Fatalf("entry %d: %v", index, err)

@@ -24,8 +24,8 @@ import (
 	"weir/topology"
 )
 
-// openTest opens a store that does not wait for the disk.
-func openTest(t testing.TB, path string) *Store {
+// openTestStore opens a store that does not sync.
+func openTestStore(t testing.TB, path string) *Store {
 	t.Helper()
 	s, err := OpenStore(StoreConfig{Path: path, NoSync: true})
 	if err != nil {
@@ -34,14 +34,14 @@ func openTest(t testing.TB, path string) *Store {
 	return s
 }
 
-// content returns all that a voter reads from its store after a restart.
-func content(s *Store) (string, error) {
+// dumpStore returns everything that a voter reads from its store after a restart.
+func dumpStore(s *Store) (string, error) {
 	var all []any
 	var errs []error
 	note := func(v any, err error) { all, errs = append(all, v), append(errs, err) }
-	note(s.server())
-	note(s.state())
-	snap, err := s.snapshot(nil)
+	note(s.serverID())
+	note(s.loadState())
+	snap, err := s.loadSnapshot(nil)
 	if snap != nil {
 		note(snap.meta, err)
 		note(snap.state, nil)
@@ -60,17 +60,17 @@ func content(s *Store) (string, error) {
 	return string(b), errors.Join(append(errs, err)...)
 }
 
-// fill writes a value of each kind, and a log of several pages.
-func fill(t testing.TB, s *Store) {
+// fillStore writes one value of each kind, and a log that spans several pages.
+func fillStore(t testing.TB, s *Store) {
 	t.Helper()
 	var logs []*raft.Log
 	for i := uint64(11); i < 60; i++ {
 		logs = append(logs, &raft.Log{Index: i, Term: 3, Data: fmt.Appendf(nil, "%0200d", i), AppendedAt: time.Unix(int64(i), 0).UTC()})
 	}
 	if err := errors.Join(
-		s.setServer("n1/abc"),
-		s.setState(&State{Version: state.VersionNow, Index: 7, LogID: 9, Roster: []topology.Node{testNode(1)}}),
-		s.setSnapshot(&savedSnapshot{raft.SnapshotMeta{ID: "3-10", Index: 10, Term: 3}, &State{Version: state.VersionNow, Index: 10}}),
+		s.setServerID("n1/abc"),
+		s.saveState(&State{Version: state.VersionNow, Index: 7, LogID: 9, Roster: []topology.Node{testNode(1)}}),
+		s.saveSnapshot(&savedSnapshot{raft.SnapshotMeta{ID: "3-10", Index: 10, Term: 3}, &State{Version: state.VersionNow, Index: 10}}),
 		s.StoreLogs(logs),
 		s.Set([]byte("LastVoteCand"), []byte("n2/def")),
 		s.SetUint64([]byte("CurrentTerm"), 5),
@@ -79,50 +79,50 @@ func fill(t testing.TB, s *Store) {
 	}
 }
 
-func TestStoreKeeps(t *testing.T) {
+func TestStorePersistsAcrossReopen(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
-	s := openTest(t, path)
-	if got, err := content(s); err == nil || !strings.Contains(err.Error(), "not found") {
+	s := openTestStore(t, path)
+	if got, err := dumpStore(s); err == nil || !strings.Contains(err.Error(), "not found") {
 		t.Errorf("a new store holds %s, %v", got, err)
 	}
-	fill(t, s)
+	fillStore(t, s)
 	if err := s.GetLog(60, new(raft.Log)); err != raft.ErrLogNotFound {
 		t.Errorf("an entry that was not written: %v", err)
 	}
 	if err := errors.Join(s.DeleteRange(11, 20), s.DeleteRange(55, 59)); err != nil {
 		t.Fatal(err)
 	}
-	want, err := content(s)
+	want, err := dumpStore(s)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	s = openTest(t, path)
+	s = openTestStore(t, path)
 	defer s.Close()
-	if got, err := content(s); err != nil || got != want {
+	if got, err := dumpStore(s); err != nil || got != want {
 		t.Errorf("after a restart: %v\n%s", err, cmp.Diff(want, got))
 	}
-	if err := s.deleteVote(); err != nil {
+	if err := s.deleteRaftState(); err != nil {
 		t.Fatal(err)
 	}
-	if id, err := s.server(); id != "" || err != nil {
+	if id, err := s.serverID(); id != "" || err != nil {
 		t.Errorf("the vote of %s, %v, is still there", id, err)
 	}
 	if last, _ := s.LastIndex(); last != 0 {
 		t.Errorf("the log ends at %d", last)
 	}
-	if state, err := s.state(); state.LogID != 9 || err != nil {
+	if state, err := s.loadState(); state.LogID != 9 || err != nil {
 		t.Errorf("the state %+v, %v", state, err)
 	}
 }
 
-// After a leader's snapshot, raft deletes a range that is far longer than the log.
+// After a snapshot from the leader, raft deletes a range that is far larger than the log.
 func TestStoreDeletesALongRange(t *testing.T) {
-	s := openTest(t, filepath.Join(t.TempDir(), "log"))
+	s := openTestStore(t, filepath.Join(t.TempDir(), "log"))
 	defer s.Close()
-	fill(t, s)
+	fillStore(t, s)
 	if err := errors.Join(s.StoreLog(&raft.Log{Index: 1 << 60}), s.DeleteRange(0, 1<<60-1)); err != nil {
 		t.Fatal(err)
 	}
@@ -131,14 +131,14 @@ func TestStoreDeletesALongRange(t *testing.T) {
 	}
 }
 
-// After any change of a bit, and after any cut, the store either does not open or has its old content.
-func TestStoreDamaged(t *testing.T) {
+// After any bit flip or truncation, the store either fails to open or has its original contents.
+func TestStoreDetectsCorruption(t *testing.T) {
 	tier.In(t, tier.E2E)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "log")
-	s := openTest(t, path)
-	fill(t, s)
-	want, err := content(s)
+	s := openTestStore(t, path)
+	fillStore(t, s)
+	want, err := dumpStore(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -152,7 +152,7 @@ func TestStoreDamaged(t *testing.T) {
 	refused := 0
 	try := func(what string, b []byte) {
 		t.Helper()
-		path := filepath.Join(dir, what) // one that is refused may stay locked in this process
+		path := filepath.Join(dir, what) // A rejected store may stay locked by this process.
 		defer os.Remove(path)
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
@@ -166,12 +166,12 @@ func TestStoreDamaged(t *testing.T) {
 			return
 		}
 		defer s.Close()
-		if got, err := content(s); err != nil || got != want {
+		if got, err := dumpStore(s); err != nil || got != want {
 			t.Errorf("%s: opens, with %v\n%s", what, err, cmp.Diff(want, got))
 		}
 	}
 	for at := 0; at < len(whole); at++ {
-		if at%331 != 0 && at%4096 > 48 { // all of each page's head, some of the rest
+		if at%331 != 0 && at%4096 > 48 { // every byte of each page header, and a sample of the rest
 			continue
 		}
 		b := append([]byte(nil), whole...)
@@ -190,10 +190,10 @@ func TestStoreDamaged(t *testing.T) {
 	}
 }
 
-func TestStoreOfANewerProgram(t *testing.T) {
+func TestStoreFromNewerRelease(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
-	s := openTest(t, path)
-	if err := s.update("test", func(tx *bbolt.Tx) error { return put(tx, bucketNode, keyVersion, indexKey(storeVersion+1)) }); err != nil {
+	s := openTestStore(t, path)
+	if err := s.update("test", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyVersion, encodeUint64(storeVersion+1)) }); err != nil {
 		t.Fatal(err)
 	}
 	if err := s.Close(); err != nil {
@@ -206,19 +206,19 @@ func TestStoreOfANewerProgram(t *testing.T) {
 	}
 }
 
-// A process that dies while it creates the store leaves no store.
-func TestStoreHalfMade(t *testing.T) {
+// A process that dies while it creates the store leaves no partial store behind.
+func TestCrashDuringStoreCreation(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "log")
 	if err := os.WriteFile(path+".new", []byte("half"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := openTest(t, path).Close(); err != nil {
+	if err := openTestStore(t, path).Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-// If the disk does not answer for 5 s, the store fails for good.
-func TestStoreHangs(t *testing.T) {
+// If the disk does not respond for 5 s, the store fails permanently.
+func TestStoreFailsWhenDiskHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		told := make(chan error, 1)
 		s, err := OpenStore(StoreConfig{Path: filepath.Join(t.TempDir(), "log"), NoSync: true, Broken: func(err error) { told <- err }})
@@ -229,7 +229,7 @@ func TestStoreHangs(t *testing.T) {
 		start := time.Now()
 		go func() { done <- s.update("test", func(*bbolt.Tx) error { <-disk; return nil }) }()
 		err = <-told
-		if took := time.Since(start); took != storeWait || err == nil || !strings.Contains(err.Error(), "does not answer within 5s") {
+		if took := time.Since(start); took != storeWriteTimeout || err == nil || !strings.Contains(err.Error(), "does not answer within 5s") {
 			t.Errorf("told %v after %v", err, took)
 		}
 		close(disk)
@@ -242,11 +242,11 @@ func TestStoreHangs(t *testing.T) {
 	})
 }
 
-// If the process itself stands still during a write, the store goes on.
+// If the process is suspended during a write, the store keeps working.
 func TestStoreFrozen(t *testing.T) {
 	tier.In(t, tier.E2E)
-	if path := os.Getenv("WEIR_TEST_FROZEN"); path != "" { // this is the process
-		if err := openTest(t, path).update("test", func(*bbolt.Tx) error {
+	if path := os.Getenv("WEIR_TEST_FROZEN"); path != "" { // This is the child process.
+		if err := openTestStore(t, path).update("test", func(*bbolt.Tx) error {
 			fmt.Println("in")
 			_, err := os.Stdin.Read(make([]byte, 1))
 			return err
@@ -277,11 +277,11 @@ func TestStoreFrozen(t *testing.T) {
 	if err := child.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(storeWait + time.Second) // how long it stands still
+	time.Sleep(storeWriteTimeout + time.Second) // the duration of the suspension
 	if err := child.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	time.Sleep(300 * time.Millisecond) // for a timer that is due to fire before the write ends
+	time.Sleep(300 * time.Millisecond) // Let an overdue timer fire before the write finishes.
 	if _, err := in.Write([]byte{'\n'}); err != nil {
 		t.Fatal(err)
 	}
@@ -291,16 +291,16 @@ func TestStoreFrozen(t *testing.T) {
 	}
 }
 
-// BenchmarkOpen measures the restart of a node, with and without a sync.
+// BenchmarkOpen measures how long a restarting node takes to open its store, with and without syncing.
 func BenchmarkOpen(b *testing.B) {
 	path := filepath.Join(b.TempDir(), "log")
-	s := openTest(b, path)
-	fill(b, s)
+	s := openTestStore(b, path)
+	fillStore(b, s)
 	if err := s.Close(); err != nil {
 		b.Fatal(err)
 	}
 	for b.Loop() {
-		if err := openTest(b, path).Close(); err != nil {
+		if err := openTestStore(b, path).Close(); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -13,16 +13,16 @@ const voterReturnPollInterval = 100 * time.Millisecond
 //
 // Raft doubles its pause after each failed AppendEntries call, up to 10 s, and a successful heartbeat does not end that pause. A voter
 // that restarts would get no entries for so long, and could not help to commit any. Delaying the error keeps raft's failure count low.
-func (t *transport) awaitVoterReturn(id raft.ServerID, term uint64) {
+func (t *raftTransport) awaitVoterReturn(id raft.ServerID, term uint64) {
 	r := t.raft.Load()
 	failedAt := time.Now()
-	for r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && isVoter(r.GetConfiguration().Configuration(), id) {
+	for r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && configHasVoter(r.GetConfiguration().Configuration(), id) {
 		select {
 		case <-t.done:
 			return
 		case <-time.After(voterReturnPollInterval):
 		}
-		if t.answered(id).at.After(failedAt) {
+		if t.lastResponse(id).receivedAt.After(failedAt) {
 			return
 		}
 	}

@@ -16,86 +16,95 @@ import (
 )
 
 const (
-	// pulseEvery is how often a watched node sends a frame, also without news, unless it rests.
-	pulseEvery = 200 * time.Millisecond
-	// pulseWait is how long a watcher waits for a frame before it tries another node: four pulses.
-	pulseWait = 800 * time.Millisecond
-	// watchOpenWait is the longest time to open the stream of a watch.
-	watchOpenWait = 800 * time.Millisecond
-	// watchWriteWait is how long a watcher may take to read a frame.
-	watchWriteWait = 5 * time.Second
-	// watchAgain is the pause before the next node is tried. After a node without anything new it is watchStale, because
-	// the others are probably not newer either.
-	watchAgain = 100 * time.Millisecond
-	watchStale = time.Second
-	// replicatingAge is how old raft's last contact with a leader may be before this node watches another.
-	replicatingAge = time.Second
-	// watchOthers is how many nodes without a vote are tried after the voters.
-	watchOthers = 3
-	// requestBytesMax is the greatest size of a watchRequest.
-	requestBytesMax = 1 << 10
+	// watchHeartbeatInterval is how often a watched node sends a frame if there are no new entries, outside idle mode.
+	watchHeartbeatInterval = 200 * time.Millisecond
+	// watchReadTimeout is how long an observer waits for a frame before it tries another node: four heartbeats.
+	watchReadTimeout = 800 * time.Millisecond
+	// watchDialTimeout limits the opening of a watch stream.
+	watchDialTimeout = 800 * time.Millisecond
+	// watchWriteTimeout is how long an observer may take to read a frame.
+	watchWriteTimeout = 5 * time.Second
+	// watchRetryDelay is the pause before the next node is tried. staleRetryDelay applies instead after a node that had
+	// nothing new, because the others probably have nothing newer either.
+	watchRetryDelay = 100 * time.Millisecond
+	staleRetryDelay = time.Second
+	// replicationTimeout is how long a voter may go without contact from a leader before it starts to watch another
+	// node.
+	replicationTimeout = time.Second
+	// maxNonVoterPeers is the number of non-voting nodes that are tried after the voters.
+	maxNonVoterPeers = 3
+	// maxWatchRequestBytes is the maximum size of a watchRequest.
+	maxWatchRequestBytes = 1 << 10
 
 	watchVersion = 1
 )
 
 var (
-	errNothing = errors.New("it belongs to no cluster yet")
-	errBehind  = errors.New("it has not applied more than this node")
-	errStale   = errors.New("it has not heard of a leader lately")
-	errByRaft  = errors.New("raft brings this node the same state")
+	errPeerHasNoLog   = errors.New("it belongs to no cluster yet")
+	errPeerLagging    = errors.New("it has not applied more than this node")
+	errPeerLeaderless = errors.New("it has not heard of a leader lately")
+	errRaftTookOver   = errors.New("raft brings this node the same state")
 )
 
-// watchRequest asks for the entries after Index.
+// watchRequest is the first and only message that an observer sends on a watch stream.
+//
+// The watch protocol lets observers, the nodes that do not run raft, follow the log. An observer reports the index that
+// it has applied. The watched node, a voter or another observer, then streams watchFrames with the committed entries
+// after that index, or with its complete State if it no longer has them. Empty frames serve as heartbeats, and report
+// how recently a leader was heard from. The observer switches to another node if its source is silent, lags or has no
+// leader.
+//
+// With Ask or Ballot set, the request is a one-off query instead, and the response is a single frame.
 type watchRequest struct {
 	Version int    `json:"version"`
 	LogID   uint64 `json:"log_id"`
 	Index   uint64 `json:"index"`
-	Rules   int    `json:"rules,omitempty"` // NewestRules of the watcher's program
-	Ask     string `json:"ask,omitempty"`   // askHashes, askState or askNewest: the answer is one frame
-	Rests   bool   `json:"rests,omitempty"` // the watcher knows watchFrame.Rests
-	Brief   bool   `json:"brief,omitempty"` // it needs neither entries nor the State
+	Rules   int    `json:"rules,omitempty"` // the newest feature version that the observer supports
+	Ask     string `json:"ask,omitempty"`   // queryHashes, queryState or queryNewest
+	Rests   bool   `json:"rests,omitempty"` // the observer supports idle mode; see watchFrame.Rests
+	Brief   bool   `json:"brief,omitempty"` // status only: send neither entries nor the State
 
-	Ballot *ballot `json:"ballot,omitempty"` // of Form: the answer is one frame
+	Ballot *paxosBallot `json:"ballot,omitempty"` // a Paxos message from Form
 }
 
-// requestAfter returns the request of a node that has the State s.
-func requestAfter(s *State) watchRequest {
+// newWatchRequest returns the request of a node whose current State is s.
+func newWatchRequest(s *State) watchRequest {
 	return watchRequest{Version: watchVersion, LogID: s.LogID, Index: s.Index, Rules: NewestRules(), Rests: true}
 }
 
-// watchFrame is what a watched node sends: a pulse with all new entries.
+// watchFrame is a message from the watched node: its status, plus any new entries.
 type watchFrame struct {
-	Err     string         `json:"err,omitempty"`    // why the watch is refused
-	Server  Server         `json:"server,omitempty"` // as which the sender votes
+	Err     string         `json:"err,omitempty"`    // why the watch is rejected
+	Server  Server         `json:"server,omitempty"` // the sender's raft server ID, if any
 	LogID   uint64         `json:"log_id,omitempty"`
-	Index   uint64         `json:"index,omitempty"`  // of the sender's state
-	AgeMS   int64          `json:"age_ms,omitempty"` // since the sender's last contact with a leader; negative = never
-	Making  uint64         `json:"making,omitempty"` // the sender has no log and makes a cluster with this number
-	State   *State         `json:"state,omitempty"`  // if the sender no longer has all entries
+	Index   uint64         `json:"index,omitempty"`  // index of the sender's State
+	AgeMS   int64          `json:"age_ms,omitempty"` // time since the sender's last contact with a leader; negative if never
+	Making  uint64         `json:"making,omitempty"` // the sender's Init nonce, while it is creating a cluster
+	State   *State         `json:"state,omitempty"`  // set if the sender no longer has all missing entries
 	Entries []*state.Entry `json:"entries,omitempty"`
-	Recent  []Election     `json:"recent,omitempty"` // with State or Entries
-	Rests   bool           `json:"rests,omitempty"`  // the next pulse may take restEvery
+	Recent  []Election     `json:"recent,omitempty"` // election history; sent with State or Entries
+	Rests   bool           `json:"rests,omitempty"`  // idle mode: the next heartbeat may take idleTickInterval
 
-	Began      uint64 `json:"began,omitempty"`       // of the sender's state
-	StateBytes int64  `json:"state_bytes,omitempty"` // in place of State: the size of the encoded State that follows the frame
-	partial    bool   // More entries wait, and Index is that of the last one here.
+	Began      uint64 `json:"began,omitempty"`       // the sender's State.Began: the first index after the last recovery
+	StateBytes int64  `json:"state_bytes,omitempty"` // replaces State: size of the encoded State that follows the frame
+	partial    bool   // more entries are pending, and Index is that of the last entry in this frame
 
-	Hash     string `json:"hash,omitempty"` // after askHashes: of the leader's State
+	Hash     string `json:"hash,omitempty"` // response to queryHashes: the hash of the leader's State
 	JobsHash string `json:"jobs_hash,omitempty"`
 
-	// These answer a ballot, if the sender takes part in Form.
-	Expect  int     `json:"expect,omitempty"`
-	Pledge  *pledge `json:"pledge,omitempty"`
-	Granted bool    `json:"granted,omitempty"`
+	// The remaining fields are the response to a ballot, if the sender is running Form.
+	Expect  int           `json:"expect,omitempty"`  // the sender's --expect
+	Pledge  *paxosPromise `json:"pledge,omitempty"`  // the sender's acceptor state
+	Granted bool          `json:"granted,omitempty"` // the sender has granted the ballot
 }
 
-// peer is a node to watch: an ID, or the address of a seed.
-type peer struct {
+// watchTarget identifies a node to watch, either by its ID or, for a seed, by its address.
+type watchTarget struct {
 	id   topology.NodeID
 	addr string
 }
 
-// HandleWatch sends frames to a watcher until either side closes the stream.
+// HandleWatch serves a StreamWatch stream. It sends frames to an observer until either side closes the stream.
 func (c *Consensus) HandleWatch(ctx context.Context, from topology.NodeID, conn net.Conn) {
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
@@ -106,57 +115,58 @@ func (c *Consensus) HandleWatch(ctx context.Context, from topology.NodeID, conn 
 
 func (c *Consensus) serveWatch(ctx context.Context, conn net.Conn) error {
 	var r watchRequest
-	if err := conn.SetReadDeadline(time.Now().Add(watchWriteWait)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(watchWriteTimeout)); err != nil {
 		return err
 	}
-	if err := readFrame(conn, requestBytesMax, &r); err != nil {
+	if err := readFrame(conn, maxWatchRequestBytes, &r); err != nil {
 		return fmt.Errorf("read request: %w", err)
 	}
 	if r.Ballot != nil {
-		return sendFrame(conn, c.answerBallot(*r.Ballot))
+		return sendWatchFrame(conn, c.handleBallot(*r.Ballot))
 	}
-	if r.Ask == askNewest {
-		return sendFrame(conn, c.newestFrame())
+	if r.Ask == queryNewest {
+		return sendWatchFrame(conn, c.handleNewestQuery())
 	}
 	if r.Ask != "" {
-		return sendFrame(conn, c.leaderFrame(r))
+		return sendWatchFrame(conn, c.handleLeaderQuery(r))
 	}
-	newcomer := false
-	setNewcomer := func(is bool) {
+	// While an observer is catching up, the entry history retains more entries, and frames are sent without pause.
+	catchingUp := false
+	setCatchingUp := func(next bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.history.newcomers += toInt(is) - toInt(newcomer)
-		newcomer = is
+		c.history.catchingUp += boolToInt(next) - boolToInt(catchingUp)
+		catchingUp = next
 	}
-	defer setNewcomer(false)
-	for at := r.Index; ; {
+	defer setCatchingUp(false)
+	for sentIndex := r.Index; ; {
 		changed := c.Moved()
-		f := c.frameAfter(r, at)
-		f.Rests = r.Rests && c.HasVote() && c.still() // along a chain of watchers the pauses would add up to quorumAge
-		if is := f.partial || f.State != nil && isLarge(f.State); is != newcomer {
-			setNewcomer(is)
+		f := c.nextWatchFrame(r, sentIndex)
+		f.Rests = r.Rests && c.HasVote() && c.isLogIdle() // Voters only: along a chain of observers, the pauses would add up to quorumTimeout.
+		if next := f.partial || f.State != nil && hasLargeBacklog(f.State); next != catchingUp {
+			setCatchingUp(next)
 		}
-		if err := sendFrame(conn, f); err != nil {
+		if err := sendWatchFrame(conn, f); err != nil {
 			return err
 		}
 		if f.Err != "" {
 			return errors.New(f.Err)
 		}
-		at = max(at, f.Index)
-		if newcomer {
+		sentIndex = max(sentIndex, f.Index)
+		if catchingUp {
 			continue
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
-		case <-time.After(c.pause(pulseEvery, f.Rests)):
+		case <-time.After(c.tickInterval(watchHeartbeatInterval, f.Rests)):
 		}
 	}
 }
 
-// frameAfter returns the next frame for a watcher that has applied index at.
-func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
+// nextWatchFrame returns the next frame for an observer that has applied the log up to index.
+func (c *Consensus) nextWatchFrame(r watchRequest, index uint64) watchFrame {
 	server, age := c.Server(), c.Age()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -171,21 +181,21 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	case r.LogID != 0 && s.LogID != 0 && r.LogID != s.LogID:
 		return watchFrame{Err: fmt.Sprintf("it belongs to another cluster of the same secret: log %x, not %x", s.LogID, r.LogID)}
 	case s.LogID == 0:
-		f.Making = c.making.Load()
-		if c.forming.bound() {
-			f.Making = makingByBallot
+		f.Making = c.initNonce.Load()
+		if c.formation.hasAccepted() {
+			f.Making = paxosInitNonce
 		}
 		return f
 	case r.Rules < s.Rules:
 		f.Entries = []*state.Entry{state.StopEntry(s, r.Index)}
 		return f
-	case at >= s.Index || r.Brief:
+	case index >= s.Index || r.Brief:
 		return f
 	}
 	f.Recent = s.Recent
-	if es, ok := c.history.after(at); ok && at > 0 { // a new node would start its roles by a State of the past
-		f.Entries = oneFrame(es)
-		f.partial = len(f.Entries) < len(es)
+	if entries, ok := c.history.entriesAfter(index); ok && index > 0 { // Do not replay history to a new node: it would start roles from outdated States.
+		f.Entries = limitToFrame(entries)
+		f.partial = len(f.Entries) < len(entries)
 		if f.partial {
 			f.Index = f.Entries[len(f.Entries)-1].Index
 		}
@@ -195,34 +205,36 @@ func (c *Consensus) frameAfter(r watchRequest, at uint64) watchFrame {
 	return f
 }
 
-// Probe returns nil if a node answers over a stream. It does not use gossip.
+// Probe checks that a node is alive by querying it over a stream, independently of gossip.
 func (c *Consensus) Probe(ctx context.Context, n topology.NodeID) error {
-	if _, err := c.firstFrame(ctx, peer{id: n}); err != nil {
+	if _, err := c.fetchStatus(ctx, watchTarget{id: n}); err != nil {
 		return fmt.Errorf("probe %s: %w", n, err)
 	}
 	return nil
 }
 
-// CanVote reports whether a voter answers as Probe asks, and still has its vote: it may have started again without its store.
+// CanVote reports whether a voter responds to a probe and still has its raft server. It may have restarted without its
+// store.
 func (c *Consensus) CanVote(ctx context.Context, n topology.NodeID) bool {
-	f, err := c.firstFrame(ctx, peer{id: n})
-	server, votes := c.State().Server(n)
-	return err == nil && votes && f.Server == server
+	f, err := c.fetchStatus(ctx, watchTarget{id: n})
+	server, isVoter := c.State().Server(n)
+	return err == nil && isVoter && f.Server == server
 }
 
-// firstFrame returns the first frame that p sends to a watcher. Only releases before 0.4.0 put entries or the State into it.
-func (c *Consensus) firstFrame(ctx context.Context, p peer) (watchFrame, error) {
-	r := requestAfter(c.State())
+// fetchStatus returns a frame with the status of p. Only releases before 0.4.0 also include entries or the State.
+func (c *Consensus) fetchStatus(ctx context.Context, p watchTarget) (watchFrame, error) {
+	r := newWatchRequest(c.State())
 	r.Brief = true
-	return c.answerTo(ctx, p, r, time.Minute) // The callers have shorter limits.
+	return c.queryPeer(ctx, p, r, time.Minute) // The callers have shorter timeouts.
 }
 
-// answerTo returns the first frame for a request. The limit does not count the transfer of a State that follows the frame.
-func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest, limit time.Duration) (f watchFrame, err error) {
+// queryPeer sends a request to p, and returns the first frame of the response. The timeout does not cover the transfer
+// of a State that follows the frame.
+func (c *Consensus) queryPeer(ctx context.Context, p watchTarget, r watchRequest, timeout time.Duration) (f watchFrame, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	late := time.AfterFunc(limit, cancel)
-	defer late.Stop()
+	timer := time.AfterFunc(timeout, cancel)
+	defer timer.Stop()
 	conn, err := c.net.Open(ctx, p.id, p.addr, StreamWatch)
 	if err != nil {
 		return f, err
@@ -232,123 +244,127 @@ func (c *Consensus) answerTo(ctx context.Context, p peer, r watchRequest, limit 
 	if err := writeFrame(conn, r); err != nil {
 		return f, err
 	}
-	if err = readFrame(conn, frameBytesMax, &f); err == nil && f.StateBytes > 0 {
-		late.Stop()
-		f.State, err = c.receive(transfer{conn: conn}, f.StateBytes)
+	if err = readFrame(conn, maxFrameBytes, &f); err == nil && f.StateBytes > 0 {
+		timer.Stop()
+		f.State, err = c.receiveState(transferConn{conn: conn}, f.StateBytes)
 	}
 	return f, err
 }
 
-// watchLoop watches one node at a time while raft does not replicate to this node. Otherwise it sometimes checks for a newer log.
+// watchLoop watches one node at a time for as long as raft is not replicating to this node. While raft is replicating,
+// the loop only checks its peers periodically for a newer log, which a recovery may have started.
 func (c *Consensus) watchLoop(ctx context.Context) {
-	var queue []peer
-	var asOf uint64 // the index of the State that queue was made from
-	var last peer
-	var checked time.Time
+	var queue []watchTarget
+	var queueIndex uint64 // index of the State that queue was built from
+	var last watchTarget
+	var checkedAt time.Time
 	for ctx.Err() == nil {
-		replicating, every := c.replicating(), otherLogEvery
-		resting := replicating && c.still()
-		if resting {
-			every = otherLogResting
+		replicating, interval := c.isReplicating(), newerLogCheckInterval
+		idle := replicating && c.isLogIdle()
+		if idle {
+			interval = idleLogCheckInterval
 		}
-		pause := watchAgain
+		pause := watchRetryDelay
 		if leader := c.leaderToWatch(); replicating && leader != "" {
-			pause = c.watchPeer(ctx, peer{id: leader})
-		} else if !replicating || time.Since(checked) > every {
-			if s := c.State(); len(queue) == 0 || s.Index != asOf && !replicating {
-				queue, asOf = c.peers(s, last), s.Index
+			pause = c.watchPeer(ctx, watchTarget{id: leader})
+		} else if !replicating || time.Since(checkedAt) > interval {
+			if s := c.State(); len(queue) == 0 || s.Index != queueIndex && !replicating {
+				queue, queueIndex = c.watchCandidates(s, last), s.Index
 			}
 			if len(queue) > 0 {
 				last, queue = queue[0], queue[1:]
 				if replicating {
-					c.checkOtherLog(ctx, last)
-					checked = time.Now()
+					c.checkForNewerLog(ctx, last)
+					checkedAt = time.Now()
 				} else {
 					pause = c.watchPeer(ctx, last)
 				}
 			}
 		}
-		_ = wait.Sleep(ctx, c.pause(pause, resting)) // the loop looks at ctx
+		_ = wait.Sleep(ctx, c.tickInterval(pause, idle)) // The loop condition checks ctx.
 	}
 }
 
-// watchPeer returns how long to wait before the next node is tried.
-func (c *Consensus) watchPeer(ctx context.Context, p peer) time.Duration {
-	err := c.watch(ctx, p)
+// watchPeer watches p until the watch ends, and returns how long to wait before trying the next node.
+func (c *Consensus) watchPeer(ctx context.Context, p watchTarget) time.Duration {
+	err := c.runWatch(ctx, p)
 	if err != nil && ctx.Err() == nil {
 		c.log.Debug("watch ends, try the next node", "peer", p.id, "addr", p.addr, "err", err)
 	}
-	if errors.Is(err, errBehind) || errors.Is(err, errStale) || errors.Is(err, errByRaft) {
-		return watchStale
+	if errors.Is(err, errPeerLagging) || errors.Is(err, errPeerLeaderless) || errors.Is(err, errRaftTookOver) {
+		return staleRetryDelay
 	}
-	return watchAgain
+	return watchRetryDelay
 }
 
-// replicating reports whether raft sends this node the entries of the log.
-func (c *Consensus) replicating() bool {
-	v := c.vote()
-	return v != nil && (v.elected() || time.Since(v.raft.LastContact()) < replicatingAge+c.slack())
+// isReplicating reports whether this node is receiving the log through raft, or is the leader.
+func (c *Consensus) isReplicating() bool {
+	v := c.currentVoter()
+	return v != nil && (v.isRaftLeader() || time.Since(v.raft.LastContact()) < replicationTimeout+c.slack())
 }
 
-// leaderToWatch returns the leader if this node follows it with a slow disk or is catching up, else "". Raft applies only what it has
-// stored, so this node's roles and watchers would lag. No other node will do, since that one may watch this node.
+// leaderToWatch returns the leader if this node is a follower that should also watch it, and "" otherwise. That applies
+// while the follower has a slow disk or is catching up. Raft applies only the entries that it has stored, so this
+// node's roles and observers would lag. Only the leader will do, since any other node might itself be watching this
+// one.
 func (c *Consensus) leaderToWatch() topology.NodeID {
-	v := c.vote()
-	if v == nil || v.elected() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.underWay() {
+	v := c.currentVoter()
+	if v == nil || v.isRaftLeader() || c.WriteTime() < health.SlowWriteThreshold && !v.catchUp.inProgress() {
 		return ""
 	}
 	_, leader := v.raft.LeaderWithID()
-	return nodeOf(leader)
+	return nodeOfServer(leader)
 }
 
-// peers returns the nodes to watch in this order: voters, some others, seeds. In its group, the last one that was tried comes
-// last. It stays in the group: a node without a vote hears of a new leader a second or more after the voters.
-func (c *Consensus) peers(s *State, last peer) []peer {
-	var voters, others, seeds []peer
+// watchCandidates returns the nodes to try, in order: the voters, a few non-voters, and the seeds. The node that was
+// tried last moves to the end of its group, but no further, because non-voters learn of a new leader a second or more
+// after the voters.
+func (c *Consensus) watchCandidates(s *State, last watchTarget) []watchTarget {
+	var voters, others, seeds []watchTarget
 	for _, server := range s.Servers {
 		if server.Node() != c.id {
-			voters = append(voters, peer{id: server.Node()})
+			voters = append(voters, watchTarget{id: server.Node()})
 		}
 	}
 	for _, n := range s.Roster {
 		if last.id == "" && n.Addr == last.addr {
-			last = peer{id: n.ID} // last was a seed and is in the roster now
+			last = watchTarget{id: n.ID} // last was a seed, and has since joined the roster
 		}
 		if n.ID != c.id && !s.Votes(n.ID) {
-			others = append(others, peer{id: n.ID})
+			others = append(others, watchTarget{id: n.ID})
 		}
 	}
-	if c.others != nil { // the roster may be so old that none of its nodes lives
-		for _, id := range c.others() {
+	if c.livePeers != nil { // The roster may be so outdated that none of its nodes is alive.
+		for _, id := range c.livePeers() {
 			if _, known := s.Node(id); !known && id != c.id {
-				others = append(others, peer{id: id})
+				others = append(others, watchTarget{id: id})
 			}
 		}
 	}
 	for _, addr := range c.seeds {
 		if !slices.ContainsFunc(s.Roster, func(n topology.Node) bool { return n.Addr == addr }) {
-			seeds = append(seeds, peer{addr: addr})
+			seeds = append(seeds, watchTarget{addr: addr})
 		}
 	}
-	shuffle(voters, last)
-	shuffle(others, last)
+	shufflePeers(voters, last)
+	shufflePeers(others, last)
 	if i := slices.Index(seeds, last); i >= 0 {
 		seeds = append(slices.Delete(seeds, i, i+1), last)
 	}
-	return slices.Concat(voters, others[:min(len(others), watchOthers)], seeds)
+	return slices.Concat(voters, others[:min(len(others), maxNonVoterPeers)], seeds)
 }
 
-// shuffle brings ps into a random order with last at the end.
-func shuffle(ps []peer, last peer) {
-	rand.Shuffle(len(ps), func(i, j int) { ps[i], ps[j] = ps[j], ps[i] })
-	if i := slices.Index(ps, last); i >= 0 {
-		ps[i], ps[len(ps)-1] = ps[len(ps)-1], ps[i]
+// shufflePeers shuffles peers, and moves last to the end.
+func shufflePeers(peers []watchTarget, last watchTarget) {
+	rand.Shuffle(len(peers), func(i, j int) { peers[i], peers[j] = peers[j], peers[i] })
+	if i := slices.Index(peers, last); i >= 0 {
+		peers[i], peers[len(peers)-1] = peers[len(peers)-1], peers[i]
 	}
 }
 
-// watch follows the log of one node. It returns nil when raft is enough for this node.
-func (c *Consensus) watch(ctx context.Context, p peer) error {
-	openCtx, cancel := context.WithTimeout(ctx, watchOpenWait+c.slack())
+// runWatch opens a watch stream to p and applies its frames. It returns nil once raft has made the watch unnecessary.
+func (c *Consensus) runWatch(ctx context.Context, p watchTarget) error {
+	openCtx, cancel := context.WithTimeout(ctx, watchDialTimeout+c.slack())
 	conn, err := c.net.Open(openCtx, p.id, p.addr, StreamWatch)
 	cancel()
 	if err != nil {
@@ -356,73 +372,75 @@ func (c *Consensus) watch(ctx context.Context, p peer) error {
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
-	if err := conn.SetDeadline(time.Now().Add(pulseWait + c.slack())); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(watchReadTimeout + c.slack())); err != nil {
 		return err
 	}
-	if err := writeFrame(conn, requestAfter(c.State())); err != nil {
+	if err := writeFrame(conn, newWatchRequest(c.State())); err != nil {
 		return fmt.Errorf("ask: %w", err)
 	}
-	needed := func() bool { return !c.replicating() || p.id != "" && p.id == c.leaderToWatch() }
-	for patience := pulseWait; needed(); {
-		if err := conn.SetReadDeadline(time.Now().Add(patience + c.slack())); err != nil {
+	needed := func() bool { return !c.isReplicating() || p.id != "" && p.id == c.leaderToWatch() }
+	for timeout := watchReadTimeout; needed(); {
+		if err := conn.SetReadDeadline(time.Now().Add(timeout + c.slack())); err != nil {
 			return err
 		}
 		var f watchFrame
-		if err := readFrame(conn, frameBytesMax, &f); err != nil {
+		if err := readFrame(conn, maxFrameBytes, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
-		arrived := time.Now()
-		if err := c.completeFrame(conn, &f); err != nil {
+		arrivedAt := time.Now()
+		if err := c.readTrailingState(conn, &f); err != nil {
 			return fmt.Errorf("read: %w", err)
 		}
-		if err := c.applyFrame(&f, arrived); err != nil {
+		if err := c.applyFrame(&f, arrivedAt); err != nil {
 			return err
 		}
-		if patience = pulseWait; f.Rests {
-			patience += restEvery - pulseEvery
+		if timeout = watchReadTimeout; f.Rests {
+			timeout += idleTickInterval - watchHeartbeatInterval
 		}
 	}
 	return nil
 }
 
-// completeFrame reads the State that follows a frame of a watch, if any. It gives up a large one when raft takes over.
-func (c *Consensus) completeFrame(conn net.Conn, f *watchFrame) (err error) {
+// readTrailingState reads the State that follows a frame, if there is one. It abandons a large transfer if raft starts
+// to replicate to this node in the meantime.
+func (c *Consensus) readTrailingState(conn net.Conn, f *watchFrame) (err error) {
 	if f.StateBytes == 0 {
 		return nil
 	}
 	check := func() error {
-		if f.StateBytes > frameBytesMax && c.replicating() && f.Began <= c.State().Began {
-			return errByRaft
+		if f.StateBytes > maxFrameBytes && c.isReplicating() && f.Began <= c.State().Began {
+			return errRaftTookOver
 		}
 		return nil
 	}
-	f.State, err = c.receive(transfer{conn, check}, f.StateBytes)
+	f.State, err = c.receiveState(transferConn{conn, check}, f.StateBytes)
 	return err
 }
 
-// applyFrame applies a frame of a watched node. After an error the caller must watch another node.
+// applyFrame applies the State or the entries in a frame, and updates the time of the last leader contact. After an
+// error, the caller must watch another node.
 func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
-	defer c.applying.take()()
+	defer c.applyLock.acquire()()
 	s := c.State()
 	switch {
 	case f.Err != "":
 		c.log.Warn("a node refuses to be watched", "err", f.Err)
 		return errors.New(f.Err)
 	case f.LogID == 0:
-		return errNothing
+		return errPeerHasNoLog
 	case s.LogID != 0 && s.LogID != f.LogID:
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", f.LogID, s.LogID)
 	}
 	if f.State != nil {
 		if f.State.Version > state.NewestVersion() {
 			err := fmt.Errorf("watched state: %w: its version is %d", state.ErrCannotApply, f.State.Version)
-			c.stop(err)
+			c.abort(err)
 			return err
 		}
-		c.hooks.sometimes("a watcher is sent a whole state")
+		c.hooks.reportBranch("a watcher is sent a whole state")
 		next := f.State
 		if next.Began > s.Began {
-			next = state.WithCheckpointsOf(next, s) // the recovery may have missed newer ones
+			next = state.WithCheckpointsOf(next, s) // The recovery may have missed newer checkpoints.
 		}
 		c.publish(next, nil, f.Recent)
 	}
@@ -433,7 +451,7 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 		}
 		next, _, err := state.Next(s, e)
 		if err != nil {
-			c.stop(err)
+			c.abort(err)
 			return err
 		}
 		c.publish(next, e, f.Recent)
@@ -447,11 +465,11 @@ func (c *Consensus) applyFrame(f *watchFrame, now time.Time) error {
 	}
 	switch {
 	case f.Index < c.State().Index:
-		c.hooks.sometimes("a watched node is behind")
-		return errBehind
-	case f.AgeMS < 0 || f.AgeMS > (quorumAge+c.slack()).Milliseconds():
-		c.hooks.sometimes("a watched node has not heard of a leader")
-		return errStale
+		c.hooks.reportBranch("a watched node is behind")
+		return errPeerLagging
+	case f.AgeMS < 0 || f.AgeMS > (quorumTimeout+c.slack()).Milliseconds():
+		c.hooks.reportBranch("a watched node has not heard of a leader")
+		return errPeerLeaderless
 	}
 	return nil
 }

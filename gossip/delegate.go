@@ -11,41 +11,43 @@ import (
 	"weir/topology"
 )
 
-// nameOf returns memberlist's name for one start of a node. memberlist refuses a known name at another address until the old one is dead.
-// If the name were only the ID, the old one would never be dead, because the new start answers the pings over streams.
-func nameOf(id topology.NodeID, boot uint64) string { return fmt.Sprintf("%s@%d", id, boot) }
+// memberlistName returns the name under which memberlist knows one incarnation of a node: "id@boot". memberlist rejects
+// a known name at a new address until the old member is dead. If the name were just the ID, the old member would never
+// be declared dead, because the new incarnation would respond to the pings that are sent over streams.
+func memberlistName(id topology.NodeID, boot uint64) string { return fmt.Sprintf("%s@%d", id, boot) }
 
-func idOf(name string) topology.NodeID {
+func nodeIDFromName(name string) topology.NodeID {
 	id, _, _ := strings.Cut(name, "@")
 	return topology.NodeID(id)
 }
 
-// delegate has the methods that memberlist calls. They must not block, because memberlist often holds its lock.
-type delegate struct{ g *Gossip }
+// memberlistDelegate implements the callbacks through which hashicorp/memberlist fetches this node's metadata and
+// reports membership events. The callbacks must not block, because memberlist often holds its lock while it calls them.
+type memberlistDelegate struct{ g *Gossip }
 
-// NodeMeta returns the meta of this node.
-func (d *delegate) NodeMeta(int) []byte {
+// NodeMeta returns the encoded metadata of this node.
+func (d *memberlistDelegate) NodeMeta(int) []byte {
 	d.g.mu.Lock()
-	m := meta{d.g.self, d.g.leaving}
+	m := memberMeta{d.g.self, d.g.leaving}
 	d.g.mu.Unlock()
 	b, err := m.encode()
 	if err != nil {
-		panic(err) // New has checked it, and fields of variable size do not change
+		panic(err) // New has checked that it fits, and its variable-size fields never change.
 	}
 	return b
 }
 
-// NotifyAlive refuses members with bad meta or of another log.
-func (d *delegate) NotifyAlive(n *memberlist.Node) error {
-	id := idOf(n.Name)
-	if id == "" || len(id) > idBytesMax || strings.Contains(n.Name, "/") {
-		return fmt.Errorf("its id is not 1 to %d bytes without a slash", idBytesMax)
+// NotifyAlive rejects members that have invalid metadata, or that belong to another cluster, as shown by their log ID.
+func (d *memberlistDelegate) NotifyAlive(n *memberlist.Node) error {
+	id := nodeIDFromName(n.Name)
+	if id == "" || len(id) > maxIDBytes || strings.Contains(n.Name, "/") {
+		return fmt.Errorf("its id is not 1 to %d bytes without a slash", maxIDBytes)
 	}
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
 		return err
 	}
-	if n.Name != nameOf(id, m.Boot) {
+	if n.Name != memberlistName(id, m.Boot) {
 		return fmt.Errorf("its name %.80q is not that of its start %d", n.Name, m.Boot)
 	}
 	d.g.mu.Lock()
@@ -53,30 +55,32 @@ func (d *delegate) NotifyAlive(n *memberlist.Node) error {
 	if own := d.g.self.LogID; own != 0 && m.LogID != 0 && m.LogID != own {
 		return fmt.Errorf("it belongs to another cluster of the same secret: log %x, ours is %x", m.LogID, own)
 	}
-	if _, known := d.g.members[id]; !known && len(d.g.members) >= membersMax {
-		return fmt.Errorf("there are %d members, the most we keep", membersMax)
+	if _, known := d.g.members[id]; !known && len(d.g.members) >= maxMembers {
+		return fmt.Errorf("there are %d members, the most we keep", maxMembers)
 	}
 	return nil
 }
 
-func (d *delegate) NotifyJoin(n *memberlist.Node)   { d.note(n, StateAlive) }
-func (d *delegate) NotifyUpdate(n *memberlist.Node) { d.note(n, StateAlive) }
-func (d *delegate) NotifyLeave(n *memberlist.Node)  { d.note(n, StateDead) }
+func (d *memberlistDelegate) NotifyJoin(n *memberlist.Node)   { d.recordMember(n, StateAlive) }
+func (d *memberlistDelegate) NotifyUpdate(n *memberlist.Node) { d.recordMember(n, StateAlive) }
+func (d *memberlistDelegate) NotifyLeave(n *memberlist.Node)  { d.recordMember(n, StateDead) }
 
-func (d *delegate) note(n *memberlist.Node, s State) {
+// recordMember stores the new state of a member. memberlist reports a graceful leave like a death, so the leaving flag
+// in the metadata tells the two apart.
+func (d *memberlistDelegate) recordMember(n *memberlist.Node, s State) {
 	m, err := decodeMeta(n.Meta)
 	if err != nil {
-		return // NotifyAlive refuses such members
+		return // NotifyAlive rejects such members.
 	}
 	if s == StateDead && m.leaving {
 		s = StateLeft
 	}
-	m.ID = idOf(n.Name)
+	m.ID = nodeIDFromName(n.Name)
 	m.Addr = net.JoinHostPort(n.Addr.String(), strconv.Itoa(int(n.Port)))
 	m.State = s
-	d.g.set(m.Member)
+	d.g.updateMember(m.Member)
 }
 
-// The other methods do nothing, because only membership is gossiped.
-func (d *delegate) NotifyMsg([]byte)                {}
-func (d *delegate) GetBroadcasts(int, int) [][]byte { return nil }
+// NotifyMsg and GetBroadcasts do nothing, because only membership is gossiped.
+func (d *memberlistDelegate) NotifyMsg([]byte)                {}
+func (d *memberlistDelegate) GetBroadcasts(int, int) [][]byte { return nil }

@@ -1,13 +1,14 @@
-// Package gossip, which programs that use weir do not need, finds the other nodes of a cluster: which are alive, at which addresses, with
-// which roles.
+// Package gossip discovers the other nodes of a cluster: which are alive, at which addresses, and with which roles. It
+// wraps hashicorp/memberlist, an implementation of SWIM. Programs that use weir do not need this package.
 //
-// Its result is a hint. Certificates prove identities, the log decides roles and votes, and the orchestrator asks a node
-// itself before it treats it as dead. The package opens no sockets: packets and streams go through a Net.
+// Gossip is only a hint. Certificates prove identities, the replicated log decides roles and voters, and the
+// orchestrator probes a node directly before it treats it as dead. The package opens no sockets: packets and streams go
+// through a Net.
 //
-//	Net ── HandlePacket, HandleStream ──> transport ──> memberlist ──> Members, Changed
+//	Net ── HandlePacket, HandleStream ──> memberlistTransport ──> memberlist ──> Members, Changed
 //
-// Goroutines: Run has one loop, which joins and rejoins. memberlist's goroutines end soon after Shutdown, which Run calls
-// last; memberlist has no way to wait for them.
+// Run has a single loop, which joins and rejoins the cluster. memberlist's own goroutines exit soon after its Shutdown,
+// which Run calls last. memberlist offers no way to wait for them.
 package gossip
 
 import (
@@ -34,94 +35,98 @@ import (
 )
 
 const (
-	// membersMax is how many members are remembered, as many as a cluster may have.
-	membersMax = 4096
-	// idBytesMax is the longest node ID, in bytes.
-	idBytesMax = 64
-	// lostKeep is how long a member is tried again that was lost without a leave. Most networks are repaired by then.
-	// Seeds and nodes of the roster are tried for ever.
-	lostKeep = time.Hour
-	// leftKeep is how long a member that left is still shown.
-	leftKeep = 10 * time.Minute
-	// joinEvery is the time between tries while no other node is known.
-	joinEvery = 500 * time.Millisecond
-	// settleRounds is how often a new node asks another one for all members, settleEvery apart. memberlist sometimes
-	// loses a broadcast when many nodes join together: one of 15 clusters of six missed a node for more than 5 s.
-	settleRounds = 3
-	settleEvery  = time.Second
-	// rejoinEvery is the time between tries to reach lost members and seeds. memberlist does not do this by itself after a
-	// partition. With 5 s the halves are one again after 1 s with 10 nodes, after 60 s with 200.
-	rejoinEvery = 5 * time.Second
-	// stirredFor is how long after a change of the members a node asks another one for all of them in each of these tries. That repairs
-	// a lost broadcast. exchangeEvery is how often it does so otherwise; above 32 members memberlist makes this time longer.
-	stirredFor    = 3 * rejoinEvery
-	exchangeEvery = 30 * time.Second
-	// rejoinAtOnce is how many lost members are tried in one round.
-	rejoinAtOnce = 3
-	// leaveWait is the longest each of the two steps of a leave takes.
-	leaveWait = 500 * time.Millisecond
-	// lookUpWait is how long the name of a seed may take to resolve.
-	lookUpWait = time.Second
-	// seedAddressesMax is how many addresses of a seed's name are tried, all at once.
-	seedAddressesMax = 16
-	// updateWait is how long the loop waits for a changed Announce to spread. It spreads all the same, and the wait cannot be
-	// interrupted when the node ends. For memberlist, 0 would mean for ever.
-	updateWait = time.Millisecond
+	// maxMembers is the maximum number of members that are tracked. It equals the maximum size of a cluster.
+	maxMembers = 4096
+	// maxIDBytes is the maximum length of a node ID.
+	maxIDBytes = 64
+	// deadRetention is how long a member that vanished without leaving is retried. Most network failures are repaired
+	// by then. Seeds, and the nodes that the replicated log lists, are retried forever.
+	deadRetention = time.Hour
+	// leftRetention is how long a member that has left remains in Members.
+	leftRetention = 10 * time.Minute
+	// joinRetryInterval is the time between join attempts while no other node is known.
+	joinRetryInterval = 500 * time.Millisecond
+	// initialSyncRounds is how many times a new node fetches the full member list from a peer, initialSyncInterval
+	// apart. memberlist sometimes loses a broadcast when many nodes join together: in a test, 1 of 15 six-node clusters
+	// missed a node for more than 5 s.
+	initialSyncRounds   = 3
+	initialSyncInterval = time.Second
+	// rejoinInterval is the time between attempts to reach dead members and seeds, which memberlist does not do by
+	// itself after a partition. With 5 s, the two sides merge after 1 s in a cluster of 10 nodes, and after 60 s with
+	// 200 nodes.
+	rejoinInterval = 5 * time.Second
+	// resyncWindow is how long after a membership change every rejoin round also fetches the full member list from a
+	// peer, to repair lost broadcasts. At other times memberlist does so every pushPullInterval, which it scales up
+	// above 32 members.
+	resyncWindow     = 3 * rejoinInterval
+	pushPullInterval = 30 * time.Second
+	// maxRejoinsPerRound is the number of unreachable nodes that are tried in one round.
+	maxRejoinsPerRound = 3
+	// leaveStepTimeout limits each of the two steps of leave.
+	leaveStepTimeout = 500 * time.Millisecond
+	// seedLookupTimeout limits the DNS lookup of the seeds.
+	seedLookupTimeout = time.Second
+	// maxSeedAddresses is the maximum number of addresses of one seed's host name that are tried, concurrently.
+	maxSeedAddresses = 16
+	// metaUpdateTimeout is how long Run waits for changed metadata to be broadcast. It is short, because the broadcast
+	// continues anyway and the wait cannot be interrupted at shutdown. memberlist would treat 0 as no timeout.
+	metaUpdateTimeout = time.Millisecond
 )
 
-// State is how a member was last seen.
+// State is the last known liveness of a member.
 type State string
 
 // The states of a member.
 const (
-	StateAlive State = "alive" // or suspected to be dead: memberlist does not say so
-	StateDead  State = "dead"  // it did not say that it leaves
+	StateAlive State = "alive" // includes suspect members, which memberlist does not report
+	StateDead  State = "dead"  // failed without announcing a leave
 	StateLeft  State = "left"
 )
 
-// Member is a node as gossip sees it now.
+// Member is gossip's current view of a node.
 type Member struct {
 	ID      topology.NodeID
 	Addr    string // ip:port
-	Boot    uint64 // counts the node's starts
-	LogID   uint64 // 0 = it belongs to no log yet
+	Boot    uint64 // incarnation number, which rises each time the node starts
+	LogID   uint64 // identifies its cluster's replicated log; 0 if it has not joined one yet
 	Roles   []string
 	Tags    []string
-	Version string // of its program
-	Host    string // the name of its machine; "" = unknown
-	Zone    string // without spaces; "" = none
-	Rules   int    // the newest version of the log's rules that its program knows, at most 31
-	Voter   bool   // it says that it votes; only the log is sure
-	Disk    bool   // it has a data dir
+	Version string // release of its program
+	Host    string // host name of its machine; "" if unknown
+	Zone    string // contains no spaces; may be ""
+	Rules   int    // newest feature version of the log that it supports, at most 31
+	Voter   bool   // it claims to be a voter; only the log is authoritative
+	Disk    bool   // it has a data directory
 	State   State
-	Since   time.Time // when State began, on this node's clock
+	Since   time.Time // when it entered State, by this node's clock
 
-	unlisted bool // Its Roles and Tags have yet to come (lists.go).
+	listsPending bool // Roles and Tags did not fit into its metadata, and have not arrived yet (see overflow.go)
 }
 
-// Net carries gossip between nodes. Packets may be lost, streams are ordered and reliable.
+// Net carries gossip between nodes. Packets may be lost, whereas streams are ordered and reliable.
 type Net interface {
-	// Send sends one packet to ip:port and keeps no reference to b.
+	// Send sends one packet to ip:port. It must not retain b.
 	Send(b []byte, addr string) error
 	// Open opens a stream to a node. With an empty id it is the node at addr.
 	Open(ctx context.Context, id topology.NodeID, addr string) (net.Conn, error)
 }
 
-// Config describes this node.
+// Config configures the local node.
 type Config struct {
 	Self   Member // State and Since are ignored
 	Net    Net
 	Secret []byte   // 32 bytes
 	Seeds  []string // host:port
 	Log    *slog.Logger
-	// ClusterEnds reports whether all nodes are ending, so that none needs to hear of this one's leave. nil = never
+	// ClusterEnds reports whether all nodes are shutting down, in which case this node does not announce its leave. May
+	// be nil.
 	ClusterEnds func() bool
 }
 
 func (c Config) validate() error {
 	switch {
-	case c.Self.ID == "" || len(c.Self.ID) > idBytesMax || strings.ContainsAny(string(c.Self.ID), "/@"):
-		return fmt.Errorf("Self.ID %q: want 1 to %d bytes without / and @", c.Self.ID, idBytesMax)
+	case c.Self.ID == "" || len(c.Self.ID) > maxIDBytes || strings.ContainsAny(string(c.Self.ID), "/@"):
+		return fmt.Errorf("Self.ID %q: want 1 to %d bytes without / and @", c.Self.ID, maxIDBytes)
 	case c.Net == nil:
 		return errors.New("Net is missing")
 	case len(c.Secret) != secretBytes:
@@ -130,29 +135,29 @@ func (c Config) validate() error {
 	return nil
 }
 
-// Gossip knows the members of the cluster. Its methods are safe for concurrent use.
+// Gossip tracks the members of the cluster. Its methods are safe for concurrent use.
 type Gossip struct {
-	seeds       []string
-	log         *slog.Logger
-	transport   *transport
-	clusterEnds func() bool
-	announced   chan struct{} // length 1: self has changed
-	unlisted    chan struct{} // length 1: there is a member to ask for its lists
-	lists       []byte        // of self; nil: they are in its meta
+	seeds         []string
+	log           *slog.Logger
+	transport     *memberlistTransport
+	clusterEnding func() bool
+	selfChanged   chan struct{} // capacity 1; wakes Run to broadcast new metadata
+	listsNeeded   chan struct{} // capacity 1; wakes Run to fetch a member's roles and tags
+	overflowLists []byte        // this node's encoded roles and tags; nil if they fit into its metadata
 
-	ticking atomic.Pointer[time.Time] // when memberlist started its timers; nil: not yet
+	timersStartedAt atomic.Pointer[time.Time] // when memberlist started its timers; nil before that
 
-	mu      sync.Mutex
-	self    Member
-	roster  []string // addresses of the nodes in the log's roster
-	leaving bool
-	members map[topology.NodeID]Member
-	sorted  []Member      // what Members returns; nil after a change
-	since   time.Time     // of the last change
-	changed chan struct{} // closed and replaced at each change
+	mu          sync.Mutex
+	self        Member
+	rosterAddrs []string // addresses of the nodes that the replicated log lists
+	leaving     bool
+	members     map[topology.NodeID]Member
+	sorted      []Member      // cached result of Members; nil after a change
+	changedAt   time.Time     // when members last changed
+	changed     chan struct{} // closed and replaced on each change
 }
 
-// New checks the config. It does nothing on the network before Run.
+// New validates the config. Nothing is sent until Run is called.
 func New(c Config) (*Gossip, error) {
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("gossip config: %w", err)
@@ -161,11 +166,11 @@ func New(c Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self.Addr %q: want ip:port: %w", c.Self.Addr, err)
 	}
-	lists, err := listsOf(c.Self)
+	lists, err := encodeOverflowLists(c.Self)
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Self: %w", err)
 	}
-	sealer, err := newSeal(c.Secret)
+	cipher, err := newPacketCipher(c.Secret)
 	if err != nil {
 		return nil, fmt.Errorf("gossip config: Secret: %w", err)
 	}
@@ -174,46 +179,46 @@ func New(c Config) (*Gossip, error) {
 		c.ClusterEnds = func() bool { return false }
 	}
 	return &Gossip{
-		clusterEnds: c.ClusterEnds,
-		seeds:       c.Seeds,
-		log:         c.Log,
-		transport:   newTransport(c.Net, sealer, addr),
-		announced:   make(chan struct{}, 1),
-		unlisted:    make(chan struct{}, 1),
-		lists:       lists,
-		self:        c.Self,
-		members:     make(map[topology.NodeID]Member),
-		changed:     make(chan struct{}),
+		clusterEnding: c.ClusterEnds,
+		seeds:         c.Seeds,
+		log:           c.Log,
+		transport:     newTransport(c.Net, cipher, addr),
+		selfChanged:   make(chan struct{}, 1),
+		listsNeeded:   make(chan struct{}, 1),
+		overflowLists: lists,
+		self:          c.Self,
+		members:       make(map[topology.NodeID]Member),
+		changed:       make(chan struct{}),
 	}, nil
 }
 
-// Run gossips until ctx is done. Then it tells the others that the node leaves, which takes at most a second. Net must work until
-// Run returns.
+// Run gossips until ctx is done. It then announces that the node is leaving, which takes at most a second. Net must
+// keep working until Run returns.
 func (g *Gossip) Run(ctx context.Context) error {
 	defer g.transport.close()
 	defer context.AfterFunc(ctx, g.transport.closeStreams)()
-	g.transport.dialing(ctx)
-	list, err := memberlist.Create(g.listConfig())
+	g.transport.setDialContext(ctx)
+	list, err := memberlist.Create(g.memberlistConfig())
 	if err != nil {
 		return fmt.Errorf("gossip as %s: %w", g.self.ID, err)
 	}
-	g.ticking.Store(new(time.Now()))
-	settling := settleRounds
+	g.timersStartedAt.Store(new(time.Now()))
+	syncsLeft := initialSyncRounds
 	for ctx.Err() == nil {
-		alone := g.rejoin(ctx, list, settling > 0 || g.stirred())
-		if !alone && settling > 0 {
-			settling--
+		alone := g.rejoin(ctx, list, syncsLeft > 0 || g.changedRecently())
+		if !alone && syncsLeft > 0 {
+			syncsLeft--
 		}
-		g.prune(time.Now())
+		g.pruneMembers(time.Now())
 		select {
 		case <-ctx.Done():
-		case <-g.unlisted:
-		case <-g.announced:
-			_ = list.UpdateNode(updateWait) // It fails only by the timeout.
-		case <-time.After(g.nextTry(alone, settling > 0)):
+		case <-g.listsNeeded:
+		case <-g.selfChanged:
+			_ = list.UpdateNode(metaUpdateTimeout) // The only possible error is the timeout.
+		case <-time.After(g.rejoinDelay(alone, syncsLeft > 0)):
 		}
 	}
-	if !g.clusterEnds() {
+	if !g.clusterEnding() {
 		g.leave(list)
 	}
 	if err := list.Shutdown(); err != nil {
@@ -222,55 +227,57 @@ func (g *Gossip) Run(ctx context.Context) error {
 	return nil
 }
 
-// HandlePacket takes a packet that Net received. It never blocks: if too many packets wait, it drops this one. The caller may reuse b.
+// HandlePacket accepts a packet that Net has received. It never blocks, and drops the packet if the queue is full. The
+// caller may reuse b.
 func (g *Gossip) HandlePacket(b []byte, from net.Addr) { g.transport.handlePacket(b, from) }
 
-// HandleStream serves a stream that a peer opened. It closes the stream and then returns.
+// HandleStream serves a stream that a peer has opened, and closes it before returning.
 func (g *Gossip) HandleStream(c net.Conn) { g.transport.handleStream(c) }
 
-// Members returns all members with this node, sorted by ID. The caller may change the slice, but not the Roles and Tags in it.
+// Members returns all members, including this node, sorted by ID. The caller may modify the slice, but not the Roles
+// and Tags in it.
 func (g *Gossip) Members() []Member {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.sorted == nil {
 		ms := slices.AppendSeq(make([]Member, 0, len(g.members)), maps.Values(g.members))
-		ms = slices.DeleteFunc(ms, func(m Member) bool { return m.unlisted })
+		ms = slices.DeleteFunc(ms, func(m Member) bool { return m.listsPending })
 		slices.SortFunc(ms, func(a, b Member) int { return strings.Compare(string(a.ID), string(b.ID)) })
 		g.sorted = ms
 	}
 	return slices.Clone(g.sorted)
 }
 
-// Changed returns a channel that is closed when Members changes. Call it before Members.
+// Changed returns a channel that is closed when Members changes. Call it before Members, so as not to miss a change.
 func (g *Gossip) Changed() <-chan struct{} {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.changed
 }
 
-// Announce tells the others to which log this node belongs, and whether it votes. It also sets the addresses of the log's roster, which
-// are tried like seeds. So the halves of a cluster find each other after a long partition: the half without a leader cannot have
-// evicted the other.
+// Announce gossips which log this node belongs to, and whether it is a voter. It also sets the addresses of the roster,
+// the log's list of nodes, which are retried like seeds. That lets the two sides of a long partition find each other
+// again, because the side without a leader cannot have evicted the other from its roster.
 func (g *Gossip) Announce(logID uint64, voter bool, roster []string) {
 	g.mu.Lock()
 	same := g.self.LogID == logID && g.self.Voter == voter
-	g.self.LogID, g.self.Voter, g.roster = logID, voter, roster
+	g.self.LogID, g.self.Voter, g.rosterAddrs = logID, voter, roster
 	g.mu.Unlock()
 	if !same {
-		wait.Notify(g.announced)
+		wait.Notify(g.selfChanged)
 	}
 }
 
-// rejoin tries the seeds that are not alive and some dead members, with settling also a living member. It reports whether this node
-// knew no living member before.
-func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, settling bool) (alone bool) {
-	alive, targets := g.targets(g.lookUp(ctx))
-	if settling && len(alive) > 0 {
+// rejoin contacts the nodes chosen by joinTargets, and with resync also one live member. It reports whether this node
+// knew of no other live member beforehand.
+func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, resync bool) (alone bool) {
+	alive, targets := g.joinTargets(g.resolveSeeds(ctx))
+	if resync && len(alive) > 0 {
 		targets = append(targets, alive[rand.IntN(len(alive))])
 	}
 	var group sync.WaitGroup
 	for _, target := range targets {
-		group.Go(func() { // at once, because each wrong address takes streamWait, and after a restart many may be wrong
+		group.Go(func() { // Concurrently, because each stale address takes streamTimeout, and after a restart many may be stale.
 			if _, err := list.Join([]string{target}); err != nil {
 				g.log.Debug("gossip does not reach a node", "addr", target, "err", err)
 			}
@@ -280,25 +287,25 @@ func (g *Gossip) rejoin(ctx context.Context, list *memberlist.Memberlist, settli
 	return len(alive) == 0
 }
 
-// lookUp resolves the names of the seeds and returns each as ip:port. memberlist would first ask the name server by TCP, and would try a
-// seed again although it knows its address.
-func (g *Gossip) lookUp(ctx context.Context) []string {
-	ctx, cancel := context.WithTimeout(ctx, lookUpWait)
+// resolveSeeds resolves the host names of the seeds, and returns their addresses as ip:port. Left to itself, memberlist
+// would first query DNS over TCP, and would rejoin a seed whose address is already known to be alive.
+func (g *Gossip) resolveSeeds(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, seedLookupTimeout)
 	defer cancel()
 	found := make([][]string, len(g.seeds))
 	var group sync.WaitGroup
 	for i, seed := range g.seeds {
 		host, port, err := net.SplitHostPort(seed)
-		if _, notIP := netip.ParseAddr(host); err != nil || notIP == nil {
+		if _, parseErr := netip.ParseAddr(host); err != nil || parseErr == nil {
 			found[i] = []string{seed}
 			continue
 		}
-		group.Go(func() { // ended by lookUpWait
+		group.Go(func() { // bounded by seedLookupTimeout
 			ips, err := net.DefaultResolver.LookupHost(ctx, host)
 			if err != nil {
 				g.log.Debug("seed has no address", "seed", seed, "err", err)
 			}
-			for _, ip := range ips[:min(len(ips), seedAddressesMax)] {
+			for _, ip := range ips[:min(len(ips), maxSeedAddresses)] {
 				found[i] = append(found[i], net.JoinHostPort(ip, port))
 			}
 		})
@@ -307,9 +314,10 @@ func (g *Gossip) lookUp(ctx context.Context) []string {
 	return slices.Concat(found...)
 }
 
-// targets returns the other living members, and the addresses to try: all seeds and members whose lists are missing, and some dead
-// members and nodes of the roster.
-func (g *Gossip) targets(seeds []string) (alive, targets []string) {
+// joinTargets returns the other live members, and the nodes to contact in this round. Those are a random sample of the
+// dead members and of the roster addresses that are not alive, all members whose roles and tags are pending, and all
+// seeds that are not alive.
+func (g *Gossip) joinTargets(seeds []string) (alive, targets []string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	known := map[string]bool{g.transport.self.String(): true}
@@ -323,15 +331,15 @@ func (g *Gossip) targets(seeds []string) (alive, targets []string) {
 			targets = append(targets, string(m.ID)+"/"+m.Addr)
 		}
 	}
-	for _, addr := range g.roster {
+	for _, addr := range g.rosterAddrs {
 		if !known[addr] {
 			targets = append(targets, addr)
 		}
 	}
 	rand.Shuffle(len(targets), func(i, j int) { targets[i], targets[j] = targets[j], targets[i] })
-	targets = targets[:min(len(targets), rejoinAtOnce)]
+	targets = targets[:min(len(targets), maxRejoinsPerRound)]
 	for _, m := range g.members {
-		if m.unlisted && m.State == StateAlive {
+		if m.listsPending && m.State == StateAlive {
 			targets = append(targets, string(m.ID)+"/"+m.Addr)
 		}
 	}
@@ -343,35 +351,35 @@ func (g *Gossip) targets(seeds []string) (alive, targets []string) {
 	return alive, targets
 }
 
-// nextTry returns the time until the next rejoin.
-func (g *Gossip) nextTry(alone, settling bool) time.Duration {
+// rejoinDelay returns the time until the next call of rejoin.
+func (g *Gossip) rejoinDelay(alone, syncing bool) time.Duration {
 	switch {
 	case alone && len(g.seeds) > 0:
-		return joinEvery
-	case !alone && settling:
-		return settleEvery
+		return joinRetryInterval
+	case !alone && syncing:
+		return initialSyncInterval
 	}
-	return rejoinEvery
+	return rejoinInterval
 }
 
-// leave first announces that this node will leave, then it leaves. Without the announcement memberlist's users cannot distinguish a leave
-// from a death.
+// leave first gossips a leaving flag in this node's metadata, and then leaves. Without the flag, memberlist's callbacks
+// cannot distinguish a graceful leave from a death.
 func (g *Gossip) leave(list *memberlist.Memberlist) {
 	g.mu.Lock()
 	g.leaving = true
 	g.mu.Unlock()
-	for range 2 { // one announcement sometimes misses a node, and Leave ends its spreading
-		if err := list.UpdateNode(leaveWait / 2); err != nil {
+	for range 2 { // A single broadcast sometimes misses a node, and Leave stops its propagation.
+		if err := list.UpdateNode(leaveStepTimeout / 2); err != nil {
 			g.log.Debug("gossip leave is slow", "err", err)
 		}
 	}
-	if err := list.Leave(leaveWait); err != nil {
+	if err := list.Leave(leaveStepTimeout); err != nil {
 		g.log.Debug("gossip leave is slow", "err", err)
 	}
 }
 
-// set records a member, unless a later start of it is known.
-func (g *Gossip) set(m Member) {
+// updateMember records a member, unless a later incarnation of it is already known.
+func (g *Gossip) updateMember(m Member) {
 	m.Since = time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -383,59 +391,59 @@ func (g *Gossip) set(m Member) {
 		m.Since = old.Since
 	}
 	switch {
-	case !m.unlisted:
+	case !m.listsPending:
 	case m.ID == g.self.ID:
-		m.setLists(g.self.Roles, g.self.Tags)
-	case known && old.Boot == m.Boot && !old.unlisted:
-		m.setLists(old.Roles, old.Tags)
+		m.setRolesAndTags(g.self.Roles, g.self.Tags)
+	case known && old.Boot == m.Boot && !old.listsPending:
+		m.setRolesAndTags(old.Roles, old.Tags)
 	default:
-		wait.Notify(g.unlisted)
+		wait.Notify(g.listsNeeded)
 	}
 	g.members[m.ID] = m
 	g.notifyLocked()
 }
 
-// prune deletes members that left or died long ago.
-func (g *Gossip) prune(now time.Time) {
+// pruneMembers deletes the members that left or died long ago.
+func (g *Gossip) pruneMembers(now time.Time) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for id, m := range g.members {
-		gone := now.Sub(m.Since)
-		if m.State == StateLeft && gone > leftKeep || m.State == StateDead && gone > lostKeep {
+		age := now.Sub(m.Since)
+		if m.State == StateLeft && age > leftRetention || m.State == StateDead && age > deadRetention {
 			delete(g.members, id)
 			g.notifyLocked()
 		}
 	}
 }
 
-// stirred reports whether the members have changed lately.
-func (g *Gossip) stirred() bool {
+// changedRecently reports whether the membership has changed within resyncWindow.
+func (g *Gossip) changedRecently() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return time.Since(g.since) < stirredFor
+	return time.Since(g.changedAt) < resyncWindow
 }
 
 func (g *Gossip) notifyLocked() {
 	g.sorted = nil
-	g.since = time.Now()
+	g.changedAt = time.Now()
 	close(g.changed)
 	g.changed = make(chan struct{})
 }
 
-func (g *Gossip) listConfig() *memberlist.Config {
+func (g *Gossip) memberlistConfig() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
-	c.Name = nameOf(g.self.ID, g.self.Boot)
+	c.Name = memberlistName(g.self.ID, g.self.Boot)
 	c.Transport = g.transport
 	c.BindAddr, c.BindPort = "", int(g.transport.self.Port())
-	c.Delegate, c.Events, c.Alive = &delegate{g}, &delegate{g}, &delegate{g}
-	// With these a death is known after 2.4 to 3.9 s, measured over loopback.
+	c.Delegate, c.Events, c.Alive = &memberlistDelegate{g}, &memberlistDelegate{g}, &memberlistDelegate{g}
+	// With these settings, a death is detected after 2.4 to 3.9 s, as measured over loopback.
 	c.ProbeInterval, c.ProbeTimeout = 500*time.Millisecond, 300*time.Millisecond
 	c.SuspicionMult, c.SuspicionMaxTimeoutMult = 3, 3
-	c.GossipInterval = tickEvery
-	c.PushPullInterval = exchangeEvery
-	c.TCPTimeout = streamWait
-	c.DeadNodeReclaimTime = 5 * time.Second // a dead node may come back under its name at another address
-	c.UDPBufferSize = packetBytesMax - sealBytes
+	c.GossipInterval = gossipInterval
+	c.PushPullInterval = pushPullInterval
+	c.TCPTimeout = streamTimeout
+	c.DeadNodeReclaimTime = 5 * time.Second // lets a dead node return under the same name at another address
+	c.UDPBufferSize = maxPacketBytes - cipherOverheadBytes
 	c.EnableCompression = false
 	c.LogOutput = io.Discard
 	if g.log.Enabled(context.Background(), slog.LevelDebug) {

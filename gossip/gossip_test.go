@@ -16,8 +16,8 @@ import (
 	"weir/topology"
 )
 
-// TestMain gives the tests one processor. In virtual time the tickers of all members fire at once, and Go's race detector
-// can crash if two threads run timers of one bubble (go.dev/issue/78156).
+// TestMain limits the tests to one processor. In virtual time the tickers of all members fire simultaneously, and Go's
+// race detector can crash if two threads run timers of the same synctest bubble (go.dev/issue/78156).
 func TestMain(m *testing.M) {
 	runtime.GOMAXPROCS(1)
 	os.Exit(m.Run())
@@ -25,88 +25,89 @@ func TestMain(m *testing.M) {
 
 func TestMembersJoinAnnounceLeaveAndDie(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLAN(t)
-		var nodes []*lanNode
+		l := newTestNetwork(t)
+		var nodes []*testNode
 		for i := 1; i <= 5; i++ {
 			nodes = append(nodes, l.start(i, nil))
 		}
-		took := within(t, 5*time.Second, nodes, "all alive", func(ms map[topology.NodeID]Member) bool { return alive(ms) == 5 })
+		took := awaitMembers(t, 5*time.Second, nodes, "all alive", func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 5 })
 		t.Logf("five nodes know each other after %v", took)
-		if m := nodes[4].Members()[0]; m.ID != "n1" || m.Addr != lanAddr(1) || len(m.Roles) != 1 || m.Roles[0] != "role1" || m.Boot != 1 {
+		if m := nodes[4].Members()[0]; m.ID != "n1" || m.Addr != testAddr(1) || len(m.Roles) != 1 || m.Roles[0] != "role1" || m.Boot != 1 {
 			t.Errorf("n5 sees %+v, want n1 as it is", m)
 		}
 
 		nodes[1].Announce(7, true, nil)
-		within(t, 3*time.Second, nodes, "n2 voter of log 7", func(ms map[topology.NodeID]Member) bool {
+		awaitMembers(t, 3*time.Second, nodes, "n2 voter of log 7", func(ms map[topology.NodeID]Member) bool {
 			return ms["n2"].Voter && ms["n2"].LogID == 7
 		})
 
 		start := time.Now()
 		nodes[2].stop()
-		if took := time.Since(start); took > 2*leaveWait {
-			t.Errorf("leave took %v, want at most %v", took, 2*leaveWait)
+		if took := time.Since(start); took > 2*leaveStepTimeout {
+			t.Errorf("leave took %v, want at most %v", took, 2*leaveStepTimeout)
 		}
-		rest := []*lanNode{nodes[0], nodes[1], nodes[3]}
-		within(t, 3*time.Second, rest, "n3 left", func(ms map[topology.NodeID]Member) bool { return ms["n3"].State == StateLeft })
+		rest := []*testNode{nodes[0], nodes[1], nodes[3]}
+		awaitMembers(t, 3*time.Second, rest, "n3 left", func(ms map[topology.NodeID]Member) bool { return ms["n3"].State == StateLeft })
 
-		l.sever(true, nodes[4:], nodes[:4])
-		took = within(t, 10*time.Second, rest, "n5 dead", func(ms map[topology.NodeID]Member) bool { return ms["n5"].State == StateDead })
+		l.setPartition(true, nodes[4:], nodes[:4])
+		took = awaitMembers(t, 10*time.Second, rest, "n5 dead", func(ms map[topology.NodeID]Member) bool { return ms["n5"].State == StateDead })
 		t.Logf("a death is known after %v", took)
 		stopAll(l, append(rest, nodes[4]))
 	})
 }
 
-// memberlist does not merge the halves by itself.
-func TestHalvesMergeAfterAPartition(t *testing.T) {
+// memberlist does not merge the two sides of a partition by itself.
+func TestClusterMergesAfterPartition(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLAN(t)
-		var nodes []*lanNode
+		l := newTestNetwork(t)
+		var nodes []*testNode
 		for i := 1; i <= 6; i++ {
 			nodes = append(nodes, l.start(i, func(c *Config) {
 				if i > 3 {
-					c.Seeds = []string{lanAddr(1)}
+					c.Seeds = []string{testAddr(1)}
 				}
 			}))
 		}
-		all := func(ms map[topology.NodeID]Member) bool { return alive(ms) == 6 }
-		within(t, 5*time.Second, nodes, "all alive", all)
-		l.sever(true, nodes[:3], nodes[3:])
-		within(t, 60*time.Second, nodes, "half alive", func(ms map[topology.NodeID]Member) bool { return alive(ms) == 3 })
-		time.Sleep(2 * time.Minute) // longer than memberlist gossips to the dead
-		l.sever(false, nodes[:3], nodes[3:])
-		took := within(t, 20*time.Second, nodes, "all alive again", all)
+		all := func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 6 }
+		awaitMembers(t, 5*time.Second, nodes, "all alive", all)
+		l.setPartition(true, nodes[:3], nodes[3:])
+		awaitMembers(t, 60*time.Second, nodes, "half alive", func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 3 })
+		time.Sleep(2 * time.Minute) // longer than memberlist keeps gossiping to dead members
+		l.setPartition(false, nodes[:3], nodes[3:])
+		took := awaitMembers(t, 20*time.Second, nodes, "all alive again", all)
 		t.Logf("merged after %v", took)
 		stopAll(l, nodes)
 	})
 }
 
-// After hours the halves have forgotten each other, and the seeds are all in one half. They find each other by the log's roster.
-func TestHalvesMergeAfterHours(t *testing.T) {
+// After several hours, the two sides have pruned each other, and all seeds are on one side. They find each other
+// through the addresses passed to Announce.
+func TestClusterMergesAfterLongPartition(t *testing.T) {
 	tier.Slow(t)
 	synctest.Test(t, func(t *testing.T) {
-		l := newLAN(t)
-		nodes := []*lanNode{l.start(1, nil), l.start(2, nil), l.start(3, nil)}
-		all := func(ms map[topology.NodeID]Member) bool { return alive(ms) == 3 }
-		within(t, 5*time.Second, nodes, "all alive", all)
-		nodes[2].Announce(7, true, []string{lanAddr(1), lanAddr(2), lanAddr(3)})
-		l.sever(true, nodes[:2], nodes[2:])
-		nodes[0].stop() // the only seed is never heard of again
-		time.Sleep(2 * lostKeep)
+		l := newTestNetwork(t)
+		nodes := []*testNode{l.start(1, nil), l.start(2, nil), l.start(3, nil)}
+		all := func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 3 }
+		awaitMembers(t, 5*time.Second, nodes, "all alive", all)
+		nodes[2].Announce(7, true, []string{testAddr(1), testAddr(2), testAddr(3)})
+		l.setPartition(true, nodes[:2], nodes[2:])
+		nodes[0].stop() // The only seed never comes back.
+		time.Sleep(2 * deadRetention)
 		if n := len(nodes[2].Members()); n != 1 {
-			t.Fatalf("n3 remembers %d members after %v", n, 2*lostKeep)
+			t.Fatalf("n3 remembers %d members after %v", n, 2*deadRetention)
 		}
-		l.sever(false, nodes[:2], nodes[2:])
-		took := within(t, 20*time.Second, nodes[1:], "both alive again", func(ms map[topology.NodeID]Member) bool { return alive(ms) == 2 })
+		l.setPartition(false, nodes[:2], nodes[2:])
+		took := awaitMembers(t, 20*time.Second, nodes[1:], "both alive again", func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 2 })
 		t.Logf("merged after %v", took)
 		stopAll(l, nodes[1:])
 	})
 }
 
-// Two clusters with the same secret stay apart.
-func TestAnotherLogStaysOut(t *testing.T) {
+// Two clusters that share a secret stay separate.
+func TestMembersOfOtherClusterAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var logs lockedBuffer
-		l := newLAN(t)
+		l := newTestNetwork(t)
 		a := l.start(1, func(c *Config) {
 			c.Self.LogID = 0xa
 			c.Log = slog.New(slog.NewTextHandler(&logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
@@ -119,33 +120,33 @@ func TestAnotherLogStaysOut(t *testing.T) {
 		if want := "it belongs to another cluster of the same secret: log b, ours is a"; !strings.Contains(logs.String(), want) {
 			t.Errorf("log lacks %q:\n%s", want, logs.String())
 		}
-		stopAll(l, []*lanNode{a, b})
+		stopAll(l, []*testNode{a, b})
 	})
 }
 
 func TestNodeComesBackAtAnotherAddress(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLAN(t)
+		l := newTestNetwork(t)
 		a, b := l.start(1, nil), l.start(2, nil)
-		within(t, 5*time.Second, []*lanNode{a, b}, "both alive", func(ms map[topology.NodeID]Member) bool { return alive(ms) == 2 })
-		l.sever(true, []*lanNode{a}, []*lanNode{b})
+		awaitMembers(t, 5*time.Second, []*testNode{a, b}, "both alive", func(ms map[topology.NodeID]Member) bool { return countAlive(ms) == 2 })
+		l.setPartition(true, []*testNode{a}, []*testNode{b})
 		b.stop()
 		c := l.start(3, func(c *Config) { c.Self.ID, c.Self.Boot = "n2", 2 })
-		took := within(t, time.Second, []*lanNode{a}, "n2 back", func(ms map[topology.NodeID]Member) bool {
-			return ms["n2"].State == StateAlive && ms["n2"].Boot == 2 && ms["n2"].Addr == lanAddr(3)
+		took := awaitMembers(t, time.Second, []*testNode{a}, "n2 back", func(ms map[topology.NodeID]Member) bool {
+			return ms["n2"].State == StateAlive && ms["n2"].Boot == 2 && ms["n2"].Addr == testAddr(3)
 		})
 		t.Logf("back after %v", took)
-		time.Sleep(time.Minute) // the old start dies
+		time.Sleep(time.Minute) // Let the old incarnation be declared dead.
 		if m := a.Members()[1]; m.State != StateAlive || m.Boot != 2 {
 			t.Errorf("a minute later n2 is %+v", m)
 		}
-		stopAll(l, []*lanNode{a, c})
+		stopAll(l, []*testNode{a, c})
 	})
 }
 
-func TestNewRefuses(t *testing.T) {
+func TestNewRejectsInvalidConfig(t *testing.T) {
 	good := Config{
-		Self: Member{ID: "n1", Addr: "127.0.0.1:7411"}, Net: &lanPort{}, Secret: make([]byte, secretBytes),
+		Self: Member{ID: "n1", Addr: "127.0.0.1:7411"}, Net: &testEndpoint{}, Secret: make([]byte, secretBytes),
 	}
 	if _, err := New(good); err != nil {
 		t.Fatalf("good config: %v", err)
@@ -161,7 +162,7 @@ func TestNewRefuses(t *testing.T) {
 		{"Net is missing", func(c *Config) { c.Net = nil }},
 		{"Secret has 3 bytes, want 32", func(c *Config) { c.Secret = []byte("abc") }},
 		{"1 roles and 0 tags need 262154 bytes of gossip, 262144 is the most", func(c *Config) {
-			c.Self.Roles = []string{strings.Repeat("r", listsBytesMax)}
+			c.Self.Roles = []string{strings.Repeat("r", maxOverflowBytes)}
 		}},
 	} {
 		c := good
@@ -172,7 +173,7 @@ func TestNewRefuses(t *testing.T) {
 	}
 }
 
-func alive(ms map[topology.NodeID]Member) (n int) {
+func countAlive(ms map[topology.NodeID]Member) (n int) {
 	for _, m := range ms {
 		if m.State == StateAlive {
 			n++
@@ -181,13 +182,13 @@ func alive(ms map[topology.NodeID]Member) (n int) {
 	return n
 }
 
-func stopAll(l *lan, nodes []*lanNode) {
+func stopAll(l *testNetwork, nodes []*testNode) {
 	var group sync.WaitGroup
 	for _, n := range nodes {
 		group.Go(n.stop)
 	}
 	group.Wait()
-	time.Sleep(time.Minute) // memberlist's goroutines end with their last timeouts
+	time.Sleep(time.Minute) // memberlist's goroutines exit after their last timeouts.
 	l.group.Wait()
 }
 
@@ -208,23 +209,23 @@ func (b *lockedBuffer) String() string {
 	return b.b.String()
 }
 
-// The name of a seed is resolved before each try. A seed that is a living member is not tried.
+// A seed's host name is resolved before each attempt. A seed that is already a live member is not contacted.
 func TestSeedsByName(t *testing.T) {
 	g, err := New(Config{
-		Self: Member{ID: "n1", Addr: "127.0.0.1:7411"}, Net: &lanPort{}, Secret: make([]byte, secretBytes),
+		Self: Member{ID: "n1", Addr: "127.0.0.1:7411"}, Net: &testEndpoint{}, Secret: make([]byte, secretBytes),
 		Seeds: []string{"localhost:7411", "localhost:7412", "10.0.0.1:7411", "no-such-host.invalid:7411"},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	seeds := g.lookUp(t.Context())
+	seeds := g.resolveSeeds(t.Context())
 	for _, want := range []string{"127.0.0.1:7411", "127.0.0.1:7412", "10.0.0.1:7411"} {
 		if !slices.Contains(seeds, want) {
 			t.Errorf("seeds are %v, want %s among them", seeds, want)
 		}
 	}
-	g.set(Member{ID: "n2", Addr: "127.0.0.1:7412", State: StateAlive})
-	_, targets := g.targets([]string{"127.0.0.1:7411", "127.0.0.1:7412", "10.0.0.1:7411"})
+	g.updateMember(Member{ID: "n2", Addr: "127.0.0.1:7412", State: StateAlive})
+	_, targets := g.joinTargets([]string{"127.0.0.1:7411", "127.0.0.1:7412", "10.0.0.1:7411"})
 	if !slices.Equal(targets, []string{"10.0.0.1:7411"}) {
 		t.Errorf("tried are %v, want the one that is neither this node nor alive", targets)
 	}

@@ -2,15 +2,17 @@ package gossip
 
 import "time"
 
-// tickEvery is how often memberlist wakes up to spread news, even if there is none. Its probes begin at every fifth tick.
-const tickEvery = 100 * time.Millisecond
+// gossipInterval is how often memberlist wakes up to gossip, even if it has nothing to send. Its probes start on every
+// fifth tick.
+const gossipInterval = 100 * time.Millisecond
 
-// UntilTick returns the time until the next tick of a timer with that period, in phase with gossip's own. If the period is a multiple of
-// 100 ms, such a timer adds no wake-up to the process, and wake-ups are most of what an idle node costs.
+// UntilTick returns the time until the next tick of a timer with the given period that is aligned with memberlist's
+// timers. If period is a multiple of 100 ms, such a timer adds no wake-ups to the process. Wake-ups account for most of
+// the CPU that an idle node uses.
 func (g *Gossip) UntilTick(period time.Duration) time.Duration {
-	began := g.ticking.Load()
-	if began == nil {
+	startedAt := g.timersStartedAt.Load()
+	if startedAt == nil {
 		return period
 	}
-	return period - time.Since(*began)%period
+	return period - time.Since(*startedAt)%period
 }

@@ -14,81 +14,83 @@ import (
 )
 
 const (
-	// packetsWaiting is how many packets may wait for memberlist, 300 KiB at most. That is enough for 200 nodes that join
-	// at once. More packets are dropped.
-	packetsWaiting = 256
-	// streamsAtOnce is how many streams of peers are served at once, which limits the memory that peers can use.
-	streamsAtOnce = 4
-	// streamBytesMax is the most that is read from one stream, in bytes: the state of membersMax members.
-	streamBytesMax = 4 << 20
-	// streamWait is how long it may take to open a stream, to wait until it is served, and to serve it.
-	streamWait = 3 * time.Second
+	// maxQueuedPackets is the number of received packets that may wait for memberlist, 300 KiB at most. It is enough
+	// for 200 nodes that join simultaneously. Further packets are dropped.
+	maxQueuedPackets = 256
+	// maxInboundStreams is the number of streams from peers that are served concurrently. It bounds the memory that
+	// peers can consume.
+	maxInboundStreams = 4
+	// maxStreamBytes is the most that is read from one stream. It is enough for the state of maxMembers members.
+	maxStreamBytes = 4 << 20
+	// streamTimeout limits each of three phases: opening a stream, waiting for it to be served, and serving it.
+	streamTimeout = 3 * time.Second
 )
 
-var errStreamLong = fmt.Errorf("the stream has more than %d bytes", streamBytesMax)
+var errStreamTooLong = fmt.Errorf("the stream has more than %d bytes", maxStreamBytes)
 
-// transport connects memberlist with Net.
-type transport struct {
-	net     Net
-	seals   atomic.Pointer[seals]
-	self    netip.AddrPort
-	packets chan *memberlist.Packet
-	streams chan net.Conn
-	turns   chan struct{} // length streamsAtOnce: one for each stream being served
-	done    chan struct{} // closed by close
+// memberlistTransport implements memberlist's transport on top of a Net, so that gossip shares the node's UDP port and
+// QUIC connections. It encrypts packets, and bounds the resources that peers can consume.
+type memberlistTransport struct {
+	net         Net
+	keyring     atomic.Pointer[keyring]
+	self        netip.AddrPort
+	packets     chan *memberlist.Packet
+	streams     chan net.Conn
+	streamSlots chan struct{} // semaphore that limits inbound streams to maxInboundStreams
+	done        chan struct{} // closed by close
 
-	// dialContext is set before memberlist starts, because memberlist dials without a context.
+	// dialContext supplies a context for each dial, since memberlist passes none. It is set before memberlist starts.
 	dialContext func(time.Duration) (context.Context, context.CancelFunc)
 
-	mu     sync.Mutex
-	open   map[*stream]struct{}
-	closed bool
+	mu          sync.Mutex
+	openStreams map[*limitedStream]struct{}
+	closed      bool
 }
 
-var _ memberlist.NodeAwareTransport = (*transport)(nil)
+var _ memberlist.NodeAwareTransport = (*memberlistTransport)(nil)
 
-func newTransport(n Net, s seal, self netip.AddrPort) *transport {
-	t := &transport{
+func newTransport(n Net, cipher packetCipher, self netip.AddrPort) *memberlistTransport {
+	t := &memberlistTransport{
 		net: n, self: self,
-		packets: make(chan *memberlist.Packet, packetsWaiting),
-		streams: make(chan net.Conn),
-		turns:   make(chan struct{}, streamsAtOnce),
-		done:    make(chan struct{}),
-		open:    make(map[*stream]struct{}),
+		packets:     make(chan *memberlist.Packet, maxQueuedPackets),
+		streams:     make(chan net.Conn),
+		streamSlots: make(chan struct{}, maxInboundStreams),
+		done:        make(chan struct{}),
+		openStreams: make(map[*limitedStream]struct{}),
 	}
-	t.seals.Store(&seals{s})
+	t.keyring.Store(&keyring{cipher})
 	return t
 }
 
-// dialing ends all dials when ctx is done.
-func (t *transport) dialing(ctx context.Context) {
+// setDialContext makes all dials abort when ctx is done.
+func (t *memberlistTransport) setDialContext(ctx context.Context) {
 	t.dialContext = func(d time.Duration) (context.Context, context.CancelFunc) {
 		return context.WithTimeout(ctx, d)
 	}
 }
 
-// close ends all streams, and takes no more packets and streams.
-func (t *transport) close() {
+// close closes all streams, and stops accepting packets and streams.
+func (t *memberlistTransport) close() {
 	t.closeStreams()
 	close(t.done)
 }
 
-// closeStreams closes all streams, also later ones.
-func (t *transport) closeStreams() {
+// closeStreams closes all open streams, and makes trackStream close any later ones immediately.
+func (t *memberlistTransport) closeStreams() {
 	t.mu.Lock()
 	t.closed = true
-	open := t.open
-	t.open = make(map[*stream]struct{})
+	open := t.openStreams
+	t.openStreams = make(map[*limitedStream]struct{})
 	t.mu.Unlock()
 	for s := range open {
 		s.Conn.Close()
 	}
 }
 
-func (t *transport) handlePacket(b []byte, from net.Addr) {
-	plain, err := t.seals.Load().open(b)
+func (t *memberlistTransport) handlePacket(b []byte, from net.Addr) {
+	plain, err := t.keyring.Load().decrypt(b)
 	if err != nil {
-		return // not logged, because anybody can send packets
+		return // Not logged, because anyone can send packets.
 	}
 	select {
 	case t.packets <- &memberlist.Packet{Buf: plain, From: from, Timestamp: time.Now()}:
@@ -96,38 +98,41 @@ func (t *transport) handlePacket(b []byte, from net.Addr) {
 	}
 }
 
-func (t *transport) handleStream(c net.Conn) {
-	late := time.NewTimer(streamWait)
-	defer late.Stop()
+// handleStream waits for a semaphore slot, passes an inbound stream to memberlist, and waits until memberlist closes
+// it.
+func (t *memberlistTransport) handleStream(c net.Conn) {
+	timeout := time.NewTimer(streamTimeout)
+	defer timeout.Stop()
 	select {
-	case t.turns <- struct{}{}:
-	case <-late.C:
+	case t.streamSlots <- struct{}{}:
+	case <-timeout.C:
 		c.Close()
 		return
 	case <-t.done:
 		c.Close()
 		return
 	}
-	defer func() { <-t.turns }()
-	s := t.track(c)
+	defer func() { <-t.streamSlots }()
+	s := t.trackStream(c)
 	defer s.Close()
 	select {
 	case t.streams <- s:
-	case <-late.C:
+	case <-timeout.C:
 		return
 	case <-t.done:
 		return
 	}
 	select {
-	case <-s.closed: // memberlist closes every stream and has its own deadline
+	case <-s.closed: // memberlist closes every stream, and sets its own deadline.
 	case <-t.done:
 	}
 }
 
-func (t *transport) track(c net.Conn) *stream {
-	s := &stream{Conn: c, left: streamBytesMax, transport: t, closed: make(chan struct{})}
+// trackStream wraps c in a limitedStream, and registers it for closeStreams.
+func (t *memberlistTransport) trackStream(c net.Conn) *limitedStream {
+	s := &limitedStream{Conn: c, remaining: maxStreamBytes, transport: t, closed: make(chan struct{})}
 	t.mu.Lock()
-	t.open[s] = struct{}{}
+	t.openStreams[s] = struct{}{}
 	closed := t.closed
 	t.mu.Unlock()
 	if closed {
@@ -137,72 +142,73 @@ func (t *transport) track(c net.Conn) *stream {
 }
 
 // FinalAdvertiseAddr returns this node's address.
-func (t *transport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
+func (t *memberlistTransport) FinalAdvertiseAddr(string, int) (net.IP, int, error) {
 	return t.self.Addr().AsSlice(), int(t.self.Port()), nil
 }
 
-func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
+func (t *memberlistTransport) WriteToAddress(b []byte, a memberlist.Address) (time.Time, error) {
 	return t.WriteTo(b, a.Addr)
 }
 
-func (t *transport) WriteTo(b []byte, addr string) (time.Time, error) {
-	if err := t.net.Send((*t.seals.Load())[0].close(b), addr); err != nil {
+func (t *memberlistTransport) WriteTo(b []byte, addr string) (time.Time, error) {
+	if err := t.net.Send((*t.keyring.Load())[0].encrypt(b), addr); err != nil {
 		return time.Time{}, fmt.Errorf("send gossip to %s: %w", addr, err)
 	}
 	return time.Now(), nil
 }
 
-func (t *transport) DialTimeout(addr string, d time.Duration) (net.Conn, error) {
+func (t *memberlistTransport) DialTimeout(addr string, d time.Duration) (net.Conn, error) {
 	return t.DialAddressTimeout(memberlist.Address{Addr: addr}, d)
 }
 
-func (t *transport) DialAddressTimeout(a memberlist.Address, d time.Duration) (net.Conn, error) {
+func (t *memberlistTransport) DialAddressTimeout(a memberlist.Address, d time.Duration) (net.Conn, error) {
 	ctx, cancel := t.dialContext(d)
 	defer cancel()
-	c, err := t.net.Open(ctx, idOf(a.Name), a.Addr)
+	c, err := t.net.Open(ctx, nodeIDFromName(a.Name), a.Addr)
 	if err != nil {
 		return nil, fmt.Errorf("open gossip stream to %s: %w", a.Addr, err)
 	}
-	return t.track(c), nil
+	return t.trackStream(c), nil
 }
 
-func (t *transport) PacketCh() <-chan *memberlist.Packet { return t.packets }
-func (t *transport) StreamCh() <-chan net.Conn           { return t.streams }
+func (t *memberlistTransport) PacketCh() <-chan *memberlist.Packet { return t.packets }
+func (t *memberlistTransport) StreamCh() <-chan net.Conn           { return t.streams }
 
-// Shutdown does nothing. Run closes the transport after memberlist has ended.
-func (t *transport) Shutdown() error { return nil }
+// Shutdown does nothing. Gossip.Run closes the transport after memberlist has shut down.
+func (t *memberlistTransport) Shutdown() error { return nil }
 
-// stream reads at most left bytes, and no compressed message. Close may be called concurrently, Read may not.
-type stream struct {
+// limitedStream fails a stream that exceeds maxStreamBytes or starts with a compressed message. Close may be called
+// concurrently, but Read may not.
+type limitedStream struct {
 	net.Conn
-	left      int
-	begun     bool
-	transport *transport
-	once      sync.Once
+	remaining int  // bytes that may still be read
+	started   bool // the first byte, which is the message type, has been read
+	transport *memberlistTransport
+	closeOnce sync.Once
 	closed    chan struct{} // closed by Close
 }
 
-func (s *stream) Read(p []byte) (int, error) {
+func (s *limitedStream) Read(p []byte) (int, error) {
 	if len(p) == 0 {
 		return 0, nil
 	}
-	if s.left == 0 {
-		return 0, errStreamLong
+	if s.remaining == 0 {
+		return 0, errStreamTooLong
 	}
-	n, err := s.Conn.Read(p[:min(len(p), s.left)])
-	if n > 0 && !s.begun && p[0] == typeCompress {
+	n, err := s.Conn.Read(p[:min(len(p), s.remaining)])
+	if n > 0 && !s.started && p[0] == msgTypeCompress {
 		return 0, errors.Join(errCompressed, s.Close())
 	}
-	s.begun = s.begun || n > 0
-	s.left -= n
+	s.started = s.started || n > 0
+	s.remaining -= n
 	return n, err
 }
 
-func (s *stream) Close() error {
+func (s *limitedStream) Close() error {
 	err := s.Conn.Close()
-	s.once.Do(func() {
+	s.closeOnce.Do(func() {
 		s.transport.mu.Lock()
-		delete(s.transport.open, s)
+		delete(s.transport.openStreams, s)
 		s.transport.mu.Unlock()
 		close(s.closed)
 	})

@@ -11,15 +11,15 @@ import (
 	"time"
 )
 
-func testTransport(t *testing.T) *transport {
-	return newTransport(&lanPort{lan: newLAN(t)}, testSeal(t, 1), netip.MustParseAddrPort("10.0.0.1:7411"))
+func testTransport(t *testing.T) *memberlistTransport {
+	return newTransport(&testEndpoint{network: newTestNetwork(t)}, testCipher(t, 1), netip.MustParseAddrPort("10.0.0.1:7411"))
 }
 
 func TestStreamsAreBounded(t *testing.T) {
 	t.Run("bytes", func(t *testing.T) {
 		tr := testTransport(t)
 		ours, theirs := net.Pipe()
-		s := tr.track(ours)
+		s := tr.trackStream(ours)
 		go func() {
 			defer theirs.Close()
 			for b := make([]byte, 1<<16); ; {
@@ -29,16 +29,16 @@ func TestStreamsAreBounded(t *testing.T) {
 			}
 		}()
 		n, err := io.Copy(io.Discard, s)
-		if n != streamBytesMax || !errors.Is(err, errStreamLong) {
-			t.Errorf("read %d bytes, %v; want %d and %v", n, err, streamBytesMax, errStreamLong)
+		if n != maxStreamBytes || !errors.Is(err, errStreamTooLong) {
+			t.Errorf("read %d bytes, %v; want %d and %v", n, err, maxStreamBytes, errStreamTooLong)
 		}
 		s.Close()
 	})
 	t.Run("compressed", func(t *testing.T) {
 		tr := testTransport(t)
 		ours, theirs := net.Pipe()
-		s := tr.track(ours)
-		go theirs.Write([]byte{typeCompress, 1, 2})
+		s := tr.trackStream(ours)
+		go theirs.Write([]byte{msgTypeCompress, 1, 2})
 		if _, err := s.Read(make([]byte, 10)); !errors.Is(err, errCompressed) {
 			t.Errorf("read: %v, want %v", err, errCompressed)
 		}
@@ -54,13 +54,13 @@ func TestStreamsAreBounded(t *testing.T) {
 					select {
 					case c := <-tr.streams:
 						served <- c
-					case <-time.After(2 * streamWait):
+					case <-time.After(2 * streamTimeout):
 					}
 				}()
 				return ours
 			}
 			var open []net.Conn
-			for range streamsAtOnce {
+			for range maxInboundStreams {
 				handle()
 				open = append(open, <-served)
 			}
@@ -76,7 +76,7 @@ func TestStreamsAreBounded(t *testing.T) {
 			waiting.Close()
 
 			synctest.Wait()
-			for len(tr.turns) < streamsAtOnce {
+			for len(tr.streamSlots) < maxInboundStreams {
 				handle()
 				<-served
 			}
@@ -84,24 +84,24 @@ func TestStreamsAreBounded(t *testing.T) {
 			if _, err := late.Read(make([]byte, 1)); err != io.EOF {
 				t.Errorf("a stream that waited too long reads %v, want EOF", err)
 			}
-			time.Sleep(3 * streamWait)
+			time.Sleep(3 * streamTimeout)
 			tr.close()
 		})
 	})
 }
 
-func TestPacketsBeyondTheQueueAreLost(t *testing.T) {
+func TestPacketsAreDroppedWhenQueueIsFull(t *testing.T) {
 	tr := testTransport(t)
-	p := testSeal(t, 1).close([]byte{0})
-	for range packetsWaiting + 10 {
+	p := testCipher(t, 1).encrypt([]byte{0})
+	for range maxQueuedPackets + 10 {
 		tr.handlePacket(p, nil)
 	}
-	if got := len(tr.packets); got != packetsWaiting {
-		t.Errorf("%d packets wait, want %d", got, packetsWaiting)
+	if got := len(tr.packets); got != maxQueuedPackets {
+		t.Errorf("%d packets wait, want %d", got, maxQueuedPackets)
 	}
 }
 
-func TestPacketsOfBothSecretsThenOfTheNewOne(t *testing.T) {
+func TestPacketsDuringSecretRotation(t *testing.T) {
 	g := &Gossip{transport: testTransport(t)}
 	old, next := bytes.Repeat([]byte{1}, secretBytes), bytes.Repeat([]byte{2}, secretBytes)
 	for _, tt := range []struct {
@@ -113,7 +113,7 @@ func TestPacketsOfBothSecretsThenOfTheNewOne(t *testing.T) {
 		}
 		var taken []byte
 		for _, secret := range []byte{1, 2, 3} {
-			if g.HandlePacket(testSeal(t, secret).close([]byte{secret}), nil); len(g.transport.packets) > 0 {
+			if g.HandlePacket(testCipher(t, secret).encrypt([]byte{secret}), nil); len(g.transport.packets) > 0 {
 				taken = append(taken, (<-g.transport.packets).Buf...)
 			}
 		}

@@ -9,52 +9,66 @@ import (
 	"weir/topology"
 )
 
-// Which node reads which partition of a tap, and how far it is acked.
+// A claim records which node reads a partition of a tap, and how far that partition has been acked.
+//
+//  1. A Claims command assigns the partition to a node. The claim's Number is the index of that log entry.
+//  2. The reader proposes Begin before it sends the first record, and Checkpoints as acks arrive.
+//  3. If the input has to be read from its start again, Reset begins a new generation of the partition.
+//
+// The claim number always increases, and serves as a fencing token. Every command names the claim that it expects, so
+// a delayed command from a previous holder has no effect.
+//
+// Observers, the non-voting nodes that follow the log, do not receive routine checkpoints. The outcome of other
+// commands therefore must not depend on them.
 
 const (
-	// claimsMax is how many partitions the taps of a cluster may have: for example 64 roles with 64 each.
-	claimsMax = 4096
-	// claimNamesMax and positionsMax limit the names of all partitions and all positions, in bytes. With both limits, a State
-	// with base64 still fits into a frame.
-	claimNamesMax = 2 << 20
-	positionsMax  = 4 << 20
-	// CheckpointsMax is how many checkpoints one command may have. With positions of 4 KiB and names as long as a path can
-	// be (limits.h), they fit into an entry.
+	// maxClaims is the maximum number of partitions across all taps of a cluster, for example 64 roles with 64 each.
+	maxClaims = 4096
+	// maxClaimNameBytes and maxTotalPositionBytes limit the total size of all partition names and of all positions. They
+	// keep a State, with its positions in base64, small enough for one consensus message.
+	maxClaimNameBytes     = 2 << 20
+	maxTotalPositionBytes = 4 << 20
+	// CheckpointsMax is the maximum number of checkpoints in one command. That many fit into a log entry, even with
+	// positions of 4 KiB and names as long as the longest file path (limits.h).
 	CheckpointsMax = 64
 )
 
-// Claim says which node reads a partition of a tap, and how far it is acked. On watchers, Next and Position are as old as the
-// claim.
+// Claim records the current reader of a partition, and its checkpoint. On observers, Next and Position are only as
+// recent as the claim itself.
 type Claim struct {
 	Role      string `json:"role"`
-	Partition string `json:"partition"`        // contains the node's name if only that node sees the partition
-	Shared    bool   `json:"shared,omitempty"` // all nodes of the role see it, and the leader assigns it
+	Partition string `json:"partition"`        // includes the node name if the partition is local to one node
+	Shared    bool   `json:"shared,omitempty"` // visible to all nodes of the role, and assigned by the leader
 
-	Number uint64          `json:"number"`           // the index of the entry that assigned it, so it rises with each holder
-	Before uint64          `json:"before,omitempty"` // Number of the claim before; 0 = there was none
-	Holder topology.NodeID `json:"holder,omitempty"` // "" = nobody yet
-	Boot   uint64          `json:"boot,omitempty"`   // of Holder
+	Number uint64          `json:"number"`           // fencing token: the index of the assigning entry
+	Before uint64          `json:"before,omitempty"` // Number of the previous claim; 0 if there was none
+	Holder topology.NodeID `json:"holder,omitempty"` // the reader; "" if unassigned
+	Boot   uint64          `json:"boot,omitempty"`   // incarnation of Holder
 
-	Gen      uint64 `json:"gen"`                // the generation that Next belongs to
-	Next     uint64 `json:"next,omitempty"`     // all records below are acked
-	Position []byte `json:"position,omitempty"` // of record Next; if Next is 0, see Begin
-	Done     bool   `json:"done,omitempty"`     // it was read to its end, and all records are acked
+	Gen      uint64 `json:"gen"`                // generation that Next belongs to
+	Next     uint64 `json:"next,omitempty"`     // all records with lower sequence numbers are acked
+	Position []byte `json:"position,omitempty"` // where record Next starts; if Next is 0, see Begin
+	Done     bool   `json:"done,omitempty"`     // the partition was read to its end and is fully acked
 
-	// Delivered says that a run of a schedule has finished since it is Done, so no whole role owes a result for this generation.
+	// Delivered means that a scheduled run has finished since the partition became Done. All roles with `mode: whole`
+	// have then emitted their results for this generation.
 	Delivered bool `json:"delivered,omitempty"`
 
-	// Ledger says what the earlier generations have read, and may have a part of this one: all of it, if Done. Only the tap reads it.
+	// Ledger is the read history of the partition: what earlier generations have read. It may also cover part of the
+	// current generation, and covers all of it if Done is set. Only the tap interprets it.
 	Ledger []byte `json:"ledger,omitempty"`
 
-	// Heir is set by a restore, for a partition that only one node saw: first to Vacant, then to the owner that reads it on.
+	// Heir names the successor that continues a node-local partition after a restore from backup. The restore sets it to
+	// Vacant, and the node that takes over replaces that with its own owner name.
 	Heir string `json:"heir,omitempty"`
 
-	// All is only for the command Claims, which then has all partitions of the role. If the role already has another
-	// partition, the claim is skipped.
+	// All is used only in a Claims command, and means that the command lists all partitions of the role. The claim is
+	// skipped if the role already has a partition that is not in the list.
 	All bool `json:"all,omitempty"`
 }
 
-// Checkpoint says how far a partition is acked. Its fields are as in Claim; Claim is the Number.
+// Checkpoint reports how far a partition has been acked. Its fields mean the same as those of Claim, and the field
+// Claim holds the claim's Number.
 type Checkpoint struct {
 	Pipeline  string `json:"pipeline"`
 	Role      string `json:"role"`
@@ -64,9 +78,10 @@ type Checkpoint struct {
 	Next      uint64 `json:"next"`
 	Position  []byte `json:"position,omitempty"`
 	Done      bool   `json:"done,omitempty"`
-	Ledger    []byte `json:"ledger,omitempty"` // empty: the claim's stays
+	Ledger    []byte `json:"ledger,omitempty"` // if empty, the claim keeps its read history
 }
 
+// Claim returns the claim on a partition of a role, if there is one.
 func (p Pipeline) Claim(role, partition string) (Claim, bool) {
 	i, ok := p.findClaim(role, partition)
 	if !ok {
@@ -92,93 +107,99 @@ func (p Pipeline) findClaim(role, partition string) (int, bool) {
 	})
 }
 
-// Claims gives partitions of a pipeline's taps to their Holders. Number must be that of the present claim, or the claim is
-// skipped; 0 means that there is none, and Gen and Shared are used too. A node claims the partitions that only it sees. The
-// leader assigns the shared ones: a node reports one by a claim without a Holder.
-func Claims(pipeline string, cs ...Claim) Command {
-	return Command{Version: commandVersion, Kind: kindClaim, Name: pipeline, Claims: withoutLedgers(cs...)}
+// Claims returns a command that assigns partitions to the Holder of each claim. A claim is skipped unless its Number
+// is that of the current claim. Number 0 creates the claim, and only then are Gen and Shared used.
+//
+// A node claims its local partitions itself. The leader assigns the shared ones, which a node reports by a claim
+// without a Holder.
+func Claims(pipeline string, claims ...Claim) Command {
+	return Command{Version: commandVersion, Kind: kindClaim, Name: pipeline, Claims: withoutReadHistory(claims...)}
 }
 
-// Begin notes the Position behind the first record of a claim's generation, which identifies the input. It must be in the
-// log before a record of that generation is sent.
+// Begin returns a command that stores the Position after the first record of a generation. That position identifies
+// the input, and must be committed before any record of the generation is sent.
 func Begin(pipeline string, c Claim) Command {
-	return Command{Version: commandVersion, Kind: kindBegin, Name: pipeline, Claims: withoutLedgers(c)}
+	return Command{Version: commandVersion, Kind: kindBegin, Name: pipeline, Claims: withoutReadHistory(c)}
 }
 
-// Checkpoints notes how far partitions are acked. A checkpoint counts if its claim and generation are the newest and if it is
-// higher than the last one. Done counts for the newest claim and generation.
-func Checkpoints(ms ...Checkpoint) Command {
-	return Command{Version: commandVersion, Kind: kindCheckpoints, Checkpoints: ms}
+// Checkpoints returns a command that advances the checkpoints of partitions. A checkpoint is ignored unless its claim
+// number and generation are current. Its position is stored only if it is ahead of the stored one, while Done always
+// takes effect.
+func Checkpoints(checkpoints ...Checkpoint) Command {
+	return Command{Version: commandVersion, Kind: kindCheckpoints, Checkpoints: checkpoints}
 }
 
-// Reset makes a partition start again from its first record, with the same claim and a new generation.
+// Reset returns a command that restarts a partition from its first record. The claim is kept, and the generation
+// becomes gen.
 func Reset(pipeline string, c Claim, gen uint64) Command {
-	return Command{Version: commandVersion, Kind: kindReset, Name: pipeline, Claims: withoutLedgers(c), Gen: gen}
+	return Command{Version: commandVersion, Kind: kindReset, Name: pipeline, Claims: withoutReadHistory(c), Gen: gen}
 }
 
-func (s *State) claim(name string, cs []Claim) error {
-	old := s.editPipeline(name)
-	if old == nil || old.Failed != nil {
+// applyClaims applies a Claims command to the named pipeline.
+func (s *State) applyClaims(name string, claims []Claim) error {
+	target := s.mutablePipeline(name)
+	if target == nil || target.Failed != nil {
 		return fmt.Errorf("claim partitions of pipeline %s: the cluster runs none of that name", name)
 	}
-	p := *old
+	p := *target
 	p.Claims = slices.Clone(p.Claims)
-	for _, c := range cs {
+	for _, c := range claims {
 		if r, ok := p.Whole().Role(c.Role); !ok || !r.Kind.Reads() {
 			return fmt.Errorf("claim %s: pipeline %s has no tap %s", c.Partition, name, c.Role)
 		}
-		if !p.mayClaim(c) {
+		if !p.allowsClaim(c) {
 			continue
 		}
-		goesOn, err := s.reviveFor(&p, c)
+		proceed, err := s.reviveForClaim(&p, c)
 		if err != nil {
 			return err
 		}
-		if !goesOn {
+		if !proceed {
 			continue
 		}
-		k, there := p.findClaim(c.Role, c.Partition)
-		if role, _ := p.Role(c.Role); !there {
+		i, exists := p.findClaim(c.Role, c.Partition)
+		if role, _ := p.Role(c.Role); !exists {
 			if err := p.MayServe(role, c.Holder); err != nil {
 				return err
 			}
 		}
 		switch {
-		case there && (p.Claims[k].Number != c.Number || c.Holder == ""):
+		case exists && (p.Claims[i].Number != c.Number || c.Holder == ""):
 			continue
-		case there:
-			held := &p.Claims[k]
-			if held.Holder != "" {
-				held.Before = held.Number
+		case exists:
+			current := &p.Claims[i]
+			if current.Holder != "" {
+				current.Before = current.Number
 			}
-			held.Number, held.Holder, held.Boot, held.Heir = s.Index, c.Holder, c.Boot, c.Heir
+			current.Number, current.Holder, current.Boot, current.Heir = s.Index, c.Holder, c.Boot, c.Heir
 		case c.Number != 0:
-			continue // the pipeline has failed and was applied again
-		case c.All && slices.ContainsFunc(p.Claims, func(o Claim) bool { return o.Role == c.Role && !hasPartition(cs, o) }):
-			continue // another node reported other partitions first
+			continue // the claim was dropped: the pipeline failed and was applied again
+		case c.All && slices.ContainsFunc(p.Claims, func(o Claim) bool { return o.Role == c.Role && !hasPartition(claims, o) }):
+			continue // another node has already reported a different set of partitions
 		default:
-			if err := s.roomFor(p, c); err != nil {
+			if err := s.checkClaimCapacity(p, c); err != nil {
 				return err
 			}
 			c = Claim{Role: c.Role, Partition: c.Partition, Shared: c.Shared, Number: s.Index, Holder: c.Holder, Boot: c.Boot, Gen: c.Gen}
-			p.Claims = slices.Insert(p.Claims, k, c)
+			p.Claims = slices.Insert(p.Claims, i, c)
 		}
 	}
-	*old = p
+	*target = p
 	return nil
 }
 
-func hasPartition(cs []Claim, c Claim) bool {
-	return slices.ContainsFunc(cs, func(o Claim) bool { return o.Role == c.Role && o.Partition == c.Partition })
+func hasPartition(claims []Claim, c Claim) bool {
+	return slices.ContainsFunc(claims, func(o Claim) bool { return o.Role == c.Role && o.Partition == c.Partition })
 }
 
-// roomFor returns an error if the State has no room for one more partition. p is the pipeline after the change.
-func (s *State) roomFor(p Pipeline, c Claim) error {
-	n, names := 1, len(c.Role)+len(c.Partition)
-	count := func(cs []Claim) {
-		n += len(cs)
-		for _, c := range cs {
-			names += len(c.Role) + len(c.Partition)
+// checkClaimCapacity returns an error if adding c would exceed the cluster-wide limits on claims. p is c's pipeline,
+// including the changes that the current command has made so far.
+func (s *State) checkClaimCapacity(p Pipeline, c Claim) error {
+	total, nameBytes := 1, len(c.Role)+len(c.Partition)
+	count := func(claims []Claim) {
+		total += len(claims)
+		for _, c := range claims {
+			nameBytes += len(c.Role) + len(c.Partition)
 		}
 	}
 	count(p.Claims)
@@ -188,117 +209,120 @@ func (s *State) roomFor(p Pipeline, c Claim) error {
 		}
 	}
 	switch {
-	case n > claimsMax:
-		return fmt.Errorf("claim %s: the taps of the cluster have %d partitions, the most that are remembered", c.Partition, claimsMax)
-	case names > claimNamesMax:
-		return fmt.Errorf("claim %s: the names of all partitions hold more than %d bytes", c.Partition, claimNamesMax)
+	case total > maxClaims:
+		return fmt.Errorf("claim %s: the taps of the cluster have %d partitions, the most that are remembered", c.Partition, maxClaims)
+	case nameBytes > maxClaimNameBytes:
+		return fmt.Errorf("claim %s: the names of all partitions hold more than %d bytes", c.Partition, maxClaimNameBytes)
 	}
 	return nil
 }
 
-// begin carries out Begin. If there is no room for the position, the claim has none.
-func (s *State) begin(name string, cs []Claim) error {
-	if len(cs) != 1 {
+// applyBegin applies Begin. If the position would exceed maxTotalPositionBytes, the claim is left without one.
+func (s *State) applyBegin(name string, claims []Claim) error {
+	if len(claims) != 1 {
 		return errors.New("begin a partition: none is named")
 	}
-	room := s.roomForPositions()
-	c := s.claimFor(name, cs[0].Role, cs[0].Partition, cs[0].Number, cs[0].Gen)
+	freeBytes := s.freePositionBytes()
+	c := s.mutableClaim(name, claims[0].Role, claims[0].Partition, claims[0].Number, claims[0].Gen)
 	if c == nil {
-		return fmt.Errorf("begin %s: it has another claim or generation by now", cs[0].Partition)
+		return fmt.Errorf("begin %s: it has another claim or generation by now", claims[0].Partition)
 	}
-	if c.Next == 0 && len(c.Position) == 0 && len(cs[0].Position) <= room {
-		c.Position = cs[0].Position
+	if c.Next == 0 && len(c.Position) == 0 && len(claims[0].Position) <= freeBytes {
+		c.Position = claims[0].Position
 	}
 	return nil
 }
 
-func (s *State) reset(name string, cs []Claim, gen uint64) error {
-	if len(cs) != 1 {
+func (s *State) applyReset(name string, claims []Claim, gen uint64) error {
+	if len(claims) != 1 {
 		return errors.New("reset a partition: none is named")
 	}
-	c := s.claimFor(name, cs[0].Role, cs[0].Partition, cs[0].Number, cs[0].Gen)
+	c := s.mutableClaim(name, claims[0].Role, claims[0].Partition, claims[0].Number, claims[0].Gen)
 	if c == nil {
-		return fmt.Errorf("reset %s: it has another claim or generation by now", cs[0].Partition)
+		return fmt.Errorf("reset %s: it has another claim or generation by now", claims[0].Partition)
 	}
 	c.Gen, c.Next, c.Position, c.Done = gen, 0, nil, false
 	c.Delivered = false
-	s.setLedger(c, cs[0].Ledger)
+	s.setReadHistory(c, claims[0].Ledger)
 	return nil
 }
 
-// checkpoint applies Checkpoints. It reports whether a partition is done or has another ledger, which the nodes must learn at once.
-func (s *State) checkpoint(ms []Checkpoint) (notify bool) {
-	room := s.roomForPositions()
-	for _, m := range ms {
-		c := s.claimFor(m.Pipeline, m.Role, m.Partition, m.Claim, m.Gen)
+// applyCheckpoints applies Checkpoints. It reports whether a partition became done or got a new read history. All
+// nodes, including observers, must be notified of that immediately.
+func (s *State) applyCheckpoints(checkpoints []Checkpoint) (notify bool) {
+	freeBytes := s.freePositionBytes()
+	for _, cp := range checkpoints {
+		c := s.mutableClaim(cp.Pipeline, cp.Role, cp.Partition, cp.Claim, cp.Gen)
 		if c == nil {
 			continue
 		}
-		if grows := len(m.Position) - len(c.Position); m.Next > c.Next && grows <= room {
-			c.Next, c.Position = m.Next, m.Position
-			room -= grows
+		if growth := len(cp.Position) - len(c.Position); cp.Next > c.Next && growth <= freeBytes {
+			c.Next, c.Position = cp.Next, cp.Position
+			freeBytes -= growth
 		}
-		notify = s.setLedger(c, m.Ledger) || notify || m.Done
-		c.Done = c.Done || m.Done
+		notify = s.setReadHistory(c, cp.Ledger) || notify || cp.Done
+		c.Done = c.Done || cp.Done
 	}
 	return notify
 }
 
-// roomForPositions returns how many bytes the positions may still grow.
-func (s *State) roomForPositions() int {
-	room := positionsMax
+// freePositionBytes returns the number of bytes by which all stored positions together may still grow.
+func (s *State) freePositionBytes() int {
+	free := maxTotalPositionBytes
 	for _, p := range s.Pipelines {
 		for _, c := range p.Claims {
-			room -= len(c.Position)
+			free -= len(c.Position)
 		}
 	}
-	return room
+	return free
 }
 
-// claimFor returns a claim to change, or nil if its number or generation is another. It copies the slices that contain the
-// claim, so that the previous State does not change.
-func (s *State) claimFor(pipeline, role, partition string, number, gen uint64) *Claim {
-	p := s.editPipeline(pipeline)
+// mutableClaim returns a writable claim, or nil if none matches the number and generation. It clones the slices that
+// contain the claim, so that the previous State is not modified.
+func (s *State) mutableClaim(pipeline, role, partition string, number, gen uint64) *Claim {
+	p := s.mutablePipeline(pipeline)
 	if p == nil {
 		return nil
 	}
-	k, there := p.findClaim(role, partition)
-	if !there || p.Claims[k].Number != number || p.Claims[k].Gen != gen {
+	i, exists := p.findClaim(role, partition)
+	if !exists || p.Claims[i].Number != number || p.Claims[i].Gen != gen {
 		return nil
 	}
 	p.Claims = slices.Clone(p.Claims)
-	return &p.Claims[k]
+	return &p.Claims[i]
 }
 
-// checkpointsOf returns the checkpoints of the partitions in cs. Watchers need them, because they do not get the commands.
-func (s *State) checkpointsOf(name string, cs []Claim) (ms []Checkpoint) {
+// currentCheckpoints returns the stored checkpoints of the partitions in claims. A voter attaches them to a log entry
+// for its observers.
+func (s *State) currentCheckpoints(name string, claims []Claim) (cps []Checkpoint) {
 	p, _ := s.Pipeline(name)
-	for _, c := range cs {
+	for _, c := range claims {
 		if c, ok := p.Claim(c.Role, c.Partition); ok && c.Next > 0 {
-			ms = append(ms, Checkpoint{name, c.Role, c.Partition, c.Number, c.Gen, c.Next, c.Position, c.Done, nil})
+			cps = append(cps, Checkpoint{name, c.Role, c.Partition, c.Number, c.Gen, c.Next, c.Position, c.Done, nil})
 		}
 	}
-	return ms
+	return cps
 }
 
-// claimsOf returns the claims in cs that belong to taps of p.
-func claimsOf(p topology.Pipeline, cs []Claim) []Claim {
-	return slices.DeleteFunc(slices.Clone(cs), func(c Claim) bool {
-		r, stays := p.Role(c.Role)
-		return !stays || !r.Kind.Reads()
+// filterClaims returns a copy of claims without those whose role is missing from p or is not a source of records.
+func filterClaims(p topology.Pipeline, claims []Claim) []Claim {
+	return slices.DeleteFunc(slices.Clone(claims), func(c Claim) bool {
+		r, exists := p.Role(c.Role)
+		return !exists || !r.Kind.Reads()
 	})
 }
 
-// Agreed returns the part of the State that is the same on all nodes. It has no checkpoints, because watchers do not get them.
+// Agreed returns the part of the State that is identical on all nodes. It omits the checkpoints, because observers do
+// not receive them.
 func (s *State) Agreed() *State {
-	n := *s
-	n.Pipelines = slices.Clone(s.Pipelines)
-	for i := range n.Pipelines {
-		cs := slices.Clone(n.Pipelines[i].Claims)
-		for k := range cs {
-			cs[k].Next, cs[k].Position = 0, nil
+	agreed := *s
+	agreed.Pipelines = slices.Clone(s.Pipelines)
+	for i := range agreed.Pipelines {
+		claims := slices.Clone(agreed.Pipelines[i].Claims)
+		for k := range claims {
+			claims[k].Next, claims[k].Position = 0, nil
 		}
-		n.Pipelines[i].Claims = cs
+		agreed.Pipelines[i].Claims = claims
 	}
-	return &n
+	return &agreed
 }

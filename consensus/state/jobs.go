@@ -9,75 +9,86 @@ import (
 	"weir/topology"
 )
 
-// The jobs of a pipeline. A job is a document that somebody submitted. The tap of the pipeline reads it here, and its result comes
-// back here. So a job survives what the State survives.
+// A job is a JSON document that a client submits to a pipeline. The pipeline's tap reads the job from the replicated
+// State, and its sink writes the results back, so a job is as durable as the State itself.
+//
+// A job is in one of three collections of Jobs:
+//
+//  1. Backlog: it waits for its due time or for a worker (see job_queue.go).
+//  2. Open: it has a Number, and the tap has read it or is about to.
+//  3. Ended: it is in the bounded history of finished jobs.
+//
+// Submit and Retry, which this file implements, bypass the backlog. They serve clusters whose nodes do not all support
+// it.
 
 const (
-	// JobBytesMax is how many bytes a document may have, and all results of a job together.
+	// JobBytesMax is the maximum size of a job's document, and also of all its results together.
 	JobBytesMax = 64 << 10
-	// NewsMax is how many News one command may have.
+	// NewsMax is the maximum number of job updates (News) in one command.
 	NewsMax = 256
 )
 
-// JobState says how far a job is.
+// JobState is the stage that a job has reached.
 type JobState string
 
 // The states of a job.
 const (
-	JobScheduled JobState = "scheduled" // it waits for AtMS
-	JobAccepted  JobState = "accepted"  // its tap has it, or will
+	JobScheduled JobState = "scheduled" // waiting until AtMS
+	JobAccepted  JobState = "accepted"  // ready in the backlog, or open
 	JobDone      JobState = "done"
 	JobFailed    JobState = "failed"
 	JobTimedOut  JobState = "timed out"
 	JobCancelled JobState = "cancelled"
 )
 
-// Job is a document and what became of it.
+// Job is a submitted document, with its progress and its outcome.
 type Job struct {
 	ID         string      `json:"id"`
-	Number     uint64      `json:"number"`               // of its attempt, from 1: jobs are read in this order; 0 if it was never open
-	Attempt    int         `json:"attempt"`              // from 1; retry adds one
-	Doc        []byte      `json:"doc"`                  // JSON, in base64, since a RawMessage would have \u003c for <
-	TimeoutMS  int64       `json:"timeout_ms,omitempty"` // 0 = none
+	Number     uint64      `json:"number"`               // from 1, in the order of opening; new for each attempt; 0 if never opened
+	Attempt    int         `json:"attempt"`              // from 1; incremented by each retry
+	Doc        []byte      `json:"doc"`                  // JSON, stored as base64 because a RawMessage would turn < into \u003c
+	TimeoutMS  int64       `json:"timeout_ms,omitempty"` // 0 means no timeout
 	AcceptedMS int64       `json:"accepted_ms"`          // Unix milliseconds
 	EndedMS    int64       `json:"ended_ms,omitempty"`
 	State      JobState    `json:"state"`
 	Results    []JobResult `json:"results,omitempty"`
-	Failure    *JobFailure `json:"failure,omitempty"` // the first one
+	Failure    *JobFailure `json:"failure,omitempty"` // only the first failure is kept
 	Steps      []JobStep   `json:"steps,omitempty"`
-	Callback   string      `json:"callback,omitempty"` // a URL that is told of the end; "" = none
-	Called     string      `json:"called,omitempty"`   // what came of that; "" = nothing so far
+	Callback   string      `json:"callback,omitempty"` // URL that the job is posted to when it ends; optional
+	Called     string      `json:"called,omitempty"`   // outcome of the callback; "" while it is pending
 
-	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result is done, though a part of it failed
-	Skipped      []string `json:"skipped,omitempty"`       // the roles that got nothing because of Failure; set at the end
-	Retried      bool     `json:"retried,omitempty"`       // a later attempt has the ID: this one stays only for its callback
+	AllowPartial bool     `json:"allow_partial,omitempty"` // a job with a result counts as done even if a part failed
+	Skipped      []string `json:"skipped,omitempty"`       // roles that Failure kept the job from reaching; set at the end
+	Retried      bool     `json:"retried,omitempty"`       // superseded by a later attempt, and kept only for its callback
 
-	AtMS     int64  `json:"at_ms,omitempty"`    // it does not start before this, and its timeout counts from then; 0 = at once
-	Priority int32  `json:"priority,omitempty"` // a higher one starts first
-	Ticket   uint64 `json:"ticket,omitempty"`   // counts the attempts that came into the Backlog; 0: it was never there
+	AtMS     int64  `json:"at_ms,omitempty"`    // earliest start, from which the timeout counts; 0 means immediately
+	Priority int32  `json:"priority,omitempty"` // higher priorities start first
+	Ticket   uint64 `json:"ticket,omitempty"`   // sequence number of the attempt in the Backlog; 0 if it bypassed that
 
-	Nonce uint32 `json:"nonce,omitempty"` // a random number of the submit that chose the ID; 0: the ID is not remembered
+	// Nonce is a random number that identifies the submission, if the submitter chose the ID. If it is 0, the ID is not
+	// remembered after the job leaves the history.
+	Nonce uint32 `json:"nonce,omitempty"`
 }
 
-// Ended reports whether nothing more becomes of the job, unless it is retried.
+// Ended reports whether the job is in a final state, which only a retry can change.
 func (j *Job) Ended() bool { return j.State != JobScheduled && j.State != JobAccepted }
 
-// JobStep is a role that a record of a job has passed.
+// JobStep records that a role has processed a record of a job.
 type JobStep struct {
 	Role    string `json:"role"`
 	Node    string `json:"node"`
-	StartMS int64  `json:"start_ms"` // Unix milliseconds, by the clock of the node
+	StartMS int64  `json:"start_ms"` // Unix milliseconds, by the clock of Node
 	TookMS  int64  `json:"took_ms"`
 }
 
-// JobResult is a record that came to the pipeline's sink.
+// JobResult is an output of a job that reached the pipeline's sink.
 type JobResult struct {
-	ID   uint64 `json:"id"` // the same where the record comes again
+	ID   uint64 `json:"id"` // deduplicates redelivered records
 	Body []byte `json:"body"`
-	Role string `json:"role,omitempty"` // that made it; "" = the tap
+	Role string `json:"role,omitempty"` // role that produced it; "" means the tap
 }
 
-// JobFailure is why a job has no result: a dead letter of its record.
+// JobFailure describes why a job failed, which is normally that one of its records became a dead letter.
 type JobFailure struct {
 	Role     string `json:"role"`
 	Node     string `json:"node,omitempty"`
@@ -86,49 +97,52 @@ type JobFailure struct {
 	Stderr   string `json:"stderr,omitempty"`
 }
 
-// News is what happened to a job. Number names its attempt: news of an earlier one is dropped.
+// News is an update on a job: a result, a failure, its end, or the outcome of its callback. Number identifies the
+// attempt, so an update on an earlier attempt cannot affect a later one.
 type News struct {
 	Number  uint64      `json:"number"`
 	Result  *JobResult  `json:"result,omitempty"`
 	Failure *JobFailure `json:"failure,omitempty"`
-	Steps   []JobStep   `json:"steps,omitempty"` // of the record that is the Result, or failed
-	Ended   JobState    `json:"ended,omitempty"` // done: all that came of it is acked; it has failed if it has a Failure
-	AtMS    int64       `json:"at_ms,omitempty"` // of Ended
-	Called  string      `json:"called,omitempty"`
+	Steps   []JobStep   `json:"steps,omitempty"`  // roles passed by the record behind Result or Failure
+	Ended   JobState    `json:"ended,omitempty"`  // JobDone: all records are acked; becomes JobFailed given a Failure
+	AtMS    int64       `json:"at_ms,omitempty"`  // time of Ended, in Unix milliseconds
+	Called  string      `json:"called,omitempty"` // outcome of the callback
 }
 
-// Jobs is the jobs of a pipeline.
+// Jobs holds all jobs of one pipeline.
 type Jobs struct {
-	Last  uint64 `json:"last"`  // the number that was given last
-	Open  []*Job `json:"open"`  // by number
-	Ended []*Job `json:"ended"` // the last ones, oldest first
+	Last  uint64 `json:"last"`  // most recently assigned Job.Number
+	Open  []*Job `json:"open"`  // sorted by Number
+	Ended []*Job `json:"ended"` // the history, oldest first
 
-	Calling []*Job `json:"calling,omitempty"` // have left Ended, and stay until their callbacks have an outcome
+	Calling []*Job `json:"calling,omitempty"` // no longer in Ended, but retained for pending callbacks
 
-	EndedMS int64 `json:"ended_ms,omitempty"` // when the last job ended
+	EndedMS int64 `json:"ended_ms,omitempty"` // when the most recent job ended
 
-	Backlog *Backlog `json:"backlog,omitempty"` // nil = no job waits
-	Window  int      `json:"window,omitempty"`  // how many jobs the tap wants in Open
-	Tickets uint64   `json:"tickets,omitempty"` // the Ticket that was given last
-	Turns   uint64   `json:"turns,omitempty"`   // how many jobs have become ready
+	Backlog *Backlog `json:"backlog,omitempty"` // nil if no job is waiting
+	Window  int      `json:"window,omitempty"`  // limit on the length of Open, set by the tap
+	Tickets uint64   `json:"tickets,omitempty"` // most recently assigned Job.Ticket
+	Turns   uint64   `json:"turns,omitempty"`   // number of jobs that have become ready so far
 
-	IDs *JobIDs `json:"ids,omitempty"` // of jobs that have left Ended; nil = none
+	IDs *JobIDs `json:"ids,omitempty"` // IDs of jobs evicted from Ended; nil if none
 
-	openBytes, endedBytes int   // of Open with Calling, and of Ended
-	droppedBytes          int   // of the jobs before Ended in its array
-	endedTags             []tag // one for each job of Ended
+	openBytes, endedBytes int      // sizes of Open plus Calling, and of Ended
+	evictedBytes          int      // size of the evicted jobs still in Ended's backing array
+	endedHashes           []idHash // hash of the ID of each job in Ended
 }
 
-// ErrBusy is the refusal of a job for which there is no room.
+// ErrBusy rejects a job or a result for which the State has no space.
 const ErrBusy = Refusal("the pipeline's buffer is busy, try again later")
 
-// Submit accepts documents as jobs. A job whose ID is known is not accepted again, unless its document is another.
+// Submit returns a command that accepts jobs and opens them immediately. A job whose ID exists is not accepted again,
+// and the command is rejected if that job's document differs.
 func Submit(pipeline string, jobs ...Job) Command {
 	return Command{Version: commandVersion, Kind: kindSubmit, Name: pipeline, Jobs: jobs}
 }
 
-// Probe is a Submit without documents, and accepts nothing. It is refused with ErrBusy if the log has none of the jobs. So a node that
-// may lag learns whether they exist. A pipeline of "" is any.
+// Probe returns a command that tests whether jobs exist, for a node whose own State may be stale. It is a Submit
+// without documents, and accepts nothing. It is rejected with ErrBusy if none of the jobs exists. An empty pipeline
+// name matches all pipelines.
 func Probe(pipeline string, ids ...string) Command {
 	c := Submit(pipeline)
 	for _, id := range ids {
@@ -137,30 +151,31 @@ func Probe(pipeline string, ids ...string) Command {
 	return c
 }
 
-// Tell notes what happened to jobs.
-func Tell(pipeline string, news ...News) Command {
-	return Command{Version: commandVersion, Kind: kindTell, Name: pipeline, News: news}
+// Tell returns a command that applies updates to jobs.
+func Tell(pipeline string, updates ...News) Command {
+	return Command{Version: commandVersion, Kind: kindJobUpdates, Name: pipeline, News: updates}
 }
 
-// Retry accepts a job that has ended as a new attempt. number is that of the attempt that has ended: there is one retry of each.
+// Retry returns a command that opens a new attempt of an ended job. number is the Number of the ended attempt. Each
+// attempt is retried at most once, so the command is idempotent.
 func Retry(pipeline, id string, number uint64, atMS int64) Command {
 	return Command{Version: commandVersion, Kind: kindRetry, Name: pipeline, Jobs: []Job{{ID: id, Number: number, AcceptedMS: atMS}}}
 }
 
-// Find returns a job by its ID; nil: it is not known, or not any more.
+// Find returns the current attempt of the job with this ID, or nil if the job is unknown or has left the history.
 func (j *Jobs) Find(id string) *Job {
 	if j == nil {
 		return nil
 	}
 	if w := j.Backlog.find(id); w != nil {
-		return w.job()
+		return w.toJob()
 	}
 	for _, job := range slices.Backward(j.Open) {
 		if job.ID == id {
 			return job
 		}
 	}
-	for _, list := range [2][]*Job{slices.Collect(j.endedLike([]Job{{ID: id}})), j.Calling} {
+	for _, list := range [2][]*Job{slices.Collect(j.historyCandidates([]Job{{ID: id}})), j.Calling} {
 		for _, job := range slices.Backward(list) {
 			if job.ID == id && !job.Retried {
 				return job
@@ -170,16 +185,16 @@ func (j *Jobs) Find(id string) *Job {
 	return nil
 }
 
-// FindAll returns those of the jobs that are known, by their IDs.
+// FindAll looks up several jobs by their IDs. In the result, the ID of an unknown job maps to nil.
 func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	found := make(map[string]*Job, len(jobs))
 	for _, job := range jobs {
 		found[job.ID] = nil
 		if w := j.Backlog.find(job.ID); w != nil {
-			found[job.ID] = w.job()
+			found[job.ID] = w.toJob()
 		}
 	}
-	for _, list := range [3][]*Job{j.Calling, slices.Collect(j.endedLike(jobs)), j.Open} {
+	for _, list := range [3][]*Job{j.Calling, slices.Collect(j.historyCandidates(jobs)), j.Open} {
 		for _, job := range list {
 			if _, wanted := found[job.ID]; wanted && !job.Retried {
 				found[job.ID] = job
@@ -189,12 +204,12 @@ func (j *Jobs) FindAll(jobs []Job) map[string]*Job {
 	return found
 }
 
-// All returns the jobs outside the Backlog: those that have ended, then the open ones.
+// All returns the jobs outside the Backlog: first the ended ones, then the open ones.
 func (j *Jobs) All() []*Job {
 	return slices.DeleteFunc(slices.Concat(j.Calling, j.Ended, j.Open), func(job *Job) bool { return job.Retried })
 }
 
-// OpenAt returns an open job by its number, or nil.
+// OpenAt returns the open job with the given Number, or nil.
 func (j *Jobs) OpenAt(number uint64) *Job {
 	if j == nil {
 		return nil
@@ -209,8 +224,8 @@ func (j *Jobs) openIndex(number uint64) (int, bool) {
 	return slices.BinarySearchFunc(j.Open, number, func(job *Job, n uint64) int { return cmp.Compare(job.Number, n) })
 }
 
-// limitsOf returns the limits of a pipeline's jobs; nil: it takes none.
-func limitsOf(p topology.Pipeline) *topology.Jobs {
+// jobLimits returns the limits on a pipeline's jobs, or nil if the pipeline has no job tap.
+func jobLimits(p topology.Pipeline) *topology.Jobs {
 	for _, r := range p.Roles {
 		if r.Jobs != nil {
 			return r.Jobs
@@ -219,18 +234,19 @@ func limitsOf(p topology.Pipeline) *topology.Jobs {
 	return nil
 }
 
-// editJobs returns a pipeline whose jobs may be changed. It copies what leads there, so that the previous State does not change.
-func (s *State) editJobs(name string) (*Pipeline, error) {
-	p, err := s.editOpenJobs(name)
+// mutableJobs returns a pipeline whose open jobs and history may be modified. It copies them, so that the previous
+// State is unaffected.
+func (s *State) mutableJobs(name string) (*Pipeline, error) {
+	p, err := s.mutableOpenJobs(name)
 	if err == nil {
-		p.Jobs.editEnded(0)
+		p.Jobs.cloneHistory(0)
 	}
 	return p, err
 }
 
-// editOpenJobs is editJobs for a command that leaves the ended jobs alone.
-func (s *State) editOpenJobs(name string) (*Pipeline, error) {
-	p := s.editPipeline(name)
+// mutableOpenJobs is like mutableJobs, but does not copy the history.
+func (s *State) mutableOpenJobs(name string) (*Pipeline, error) {
+	p := s.mutablePipeline(name)
 	if p == nil {
 		return nil, fmt.Errorf("the cluster has no pipeline %s", name)
 	}
@@ -240,53 +256,53 @@ func (s *State) editOpenJobs(name string) (*Pipeline, error) {
 	return p, nil
 }
 
-// checkAccepts returns why a pipeline accepts no jobs, or nil.
-func (p *Pipeline) checkAccepts() error {
+// checkAcceptsJobs returns an error if the pipeline does not currently accept jobs.
+func (p *Pipeline) checkAcceptsJobs() error {
 	switch {
 	case p.Failed != nil:
 		return fmt.Errorf("pipeline %s has failed: %s", p.Name, p.Failed.Reason)
 	case p.Removed:
 		return fmt.Errorf("pipeline %s is being removed", p.Name)
-	case limitsOf(p.Pipeline) == nil:
+	case jobLimits(p.Pipeline) == nil:
 		return fmt.Errorf("pipeline %s takes no jobs: it has no tap: jobs", p.Name)
 	}
 	return nil
 }
 
-// editAccepting is editJobs for a pipeline that accepts jobs. The limit of bytes is lowered to what other pipelines leave.
-func (s *State) editAccepting(name string) (jobs *Jobs, limits topology.Jobs, err error) {
-	p, err := s.editJobs(name)
+// prepareSubmit returns the writable jobs of a pipeline and their limits, or an error if the pipeline does not accept
+// jobs. The byte limit is capped at the space that the other pipelines leave.
+func (s *State) prepareSubmit(name string) (jobs *Jobs, limits topology.Jobs, err error) {
+	p, err := s.mutableJobs(name)
 	if err != nil {
 		return nil, limits, err
 	}
-	if err := p.checkAccepts(); err != nil {
+	if err := p.checkAcceptsJobs(); err != nil {
 		return nil, limits, err
 	}
-	limits = *limitsOf(p.Pipeline)
-	limits.Bytes = min(cmp.Or(limits.Bytes, acceptBytesMax), s.leftFor(p.Jobs, acceptBytesMax))
+	limits = *jobLimits(p.Pipeline)
+	limits.Bytes = min(cmp.Or(limits.Bytes, maxAcceptBytes), s.sharedBytesAvailable(p.Jobs, maxAcceptBytes))
 	return p.Jobs, limits, nil
 }
 
-// submit carries out Submit and Probe. It accepts all jobs or none.
-func (s *State) submit(name string, submitted []Job) error {
+// applySubmit applies Submit or Probe. A submission accepts all of its jobs or none.
+func (s *State) applySubmit(name string, submitted []Job) error {
 	if len(submitted) > 0 && submitted[0].Doc == nil {
-		return s.probe(name, submitted)
+		return s.applyProbe(name, submitted)
 	}
-	jobs, limits, err := s.editAccepting(name)
+	jobs, limits, err := s.prepareSubmit(name)
 	if err != nil {
 		return err
 	}
-	return cmp.Or(jobs.submit(submitted, limits)...)
+	return cmp.Or(jobs.acceptAll(submitted, limits)...)
 }
 
-// probe carries out Probe.
-func (s *State) probe(name string, jobs []Job) error {
+func (s *State) applyProbe(name string, jobs []Job) error {
 	for _, p := range s.Pipelines {
 		if p.Jobs == nil || name != "" && p.Name != name {
 			continue
 		}
-		for _, known := range p.Jobs.FindAll(jobs) {
-			if known != nil {
+		for _, job := range p.Jobs.FindAll(jobs) {
+			if job != nil {
 				return nil
 			}
 		}
@@ -294,23 +310,24 @@ func (s *State) probe(name string, jobs []Job) error {
 	return ErrBusy
 }
 
-// Accepts returns, for each of the jobs, why a pipeline would refuse it. nil: it would accept the job, or has it already.
+// Accepts is a dry run of Submit. It returns for each job why the pipeline would reject it, or nil if the pipeline
+// would accept the job or already has it.
 func (s *State) Accepts(pipeline string, submitted []Job) ([]error, error) {
 	next := *s
-	jobs, limits, err := next.editAccepting(pipeline)
+	jobs, limits, err := next.prepareSubmit(pipeline)
 	if err != nil {
 		return nil, err
 	}
-	return jobs.submit(submitted, limits), nil
+	return jobs.acceptAll(submitted, limits), nil
 }
 
-// submit accepts jobs, and returns an error for each.
-func (j *Jobs) submit(submitted []Job, limits topology.Jobs) []error {
-	known := j.FindAll(submitted)
+// acceptAll opens those of the submitted jobs that do not exist yet, and returns an error or nil for each.
+func (j *Jobs) acceptAll(submitted []Job, limits topology.Jobs) []error {
+	existing := j.FindAll(submitted)
 	errs := make([]error, len(submitted))
 	for i, job := range submitted {
-		if old := known[job.ID]; old == nil {
-			known[job.ID], errs[i] = j.accept(&job, limits)
+		if old := existing[job.ID]; old == nil {
+			existing[job.ID], errs[i] = j.openAttempt(&job, limits)
 		} else {
 			errs[i] = checkSameDoc(old, &job)
 		}
@@ -318,14 +335,14 @@ func (j *Jobs) submit(submitted []Job, limits topology.Jobs) []error {
 	return errs
 }
 
-// accept makes a job the next one, or returns ErrBusy.
-func (j *Jobs) accept(job *Job, limits topology.Jobs) (*Job, error) {
+// openAttempt opens the next attempt of a job under the next Number, or returns ErrBusy if that would exceed the limits.
+func (j *Jobs) openAttempt(job *Job, limits topology.Jobs) (*Job, error) {
 	next := &Job{
 		ID: job.ID, Number: j.Last + 1, Attempt: job.Attempt + 1, Doc: job.Doc, AcceptedMS: job.AcceptedMS, State: JobAccepted,
 		TimeoutMS: cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds()), AllowPartial: job.AllowPartial || limits.Partial,
 		Callback: job.Callback,
 	}
-	bytes := j.openBytes + next.bytes()
+	bytes := j.openBytes + next.accountedBytes()
 	if len(j.Open) >= limits.Max || bytes > limits.Bytes {
 		return nil, ErrBusy
 	}
@@ -333,32 +350,31 @@ func (j *Jobs) accept(job *Job, limits topology.Jobs) (*Job, error) {
 	return next, nil
 }
 
-// retry carries out Retry.
-func (s *State) retry(name string, which []Job) error {
-	if len(which) != 1 {
+func (s *State) applyRetry(name string, refs []Job) error {
+	if len(refs) != 1 {
 		return errors.New("retry a job: none is named")
 	}
-	jobs, limits, err := s.editAccepting(name)
+	jobs, limits, err := s.prepareSubmit(name)
 	if err != nil {
 		return err
 	}
-	now := jobs.Find(which[0].ID)
-	if now != nil && (now.Number > which[0].Number || now.Number == 0) {
-		return nil // the command comes again
+	current := jobs.Find(refs[0].ID)
+	if current != nil && (current.Number > refs[0].Number || current.Number == 0) {
+		return nil // duplicate command: a later attempt exists
 	}
-	if i := slices.Index(jobs.Ended, now); i >= 0 {
-		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-now.bytes()
-		jobs.retag()
-	} else if i := slices.Index(jobs.Calling, now); i >= 0 {
-		jobs.dropCalling(i)
+	if i := slices.Index(jobs.Ended, current); i >= 0 {
+		jobs.Ended, jobs.endedBytes = slices.Delete(jobs.Ended, i, i+1), jobs.endedBytes-current.accountedBytes()
+		jobs.rehashHistory()
+	} else if i := slices.Index(jobs.Calling, current); i >= 0 {
+		jobs.removeCalling(i)
 	} else {
-		return fmt.Errorf("job %s has not ended, or is not known any more", which[0].ID)
+		return fmt.Errorf("job %s has not ended, or is not known any more", refs[0].ID)
 	}
-	before, again := *now, *now
-	before.Retried, again.AcceptedMS = true, which[0].AcceptedMS
-	if s.keepsCalling() {
-		jobs.keepCalling(&before)
+	prev, next := *current, *current
+	prev.Retried, next.AcceptedMS = true, refs[0].AcceptedMS
+	if s.retainsForCallbacks() {
+		jobs.retainForCallback(&prev)
 	}
-	_, err = jobs.accept(&again, limits)
+	_, err = jobs.openAttempt(&next, limits)
 	return err
 }

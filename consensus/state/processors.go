@@ -11,35 +11,39 @@ import (
 	"weir/topology"
 )
 
-// The processors that have registered, and the pipelines whose work they do.
+// A processor is an external HTTP worker that registers itself with the cluster. A client submits an action that names
+// a list of processors, and weir creates one small pipeline for each distinct list. This file holds the registry of
+// processors, assigns processors and their pipelines to nodes, and evicts unused pipelines.
 
 const (
-	// processorsMax is how many processors a cluster may have.
-	processorsMax = 256
-	// chainsMax is how many pipelines with processors a cluster may have. Each is small.
-	chainsMax = 256
-	// processorKept is how long a processor that does not answer is remembered.
-	processorKept = time.Hour
+	// maxProcessors is the maximum number of registered processors in a cluster.
+	maxProcessors = 256
+	// maxProcessorPipelines is the maximum number of pipelines that call processors. They are small, and do not count
+	// against maxPipelines.
+	maxProcessorPipelines = 256
+	// processorRetention is how long an unreachable processor stays registered.
+	processorRetention = time.Hour
 )
 
-// Processor is an HTTP endpoint that has registered, and does the work of roles.
+// Processor is a registered HTTP endpoint that does the work of pipeline roles.
 type Processor struct {
-	Name string `json:"name"` // of the roles
-	ID   string `json:"id"`   // tells it from others of that name
+	Name string `json:"name"` // what roles refer to; shared by equivalent processors
+	ID   string `json:"id"`   // distinguishes processors of the same name
 	URL  string `json:"url"`
 
-	Node    topology.NodeID `json:"node"`              // asks the processor whether it is there
-	Index   uint64          `json:"index"`             // of the entry that changed it last; 0 in a command: it registers
-	SinceMS int64           `json:"since_ms"`          // Unix milliseconds: it is connected since then
-	AwayMS  int64           `json:"away_ms,omitempty"` // it does not answer since then; 0 = it answers
+	Node    topology.NodeID `json:"node"`              // the node that runs its health checks
+	Index   uint64          `json:"index"`             // entry that last changed it; 0 in a new registration
+	SinceMS int64           `json:"since_ms"`          // Unix ms at which it became reachable
+	AwayMS  int64           `json:"away_ms,omitempty"` // Unix ms at which it became unreachable; 0 if reachable
 }
 
-// Register adds a processor, or changes it. A change is skipped if the processor has changed after p.Index.
+// Register returns a command that adds or updates a processor. An update, which has a non-zero p.Index, is skipped if
+// the processor has changed since that index.
 func Register(p Processor) Command {
 	return Command{Version: commandVersion, Kind: kindRegister, Processor: &p}
 }
 
-// Unregister removes a processor.
+// Unregister returns a command that removes a processor.
 func Unregister(name, id string) Command { return Register(Processor{Name: name, ID: id}) }
 
 // Compare orders processors by name, then by ID.
@@ -47,25 +51,26 @@ func (p Processor) Compare(other Processor) int {
 	return cmp.Or(cmp.Compare(p.Name, other.Name), cmp.Compare(p.ID, other.ID))
 }
 
-// register carries out Register and Unregister. It forgets processors that have been away for long, or at all if there is no room.
-func (s *State) register(p *Processor) error {
+// applyRegister applies Register and Unregister. A new registration also evicts the processors that have been
+// unreachable for longer than processorRetention, or all unreachable ones if the registry is full.
+func (s *State) applyRegister(p *Processor) error {
 	if p == nil {
 		return errors.New("register a processor: none is named")
 	}
-	i, known := slices.BinarySearchFunc(s.Processors, *p, Processor.Compare)
-	if p.Index != 0 && (!known || s.Processors[i].Index != p.Index) {
+	i, exists := slices.BinarySearchFunc(s.Processors, *p, Processor.Compare)
+	if p.Index != 0 && (!exists || s.Processors[i].Index != p.Index) {
 		return nil
 	}
-	full := !known && len(s.Processors) >= processorsMax
+	full := !exists && len(s.Processors) >= maxProcessors
 	next := slices.DeleteFunc(slices.Clone(s.Processors), func(old Processor) bool {
-		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && (full || old.AwayMS < p.SinceMS-processorKept.Milliseconds())
+		return old.Compare(*p) == 0 || p.Index == 0 && old.AwayMS > 0 && (full || old.AwayMS < p.SinceMS-processorRetention.Milliseconds())
 	})
 	if p.URL == "" {
 		s.Processors = next
 		return nil
 	}
-	if len(next) >= processorsMax {
-		return fmt.Errorf("register processor %s: the cluster has %d, the most it holds", p.Name, processorsMax)
+	if len(next) >= maxProcessors {
+		return fmt.Errorf("register processor %s: the cluster has %d, the most it holds", p.Name, maxProcessors)
 	}
 	changed := *p
 	changed.Index = s.Index
@@ -74,74 +79,76 @@ func (s *State) register(p *Processor) error {
 	return nil
 }
 
-// setHomes gives each pipeline with processors a home, and each processor a node that asks for it. Both stay where they are while that node
-// is in the roster. Else they go to the node that has the fewest.
-func (s *State) setHomes() {
+// assignHomeNodes gives each processor pipeline a home node that runs it, and each processor a node that checks its
+// health. An assignment lasts as long as its node is in the roster. New ones go to the node that has the fewest.
+func (s *State) assignHomeNodes() {
 	if len(s.Roster) == 0 {
 		return
 	}
-	has := make(map[topology.NodeID]int, len(s.Roster))
+	// load counts the assignments of each node plus one, so that 0 means that a node is not in the roster.
+	load := make(map[topology.NodeID]int, len(s.Roster))
 	for _, n := range s.Roster {
-		has[n.ID] = 1
+		load[n.ID] = 1
 	}
-	var homeless []*topology.NodeID
-	look := func(id *topology.NodeID) {
-		if has[*id] > 0 {
-			has[*id]++
+	var unassigned []*topology.NodeID
+	tally := func(id *topology.NodeID) {
+		if load[*id] > 0 {
+			load[*id]++
 		} else {
-			homeless = append(homeless, id)
+			unassigned = append(unassigned, id)
 		}
 	}
 	s.Pipelines, s.Processors = slices.Clone(s.Pipelines), slices.Clone(s.Processors)
 	for i := range s.Pipelines {
 		if p := &s.Pipelines[i]; p.HasProcessors() {
-			look(&p.Home)
+			tally(&p.Home)
 		}
 	}
 	for i := range s.Processors {
-		look(&s.Processors[i].Node)
+		tally(&s.Processors[i].Node)
 	}
-	for _, id := range homeless {
-		*id = slices.MinFunc(s.Roster, func(a, b topology.Node) int { return cmp.Compare(has[a.ID], has[b.ID]) }).ID
-		has[*id]++
+	for _, id := range unassigned {
+		*id = slices.MinFunc(s.Roster, func(a, b topology.Node) int { return cmp.Compare(load[a.ID], load[b.ID]) }).ID
+		load[*id]++
 	}
 }
 
-// makeRoom returns an error if there is no room for a pipeline. Among those with processors, it takes the place of the one without
-// unfinished jobs that was used the longest ago.
-func (s *State) makeRoom(p *topology.Pipeline) error {
-	n, oldest, unused := 0, int64(math.MaxInt64), ""
+// ensurePipelineCapacity returns an error if the cluster cannot hold the new pipeline p. If p calls processors and
+// their limit is reached, it evicts the least recently used processor pipeline without unfinished jobs or callbacks.
+func (s *State) ensurePipelineCapacity(p *topology.Pipeline) error {
+	n, oldest, victim := 0, int64(math.MaxInt64), ""
 	for _, other := range s.Pipelines {
 		if other.HasProcessors() != p.HasProcessors() {
 			continue
 		}
 		n++
-		if used := other.Jobs.used(); used < oldest && !(s.keepsCalling() && other.Jobs.AwaitsCallbacks()) {
-			oldest, unused = used, other.Name
+		if lastUsed := other.Jobs.lastUsedMS(); lastUsed < oldest && !(s.retainsForCallbacks() && other.Jobs.AwaitsCallbacks()) {
+			oldest, victim = lastUsed, other.Name
 		}
 	}
 	switch {
-	case !p.HasProcessors() && n >= pipelinesMax:
-		return fmt.Errorf("create pipeline %s: the cluster has %d, the most it holds", p.Name, pipelinesMax)
-	case !p.HasProcessors() || n < chainsMax:
-	case unused == "":
-		return fmt.Errorf("the cluster has %d lists of processors that are at work, the most it holds: try again later", chainsMax)
+	case !p.HasProcessors() && n >= maxPipelines:
+		return fmt.Errorf("create pipeline %s: the cluster has %d, the most it holds", p.Name, maxPipelines)
+	case !p.HasProcessors() || n < maxProcessorPipelines:
+	case victim == "":
+		return fmt.Errorf("the cluster has %d lists of processors that are at work, the most it holds: try again later", maxProcessorPipelines)
 	default:
-		s.deletePipeline(unused)
+		s.deletePipeline(victim)
 	}
 	return nil
 }
 
-// used returns when the last job ended, in Unix milliseconds. While jobs wait or are open, that is never. A pipeline without any
-// job goes last, since its first one may be on the way.
-func (j *Jobs) used() int64 {
+// lastUsedMS returns the eviction rank of a pipeline, which is normally the time at which its last job ended, in Unix
+// milliseconds. It is math.MaxInt64, for "never evict", while any job is unfinished. A pipeline that has never had a
+// job is evicted last, because its first one may be about to arrive.
+func (j *Jobs) lastUsedMS() int64 {
 	switch {
 	case j == nil:
 		return math.MaxInt64 - 1
 	case len(j.Open)+j.Backlog.Len() > 0:
 		return math.MaxInt64
 	case len(j.Ended) == 0:
-		return 0 // its jobs have left the history
+		return 0 // all of its jobs have been evicted from the history
 	}
 	return j.EndedMS
 }

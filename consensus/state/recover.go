@@ -6,47 +6,54 @@ import (
 	"slices"
 )
 
-// indexGap is how many indexes the new log skips at least. Nodes that do not answer cannot have written so many entries.
-// A random number below 2^32 is added, so that one of two recoveries at once is newer. After a million recoveries the index
-// is still below 2^53, up to which JSON numbers are exact everywhere.
-const indexGap = 1 << 32
+// minIndexGap is the minimum number of indexes that a recovered log skips. Unreachable nodes cannot have written that
+// many entries. A random number below 2^32 is added, so that one of two concurrent recoveries is the newer. After a
+// million recoveries, the index is still below 2^53, the limit for exact JSON numbers in all parsers.
+const minIndexGap = 1 << 32
 
-// gapsKept is how many recoveries a State remembers.
-const gapsKept = 16
+// maxGaps is the number of recoveries that a State remembers.
+const maxGaps = 16
 
-// Gap is the indexes between the State from which a recovery began, and its new log.
+// Gap is the range of indexes that a recovery skipped. Both bounds are exclusive: After is the index of the State that
+// the recovery started from, and Before is the first index of the new log.
 type Gap struct {
 	After  uint64 `json:"after"`
 	Before uint64 `json:"before"`
 }
 
-// Lacks reports whether a recovery has lost the entry with this index.
+// Lacks reports whether the entry with this index was lost in a recovery.
 func (s *State) Lacks(index uint64) bool {
 	return slices.ContainsFunc(s.Gaps, func(g Gap) bool { return g.After < index && index < g.Before })
 }
 
-// Recovered returns the first State of a new log with one voter.
+// Recovered returns the first State of a new log, for a cluster that has permanently lost its quorum. server becomes
+// the only voter. states are the States of the reachable nodes.
+//
+// The result combines the newest of the states with the highest checkpoints of all. The old log may have committed
+// further entries, which some nodes have acted on. The new log therefore jumps ahead in the index, in shard epochs and
+// in job numbers, so that it never reuses a value from those lost entries.
 func Recovered(states []*State, server Server, random uint32) *State {
 	newest := slices.MaxFunc(states, func(a, b *State) int { return cmp.Compare(a.Index, b.Index) })
-	n := *newest
+	next := *newest
 	for _, s := range states {
-		n = *WithCheckpointsOf(&n, s)
+		next = *WithCheckpointsOf(&next, s)
 	}
-	n.Began = n.Index + indexGap + uint64(random)
-	n.setServers(&Entry{Index: n.Began, Servers: []Server{server}})
-	n.Gaps = append(slices.Clone(n.Gaps[max(0, len(n.Gaps)+1-gapsKept):]), Gap{After: n.Index, Before: n.Began})
-	n.Index = n.Began
-	n.restartShards()
-	if n.Rules >= 1 { // an older program finds a job by the number of its record alone
-		n.restartJobs()
+	next.Began = next.Index + minIndexGap + uint64(random)
+	next.applyVoters(&Entry{Index: next.Began, Servers: []Server{server}})
+	next.Gaps = append(slices.Clone(next.Gaps[max(0, len(next.Gaps)+1-maxGaps):]), Gap{After: next.Index, Before: next.Began})
+	next.Index = next.Began
+	next.advanceShardEpochs()
+	if next.Rules >= 1 { // older releases derive a job's number from its record's sequence number alone
+		next.restartJobs()
 	}
-	return &n
+	return &next
 }
 
-// restartShards gives each shard an epoch above those of the lost entries, which its replicas may have stored. The new term restarts its role.
-func (s *State) restartShards() {
+// advanceShardEpochs gives each shard an epoch above those of the lost entries, which its replicas may have stored. It
+// also starts a new term, which restarts the shard's role.
+func (s *State) advanceShardEpochs() {
 	for _, old := range s.Sharded() {
-		p := s.editSharded(old.Name)
+		p := s.mutableSharded(old.Name)
 		p.Shards = slices.Clone(p.Shards)
 		for i := range p.Shards {
 			p.Shards[i].Epoch = s.Began
@@ -55,30 +62,32 @@ func (s *State) restartShards() {
 	}
 }
 
-// WithCheckpointsOf returns the State with those checkpoints of o that are higher.
-func WithCheckpointsOf(s, o *State) *State {
-	n := *s
-	for _, p := range o.Pipelines {
-		for _, m := range o.checkpointsOf(p.Name, p.Claims) {
-			m.Done = false // the State has it if it was committed; otherwise the tap finds the end again
-			n.checkpoint([]Checkpoint{m})
+// WithCheckpointsOf returns a copy of s that adopts those checkpoints of other that are further ahead.
+func WithCheckpointsOf(s, other *State) *State {
+	merged := *s
+	for _, p := range other.Pipelines {
+		for _, cp := range other.currentCheckpoints(p.Name, p.Claims) {
+			cp.Done = false // if Done was committed, s has it; otherwise the tap reaches the end again
+			merged.applyCheckpoints([]Checkpoint{cp})
 		}
 	}
-	return &n
+	return &merged
 }
 
-// The jobs of a recovered log. The old log may have gone further. Nodes may then still have records, results and positions of
-// numbers that the new log would give to other jobs, and may have acked a job whose results the new log lacks. So a recovery begins a
-// new series of numbers, and each open job starts again under a number of that series.
+// Job numbers need special care after a recovery. Nodes may still hold records, results and positions for numbers that
+// the lost entries assigned, and that the new log would assign to different jobs. They may also have acked a job whose
+// results the new log lacks. A recovery therefore starts a new series of job numbers, identified by the high bits, and
+// restarts each open job under a number from that series.
 
 const (
-	// seriesBits is how many of the low bits of a number count the jobs of a series: a thousand a second for 35 years.
+	// seriesBits is the number of low bits that count the jobs within a series: enough for 1,000 a second for 35 years.
 	seriesBits = 40
-	// seriesSkip is how many series a recovery skips at most. It chooses at random, since a recovery may be lost like any entry.
-	seriesSkip = 1024
+	// maxSeriesSkip is the maximum number of series that a recovery skips. The number is random, because a recovery can
+	// itself be lost, like any other entry.
+	maxSeriesSkip = 1024
 )
 
-// Base returns the number before the first one of the present series. The job of the number Base+1+n is record n of its tap.
+// Base returns the number just below the current series of job numbers. Job Base+1+n is record n of the job tap.
 func (j *Jobs) Base() uint64 {
 	if j == nil {
 		return 0
@@ -86,22 +95,25 @@ func (j *Jobs) Base() uint64 {
 	return j.Last >> seriesBits << seriesBits
 }
 
-// restartJobs begins a new series in each pipeline of the first State of a recovered log.
+// restartJobs starts a new series of job numbers in each pipeline that has a job tap.
 func (s *State) restartJobs() {
 	for _, p := range s.Pipelines {
 		for _, r := range p.Whole().Roles {
 			if r.Jobs != nil {
-				s.restartJobsOf(p.Name, r.Name)
+				s.restartPipelineJobs(p.Name, r.Name)
 			}
 		}
 	}
 }
 
-func (s *State) restartJobsOf(pipeline, tap string) {
-	p, _ := s.editJobs(pipeline) // it is there
+// restartPipelineJobs starts a new series in one pipeline. It moves the tap's claim to a new generation at the start of
+// the series, and renumbers the open jobs, discarding their partial results.
+func (s *State) restartPipelineJobs(pipeline, tap string) {
+	p, _ := s.mutableJobs(pipeline) // cannot fail: the pipeline exists
 	jobs := p.Jobs
-	// The first number stays unused: only a claim whose Next is above 0 makes a tap of any release read on behind its Position.
-	jobs.Last = jobs.Base() + (1+s.Began%seriesSkip)<<seriesBits + 1
+	// The first number of the series is left unused. That makes the claim's Next 1, and only with a Next above 0 do the
+	// taps of all releases resume after the claim's Position.
+	jobs.Last = jobs.Base() + (1+s.Began%maxSeriesSkip)<<seriesBits + 1
 	p.Claims = slices.Clone(p.Claims)
 	for i, c := range p.Claims {
 		if c.Role != tap {
@@ -117,6 +129,6 @@ func (s *State) restartJobsOf(pipeline, tap string) {
 		job := *old
 		jobs.Last++
 		job.Number, job.Results, job.Failure, job.Steps = jobs.Last, nil, nil, nil
-		jobs.Open[i], jobs.openBytes = &job, jobs.openBytes-old.bytes()+job.bytes()
+		jobs.Open[i], jobs.openBytes = &job, jobs.openBytes-old.accountedBytes()+job.accountedBytes()
 	}
 }

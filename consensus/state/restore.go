@@ -11,137 +11,149 @@ import (
 	"weir/topology"
 )
 
-// What a backup has of a State, and how a cluster of other nodes goes on from it.
+// This file defines which part of a State goes into a backup, and how a cluster of new nodes continues from it.
+//
+// A backup has the pipelines, their positions and their jobs. It lacks everything that is stored on the nodes
+// themselves, notably the state of whole-input roles (`mode: whole`), which store their input before they emit results.
+// A restore must therefore decide for each pipeline whether it can resume, must start over, or has to fail.
 
-// Vacant is the Heir of a restored claim that no node has taken yet. No node can have this name.
+// Vacant is the Claim.Heir (successor) of a restored claim that no node has taken over yet. It is not a valid node name.
 const Vacant = "*"
 
-// Lasting returns the part of the State that outlives its nodes. A pipeline that is ending, or ends with its owner, is no part of it.
+// Lasting returns the part of the State that is independent of its nodes, which is the content of a backup. It excludes
+// pipelines that are being removed, and one-off runs that end with their owner node.
 func (s *State) Lasting() *State {
-	n := &State{Version: s.Version, Rules: s.Rules, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
-	n.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Removed || p.Owner != "" })
-	return n
+	durable := &State{Version: s.Version, Rules: s.Rules, Index: s.Index, Epoch: s.Epoch, Term: s.Term, Processors: s.Processors, Tokens: s.Tokens}
+	durable.Pipelines = slices.DeleteFunc(slices.Clone(s.Pipelines), func(p Pipeline) bool { return p.Removed || p.Owner != "" })
+	return durable
 }
 
-// Empty reports whether nobody has put anything into the State.
+// Empty reports whether the State has no pipelines, tokens or processors.
 func (s *State) Empty() bool { return len(s.Pipelines)+len(s.Tokens)+len(s.Processors) == 0 }
 
-// Restored returns the State from which Recovered begins a log for a backup, and what the user must know of it. Each partition keeps its
-// position, in another generation: a sink may have later records of the old one, and would drop other records that have their numbers.
-func Restored(backup *State, random uint64) (s *State, notes []string) {
+// Restored converts a backup into the State from which Recovered starts a new log, and returns warnings for the user.
+//
+// Each partition keeps its position, but moves to a new generation. A sink may have written records of the old
+// generation after the backup was taken, and would drop new records with the same sequence numbers as duplicates.
+func Restored(backup *State, random uint64) (s *State, warnings []string) {
 	s = backup.Lasting()
-	if s.Rules < rulesQueue { // A backup has no ejections, and perhaps no shards.
+	if s.Rules < featureBacklog { // a backup has no ejections, and may have no shards
 		s.Rules = RulesNow
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		note := func(format string, args ...any) {
-			notes = append(notes, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
+		warn := func(format string, args ...any) {
+			warnings = append(warnings, "pipeline "+p.Name+": "+fmt.Sprintf(format, args...))
 		}
-		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, claimsOf(p.Pipeline, p.Claims)
+		p.Leaving, p.Keepers, p.Claims = Leaving{}, nil, filterClaims(p.Pipeline, p.Claims)
 		p.Ejected, p.Hosts = nil, nil
-		p.Retired = p.Retired.restored(random)
+		p.Retired = p.Retired.forRestore(random)
 		if p.Bundle != "" {
-			note("its shipped files are not in the backup: run weir apply --ship again")
+			warn("its shipped files are not in the backup: run weir apply --ship again")
 		}
-		if loss := p.dropState(); loss != "" {
-			note("%s", loss)
+		if warning := p.dropRoleState(); warning != "" {
+			warn("%s", warning)
 		}
 		if len(p.Shards) > 0 {
-			s.Rules = max(s.Rules, rulesShards)
+			s.Rules = max(s.Rules, featureShards)
 		}
 		for _, r := range p.Roles {
 			if owners := p.releaseClaims(r, random); len(owners) > 1 {
-				note("nodes %s each read their own input of role %s: a node of another name reads it from the start",
+				warn("nodes %s each read their own input of role %s: a node of another name reads it from the start",
 					strings.Join(owners, ", "), r.Name)
 			}
 		}
 	}
 	s.Version = VersionFirst + s.Rules
-	return s, notes
+	return s, warnings
 }
 
-// noStore is the ID of no store, since these are odd. A node may have a store of a restored shard, but that is newer than the backup.
-const noStore = 2
+// invalidStoreID matches no shard store, because real store IDs are odd. A node may still have a store for a restored
+// shard, but must not use it, because it is newer than the backup.
+const invalidStoreID = 2
 
-// dropState readies a pipeline for nodes that lack the state of its roles. It returns what the user must know, or "".
-func (p *Pipeline) dropState() (loss string) {
-	held, kept := p.spooling(), p.keeping()
+// dropRoleState adapts a pipeline to nodes that lack the state of its whole-input roles. It returns a warning for the
+// user, or "".
+func (p *Pipeline) dropRoleState() (warning string) {
+	pendingRole, statefulRole := p.roleWithPendingInput(), p.roleWithRetainedState()
 	switch {
-	case p.Schedule.Reads() && kept != "" && (held == "" || p.Runs.SucceededMS > 0): // The input of earlier runs may be gone.
-		loss = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start", kept)
-		p.Failed = &Failure{Reason: loss, ExitCode: 1}
-		p.Shards = []Shard{{Role: kept, Lost: true}} // So no run goes on without it.
-		return loss
-	case held != "":
-		loss = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", held)
+	// Later runs need the lost state, and the input of earlier runs may no longer exist.
+	case p.Schedule.Reads() && statefulRole != "" && (pendingRole == "" || p.Runs.SucceededMS > 0):
+		warning = fmt.Sprintf("the next run needs the state of role %s, which is not in the backup: read all input again with weir apply --from-start", statefulRole)
+		p.Failed = &Failure{Reason: warning, ExitCode: 1}
+		p.Shards = []Shard{{Role: statefulRole, Lost: true}} // keeps any run from continuing without the state
+		return warning
+	case pendingRole != "":
+		warning = fmt.Sprintf("the lines that role %s held are not in the backup, so the pipeline starts over", pendingRole)
 		p.Opened, p.Retired = nil, Retired{}
 		p.Claims = slices.DeleteFunc(p.Claims, func(c Claim) bool { r, _ := p.Role(c.Role); return r.Jobs == nil })
 	case p.Schedule.Reads():
 		for _, c := range p.Claims {
-			p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return o.File == spoolFile(c) })
+			p.Opened = slices.DeleteFunc(slices.Clone(p.Opened), func(o Opening) bool { return o.File == spoolFileHash(c) })
 		}
-		p.Claims = slices.DeleteFunc(p.Claims, p.isOutput)
+		p.Claims = slices.DeleteFunc(p.Claims, p.isWholeRoleOutput)
 	}
-	// The shards of a finished run stay, so that further input cannot meet an empty state.
+	// Keep the shards of a finished run, so that further input cannot be processed against an empty state.
 	p.Shards = slices.DeleteFunc(slices.Clone(p.Shards), func(sh Shard) bool { return len(p.Partitions(sh.Role)) == 0 })
 	for i := range p.Shards {
-		p.Shards[i].Owner.Store = noStore
+		p.Shards[i].Owner.Store = invalidStoreID
 		p.Shards[i].Backup = Replica{}
 	}
 	if len(p.Shards) > 0 {
 		return fmt.Sprintf("the state of role %s is not in the backup: for further input, use weir apply --from-start", p.Shards[0].Role)
 	}
-	return loss
+	return warning
 }
 
-// spoolFile returns Opening.File of the spool files that the holder of a claim may have.
-func spoolFile(c Claim) uint64 { return xxh3.HashString(c.Role + " /input of/" + string(c.Holder)) }
+// spoolFileHash returns the Opening.File under which the holder of a claim would have recorded its spool files.
+func spoolFileHash(c Claim) uint64 { return xxh3.HashString(c.Role + " /input of/" + string(c.Holder)) }
 
-// isOutput reports whether a claim is on the output of a whole role.
-func (p Pipeline) isOutput(c Claim) bool {
+// isWholeRoleOutput reports whether a claim is on the output of a whole-input role, as opposed to a tap's partition.
+func (p Pipeline) isWholeRoleOutput(c Claim) bool {
 	r, _ := p.Role(c.Role)
 	return r.Kind == topology.KindWhole
 }
 
-// spooling returns a whole role that may hold lines whose results it has not given; "" = none.
-func (p Pipeline) spooling() string {
-	whole := slices.IndexFunc(p.Claims, p.isOutput)
-	unfinished := func(c Claim) bool { return !c.Done || p.Schedule.Reads() && !c.Delivered && !p.isOutput(c) }
-	if whole < 0 || !slices.ContainsFunc(p.Claims, unfinished) {
+// roleWithPendingInput returns a whole-input role that may hold input whose results it has not emitted, or "".
+func (p Pipeline) roleWithPendingInput() string {
+	i := slices.IndexFunc(p.Claims, p.isWholeRoleOutput)
+	unfinished := func(c Claim) bool { return !c.Done || p.Schedule.Reads() && !c.Delivered && !p.isWholeRoleOutput(c) }
+	if i < 0 || !slices.ContainsFunc(p.Claims, unfinished) {
 		return ""
 	}
-	return p.Claims[whole].Role
+	return p.Claims[i].Role
 }
 
-// keeping returns a whole role that has begun, and needs its state even after it has given all results; "" = none.
-func (p Pipeline) keeping() string {
-	var basis struct { // This is a part of plan.Fingerprint.
+// roleWithRetainedState returns a whole-input role that has started, and that needs its state even after it has emitted
+// all results. It returns "" if there is none.
+func (p Pipeline) roleWithRetainedState() string {
+	var storedPlan struct { // a subset of plan.Fingerprint, the stored plan
 		Roles map[string]struct{ Keeps string }
 	}
-	_ = json.Unmarshal([]byte(p.Basis), &basis) // The graph decides without it.
+	_ = json.Unmarshal([]byte(p.Basis), &storedPlan) // without a stored plan, the graph decides below
 	for _, c := range p.Claims {
-		if !p.isOutput(c) {
+		if !p.isWholeRoleOutput(c) {
 			continue
 		}
-		keeps := basis.Roles[c.Role].Keeps
-		if keeps == "" && p.feedsOrder(c.Role) || keeps != "" && keeps != "pending" && keeps != "period" {
+		retained := storedPlan.Roles[c.Role].Keeps
+		if retained == "" && p.feedsOrderedRole(c.Role) || retained != "" && retained != "pending" && retained != "period" {
 			return c.Role
 		}
 	}
 	return ""
 }
 
-// feedsOrder reports whether a role or one downstream of it keeps an order, as steps with state and sinks with upsert do.
-func (p Pipeline) feedsOrder(role string) bool {
-	below := p.Index().Downstream(nil, role)
+// feedsOrderedRole reports whether a role, or any role downstream of it, is ordered. Stateful steps and upsert sinks are.
+func (p Pipeline) feedsOrderedRole(role string) bool {
+	downstream := p.Index().Downstream(nil, role)
 	return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
-		return (r.Name == role || below[r.Name]) && r.Gather == topology.GatherOrder
+		return (r.Name == role || downstream[r.Name]) && r.Gather == topology.GatherOrder
 	})
 }
 
-// releaseClaims takes the partitions of a tap from their holders. It returns the owners of those that are not shared. If there is only
-// one, any node may inherit them. With more, nobody knows which new node has whose input.
+// releaseClaims unassigns the partitions of a tap, and moves them to a new generation. It returns the owners of the
+// node-local partitions. If there is just one owner, any node may take these over. With several owners, there is no way
+// to know which new node has whose input.
 func (p *Pipeline) releaseClaims(r topology.Role, random uint64) (owners []string) {
 	if r.Kind == topology.KindWhole {
 		return nil

@@ -7,23 +7,25 @@ import (
 	"weir/topology"
 )
 
-func TestRestoreOfARoleWithState(t *testing.T) {
-	keeps := func(what string) func(*Pipeline) {
-		return func(p *Pipeline) { p.Basis = fmt.Sprintf(`{"roles":{"sum":{"keeps":%q}}}`, what) }
+// A backup lacks the state of roles with `mode: whole`. Each case checks whether the restored pipeline resumes, starts
+// over, fails or stays finished.
+func TestRestoreWithStatefulRole(t *testing.T) {
+	retains := func(kind string) func(*Pipeline) {
+		return func(p *Pipeline) { p.Basis = fmt.Sprintf(`{"roles":{"sum":{"keeps":%q}}}`, kind) }
 	}
 	ordered := func(p *Pipeline) { p.Roles[1].Gather = topology.GatherOrder }
-	inRun := func(p *Pipeline) { p.Claims[0].Done, p.Claims[0].Delivered = false, false }
+	midRun := func(p *Pipeline) { p.Claims[0].Done, p.Claims[0].Delivered = false, false }
 	for name, tc := range map[string]struct {
 		edits []func(*Pipeline)
 		want  string
 	}{
 		"it holds nothing":             {nil, "goes on"},
-		"its sink keeps an order":      {[]func(*Pipeline){ordered, keeps("pending")}, "goes on"},
-		"an upsert table needs it":     {[]func(*Pipeline){keeps("all")}, "fails"},
+		"its sink keeps an order":      {[]func(*Pipeline){ordered, retains("pending")}, "goes on"},
+		"an upsert table needs it":     {[]func(*Pipeline){retains("all")}, "fails"},
 		"the same without a basis":     {[]func(*Pipeline){ordered}, "fails"},
-		"the same within a run":        {[]func(*Pipeline){keeps("all"), inRun}, "fails"},
-		"it drops repeats":             {[]func(*Pipeline){keeps("keys")}, "fails"},
-		"within a run":                 {[]func(*Pipeline){inRun}, "starts over"},
+		"the same within a run":        {[]func(*Pipeline){retains("all"), midRun}, "fails"},
+		"it drops repeats":             {[]func(*Pipeline){retains("keys")}, "fails"},
+		"within a run":                 {[]func(*Pipeline){midRun}, "starts over"},
 		"only the tap has ended a run": {[]func(*Pipeline){func(p *Pipeline) { p.Claims[0].Delivered = false }}, "starts over"},
 		"it has no schedule":           {[]func(*Pipeline){func(p *Pipeline) { p.Schedule.Cron = "" }}, "stays finished"},
 	} {
@@ -39,21 +41,21 @@ func TestRestoreOfARoleWithState(t *testing.T) {
 		for _, edit := range tc.edits {
 			edit(&p)
 		}
-		s, notes := Restored(&State{Rules: rulesQueue, Pipelines: []Pipeline{p}}, 1)
+		s, warnings := Restored(&State{Rules: featureBacklog, Pipelines: []Pipeline{p}}, 1)
 		p = s.Pipelines[0]
 		var got string
 		switch {
-		case s.wake(&p) != nil && !s.GoesOn(p):
+		case s.prepareRun(&p) != nil && !s.GoesOn(p):
 			got = "fails"
 		case len(p.Claims)+len(p.Shards) == 0:
 			got = "starts over"
 		case len(p.Claims) == 1 && len(p.Shards) == 0:
 			got = "goes on"
-		case len(p.Shards) == 1 && p.Shards[0].Owner.Store == noStore:
+		case len(p.Shards) == 1 && p.Shards[0].Owner.Store == invalidStoreID:
 			got = "stays finished"
 		}
-		if got != tc.want || (len(notes) == 0) != (got == "goes on") {
-			t.Errorf("%s: the pipeline %s with the notes %q, want that it %s", name, got, notes, tc.want)
+		if got != tc.want || (len(warnings) == 0) != (got == "goes on") {
+			t.Errorf("%s: the pipeline %s with the notes %q, want that it %s", name, got, warnings, tc.want)
 		}
 	}
 }

@@ -8,53 +8,57 @@ import (
 	"weir/topology"
 )
 
-// Which nodes have the keyed state of a role. The log is the configuration manager of PacificA (Lin, Yang, Zhang, Zhou, 2008), and keeps
-// these invariants:
+// A role with `mode: whole` keeps its keyed state in shards, with primary-backup replication. This file records which
+// nodes hold each shard. The Raft log acts as the configuration manager of PacificA (Lin, Yang, Zhang, Zhou, 2008).
 //
-//   - Each change of a shard names the epoch that it has seen, and has no effect in another.
-//   - Once a shard has a store, only its backup can become its owner.
+// A shard has an owner (the primary), at most one backup, and at most one candidate, which is catching up in order to
+// become the backup. The invariants are:
+//
+//   - Each change names the shard epoch that its proposer has seen, and has no effect in any other epoch.
+//   - Once a shard is bound to a store, only its backup can become its owner.
 //   - Only the candidate can become the backup.
-//   - Only the owner holds the claim on the shard's output.
+//   - Only the owner holds the claim on the shard's output. The claim is the fencing token for emitting results.
 
 const (
-	// kindRegroup has the pipeline in Name, the role in Role, and Changes.
+	// kindRegroup uses Command.Name (the pipeline), Role and Changes.
 	kindRegroup Kind = "regroup"
 
-	// rulesShards is the first version of the rules that has shards.
-	rulesShards = 3
+	// featureShards is the feature version (State.Rules) that introduced shards.
+	featureShards = 3
 )
 
-// Replica is a copy of a shard. A node that has lost its disk has another Store, so it is not that replica any more.
+// Replica identifies a copy of a shard. A node that loses its disk gets a new Store ID, and so ceases to be that replica.
 type Replica struct {
 	Node  topology.NodeID `json:"node"`
 	Store uint64          `json:"store,omitempty"`
 }
 
-// Shard is a part of a role's slots, with the nodes that have its state. Born, Epoch and Term are indexes of entries.
+// Shard is a subset of a role's slots (the hash buckets of record keys), together with the nodes that hold its state.
+// Born, Epoch and Term are indexes of log entries.
 type Shard struct {
 	Role   string `json:"role"`
-	Number int    `json:"number"`         // It counts from 0.
-	Born   uint64 `json:"born"`           // A pipeline that starts over has shards with another one.
-	Epoch  uint64 `json:"epoch"`          // It rises with each change.
-	Term   uint64 `json:"term,omitempty"` // It rises with each new owner.
+	Number int    `json:"number"`         // counts from 0
+	Born   uint64 `json:"born"`           // creation; differs after the pipeline starts over
+	Epoch  uint64 `json:"epoch"`          // increases with each change
+	Term   uint64 `json:"term,omitempty"` // increases with each new owner
 
-	Owner     Replica         `json:"owner,omitzero"`      // Its Store is 0 until ShardBind.
-	Backup    Replica         `json:"backup,omitzero"`     // It has all that the owner has committed.
-	Candidate topology.NodeID `json:"candidate,omitempty"` // It is catching up.
+	Owner     Replica         `json:"owner,omitzero"`      // its Store is 0 until ShardBind
+	Backup    Replica         `json:"backup,omitzero"`     // has everything that the owner has committed
+	Candidate topology.NodeID `json:"candidate,omitempty"` // is catching up with the owner
 
-	// Dropped is the last backup or candidate that was dropped. Other nodes are tried first.
+	// Dropped is the backup or candidate that was most recently removed for failing. Placement prefers other nodes.
 	Dropped topology.NodeID `json:"dropped,omitempty"`
-	// Lost says that the last replica is gone, and the pipeline has failed.
+	// Lost means that the last replica is lost, and that the pipeline has failed as a result.
 	Lost bool `json:"lost,omitempty"`
 }
 
-// Partition returns the name of the claim on the shard's output.
+// Partition returns the partition name under which the shard's output is claimed.
 func (sh Shard) Partition() string { return "shard-" + strconv.Itoa(sh.Number) }
 
-// ShardOf returns the number of the shard that has a slot.
+// ShardOf returns the number of the shard that contains a slot.
 func ShardOf(slot, shards int) int { return slot % shards }
 
-// shardCount returns how many shards a role gets.
+// shardCount returns the number of shards to create for a role. An ordered role has only one.
 func shardCount(r topology.Role) int {
 	if r.Gather == topology.GatherOrder {
 		return 1
@@ -62,7 +66,7 @@ func shardCount(r topology.Role) int {
 	return min(max(r.Nodes, 1), topology.Slots)
 }
 
-// ShardsOf returns the shards of a role by their numbers, or none. The caller must not change them.
+// ShardsOf returns the shards of a role, indexed by number, or nil. The caller must not modify them.
 func (p Pipeline) ShardsOf(role string) []Shard {
 	first := slices.IndexFunc(p.Shards, func(sh Shard) bool { return sh.Role == role })
 	if first < 0 {
@@ -75,12 +79,12 @@ func (p Pipeline) ShardsOf(role string) []Shard {
 	return p.Shards[first:end:end]
 }
 
-// Spooled reports whether a whole role has begun with files on its nodes. It never gets shards.
+// Spooled reports whether a role with `mode: whole` has started with local spool files. Such a role never gets shards.
 func (p Pipeline) Spooled(role string) bool {
 	return len(p.ShardsOf(role)) == 0 && slices.ContainsFunc(p.Claims, func(c Claim) bool { return c.Role == role })
 }
 
-// Copies returns how many nodes shall have each shard of a role, if the role has that many.
+// Copies returns the desired number of replicas of each shard of a role. It applies if the role has enough nodes.
 func (p Pipeline) Copies(role string) int {
 	r, _ := p.Whole().Role(role)
 	if n, _ := strconv.Atoi(r.Settings["copies"]); n == 1 {
@@ -89,95 +93,96 @@ func (p Pipeline) Copies(role string) int {
 	return 2
 }
 
-// Emitted reports whether a shard's input has ended, and all of its output is acked.
+// Emitted reports whether a shard's input has ended and all of its output is acked.
 func (p Pipeline) Emitted(sh Shard) bool {
 	c, _ := p.Claim(sh.Role, sh.Partition())
 	return c.Done
 }
 
-// mayClaim reports whether a claim is that of its shard's owner, or its role has no shards.
-func (p Pipeline) mayClaim(c Claim) bool {
+// allowsClaim reports whether c comes from the owner of the shard that it names. It is true for roles without shards.
+func (p Pipeline) allowsClaim(c Claim) bool {
 	shards := p.ShardsOf(c.Role)
 	return len(shards) == 0 || slices.ContainsFunc(shards, func(sh Shard) bool {
 		return sh.Owner.Node == c.Holder && sh.Partition() == c.Partition
 	})
 }
 
-// ShardChangeKind says what a ShardChange does with its Replica.
+// ShardChangeKind determines what a ShardChange does with the replica that it names.
 type ShardChangeKind string
 
 // The kinds of ShardChange.
 const (
-	ShardPlace  ShardChangeKind = "place"  // It becomes the owner of a shard that has no store yet.
-	ShardBind   ShardChangeKind = "bind"   // The first owner names its store, before it commits anything.
-	ShardCopy   ShardChangeKind = "copy"   // It becomes the candidate.
-	ShardCopied ShardChangeKind = "copied" // The owner says that the candidate has everything. That replaces the backup.
-	ShardSwap   ShardChangeKind = "swap"   // The backup changes places with the owner.
-	ShardDrop   ShardChangeKind = "drop"   // The backup or the candidate has failed, and is removed.
-	ShardLost   ShardChangeKind = "lost"   // It is removed. An owner is followed by its backup, and without one the pipeline fails.
+	ShardPlace  ShardChangeKind = "place"  // make it the owner of a shard that has no store yet
+	ShardBind   ShardChangeKind = "bind"   // record the first owner's store, before the owner commits anything
+	ShardCopy   ShardChangeKind = "copy"   // make it the candidate
+	ShardCopied ShardChangeKind = "copied" // the owner reports that the candidate has caught up; it replaces the backup
+	ShardSwap   ShardChangeKind = "swap"   // swap the backup with the owner
+	ShardDrop   ShardChangeKind = "drop"   // remove a failed backup or candidate
+	ShardLost   ShardChangeKind = "lost"   // remove it; the backup succeeds an owner, or else the pipeline fails
 )
 
-// ShardChange is a change of the nodes that have a shard.
+// ShardChange is one change to the replica set of a shard.
 type ShardChange struct {
 	Kind    ShardChangeKind `json:"kind"`
 	Number  int             `json:"number"`
 	Epoch   uint64          `json:"epoch"`
-	Replica Replica         `json:"replica"` // Only ShardBind and ShardCopied need its Store.
+	Replica Replica         `json:"replica"` // only ShardBind and ShardCopied use its Store
 
-	// Candidate is the first candidate, for ShardPlace.
+	// Candidate is the initial candidate. Only ShardPlace uses it.
 	Candidate topology.NodeID `json:"candidate,omitempty"`
 }
 
-// Regroup changes shards of a role. A change has no effect if its epoch is over, or if its replica has another part in the shard.
+// Regroup returns a command that changes the replica sets of a role's shards. A change has no effect if its epoch is
+// outdated, or if its replica does not have the part (owner, backup or candidate) that the change requires.
 func Regroup(pipeline, role string, changes ...ShardChange) Command {
 	return Command{Version: commandVersion, Kind: kindRegroup, Name: pipeline, Role: role, Changes: changes}
 }
 
-// after returns the shard with the nodes that a change gives it.
-func (sh Shard) after(c ShardChange) Shard {
+// withChange returns the shard with c applied to its replica set. If c is stale or invalid, the shard is unchanged.
+func (sh Shard) withChange(c ShardChange) Shard {
 	id := c.Replica.Node
 	if c.Epoch != sh.Epoch || id == "" || sh.Lost {
 		return sh
 	}
 	var (
-		bound   = sh.Owner.Store != 0
-		owner   = id == sh.Owner.Node
-		backup  = id == sh.Backup.Node
-		removes = c.Kind == ShardDrop || c.Kind == ShardLost
+		bound     = sh.Owner.Store != 0
+		isOwner   = id == sh.Owner.Node
+		isBackup  = id == sh.Backup.Node
+		isRemoval = c.Kind == ShardDrop || c.Kind == ShardLost
 	)
 	switch {
 	case c.Kind == ShardPlace && !bound && c.Candidate != id:
 		sh.Owner = Replica{Node: id}
 		sh.Candidate = c.Candidate
-	case c.Kind == ShardBind && !bound && owner:
+	case c.Kind == ShardBind && !bound && isOwner:
 		sh.Owner = c.Replica
-	case c.Kind == ShardCopy && !owner && !backup:
+	case c.Kind == ShardCopy && !isOwner && !isBackup:
 		sh.Candidate = id
 	case c.Kind == ShardCopied && bound && id == sh.Candidate && c.Replica.Store != 0:
 		sh.Backup = c.Replica
 		sh.Candidate = ""
-	case c.Kind == ShardSwap && backup:
+	case c.Kind == ShardSwap && isBackup:
 		sh.Owner, sh.Backup = sh.Backup, sh.Owner
-	case c.Kind == ShardLost && backup:
+	case c.Kind == ShardLost && isBackup:
 		sh.Backup = Replica{}
-	case c.Kind == ShardDrop && backup:
+	case c.Kind == ShardDrop && isBackup:
 		sh.Backup = Replica{}
 		sh.Dropped = id
-	case removes && id == sh.Candidate:
+	case isRemoval && id == sh.Candidate:
 		sh.Candidate = ""
 		sh.Dropped = id
-	case c.Kind == ShardLost && owner && sh.Backup.Node != "":
+	case c.Kind == ShardLost && isOwner && sh.Backup.Node != "":
 		sh.Owner = sh.Backup
 		sh.Backup = Replica{}
-	case c.Kind == ShardLost && owner && bound:
+	case c.Kind == ShardLost && isOwner && bound:
 		sh.Lost = true
 	}
 	return sh
 }
 
-// regroup carries out Regroup.
-func (s *State) regroup(cmd Command) {
-	p := s.editSharded(cmd.Name)
+// applyRegroup applies Regroup. Each effective change starts a new epoch, and a change of owner also starts a new term.
+func (s *State) applyRegroup(cmd Command) {
+	p := s.mutableSharded(cmd.Name)
 	if p == nil {
 		return
 	}
@@ -188,37 +193,39 @@ func (s *State) regroup(cmd Command) {
 			continue
 		}
 		old := shards[c.Number]
-		sh := old.after(c)
+		sh := old.withChange(c)
 		if sh == old {
 			continue
 		}
-		if sh.Lost && p == s.Answers { // The roles ask again.
+		// The response cache is replaced by an empty shard when it is lost, since roles can repeat their requests.
+		if sh.Lost && p == s.Answers {
 			sh = Shard{Role: sh.Role, Born: s.Index}
 		}
 		sh.Epoch = s.Index
 		if sh.Owner.Node != old.Owner.Node {
 			sh.Term = s.Index
-			s.moveClaim(p, sh)
+			s.transferClaim(p, sh)
 			s.Epoch++
 		}
 		if sh.Lost && p.Failed == nil {
-			p.Failed = p.lossOf(sh)
+			p.Failed = p.shardLossFailure(sh)
 		}
 		shards[c.Number] = sh
 	}
 }
 
-// lossOf returns the failure of a pipeline that has lost a shard.
-func (p Pipeline) lossOf(sh Shard) *Failure {
-	remedy := "weir apply starts the run again"
+// shardLossFailure returns the Failure of a pipeline that has lost the last replica of sh.
+func (p Pipeline) shardLossFailure(sh Shard) *Failure {
+	hint := "weir apply starts the run again"
 	if p.Owner != "" {
-		remedy = "run this again"
+		hint = "run this again"
 	}
-	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, remedy), 1}
+	return &Failure{fmt.Sprintf("role %s: the last copy of its state is lost with the disk of node %s: %s", sh.Role, sh.Owner.Node, hint), 1}
 }
 
-// moveClaim gives the claim on a shard's output to its new owner, which fences the old one. The new owner finds out whether it is done.
-func (s *State) moveClaim(p *Pipeline, sh Shard) {
+// transferClaim gives the claim on a shard's output to its new owner, which fences the previous owner. It clears Done,
+// and the new owner determines for itself whether the output is complete.
+func (s *State) transferClaim(p *Pipeline, sh Shard) {
 	i, claimed := p.findClaim(sh.Role, sh.Partition())
 	if !claimed {
 		return
@@ -233,7 +240,7 @@ func (s *State) moveClaim(p *Pipeline, sh Shard) {
 	c.Done = false
 }
 
-// shardClaims names the claims of the shards that a Regroup changes.
+// shardClaims returns the role and partition of the claim on each shard that a Regroup command changes.
 func shardClaims(cmd Command) (claims []Claim) {
 	for _, c := range cmd.Changes {
 		claims = append(claims, Claim{Role: cmd.Role, Partition: Shard{Number: c.Number}.Partition()})
@@ -241,11 +248,11 @@ func shardClaims(cmd Command) (claims []Claim) {
 	return claims
 }
 
-// checkShards returns an error if a role would have another number of shards than its state is divided into.
-func (p Pipeline) checkShards() error {
+// checkShardCounts returns an error if a role's definition calls for a different number of shards than it already has.
+func (p Pipeline) checkShardCounts() error {
 	for _, r := range p.Roles {
 		if n := len(p.ShardsOf(r.Name)); n > 0 && r.Kind == topology.KindWhole && n != shardCount(r) {
-			return unsafef("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
+			return unsafeErrorf("pipeline %s: the state of role %s is divided for nodes: %d: keep that number, or start over with --from-start",
 				p.Name, r.Name, n)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"weir/topology"
 )
 
-// shardLog is a log with the nodes a, b and c, and a pipeline p with a whole role sum.
-type shardLog struct {
+// shardFixture wraps a State with the nodes a, b and c, and a pipeline p whose role sum has `mode: whole`.
+type shardFixture struct {
 	*State
 	t *testing.T
 }
@@ -23,42 +23,42 @@ func sumPipeline(nodes int) topology.Pipeline {
 	return topology.Pipeline{Name: "p", Roles: []topology.Role{{Name: "sum", Kind: topology.KindWhole, Nodes: nodes}}}
 }
 
-func newShardLog(t *testing.T) *shardLog {
-	s, _ := applied(t, Raise(RulesNow), Create(sumPipeline(1)), Admit(sumNode("a", 1), sumNode("b", 1), sumNode("c", 1)))
-	return &shardLog{s, t}
+func newShardFixture(t *testing.T) *shardFixture {
+	s, _ := applyAll(t, Raise(RulesNow), Create(sumPipeline(1)), Admit(sumNode("a", 1), sumNode("b", 1), sumNode("c", 1)))
+	return &shardFixture{s, t}
 }
 
-// copied returns a log in which a owns the shard and has claimed it, and b is its backup.
-func copied(t *testing.T) *shardLog {
-	l := newShardLog(t)
-	l.apply(Offer("p", "sum", sumNode("a", 1), false))
-	l.change("place a, bind a, copy b, copied b")
-	l.apply(Claims("p", Claim{Role: "sum", Partition: "shard-0", Holder: "a", Boot: 1, Gen: 7}))
-	return l
+// newReplicatedShard returns a fixture in which node a owns the shard and has claimed its output, and b is the backup.
+func newReplicatedShard(t *testing.T) *shardFixture {
+	f := newShardFixture(t)
+	f.apply(Offer("p", "sum", sumNode("a", 1), false))
+	f.change("place a, bind a, copy b, copied b")
+	f.apply(Claims("p", Claim{Role: "sum", Partition: "shard-0", Holder: "a", Boot: 1, Gen: 7}))
+	return f
 }
 
-func (l *shardLog) apply(c Command) *Entry {
-	l.t.Helper()
+func (f *shardFixture) apply(c Command) *Entry {
+	f.t.Helper()
 	b, _ := json.Marshal(c)
-	e, hash := &Entry{Index: l.Index + 1, Term: 3, Command: b}, hashOf(l.State)
-	next, refused, err := Next(l.State, e)
-	if refused != nil || err != nil || hashOf(l.State) != hash {
-		l.t.Fatalf("%s is refused (%v), fails (%v), or changes the State before it", b, refused, err)
+	e, hash := &Entry{Index: f.Index + 1, Term: 3, Command: b}, hashJSON(f.State)
+	next, rejection, err := Next(f.State, e)
+	if rejection != nil || err != nil || hashJSON(f.State) != hash {
+		f.t.Fatalf("%s is refused (%v), fails (%v), or changes the State before it", b, rejection, err)
 	}
-	l.State = next
+	f.State = next
 	return e
 }
 
-// change applies changes such as "copy b, drop b", and returns the last entry.
-func (l *shardLog) change(changes string) (e *Entry) {
+// change applies a list of shard changes such as "copy b, drop b", and returns the last log entry.
+func (f *shardFixture) change(changes string) (e *Entry) {
 	for change := range strings.SplitSeq(changes, ", ") {
 		kind, id, _ := strings.Cut(change, " ")
-		e = l.apply(Regroup("p", "sum", ShardChange{Kind: ShardChangeKind(kind), Epoch: l.shard().Epoch, Replica: Replica{topology.NodeID(id), 5}}))
+		e = f.apply(Regroup("p", "sum", ShardChange{Kind: ShardChangeKind(kind), Epoch: f.shard().Epoch, Replica: Replica{topology.NodeID(id), 5}}))
 	}
 	return e
 }
 
-func (l *shardLog) shard() Shard { return l.Pipelines[0].Shards[0] }
+func (f *shardFixture) shard() Shard { return f.Pipelines[0].Shards[0] }
 
 func TestRegroup(t *testing.T) {
 	for changes, want := range map[string]string{ // owner/backup/candidate
@@ -76,32 +76,32 @@ func TestRegroup(t *testing.T) {
 		"drop b, swap b":           "a//",
 		"drop b, copy c, lost a":   "a//c failed",
 	} {
-		l := copied(t)
-		l.change(changes)
-		p, sh := l.Pipelines[0], l.shard()
+		f := newReplicatedShard(t)
+		f.change(changes)
+		p, sh := f.Pipelines[0], f.shard()
 		got := fmt.Sprintf("%s/%s/%s", sh.Owner.Node, sh.Backup.Node, sh.Candidate)
-		if !l.GoesOn(p) {
+		if !f.GoesOn(p) {
 			got += " failed"
 		}
-		if got != want || p.Claims[0].Holder != sh.Owner.Node || p.OwnersOf("sum", l.Roster)[200] != sh.Owner.Node {
+		if got != want || p.Claims[0].Holder != sh.Owner.Node || p.OwnersOf("sum", f.Roster)[200] != sh.Owner.Node {
 			t.Errorf("%s: got %s with the claim on %s, want %s", changes, got, p.Claims[0].Holder, want)
 		}
 	}
 }
 
 func TestOldOwnerIsFenced(t *testing.T) {
-	l := copied(t)
-	old, claim := l.shard(), l.Pipelines[0].Claims[0]
-	mark := Checkpoint{Pipeline: "p", Role: "sum", Partition: "shard-0", Claim: claim.Number, Gen: 7, Next: 4, Position: []byte("x")}
-	watcher := l.State // It gets no checkpoints.
-	l.apply(Checkpoints(mark))
-	watcher, _, _ = Next(watcher, l.change("swap b"))
-	mark.Next, mark.Done = 9, true
-	l.apply(Checkpoints(mark))
-	claim.Number = l.Pipelines[0].Claims[0].Number
-	l.apply(Claims("p", claim))
-	l.apply(Regroup("p", "sum", ShardChange{Kind: ShardLost, Epoch: old.Epoch, Replica: old.Backup}))
-	for _, s := range []*State{l.State, watcher} {
+	f := newReplicatedShard(t)
+	old, claim := f.shard(), f.Pipelines[0].Claims[0]
+	cp := Checkpoint{Pipeline: "p", Role: "sum", Partition: "shard-0", Claim: claim.Number, Gen: 7, Next: 4, Position: []byte("x")}
+	observer := f.State // a non-voting node, which does not receive the checkpoint
+	f.apply(Checkpoints(cp))
+	observer, _, _ = Next(observer, f.change("swap b"))
+	cp.Next, cp.Done = 9, true
+	f.apply(Checkpoints(cp))
+	claim.Number = f.Pipelines[0].Claims[0].Number
+	f.apply(Claims("p", claim))
+	f.apply(Regroup("p", "sum", ShardChange{Kind: ShardLost, Epoch: old.Epoch, Replica: old.Backup}))
+	for _, s := range []*State{f.State, observer} {
 		if c := s.Pipelines[0].Claims[0]; c.Holder != "b" || c.Gen != 7 || c.Next != 4 || c.Done {
 			t.Errorf("the claim is %+v", c)
 		}
@@ -111,33 +111,33 @@ func TestOldOwnerIsFenced(t *testing.T) {
 func TestSpooledRoleGetsNoShards(t *testing.T) {
 	offer, claim := Offer("p", "sum", sumNode("a", 1), false), Claims("p", Claim{Role: "sum", Partition: "b:result", Holder: "b"})
 	for spooled, order := range map[bool][]Command{true: {claim, offer}, false: {offer, claim}} {
-		l := newShardLog(t)
-		l.apply(order[0])
-		l.apply(order[1])
-		if p := l.Pipelines[0]; p.Spooled("sum") != spooled || len(p.Shards)+len(p.Claims) != 1 {
+		f := newShardFixture(t)
+		f.apply(order[0])
+		f.apply(order[1])
+		if p := f.Pipelines[0]; p.Spooled("sum") != spooled || len(p.Shards)+len(p.Claims) != 1 {
 			t.Errorf("%s first: shards %v, claims %v", order[0].Kind, p.Shards, p.Claims)
 		}
 	}
 }
 
 func TestShardsOutliveTheirNodes(t *testing.T) {
-	l := copied(t)
-	before := l.shard()
-	l.apply(Fail("p", "bad", 1))
-	l.apply(Apply(sumPipeline(1), 1))
-	l.apply(Evict(true, "a", "b", "c"))
-	if l.shard() != before || len(l.Pipelines[0].Hosts) > 0 {
-		t.Errorf("the pipeline is %+v", l.Pipelines[0])
+	f := newReplicatedShard(t)
+	before := f.shard()
+	f.apply(Fail("p", "bad", 1))
+	f.apply(Apply(sumPipeline(1), 1))
+	f.apply(Evict(true, "a", "b", "c"))
+	if f.shard() != before || len(f.Pipelines[0].Hosts) > 0 {
+		t.Errorf("the pipeline is %+v", f.Pipelines[0])
 	}
-	if _, err := l.Revise(sumPipeline(2)); err == nil {
+	if _, err := f.Revise(sumPipeline(2)); err == nil {
 		t.Error("the keys may be divided anew")
 	}
-	if s, notes := Restored(l.State, 1); len(s.Pipelines[0].Shards) > 0 || len(notes) != 1 {
-		t.Errorf("a restore has %v, and says %q", s.Pipelines[0].Shards, notes)
+	if s, warnings := Restored(f.State, 1); len(s.Pipelines[0].Shards) > 0 || len(warnings) != 1 {
+		t.Errorf("a restore has %v, and says %q", s.Pipelines[0].Shards, warnings)
 	}
-	l.change("lost a, lost b")
-	l.apply(Apply(sumPipeline(2), 2))
-	if p := l.Pipelines[0]; len(p.Shards)+len(p.Claims) > 0 {
+	f.change("lost a, lost b")
+	f.apply(Apply(sumPipeline(2), 2))
+	if p := f.Pipelines[0]; len(p.Shards)+len(p.Claims) > 0 {
 		t.Errorf("a pipeline without its state does not start over: %+v", p)
 	}
 }

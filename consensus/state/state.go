@@ -1,6 +1,22 @@
-// Package state, which programs that use weir do not need, is the state machine of the cluster's log: what the log holds, and how an entry
-// changes it. It has no goroutines, clocks or network, so every node that applies the same entries has the same State. Package consensus
-// replicates the entries.
+// Package state is the replicated state machine of a weir cluster. It defines what the Raft log holds (State, Command
+// and Entry) and how an entry changes the state (Next). Package consensus replicates the entries.
+//
+// The package is pure: it has no goroutines, clocks or network, so all nodes that apply the same entries have the same
+// State. A published State is immutable. Next works on a shallow copy, and the code that applies a command clones
+// each slice or struct before it writes to it.
+//
+// The files are grouped by prefix:
+//
+//	state, command     the state, the commands, and their stored form
+//	roster             cluster membership
+//	feature_version    compatibility between releases
+//	pipeline_*         creating, changing, pausing and scheduling pipelines
+//	claim_*            which node reads which partition, and how far it has got
+//	role_*, shard_*    which nodes run a role, and which hold its state
+//	job_*              the job queue
+//	recover, restore   starting a new log after the loss of the quorum, or from a backup
+//
+// Programs that use weir do not need this package.
 package state
 
 import (
@@ -14,114 +30,104 @@ import (
 )
 
 const (
-	// VersionFirst is the Version of a State whose Rules are 0, and VersionNow that of a new one.
+	// VersionFirst is the State.Version at feature version 0. VersionNow is the State.Version of a new cluster.
 	VersionFirst = 1
 	VersionNow   = VersionFirst + RulesNow
-	// VersionKnown is the highest Version that 0.4.0 reads.
+	// VersionKnown is the highest State.Version that release 0.4.0 can read.
 	//
 	// Deprecated: Use NewestVersion.
-	VersionKnown = VersionFirst + rulesQueue
+	VersionKnown = VersionFirst + featureBacklog
 
+	// commandVersion is the version of the Command format.
 	commandVersion = 1
 
-	// EntryBytesMax is the greatest size of a command.
+	// EntryBytesMax is the maximum size of an encoded command.
 	EntryBytesMax = 1 << 20
-	// rosterMax is how many nodes a cluster may have.
-	rosterMax = 4096
-	// pipelinesMax is how many pipelines a cluster may have. With EntryBytesMax it limits the size of a State.
-	pipelinesMax = 64
-	// departedKept is how many nodes that left are remembered: more than can leave before the orchestrator looks again.
-	departedKept = 256
+	// maxRosterSize is the maximum number of nodes in a cluster.
+	maxRosterSize = 4096
+	// maxPipelines is the maximum number of pipelines in a cluster. Together with EntryBytesMax, it bounds the size of a
+	// State.
+	maxPipelines = 64
+	// maxDepartures is the number of departed nodes that the State remembers. It exceeds the number that can leave between
+	// two checks by the orchestrator.
+	maxDepartures = 256
 )
 
-// State is what all entries of the log up to Index have led to. It is immutable once published.
+// State is the cluster's replicated state: the result of applying all log entries up to Index. Each node derives its
+// roles and links from its own copy. A State is immutable once it is published, so readers need no lock.
 type State struct {
-	Version int    `json:"version"`
-	Index   uint64 `json:"index"`           // of the last entry that was applied
-	Epoch   uint64 `json:"epoch"`           // rises when the roster or a graph changes
-	LogID   uint64 `json:"log_id"`          // 0 = there is no log yet
-	Began   uint64 `json:"began,omitempty"` // the first index after the last Recover; 0 = there was none
+	Version int    `json:"version"`         // stored format: VersionFirst + Rules
+	Index   uint64 `json:"index"`           // index of the last applied entry
+	Epoch   uint64 `json:"epoch"`           // increases when the roster or a graph changes
+	LogID   uint64 `json:"log_id"`          // identifies the log; 0 if there is none yet
+	Began   uint64 `json:"began,omitempty"` // first index after the last recovery; 0 if none
 
-	// Gaps are the entries that recoveries may have lost, oldest first. No entry reads them, so older releases may drop them.
+	// Gaps are the ranges of entries that recoveries may have lost, oldest first. No command depends on them, so older
+	// releases may drop the field.
 	Gaps []Gap `json:"gaps,omitempty"`
 
-	// Rules is the version of the rules by which entries are applied. It rises to RulesNow when all nodes know these.
+	// Rules is the cluster's feature version, which determines how entries are applied. It is raised to RulesNow once all
+	// nodes support that version.
 	Rules int `json:"rules,omitempty"`
 
-	Leader    topology.NodeID `json:"leader"` // of Term; it may be dead
+	Leader    topology.NodeID `json:"leader"` // the leader of Term, which may have died since
 	Term      uint64          `json:"term"`
-	Elections uint64          `json:"elections"` // the number of leaders so far
+	Elections uint64          `json:"elections"` // number of leaders so far
 
 	Pipelines []Pipeline        `json:"pipelines"` // sorted by name
-	Roster    []topology.Node   `json:"roster"`    // sorted by id
+	Roster    []topology.Node   `json:"roster"`    // the cluster's nodes, sorted by ID
 	Voters    []topology.NodeID `json:"voters"`    // sorted
 
-	// Answers has the shard of the remembered answers. It is nil until a role needs it.
+	// Answers is a pseudo-pipeline that holds the shard of the response cache (`remember`). It is nil until a role needs it.
 	Answers *Pipeline `json:"answers,omitempty"`
 
-	// Processors are those that have registered, sorted by name and ID.
+	// Processors are the registered HTTP workers, sorted by name and ID.
 	Processors []Processor `json:"processors,omitempty"`
 
-	// Tokens open the HTTP API over TCP. The oldest is first.
+	// Tokens grant access to the HTTP API over TCP. They are ordered oldest first.
 	Tokens []Token `json:"tokens,omitempty"`
 
-	// Rotation is the last change of the secret.
+	// Rotation is the most recent rotation of the cluster secret.
 	Rotation Rotation `json:"rotation,omitzero"`
 
-	// Fences are the last jobs that were refused, oldest first.
+	// Fences record the most recently rejected job submissions, oldest first.
 	Fences []JobFence `json:"fences,omitempty"`
 
-	// Departed are the last nodes that left, oldest first. Gossip may still show them, but they are not admitted again in the
-	// same boot.
+	// Departed lists the nodes that left most recently, oldest first. Gossip may still report them, but they are not
+	// admitted again until they restart.
 	Departed []Departure `json:"departed,omitempty"`
 
-	// Vanished are the last ephemeral nodes that have left the roster and are not given up yet, oldest first. Only the leader reads
-	// them, so older releases may drop them.
+	// Vanished lists the ephemeral nodes that recently left the roster and have not been declared lost (see GiveUp), oldest
+	// first. Only the leader reads the field, so older releases may drop it.
 	Vanished []Departure `json:"vanished,omitempty"`
 
-	Servers     []Server `json:"servers"`      // the raft servers of Voters
-	ConfigIndex uint64   `json:"config_index"` // the entry that listed them
+	Servers     []Server `json:"servers"`      // Raft server IDs of Voters
+	ConfigIndex uint64   `json:"config_index"` // index of the entry that set Servers
 
-	// Recent are the last elections, oldest first. They are not in the log.
+	// Recent lists the latest elections, oldest first. The list is not part of the log.
 	Recent []Election `json:"-"`
 }
 
-// Departure is a node that left.
-type Departure struct {
-	ID     topology.NodeID `json:"id"`
-	Boot   uint64          `json:"boot"`
-	GaveUp bool            `json:"gave_up,omitempty"` // it was removed by GiveUp
-}
-
-// Server is raft's name for a node with a vote: the node's ID, a slash and a random text. A node that loses its store gets a
-// new one, so it never votes twice under the same name.
+// Server is the Raft server ID of a voter: the node ID, a slash and a random string. A node that loses its store gets a
+// new server ID, so it never votes twice under the same one.
 type Server string
 
-// Node returns the node that has the vote.
+// Node returns the ID of the node that the server runs on.
 func (s Server) Node() topology.NodeID {
 	id, _, _ := strings.Cut(string(s), "/")
 	return topology.NodeID(id)
 }
 
-// Election is a change of leader.
+// Election records a change of leader.
 type Election struct {
 	Term        uint64          `json:"term"`
 	Leader      topology.NodeID `json:"leader"`
-	CommittedMS int64           `json:"committed_ms"` // when a voter applied the leader's first entry, in Unix milliseconds
+	CommittedMS int64           `json:"committed_ms"` // Unix ms at which a voter applied the leader's first entry
 
-	Reason string `json:"reason,omitempty"` // why the last leader handed over, if it worked badly
+	Reason string `json:"reason,omitempty"` // why the previous leader stepped down, if it was unhealthy
 }
 
-// Node returns a node of the roster.
-func (s *State) Node(id topology.NodeID) (topology.Node, bool) {
-	i, ok := slices.BinarySearchFunc(s.Roster, id, compareNode)
-	if !ok {
-		return topology.Node{}, false
-	}
-	return s.Roster[i], true
-}
-
-// Server returns the raft server of a voter.
+// Server returns the Raft server ID of a voter.
 func (s *State) Server(id topology.NodeID) (Server, bool) {
 	i := slices.IndexFunc(s.Servers, func(x Server) bool { return x.Node() == id })
 	if i < 0 {
@@ -133,39 +139,42 @@ func (s *State) Server(id topology.NodeID) (Server, bool) {
 // Votes reports whether the node is a voter.
 func (s *State) Votes(id topology.NodeID) bool { return slices.Contains(s.Voters, id) }
 
-// HasLeft reports whether the node left in that boot or a later one.
-func (s *State) HasLeft(id topology.NodeID, boot uint64) bool {
-	return slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.Boot >= boot })
-}
-
-// Entry is an entry of the log that changes the State: a command, or a new list of voters.
+// Entry is a log entry that changes the State. It carries either a command or a new list of voters.
 type Entry struct {
 	Index   uint64          `json:"index"`
 	Term    uint64          `json:"term"`
 	Command json.RawMessage `json:"command,omitempty"`
 	Servers []Server        `json:"servers,omitempty"`
 
-	// Checkpoints are those of the claimed partitions. A voter adds them to a claim for its watchers, which do not get entries
-	// that have only checkpoints.
+	// Checkpoints holds the current checkpoints of the partitions that the command claims. A voter fills in the field for
+	// its observers, the non-voting nodes that follow its log, because they do not receive checkpoint-only entries.
 	Checkpoints []Checkpoint `json:"marks,omitempty"`
 
-	// Next sets the rest.
-	CheckpointsOnly bool `json:"-"` // nobody is notified, and watchers do not get the entry
-	Frequent        bool `json:"-"` // see IsFrequent: only those are notified who ask for every change
-	ended           jobEnds
+	// Next sets the remaining fields.
+	//
+	// CheckpointsOnly means that the entry triggers no notification and is not sent to observers.
+	CheckpointsOnly bool `json:"-"`
+	// Frequent means that only the subscribers to every change are notified. See IsFrequent.
+	Frequent bool `json:"-"`
+	// endedJobs holds the jobs that the entry ended, until Awaited.Take removes them.
+	endedJobs endedJobBatch
 }
 
-// ErrCannotApply stops the node, because its State would differ from that of the others.
+// ErrCannotApply means that this release does not understand an entry. The node must stop, because its State would
+// diverge from that of the other nodes.
 var ErrCannotApply = errors.New("this node cannot apply an entry of the log, run a newer program")
 
-// Next returns the State after e, and sets in e what watchers need. A refused command changes only the index, Rules and Fences.
-// After err the node must stop.
-func Next(s *State, e *Entry) (next *State, refused, err error) {
-	n := *s
-	n.Version, n.Index = VersionFirst+s.Rules, e.Index
+// Next is the state machine's transition function. It returns the State that results from applying e to s, and does
+// not modify s. It also fills in the fields of e that observers (non-voting nodes that follow the log) need.
+//
+// A non-nil rejection is a normal outcome: the command was invalid in this state, and only Index, the feature version
+// and Fences change. A non-nil err means that the entry cannot be applied, and the node must stop.
+func Next(s *State, e *Entry) (next *State, rejection, err error) {
+	updated := *s
+	updated.Version, updated.Index = VersionFirst+s.Rules, e.Index
 	if e.Command == nil {
-		n.setServers(e)
-		return &n, nil, nil
+		updated.applyVoters(e)
+		return &updated, nil, nil
 	}
 	var c Command
 	if err := json.Unmarshal(e.Command, &c); err != nil {
@@ -174,124 +183,129 @@ func Next(s *State, e *Entry) (next *State, refused, err error) {
 	if c.Version != commandVersion {
 		return nil, nil, fmt.Errorf("entry %d: %w: its version is %d", e.Index, ErrCannotApply, c.Version)
 	}
-	if refused, err = n.carryOut(e, c); err != nil {
+	if rejection, err = updated.applyCommand(e, c); err != nil {
 		return nil, nil, err
 	}
-	e.Frequent = IsFrequent(c) && n.Rules == s.Rules
-	if n.endJobRun(e.ended) {
+	e.Frequent = IsFrequent(c) && updated.Rules == s.Rules
+	if updated.finishRunIfJobEnded(e.endedJobs) {
 		e.Frequent = false
 	}
-	if refused != nil {
-		rules := n.Rules // An older program could not apply the entry, though it has no effect.
-		n = *s
-		n.Index, n.Rules = e.Index, rules
-		n.Version = VersionFirst + rules
-		n.fence(c, refused)
+	if rejection != nil {
+		// Roll back the command, but keep a raised feature version: an older release could not apply this entry, even
+		// though it has no effect.
+		features := updated.Rules
+		updated = *s
+		updated.Index, updated.Rules = e.Index, features
+		updated.Version = VersionFirst + features
+		updated.recordFences(c, rejection)
 	} else if !e.CheckpointsOnly {
-		n.fillWindows()
+		updated.fillWindows()
 	}
-	if n.Epoch != s.Epoch {
-		n.setHomes()
-		n.pruneEjections()
-		n.pruneShards()
-		n.hostAnswers()
-		n.setKeepers()
-		n.reviewRetired()
+	// If the roster or a graph has changed, update the assignments that are derived from them.
+	if updated.Epoch != s.Epoch {
+		updated.assignHomeNodes()
+		updated.pruneEjections()
+		updated.pruneShards()
+		updated.syncCacheHosts()
+		updated.assignOrderedRoles()
+		updated.reconcileRetired()
 	}
-	return &n, refused, nil
+	return &updated, rejection, nil
 }
 
-// carryOut changes a copy of the State by the command of an entry.
-func (s *State) carryOut(e *Entry, c Command) (refused, err error) {
+// applyCommand applies c, the decoded command of e. The receiver must be an unpublished copy. The caller discards the
+// changes if the command is rejected.
+func (s *State) applyCommand(e *Entry, c Command) (rejection, err error) {
 	if c.Schedules() {
-		err = s.raise(rulesQueue)
+		err = s.raiseFeatureVersion(featureBacklog)
 	}
 	switch c.Kind {
 	case kindLeader:
 		if s.LogID == 0 {
-			err = s.raise(c.Rules)
+			err = s.raiseFeatureVersion(c.Rules)
 		}
-		s.setLeader(e.Term, c)
+		s.applyLead(e.Term, c)
 	case kindRules:
-		err = s.raise(c.Rules)
+		err = s.raiseFeatureVersion(c.Rules)
 	case kindAdmit:
-		refused = s.admit(c.Nodes)
+		rejection = s.applyAdmit(c.Nodes)
 	case kindEvict:
-		s.evict(c.IDs, c.Left)
+		s.applyEvict(c.IDs, c.Left)
 	case kindGiveUp:
-		s.giveUp(c.Nodes)
+		s.applyGiveUp(c.Nodes)
 	case kindCreate:
-		refused = s.create(c.Pipeline)
+		rejection = s.applyCreate(c.Pipeline)
 	case kindApply:
-		refused = s.applyRevision(c.Pipeline, c.At)
+		rejection = s.applyRevision(c.Pipeline, c.At)
 	case kindRemove:
-		refused = s.remove(c.Name, c.At)
+		rejection = s.applyRemove(c.Name, c.At)
 	case kindSettle:
-		s.settle(c.Name, c.At)
+		s.applySettle(c.Name, c.At)
 	case kindPause:
-		refused = s.pause(c.Name, c.Role, c.Paused, c.At)
+		rejection = s.applyPause(c.Name, c.Role, c.Paused, c.At)
 	case kindUnfit:
-		s.setUnfit(c)
+		s.applyUnfit(c)
 	case kindEject:
-		err = s.eject(c)
+		err = s.applyEject(c)
 	case kindReinstate:
-		s.reinstate(c)
+		s.applyReinstate(c)
 	case kindOffer:
-		err = s.offer(c)
-	case kindKeepAnswers:
-		err = s.keepAnswers()
+		err = s.applyOffer(c)
+	case kindCreateResponseCache:
+		err = s.createResponseCache()
 	case kindRegroup:
-		s.regroup(c)
-		s.checkpoint(e.Checkpoints)
-		e.Checkpoints = s.checkpointsOf(c.Name, shardClaims(c))
+		s.applyRegroup(c)
+		s.applyCheckpoints(e.Checkpoints)
+		e.Checkpoints = s.currentCheckpoints(c.Name, shardClaims(c))
 	case kindFail:
-		refused = s.fail(c.Name, c.Failure)
+		rejection = s.applyFail(c.Name, c.Failure)
 	case kindOpen:
-		refused = s.open(c.Name, c.Opening)
+		rejection = s.applyOpen(c.Name, c.Opening)
 	case kindClaim:
-		if refused = s.claim(c.Name, c.Claims); refused == nil {
-			s.checkpoint(e.Checkpoints)
-			e.Checkpoints = s.checkpointsOf(c.Name, c.Claims)
+		if rejection = s.applyClaims(c.Name, c.Claims); rejection == nil {
+			s.applyCheckpoints(e.Checkpoints)
+			e.Checkpoints = s.currentCheckpoints(c.Name, c.Claims)
 		}
 	case kindBegin:
-		refused = s.begin(c.Name, c.Claims)
+		rejection = s.applyBegin(c.Name, c.Claims)
 	case kindCheckpoints:
-		e.CheckpointsOnly = !s.checkpoint(c.Checkpoints)
+		e.CheckpointsOnly = !s.applyCheckpoints(c.Checkpoints)
 	case kindReset:
-		refused = s.reset(c.Name, c.Claims, c.Gen)
+		rejection = s.applyReset(c.Name, c.Claims, c.Gen)
 	case kindRetire:
-		err = s.retire(e, c)
+		err = s.applyRetire(e, c)
 	case kindSubmit:
-		refused = s.submitFenced(c)
+		rejection = s.applyFencedSubmit(c)
 	case kindRetry:
-		refused = s.retry(c.Name, c.Jobs)
-	case kindTell:
-		e.ended, refused = s.tell(c.Name, c.News)
+		rejection = s.applyRetry(c.Name, c.Jobs)
+	case kindJobUpdates:
+		e.endedJobs, rejection = s.applyJobUpdates(c.Name, c.News)
 	case kindEnqueue, kindRequeue, kindCancel, kindRelease:
-		e.ended, refused = s.changeQueue(c)
-		err = s.raise(rulesQueue)
+		e.endedJobs, rejection = s.applyQueueCommand(c)
+		err = s.raiseFeatureVersion(featureBacklog)
 	case kindRememberIDs:
-		err = s.raise(rulesIDs)
+		err = s.raiseFeatureVersion(featureJobIDs)
 	case kindReplace:
-		err = s.raise(rulesIDs)
-		e.ended, refused = s.changeQueue(c)
-	case kindArm, kindStartDue, kindStartNow, kindFlawRun, kindEndRun:
-		refused = s.changeRuns(c)
+		err = s.raiseFeatureVersion(featureJobIDs)
+		e.endedJobs, rejection = s.applyQueueCommand(c)
+	case kindArm, kindStartDue, kindStartNow, kindDeferFailure, kindEndRun:
+		rejection = s.applyRunCommand(c)
 	case kindRegister:
-		refused = s.register(c.Processor)
+		rejection = s.applyRegister(c.Processor)
 	case kindGrant:
-		refused = s.grant(c.Token)
+		rejection = s.applyGrant(c.Token)
 	case kindRotate:
-		refused = s.rotate(c.Rotation)
+		rejection = s.applyRotate(c.Rotation)
 	case kindRevoke:
-		s.revoke(c.Token)
+		s.applyRevoke(c.Token)
 	default:
 		return nil, fmt.Errorf("entry %d: %w: its kind is %q", e.Index, ErrCannotApply, c.Kind)
 	}
-	return refused, err
+	return rejection, err
 }
 
-func (s *State) setServers(e *Entry) {
+// applyVoters applies an entry that changes the Raft configuration.
+func (s *State) applyVoters(e *Entry) {
 	s.Servers, s.ConfigIndex, s.Voters = e.Servers, e.Index, nil
 	for _, server := range e.Servers {
 		s.Voters = append(s.Voters, server.Node())
@@ -299,7 +313,8 @@ func (s *State) setServers(e *Entry) {
 	slices.Sort(s.Voters)
 }
 
-func (s *State) setLeader(term uint64, c Command) {
+// applyLead applies Lead, the first entry of a new leader.
+func (s *State) applyLead(term uint64, c Command) {
 	if s.LogID == 0 {
 		s.LogID = c.LogID
 	}
@@ -310,101 +325,11 @@ func (s *State) setLeader(term uint64, c Command) {
 	s.Elections++
 }
 
-func (s *State) admit(nodes []topology.Node) error {
-	roster := slices.Clone(s.Roster)
-	changed := false
-	for _, n := range nodes {
-		i, known := slices.BinarySearchFunc(roster, n.ID, compareNode)
-		switch {
-		case s.HasLeft(n.ID, n.Boot):
-			continue
-		case !known && len(roster) >= rosterMax:
-			return fmt.Errorf("admit %s: the cluster has %d nodes, the most it holds", n.ID, rosterMax)
-		case !known:
-			roster = slices.Insert(roster, i, n)
-		case n.Boot < roster[i].Boot || n.Equal(roster[i]):
-			continue
-		default:
-			roster[i] = n
-		}
-		changed = true
-	}
-	if changed {
-		s.Roster = roster
-		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool {
-			_, back := s.Node(d.ID)
-			return back
-		})
-		s.Epoch++
-	}
-	return nil
-}
-
-func (s *State) evict(ids []topology.NodeID, left bool) {
-	var roster []topology.Node
-	departed := slices.Clone(s.Departed)
-	vanished := slices.Clone(s.Vanished)
-	for _, n := range s.Roster {
-		if !slices.Contains(ids, n.ID) {
-			roster = append(roster, n)
-			continue
-		}
-		if left {
-			departed = append(departed, Departure{ID: n.ID, Boot: n.Boot})
-		}
-		if n.Ephemeral() {
-			vanished = append(vanished, Departure{ID: n.ID, Boot: n.Boot})
-		}
-	}
-	if len(roster) == len(s.Roster) {
-		return
-	}
-	s.Roster, s.Departed = roster, departed[max(0, len(departed)-departedKept):]
-	s.Vanished = vanished[max(0, len(vanished)-departedKept):]
-	s.Epoch++
-}
-
-func compareNode(n topology.Node, id topology.NodeID) int {
-	return strings.Compare(string(n.ID), string(id))
-}
-
 // Size returns the approximate size of an entry, in bytes.
 func (e *Entry) Size() int {
 	n := len(e.Command)
-	for _, m := range e.Checkpoints {
-		n += len(m.Partition) + len(m.Position)
+	for _, cp := range e.Checkpoints {
+		n += len(cp.Partition) + len(cp.Position)
 	}
 	return n
-}
-
-// Nodes that died and that the cluster no longer waits for.
-
-// GiveUp removes a dead node from the cluster for good. Nobody waits for its vote or for the partitions that it read, and it
-// is not admitted again in that boot.
-func GiveUp(id topology.NodeID, boot uint64) Command {
-	return Command{Version: commandVersion, Kind: kindGiveUp, Nodes: []topology.Node{{ID: id, Boot: boot}}}
-}
-
-// GaveUp reports whether a node was removed by GiveUp and has not joined again.
-func (s *State) GaveUp(id topology.NodeID) bool {
-	_, back := s.Node(id)
-	return !back && slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.GaveUp })
-}
-
-func (s *State) giveUp(nodes []topology.Node) {
-	for _, n := range nodes {
-		known, _ := s.Node(n.ID)
-		boot := max(n.Boot, known.Boot)
-		for _, p := range s.Pipelines {
-			for _, c := range p.Claims {
-				if c.Holder == n.ID {
-					boot = max(boot, c.Boot)
-				}
-			}
-		}
-		s.evict([]topology.NodeID{n.ID}, false)
-		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool { return d.ID == n.ID })
-		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
-		s.Departed = departed[max(0, len(departed)-departedKept):]
-	}
 }

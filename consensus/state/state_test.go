@@ -17,23 +17,24 @@ import (
 
 func init() { tier.SeedRapid() }
 
-// applied returns the State after cmds, and the last refusal.
-func applied(t testing.TB, cmds ...Command) (*State, error) {
+// applyAll applies cmds to an empty State, starting at index 10. It returns the final State, and the rejection of the
+// last command, if any.
+func applyAll(t testing.TB, cmds ...Command) (*State, error) {
 	t.Helper()
-	s, refused := &State{}, error(nil)
+	s, rejection := &State{}, error(nil)
 	for i, c := range cmds {
 		b, err := json.Marshal(c)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if s, refused, err = Next(s, &Entry{Index: uint64(10 + i), Term: 3, Command: b}); err != nil {
+		if s, rejection, err = Next(s, &Entry{Index: uint64(10 + i), Term: 3, Command: b}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return s, refused
+	return s, rejection
 }
 
-func boot(i int, boot uint64) topology.Node {
+func nodeWithBoot(i int, boot uint64) topology.Node {
 	n := testNode(i)
 	n.Boot = boot
 	return n
@@ -42,37 +43,37 @@ func boot(i int, boot uint64) topology.Node {
 func TestApply(t *testing.T) {
 	p := topology.Pipeline{Name: "p", Version: 1}
 	q := topology.Pipeline{Name: "p", Version: 2}
-	many := make([]Command, pipelinesMax+1)
+	many := make([]Command, maxPipelines+1)
 	for i := range many {
 		many[i] = Create(topology.Pipeline{Name: fmt.Sprintf("p%03d", i)})
 	}
-	crowd := make([]topology.Node, rosterMax+1)
-	for i := range crowd {
-		crowd[i] = topology.Node{ID: topology.NodeID(fmt.Sprintf("n%05d", i))}
+	tooMany := make([]topology.Node, maxRosterSize+1)
+	for i := range tooMany {
+		tooMany[i] = topology.Node{ID: topology.NodeID(fmt.Sprintf("n%05d", i))}
 	}
 	for _, tt := range []struct {
-		name    string
-		cmds    []Command
-		epoch   uint64
-		refused string
-		roster  string // id:boot
-		extra   func(*State) string
+		name          string
+		cmds          []Command
+		epoch         uint64
+		wantRejection string
+		roster        string // id:boot
+		extra         func(*State) string
 	}{
-		{"admit sorts", []Command{Admit(boot(2, 1), boot(1, 1))}, 1, "", "n1:1 n2:1", nil},
-		{"admit again changes nothing", []Command{Admit(boot(1, 1)), Admit(boot(1, 1))}, 1, "", "n1:1", nil},
-		{"a newer boot counts", []Command{Admit(boot(1, 1)), Admit(boot(1, 2))}, 2, "", "n1:2", nil},
-		{"an older does not", []Command{Admit(boot(1, 2)), Admit(boot(1, 1))}, 1, "", "n1:2", nil},
-		{"evict", []Command{Admit(boot(1, 1), boot(2, 1)), Evict(false, "n1")}, 2, "", "n2:1", nil},
-		{"evict nobody", []Command{Admit(boot(1, 1)), Evict(false, "n9")}, 1, "", "n1:1", nil},
-		{"the dead may come back", []Command{Admit(boot(1, 1)), Evict(false, "n1"), Admit(boot(1, 1))}, 3, "", "n1:1", nil},
-		{"who left does not", []Command{Admit(boot(1, 1)), Evict(true, "n1"), Admit(boot(1, 1))}, 2, "", "", nil},
-		{"but in its next boot", []Command{Admit(boot(1, 1)), Evict(true, "n1"), Admit(boot(1, 2))}, 3, "", "n1:2", nil},
-		{"too many nodes", []Command{Admit(crowd...)}, 0, "the cluster has 4096 nodes, the most it holds", "", nil},
+		{"admit sorts", []Command{Admit(nodeWithBoot(2, 1), nodeWithBoot(1, 1))}, 1, "", "n1:1 n2:1", nil},
+		{"admit again changes nothing", []Command{Admit(nodeWithBoot(1, 1)), Admit(nodeWithBoot(1, 1))}, 1, "", "n1:1", nil},
+		{"a newer boot counts", []Command{Admit(nodeWithBoot(1, 1)), Admit(nodeWithBoot(1, 2))}, 2, "", "n1:2", nil},
+		{"an older does not", []Command{Admit(nodeWithBoot(1, 2)), Admit(nodeWithBoot(1, 1))}, 1, "", "n1:2", nil},
+		{"evict", []Command{Admit(nodeWithBoot(1, 1), nodeWithBoot(2, 1)), Evict(false, "n1")}, 2, "", "n2:1", nil},
+		{"evict nobody", []Command{Admit(nodeWithBoot(1, 1)), Evict(false, "n9")}, 1, "", "n1:1", nil},
+		{"the dead may come back", []Command{Admit(nodeWithBoot(1, 1)), Evict(false, "n1"), Admit(nodeWithBoot(1, 1))}, 3, "", "n1:1", nil},
+		{"who left does not", []Command{Admit(nodeWithBoot(1, 1)), Evict(true, "n1"), Admit(nodeWithBoot(1, 1))}, 2, "", "", nil},
+		{"but in its next boot", []Command{Admit(nodeWithBoot(1, 1)), Evict(true, "n1"), Admit(nodeWithBoot(1, 2))}, 3, "", "n1:2", nil},
+		{"too many nodes", []Command{Admit(tooMany...)}, 0, "the cluster has 4096 nodes, the most it holds", "", nil},
 		{"create", []Command{Create(p)}, 1, "", "", nil},
 		{"the first of a name stays", []Command{Create(p), Create(q)}, 1, "", "", func(s *State) string {
 			return fmt.Sprint(s.Pipelines[0].Version == 1)
 		}},
-		{"too many pipelines", many, pipelinesMax, "the cluster has 64, the most it holds", "", nil},
+		{"too many pipelines", many, maxPipelines, "the cluster has 64, the most it holds", "", nil},
 		{"without a name", []Command{Create(topology.Pipeline{})}, 0, "it has no name", "", nil},
 		{"the first failure stays", []Command{Create(p), Fail("p", "a", 65), Fail("p", "b", 1)}, 1, "", "", func(s *State) string {
 			return fmt.Sprint(*s.Pipelines[0].Failed == Failure{"a", 65})
@@ -82,7 +83,7 @@ func TestApply(t *testing.T) {
 			return fmt.Sprint(s.Elections == 1 && s.LogID == 7 && s.Leader == "n1" && s.Term == 3)
 		}},
 	} {
-		s, refused := applied(t, tt.cmds...)
+		s, rejection := applyAll(t, tt.cmds...)
 		var roster []string
 		for _, n := range s.Roster {
 			roster = append(roster, fmt.Sprintf("%s:%d", n.ID, n.Boot))
@@ -90,8 +91,8 @@ func TestApply(t *testing.T) {
 		if s.Epoch != tt.epoch || strings.Join(roster, " ") != tt.roster || s.Index != uint64(9+len(tt.cmds)) {
 			t.Errorf("%s: epoch %d, roster %v, index %d; want %d, %s", tt.name, s.Epoch, roster, s.Index, tt.epoch, tt.roster)
 		}
-		if !isRefusal(refused, tt.refused) {
-			t.Errorf("%s: refused: %v, want %q", tt.name, refused, tt.refused)
+		if !matchesRejection(rejection, tt.wantRejection) {
+			t.Errorf("%s: refused: %v, want %q", tt.name, rejection, tt.wantRejection)
 		}
 		if tt.extra != nil && tt.extra(s) != "true" {
 			t.Errorf("%s: %+v", tt.name, s)
@@ -99,21 +100,21 @@ func TestApply(t *testing.T) {
 	}
 }
 
-// isRefusal reports whether refused contains want, or is nil if want is "".
-func isRefusal(refused error, want string) bool {
+// matchesRejection reports whether the text of rejection contains want. An empty want matches only nil.
+func matchesRejection(rejection error, want string) bool {
 	if want == "" {
-		return refused == nil
+		return rejection == nil
 	}
-	return strings.Contains(fmt.Sprint(refused), want)
+	return strings.Contains(fmt.Sprint(rejection), want)
 }
 
-// Others read the old State while apply makes the next one.
+// Other goroutines read the previous State while Next builds the new one, so Next must not modify it.
 func TestApplyDoesNotChangeTheOldState(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(rt *rapid.T) {
 		s := &State{}
 		for i := range rapid.IntRange(1, 30).Draw(rt, "entries") {
-			n := boot(rapid.IntRange(1, 5).Draw(rt, "node"), uint64(rapid.IntRange(1, 3).Draw(rt, "boot")))
+			n := nodeWithBoot(rapid.IntRange(1, 5).Draw(rt, "node"), uint64(rapid.IntRange(1, 3).Draw(rt, "boot")))
 			cmd := rapid.SampledFrom([]Command{
 				Admit(n), Evict(true, n.ID), Evict(false, n.ID), Lead(n.ID, 1),
 				Create(topology.Pipeline{Name: string(n.ID)}), Fail(string(n.ID), "why", i),
@@ -143,11 +144,11 @@ func TestApplyDoesNotChangeTheOldState(t *testing.T) {
 	})
 }
 
-// This is the format of version 1. If it changes, VersionNow must rise.
+// TestStateFormat pins the stored format of version 1. Any change to it requires a higher VersionNow.
 func TestStateFormat(t *testing.T) {
-	s, _ := applied(t, Lead("n1", 7), Admit(testNode(1, "tap")), Create(topology.Pipeline{Name: "p", Version: 1}),
+	s, _ := applyAll(t, Lead("n1", 7), Admit(testNode(1, "tap")), Create(topology.Pipeline{Name: "p", Version: 1}),
 		Fail("p", "why", 65), Evict(true, "n1"))
-	s.setServers(&Entry{Index: 20, Servers: []Server{"n1/x"}})
+	s.applyVoters(&Entry{Index: 20, Servers: []Server{"n1/x"}})
 	got, err := json.MarshalIndent(s, "", " ")
 	if err != nil {
 		t.Fatal(err)
@@ -195,8 +196,8 @@ func TestStateFormat(t *testing.T) {
 	}
 }
 
-// frameBytesMax is the most that package consensus sends in one message. A State must fit into one.
-const frameBytesMax = 16 << 20
+// maxFrameBytes is the size of the largest message that package consensus sends. A State must fit into one.
+const maxFrameBytes = 16 << 20
 
 func testNode(i int, roles ...string) topology.Node {
 	return topology.Node{ID: topology.NodeID(fmt.Sprintf("n%d", i)), Boot: 1, Addr: fmt.Sprintf("10.0.0.%d:7411", i), Roles: roles}

@@ -1,0 +1,273 @@
+package consensus
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.etcd.io/bbolt"
+
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+const (
+	// silentPeerTimeout is how long Form waits for an unresponsive address once enough other nodes have responded. The
+	// address may belong to a slow node of an existing cluster.
+	silentPeerTimeout = 3 * time.Second
+	// firstElectionGrace is how long the initial voters may take to elect a leader before Form reports the delay.
+	firstElectionGrace = 10 * time.Second
+	// paxosInitNonce is the nonce that a node advertises to Init while its ballots may be creating a cluster. When
+	// nodes race to create a cluster, the highest nonce wins, so Init always yields to it.
+	paxosInitNonce = math.MaxUint64
+)
+
+// keyPromise is the key in bucketNode under which the node's paxosPromise is stored.
+var keyPromise = []byte("pledge")
+
+// formationState is this node's state in the Paxos instance that Form runs.
+type formationState struct {
+	votersChosen chan struct{} // capacity 1; signaled once the initial voters are known
+	expect       atomic.Int64  // the argument of Form; 0 if this node does not participate
+	promise      atomic.Pointer[paxosPromise]
+	writeLock    chanMutex // held while the promise is updated
+
+	// The remaining fields are used only by Form.
+	quorumAt time.Time // since when the expected number of nodes has been responding
+	chosenAt time.Time // since when the initial voters have been known
+}
+
+// loadFormationState reads the node's promise from the store, which may be nil.
+func loadFormationState(id topology.NodeID, s *Store) (*formationState, error) {
+	own := paxosPromise{Server: randomServerID(id), Disk: s != nil}
+	if s != nil {
+		data, err := s.read(bucketNode, keyPromise)
+		if err == nil {
+			err = decodeStoredJSON(data, &own)
+		}
+		if err != nil && err != errNotFound {
+			return nil, err
+		}
+	}
+	f := &formationState{votersChosen: make(chan struct{}, 1), writeLock: make(chanMutex, 1)}
+	f.setPromise(own)
+	return f, nil
+}
+
+func (f *formationState) setPromise(p paxosPromise) {
+	f.promise.Store(&p)
+	if p.Accepted.Chosen {
+		wait.Notify(f.votersChosen)
+	}
+}
+
+// hasAccepted reports whether this node has accepted a set of initial voters, which may start a log at any time.
+func (f *formationState) hasAccepted() bool { return len(f.promise.Load().Accepted.Voters) > 0 }
+
+// Form makes one attempt to bootstrap a cluster together with the nodes at addrs. It implements --expect, which lets
+// identically configured nodes create a cluster without a designated first node:
+//
+//  1. Form queries all addresses. It gives up if any node already has a log, or if fewer than expect nodes, including
+//     this one, are calling Form with the same expect.
+//  2. The nodes agree on at most maxVoters initial voters by single-decree Paxos, with a quorum of expect.
+//  3. Each chosen voter starts raft with that configuration.
+//
+// The caller retries after a random pause until State has a log, and must not call Form concurrently. waitReason tells
+// the operator what the node is waiting for, or is "".
+//
+// Any two sets of expect nodes must have a node in common that keeps its store. Otherwise each set may create a
+// cluster.
+func (c *Consensus) Form(ctx context.Context, expect, maxVoters int, addrs []string) (waitReason string) {
+	f := c.formation
+	f.expect.Store(int64(expect))
+	var query paxosBallot
+	if own := f.promise.Load(); own.Accepted.Chosen {
+		query = own.Accepted // Repeat the decision, in case an initial voter has missed it.
+	}
+	seen := c.broadcastBallot(ctx, query, addrs)
+	chosen := slices.IndexFunc(seen.promises, func(p paxosPromise) bool { return p.Accepted.Chosen })
+	if len(seen.promises) < expect {
+		f.quorumAt = time.Time{}
+	}
+	switch {
+	case seen.clusterExists:
+		return ""
+	case chosen >= 0:
+		c.handleBallot(seen.promises[chosen].Accepted)
+		if elapsedSince(&f.chosenAt) < firstElectionGrace {
+			return ""
+		}
+		return fmt.Sprintf("a majority of the first voters must elect a leader: %s; if their data is lost, empty the data directories of all nodes",
+			formatNodes(seen.promises[chosen].Accepted.Voters))
+	case seen.otherExpect != 0:
+		return fmt.Sprintf("this node has --expect %d, and another one --expect %d: give all the same number", expect, seen.otherExpect)
+	case len(seen.promises) < expect:
+		return fmt.Sprintf("it sees %d of %d nodes with --expect: %s", len(seen.promises), expect, formatNodes(promisedServers(seen.promises)))
+	case len(seen.responders) < len(addrs) && elapsedSince(&f.quorumAt) < silentPeerTimeout+c.slack():
+		return ""
+	}
+	c.proposeVoters(ctx, paxosBallot{Number: nextBallotNumber(seen.promises)}, maxVoters, seen.responders)
+	return ""
+}
+
+// proposeVoters runs the prepare and accept phases of Paxos. If both succeed, it announces the decision to all nodes.
+func (c *Consensus) proposeVoters(ctx context.Context, b paxosBallot, maxVoters int, addrs []string) {
+	expect := int(c.formation.expect.Load())
+	promised := c.broadcastBallot(ctx, b, addrs)
+	if !promised.succeeded(expect) {
+		return
+	}
+	b.Voters = votersToPropose(promised.promises, maxVoters)
+	if !c.broadcastBallot(ctx, b, addrs).succeeded(expect) {
+		return
+	}
+	c.log.Info("first voters chosen", "voters", formatNodes(b.Voters))
+	b.Chosen = true
+	c.broadcastBallot(ctx, b, addrs)
+}
+
+// ballotTally summarizes the responses to a ballot.
+type ballotTally struct {
+	promises      []paxosPromise // one for each distinct node that has the same --expect
+	responders    []string       // addresses that responded
+	rejected      bool           // some node rejected the ballot
+	clusterExists bool           // some node has a log, or is creating one by other means
+	otherExpect   int            // a conflicting --expect of another node; 0 if all agree
+}
+
+// succeeded reports whether a Paxos phase has succeeded. A single rejection fails it, so that nodes that can reach each
+// other agree even if expect is too low.
+func (t ballotTally) succeeded(expect int) bool {
+	return len(t.promises) >= expect && !t.rejected && !t.clusterExists
+}
+
+// broadcastBallot sends a ballot to this node and, concurrently, to all addresses, and tallies the responses.
+func (c *Consensus) broadcastBallot(ctx context.Context, b paxosBallot, addrs []string) (t ballotTally) {
+	req := newWatchRequest(c.State())
+	req.Brief = true // An older release ignores the ballot, and then only reports whether it has a log.
+	req.Ballot = &b
+	frames := make([]watchFrame, len(addrs))
+	errs := make([]error, len(addrs))
+	var group sync.WaitGroup
+	for i, addr := range addrs {
+		group.Go(func() {
+			frames[i], errs[i] = c.queryPeer(ctx, watchTarget{addr: addr}, req, seedQueryTimeout+c.slack())
+		}) // bounded by the timeout
+	}
+	own := c.handleBallot(b)
+	t.add(own, own.Expect)
+	group.Wait()
+	for i, addr := range addrs {
+		if errs[i] == nil {
+			t.responders = append(t.responders, addr)
+			t.add(frames[i], own.Expect)
+		}
+	}
+	return t
+}
+
+// add counts one response. expect is this node's --expect.
+func (t *ballotTally) add(f watchFrame, expect int) {
+	switch {
+	case f.LogID != 0 || f.Making != 0:
+		t.clusterExists = true
+	case f.Pledge == nil:
+	case f.Expect != expect:
+		t.otherExpect = f.Expect
+	case slices.ContainsFunc(t.promises, func(p paxosPromise) bool { return p.Server.Node() == f.Pledge.Server.Node() }):
+		// The node was reached at two addresses, and has granted at most one of the two requests.
+	default:
+		t.promises = append(t.promises, *f.Pledge)
+		t.rejected = t.rejected || !f.Granted
+	}
+}
+
+// handleBallot acts as the Paxos acceptor, and returns this node's response to a ballot. A granted ballot is persisted
+// before the response is returned.
+func (c *Consensus) handleBallot(b paxosBallot) watchFrame {
+	f := c.formation
+	defer f.writeLock.acquire()()
+	own := *f.promise.Load()
+	expect := int(f.expect.Load())
+	switch logID := c.State().LogID; {
+	case logID != 0:
+		return watchFrame{LogID: logID}
+	case !own.Accepted.Chosen && (c.bootstrap || c.initNonce.Load() != 0 || c.restoring.Load() || c.Server() != ""):
+		return watchFrame{Making: paxosInitNonce}
+	case expect == 0:
+		return watchFrame{}
+	}
+	next, granted := own.applyBallot(b)
+	if granted {
+		if c.store.savePromise(next) != nil {
+			return watchFrame{} // The store's error stops Run.
+		}
+		f.setPromise(next)
+	}
+	return watchFrame{Expect: expect, Pledge: &next, Granted: granted}
+}
+
+// initialVoters returns the chosen initial voters if this node is one of them and has no log yet, and nil otherwise.
+func (c *Consensus) initialVoters() []Server {
+	own := c.formation.promise.Load()
+	if c.State().LogID != 0 || !own.Accepted.Chosen || !slices.Contains(own.Accepted.Voters, own.Server) {
+		return nil
+	}
+	return own.Accepted.Voters
+}
+
+// startInitialVoter starts raft if this node was chosen as an initial voter. It runs on raftLoop's goroutine.
+func (c *Consensus) startInitialVoter(ctx context.Context) error {
+	if c.initialVoters() == nil {
+		return nil
+	}
+	return c.startVoter(ctx, false)
+}
+
+// nextServerID returns the ID for a new raft server on this node: the promised ID for an initial voter, and otherwise a
+// random one.
+func (c *Consensus) nextServerID() Server {
+	if c.initialVoters() != nil {
+		return c.formation.promise.Load().Server
+	}
+	return randomServerID(c.id)
+}
+
+func (s *Store) savePromise(p paxosPromise) error {
+	if s == nil {
+		return nil
+	}
+	data, _ := json.Marshal(p) // cannot fail: p has only strings, numbers and booleans
+	return s.update("write the pledge", func(tx *bbolt.Tx) error { return putValue(tx, bucketNode, keyPromise, data) })
+}
+
+// elapsedSince returns the time since *since, which it first sets to the current time if it is zero.
+func elapsedSince(since *time.Time) time.Duration {
+	if since.IsZero() {
+		*since = time.Now()
+	}
+	return time.Since(*since)
+}
+
+func promisedServers(promises []paxosPromise) (servers []Server) {
+	for _, p := range promises {
+		servers = append(servers, p.Server)
+	}
+	return servers
+}
+
+// formatNodes returns the sorted, comma-separated node IDs of servers, for use in messages.
+func formatNodes(servers []Server) string {
+	var names []string
+	for _, s := range servers {
+		names = append(names, string(s.Node()))
+	}
+	slices.Sort(names)
+	return strings.Join(names, ", ")
+}

@@ -1,0 +1,91 @@
+package consensus
+
+import (
+	"errors"
+	"math/rand/v2"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+)
+
+// Three nodes propose concurrently, and any message may be lost or delayed. Every set of voters that two of them accept
+// in one ballot must be the same.
+func TestPaxosChoosesOneVoterSet(t *testing.T) {
+	type proposer struct {
+		ballot  paxosBallot
+		asked   []int
+		granted []paxosPromise
+	}
+	for seed := range uint64(2000) {
+		dice := rand.New(rand.NewPCG(seed, 0))
+		nodes := []paxosPromise{{Server: "a/1"}, {Server: "b/1"}, {Server: "c/1"}}
+		proposers := make([]proposer, len(nodes))
+		var chosen []Server
+		for range 100 {
+			p := &proposers[dice.IntN(len(proposers))]
+			to := dice.IntN(len(nodes))
+			if p.ballot.Number == 0 || slices.Contains(p.asked, to) {
+				*p = proposer{ballot: paxosBallot{Number: nextBallotNumber(nodes[to : to+1])}}
+				continue
+			}
+			next, granted := nodes[to].applyBallot(p.ballot)
+			nodes[to] = next
+			p.asked = append(p.asked, to)
+			if granted {
+				p.granted = append(p.granted, next)
+			}
+			switch {
+			case len(p.granted) < 2:
+			case p.ballot.Voters == nil:
+				*p = proposer{ballot: paxosBallot{Number: p.ballot.Number, Voters: votersToPropose(p.granted, 3)}}
+			case chosen != nil && !slices.Equal(chosen, p.ballot.Voters):
+				t.Fatalf("seed %d: %v are chosen after %v", seed, p.ballot.Voters, chosen)
+			default:
+				chosen = p.ballot.Voters
+			}
+		}
+	}
+}
+
+func TestVotersToPropose(t *testing.T) {
+	all := []paxosPromise{{Server: "d/1", Disk: true}, {Server: "c/1"}, {Server: "b/1", Disk: true}, {Server: "a/1"}}
+	for voters, want := range map[int][]Server{1: {"b/1"}, 2: {"b/1"}, 3: {"b/1", "d/1", "a/1"}, 5: {"b/1", "d/1", "a/1"}} {
+		if got := votersToPropose(all, voters); !slices.Equal(got, want) {
+			t.Errorf("%d voters: got %v, want %v", voters, got, want)
+		}
+	}
+}
+
+// Node 2 accepts a set of initial voters, which may have been chosen, and restarts. Neither Init nor a ballot with node
+// 3 may then create another cluster.
+func TestPromiseSurvivesRestart(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		net.seeds = []string{testNode(2).Addr, testNode(3).Addr}
+		net.stores["n2"] = filepath.Join(t.TempDir(), "log")
+		second := net.start(2)
+		if got, want := second.Form(second.ctx, 2, 3, nil), "it sees 1 of 2 nodes with --expect: n2"; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+		first := []Server{"n1/away"}
+		second.handleBallot(paxosBallot{Number: 1, Voters: first})
+		if err := second.stop(); err != nil {
+			t.Fatal(err)
+		}
+		second = net.start(2)
+		third := net.start(3)
+		if _, err := second.Init(second.ctx); !errors.Is(err, ErrInitialised) {
+			t.Errorf("Init returns %v", err)
+		}
+		second.Form(second.ctx, 2, 3, nil)
+		third.Form(third.ctx, 2, 3, net.seeds)
+		if got := third.formation.promise.Load().Accepted; !got.Chosen || !slices.Equal(got.Voters, first) {
+			t.Errorf("the third node has accepted %+v, want %v", got, first)
+		}
+		third.Form(third.ctx, 2, 3, net.seeds)
+		time.Sleep(firstElectionGrace)
+		if got := third.Form(third.ctx, 2, 3, net.seeds); got == "" {
+			t.Error("it does not say for whom it waits")
+		}
+	})
+}

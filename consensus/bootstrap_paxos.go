@@ -1,0 +1,79 @@
+package consensus
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file is the pure part of single-decree Paxos (Lamport, "Paxos Made Simple", 2001). Nodes that have no log yet
+// use it to agree on the initial raft voters. Consensus.Form sends the messages.
+
+// paxosBallot is a proposer's message. Without Voters it is a prepare request, with Voters an accept request, and with
+// Chosen the announcement of the decision. The zero value only queries the acceptor's state.
+type paxosBallot struct {
+	// Number is the ballot number, which is higher than any that the proposer has seen.
+	Number uint64 `json:"number,omitempty"`
+	// Voters are the proposed initial voters.
+	Voters []Server `json:"voters,omitempty"`
+	// Chosen reports that a quorum has accepted Voters.
+	Chosen bool `json:"chosen,omitempty"`
+}
+
+// paxosPromise is an acceptor's state: what it has promised and accepted. It is persisted before another node can rely
+// on it.
+type paxosPromise struct {
+	// Server is the raft server ID that the node will use if it is chosen as an initial voter.
+	Server Server `json:"server"`
+	// Disk reports that the node has a persistent store.
+	Disk bool `json:"disk,omitempty"`
+	// Promised is the lowest ballot number that the node still accepts.
+	Promised uint64 `json:"promised,omitempty"`
+	// Accepted is the last ballot with Voters that the node has accepted.
+	Accepted paxosBallot `json:"accepted,omitzero"`
+}
+
+// applyBallot returns the acceptor's state after a ballot, and whether the ballot is granted. No number is promised
+// twice, so it is safe for two proposers to try the same number.
+func (p paxosPromise) applyBallot(b paxosBallot) (paxosPromise, bool) {
+	switch {
+	case p.Accepted.Chosen:
+		return p, false
+	case len(b.Voters) == 0 && b.Number > p.Promised:
+		p.Promised = b.Number
+	case len(b.Voters) > 0 && (b.Chosen || b.Number >= p.Promised):
+		p.Promised = max(p.Promised, b.Number)
+		p.Accepted = b
+	default:
+		return p, false
+	}
+	return p, true
+}
+
+// nextBallotNumber returns a ballot number higher than any that the acceptors have promised.
+func nextBallotNumber(promises []paxosPromise) uint64 {
+	var highest uint64
+	for _, p := range promises {
+		highest = max(highest, p.Promised)
+	}
+	return highest + 1
+}
+
+// votersToPropose returns the value for the accept phase, given the promises of the prepare phase. If any acceptor has
+// accepted voters, those of the highest ballot may already be chosen, and must be proposed again. Otherwise the
+// function picks an odd number of nodes, at most maxVoters, and prefers those with a store.
+func votersToPropose(promises []paxosPromise, maxVoters int) []Server {
+	latest := slices.MaxFunc(promises, func(a, b paxosPromise) int { return cmp.Compare(a.Accepted.Number, b.Accepted.Number) })
+	if len(latest.Accepted.Voters) > 0 {
+		return latest.Accepted.Voters
+	}
+	ranked := slices.SortedFunc(slices.Values(promises), func(a, b paxosPromise) int {
+		return cmp.Or(boolToInt(b.Disk)-boolToInt(a.Disk), cmp.Compare(a.Server, b.Server))
+	})
+	size := min(len(ranked), maxVoters, VotersMax)
+	size -= 1 - size%2
+	var initial []Server
+	for _, p := range ranked[:size] {
+		initial = append(initial, p.Server)
+	}
+	return initial
+}

@@ -1,0 +1,45 @@
+package consensus
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+
+	"weir/consensus/state"
+	"weir/topology"
+)
+
+// stateAfter applies cmds to an empty State, and returns the result.
+func stateAfter(t testing.TB, cmds ...Command) *State {
+	t.Helper()
+	s := &State{}
+	for i, c := range cmds {
+		b, err := json.Marshal(c)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if s, _, err = state.Next(s, &state.Entry{Index: uint64(10 + i), Term: 3, Command: b}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return s
+}
+
+// matchesRejection reports whether err contains want. An empty want matches only a nil error.
+func matchesRejection(err error, want string) bool {
+	if want == "" {
+		return err == nil
+	}
+	return strings.Contains(fmt.Sprint(err), want)
+}
+
+// tapAndSink is the pipeline p: a -> z.
+var tapAndSink = topology.Pipeline{
+	Name: "p", Version: 1, Graph: topology.Graph{Edges: []topology.Edge{{From: "a", To: "z"}}},
+	Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "z", Kind: topology.KindSink}},
+}
+
+func testCheckpoint(claim, gen, next uint64, position string) Checkpoint {
+	return Checkpoint{Pipeline: "p", Role: "a", Partition: "x", Claim: claim, Gen: gen, Next: next, Position: []byte(position)}
+}

@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+)
+
+// Idle mode reduces the CPU cost of a cluster whose log is not changing. Every message wakes threads at both ends, so
+// idle nodes send fewer messages and align their timers:
+//
+//   - Observers, the non-voting nodes that follow the log, get a heartbeat every second instead of every 200 ms.
+//   - The leader sends almost no raft heartbeats. Raft's periodic commit index updates take their place.
+//
+// The followers' election timeout does not change, so failover is no slower.
+
+const (
+	// idleDelay is how long the log must be unchanged before idle mode starts. An active tap appends a checkpoint every
+	// second.
+	idleDelay = 2 * time.Second
+	// idleTickInterval is the interval of watch heartbeats, and of the periodic checks of a voter, in idle mode.
+	idleTickInterval = time.Second
+	// idleLogCheckInterval replaces newerLogCheckInterval in idle mode. If a recovery has superseded an idle log, no
+	// new entries are at risk, so finding out is less urgent.
+	idleLogCheckInterval = 5 * time.Second
+	// idleHeartbeatTimeout is raft's HeartbeatTimeout on an idle leader. Raft sends a heartbeat after a tenth to a
+	// fifth of it.
+	idleHeartbeatTimeout = 20 * time.Second
+	// commitInterval is raft's CommitTimeout. A leader without new entries sends each voter its commit index after one
+	// to two times this interval.
+	commitInterval = 80 * time.Millisecond
+	// maxIdleResponseGap is the longest gap between two responses of a voter that still permits idle mode. After a
+	// longer gap, the leader stays out of idle mode for idleHoldoff.
+	maxIdleResponseGap = 2*commitInterval + 50*time.Millisecond
+	idleHoldoff        = 10 * time.Second
+)
+
+// isLogIdle reports whether the log has been unchanged for idleDelay and, on a voter, the leader is in contact.
+func (c *Consensus) isLogIdle() bool {
+	c.mu.Lock()
+	isVoter, idle := c.voter != nil, time.Since(c.advancedAt) > idleDelay
+	c.mu.Unlock()
+	if !idle || !isVoter {
+		return idle
+	}
+	age := c.Age()
+	return age >= 0 && age < electionTimeout
+}
+
+// isRaftIdle reports whether raft may be in idle mode too. Fewer messages leave less margin for a late one, so this
+// also requires that the machine, the network and the disks are not busy.
+func (c *Consensus) isRaftIdle() bool {
+	v := c.currentVoter()
+	return c.isLogIdle() && (v == nil || c.slack() == 0 && v.transport.allowsIdle() && !v.isWaitingForDisk())
+}
+
+// isWaitingForDisk reports whether a write is in progress on this voter or a follower, or this voter's disk is slow.
+// Unlike heartbeats, commit index updates queue behind writes, so an idle leader would lose its lease.
+func (v *voter) isWaitingForDisk() bool {
+	if own := v.writeLatency.stats(); own.pending > 0 || own.low >= health.SlowWriteThreshold {
+		return true
+	}
+	v.transport.mu.Lock()
+	meters := slices.Collect(maps.Values(v.transport.meters))
+	v.transport.mu.Unlock()
+	return slices.ContainsFunc(meters, func(m *latencyMeter) bool { return m.stats().pending > 0 })
+}
+
+// tickInterval returns how long a periodic loop should sleep: normal, or in idle mode the time until the next multiple
+// of idleTickInterval. All idle loops thus share one wake-up.
+func (c *Consensus) tickInterval(normal time.Duration, idle bool) time.Duration {
+	if !idle {
+		return normal
+	}
+	return c.untilTick(idleTickInterval)
+}
+
+// allowsIdle reports whether this voter's recent RPCs permit idle mode.
+func (t *raftTransport) allowsIdle() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return time.Now().After(t.busyUntil)
+}
+
+// markBusyLocked ends idle mode, and prevents it for the next d. The caller holds t.mu.
+func (t *raftTransport) markBusyLocked(d time.Duration) {
+	now := time.Now()
+	if now.After(t.busyUntil) {
+		wait.Notify(t.idleEnded)
+	}
+	if until := now.Add(d); until.After(t.busyUntil) {
+		t.busyUntil = until
+	}
+}
+
+func (t *raftTransport) markBusy(d time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.markBusyLocked(d)
+}

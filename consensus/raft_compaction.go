@@ -1,0 +1,101 @@
+package consensus
+
+import (
+	"fmt"
+	"math"
+	"sync/atomic"
+
+	"github.com/hashicorp/raft"
+)
+
+// This file decides when a voter takes a snapshot, and which log entries it deletes afterwards. hashicorp/raft only
+// counts entries, but the cost of a snapshot is dominated by the State's backlogs, its queues of waiting jobs, which
+// can reach gigabytes. Raft's settings are therefore adjusted continually to the size of the backlogs.
+
+const (
+	// entryOverheadBytes is added to the size of an entry to give its cost, since even a small entry takes time to send
+	// and to apply.
+	entryOverheadBytes = 2 << 10
+	// maxLogBytes is the total cost of new entries that justifies a snapshot however few they are. It also caps the
+	// cost of the defaultTrailingEntries that are retained after a snapshot.
+	maxLogBytes = 16 << 20
+	// A snapshot is delayed until the log has grown by 1/snapshotGrowthDivisor of the size of the backlogs. After a
+	// snapshot, entries worth 1/trailingDivisor of that size are retained.
+	snapshotGrowthDivisor = 4
+	trailingDivisor       = 16
+	// maxDeleteBatch is the maximum number of entries deleted in one write. Appends have to wait for that write.
+	maxDeleteBatch = 256
+)
+
+// logGrowth counts the entries that a voter has applied since its last snapshot, and their total cost in bytes.
+type logGrowth struct{ entries, cost atomic.Int64 }
+
+func (g *logGrowth) add(bytes int) {
+	g.entries.Add(1)
+	g.cost.Add(int64(bytes) + entryOverheadBytes)
+}
+
+func (g *logGrowth) reset() {
+	g.entries.Store(0)
+	g.cost.Store(0)
+}
+
+// compactionPolicy holds raft's SnapshotThreshold and TrailingLogs, both in entries.
+type compactionPolicy struct{ threshold, trailing uint64 }
+
+// scaledFor adapts the policy to a log that has grown by the given number of entries with the given total cost, and to
+// backlogs of the given size. A threshold of math.MaxUint64 postpones the snapshot.
+func (c compactionPolicy) scaledFor(entries, cost, backlogBytes int64) compactionPolicy {
+	switch {
+	case cost < backlogBytes/snapshotGrowthDivisor:
+		c.threshold = math.MaxUint64
+	case cost > maxLogBytes:
+		c.threshold = 1
+	}
+	avgCost := max(cost/max(entries, 1), entryOverheadBytes)
+	c.trailing = max(min(c.trailing, uint64(maxLogBytes/avgCost)), uint64(backlogBytes/trailingDivisor/avgCost))
+	return c
+}
+
+// tuneCompaction adapts raft's snapshot settings to the size of the backlogs in s.
+func (v *voter) tuneCompaction(s *State) error {
+	conf := v.raft.ReloadableConfig()
+	next := v.compaction.scaledFor(v.fsm.growth.entries.Load(), v.fsm.growth.cost.Load(), s.BacklogBytes())
+	if latest := v.snaps.latest.Load(); latest != nil && latest.state.BacklogBytes() > 2*s.BacklogBytes()+largeBacklogBytes {
+		next.threshold = 1 // The last snapshot pins many deleted jobs, in memory and on disk.
+	}
+	if next.threshold == math.MaxUint64 {
+		next.trailing = conf.TrailingLogs // A snapshot may be in progress, and its entries are no longer counted.
+	}
+	if next == (compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs}) {
+		return nil
+	}
+	conf.SnapshotThreshold, conf.TrailingLogs = next.threshold, next.trailing
+	if err := v.raft.ReloadConfig(conf); err != nil {
+		return fmt.Errorf("set when raft makes snapshots: %w", err)
+	}
+	return nil
+}
+
+// compactingLogStore wraps a log store to control how raft compacts it. It deletes old entries in small batches, and
+// retains the entries that the receiver of a large snapshot will need next.
+type compactingLogStore struct {
+	raft.LogStore
+	snaps *snapshotStore
+}
+
+func (l compactingLogStore) DeleteRange(from, to uint64) error {
+	if to > l.snaps.latestIndex() { // Not a compaction: raft is truncating the entries of a deposed leader.
+		return l.LogStore.DeleteRange(from, to)
+	}
+	to = min(to, l.snaps.oldestPinned()-1)
+	for {
+		first, err := l.FirstIndex()
+		if err != nil || first == 0 || first > to {
+			return err
+		}
+		if err := l.LogStore.DeleteRange(first, min(to, first+maxDeleteBatch-1)); err != nil {
+			return err
+		}
+	}
+}

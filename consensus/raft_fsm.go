@@ -1,0 +1,103 @@
+package consensus
+
+import (
+	"errors"
+	"io"
+
+	"weir/consensus/state"
+
+	"github.com/hashicorp/raft"
+)
+
+// raftFSM adapts the pure state machine of package state to raft.FSM. It applies committed entries on a voter, and
+// publishes each resulting State to the rest of the node. Raft calls it from a single goroutine.
+type raftFSM struct {
+	applyLock chanMutex // guards state and lastIndex
+	state     *State
+	// lastIndex is the index of the last entry that raft delivered. state can be ahead of it, after a diverged State
+	// was replaced by the leader's.
+	lastIndex uint64
+	growth    logGrowth
+
+	publish func(*State, *state.Entry, []Election) // Consensus.publish
+	onFatal func(error)                            // stops the node if an entry cannot be applied
+}
+
+var _ raft.ConfigurationStore = (*raftFSM)(nil)
+
+// Apply returns nil, or an error if the state machine rejects the command.
+func (f *raftFSM) Apply(l *raft.Log) any {
+	return f.apply(&state.Entry{Index: l.Index, Term: l.Term, Command: l.Data})
+}
+
+// StoreConfiguration records a membership change in the State, so that observers, which do not run raft, see it too.
+func (f *raftFSM) StoreConfiguration(index uint64, c raft.Configuration) {
+	f.apply(configurationEntry(index, c))
+}
+
+// configurationEntry converts a raft configuration to an entry that lists its voters.
+func configurationEntry(index uint64, c raft.Configuration) *state.Entry {
+	e := &state.Entry{Index: index}
+	for _, s := range c.Servers {
+		if s.Suffrage == raft.Voter {
+			e.Servers = append(e.Servers, Server(s.ID))
+		}
+	}
+	return e
+}
+
+func (f *raftFSM) apply(e *state.Entry) any {
+	defer f.applyLock.acquire()()
+	f.growth.add(len(e.Command))
+	if f.lastIndex = e.Index; e.Index <= f.state.Index {
+		return nil // The State copied from the leader already includes this entry.
+	}
+	next, rejection, err := state.Next(f.state, e)
+	if err != nil {
+		f.onFatal(err)
+		return err
+	}
+	f.state = next
+	f.publish(next, e, nil)
+	return rejection
+}
+
+func (f *raftFSM) Snapshot() (raft.FSMSnapshot, error) {
+	s, err := f.stateForSnapshot()
+	return fsmSnapshot{s}, err
+}
+
+// stateForSnapshot returns the State after the last entry that raft delivered. It fails while the State is ahead of the
+// log, because raft would label the snapshot with the wrong index.
+func (f *raftFSM) stateForSnapshot() (*State, error) {
+	defer f.applyLock.acquire()()
+	if f.lastIndex < f.state.Index {
+		return nil, errors.New("the state is ahead of the log")
+	}
+	f.growth.reset()
+	return f.state, nil
+}
+
+func (f *raftFSM) Restore(r io.ReadCloser) error {
+	defer r.Close()
+	snap, err := unwrapSnapshot(r)
+	if err != nil {
+		return err
+	}
+	defer f.applyLock.acquire()()
+	s := snap.state
+	f.growth.reset()
+	f.state, f.lastIndex = s, s.Index
+	f.publish(s, nil, nil)
+	return nil
+}
+
+// fsmSnapshot implements raft.FSMSnapshot. States are immutable, so Persist passes a pointer instead of writing bytes.
+type fsmSnapshot struct{ state *State }
+
+func (s fsmSnapshot) Persist(sink raft.SnapshotSink) error {
+	sink.(*snapshotSink).state = s.state
+	return nil // raft closes the sink
+}
+
+func (s fsmSnapshot) Release() {}

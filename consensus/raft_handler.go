@@ -1,0 +1,118 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
+	"weir/topology"
+)
+
+// HandleRaft serves a StreamRaft stream, the receiving side of raftTransport. It handles the RPCs of another voter one
+// at a time until the stream ends, and then closes the stream.
+func (c *Consensus) HandleRaft(ctx context.Context, from topology.NodeID, conn net.Conn) {
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { conn.Close() })()
+	for {
+		var req raftRequest
+		if err := readFrame(conn, maxFrameBytes, &req); err != nil {
+			if err != io.EOF && ctx.Err() == nil {
+				c.log.Debug("raft stream ends", "peer", from, "err", err)
+			}
+			return
+		}
+		var resp raftResponse
+		var err error
+		if req.Snapshot == nil {
+			resp = c.dispatchRequest(ctx, from, req)
+		} else if resp, err = c.receiveSnapshot(ctx, from, conn, req); err != nil {
+			if ctx.Err() == nil {
+				c.log.Warn("snapshot refused", "peer", from, "bytes", req.Snapshot.Size, "err", err)
+			}
+			return
+		}
+		if err := conn.SetWriteDeadline(time.Now().Add(appendTimeout)); err != nil {
+			return
+		}
+		if err := writeFrame(conn, resp); err != nil {
+			return
+		}
+	}
+}
+
+// receiveSnapshot reads the encoded State that follows an InstallSnapshot request, and only then passes the request to
+// raft, which would otherwise block for the entire transfer. An error ends the stream.
+func (c *Consensus) receiveSnapshot(ctx context.Context, from topology.NodeID, conn net.Conn, req raftRequest) (resp raftResponse, err error) {
+	size := req.Snapshot.Size
+	if size < 0 || size > state.EncodedBytesLimit() {
+		return resp, fmt.Errorf("%d bytes is the most", state.EncodedBytesLimit())
+	}
+	v := c.currentVoter()
+	if v == nil || v.id != req.To || nodeOfServer(raft.ServerID(req.sender())) != from || req.validate() != nil { // about to be rejected
+		_, err = io.CopyN(io.Discard, transferConn{conn: conn}, size)
+	} else {
+		if size > largeBacklogBytes {
+			v.catchUp.beginSnapshot()
+			defer func() { v.catchUp.endSnapshot(resp.Snapshot != nil && resp.Snapshot.Success) }()
+		}
+		if req.state, err = c.receiveState(transferConn{conn: conn}, size); err == nil {
+			defer c.store.releaseBacklogFile(req.state)
+			err = c.store.prepareBacklogFile(req.state)
+		}
+	}
+	if errors.Is(err, state.ErrCannotApply) {
+		c.abort(err)
+	}
+	if err != nil {
+		return resp, err
+	}
+	return c.dispatchRequest(ctx, from, req), conn.SetReadDeadline(time.Time{})
+}
+
+// dispatchRequest handles one request from the node from. weir's own requests are served directly. Raft RPCs are
+// validated, and then passed to the local raft server.
+func (c *Consensus) dispatchRequest(ctx context.Context, from topology.NodeID, req raftRequest) raftResponse {
+	if req.Start {
+		return c.serveStart(ctx, from, req.Began)
+	}
+	if req.TestDisk || req.Resigns != "" {
+		return c.serveStepDownRequest(from, req)
+	}
+	if nodeOfServer(raft.ServerID(req.sender())) != from {
+		return raftResponse{Err: fmt.Sprintf("node %s calls as server %s", from, req.sender())}
+	}
+	if err := req.validate(); err != nil {
+		return raftResponse{Err: err.Error()}
+	}
+	v := c.currentVoter()
+	switch {
+	case v != nil:
+		return v.serve(req)
+	case c.Server() == Server(req.To):
+		return raftResponse{Err: errNotRunning.Error()} // The node is starting or stopping.
+	}
+	return raftResponse{Err: errUnknownServer.Error()}
+}
+
+// serveStart handles a request to start raft. The requester must be a voter, and its State.Began, given as logStart,
+// must match this node's. Otherwise one of the two is still on a log that a recovery has replaced.
+func (c *Consensus) serveStart(ctx context.Context, from topology.NodeID, logStart uint64) raftResponse {
+	if s := c.State(); !s.Votes(from) || s.Began != logStart {
+		return raftResponse{Err: fmt.Sprintf("%s is no voter as far as this node knows", from)}
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	reply := make(chan raftResponse, 1)
+	select {
+	case c.startRequests <- reply:
+		return <-reply // raftLoop responds immediately
+	case <-ctx.Done():
+		return raftResponse{Err: "this node is busy or stopped"}
+	}
+}

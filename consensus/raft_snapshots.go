@@ -1,0 +1,195 @@
+package consensus
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
+)
+
+// snapshotStore implements raft.SnapshotStore. It retains only the latest snapshot, in memory and in the node's Store.
+//
+// A State can be gigabytes in size, but it is immutable and shares most of its memory with later States. A snapshot is
+// therefore just a pointer to a State. Raft never copies any bytes: snapshotSink and snapshotReader carry the pointer,
+// and their Write and Read methods fail.
+type snapshotStore struct {
+	store *Store // nil if the node has no data directory
+	logs  raft.LogStore
+
+	saveMu   sync.Mutex // serializes setLatest: raft finishes local and received snapshots on different goroutines
+	latest   atomic.Pointer[savedSnapshot]
+	incoming atomic.Pointer[State] // the State of the leader's snapshot that raft is installing
+
+	mu sync.Mutex
+	// pinnedUntil maps the index of each large snapshot that was sent to a follower to the time until which the entries
+	// after it must stay in the log. Protected by mu.
+	pinnedUntil map[uint64]time.Time
+}
+
+// newSnapshotStore returns the snapshot store that accompanies logs. latest may be nil.
+func newSnapshotStore(store *Store, logs raft.LogStore, latest *savedSnapshot) *snapshotStore {
+	s := &snapshotStore{store: store, logs: logs, pinnedUntil: make(map[uint64]time.Time)}
+	s.latest.Store(latest)
+	return s
+}
+
+type savedSnapshot struct {
+	meta  raft.SnapshotMeta
+	state *State
+}
+
+func (s *snapshotStore) Create(
+	v raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport,
+) (raft.SnapshotSink, error) {
+	return &snapshotSink{owner: s, meta: raft.SnapshotMeta{
+		Version: v, ID: fmt.Sprintf("%d-%d", term, index), Index: index, Term: term,
+		Configuration: c, ConfigurationIndex: configIndex,
+	}}, nil
+}
+
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
+	latest := s.latest.Load()
+	if latest == nil {
+		return nil, nil
+	}
+	return []*raft.SnapshotMeta{new(latest.meta)}, nil
+}
+
+func (s *snapshotStore) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
+	latest := s.latest.Load()
+	if latest == nil || latest.meta.ID != id {
+		return nil, nil, fmt.Errorf("open snapshot %s: it is not the latest", id)
+	}
+	return new(latest.meta), &snapshotReader{savedSnapshot: latest, owner: s}, nil
+}
+
+// oldestPinned returns the index of the oldest large snapshot whose receiver may still need the entries after it, or
+// math.MaxUint64 if there is none.
+func (s *snapshotStore) oldestPinned() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	oldest := uint64(math.MaxUint64)
+	for index, until := range s.pinnedUntil {
+		if time.Now().After(until) {
+			delete(s.pinnedUntil, index)
+		} else {
+			oldest = min(oldest, index)
+		}
+	}
+	return oldest
+}
+
+// latestIndex returns the index of the last entry that the latest snapshot covers, or 0.
+func (s *snapshotStore) latestIndex() uint64 {
+	if latest := s.latest.Load(); latest != nil {
+		return latest.meta.Index
+	}
+	return 0
+}
+
+// setLatest persists snap and makes it the latest snapshot. It rejects an older snapshot, because the log may no longer
+// have the entries between the two.
+func (s *snapshotStore) setLatest(snap *savedSnapshot) error {
+	s.saveMu.Lock()
+	defer s.saveMu.Unlock()
+	if latest := s.latestIndex(); snap.meta.Index < latest {
+		return fmt.Errorf("snapshot %s is older than the latest, which ends at %d", snap.meta.ID, latest)
+	}
+	if s.store != nil {
+		if err := s.store.saveSnapshot(snap); err != nil {
+			return err
+		}
+	}
+	s.latest.Store(snap)
+	return s.deleteSupersededEntries()
+}
+
+// deleteSupersededEntries deletes all entries up to the latest snapshot, unless the log contains the snapshot's last
+// entry. Such entries may never have been committed. Raft would retain some of them and, once it leads, send them to
+// lagging voters.
+func (s *snapshotStore) deleteSupersededEntries() error {
+	latest := s.latest.Load()
+	if latest == nil {
+		return nil
+	}
+	var l raft.Log
+	if err := s.logs.GetLog(latest.meta.Index, &l); err == nil && l.Term == latest.meta.Term {
+		return nil
+	}
+	return s.logs.DeleteRange(0, latest.meta.Index)
+}
+
+var errNotByteStream = errors.New("a snapshot passes through raft as a State, not as bytes")
+
+// snapshotReader is the io.ReadCloser that raft passes to raftFSM.Restore and raftTransport.InstallSnapshot.
+type snapshotReader struct {
+	*savedSnapshot
+	owner *snapshotStore
+}
+
+// unwrapSnapshot returns the snapshotReader inside a reader that was received from raft.
+func unwrapSnapshot(r io.Reader) (*snapshotReader, error) {
+	switch r := r.(type) {
+	case *snapshotReader:
+		return r, nil
+	case raft.ReadCloserWrapper:
+		return unwrapSnapshot(r.WrappedReadCloser())
+	}
+	return nil, errNotByteStream
+}
+
+func (r *snapshotReader) Read([]byte) (int, error) { return 0, errNotByteStream }
+func (r *snapshotReader) Close() error             { return nil }
+
+// send writes the encoded snapshot to w.
+func (r *snapshotReader) send(encoded *state.Encoded, w io.Writer) error {
+	if hasLargeBacklog(r.state) {
+		w = pinningWriter{w, r}
+	}
+	return encoded.Stream(w)
+}
+
+// pinningWriter keeps the entries after a snapshot in the log for as long as its transfer makes progress, plus the time
+// that the receiver needs to store it.
+type pinningWriter struct {
+	dst  io.Writer
+	snap *snapshotReader
+}
+
+func (w pinningWriter) Write(p []byte) (int, error) {
+	owner := w.snap.owner
+	owner.mu.Lock()
+	owner.pinnedUntil[w.snap.meta.Index] = time.Now().Add(snapshotAckTimeout + StoreTime(w.snap.state))
+	owner.mu.Unlock()
+	return w.dst.Write(p)
+}
+
+// snapshotSink implements raft.SnapshotSink.
+type snapshotSink struct {
+	owner *snapshotStore
+	meta  raft.SnapshotMeta
+	state *State // set by fsmSnapshot.Persist; nil for a snapshot from the leader
+}
+
+func (s *snapshotSink) Write([]byte) (int, error) { return 0, errNotByteStream }
+
+// Close makes the snapshot the latest one.
+func (s *snapshotSink) Close() error {
+	if s.state == nil {
+		s.state = s.owner.incoming.Swap(nil)
+	}
+	if s.state == nil {
+		return errClosed // The RPC that delivered the snapshot has already returned.
+	}
+	return s.owner.setLatest(&savedSnapshot{s.meta, s.state})
+}
+
+func (s *snapshotSink) ID() string    { return s.meta.ID }
+func (s *snapshotSink) Cancel() error { return nil }

@@ -1,0 +1,482 @@
+package consensus
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
+	"weir/topology"
+)
+
+const (
+	// rpcTimeout is the timeout of an RPC without entries. After three election timeouts its response is useless.
+	rpcTimeout = 3 * electionTimeout
+	// appendTimeout is the timeout of an RPC with entries. A full frame takes 1.6 s at 10 MiB/s.
+	appendTimeout = 5 * time.Second
+	// snapshotAckTimeout is how long a voter may take to respond after the last byte of a snapshot. StoreTime is added.
+	snapshotAckTimeout = 30 * time.Second
+	// maxIdleStreams is the number of unused streams kept open to each server: one each for heartbeats, entries and
+	// votes.
+	maxIdleStreams = 3
+)
+
+var (
+	errClosed        = errors.New("this node has stopped")
+	errUnknownServer = errors.New("this node does not have that vote")
+	errNotRunning    = errors.New("raft does not run on this node at the moment")
+	errBeingRemoved  = errors.New("this node is losing that vote")
+)
+
+// raftRequest is the wire format of an RPC between raft servers. Exactly one of the pointers, Start, TestDisk or
+// Resigns is set.
+type raftRequest struct {
+	To       raft.ServerID                `json:"to,omitempty"`
+	Append   *raft.AppendEntriesRequest   `json:"append,omitempty"`
+	Vote     *raft.RequestVoteRequest     `json:"vote,omitempty"`
+	PreVote  *raft.RequestPreVoteRequest  `json:"pre_vote,omitempty"`
+	Timeout  *raft.TimeoutNowRequest      `json:"timeout,omitempty"`
+	Snapshot *raft.InstallSnapshotRequest `json:"snapshot,omitempty"` // the encoded State follows the frame
+	Start    bool                         `json:"stand,omitempty"`    // asks the node to start raft
+	Began    uint64                       `json:"began,omitempty"`    // with Start: the caller's State.Began, which identifies the last recovery
+
+	// Releases before 0.4.0 respond to the next two requests with an error.
+	TestDisk bool   `json:"test_disk,omitempty"` // asks the node to respond after a test write
+	Resigns  string `json:"resigns,omitempty"`   // the reason why the leader is about to step down
+
+	state *State // with Snapshot, on the receiver: the decoded State
+}
+
+// raftResponse is the wire format of the response to a raftRequest. If Err is set, the request failed.
+type raftResponse struct {
+	Err      string                        `json:"err,omitempty"`
+	Append   *raft.AppendEntriesResponse   `json:"append,omitempty"`
+	Vote     *raft.RequestVoteResponse     `json:"vote,omitempty"`
+	PreVote  *raft.RequestPreVoteResponse  `json:"pre_vote,omitempty"`
+	Timeout  *raft.TimeoutNowResponse      `json:"timeout,omitempty"`
+	Snapshot *raft.InstallSnapshotResponse `json:"snapshot,omitempty"`
+	Server   raft.ServerID                 `json:"stood,omitempty"`   // for Start: the node's server ID
+	Applied  uint64                        `json:"applied,omitempty"` // for Start: the last applied index
+	Behind   bool                          `json:"behind,omitempty"`  // for Start: the node is catching up from a large snapshot
+}
+
+// raftTransport implements raft.Transport on top of the streams of a Net. It keeps a small pool of streams to each
+// server. A stream carries one RPC at a time, so a heartbeat never queues behind entries.
+//
+// The addresses that raft sees are simply server IDs, and Net resolves them to nodes. The raft configuration therefore
+// stays valid when network addresses change.
+type raftTransport struct {
+	net   Net
+	id    raft.ServerID
+	slack func() time.Duration // Config.Slack: extra time for timeouts while this machine is overloaded
+
+	probation voterProbation
+	raft      atomic.Pointer[raft.Raft] // the user of this transport; nil until it has started
+
+	idleEnded chan struct{} // capacity 1; signaled when RPC activity ends idle mode (see idle.go)
+
+	incoming   chan raft.RPC   // RPCs for the local raft server
+	done       <-chan struct{} // closed by Close
+	cancel     context.CancelFunc
+	heartbeats sync.WaitGroup // heartbeats that raft is handling
+
+	// withTimeout returns a context for opening a stream, since raft passes none. Close cancels it.
+	withTimeout func(time.Duration) (context.Context, context.CancelFunc)
+
+	mu               sync.Mutex
+	busyUntil        time.Time // idle mode is not allowed before this time
+	heartbeatHandler func(raft.RPC)
+	lastResponses    map[raft.ServerID]responseInfo
+	meters           map[raft.ServerID]*latencyMeter
+	idleStreams      map[raft.ServerID][]net.Conn
+	openStreams      map[net.Conn]struct{}
+	closed           bool
+}
+
+// responseInfo describes the last response from a server.
+type responseInfo struct {
+	receivedAt time.Time
+	lost       bool // the node no longer has that server's store
+}
+
+// If the transport did not implement WithPreVote, raft would silently disable pre-vote.
+var (
+	_ raft.Transport   = (*raftTransport)(nil)
+	_ raft.WithPreVote = (*raftTransport)(nil)
+	_ raft.WithClose   = (*raftTransport)(nil)
+)
+
+func newRaftTransport(ctx context.Context, n Net, id raft.ServerID, slack func() time.Duration) *raftTransport {
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx)) // A leader that is shutting down still has to transfer leadership.
+	return &raftTransport{
+		net: n, id: id, slack: slack, idleEnded: make(chan struct{}, 1),
+		incoming: make(chan raft.RPC), done: ctx.Done(), cancel: cancel,
+		withTimeout: func(timeout time.Duration) (context.Context, context.CancelFunc) {
+			return context.WithTimeout(ctx, timeout)
+		},
+		idleStreams:   make(map[raft.ServerID][]net.Conn),
+		openStreams:   make(map[net.Conn]struct{}),
+		lastResponses: make(map[raft.ServerID]responseInfo),
+		meters:        make(map[raft.ServerID]*latencyMeter),
+	}
+}
+
+// Close aborts all RPCs, and waits for the heartbeats that are being handled. Raft calls it too.
+func (t *raftTransport) Close() error {
+	t.mu.Lock()
+	t.closed = true
+	open := t.openStreams
+	t.openStreams, t.idleStreams = nil, nil
+	t.mu.Unlock()
+	t.cancel()
+	for c := range open {
+		c.Close()
+	}
+	t.heartbeats.Wait()
+	return nil
+}
+
+func (t *raftTransport) Consumer() <-chan raft.RPC     { return t.incoming }
+func (t *raftTransport) LocalAddr() raft.ServerAddress { return raft.ServerAddress(t.id) }
+
+func (t *raftTransport) EncodePeer(_ raft.ServerID, a raft.ServerAddress) []byte { return []byte(a) }
+func (t *raftTransport) DecodePeer(b []byte) raft.ServerAddress                  { return raft.ServerAddress(b) }
+
+func (t *raftTransport) SetHeartbeatHandler(f func(raft.RPC)) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.heartbeatHandler = f
+}
+
+// AppendEntriesPipeline is not supported. Entries are few and small, so one RPC at a time is fast enough.
+func (t *raftTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
+	return nil, raft.ErrPipelineReplicationNotSupported
+}
+
+// AppendEntries sends entries or a heartbeat, and measures the follower's write latency. If the follower is a new voter
+// on probation and the RPC fails, AppendEntries reports success on its behalf (see voterProbation).
+func (t *raftTransport) AppendEntries(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse,
+) error {
+	err := t.sendAppend(id, in, out)
+	if err != nil && !isHeartbeat(in) {
+		t.awaitVoterReturn(id, in.Term)
+	}
+	return err
+}
+
+// sendAppend makes one AppendEntries call.
+func (t *raftTransport) sendAppend(id raft.ServerID, in *raft.AppendEntriesRequest, out *raft.AppendEntriesResponse) error {
+	timeout := rpcTimeout + t.slack()
+	if len(in.Entries) > 0 {
+		timeout = appendTimeout
+		t.markBusy(idleDelay) // This RPC waits for the follower's disk, so real heartbeats are needed meanwhile.
+		meter := t.followerMeter(id)
+		meter.startWrite()
+		defer meter.finishWrite()
+	}
+	r, err := raftResponse{}, errUnknownServer
+	if timeout = t.probation.appendTimeoutFor(id, in, timeout, t.slack()); timeout > 0 {
+		r, err = t.call(id, timeout, raftRequest{Append: in}, nil)
+	}
+	if err != nil {
+		t.markBusy(idleDelay) // Raft backs off after a failed append, but keeps sending heartbeats.
+	}
+	if err != nil && t.probation.ackOnBehalf(id, in) {
+		r.Append, err = &raft.AppendEntriesResponse{Term: in.Term, Success: true}, nil
+	}
+	return copyResponse(out, r.Append, err)
+}
+
+func (t *raftTransport) RequestVote(id raft.ServerID, _ raft.ServerAddress, in *raft.RequestVoteRequest, out *raft.RequestVoteResponse) error {
+	r, err := t.call(id, rpcTimeout+t.slack(), raftRequest{Vote: in}, nil)
+	return copyResponse(out, r.Vote, err)
+}
+
+func (t *raftTransport) RequestPreVote(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.RequestPreVoteRequest, out *raft.RequestPreVoteResponse,
+) error {
+	r, err := t.call(id, rpcTimeout+t.slack(), raftRequest{PreVote: in}, nil)
+	return copyResponse(out, r.PreVote, err)
+}
+
+func (t *raftTransport) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, in *raft.TimeoutNowRequest, out *raft.TimeoutNowResponse) error {
+	r, err := t.call(id, leaderTransferTimeout, raftRequest{Timeout: in}, nil)
+	return copyResponse(out, r.Timeout, err)
+}
+
+// timeoutNowRequest returns the request that makes a voter start an election immediately.
+func (t *raftTransport) timeoutNowRequest() *raft.TimeoutNowRequest {
+	return &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(t.id), Addr: []byte(t.id),
+	}}
+}
+
+func (t *raftTransport) InstallSnapshot(
+	id raft.ServerID, _ raft.ServerAddress, in *raft.InstallSnapshotRequest, out *raft.InstallSnapshotResponse, data io.Reader,
+) error {
+	snap, err := unwrapSnapshot(data)
+	if err != nil {
+		return err
+	}
+	encoded, err := state.Encode(snap.state)
+	if err != nil {
+		return err
+	}
+	in.Size = encoded.Size()
+	r, err := t.call(id, snapshotAckTimeout, raftRequest{Snapshot: in}, func(c net.Conn) error {
+		if err := snap.send(encoded, transferConn{conn: c}); err != nil {
+			return err
+		}
+		return c.SetDeadline(time.Now().Add(snapshotAckTimeout + StoreTime(snap.state)))
+	})
+	return copyResponse(out, r.Snapshot, err)
+}
+
+// copyResponse copies got to out, unless the RPC failed or returned a response of another type.
+func copyResponse[T any](out, got *T, err error) error {
+	if err != nil {
+		return err
+	}
+	if got == nil {
+		return errors.New("the answer has the wrong type")
+	}
+	*out = *got
+	return nil
+}
+
+// call sends a request to a server and waits for the response. If writeBody is not nil, it writes the data that follows
+// the request.
+func (t *raftTransport) call(id raft.ServerID, timeout time.Duration, req raftRequest, writeBody func(net.Conn) error) (raftResponse, error) {
+	c, err := t.acquireStream(id, timeout)
+	if err != nil {
+		return raftResponse{}, fmt.Errorf("open raft stream to %s: %w", id, err)
+	}
+	req.To = id
+	resp, err := roundTrip(c, timeout, req, writeBody)
+	if err != nil {
+		t.discardStreams(id, c)
+		return raftResponse{}, fmt.Errorf("raft call to %s: %w", id, err)
+	}
+	t.releaseStream(id, c, responseInfo{receivedAt: time.Now(), lost: resp.Err == errUnknownServer.Error()})
+	if resp.Err != "" {
+		return raftResponse{}, fmt.Errorf("raft call to %s: %s", id, resp.Err)
+	}
+	return resp, nil
+}
+
+func roundTrip(c net.Conn, timeout time.Duration, req raftRequest, writeBody func(net.Conn) error) (raftResponse, error) {
+	if err := c.SetDeadline(time.Now().Add(timeout)); err != nil {
+		return raftResponse{}, err
+	}
+	if err := writeFrame(c, req); err != nil {
+		return raftResponse{}, err
+	}
+	if writeBody != nil {
+		if err := writeBody(c); err != nil {
+			return raftResponse{}, err
+		}
+	}
+	var resp raftResponse
+	err := readFrame(c, maxFrameBytes, &resp)
+	return resp, err
+}
+
+// acquireStream takes an idle stream to the server from the pool, or opens a new one.
+func (t *raftTransport) acquireStream(id raft.ServerID, timeout time.Duration) (net.Conn, error) {
+	t.mu.Lock()
+	if idle := t.idleStreams[id]; len(idle) > 0 {
+		c := idle[len(idle)-1]
+		t.idleStreams[id] = idle[:len(idle)-1]
+		t.mu.Unlock()
+		return c, nil
+	}
+	t.mu.Unlock()
+	ctx, cancel := t.withTimeout(timeout)
+	defer cancel()
+	c, err := t.net.Open(ctx, nodeOfServer(id), "", StreamRaft)
+	if err != nil {
+		return nil, err
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.closed {
+		c.Close()
+		return nil, errClosed
+	}
+	t.openStreams[c] = struct{}{}
+	return c, nil
+}
+
+// releaseStream records a response from the server, and returns the stream to the pool, or closes it if the pool is
+// full.
+func (t *raftTransport) releaseStream(id raft.ServerID, c net.Conn, info responseInfo) {
+	t.mu.Lock()
+	if last, ok := t.lastResponses[id]; ok && info.receivedAt.Sub(last.receivedAt) > maxIdleResponseGap {
+		t.markBusyLocked(idleHoldoff)
+	}
+	t.lastResponses[id] = info
+	if !t.closed && len(t.idleStreams[id]) < maxIdleStreams {
+		t.idleStreams[id] = append(t.idleStreams[id], c)
+		t.mu.Unlock()
+		return
+	}
+	delete(t.openStreams, c)
+	t.mu.Unlock()
+	c.Close()
+}
+
+func (t *raftTransport) lastResponse(id raft.ServerID) responseInfo {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.lastResponses[id]
+}
+
+// discardStreams closes a stream that failed, along with the idle streams to the same server, which would probably fail
+// too.
+func (t *raftTransport) discardStreams(id raft.ServerID, c net.Conn) {
+	t.mu.Lock()
+	failed := append(t.idleStreams[id], c)
+	if !t.closed {
+		t.idleStreams[id] = nil
+	}
+	for _, c := range failed {
+		delete(t.openStreams, c)
+	}
+	t.mu.Unlock()
+	for _, c := range failed {
+		c.Close()
+	}
+}
+
+// serve passes an incoming request to the local raft server, and returns its response.
+func (t *raftTransport) serve(req raftRequest) raftResponse {
+	reply := make(chan raft.RPCResponse, 1)
+	rpc := raft.RPC{RespChan: reply}
+	heartbeat := false
+	switch {
+	case req.To != t.id:
+		return raftResponse{Err: errUnknownServer.Error()}
+	case req.Append != nil:
+		rpc.Command = req.Append
+		heartbeat = isHeartbeat(req.Append)
+	case req.Vote != nil:
+		rpc.Command = req.Vote
+	case req.PreVote != nil:
+		rpc.Command = req.PreVote
+	case req.Timeout != nil:
+		rpc.Command = req.Timeout
+	case req.Snapshot != nil:
+		req.Snapshot.Size = 0 // The State is passed in snapshotStore.incoming, not as bytes.
+		rpc.Command, rpc.Reader = req.Snapshot, bytes.NewReader(nil)
+	default:
+		return raftResponse{Err: "unknown call: run a newer program"}
+	}
+	if !heartbeat || !t.handleHeartbeat(rpc) {
+		select {
+		case t.incoming <- rpc:
+		case <-t.done:
+			return raftResponse{Err: errClosed.Error()}
+		}
+	}
+	select {
+	case r := <-reply:
+		return toWireResponse(r)
+	case <-t.done:
+		return raftResponse{Err: errClosed.Error()}
+	}
+}
+
+// handleHeartbeat runs raft's heartbeat fast path on the calling goroutine, and reports whether it could. Raft's
+// Shutdown does not wait for that handler, and the handler panics if the store is closed under it. Close therefore
+// waits for it.
+func (t *raftTransport) handleHeartbeat(rpc raft.RPC) bool {
+	t.mu.Lock()
+	handler := t.heartbeatHandler
+	if handler == nil || t.closed {
+		t.mu.Unlock()
+		return false
+	}
+	t.heartbeats.Add(1)
+	t.mu.Unlock()
+	defer t.heartbeats.Done()
+	handler(rpc)
+	return true
+}
+
+// validate returns an error for a malformed request that would make raft panic.
+func (req raftRequest) validate() (err error) {
+	defer func() {
+		if recover() != nil {
+			err = errors.New("the call has a list of voters that cannot be read")
+		}
+	}()
+	if req.Snapshot != nil {
+		raft.DecodeConfiguration(req.Snapshot.Configuration)
+	}
+	if req.Append == nil {
+		return nil
+	}
+	for _, l := range req.Append.Entries {
+		if l == nil {
+			return errors.New("the call has an empty entry")
+		}
+		if l.Type == raft.LogConfiguration {
+			raft.DecodeConfiguration(l.Data)
+		}
+	}
+	return nil
+}
+
+// isHeartbeat uses the same rule as raft's NetworkTransport.
+func isHeartbeat(a *raft.AppendEntriesRequest) bool {
+	return a.Term != 0 && a.PrevLogEntry == 0 && a.PrevLogTerm == 0 && len(a.Entries) == 0 && a.LeaderCommitIndex == 0
+}
+
+func toWireResponse(r raft.RPCResponse) raftResponse {
+	var out raftResponse
+	if r.Error != nil {
+		out.Err = r.Error.Error()
+	}
+	switch v := r.Response.(type) {
+	case *raft.AppendEntriesResponse:
+		out.Append = v
+	case *raft.RequestVoteResponse:
+		out.Vote = v
+	case *raft.RequestPreVoteResponse:
+		out.PreVote = v
+	case *raft.TimeoutNowResponse:
+		out.Timeout = v
+	case *raft.InstallSnapshotResponse:
+		out.Snapshot = v
+	}
+	return out
+}
+
+// sender returns the server ID that the request claims to come from.
+func (req raftRequest) sender() string {
+	var h raft.RPCHeader
+	switch {
+	case req.Append != nil:
+		h = req.Append.RPCHeader
+	case req.Vote != nil:
+		h = req.Vote.RPCHeader
+	case req.PreVote != nil:
+		h = req.PreVote.RPCHeader
+	case req.Timeout != nil:
+		h = req.Timeout.RPCHeader
+	case req.Snapshot != nil:
+		h = req.Snapshot.RPCHeader
+	}
+	return string(h.ID)
+}
+
+func nodeOfServer(id raft.ServerID) topology.NodeID { return Server(id).Node() }

@@ -1,0 +1,423 @@
+package consensus
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/binary"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/consensus/state"
+)
+
+const (
+	// electionTimeout is how long a follower waits for its leader, and a leader for a majority. With this value, a new
+	// leader commits 0.64 s after the old one dies on average, and after 0.70 s at most. With half the value, leaders
+	// change too often on a busy machine. With raft's default of 1 s, failover takes 2.3 s.
+	electionTimeout = 300 * time.Millisecond
+	// timeoutGranularity is the smallest step by which raft's timeouts are adjusted at run time.
+	timeoutGranularity = 100 * time.Millisecond
+	// logCacheEntries is the number of entries cached in memory, since raft reads each new entry several times.
+	logCacheEntries = 2 * maxAppendEntries
+	// maxAppendEntries is the number of entries in one AppendEntries RPC. A frame holds that many of the maximum size.
+	maxAppendEntries = 8
+	// defaultSnapshotThreshold is the number of new entries that triggers a snapshot. defaultTrailingEntries is the
+	// number retained after a snapshot, for voters that lag slightly.
+	defaultSnapshotThreshold = 1024
+	defaultTrailingEntries   = 256
+)
+
+// voter is the raft server of this node: a hashicorp/raft instance with its stores and transport. It exists only while
+// the node is a voter, or a learner that is about to become one. raftLoop creates and closes it.
+//
+// Incoming RPCs pass through voter.serve, which works around several cases in which the library could get stuck or
+// mishandle a snapshot. DESIGN.md has the safety arguments.
+type voter struct {
+	id         raft.ServerID
+	raft       *raft.Raft
+	fsm        *raftFSM
+	logs       raft.LogStore
+	snaps      *snapshotStore
+	transport  *raftTransport
+	appendLock chanMutex // held while an incoming RPC modifies the log
+	startedAt  time.Time
+
+	compaction compactionPolicy // the base policy, before it is scaled to the size of the job backlogs
+	catchUp    catchUpTracker
+
+	writeLatency *latencyMeter // of the local log
+	stopped      chan struct{} // closed when raft has shut down
+	stopOnce     sync.Once
+
+	timeout      time.Duration // raft's current heartbeat and election timeout
+	wasVoter     bool          // the server has been listed as a voter at some point
+	proposedAt   time.Time     // when proposeLeaderEntry was last called
+	proposedTerm uint64        // the term of that entry
+}
+
+// newVoter starts raft. If the storage has a log, raft resumes it. Otherwise, if Form has chosen this node as an
+// initial voter, a log is bootstrapped with those voters. Otherwise, with bootstrap, a log is bootstrapped with this
+// node alone. In all other cases raft starts empty and waits for a leader's entries.
+func (c *Consensus) newVoter(ctx context.Context, st raftStorage, bootstrap bool) (*voter, error) {
+	initial := c.initialVoters()
+	if !slices.Contains(initial, Server(st.id)) {
+		initial = nil
+	}
+	if initial == nil && bootstrap {
+		initial = []Server{Server(st.id)}
+	}
+	if initial != nil {
+		if err := c.store.undoPartialBootstrap(); err != nil {
+			return nil, err
+		}
+	}
+	hasState, err := raft.HasExistingState(st.logs, st.stable, st.snaps)
+	if err != nil {
+		return nil, fmt.Errorf("start raft as %s: %w", st.id, err)
+	}
+	bootstrap = initial != nil && !hasState
+	conf, trans := raftConfig(st.id, c.log), newRaftTransport(ctx, c.net, st.id, c.slack)
+	if bootstrap {
+		var servers raft.Configuration
+		for _, s := range initial {
+			servers.Servers = append(servers.Servers, raft.Server{ID: raft.ServerID(s), Address: raft.ServerAddress(s)})
+		}
+		if err := raft.BootstrapCluster(conf, st.logs, st.stable, st.snaps, trans, servers); err != nil {
+			return nil, fmt.Errorf("begin a log: %w", err)
+		}
+	}
+	f := &raftFSM{applyLock: c.applyLock, state: &State{Version: state.VersionFirst}, publish: c.publish, onFatal: c.abort}
+	logs := meteredLogStore{st.logs, new(latencyMeter), c.hooks}
+	r, err := raft.NewRaft(conf, c.hooks.wrapFSM(conf, f), compactingLogStore{logs, st.snaps}, c.hooks.wrapStableStore(st.stable), st.snaps, trans)
+	if err != nil {
+		return nil, fmt.Errorf("start raft as %s: %w", st.id, err)
+	}
+	trans.raft.Store(r)
+	v := &voter{
+		stopped: make(chan struct{}),
+		id:      st.id, raft: r, fsm: f, logs: st.logs, snaps: st.snaps, transport: trans, appendLock: make(chanMutex, 1),
+		startedAt: time.Now(), timeout: electionTimeout, writeLatency: logs.meter,
+		compaction: compactionPolicy{conf.SnapshotThreshold, conf.TrailingLogs},
+	}
+	v.wasVoter = hasState && v.inRaftConfig()
+	if (bootstrap || v.wasVoter) && len(r.GetConfiguration().Configuration().Servers) == 1 { // There is no other voter to wait for.
+		v.campaign()
+	}
+	return v, nil
+}
+
+// proposeLeaderEntry proposes the first entry of a new leader, which records the leader in the State. It includes a
+// random log ID, which takes effect only if the log has none yet. maintainVoter calls it again if the entry is lost.
+func (c *Consensus) proposeLeaderEntry(v *voter) error {
+	var logID [8]byte
+	rand.Read(logID[:])
+	cmd := state.Lead(c.id, max(1, binary.BigEndian.Uint64(logID[:])))
+	cmd.Rules = RulesNow
+	b, err := json.Marshal(cmd)
+	if err != nil {
+		return fmt.Errorf("encode leader entry: %w", err)
+	}
+	v.raft.Apply(b, electionTimeout)
+	return nil
+}
+
+// campaign makes raft start an election without waiting for its timeout, by sending it a TimeoutNow RPC.
+func (v *voter) campaign() {
+	select {
+	case v.transport.incoming <- raft.RPC{Command: v.transport.timeoutNowRequest(), RespChan: make(chan raft.RPCResponse, 1)}: // the response is ignored
+	case <-v.transport.done:
+	}
+}
+
+// setTimeouts extends a follower's timeouts by slack, the extra time needed while this machine is overloaded. On a
+// leader the timeouts only determine the heartbeat rate, so there they are extended only in idle mode (see idle.go).
+func (v *voter) setTimeouts(slack time.Duration, idle bool) error {
+	timeout := electionTimeout
+	if !v.isRaftLeader() {
+		timeout += slack.Truncate(timeoutGranularity)
+	} else if idle {
+		timeout = idleHeartbeatTimeout
+	}
+	if timeout == v.timeout {
+		return nil
+	}
+	conf := v.raft.ReloadableConfig()
+	conf.HeartbeatTimeout, conf.ElectionTimeout = timeout, timeout
+	if err := v.raft.ReloadConfig(conf); err != nil {
+		return fmt.Errorf("set raft's timeouts to %v: %w", timeout, err)
+	}
+	if v.timeout == idleHeartbeatTimeout && v.isRaftLeader() {
+		v.raft.VerifyLeader() // Cuts the long pause between idle heartbeats short. The result is not needed.
+	}
+	v.timeout = timeout
+	return nil
+}
+
+// campaignAgain starts an election immediately after raft has deposed this leader because its process was stalled. Raft
+// deposes a leader that has had no contact with a majority for electionTimeout, and that lease cannot be extended at
+// run time. If another node has been elected in the meantime, the term has changed and campaignAgain does nothing.
+func (v *voter) campaignAgain() {
+	if v.raft.CurrentTerm() == v.proposedTerm && !v.isRaftLeader() && v.inRaftConfig() {
+		v.campaign()
+	}
+}
+
+// raftStorage bundles the stores of a raft server with the server ID that they belong to.
+type raftStorage struct {
+	id     raft.ServerID
+	logs   raft.LogStore
+	stable raft.StableStore
+	snaps  *snapshotStore
+}
+
+// newMemoryStorage returns the storage for a node that has no Store. snap may be nil.
+func newMemoryStorage(id raft.ServerID, snap *savedSnapshot) raftStorage {
+	memory := memoryLogStore{raft.NewInmemStore()}
+	return raftStorage{id, memory, memory, newSnapshotStore(nil, memory, snap)}
+}
+
+type memoryLogStore struct{ *raft.InmemStore }
+
+// DeleteRange clamps the range to the log. InmemStore visits every index in a range, and its last index underflows if
+// the range starts at 0.
+func (m memoryLogStore) DeleteRange(from, to uint64) error {
+	first, _ := m.FirstIndex() // InmemStore never fails
+	last, _ := m.LastIndex()
+	if from, to = max(from, first), min(to, last); first == 0 || from > to {
+		return nil
+	}
+	return m.InmemStore.DeleteRange(from, to)
+}
+
+// openRaftStorage returns the storage of the raft server in the Store. If there is none, it creates a new server, in
+// the Store if the node has one and otherwise in memory.
+func (c *Consensus) openRaftStorage() (raftStorage, error) {
+	id, err := c.store.serverID()
+	if err != nil {
+		return raftStorage{}, err
+	}
+	hasID := id != ""
+	if !hasID {
+		id = raft.ServerID(c.nextServerID())
+	}
+	if c.store == nil {
+		return newMemoryStorage(id, nil), nil
+	}
+	if !hasID {
+		if err := c.store.setServerID(id); err != nil {
+			return raftStorage{}, err
+		}
+	}
+	latest, err := c.store.loadSnapshot(c.State())
+	if err != nil {
+		return raftStorage{}, err
+	}
+	st := c.store.raftStorage(id, latest)
+	if err := st.snaps.deleteSupersededEntries(); err != nil { // The process may have died right after it wrote the snapshot.
+		return raftStorage{}, err
+	}
+	return st, c.store.checkNoGapAfter(st.snaps.latestIndex())
+}
+
+// raftStorage returns the storage for a raft server that is backed by s. latest may be nil.
+func (s *Store) raftStorage(id raft.ServerID, latest *savedSnapshot) raftStorage {
+	logs, _ := raft.NewLogCache(logCacheEntries, s) // fails only for an invalid size
+	return raftStorage{id, logs, s, newSnapshotStore(s, logs, latest)}
+}
+
+// tryTransferLeadership hands leadership to another voter, if this one is the leader and another can take over.
+func (v *voter) tryTransferLeadership() {
+	if v.raft.State() == raft.Leader {
+		_ = v.setTimeouts(0, false)         // Raft waits for one election timeout for the other voter to win.
+		v.raft.LeadershipTransfer().Error() // If this fails, the others hold a normal election.
+	}
+}
+
+// close shuts raft down and waits for it. It closes the transport first, because raft waits for its RPCs to dead peers.
+func (v *voter) close() error {
+	v.transport.Close()
+	defer v.stopOnce.Do(func() { close(v.stopped) })
+	if err := v.raft.Shutdown().Error(); err != nil {
+		return fmt.Errorf("stop raft as %s: %w", v.id, err)
+	}
+	return nil
+}
+
+// isRaftLeader reports whether raft is in the leader state. Unlike Consensus.IsLeader, it does not require a commit.
+func (v *voter) isRaftLeader() bool { return v.raft.State() == raft.Leader }
+
+// serve handles an RPC from another voter. RPCs that modify the log are serialized, because they are adjusted to the
+// current log before raft sees them. Heartbeats and vote requests do not wait.
+func (v *voter) serve(req raftRequest) raftResponse {
+	if req.Snapshot == nil && (req.Append == nil || isHeartbeat(req.Append)) {
+		return v.transport.serve(v.relaxLogCheck(v.skipMembershipCheck(req)))
+	}
+	defer v.appendLock.acquire()() // The RPC that holds the lock returns when the transport closes.
+	if req.Snapshot != nil {
+		return v.serveSnapshot(req)
+	}
+	caughtUp := req.Append.PrevLogEntry+uint64(len(req.Append.Entries)) >= req.Append.LeaderCommitIndex
+	resp := v.serveAppend(req)
+	if resp.Append != nil && resp.Append.Success {
+		v.catchUp.recordAppend(caughtUp)
+	}
+	return resp
+}
+
+// serveSnapshot installs a leader's snapshot, unless this voter already has all entries that it covers. Raft would
+// install it regardless, and so roll back its State and its configuration. To find out, serveSnapshot first sends raft
+// an empty AppendEntries RPC for the snapshot's last entry, which also checks the leader's term.
+func (v *voter) serveSnapshot(req raftRequest) raftResponse {
+	s := req.Snapshot
+	probe := v.serveAppend(raftRequest{To: req.To, Append: &raft.AppendEntriesRequest{
+		RPCHeader: s.RPCHeader, Term: s.Term, PrevLogEntry: s.LastLogIndex, PrevLogTerm: s.LastLogTerm,
+	}})
+	if probe.Append != nil && probe.Append.Success {
+		return raftResponse{Snapshot: &raft.InstallSnapshotResponse{Term: s.Term, Success: true}}
+	}
+	v.snaps.incoming.Store(req.state)
+	defer v.snaps.incoming.Store(nil)
+	return v.transport.serve(req)
+}
+
+// serveAppend stores a leader's entries, but does not ack the entry that removes this node from the voters. The leader
+// writes that entry before it switches to the new configuration (appendConfigurationEntry in hashicorp/raft). It could
+// therefore count this ack, and commit the entry with one voter too few, which would make relaxLogCheck unsafe.
+func (v *voter) serveAppend(req raftRequest) raftResponse {
+	a := req.Append
+	// Raft would also commit local entries beyond those that this RPC covers, which may come from a deposed leader.
+	a.LeaderCommitIndex = min(a.LeaderCommitIndex, a.PrevLogEntry+uint64(len(a.Entries)))
+	skipCompacted(a, v.snaps.latestIndex())
+	wasVoter := len(a.Entries) > 0 && v.inRaftConfig()
+	resp := v.transport.serve(req)
+	if wasVoter && !v.inRaftConfig() {
+		return raftResponse{Err: errBeingRemoved.Error()}
+	}
+	return resp
+}
+
+// skipCompacted removes the entries that this voter's snapshot covers from a request, along with the consistency check
+// on the previous entry. Those entries are committed, so every later leader has the same ones. Raft would look for them
+// in its log, reject the request, and receive the same snapshot over and over.
+func skipCompacted(a *raft.AppendEntriesRequest, snapIndex uint64) {
+	if a.PrevLogEntry <= snapIndex {
+		a.Entries = slices.DeleteFunc(a.Entries, func(l *raft.Log) bool { return l.Index <= snapIndex })
+		a.PrevLogEntry, a.PrevLogTerm = 0, 0
+	}
+}
+
+// skipMembershipCheck rewrites a vote request so that raft does not check whether the candidate is a member.
+//
+// hashicorp/raft denies its vote to a candidate that is not in its own latest configuration (see its requestVote).
+// After a leader dies, the survivors may have different configurations, and could then never elect a new leader. The
+// candidate's configuration decides which votes count, so a voter need not check its own (Ongaro, "Consensus: Bridging
+// Theory and Practice", 2014, section 4.1). Pre-vote keeps a removed server from disrupting a leader (section 4.2.3).
+func (v *voter) skipMembershipCheck(req raftRequest) raftRequest {
+	switch {
+	case req.Vote != nil:
+		req.Vote.ID = nil // Raft skips the check if the ID is missing.
+	case req.PreVote != nil:
+		req.PreVote.ID = nil // For a pre-vote, raft checks even a missing ID, so substitute that of any voter.
+		if f := v.raft.GetConfiguration(); f.Error() == nil {
+			for _, s := range f.Configuration().Servers {
+				if s.Suffrage == raft.Voter {
+					req.PreVote.ID = []byte(s.ID)
+				}
+			}
+		}
+	}
+	return req
+}
+
+// relaxLogCheck rewrites a vote request so that the candidate's log appears as long as this node's, if the candidate
+// lacks only the entry that removed this node from the voters, and later ones.
+//
+// A leader also sends that entry to the node being removed. If the leader dies before any other node has it, the others
+// may need this node's vote, but their logs are shorter. This node cannot campaign itself, because its own log says
+// that it is not a voter. No leader could ever be elected. DESIGN.md explains why granting the vote is safe.
+func (v *voter) relaxLogCheck(req raftRequest) raftRequest {
+	switch {
+	case req.Vote != nil:
+		req.Vote.LastLogIndex = v.relaxedIndex(req.Vote.LastLogTerm, req.Vote.LastLogIndex)
+	case req.PreVote != nil:
+		req.PreVote.LastLogIndex = v.relaxedIndex(req.PreVote.LastLogTerm, req.PreVote.LastLogIndex)
+	}
+	return req
+}
+
+// relaxedIndex returns the last index to report for a candidate whose log ends at term and index. That is this node's
+// own last index if the entry after index removed this node from the voters, no later entry added it back, and all of
+// them belong to term. Otherwise it is index.
+func (v *voter) relaxedIndex(term, index uint64) uint64 {
+	last, err := v.logs.LastIndex()
+	if err != nil {
+		return index
+	}
+	for i := index; i <= last; i++ {
+		var l raft.Log
+		if err := v.logs.GetLog(i, &l); err != nil || l.Term != term {
+			return index
+		}
+		switch {
+		case i == index:
+		case l.Type == raft.LogConfiguration:
+			if configHasVoter(raft.DecodeConfiguration(l.Data), v.id) {
+				return index
+			}
+		case i == index+1:
+			return index
+		}
+	}
+	return max(index, last)
+}
+
+// inRaftConfig reports whether this server is a voter in raft's latest configuration, committed or not.
+func (v *voter) inRaftConfig() bool {
+	f := v.raft.GetConfiguration()
+	return f.Error() == nil && configHasVoter(f.Configuration(), v.id)
+}
+
+func configHasVoter(c raft.Configuration, id raft.ServerID) bool {
+	return slices.ContainsFunc(c.Servers, func(s raft.Server) bool { return s.ID == id && s.Suffrage == raft.Voter })
+}
+
+// sinceLeaderContact returns the time since a leader last contacted this server, or else since raft started.
+func (v *voter) sinceLeaderContact(now time.Time) time.Duration {
+	if last := v.raft.LastContact(); last.After(v.startedAt) {
+		return now.Sub(last)
+	}
+	return now.Sub(v.startedAt)
+}
+
+func raftConfig(id raft.ServerID, log *slog.Logger) *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = id
+	c.HeartbeatTimeout, c.ElectionTimeout, c.LeaderLeaseTimeout = electionTimeout, electionTimeout, electionTimeout
+	c.CommitTimeout = commitInterval
+	c.MaxAppendEntries = maxAppendEntries
+	c.SnapshotThreshold, c.TrailingLogs = defaultSnapshotThreshold, defaultTrailingEntries
+	c.SnapshotInterval = 2 * time.Second // how often raft checks the threshold; jobs add hundreds of entries per second
+	c.ShutdownOnRemove = false           // raftLoop stops raft
+	c.NoLegacyTelemetry = true
+	c.LogOutput, c.LogLevel = raftLogWriter{log}, "DEBUG"
+	return c
+}
+
+// raftLogWriter forwards raft's log output to slog at Debug level. This package logs the important events itself.
+type raftLogWriter struct{ log *slog.Logger }
+
+func (l raftLogWriter) Write(p []byte) (int, error) {
+	_, line, ok := strings.Cut(string(p), " raft: ") // strip the timestamp and the level
+	if !ok {
+		line = string(p)
+	}
+	l.log.Debug("raft", "says", strings.TrimSpace(line))
+	return len(p), nil
+}

@@ -1,0 +1,173 @@
+package state
+
+import (
+	"cmp"
+	"slices"
+)
+
+// This file retires partitions whose input no longer exists: the local partitions of a node that was declared lost, and
+// the partitions of a deleted topic.
+//
+// A retired partition's claim is removed from Pipeline.Claims, so nothing waits for it and it counts against no claim
+// limit. The most recently retired claims are kept in Pipeline.Retired with their positions. If the input comes back
+// after all, the claim is revived, and reading resumes where it stopped.
+
+const (
+	kindRetire Kind = "retire"
+
+	// featureRetirement is the feature version (State.Rules) that introduced Pipeline.Retired.
+	featureRetirement = 5
+
+	// maxRetiredBytes limits the retired claims of all pipelines together. It is enough for about 3,000 followed files, or
+	// for one claim with the largest read history (Claim.Ledger).
+	maxRetiredBytes = 1 << 20
+	// claimOverhead is the number of bytes that JSON field names and numbers add to a claim.
+	claimOverhead = 200
+)
+
+// Retired holds what a pipeline remembers about its retired partitions.
+type Retired struct {
+	Claims    []Claim `json:"claims,omitempty"`    // oldest first; the positions are identical on all nodes
+	Forgotten int     `json:"forgotten,omitempty"` // number of older claims that were evicted for lack of space
+}
+
+// IsZero reports whether no partition is retired.
+func (r Retired) IsZero() bool { return len(r.Claims) == 0 && r.Forgotten == 0 }
+
+// Retire returns a command that retires up to CheckpointsMax partitions. It skips a partition whose claim has changed,
+// and a node-local partition whose holder has not been declared lost. The command raises the feature version, so all
+// nodes must support NewestRules.
+func Retire(pipeline string, claims ...Claim) Command {
+	c := Command{Version: commandVersion, Kind: kindRetire, Name: pipeline}
+	for _, claim := range claims {
+		c.Claims = append(c.Claims, Claim{Role: claim.Role, Partition: claim.Partition, Number: claim.Number})
+	}
+	return c
+}
+
+// applyRetire applies Retire. Non-voting nodes do not receive routine checkpoints, so the entry carries the latest ones
+// to them. All nodes then compute the same sizes, and evict the same retired claims.
+func (s *State) applyRetire(e *Entry, cmd Command) error {
+	s.applyCheckpoints(e.Checkpoints)
+	e.Checkpoints = s.currentCheckpoints(cmd.Name, cmd.Claims)
+	if p := s.mutablePipeline(cmd.Name); p != nil {
+		p.Claims = slices.Clone(p.Claims)
+		for _, ref := range cmd.Claims {
+			i, exists := p.findClaim(ref.Role, ref.Partition)
+			if exists && p.Claims[i].Number == ref.Number && (p.Claims[i].Shared || s.Orphaned(p.Claims[i])) {
+				p.retireClaim(i)
+				s.Epoch++
+			}
+		}
+		s.trimRetired()
+	}
+	return s.raiseFeatureVersion(featureRetirement)
+}
+
+// Orphaned reports whether the node incarnation that holds c was declared lost. The incarnation matters, because a
+// restarted node may claim a partition before it is admitted to the roster.
+func (s *State) Orphaned(c Claim) bool { return s.GaveUp(c.Holder) && s.HasLeft(c.Holder, c.Boot) }
+
+// retireClaim moves p.Claims[i] to p.Retired. The caller must have cloned p.Claims.
+func (p *Pipeline) retireClaim(i int) {
+	c := p.Claims[i]
+	if c.Shared && c.Holder != "" { // the leader reassigns a shared partition if it comes back
+		c.Before = c.Number
+		c.Holder = ""
+		c.Boot = 0
+	}
+	p.Claims = slices.Delete(p.Claims, i, i+1)
+	p.Retired.Claims = append(slices.Clip(p.Retired.Claims), c)
+}
+
+// trimRetired evicts retired claims until they fit into maxRetiredBytes. It always evicts the oldest claim of the
+// pipeline that uses the most space. The caller must have cloned s.Pipelines.
+func (s *State) trimRetired() {
+	total, bytes := 0, make([]int, len(s.Pipelines))
+	for i := range s.Pipelines {
+		bytes[i] = claimsSize(s.Pipelines[i].Retired.Claims)
+		total += bytes[i]
+	}
+	for total > maxRetiredBytes {
+		largest := slices.Index(bytes, slices.Max(bytes))
+		r := &s.Pipelines[largest].Retired
+		oldest := claimsSize(r.Claims[:1])
+		bytes[largest] -= oldest
+		total -= oldest
+		r.Claims = r.Claims[1:]
+		r.Forgotten++
+	}
+}
+
+func claimsSize(claims []Claim) (bytes int) {
+	for _, c := range claims {
+		bytes += claimOverhead + len(c.Role) + len(c.Partition) + len(c.Position) + len(c.Ledger)
+	}
+	return bytes
+}
+
+// reviveForClaim revives the retired partition that c claims. It also revives the holder's other retired partitions in
+// that role, which may cover the same files under another name. It reports whether the claim may proceed: a node that
+// was declared lost cannot revive anything until it restarts.
+func (s *State) reviveForClaim(p *Pipeline, c Claim) (bool, error) {
+	if _, exists := p.findClaim(c.Role, c.Partition); exists {
+		return true, nil
+	}
+	wanted := func(old Claim) bool {
+		return old.Role == c.Role && (old.Partition == c.Partition || c.Holder != "" && old.Holder == c.Holder)
+	}
+	if !slices.ContainsFunc(p.Retired.Claims, wanted) {
+		return true, nil
+	}
+	if s.HasLeft(c.Holder, c.Boot) {
+		return false, nil
+	}
+	return true, s.reviveClaims(p, wanted)
+}
+
+// reviveClaims moves the wanted claims from p.Retired back to p.Claims, as far as the limits on claims allow. The error
+// explains why a wanted claim remains retired.
+func (s *State) reviveClaims(p *Pipeline, wanted func(Claim) bool) (err error) {
+	var remaining []Claim
+	p.Claims = slices.Clone(p.Claims)
+	for _, c := range p.Retired.Claims {
+		if wanted(c) {
+			err = cmp.Or(err, s.checkClaimCapacity(*p, c))
+		}
+		if !wanted(c) || err != nil {
+			remaining = append(remaining, c)
+			continue
+		}
+		i, _ := p.findClaim(c.Role, c.Partition)
+		p.Claims = slices.Insert(p.Claims, i, c)
+	}
+	p.Retired.Claims = remaining
+	return err
+}
+
+// reconcileRetired runs after a change of the roster or of a graph. It drops the retired claims of deleted taps, and
+// revives those whose holder serves the tap again.
+func (s *State) reconcileRetired() {
+	for _, before := range s.Pipelines {
+		if len(before.Retired.Claims) == 0 {
+			continue
+		}
+		p := s.mutablePipeline(before.Name)
+		p.Retired.Claims = filterClaims(p.Whole(), p.Retired.Claims)
+		// The error can be ignored: if there is no capacity, the holder's own claim is rejected with the reason.
+		_ = s.reviveClaims(p, func(c Claim) bool {
+			holder, admitted := s.Node(c.Holder)
+			return admitted && p.ServedBy(holder, c.Role)
+		})
+	}
+}
+
+// forRestore returns the retired claims for a cluster that is restored from a backup. Each moves to a new generation,
+// for the reason that Restored gives.
+func (r Retired) forRestore(random uint64) Retired {
+	r.Claims = slices.Clone(r.Claims)
+	for i := range r.Claims {
+		r.Claims[i].Gen += random
+	}
+	return r
+}

@@ -1,0 +1,87 @@
+package state
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"weir/topology"
+)
+
+// The feature version (State.Rules, and "rules" in other exported names) makes rolling upgrades safe.
+//
+// A log entry must mean the same to every release that ever applies it, or the nodes' States would diverge. A new kind
+// of command, a new meaning of a command or a new field of the State therefore takes effect only from a certain
+// feature version on, and is not proposed before all nodes support that version. TestRecordedLogs pins the behavior of
+// each version.
+
+const (
+	// RulesNow is the feature version that a cluster adopts as soon as all its nodes support it.
+	RulesNow = 1
+	// RulesKnown is the newest feature version that release 0.4.0 supports.
+	//
+	// Deprecated: Use NewestRules.
+	RulesKnown = featureBacklog
+	// RulesQueue is the feature version that nodes must support for shards, ejections, job backlogs and schedules.
+	RulesQueue = featureBacklog
+)
+
+// NewestRules returns the newest feature version that this release supports. A cluster adopts it only when it first
+// needs one of its features, so that nodes of older releases can join until then.
+func NewestRules() int { return featureResponseCache }
+
+// NewestVersion returns the highest State.Version that this release can read.
+func NewestVersion() int { return VersionFirst + NewestRules() }
+
+// Raise returns a command that raises the cluster's feature version. All nodes must support the new version, because an
+// older release stops at this entry.
+func Raise(version int) Command {
+	return Command{Version: commandVersion, Kind: kindRules, Rules: version}
+}
+
+// raiseFeatureVersion applies Raise, and never lowers the version. State.Version increases with it, so that an older
+// release rejects the State when it finds it in a store or a snapshot.
+func (s *State) raiseFeatureVersion(version int) error {
+	if version > NewestRules() {
+		return fmt.Errorf("entry %d: %w: it has rules of version %d", s.Index, ErrCannotApply, version)
+	}
+	s.Rules = max(s.Rules, version)
+	s.Version = VersionFirst + s.Rules
+	return nil
+}
+
+// stripUnsupported returns p without the fields that the current feature version does not include.
+func (s *State) stripUnsupported(p topology.Pipeline) topology.Pipeline {
+	if s.Rules < 1 {
+		p.Compress, p.Roles = nil, slices.Clone(p.Roles)
+		for i := range p.Roles {
+			p.Roles[i].Settings = nil
+		}
+	}
+	return p
+}
+
+// CheckRules returns a Refusal if the current feature version would silently drop an important setting of p. That
+// applies to compression, because `compress: off` may be there to protect secrets.
+func (s *State) CheckRules(p topology.Pipeline) error {
+	if s.Rules < 1 && len(p.Compress) > 0 {
+		return Refusal(fmt.Sprintf("pipeline %s: the edge %s has compress, which older releases lack: upgrade all nodes first",
+			p.Name, p.Compress[0].Edge))
+	}
+	return nil
+}
+
+// NeedsBacklog reports whether job limits exceed what releases before 0.4.0 allow. A pipeline file that sets only
+// `max: 10000` has the default in Bytes, which does not count as exceeding them.
+func NeedsBacklog(limits topology.Jobs) bool {
+	onlyMax := limits.Max == JobsMaxUnset && limits.Bytes == BacklogBytesDefault
+	return limits.Max > JobsMaxUnset || limits.Bytes > maxAcceptBytes && !onlyMax
+}
+
+// StopEntry returns the entry to send to an observer (a non-voting node that follows the log) whose release does not
+// support the feature version of s. The entry makes the observer exit with a message that it needs an upgrade. The
+// alternatives are worse: it would retry an error forever, and would store a snapshot that it could not open again.
+func StopEntry(s *State, observerIndex uint64) *Entry {
+	command, _ := json.Marshal(Raise(s.Rules)) // cannot fail: the command has only numbers and strings
+	return &Entry{Index: max(s.Index, observerIndex+1), Term: s.Term, Command: command}
+}

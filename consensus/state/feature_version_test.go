@@ -1,0 +1,51 @@
+package state
+
+import (
+	"encoding/json"
+	"errors"
+	"testing"
+
+	"weir/topology"
+)
+
+func TestRaiseSetsFeatureVersion(t *testing.T) {
+	later := Lead("n2", 8)
+	later.Rules = RulesNow
+	if s, _ := applyAll(t, Lead("n1", 7), later); s.Rules != 0 || s.Version != VersionFirst {
+		t.Errorf("a leader of an old log makes rules %d, version %d", s.Rules, s.Version)
+	}
+	s, _ := applyAll(t, Lead("n1", 7), Raise(RulesNow), Raise(0), Fail("none", "", 1))
+	if s.Rules != RulesNow || s.Version != VersionNow {
+		t.Errorf("rules %d, version %d after the rise", s.Rules, s.Version)
+	}
+	unknown, _ := json.Marshal(Raise(NewestRules() + 1))
+	if _, _, err := Next(s, &Entry{Index: 99, Command: unknown}); !errors.Is(err, ErrCannotApply) {
+		t.Errorf("rules of a newer program: %v", err)
+	}
+}
+
+func TestCompressRequiresFeatureVersion1(t *testing.T) {
+	graph, _ := topology.Parse("a -> b, c")
+	p := topology.Pipeline{Name: "p", Graph: graph, Compress: []topology.EdgeCompress{{Edge: graph.Edges[1], With: topology.CompressOff}},
+		Roles: []topology.Role{{Name: "a", Kind: topology.KindTap}, {Name: "b", Kind: topology.KindSink}, {Name: "c", Kind: topology.KindSink}}}
+	s, _ := applyAll(t, Lead("n1", 7), Create(p))
+	if got := s.Pipelines[0].Compress; got != nil {
+		t.Errorf("under the old rules the State has %v, which older nodes drop", got)
+	}
+	if _, err := Screen(s, Apply(p, 1), func() []topology.NodeID { return nil }); err == nil {
+		t.Error("under the old rules compress is proposed")
+	}
+
+	s, _ = applyAll(t, Lead("n1", 7), Raise(RulesNow), Create(p))
+	s.Roster = []topology.Node{{ID: "n1", Roles: []string{"a"}}}
+	without := topology.Pipeline{Name: "p", Graph: topology.Graph{Edges: graph.Edges[:1]}, Roles: p.Roles[:2]}
+	next, err := s.Revise(without)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, p := range map[string]Pipeline{"stays": s.Pipelines[0], "leaves": next} {
+		if got := p.Routes("a", s.Roster)[graph.Edges[1]].Compress; got != topology.CompressOff {
+			t.Errorf("an edge that %s has compress %q", name, got)
+		}
+	}
+}

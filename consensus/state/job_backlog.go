@@ -1,0 +1,229 @@
+package state
+
+import (
+	"cmp"
+	"iter"
+	"math"
+	"strings"
+)
+
+// Backlog is the priority queue of a pipeline's waiting jobs: those that are scheduled for later, and those that are
+// ready but have no worker yet. A job gets its Number only when it leaves the backlog to be read by the tap.
+//
+// A backlog is part of the replicated State and may hold millions of jobs, so it is too large to copy for each log
+// entry. It therefore consists of copy-on-write B-trees. A published Backlog is immutable, and shares most of its
+// memory with earlier versions. A nil Backlog is empty.
+type Backlog struct {
+	byID   jobIndex
+	byAge  jobIndex // ready jobs, then scheduled ones, each by acceptance time
+	ready  jobIndex // jobs that are due, in the order in which they will start
+	timers jobIndex // jobs that are scheduled or have a timeout, by deadlineMS
+
+	totalBytes   int64  // size counted against the byte limits; see Job.accountedBytes
+	encodedBytes int64  // size of the jobs as WriteTo writes them
+	checksumSum  uint64 // sum of the jobs' checksums
+}
+
+// jobIndex is one ordering of the jobs in a Backlog.
+type jobIndex = sortedSet[*waitingJob]
+
+// waitingJob is the compact, immutable form of a Job in the backlog. It needs a third of the memory, and two
+// allocations.
+type waitingJob struct {
+	data string // the ID, callback URL and document, concatenated
+
+	enqueueSeq uint64 // arrival order (Job.Ticket)
+	readySeq   uint64 // FIFO order within a priority; 0 while the job is scheduled
+
+	acceptedMS, notBeforeMS, timeoutMS int64
+	priority, attempt                  int32
+	idEnd, callbackEnd                 uint32 // offsets into data
+	nonce                              uint32
+	allowPartial                       bool
+}
+
+func newWaitingJob(j *Job) *waitingJob {
+	return &waitingJob{
+		data: j.ID + j.Callback + string(j.Doc), idEnd: uint32(len(j.ID)), callbackEnd: uint32(len(j.ID) + len(j.Callback)),
+		enqueueSeq: j.Ticket, acceptedMS: j.AcceptedMS, notBeforeMS: j.AtMS, timeoutMS: j.TimeoutMS,
+		priority: j.Priority, attempt: int32(j.Attempt), allowPartial: j.AllowPartial, nonce: j.Nonce,
+	}
+}
+
+func (w *waitingJob) id() string        { return w.data[:w.idEnd] }
+func (w *waitingJob) callback() string  { return w.data[w.idEnd:w.callbackEnd] }
+func (w *waitingJob) doc() string       { return w.data[w.callbackEnd:] }
+func (w *waitingJob) isScheduled() bool { return w.readySeq == 0 }
+func (w *waitingJob) hasTimer() bool    { return w.isScheduled() || w.timeoutMS > 0 }
+func (w *waitingJob) accountedBytes() int {
+	return submissionBytes(w.id(), w.callback(), len(w.doc())) + jsonStringBytes("")
+}
+
+// deadlineMS returns when the job's timer fires, in Unix milliseconds: the due time of a scheduled job, or the timeout
+// of a ready one.
+func (w *waitingJob) deadlineMS() int64 {
+	if w.isScheduled() {
+		return w.notBeforeMS
+	}
+	return max(w.acceptedMS, w.notBeforeMS) + w.timeoutMS
+}
+
+// metadata returns the job without its document.
+func (w *waitingJob) metadata() Job {
+	j := Job{
+		ID: w.id(), Callback: w.callback(), State: JobAccepted,
+		Ticket: w.enqueueSeq, AcceptedMS: w.acceptedMS, AtMS: w.notBeforeMS, TimeoutMS: w.timeoutMS,
+		Priority: w.priority, Attempt: int(w.attempt), AllowPartial: w.allowPartial, Nonce: w.nonce,
+	}
+	if w.isScheduled() {
+		j.State = JobScheduled
+	}
+	return j
+}
+
+// toJob returns the complete Job. The strings are cloned, because an ID that pointed into w.data would keep a second
+// copy of the document alive.
+func (w *waitingJob) toJob() *Job {
+	j := w.metadata()
+	j.ID = strings.Clone(j.ID)
+	j.Callback = strings.Clone(j.Callback)
+	j.Doc = []byte(w.doc())
+	return &j
+}
+
+func newBacklog() *Backlog {
+	return &Backlog{
+		byID: newSortedSet(func(a, b *waitingJob) bool { return a.id() < b.id() }),
+		byAge: newSortedSet(func(a, b *waitingJob) bool {
+			if a.isScheduled() != b.isScheduled() {
+				return b.isScheduled()
+			}
+			return cmp.Or(cmp.Compare(a.acceptedMS, b.acceptedMS), cmp.Compare(a.enqueueSeq, b.enqueueSeq)) < 0
+		}),
+		ready: newSortedSet(func(a, b *waitingJob) bool {
+			return cmp.Or(cmp.Compare(b.priority, a.priority), cmp.Compare(a.readySeq, b.readySeq)) < 0
+		}),
+		timers: newSortedSet(func(a, b *waitingJob) bool {
+			return cmp.Or(cmp.Compare(a.deadlineMS(), b.deadlineMS()), cmp.Compare(a.enqueueSeq, b.enqueueSeq)) < 0
+		}),
+	}
+}
+
+// mutableCopy returns a copy of b that may be modified. It takes constant time.
+func (b *Backlog) mutableCopy() *Backlog {
+	if b == nil {
+		return newBacklog()
+	}
+	next := *b
+	for _, t := range []*jobIndex{&next.byID, &next.byAge, &next.ready, &next.timers} {
+		*t = (*t).clone()
+	}
+	return &next
+}
+
+func (b *Backlog) add(w *waitingJob) {
+	b.byID.ReplaceOrInsert(w)
+	b.byAge.ReplaceOrInsert(w)
+	if !w.isScheduled() {
+		b.ready.ReplaceOrInsert(w)
+	}
+	if w.hasTimer() {
+		b.timers.ReplaceOrInsert(w)
+	}
+	b.totalBytes += int64(w.accountedBytes())
+	b.encodedBytes += w.encodedSize()
+	b.checksumSum += w.checksum()
+}
+
+func (b *Backlog) remove(w *waitingJob) {
+	b.byID.Delete(w)
+	b.byAge.Delete(w)
+	if !w.isScheduled() {
+		b.ready.Delete(w)
+	}
+	if w.hasTimer() {
+		b.timers.Delete(w)
+	}
+	b.totalBytes -= int64(w.accountedBytes())
+	b.encodedBytes -= w.encodedSize()
+	b.checksumSum -= w.checksum()
+}
+
+func (b *Backlog) find(id string) *waitingJob {
+	if b == nil {
+		return nil
+	}
+	w, _ := b.byID.Get(&waitingJob{data: id, idEnd: uint32(len(id))})
+	return w
+}
+
+// Has reports whether the backlog contains the job with this ID.
+func (b *Backlog) Has(id string) bool { return b.find(id) != nil }
+
+// Len returns the number of jobs, including scheduled ones.
+func (b *Backlog) Len() int {
+	if b == nil {
+		return 0
+	}
+	return b.byID.Len()
+}
+
+// Ready returns the number of jobs that are due and only need a worker.
+func (b *Backlog) Ready() int {
+	if b == nil {
+		return 0
+	}
+	return b.ready.Len()
+}
+
+func (b *Backlog) accountedBytes() int64 {
+	if b == nil {
+		return 0
+	}
+	return b.totalBytes
+}
+
+// WakeMS returns the earliest time, in Unix milliseconds, at which a Release command would find a job due or timed
+// out. It returns math.MaxInt64 if there is no such time.
+func (b *Backlog) WakeMS() int64 {
+	if b == nil || b.timers.Len() == 0 {
+		return math.MaxInt64
+	}
+	first, _ := b.timers.Min()
+	return first.deadlineMS()
+}
+
+// NewestIn yields the jobs in the given state, without their documents, in descending order of (AcceptedMS, Ticket).
+// It starts at the given pair, and skips all newer jobs.
+func (b *Backlog) NewestIn(state JobState, acceptedMS int64, ticket uint64) iter.Seq[Job] {
+	pivot := &waitingJob{acceptedMS: acceptedMS, enqueueSeq: ticket}
+	if state != JobScheduled {
+		pivot.readySeq = 1
+	}
+	return func(yield func(Job) bool) {
+		if b == nil {
+			return
+		}
+		b.byAge.DescendLessOrEqual(pivot, func(w *waitingJob) bool {
+			job := w.metadata()
+			return job.State == state && yield(job)
+		})
+	}
+}
+
+// InTurn yields the ready jobs, without their documents, in the order in which they will start. It skips jobs whose
+// priority exceeds maxPriority.
+func (b *Backlog) InTurn(maxPriority int32) iter.Seq[Job] {
+	return func(yield func(Job) bool) {
+		if b != nil {
+			b.ready.AscendGreaterOrEqual(&waitingJob{priority: maxPriority}, func(w *waitingJob) bool { return yield(w.metadata()) })
+		}
+	}
+}
+
+func (p *Pipeline) backlog() *Backlog {
+	if p.Jobs == nil {
+		return nil
+	}
+	return p.Jobs.Backlog
+}

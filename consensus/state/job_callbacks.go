@@ -1,0 +1,79 @@
+package state
+
+import (
+	"iter"
+	"slices"
+)
+
+// A job can have a callback: a URL to which the leader posts the job after it has ended. The State must keep the job
+// until that delivery succeeds or is abandoned.
+//
+// If the job is evicted from the history (Jobs.Ended) before then, or is replaced by a retry, it moves to
+// Jobs.Calling. There it counts against the byte limit for open jobs. Slow callbacks thus apply backpressure to new
+// jobs and results, and the State stays within its limits.
+
+// retainsForCallbacks reports whether the cluster's feature version supports Jobs.Calling.
+func (s *State) retainsForCallbacks() bool { return s.Rules >= 1 }
+
+// callbackPending reports whether the job has a callback whose outcome is not recorded yet.
+func (j *Job) callbackPending() bool { return j.Callback != "" && j.Called == "" }
+
+// Uncalled yields the ended jobs whose callbacks are pending, oldest first.
+func (j *Jobs) Uncalled() iter.Seq[*Job] {
+	return func(yield func(*Job) bool) {
+		if j == nil {
+			return
+		}
+		for _, list := range [2][]*Job{j.Calling, j.Ended} {
+			for _, job := range list {
+				if job.callbackPending() && !yield(job) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// AwaitsCallbacks reports whether any ended job has a pending callback.
+func (j *Jobs) AwaitsCallbacks() bool {
+	for range j.Uncalled() {
+		return true
+	}
+	return false
+}
+
+// CallbacksTakeRoom reports whether pending callbacks occupy part of the space for open jobs. That space becomes free
+// when the callbacks are delivered or abandoned.
+func (s *State) CallbacksTakeRoom() bool {
+	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool { return p.Jobs != nil && len(p.Jobs.Calling) > 0 })
+}
+
+// retainForCallback adds a job that has left the history to j.Calling, if its callback is pending. It does not write
+// to an array that an earlier State shares.
+func (j *Jobs) retainForCallback(job *Job) {
+	if job.callbackPending() {
+		j.Calling, j.openBytes = append(slices.Clip(j.Calling), job), j.openBytes+job.accountedBytes()
+	}
+}
+
+// recordCallback stores the outcome of an ended job's callback. A job that was retained only for its callback is
+// removed.
+func (j *Jobs) recordCallback(update News) {
+	matches := func(job *Job) bool { return job.Number == update.Number }
+	if i := slices.IndexFunc(j.Calling, matches); i >= 0 {
+		j.removeCalling(i)
+	} else if i := slices.IndexFunc(j.Ended, matches); i >= 0 {
+		job := *j.Ended[i]
+		job.Called = update.Called
+		j.endedBytes += job.accountedBytes() - j.Ended[i].accountedBytes()
+		j.Ended[i] = &job
+	}
+}
+
+// removeCalling removes the job at index i of j.Calling. The caller must have cloned the slice.
+func (j *Jobs) removeCalling(i int) {
+	j.openBytes -= j.Calling[i].accountedBytes()
+	if j.Calling = slices.Delete(j.Calling, i, i+1); len(j.Calling) == 0 {
+		j.Calling = nil // nil, as in a State that was decoded from JSON
+	}
+}

@@ -1,0 +1,317 @@
+package state
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weir/topology"
+)
+
+// This file applies the commands of the job queue. From feature version 4 (State.Rules) on, a submitted job waits in
+// its pipeline's Backlog, and is opened only when the tap can take it:
+//
+//	Enqueue ──> scheduled ──(1)──> ready ──(2)──> Jobs.Open ──(3)──> Jobs.Ended
+//
+//  1. A Release command finds the job due. A job without a delay starts out ready.
+//  2. Fewer than Jobs.Window jobs are open. The job gets its Number, and the tap reads it.
+//  3. A Tell command reports that the job has ended. It moves to the history.
+//
+// Each command in this file raises the feature version, so all nodes must support RulesQueue.
+
+const (
+	// featureBacklog is the feature version that introduced backlogs and schedules.
+	featureBacklog = 4
+
+	kindEnqueue Kind = "enqueue"
+	kindRequeue Kind = "requeue"
+	kindCancel  Kind = "cancel"
+	kindRelease Kind = "release"
+
+	// JobsMaxUnset is the job limit (topology.Jobs.Max) of a tap whose pipeline file sets no limits. It is the default
+	// that releases before 0.4.0 stored, and is interpreted as JobsMaxDefault.
+	JobsMaxUnset   = 10_000
+	JobsMaxDefault = 100_000
+	// BacklogBytesDefault is the default limit on the total size of a pipeline's unfinished jobs.
+	BacklogBytesDefault = 512 << 20
+	// maxTotalBacklogBytes is the limit for all pipelines together.
+	maxTotalBacklogBytes = 4 << 30
+)
+
+// Enqueue returns a command that adds jobs to the backlog. In other respects it is like Submit. A job whose AtMS is
+// later than its AcceptedMS is scheduled for that time.
+func Enqueue(pipeline string, jobs ...Job) Command {
+	return Command{Version: commandVersion, Kind: kindEnqueue, Name: pipeline, Jobs: jobs}
+}
+
+// Requeue returns a command that makes scheduled jobs ready immediately, and enqueues ended jobs as new attempts. It
+// skips a job whose Attempt or State has changed. If any job does not fit, the command changes nothing.
+func Requeue(pipeline string, nowMS int64, jobs ...Job) Command {
+	return Command{Version: commandVersion, Kind: kindRequeue, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
+}
+
+// Cancel returns a command that cancels waiting or open jobs. It skips a job whose given Attempt has already ended. It
+// is rejected with ErrBusy while there is no space to retain the jobs for their callbacks.
+func Cancel(pipeline string, nowMS int64, jobs ...Job) Command {
+	return Command{Version: commandVersion, Kind: kindCancel, Name: pipeline, Jobs: jobRefs(jobs), NowMS: nowMS}
+}
+
+// jobRefs returns copies of jobs with only the fields that identify an attempt and its state.
+func jobRefs(jobs []Job) []Job {
+	refs := make([]Job, len(jobs))
+	for i, j := range jobs {
+		refs[i] = Job{ID: j.ID, Attempt: j.Attempt, State: j.State}
+	}
+	return refs
+}
+
+// queueEditor holds a writable copy of a pipeline's jobs while one command is applied to them.
+type queueEditor struct {
+	*Jobs
+	state          *State
+	pipeline       *Pipeline
+	endUpdates     []News // updates that end open jobs, applied after the command
+	endedInBacklog []*Job // jobs that the command ended without opening them
+}
+
+// editQueue returns an editor for the named pipeline. It copies the path to the backlog, so that the previous State is
+// not modified.
+func (s *State) editQueue(name string) (*queueEditor, error) {
+	p, err := s.mutableOpenJobs(name)
+	if err != nil {
+		return nil, err
+	}
+	p.Jobs.Backlog = p.Jobs.Backlog.mutableCopy()
+	return &queueEditor{Jobs: p.Jobs, state: s, pipeline: p}, nil
+}
+
+// applyQueueCommand applies Enqueue, Replace, Requeue, Cancel or Release, and returns the jobs that the command ended.
+func (s *State) applyQueueCommand(c Command) (endedJobBatch, error) {
+	q, err := s.editQueue(c.Name)
+	if err != nil {
+		return endedJobBatch{}, err
+	}
+	switch c.Kind {
+	case kindEnqueue:
+		err = q.applyEnqueue(c)
+	case kindReplace:
+		err = q.applyReplace(c)
+	case kindRequeue:
+		err = q.applyRequeue(c.Jobs, c.NowMS)
+	case kindCancel:
+		err = q.applyCancel(c.Jobs, c.NowMS)
+	case kindRelease:
+		q.applyRelease(c.Window, c.NowMS)
+	}
+	q.dropEmptyBacklog()
+	if err != nil || len(q.endUpdates)+len(q.endedInBacklog) == 0 {
+		return endedJobBatch{}, err
+	}
+	q.cloneHistory(len(q.endedInBacklog))
+	for _, job := range q.endedInBacklog {
+		q.appendToHistory(job)
+	}
+	ended, err := s.applyJobUpdates(c.Name, q.endUpdates) // also trims the history
+	return endedJobBatch{c.Name, append(q.endedInBacklog, ended.jobs...)}, err
+}
+
+func (q *queueEditor) dropEmptyBacklog() {
+	if q.Backlog.Len() == 0 {
+		q.Backlog = nil
+	}
+}
+
+// Enqueues is a dry run of Enqueue. Like Accepts, it returns for each job why it would be rejected, or nil.
+func (s *State) Enqueues(pipeline string, submitted []Job) ([]error, error) {
+	next := *s
+	q, err := next.editQueue(pipeline)
+	if err != nil {
+		return nil, err
+	}
+	return q.enqueue(submitted)
+}
+
+// applyEnqueue applies Enqueue. The entire command is rejected if any job is, or if the command is a delayed copy of a
+// rejected submission.
+func (q *queueEditor) applyEnqueue(c Command) error {
+	if q.state.isFencedOff(c, q.Jobs) {
+		return ErrBusy
+	}
+	rejections, err := q.enqueue(c.Jobs)
+	return cmp.Or(err, cmp.Or(rejections...))
+}
+
+// enqueue adds jobs to the backlog, and returns an error or nil for each. A job whose ID exists is not added again,
+// and is an error only if its document differs.
+func (q *queueEditor) enqueue(submitted []Job) ([]error, error) {
+	limits, err := q.effectiveLimits()
+	if err != nil {
+		return nil, err
+	}
+	existing := q.FindAll(submitted)
+	rejections := make([]error, len(submitted))
+	for i := range submitted {
+		job := &submitted[i]
+		old, past := existing[job.ID], q.IDs.find(job)
+		switch {
+		case old != nil:
+			rejections[i] = checkSameDoc(old, job)
+		case past == nil:
+			rejections[i] = q.addAttempt(*job, limits)
+			if rejections[i] == nil {
+				existing[job.ID] = job
+			}
+		case past.docHash != docHash(job.Doc):
+			rejections[i] = docConflictError(job.ID)
+		}
+	}
+	return rejections, nil
+}
+
+func checkSameDoc(old, job *Job) error {
+	if string(old.Doc) != string(job.Doc) {
+		return docConflictError(job.ID)
+	}
+	return nil
+}
+
+func docConflictError(id string) error {
+	return fmt.Errorf("job %s was submitted before with another document", id)
+}
+
+// effectiveLimits returns the pipeline's job limits with defaults applied, or an error if it accepts no jobs. Bytes is
+// capped at the space that the other pipelines leave.
+func (q *queueEditor) effectiveLimits() (topology.Jobs, error) {
+	if err := q.pipeline.checkAcceptsJobs(); err != nil {
+		return topology.Jobs{}, err
+	}
+	limits := *jobLimits(q.pipeline.Pipeline)
+	if limits.Max == JobsMaxUnset && limits.Bytes == 0 {
+		limits.Max = JobsMaxDefault
+	}
+	limits.Bytes = int(min(int64(cmp.Or(limits.Bytes, BacklogBytesDefault)), q.state.backlogCapacity(q.Jobs)))
+	return limits, nil
+}
+
+// addAttempt adds the next attempt of a job to the backlog, or returns ErrBusy if that would exceed the limits.
+func (q *queueEditor) addAttempt(job Job, limits topology.Jobs) error {
+	job.Attempt++
+	job.Ticket = q.Tickets + 1
+	job.TimeoutMS = cmp.Or(job.TimeoutMS, limits.Timeout.Milliseconds())
+	job.AllowPartial = job.AllowPartial || limits.Partial
+	if !q.state.RemembersIDs() {
+		job.Nonce = 0
+	}
+	w := newWaitingJob(&job)
+	if q.Backlog.Len()+len(q.Open) >= limits.Max || q.Backlog.totalBytes+int64(q.openBytes+w.accountedBytes()) > int64(limits.Bytes) {
+		return ErrBusy
+	}
+	q.Tickets++
+	if job.AtMS <= job.AcceptedMS {
+		q.Turns++
+		w.readySeq = q.Turns
+	}
+	q.Backlog.add(w)
+	return nil
+}
+
+func (q *queueEditor) applyRequeue(refs []Job, nowMS int64) error {
+	limits, err := q.effectiveLimits()
+	if err != nil {
+		return err
+	}
+	existing := q.FindAll(refs)
+	retried := make(map[*Job]bool)
+	var prevAttempts []*Job
+	for _, ref := range refs {
+		job := existing[ref.ID]
+		delete(existing, ref.ID) // the command may list a job twice
+		switch {
+		case job == nil || job.Attempt != ref.Attempt || job.State != ref.State || job.State == JobAccepted:
+		case job.State == JobScheduled:
+			q.makeReady(q.Backlog.find(job.ID), nowMS)
+		default:
+			retried[job] = true
+			prevAttempts = append(prevAttempts, job)
+		}
+	}
+	q.removeEnded(retried)
+	for _, job := range prevAttempts {
+		next := *job
+		next.AcceptedMS, next.AtMS = nowMS, 0
+		err := q.addRetry(*job, next, limits)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addRetry adds next as the attempt that follows the ended attempt old, which is retained if its callback is pending.
+// The caller must have removed old with removeEnded.
+func (q *queueEditor) addRetry(old, next Job, limits topology.Jobs) error {
+	old.Retried = true
+	q.retainForCallback(&old)
+	next.Attempt = old.Attempt
+	err := q.addAttempt(next, limits)
+	if err == nil && old.callbackPending() && q.openBytes > q.state.openCapacity(q.Jobs, maxOpenBytes) {
+		return ErrBusy
+	}
+	return err
+}
+
+// removeEnded removes jobs from the history, and from the jobs that are retained for their callbacks.
+func (q *queueEditor) removeEnded(remove map[*Job]bool) {
+	q.cloneHistory(0)
+	q.Ended = slices.DeleteFunc(q.Ended, func(job *Job) bool {
+		if remove[job] {
+			q.endedBytes -= job.accountedBytes()
+		}
+		return remove[job]
+	})
+	q.rehashHistory()
+	for i := len(q.Calling) - 1; i >= 0; i-- {
+		if remove[q.Calling[i]] {
+			q.removeCalling(i)
+		}
+	}
+}
+
+func (q *queueEditor) applyCancel(refs []Job, nowMS int64) error {
+	attempts := make(map[string]int, len(refs))
+	for _, ref := range refs {
+		attempts[ref.ID] = ref.Attempt
+	}
+	for _, job := range q.Open {
+		if attempts[job.ID] == job.Attempt {
+			q.endUpdates = append(q.endUpdates, News{Number: job.Number, Ended: JobCancelled, AtMS: nowMS})
+		}
+	}
+	for _, ref := range refs {
+		if w := q.Backlog.find(ref.ID); w != nil && int(w.attempt) == ref.Attempt && !q.endWaitingJob(w, JobCancelled, nowMS) {
+			return ErrBusy
+		}
+	}
+	return nil
+}
+
+// endWaitingJob ends a job that is in the backlog. It returns false if there is no space to retain the job for its
+// callback.
+//
+// A callback's outcome is reported by job Number, so a job with a callback is opened and ended in one step. Other jobs
+// go straight to the history, because the tap has to skip over every number that is used up in this way.
+func (q *queueEditor) endWaitingJob(w *waitingJob, state JobState, nowMS int64) bool {
+	if w.callback() == "" {
+		q.Backlog.remove(w)
+		job := w.toJob()
+		job.State, job.EndedMS = state, nowMS
+		q.endedInBacklog = append(q.endedInBacklog, job)
+		return true
+	}
+	if q.openBytes+w.accountedBytes() > q.state.openCapacity(q.Jobs, maxAcceptBytes+EntryBytesMax) {
+		return false
+	}
+	q.openJob(w)
+	q.endUpdates = append(q.endUpdates, News{Number: q.Last, Ended: state, AtMS: nowMS})
+	return true
+}

@@ -1,0 +1,156 @@
+package state
+
+import (
+	"cmp"
+	"encoding/base64"
+	"encoding/json"
+	"slices"
+)
+
+// This file accounts for the space that jobs take in the State's JSON encoding. That covers open jobs, which have been
+// released to the tap, and the history of ended jobs. Jobs that wait in a Backlog are stored and limited separately.
+//
+// The limits apply to all pipelines together, because this part of the State must fit into one consensus message.
+// job_reserves.go adds a private reserve for each pipeline.
+
+const (
+	// maxAcceptBytes is the size that the open jobs may reach by accepting a new job.
+	maxAcceptBytes = 4 << 20
+	// maxOpenBytes is the size that the open jobs may reach by storing a result. The headroom above maxAcceptBytes holds
+	// two commands full of results.
+	maxOpenBytes = maxAcceptBytes + 2*EntryBytesMax
+	// maxHistoryBytes is the maximum size of the ended jobs.
+	maxHistoryBytes = 4 << 20
+
+	// The overheads are the bytes that JSON field names and numbers add to each kind of object.
+	jobOverhead, resultOverhead, stepOverhead, failureOverhead = 200, 50, 64, 80
+)
+
+// UnmarshalJSON decodes the jobs, and rebuilds the derived fields: the byte counts and the ID hashes of the history.
+func (j *Jobs) UnmarshalJSON(b []byte) error {
+	type plain Jobs
+	*j = Jobs{}
+	if err := json.Unmarshal(b, (*plain)(j)); err != nil {
+		return err
+	}
+	for _, job := range slices.Concat(j.Open, j.Calling) {
+		j.openBytes += job.accountedBytes()
+	}
+	for _, job := range j.Ended {
+		j.endedBytes += job.accountedBytes()
+	}
+	j.rehashHistory()
+	return nil
+}
+
+// HasRoomForResults reports whether there is enough free space to accept a command of results, however large it is.
+func (s *State) HasRoomForResults() bool {
+	open, _ := s.totalJobBytes()
+	return open+EntryBytesMax <= maxOpenBytes
+}
+
+// totalJobBytes returns the sizes of the open and the ended jobs of all pipelines. Open jobs count only as far as they
+// exceed their pipeline's reserve.
+func (s *State) totalJobBytes() (open, ended int) {
+	for i := range s.Pipelines {
+		if j := s.Pipelines[i].Jobs; j != nil {
+			open, ended = open+s.sharedBytesUsed(j), ended+j.endedBytes
+		}
+	}
+	return open, ended
+}
+
+// trimHistory evicts ended jobs until they fit into maxHistoryBytes. It always evicts the oldest job of the pipeline
+// with the largest history, so that a busy pipeline cannot push out the few jobs of another. The caller must have
+// cloned s.Pipelines.
+func (s *State) trimHistory() {
+	bytes := func(p Pipeline) int { return cmp.Or(p.Jobs, &Jobs{}).endedBytes }
+	for _, ended := s.totalJobBytes(); ended > maxHistoryBytes; _, ended = s.totalJobBytes() {
+		largest := &s.Pipelines[0]
+		for i, p := range s.Pipelines {
+			if bytes(p) > bytes(*largest) {
+				largest = &s.Pipelines[i]
+			}
+		}
+		jobs := *largest.Jobs // copy, so that the previous State is not modified
+		jobs.evictOldest(s.retainsForCallbacks())
+		largest.Jobs = &jobs
+	}
+}
+
+// evictOldest removes the oldest job from the history. If keepForCallback is set, a job whose callback is still
+// pending moves to j.Calling.
+//
+// An earlier State may share the backing array of j.Ended, so the slice is only resliced. It is cloned once the
+// evicted jobs that the array keeps alive outweigh the remaining ones.
+func (j *Jobs) evictOldest(keepForCallback bool) {
+	if keepForCallback {
+		j.retainForCallback(j.Ended[0])
+	}
+	j.rememberID(j.Ended[0])
+	n := j.Ended[0].accountedBytes()
+	j.Ended, j.endedBytes, j.evictedBytes = j.Ended[1:], j.endedBytes-n, j.evictedBytes+n
+	if len(j.endedHashes) > 1 {
+		j.endedHashes = j.endedHashes[1:]
+	} else {
+		j.endedHashes = nil // nil, as in a State that was decoded from JSON
+	}
+	if j.evictedBytes > j.endedBytes {
+		j.Ended, j.evictedBytes = slices.Clone(j.Ended), 0
+	}
+}
+
+// accountedBytes returns the size at which the job counts against the limits. It estimates the job's JSON encoding.
+func (j *Job) accountedBytes() int {
+	n := submissionBytes(j.ID, j.Callback, len(j.Doc)) + jsonStringBytes(j.Called) + j.Failure.accountedBytes()
+	for i := range j.Results {
+		n += j.Results[i].accountedBytes()
+	}
+	for _, role := range j.Skipped {
+		n += jsonStringBytes(role)
+	}
+	return n + stepsBytes(j.Steps)
+}
+
+// submissionBytes returns the size of the parts of a job that its submitter provides, plus the fixed overhead.
+func submissionBytes(id, callback string, docBytes int) int {
+	return jobOverhead + len(id) + base64.StdEncoding.EncodedLen(docBytes) + jsonStringBytes(callback)
+}
+
+// Bytes returns an upper bound on the size that this update adds to its job.
+func (n News) Bytes() int {
+	return n.Result.accountedBytes() + n.Failure.accountedBytes() + stepsBytes(n.Steps)
+}
+
+func (r *JobResult) accountedBytes() int {
+	if r == nil {
+		return 0
+	}
+	return resultOverhead + base64.StdEncoding.EncodedLen(len(r.Body)) + len(r.Role)
+}
+
+func (f *JobFailure) accountedBytes() int {
+	if f == nil {
+		return 0
+	}
+	return failureOverhead + len(f.Role) + len(f.Node) + jsonStringBytes(f.Reason) + jsonStringBytes(f.Stderr)
+}
+
+func stepsBytes(steps []JobStep) (n int) {
+	for _, s := range steps {
+		n += stepOverhead + len(s.Role) + len(s.Node)
+	}
+	return n
+}
+
+// jsonStringBytes returns the size to count for text as a JSON string, in which an escaped character takes six bytes.
+// It does not call the encoder, because all nodes must get the same result, whichever Go version built them.
+func jsonStringBytes(text string) int {
+	n := len(`"",`)
+	for _, c := range text {
+		if n++; c < ' ' || c > '~' || c == '"' || c == '\\' || c == '<' || c == '>' || c == '&' {
+			n += len("u003c")
+		}
+	}
+	return n
+}

@@ -1,0 +1,126 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/topology"
+)
+
+// This file applies job updates (the type News). The nodes that process a job report its results, its failure and
+// finally its end with Tell commands. Results and failures accumulate on the open job, and the end moves the job to
+// the history, Jobs.Ended.
+
+// maxResultsPerJob is the maximum number of results of a job. Each new result is compared with all earlier ones to
+// detect duplicates.
+const maxResultsPerJob = 1000
+
+// applyJobUpdates applies Tell, and returns the jobs that the updates have ended. Apart from callback outcomes, it
+// ignores updates for jobs that are not open.
+//
+// If the State has no space for a result, the command is rejected with ErrBusy. Other updates are never rejected for
+// lack of space, because only the end of a job frees any. A failure that does not fit is shortened instead.
+func (s *State) applyJobUpdates(name string, updates []News) (ended endedJobBatch, err error) {
+	p, err := s.mutableOpenJobs(name)
+	if err != nil {
+		return ended, err
+	}
+	jobs, topo := p.Jobs, p.Whole()
+	if slices.ContainsFunc(updates, func(u News) bool { return u.Ended != "" || u.Called != "" }) {
+		jobs.cloneHistory(len(updates))
+	}
+	capacity := s.openCapacity(jobs, maxOpenBytes)
+	for _, u := range updates {
+		if u.Called != "" {
+			jobs.recordCallback(u)
+		}
+		i, isOpen := jobs.openIndex(u.Number)
+		if !isOpen {
+			continue
+		}
+		if full := jobs.openBytes+u.Bytes() > capacity; full && u.Result != nil {
+			return endedJobBatch{}, ErrBusy
+		} else if f := u.Failure; full && f != nil {
+			u.Failure, u.Steps = &JobFailure{Role: f.Role, Attempts: f.Attempts, Reason: NoRoom}, nil
+		}
+		job := *jobs.Open[i] // copy, so that the previous State is not modified
+		jobs.openBytes -= job.accountedBytes()
+		job.applyUpdate(u)
+		if job.State == JobAccepted {
+			jobs.Open[i], jobs.openBytes = &job, jobs.openBytes+job.accountedBytes()
+			continue
+		}
+		job.Skipped = job.skippedRoles(topo)
+		jobs.Open = slices.Delete(jobs.Open, i, i+1)
+		jobs.appendToHistory(&job)
+		ended = endedJobBatch{name, append(ended.jobs, &job)}
+	}
+	for limits := jobLimits(topo); limits != nil && len(jobs.Ended) > limits.History; {
+		jobs.evictOldest(s.retainsForCallbacks())
+	}
+	s.trimHistory()
+	s.trimIDs(jobs.EndedMS, maxPastJobs)
+	return ended, nil
+}
+
+// NoRoom is the failure reason of a job whose result, or whose real failure reason, did not fit into the State. Every
+// open job may get it, so it must be short.
+const NoRoom = "the cluster had no room for the outcome"
+
+// applyUpdate merges one update into the job. It ignores duplicate results and steps, and keeps only the first failure.
+func (j *Job) applyUpdate(update News) {
+	if r := update.Result; r != nil && !slices.ContainsFunc(j.Results, func(old JobResult) bool { return old.ID == r.ID }) {
+		size := len(r.Body)
+		for _, old := range j.Results {
+			size += len(old.Body)
+		}
+		switch {
+		case size > JobBytesMax:
+			update.Failure = &JobFailure{Reason: fmt.Sprintf("its results have more than %d bytes together", JobBytesMax)}
+		case len(j.Results) == maxResultsPerJob:
+			update.Failure = &JobFailure{Reason: fmt.Sprintf("it has more than %d results", maxResultsPerJob)}
+		default:
+			j.Results = append(slices.Clip(j.Results), *r)
+		}
+	}
+	if update.Failure != nil && j.Failure == nil {
+		j.Failure = update.Failure
+	}
+	for _, step := range update.Steps {
+		if !j.hasPassed(step.Role) {
+			j.Steps = append(slices.Clip(j.Steps), step)
+		}
+	}
+	if update.Ended != "" {
+		j.State, j.EndedMS = update.Ended, update.AtMS
+		if update.Ended == JobDone && j.Failure != nil && !(j.AllowPartial && len(j.Results) > 0) {
+			j.State = JobFailed
+		}
+	}
+}
+
+// hasPassed reports whether a role is known to have forwarded a record of the job.
+func (j *Job) hasPassed(role string) bool {
+	return slices.ContainsFunc(j.Steps, func(s JobStep) bool { return s.Role == role })
+}
+
+// skippedRoles returns the roles that received nothing of the job because of its failure, nearest to the failed role
+// first. A role is skipped if all its inputs come from failed or skipped roles. A merge is skipped if any input does,
+// unless the merge continued without that input.
+func (j *Job) skippedRoles(p topology.Pipeline) []string {
+	if j.Failure == nil || j.hasPassed(j.Failure.Role) {
+		return nil
+	}
+	unreached := []string{j.Failure.Role}
+	isReachable := func(e topology.Edge) bool { return !slices.Contains(unreached, e.From) }
+	for i := 0; i < len(unreached); i++ {
+		for _, e := range p.Graph.Out(unreached[i]) {
+			switch r, _ := p.Role(e.To); {
+			case i == 0 && e.Port == "err", slices.Contains(unreached, e.To), j.hasPassed(e.To):
+			case r.Gather == topology.GatherParts, !slices.ContainsFunc(p.Graph.In(e.To), isReachable):
+				unreached = append(unreached, e.To)
+			}
+		}
+	}
+	return unreached[1:]
+}

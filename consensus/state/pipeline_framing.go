@@ -1,0 +1,38 @@
+package state
+
+import (
+	"slices"
+
+	"weir/topology"
+)
+
+// A role's framing (Role.Records) determines whether it splits its input into lines, blocks or files. Unless the
+// pipeline file sets it, weir chooses between lines and blocks from the graph, so an edit of the graph can imply a
+// different framing. That is not always safe: a running role continues with the framing that it has, and a stored
+// position is valid for only one framing.
+
+// preserveFraming returns the roles of p, the new version of the pipeline old. Where a role's framing cannot change
+// now, the role keeps its old framing if either would do (Role.AnyRecords), and otherwise preserveFraming returns an
+// error. live means that nodes serve the pipeline. keepsClaims means that the new version resumes from the stored
+// positions.
+func preserveFraming(old Pipeline, p topology.Pipeline, live, keepsClaims bool) ([]topology.Role, error) {
+	roles := slices.Clone(p.Roles)
+	for i := range roles {
+		r := &roles[i]
+		prev, _ := old.Role(r.Name)
+		partlyRead := slices.ContainsFunc(slices.Concat(old.Claims, old.Retired.Claims), func(c Claim) bool { return c.Role == r.Name && !c.Done })
+		switch {
+		case prev.Records == r.Records || prev.Records == "" || r.Records == "" || !keepsClaims || (!live || old.Failed != nil) && !partlyRead: // the framing is unchanged, or safe to change
+		case r.AnyRecords && prev.Records != "file":
+			r.Records = prev.Records
+		case partlyRead:
+			return nil, unsafeErrorf("pipeline %s: role %s would have records: %s instead of %s, and begin its input again: "+
+				"write records: %[4]s there, or start over with --from-start", p.Name, r.Name, r.Records, prev.Records)
+		default:
+			return nil, unsafeErrorf("pipeline %s: role %s cannot have records: %s instead of %s while it runs, since records in flight would get other IDs: "+
+				"write records: %[4]s there, or %[5]s", p.Name, r.Name, r.Records, prev.Records, restartHint)
+		}
+		r.AnyRecords = false // cleared, so that the flag alone does not create a new version
+	}
+	return roles, nil
+}

@@ -1,0 +1,67 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/topology"
+)
+
+// A shipped role has its definition in the log (see topology.Role.Spec), so any node that executes shipped programs can
+// run it without a pipeline file. This file tracks the nodes that are unfit for such a role, which means that they
+// cannot start it, and validates updates of pipelines that ship roles.
+
+// kindUnfit uses Command.Name (the pipeline), Role and IDs (the node). Paused means that the node cannot start the role.
+const kindUnfit Kind = "unfit"
+
+// Unfit returns a command that reports that a node cannot start a shipped role or, if unfit is false, that it can
+// again. In the meantime, other nodes take over its keys, or the entire role if that is ordered.
+func Unfit(pipeline, role string, id topology.NodeID, unfit bool) Command {
+	return Command{Version: commandVersion, Kind: kindUnfit, Name: pipeline, Role: role, IDs: []topology.NodeID{id}, Paused: unfit}
+}
+
+// applyUnfit applies Unfit. It also drops the entries of nodes that have left the roster.
+func (s *State) applyUnfit(c Command) {
+	p := s.mutablePipeline(c.Name)
+	if p == nil || len(c.IDs) != 1 {
+		return
+	}
+	entry := topology.Unfit{Role: c.Role, Node: c.IDs[0]}
+	if slices.Contains(p.Unfit, entry) == c.Paused {
+		return
+	}
+	others := slices.DeleteFunc(slices.Clone(p.Unfit), func(u topology.Unfit) bool {
+		_, inRoster := s.Node(u.Node)
+		return u == entry || !inRoster
+	})
+	if c.Paused {
+		others = append(others, entry)
+	}
+	p.Unfit = filterUnfit(others, p.Whole())
+	s.Epoch++
+}
+
+// filterUnfit returns the entries that concern shipped roles of p. It drops those for roles with `mode: whole`, whose
+// nodes are determined by claims.
+func filterUnfit(all []topology.Unfit, p topology.Pipeline) (kept []topology.Unfit) {
+	for _, u := range all {
+		if r, _ := p.Role(u.Role); r.Spec != "" && r.Kind != topology.KindWhole {
+			kept = append(kept, u)
+		}
+	}
+	return kept
+}
+
+// checkShipping returns an error if p cannot replace old, either because the cluster's feature version does not support
+// shipping, or because their owners differ. A pipeline has an owner node if it is a one-off run.
+func (s *State) checkShipping(old Pipeline, p topology.Pipeline) error {
+	switch {
+	case s.Rules < 1 && (p.Ships() || p.Bundle != "" || p.Owner != ""):
+		return fmt.Errorf("pipeline %s: older releases cannot run programs that are shipped: upgrade all nodes first", p.Name)
+	case old.Owner != "" && old.Owner != p.Owner:
+		return fmt.Errorf("pipeline %s is a run of node %s: choose another name, or wait for its end", p.Name, old.Owner)
+	case old.Version > 0 && old.Owner == "" && p.Owner != "":
+		return fmt.Errorf("the cluster has a pipeline %s already: choose another name", p.Name)
+	}
+	return nil
+}

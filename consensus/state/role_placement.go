@@ -1,0 +1,148 @@
+package state
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/sendsplit"
+	"weir/topology"
+)
+
+// Most roles run on every node that offers them. This file handles the two kinds that are pinned to particular nodes,
+// and derives the routing of keyed records from that placement.
+//
+// A whole-input role (`mode: whole`) keeps the same nodes for the entire run, because a program that counts keys must
+// see all lines of a key. It belongs to the first Role.Nodes nodes that claim it, even if they die, and records wait
+// until there are that many. If the role has shards, it belongs to their owners instead.
+//
+// An ordered role, which processes records in the order of their tap, has a single owner (Pipeline.Keepers). Another
+// node takes over when the owner is ejected as unhealthy or leaves the roster.
+
+// assignOrderedRoles chooses an owner for each ordered role. The current owner keeps the role while it is eligible.
+func (s *State) assignOrderedRoles() {
+	for i, p := range s.Pipelines {
+		full, owners := p.Whole(), make(map[string]topology.NodeID)
+		for _, r := range full.Roles {
+			if r.Gather != topology.GatherOrder || r.Kind == topology.KindWhole {
+				continue
+			}
+			if nodes := p.eligibleNodes(r.Name, s.Roster); len(nodes) > 0 {
+				owners[r.Name] = p.chooseOwner(r.Name, nodes)
+			}
+		}
+		if !maps.Equal(p.Keepers, owners) {
+			s.Pipelines = slices.Clone(s.Pipelines)
+			s.Pipelines[i].Keepers = owners
+		}
+	}
+}
+
+// chooseOwner picks the owner of an ordered role from its eligible nodes, which must be sorted. An ejected owner is
+// succeeded by the next node in that order, so that two unhealthy nodes cannot pass the role back and forth.
+func (p Pipeline) chooseOwner(role string, nodes []topology.Node) topology.NodeID {
+	i, isEligible := slices.BinarySearchFunc(nodes, p.Keepers[role], compareNode)
+	if _, ejected := p.Ejection(role, p.Keepers[role]); isEligible || ejected {
+		return nodes[i%len(nodes)].ID
+	}
+	return nodes[0].ID
+}
+
+// pinnedNodes returns the nodes that a role is pinned to, and the maximum number of them. The limit is 0 if the role is
+// not pinned.
+func (p Pipeline) pinnedNodes(role topology.Role) (nodes []topology.Node, limit int) {
+	add := func(id topology.NodeID) {
+		nodes = append(nodes, topology.Node{ID: id, Roles: []string{role.Name}, Tags: role.Needs})
+	}
+	switch shards := p.ShardsOf(role.Name); {
+	case len(shards) > 0:
+		for _, sh := range shards {
+			add(sh.Owner.Node)
+		}
+		return nodes, len(shards)
+	case role.Kind == topology.KindWhole:
+		for _, c := range p.Claims {
+			if c.Role == role.Name {
+				add(c.Holder)
+			}
+		}
+		return nodes, role.Nodes
+	case role.Gather == topology.GatherOrder:
+		if id := p.Keepers[role.Name]; id != "" {
+			add(id)
+		}
+		return nodes, 1
+	}
+	return nil, 0
+}
+
+// runsOn reports whether a role is pinned to the given node, or is not pinned at all.
+func (p Pipeline) runsOn(role topology.Role, id topology.NodeID) bool {
+	nodes, limit := p.pinnedNodes(role)
+	return limit == 0 || slices.ContainsFunc(nodes, func(n topology.Node) bool { return n.ID == id })
+}
+
+// MayServe returns an error if a pinned role already has all its nodes, and id is not among them.
+func (p Pipeline) MayServe(role topology.Role, id topology.NodeID) error {
+	nodes, limit := p.pinnedNodes(role)
+	switch {
+	case p.runsOn(role, id) || len(nodes) < limit:
+		return nil
+	case len(p.ShardsOf(role.Name)) > 0:
+		return fmt.Errorf("this node owns no shard of role %s, and stands by", role.Name)
+	case role.Kind == topology.KindWhole:
+		return fmt.Errorf("role %s has the %d nodes that it began with", role.Name, role.Nodes)
+	}
+	return fmt.Errorf("role %s keeps an order, so it has one node, which is %s: this node takes over when that one is gone",
+		role.Name, nodes[0].ID)
+}
+
+// OwnersOf maps each slot (hash bucket of record keys) of a role to a node. A slot without an owner yet maps to "".
+func (p Pipeline) OwnersOf(name string, roster []topology.Node) *topology.Owners {
+	if shards := p.ShardsOf(name); len(shards) > 0 {
+		owners := new(topology.Owners)
+		for slot := range owners {
+			owners[slot] = shards[ShardOf(slot, len(shards))].Owner.Node
+		}
+		return owners
+	}
+	role, _ := p.Whole().Role(name)
+	if nodes, limit := p.pinnedNodes(role); limit > 0 {
+		if roster = nodes; len(nodes) < limit {
+			return new(topology.Owners)
+		}
+	}
+	return p.Whole().OwnersOf(name, p.eligibleNodes(name, roster))
+}
+
+// Routes returns the routing settings of a role's outbound edges, including draining ones. It omits edges that have
+// only default settings.
+func (p Pipeline) Routes(role string, roster []topology.Node) map[topology.Edge]topology.Route {
+	full, paths := p.Whole(), p.Trails(role)
+	for _, t := range p.Leaving.Trails { // a draining edge keeps its sequence path settings
+		paths[t.Edge] = t.Trail
+	}
+	routes := make(map[topology.Edge]topology.Route)
+	for _, e := range full.Graph.Out(role) {
+		route := topology.Route{Trail: paths[e], Lossy: full.LossyOf(e), Compress: full.CompressOf(e), ByID: sendsplit.MustRouteByID(p.Pipeline, e)}
+		if key, keyed := full.Key(e); keyed {
+			route.Key, route.Owners = key, p.OwnersOf(e.To, roster)
+		}
+		if route != (topology.Route{}) {
+			routes[e] = route
+		}
+	}
+	return routes
+}
+
+// Spare reports whether a link must stay unused, because one of its ends is a standby node that does not run its role,
+// or because the receiver has withdrawn from the role. For a whole-input role this matters even before any claim:
+// another node may claim the role first, and the records sent to this one would be lost.
+func (s *State) Spare(l topology.Link) bool {
+	p, _ := s.Pipeline(l.Pipeline)
+	full := p.Whole()
+	from, _ := full.Role(l.Edge.From)
+	to, _ := full.Role(l.Edge.To)
+	ejection, _ := p.Ejection(l.Edge.To, l.To)
+	return !p.runsOn(from, l.From) || !p.runsOn(to, l.To) || ejection.Withdrawn
+}

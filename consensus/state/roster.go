@@ -1,0 +1,128 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/topology"
+)
+
+// Departure identifies a node that has left the roster, the list of the cluster's nodes in State.Roster. Boot is the
+// node's incarnation number, which increases with each restart.
+//
+// The leader keeps the roster in line with gossip by proposing Admit, Evict and GiveUp. Gossip can be stale, so the
+// State remembers recent departures, and does not admit an incarnation again that has left or was declared lost.
+type Departure struct {
+	ID     topology.NodeID `json:"id"`
+	Boot   uint64          `json:"boot"`
+	GaveUp bool            `json:"gave_up,omitempty"` // the node was declared lost by GiveUp
+}
+
+// Node looks up a node in the roster.
+func (s *State) Node(id topology.NodeID) (topology.Node, bool) {
+	i, ok := slices.BinarySearchFunc(s.Roster, id, compareNode)
+	if !ok {
+		return topology.Node{}, false
+	}
+	return s.Roster[i], true
+}
+
+// HasLeft reports whether the node left the cluster in the incarnation boot or a later one.
+func (s *State) HasLeft(id topology.NodeID, boot uint64) bool {
+	return slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.Boot >= boot })
+}
+
+// applyAdmit applies Admit: it adds nodes to the roster or updates them. It ignores an incarnation that has left or is
+// older than the one in the roster.
+func (s *State) applyAdmit(nodes []topology.Node) error {
+	roster := slices.Clone(s.Roster)
+	changed := false
+	for _, n := range nodes {
+		i, found := slices.BinarySearchFunc(roster, n.ID, compareNode)
+		switch {
+		case s.HasLeft(n.ID, n.Boot):
+			continue
+		case !found && len(roster) >= maxRosterSize:
+			return fmt.Errorf("admit %s: the cluster has %d nodes, the most it holds", n.ID, maxRosterSize)
+		case !found:
+			roster = slices.Insert(roster, i, n)
+		case n.Boot < roster[i].Boot || n.Equal(roster[i]):
+			continue
+		default:
+			roster[i] = n
+		}
+		changed = true
+	}
+	if changed {
+		s.Roster = roster
+		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool {
+			_, rejoined := s.Node(d.ID)
+			return rejoined
+		})
+		s.Epoch++
+	}
+	return nil
+}
+
+// applyEvict applies Evict: it removes nodes from the roster. If graceful is set, the nodes asked to leave, and are
+// recorded in Departed so that stale gossip cannot admit them again.
+func (s *State) applyEvict(ids []topology.NodeID, graceful bool) {
+	var roster []topology.Node
+	departed := slices.Clone(s.Departed)
+	ephemeral := slices.Clone(s.Vanished)
+	for _, n := range s.Roster {
+		if !slices.Contains(ids, n.ID) {
+			roster = append(roster, n)
+			continue
+		}
+		if graceful {
+			departed = append(departed, Departure{ID: n.ID, Boot: n.Boot})
+		}
+		if n.Ephemeral() {
+			ephemeral = append(ephemeral, Departure{ID: n.ID, Boot: n.Boot})
+		}
+	}
+	if len(roster) == len(s.Roster) {
+		return
+	}
+	s.Roster, s.Departed = roster, departed[max(0, len(departed)-maxDepartures):]
+	s.Vanished = ephemeral[max(0, len(ephemeral)-maxDepartures):]
+	s.Epoch++
+}
+
+func compareNode(n topology.Node, id topology.NodeID) int {
+	return strings.Compare(string(n.ID), string(id))
+}
+
+// GiveUp returns a command that declares a dead node lost. The cluster stops waiting for its vote and for the
+// partitions that it was reading, and does not admit that incarnation again.
+func GiveUp(id topology.NodeID, boot uint64) Command {
+	return Command{Version: commandVersion, Kind: kindGiveUp, Nodes: []topology.Node{{ID: id, Boot: boot}}}
+}
+
+// GaveUp reports whether a node was declared lost by GiveUp and has not joined again.
+func (s *State) GaveUp(id topology.NodeID) bool {
+	_, rejoined := s.Node(id)
+	return !rejoined && slices.ContainsFunc(s.Departed, func(d Departure) bool { return d.ID == id && d.GaveUp })
+}
+
+// applyGiveUp applies GiveUp. It bans the highest incarnation of the node that appears in the command, the roster or
+// any claim.
+func (s *State) applyGiveUp(nodes []topology.Node) {
+	for _, n := range nodes {
+		current, _ := s.Node(n.ID)
+		boot := max(n.Boot, current.Boot)
+		for _, p := range s.Pipelines {
+			for _, c := range p.Claims {
+				if c.Holder == n.ID {
+					boot = max(boot, c.Boot)
+				}
+			}
+		}
+		s.applyEvict([]topology.NodeID{n.ID}, false)
+		s.Vanished = slices.DeleteFunc(slices.Clone(s.Vanished), func(d Departure) bool { return d.ID == n.ID })
+		departed := append(slices.Clone(s.Departed), Departure{ID: n.ID, Boot: boot, GaveUp: true})
+		s.Departed = departed[max(0, len(departed)-maxDepartures):]
+	}
+}

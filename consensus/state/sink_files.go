@@ -1,0 +1,58 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+)
+
+// A file sink truncates its output file the first time that it opens it, but must append to the file after a restart.
+// To distinguish the two cases, the State records which files the sinks of each pipeline have opened.
+
+// maxOpenedFiles is the number of files that the sinks of a pipeline may open: one for each node of the largest
+// cluster. A node without a data directory counts as a new node after each restart.
+const maxOpenedFiles = maxRosterSize
+
+// Opening records that a sink has opened and truncated a file.
+type Opening struct {
+	File uint64 `json:"file"` // hash of the role and the path
+	By   uint64 `json:"by"`   // hash of the role and the relative path; random up to release 0.4.0
+}
+
+// OpenedBy looks up the Opening of a file, and returns its By field.
+func (p Pipeline) OpenedBy(file uint64) (by uint64, ok bool) {
+	i := slices.IndexFunc(p.Opened, func(o Opening) bool { return o.File == file })
+	if i < 0 {
+		return 0, false
+	}
+	return p.Opened[i].By, true
+}
+
+// MayOpen returns an error if the pipeline has reached its limit of opened files.
+func (p Pipeline) MayOpen() error {
+	if len(p.Opened) < maxOpenedFiles {
+		return nil
+	}
+	return fmt.Errorf("the sinks of pipeline %s have opened %d files, the most that are remembered: "+
+		"start their nodes with --data-dir, which keeps {node} the same, and apply the pipeline under another name", p.Name, maxOpenedFiles)
+}
+
+// Open returns a command that records that a sink has opened a file and is about to write records to it. If the file
+// is already recorded, the first Opening is kept.
+func Open(pipeline string, o Opening) Command {
+	return Command{Version: commandVersion, Kind: kindOpen, Name: pipeline, Opening: &o}
+}
+
+func (s *State) applyOpen(name string, o *Opening) error {
+	p := s.mutablePipeline(name)
+	if p == nil || o == nil {
+		return fmt.Errorf("open a file of pipeline %s: the cluster has none of that name", name)
+	}
+	if _, ok := p.OpenedBy(o.File); ok {
+		return nil
+	}
+	if err := p.MayOpen(); err != nil {
+		return err
+	}
+	p.Opened = append(slices.Clone(p.Opened), *o)
+	return nil
+}

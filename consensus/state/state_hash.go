@@ -1,0 +1,51 @@
+package state
+
+import (
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+)
+
+// Hash returns a digest that is the same on all nodes that have applied the same log entries. Nodes compare it with the
+// leader's to detect a diverged State. It excludes the parts that change constantly: the index, checkpoints and jobs.
+func (s *State) Hash() string {
+	agreed := s.Agreed()
+	agreed.Index, agreed.Fences = 0, nil
+	agreed.Gaps, agreed.Vanished = nil, nil // older releases do not store these fields
+	for i := range agreed.Pipelines {
+		agreed.Pipelines[i].Jobs = nil
+		agreed.Pipelines[i].Basis = "" // older releases do not store this field
+	}
+	return hashJSON(agreed)
+}
+
+// JobsHash returns a digest of the jobs, which Hash excludes. The large collections, the backlog of waiting jobs and
+// the IDs of past jobs, contribute only their running checksums.
+func JobsHash(s *State) string {
+	var parts []any
+	for _, f := range s.Fences {
+		parts = append(parts, f)
+	}
+	for _, p := range s.Pipelines {
+		jobs := p.Jobs
+		if jobs != nil && jobs.Backlog != nil {
+			parts = append(parts, jobs.Backlog.checksumSum)
+			jobs = new(*jobs)
+			jobs.Backlog = nil
+		}
+		if jobs != nil && jobs.IDs != nil {
+			parts = append(parts, jobs.IDs.checksumSum)
+			jobs = new(*jobs)
+			jobs.IDs = nil
+		}
+		parts = append(parts, jobs)
+	}
+	return hashJSON(parts)
+}
+
+// hashJSON returns the FNV-1a hash of v's JSON encoding, in hexadecimal.
+func hashJSON(v any) string {
+	h := fnv.New64a()
+	_ = json.NewEncoder(h).Encode(v) // cannot fail: everything in a State was decoded from JSON
+	return fmt.Sprintf("%016x", h.Sum64())
+}

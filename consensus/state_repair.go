@@ -1,0 +1,144 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"time"
+	"weak"
+
+	"weir/consensus/state"
+	"weir/internal/base/wait"
+)
+
+// State repair detects and fixes nodes whose State has diverged from the leader's. That can happen in a cluster of
+// mixed releases, because release 0.1.0 applies some entries differently (see DESIGN.md).
+//
+//  1. After its State has changed, a node requests the leader's hashes for the same log index.
+//  2. If a hash differs, the node pauses applying entries, and replaces its State with the leader's.
+//  3. A voter then takes a snapshot, so that replaying its log does not bring the diverged State back.
+
+const (
+	// stateCheckInterval is how often a node checks whether its State has changed since the last comparison.
+	// stateCheckDelayPerNode is added for each node in the cluster, so the leader gets at most 50 queries per second.
+	stateCheckInterval     = time.Second
+	stateCheckDelayPerNode = 20 * time.Millisecond
+	// jobsCheckInterval is the minimum time between comparisons if only jobs have changed. Jobs change constantly, and
+	// can amount to megabytes.
+	jobsCheckInterval = 30 * time.Second
+	// stateQueryTimeout is how long the leader may take to send its hashes, or its State excluding the job backlogs.
+	stateQueryTimeout = watchWriteTimeout
+)
+
+// Values of watchRequest.Ask, which turn a watch into a one-off query.
+const (
+	queryHashes = "hashes"
+	queryState  = "state"
+	queryNewest = "newest" // Any node responds to this query. Only the leader responds to the other two.
+)
+
+var errNotComparable = errors.New("it does not lead, has another index, or runs an older program")
+
+// handleLeaderQuery responds to queryHashes and queryState. It includes a hash only if the part of the State that the
+// hash covers has not changed since the requester's index.
+func (c *Consensus) handleLeaderQuery(r watchRequest) watchFrame {
+	isLeader := c.IsLeader()
+	c.mu.Lock()
+	s, changedIndex, movedIndex := c.state, c.changedIndex, c.movedIndex
+	c.mu.Unlock()
+	f := watchFrame{LogID: s.LogID, Index: s.Index}
+	switch {
+	case !isLeader || r.LogID != s.LogID || r.Rules < s.Rules || r.Index > s.Index:
+	case r.Ask == queryState:
+		f.State, f.Recent = s, s.Recent
+	case r.Index >= movedIndex:
+		f.Hash, f.JobsHash = s.Hash(), state.JobsHash(s)
+	case r.Index >= changedIndex:
+		f.Hash = s.Hash()
+	}
+	return f
+}
+
+// queryLeader sends a query to the node that is the leader according to s.
+func (c *Consensus) queryLeader(ctx context.Context, s *State, query string) (watchFrame, error) {
+	r := newWatchRequest(s)
+	r.Ask = query
+	return c.queryPeer(ctx, watchTarget{id: s.Leader}, r, stateQueryTimeout+c.slack())
+}
+
+// stateCheck records a node's last comparison with the leader.
+type stateCheck struct {
+	state         weak.Pointer[State] // weak, so that it does not keep an old job backlog in memory
+	hash          string
+	movedIndex    uint64 // Consensus.movedIndex at the time
+	checkedAt     time.Time
+	needsSnapshot *voter // the raft server whose State was repaired, until it has taken a snapshot
+}
+
+// stateCheckLoop keeps this node's State equal to the leader's, until ctx is done.
+func (c *Consensus) stateCheckLoop(ctx context.Context) {
+	var last stateCheck
+	for wait.Sleep(ctx, stateCheckInterval+stateCheckDelayPerNode*time.Duration(len(c.State().Roster))) == nil {
+		if err := c.checkState(ctx, &last); err != nil && ctx.Err() == nil {
+			c.log.Debug("state is not compared with the leader's, trying again", "err", err)
+		}
+		// Without a snapshot, the voter would rebuild the diverged State from its log at the next start.
+		if v := last.needsSnapshot; v != nil && (v != c.currentVoter() || v.raft.Snapshot().Error() == nil) {
+			last.needsSnapshot = nil
+		}
+	}
+}
+
+// checkState compares this node's State with the leader's if it has changed since last, and repairs it if they differ.
+func (c *Consensus) checkState(ctx context.Context, last *stateCheck) error {
+	c.mu.Lock()
+	s, movedIndex := c.state, c.movedIndex
+	c.mu.Unlock()
+	if s == last.state.Value() || s.Leader == c.id || s.Leader == "" || !c.Quorum() {
+		return nil
+	}
+	hash := s.Hash()
+	if hash == last.hash && (movedIndex == last.movedIndex || time.Since(last.checkedAt) < jobsCheckInterval) {
+		return nil
+	}
+	resp, err := c.queryLeader(ctx, s, queryHashes)
+	switch {
+	case err != nil:
+		return err
+	case resp.Hash == "":
+		return errNotComparable
+	case resp.Hash != hash || resp.JobsHash != "" && resp.JobsHash != state.JobsHash(s):
+		return c.repairState(ctx, last)
+	case resp.JobsHash == "":
+		s, movedIndex = nil, 0 // The jobs have yet to be compared.
+	}
+	last.state = weak.Make(s)
+	last.hash = hash
+	last.movedIndex = movedIndex
+	last.checkedAt = time.Now()
+	return nil
+}
+
+// repairState replaces this node's State with the leader's. No entries are applied in the meantime, so the leader's
+// State cannot be older than the local one when it arrives.
+func (c *Consensus) repairState(ctx context.Context, last *stateCheck) error {
+	defer c.applyLock.acquire()()
+	own := c.State()
+	resp, err := c.queryLeader(ctx, own, queryState)
+	switch {
+	case err != nil:
+		return err
+	case resp.State == nil || resp.State.Began != own.Began:
+		return errNotComparable
+	}
+	c.log.Warn("this node's state differed from the leader's, and is replaced by it",
+		"leader", own.Leader, "epoch", own.Epoch, "leader_epoch", resp.State.Epoch, "hash", own.Hash(), "leader_hash", resp.State.Hash())
+	*last = stateCheck{needsSnapshot: c.currentVoter()}
+	if v := last.needsSnapshot; v != nil {
+		v.fsm.state = resp.State
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.repairUnsaved = true
+	c.publishLocked(resp.State, nil, resp.Recent)
+	return nil
+}

@@ -1,0 +1,82 @@
+package consensus
+
+import (
+	"sync"
+	"sync/atomic"
+	"time"
+)
+
+// minSaveInterval is the minimum time between two writes of the State to the store. StoreTime is added to it.
+const minSaveInterval = time.Second
+
+// saveTracker describes the last State that was saved. It is owned by raftLoop.
+type saveTracker struct {
+	index      uint64
+	logID      uint64
+	savedAt    time.Time
+	isLarge    bool   // its job backlogs are stored in a separate file
+	shardEpoch uint64 // highest epoch of any shard
+
+	writer     sync.WaitGroup // tracks the background write of a large State
+	inProgress atomic.Bool
+}
+
+// maybeSave writes the current State to the store if a save is due. The saved State lets a restarted node know its
+// cluster and its peers immediately, before there is a leader.
+//
+// Changes that affect only checkpoints are not saved, and on a voter neither are those that affect only jobs. Saves are
+// rate-limited, unless the log ID or a shard has changed, or a diverged State was repaired. A large State is written in
+// the background.
+func (c *Consensus) maybeSave(now time.Time) error {
+	last := &c.lastSave
+	if c.store == nil || last.inProgress.Load() {
+		return nil
+	}
+	c.mu.Lock()
+	s, index, repaired := c.state, c.movedIndex, c.repairUnsaved
+	if c.voter != nil {
+		index = c.changedIndex // A voter's raft log has the jobs, which change often and can amount to megabytes.
+	}
+	c.repairUnsaved = false
+	c.mu.Unlock()
+	changed := index != last.index || last.isLarge && !hasLargeBacklog(s) // The second case frees the backlog file.
+	shardEpoch := newestShardEpoch(s)                                     // After a recovery, the saved State must show which shard replicas were outdated.
+	tooSoon := s.LogID == last.logID && shardEpoch == last.shardEpoch && now.Sub(last.savedAt) < minSaveInterval+StoreTime(s)
+	if !repaired && (!changed || tooSoon) {
+		return nil
+	}
+	last.index = index
+	last.logID = s.LogID
+	last.shardEpoch = shardEpoch
+	last.savedAt = now
+	last.isLarge = hasLargeBacklog(s)
+	if !last.isLarge {
+		return c.store.saveState(s)
+	}
+	last.inProgress.Store(true)
+	last.writer.Go(func() { // raftLoop waits for it
+		defer last.inProgress.Store(false)
+		if err := c.store.saveState(s); err != nil {
+			c.abort(err)
+		}
+	})
+	return nil
+}
+
+func newestShardEpoch(s *State) (epoch uint64) {
+	for _, p := range s.Pipelines {
+		for _, sh := range p.Shards {
+			epoch = max(epoch, sh.Epoch)
+		}
+	}
+	return epoch
+}
+
+// Save writes the latest State to the store, including its checkpoints and jobs. A node that shuts down calls it after
+// Run has returned, and resumes from that State at its next start.
+func (c *Consensus) Save() error {
+	if s := c.State(); c.store != nil && s.LogID != 0 {
+		return c.store.saveState(s)
+	}
+	return nil
+}

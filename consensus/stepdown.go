@@ -1,0 +1,192 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/internal/base/wait"
+	"weir/internal/health"
+	"weir/topology"
+)
+
+// Raft keeps a leader for as long as it sends heartbeats. But heartbeats depend neither on the leader's disk nor on its
+// orchestrator, the loop that makes the cluster's decisions. A leader with a slow disk or a stuck orchestrator would
+// thus stall the cluster indefinitely. To prevent that, the leader monitors itself:
+//
+//  1. It periodically collects its own write latency, that of its followers, and the orchestrator's progress.
+//  2. health.LeaderStats decides from these whether a follower would lead better.
+//  3. If so, the leader sends the reason to all voters, and tells that follower to start an election.
+
+const (
+	// leaderCheckInterval is how often a leader checks its own health, unless the cluster is idle.
+	leaderCheckInterval = 500 * time.Millisecond
+	// minStepDownBackoff and maxStepDownBackoff bound the growing pause between two step-downs of the same node. A
+	// problem that affects all voters therefore causes few elections.
+	minStepDownBackoff = 2 * time.Second
+	maxStepDownBackoff = 10 * time.Minute
+	// stepDownReasonTTL is how long after a step-down its reason is attributed to the next election. A voter with a
+	// slow disk learns of that election late.
+	stepDownReasonTTL = time.Minute
+)
+
+// stepDownNotice records the last step-down that this voter was notified of.
+type stepDownNotice struct {
+	leader     topology.NodeID
+	reason     string
+	elections  uint64 // State.Elections at the time
+	receivedAt time.Time
+}
+
+// stepDownLoop monitors this node while it leads other voters, until ctx is done. It neither writes to disk nor logs
+// before it has acted, since that may be exactly what hangs.
+func (c *Consensus) stepDownLoop(ctx context.Context) {
+	backoff := wait.Backoff{Min: minStepDownBackoff, Max: maxStepDownBackoff}
+	leadsOthers := func() bool { return c.IsLeader() && len(c.State().Voters) > 1 }
+	for wait.Until(ctx, c.Changed, leadsOthers) == nil && ctx.Err() == nil {
+		var steps uint64
+		var stalled time.Duration // Sums the pauses, not wall time, so a suspended process does not count as stalled.
+		for v := c.currentVoter(); v != nil && leadsOthers(); v = c.currentVoter() {
+			if next, reason := c.collectLeaderStats(v, stalled).ChooseSuccessor(); next != "" {
+				c.stepDown(v, raft.ServerID(next), reason)
+				_ = wait.Sleep(ctx, backoff.Next()) // The outer loop checks ctx.
+				break
+			}
+			pause := c.tickInterval(leaderCheckInterval, c.isRaftIdle())
+			if wait.Sleep(ctx, pause) != nil {
+				return
+			}
+			if c.progressCount == nil {
+				continue
+			}
+			stalled += pause
+			if current := c.progressCount(); current != steps {
+				steps, stalled = current, 0
+			}
+		}
+	}
+}
+
+// collectLeaderStats gathers the measurements for the decision to step down. stalled is the time since the orchestrator
+// last made progress. A write that hangs never reaches the followers, so in that case they are asked to test their
+// disks.
+func (c *Consensus) collectLeaderStats(v *voter, stalled time.Duration) health.LeaderStats {
+	c.mu.Lock()
+	s, last := c.state, c.lastStepDown
+	c.mu.Unlock()
+	own := v.writeLatency.stats()
+	isHung := own.pending >= health.HungWriteThreshold
+	var diskTests map[raft.ServerID]time.Duration
+	if isHung {
+		diskTests = v.callOtherVoters(s, rpcTimeout, raftRequest{TestDisk: true})
+		own.pending = min(own.pending, v.writeLatency.stats().pending) // A shared disk may just have recovered for all voters.
+	}
+	stats := health.LeaderStats{Write: own.low, Pending: own.pending, Stalled: stalled, Slack: c.slack(), Voters: len(s.Servers)}
+	for _, server := range s.Servers {
+		id := raft.ServerID(server)
+		resp := v.transport.lastResponse(id)
+		latency, passed := diskTests[id]
+		if id == v.id || resp.lost || time.Since(resp.receivedAt) > rpcTimeout || isHung && !passed {
+			continue
+		}
+		stats.Followers = append(stats.Followers, health.FollowerStats{
+			Node: string(id), Write: max(latency, v.transport.followerMeter(id).stats().high),
+			Resigned: last.leader == server.Node() && last.elections+1 == s.Elections,
+		})
+	}
+	return stats
+}
+
+// callOtherVoters sends a request to all other voters concurrently, and returns the latency of each successful call.
+func (v *voter) callOtherVoters(s *State, timeout time.Duration, req raftRequest) map[raft.ServerID]time.Duration {
+	latencies := make(map[raft.ServerID]time.Duration)
+	start := time.Now()
+	var mu sync.Mutex
+	var calls sync.WaitGroup
+	for _, server := range s.Servers {
+		if id := raft.ServerID(server); id != v.id {
+			calls.Go(func() { // bounded by timeout
+				if _, err := v.transport.call(id, timeout, req, nil); err == nil {
+					mu.Lock()
+					defer mu.Unlock()
+					latencies[id] = time.Since(start)
+				}
+			})
+		}
+	}
+	calls.Wait()
+	return latencies
+}
+
+// stepDown sends the reason to all voters, and tells next to start an election. Unlike TransferLeadership, it does not
+// wait until next has applied all entries, because raft commits nothing while this node is blocked in a write. If next
+// lacks an entry, another voter wins.
+func (c *Consensus) stepDown(v *voter, next raft.ServerID, reason string) {
+	c.recordStepDown(c.id, reason)
+	v.callOtherVoters(c.State(), leaderTransferTimeout, raftRequest{Resigns: reason})
+	if !v.isRaftLeader() {
+		return
+	}
+	if err := v.transport.TimeoutNow(next, "", v.transport.timeoutNowRequest(), new(raft.TimeoutNowResponse)); err != nil {
+		c.log.Warn("leadership not handed over, trying again", "peer", nodeOfServer(next), "why", reason, "err", err)
+		return
+	}
+	c.log.Warn("this node hands its leadership over", "peer", nodeOfServer(next), "why", reason)
+}
+
+// serveStepDownRequest handles, on a follower, a leader's request to test the disk or its notice that it is stepping
+// down.
+func (c *Consensus) serveStepDownRequest(from topology.NodeID, req raftRequest) raftResponse {
+	if c.State().Leader != from {
+		return raftResponse{Err: fmt.Sprintf("%s does not lead as far as this node knows", from)}
+	}
+	if !req.TestDisk {
+		c.recordStepDown(from, req.Resigns)
+		return raftResponse{}
+	}
+	c.hooks.delayDisk()
+	if err := c.store.testDisk(); err != nil {
+		return raftResponse{Err: err.Error()}
+	}
+	return raftResponse{}
+}
+
+// testDisk writes and syncs twice, as an append to the log does. It uses a temporary file, so that no real write has to
+// wait for it.
+func (s *Store) testDisk() error {
+	if s == nil || s.db.NoSync {
+		return nil
+	}
+	f, err := os.CreateTemp(filepath.Dir(s.path), "disk-test")
+	if err != nil {
+		return err
+	}
+	err = os.Remove(f.Name())
+	for range 2 {
+		_, writeErr := f.Write([]byte{0})
+		err = errors.Join(err, writeErr, f.Sync())
+	}
+	return errors.Join(err, f.Close())
+}
+
+func (c *Consensus) recordStepDown(leader topology.NodeID, cause string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	reason := fmt.Sprintf("%s handed over, because %.200s", leader, cause)
+	c.lastStepDown = stepDownNotice{leader, reason, c.state.Elections, time.Now()}
+}
+
+// electionReason returns the reason for the election that led to s, or "" if that election did not follow this
+// step-down.
+func (n stepDownNotice) electionReason(s *State) string {
+	if s.Elections != n.elections+1 || s.Leader == n.leader || time.Since(n.receivedAt) > stepDownReasonTTL {
+		return ""
+	}
+	return n.reason
+}

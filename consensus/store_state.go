@@ -1,0 +1,303 @@
+package consensus
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
+
+	"weir/consensus/state"
+	"weir/internal/base/atomicfile"
+)
+
+// A Store holds two States: the one that the node saves periodically, and raft's snapshot. Each is stored in two parts:
+//
+//   - The head, which is JSON, is a bbolt value.
+//   - The backlogs, the queues of waiting jobs, are a second value if they are small. If they are large, they go into a
+//     separate file that is named after their hash, and a value holds that hash.
+//
+// A backlog file is complete and synced before any value refers to it, and is removed once no value does.
+
+const (
+	// backlogFileInfix separates the store's path from the hash in the name of a backlog file.
+	backlogFileInfix = ".backlog-"
+	// backlogSyncBytes is how much of a backlog file is written between two syncs. A sync of the raft log may have to
+	// wait for that much data to be flushed.
+	backlogSyncBytes = 1 << 20
+)
+
+func backlogsKey(key []byte) []byte { return slices.Concat(key, []byte(" backlogs")) }
+func fileHashKey(key []byte) []byte { return slices.Concat(key, []byte(" file")) }
+
+// storedState holds the bbolt values that make up one State. The zero value means that there is no State.
+type storedState struct{ head, backlogs, fileHash []byte }
+
+// put stores the values under key and the keys derived from it. Empty values are deleted.
+func (v storedState) put(tx *bbolt.Tx, key []byte) error {
+	set := func(key, value []byte) error {
+		if len(value) == 0 {
+			return deleteValue(tx, bucketNode, key)
+		}
+		return putValue(tx, bucketNode, key, value)
+	}
+	return errors.Join(set(key, v.head), set(backlogsKey(key), v.backlogs), set(fileHashKey(key), v.fileHash))
+}
+
+func (s *Store) readStoredState(key []byte) (v storedState, err error) {
+	read := func(key []byte) []byte {
+		value, readErr := s.read(bucketNode, key)
+		if readErr != nil && readErr != errNotFound {
+			err = readErr
+		}
+		return value
+	}
+	v = storedState{read(key), read(backlogsKey(key)), read(fileHashKey(key))}
+	return v, err
+}
+
+// decodeState decodes a stored State. To save memory, the result shares identical jobs with base, which may be nil.
+func (s *Store) decodeState(v storedState, base *State) (*State, error) {
+	path := s.path
+	var backlogs io.Reader = bytes.NewReader(v.backlogs)
+	if len(v.fileHash) > 0 {
+		path += backlogFileInfix + string(v.fileHash)
+		f, err := os.Open(path)
+		if err != nil {
+			return nil, &StoreError{Path: path, Err: describeDiskError(path, err)}
+		}
+		defer f.Close()
+		if info, err := f.Stat(); err == nil {
+			limitHeapForBacklog(info.Size())
+		}
+		backlogs = f
+	}
+	loaded, err := state.Decode(io.MultiReader(bytes.NewReader(v.head), backlogs), base)
+	switch {
+	case errors.Is(err, ErrCannotApply):
+		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
+	case err != nil:
+		return nil, &StoreError{Path: path, Err: fmt.Errorf("%w: %v", ErrDamaged, err)}
+	}
+	return loaded, nil
+}
+
+// loadState returns the State that the node starts with: the saved one, or an empty one.
+func (s *Store) loadState() (*State, error) {
+	empty := &State{Version: state.VersionFirst}
+	if s == nil {
+		return empty, nil
+	}
+	s.removeUnusedFiles()
+	v, err := s.readStoredState(keyState)
+	if err != nil || v.head == nil {
+		return empty, err
+	}
+	var saved struct {
+		Version int
+		Index   uint64
+	}
+	if err := decodeStoredJSON(v.head, &saved); err != nil {
+		return nil, &StoreError{Path: s.path, Err: err}
+	}
+	if saved.Version < state.VersionFirst || saved.Version > state.NewestVersion() {
+		err := fmt.Errorf("its state has version %d, this program knows %d", saved.Version, state.NewestVersion())
+		return nil, &StoreError{Path: s.path, Err: err, Newer: true}
+	}
+	meta, snapshot, err := s.readStoredSnapshot()
+	if err != nil {
+		return nil, err
+	}
+	if meta.Index > saved.Index && (v.fileHash != nil || snapshot.fileHash != nil) { // Raft would restore the snapshot too, but only seconds later.
+		v = snapshot
+	}
+	return s.decodeState(v, nil)
+}
+
+func (s *Store) saveState(saved *State) error {
+	return s.updateWithState("write the state", saved, func(tx *bbolt.Tx, v storedState) error { return v.put(tx, keyState) })
+}
+
+// readStoredSnapshot returns the stored values of raft's snapshot, or zero values if there is none.
+func (s *Store) readStoredSnapshot() (meta raft.SnapshotMeta, v storedState, err error) {
+	data, err := s.read(bucketNode, keySnapshotMeta)
+	if err == errNotFound {
+		return meta, v, nil
+	}
+	if err != nil {
+		return meta, v, err
+	}
+	if err := decodeStoredJSON(data, &meta); err != nil {
+		return meta, v, &StoreError{Path: s.path, Err: err}
+	}
+	v, err = s.readStoredState(keySnapshot)
+	return meta, v, err
+}
+
+// loadSnapshot returns raft's latest snapshot, or nil. Its State shares identical jobs with base.
+func (s *Store) loadSnapshot(base *State) (*savedSnapshot, error) {
+	meta, v, err := s.readStoredSnapshot()
+	if err != nil || v.head == nil {
+		return nil, err
+	}
+	loaded, err := s.decodeState(v, base)
+	if err != nil {
+		return nil, err
+	}
+	return &savedSnapshot{meta, loaded}, nil
+}
+
+func (s *Store) saveSnapshot(snap *savedSnapshot) error {
+	return s.updateWithState("write a snapshot", snap.state, snap.put)
+}
+
+func (snap *savedSnapshot) put(tx *bbolt.Tx, v storedState) error {
+	meta := snap.meta
+	meta.Size = int64(len(v.head)) + snap.state.BacklogBytes() // Releases before 0.4.0 rely on this field.
+	data, err := json.Marshal(&meta)
+	return errors.Join(err, putValue(tx, bucketNode, keySnapshotMeta, data), v.put(tx, keySnapshot))
+}
+
+// updateWithState is like update, for a transaction that stores a State. It encodes next and passes the values to f.
+// Large backlogs are written to their file beforehand, so that they do not block appends to the log.
+func (s *Store) updateWithState(op string, next *State, f func(*bbolt.Tx, storedState) error) error {
+	encoded, err := state.Encode(next)
+	if err != nil {
+		return err
+	}
+	defer s.removeUnusedFiles()
+	v := storedState{head: encoded.Head}
+	if hasLargeBacklog(next) {
+		defer s.fileLock.acquire()()
+		v.fileHash = []byte(encoded.BacklogsHash())
+		err = s.writeBacklogFile(encoded)
+	} else {
+		var backlogs bytes.Buffer
+		err = encoded.StreamBacklogs(&backlogs)
+		v.backlogs = backlogs.Bytes()
+	}
+	if err != nil {
+		return err
+	}
+	return s.update(op, func(tx *bbolt.Tx) error { return f(tx, v) })
+}
+
+// prepareBacklogFile writes the backlog file of a large State in advance, so that storing the State is fast. The file
+// is protected from removal until releaseBacklogFile is called.
+func (s *Store) prepareBacklogFile(next *State) error {
+	if s == nil || !hasLargeBacklog(next) {
+		return nil
+	}
+	encoded, err := state.Encode(next)
+	if err != nil {
+		return err
+	}
+	defer s.fileLock.acquire()()
+	s.preparedHash = encoded.BacklogsHash()
+	return s.writeBacklogFile(encoded)
+}
+
+// releaseBacklogFile removes the file written by prepareBacklogFile, unless its State has been stored in the meantime.
+func (s *Store) releaseBacklogFile(next *State) {
+	if s == nil || !hasLargeBacklog(next) {
+		return
+	}
+	defer s.removeUnusedFiles()
+	defer s.fileLock.acquire()()
+	s.preparedHash = ""
+}
+
+// writeBacklogFile writes the backlogs to their file, unless it already exists. The caller holds fileLock.
+func (s *Store) writeBacklogFile(encoded *state.Encoded) error {
+	if err := s.Err(); err != nil {
+		return err
+	}
+	path := s.path + backlogFileInfix + encoded.BacklogsHash()
+	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
+		return s.failOnFileError(err)
+	}
+	s.mayHaveFiles = true
+	f, err := os.OpenFile(path+".new", os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return s.failOnFileError(err)
+	}
+	file := &periodicSyncFile{store: s, file: f}
+	err = errors.Join(encoded.StreamBacklogs(file), file.sync(), f.Close())
+	if err == nil {
+		err = atomicfile.Rename(f.Name(), path, !s.db.NoSync)
+	}
+	return s.failOnFileError(err)
+}
+
+const opWriteBacklog = "write the backlog of jobs"
+
+// failOnFileError marks the store as failed if err is not nil.
+func (s *Store) failOnFileError(err error) error {
+	if err == nil {
+		return nil
+	}
+	return s.fail(opWriteBacklog, err)
+}
+
+// periodicSyncFile syncs a file after every backlogSyncBytes written.
+type periodicSyncFile struct {
+	store         *Store
+	file          *os.File
+	unsyncedBytes int
+}
+
+func (f *periodicSyncFile) Write(p []byte) (int, error) {
+	n, err := f.file.Write(p)
+	if f.unsyncedBytes += n; err == nil && f.unsyncedBytes >= backlogSyncBytes {
+		err = f.sync()
+	}
+	return n, err
+}
+
+func (f *periodicSyncFile) sync() error {
+	f.unsyncedBytes = 0
+	if f.store.db.NoSync {
+		return nil
+	}
+	return f.store.withWatchdog(opWriteBacklog, f.file.Sync)
+}
+
+// removeUnusedFiles deletes the backlog files that no stored value refers to. If an error occurs or a file is being
+// written, it leaves them for the next call.
+func (s *Store) removeUnusedFiles() {
+	select {
+	case s.fileLock <- struct{}{}:
+		defer func() { <-s.fileLock }()
+	default:
+		return
+	}
+	if !s.mayHaveFiles {
+		return
+	}
+	used := []string{s.preparedHash}
+	for _, key := range [][]byte{keyState, keySnapshot} {
+		s.writeMu.Lock() // bbolt makes a write visible to readers before it is synced.
+		hash, err := s.read(bucketNode, fileHashKey(key))
+		s.writeMu.Unlock()
+		if err != nil && err != errNotFound {
+			return
+		}
+		used = append(used, string(hash))
+	}
+	files, err := os.ReadDir(filepath.Dir(s.path))
+	s.mayHaveFiles = err != nil
+	for _, file := range files {
+		hash, isBacklog := strings.CutPrefix(file.Name(), filepath.Base(s.path)+backlogFileInfix)
+		if isBacklog && (slices.Contains(used, hash) || os.Remove(s.path+backlogFileInfix+hash) != nil) {
+			s.mayHaveFiles = true
+		}
+	}
+}

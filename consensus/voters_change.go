@@ -1,0 +1,248 @@
+package consensus
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"weir/internal/base/wait"
+	"weir/topology"
+)
+
+const (
+	// configChangeTimeout is how long a membership change may wait in raft's queue.
+	configChangeTimeout = time.Second
+	// catchUpTimeout is how long a prospective voter may take to receive the log. If it takes longer, it remains a
+	// learner, and the orchestrator retries later.
+	catchUpTimeout = 2 * time.Second
+	// catchUpPollInterval is how often the leader polls for the progress of a catch-up or a leadership transfer.
+	catchUpPollInterval = 20 * time.Millisecond
+	// leaderTransferTimeout is how long the next leader may take to receive the log, and then again to win the
+	// election. It equals the time for which voters wait for a dead leader.
+	leaderTransferTimeout = electionTimeout
+)
+
+var (
+	errFailedProbation = errors.New("it failed before its vote was committed")
+	errCatchingUp      = errors.New("it is still getting the backlog of jobs")
+)
+
+// AddVoters promotes nodes to voters. Only the leader can call it. It works in three phases:
+//
+//  1. Every node is asked to start a raft server.
+//  2. The servers are added as learners (non-voters), and catch up with the log.
+//  3. The learners are promoted one by one, within a few round trips.
+//
+// A node that dies before the last phase therefore cannot cost the quorum, even in a new cluster with a single voter.
+//
+// prevIndex is the State.ConfigIndex on which the caller based its decision. If it is out of date, nothing changes. On
+// success, State lists the new voters. On error, failed is the node at fault, if any. A node that is still receiving a
+// large snapshot is not reported as failed, because a replacement would have to start that transfer from scratch.
+func (c *Consensus) AddVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error) {
+	if failed, err = c.addVoters(ctx, nodes, prevIndex); errors.Is(err, errCatchingUp) {
+		failed = ""
+	}
+	return failed, err
+}
+
+func (c *Consensus) addVoters(ctx context.Context, nodes []topology.NodeID, prevIndex uint64) (failed topology.NodeID, err error) {
+	v := c.currentVoter()
+	if v == nil || !c.IsLeader() {
+		return "", fmt.Errorf("add voters: %w", ErrNotLeader)
+	}
+	ids := make([]raft.ServerID, len(nodes))
+	for i, n := range nodes {
+		if ids[i], _, err = c.requestStart(ctx, n); err != nil {
+			return n, fmt.Errorf("add voter %s: %w", n, err)
+		}
+		if nodeOfServer(ids[i]) != n {
+			return n, fmt.Errorf("add voter %s: it votes as %s", n, ids[i])
+		}
+	}
+	v.transport.probation.setJoining(ids)
+	defer v.transport.probation.setJoining(nil)
+	if prevIndex, err = c.removeStaleLearners(ctx, v, ids, prevIndex); err != nil {
+		return "", fmt.Errorf("add voters: %w", err)
+	}
+	for _, id := range ids {
+		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.AddNonvoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)); err != nil {
+			return "", fmt.Errorf("add voter %s: teach it: %w", id, err)
+		}
+	}
+	for i, n := range nodes {
+		if err := c.awaitCaughtUp(ctx, n, ids[i], prevIndex, catchUpTimeout); err != nil {
+			return n, fmt.Errorf("add voter %s: %w", ids[i], err)
+		}
+	}
+	for i, id := range ids {
+		if prevIndex, err = c.promote(ctx, v, id, prevIndex); errors.Is(err, errFailedProbation) {
+			return nodes[i], fmt.Errorf("add voter %s: %w", id, err)
+		} else if err != nil {
+			return "", fmt.Errorf("add voter %s: %w", id, err)
+		}
+	}
+	return "", nil
+}
+
+// promote turns a learner that has caught up into a voter, and returns the new ConfigIndex.
+//
+// If the promotion raises the quorum, the server is on probation until the change has committed, and is removed again
+// if it fails (see voterProbation). Raft can also miss the server's ack of the change, and then waits for the ack of a
+// later entry. An empty entry is therefore appended if the change takes long.
+func (c *Consensus) promote(ctx context.Context, v *voter, id raft.ServerID, prevIndex uint64) (uint64, error) {
+	term, onProbation := v.raft.CurrentTerm(), v.raisesQuorum(id)
+	if onProbation {
+		v.transport.probation.start(id, term)
+		defer v.transport.probation.clear()
+	}
+	f := v.raft.AddVoter(id, raft.ServerAddress(id), prevIndex, configChangeTimeout)
+	defer time.AfterFunc(configChangeTimeout, func() { v.raft.Barrier(0) }).Stop()
+	if v.awaitFuture(f) == nil && onProbation { // awaitConfig reports the errors
+		_ = v.awaitFuture(v.raft.Barrier(0)) // Raft may have committed the change with the old quorum, as a single voter always does.
+	}
+	if !v.transport.probation.tryPass() {
+		// The leader has acked entries on the server's behalf, so no other change may come next. The removal therefore
+		// has no timeout, and fails only if the term ends.
+		_, err := c.awaitConfig(ctx, v, v.raft.RemoveServer(id, 0, 0))
+		return 0, errors.Join(errFailedProbation, err)
+	}
+	return c.awaitConfig(ctx, v, f)
+}
+
+// removeStaleLearners removes the learners left over from earlier attempts, except those in keep. It returns the new
+// ConfigIndex.
+func (c *Consensus) removeStaleLearners(ctx context.Context, v *voter, keep []raft.ServerID, prevIndex uint64) (uint64, error) {
+	f := v.raft.GetConfiguration()
+	if err := f.Error(); err != nil {
+		return 0, err
+	}
+	for _, s := range f.Configuration().Servers {
+		if s.Suffrage == raft.Voter || slices.Contains(keep, s.ID) {
+			continue
+		}
+		var err error
+		if prevIndex, err = c.awaitConfig(ctx, v, v.raft.RemoveServer(s.ID, prevIndex, configChangeTimeout)); err != nil {
+			return 0, fmt.Errorf("forget %s, which did not catch up: %w", s.ID, err)
+		}
+	}
+	return prevIndex, nil
+}
+
+// awaitConfig waits until a membership change has been applied to the local State, and returns its index.
+func (c *Consensus) awaitConfig(ctx context.Context, v *voter, f raft.IndexFuture) (uint64, error) {
+	if err := v.awaitFuture(f); err != nil {
+		return 0, err
+	}
+	_, err := c.Wait(ctx, f.Index()-1)
+	return f.Index(), err
+}
+
+// awaitCaughtUp waits until a server has applied the entry at index. Without this check, raft could transfer leadership
+// to a voter with an empty log, which would leave the cluster without a leader.
+func (c *Consensus) awaitCaughtUp(ctx context.Context, n topology.NodeID, id raft.ServerID, index uint64, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for {
+		server, applied, err := c.requestStart(ctx, n)
+		switch {
+		case err == nil && server != id:
+			return fmt.Errorf("it has a new vote, as %s", server)
+		case err == nil && applied >= index:
+			return nil
+		}
+		if errors.Is(err, errCatchingUp) {
+			return err
+		}
+		if wait.Sleep(ctx, catchUpPollInterval) != nil {
+			return fmt.Errorf("it does not catch up within %v: it has applied %d of %d (%v)", timeout, applied, index, err)
+		}
+	}
+}
+
+// RemoveVoter removes a node from the voters. prevIndex is as for AddVoters. A leader should transfer leadership
+// instead of removing itself.
+func (c *Consensus) RemoveVoter(ctx context.Context, id topology.NodeID, prevIndex uint64) error {
+	v := c.currentVoter()
+	if v == nil || !c.IsLeader() {
+		return fmt.Errorf("remove voter %s: %w", id, ErrNotLeader)
+	}
+	s, ok := c.State().Server(id)
+	if !ok {
+		return fmt.Errorf("remove voter %s: it does not vote", id)
+	}
+	if _, err := c.awaitConfig(ctx, v, v.raft.RemoveServer(raft.ServerID(s), prevIndex, configChangeTimeout)); err != nil {
+		return fmt.Errorf("remove voter %s: %w", s, err)
+	}
+	return nil
+}
+
+// Answered returns when a voter last responded to a raft RPC from this node. lost reports that the voter has restarted
+// without its store, so its raft server is gone permanently.
+func (c *Consensus) Answered(id topology.NodeID) (respondedAt time.Time, lost bool) {
+	v := c.currentVoter()
+	s, ok := c.State().Server(id)
+	if v == nil || !ok {
+		return time.Time{}, false
+	}
+	last := v.transport.lastResponse(raft.ServerID(s))
+	return last.receivedAt, last.lost
+}
+
+// TransferLeadership makes another voter the leader. It succeeds or fails within two election timeouts.
+//
+// It avoids raft's built-in transfer, which rejects all entries until its last RPC to the target has returned. That can
+// take up to 14 s if the target is dead. Instead, the leader checks that the target is alive and has the entire log,
+// sends it TimeoutNow, and keeps leading if the target does not win. An entry appended in between merely makes the
+// target lose the election.
+func (c *Consensus) TransferLeadership(ctx context.Context, to topology.NodeID) error {
+	v := c.currentVoter()
+	if v == nil || !c.IsLeader() {
+		return fmt.Errorf("transfer leadership to %s: %w", to, ErrNotLeader)
+	}
+	s, ok := c.State().Server(to)
+	if !ok {
+		return fmt.Errorf("transfer leadership to %s: it is no voter", to)
+	}
+	id := raft.ServerID(s)
+	if err := c.awaitCaughtUp(ctx, to, id, v.raft.LastIndex(), leaderTransferTimeout); err != nil {
+		return fmt.Errorf("transfer leadership to %s: %w", id, err)
+	}
+	if err := v.transport.TimeoutNow(id, raft.ServerAddress(s), v.transport.timeoutNowRequest(), &raft.TimeoutNowResponse{}); err != nil {
+		return fmt.Errorf("transfer leadership to %s: %w", id, err)
+	}
+	for deadline := time.Now().Add(leaderTransferTimeout); v.isRaftLeader(); {
+		if time.Now().After(deadline) {
+			return fmt.Errorf("transfer leadership to %s: it is not elected within %v", id, leaderTransferTimeout)
+		}
+		if wait.Sleep(ctx, catchUpPollInterval) != nil {
+			return fmt.Errorf("transfer leadership to %s: %w", id, ctx.Err())
+		}
+	}
+	return nil
+}
+
+// requestStart asks a node to start raft unless it is already running, and returns the node's server ID and last
+// applied index. The request is idempotent, so it also serves to poll the node's progress.
+func (c *Consensus) requestStart(ctx context.Context, n topology.NodeID) (id raft.ServerID, applied uint64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	conn, err := c.net.Open(ctx, n, "", StreamRaft)
+	if err != nil {
+		return "", 0, fmt.Errorf("open: %w", err)
+	}
+	defer conn.Close()
+	resp, err := roundTrip(conn, rpcTimeout, raftRequest{Start: true, Began: c.State().Began}, nil)
+	switch {
+	case err != nil:
+		return "", 0, fmt.Errorf("ask it to start raft: %w", err)
+	case resp.Err != "":
+		return "", 0, fmt.Errorf("ask it to start raft: %s", resp.Err)
+	case resp.Behind:
+		return "", resp.Applied, errCatchingUp
+	}
+	return resp.Server, resp.Applied, nil
+}

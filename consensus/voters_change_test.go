@@ -1,0 +1,257 @@
+package consensus
+
+import (
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/go-metrics"
+	"github.com/hashicorp/raft"
+
+	"weir/topology"
+)
+
+// Raft's built-in leadership transfer would reject all entries until its last RPC to the dead voter had returned.
+func TestTransferToDeadVoterDoesNotBlock(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
+		lead, dead := ms[0], ms[2]
+		net.kill(dead)
+		for i := range 5 {
+			start, done := time.Now(), make(chan error, 1)
+			go func() { done <- lead.TransferLeadership(lead.ctx, dead.node.ID) }()
+			time.Sleep(50 * time.Millisecond)
+			proposed := time.Now()
+			if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: string(rune('a' + i))})); err != nil {
+				t.Fatal(err)
+			}
+			if took := time.Since(proposed); took > 100*time.Millisecond {
+				t.Errorf("a command takes %v while leadership is handed over", took)
+			}
+			if err := <-done; err == nil || !strings.Contains(err.Error(), "does not catch up") {
+				t.Errorf("hand over to a dead voter: %v", err)
+			}
+			if took := time.Since(start); took > rpcTimeout+leaderTransferTimeout {
+				t.Errorf("the hand-over is given up after %v", took)
+			}
+		}
+		if err := lead.TransferLeadership(lead.ctx, ms[1].node.ID); err != nil {
+			t.Fatal(err)
+		}
+		awaitLeader(t, time.Second, ms[1])
+	})
+}
+
+// A leader is killed while it adds a voter. The survivors have different configurations, and the candidate is missing
+// from the older one.
+func TestElectionWithDivergentConfigurations(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 2)
+		lead, old, added := ms[0], ms[1], ms[2]
+		id, _, err := lead.requestStart(lead.ctx, added.node.ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		r, addr := lead.currentVoter().raft, raft.ServerAddress(id)
+		if err := r.AddNonvoter(id, addr, 0, configChangeTimeout).Error(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(100 * time.Millisecond)
+		net.blockDirection(lead, old, true)
+		if _, err := lead.promote(lead.ctx, lead.currentVoter(), id, 0); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(2 * commitInterval)
+		if old.State().Votes(added.node.ID) || !added.State().Votes(added.node.ID) {
+			t.Fatalf("voters %v and %v, want the older list and the newer", old.State().Voters, added.State().Voters)
+		}
+		net.kill(lead)
+		if next := awaitLeader(t, 2*time.Second, old, added); next != added {
+			t.Errorf("%s leads, and lacks the last entry", next.node.ID)
+		}
+	})
+}
+
+// sendRemovalEntry sends a voter the entry that removes it, and returns the response. RemoveServer cannot be used,
+// because raft does not always send that entry to the server being removed.
+func sendRemovalEntry(t *testing.T, leader, removed *testMember) raftResponse {
+	t.Helper()
+	lead, id := leader.currentVoter(), removed.currentVoter().id
+	f := lead.raft.GetConfiguration()
+	if err := f.Error(); err != nil {
+		t.Fatal(err)
+	}
+	rest := slices.DeleteFunc(slices.Clone(f.Configuration().Servers), func(s raft.Server) bool { return s.ID == id })
+	last, term := lead.raft.LastIndex(), lead.raft.CurrentTerm()
+	return removed.dispatchRequest(removed.ctx, leader.node.ID, raftRequest{To: id, Append: &raft.AppendEntriesRequest{
+		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(lead.id), Addr: []byte(lead.id)},
+		Term:      term, PrevLogEntry: last, PrevLogTerm: term,
+		Entries: []*raft.Log{{Index: last + 1, Term: term, Type: raft.LogConfiguration,
+			Data: raft.EncodeConfiguration(raft.Configuration{Servers: rest})}},
+	}})
+}
+
+// The leader removes a voter, and dies when only that voter has the entry. The others need its vote to elect a leader.
+func TestRemovedVoterStillHelpsElectLeader(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 4)
+		lead, gone := ms[0], ms[1]
+		if out := sendRemovalEntry(t, lead, gone); gone.currentVoter().inRaftConfig() {
+			t.Fatalf("it still has its vote, and says %+v", out)
+		}
+		net.kill(lead)
+		next := awaitLeader(t, 3*time.Second, ms[2:]...)
+		if err := next.Propose(next.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+			t.Fatal(err)
+		}
+		if !gone.currentVoter().inRaftConfig() || !next.State().Votes(gone.node.ID) {
+			t.Errorf("it has no vote, of %v", next.State().Voters)
+		}
+	})
+}
+
+// A voter does not ack the entry that removes it, because the leader might count that ack (see voter.serveAppend).
+func TestVoterDoesNotAckOwnRemoval(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(3, 3)
+		gone := ms[1]
+		for _, m := range []*testMember{ms[0], ms[2]} {
+			net.blockDirection(gone, m, true)
+		}
+		if out := sendRemovalEntry(t, ms[0], gone); out.Err == "" || gone.currentVoter().inRaftConfig() {
+			t.Errorf("it says %+v, and has a vote: %v", out.Append, gone.currentVoter().inRaftConfig())
+		}
+		if out := sendRemovalEntry(t, ms[0], gone); out.Err != "" || !out.Append.Success { // It is no longer a voter, so it acks.
+			t.Errorf("asked again: %s, %+v", out.Err, out.Append)
+		}
+	})
+}
+
+// The log check is relaxed only for the entry that removed the voter, and for later entries of the same term.
+func TestRelaxedIndex(t *testing.T) {
+	const term = 3
+	entry := func(term uint64, voters ...raft.ServerID) raft.Log {
+		if voters == nil {
+			return raft.Log{Term: term, Type: raft.LogCommand}
+		}
+		var c raft.Configuration
+		for _, id := range voters {
+			c.Servers = append(c.Servers, raft.Server{ID: id, Address: raft.ServerAddress(id)})
+		}
+		return raft.Log{Term: term, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(c)}
+	}
+	for _, c := range []struct {
+		what string
+		log  []raft.Log
+		want uint64 // for a candidate whose last index is 2
+	}{
+		{"its vote taken", []raft.Log{entry(term), entry(term), entry(term, "b")}, 3},
+		{"its vote taken, and more", []raft.Log{entry(term), entry(term), entry(term, "b"), entry(term), entry(term, "b", "c")}, 5},
+		{"its vote taken, and given again", []raft.Log{entry(term), entry(term), entry(term, "b"), entry(term, "a", "b")}, 2},
+		{"another's vote taken", []raft.Log{entry(term), entry(term), entry(term, "a")}, 2},
+		{"a command, then its vote taken", []raft.Log{entry(term), entry(term), entry(term), entry(term, "b")}, 2},
+		{"its vote taken in a later term", []raft.Log{entry(term), entry(term), entry(term+1, "b")}, 2},
+		{"its vote taken after an earlier term", []raft.Log{entry(term - 1), entry(term - 1), entry(term, "b")}, 2},
+		{"nothing more", []raft.Log{entry(term), entry(term)}, 2},
+		{"less", []raft.Log{entry(term)}, 2},
+	} {
+		logs := raft.NewInmemStore()
+		for i, l := range c.log {
+			l.Index = uint64(i + 1)
+			if err := logs.StoreLog(&l); err != nil {
+				t.Fatal(err)
+			}
+		}
+		v := &voter{id: "a", logs: logs}
+		if got := v.relaxedIndex(term, 2); got != c.want {
+			t.Errorf("%s: %d, want %d", c.what, got, c.want)
+		}
+	}
+}
+
+// A node that dies before it has caught up is not promoted, so the quorum is unaffected.
+func TestNodeWithoutLogIsNotPromoted(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 1)
+		lead, dead := ms[0], ms[3]
+		awaitState(t, dead, 5*time.Second, "watching", func(s *State) bool { return s.Votes(lead.node.ID) })
+		id, _, err := lead.requestStart(lead.ctx, dead.node.ID)
+		if err != nil {
+			t.Fatal(err)
+		}
+		net.kill(dead)
+		// The node has started raft, and then died.
+		if err := lead.currentVoter().raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
+			t.Fatal(err)
+		}
+		awaitState(t, lead, time.Second, "teaching", func(s *State) bool { return s.ConfigIndex > 1 })
+		lags, err := lead.AddVoters(lead.ctx, []topology.NodeID{ms[1].node.ID, dead.node.ID}, lead.State().ConfigIndex)
+		if err == nil || lags != dead.node.ID {
+			t.Errorf("add a dead voter: %v, %v", lags, err)
+		}
+		if s := lead.State(); len(s.Voters) != 1 || !lead.Quorum() {
+			t.Errorf("voters %v, quorum %v after the attempt", s.Voters, lead.Quorum())
+		}
+		if _, err := lead.AddVoters(lead.ctx, []topology.NodeID{ms[1].node.ID, ms[2].node.ID}, lead.State().ConfigIndex); err != nil {
+			t.Fatal(err)
+		}
+		if f := lead.currentVoter().raft.GetConfiguration(); len(f.Configuration().Servers) != 3 {
+			t.Errorf("servers %v, want the three that live", f.Configuration().Servers)
+		}
+	})
+}
+
+// stallingMetricsSink stalls a leader right after it has dispatched an entry. Raft's metrics are the only hook at that
+// point.
+type stallingMetricsSink struct{ metrics.BlackholeSink }
+
+func (*stallingMetricsSink) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
+	if key[len(key)-1] == "dispatchLog" {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// The new voter acks its promotion before raft has started to count its acks. With another voter dead, the promotion
+// commits only if a later entry follows.
+func TestPromotionCommitsAfterEarlyAck(t *testing.T) {
+	_, _ = metrics.NewGlobal(&metrics.Config{FilterDefault: true}, new(stallingMetricsSink)) // cannot fail
+	defer metrics.NewGlobal(&metrics.Config{}, new(metrics.BlackholeSink))
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(4, 3)
+		lead, slow, next := ms[0], ms[1], ms[3].node.ID
+		net.kill(ms[2])
+		id, _, err := lead.requestStart(lead.ctx, next)
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := lead.currentVoter()
+		if err := v.raft.AddNonvoter(id, raft.ServerAddress(id), 0, configChangeTimeout).Error(); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)              // Let it receive the log.
+		net.blockDirection(lead, slow, true) // Otherwise the old voters commit the entry while the leader is stalled.
+		net.handlers.Go(func() { _, _ = lead.promote(lead.ctx, v, id, 0) })
+		time.Sleep(20 * time.Millisecond)
+		net.blockDirection(lead, slow, false)
+		awaitState(t, lead, 5*time.Second, "with a fourth voter", func(s *State) bool { return s.Votes(next) })
+	})
+}
+
+// A leaving node that has checked that it is not a voter exits a moment later. If it were promoted in between, its exit
+// could cost the quorum.
+func TestLeavingNodeIsNotPromoted(t *testing.T) {
+	withTestNetwork(t, func(t *testing.T, net *testNetwork) {
+		ms := net.startCluster(2, 1)
+		lead, leaver := ms[0], ms[1]
+		leaver.leaving.Store(true)
+		_, err := lead.AddVoters(lead.ctx, []topology.NodeID{leaver.node.ID}, lead.State().ConfigIndex)
+		if err == nil || !strings.Contains(err.Error(), "it is leaving") {
+			t.Errorf("AddVoters: got %v, want a refusal", err)
+		}
+		net.kill(leaver)
+		if err := lead.Propose(lead.ctx, Create(topology.Pipeline{Name: "p"})); err != nil {
+			t.Errorf("the quorum has gone with the node: %v", err)
+		}
+	})
+}

@@ -1,0 +1,269 @@
+package consensus
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"weir/topology"
+)
+
+// This file decides which nodes should be raft voters. Its functions are pure: the leader's orchestrator calls them
+// repeatedly, and carries out one membership change at a time until no change is left.
+
+// VotersMax is the maximum number of voters.
+const VotersMax = 5
+
+// Change is the next change to the set of voters. At most one field is set.
+type Change struct {
+	Add    []topology.NodeID // nodes to promote, best first
+	Remove topology.NodeID
+	// Transfer lists the voters that leadership should be transferred to, best first. It is set when the leader itself
+	// is the next voter to remove.
+	Transfer []topology.NodeID
+}
+
+// ChooseVoters returns the next membership change that the leader, self, should make. It suits clusters whose nodes
+// are started for a single run: it moves votes to nodes that are neither tap nor sink, and whose death would not leave
+// any role without a node.
+//
+// The goal is target voters, or in a smaller cluster the largest possible odd number. The rules are:
+//
+//   - A new voter is added before an old one is removed, so there is at most one voter too many.
+//   - A dead voter stays until another node has replaced it, because fewer voters tolerate fewer failures.
+//   - No voter is removed unless a majority of the remaining voters is responsive.
+//   - An ephemeral node, such as a spot instance, is treated like a node that has left.
+//
+// The four sets are the leader's view of the nodes:
+//
+//   - alive: nodes that are alive.
+//   - left: nodes that shut down gracefully. Their votes are removed immediately.
+//   - lost: voters that restarted without their store, and so can never vote again. These are removed first.
+//   - silent: voters that are not responding at the moment.
+func ChooseVoters(s *State, self topology.NodeID, alive, left, lost, silent map[topology.NodeID]bool, target int) Change {
+	return nextVoterChange(s, self, nodeLiveness{alive, left, lost, silent}, target, func(int) []topology.NodeID {
+		if ranked := rankCandidates(s, alive, false); len(ranked) >= target {
+			return ranked
+		}
+		return rankCandidates(s, alive, true)
+	})
+}
+
+// SpreadVoters is like ChooseVoters, but for a long-running cluster. A vacancy goes to a node with a data directory, in
+// the zone and on the machine with the fewest voters. A live voter is replaced only if the quorum can then survive the
+// loss of one more disk, zone or machine.
+func SpreadVoters(
+	s *State, self topology.NodeID, locations map[topology.NodeID]topology.Place, alive, left, lost, silent map[topology.NodeID]bool, target int,
+) Change {
+	return nextVoterChange(s, self, nodeLiveness{alive, left, lost, silent}, target, func(size int) []topology.NodeID {
+		ranked := rankCandidates(s, alive, true)
+		kept := spreadOverLocations(s, ranked, locations, size, s.Votes)
+		moved := spreadOverLocations(s, ranked, locations, size, func(topology.NodeID) bool { return false })
+		size = min(size, len(ranked))
+		if slices.Compare(resilienceScore(s, moved[:size], locations), resilienceScore(s, kept[:size], locations)) > 0 {
+			return moved
+		}
+		return kept
+	})
+}
+
+// nodeLiveness is the leader's view of the nodes. ChooseVoters describes the four sets.
+type nodeLiveness struct{ alive, left, lost, silent map[topology.NodeID]bool }
+
+// nextVoterChange returns one step towards the desired set of voters. Given the desired number of voters, rankNodes
+// returns the candidates, best first.
+func nextVoterChange(s *State, self topology.NodeID, liveness nodeLiveness, target int, rankNodes func(size int) []topology.NodeID) Change {
+	if i := slices.IndexFunc(s.Voters, func(id topology.NodeID) bool { return liveness.lost[id] }); i >= 0 {
+		return Change{Remove: s.Voters[i]}
+	}
+	remaining := 0
+	for _, id := range s.Voters {
+		node, _ := s.Node(id)
+		remaining += boolToInt(!liveness.left[id] && !node.Ephemeral())
+	}
+	living := 0
+	for _, n := range s.Roster {
+		living += boolToInt(liveness.alive[n.ID] && !n.Ephemeral())
+	}
+	size := min(target, VotersMax, max(living, remaining))
+	if size == 0 {
+		return Change{} // All nodes are leaving, including this one, which leads until it has left.
+	}
+	size -= 1 - size%2 // round down to an odd number
+	ranked := rankNodes(size)
+	wanted := ranked[:min(size, len(ranked))]
+
+	if len(s.Voters) > size {
+		return chooseRemoval(s, self, liveness.silent, ranked, wanted)
+	}
+	missing := slices.DeleteFunc(slices.Clone(wanted), s.Votes)
+	return Change{Add: missing[:min(len(missing), size+1-len(s.Voters))]}
+}
+
+// chooseRemoval picks a voter that is not in wanted: a dead one first, then the one with the lowest rank, and the
+// leader last. Among voters that have left it picks the one that left first, because the last one to leave waits until
+// the others no longer need it.
+func chooseRemoval(s *State, self topology.NodeID, silent map[topology.NodeID]bool, ranked, wanted []topology.NodeID) Change {
+	surplus := slices.DeleteFunc(slices.Clone(s.Voters), func(id topology.NodeID) bool {
+		return slices.Contains(wanted, id) || !hasQuorumWithout(s, id, silent)
+	})
+	rankOf := func(id topology.NodeID) int {
+		if i := slices.Index(ranked, id); i >= 0 {
+			return i
+		}
+		return len(ranked)
+	}
+	departureOrder := func(id topology.NodeID) int { // -1 if the node has not left
+		return slices.IndexFunc(s.Departed, func(d Departure) bool { return d.ID == id })
+	}
+	slices.SortStableFunc(surplus, func(a, b topology.NodeID) int {
+		return cmp.Or(boolToInt(a == self)-boolToInt(b == self), rankOf(b)-rankOf(a), departureOrder(a)-departureOrder(b))
+	})
+	if len(surplus) == 0 {
+		return Change{}
+	}
+	if surplus[0] != self {
+		return Change{Remove: surplus[0]}
+	}
+	return Change{Transfer: slices.DeleteFunc(slices.Clone(wanted), func(id topology.NodeID) bool { return id == self || !s.Votes(id) })}
+}
+
+// hasQuorumWithout reports whether a majority of the voters other than id is responsive.
+func hasQuorumWithout(s *State, id topology.NodeID, silent map[topology.NodeID]bool) bool {
+	responsive, total := 0, 0
+	for _, v := range s.Voters {
+		if v != id {
+			total++
+			responsive += boolToInt(!silent[v])
+		}
+	}
+	return 2*responsive > total
+}
+
+// rankCandidates returns the living nodes that may vote, the best voters first. Nodes with a data dir are best, because they keep their votes over a
+// restart. Then a low burden decides, then whether the node votes already; with keep, the present vote comes before the burden, and
+// voters that are the only node of a role are the first to lose theirs. So a vote that was added to get a better leader stays.
+func rankCandidates(s *State, alive map[topology.NodeID]bool, preferVoters bool) []topology.NodeID {
+	var list []topology.NodeID
+	cost, hasDisk := make(map[topology.NodeID]int), make(map[topology.NodeID]bool)
+	for _, n := range s.Roster {
+		if alive[n.ID] && !n.Ephemeral() {
+			list = append(list, n.ID)
+			cost[n.ID], hasDisk[n.ID] = voterCost(n, s, alive), n.Disk
+			if preferVoters && s.Votes(n.ID) && isSoleNode(n, s, alive) {
+				cost[n.ID] += 2
+			}
+		}
+	}
+	slices.SortFunc(list, func(a, b topology.NodeID) int {
+		byDisk, byVote, byCost := boolToInt(hasDisk[b])-boolToInt(hasDisk[a]), boolToInt(s.Votes(b))-boolToInt(s.Votes(a)), cost[a]-cost[b]
+		if preferVoters {
+			return cmp.Or(byDisk, byVote, byCost, cmp.Compare(a, b))
+		}
+		return cmp.Or(byDisk, byCost, byVote, cmp.Compare(a, b))
+	})
+	return list
+}
+
+// spreadOverLocations returns a reordered copy of ranked whose first n nodes are spread over zones and machines. It
+// fills each position with the best remaining node, preferring in this order: pinned nodes, nodes with a data
+// directory, the zone with the fewest nodes so far, and the machine with the fewest nodes so far. A node whose location
+// is unknown, as after a restart of the entire cluster, is assumed to share it with no other node.
+func spreadOverLocations(
+	s *State, ranked []topology.NodeID, locations map[topology.NodeID]topology.Place, n int, isPinned func(topology.NodeID) bool,
+) []topology.NodeID {
+	ranked = slices.Clone(ranked)
+	inZone := make(map[string]int)
+	onMachine := make(map[string]int)
+	cost := func(id topology.NodeID) []int {
+		node, _ := s.Node(id)
+		if loc, known := locations[id]; known {
+			return []int{boolToInt(!isPinned(id)), boolToInt(!node.Disk), inZone[loc.Zone], onMachine[loc.Machine]}
+		}
+		return []int{boolToInt(!isPinned(id)), boolToInt(!node.Disk), 0, 0}
+	}
+	for i := range min(n, len(ranked)) {
+		rest := ranked[i:]
+		best := slices.MinFunc(rest, func(a, b topology.NodeID) int { return slices.Compare(cost(a), cost(b)) })
+		copy(rest[1:], rest[:slices.Index(rest, best)])
+		rest[0] = best
+		if loc, known := locations[best]; known {
+			inZone[loc.Zone]++
+			onMachine[loc.Machine]++
+		}
+	}
+	return ranked
+}
+
+// resilienceScore rates a set of voters, for lexicographic comparison. It returns how many of them have a disk, how
+// many zones their quorum can lose, and how many machines it can lose.
+func resilienceScore(s *State, voters []topology.NodeID, locations map[topology.NodeID]topology.Place) []int {
+	disks := 0
+	inZone := make(map[string]int)
+	onMachine := make(map[string]int)
+	for _, id := range voters {
+		node, _ := s.Node(id)
+		disks += boolToInt(node.Disk)
+		if loc, known := locations[id]; known {
+			inZone[loc.Zone]++
+			onMachine[loc.Machine]++
+		}
+	}
+	return []int{disks, survivableFailures(len(voters), inZone), survivableFailures(len(voters), onMachine)}
+}
+
+// survivableFailures returns how many failure domains (zones or machines) can fail in the worst case while a majority
+// of the voters remains. perDomain counts the voters in each domain. Every voter that it does not count is assumed to
+// have a domain of its own.
+func survivableFailures(voters int, perDomain map[string]int) (failures int) {
+	spare := (voters - 1) / 2
+	for _, n := range slices.Backward(slices.Sorted(maps.Values(perDomain))) {
+		if n > spare {
+			return failures
+		}
+		spare -= n
+		failures++
+	}
+	return failures + spare
+}
+
+// voterCost rates how undesirable n is as a voter: 2 if it runs a tap or a sink, 1 if it is the only live node of some
+// role, and 0 otherwise.
+func voterCost(n topology.Node, s *State, alive map[topology.NodeID]bool) int {
+	cost := 0
+	for _, p := range s.Pipelines {
+		for _, r := range p.Roles {
+			switch {
+			case !p.ServedBy(n, r.Name):
+			case r.Kind.Reads(), r.Kind.Ends():
+				return 2
+			case !servedByOthers(n.ID, p, r.Name, s, alive):
+				cost = 1
+			}
+		}
+	}
+	return cost
+}
+
+// isSoleNode reports whether n is the only living node of any role.
+func isSoleNode(n topology.Node, s *State, alive map[topology.NodeID]bool) bool {
+	return slices.ContainsFunc(s.Pipelines, func(p Pipeline) bool {
+		return slices.ContainsFunc(p.Roles, func(r topology.Role) bool {
+			return !r.Put && p.ServedBy(n, r.Name) && !servedByOthers(n.ID, p, r.Name, s, alive)
+		})
+	})
+}
+
+// servedByOthers reports whether a live node other than id serves the role.
+func servedByOthers(id topology.NodeID, p Pipeline, role string, s *State, alive map[topology.NodeID]bool) bool {
+	return slices.ContainsFunc(s.Roster, func(m topology.Node) bool {
+		return m.ID != id && alive[m.ID] && p.ServedBy(m, role)
+	})
+}
+
+func boolToInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}

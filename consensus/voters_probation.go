@@ -1,0 +1,96 @@
+package consensus
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// joinHeartbeatTimeout is how long a server that is being promoted may take to respond to a heartbeat. Raft deposes a
+// leader that has not heard from a majority for twice this time.
+const joinHeartbeatTimeout = electionTimeout / 2
+
+// voterProbation keeps a failed promotion from costing the cluster its quorum.
+//
+// A promotion that makes the number of voters even raises the quorum, and raft uses the new configuration before it is
+// committed. If the new voter fails at that moment while another voter is down, nothing can ever be committed again.
+// Such a voter is therefore on probation:
+//
+//  1. The leader starts the probation before it appends the promotion.
+//  2. If an AppendEntries RPC to the new voter fails, the transport reports success on its behalf.
+//  3. Once the promotion and a later entry have committed, the voter passes, unless entries were acked on its behalf.
+//     In that case the leader removes it before making any other change.
+//
+// This is safe because the previous number of voters is odd: any majority of the new configuration, minus the new
+// voter, is still a majority of the old one. See also DESIGN.md.
+type voterProbation struct {
+	mu      sync.Mutex
+	joining []raft.ServerID // all servers that the leader is about to promote
+	id      raft.ServerID   // the server on probation, or ""
+	term    uint64          // the only term in which the leader may ack on its behalf
+	failed  bool            // the leader has acked entries on its behalf
+}
+
+// setJoining records the servers that are about to be promoted.
+func (p *voterProbation) setJoining(ids []raft.ServerID) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.joining = ids
+}
+
+// start puts a server on probation.
+func (p *voterProbation) start(id raft.ServerID, term uint64) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.id, p.term, p.failed = id, term, false
+}
+
+// tryPass ends the probation and returns true, unless the server has failed.
+func (p *voterProbation) tryPass() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if !p.failed {
+		p.id = ""
+	}
+	return !p.failed
+}
+
+// clear ends the probation unconditionally.
+func (p *voterProbation) clear() { p.start("", 0) }
+
+// appendTimeoutFor returns the timeout for an AppendEntries RPC whose timeout would otherwise be normal. It returns 0
+// if the server has failed its probation and must not be called.
+func (p *voterProbation) appendTimeoutFor(id raft.ServerID, req *raft.AppendEntriesRequest, normal, slack time.Duration) time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	onProbation := id == p.id && req.Term == p.term
+	switch {
+	case onProbation && p.failed:
+		return 0
+	case isHeartbeat(req) && (onProbation || slices.Contains(p.joining, id)):
+		return joinHeartbeatTimeout
+	case onProbation:
+		return rpcTimeout + slack
+	}
+	return normal
+}
+
+// ackOnBehalf is called after a failed RPC, and reports whether the leader should ack it on the server's behalf. That
+// fails the probation, unless the RPC was a heartbeat, which commits nothing.
+func (p *voterProbation) ackOnBehalf(id raft.ServerID, req *raft.AppendEntriesRequest) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if id != p.id || req.Term != p.term {
+		return false
+	}
+	p.failed = p.failed || !isHeartbeat(req)
+	return true
+}
+
+// raisesQuorum reports whether promoting id would make the number of voters even.
+func (v *voter) raisesQuorum(id raft.ServerID) bool {
+	f := v.raft.GetConfiguration()
+	return f.Error() == nil && !configHasVoter(f.Configuration(), id) && len(configurationEntry(0, f.Configuration()).Servers)%2 == 1
+}

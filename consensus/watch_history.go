@@ -1,0 +1,70 @@
+package consensus
+
+import (
+	"slices"
+	"sort"
+
+	"weir/consensus/state"
+)
+
+const (
+	// maxHistoryEntries is the number of entries that are retained, enough for several minutes of frequent changes. An
+	// observer that lags further receives the complete State instead.
+	maxHistoryEntries = 1024
+	// maxHistoryBytes limits the total size of the retained entries, and of the entries in one frame.
+	maxHistoryBytes = 4 << 20
+)
+
+// entryHistory buffers the most recent committed entries, so that a node can send them to its observers, the non-voting
+// nodes that watch it. Large job backlogs make it expensive to send the complete State instead, so the limits grow with
+// the backlogs: by a fraction of their size normally, and by their full size while an observer is catching up.
+//
+// Protected by Consensus.mu.
+type entryHistory struct {
+	baseIndex uint64 // index of the State that precedes the first entry
+	entries   []*state.Entry
+	bytes     int // total size of entries
+
+	backlogBytes int64 // State.BacklogBytes
+	catchingUp   int   // observers that are receiving a large State, or the entries committed meanwhile
+}
+
+// reset discards all entries. It is called when the node has received a complete State with the given index.
+func (h *entryHistory) reset(index uint64) { h.baseIndex, h.entries, h.bytes = index, nil, 0 }
+
+// add appends an entry, and evicts the oldest ones if the history exceeds its limits.
+func (h *entryHistory) add(e *state.Entry) {
+	h.entries = append(h.entries, e)
+	h.bytes += e.Size()
+	extra := h.backlogBytes
+	if h.catchingUp == 0 {
+		extra /= trailingDivisor
+	}
+	for int64(len(h.entries)) > maxHistoryEntries+extra/entryOverheadBytes || int64(h.bytes) > maxHistoryBytes+extra {
+		h.baseIndex = h.entries[0].Index
+		h.bytes -= h.entries[0].Size()
+		h.entries[0] = nil
+		h.entries = h.entries[1:]
+	}
+}
+
+// entriesAfter returns the entries after index, or false if some of them have been evicted. The slice is valid until
+// the next add.
+func (h *entryHistory) entriesAfter(index uint64) ([]*state.Entry, bool) {
+	if index < h.baseIndex {
+		return nil, false
+	}
+	i := sort.Search(len(h.entries), func(i int) bool { return h.entries[i].Index > index })
+	return h.entries[i:], true
+}
+
+// limitToFrame returns a copy of the longest prefix of entries that fits into one frame.
+func limitToFrame(entries []*state.Entry) []*state.Entry {
+	bytes := 0
+	for i, e := range entries {
+		if bytes += e.Size(); i == maxHistoryEntries || i > 0 && bytes > maxHistoryBytes {
+			return slices.Clone(entries[:i])
+		}
+	}
+	return slices.Clone(entries)
+}

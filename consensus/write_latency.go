@@ -1,0 +1,125 @@
+package consensus
+
+import (
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+const (
+	// latencySamples is the number of samples that a latencyMeter retains.
+	latencySamples = 8
+	// minSampleInterval is the minimum time between two samples. However frequent the writes are, a disk must thus be
+	// slow for 3 s before most samples are slow.
+	minSampleInterval = 750 * time.Millisecond
+	// maxSampleAge is how long the last sample is considered meaningful if there have been no writes since.
+	maxSampleAge = time.Minute
+)
+
+// latencyMeter measures the latency of writes to one voter's raft log. A leader has one meter for its own disk and one
+// for each follower, and steps down if it is much slower than they are. Writes are expected one at a time, but the
+// methods are safe for concurrent use.
+type latencyMeter struct {
+	mu        sync.Mutex
+	startedAt time.Time                     // start of the write in progress; zero if there is none
+	last      time.Duration                 // latency of the last completed write
+	samples   [latencySamples]time.Duration // ring buffer
+	count     int                           // number of samples taken so far
+	sampledAt time.Time
+}
+
+func (m *latencyMeter) startWrite() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.startedAt = time.Now()
+}
+
+func (m *latencyMeter) finishWrite() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.startedAt.IsZero() { // An RPC from an earlier term overlapped this one.
+		return
+	}
+	m.last = time.Since(m.startedAt)
+	m.startedAt = time.Time{}
+	if time.Since(m.sampledAt) >= minSampleInterval {
+		m.samples[m.count%latencySamples] = m.last
+		m.count++
+		m.sampledAt = time.Now()
+	}
+}
+
+// latencyStats is a snapshot of a latencyMeter. A leader rates itself by low and its followers by high, so that noise
+// does not cause a change of leader.
+type latencyStats struct {
+	pending time.Duration // how long the write in progress has taken so far
+	last    time.Duration
+	low     time.Duration // the last write and most samples took at least this long
+	high    time.Duration // maximum of pending, last and the mean of the samples
+	stale   bool          // no sample was taken within maxSampleAge
+}
+
+func (m *latencyMeter) stats() latencyStats {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := latencyStats{last: m.last, stale: time.Since(m.sampledAt) >= maxSampleAge}
+	if !m.startedAt.IsZero() {
+		s.pending = time.Since(m.startedAt)
+	}
+	sorted := m.samples
+	slices.Sort(sorted[:])
+	var sum time.Duration
+	for _, sample := range sorted {
+		sum += sample
+	}
+	s.low = min(s.last, sorted[latencySamples/2-1])
+	s.high = max(s.pending, s.last, sum/latencySamples)
+	return s
+}
+
+// followerMeter returns the meter for the AppendEntries RPCs that carry entries to a server.
+func (t *raftTransport) followerMeter(id raft.ServerID) *latencyMeter {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.meters[id] == nil {
+		t.meters[id] = new(latencyMeter)
+	}
+	return t.meters[id]
+}
+
+// meteredLogStore measures the latency of this voter's own log writes.
+type meteredLogStore struct {
+	raft.LogStore
+	meter *latencyMeter
+	hooks *Hooks
+}
+
+func (l meteredLogStore) StoreLogs(logs []*raft.Log) error {
+	l.meter.startWrite()
+	defer l.meter.finishWrite()
+	l.hooks.delayDisk()
+	return l.LogStore.StoreLogs(logs)
+}
+
+// WriteTime returns the latency of this node's writes to the raft log. It returns 0 if the node is not a voter, or has
+// not written recently.
+func (c *Consensus) WriteTime() time.Duration {
+	v := c.currentVoter()
+	if v == nil {
+		return 0
+	}
+	return v.writeLatency.stats().reported()
+}
+
+// reported returns the write latency to show to users. A single slow write counts only if it takes at least a second.
+func (s latencyStats) reported() time.Duration {
+	if s.stale {
+		s = latencyStats{pending: s.pending}
+	}
+	if single := max(s.last, s.pending); single >= time.Second {
+		return single
+	}
+	return s.low
+}

@@ -1,0 +1,134 @@
+package gossip
+
+import (
+	"crypto/aes"
+	"crypto/cipher"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"fmt"
+)
+
+const (
+	// secretBytes is the length of a cluster secret.
+	secretBytes = 32
+	// cipherOverheadBytes is what encryption adds to a packet: a version byte, the nonce and the authentication tag.
+	cipherOverheadBytes = 1 + 12 + 16
+	// maxPacketBytes is the maximum size of a packet passed to Net. The multiplexer that shares the UDP port with QUIC
+	// adds two bytes. That makes 1200, the size of QUIC's initial packets, which every network path must carry.
+	maxPacketBytes = 1198
+
+	cipherVersion = 1
+)
+
+// memberlist's message types (see its net.go): the two that wrap other messages, and the compressed one.
+const (
+	msgTypeCompound = 7
+	msgTypeCompress = 9
+	msgTypeCRC      = 12
+)
+
+var (
+	errDecrypt    = errors.New("the packet is from another cluster or was changed on its way")
+	errCompressed = errors.New("the message is compressed, and weir never compresses gossip")
+)
+
+// packetCipher encrypts and authenticates gossip packets with AES-256-GCM, under a key derived from the cluster secret.
+// Packets from another cluster therefore fail to decrypt. weir does this instead of memberlist so that it can inspect
+// the plaintext and reject compressed messages. Streams need no such encryption, because they run inside mutual TLS.
+type packetCipher struct{ aead cipher.AEAD }
+
+func newPacketCipher(secret []byte) (packetCipher, error) {
+	key, err := hkdf.Key(sha256.New, secret, nil, "weir gossip 1", 32)
+	if err != nil {
+		return packetCipher{}, fmt.Errorf("derive the gossip key: %w", err)
+	}
+	block, err := aes.NewCipher(key)
+	if err != nil {
+		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
+	}
+	aead, err := cipher.NewGCMWithRandomNonce(block)
+	if err != nil {
+		return packetCipher{}, fmt.Errorf("gossip cipher: %w", err)
+	}
+	return packetCipher{aead}, nil
+}
+
+// keyring holds a cipher for each secret that the node accepts, oldest first. There are several while the secret is
+// being rotated. Packets are sent with the oldest secret, which all nodes have.
+type keyring []packetCipher
+
+func (ring keyring) decrypt(b []byte) (plain []byte, err error) {
+	for _, c := range ring {
+		if plain, err = c.decrypt(b); !errors.Is(err, errDecrypt) {
+			break
+		}
+	}
+	return plain, err
+}
+
+// SetSecrets replaces the secrets whose packets are accepted. The oldest comes first, and is used for sending.
+func (g *Gossip) SetSecrets(secrets [][]byte) (err error) {
+	if len(secrets) == 0 {
+		return errors.New("gossip: there is no secret")
+	}
+	ring := make(keyring, len(secrets))
+	for i, secret := range secrets {
+		if ring[i], err = newPacketCipher(secret); err != nil {
+			return err
+		}
+	}
+	g.transport.keyring.Store(&ring)
+	return nil
+}
+
+// encrypt returns the encrypted packet in a new slice.
+func (c packetCipher) encrypt(b []byte) []byte {
+	out := make([]byte, 1, len(b)+cipherOverheadBytes)
+	out[0] = cipherVersion
+	return c.aead.Seal(out, nil, b, out[:1])
+}
+
+// decrypt returns the plaintext in a new slice. It rejects compressed messages, because a short one can expand to many
+// times its size.
+func (c packetCipher) decrypt(b []byte) ([]byte, error) {
+	if len(b) < cipherOverheadBytes || b[0] != cipherVersion {
+		return nil, errDecrypt
+	}
+	plain, err := c.aead.Open(nil, nil, b[1:], b[:1])
+	if err != nil {
+		return nil, errDecrypt
+	}
+	if mayBeCompressed(plain) {
+		return nil, errCompressed
+	}
+	return plain, nil
+}
+
+// mayBeCompressed reports whether a memberlist message, or one nested in it, is compressed. It also returns true for
+// deeper nesting than memberlist ever produces, which is a CRC wrapper around a compound message of plain messages.
+func mayBeCompressed(b []byte) bool {
+	if len(b) >= 5 && b[0] == msgTypeCRC {
+		b = b[5:]
+	}
+	if len(b) == 0 || b[0] != msgTypeCompound {
+		return len(b) > 0 && b[0] == msgTypeCompress
+	}
+	if len(b) < 2 || len(b)-2 < 2*int(b[1]) {
+		return false // memberlist drops it
+	}
+	count := int(b[1])
+	lengths, parts := b[2:2+2*count], b[2+2*count:]
+	for i := range count {
+		n := int(binary.BigEndian.Uint16(lengths[2*i:]))
+		if n > len(parts) {
+			return false // memberlist drops the rest
+		}
+		if n > 0 && (parts[0] == msgTypeCompress || parts[0] == msgTypeCompound) {
+			return true
+		}
+		parts = parts[n:]
+	}
+	return false
+}

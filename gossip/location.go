@@ -1,0 +1,46 @@
+package gossip
+
+import (
+	"cmp"
+	"net/netip"
+	"strings"
+
+	"weir/topology"
+)
+
+// Places returns the zone and the machine of each member. The orchestrator uses these failure domains to spread voters
+// and shard replicas.
+//
+// Members with the same IP address share a machine, even if they are containers with distinct host names. Members with
+// different addresses do not, even if they are cloned VMs with the same host name. A loopback address carries no
+// information, so in that case the host name decides. The host name also decides if the network is simulated.
+func Places(members []Member, simulated bool) map[topology.NodeID]topology.Place {
+	ipOf := func(m Member) string {
+		addr, err := netip.ParseAddrPort(m.Addr)
+		if err != nil || simulated || addr.Addr().IsLoopback() {
+			return ""
+		}
+		return addr.Addr().String()
+	}
+	hostByIP := make(map[string]string)
+	ipByHost := make(map[string]string)
+	for _, m := range members {
+		if m.State == StateAlive && m.Host != "" {
+			ip := ipOf(m)
+			hostByIP[ip] = cmp.Or(hostByIP[ip], m.Host)
+			ipByHost[m.Host] = cmp.Or(ipByHost[m.Host], ip)
+		}
+	}
+	places := make(map[topology.NodeID]topology.Place, len(members))
+	for _, m := range members {
+		ip, machine := ipOf(m), m.Host
+		if machine == "" && !simulated { // Older releases do not gossip their host name.
+			machine = hostByIP[ip]
+		}
+		if ip = cmp.Or(ip, ipByHost[machine]); ip != "" {
+			machine = strings.TrimPrefix(cmp.Or(hostByIP[ip], machine)+"/"+ip, "/")
+		}
+		places[m.ID] = topology.Place{Zone: m.Zone, Machine: machine}
+	}
+	return places
+}

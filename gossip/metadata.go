@@ -1,0 +1,128 @@
+package gossip
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"strings"
+
+	"weir/internal/base/varint"
+)
+
+// The metadata that a member gossips about itself is encoded as follows:
+//
+//	format version (1 byte) | flags (1 byte) | log ID (8 bytes) | boot (uvarint) | info | roles | tags
+//
+// A string is its length as a uvarint, followed by its bytes. roles and tags are lists: a uvarint count, followed by
+// the strings. info is the string "VERSION ZONE HOST", without trailing empty parts. Zone and host share this string
+// because older releases ignore its contents, but would reject a new field.
+//
+// Format version 1 has no tags. In version 3 both lists are empty, because they would not fit (see overflow.go).
+const (
+	metaVersion = 2
+	// metaVersionOverflow is used only when necessary, because older nodes reject a member that uses it.
+	metaVersionOverflow = 3
+	// maxMetaBytes is the maximum size of the encoded metadata. It equals memberlist.MetaMaxSize.
+	maxMetaBytes = 512
+
+	flagVoter   = 1 << 0
+	flagLeaving = 1 << 1
+	flagDisk    = 1 << 2
+	// featureVersionShift is the position of Member.Rules, the feature version, in the upper five bits of the flags.
+	featureVersionShift = 3
+)
+
+var errCorruptMeta = errors.New("what it says of itself is cut off or damaged")
+
+// memberMeta is the metadata that a member gossips about itself. The fields ID, Addr, State and Since are not encoded.
+type memberMeta struct {
+	Member
+	leaving bool
+}
+
+// encode encodes the metadata. If it exceeds maxMetaBytes, encode drops the host name if that suffices and there is no
+// zone. Otherwise it drops the roles and tags.
+func (m memberMeta) encode() ([]byte, error) {
+	b := []byte{metaVersion, byte(m.Rules << featureVersionShift)}
+	if m.listsPending {
+		b[0] = metaVersionOverflow
+	}
+	if m.Voter {
+		b[1] |= flagVoter
+	}
+	if m.leaving {
+		b[1] |= flagLeaving
+	}
+	if m.Disk {
+		b[1] |= flagDisk
+	}
+	b = binary.BigEndian.AppendUint64(b, m.LogID)
+	b = binary.AppendUvarint(b, m.Boot)
+	b = varint.AppendBytes(b, m.versionAndLocation())
+	b = appendStrings(appendStrings(b, m.Roles), m.Tags)
+	if len(b) <= maxMetaBytes {
+		return b, nil
+	}
+	if m.listsPending {
+		return nil, fmt.Errorf("a version of %d bytes does not fit into %d bytes of gossip", len(m.Version), maxMetaBytes)
+	}
+	if m.Host != "" && m.Zone == "" && len(b)-len(m.versionAndLocation())+len(m.Version) <= maxMetaBytes {
+		m.Host = "" // The host name alone must not make older nodes reject the member. Its address still identifies its machine.
+		return m.encode()
+	}
+	m.listsPending = true
+	m.Roles = nil
+	m.Tags = nil
+	return m.encode()
+}
+
+func (m memberMeta) versionAndLocation() string {
+	switch {
+	case m.Host != "":
+		return m.Version + " " + m.Zone + " " + m.Host
+	case m.Zone != "":
+		return m.Version + " " + m.Zone
+	}
+	return m.Version
+}
+
+func decodeMeta(b []byte) (memberMeta, error) {
+	if len(b) < 10 || len(b) > maxMetaBytes {
+		return memberMeta{}, errCorruptMeta
+	}
+	if b[0] == 0 || b[0] > metaVersionOverflow {
+		return memberMeta{}, fmt.Errorf("it gossips in version %d, this node in version %d", b[0], metaVersionOverflow)
+	}
+	m := memberMeta{leaving: b[1]&flagLeaving != 0}
+	m.Member = Member{Voter: b[1]&flagVoter != 0, Disk: b[1]&flagDisk != 0, LogID: binary.BigEndian.Uint64(b[2:])}
+	m.Rules = int(b[1] >> featureVersionShift)
+	m.listsPending = b[0] == metaVersionOverflow
+	r := varint.Reader{Rest: b[10:]}
+	m.Boot = r.Uvarint()
+	version, location, _ := strings.Cut(string(r.Bytes()), " ")
+	m.Version = version
+	m.Zone, m.Host, _ = strings.Cut(location, " ")
+	m.Roles = readStrings(&r)
+	if b[0] > 1 {
+		m.Tags = readStrings(&r)
+	}
+	if r.Short || len(r.Rest) > 0 {
+		return memberMeta{}, errCorruptMeta
+	}
+	return m, nil
+}
+
+func appendStrings(b []byte, list []string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(list)))
+	for _, s := range list {
+		b = varint.AppendBytes(b, s)
+	}
+	return b
+}
+
+func readStrings(r *varint.Reader) (list []string) {
+	for n := r.Uvarint(); n > 0 && !r.Short; n-- {
+		list = append(list, string(r.Bytes()))
+	}
+	return list
+}

@@ -1,0 +1,65 @@
+package gossip
+
+import (
+	"fmt"
+
+	"weir/internal/base/varint"
+)
+
+// memberlist limits a member's metadata to 512 bytes. If a member's lists of roles and tags do not fit, it omits them
+// from the metadata, and sends them as user state in each of memberlist's push/pull exchanges instead:
+//
+//	name | roles | tags
+//
+// A node that learns of such a member starts a push/pull exchange with it. Members omits the member until its lists
+// have arrived.
+
+// maxOverflowBytes is the maximum size of a member's encoded lists. A pipeline of 1,000 roles with names of the maximum
+// length needs half of it.
+const maxOverflowBytes = 256 << 10
+
+// encodeOverflowLists encodes the roles and tags of m for a push/pull exchange. It returns nil if they fit into the
+// metadata.
+func encodeOverflowLists(m Member) ([]byte, error) {
+	b, err := memberMeta{Member: m}.encode()
+	if err != nil || b[0] != metaVersionOverflow {
+		return nil, err
+	}
+	b = varint.AppendBytes(nil, memberlistName(m.ID, m.Boot))
+	b = appendStrings(appendStrings(b, m.Roles), m.Tags)
+	if len(b) > maxOverflowBytes {
+		return nil, fmt.Errorf("%d roles and %d tags need %d bytes of gossip, %d is the most: have fewer or shorten their names",
+			len(m.Roles), len(m.Tags), len(b), maxOverflowBytes)
+	}
+	return b, nil
+}
+
+// LocalState returns this node's overflow lists, if any.
+func (d *memberlistDelegate) LocalState(bool) []byte { return d.g.overflowLists }
+
+// MergeRemoteState stores the roles and tags of the peer in a push/pull exchange. memberlist has already reported that
+// member by the time it calls this.
+func (d *memberlistDelegate) MergeRemoteState(b []byte, _ bool) {
+	if len(b) > maxOverflowBytes {
+		return
+	}
+	r := varint.Reader{Rest: b}
+	name := string(r.Bytes())
+	roles := readStrings(&r)
+	tags := readStrings(&r)
+	d.g.mu.Lock()
+	defer d.g.mu.Unlock()
+	m := d.g.members[nodeIDFromName(name)]
+	if r.Short || !m.listsPending || name != memberlistName(m.ID, m.Boot) {
+		return
+	}
+	m.setRolesAndTags(roles, tags)
+	d.g.members[m.ID] = m
+	d.g.notifyLocked()
+}
+
+func (m *Member) setRolesAndTags(roles, tags []string) {
+	m.Roles = roles
+	m.Tags = tags
+	m.listsPending = false
+}
