@@ -1,4 +1,5 @@
-// Package file declares the taps and sinks of local files. Package read below it reads them, and package write writes them.
+// Package file declares the tap and sink kinds for local files: their keys in a pipeline file, their validation, and
+// how they are opened. The subpackages read and write do the actual I/O.
 package file
 
 import (
@@ -12,11 +13,11 @@ import (
 	"weir/stream"
 )
 
-// linksMax is how many symbolic links are followed, as in the kernel (path_resolution(7)).
-const linksMax = 40
+// maxSymlinks is the longest chain of symbolic links that is followed, as in the kernel (path_resolution(7)).
+const maxSymlinks = 40
 
-// IsPerProcessStream reports whether a path, such as /dev/stdin, is another stream in each process that opens it. A node that
-// `weir up` started has /dev/null there, and not what the author of the file meant.
+// IsPerProcessStream reports whether a path, such as /dev/stdin, names a different stream in each process that opens
+// it. A node that `weir up` started has /dev/null there, which is not what the author of the pipeline file meant.
 func IsPerProcessStream(path string) bool {
 	path = filepath.Clean(path)
 	if slices.Contains([]string{"/dev/stdin", "/dev/stdout", "/dev/stderr"}, path) {
@@ -27,26 +28,27 @@ func IsPerProcessStream(path string) bool {
 	})
 }
 
-// pathType is the path of a tap or a sink. It refuses a stream of the process, and says what to write instead.
-func pathType(instead string) configkey.Type[string] {
+// pathType returns the config type for the path of a tap or sink. It rejects a per-process stream, and suggests
+// alternative in the error.
+func pathType(alternative string) configkey.Type[string] {
 	return configkey.Path.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
 		if IsPerProcessStream(path) {
-			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, instead)
+			return d.Errorf(n, "file is %s, which each process has its own of: write %s", path, alternative)
 		}
 		return nil
 	})
 }
 
-// refuseStream returns an error if a path is, or links to, a stream of this process.
-func refuseStream(name, instead string) error {
+// rejectPerProcessStream returns an error if name is a per-process stream, or a symbolic link to one.
+func rejectPerProcessStream(name, alternative string) error {
 	path := name
-	for range linksMax {
+	for range maxSymlinks {
 		if IsPerProcessStream(path) {
-			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", name, instead)}
+			return &stream.ConfigError{Err: fmt.Errorf("%s leads to a stream, which each process has its own of: write %s", name, alternative)}
 		}
 		target, err := os.Readlink(path)
 		if err != nil {
-			break // It is no link.
+			break // The path is not a link.
 		}
 		if !filepath.IsAbs(target) {
 			target = filepath.Join(filepath.Dir(path), target)

@@ -14,7 +14,8 @@ import (
 	"weir/stream"
 )
 
-// SinkKind writes one file, or a series of them.
+// SinkKind declares `sink: {file: PATH}`. Depending on its name and options, the sink writes a single file, a rotating
+// series of files, or files that are chosen for each line.
 var SinkKind = connector.Sink[string]{
 	Name:    "file",
 	Doc:     "A file to write. The name may have placeholders; .gz and .zst are compressed, and .parquet is Parquet.",
@@ -26,9 +27,9 @@ var SinkKind = connector.Sink[string]{
 		}
 		return CheckPartsOptions(d, n, path, o)
 	},
-	Traits: sinkTraits,
+	Traits: fileSinkTraits,
 	Open: func(path string, env connector.SinkEnv) (stream.Sink, error) {
-		if err := refuseStream(path, "sink: stdout"); err != nil {
+		if err := rejectPerProcessStream(path, "sink: stdout"); err != nil {
 			return nil, err
 		}
 		if env.ProcessesEachLine(path) {
@@ -42,7 +43,8 @@ var SinkKind = connector.Sink[string]{
 	},
 }
 
-func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
+// fileSinkTraits describes a file sink to the planner and to lint, without opening it.
+func fileSinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Stores: connector.StoresText, Locks: true, File: path, Sample: path, Shown: path}
 	t.ByLine = o.ProcessesEachLine(path)
 	t.ReadsJSON = o.ReadsJSON(path)
@@ -64,7 +66,7 @@ func sinkTraits(path string, o connector.SinkOptions) connector.SinkTraits {
 	return t
 }
 
-// DirectorySinkKind writes a file for each record.
+// DirectorySinkKind declares `sink: {directory: PATH}`, which writes each record to a file of its own.
 var DirectorySinkKind = connector.Sink[string]{
 	Name:    "directory",
 	Doc:     "A directory in which each record becomes a file.",
@@ -78,7 +80,7 @@ var DirectorySinkKind = connector.Sink[string]{
 		return nil
 	},
 	Traits: func(dir string, o connector.SinkOptions) connector.SinkTraits {
-		sample := dir + "/" + placeholder.ReplaceAllString(strings.TrimPrefix(o.Name, "{dir}/"), "x")
+		sample := dir + "/" + placeholderRE.ReplaceAllString(strings.TrimPrefix(o.Name, "{dir}/"), "x")
 		return connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode, Locks: true, Directory: dir, RecordName: o.Name, Sample: sample, Shown: dir}
 	},
 	Open: func(dir string, env connector.SinkEnv) (stream.Sink, error) {
@@ -86,5 +88,5 @@ var DirectorySinkKind = connector.Sink[string]{
 	},
 }
 
-// placeholder matches what a record fills in.
-var placeholder = regexp.MustCompile(`\{[^}]*\}`)
+// placeholderRE matches a placeholder in a name template, which each record fills in.
+var placeholderRE = regexp.MustCompile(`\{[^}]*\}`)

@@ -12,58 +12,59 @@ import (
 	"weir/stream"
 )
 
-// TapKind reads or follows one file.
+// TapKind declares `tap: {file: PATH}`, which reads one file once, or follows it as it grows.
 var TapKind = connector.Tap[string]{
 	Name:    "file",
 	Doc:     "A file to read.",
 	Type:    pathType("tap: stdin"),
 	Options: connector.TextOptions("follow", "from", "until", "columns", "hive"),
-	Check:   checkFollow[string],
+	Check:   checkFollowOptions[string],
 	Traits: func(path string, o connector.TapOptions) connector.TapTraits {
 		return tapTraits(path, nil, o)
 	},
 	Open: func(path string, env connector.TapEnv) (stream.Tap, error) {
-		if err := refuseStream(path, "tap: stdin"); err != nil {
+		if err := rejectPerProcessStream(path, "tap: stdin"); err != nil {
 			return nil, err
 		}
 		if env.Follow {
 			if env.AnyRecords && env.Text.Numbered && env.Events == nil && env.DataDir == "" && !env.Alone {
-				env.Text.Block = false // Its successor would have no journal, and single lines need none.
+				env.Text.Block = false // Blocks need a journal to be resent after a restart, and single lines do not.
 			}
 			tap, err := read.NewFollowFileTap(path, env.Text, env.FromEnd)
-			return limited(tap, err, env)
+			return applyUntilEnd(tap, err, env)
 		}
 		return read.NewFileTap(path, env.Text)
 	},
 }
 
 var (
-	// GlobTapKind reads the files that match patterns.
-	GlobTapKind = globKind("glob", "The files that match a pattern. ** is any number of directories.", configkey.NewType(configkey.TextOrListSchema, readGlobs))
-	// DirectoryTapKind is another way to write a glob.
-	DirectoryTapKind = globKind("directory", "All files of a directory.", configkey.NewType(configkey.TextSchema, readDirectory))
+	// GlobTapKind declares `tap: {glob: PATTERNS}`, which reads or follows the files that match.
+	GlobTapKind = newGlobKind("glob", "The files that match a pattern. ** is any number of directories.", configkey.NewType(configkey.TextOrListSchema, decodeGlobs))
+	// DirectoryTapKind declares `tap: {directory: PATH}`, a shorthand for the glob PATH/*.
+	DirectoryTapKind = newGlobKind("directory", "All files of a directory.", configkey.NewType(configkey.TextSchema, decodeDirectory))
 )
 
-func globKind(name, doc string, patterns configkey.Type[[]string]) connector.Tap[[]string] {
+func newGlobKind(name, doc string, patterns configkey.Type[[]string]) connector.Tap[[]string] {
 	return connector.Tap[[]string]{
 		Name:    name,
 		Doc:     doc,
 		Type:    patterns,
 		Options: connector.TextOptions("watch", "follow", "from", "until", "columns", "hive"),
-		Check:   checkFollow[[]string],
+		Check:   checkFollowOptions[[]string],
 		Traits:  func(patterns []string, o connector.TapOptions) connector.TapTraits { return tapTraits("", patterns, o) },
 		Open: func(patterns []string, env connector.TapEnv) (stream.Tap, error) {
 			if env.Follow {
 				tap, err := read.NewFollowGlobTap(patterns, env.Text, env.FromEnd)
-				return limited(tap, err, env)
+				return applyUntilEnd(tap, err, env)
 			}
 			return read.NewGlobTap(patterns, env.Text)
 		},
 	}
 }
 
-// limited applies until to the result of opening a tap with follow.
-func limited(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error) {
+// applyUntilEnd wraps the result of opening a tap with follow. With `until: end`, it makes the tap stop at the current
+// end of its files.
+func applyUntilEnd(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error) {
 	switch {
 	case err != nil || !env.UntilEnd:
 		return tap, err
@@ -74,7 +75,8 @@ func limited(tap stream.Tap, err error, env connector.TapEnv) (stream.Tap, error
 	return read.StopAtEnd(tap), nil
 }
 
-func checkFollow[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
+// checkFollowOptions rejects invalid combinations of follow, watch, from, until and csv.
+func checkFollowOptions[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connector.TapOptions) error {
 	switch seen := configkey.KeyNodes(n); {
 	case o.Follow && o.CSV && !o.UntilEnd:
 		return d.Errorf(seen["csv"], "tap has csv, which goes with follow only beside until: end: "+
@@ -89,26 +91,28 @@ func checkFollow[S any](d *configkey.Decoder, n configkey.Node, _ S, o *connecto
 	return nil
 }
 
+// tapTraits describes a file or glob tap to the planner and to lint, without opening it.
 func tapTraits(path string, patterns []string, o connector.TapOptions) connector.TapTraits {
-	endless := o.Follow && !o.UntilEnd || o.Watch
-	takesTurns := o.Follow && patterns != nil
+	unbounded := o.Follow && !o.UntilEnd || o.Watch
+	interleavesFiles := o.Follow && patterns != nil
 	return connector.TapTraits{
-		Endless: endless, Suspends: o.UntilEnd, Resumes: true, Rereadable: !endless, StableIDs: true, Ordered: !o.Watch && !takesTurns,
-		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: takesTurns || o.UntilEnd || o.Follow && o.Events != nil,
+		Endless: unbounded, Suspends: o.UntilEnd, Resumes: true, Rereadable: !unbounded, StableIDs: true, Ordered: !o.Watch && !interleavesFiles,
+		Sharable: true, Origin: true, WholeFiles: !o.Follow, Follows: o.Follow, Journals: interleavesFiles || o.UntilEnd || o.Follow && o.Events != nil,
 		File: path, Globs: patterns, SkipsOld: o.FromEnd,
 		Size: func() int64 { return read.InputSize(path, patterns) },
 	}
 }
 
-func readDirectory(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
+// decodeDirectory decodes the path of a directory tap into the equivalent glob.
+func decodeDirectory(d *configkey.Decoder, n configkey.Node, key string) ([]string, error) {
 	dir, err := d.Path(n, key)
 	return []string{glob.Quote(dir) + "/*"}, err
 }
 
-// readGlobs reads a pattern or a list of them.
-func readGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+// decodeGlobs decodes and validates a pattern, or a list of them.
+func decodeGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, configkey.AsList(n), "glob", "['logs/*.txt']", func(v configkey.Node) (string, error) {
-		g, err := readPattern(d, v)
+		g, err := decodePattern(d, v)
 		if err != nil {
 			return "", err
 		}
@@ -119,8 +123,9 @@ func readGlobs(d *configkey.Decoder, n configkey.Node, _ string) ([]string, erro
 	})
 }
 
-// readPattern reads one pattern. The name of the file's directory is no pattern, nor is a variable's value that names a directory or a file.
-func readPattern(d *configkey.Decoder, n configkey.Node) (string, error) {
+// decodePattern decodes one pattern, expands its variables, and makes it absolute. Wildcard characters are escaped in
+// the directory of the pipeline file, and in the value of a variable that names an existing file or directory.
+func decodePattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 	text, err := d.Text(n, "glob")
 	if err != nil {
 		return "", err
@@ -135,7 +140,7 @@ func readPattern(d *configkey.Decoder, n configkey.Node) (string, error) {
 		return value
 	})
 	if err == nil && pattern == "" {
-		_, err = d.ExpandedText(n, "glob") // it says that the value is empty
+		_, err = d.ExpandedText(n, "glob") // This reports that the value is empty.
 	}
 	if err != nil || filepath.IsAbs(pattern) {
 		return pattern, err

@@ -15,59 +15,64 @@ import (
 	"weir/internal/connector/text"
 )
 
-// PrefixBytes is how much of its text tells a file from the others of its log.
+// PrefixBytes is how much of a file's text is used to tell it apart from the other files of its log.
 const PrefixBytes = 4 << 10
 
-// ErrInProgress says that files are being renamed, so a later look may tell more.
+// ErrInProgress reports that files are being renamed right now, so the caller should try again later.
 var ErrInProgress = errors.New("a log is being rotated")
 
-// File is a regular file in the directory of a followed one.
+// File is a regular file in the directory of a followed log, and so possibly one of its rotations. A reader that has
+// fallen behind lists these files to find the text that it has missed.
 type File struct {
-	naming
-	Path string
-	Log  string // the name of the followed file in that directory
-	put  string // what a rotation has added to that name
-	Info os.FileInfo
+	namingScheme
+	Path     string
+	Log      string // base name of the followed log in that directory
+	inserted string // the text that a rotation has added to that name; "" for an unrelated file
+	Info     os.FileInfo
 
-	Usual bool // Only a rotation gives such a name, unlike app-2.log or app.log2.
+	// Usual is set for a conventional rotated name, which only a rotation would produce, unlike app-2.log or app.log2.
+	Usual bool
 
-	start []byte // of its text, once that is read
-	Moved bool   // It had lost its name by then.
+	prefix []byte // cached result of Prefix
+	Moved  bool   // Prefix found that Path no longer names this file
 }
 
-// Prefix returns the start of the file's text. For all files that cannot be read it is the same.
+// Prefix returns up to PrefixBytes of the file's decompressed text. All unreadable files have the same placeholder.
 func (f *File) Prefix() []byte {
-	if f.start != nil {
-		return f.start
+	if f.prefix != nil {
+		return f.prefix
 	}
-	f.start = []byte("unreadable")
+	f.prefix = []byte("unreadable")
 	opened, err := os.Open(f.Path)
 	f.Moved = errors.Is(err, fs.ErrNotExist)
 	if err != nil {
-		return f.start
+		return f.prefix
 	}
 	defer opened.Close()
 	var content io.Reader = opened
-	if packed := text.NewDecompressor(opened); packed != nil {
-		defer packed.Free()
-		content = packed
+	if decoder := text.NewDecompressor(opened); decoder != nil {
+		defer decoder.Free()
+		content = decoder
 	}
-	f.start, _ = io.ReadAll(io.LimitReader(content, PrefixBytes)) // Whoever reads the file reports an error.
-	now, err := opened.Stat()
-	f.Moved = err == nil && !os.SameFile(now, f.Info)
-	return f.start
+	f.prefix, _ = io.ReadAll(io.LimitReader(content, PrefixBytes)) // Whoever reads the file reports any error.
+	current, err := opened.Stat()
+	f.Moved = err == nil && !os.SameFile(current, f.Info)
+	return f.prefix
 }
 
 func (f *File) hasText() bool { return len(f.Prefix()) > 0 }
 
-// DirCache keeps the last listing of a directory until that changes, so a thousand logs in it need few listings. Nil keeps none.
+// DirCache caches the last listing of a directory until that changes, so that a thousand logs in one directory need
+// only a few listings. A nil *DirCache is valid, and caches nothing.
 type DirCache struct {
-	info  os.FileInfo // nil: the next change may get the time of the last one
+	// info describes the listed directory. It is nil if the listing cannot be reused, because another change within the
+	// same clock tick would leave the directory's ctime the same.
+	info  os.FileInfo
 	names []string
 }
 
-// in returns the names in a directory, in no order.
-func (d *DirCache) in(dir string) ([]string, error) {
+// readNames returns the names in dir, in no particular order.
+func (d *DirCache) readNames(dir string) ([]string, error) {
 	f, err := os.OpenFile(dir, os.O_RDONLY|syscall.O_DIRECTORY, 0)
 	if err != nil {
 		return nil, err
@@ -80,54 +85,55 @@ func (d *DirCache) in(dir string) ([]string, error) {
 	if os.SameFile(info, d.info) && platform.ChangeTime(info) == platform.ChangeTime(d.info) {
 		return d.names, nil
 	}
-	changed, tick := time.Unix(0, platform.ChangeTime(info)), 20*time.Millisecond // twice the longest tick of Linux
-	if changed.Nanosecond() == 0 {
-		tick = 2 * time.Second // that of FAT
+	changedAt, tick := time.Unix(0, platform.ChangeTime(info)), 20*time.Millisecond // twice the longest clock tick of Linux
+	if changedAt.Nanosecond() == 0 {
+		tick = 2 * time.Second // the timestamp resolution of FAT
 	}
-	lasts := time.Since(changed) > tick
+	cacheable := time.Since(changedAt) > tick
 	d.info = nil
 	d.names, err = f.Readdirnames(0)
-	if lasts && err == nil {
+	if cacheable && err == nil {
 		d.info = info
 	}
 	return d.names, err
 }
 
-// linksMax is how many links in a row are followed.
-const linksMax = 8
+// maxSymlinks is the longest chain of symbolic links that is followed.
+const maxSymlinks = 8
 
-// targetOf returns the path that a link leads to, even if nothing has that name just now.
-func targetOf(path string) string {
-	for range linksMax {
-		to, err := os.Readlink(path)
+// resolveSymlinks returns the path that a link leads to, even if that path does not exist at the moment.
+func resolveSymlinks(path string) string {
+	for range maxSymlinks {
+		target, err := os.Readlink(path)
 		if err != nil {
 			break
 		}
-		if !filepath.IsAbs(to) {
-			dir, _ := filepath.EvalSymlinks(filepath.Dir(path)) // The link was just found in it.
-			to = filepath.Join(dir, to)
+		if !filepath.IsAbs(target) {
+			dir, _ := filepath.EvalSymlinks(filepath.Dir(path)) // The link was just found in this directory.
+			target = filepath.Join(dir, target)
 		}
-		path = to
+		path = target
 	}
 	return path
 }
 
-// ListSiblings lists the regular files beside path, and beside its target if it is a link. Unless all are wanted, they have rotated names.
+// ListSiblings returns the regular files in the directory of path, and in that of its target if path is a link. Unless
+// all is set, it returns only files that are named like rotations of the log.
 func (d *DirCache) ListSiblings(path string, all bool) (files []*File, err error) {
-	for _, log := range slices.Compact([]string{path, targetOf(path)}) {
-		dir, base := filepath.Dir(log), filepath.Base(log)
-		names, err := d.in(dir)
-		if err != nil && (log == path || !errors.Is(err, fs.ErrNotExist)) {
+	for _, logPath := range slices.Compact([]string{path, resolveSymlinks(path)}) {
+		dir, base := filepath.Dir(logPath), filepath.Base(logPath)
+		names, err := d.readNames(dir)
+		if err != nil && (logPath == path || !errors.Is(err, fs.ErrNotExist)) {
 			return nil, err
 		}
 		for _, name := range names {
-			naming, put, usual := namingOf(base, name)
-			if put == "" && !all {
+			scheme, inserted, conventional := parseRotatedName(base, name)
+			if inserted == "" && !all {
 				continue
 			}
 			info, err := os.Lstat(filepath.Join(dir, name))
 			if err == nil && info.Mode().IsRegular() {
-				files = append(files, &File{naming: naming, Path: filepath.Join(dir, name), Log: base, put: put, Info: info, Usual: usual})
+				files = append(files, &File{namingScheme: scheme, Path: filepath.Join(dir, name), Log: base, inserted: inserted, Info: info, Usual: conventional})
 			}
 		}
 	}
@@ -135,24 +141,26 @@ func (d *DirCache) ListSiblings(path string, all bool) (files []*File, err error
 	return files, nil
 }
 
-// compare orders rotated files by their numbers. Only the times can order dates such as 01-02-2026.
+// compare orders rotated files by their numbers. Dates that do not start with the year, such as 01-02-2026, are ordered
+// by mtime.
 func (f *File) compare(other *File) int {
-	if f.naming == other.naming && f.dated && !(yearFirst.MatchString(f.put) && yearFirst.MatchString(other.put)) {
+	if f.namingScheme == other.namingScheme && f.dated && !(yearFirstRE.MatchString(f.inserted) && yearFirstRE.MatchString(other.inserted)) {
 		return f.Info.ModTime().Compare(other.Info.ModTime())
 	}
-	return cmp.Or(cmp.Compare(f.pattern, other.pattern), cmp.Compare(sortable(f.put), sortable(other.put)))
+	return cmp.Or(cmp.Compare(f.pattern, other.pattern), cmp.Compare(padNumbers(f.inserted), padNumbers(other.inserted)))
 }
 
-// ListRotated returns the files with rotated names of a log, in the order of their numbers. A file that is being packed counts once. A
-// listing can miss a file that is renamed meanwhile, so two must agree.
+// ListRotated returns the rotated files of the log at path, in the order of their numbers. A file that is being
+// compressed appears once. A listing can miss a file that is renamed meanwhile, so ListRotated lists twice, and returns
+// ErrInProgress if the results differ.
 func (d *DirCache) ListRotated(path string) ([]*File, error) {
-	live, _ := os.Stat(path) // A link may lead to a rotated name.
+	live, _ := os.Stat(path) // A link may point to a rotated name.
 	files, err := d.ListSiblings(path, false)
 	if err != nil {
 		return nil, err
 	}
-	again, _ := d.ListSiblings(path, false) // After an error they differ.
-	if !slices.EqualFunc(files, again, func(a, b *File) bool { return a.Path == b.Path && os.SameFile(a.Info, b.Info) }) {
+	second, _ := d.ListSiblings(path, false) // After an error, the listings differ.
+	if !slices.EqualFunc(files, second, func(a, b *File) bool { return a.Path == b.Path && os.SameFile(a.Info, b.Info) }) {
 		return nil, ErrInProgress
 	}
 	files = slices.CompactFunc(files, func(a, b *File) bool { return TrimCompressionExt(a.Path) == TrimCompressionExt(b.Path) })

@@ -8,22 +8,22 @@ import (
 	"weir/internal/connector/taptest"
 )
 
-func TestKeptListingEndsWithAChange(t *testing.T) {
+func TestDirCacheIsInvalidatedByChange(t *testing.T) {
 	var d DirCache
 	dir := t.TempDir()
 	for i := range 6 {
-		for i%3 == 0 && d.info == nil { // It is kept once the directory's time is old enough.
-			taptest.Must(d.in(dir))
+		for i%3 == 0 && d.info == nil { // The listing is cached once the directory's ctime is old enough.
+			taptest.Must(d.readNames(dir))
 			time.Sleep(time.Millisecond)
 		}
 		taptest.WriteFile(t, dir, fmt.Sprint(i), "")
-		if names := taptest.Must(d.in(dir)); len(names) != i+1 {
+		if names := taptest.Must(d.readNames(dir)); len(names) != i+1 {
 			t.Fatalf("%d files are listed as %q", i+1, names)
 		}
 	}
 }
 
-func TestALongerNumberIsNoRotation(t *testing.T) {
+func TestLongerNumberIsNotARotation(t *testing.T) {
 	for _, c := range []struct {
 		base, name string
 		want       bool
@@ -35,7 +35,7 @@ func TestALongerNumberIsNoRotation(t *testing.T) {
 		{"app.log", "app.log.21.gz", true},
 		{"app1", "app12026-03-01", true},
 	} {
-		if _, put, _ := namingOf(c.base, c.name); (put != "") != c.want {
+		if _, put, _ := parseRotatedName(c.base, c.name); (put != "") != c.want {
 			t.Errorf("%s is a rotation of %s: %t, want %t", c.name, c.base, put != "", c.want)
 		}
 	}

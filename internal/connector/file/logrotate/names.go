@@ -1,5 +1,8 @@
-// Package logrotate knows how logs are rotated: which files beside a log were made of it, and which of them came after one that was read.
-// Names say which files to look at, and in which order. Only their text says what was read. ../DESIGN.md has the rules.
+// Package logrotate recognizes the results of log rotation: which files beside a log were made from it, and which of
+// them are newer than a file that was read. It does not rotate anything.
+//
+// Names decide which files to look at, and in which order. Only their text shows what was read. ../DESIGN.md has the
+// rules.
 package logrotate
 
 import (
@@ -11,7 +14,7 @@ import (
 	"weir/internal/connector/text"
 )
 
-// TrimCompressionExt is a file's name without what says how it is packed.
+// TrimCompressionExt returns name without a compression suffix such as .gz.
 func TrimCompressionExt(name string) string {
 	if text.CompressionByName(name) != "" {
 		return strings.TrimSuffix(name, filepath.Ext(name))
@@ -19,26 +22,29 @@ func TrimCompressionExt(name string) string {
 	return name
 }
 
-// rotatedName matches a name with a number or a date at its end, or before its extension.
-var rotatedName = regexp.MustCompile(`^(.+?)[._-][0-9][0-9T:._-]*?(\.[A-Za-z]+)?$`)
+// rotatedNameRE matches a name that has a number or a date at its end, or before its extension.
+var rotatedNameRE = regexp.MustCompile(`^(.+?)[._-][0-9][0-9T:._-]*?(\.[A-Za-z]+)?$`)
 
-// OriginalPath returns app.log for app.log.1, app.log-20260102.gz and app-2026-01-02.log; "": the path is no such name.
+// OriginalPath returns the log of which path appears to be a rotation, or "". For example, it returns app.log for
+// app.log.1, app.log-20260102.gz and app-2026-01-02.log.
 func OriginalPath(path string) string {
 	dir, name := filepath.Split(TrimCompressionExt(path))
-	if m := rotatedName.FindStringSubmatch(name); m != nil {
+	if m := rotatedNameRE.FindStringSubmatch(name); m != nil {
 		return dir + m[1] + m[2]
 	}
 	return ""
 }
 
-// IsRotated reports whether a path is named as a rotation of a log.
+// IsRotated reports whether path is named like a rotation of a log. If the number comes before the extension, that log
+// must exist.
 func IsRotated(path string) bool {
 	log := OriginalPath(path)
 	_, err := os.Stat(log)
 	return log != "" && (err == nil || strings.HasPrefix(path, log))
 }
 
-// PossibleOriginals returns path without each part of its name that begins with a dot, a dash or an underscore.
+// PossibleOriginals returns every path that results from removing one part of the file name, where a part starts with a
+// dot, a dash or an underscore. It guesses more widely than OriginalPath.
 func PossibleOriginals(path string) (paths []string) {
 	var bounds []int
 	for i := len(path) - len(filepath.Base(path)); i <= len(path); i++ {
@@ -55,49 +61,50 @@ func PossibleOriginals(path string) (paths []string) {
 }
 
 var (
-	// numbers are what a rotation puts into a name: 1, or 2026-12-18, or .3 with what is before it.
-	numbers = regexp.MustCompile(`[-._]*[0-9][-._:T0-9]*`)
-	digits  = regexp.MustCompile(`[0-9]+`)
-	year    = regexp.MustCompile(`20[0-9]{2}|1[0-9]{9}`)
-	// yearFirst matches a date that sorts as it is written, or seconds since 1970.
-	yearFirst = regexp.MustCompile(`^[^0-9]*(20[0-9]{2}[-._]?[01]|1[0-9]{9})`)
+	// rotationNumberRE matches what a rotation inserts into a name, with any separator before it: 1, .3 or 2026-12-18.
+	rotationNumberRE = regexp.MustCompile(`[-._]*[0-9][-._:T0-9]*`)
+	digitsRE         = regexp.MustCompile(`[0-9]+`)
+	yearRE           = regexp.MustCompile(`20[0-9]{2}|1[0-9]{9}`)
+	// yearFirstRE matches a date that sorts correctly as text, or a Unix time in seconds.
+	yearFirstRE = regexp.MustCompile(`^[^0-9]*(20[0-9]{2}[-._]?[01]|1[0-9]{9})`)
 )
 
-// dateBytesMin is the least that a date adds to a name, as in -20260102. A counter adds less.
-const dateBytesMin = 9
+// minDateBytes is the least that a date adds to a name, as in -20260102. A counter adds less.
+const minDateBytes = 9
 
-// naming is what the rotated names of one log have in common.
-type naming struct {
-	pattern string // It has a zero byte for the numbers, and is empty for any other name.
-	dated   bool
+// namingScheme is what the rotated names of one log have in common. It is zero for a name that is not a rotation.
+type namingScheme struct {
+	pattern string // the name up to the end of the inserted text, with a zero byte for each number
+	dated   bool   // the numbers are a date rather than a counter
 }
 
-// namingOf returns how a name is made of base, the part that was put in, and whether no other log is likely to be named so.
-func namingOf(base, packed string) (_ naming, put string, usual bool) {
-	name := TrimCompressionExt(packed)
+// parseRotatedName checks whether fileName is base with a number or date inserted. It returns the naming scheme and the
+// inserted text, which is empty if not. conventional means that no unrelated log is likely to have such a name.
+func parseRotatedName(base, fileName string) (_ namingScheme, inserted string, conventional bool) {
+	name := TrimCompressionExt(fileName)
 	n := 0
 	for n < min(len(base), len(name)) && base[n] == name[n] {
 		n++
 	}
-	put, ends := strings.CutSuffix(name[n:], base[n:])
-	if !ends || !digits.MatchString(put) {
-		return naming{}, "", false
+	inserted, hasSuffix := strings.CutSuffix(name[n:], base[n:])
+	if !hasSuffix || !digitsRE.MatchString(inserted) {
+		return namingScheme{}, "", false
 	}
-	dated := len(put) >= dateBytesMin && year.MatchString(put)
-	if !dated && (extendsNumber(base[:n], put) || extendsNumber(put, base[n:])) { // app.log.21 is no rotation of app.log.1.
-		return naming{}, "", false
+	dated := len(inserted) >= minDateBytes && yearRE.MatchString(inserted)
+	if !dated && (extendsNumber(base[:n], inserted) || extendsNumber(inserted, base[n:])) { // app.log.21 is not a rotation of app.log.1.
+		return namingScheme{}, "", false
 	}
-	apart := strings.IndexByte("-._", put[0]) >= 0
-	usual = dated || apart && (n == len(base) || name != packed) || strings.HasSuffix(base[:n], ".")
-	return naming{base[:n] + numbers.ReplaceAllString(put, "\x00"), dated}, put, usual && numbers.FindString(put) == put
+	hasSeparator := strings.IndexByte("-._", inserted[0]) >= 0
+	conventional = dated || hasSeparator && (n == len(base) || name != fileName) || strings.HasSuffix(base[:n], ".")
+	return namingScheme{base[:n] + rotationNumberRE.ReplaceAllString(inserted, "\x00"), dated}, inserted, conventional && rotationNumberRE.FindString(inserted) == inserted
 }
 
-// extendsNumber reports whether a number runs on from one text into the next.
+// extendsNumber reports whether first ends with a digit and second starts with one.
 func extendsNumber(first, second string) bool {
 	return first != "" && second != "" && first[len(first)-1]-'0' <= 9 && second[0]-'0' <= 9
 }
 
-// sortable returns a text with its numbers padded to one length.
-func sortable(put string) string {
-	return digits.ReplaceAllStringFunc(put, func(n string) string { return strings.Repeat("0", max(0, 20-len(n))) + n })
+// padNumbers pads all numbers in s to the same length, so that string order is numeric order.
+func padNumbers(s string) string {
+	return digitsRE.ReplaceAllStringFunc(s, func(n string) string { return strings.Repeat("0", max(0, 20-len(n))) + n })
 }

@@ -7,36 +7,49 @@ import (
 	"slices"
 )
 
-// Predecessors tells the rotated files that came before a followed one. From its most significant bit on, it has noElders, whether their numbers
-// rise, their count, and a checksum of the start of the oldest and of the newest. A place that was stored without them has a time instead,
-// in ns since 1970. To the zero value all files are older.
+// Predecessors summarizes the rotated files that came before a followed file.
+//
+// To continue after a rotation, a reader must know which rotated files are newer than its own. Names do not tell, since
+// counters fall with logrotate and rise with Log4j. Neither do mtimes, which compression and copying change. The reader
+// therefore records a file's predecessors when it opens the file, and later recognizes them by their text.
+//
+// The summary has to fit into one integer of a position. From the most significant bit down, it holds:
+//
+//   - bit 58, which is always set (noPredecessors)
+//   - bit 57, set if later files have higher numbers (numbersRise)
+//   - the number of files, in 7 bits
+//   - checksums of the prefixes of the oldest and the newest file, in 25 bits each
+//
+// Any other value is a time in Unix nanoseconds, as in positions that were stored without predecessors. Files with an
+// earlier mtime then count as older. For the zero value, all files count as older.
 type Predecessors int64
 
 const (
-	sumBits = 25
-	// countMax is the greatest count, which stands for any higher one too.
-	countMax = 1<<7 - 1
+	checksumBits = 25
+	// maxCount is the largest count that can be stored. It also stands for any higher count.
+	maxCount = 1<<7 - 1
 
-	rising Predecessors = 1 << 57
-	// noElders has no checksum. As a time, it is long before any log was written.
-	noElders Predecessors = 1 << 58
+	numbersRise Predecessors = 1 << 57
+	// noPredecessors is the summary of an empty list. Read as a time, it is long before any log was written.
+	noPredecessors Predecessors = 1 << 58
 )
 
-// PredecessorsOf remembers some files, of which the oldest comes first. An empty file is like any other, so it has no checksum.
+// PredecessorsOf summarizes files, which must be ordered oldest first. Empty files are indistinguishable, so they are
+// not used for the checksums.
 func PredecessorsOf(files []*File) Predecessors {
 	first := slices.IndexFunc(files, (*File).hasText)
 	if first < 0 {
-		return noElders
+		return noPredecessors
 	}
 	oldest, newest := files[first], files[lastIndex(files, (*File).hasText)]
-	e := noElders | Predecessors(min(len(files), countMax))<<(2*sumBits) | checksum(oldest.Prefix())<<sumBits | checksum(newest.Prefix())
+	p := noPredecessors | Predecessors(min(len(files), maxCount))<<(2*checksumBits) | checksum(oldest.Prefix())<<checksumBits | checksum(newest.Prefix())
 	if oldest.compare(newest) < 0 {
-		e |= rising
+		p |= numbersRise
 	}
-	return e
+	return p
 }
 
-// CurrentPredecessors returns those of the file that has the name of a log.
+// CurrentPredecessors returns the predecessors of the file that is now at path, or 0 if its directory cannot be listed.
 func (d *DirCache) CurrentPredecessors(path string) Predecessors {
 	all, err := d.ListRotated(path)
 	if err != nil {
@@ -47,73 +60,78 @@ func (d *DirCache) CurrentPredecessors(path string) Predecessors {
 }
 
 func checksum(text []byte) Predecessors {
-	return max(1, Predecessors(crc32.ChecksumIEEE(text)>>(32-sumBits)))
+	return max(1, Predecessors(crc32.ChecksumIEEE(text)>>(32-checksumBits)))
 }
 
-// HasChecksums reports whether e has checksums, and not a time.
-func (e Predecessors) HasChecksums() bool { return e/noElders == 1 }
+// HasChecksums reports whether p is a summary of files, as opposed to a time.
+func (p Predecessors) HasChecksums() bool { return p/noPredecessors == 1 }
 
-func (e Predecessors) newest() Predecessors { return e % (1 << sumBits) }
+func (p Predecessors) newestChecksum() Predecessors { return p % (1 << checksumBits) }
 
-func (e Predecessors) hasAsNewest(f *File) bool {
-	if e.HasChecksums() {
-		return e != noElders && checksum(f.Prefix()) == e.newest()
+// matchesNewest reports whether f starts like the newest predecessor. If p is a time, it reports whether f is older
+// than that.
+func (p Predecessors) matchesNewest(f *File) bool {
+	if p.HasChecksums() {
+		return p != noPredecessors && checksum(f.Prefix()) == p.newestChecksum()
 	}
-	return e == 0 || f.Info.ModTime().UnixNano() < int64(e)
+	return p == 0 || f.Info.ModTime().UnixNano() < int64(p)
 }
 
-func (e Predecessors) hasAsOldest(f *File) bool {
-	return e.HasChecksums() && e != noElders && checksum(f.Prefix()) == (e>>sumBits).newest()
+func (p Predecessors) matchesOldest(f *File) bool {
+	return p.HasChecksums() && p != noPredecessors && checksum(f.Prefix()) == (p>>checksumBits).newestChecksum()
 }
 
-// Matches reports whether a file begins as one of the elders.
-func (e Predecessors) Matches(f *File) bool { return e.hasAsNewest(f) || e.hasAsOldest(f) }
+// Matches reports whether f starts like the oldest or the newest predecessor.
+func (p Predecessors) Matches(f *File) bool { return p.matchesNewest(f) || p.matchesOldest(f) }
 
-// hasGrown reports whether a file is the newest elder with more lines. A slow writer may add some after the rotation.
-func (e Predecessors) hasGrown(f *File) bool {
+// matchesGrownNewest reports whether f is the newest predecessor with more lines appended. A slow writer may add some
+// after the rotation.
+func (p Predecessors) matchesGrownNewest(f *File) bool {
 	end := 0
 	for line := range bytes.Lines(f.Prefix()) {
 		end += len(line)
-		if checksum(f.Prefix()[:end]) == e.newest() {
+		if checksum(f.Prefix()[:end]) == p.newestChecksum() {
 			return true
 		}
 	}
 	return false
 }
 
-// count returns how many files are the elders or older. A later file may have the text of an elder, as on quiet days. But older files
-// only get fewer.
-func (e Predecessors) count(files []*File) int {
-	most := int(e>>(2*sumBits)) & countMax
+// countOlder returns how many of files, which are ordered oldest first, are predecessors or older. A later file may
+// have the same text as a predecessor, as happens on quiet days. The stored count bounds the search, since the older
+// files can only become fewer.
+func (p Predecessors) countOlder(files []*File) int {
+	limit := int(p>>(2*checksumBits)) & maxCount
 	first := slices.IndexFunc(files, (*File).hasText)
 	switch {
-	case e == noElders || first < 0:
+	case p == noPredecessors || first < 0:
 		return 0
-	case most == countMax:
-		most = len(files)
-	case most > 1 && !e.Matches(files[first]):
-		most--
+	case limit == maxCount:
+		limit = len(files)
+	case limit > 1 && !p.Matches(files[first]):
+		limit--
 	}
-	within := files[:min(len(files), most)]
-	count := 1 + lastIndex(within, e.Matches)
-	if !slices.ContainsFunc(within, e.hasAsNewest) {
-		count = max(count, 1+slices.IndexFunc(within, e.hasGrown))
+	within := files[:min(len(files), limit)]
+	count := 1 + lastIndex(within, p.Matches)
+	if !slices.ContainsFunc(within, p.matchesNewest) {
+		count = max(count, 1+slices.IndexFunc(within, p.matchesGrownNewest))
 	}
 	if count == 0 { // Older files may have been put back.
-		return 1 + lastIndex(files, e.Matches)
+		return 1 + lastIndex(files, p.Matches)
 	}
 	return count
 }
 
-func lastIndex(files []*File, is func(*File) bool) int {
+func lastIndex(files []*File, pred func(*File) bool) int {
 	i := len(files) - 1
-	for i >= 0 && !is(files[i]) {
+	for i >= 0 && !pred(files[i]) {
 		i--
 	}
 	return i
 }
 
-// lastWritten returns the usual file that shows how the log is rotated now, or nil. Only times tell that if the naming has changed.
+// lastWritten returns the most recently written file with a conventional rotated name, or nil. Its name shows how the
+// log is rotated now. If the naming scheme has changed, only mtimes can tell which one is current.
 func lastWritten(files []*File) (last *File) {
 	for _, f := range files {
 		if f.Usual && (last == nil || !f.Info.ModTime().Before(last.Info.ModTime())) {
@@ -123,43 +141,46 @@ func lastWritten(files []*File) (last *File) {
 	return last
 }
 
-// Split divides the rotated files of a log into those up to own and those after it, each with the oldest first. e are the elders of own,
-// which is nil if no rotated file has its text. Where e is a time, wasRead may know more older files. sure is false if the order is a guess.
-func (e Predecessors) Split(all []*File, own *File, wasRead func(*File) bool) (older, newer []*File, sure bool) {
-	like := cmp.Or(own, lastWritten(all))
-	if like == nil {
+// Split divides the rotated files of a log into those up to and including own, and those after it. Both lists are
+// ordered oldest first. p must be the predecessors of own, the reader's file, which is nil if no rotated file has its
+// text. If p is a time, the optional wasRead may identify further older files. certain is false if the order is a
+// guess.
+func (p Predecessors) Split(all []*File, own *File, wasRead func(*File) bool) (older, newer []*File, certain bool) {
+	sample := cmp.Or(own, lastWritten(all))
+	if sample == nil {
 		return all, nil, true
 	}
-	files := slices.DeleteFunc(slices.Clone(all), func(f *File) bool { return f.naming != like.naming })
-	at := slices.Index(files, own)
-	rises := like.dated || e.countsUp(files, at)
-	sure = rises || at != 0 || len(files) == 1 || !e.HasChecksums() || e == noElders || slices.ContainsFunc(all, e.Matches)
+	files := slices.DeleteFunc(slices.Clone(all), func(f *File) bool { return f.namingScheme != sample.namingScheme })
+	ownIndex := slices.Index(files, own)
+	rises := sample.dated || p.countersRise(files, ownIndex)
+	certain = rises || ownIndex != 0 || len(files) == 1 || !p.HasChecksums() || p == noPredecessors || slices.ContainsFunc(all, p.Matches)
 	if !rises {
 		slices.Reverse(files)
 	}
-	passed := slices.Index(files, own) + 1
+	olderCount := slices.Index(files, own) + 1
 	switch {
-	case own == nil && e.HasChecksums():
-		passed = e.count(files)
+	case own == nil && p.HasChecksums():
+		olderCount = p.countOlder(files)
 	case own == nil:
-		passed = 1 + lastIndex(files, func(f *File) bool { return e.Matches(f) || wasRead != nil && wasRead(f) })
-	case lastIndex(files[:passed], e.hasAsNewest) < 0: // The numbers may have begun anew, as hours do.
-		passed += 1 + lastIndex(files[passed:], e.hasAsNewest)
+		olderCount = 1 + lastIndex(files, func(f *File) bool { return p.Matches(f) || wasRead != nil && wasRead(f) })
+	case lastIndex(files[:olderCount], p.matchesNewest) < 0: // The numbers may have wrapped around, as hours do.
+		olderCount += 1 + lastIndex(files[olderCount:], p.matchesNewest)
 	}
-	return files[:passed], files[passed:], sure
+	return files[:olderCount], files[olderCount:], certain
 }
 
-// countsUp reports whether later files have higher counters, as with Log4j, or lower ones, as with logrotate. The elders show that by the
-// side of their file on which they are. Without that file, the oldest shows it.
-func (e Predecessors) countsUp(files []*File, own int) bool {
+// countersRise reports whether later files have higher counters, as with Log4j, rather than lower ones, as with
+// logrotate. It checks on which side of the reader's file the predecessors are. If that file is missing (ownIndex < 0),
+// it goes by the oldest predecessor.
+func (p Predecessors) countersRise(files []*File, ownIndex int) bool {
 	switch {
-	case e.HasChecksums() && e&rising != 0:
+	case p.HasChecksums() && p&numbersRise != 0:
 		return true
-	case own < 0:
-		oldest := lastIndex(files, e.hasAsOldest)
+	case ownIndex < 0:
+		oldest := lastIndex(files, p.matchesOldest)
 		return oldest >= 0 && slices.ContainsFunc(files[oldest+1:], (*File).hasText)
-	case e == noElders:
-		return slices.ContainsFunc(files[own+1:], (*File).hasText)
+	case p == noPredecessors:
+		return slices.ContainsFunc(files[ownIndex+1:], (*File).hasText)
 	}
-	return !slices.ContainsFunc(files[own+1:], e.Matches) && slices.ContainsFunc(files[:own], e.Matches)
+	return !slices.ContainsFunc(files[ownIndex+1:], p.Matches) && slices.ContainsFunc(files[:ownIndex], p.Matches)
 }

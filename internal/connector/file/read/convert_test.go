@@ -11,12 +11,12 @@ import (
 	"weir/stream"
 )
 
-// A run stops between overlapping events, and the files change. The next one repeats no line of the first event.
+// A run stops between overlapping events, and the files change. The next run must not repeat a line of the first event.
 func TestOverlappingEventsAfterReset(t *testing.T) {
 	dir := t.TempDir()
 	taptest.WriteFile(t, dir, "b", "1 stdout P a\n2 stderr F b\n3 stdout F c\n")
 	gone := taptest.WriteFile(t, dir, "c", "4 stdout F d\n")
-	r := runs{t: t, make: func() (stream.Tap, error) {
+	r := fakeRunner{t: t, newTap: func() (stream.Tap, error) {
 		return NewGlobTap([]string{dir + "/*"}, text.Config{Events: &text.Events{Format: "cri"}})
 	}}
 	got := r.run(1, true)
@@ -29,20 +29,20 @@ func TestOverlappingEventsAfterReset(t *testing.T) {
 	}
 }
 
-// No range of an object cuts a document or an event.
+// An object that is converted to documents or events is not split into ranges, which could end within one.
 func TestConvertedObjectsAreNotSplit(t *testing.T) {
-	long := strings.Repeat("1", 2*headBytesMin)
+	long := strings.Repeat("1", 2*minObjectHeadBytes)
 	for want, cfg := range map[string]text.Config{
 		"[" + long + ",2]":                 {JSON: true},
 		long + " 2":                        {JSONPath: ".[]"},
 		`{"message":"[` + long + `,\n2]"}`: {Events: &text.Events{Continue: "^2"}},
 	} {
 		cfg.Shared = true
-		tap := (&shop{texts: map[string]string{"a": "[" + long + ",\n2]\n"}}).tap(cfg, "*")
-		tap.objects.each = 100
+		tap := (&memoryStore{texts: map[string]string{"a": "[" + long + ",\n2]\n"}}).newTap(cfg, "*")
+		tap.objects.rangeBytes = 100
 		var got []string
 		for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
-			got = append(got, haulOf(t, tap, partition, nil).bodies...)
+			got = append(got, readPartition(t, tap, partition, nil).bodies...)
 		}
 		if strings.Join(got, " ") != want {
 			t.Errorf("%.20q, want %.20q", got, want)
@@ -50,8 +50,8 @@ func TestConvertedObjectsAreNotSplit(t *testing.T) {
 	}
 }
 
-// The first run splits no documents, like 0.3.0. The later ones finish its file by lines, and split a new one.
-func TestFileBegunUnsplit(t *testing.T) {
+// The first run does not split JSON documents, like 0.3.0. Later runs finish its file by lines, but split a new file.
+func TestFileStartedWithoutJSONSplitting(t *testing.T) {
 	for _, tc := range []struct {
 		acked        int
 		change, want string
@@ -67,12 +67,12 @@ func TestFileBegunUnsplit(t *testing.T) {
 	} {
 		dir, cfg := t.TempDir(), text.Config{}
 		changeFiles(t, dir, "write a [1][2]/[3][4]/[5][6]/")
-		r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
+		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, cfg) }}
 		r.run(tc.acked, true)
 		cfg.JSON = true
 		if tc.acked == 1 { // Without a checkpoint, the generation is read again.
-			tap := taptest.Must(r.make()).(stream.RereadTap).Beyond(nil)
-			r.must(taptest.Must(tap.(stream.Comparer).Again(t.Context(), dir+"/*", r.at)).Close())
+			tap := taptest.Must(r.newTap()).(stream.RereadTap).Beyond(nil)
+			r.must(taptest.Must(tap.(stream.Comparer).Again(t.Context(), dir+"/*", r.position)).Close())
 		}
 		rotateLogs(t, dir, tc.change)
 		if got := strings.Join(append(r.run(1, true), r.run(-1, false)...), " "); got != tc.want {

@@ -68,7 +68,8 @@ func TestCSV(t *testing.T) {
 	}
 }
 
-// writeRows writes a file of three columns in any form, in which many fields have quotes, commas and newlines, and returns its rows as JSON.
+// writeRows writes a three-column CSV file of a random variant, in which many fields contain quotes, commas and
+// newlines. It returns the rows as JSON.
 func writeRows(t *rapid.T, path string) (want []byte) {
 	field := rapid.StringMatching(`[a",;\n😀Ċ]{0,3}`)
 	few := rapid.SliceOfN(field, 9, 9).Draw(t, "fields")
@@ -77,7 +78,7 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 	w.Comma = rapid.SampledFrom([]rune(",;\t|")).Draw(t, "sep")
 	eol := rapid.SampledFrom([]string{"\n", "\r\n", "\r"}).Draw(t, "line end")
 	writeRow := func(row []string) {
-		_ = w.Write(row) // a buffer takes all
+		_ = w.Write(row) // Writing to a buffer cannot fail.
 		w.Flush()
 		in.Truncate(in.Len() - 1)
 		in.WriteString(eol)
@@ -107,8 +108,9 @@ func writeRows(t *rapid.T, path string) (want []byte) {
 	return out.Bytes()
 }
 
-// Rows are whole at the bounds of blocks, reads and files, and behind each position the same records follow.
-func TestCSVIsWhole(t *testing.T) {
+// Rows stay intact at the boundaries of blocks, reads and files, and resuming from any position yields the same
+// records.
+func TestCSVRowsAreNeverSplit(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
 	rapid.Check(t, func(t *rapid.T) {
@@ -149,7 +151,7 @@ func TestCSVIsWhole(t *testing.T) {
 	})
 }
 
-// A tap that goes on within a file names the line of the file.
+// A tap that resumes within a file reports line numbers relative to the start of the file.
 func TestCSVLineAfterRestart(t *testing.T) {
 	path := taptest.WriteFile(t, t.TempDir(), "x.csv", "\n\"a\nb\"\n1\n\"2\n2\"\n3\n\"4\n")
 	tp, err := read.NewFileTap(path, text.Config{CSV: true})
@@ -166,26 +168,26 @@ func TestCSVLineAfterRestart(t *testing.T) {
 	}
 }
 
-// again repeats a text.
-type again struct {
-	text string
-	at   int
+// repeatingReader repeats a text endlessly.
+type repeatingReader struct {
+	text   string
+	offset int
 }
 
-func (r *again) Read(p []byte) (n int, err error) {
+func (r *repeatingReader) Read(p []byte) (n int, err error) {
 	for n < len(p) {
-		m := copy(p[n:], r.text[r.at:])
-		n, r.at = n+m, (r.at+m)%len(r.text)
+		m := copy(p[n:], r.text[r.offset:])
+		n, r.offset = n+m, (r.offset+m)%len(r.text)
 	}
 	return n, nil
 }
 
-// A tap of 100 MB of CSV holds no more than some blocks.
-func TestCSVMemory(t *testing.T) {
+// Reading 100 MB of CSV holds only a few blocks in memory.
+func TestCSVMemoryIsBounded(t *testing.T) {
 	tier.In(t, tier.E2E)
 	row := strings.Repeat(`"a, ""b""`+"\nc\",", 9) + "\n"
 	rows := 100_000_000 / len(row)
-	content := io.MultiReader(strings.NewReader("a,b,c,d,e,f,g,h,i,j\n"), io.LimitReader(&again{text: row}, int64(rows*len(row))))
+	content := io.MultiReader(strings.NewReader("a,b,c,d,e,f,g,h,i,j\n"), io.LimitReader(&repeatingReader{text: row}, int64(rows*len(row))))
 	tp, err := text.Stdin(content, text.Config{CSV: true, Block: true})
 	if err != nil {
 		t.Fatal(err)
@@ -220,7 +222,7 @@ func TestCSVMemory(t *testing.T) {
 func BenchmarkCSVLines(b *testing.B) {
 	row := "12345,some text,\"a, b\",7.5\n"
 	b.SetBytes(int64(len(row)))
-	tp, _ := text.Stdin(io.MultiReader(strings.NewReader("a,b,c,d\n"), &again{text: row}), text.Config{CSV: true})
+	tp, _ := text.Stdin(io.MultiReader(strings.NewReader("a,b,c,d\n"), &repeatingReader{text: row}), text.Config{CSV: true})
 	r, _ := tp.Open(b.Context(), "stdin", nil)
 	for b.Loop() {
 		if _, _, err := r.Next(b.Context()); err != nil {
@@ -231,7 +233,7 @@ func BenchmarkCSVLines(b *testing.B) {
 
 func BenchmarkCSVBlocks(b *testing.B) {
 	row := "123456,/api/v1/items/137,500,229.56\n"
-	tp, _ := text.Stdin(io.MultiReader(strings.NewReader("id,url,status,ms\n"), &again{text: strings.Repeat(row, 100)}), text.Config{CSV: true, Block: true})
+	tp, _ := text.Stdin(io.MultiReader(strings.NewReader("id,url,status,ms\n"), &repeatingReader{text: strings.Repeat(row, 100)}), text.Config{CSV: true, Block: true})
 	r, _ := tp.Open(b.Context(), "stdin", nil)
 	rows := 0
 	for b.Loop() {

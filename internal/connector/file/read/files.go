@@ -1,7 +1,18 @@
-// Package read has the taps of files and of objects in a store: File, Follow, Glob and Objects. It finds the input, remembers in positions
-// and ledgers how much of it was read, and notices when it has changed. Package text cuts the records.
+// Package read implements the taps that read local files and objects in a store. It finds the input, records how much
+// of it was read, and detects when it has changed. Package text splits the input into records.
 //
-// It never changes its input. A reader of objects opens the next few in a goroutine each, which Close ends.
+// There are two ways to read:
+//
+//   - A pass reads a fixed set of files once, as one generation of a partition. See NewFileTap, NewGlobTap and
+//     NewObjectsTap.
+//   - A follower reads a log as it grows, across rotations. See NewFollowFileTap and NewFollowGlobTap.
+//
+// Progress is stored in two forms. A position says where to resume within a generation. The read history, which package
+// stream calls a ledger, says what all earlier generations have read. If a position no longer fits the input, the tap
+// resets: it returns stream.ErrReset, and a new generation starts from the read history.
+//
+// The package never modifies its input. A reader of objects prefetches the next few in one goroutine each, which Close
+// stops.
 package read
 
 import (
@@ -23,8 +34,9 @@ import (
 	"weir/stream"
 )
 
-// NewFileTap is a tap that reads one file once, to its end. It unpacks gzip and zstd; offsets are of the unpacked text.
-// A large file that is shared and not packed is read in up to 64 ranges, by several nodes.
+// NewFileTap returns a tap that reads one file once, to its end. It decompresses gzip and zstd, and its offsets count
+// the decompressed text. A large uncompressed file of a shared tap is split into up to 64 ranges, which several nodes
+// read.
 func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap file %s: %w", path, err)
@@ -32,137 +44,142 @@ func NewFileTap(path string, cfg text.Config) (stream.Tap, error) {
 	if path == "" {
 		return nil, errors.New("tap file: the path is empty")
 	}
-	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayBePacked(path, cfg) {
-		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, each: rangeBytesMin}, nil
+	if cfg.Shared && text.CanStartAtAnyLine(cfg) && !mayNeedDecoding(path, cfg) {
+		return &rangesTap{PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, path: path, rangeBytes: minRangeBytes}, nil
 	}
 	return &filesTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(path), path: path}, nil
 }
 
-// filesTap reads files one after the other as one partition. Each file ends with a whole line. A shared glob has several
-// partitions: a hash of its name says to which a file belongs.
+// filesTap reads files one after another as a single partition. A line never continues from one file into the next. A
+// shared glob, which all nodes of the role read together, has several partitions instead, and assigns each file to one
+// of them by a hash of its path.
 type filesTap struct {
 	text.PartitionScope
 	cfg       text.Config
-	partition string
-	path      string   // the one file
-	patterns  []string // of several; nil: path
-	bases     []string // see baseOf
-	objects   *objects // nil: the files are on a disk
+	partition string            // name of the only partition, or the common prefix of all partition names
+	path      string            // the only file, if patterns is nil
+	patterns  []string          // glob patterns; nil for a single file
+	baseDirs  []string          // see patternBaseDir
+	objects   *objectStoreState // nil for local files
 
-	lister lister
-	idle   idle
-	shelf  shelf
-	tally
-	reasons
+	listings     listingCache
+	lastPolls    pollCache
+	localHistory localHistoryStore
+	inputStats
+	idleReasons
 
-	unpacked unpacked
+	ratios compressionRatios
 }
 
-// bucketsMax is how many partitions the files of a shared glob are divided into, by their names.
-const bucketsMax = 64
+// maxBuckets is the number of hash buckets, and thus of partitions, among which a shared glob divides its files.
+const maxBuckets = 64
 
-// apart reports whether the files are in several partitions.
-func (t *filesTap) apart() bool {
+// isPartitioned reports whether the files are divided among several partitions.
+func (t *filesTap) isPartitioned() bool {
 	return t.patterns != nil && t.cfg.Shared && (t.objects == nil || !t.objects.ordered.Load())
 }
 
-// Partitions of a shared glob are those that have a file now, or all if it is watched.
+// Partitions implements stream.Tap. A shared glob returns the partitions that currently have a file, or all of them if
+// it watches for new files.
 func (t *filesTap) Partitions(context.Context) ([]string, error) {
-	if !t.apart() {
+	if !t.isPartitioned() {
 		return []string{t.partition}, nil
 	}
-	l, err := t.listing(true)
+	l, err := t.currentListing(true)
 	if err != nil {
 		return nil, err
 	}
 	var names []string
-	var unread [bucketsMax]bool
-	for path := range l.unread {
-		unread[t.bucketOf(keyOf(path))] = true
+	var hasUnreadable [maxBuckets]bool
+	for path := range l.unreadable {
+		hasUnreadable[t.bucketOfHash(hashPath(path))] = true
 	}
 	for i, files := range l.buckets {
-		if len(files) > 0 || unread[i] || t.cfg.Watch {
+		if len(files) > 0 || hasUnreadable[i] || t.cfg.Watch {
 			names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
 		}
 	}
 	if t.cfg.Watch {
 		return names, nil
 	}
-	return names, l.unmatched
+	return names, l.noMatchErr
 }
 
-// bucket returns the index of a partition in a listing.
-func (t *filesTap) bucket(partition string) (_ uint64, ours bool) {
-	if !t.apart() {
+// bucketOfPartition returns the index of a partition in fileListing.buckets, and whether the partition belongs to this
+// tap.
+func (t *filesTap) bucketOfPartition(partition string) (_ uint64, ours bool) {
+	if !t.isPartitioned() {
 		return 0, partition == t.partition
 	}
-	number, cut := strings.CutPrefix(partition, t.partition+"#")
+	number, hasPrefix := strings.CutPrefix(partition, t.partition+"#")
 	n, err := strconv.ParseUint(number, 10, 64)
-	return n, cut && err == nil && n < bucketsMax
+	return n, hasPrefix && err == nil && n < maxBuckets
 }
 
-// bucketOf returns the index of the partition of a path with this key.
-func (t *filesTap) bucketOf(key uint64) uint64 {
-	if !t.apart() {
+// bucketOfHash returns the bucket of the file with the given path hash.
+func (t *filesTap) bucketOfHash(pathHash uint64) uint64 {
+	if !t.isPartitioned() {
 		return 0
 	}
-	return key % bucketsMax
+	return pathHash % maxBuckets
 }
 
-// files returns the files of a partition, sorted by path, and their listing. See listing for exact. If they are needed, each pattern
-// must match one.
-func (t *filesTap) files(partition string, exact, needed bool) ([]found, *listing, error) {
-	bucket, ours := t.bucket(partition)
+// listPartition returns the files of a partition, sorted by path, and the listing that they come from. Unless fresh is
+// set, a recent listing may be reused. With mustMatch, a pattern that matches no file is an error.
+func (t *filesTap) listPartition(partition string, fresh, mustMatch bool) ([]listedFile, *fileListing, error) {
+	bucket, ours := t.bucketOfPartition(partition)
 	if !ours {
 		return nil, nil, fmt.Errorf("open tap %s: it has no partition %s", t.partition, partition)
 	}
-	l, err := t.listing(exact)
+	l, err := t.currentListing(fresh)
 	switch {
 	case err != nil:
 		return nil, nil, err
-	case needed && l.unmatched != nil && (!t.apart() || len(l.buckets[bucket]) == 0):
-		return nil, nil, l.unmatched
+	case mustMatch && l.noMatchErr != nil && (!t.isPartitioned() || len(l.buckets[bucket]) == 0):
+		return nil, nil, l.noMatchErr
 	}
-	t.noteListing(partition, bucket, l)
+	t.recordUnreadable(partition, bucket, l)
 	return l.buckets[bucket], l, nil
 }
 
-// Open lists the files and opens the first to read. From a mark it continues only where what comes
-// before is what was read before; else the error is stream.ErrReset, with the reason. ../DESIGN.md says
-// what may come and go.
-func (t *filesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	from, err := t.placeOf(at)
+// Open lists the files and opens the first one to read. It resumes from a position only if the input before that is
+// still what was read. Otherwise it returns stream.ErrReset with the reason. ../DESIGN.md describes which changes are
+// tolerated.
+func (t *filesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	from, err := t.parsePosition(position)
 	if err != nil {
 		return nil, err
 	}
-	return t.from(partition, from, from.name, len(at) == 0)
+	return t.openFrom(partition, from, from.name, len(position) == 0)
 }
 
-// Again implements stream.Comparer. It cuts as the reader did whose first record ended at first.
+// Again implements stream.Comparer. It reads the partition from the start, with the framing rule of the reader whose
+// first record ended at first.
 func (t *filesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	was, err := t.placeOf(first)
+	firstPos, err := t.parsePosition(first)
 	if err != nil {
 		return nil, err
 	}
-	r, err := t.from(partition, place{how: was.how}, was.name, true) // before the check, so that an input which is replaced in between is found
+	r, err := t.openFrom(partition, filePosition{ruleHash: firstPos.ruleHash}, firstPos.name, true) // Open before checking, to catch a replacement between the two.
 	if err != nil {
 		return nil, err
 	}
 	check, err := t.Open(ctx, partition, first)
 	if err != nil {
-		_ = r.Close() // nothing was read
+		_ = r.Close() // Nothing was read.
 		return nil, err
 	}
 	return r, check.Close()
 }
 
-// from opens a partition at a place, or, if fresh, at its start. See inOrder for at.
-func (t *filesTap) from(partition string, from place, at string, fresh bool) (stream.Reader, error) {
-	all, _, err := t.files(partition, true, fresh) // from a mark there may be none left
+// openFrom opens a partition at pos, or at its beginning if atStart is set. orderName selects the order of the files,
+// as described at inReadOrder.
+func (t *filesTap) openFrom(partition string, pos filePosition, orderName string, atStart bool) (stream.Reader, error) {
+	all, _, err := t.listPartition(partition, true, atStart) // When resuming, no file may be left.
 	if err != nil {
 		return nil, err
 	}
-	src, all := &files{place: from}, inOrder(all, at)
+	src, all := &multiFileSource{pos: pos}, inReadOrder(all, orderName)
 	for _, f := range all {
 		src.paths, src.names = append(src.paths, f.path), append(src.names, f.name)
 	}
@@ -170,37 +187,37 @@ func (t *filesTap) from(partition string, from place, at string, fresh bool) (st
 		src.paths, src.names = []string{t.path}, []string{t.path}
 	}
 	if t.patterns != nil || t.cfg.Files {
-		if err := src.locate(all); err != nil {
+		if err := src.findResumeFile(all); err != nil {
 			return nil, err
 		}
 	}
 	if t.cfg.Files {
-		return &eachFile{tap: t, names: src.names[src.index:], place: src.place}, nil
+		return &wholeFileReader{tap: t, names: src.names[src.readIndex:], pos: src.pos}, nil
 	}
-	return t.text(src, src.place)
+	return t.newTextReader(src, src.pos)
 }
 
-// text returns the reader of the text of files from a place on.
-func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
-	r, err := t.ruleAt(src, &from)
+// newTextReader returns the reader that splits src into lines, blocks, events or CSV rows, starting at from.
+func (t *filesTap) newTextReader(src *multiFileSource, from filePosition) (stream.Reader, error) {
+	rule, err := t.chooseRule(src, &from)
 	if err != nil {
 		return nil, err
 	}
 	src.tap = t
-	src.apart = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || r.Cut == text.FramePlannedPerFile || r.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
-	src.whole = true
-	if err := src.begin(from); err != nil {
+	src.splitAtFileEnd = t.cfg.CSV || t.cfg.Events != nil || text.DecodesLines(t.cfg) || rule.Cut == text.FramePlannedPerFile || rule.Cut == text.FrameFixedBlocks && text.NamesFiles(t.cfg)
+	src.atLineEnd = true
+	if err := src.startAt(from); err != nil {
 		return nil, err
 	}
 	if t.cfg.Events != nil {
-		return text.NewEventReader(t.cfg, src, r, from.before, from.ahead), nil
+		return text.NewEventReader(t.cfg, src, rule, from.partitionOffset, from.eventOverlap), nil
 	}
 	if !t.cfg.CSV {
-		return text.NewReader(t.cfg, src, r, from.before), nil
+		return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 	}
-	rows := text.NewCSVReader(t.cfg, src, r, from.before, src.place.how == r.Hash(legacyReading))
-	if src.place.offset > 0 && src.index < len(src.paths) && !src.Endless() { // Else Next does it, and can set the file aside.
-		if err := rows.Resume(src.paths[src.index], src.place.offset); err != nil {
+	rows := text.NewCSVReader(t.cfg, src, rule, from.partitionOffset, src.pos.ruleHash == rule.Hash(legacyCSVDialect))
+	if src.pos.offset > 0 && src.readIndex < len(src.paths) && !src.Endless() { // With watch, Next does this and can skip a bad file.
+		if err := rows.Resume(src.paths[src.readIndex], src.pos.offset); err != nil {
 			src.Close()
 			return nil, err
 		}
@@ -208,150 +225,156 @@ func (t *filesTap) text(src *files, from place) (stream.Reader, error) {
 	return rows, nil
 }
 
-// files is the source of several files. What is read is ahead of what is taken.
-type files struct {
-	paths []string
-	names []string // how positions name the paths
-	tap   *filesTap
-	apart bool  // no record spans two files
-	pass  *pass // has a task for each path; nil: there is no ledger
-	view  *view // has the objects; nil: the files are on a disk
+// multiFileSource is the text.Source that concatenates a list of files.
+//
+// The text reader buffers its input, so the source tracks two points. The read point (readIndex, readOffset) is how far
+// Read has come. The position (posIndex, pos) is where the last record ended, and may be several files further back.
+type multiFileSource struct {
+	paths          []string
+	names          []string // the name of each path in positions
+	tap            *filesTap
+	splitAtFileEnd bool        // no record may span two files
+	pass           *pass       // has one task per path; nil if the tap is read without a read history
+	view           *objectView // nil for local files
 
-	index int     // of the file that is read
-	in    *input  // paths[index]; nil: it is to be opened, or there is none left
-	had   int64   // bytes of it that were read
-	sum   uint32  // CRC-32C of them, with a pass
-	whole bool    // they end with a line
-	ends  []int64 // bytes of each file from paths[taken] to the one before paths[index]
+	readIndex     int        // index in paths of the file being read
+	file          *inputFile // paths[readIndex]; nil if it is not open yet, or no file is left
+	readOffset    int64      // bytes read of that file
+	readCRC       uint32     // CRC-32C of those bytes, if pass is set
+	atLineEnd     bool       // those bytes end with a complete line
+	finishedSizes []int64    // text sizes of paths[posIndex:readIndex]
 
-	skipped int // one more than the index of the last file that was skipped
+	skippedEnd int // one more than the index of the last skipped file
 
-	taken int    // index of the file of place
-	place place  // after the last record
-	all   uint32 // CRC-32C of its file before it, with a pass
-	mark  []byte
+	posIndex   int          // index in paths of the file that pos is in
+	pos        filePosition // just after the last record
+	posCRC     uint32       // CRC-32C of that file up to pos, if pass is set
+	encodedPos []byte       // reused buffer for the encoded pos
 }
 
-// begin continues from a place in paths[index], or starts.
-func (s *files) begin(from place) error {
-	s.place, s.taken = from, s.index
-	if s.index == len(s.paths) {
+// startAt opens paths[readIndex] at from, which is a position within that file or the start of the partition.
+func (s *multiFileSource) startAt(from filePosition) error {
+	s.pos, s.posIndex = from, s.readIndex
+	if s.readIndex == len(s.paths) {
 		return nil
 	}
 	if s.pass != nil {
-		s.enter()
+		s.movePosToFileStart()
 	}
-	err := s.open(s.place, from.offset > 0)
+	err := s.openCurrent(s.pos, from.offset > 0)
 	if errors.Is(err, fs.ErrNotExist) && from.offset > 0 {
-		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.index], from.offset)
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", s.paths[s.readIndex], from.offset)
 	}
 	if s.Endless() && stream.ExitCode(err) == 65 {
-		return nil // The first read meets it again, and the file is set aside.
+		return nil // Bad data: the first read hits the error again, and the file is skipped.
 	}
-	if err == nil && s.in != nil && s.place.before == 0 && s.place.offset == 0 {
-		s.place.head = s.in.begin(0)
+	if err == nil && s.file != nil && s.pos.partitionOffset == 0 && s.pos.offset == 0 {
+		s.pos.head = s.file.peekHead(0)
 	}
 	return err
 }
 
-// start is where the reading of a file begins.
-func (s *files) start(i int) point {
+// startOffset returns where the reading of paths[i] starts. That is 0 unless an earlier generation has read a part of
+// the file.
+func (s *multiFileSource) startOffset(i int) checksummedOffset {
 	if s.pass == nil {
-		return point{}
+		return checksummedOffset{}
 	}
-	return s.pass.todo[i].from
+	return s.pass.tasks[i].from
 }
 
-// enter moves the place to where the reading of paths[taken] begins.
-func (s *files) enter() {
-	at := s.start(s.taken)
-	s.place.offset = at.offset
-	s.place.sum = at.sum
-	s.place.ahead = at.ahead
-	s.all = at.all
+// movePosToFileStart sets pos to where the reading of paths[posIndex] starts.
+func (s *multiFileSource) movePosToFileStart() {
+	start := s.startOffset(s.posIndex)
+	s.pos.offset = start.offset
+	s.pos.windowSum = start.windowSum
+	s.pos.eventOverlap = start.eventOverlap
+	s.posCRC = start.fullCRC
 	if s.tap.patterns != nil {
-		s.place.name = s.names[s.taken]
+		s.pos.name = s.names[s.posIndex]
 	}
 }
 
-// open opens paths[index] at a place. A file that the pass skips has no text. One that was begun is not skipped, unless it is
-// watched and gone: the records behind it would get the numbers of its own.
-func (s *files) open(at place, begun bool) (err error) {
-	s.had, s.sum = at.offset, s.start(s.index).all
+// openCurrent opens paths[readIndex] at pos. If the pass skips the file, s.file stays nil and the file counts as empty.
+// A partly read file is skipped only if it is watched and has been deleted, because the records after it would take
+// over the sequence numbers of its remaining records.
+func (s *multiFileSource) openCurrent(pos filePosition, partlyRead bool) (err error) {
+	s.readOffset, s.readCRC = pos.offset, s.startOffset(s.readIndex).fullCRC
 	if s.view != nil {
-		s.view.expect(s.pass.todo[s.index+1:])
+		s.view.startPrefetches(s.pass.tasks[s.readIndex+1:])
 	}
 	cfg := s.tap.cfg
-	if s.pass != nil && s.pass.todo[s.index].unsplit {
-		cfg = unsplit(cfg)
+	if s.pass != nil && s.pass.tasks[s.readIndex].legacyJSON {
+		cfg = withoutJSONSplitting(cfg)
 	}
-	s.in, err = openFor(cfg, s.view, s.paths[s.index])
+	s.file, err = openText(cfg, s.view, s.paths[s.readIndex])
 	if err != nil {
-		if s.pass != nil && (begun && s.pass.gone(s.index, err) || !begun && s.pass.skips(s.index, err)) {
-			s.skipped = s.index + 1
+		if s.pass != nil && (partlyRead && s.pass.isWatchedFileRemoved(s.readIndex, err) || !partlyRead && s.pass.skipOnOpenError(s.readIndex, err)) {
+			s.skippedEnd = s.readIndex + 1
 			return nil
 		}
 		return err
 	}
-	s.in, err = resumeKnown(cfg, s.view, s.paths[s.index], s.in, at)
+	s.file, err = seekInEitherForm(cfg, s.view, s.paths[s.readIndex], s.file, pos)
 	if err != nil {
 		return err
 	}
-	s.tap.unpacked.note(s.paths[s.index], s.in, s.had)
+	s.tap.ratios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
-		s.pass.begins(s.index)
+		s.pass.startTask(s.readIndex)
 	}
 	return nil
 }
 
-// locate finds the file of the place among several. The files that sort before it were read. If one of them has changed since
-// they were listed, that is a reset. At the first position, a change of any other file is one too.
-func (s *files) locate(all []found) error {
-	from := s.place
+// findResumeFile sets readIndex to the file that pos is in. The files that sort before it count as read, so the error
+// is a reset if one of them has changed since they were listed. At the first position of a generation, a change to any
+// other file is a reset too.
+func (s *multiFileSource) findResumeFile(all []listedFile) error {
+	from := s.pos
 	for _, f := range all {
 		switch {
-		case f.changed <= from.listed:
+		case f.ctime <= from.ageCutoff:
 		case f.name < from.name:
 			return text.ResetErrorf("%s came or was changed after the files behind it were begun", f.path)
-		case from.head.end > 0 && f.name != from.name: // nothing may be acked yet, and sinks have more of them than is known
+		case from.head.end > 0 && f.name != from.name: // Possibly nothing is acked yet, but sinks may already have later records.
 			return text.ResetErrorf("%s came or was changed since the files were listed", f.path)
 		}
-		s.place.listed = max(s.place.listed, f.changed)
+		s.pos.ageCutoff = max(s.pos.ageCutoff, f.ctime)
 	}
-	s.index = sort.SearchStrings(s.names, from.name)
-	if s.index < len(s.paths) && s.names[s.index] == from.name {
+	s.readIndex = sort.SearchStrings(s.names, from.name)
+	if s.readIndex < len(s.paths) && s.names[s.readIndex] == from.name {
 		return nil
 	}
 	if from.offset > 0 {
-		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.file(), from.offset)
+		return text.ResetErrorf("%s is gone, and %d bytes of it were read before", from.filePath(), from.offset)
 	}
-	if s.index < len(s.paths) {
-		s.place.name = s.names[s.index]
+	if s.readIndex < len(s.paths) {
+		s.pos.name = s.names[s.readIndex]
 	}
 	return nil
 }
 
-// Read reads from the present file, or from the next one that is not empty.
-func (s *files) Read(ctx context.Context, p []byte) (int, error) {
-	for s.index < len(s.paths) {
-		n, err := s.readFile(ctx, p)
+// Read implements text.Source. It reads from the current file, or from the next one that is not empty.
+func (s *multiFileSource) Read(ctx context.Context, p []byte) (int, error) {
+	for s.readIndex < len(s.paths) {
+		n, err := s.readCurrent(ctx, p)
 		if n > 0 {
-			return n, nil // the next read repeats an error or EOF
+			return n, nil // The next read repeats any error or EOF.
 		}
 		if err != nil && err != io.EOF {
 			return 0, err
 		}
-		if s.index == len(s.paths)-1 {
+		if s.readIndex == len(s.paths)-1 {
 			return 0, io.EOF
 		}
-		if !s.whole && !s.apart {
-			n = copy(p, []byte("\n")) // which counts as the file's
+		if !s.atLineEnd && !s.splitAtFileEnd {
+			n = copy(p, []byte("\n")) // Supply the missing final newline. It counts as part of the file.
 		}
 		_ = s.Close()
-		s.index++
-		s.ends = append(s.ends, s.had+int64(n))
-		s.had, s.whole = 0, true
-		if s.apart {
+		s.readIndex++
+		s.finishedSizes = append(s.finishedSizes, s.readOffset+int64(n))
+		s.readOffset, s.atLineEnd = 0, true
+		if s.splitAtFileEnd {
 			return 0, text.ErrNextFile
 		}
 		if n > 0 {
@@ -361,123 +384,128 @@ func (s *files) Read(ctx context.Context, p []byte) (int, error) {
 	return 0, io.EOF
 }
 
-// readFile reads from paths[index].
-func (s *files) readFile(ctx context.Context, p []byte) (int, error) {
-	if s.in == nil && s.skipped == s.index+1 {
+// readCurrent reads from paths[readIndex], and opens the file first if necessary.
+func (s *multiFileSource) readCurrent(ctx context.Context, p []byte) (int, error) {
+	if s.file == nil && s.skippedEnd == s.readIndex+1 {
 		return 0, io.EOF
 	}
-	if s.in == nil {
-		at := s.start(s.index)
-		if err := s.open(place{offset: at.offset, sum: at.sum}, false); err != nil || s.in == nil {
+	if s.file == nil {
+		start := s.startOffset(s.readIndex)
+		if err := s.openCurrent(filePosition{offset: start.offset, windowSum: start.windowSum}, false); err != nil || s.file == nil {
 			return 0, cmp.Or(err, io.EOF)
 		}
 	}
-	if !s.in.regular {
-		if err := text.WaitReadable(ctx, s.in.InputFile.(*os.File)); err != nil {
-			return 0, fmt.Errorf("read %s: %w", s.in.Name(), err)
+	if !s.file.isRegular {
+		if err := text.WaitReadable(ctx, s.file.InputFile.(*os.File)); err != nil {
+			return 0, fmt.Errorf("read %s: %w", s.file.Name(), err)
 		}
 	}
-	n, err := s.in.Read(p)
-	if s.had == 0 && s.in.packed != nil && !s.tap.cfg.Raw {
-		if err := text.RejectCompressedParquet(s.in.Name(), p[:n]); err != nil {
-			s.in.ahead, s.in.failed = nil, err
+	n, err := s.file.Read(p)
+	if s.readOffset == 0 && s.file.decoder != nil && !s.tap.cfg.Raw {
+		if err := text.RejectCompressedParquet(s.file.Name(), p[:n]); err != nil {
+			s.file.peeked, s.file.peekErr = nil, err
 			return 0, err
 		}
 	}
-	s.had += int64(n)
+	s.readOffset += int64(n)
 	if n > 0 {
-		s.whole = p[n-1] == '\n'
+		s.atLineEnd = p[n-1] == '\n'
 	}
-	s.tap.unpacked.note(s.paths[s.index], s.in, s.had)
+	s.tap.ratios.record(s.paths[s.readIndex], s.file, s.readOffset)
 	if s.pass != nil {
-		s.sum = crc32.Update(s.sum, castagnoli(), p[:n])
+		s.readCRC = crc32.Update(s.readCRC, castagnoliTable(), p[:n])
 		if n == 0 && err == io.EOF {
-			s.pass.ends(s.index, s.had, s.sum)
+			s.pass.finishTask(s.readIndex, s.readOffset, s.readCRC)
 		}
 	}
 	return n, err
 }
 
 // StoreConsumedAhead implements text.ConsumedAheadStore.
-func (s *files) StoreConsumedAhead(a text.ConsumedAhead) { s.place.ahead = a }
+func (s *multiFileSource) StoreConsumedAhead(a text.ConsumedAhead) { s.pos.eventOverlap = a }
 
 // LoadConsumedAhead implements text.ConsumedAheadStore.
-func (s *files) LoadConsumedAhead() text.ConsumedAhead {
-	s.Location() // It moves the place out of the files that have ended.
-	return s.place.ahead
+func (s *multiFileSource) LoadConsumedAhead() text.ConsumedAhead {
+	s.Location() // Called for its side effect: it moves pos out of finished files.
+	return s.pos.eventOverlap
 }
 
-func (s *files) Consume(p []byte) stream.Position {
+// Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
+func (s *multiFileSource) Consume(p []byte) stream.Position {
 	for {
 		n := int64(len(p))
-		if len(s.ends) > 0 {
-			n = min(n, s.ends[0]-s.place.offset)
+		if len(s.finishedSizes) > 0 {
+			n = min(n, s.finishedSizes[0]-s.pos.offset)
 		}
-		s.place.add(p[:n])
+		s.pos.advance(p[:n])
 		if s.pass != nil {
-			s.all = crc32.Update(s.all, castagnoli(), p[:n])
+			s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p[:n])
 		}
 		if p = p[n:]; len(p) == 0 {
 			break
 		}
-		s.next()
+		s.movePosToNextFile()
 	}
-	mark := s.place
+	pos := s.pos
 	if s.pass != nil {
-		mark.inode = progress{s.all, len(s.paths) - 1 - s.taken, s.pass.listing.closed}.pack()
+		pos.inode = passProgress{s.posCRC, len(s.paths) - 1 - s.posIndex, s.pass.listing.inaccessibleDirs}.pack()
 	}
-	if s.tap.patterns != nil && s.atEnd() {
-		mark.name += "\x00" // behind it, whatever becomes of it
-		mark.offset = 0
-		mark.sum = sum{}
+	if s.tap.patterns != nil && s.posAtFileEnd() {
+		pos.name += "\x00" // Sort just after this file, so that later changes to it do not matter.
+		pos.offset = 0
+		pos.windowSum = windowChecksum{}
 	}
-	mark.group = parquet.RowPosition{}
-	if s.taken == s.index {
-		mark.group = s.in.groupOf(mark.offset)
+	pos.rowGroup = parquet.RowPosition{}
+	if s.posIndex == s.readIndex {
+		pos.rowGroup = s.file.rowGroupFor(pos.offset)
 	}
 	if s.view != nil {
-		mark.digests = s.pass.digestsAt(mark.name)
+		pos.digests = s.pass.digestsAt(pos.name)
 	}
-	s.mark = mark.append(s.mark[:0])
-	return s.mark
+	s.encodedPos = pos.appendTo(s.encodedPos[:0])
+	return s.encodedPos
 }
 
-// next moves the place to the start of the next file.
-func (s *files) next() {
-	s.ends = s.ends[1:]
-	s.taken++
-	s.place.head = head{}
-	s.enter()
+// movePosToNextFile moves pos out of a finished file, to the start of the next one.
+func (s *multiFileSource) movePosToNextFile() {
+	s.finishedSizes = s.finishedSizes[1:]
+	s.posIndex++
+	s.pos.head = headChecksum{}
+	s.movePosToFileStart()
 }
 
-// atEnd reports whether the place is known to be at the end of its file.
-func (s *files) atEnd() bool {
-	if len(s.ends) > 0 {
-		return s.place.offset == s.ends[0]
+// posAtFileEnd reports whether pos is known to be at the end of its file.
+func (s *multiFileSource) posAtFileEnd() bool {
+	if len(s.finishedSizes) > 0 {
+		return s.pos.offset == s.finishedSizes[0]
 	}
-	return s.pass == nil && s.in != nil && s.in.size > 0 && s.place.offset == s.in.size
+	return s.pass == nil && s.file != nil && s.file.size > 0 && s.pos.offset == s.file.size
 }
 
-func (s *files) Location() (string, int64) {
-	for len(s.ends) > 0 && s.place.offset == s.ends[0] {
-		s.next()
+// Location implements text.Source. It returns the file and offset of the next record, and moves pos out of finished
+// files.
+func (s *multiFileSource) Location() (string, int64) {
+	for len(s.finishedSizes) > 0 && s.pos.offset == s.finishedSizes[0] {
+		s.movePosToNextFile()
 	}
-	path := s.paths[min(s.taken, len(s.paths)-1)]
+	path := s.paths[min(s.posIndex, len(s.paths)-1)]
 	if s.view != nil {
-		return s.view.locate(path, s.place.offset)
+		return s.view.objectOffset(path, s.pos.offset)
 	}
-	return path, s.place.offset
+	return path, s.pos.offset
 }
 
-func (s *files) Close() error {
-	if s.in != nil {
-		s.in.Close()
-		s.in = nil
+func (s *multiFileSource) Close() error {
+	if s.file != nil {
+		s.file.Close()
+		s.file = nil
 	}
 	return nil
 }
 
-// Exhausted, Live and Reopen implement text.FileSource.
-func (s *files) Exhausted() bool                           { return s.index == len(s.paths) }
-func (s *files) MayBlock() bool                            { return s.in != nil && !s.in.regular }
-func (s *files) Reopen(path string) (io.ReadCloser, error) { return openAny(s.view, path) }
+// Exhausted and the next two methods implement text.FileSource.
+func (s *multiFileSource) Exhausted() bool { return s.readIndex == len(s.paths) }
+func (s *multiFileSource) MayBlock() bool  { return s.file != nil && !s.file.isRegular }
+func (s *multiFileSource) Reopen(path string) (io.ReadCloser, error) {
+	return openAnyEncoding(s.view, path)
+}

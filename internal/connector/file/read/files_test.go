@@ -22,8 +22,8 @@ import (
 	"weir/stream"
 )
 
-// writeTree makes a directory of some directories and files: without a final newline, empty,
-// hidden, with a directory named like a file.
+// writeTree creates a random directory tree. It includes files without a final newline, empty files, hidden files, and
+// a directory that is named like a file.
 func writeTree(t *rapid.T) string {
 	dir, err := os.MkdirTemp("", "tree")
 	if err != nil {
@@ -35,7 +35,7 @@ func writeTree(t *rapid.T) string {
 	for _, name := range append(names, "last") {
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			continue // a file is where its directory was to be
+			continue // A file already has the name of the directory.
 		}
 		var text bytes.Buffer
 		for range rng.IntN(200) {
@@ -45,21 +45,21 @@ func writeTree(t *rapid.T) string {
 		if rng.IntN(2) == 0 {
 			text.WriteString("no newline")
 		}
-		_ = os.WriteFile(path, text.Bytes(), 0o644) // refused where a directory is
+		_ = os.WriteFile(path, text.Bytes(), 0o644) // This fails if a directory has the name.
 	}
 	return dir
 }
 
-// catSh expands the pattern as bash does, sorts the files by their bytes and prints them, the last line of each with a newline.
-const catSh = `shopt -s globstar nullglob; export LC_ALL=C; for f in $1; do test -d "$f" || printf '%s\n' "$f"; done | sort -u | while read -r f; do sed '$a\' "$f"; done`
+// catScript expands a pattern as bash does, sorts the paths bytewise, and prints the files, each with a final newline.
+const catScript = `shopt -s globstar nullglob; export LC_ALL=C; for f in $1; do test -d "$f" || printf '%s\n' "$f"; done | sort -u | while read -r f; do sed '$a\' "$f"; done`
 
-func TestGlobIsCat(t *testing.T) {
+func TestGlobMatchesShellCat(t *testing.T) {
 	tier.In(t, tier.E2E, tier.Soak)
 	tier.Need(t, "bash")
 	rapid.Check(t, func(t *rapid.T) {
 		dir := writeTree(t)
 		pattern := dir + "/" + rapid.SampledFrom([]string{"*", "**", "**/*.go", "*/*", "**/b/**/*.go", "b/**", "**/c/*", "[ab]*", "?/*", ".h/*", "**/.h/**", "d.go/*.txt", "**/*/*", "**/**/*.txt"}).Draw(t, "pattern")
-		cat := exec.Command("bash", "-c", catSh, "bash", pattern)
+		cat := exec.Command("bash", "-c", catScript, "bash", pattern)
 		want, err := cat.Output()
 		if err != nil {
 			t.Fatal(err)
@@ -100,23 +100,23 @@ func TestFileErrors(t *testing.T) {
 		at   stream.Position
 		err  string // DIR stands for dir
 	}{
-		{"no path", file(""), nil, "tap file: the path is empty"},
-		{"no file", file(dir + "/no"), nil, "read the input: open DIR/no: no such file or directory"},
-		{"directory", file(dir + "/x.go"), nil, "read the input: DIR/x.go is a directory"},
-		{"shorter than the mark", file(short), markAt(9), "DIR/short has 2 bytes, and 9 were read before: it is another file now"},
-		{"another text before the mark", file(short), markAt(2), "DIR/short is another file than the one of which 2 bytes were read before"},
-		{"no file at the mark", file(dir + "/no"), markAt(2), "DIR/no is gone, and 2 bytes of it were read before"},
-		{"foreign mark", file(short), stream.Position("x"), "open tap DIR/short: mark 78: of another tap or version"},
-		{"mark of other cuts", file(short), (&place{how: 1, offset: 2}).append(nil), "open tap DIR/short: records are cut otherwise than before"},
-		{"damaged mark", file(short), stream.Position{markVersion, 16: 0, 17: 0x80}, "open tap DIR/short: mark 030000000000000000000000000000000080: cut short or damaged"},
-		{"long line", file(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
-		{"no pattern", globOf(), nil, "tap glob: there is no pattern"},
-		{"empty pattern", globOf(dir, ""), nil, `tap glob "": the pattern is empty`},
-		{"open bracket", globOf(dir + "/["), nil, `tap glob "DIR/[": a bracket is not closed, or a backslash is last`},
-		{"stars in a name", globOf(dir + "/a**"), nil, `tap glob "DIR/a**": "a**": ** stands alone between slashes`},
-		{"no match", globOf(dir+"/s*", dir+"/*.txt"), nil, `glob "DIR/*.txt" matches no file`},
-		{"only a directory", globOf(dir + "/*.go"), nil, `glob "DIR/*.go" matches no file`},
-		{"below a file", globOf(dir + "/short/*"), nil, `glob "DIR/short/*" matches no file`},
+		{"no path", fileTapFactory(""), nil, "tap file: the path is empty"},
+		{"no file", fileTapFactory(dir + "/no"), nil, "read the input: open DIR/no: no such file or directory"},
+		{"directory", fileTapFactory(dir + "/x.go"), nil, "read the input: DIR/x.go is a directory"},
+		{"shorter than the mark", fileTapFactory(short), positionAt(9), "DIR/short has 2 bytes, and 9 were read before: it is another file now"},
+		{"another text before the mark", fileTapFactory(short), positionAt(2), "DIR/short is another file than the one of which 2 bytes were read before"},
+		{"no file at the mark", fileTapFactory(dir + "/no"), positionAt(2), "DIR/no is gone, and 2 bytes of it were read before"},
+		{"foreign mark", fileTapFactory(short), stream.Position("x"), "open tap DIR/short: mark 78: of another tap or version"},
+		{"mark of other cuts", fileTapFactory(short), (&filePosition{ruleHash: 1, offset: 2}).appendTo(nil), "open tap DIR/short: records are cut otherwise than before"},
+		{"damaged mark", fileTapFactory(short), stream.Position{positionVersion, 16: 0, 17: 0x80}, "open tap DIR/short: mark 030000000000000000000000000000000080: cut short or damaged"},
+		{"long line", fileTapFactory(dir + "/long"), nil, "DIR/long: the line at byte 6 is longer than 1048576 bytes: raise record-max"},
+		{"no pattern", globTapFactory(), nil, "tap glob: there is no pattern"},
+		{"empty pattern", globTapFactory(dir, ""), nil, `tap glob "": the pattern is empty`},
+		{"open bracket", globTapFactory(dir + "/["), nil, `tap glob "DIR/[": a bracket is not closed, or a backslash is last`},
+		{"stars in a name", globTapFactory(dir + "/a**"), nil, `tap glob "DIR/a**": "a**": ** stands alone between slashes`},
+		{"no match", globTapFactory(dir+"/s*", dir+"/*.txt"), nil, `glob "DIR/*.txt" matches no file`},
+		{"only a directory", globTapFactory(dir + "/*.go"), nil, `glob "DIR/*.go" matches no file`},
+		{"below a file", globTapFactory(dir + "/short/*"), nil, `glob "DIR/short/*" matches no file`},
 	} {
 		for _, cfg := range []text.Config{{}, {Block: true}} {
 			t.Run(fmt.Sprintf("%s/block=%v", tc.name, cfg.Block), func(t *testing.T) {
@@ -124,9 +124,9 @@ func TestFileErrors(t *testing.T) {
 				if err == nil {
 					var r stream.Reader
 					at := tc.at
-					if p, err := parseMark(at); err == nil && p.how != 1 {
-						p.how = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
-						at = p.append(nil)
+					if p, err := decodePosition(at); err == nil && p.ruleHash != 1 {
+						p.ruleHash = text.NewFramingRule(cfg, text.FrameGrowingBlocks).Hash()
+						at = p.appendTo(nil)
 					}
 					if r, err = taptest.Open(t, tp, at); err == nil {
 						_, _, err = taptest.ReadAll(r)
@@ -140,15 +140,15 @@ func TestFileErrors(t *testing.T) {
 	}
 }
 
-func file(path string) func(text.Config) (stream.Tap, error) {
+func fileTapFactory(path string) func(text.Config) (stream.Tap, error) {
 	return func(c text.Config) (stream.Tap, error) { return NewFileTap(path, c) }
 }
 
-func globOf(patterns ...string) func(text.Config) (stream.Tap, error) {
+func globTapFactory(patterns ...string) func(text.Config) (stream.Tap, error) {
 	return func(c text.Config) (stream.Tap, error) { return NewGlobTap(patterns, c) }
 }
 
-func TestLongLineByRaisingTheLimit(t *testing.T) {
+func TestLongLineFitsRaisedLimit(t *testing.T) {
 	long := strings.Repeat("x", 1_400_000)
 	path := taptest.WriteFile(t, t.TempDir(), "long", "first\n"+long+"\nlast\n")
 	for _, block := range []bool{false, true} {
@@ -170,7 +170,7 @@ func TestLongLineByRaisingTheLimit(t *testing.T) {
 	}
 }
 
-// Fifteen files, none with a final newline, a directory among them.
+// The glob matches fifteen files without final newlines, and a directory.
 func TestGlobWithoutFinalNewlines(t *testing.T) {
 	dir := t.TempDir()
 	taptest.WriteFile(t, dir, "x.go/keep", "not this\n")
@@ -207,8 +207,8 @@ func TestGlobWithoutFinalNewlines(t *testing.T) {
 	}
 }
 
-// The line that is too long is named where it begins.
-func TestLongLineOverFiles(t *testing.T) {
+// The error for an overlong line names the place where that line starts.
+func TestLongLineErrorNamesItsStart(t *testing.T) {
 	const long = "xxxxxxxxxxxx"
 	for _, tc := range []struct {
 		files []string
@@ -240,7 +240,7 @@ func TestLongLineOverFiles(t *testing.T) {
 	}
 }
 
-// Blocks of a large file grow from 4 KiB; each is a part of what came before.
+// The blocks of a large file start at 4 KiB and grow, each in proportion to the text before it.
 func TestBlockSizes(t *testing.T) {
 	line := strings.Repeat("x", 99) + "\n"
 	path := taptest.WriteFile(t, t.TempDir(), "f", strings.Repeat(line, 100_000)) // 10 MB
@@ -286,15 +286,15 @@ func TestCancelledReader(t *testing.T) {
 	}
 }
 
-// markAt is the mark of a file's bytes that nobody read, cut into lines.
-func markAt(offset int64) stream.Position {
-	p := place{how: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), offset: offset, before: offset}
-	return p.append(nil)
+// positionAt returns a position at offset, without checksums, for a file that has not actually been read.
+func positionAt(offset int64) stream.Position {
+	p := filePosition{ruleHash: text.NewFramingRule(text.Config{}, text.FrameGrowingBlocks).Hash(), offset: offset, partitionOffset: offset}
+	return p.appendTo(nil)
 }
 
-func TestMarks(t *testing.T) {
-	for _, p := range []place{{}, {how: 1, before: 1 << 60, offset: 1 << 50, sum: sum{3, 4}, listed: 1 << 60, inode: 1 << 63, name: "a/b"}} {
-		got, err := parseMark(p.append(nil))
+func TestPositionRoundTrip(t *testing.T) {
+	for _, p := range []filePosition{{}, {ruleHash: 1, partitionOffset: 1 << 60, offset: 1 << 50, windowSum: windowChecksum{3, 4}, ageCutoff: 1 << 60, inode: 1 << 63, name: "a/b"}} {
+		got, err := decodePosition(p.appendTo(nil))
 		if err != nil || got != p {
 			t.Errorf("%v came back as %v, %v", p, got, err)
 		}
@@ -302,17 +302,17 @@ func TestMarks(t *testing.T) {
 }
 
 func FuzzParseMark(f *testing.F) {
-	f.Add([]byte((&place{name: "x"}).append(nil)))
-	f.Add([]byte{markVersion, 12: 0, 13: 0x80})
+	f.Add([]byte((&filePosition{name: "x"}).appendTo(nil)))
+	f.Add([]byte{positionVersion, 12: 0, 13: 0x80})
 	f.Fuzz(func(t *testing.T, m []byte) {
-		p, err := parseMark(m)
-		if err == nil && (p.offset < 0 || p.before < 0 || p.listed < 0) {
+		p, err := decodePosition(m)
+		if err == nil && (p.offset < 0 || p.partitionOffset < 0 || p.ageCutoff < 0) {
 			t.Errorf("%x is read as %v", m, p)
 		}
 	})
 }
 
-func TestPartition(t *testing.T) {
+func TestFileTapHasOnePartition(t *testing.T) {
 	tp, err := NewFileTap("in.txt", text.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -325,15 +325,15 @@ func TestPartition(t *testing.T) {
 	}
 }
 
-// What is no regular file is waited for as standard input is.
+// The tap waits for a file that is not regular as it does for standard input.
 func TestNamedPipe(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "fifo")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	writer := make(chan *os.File, 1) // taken only if the tap opens too
+	writer := make(chan *os.File, 1) // receives only once the tap has opened the pipe too
 	go func() {
-		w, _ := os.OpenFile(path, os.O_WRONLY, 0) // until the tap opens it
+		w, _ := os.OpenFile(path, os.O_WRONLY, 0) // Blocks until the tap opens the pipe.
 		writer <- w
 	}()
 	tp, err := NewFileTap(path, text.Config{})
@@ -359,7 +359,7 @@ func TestNamedPipe(t *testing.T) {
 	}
 }
 
-// A directory that may not be listed could hold files: it is named, not passed over.
+// A directory that cannot be listed may hold input, so it is reported rather than silently skipped.
 func TestGlobUnreadableDirectory(t *testing.T) {
 	tier.NotRoot(t)
 	dir := t.TempDir()
@@ -379,17 +379,17 @@ func TestGlobUnreadableDirectory(t *testing.T) {
 	}
 }
 
-// toRead returns the paths that a glob reads, in order.
-func toRead(patterns ...string) (paths []string, err error) {
+// globReadOrder returns the paths that a glob reads, in order.
+func globReadOrder(patterns ...string) (paths []string, err error) {
 	t := taptest.Must(NewGlobTap(patterns, text.Config{})).(*filesTap)
-	files, _, err := t.files(t.partition, true, true)
-	for _, f := range inOrder(files, "") {
+	files, _, err := t.listPartition(t.partition, true, true)
+	for _, f := range inReadOrder(files, "") {
 		paths = append(paths, f.path)
 	}
 	return paths, err
 }
 
-// Several patterns are read in their order, each file once.
+// Several patterns are read in the given order, and each file only once.
 func TestGlobPatterns(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"b", "a", "B", "sub/a", ".hidden", "a.b"} {
@@ -412,7 +412,7 @@ func TestGlobPatterns(t *testing.T) {
 		for p := range strings.FieldsSeq(tc.patterns) {
 			patterns = append(patterns, dir+"/"+p)
 		}
-		got, err := toRead(patterns...)
+		got, err := globReadOrder(patterns...)
 		if err != nil {
 			t.Errorf("%s: %v", tc.patterns, err)
 		}
@@ -421,7 +421,7 @@ func TestGlobPatterns(t *testing.T) {
 		}
 	}
 	t.Chdir(dir)
-	if got, err := toRead("*/a", "./b"); err != nil || strings.Join(got, " ") != "sub/a ./b" {
+	if got, err := globReadOrder("*/a", "./b"); err != nil || strings.Join(got, " ") != "sub/a ./b" {
 		t.Errorf("relative: got %s, %v", got, err)
 	}
 }

@@ -23,157 +23,178 @@ import (
 )
 
 const (
-	// followEvery is how often we look at the end of a file. A person who watches does not notice the delay.
-	followEvery = 200 * time.Millisecond
-	// followLinger is how long a file is read on when another has its name: programs that are told of
-	// a rotation by a signal write to the old one until they have reopened it.
-	followLinger = 2 * time.Second
+	// followPollInterval is how often the end of a file is polled. A person watching the output does not notice the
+	// delay.
+	followPollInterval = 200 * time.Millisecond
+	// rotationGracePeriod is how long a file is still read after another has taken its name. A program that is notified
+	// of a rotation by a signal keeps writing to the old file until it has reopened its log.
+	rotationGracePeriod = 2 * time.Second
 )
 
-// follower is the source of a file that grows.
+// follower is the text.Source of a log that grows and is rotated, like `tail -F`. It polls one path, and reads the
+// files that have that path in the order in which they were written.
+//
+// A follower is in one of three states:
+//
+//  1. Reading (file is set). At the end of the file, it checks whether the file was truncated, renamed or deleted. A
+//     file that has lost its name is still read for a grace period.
+//  2. Searching (needsSearch is set). After a restart, a truncation or a read error, it looks for the file that holds
+//     the text before pos, which may be a renamed file or a copy.
+//  3. Between files. It opens the oldest rotated file that it has not read, or else the file at path.
+//
+// Read steers the text reader with two errors that are not failures. text.ErrNextFile means that a file has ended.
+// text.ErrRewind means that reading restarts at pos, so buffered text must be dropped.
 type follower struct {
-	path  string
-	cfg   text.Config
-	log   *slog.Logger
-	began *atomic.Pointer[place] // of the tap
-	idle  *reasons               // of the tap
+	path        string
+	cfg         text.Config
+	log         *slog.Logger
+	startPos    *atomic.Pointer[filePosition] // the tap's followTap.startPos
+	idleReasons *idleReasons                  // shared with the tap
 
-	amongOthers bool                       // It is one of a glob, so a file beside it with the same text may well be another log.
-	names       *logrotate.DirCache        // of that glob
-	wasRead     func(*logrotate.File) bool // It tells the files that the glob has read under other names.
+	// inGlob is set if the path is one of a glob's. A neighboring file with the same text may then be a different log.
+	inGlob bool
+	// dirCache is shared by the followers of a glob, and nil otherwise.
+	dirCache *logrotate.DirCache
+	// wasRead, if set, reports whether the glob has read a rotated file under another name.
+	wasRead func(*logrotate.File) bool
 
-	until   bool // It stops at the present end.
-	limited bool // It has until, and in is the newest file of the name.
-	stopped bool // Read has come to that end.
+	untilEnd       bool // stop at the current end of the log instead of waiting
+	stopAtOpenSize bool // untilEnd is set, and file is the newest file of the log
+	stopped        bool // Read has reached that end
 
-	in      *input     // nil: the next is to be opened
-	had     int64      // bytes of it read
-	blank   bool       // all of them were NULs
-	ended   bool       // at the last look there were no more
-	wrote   time.Time  // when it was last written, at the last look
-	next    *successor // opened when another file was seen to have its name; nil: none has
-	renamed time.Time  // when that was, or when it last had a name or new text
-	quiet   int64      // had, at that time
-	last    *input     // the file before, until the next is read; nil: that is the one at path
+	file           *inputFile // nil while searching or between files
+	readOffset     int64      // bytes read of file
+	onlyNULs       bool       // all of those bytes were NULs
+	sawEOF         bool       // the last poll found no more text
+	lastModTime    time.Time  // the file's mtime at the last poll
+	next           *nextFile  // opened as soon as another file has taken the path; nil otherwise
+	graceStartedAt time.Time  // when next was opened, or when file last had a name or new text
+	graceOffset    int64      // readOffset at graceStartedAt
+	prevFile       *inputFile // the finished file, until the next one is opened; may be nil
 
-	start  []byte    // up to logrotate.PrefixBytes bytes with which the file began
-	begun  head      // It stands for start until the file is found again.
-	shrunk time.Time // since when the file is shorter than what was read
-	cut    int64     // The next file of the name begins here if it is the last one, cut shorter or put back.
+	// prefix holds up to logrotate.PrefixBytes from the start of the file.
+	prefix []byte
+	// prefixChecksum stands in for prefix after a restart, until the file is found again.
+	prefixChecksum headChecksum
+	// shrunkAt is when the file was first seen to be shorter than what was read.
+	shrunkAt time.Time
+	// resumeOffset is where reading continues if the next file at path turns out to be the previous one, shortened or
+	// put back.
+	resumeOffset int64
 
-	lost    bool  // the file of the place is to be found again
-	begins  bool  // this is the first search, so a missing file is a reset
-	again   bool  // once it is found, the file is read from its start
-	trouble error // the reason to wait that was logged last; nil: none since the last read
-	unended bool  // Status knows that a line waits for its newline.
+	needsSearch     bool  // the file of pos has to be found again
+	resetIfMissing  bool  // this is the first search, so a missing file is a reset
+	rewindWhenFound bool  // once found, the file is read from its start
+	readErr         error // the last logged reason for waiting; nil after a successful read
+	hasPartialLine  bool  // the status shows that a line is waiting for its newline
 
-	leaves func(bookmark) // If it is set, it gets the end of each file when the next one begins.
-	birth  int64          // of the file that was opened last
+	onFileDone func(fileOffset) // if set, called with the end of each file when the next one starts
+	birthTime  int64            // of the most recently opened file; see fileID
 
-	place place // after the last record
-	mark  []byte
+	pos        filePosition // just after the last record
+	encodedPos []byte       // reused buffer for the encoded pos
 }
 
-// Read waits until there is new text. It retries after errors that may pass.
-func (s *follower) Read(ctx context.Context, p []byte) (int, error) {
-	for !s.stopped {
-		if s.mayBeEmptied() {
-			_ = s.Close() // A copy comes first.
+// Read implements text.Source. It blocks until there is new text, and retries after transient errors.
+func (fl *follower) Read(ctx context.Context, p []byte) (int, error) {
+	for !fl.stopped {
+		if fl.mayBeTruncatedUnread() {
+			_ = fl.Close() // Look for a rotated copy first.
 		}
-		n, err := s.look(ctx, p)
-		s.noteUnended(n == 0 && s.in != nil && s.had > s.place.offset)
-		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && s.in != nil {
+		n, err := fl.poll(ctx, p)
+		fl.setPartialLine(n == 0 && fl.file != nil && fl.readOffset > fl.pos.offset)
+		if _, damaged := errors.AsType[*text.DamagedError](err); damaged && fl.file != nil {
 			badinput.Report(ctx, err)
-			return 0, s.turn()
+			return 0, fl.endFile()
 		}
 		if err == nil {
-			s.relieve()
+			fl.clearReadError()
 		}
 		switch {
 		case n > 0:
 			return n, nil
-		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind), isFinal(err):
+		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind), isPermanent(err):
 			return 0, err
 		case err != nil:
-			s.complain(err)
+			fl.reportReadError(err)
 		}
-		if s.until && s.next == nil && err != errYield {
+		if fl.untilEnd && fl.next == nil && err != errRetrySoon {
 			break
 		}
-		if err := text.SleepIdle(ctx, followEvery); err != nil {
+		if err := text.SleepIdle(ctx, followPollInterval); err != nil {
 			return 0, err
 		}
 	}
-	return 0, s.stop()
+	return 0, fl.signalEnd()
 }
 
-// isFinal reports whether waiting does not help against an error.
-func isFinal(err error) bool {
-	_, config := errors.AsType[*stream.ConfigError](err)
-	return config || errors.Is(err, stream.ErrReset) || stream.ExitCode(err) == 65
+// isPermanent reports whether retrying cannot fix err: a configuration error, a reset, or bad data (exit code 65).
+func isPermanent(err error) bool {
+	_, isConfigErr := errors.AsType[*stream.ConfigError](err)
+	return isConfigErr || errors.Is(err, stream.ErrReset) || stream.ExitCode(err) == 65
 }
 
-// relieve takes back a complaint.
-func (s *follower) relieve() {
-	if s.trouble != nil {
-		s.trouble = nil
-		s.idle.Delete(s.path)
+// clearReadError removes the error of reportReadError from the status.
+func (fl *follower) clearReadError() {
+	if fl.readErr != nil {
+		fl.readErr = nil
+		fl.idleReasons.Delete(fl.path)
 	}
 }
 
-// complain logs once why the tap waits.
-func (s *follower) complain(err error) {
-	if err != errYield && (s.trouble == nil || s.trouble.Error() != err.Error()) {
-		s.trouble = err
-		s.idle.Store(s.path, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(s.path), unwrapPath(err)))
-		if s.until {
-			s.log.Warn("an input cannot be read: it is left for a later run", "file", s.path, "err", err)
+// reportReadError shows in the status why the tap is waiting, and logs each distinct error once.
+func (fl *follower) reportReadError(err error) {
+	if err != errRetrySoon && (fl.readErr == nil || fl.readErr.Error() != err.Error()) {
+		fl.readErr = err
+		fl.idleReasons.Store(fl.path, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(fl.path), unwrapPathError(err)))
+		if fl.untilEnd {
+			fl.log.Warn("an input cannot be read: it is left for a later run", "file", fl.path, "err", err)
 		} else {
-			s.log.Warn("a file that is followed cannot be read: it is waited for", "file", s.path, "err", err)
+			fl.log.Warn("a file that is followed cannot be read: it is waited for", "file", fl.path, "err", err)
 		}
 	}
 }
 
-// noteUnended tells status whether the file ends within a line.
-func (s *follower) noteUnended(is bool) {
+// setPartialLine tells the status whether the file ends within a line.
+func (fl *follower) setPartialLine(partial bool) {
 	switch {
-	case is && !s.unended:
-		s.idle.unended.Store(s.path, time.Now())
-	case !is && s.unended:
-		s.idle.unended.Delete(s.path)
+	case partial && !fl.hasPartialLine:
+		fl.idleReasons.partialLineSince.Store(fl.path, time.Now())
+	case !partial && fl.hasPartialLine:
+		fl.idleReasons.partialLineSince.Delete(fl.path)
 	}
-	s.unended = is
+	fl.hasPartialLine = partial
 }
 
-// look reads without waiting. It returns 0 and nil if there is nothing new.
-func (s *follower) look(ctx context.Context, p []byte) (int, error) {
-	if s.lost {
-		return 0, s.search()
+// poll reads without waiting. It returns 0 and nil if there is no new text.
+func (fl *follower) poll(ctx context.Context, p []byte) (int, error) {
+	if fl.needsSearch {
+		return 0, fl.searchAndResume()
 	}
-	if err := s.check(); err != nil {
+	if err := fl.checkForTruncation(); err != nil {
 		return 0, err
 	}
-	if s.in == nil {
-		if err := s.open(); err != nil {
+	if fl.file == nil {
+		if err := fl.startNextFile(); err != nil {
 			return 0, err
 		}
 	}
-	for !s.atLimit() {
-		if s.place.loaded {
-			if s.in.packed == nil && len(s.in.textAt(s.had, 1)) == 0 {
-				return 0, s.atEnd()
+	for !fl.reachedOpenSize() {
+		if fl.pos.atPassEnd {
+			if fl.file.decoder == nil && len(fl.file.readTextAt(fl.readOffset, 1)) == 0 {
+				return 0, fl.handleEOF()
 			}
-			if err := s.continueLoad(ctx); err != nil {
-				return 0, s.lose(err)
+			if err := fl.continueAfterPass(ctx); err != nil {
+				return 0, fl.closeForSearch(err)
 			}
 		}
-		n, err := s.in.Read(p)
-		if s.had == int64(len(s.start)) {
-			s.start = append(s.start, p[:min(n, logrotate.PrefixBytes-len(s.start))]...)
+		n, err := fl.file.Read(p)
+		if fl.readOffset == int64(len(fl.prefix)) {
+			fl.prefix = append(fl.prefix, p[:min(n, logrotate.PrefixBytes-len(fl.prefix))]...)
 		}
-		s.had += int64(n)
-		if s.blank && n > 0 {
-			if n = s.pass(p[:n]); n == 0 {
+		fl.readOffset += int64(n)
+		if fl.onlyNULs && n > 0 {
+			if n = fl.skipLeadingNULs(p[:n]); n == 0 {
 				continue
 			}
 		}
@@ -183,31 +204,32 @@ func (s *follower) look(ctx context.Context, p []byte) (int, error) {
 		case damaged:
 			return 0, err
 		case err != nil && err != io.EOF:
-			return 0, s.lose(err)
+			return 0, fl.closeForSearch(err)
 		}
-		return 0, s.atEnd()
+		return 0, fl.handleEOF()
 	}
 	return 0, nil
 }
 
-// pass skips the NULs at the start of a file, and moves the bytes behind them to the front of p. They are a hole: a program
-// wrote on at its old place after the file was truncated.
-func (s *follower) pass(p []byte) int {
-	text := bytes.TrimLeft(p, "\x00")
-	to := s.had - int64(len(text))
-	s.blank = len(text) == 0
-	if s.blank && s.in.packed == nil && len(s.in.ahead) == 0 {
-		if data, err := s.in.Seek(s.had, unix.SEEK_DATA); err == nil { // else it is read
-			s.had, to = data, data
+// skipLeadingNULs skips the NULs at the start of a file. It moves the bytes after them to the front of p, and returns
+// their number. Such NULs are a hole, left by a program that kept writing at its old offset after the file was
+// truncated.
+func (fl *follower) skipLeadingNULs(p []byte) int {
+	rest := bytes.TrimLeft(p, "\x00")
+	to := fl.readOffset - int64(len(rest))
+	fl.onlyNULs = len(rest) == 0
+	if fl.onlyNULs && fl.file.decoder == nil && len(fl.file.peeked) == 0 {
+		if data, err := fl.file.Seek(fl.readOffset, unix.SEEK_DATA); err == nil { // Otherwise the hole is read normally.
+			fl.readOffset, to = data, data
 		}
 	}
-	from := sumFrom(to, 0)
-	s.place.offset, s.place.sum = to, sum{}
-	s.place.sum.add(make([]byte, to-from), from)
-	return copy(p, text)
+	from := checksumStart(to, 0)
+	fl.pos.offset, fl.pos.windowSum = to, windowChecksum{}
+	fl.pos.windowSum.update(make([]byte, to-from), from)
+	return copy(p, rest)
 }
 
-// statRegular is os.Stat, with an error too for what is no regular file.
+// statRegular is os.Stat, but also returns an error, along with the info, if path is not a regular file.
 func statRegular(path string) (os.FileInfo, error) {
 	info, err := os.Stat(path)
 	if err == nil && !info.Mode().IsRegular() {
@@ -216,209 +238,215 @@ func statRegular(path string) (os.FileInfo, error) {
 	return info, err
 }
 
-// use makes in, which stands at the place's offset, the file that is read.
-func (s *follower) use(in *input) {
-	_ = s.Close()
-	s.idle.Delete(s.path)
-	s.trouble = nil
-	s.in = in
-	s.birth = idOf(in).birth
-	s.limited = s.until && hasFile(s.path, in.info)
-	s.had = s.place.offset
-	s.ended = false
-	s.lost = false
-	s.begins = false
-	s.blank = s.had == 0
-	s.begun = head{}
-	s.shrunk, s.renamed = time.Time{}, time.Time{}
-	s.noteStart()
-	s.unended = false
-	s.idle.unended.Delete(s.path)
-	if s.place.before == 0 {
-		s.place.head = in.begin(0)
+// switchToFile closes all open files, and makes in the current one. in must be positioned at pos.offset.
+func (fl *follower) switchToFile(in *inputFile) {
+	_ = fl.Close()
+	fl.idleReasons.Delete(fl.path)
+	fl.readErr = nil
+	fl.file = in
+	fl.birthTime = fileIDOf(in).birthTime
+	fl.stopAtOpenSize = fl.untilEnd && pathNamesFile(fl.path, in.info)
+	fl.readOffset = fl.pos.offset
+	fl.sawEOF = false
+	fl.needsSearch = false
+	fl.resetIfMissing = false
+	fl.onlyNULs = fl.readOffset == 0
+	fl.prefixChecksum = headChecksum{}
+	fl.shrunkAt, fl.graceStartedAt = time.Time{}, time.Time{}
+	fl.loadPrefix()
+	fl.hasPartialLine = false
+	fl.idleReasons.partialLineSince.Delete(fl.path)
+	if fl.pos.partitionOffset == 0 {
+		fl.pos.head = in.peekHead(0)
 	}
-	s.place.inode = inodeOf(in.info)
-	if s.place.before == 0 {
-		s.began.Store(&place{inode: s.place.inode, listed: s.place.listed})
+	fl.pos.inode = inodeOf(in.info)
+	if fl.pos.partitionOffset == 0 {
+		fl.startPos.Store(&filePosition{inode: fl.pos.inode, ageCutoff: fl.pos.ageCutoff})
 	}
 }
 
-// atEnd decides what follows the present end of the file: more of it (nil), or what the error says.
-func (s *follower) atEnd() error {
-	if s.in.packed != nil {
-		return s.turn()
+// handleEOF decides what to do at the current end of the file. A nil result means to keep polling the same file.
+// Otherwise the result steers the reader, or is a failure.
+func (fl *follower) handleEOF() error {
+	if fl.file.decoder != nil {
+		return fl.endFile()
 	}
-	info, err := s.in.Stat()
+	info, err := fl.file.Stat()
 	if err != nil {
-		return s.lose(err)
+		return fl.closeForSearch(err)
 	}
-	s.ended = true
-	if info.Size() < s.had {
-		return s.truncated()
+	fl.sawEOF = true
+	if info.Size() < fl.readOffset {
+		return fl.handleTruncation()
 	}
-	now, err := statRegular(s.path)
+	atPath, err := statRegular(fl.path)
 	switch {
-	case err == nil && os.SameFile(now, info):
-		if s.next != nil { // it has its name again
-			s.next.Close()
-			s.next = nil
+	case err == nil && os.SameFile(atPath, info):
+		if fl.next != nil { // The file has got its name back.
+			fl.next.Close()
+			fl.next = nil
 		}
-	case s.next != nil: // whatever has the name by now
-		err = s.takeOver()
-		if err == nil && time.Since(s.renamed) >= followLinger {
-			return s.leaveFile()
+	case fl.next != nil: // A rotation was seen earlier. Whatever is at the path by now is irrelevant.
+		err = fl.continueInReplacement()
+		if err == nil && time.Since(fl.graceStartedAt) >= rotationGracePeriod {
+			return fl.finishGracePeriod()
 		}
 		return err
-	case errors.Is(err, fs.ErrNotExist) && (s.in.hasName() || s.renamed.IsZero() || s.had > s.quiet):
-		s.renamed, s.quiet = time.Now(), s.had
-	case errors.Is(err, fs.ErrNotExist): // It is deleted, but a writer may have it open.
-		if time.Since(s.renamed) >= followLinger {
-			s.cut = s.place.offset // It may be put back.
-			return s.turn()
+	case errors.Is(err, fs.ErrNotExist) && (fl.file.isLinked() || fl.graceStartedAt.IsZero() || fl.readOffset > fl.graceOffset):
+		fl.graceStartedAt, fl.graceOffset = time.Now(), fl.readOffset
+	case errors.Is(err, fs.ErrNotExist): // The file is deleted, but a writer may still have it open.
+		if time.Since(fl.graceStartedAt) >= rotationGracePeriod {
+			fl.resumeOffset = fl.pos.offset // The file may be put back.
+			return fl.endFile()
 		}
 	case err != nil:
 		return err
 	default:
-		return s.rotated(info)
+		return fl.handleRotation(info)
 	}
 	return nil
 }
 
-// rotated opens the next file as soon as another has the name, since that may be removed while this one is read on.
-func (s *follower) rotated(info os.FileInfo) error {
-	next, err := s.openNext(s.in)
+// handleRotation is called when another file has taken the path, and starts the grace period. It opens the next file
+// immediately, since that one may be removed while the current one is still being read.
+func (fl *follower) handleRotation(info os.FileInfo) error {
+	next, err := fl.openNext(fl.file)
 	if err != nil {
 		return err
 	}
-	s.next, s.renamed = &next, time.Now()
-	if next.rotated {
-		if time.Since(info.ModTime()) >= followLinger {
-			return s.leaveFile() // the next was rotated too, and nobody has written here since
+	fl.next, fl.graceStartedAt = &next, time.Now()
+	if next.isRotated {
+		if time.Since(info.ModTime()) >= rotationGracePeriod {
+			return fl.finishGracePeriod() // The next file was rotated too, and this one has been quiet since.
 		}
-		s.renamed = s.renamed.Add(-followLinger) // the next look is the last
+		fl.graceStartedAt = fl.graceStartedAt.Add(-rotationGracePeriod) // Poll this file only once more.
 	}
-	return s.takeOver()
+	return fl.continueInReplacement()
 }
 
-// check looks, before more is read of a file that was written meanwhile, whether it has what was read of
-// it: it may have been truncated and have grown again, within one tick of the clock that dates it.
-func (s *follower) check() error {
-	if !s.ended || s.in == nil || s.place.offset == 0 {
+// checkForTruncation verifies, before reading more of a file that has changed since the last EOF, that it still has the
+// text before pos. The file may have been truncated and have grown again, even within one tick of the file system's
+// clock.
+func (fl *follower) checkForTruncation() error {
+	if !fl.sawEOF || fl.file == nil || fl.pos.offset == 0 {
 		return nil
 	}
-	s.ended = false
-	info, err := s.in.Stat()
+	fl.sawEOF = false
+	info, err := fl.file.Stat()
 	if err != nil {
-		return s.lose(err)
+		return fl.closeForSearch(err)
 	}
-	if info.Size() == s.had && info.ModTime().Equal(s.wrote) {
+	if info.Size() == fl.readOffset && info.ModTime().Equal(fl.lastModTime) {
 		return nil
 	}
-	s.wrote = info.ModTime()
-	if err := s.in.resume(s.place, 0); errors.Is(err, stream.ErrReset) {
-		return s.truncated()
+	fl.lastModTime = info.ModTime()
+	if err := fl.file.seekAndVerify(fl.pos, 0); errors.Is(err, stream.ErrReset) {
+		return fl.handleTruncation()
 	} else if err != nil {
-		return s.lose(err)
+		return fl.closeForSearch(err)
 	}
-	if _, err = s.in.Seek(s.had, io.SeekStart); err != nil {
-		return s.lose(err)
+	if _, err = fl.file.Seek(fl.readOffset, io.SeekStart); err != nil {
+		return fl.closeForSearch(err)
 	}
 	return nil
 }
 
-// turn ends the file; the next one follows.
-func (s *follower) turn() error {
-	s.last, s.in = s.in, nil
+// endFile finishes the current file, so that the next poll opens its successor. It returns text.ErrNextFile.
+func (fl *follower) endFile() error {
+	fl.prevFile, fl.file = fl.file, nil
 	return text.ErrNextFile
 }
 
-// lose closes a file that cannot be read any more, and has it searched again: another handle may work.
-func (s *follower) lose(err error) error {
-	_ = s.Close()
-	s.lost = true
+// closeForSearch closes the file and makes the next poll search for it, since a new handle may work where the old one
+// failed. It returns err.
+func (fl *follower) closeForSearch(err error) error {
+	_ = fl.Close()
+	fl.needsSearch = true
 	return err
 }
 
-// truncated continues in the copy that was made of the file before, where there is one.
-func (s *follower) truncated() error {
-	if s.place.offset == 0 {
-		return s.gone()
+// handleTruncation continues in the copy that was made before the file was truncated, if there is one.
+func (fl *follower) handleTruncation() error {
+	if fl.pos.offset == 0 {
+		return fl.abandonFile()
 	}
-	_ = s.lose(nil)
-	return s.search()
+	_ = fl.closeForSearch(nil)
+	return fl.searchAndResume()
 }
 
-// search continues where the file of the place is by now. An error that is not of this package means that nobody can tell yet.
-func (s *follower) search() error {
-	in, err := s.locate()
+// searchAndResume finds the file that holds the text before pos, and continues there with text.ErrRewind. If there is
+// none, it moves on to the next file, or resets. An I/O error or errRetrySoon means that the search was inconclusive.
+func (fl *follower) searchAndResume() error {
+	in, err := fl.locateFile()
 	switch {
 	case err != nil:
 		return err
 	case in != nil:
-		if !logrotate.Predecessors(s.place.listed).HasChecksums() && hasFile(s.path, in.info) {
-			s.place.listed = int64(s.names.CurrentPredecessors(s.path))
+		if !logrotate.Predecessors(fl.pos.ageCutoff).HasChecksums() && pathNamesFile(fl.path, in.info) {
+			fl.pos.ageCutoff = int64(fl.dirCache.CurrentPredecessors(fl.path))
 		}
-		s.use(in)
-		if s.again {
-			err = s.rewind()
+		fl.switchToFile(in)
+		if fl.rewindWhenFound {
+			err = fl.rewind()
 		}
 		return cmp.Or(err, text.ErrRewind)
-	case s.begins:
-		return text.ResetErrorf("no file beside %s is the one of which %d bytes were read before", s.path, s.place.offset)
-	case s.isRewritten():
-		return errYield
+	case fl.resetIfMissing:
+		return text.ResetErrorf("no file beside %s is the one of which %d bytes were read before", fl.path, fl.pos.offset)
+	case fl.mayBeRewriting():
+		return errRetrySoon
 	}
-	return s.gone()
+	return fl.abandonFile()
 }
 
-// gone gives up the lost file, and continues with the one that has its name now.
-func (s *follower) gone() error {
-	s.giveUp()
-	_ = s.Close()
-	s.lost, s.again = false, false
+// abandonFile gives up on a file that cannot be found, and continues with the log's next file.
+func (fl *follower) abandonFile() error {
+	fl.handleLostText()
+	_ = fl.Close()
+	fl.needsSearch, fl.rewindWhenFound = false, false
 	return text.ErrNextFile
 }
 
-func (s *follower) Consume(p []byte) stream.Position {
-	s.place.add(p)
-	s.mark = s.place.append(s.mark[:0])
-	return s.mark
+// Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
+func (fl *follower) Consume(p []byte) stream.Position {
+	fl.pos.advance(p)
+	fl.encodedPos = fl.pos.appendTo(fl.encodedPos[:0])
+	return fl.encodedPos
 }
 
 // Endless implements text.UnboundedSource.
-func (s *follower) Endless() bool { return true }
+func (fl *follower) Endless() bool { return true }
 
-func (s *follower) Location() (string, int64) { return s.path, s.place.offset }
+func (fl *follower) Location() (string, int64) { return fl.path, fl.pos.offset }
 
-func (s *follower) Close() error {
-	for _, in := range []*input{s.in, s.last, cmp.Or(s.next, new(successor)).input} {
+func (fl *follower) Close() error {
+	for _, in := range []*inputFile{fl.file, fl.prevFile, cmp.Or(fl.next, new(nextFile)).inputFile} {
 		if in != nil {
 			in.Close()
 		}
 	}
-	s.in = nil
-	s.next = nil
-	s.last = nil
+	fl.file = nil
+	fl.next = nil
+	fl.prevFile = nil
 	return nil
 }
 
-// rewind goes back to the start of the file, which the first record is in.
-func (s *follower) rewind() error {
-	in := s.in
+// rewind returns to the start of the current file, which must hold the generation's first record.
+func (fl *follower) rewind() error {
+	in := fl.file
 	var err error
-	if in.packed != nil {
-		in, err = openInput(s.cfg, in.Name())
+	if in.decoder != nil {
+		in, err = openToFollow(fl.cfg, in.Name())
 	} else if _, err = in.Seek(0, io.SeekStart); err == nil {
-		s.in = nil // use closes what is there
+		fl.file = nil // Keep switchToFile from closing it.
 	}
 	if err != nil {
-		return s.lose(err)
+		return fl.closeForSearch(err)
 	}
-	s.place.before = 0
-	s.place.loaded = false
-	s.place.offset = 0
-	s.place.sum = sum{}
-	s.again = false
-	s.use(in)
+	fl.pos.partitionOffset = 0
+	fl.pos.atPassEnd = false
+	fl.pos.offset = 0
+	fl.pos.windowSum = windowChecksum{}
+	fl.rewindWhenFound = false
+	fl.switchToFile(in)
 	return nil
 }

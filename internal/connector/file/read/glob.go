@@ -17,13 +17,13 @@ import (
 	"weir/stream"
 )
 
-// NewGlobTap is a tap that reads every file that matches one of the patterns, each once: in the order of the patterns, and the files of one
-// pattern sorted by path. The files are one partition, or up to 64 of a shared tap, which have no order. Patterns are those of a shell,
-// with `**` for any number of directories. The tap looks for the files when it is opened. It is an error if a pattern matches none,
-// unless they are watched.
+// NewGlobTap returns a tap that reads each file that matches one of the patterns once. It takes the patterns in order,
+// and the files of one pattern sorted by path. The files form one partition, or up to 64 unordered ones if the tap is
+// shared. Patterns use shell syntax, plus `**` for any number of directories, and are expanded when the tap is opened.
+// A pattern that matches nothing is an error, unless the tap watches for new files.
 //
-// It skips the outputs of the pipeline, and the directories, named pipes, sockets and devices that only a wildcard names. A file that
-// cannot be opened is logged and left for a later run, and the status counts it.
+// The tap skips the pipeline's own outputs, and any directory, named pipe, socket or device that only a wildcard
+// matches. A file that cannot be opened is logged, counted in the status and left for a later run.
 func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap glob: %w", err)
@@ -31,88 +31,94 @@ func NewGlobTap(patterns []string, cfg text.Config) (stream.Tap, error) {
 	if len(patterns) == 0 {
 		return nil, errors.New("tap glob: there is no pattern")
 	}
-	var bases []string
+	var baseDirs []string
 	for _, p := range patterns {
 		if err := glob.Validate(p); err != nil {
 			return nil, fmt.Errorf("tap glob %q: %w", p, err)
 		}
-		bases = append(bases, baseOf(p))
+		baseDirs = append(baseDirs, patternBaseDir(p))
 	}
-	name := bareBraces.Replace(strings.Join(patterns, " "))
-	if len(name) > nameBytesMax {
+	name := braceUnescaper.Replace(strings.Join(patterns, " "))
+	if len(name) > maxPartitionNameBytes {
 		name = fmt.Sprintf("%s and %d more, %08x", patterns[0], len(patterns)-1, crc32.ChecksumIEEE([]byte(name)))
 	}
 	return &filesTap{
-		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, bases: bases, shelf: shelf{dir: cfg.LedgerDir},
+		PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, partition: glob.EscapeInvalidUTF8(name), patterns: patterns, baseDirs: baseDirs, localHistory: localHistoryStore{dir: cfg.LedgerDir},
 	}, nil
 }
 
-// bareBraces writes a pattern as the first releases named its partition: they had no need to escape a brace.
-var bareBraces = strings.NewReplacer(`\\`, `\\`, `\{`, `{`)
+// braceUnescaper removes the escapes from braces. The first releases had no need to escape them, and partition names
+// must stay the same.
+var braceUnescaper = strings.NewReplacer(`\\`, `\\`, `\{`, `{`)
 
-// nameBytesMax is the longest list of patterns that names a partition, in bytes. The log has the name in each checkpoint.
-const nameBytesMax = 1 << 10
+// maxPartitionNameBytes is the longest list of patterns that is used verbatim as a partition name. The Raft log stores
+// the name with every checkpoint.
+const maxPartitionNameBytes = 1 << 10
 
-// errNoMatch is what is wrong with a pattern that names nothing.
+// errNoMatch is wrapped by the error for a pattern that matches nothing.
 var errNoMatch = errors.New("matches no file")
 
-// match is a path that a pattern names.
-type match struct {
-	path  string
-	rank  uint64 // rises with the first pattern, and the first word of its braces, that names it
-	named bool   // without a wildcard
-	any   bool   // only by a pattern for all entries of a directory, which is not meant for those that are no files
+// globMatch is a path that a pattern matches.
+type globMatch struct {
+	path string
+	// rank orders the matches by the first pattern that matches the path, and then by the alternative in its braces.
+	rank uint64
+	// isLiteral is set if a pattern names the path without a wildcard.
+	isLiteral bool
+	// isCatchAll is set if the path was matched by a final * or **, which is not meant to include subdirectories.
+	isCatchAll bool
 }
 
-// matches is what patterns name.
-type matches struct {
-	all       []match // sorted by path
-	unlisted  []*fs.PathError
-	absent    []string // braces name them without a wildcard
-	unmatched error    // a pattern names nothing
+// globResult is the result of expanding a list of patterns.
+type globResult struct {
+	all             []globMatch // sorted by path
+	unlistableDirs  []*fs.PathError
+	missingLiterals []string // paths that braces name without a wildcard, and that do not exist
+	noMatchErr      error    // set if some pattern matches nothing
 }
 
-// expand returns what the patterns name.
-func expand(patterns []string) (matches, error) { return expandIn(patterns, nil) }
+// expandGlobs returns the paths that the patterns match.
+func expandGlobs(patterns []string) (globResult, error) { return expandGlobsVisiting(patterns, nil) }
 
 // CheckPatternsMatch returns an error if one of the patterns matches no file.
 func CheckPatternsMatch(patterns []string) error {
-	ms, err := expand(patterns)
-	return cmp.Or(err, ms.unmatched)
+	result, err := expandGlobs(patterns)
+	return cmp.Or(err, result.noMatchErr)
 }
 
-// expandIn is expand, and names the directories as glob.FindFunc does.
-func expandIn(patterns []string, visit func(dir string) bool) (ms matches, _ error) {
-	index := make(map[string]int)
+// expandGlobsVisiting is expandGlobs with a callback for each directory, as in glob.FindFunc. The callback returns false
+// to skip the directory.
+func expandGlobsVisiting(patterns []string, visit func(dir string) bool) (result globResult, _ error) {
+	index := make(map[string]int) // one more than the index of each path in result.all
 	for i, p := range patterns {
 		words, err := glob.FindFunc(p, visit)
 		if err != nil {
-			return ms, fmt.Errorf("glob %q: %w", p, err)
+			return result, fmt.Errorf("glob %q: %w", p, err)
 		}
-		some := false
+		matched := false
 		for k, w := range words {
-			text, named := glob.LiteralPrefix(w.Text)
-			if named && len(w.Paths) == 0 && len(words) > 1 {
-				ms.absent = append(ms.absent, text)
+			literal, isLiteral := glob.LiteralPrefix(w.Text)
+			if isLiteral && len(w.Paths) == 0 && len(words) > 1 {
+				result.missingLiterals = append(result.missingLiterals, literal)
 			}
 			last := filepath.Base(w.Text)
 			for _, path := range w.Paths {
-				m := match{path, uint64(i)<<32 | uint64(k), named, last == "*" || last == "**"}
-				if some = some || named || !isDir(path); index[path] == 0 {
-					ms.all = append(ms.all, m)
-					index[path] = len(ms.all)
-				} else if first := &ms.all[index[path]-1]; named {
-					first.named, first.any = true, false
+				m := globMatch{path, uint64(i)<<32 | uint64(k), isLiteral, last == "*" || last == "**"}
+				if matched = matched || isLiteral || !isDir(path); index[path] == 0 {
+					result.all = append(result.all, m)
+					index[path] = len(result.all)
+				} else if first := &result.all[index[path]-1]; isLiteral {
+					first.isLiteral, first.isCatchAll = true, false
 				}
 			}
-			ms.unlisted, some = append(ms.unlisted, w.Unlisted...), some || len(w.Unlisted) > 0
+			result.unlistableDirs, matched = append(result.unlistableDirs, w.Unlisted...), matched || len(w.Unlisted) > 0
 		}
-		if !some && ms.unmatched == nil {
-			ms.unmatched = fmt.Errorf("glob %q %w", p, errNoMatch)
+		if !matched && result.noMatchErr == nil {
+			result.noMatchErr = fmt.Errorf("glob %q %w", p, errNoMatch)
 		}
 	}
-	slices.SortFunc(ms.all, func(a, b match) int { return cmp.Compare(a.path, b.path) })
-	return ms, nil
+	slices.SortFunc(result.all, func(a, b globMatch) int { return cmp.Compare(a.path, b.path) })
+	return result, nil
 }
 
 func isDir(path string) bool {
@@ -120,25 +126,28 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// A position names its file, and files are read in the order of these names. A name is the path, unless the patterns ask for another
-// order than that of the paths. Then it is a zero byte, the rank and the path.
-const rankBytes = 1 + 8
+// rankPrefixBytes is the length of the optional prefix of a file's name in a position.
+//
+// Files are read in the order of these names. A name is normally just the path. If the patterns require a different
+// order, the path is prefixed with a zero byte and globMatch.rank.
+const rankPrefixBytes = 1 + 8
 
-func ranked(name string) bool { return len(name) > rankBytes && name[0] == 0 }
+func hasRankPrefix(name string) bool { return len(name) > rankPrefixBytes && name[0] == 0 }
 
-// pathOf returns the path in the name of a position.
-func pathOf(name string) string {
-	if ranked(name) {
-		name = name[rankBytes:]
+// pathFromName returns the path within the file name of a position.
+func pathFromName(name string) string {
+	if hasRankPrefix(name) {
+		name = name[rankPrefixBytes:]
 	}
 	return strings.TrimSuffix(name, "\x00")
 }
 
-// inOrder returns files, which are sorted by path, in the order of reading. A generation keeps the order of its position at, if it has
-// one: earlier releases read all files by path.
-func inOrder(files []found, at string) []found {
-	byRank := func(a, b found) int { return cmp.Compare(a.rank, b.rank) }
-	if !ranked(at) && (at != "" || slices.IsSortedFunc(files, byRank)) {
+// inReadOrder returns files, which must be sorted by path, in the order in which they are read, and gives them rank
+// prefixes if necessary. posName is the file name in the generation's position, or "" for a new generation. A
+// generation keeps the order that it started with, because earlier releases read all files by path.
+func inReadOrder(files []listedFile, posName string) []listedFile {
+	byRank := func(a, b listedFile) int { return cmp.Compare(a.rank, b.rank) }
+	if !hasRankPrefix(posName) && (posName != "" || slices.IsSortedFunc(files, byRank)) {
 		return files
 	}
 	files = slices.SortedStableFunc(slices.Values(files), byRank)

@@ -14,8 +14,8 @@ import (
 	"weir/stream"
 )
 
-// A pattern does not name what could wait for ever, nor what the pipeline writes, by whatever name: it is passed over, and said.
-func TestGlobPassesOver(t *testing.T) {
+// A glob skips, with a warning, files that could block forever, and the pipeline's own outputs under any name.
+func TestGlobSkipsSpecialFilesAndOutputs(t *testing.T) {
 	dir := t.TempDir()
 	taptest.WriteFile(t, dir, "a", "1")
 	taptest.WriteFile(t, dir, "out/b", "2")
@@ -45,8 +45,8 @@ func TestGlobPassesOver(t *testing.T) {
 	}
 }
 
-// UTF-16 with a mark is refused, since its lines cannot be cut.
-func TestUTF16(t *testing.T) {
+// A file with a UTF-16 byte order mark is rejected, since it cannot be split at newline bytes.
+func TestUTF16IsRejected(t *testing.T) {
 	for _, content := range []string{"\xff\xfea\x00\n\x00", "\xfe\xff\x00a\x00\n"} {
 		dir := t.TempDir()
 		file := taptest.WriteFile(t, dir, "b", content)

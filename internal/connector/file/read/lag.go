@@ -9,155 +9,162 @@ import (
 	"weir/stream"
 )
 
-// The lag of files is in bytes as they are stored. It comes from their listing, the ledger and the position, so no file is read for it.
+// Lag of the taps that read files once. Lag is measured in stored bytes, before decompression. It is computed from the
+// listing, the read history (what earlier generations have read) and the acked position, so no file has to be read.
 
 // Lag implements stream.LagTap.
 func (t *filesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	return beyond{filesTap: t}.Lag(ctx, partition, acked)
+	return incrementalTap{filesTap: t}.Lag(ctx, partition, acked)
 }
 
-// Lag implements stream.LagTap. A named pipe or a device has no size, and so the partition no lag.
-func (t beyond) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	read, err := parseLedger(t.shelf.whole(partition, t.ledger))
+// Lag implements stream.LagTap. A named pipe or a device has no size, so a partition with one reports no lag.
+func (t incrementalTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	history, err := decodeHistory(t.localHistory.restore(partition, t.history))
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	files, err := t.sized(partition)
+	files, err := t.filesForLag(partition)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	from, err := parseMark(acked)
+	from, err := decodePosition(acked)
 	if err == nil {
-		from = t.named(from)
+		from = t.withFileName(from)
 	}
-	renamed := make(map[uint32]bool, len(read.files))
-	for _, e := range read.files {
-		renamed[e.id] = true
+	readStatHashes := make(map[uint32]bool, len(history.files))
+	for _, e := range history.files {
+		readStatHashes[e.statHash] = true
 	}
 	lag := stream.Lag{Unit: stream.LagBytes}
-	for _, f := range inOrder(files, from.name) {
-		if !f.regular {
+	for _, f := range inReadOrder(files, from.name) {
+		if !f.isRegular {
 			return stream.Lag{}, nil
 		}
 		if !t.cfg.Watch {
 			lag.Total += f.size
 		}
-		left := f.size
-		switch e, known := read.files[f.key]; {
-		case e.id == f.id, !known && (read.lost(f) || f.ino != 0 && renamed[f.id]), f.name < from.name && f.changed <= from.listed:
-			left = 0
+		remaining := f.size
+		switch e, known := history.files[f.pathHash]; {
+		// The file was read: under this path, under another path, or earlier in this generation.
+		case e.statHash == f.statHash, !known && (history.mayBeTruncated(f) || f.inode != 0 && readStatHashes[f.statHash]), f.name < from.name && f.ctime <= from.ageCutoff:
+			remaining = 0
 		case f.name == from.name:
-			left = t.unpacked.after(f, from.offset)
-		case known && f.part == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // it has probably grown
-			left -= e.size
+			remaining = t.ratios.storedBytesAfter(f, from.offset)
+		case known && f.part == nil && !t.cfg.Files && text.CompressionByName(f.path) == "" && e.size <= f.size: // The file has probably grown.
+			remaining -= e.size
 		}
-		if left > 0 {
-			lag.Behind, lag.Files = lag.Behind+left, lag.Files+1
+		if remaining > 0 {
+			lag.Behind, lag.Files = lag.Behind+remaining, lag.Files+1
 		}
 	}
 	return lag, nil
 }
 
-// sized returns the files of a partition. A glob that is not watched reads no others than it has listed, so it is not listed again.
-func (t *filesTap) sized(partition string) (_ []found, err error) {
-	bucket, ours := t.bucket(partition)
+// filesForLag returns the files of a partition. A glob without watch reads only the files that it has already listed,
+// so its last listing is reused.
+func (t *filesTap) filesForLag(partition string) (_ []listedFile, err error) {
+	bucket, ours := t.bucketOfPartition(partition)
 	if !ours {
 		return nil, fmt.Errorf("tap %s has no partition %s", t.partition, partition)
 	}
-	t.lister.mu.Lock()
-	l := t.lister.last
-	t.lister.mu.Unlock()
+	t.listings.mu.Lock()
+	l := t.listings.last
+	t.listings.mu.Unlock()
 	if l == nil || t.patterns == nil || t.cfg.Watch {
-		if l, err = t.listing(false); err != nil {
+		if l, err = t.currentListing(false); err != nil {
 			return nil, err
 		}
 	}
-	if t.patterns == nil && l.unmatched != nil {
-		return nil, l.unmatched
+	if t.patterns == nil && l.noMatchErr != nil {
+		return nil, l.noMatchErr
 	}
 	return l.buckets[bucket], nil
 }
 
-// lost reports whether a file without an entry is as old as those whose entries were cut off.
-func (l ledger) lost(f found) bool {
-	return l.cut != nil && f.changed <= l.cut.changed && (l.unread == 0 || f.changed < l.unread)
+// mayBeTruncated reports whether f, which has no entry, is as old as the files whose entries were lost when the history
+// was truncated.
+func (h readHistory) mayBeTruncated(f listedFile) bool {
+	return h.truncated != nil && f.ctime <= h.truncated.maxCtime && (h.oldestUnreadCtime == 0 || f.ctime < h.oldestUnreadCtime)
 }
 
-// unpackedMax is how many compressed files a tap keeps the figures of. One without them counts in full until all of it is acked.
-const unpackedMax = 1024
+// maxTrackedRatios is the number of files for which a tap keeps a compression ratio. A compressed file without one
+// counts as lag in full until all of it is acked.
+const maxTrackedRatios = 1024
 
-// unpacked has for the compressed files that were read last how much text has come of how many of their bytes. Positions are in the text.
-type unpacked struct {
+// compressionRatios tracks how much text the most recently read compressed files have yielded from how many stored
+// bytes. Positions count text, so the ratio is needed to express lag in stored bytes.
+type compressionRatios struct {
 	mu    sync.Mutex
-	files map[string]ratio // by path
+	files map[string]compressionRatio // by path; protected by mu
 }
 
-type ratio struct{ text, packed int64 } // bytes
+type compressionRatio struct{ textBytes, storedBytes int64 }
 
-// note takes how much text was read of a file. It ignores one that is not compressed.
-func (u *unpacked) note(path string, in *input, text int64) {
-	if in.packed == nil {
+// record stores that textBytes of text have been read from a file. It ignores a file that is not compressed.
+func (c *compressionRatios) record(path string, in *inputFile, textBytes int64) {
+	if in.decoder == nil {
 		return
 	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if _, known := u.files[path]; u.files == nil || !known && len(u.files) == unpackedMax {
-		u.files = make(map[string]ratio)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, known := c.files[path]; c.files == nil || !known && len(c.files) == maxTrackedRatios {
+		c.files = make(map[string]compressionRatio)
 	}
-	r := ratio{text + int64(len(in.ahead)), in.packed.CompressedOffset()}
-	if rows := in.rows(); rows != nil {
-		r.packed = rows.BytesConsumed()
+	r := compressionRatio{textBytes + int64(len(in.peeked)), in.decoder.CompressedOffset()}
+	if rows := in.parquetReader(); rows != nil {
+		r.storedBytes = rows.BytesConsumed()
 	}
-	u.files[path] = r
+	c.files[path] = r
 }
 
-// after returns how many bytes of a file come after an offset in its text. Of a compressed file that is an estimate.
-func (u *unpacked) after(f found, offset int64) int64 {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	r, known := u.files[f.path]
+// storedBytesAfter returns how many stored bytes of f come after an offset in its text. For a compressed file, that is
+// an estimate.
+func (c *compressionRatios) storedBytesAfter(f listedFile, offset int64) int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, known := c.files[f.path]
 	if !known && text.CompressionByName(f.path) == "" {
 		return max(0, f.size-offset)
 	}
-	return f.size - int64(float64(r.packed)*(float64(min(offset, r.text))/float64(max(r.text, 1))))
+	return f.size - int64(float64(r.storedBytes)*(float64(min(offset, r.textBytes))/float64(max(r.textBytes, 1))))
 }
 
 // Lag implements stream.LagTap.
 func (t *rangesTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	return rangesBeyond{rangesTap: t}.Lag(ctx, partition, acked)
+	return incrementalRangesTap{rangesTap: t}.Lag(ctx, partition, acked)
 }
 
-// Lag implements stream.LagTap. The last range stands for the file.
-func (t rangesBeyond) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
-	s, ours := t.span(partition)
+// Lag implements stream.LagTap. Only the last range counts the file in stream.Lag.Files.
+func (t incrementalRangesTap) Lag(_ context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	r, ours := t.parsePartition(partition)
 	if !ours {
 		return stream.Lag{}, fmt.Errorf("tap %s has no partition %s", t.path, partition)
 	}
-	read, err := parseLedger(t.ledger)
+	history, err := decodeHistory(t.history)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	f, _, err := stat(t.path)
+	f, _, err := statFile(t.path)
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	at, end := s.first, f.size
-	if s.end >= 0 {
-		end = min(end, s.end)
+	offset, end := r.start, f.size
+	if r.end >= 0 {
+		end = min(end, r.end)
 	}
-	from, err := parseMark(acked)
-	switch e, rows := read.files[f.key], IsParquet(t.path); {
-	case rows && e.id == f.id:
-		at = end
-	case rows:
-		at = end - t.unpacked.after(found{path: partition, size: end - s.first}, from.offset)
+	from, err := decodePosition(acked)
+	switch e, isParquet := history.files[f.pathHash], IsParquet(t.path); {
+	case isParquet && e.statHash == f.statHash:
+		offset = end
+	case isParquet:
+		offset = end - t.ratios.storedBytesAfter(listedFile{path: partition, size: end - r.start}, from.offset)
 	case err == nil:
-		at = from.offset
+		offset = from.offset
 	case e.size <= f.size:
-		at = max(at, e.size)
+		offset = max(offset, e.size)
 	}
-	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-at, 0), Total: max(end-s.first, 0)}
-	if s.end < 0 && lag.Behind > 0 {
+	lag := stream.Lag{Unit: stream.LagBytes, Behind: max(end-offset, 0), Total: max(end-r.start, 0)}
+	if r.end < 0 && lag.Behind > 0 {
 		lag.Files = 1
 	}
 	return lag, nil

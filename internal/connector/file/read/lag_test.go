@@ -21,7 +21,7 @@ func wantLag(t *testing.T, tp stream.Tap, at stream.Position, behind, total, fil
 	}
 }
 
-func inShell(t *testing.T, dir, script string) {
+func runShell(t *testing.T, dir, script string) {
 	t.Helper()
 	cmd := exec.Command("sh", "-ec", script)
 	cmd.Dir = dir
@@ -38,13 +38,13 @@ func TestLagOfFiles(t *testing.T) {
 		cfg  text.Config
 		want [][2]int64 // bytes and files, before the first record and after each
 	}{
-		"file":         {file(a), text.Config{}, [][2]int64{{8, 1}, {4, 1}, {0, 0}}},
-		"shared file":  {file(a), text.Config{Shared: true}, [][2]int64{{8, 1}, {4, 1}, {0, 0}}},
-		"glob":         {globOf(dir + "/*"), text.Config{}, [][2]int64{{18, 2}, {14, 2}, {10, 1}, {4, 1}, {0, 0}}},
-		"own order":    {globOf(b, a), text.Config{}, [][2]int64{{18, 2}, {12, 2}, {8, 1}, {4, 1}, {0, 0}}},
-		"whole files":  {globOf(dir + "/*"), text.Config{Files: true}, [][2]int64{{18, 2}, {10, 1}, {0, 0}}},
-		"a whole file": {file(a), text.Config{Files: true}, [][2]int64{{8, 1}, {0, 0}}},
-		"csv":          {file(a), text.Config{CSV: true}, [][2]int64{{8, 1}, {0, 0}}},
+		"file":         {fileTapFactory(a), text.Config{}, [][2]int64{{8, 1}, {4, 1}, {0, 0}}},
+		"shared file":  {fileTapFactory(a), text.Config{Shared: true}, [][2]int64{{8, 1}, {4, 1}, {0, 0}}},
+		"glob":         {globTapFactory(dir + "/*"), text.Config{}, [][2]int64{{18, 2}, {14, 2}, {10, 1}, {4, 1}, {0, 0}}},
+		"own order":    {globTapFactory(b, a), text.Config{}, [][2]int64{{18, 2}, {12, 2}, {8, 1}, {4, 1}, {0, 0}}},
+		"whole files":  {globTapFactory(dir + "/*"), text.Config{Files: true}, [][2]int64{{18, 2}, {10, 1}, {0, 0}}},
+		"a whole file": {fileTapFactory(a), text.Config{Files: true}, [][2]int64{{8, 1}, {0, 0}}},
+		"csv":          {fileTapFactory(a), text.Config{CSV: true}, [][2]int64{{8, 1}, {0, 0}}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			plain, err := c.tap(c.cfg)
@@ -68,30 +68,30 @@ func TestLagOfSeveralPartitions(t *testing.T) {
 	}
 	shared, _ := NewGlobTap([]string{dir + "/*"}, text.Config{Shared: true})
 	wantLag(t, shared, nil, 2000, 2000, 20)
-	wantLag(t, &rangesTap{path: dir + "/0", each: 30}, nil, 100, 100, 1)
+	wantLag(t, &rangesTap{path: dir + "/0", rangeBytes: 30}, nil, 100, 100, 1)
 }
 
-// A second run is behind by what is new: the rest of a file that grew, and a new file, but not a file that was renamed.
-func TestLagBeyondLedger(t *testing.T) {
+// The lag of a second run is the new input: the rest of a file that has grown, and a new file, but not a renamed one.
+func TestLagOfSecondRun(t *testing.T) {
 	dir := t.TempDir()
 	taptest.WriteFile(t, dir, "a", "one\n")
 	taptest.WriteFile(t, dir, "b", "two\n")
 	taptest.WriteFile(t, dir, "c", "three\n")
 	first, _ := NewGlobTap([]string{dir + "/*"}, text.Config{})
 	r, all := taptest.ReadPositions(t, first.(stream.RereadTap).Beyond(nil), 3)
-	_, _, _ = r.Next(t.Context()) // the end
+	_, _, _ = r.Next(t.Context()) // Reach EOF.
 	ledger, err := r.(stream.LedgerReader).Ledger(t.Context(), all[2], true)
 	if err != nil {
 		t.Fatal(err)
 	}
-	inShell(t, dir, "echo more >>b; mv c renamed; echo newest >d")
+	runShell(t, dir, "echo more >>b; mv c renamed; echo newest >d")
 	for total, cfg := range map[int64]text.Config{26: {}, 0: {Watch: true}} {
 		second, _ := NewGlobTap([]string{dir + "/*"}, cfg)
 		wantLag(t, second.(stream.RereadTap).Beyond(ledger), nil, 12, total, 2)
 	}
 }
 
-// The lag of a compressed file is in its own bytes, though positions are in its text.
+// The lag of a compressed file is in stored bytes, although positions count its text.
 func TestLagOfCompressedFiles(t *testing.T) {
 	const lines = 20_000
 	var content bytes.Buffer
@@ -104,7 +104,7 @@ func TestLagOfCompressedFiles(t *testing.T) {
 		tp, _ := NewFileTap(taptest.WriteFile(t, t.TempDir(), name, packed), text.Config{})
 		wantLag(t, tp, nil, size, size, 1)
 		r, all := taptest.ReadPositions(t, tp, lines)
-		_, _, _ = r.Next(t.Context()) // the end
+		_, _, _ = r.Next(t.Context()) // Reach EOF.
 		if got := taptest.TotalLag(t, tp, all[lines/4]).Behind; got < size*70/100 || got > size*80/100 {
 			t.Errorf("%s: after a quarter of its lines, %d of %d bytes are left", name, got, size)
 		}
@@ -134,9 +134,9 @@ func TestLagOfFollowedFile(t *testing.T) {
 				tp, _ := NewFollowTap(taptest.WriteFile(t, dir, "logs/log", "one\n"), cfg)
 				_, all := taptest.ReadPositions(t, tp, 1)
 				wantLag(t, tp, all[0], 0, 0, 0)
-				inShell(t, dir+"/logs", "echo two >>log; "+c.script)
+				runShell(t, dir+"/logs", "echo two >>log; "+c.script)
 				wantLag(t, tp, all[0], c.behind, 0, c.files)
-				if name != "copied" { // only the text before a position tells a copy
+				if name != "copied" { // A copy can only be recognized by the text before a position.
 					wantLag(t, tp, nil, c.behind+4, 0, c.files)
 				}
 				if blocks, ok := tp.(stream.RereadTap); ok {

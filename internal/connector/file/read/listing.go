@@ -21,196 +21,210 @@ import (
 )
 
 const (
-	// watchQuiet is how long a watched file must stay the same to count as complete: longer than the pauses of a copy.
-	watchQuiet = 2 * time.Second
-	// listEvery is how old a listing may be to tell whether something is new. listShare is how many times older it may be than it took
-	// to make, so that a large directory costs a twentieth of a core.
-	listEvery = 500 * time.Millisecond
-	listShare = 20
+	// watchQuietPeriod is how long a watched file must stay unchanged to count as complete. It is longer than the
+	// pauses in a typical copy.
+	watchQuietPeriod = 2 * time.Second
+	// A listing is reused to check for new files for minListInterval, or for listIntervalFactor times as long as it
+	// took to make if that is longer. Watching a large directory thus costs at most a twentieth of a core.
+	minListInterval    = 500 * time.Millisecond
+	listIntervalFactor = 20
 )
 
-// found is a file of a tap.
-type found struct {
+// listedFile describes one input file or object as a listing saw it.
+type listedFile struct {
 	path string
-	name string // in positions: see rankBytes
-	rank uint64 // see match
-	stamp
-	lineage // only in a pass, of the files that it may read
-	ino     uint64
-	size    int64 // bytes, as it is stored
-	regular bool
-	empty   bool
-	since   time.Time // when a listing first had this stamp
-	quiet   bool      // that was watchQuiet ago
-	part    *part     // nil: it is on a disk
+	name string // the file's name in positions; see rankPrefixBytes
+	rank uint64 // see globMatch.rank
+	fileFingerprint
+	rotationIdentity // filled in by a pass, only for the files that it may read
+	inode            uint64
+	size             int64 // stored size in bytes, before any decompression
+	isRegular        bool
+	isEmpty          bool
+	unchangedSince   time.Time   // when a listing first saw this fingerprint
+	isQuiet          bool        // unchanged for at least watchQuietPeriod
+	part             *objectPart // nil for a local file
 }
 
-// listing is the files of a tap at one time.
-type listing struct {
-	buckets   [bucketsMax][]found // each sorted by path; a tap that is not shared has all in the first
-	unmatched error               // a pattern names no file
-	unread    map[string]error    // by path: why a file cannot be opened, or a directory cannot be listed
-	closed    uint8               // how many of these are due to a directory, up to 255: mending them changes no file
-	number    uint64
-	stale     time.Time
-	took      time.Duration // only of a store
+// fileListing is a snapshot of all files of a tap. The tap's partitions share it, so that a directory is not scanned
+// once for each of them.
+type fileListing struct {
+	// buckets holds the files of each partition, sorted by path. A tap with one partition uses only the first bucket.
+	buckets [maxBuckets][]listedFile
+	// noMatchErr is set if a pattern matches no file.
+	noMatchErr error
+	// unreadable maps each file that cannot be opened, and each directory that cannot be listed, to the reason.
+	unreadable map[string]error
+	// inaccessibleDirs counts, up to 255, the paths in unreadable for which a directory is the cause. Fixing a
+	// directory does not change the ctime of its files, so they would not look new.
+	inaccessibleDirs uint8
+	// seq numbers the tap's listings in the order in which they were started.
+	seq uint64
+	// expiresAt is when the listing becomes too old for reuse.
+	expiresAt time.Time
+	// duration is how long the listing took. It is set only for an object store.
+	duration time.Duration
 }
 
-// lister makes one listing at a time for all partitions of a tap.
-type lister struct {
-	begun atomic.Uint64 // the number of the last listing that was begun
+// listingCache holds the latest listing of a tap, and lets only one be made at a time.
+type listingCache struct {
+	startedSeq atomic.Uint64 // seq of the last listing that was started
 
-	mu   sync.Mutex // held while files are listed
-	last *listing
+	mu   sync.Mutex // protects last, and is held while local files are listed
+	last *fileListing
 }
 
-// listing returns one that was begun after the call. If not exact, a recent one will do.
-func (t *filesTap) listing(exact bool) (*listing, error) {
-	before := t.lister.begun.Load()
-	t.lister.mu.Lock()
-	defer t.lister.mu.Unlock()
-	last, log := t.lister.last, slog.New(slog.DiscardHandler)
+// currentListing returns a listing of the tap's files. With fresh, that is one which was started after the call.
+// Otherwise a recent one may be reused.
+func (t *filesTap) currentListing(fresh bool) (*fileListing, error) {
+	seqAtCall := t.listings.startedSeq.Load()
+	t.listings.mu.Lock()
+	defer t.listings.mu.Unlock()
+	last, log := t.listings.last, slog.New(slog.DiscardHandler)
 	switch {
-	case t.objects != nil: // objectsTap makes the listings
-		return cmp.Or(last, new(listing)), nil
+	case t.objects != nil: // objectsTap.refreshListing makes these listings.
+		return cmp.Or(last, new(fileListing)), nil
 	case last == nil:
-		last, log = new(listing), text.Logger(t.cfg) // what is passed over is said once
-	case last.number > before, !exact && time.Now().Before(last.stale):
+		last, log = new(fileListing), text.Logger(t.cfg) // Only the first listing logs what it skips.
+	case last.seq > seqAtCall, !fresh && time.Now().Before(last.expiresAt):
 		return last, nil
 	}
-	l, began := &listing{number: t.lister.begun.Add(1), unread: make(map[string]error)}, time.Now()
-	files, err := t.find(log, l)
+	l, startedAt := &fileListing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
+	files, err := t.findFiles(log, l)
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range slices.Sorted(maps.Keys(l.unread)) {
-		if last.unread[path] == nil {
-			t.warnUnreadable(path, l.unread[path])
+	for _, path := range slices.Sorted(maps.Keys(l.unreadable)) {
+		if last.unreadable[path] == nil {
+			t.warnUnreadable(path, l.unreadable[path])
 		}
 	}
 	for _, f := range files {
-		b := t.bucketOf(f.key)
-		f.since = time.Now()
-		i, had := slices.BinarySearchFunc(last.buckets[b], f.path, func(f found, path string) int { return cmp.Compare(f.path, path) })
-		if had && last.buckets[b][i].stamp == f.stamp {
-			f.since = last.buckets[b][i].since
+		b := t.bucketOfHash(f.pathHash)
+		f.unchangedSince = time.Now()
+		i, wasListed := slices.BinarySearchFunc(last.buckets[b], f.path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
+		if wasListed && last.buckets[b][i].fileFingerprint == f.fileFingerprint {
+			f.unchangedSince = last.buckets[b][i].unchangedSince
 		}
-		f.quiet = began.Sub(f.since) >= watchQuiet
+		f.isQuiet = startedAt.Sub(f.unchangedSince) >= watchQuietPeriod
 		l.buckets[b] = append(l.buckets[b], f)
 	}
-	l.stale = time.Now().Add(max(listEvery, listShare*time.Since(began)))
-	t.lister.last = l
+	l.expiresAt = time.Now().Add(max(minListInterval, listIntervalFactor*time.Since(startedAt)))
+	t.listings.last = l
 	return l, nil
 }
 
-// find returns the files that are read, sorted. It notes in l what cannot be read, and if a pattern names nothing.
-func (t *filesTap) find(log *slog.Logger, l *listing) (files []found, err error) {
+// findFiles returns the files to read, sorted by path. It records unreadable paths and unmatched patterns in l.
+func (t *filesTap) findFiles(log *slog.Logger, l *fileListing) (files []listedFile, err error) {
 	if t.patterns == nil {
-		f, _, err := stat(t.path)
+		f, _, err := statFile(t.path)
 		if err != nil {
-			l.unmatched = fmt.Errorf("read the input: %w", &fs.PathError{Op: "open", Path: t.path, Err: unwrapPath(err)})
+			l.noMatchErr = fmt.Errorf("read the input: %w", &fs.PathError{Op: "open", Path: t.path, Err: unwrapPathError(err)})
 			return nil, nil
 		}
-		return []found{f}, nil
+		return []listedFile{f}, nil
 	}
-	ms, err := expand(t.patterns)
+	result, err := expandGlobs(t.patterns)
 	if err != nil {
 		return nil, err
 	}
-	return t.inspect(log, l, ms), nil
+	return t.statMatches(log, l, result), nil
 }
 
-// inspect returns the matches that are read, and notes the others as find does.
-func (t *filesTap) inspect(log *slog.Logger, l *listing, ms matches) (files []found) {
-	l.unmatched = ms.unmatched
-	for _, e := range ms.unlisted {
-		l.leave(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
+// statMatches returns those glob matches that are readable input. It records unreadable paths and unmatched patterns in
+// l.
+func (t *filesTap) statMatches(log *slog.Logger, l *fileListing, result globResult) (files []listedFile) {
+	l.noMatchErr = result.noMatchErr
+	for _, e := range result.unlistableDirs {
+		l.addUnreadable(e.Path, fmt.Errorf("the directory cannot be listed: %w", e.Err), true)
 	}
-	if len(ms.absent) > 0 && !t.cfg.Watch && l.unmatched == nil {
-		log.Warn("files that braces name are not there", "first", ms.absent[0], "files", len(ms.absent))
+	if len(result.missingLiterals) > 0 && !t.cfg.Watch && l.noMatchErr == nil {
+		log.Warn("files that braces name are not there", "first", result.missingLiterals[0], "files", len(result.missingLiterals))
 	}
-	var own []os.FileInfo
+	var outputs []os.FileInfo
 	for _, path := range t.cfg.Outputs {
 		if info, err := os.Stat(path); err == nil {
-			own = append(own, info)
+			outputs = append(outputs, info)
 		}
 	}
-	rotated := fileseries.Matcher(t.cfg.Series...)
-	for _, m := range ms.all {
-		if rotated(m.path) { // There may be thousands, and more at each look, so the log names none.
+	isRotatedOutput := fileseries.Matcher(t.cfg.Series...)
+	for _, m := range result.all {
+		if isRotatedOutput(m.path) { // There may be thousands, and more at each poll, so none is logged.
 			continue
 		}
-		f, info, err := stat(m.path)
-		if err == nil && info.IsDir() && (m.any || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.changed == 0 {
+		f, info, err := statFile(m.path)
+		if err == nil && info.IsDir() && (m.isCatchAll || t.cfg.Watch) || t.cfg.Watch && errors.Is(err, fs.ErrNotExist) && f.ctime == 0 {
 			continue
 		}
 		if err == nil {
-			if why := t.passedOver(m, info, own); why != "" {
-				log.Warn("a file that a pattern names is passed over", "file", m.path, "reason", why)
+			if reason := t.skipReason(m, info, outputs); reason != "" {
+				log.Warn("a file that a pattern names is passed over", "file", m.path, "reason", reason)
 				continue
 			}
 		}
-		if why := unreadable(f, info, err); why != nil {
-			l.leave(m.path, why, errors.Is(err, fs.ErrPermission))
+		if reason := checkReadable(f, info, err); reason != nil {
+			l.addUnreadable(m.path, reason, errors.Is(err, fs.ErrPermission))
 			continue
 		}
-		if !t.apart() {
+		if !t.isPartitioned() {
 			f.rank = m.rank
 		}
 		files = append(files, f)
 	}
-	if len(files)+len(l.unread) == 0 && l.unmatched == nil {
-		l.unmatched = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
+	if len(files)+len(l.unreadable) == 0 && l.noMatchErr == nil {
+		l.noMatchErr = fmt.Errorf("glob %q %w that is to be read", t.partition, errNoMatch)
 	}
 	return files
 }
 
-// leave notes a path that cannot be read. closed says that the cause is a directory.
-func (l *listing) leave(path string, why error, closed bool) {
-	if closed && l.unread[path] == nil && l.closed < math.MaxUint8 {
-		l.closed++
+// addUnreadable records why path cannot be read.
+func (l *fileListing) addUnreadable(path string, reason error, causedByDir bool) {
+	if causedByDir && l.unreadable[path] == nil && l.inaccessibleDirs < math.MaxUint8 {
+		l.inaccessibleDirs++
 	}
-	l.unread[path] = why
+	l.unreadable[path] = reason
 }
 
-// passedOver returns why a match is no input; "": it is meant as one. own are the outputs of the pipeline.
-func (t *filesTap) passedOver(m match, info os.FileInfo, own []os.FileInfo) string {
+// skipReason returns why a match is not input, or "" if it is. outputs are the files that the pipeline writes.
+func (t *filesTap) skipReason(m globMatch, info os.FileInfo, outputs []os.FileInfo) string {
 	switch mode := info.Mode(); {
-	case slices.ContainsFunc(own, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
+	case slices.ContainsFunc(outputs, func(o os.FileInfo) bool { return os.SameFile(o, info) }):
 		return "the pipeline writes it"
 	case mode.IsRegular():
-	case t.cfg.Watch, !m.named && mode&fs.ModeSocket != 0:
+	case t.cfg.Watch, !m.isLiteral && mode&fs.ModeSocket != 0:
 		return "it is no regular file"
-	case !m.named && mode.IsDir():
+	case !m.isLiteral && mode.IsDir():
 		return "it is a directory: add /* to read its files"
-	case !m.named:
+	case !m.isLiteral:
 		return "it is no regular file: name it without a pattern to have it read"
 	}
 	return ""
 }
 
-func unwrapPath(err error) error {
+// unwrapPathError strips the operation and path from err, for messages that already name the file.
+func unwrapPathError(err error) error {
 	if e, ok := err.(*fs.PathError); ok {
 		return e.Err
 	}
 	return err
 }
 
-// stat looks at a file. Its time of change is when the file, or the link that leads to it, was made, written, renamed or put in place
-// there, by the clock of its file system, in ns since 1970.
-func stat(path string) (found, os.FileInfo, error) {
-	f := found{path: path, name: path, stamp: stamp{key: keyOf(path)}}
+// statFile describes the file at path, following symbolic links. Its ctime is the later of those of the file and of the
+// link, so it changes when either is created, written, renamed or moved into place. If a link dangles, the link's ctime
+// is returned along with the error.
+func statFile(path string) (listedFile, os.FileInfo, error) {
+	f := listedFile{path: path, name: path, fileFingerprint: fileFingerprint{pathHash: hashPath(path)}}
 	info, err := os.Lstat(path)
 	if err == nil && info.Mode()&fs.ModeSymlink != 0 {
-		f.changed = platform.ChangeTime(info)
+		f.ctime = platform.ChangeTime(info)
 		info, err = os.Stat(path)
 	}
 	if err != nil {
 		return f, nil, err
 	}
-	f.changed, f.regular = max(f.changed, platform.ChangeTime(info)), info.Mode().IsRegular()
-	f.empty = f.regular && info.Size() == 0
-	f.ino, f.size = inodeOf(info), info.Size()
-	f.id = crc32.ChecksumIEEE(fmt.Append(nil, f.ino, info.Size(), info.ModTime().UnixNano())) | 1
+	f.ctime, f.isRegular = max(f.ctime, platform.ChangeTime(info)), info.Mode().IsRegular()
+	f.isEmpty = f.isRegular && info.Size() == 0
+	f.inode, f.size = inodeOf(info), info.Size()
+	f.statHash = crc32.ChecksumIEEE(fmt.Append(nil, f.inode, info.Size(), info.ModTime().UnixNano())) | 1
 	return f, info, nil
 }

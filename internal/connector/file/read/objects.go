@@ -21,65 +21,70 @@ import (
 	"weir/stream"
 )
 
-// Store is where the files of a tap are if they are on no disk. Its methods retry until their context ends, so any other error lasts.
-// An object that is missing is fs.ErrNotExist, and one that is denied fs.ErrPermission. Any goroutine may call the methods.
+// Store is the interface through which a tap reads a store such as S3. Its methods retry transient errors until their
+// context ends, so any other error is permanent. A missing object is reported as fs.ErrNotExist, and denied access as
+// fs.ErrPermission. The methods are safe for concurrent use.
 type Store interface {
-	// List calls each for the objects whose paths begin with prefix, in the order of the paths, until it returns false. Unless deep, it
-	// leaves out those with a slash behind the prefix.
-	List(ctx context.Context, prefix string, deep bool, each func(Object) bool) error
-	// Stat returns one object. It may be allowed where List is not.
+	// List calls yield for each object whose path starts with prefix, in path order, until yield returns false. Unless
+	// recursive is set, it omits objects that have a slash after the prefix.
+	List(ctx context.Context, prefix string, recursive bool, yield func(Object) bool) error
+	// Stat describes one object. It may be permitted where List is not.
 	Stat(ctx context.Context, path string) (Object, error)
-	// Open returns the bytes of an object from an offset on. It sends nothing.
+	// Open returns a download of an object from offset on. It does not send a request yet.
 	Open(o Object, offset int64) Download
-	// Away returns why a request is being retried; nil: none is.
+	// Away reports whether the store is unavailable. It returns the error because of which a request is being retried,
+	// or nil.
 	Away() error
 }
 
-// Object is what a listing says of one version of an object.
+// Object describes one version of an object, as a listing reports it.
 type Object struct {
-	Path    string // with the scheme and the bucket
-	Size    int64  // bytes; a download may have more or fewer
-	Written time.Time
-	Version string // differs for another content
+	Path    string    // includes the scheme and the bucket
+	Size    int64     // in bytes; a download may be longer or shorter
+	Written time.Time // modification time
+	Version string    // changes with the content
 }
 
-// Download reads one version of an object. One goroutine at a time uses it.
+// Download reads one version of an object. It is not safe for concurrent use.
 type Download interface {
-	// Read is that of an io.Reader. Its error is ErrReplaced if the store has another version by now.
+	// Read behaves like io.Reader.Read. It returns ErrReplaced if the store has a different version by now.
 	Read(ctx context.Context, p []byte) (int, error)
 	Close()
 }
 
-// ErrReplaced says that an object has another version than the one that was listed.
+// ErrReplaced reports that an object's version differs from the one that was listed.
 var ErrReplaced = errors.New("the object was replaced while it was read")
 
 const (
-	// objectsMax is the most objects that a tap lists, as for the files of a glob: their list takes some 300 MB.
-	objectsMax = 1 << 20
-	// storeListEvery is listEvery for a store, which bills each request.
-	storeListEvery = 2 * time.Second
-	// storeListEveryMax bounds the pause after slow listings, which may have waited for the store for hours.
-	storeListEveryMax = 5 * time.Minute
-	// firstListMax is how long Partitions waits for a listing.
-	firstListMax = 3 * time.Second
-	// deniedFor is how long listings leave out an object that could not be opened.
-	deniedFor = time.Minute
+	// maxObjects is the most objects that a tap lists, the same limit as for the files of a glob. Such a listing takes
+	// about 300 MB.
+	maxObjects = 1 << 20
+	// minStoreListInterval replaces minListInterval for a store, which charges for each request.
+	minStoreListInterval = 2 * time.Second
+	// maxStoreListInterval bounds the pause after slow listings, which may have spent hours waiting for the store.
+	maxStoreListInterval = 5 * time.Minute
+	// firstListTimeout is how long Partitions waits for a listing.
+	firstListTimeout = 3 * time.Second
+	// deniedRetryDelay is how long listings omit an object to which access was denied.
+	deniedRetryDelay = time.Minute
 )
 
-// NewObjectsTap is Glob for the objects of a store. If cfg.Shared, they are up to 64 partitions, and a large object that is neither compressed
-// nor CSV is read in ranges. Else they are one partition of this node, in the order of a glob. A watched object is read as soon as it is
-// listed, since it is complete by then.
+// NewObjectsTap is NewGlobTap for the objects of a store. With cfg.Shared, the objects are divided among up to 64
+// partitions, and a large object that is neither compressed nor CSV is read in ranges. Otherwise they form one
+// partition of this node, in the order of a glob. A watched object is read as soon as it is listed, since objects only
+// appear when they are complete.
 func NewObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
-	made, err := NewGlobTap(patterns, cfg)
+	tap, err := NewGlobTap(patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
-	t := made.(*filesTap)
-	t.objects = &objects{store: store, output: fileseries.Matcher(cfg.Series...), each: rangeBytesMin, turn: make(chan struct{}, 1)}
-	return objectsTap{beyond{filesTap: t}}, nil
+	t := tap.(*filesTap)
+	t.objects = &objectStoreState{store: store, isOutput: fileseries.Matcher(cfg.Series...), rangeBytes: minRangeBytes, listPermit: make(chan struct{}, 1)}
+	return objectsTap{incrementalTap{filesTap: t}}, nil
 }
 
-// NewOrderedObjectsTap is Objects with one partition even if cfg.Shared. Then one node at a time reads it, and another can take it over.
+// NewOrderedObjectsTap is NewObjectsTap with a single partition even if cfg.Shared is set. One node at a time reads it,
+// and another can take over.
 func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stream.Tap, error) {
 	t, err := NewObjectsTap(store, patterns, cfg)
 	if err == nil {
@@ -88,13 +93,13 @@ func NewOrderedObjectsTap(store Store, patterns []string, cfg text.Config) (stre
 	return t, err
 }
 
-// ObjectVersions returns the version of each object that Objects would read now, by path.
+// ObjectVersions returns the version of each object that NewObjectsTap would read now, by path.
 func ObjectVersions(ctx context.Context, store Store, patterns []string, cfg text.Config) (map[string]string, error) {
 	t, err := NewObjectsTap(store, patterns, cfg)
 	if err != nil {
 		return nil, err
 	}
-	all, err := t.(objectsTap).match(ctx, new(listing), false)
+	all, err := t.(objectsTap).matchPatterns(ctx, new(fileListing), false)
 	versions := make(map[string]string, len(all))
 	for path, m := range all {
 		versions[path] = m.Version
@@ -102,97 +107,105 @@ func ObjectVersions(ctx context.Context, store Store, patterns []string, cfg tex
 	return versions, err
 }
 
-// objects is what a tap of files has if these are in a store.
-type objects struct {
-	store  Store
-	output func(path string) bool // the pipeline writes it
-	each   int64                  // bytes of a range
-	turn   chan struct{}          // its one place is taken while objects are listed
-	denied sync.Map               // by path, denial
+// objectStoreState is the additional state of a filesTap whose files are objects in a store.
+type objectStoreState struct {
+	store      Store
+	isOutput   func(path string) bool // reports whether the pipeline itself writes the object
+	rangeBytes int64                  // size of a range
+	listPermit chan struct{}          // semaphore of size one, held while objects are listed
+	denied     sync.Map               // maps a path to its deniedObject
 
-	ordered atomic.Bool                        // A shared tap has only one partition.
-	pinned  atomic.Pointer[map[string]matched] // see pin; nil: the run has no listing yet
+	// ordered is set if a shared tap has only one partition.
+	ordered atomic.Bool
+	// pinned holds the versions of the objects that are read in ranges; see pinVersions. It is nil until the run has a
+	// listing.
+	pinned atomic.Pointer[map[string]objectMatch]
 }
 
-// denial says that an object could not be opened.
-type denial struct {
+// deniedObject records that access to one version of an object was denied.
+type deniedObject struct {
 	version string
-	why     error
-	until   time.Time
+	err     error
+	retryAt time.Time
 }
 
-// objectsTap lists the objects before each call of the tap of files, which works with the last listing.
-type objectsTap struct{ beyond }
+// objectsTap reads objects with the code for local files. Listing a store needs a context and may block, so each method
+// first refreshes the cached listing, and then delegates to the embedded tap, which uses that listing.
+type objectsTap struct{ incrementalTap }
 
-// Conform gives the tap the form in which its reading has begun, since the positions of one form mean nothing to the other. Releases
-// before 0.4.0 always divide a shared tap.
-func (t objectsTap) Conform(logged []string, older bool) {
+// Conform keeps the partitioning with which the role started to read, because the positions of a single partition mean
+// nothing to 64 partitions, and vice versa. Releases before 0.4.0 always partition a shared tap. See
+// connector.TapCapabilities.
+func (t objectsTap) Conform(knownPartitions []string, hasOldNodes bool) {
 	switch {
-	case slices.Contains(logged, t.partition):
+	case slices.Contains(knownPartitions, t.partition):
 		t.objects.ordered.Store(true)
-	case older, slices.ContainsFunc(logged, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
+	case hasOldNodes, slices.ContainsFunc(knownPartitions, func(name string) bool { return strings.HasPrefix(name, t.partition+"#") }):
 		t.objects.ordered.Store(false)
 	}
 }
 
-// Partitions names all that there may be if the listing takes long. So the status has partitions that say why they wait.
+// Partitions implements stream.Tap. If the listing takes too long, it returns all possible partitions, so that the
+// status has partitions which can report what they are waiting for.
 func (t objectsTap) Partitions(ctx context.Context) (names []string, err error) {
-	if t.apart() {
-		short, cancel := context.WithTimeout(ctx, firstListMax)
+	if t.isPartitioned() {
+		listCtx, cancel := context.WithTimeout(ctx, firstListTimeout)
 		defer cancel()
-		t.objects.pinned.Store(nil) // a run begins
-		err = t.list(short, true)
+		t.objects.pinned.Store(nil) // A new run starts.
+		err = t.refreshListing(listCtx, true)
 	}
 	if err == nil {
-		return t.beyond.Partitions(ctx)
+		return t.incrementalTap.Partitions(ctx)
 	}
 	if !errors.Is(err, context.DeadlineExceeded) {
 		return nil, err
 	}
-	for i := range bucketsMax {
+	for i := range maxBuckets {
 		names = append(names, fmt.Sprintf("%s#%d", t.partition, i))
 	}
 	return names, nil
 }
 
-func (t objectsTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	if len(at) == 0 && len(t.ledger) > 0 { // another node may have begun a later run, long after this one listed
+func (t objectsTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	if len(position) == 0 && len(t.history) > 0 { // Another node may have started a later run, long after this node's listing.
 		t.objects.pinned.Store(nil)
 	}
-	if err := t.list(ctx, true); err != nil {
+	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
 	}
-	return t.beyond.Open(ctx, partition, at)
+	return t.incrementalTap.Open(ctx, partition, position)
 }
 
 // Again implements stream.Comparer.
 func (t objectsTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	if err := t.list(ctx, true); err != nil {
+	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
 	}
-	return t.beyond.Again(ctx, partition, first)
+	return t.incrementalTap.Again(ctx, partition, first)
 }
 
 // Beyond implements stream.RereadTap.
-func (t objectsTap) Beyond(ledger []byte) stream.Tap { return objectsTap{beyond{t.filesTap, ledger}} }
+func (t objectsTap) Beyond(history []byte) stream.Tap {
+	return objectsTap{incrementalTap{t.filesTap, history}}
+}
 
 // Unread implements stream.RereadTap.
-func (t objectsTap) Unread(ctx context.Context, partition string, ledger []byte) (bool, error) {
-	if err := t.list(ctx, false); err != nil {
+func (t objectsTap) Unread(ctx context.Context, partition string, history []byte) (bool, error) {
+	if err := t.refreshListing(ctx, false); err != nil {
 		return false, err
 	}
-	return t.beyond.Unread(ctx, partition, ledger)
+	return t.incrementalTap.Unread(ctx, partition, history)
 }
 
 // Ledger implements stream.RereadTap.
-func (t objectsTap) Ledger(ctx context.Context, partition string, ledger []byte, at stream.Position) ([]byte, error) {
-	if err := t.list(ctx, true); err != nil {
+func (t objectsTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+	if err := t.refreshListing(ctx, true); err != nil {
 		return nil, err
 	}
-	return t.beyond.Ledger(ctx, partition, ledger, at)
+	return t.incrementalTap.Ledger(ctx, partition, history, position)
 }
 
-// Waits says why the tap waits for its store; "": it does not.
+// Waits returns why the tap is waiting for its store, or "" if it is not.
 func (t objectsTap) Waits() string {
 	if err := t.objects.store.Away(); err != nil {
 		return err.Error()
@@ -200,187 +213,194 @@ func (t objectsTap) Waits() string {
 	return ""
 }
 
-// Lag implements stream.LagTap. It does not wait for a store that is away.
+// Lag implements stream.LagTap. It fails rather than wait for an unavailable store.
 func (t objectsTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
 	err := t.objects.store.Away()
-	if last, _ := t.listing(false); err == nil && (t.cfg.Watch || last.number == 0) {
-		err = t.list(ctx, false)
+	if last, _ := t.currentListing(false); err == nil && (t.cfg.Watch || last.seq == 0) {
+		err = t.refreshListing(ctx, false)
 	}
 	if err != nil {
 		return stream.Lag{}, err
 	}
-	return t.beyond.Lag(ctx, partition, acked)
+	return t.incrementalTap.Lag(ctx, partition, acked)
 }
 
-// list makes sure that the last listing was begun after the call. If not exact, a recent one will do.
-func (t objectsTap) list(ctx context.Context, exact bool) error {
-	before := t.lister.begun.Load()
-	if err := wait.Acquire(ctx, t.objects.turn); err != nil {
+// refreshListing makes sure that the cached listing is current. With fresh, that means one which was started after the
+// call. Otherwise a recent one is good enough.
+func (t objectsTap) refreshListing(ctx context.Context, fresh bool) error {
+	seqAtCall := t.listings.startedSeq.Load()
+	if err := wait.Acquire(ctx, t.objects.listPermit); err != nil {
 		return err
 	}
-	defer func() { <-t.objects.turn }()
-	last, _ := t.listing(false)
-	if last.number > before || !exact && time.Now().Before(last.stale) {
+	defer func() { <-t.objects.listPermit }()
+	last, _ := t.currentListing(false)
+	if last.seq > seqAtCall || !fresh && time.Now().Before(last.expiresAt) {
 		return nil
 	}
-	l, began := &listing{number: t.lister.begun.Add(1), unread: make(map[string]error)}, time.Now()
-	all, err := t.match(ctx, l, last.number == 0)
+	l, startedAt := &fileListing{seq: t.listings.startedSeq.Add(1), unreadable: make(map[string]error)}, time.Now()
+	all, err := t.matchPatterns(ctx, l, last.seq == 0)
 	if err != nil {
 		return err
 	}
-	if t.apart() && !t.cfg.Watch {
-		t.pin(l, all)
+	if t.isPartitioned() && !t.cfg.Watch {
+		t.pinVersions(l, all)
 	}
 	for _, path := range slices.Sorted(maps.Keys(all)) {
-		t.add(l, all[path])
+		t.addToListing(l, all[path])
 	}
 	for _, files := range l.buckets {
-		slices.SortFunc(files, func(a, b found) int { return cmp.Compare(a.path, b.path) })
+		slices.SortFunc(files, func(a, b listedFile) int { return cmp.Compare(a.path, b.path) })
 	}
-	l.took = time.Since(began) // It includes retries, so one slow listing may only mean that the store was away.
-	l.stale = time.Now().Add(max(storeListEvery, min(listShare*min(l.took, last.took), storeListEveryMax)))
-	t.lister.mu.Lock()
-	defer t.lister.mu.Unlock()
-	t.lister.last = l
+	// The duration includes retries, so one slow listing may only mean that the store was unavailable. The interval
+	// therefore follows the faster of the last two.
+	l.duration = time.Since(startedAt)
+	l.expiresAt = time.Now().Add(max(minStoreListInterval, min(listIntervalFactor*min(l.duration, last.duration), maxStoreListInterval)))
+	t.listings.mu.Lock()
+	defer t.listings.mu.Unlock()
+	t.listings.last = l
 	return nil
 }
 
-// pin gives the objects with several ranges the versions that the first listing of the run had. Each partition lists when it opens, so it
-// would otherwise read its range of a new version, and no request would fail.
-func (t objectsTap) pin(l *listing, all map[string]matched) {
-	ranged := make(map[string]matched)
+// pinVersions replaces the objects in all that have several ranges with the versions from the run's first listing. Each
+// partition lists the store when it opens. Without pinning, a partition could read its range of a newer version than
+// the others, and no request would fail.
+func (t objectsTap) pinVersions(l *fileListing, all map[string]objectMatch) {
+	ranged := make(map[string]objectMatch)
 	for path, m := range all {
-		if m.Size > t.rangeBytes(m) {
+		if m.Size > t.rangeSize(m) {
 			ranged[path] = m
 		}
 	}
 	t.objects.pinned.CompareAndSwap(nil, &ranged)
-	first := *cmp.Or(t.objects.pinned.Load(), &ranged)
+	pinned := *cmp.Or(t.objects.pinned.Load(), &ranged)
 	for path := range ranged {
-		if _, had := first[path]; !had { // the partitions of its other ranges may be done
+		if _, isPinned := pinned[path]; !isPinned { // The partitions of its other ranges may already be done.
 			delete(all, path)
-			l.leave(path, errors.New("it was written after the run began: run again to read it"), false)
+			l.addUnreadable(path, errors.New("it was written after the run began: run again to read it"), false)
 		}
 	}
-	maps.Copy(all, first)
+	maps.Copy(all, pinned)
 }
 
-// rangeBytes returns the size of the ranges in which an object is read.
-func (t objectsTap) rangeBytes(m matched) int64 {
-	if t.apart() && text.CanStartAtAnyLine(t.cfg) && text.CompressionByName(m.Path) == "" {
-		return t.objects.each
+// rangeSize returns the size in bytes of the ranges in which an object is read. For an object that cannot be split,
+// that is its entire size.
+func (t objectsTap) rangeSize(m objectMatch) int64 {
+	if t.isPartitioned() && text.CanStartAtAnyLine(t.cfg) && text.CompressionByName(m.Path) == "" {
+		return t.objects.rangeBytes
 	}
 	return max(m.Size, 1)
 }
 
-// matched is an object that a pattern names.
-type matched struct {
+// objectMatch is an object that a pattern matches.
+type objectMatch struct {
 	Object
-	rank uint64 // see match
+	rank uint64 // see globMatch.rank
 }
 
-// match returns the objects that the patterns name, by path. It notes in l if a pattern names none.
-func (t objectsTap) match(ctx context.Context, l *listing, warn bool) (map[string]matched, error) {
-	all := make(map[string]matched)
+// matchPatterns returns the objects that the patterns match, by path. It records an unmatched pattern in l.
+func (t objectsTap) matchPatterns(ctx context.Context, l *fileListing, warn bool) (map[string]objectMatch, error) {
+	all := make(map[string]objectMatch)
 	for i, pattern := range t.patterns {
-		words, _ := glob.ExpandBraces(pattern) // it was checked
-		var absent []string
-		some := false
+		words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+		var missing []string
+		matched := false
 		for k, word := range words {
-			named, err := t.objects.find(ctx, word)
+			objects, err := t.objects.listMatches(ctx, word)
 			if err != nil {
 				return nil, err
 			}
-			if content, plain := glob.LiteralPrefix(word); plain && len(named) == 0 {
-				absent = append(absent, content)
+			if literal, isLiteral := glob.LiteralPrefix(word); isLiteral && len(objects) == 0 {
+				missing = append(missing, literal)
 			}
-			for _, o := range named {
+			for _, o := range objects {
 				if _, has := all[o.Path]; !has {
-					all[o.Path] = matched{o, uint64(i)<<32 | uint64(k)}
+					all[o.Path] = objectMatch{o, uint64(i)<<32 | uint64(k)}
 				}
 			}
-			if some = some || len(named) > 0; len(all) > objectsMax {
-				return nil, &stream.ConfigError{Err: fmt.Errorf("%s matches more than %d objects: narrow the pattern", pattern, objectsMax)}
+			if matched = matched || len(objects) > 0; len(all) > maxObjects {
+				return nil, &stream.ConfigError{Err: fmt.Errorf("%s matches more than %d objects: narrow the pattern", pattern, maxObjects)}
 			}
 		}
 		switch {
-		case !some && l.unmatched == nil:
-			l.unmatched = &stream.ConfigError{Err: fmt.Errorf("%s matches no object", pattern)}
-		case some && len(absent) > 0 && warn && !t.cfg.Watch:
-			text.Logger(t.cfg).Warn("objects that braces name are not there", "first", absent[0], "objects", len(absent))
+		case !matched && l.noMatchErr == nil:
+			l.noMatchErr = &stream.ConfigError{Err: fmt.Errorf("%s matches no object", pattern)}
+		case matched && len(missing) > 0 && warn && !t.cfg.Watch:
+			text.Logger(t.cfg).Warn("objects that braces name are not there", "first", missing[0], "objects", len(missing))
 		}
 	}
 	return all, nil
 }
 
-// find returns the objects that a word names, and at most one above objectsMax. If it names none, a key that is itself called a[1] matches.
-func (s *objects) find(ctx context.Context, word string) (named []Object, err error) {
-	prefix, plain := glob.LiteralPrefix(word)
-	matches, deep := glob.KeyMatcher(word)
-	var asWritten []Object
-	err = s.store.List(ctx, prefix, deep, func(o Object) bool {
+// listMatches returns the objects that match word, a pattern whose braces have been expanded. It stops at one more than
+// maxObjects. If nothing matches, it falls back to a key that equals the pattern verbatim, such as a[1].
+func (s *objectStoreState) listMatches(ctx context.Context, word string) (objects []Object, err error) {
+	prefix, isLiteral := glob.LiteralPrefix(word)
+	matches, recursive := glob.KeyMatcher(word)
+	var verbatim []Object
+	err = s.store.List(ctx, prefix, recursive, func(o Object) bool {
 		switch {
-		case strings.HasSuffix(o.Path, "/"), s.output(o.Path): // the first marks a directory
+		case strings.HasSuffix(o.Path, "/"), s.isOutput(o.Path): // A trailing slash marks a directory.
 		case matches(o.Path):
-			named = append(named, o)
+			objects = append(objects, o)
 		case o.Path == word:
-			asWritten = []Object{o}
+			verbatim = []Object{o}
 		}
-		return !plain && len(named) <= objectsMax // the key that equals the prefix comes first
+		return !isLiteral && len(objects) <= maxObjects // A key that equals the prefix is listed first.
 	})
-	if plain && errors.Is(err, fs.ErrPermission) {
+	if isLiteral && errors.Is(err, fs.ErrPermission) {
 		o, err := s.store.Stat(ctx, prefix)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil, nil
 		}
 		return []Object{o}, err
 	}
-	if len(named) == 0 {
-		named = asWritten
+	if len(objects) == 0 {
+		objects = verbatim
 	}
-	return named, err
+	return objects, err
 }
 
-// add puts an object into a listing, or its ranges. These go to one partition after the other.
-func (t objectsTap) add(l *listing, m matched) {
+// addToListing adds an object to l, as one file for each of its ranges. Consecutive ranges go to consecutive
+// partitions.
+func (t objectsTap) addToListing(l *fileListing, m objectMatch) {
 	if d, ok := t.objects.denied.Load(m.Path); ok {
-		if d := d.(denial); d.version == m.Version && time.Now().Before(d.until) {
-			l.leave(m.Path, d.why, false)
+		if d := d.(deniedObject); d.version == m.Version && time.Now().Before(d.retryAt) {
+			l.addUnreadable(m.Path, d.err, false)
 			return
 		}
 		t.objects.denied.Delete(m.Path)
 	}
-	each := t.rangeBytes(m)
-	if t.apart() {
+	rangeBytes := t.rangeSize(m)
+	if t.isPartitioned() {
 		m.rank = 0
 	}
-	id := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
-	for i := int64(0); i == 0 || i*each < m.Size; i++ {
-		part := &part{Object: m.Object, span: span{i * each, min((i+1)*each, m.Size)}}
+	statHash := crc32.ChecksumIEEE(fmt.Append(nil, m.Version, " ", m.Size)) | 1
+	for i := int64(0); i == 0 || i*rangeBytes < m.Size; i++ {
+		part := &objectPart{Object: m.Object, byteRange: byteRange{i * rangeBytes, min((i+1)*rangeBytes, m.Size)}}
 		path := m.Path
-		if i > 0 { // no object has such a path
-			path = rangePathOf(m.Path, part.first)
+		if i > 0 { // Use a path that no real object can have.
+			path = rangePathOf(m.Path, part.start)
 		}
-		b := t.bucketOf(keyOf(m.Path) + uint64(i))
-		l.buckets[b] = append(l.buckets[b], found{
-			path: path, name: path, rank: m.rank, stamp: stamp{keyOf(path), max(1, m.Written.UnixNano()), id},
-			regular: true, empty: m.Size == 0, size: part.end - part.first, part: part,
+		b := t.bucketOfHash(hashPath(m.Path) + uint64(i))
+		l.buckets[b] = append(l.buckets[b], listedFile{
+			path: path, name: path, rank: m.rank, fileFingerprint: fileFingerprint{hashPath(path), max(1, m.Written.UnixNano()), statHash},
+			isRegular: true, isEmpty: m.Size == 0, size: part.end - part.start, part: part,
 		})
 	}
 }
 
-// rangePath begins the path of each range of an object but the first.
-const rangePath = "the range at byte "
+// rangePathPrefix starts the synthetic path of every range of an object but the first.
+const rangePathPrefix = "the range at byte "
 
-func rangePathOf(object string, first int64) string {
-	return fmt.Sprintf("%s%d of %s", rangePath, first, object)
+func rangePathOf(object string, start int64) string {
+	return fmt.Sprintf("%s%d of %s", rangePathPrefix, start, object)
 }
 
-// part is an object, or a range of one, that is read as a file.
-type part struct {
+// objectPart is an object, or a range of one, that is read as if it were a file.
+type objectPart struct {
 	Object
-	span
+	byteRange
 }
 
-// ranged reports whether the object has other parts.
-func (p *part) ranged() bool { return p.first > 0 || p.end < p.Size }
+// isRange reports whether the part is only one of several of its object.
+func (p *objectPart) isRange() bool { return p.start > 0 || p.end < p.Size }

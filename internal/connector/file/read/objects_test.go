@@ -20,21 +20,22 @@ import (
 	"weir/stream"
 )
 
-// shop is a Store in memory. All its objects have the same time, as those of one second have in S3.
-type shop struct {
+// memoryStore is an in-memory Store. All its objects have the same time, like S3 objects that were written within one
+// second.
+type memoryStore struct {
 	mu     sync.Mutex
 	texts  map[string]string // by key
-	denied string            // a key
+	denied string            // key of an object to which access is denied
 	opened int
 }
 
-func (s *shop) put(key, text string) {
+func (s *memoryStore) put(key, text string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.texts[key] = text
 }
 
-func (s *shop) List(_ context.Context, prefix string, deep bool, each func(Object) bool) error {
+func (s *memoryStore) List(_ context.Context, prefix string, deep bool, each func(Object) bool) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, key := range slices.Sorted(maps.Keys(s.texts)) {
@@ -46,85 +47,85 @@ func (s *shop) List(_ context.Context, prefix string, deep bool, each func(Objec
 	return nil
 }
 
-func (s *shop) Stat(context.Context, string) (Object, error) { return Object{}, fs.ErrNotExist }
+func (s *memoryStore) Stat(context.Context, string) (Object, error) { return Object{}, fs.ErrNotExist }
 
-func (s *shop) Away() error { return nil }
+func (s *memoryStore) Away() error { return nil }
 
-func (s *shop) Open(o Object, offset int64) Download {
+func (s *memoryStore) Open(o Object, offset int64) Download {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.opened++
-	return &purchase{s, o, strings.NewReader(o.Version[min(offset, o.Size):])}
+	return &memoryDownload{s, o, strings.NewReader(o.Version[min(offset, o.Size):])}
 }
 
-type purchase struct {
-	shop   *shop
+type memoryDownload struct {
+	store  *memoryStore
 	object Object
 	text   io.Reader
 }
 
-func (p *purchase) Read(_ context.Context, b []byte) (int, error) {
-	p.shop.mu.Lock()
-	defer p.shop.mu.Unlock()
-	key := strings.TrimPrefix(p.object.Path, "s3://b/")
-	switch text, has := p.shop.texts[key]; {
+func (d *memoryDownload) Read(_ context.Context, b []byte) (int, error) {
+	d.store.mu.Lock()
+	defer d.store.mu.Unlock()
+	key := strings.TrimPrefix(d.object.Path, "s3://b/")
+	switch text, has := d.store.texts[key]; {
 	case !has:
 		return 0, fs.ErrNotExist
-	case key == p.shop.denied:
+	case key == d.store.denied:
 		return 0, fs.ErrPermission
-	case text != p.object.Version:
+	case text != d.object.Version:
 		return 0, ErrReplaced
 	}
-	return p.text.Read(b)
+	return d.text.Read(b)
 }
 
-func (p *purchase) Close() {}
+func (d *memoryDownload) Close() {}
 
-func (s *shop) tap(cfg text.Config, patterns ...string) objectsTap {
+func (s *memoryStore) newTap(cfg text.Config, patterns ...string) objectsTap {
 	for i := range patterns {
 		patterns[i] = "s3://b/" + patterns[i]
 	}
 	return taptest.Must(NewObjectsTap(s, patterns, cfg)).(objectsTap)
 }
 
-// haul is what a reader gave until its first error.
-type haul struct {
-	bodies  []string
-	headers []map[string]string
-	marks   []stream.Position
-	ledger  []byte // at the end
-	err     error  // nil: it came to the end
+// readResult is what a reader returned up to its first error.
+type readResult struct {
+	bodies    []string
+	headers   []map[string]string
+	positions []stream.Position
+	history   []byte // set at EOF
+	err       error  // nil if the reader reached EOF
 }
 
-func haulOf(t *testing.T, tap stream.Tap, partition string, at stream.Position) (h haul) {
+func readPartition(t *testing.T, tap stream.Tap, partition string, at stream.Position) (result readResult) {
 	r, err := tap.Open(t.Context(), partition, at)
 	if err != nil {
-		return haul{err: err}
+		return readResult{err: err}
 	}
 	defer r.Close()
 	for {
-		out, mark, err := r.Next(t.Context())
+		out, position, err := r.Next(t.Context())
 		if err == io.EOF {
-			h.ledger, err = r.(stream.LedgerReader).Ledger(t.Context(), nil, true)
-			h.err = err
-			return h
-		} else if h.err = err; err != nil {
-			return h
+			result.history, err = r.(stream.LedgerReader).Ledger(t.Context(), nil, true)
+			result.err = err
+			return result
+		} else if result.err = err; err != nil {
+			return result
 		}
-		h.bodies, h.headers, h.marks = append(h.bodies, string(out.Body)), append(h.headers, maps.Clone(out.Header)), append(h.marks, slices.Clone(mark))
+		result.bodies, result.headers, result.positions = append(result.bodies, string(out.Body)), append(result.headers, maps.Clone(out.Header)), append(result.positions, slices.Clone(position))
 	}
 }
 
-func (h haul) want(t *testing.T, bodies string) haul {
+func (r readResult) expectBodies(t *testing.T, bodies string) readResult {
 	t.Helper()
-	if got := strings.Join(h.bodies, " "); h.err != nil || got != bodies {
-		t.Fatalf("read %q, error %v; want %q", got, h.err, bodies)
+	if got := strings.Join(r.bodies, " "); r.err != nil || got != bodies {
+		t.Fatalf("read %q, error %v; want %q", got, r.err, bodies)
 	}
-	return h
+	return r
 }
 
 func TestObjectsMatchAsFilesDo(t *testing.T) {
-	s := &shop{texts: map[string]string{"d/": "", "d/empty": ""}}
+	s := &memoryStore{texts: map[string]string{"d/": "", "d/empty": ""}}
 	for _, key := range []string{"d/b", "d/a", "d/.h", "d/e/f", "d/.e/g", "da", "x[1]"} {
 		s.texts[key] = key
 	}
@@ -132,35 +133,35 @@ func TestObjectsMatchAsFilesDo(t *testing.T) {
 		"d/*": "d/a d/b", "d/**": "d/a d/b d/e/f", "d/.*": "d/.h", "d*": "da", "*/*/?": "d/e/f", "**/f": "d/e/f", "d/{b,a,z}": "d/b d/a",
 		"da d/b d/*": "da d/b d/a", "x[1]": "x[1]",
 	} {
-		tap := s.tap(text.Config{}, strings.Fields(patterns)...)
-		haulOf(t, tap, tap.partition, nil).want(t, want)
+		tap := s.newTap(text.Config{}, strings.Fields(patterns)...)
+		readPartition(t, tap, tap.partition, nil).expectBodies(t, want)
 	}
 	s.put("d/part-00000001", "output")
-	tap := s.tap(text.Config{Series: []string{"s3://b/d/part-{n}"}}, "d/*")
-	haulOf(t, tap, tap.partition, nil).want(t, "d/a d/b")
-	tap = s.tap(text.Config{}, "d/*", "d")
-	if err := haulOf(t, tap, tap.partition, nil).err; stream.ExitCode(err) != 78 || err.Error() != "s3://b/d matches no object" {
+	tap := s.newTap(text.Config{Series: []string{"s3://b/d/part-{n}"}}, "d/*")
+	readPartition(t, tap, tap.partition, nil).expectBodies(t, "d/a d/b")
+	tap = s.newTap(text.Config{}, "d/*", "d")
+	if err := readPartition(t, tap, tap.partition, nil).err; stream.ExitCode(err) != 78 || err.Error() != "s3://b/d matches no object" {
 		t.Errorf("a pattern without a match: %v", err)
 	}
 }
 
-// Each position gives the records that came behind it, with their headers.
+// Resuming from any position yields the records after it, with the same headers.
 func TestObjectsResume(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": "k\n1\n2\n", "b": "", "c": "k\n3\n4", "d": "k\n5\n"}}
+	s := &memoryStore{texts: map[string]string{"a": "k\n1\n2\n", "b": "", "c": "k\n3\n4", "d": "k\n5\n"}}
 	for _, cfg := range []text.Config{{Origin: &text.Origin{}, Numbered: true}, {CSV: true, Numbered: true}, {Files: true}, {Block: true, BlockBytes: 4}} {
-		tap := s.tap(cfg, "*")
-		all := haulOf(t, tap, tap.partition, nil)
-		if all.err != nil || len(all.marks) < 4 {
+		tap := s.newTap(cfg, "*")
+		all := readPartition(t, tap, tap.partition, nil)
+		if all.err != nil || len(all.positions) < 4 {
 			t.Fatalf("%+v: %q, %v", cfg, all.bodies, all.err)
 		}
-		for i, mark := range all.marks {
-			rest := haulOf(t, tap, tap.partition, mark).want(t, strings.Join(all.bodies[i+1:], " "))
+		for i, mark := range all.positions {
+			rest := readPartition(t, tap, tap.partition, mark).expectBodies(t, strings.Join(all.bodies[i+1:], " "))
 			if fmt.Sprint(rest.headers) != fmt.Sprint(all.headers[i+1:]) {
 				t.Errorf("%+v: headers %v behind record %d of %v", cfg, rest.headers, i, all.headers)
 			}
-			haulOf(t, tap.Beyond(rest.ledger), tap.partition, nil).want(t, "")
+			readPartition(t, tap.Beyond(rest.history), tap.partition, nil).expectBodies(t, "")
 		}
-		r, err := tap.Again(t.Context(), tap.partition, all.marks[0])
+		r, err := tap.Again(t.Context(), tap.partition, all.positions[0])
 		if err != nil {
 			t.Fatalf("%+v: %v", cfg, err)
 		}
@@ -168,14 +169,15 @@ func TestObjectsResume(t *testing.T) {
 	}
 }
 
-// Ranges have each line once, wherever their bounds are, and a second run reads only what an object has gained.
+// Together the ranges hold each line once, wherever their bounds are. A second run reads only what was appended to an
+// object.
 func TestObjectRanges(t *testing.T) {
 	tier.Slow(t)
 	random := rand.New(rand.NewPCG(1, 2))
 	for round := range 40 {
-		s, content, want, ledgers := &shop{texts: map[string]string{}}, "", []string(nil), map[string][]byte{}
-		tap := s.tap(text.Config{Shared: true, Origin: &text.Origin{}}, "*")
-		tap.objects.each = int64(1 + round)
+		s, content, want, ledgers := &memoryStore{texts: map[string]string{}}, "", []string(nil), map[string][]byte{}
+		tap := s.newTap(text.Config{Shared: true, Origin: &text.Origin{}}, "*")
+		tap.objects.rangeBytes = int64(1 + round)
 		for range 2 {
 			for want = nil; len(want) < 12; {
 				line := strings.Repeat("x", random.IntN(25))
@@ -185,43 +187,43 @@ func TestObjectRanges(t *testing.T) {
 			var got []string
 			for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
 				before := tap.Beyond(ledgers[partition])
-				h := haulOf(t, before, partition, nil)
-				for i, mark := range h.marks {
+				h := readPartition(t, before, partition, nil)
+				for i, mark := range h.positions {
 					got = append(got, fmt.Sprint(h.headers[i][text.HeaderPath], " ", h.headers[i][text.HeaderLine], " ", h.bodies[i]))
-					haulOf(t, before, partition, mark).want(t, strings.Join(h.bodies[i+1:], " "))
+					readPartition(t, before, partition, mark).expectBodies(t, strings.Join(h.bodies[i+1:], " "))
 				}
-				ledgers[partition] = h.ledger
+				ledgers[partition] = h.history
 			}
 			if !slices.Equal(slices.Sorted(slices.Values(got)), slices.Sorted(slices.Values(want))) {
-				t.Fatalf("ranges of %d bytes: %q, want %q", tap.objects.each, got, want)
+				t.Fatalf("ranges of %d bytes: %q, want %q", tap.objects.rangeBytes, got, want)
 			}
 		}
 	}
 }
 
-// An object may come, or be replaced, with a time that is no later than those of the listing.
+// An object may appear, or be replaced, with a time that is no later than those in the listing.
 func TestObjectsThatSeemOldAreRead(t *testing.T) {
 	for key, want := range map[string]string{"a": "new 1 3", "b": "new 3", "c": "new 3", "d": "new", "e": "3 new"} {
-		s := &shop{texts: map[string]string{"b": "1\n", "c": "2\n", "d": "3\n"}}
-		tap := s.tap(text.Config{}, "*")
-		at := haulOf(t, tap, tap.partition, nil).marks[1]
+		s := &memoryStore{texts: map[string]string{"b": "1\n", "c": "2\n", "d": "3\n"}}
+		tap := s.newTap(text.Config{}, "*")
+		at := readPartition(t, tap, tap.partition, nil).positions[1]
 		s.put(key, "new\n")
-		if err := haulOf(t, tap, tap.partition, at).err; !errors.Is(err, stream.ErrReset) {
+		if err := readPartition(t, tap, tap.partition, at).err; !errors.Is(err, stream.ErrReset) {
 			t.Fatalf("%s: error %v, want a reset", key, err)
 		}
-		haulOf(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).want(t, want)
+		readPartition(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, want)
 	}
 }
 
 func TestObjectReplacedWhileRead(t *testing.T) {
-	content := strings.Repeat("old line\n", 3*headBytes/9)
+	content := strings.Repeat("old line\n", 3*objectHeadBytes/9)
 	for _, shared := range []bool{false, true} {
-		s := &shop{texts: map[string]string{"a": content}}
-		tap := s.tap(text.Config{Shared: shared, Block: true}, "a")
-		tap.objects.each = 2 * headBytes
+		s := &memoryStore{texts: map[string]string{"a": content}}
+		tap := s.newTap(text.Config{Shared: shared, Block: true}, "a")
+		tap.objects.rangeBytes = 2 * objectHeadBytes
 		partition := tap.partition
 		if shared {
-			partition += fmt.Sprint("#", tap.bucketOf(keyOf("s3://b/a")))
+			partition += fmt.Sprint("#", tap.bucketOfHash(hashPath("s3://b/a")))
 		}
 		r := taptest.Must(tap.Open(t.Context(), partition, nil))
 		s.put("a", "new line\n")
@@ -235,33 +237,33 @@ func TestObjectReplacedWhileRead(t *testing.T) {
 	}
 }
 
-func TestDeniedObjectIsLeft(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}, denied: "b"}
-	tap := s.tap(text.Config{}, "*")
-	h := haulOf(t, tap, tap.partition, nil).want(t, "1 3")
+func TestDeniedObjectIsLeftForLaterRun(t *testing.T) {
+	s := &memoryStore{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}, denied: "b"}
+	tap := s.newTap(text.Config{}, "*")
+	h := readPartition(t, tap, tap.partition, nil).expectBodies(t, "1 3")
 	if n, first := tap.Unreadable(tap.partition); n != 1 || first != "s3://b/b: permission denied" {
 		t.Errorf("%d unreadable: %s", n, first)
 	}
-	s.denied, tap = "", s.tap(text.Config{}, "*")
-	haulOf(t, tap.Beyond(h.ledger), tap.partition, nil).want(t, "2")
+	s.denied, tap = "", s.newTap(text.Config{}, "*")
+	readPartition(t, tap.Beyond(h.history), tap.partition, nil).expectBodies(t, "2")
 }
 
-func TestObjectsAreOpenedAhead(t *testing.T) {
-	s := &shop{texts: map[string]string{}}
-	for i := range 3 * aheadMax {
+func TestObjectsArePrefetched(t *testing.T) {
+	s := &memoryStore{texts: map[string]string{}}
+	for i := range 3 * maxPrefetches {
 		s.texts[fmt.Sprint(i)] = "line\n"
 	}
-	tap := s.tap(text.Config{}, "*")
-	if _ = taptest.Must(tap.Open(t.Context(), tap.partition, nil)).Close(); s.opened != 1+aheadMax {
-		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+aheadMax)
+	tap := s.newTap(text.Config{}, "*")
+	if _ = taptest.Must(tap.Open(t.Context(), tap.partition, nil)).Close(); s.opened != 1+maxPrefetches {
+		t.Errorf("%d objects were opened for the first, want %d", s.opened, 1+maxPrefetches)
 	}
 }
 
 func TestObjectsLag(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": "1\n2\n", "b": "3\n"}}
-	tap := s.tap(text.Config{}, "*")
-	h := haulOf(t, tap, tap.partition, nil)
-	for i, at := range append([]stream.Position{nil}, h.marks...) {
+	s := &memoryStore{texts: map[string]string{"a": "1\n2\n", "b": "3\n"}}
+	tap := s.newTap(text.Config{}, "*")
+	h := readPartition(t, tap, tap.partition, nil)
+	for i, at := range append([]stream.Position{nil}, h.positions...) {
 		want := stream.Lag{Unit: stream.LagBytes, Behind: int64(6 - 2*i), Total: 6, Files: []int64{2, 2, 1, 0}[i]}
 		if got, err := tap.Lag(t.Context(), tap.partition, at); got != want || err != nil {
 			t.Errorf("after %d lines: %+v, %v; want %+v", i, got, err, want)
@@ -269,37 +271,37 @@ func TestObjectsLag(t *testing.T) {
 	}
 }
 
-// Partitions open at different times, as after a takeover. The later ones must not read another version unnoticed.
+// Partitions open at different times, as after a takeover. The later ones must not silently read another version.
 func TestRangesHaveOneVersion(t *testing.T) {
 	for _, content := range []string{"3\n4\n", "3\n"} {
-		s := &shop{texts: map[string]string{"a": "1\n2\n"}}
-		tap := s.tap(text.Config{Shared: true}, "*")
-		tap.objects.each = 2
+		s := &memoryStore{texts: map[string]string{"a": "1\n2\n"}}
+		tap := s.newTap(text.Config{Shared: true}, "*")
+		tap.objects.rangeBytes = 2
 		partition := func(key string, i uint64) string {
-			return fmt.Sprint(tap.partition, "#", tap.bucketOf(keyOf("s3://b/"+key)+i))
+			return fmt.Sprint(tap.partition, "#", tap.bucketOfHash(hashPath("s3://b/"+key)+i))
 		}
 		taptest.Must(tap.Partitions(t.Context()))
-		first := haulOf(t, tap, partition("a", 0), nil).want(t, "1")
+		first := readPartition(t, tap, partition("a", 0), nil).expectBodies(t, "1")
 		s.put("a", content)
-		if h := haulOf(t, tap, partition("a", 1), nil); !strings.Contains(fmt.Sprint(h.err), "replaced while its ranges were read") {
+		if h := readPartition(t, tap, partition("a", 1), nil); !strings.Contains(fmt.Sprint(h.err), "replaced while its ranges were read") {
 			t.Errorf("the second range has %q, and the error %v", h.bodies, h.err)
 		}
 		s.put("late", "5\n6\n")
-		h := haulOf(t, tap, partition("late", 0), nil)
+		h := readPartition(t, tap, partition("late", 0), nil)
 		if n, _ := tap.Unreadable(partition("late", 0)); n != 1 || len(h.bodies) > 0 {
 			t.Errorf("%d objects are left for the next run, and %q was read", n, h.bodies)
 		}
-		haulOf(t, tap.Beyond(first.ledger), partition("a", 0), nil).want(t, "3") // a later run
+		readPartition(t, tap.Beyond(first.history), partition("a", 0), nil).expectBodies(t, "3") // a later run
 	}
 }
 
-// A node that starts lists the new version, and reads again only the partitions that are done by then.
+// A node that starts lists the new version, and rereads only the partitions that are already done.
 func TestRangeIsNotDoneWithAnOldVersion(t *testing.T) {
 	for change, fails := range map[string]bool{"none": false, "replaced": true, "deleted": false} {
-		s := &shop{texts: map[string]string{"a": "1\n2\n"}}
-		tap := s.tap(text.Config{Shared: true}, "*")
-		tap.objects.each = 2
-		r := taptest.Must(tap.Open(t.Context(), fmt.Sprint(tap.partition, "#", tap.bucketOf(keyOf("s3://b/a"))), nil))
+		s := &memoryStore{texts: map[string]string{"a": "1\n2\n"}}
+		tap := s.newTap(text.Config{Shared: true}, "*")
+		tap.objects.rangeBytes = 2
+		r := taptest.Must(tap.Open(t.Context(), fmt.Sprint(tap.partition, "#", tap.bucketOfHash(hashPath("s3://b/a"))), nil))
 		for err := error(nil); err != io.EOF; {
 			if _, _, err = r.Next(t.Context()); err != nil && err != io.EOF {
 				t.Fatal(err)
@@ -319,17 +321,17 @@ func TestRangeIsNotDoneWithAnOldVersion(t *testing.T) {
 	}
 }
 
-// A shared partition would wait for the leader to assign it.
+// A shared partition would have to wait for the leader to assign it.
 func TestObjectsOfOneNodeAreNotShared(t *testing.T) {
 	for _, shared := range []bool{false, true} {
-		if got := new(shop).tap(text.Config{Shared: shared}, "*").Shared(); got != shared {
+		if got := new(memoryStore).newTap(text.Config{Shared: shared}, "*").Shared(); got != shared {
 			t.Errorf("Shared is %v, want %v", got, shared)
 		}
 	}
 }
 
-func TestOrderedObjectsKeepTheFormOfTheLog(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}}
+func TestOrderedObjectsKeepStoredPartitioning(t *testing.T) {
+	s := &memoryStore{texts: map[string]string{"a": "1\n", "b": "2\n", "c": "3\n"}}
 	for name, tc := range map[string]struct {
 		logged     []string
 		older      bool
@@ -346,28 +348,28 @@ func TestOrderedObjectsKeepTheFormOfTheLog(t *testing.T) {
 			t.Errorf("%s: partitions %q, shared %v", name, got, tap.Shared())
 		}
 	}
-	divided := s.tap(text.Config{Shared: true}, "*")
+	divided := s.newTap(text.Config{Shared: true}, "*")
 	divided.Conform([]string{"s3://b/*"}, false)
-	haulOf(t, divided, "s3://b/*", nil).want(t, "1 2 3")
+	readPartition(t, divided, "s3://b/*", nil).expectBodies(t, "1 2 3")
 }
 
 func TestGrownObjectIsDeniedForAWhile(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": "1\n"}}
-	tap := s.tap(text.Config{}, "*")
-	h := haulOf(t, tap, tap.partition, nil)
+	s := &memoryStore{texts: map[string]string{"a": "1\n"}}
+	tap := s.newTap(text.Config{}, "*")
+	h := readPartition(t, tap, tap.partition, nil)
 	s.put("a", "1\n2\n")
 	s.denied = "a"
 	for _, key := range []string{"b", "c"} {
 		s.put(key, key)
-		h = haulOf(t, tap.Beyond(h.ledger), tap.partition, nil).want(t, key)
+		h = readPartition(t, tap.Beyond(h.history), tap.partition, nil).expectBodies(t, key)
 	}
 	s.denied = ""
-	haulOf(t, s.tap(text.Config{}, "*").Beyond(h.ledger), tap.partition, nil).want(t, "2")
+	readPartition(t, s.newTap(text.Config{}, "*").Beyond(h.history), tap.partition, nil).expectBodies(t, "2")
 }
 
 func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
-	s := &shop{texts: map[string]string{"a": strings.Repeat("line\n", headBytes), "b": "2\n"}}
-	tap := s.tap(text.Config{Watch: true}, "*")
+	s := &memoryStore{texts: map[string]string{"a": strings.Repeat("line\n", objectHeadBytes), "b": "2\n"}}
+	tap := s.newTap(text.Config{Watch: true}, "*")
 	r := taptest.Must(tap.Open(t.Context(), tap.partition, nil))
 	defer r.Close()
 	s.mu.Lock()
@@ -384,10 +386,10 @@ func TestWatchedObjectIsDeniedWhileRead(t *testing.T) {
 		}
 		at = slices.Clone(next)
 	}
-	h := haulOf(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).want(t, "2")
+	h := readPartition(t, tap.Beyond(taptest.Must(tap.Ledger(t.Context(), tap.partition, nil, at))), tap.partition, nil).expectBodies(t, "2")
 	s.denied = ""
-	rest := haulOf(t, s.tap(text.Config{Watch: true}, "*").Beyond(h.ledger), tap.partition, nil)
-	if got := lines + len(rest.bodies); got != headBytes {
-		t.Errorf("read %d lines of %d: %v", got, headBytes, rest.err)
+	rest := readPartition(t, s.newTap(text.Config{Watch: true}, "*").Beyond(h.history), tap.partition, nil)
+	if got := lines + len(rest.bodies); got != objectHeadBytes {
+		t.Errorf("read %d lines of %d: %v", got, objectHeadBytes, rest.err)
 	}
 }

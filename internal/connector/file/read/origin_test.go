@@ -11,8 +11,9 @@ import (
 	"weir/stream"
 )
 
-// origins are the headers of the next n records, each as "path:line", and the mark behind the last; all have the host.
-func origins(t *testing.T, r stream.Reader, n int) (got []string, at stream.Position) {
+// readOrigins returns the origin headers of the next n records, each as "path:line", and the position after the last
+// one. It checks that all records have the host header.
+func readOrigins(t *testing.T, r stream.Reader, n int) (got []string, at stream.Position) {
 	t.Helper()
 	for range n {
 		o, m, err := r.Next(t.Context())
@@ -39,7 +40,7 @@ func TestOriginOfFiles(t *testing.T) {
 	blocks.Block = true
 	for name, tt := range map[string]struct {
 		tap  func() (stream.Tap, error)
-		want string // names, and where the records begin
+		want string // file names, and where the records start
 	}{
 		"file":   {func() (stream.Tap, error) { return NewFileTap(a, cfg) }, "a.txt:0 a.txt:4 a.txt:8 a.txt:9"},
 		"packed": {func() (stream.Tap, error) { return NewFileTap(packed, cfg) }, "c.gz:0 c.gz:6"},
@@ -61,13 +62,13 @@ func TestOriginOfFiles(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			first, at := origins(t, r, 1)
-			if s, ok := tp.(stream.ReplayableTap); ok && s.Replayable() { // the same from a mark
+			first, at := readOrigins(t, r, 1)
+			if s, ok := tp.(stream.ReplayableTap); ok && s.Replayable() { // Resuming from a position must give the same headers.
 				if r, err = taptest.Open(t, tp, at); err != nil {
 					t.Fatal(err)
 				}
 			}
-			rest, _ := origins(t, r, len(want)-1)
+			rest, _ := readOrigins(t, r, len(want)-1)
 			if got := strings.ReplaceAll(strings.Join(append(first, rest...), " "), dir+"/", ""); got != tt.want {
 				t.Errorf("the records are of %s, want %s", got, tt.want)
 			}

@@ -8,83 +8,88 @@ import (
 	"weir/internal/connector/text"
 )
 
-// The text of a Parquet file is its rows as lines. That of a range is the rows of the groups that begin in it, from the offset 0.
+// Parquet input. The taps of this package deal only in text, so a Parquet file is presented as one JSON line per row,
+// and offsets and checksums refer to those lines. If a file is split into byte ranges, the text of a range consists of
+// the row groups that start within it, and its offsets start at 0.
 
-// IsParquet reports whether a path names a regular file of Parquet.
+// IsParquet reports whether path names a regular file in the Parquet format.
 func IsParquet(path string) bool {
-	if _, err := statRegular(path); err != nil { // Opening a named pipe would wait.
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
 		return false
 	}
 	f, err := os.Open(path)
 	if err != nil {
-		return false // Reading the file reports it.
+		return false // The reader reports the error.
 	}
 	defer f.Close()
 	return text.IsParquet(f)
 }
 
-// rowsOf returns nil for a file that is not Parquet.
-func rowsOf(f text.InputFile, c text.Config) *parquet.Reader {
+// newParquetReader returns a reader of the rows of f, or nil if f is not Parquet.
+func newParquetReader(f text.InputFile, cfg text.Config) *parquet.Reader {
 	o, isObject := f.(*objectFile)
-	if !(isObject && o.groups) && !text.IsParquet(f) {
+	if !(isObject && o.isParquetRange) && !text.IsParquet(f) {
 		return nil
 	}
-	in := parquet.Input{File: f, Name: f.Name(), Columns: c.Columns, Hive: text.HiveColumns(c, f.Name())}
+	in := parquet.Input{File: f, Name: f.Name(), Columns: cfg.Columns, Hive: text.HiveColumns(cfg, f.Name())}
 	if isObject {
-		in.File = wholeObject{o}
+		in.File = objectReaderAt{o}
 		in.Size = o.Size
-		in.First = o.first
+		in.First = o.start
 		in.End = o.end
-	} else if info, err := f.Stat(); err == nil { // Else openFile fails.
+	} else if info, err := f.Stat(); err == nil { // Otherwise openUnchecked fails.
 		in.Size = info.Size()
-		in.First, in.End = text.RowGroupRange(c)
-		in.Pruning = text.ReadColumns(c)
+		in.First, in.End = text.RowGroupRange(cfg)
+		in.Pruning = text.ReadColumns(cfg)
 	}
 	return parquet.NewReader(in)
 }
 
-// rows returns nil unless the input is open and Parquet.
-func (in *input) rows() *parquet.Reader {
-	if in == nil || in.packed == nil {
+// parquetReader returns the file's row decoder, or nil if in is nil or not Parquet.
+func (in *inputFile) parquetReader() *parquet.Reader {
+	if in == nil || in.decoder == nil {
 		return nil
 	}
-	rows, _ := in.packed.Converter().(*parquet.Reader)
+	rows, _ := in.decoder.Converter().(*parquet.Reader)
 	return rows
 }
 
-// groupOf returns the row group from which a reader gets to an offset, and to the text that its checksum covers.
-func (in *input) groupOf(offset int64) parquet.RowPosition {
-	if rows := in.rows(); rows != nil {
-		return rows.RowGroupStart(sumFrom(offset, 0))
+// rowGroupFor returns the row group at which decoding must start in order to resume at offset. That includes the text
+// before offset which the position's checksum covers.
+func (in *inputFile) rowGroupFor(offset int64) parquet.RowPosition {
+	if rows := in.parquetReader(); rows != nil {
+		return rows.RowGroupStart(checksumStart(offset, 0))
 	}
 	return parquet.RowPosition{}
 }
 
-// discard drops the decoded text before an offset, and returns how much there was. It skips the row groups before a known one.
-func (in *input) discard(offset int64, group parquet.RowPosition) (int64, error) {
+// discardUpTo drops the decoded text before offset, and returns how many bytes there were. In a Parquet file, it skips
+// the row groups before group without decoding them.
+func (in *inputFile) discardUpTo(offset int64, group parquet.RowPosition) (int64, error) {
 	skipped := int64(0)
-	if rows := in.rows(); rows != nil && group.Offset <= offset {
+	if rows := in.parquetReader(); rows != nil && group.Offset <= offset {
 		skipped = rows.Resume(group)
 	}
-	n, err := io.CopyN(io.Discard, in.packed, offset-skipped)
+	n, err := io.CopyN(io.Discard, in.decoder, offset-skipped)
 	return skipped + n, err
 }
 
-// wholeObject reads any bytes of an object. Reads that follow each other share a request.
-type wholeObject struct{ file *objectFile }
+// objectReaderAt gives random access to an entire object, regardless of range boundaries. Consecutive reads share one
+// request.
+type objectReaderAt struct{ file *objectFile }
 
-func (w wholeObject) ReadAt(p []byte, offset int64) (n int, err error) {
-	o := w.file
+func (r objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
+	o := r.file
 	if offset < int64(len(o.head)) {
 		n = copy(p, o.head[offset:])
 	}
 	for n < len(p) && err == nil {
 		var more int
-		more, err = o.download(o.view.ctx, p[n:], offset+int64(n))
+		more, err = o.downloadAt(o.view.ctx, p[n:], offset+int64(n))
 		n += more
 	}
 	if err != nil && err != io.EOF {
-		err = o.fault("read", err)
+		err = o.wrapError("read", err)
 	}
 	return n, err
 }

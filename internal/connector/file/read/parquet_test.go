@@ -16,8 +16,9 @@ import (
 	"weir/stream"
 )
 
-// table returns a Parquet file of eight row groups, and its lines, sorted. A group is longer than what a position's checksum covers.
-func table(t *testing.T) (file []byte, lines []string) {
+// newParquetTable returns a Parquet file with eight row groups, and its sorted lines. A row group is longer than the
+// text that a position's checksum covers.
+func newParquetTable(t *testing.T) (file []byte, lines []string) {
 	e := parquet.NewEncoding([]connector.Column{{Name: "n", Type: "bigint"}, {Name: "s", Type: "text"}})
 	var groups []*io.SectionReader
 	for range 8 {
@@ -39,32 +40,32 @@ func table(t *testing.T) (file []byte, lines []string) {
 	return out.Bytes(), lines
 }
 
-// tableTaps returns each kind of tap on a file.
-func tableTaps(t *testing.T, file []byte, cfg text.Config) map[string]stream.RereadTap {
+// newParquetTaps returns one tap of each kind for the file.
+func newParquetTaps(t *testing.T, file []byte, cfg text.Config) map[string]stream.RereadTap {
 	path := t.TempDir() + "/t"
 	if err := os.WriteFile(path, file, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	s := &shop{texts: map[string]string{"t": string(file)}}
+	s := &memoryStore{texts: map[string]string{"t": string(file)}}
 	taps := map[string]stream.RereadTap{
 		"file":   taptest.Must(NewFileTap(path, cfg)).(*filesTap),
 		"glob":   taptest.Must(NewGlobTap([]string{path + "*"}, cfg)).(*filesTap),
-		"object": s.tap(cfg, "t"),
+		"object": s.newTap(cfg, "t"),
 	}
 	cfg.Shared = true
 	if ranges, ok := taptest.Must(NewFileTap(path, cfg)).(*rangesTap); ok {
-		ranges.each = 400
+		ranges.rangeBytes = 400
 		taps["shared file"] = ranges
 	}
-	objects := s.tap(cfg, "t")
-	objects.objects.each = 400
+	objects := s.newTap(cfg, "t")
+	objects.objects.rangeBytes = 400
 	taps["shared object"] = objects
 	return taps
 }
 
 func TestParquetIsSharedAndResumed(t *testing.T) {
-	file, want := table(t)
-	taps := tableTaps(t, file, text.Config{JSON: true, Numbered: true})
+	file, want := newParquetTable(t)
+	taps := newParquetTaps(t, file, text.Config{JSON: true, Numbered: true})
 	if taps["shared file"] == nil {
 		t.Error("a shared file has no ranges")
 	}
@@ -72,18 +73,18 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 		tap := first.Beyond(nil)
 		var got []string
 		for _, partition := range taptest.Must(tap.Partitions(t.Context())) {
-			all := haulOf(t, tap, partition, nil)
+			all := readPartition(t, tap, partition, nil)
 			if all.err != nil || strings.HasPrefix(name, "shared") == (len(all.bodies) == len(want)) {
 				t.Fatalf("%s: %d rows, %v", partition, len(all.bodies), all.err)
 			}
 			got = append(got, all.bodies...)
-			for i, mark := range all.marks {
-				if rest := haulOf(t, tap, partition, mark); rest.err != nil || !slices.Equal(rest.bodies, all.bodies[i+1:]) {
+			for i, mark := range all.positions {
+				if rest := readPartition(t, tap, partition, mark); rest.err != nil || !slices.Equal(rest.bodies, all.bodies[i+1:]) {
 					t.Fatalf("%s after row %d: %d rows, %v", partition, i, len(rest.bodies), rest.err)
 				}
 			}
-			second := first.Beyond(all.ledger)
-			haulOf(t, second, partition, nil).want(t, "")
+			second := first.Beyond(all.history)
+			readPartition(t, second, partition, nil).expectBodies(t, "")
 			if lag := taptest.Must(second.(stream.LagTap).Lag(t.Context(), partition, nil)); lag.Behind != 0 {
 				t.Errorf("%s is read, and %d bytes behind", partition, lag.Behind)
 			}
@@ -95,9 +96,9 @@ func TestParquetIsSharedAndResumed(t *testing.T) {
 }
 
 func TestParquetResumesWithoutEarlierGroups(t *testing.T) {
-	file, want := table(t)
-	tap := tableTaps(t, file, text.Config{})["file"].(*filesTap)
-	mark := haulOf(t, tap.Beyond(nil), tap.partition, nil).marks[20]
+	file, want := newParquetTable(t)
+	tap := newParquetTaps(t, file, text.Config{})["file"].(*filesTap)
+	mark := readPartition(t, tap.Beyond(nil), tap.partition, nil).positions[20]
 	clear(file[10:100])
 	if err := os.WriteFile(tap.path, file, 0o644); err != nil {
 		t.Fatal(err)
@@ -109,17 +110,17 @@ func TestParquetResumesWithoutEarlierGroups(t *testing.T) {
 	}
 }
 
-func TestParquetRefusals(t *testing.T) {
-	file, _ := table(t)
+func TestParquetRejections(t *testing.T) {
+	file, _ := newParquetTable(t)
 	for want, taps := range map[string]map[string]stream.RereadTap{
-		"cut short":          tableTaps(t, file[:len(file)-1], text.Config{}),
-		`has no column "x"`:  tableTaps(t, file, text.Config{Columns: []string{"x"}}),
-		"leave csv":          tableTaps(t, file, text.Config{CSV: true}),
-		"is no Parquet file": tableTaps(t, []byte("PAR1 is a gene\n"), text.Config{Columns: []string{"n"}}),
+		"cut short":          newParquetTaps(t, file[:len(file)-1], text.Config{}),
+		`has no column "x"`:  newParquetTaps(t, file, text.Config{Columns: []string{"x"}}),
+		"leave csv":          newParquetTaps(t, file, text.Config{CSV: true}),
+		"is no Parquet file": newParquetTaps(t, []byte("PAR1 is a gene\n"), text.Config{Columns: []string{"n"}}),
 	} {
 		for name, first := range taps {
 			tap := first.Beyond(nil)
-			h := haulOf(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
+			h := readPartition(t, tap, taptest.Must(tap.Partitions(t.Context()))[0], nil)
 			if len(h.bodies) > 0 || stream.ExitCode(h.err) != 65 || !strings.Contains(h.err.Error(), want) {
 				t.Errorf("%s: got %v, want %s", name, h.err, want)
 			}

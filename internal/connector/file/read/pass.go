@@ -11,256 +11,275 @@ import (
 	"weir/stream"
 )
 
-// pass is one generation of a partition of files. It reads what the ledger of the earlier ones lacks.
+// pass is one generation of a partition: a single scan over a fixed set of files. It reads whatever the read history,
+// the record of all earlier generations, does not cover.
+//
+// A pass has four steps:
+//
+//  1. newPass lists the files, and selects as candidates those whose fingerprints are not in the history.
+//  2. matchEntries gives renamed and rotated files the history entries of their former paths.
+//  3. planTasks compares the candidates with their entries, and decides where to start reading each.
+//  4. After the reader has stopped, Ledger returns the updated history.
+//
+// Sinks deduplicate by sequence number, so a pass that resumes after a crash must produce the same records as before.
+// Files that have appeared since are left for the next generation, and any other change that could shift the numbers is
+// a reset (stream.ErrReset).
 type pass struct {
-	tap       *filesTap
-	view      *view // has the objects; nil: the files are on a disk
-	partition string
-	listing   *listing
-	began     []byte           // the ledger of the earlier generations
-	forgotten []found          // their entries were cut off it
-	old       map[uint64]entry // its entries
-	ledger    ledger           // has only files that are there
-	open      []found          // the ledger of the earlier generations does not cover them
-	before    []found          // an earlier reader of this generation has read them, and the ledger lacks that
-	todo      []task           // sorted by name
-	listed    int64            // no file that was left for the next generation has changed at this time or before
+	tap            *filesTap
+	view           *objectView // nil for local files
+	partition      string
+	listing        *fileListing
+	initialHistory []byte                  // the encoded history that the pass started with
+	truncatedFiles []listedFile            // files whose entries were lost when initialHistory was truncated
+	oldEntries     map[uint64]historyEntry // entries of initialHistory, by path hash
+	history        readHistory             // the history being built; it has entries only for files that still exist
+	candidates     []listedFile            // files that initialHistory does not cover
+	alreadyRead    []listedFile            // files that an earlier reader of this generation finished, missing from history
+	tasks          []fileTask              // sorted by name
+	ageCutoff      int64                   // every file that is left for the next generation has a later ctime
 
-	digests  digests // of the last position in objects
-	digested int     // tasks that are before it
-	same     []found // behind it: they have another stamp, but the text that was read
+	// These fields are used only for an object store. See digestsAt.
+	digests       objectDigests // of the last position
+	digestedTasks int           // number of tasks before that position
+	sameContent   []listedFile  // objects after that position with a new fingerprint, but the text that was read
 }
 
-// task is a file that a pass reads.
-type task struct {
-	found
-	from     point
-	replaced bool
-	begun    bool
-	unsplit  bool   // It is read again from its start, with the settings of unsplit.
-	read     *entry // nil until its end was read
+// fileTask is a file that a pass reads.
+type fileTask struct {
+	listedFile
+	from       checksummedOffset // where reading starts
+	replaced   bool              // the file has other content than its history entry records
+	started    bool              // the file has been opened and counted
+	legacyJSON bool              // reread from the start with the settings of withoutJSONSplitting
+	result     *historyEntry     // nil until the file has been read to its end
 }
 
-// progress is what the position of a pass has in the place of an inode, where releases without a ledger do not look.
-type progress struct {
-	all    uint32 // CRC-32C of the file before the place
-	left   int    // files of the pass behind this one; -1: the position is not of a pass
-	closed uint8  // see listing
+// passProgress is extra state in the position of a pass. It is packed into filePosition.inode, which releases without
+// read histories ignore.
+type passProgress struct {
+	fullCRC          uint32 // CRC-32C of the current file up to the position
+	filesLeft        int    // number of files after the current one; -1 if the position does not come from a pass
+	inaccessibleDirs uint8  // see fileListing
 }
 
-// leftBits is how many bits hold progress.left: 16 million files.
-const leftBits = 24
+// filesLeftBits is the width of passProgress.filesLeft when packed. It allows 16 million files.
+const filesLeftBits = 24
 
-func (p progress) pack() uint64 {
-	return uint64(p.all)<<32 | uint64(p.closed)<<leftBits | uint64(p.left+1)
+func (p passProgress) pack() uint64 {
+	return uint64(p.fullCRC)<<32 | uint64(p.inaccessibleDirs)<<filesLeftBits | uint64(p.filesLeft+1)
 }
 
-func (p *place) progress() progress {
-	return progress{uint32(p.inode >> 32), int(p.inode&(1<<leftBits-1)) - 1, uint8(p.inode >> leftBits)}
+func (p *filePosition) progress() passProgress {
+	return passProgress{uint32(p.inode >> 32), int(p.inode&(1<<filesLeftBits-1)) - 1, uint8(p.inode >> filesLeftBits)}
 }
 
-// trusted returns the place of an earlier reader as this pass may use it. If a directory has been opened since, its files seem as old as
-// those that were read, and so may a new object. Then no file counts as read by its age, so some are read twice and none is lost.
-func (p *pass) trusted(at place) place {
-	if p.listing.closed < at.progress().closed || p.view != nil && !p.confirms(at) {
-		at.listed = 0
+// validateAgeCutoff returns the position of an earlier reader, with its ageCutoff cleared if that cannot be trusted.
+// Files in a directory that has since become accessible look as old as those that were read, and so may a new object.
+// Without the cutoff, no file counts as read because of its age. Some files are then read twice, but none is lost.
+func (p *pass) validateAgeCutoff(pos filePosition) filePosition {
+	if p.listing.inaccessibleDirs < pos.progress().inaccessibleDirs || p.view != nil && !p.matchesFinishedDigest(pos) {
+		pos.ageCutoff = 0
 	}
-	return at
+	return pos
 }
 
-// survey returns a pass without tasks, and the files that the ledger does not cover. at names the file in or before which an earlier
-// reader of the generation was.
-func (t *filesTap) survey(partition string, encoded []byte, exact bool, at string) (*pass, []found, error) {
-	encoded = t.shelf.whole(partition, encoded)
-	old, err := parseLedger(encoded)
+// newPass lists a partition, and returns a pass without tasks and the files that the encoded history does not cover. It
+// reads no file. With fresh, it does not reuse a recent listing. posName is the file name in the position of an earlier
+// reader of this generation, or "".
+func (t *filesTap) newPass(partition string, encoded []byte, fresh bool, posName string) (*pass, []listedFile, error) {
+	encoded = t.localHistory.restore(partition, encoded)
+	old, err := decodeHistory(encoded)
 	if err != nil {
 		return nil, nil, err
 	}
-	files, l, err := t.files(partition, exact, false)
+	files, l, err := t.listPartition(partition, fresh, false)
 	if err != nil {
 		return nil, nil, err
 	}
-	view := t.viewOf(files)
-	files = inOrder(files, at)
-	t.count(partition, func(in *stream.Input) { in.Files = len(files) })
-	p := &pass{tap: t, view: view, partition: partition, listing: l, began: encoded, old: old.files}
-	p.ledger.files = make(map[uint64]entry, len(files))
-	p.ledger.gone = old.gone
-	if old.cut != nil {
-		p.forgotten, err = old.cutOff(partition, files, at)
+	view := t.newObjectView(files)
+	files = inReadOrder(files, posName)
+	t.updateCounts(partition, func(in *stream.Input) { in.Files = len(files) })
+	p := &pass{tap: t, view: view, partition: partition, listing: l, initialHistory: encoded, oldEntries: old.files}
+	p.history.files = make(map[uint64]historyEntry, len(files))
+	p.history.departed = old.departed
+	if old.truncated != nil {
+		p.truncatedFiles, err = old.findTruncatedFiles(partition, files, posName)
 		if err != nil {
 			return nil, nil, err
 		}
-		for _, f := range p.forgotten {
-			old.files[f.key] = f.entry(0, 0) // until prepare has read it
+		for _, f := range p.truncatedFiles {
+			old.files[f.pathHash] = f.newEntry(0, 0) // A placeholder until matchEntries has read the file.
 		}
 	}
 	for _, f := range files {
-		if e, known := old.files[f.key]; known {
-			if f.part != nil && e.id == f.id { // the same content may have been uploaded again
-				e.stamp = f.stamp
-				old.files[f.key] = e
+		if e, known := old.files[f.pathHash]; known {
+			if f.part != nil && e.statHash == f.statHash { // The same content may have been uploaded again.
+				e.fileFingerprint = f.fileFingerprint
+				old.files[f.pathHash] = e
 			}
-			p.ledger.files[f.key] = e
+			p.history.files[f.pathHash] = e
 		}
-		if !f.regular || !old.covers(f.stamp) {
-			p.open = append(p.open, f)
+		if !f.isRegular || !old.covers(f.fileFingerprint) {
+			p.candidates = append(p.candidates, f)
 		}
 	}
-	return p, p.open, nil
+	return p, p.candidates, nil
 }
 
-// prepare gives each file that was read before its entry. Unlike survey, it reads files.
-func (p *pass) prepare(ctx context.Context) error {
-	if p.view != nil { // no object is renamed, and survey has given those that were forgotten their entries
+// matchEntries gives each file that was read before its history entry, even if the file has been rotated or the entry
+// was lost to truncation. Unlike newPass, it reads files.
+func (p *pass) matchEntries(ctx context.Context) error {
+	if p.view != nil { // Objects are never renamed, and newPass has restored their truncated entries.
 		p.view.ctx = ctx
-		p.keepUnseen(p.old)
+		p.retainUnlistedEntries(p.oldEntries)
 		return nil
 	}
-	for _, f := range p.forgotten {
-		f.lineage = lineageOf(f)
-		if err := p.enter(ctx, f); err != nil {
+	for _, f := range p.truncatedFiles {
+		f.rotationIdentity = rotationIdentityOf(f)
+		if err := p.recordFileAsRead(ctx, f); err != nil {
 			return err
 		}
 	}
-	return p.trace(ctx)
+	return p.matchRotatedFiles(ctx)
 }
 
-// interrupted enters the file within which an earlier reader has ended. That file may have been rotated since.
-func (p *pass) interrupted(at place) {
-	key := keyOf(at.file())
-	e := entry{stamp{key, at.listed, 0}, at.offset, at.progress().all, lineage{p.old[key].inode, logSum(at.file())}, at.ahead}
-	if slices.ContainsFunc(p.open, func(f found) bool { return f.key == key && f.regular }) {
-		p.ledger.files[key] = e
+// recordPartialFile adds an entry for the file in which an earlier reader stopped. That file may have been rotated
+// since.
+func (p *pass) recordPartialFile(pos filePosition) {
+	key := hashPath(pos.filePath())
+	e := historyEntry{fileFingerprint{key, pos.ageCutoff, 0}, pos.offset, pos.progress().fullCRC, rotationIdentity{p.oldEntries[key].inodeHash, hashLogPath(pos.filePath())}, pos.eventOverlap}
+	if slices.ContainsFunc(p.candidates, func(f listedFile) bool { return f.pathHash == key && f.isRegular }) {
+		p.history.files[key] = e
 	}
-	p.old[key] = e
+	p.oldEntries[key] = e
 }
 
-// plan gives the pass its tasks. from is where an earlier reader of the generation was, or nil. The records behind it must get the
-// numbers that they had, so files that came since are left for the next generation. With anew, that reader's files are read again.
-func (p *pass) plan(ctx context.Context, open []found, from *place, anew bool) error {
-	waits := int64(math.MaxInt64) // when the oldest file changed that is left
-	for _, f := range open {
-		take := false
+// planTasks decides which candidates the pass reads. from is the position of an earlier reader of this generation, or
+// nil. The records after it must keep their sequence numbers, so files that have appeared since are left for the next
+// generation. With fromStart, the files that the earlier reader finished are read again.
+func (p *pass) planTasks(ctx context.Context, candidates []listedFile, from *filePosition, fromStart bool) error {
+	oldestDeferred := int64(math.MaxInt64) // oldest ctime among the files left for the next generation
+	for _, f := range candidates {
+		include := false
 		switch {
 		case from == nil:
-			take = p.tap.complete(f)
-		case f.name < from.name && !anew:
-			if f.changed <= from.listed {
-				p.before = append(p.before, f)
+			include = p.tap.isReady(f)
+		case f.name < from.name && !fromStart:
+			if f.ctime <= from.ageCutoff {
+				p.alreadyRead = append(p.alreadyRead, f)
 				continue
 			}
 		default:
-			take = f.name == from.name || f.changed <= from.listed || from.progress().left < 0 && p.tap.complete(f)
+			include = f.name == from.name || f.ctime <= from.ageCutoff || from.progress().filesLeft < 0 && p.tap.isReady(f)
 		}
-		if !take {
-			waits = min(waits, f.changed)
+		if !include {
+			oldestDeferred = min(oldestDeferred, f.ctime)
 			continue
 		}
-		p.listed = max(p.listed, f.changed)
-		if err := p.add(ctx, f); err != nil {
+		p.ageCutoff = max(p.ageCutoff, f.ctime)
+		if err := p.addTask(ctx, f); err != nil {
 			return err
 		}
 	}
-	p.listed = max(0, min(p.listed, waits-1))
+	p.ageCutoff = max(0, min(p.ageCutoff, oldestDeferred-1))
 	if from != nil {
-		p.listed = max(p.listed, from.listed)
+		p.ageCutoff = max(p.ageCutoff, from.ageCutoff)
 	}
 	if p.view != nil {
-		p.digests.read = digestOf(p.before...)
-		for _, t := range p.todo {
-			p.digests.left += digestOf(t.found)
+		p.digests.finished = fingerprintDigest(p.alreadyRead...)
+		for _, t := range p.tasks {
+			p.digests.remaining += fingerprintDigest(t.listedFile)
 		}
 	}
 	return nil
 }
 
-// add makes a task of what the ledger lacks of a file.
-func (p *pass) add(ctx context.Context, f found) error {
-	e, known := p.ledger.files[f.key]
-	if !known || !f.regular {
-		p.todo = append(p.todo, task{found: f})
+// addTask adds a task for the part of f that the history does not cover, if there is any.
+func (p *pass) addTask(ctx context.Context, f listedFile) error {
+	e, known := p.history.files[f.pathHash]
+	if !known || !f.isRegular {
+		p.tasks = append(p.tasks, fileTask{listedFile: f})
 		return nil
 	}
-	had, err := readKnown(ctx, p.tap.cfg, p.view, f.path, e)
+	prefix, err := scanEntryText(ctx, p.tap.cfg, p.view, f.path, e)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case errors.Is(err, fs.ErrPermission) && p.view != nil:
 		p.tap.warnUnreadable(f.path, err)
-		p.tap.noteUnreadable(p.partition, f.path, unwrapPath(err))
+		p.tap.setUnreadable(p.partition, f.path, unwrapPathError(err))
 	case err != nil:
 		return err
-	case had.is(e) && len(had.next) == 0 && !had.damaged:
-		p.ledger.files[f.key], p.same = f.entry(e.size, e.sum), append(p.same, f)
-	case had.is(e) && !p.tap.cfg.Files:
-		from := had.behind()
-		warnContinued(p.tap.cfg, p.view, f.path, e.size, from.offset)
-		from.ahead = e.ahead
-		p.todo = append(p.todo, task{found: f, from: from})
+	case prefix.matches(e) && len(prefix.lookahead) == 0 && !prefix.damaged: // Only the metadata has changed.
+		p.history.files[f.pathHash], p.sameContent = f.newEntry(e.size, e.crc), append(p.sameContent, f)
+	case prefix.matches(e) && !p.tap.cfg.Files: // The file has grown.
+		from := prefix.resumeOffset()
+		warnIfContinued(p.tap.cfg, p.view, f.path, e.size, from.offset)
+		from.eventOverlap = e.eventOverlap
+		p.tasks = append(p.tasks, fileTask{listedFile: f, from: from})
 	default:
-		p.remember(e)
-		p.todo = append(p.todo, task{found: f, replaced: true})
+		p.addDeparted(e)
+		p.tasks = append(p.tasks, fileTask{listedFile: f, replaced: true})
 	}
 	return nil
 }
 
-// resume has the pass continue at a place. The error is a reset if the records behind it may be other ones than before: sinks would take
-// them for those that they have.
-func (p *pass) resume(ctx context.Context, from place) error {
-	was := from.progress()
-	left := 0
-	within := -1
-	for i, t := range p.todo {
+// resumeAt makes the pass continue at from. The error is a reset if the records after from might differ from those of
+// the earlier reader, because sinks would drop them as duplicates.
+func (p *pass) resumeAt(ctx context.Context, from filePosition) error {
+	progress := from.progress()
+	filesLeft := 0
+	current := -1
+	for i, t := range p.tasks {
 		if t.name == from.name {
-			within = i
+			current = i
 		} else if t.name > from.name {
-			left++
+			filesLeft++
 		}
 	}
 	switch {
-	case was.left >= 0 && was.left != left, from.digests.left != p.digests.left:
-		return text.ResetErrorf("files behind %s were changed or removed since they were listed", from.file())
+	case progress.filesLeft >= 0 && progress.filesLeft != filesLeft, from.digests.remaining != p.digests.remaining:
+		return text.ResetErrorf("files behind %s were changed or removed since they were listed", from.filePath())
 	case from.offset == 0:
 		return nil
-	case within < 0:
-		return text.ResetErrorf("%s is gone or was read to its end", from.file())
+	case current < 0:
+		return text.ResetErrorf("%s is gone or was read to its end", from.filePath())
 	}
-	t := &p.todo[within]
-	at := point{from.offset, from.sum, was.all, from.ahead}
-	if t.regular && (was.left < 0 || t.changed > from.listed) {
-		if was.left > 0 {
+	t := &p.tasks[current]
+	start := checksummedOffset{from.offset, from.windowSum, progress.fullCRC, from.eventOverlap}
+	if t.isRegular && (progress.filesLeft < 0 || t.ctime > from.ageCutoff) {
+		if progress.filesLeft > 0 {
 			return text.ResetErrorf("%s was changed since the files were listed", t.path)
 		}
-		had, err := readKnown(ctx, p.tap.cfg, p.view, t.path, entry{size: from.offset, sum: was.all})
+		prefix, err := scanEntryText(ctx, p.tap.cfg, p.view, t.path, historyEntry{size: from.offset, crc: progress.fullCRC})
 		if err != nil {
 			return err
 		}
-		at.all = had.end.all
-		if had.behind().offset != from.offset || was.left == 0 && was.all != at.all {
+		start.fullCRC = prefix.end.fullCRC
+		if prefix.resumeOffset().offset != from.offset || progress.filesLeft == 0 && progress.fullCRC != start.fullCRC {
 			return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", t.path, from.offset)
 		}
 	}
-	if within == 0 {
-		t.from, t.replaced = at, false
+	if current == 0 {
+		t.from, t.replaced = start, false
 	}
 	return nil
 }
 
-// begins notes that the reading of a file begins.
-func (p *pass) begins(i int) {
-	t := p.todo[i]
-	if t.begun { // It was read ahead of a file that was set aside.
+// startTask counts task i in the tap's stats when its file is first opened.
+func (p *pass) startTask(i int) {
+	t := p.tasks[i]
+	if t.started { // The file was already read ahead before an earlier file was skipped.
 		return
 	}
-	p.tap.noteUnreadable(p.partition, t.path, nil)
+	p.tap.setUnreadable(p.partition, t.path, nil)
 	if t.replaced {
 		text.Logger(p.tap.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path)
 	}
-	p.todo[i].begun = true
-	p.tap.count(p.partition, t.count)
+	p.tasks[i].started = true
+	p.tap.updateCounts(p.partition, t.addToCounts)
 }
 
-func (t task) count(in *stream.Input) {
+func (t fileTask) addToCounts(in *stream.Input) {
 	switch {
 	case t.replaced:
 		in.Replaced++
@@ -271,97 +290,100 @@ func (t task) count(in *stream.Input) {
 	}
 }
 
-// CountedFiles returns the files that this reader has counted, and that one which resumes at a position counts again.
-func (p *pass) CountedFiles(at stream.Position) (in stream.Input) {
-	acked, _ := parseMark(at) // without a position no file is before it
-	for _, t := range p.todo {
-		if t.begun && t.name >= acked.name {
-			t.count(&in)
+// CountedFiles implements connector.FileCounter. It returns the files that this reader has counted, and that a reader
+// which resumes at position will count again.
+func (p *pass) CountedFiles(position stream.Position) (in stream.Input) {
+	acked, _ := decodePosition(position) // Without a position, no file is before it.
+	for _, t := range p.tasks {
+		if t.started && t.name >= acked.name {
+			t.addToCounts(&in)
 		}
 	}
 	return in
 }
 
-// gone reports whether the error of opening a file says that a watched one was removed since it was listed.
-func (p *pass) gone(i int, err error) bool {
+// isWatchedFileRemoved reports whether err, from opening the file of task i, means that a watched file was removed
+// after it was listed. If so, it logs a warning.
+func (p *pass) isWatchedFileRemoved(i int, err error) bool {
 	if !p.tap.cfg.Watch || !errors.Is(err, fs.ErrNotExist) {
 		return false
 	}
-	text.Logger(p.tap.cfg).Warn("a file was removed before it was read", "file", p.todo[i].path)
+	text.Logger(p.tap.cfg).Warn("a file was removed before it was read", "file", p.tasks[i].path)
 	return true
 }
 
-// ends notes that a file was read to its end.
-func (p *pass) ends(i int, size int64, sum uint32) {
-	p.todo[i].read = new(p.todo[i].entry(size, sum))
+// finishTask records that the file of task i was read to its end.
+func (p *pass) finishTask(i int, size int64, crc uint32) {
+	p.tasks[i].result = new(p.tasks[i].newEntry(size, crc))
 }
 
-// Ledger implements stream.LedgerReader.
-func (p *pass) Ledger(ctx context.Context, at stream.Position, done bool) ([]byte, error) {
-	acked, _ := parseMark(at) // without a position no file is before it
-	for _, t := range p.todo {
-		if t.read != nil && (done || t.name < acked.name) {
-			p.ledger.files[t.key] = *t.read
+// Ledger implements stream.LedgerReader. It returns the encoded read history, including the files that were finished
+// before position, or all files of the pass if done is set.
+func (p *pass) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+	acked, _ := decodePosition(position) // Without a position, no file is before it.
+	for _, t := range p.tasks {
+		if t.result != nil && (done || t.name < acked.name) {
+			p.history.files[t.pathHash] = *t.result
 		}
 	}
-	for _, f := range p.before {
+	for _, f := range p.alreadyRead {
 		if !done && f.part == nil {
 			break
 		}
-		if err := p.enter(ctx, f); err != nil {
+		if err := p.recordFileAsRead(ctx, f); err != nil {
 			return nil, err
 		}
 	}
-	p.ledger.unread = p.oldestUnread(done)
-	made := p.ledger.encode()
-	if err := p.tap.shelf.put(p.partition, p.began, made); err != nil {
+	p.history.oldestUnreadCtime = p.oldestUnreadCtime(done)
+	updated := p.history.encode()
+	if err := p.tap.localHistory.save(p.partition, p.initialHistory, updated); err != nil {
 		text.Logger(p.tap.cfg).Warn("the list of the files that were read is not saved in the data directory: the cluster has what it has room for", "err", err)
 	}
-	return made, nil
+	return updated, nil
 }
 
-// oldestUnread returns when the oldest file changed that a later generation has to read; 0 = there is none.
-func (p *pass) oldestUnread(done bool) (changed int64) {
-	handled := make(map[uint64]bool) // also those that were removed or changed meanwhile
+// oldestUnreadCtime returns the ctime of the oldest file that a later generation has to read, or 0 if there is none.
+func (p *pass) oldestUnreadCtime(done bool) (ctime int64) {
+	handled := make(map[uint64]bool) // includes files that were removed or changed in the meantime
 	if done {
-		for _, t := range p.todo {
-			handled[t.key] = true
+		for _, t := range p.tasks {
+			handled[t.pathHash] = true
 		}
-		for _, f := range p.before {
-			handled[f.key] = true
-		}
-	}
-	for _, f := range p.open {
-		if f.regular && !handled[f.key] && p.ledger.files[f.key].stamp != f.stamp && (changed == 0 || f.changed < changed) {
-			changed = f.changed
+		for _, f := range p.alreadyRead {
+			handled[f.pathHash] = true
 		}
 	}
-	return changed
+	for _, f := range p.candidates {
+		if f.isRegular && !handled[f.pathHash] && p.history.files[f.pathHash].fileFingerprint != f.fileFingerprint && (ctime == 0 || f.ctime < ctime) {
+			ctime = f.ctime
+		}
+	}
+	return ctime
 }
 
-// enter puts all of a file into the ledger, unless it has changed since it was listed.
-func (p *pass) enter(ctx context.Context, f found) error {
-	if !f.regular {
+// recordFileAsRead checksums all of f and adds it to the history, unless it has changed since it was listed.
+func (p *pass) recordFileAsRead(ctx context.Context, f listedFile) error {
+	if !f.isRegular {
 		return nil
 	}
-	if f.part != nil { // only a download would tell its checksum, so another version is read from its start
-		p.ledger.files[f.key] = f.entry(0, 0)
+	if f.part != nil { // A checksum would need a download, so a new version is read from its start.
+		p.history.files[f.pathHash] = f.newEntry(0, 0)
 		return nil
 	}
-	all, err := readPrefix(ctx, p.tap.cfg, p.view, f.path, 0, toEnd)
-	if now, _, gone := stat(f.path); gone != nil || now.stamp != f.stamp {
+	scan, err := scanPrefix(ctx, p.tap.cfg, p.view, f.path, 0, noLimit)
+	if current, _, statErr := statFile(f.path); statErr != nil || current.fileFingerprint != f.fileFingerprint {
 		return nil
 	}
-	if e, known := p.ledger.files[f.key]; known && err == nil { // The earlier reader may have found it replaced.
-		p.remember(e)
+	if e, known := p.history.files[f.pathHash]; known && err == nil { // The earlier reader may have found the file replaced.
+		p.addDeparted(e)
 	}
 	if err == nil {
-		p.ledger.files[f.key] = f.entry(all.end.offset, all.end.all)
+		p.history.files[f.pathHash] = f.newEntry(scan.end.offset, scan.end.fullCRC)
 	}
 	return err
 }
 
-// passReader is the reader of a pass.
+// passReader adds the methods of a pass, such as Ledger, to the reader of its records.
 type passReader struct {
 	stream.Reader
 	*pass

@@ -16,67 +16,70 @@ import (
 	"weir/stream"
 )
 
-// Limits of ranges.
+// Limits on how a file is split into ranges.
 const (
-	rangesMax     = 64
-	rangeBytesMin = 64 << 20 // large enough that a range is worth a claim
+	maxRanges     = 64
+	minRangeBytes = 64 << 20 // large enough to justify a partition and its claim
 )
 
-// rangesTap reads one file that all nodes of the role see, in ranges of bytes. Each range is a partition; a line
-// belongs to the range in which it begins. The names of the ranges have their bounds, which follow from the file's
-// size when it is first asked for. The last range has no end. So the file must be complete: what is added later is
-// read by one node alone.
+// rangesTap lets several nodes read one large file in parallel. All nodes of the role must see the file.
+//
+// The file is split into byte ranges, each of which is a partition. A line belongs to the range in which it starts. The
+// bounds follow from the file's size when the partitions are first requested, and are stored in the partition names.
+// The last range is open-ended, so the file should be complete: anything appended later is read by one node alone.
 type rangesTap struct {
 	text.PartitionScope
-	cfg  text.Config
-	path string
-	each int64 // bytes of a range, at least
-	tally
+	cfg        text.Config
+	path       string
+	rangeBytes int64 // minimum size of a range
+	inputStats
 
-	unpacked unpacked // by partition, of Parquet
+	ratios compressionRatios // by partition; used only for Parquet
 }
 
-// span is a range of a file: the lines that begin at first or behind it, and before end.
-type span struct{ first, end int64 } // bytes; end -1 = the file's
+// byteRange selects the lines of a file that start at an offset in [start, end). An end of -1 means the end of the
+// file.
+type byteRange struct{ start, end int64 }
 
-// spans divides a file of so many bytes into ranges of each or more.
-func spans(size, each int64) []span {
-	for size/each > rangesMax {
-		each *= 2
+// splitIntoRanges divides a file of size bytes into at most maxRanges ranges of at least rangeBytes.
+func splitIntoRanges(size, rangeBytes int64) []byteRange {
+	for size/rangeBytes > maxRanges {
+		rangeBytes *= 2
 	}
-	var all []span
-	for first := int64(0); first == 0 || first+each <= size; first += each {
-		all = append(all, span{first, first + each})
+	var all []byteRange
+	for start := int64(0); start == 0 || start+rangeBytes <= size; start += rangeBytes {
+		all = append(all, byteRange{start, start + rangeBytes})
 	}
 	all[len(all)-1].end = -1
 	return all
 }
 
-// partition is the range's name.
-func (t *rangesTap) partition(s span) string {
-	if s == (span{0, -1}) {
+// partitionName returns the name of the partition for r, such as path[0-1024). A range that covers the entire file is
+// named by the path alone.
+func (t *rangesTap) partitionName(r byteRange) string {
+	if r == (byteRange{0, -1}) {
 		return glob.EscapeInvalidUTF8(t.path)
 	}
 	end := ""
-	if s.end >= 0 {
-		end = strconv.FormatInt(s.end, 10)
+	if r.end >= 0 {
+		end = strconv.FormatInt(r.end, 10)
 	}
-	return fmt.Sprintf("%s[%d-%s)", glob.EscapeInvalidUTF8(t.path), s.first, end)
+	return fmt.Sprintf("%s[%d-%s)", glob.EscapeInvalidUTF8(t.path), r.start, end)
 }
 
-// span is the range of that name.
-func (t *rangesTap) span(partition string) (s span, ok bool) {
+// parsePartition is the inverse of partitionName. It reports false for a partition of another tap.
+func (t *rangesTap) parsePartition(partition string) (r byteRange, ok bool) {
 	rest, ok := strings.CutPrefix(partition, glob.EscapeInvalidUTF8(t.path))
 	if rest == "" {
-		return span{0, -1}, ok
+		return byteRange{0, -1}, ok
 	}
-	first, end, _ := strings.Cut(strings.TrimPrefix(rest, "["), "-")
-	s.first, _ = strconv.ParseInt(first, 10, 64)
-	s.end = -1
+	start, end, _ := strings.Cut(strings.TrimPrefix(rest, "["), "-")
+	r.start, _ = strconv.ParseInt(start, 10, 64)
+	r.end = -1
 	if end != ")" {
-		s.end, _ = strconv.ParseInt(strings.TrimSuffix(end, ")"), 10, 64)
+		r.end, _ = strconv.ParseInt(strings.TrimSuffix(end, ")"), 10, 64)
 	}
-	return s, ok && s.first >= 0 && t.partition(s) == partition
+	return r, ok && r.start >= 0 && t.partitionName(r) == partition
 }
 
 func (t *rangesTap) Partitions(context.Context) ([]string, error) {
@@ -88,88 +91,91 @@ func (t *rangesTap) Partitions(context.Context) ([]string, error) {
 		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: nodes cannot share it", t.path)}
 	}
 	var names []string
-	for _, s := range spans(info.Size(), t.each) {
-		names = append(names, t.partition(s))
+	for _, r := range splitIntoRanges(info.Size(), t.rangeBytes) {
+		names = append(names, t.partitionName(r))
 	}
 	return names, nil
 }
 
-// Keep returns those of known partitions that stand, whatever the file's size is by now.
+// Keep implements stream.PartitionKeeper. The ranges that the cluster already knows for this file stay valid, whatever
+// the file's size is now.
 func (t *rangesTap) Keep(known []string) []string {
 	return slices.DeleteFunc(slices.Clone(known), func(name string) bool {
-		_, ours := t.span(name)
+		_, ours := t.parsePartition(name)
 		return !ours
 	})
 }
 
-func (t *rangesTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	from, err := resume(r, at)
+func (t *rangesTap) Open(_ context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	from, err := resumePosition(rule, position)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src, _, err := t.source(partition)
+	src, _, err := t.openSource(partition)
 	if err != nil {
 		return nil, err
 	}
-	src.place = from
-	if err := src.begin(len(at) == 0); err != nil {
+	src.pos = from
+	if err := src.seekToStart(len(position) == 0); err != nil {
 		_ = src.Close()
 		return nil, err
 	}
-	return text.NewReader(t.cfg, src, r, from.before), nil
+	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
 }
 
-// ranged is the source of a range.
-type ranged struct {
-	span
-	cfg   text.Config      // selects the row groups of Parquet
-	note  func(text int64) // tells the tap how much was read
-	in    *input
-	start int64 // of its first line
-	had   int64 // where in the file reading is
-	ended bool  // the line that begins last was read
+// rangeSource is the text.Source of one range.
+type rangeSource struct {
+	byteRange
+	cfg            text.Config           // for Parquet, selects the row groups of the range
+	reportProgress func(textBytes int64) // tells the tap how much was read, for lag estimates
+	file           *inputFile
+	lineStart      int64 // offset of the first line of the range
+	readOffset     int64 // offset in the file up to which Read has come
+	done           bool  // the last line of the range has been read
 
-	place place // after the last record
-	mark  []byte
+	pos        filePosition // just after the last record
+	encodedPos []byte       // reused buffer for the encoded pos
 
-	passes bool   // there is a ledger
-	all    uint32 // CRC-32C from start to place, if passes
+	hasHistory bool   // the tap keeps a read history, which needs posCRC
+	posCRC     uint32 // CRC-32C of the text from lineStart to pos, if hasHistory
 }
 
-// begin goes to the place, or to the range's first line.
-func (s *ranged) begin(fresh bool) (err error) {
-	if s.in.packed != nil && s.in.rows() == nil {
-		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.in.Name())
+// seekToStart moves to the first line of the range if fresh is set. Otherwise it moves to pos, and verifies the text
+// there.
+func (s *rangeSource) seekToStart(fresh bool) (err error) {
+	if s.file.decoder != nil && s.file.parquetReader() == nil {
+		return fmt.Errorf("%s has become a file that cannot be split, such as a compressed one, since its tap started: start the node again", s.file.Name())
 	}
-	start := s.start
+	start := s.lineStart
 	if fresh {
-		s.place.offset = start
-		if _, err = s.in.Seek(start, io.SeekStart); err == nil {
-			s.place.head = s.in.begin(start)
+		s.pos.offset = start
+		if _, err = s.file.Seek(start, io.SeekStart); err == nil {
+			s.pos.head = s.file.peekHead(start)
 		}
 	} else {
-		err = s.in.resume(s.place, start)
+		err = s.file.seekAndVerify(s.pos, start)
 	}
-	s.had = s.place.offset
-	s.ended = s.end >= 0 && s.had >= s.end
+	s.readOffset = s.pos.offset
+	s.done = s.end >= 0 && s.readOffset >= s.end
 	return err
 }
 
-// firstLine is where the first line of the range begins; behind it, where there is none.
-func (s *ranged) firstLine() (int64, error) {
-	if s.first == 0 {
+// findFirstLine returns the offset of the first line that starts in the range. If there is none, it returns an offset
+// at or past the end of the range or the file.
+func (s *rangeSource) findFirstLine() (int64, error) {
+	if s.start == 0 {
 		return 0, nil
 	}
 	buf := make([]byte, text.MinReadBytes)
-	for at := s.first - 1; s.end < 0 || at < s.end; {
-		n, err := s.in.ReadAt(buf, at)
+	for offset := s.start - 1; s.end < 0 || offset < s.end; {
+		n, err := s.file.ReadAt(buf, offset)
 		if i := bytes.IndexByte(buf[:n], '\n'); i >= 0 {
-			return at + int64(i) + 1, nil
+			return offset + int64(i) + 1, nil
 		}
-		at += int64(n)
+		offset += int64(n)
 		if err == io.EOF {
-			return at, nil
+			return offset, nil
 		}
 		if err != nil {
 			return 0, err
@@ -178,42 +184,44 @@ func (s *ranged) firstLine() (int64, error) {
 	return s.end, nil
 }
 
-func (s *ranged) Read(_ context.Context, p []byte) (int, error) {
-	if s.ended {
+// Read implements text.Source. It reads past the end of the range in order to complete the last line.
+func (s *rangeSource) Read(_ context.Context, p []byte) (int, error) {
+	if s.done {
 		return 0, io.EOF
 	}
-	inside := s.end < 0 || s.had < s.end-1
+	inside := s.end < 0 || s.readOffset < s.end-1
 	if inside && s.end >= 0 {
-		p = p[:min(int64(len(p)), s.end-1-s.had)]
+		p = p[:min(int64(len(p)), s.end-1-s.readOffset)]
 	}
-	n, err := s.in.Read(p)
-	if n > 0 && !inside { // from the last byte of the range on, to the end of its line
+	n, err := s.file.Read(p)
+	if n > 0 && !inside { // From the last byte of the range on, stop at the next newline.
 		if i := bytes.IndexByte(p[:n], '\n'); i >= 0 {
-			n, s.ended = i+1, true
+			n, s.done = i+1, true
 		}
 	}
-	s.had += int64(n)
-	s.note(s.had)
+	s.readOffset += int64(n)
+	s.reportProgress(s.readOffset)
 	if n > 0 {
-		return n, nil // the next read repeats an error or EOF
+		return n, nil // The next read repeats any error or EOF.
 	}
 	return 0, err
 }
 
-func (s *ranged) Consume(p []byte) stream.Position {
-	s.place.add(p)
-	s.place.group = s.in.groupOf(s.place.offset)
-	if s.passes {
-		s.all = crc32.Update(s.all, castagnoli(), p)
-		s.place.inode = progress{all: s.all}.pack()
+// Consume implements text.Source. It advances pos past the bytes of one record, and returns the encoded position.
+func (s *rangeSource) Consume(p []byte) stream.Position {
+	s.pos.advance(p)
+	s.pos.rowGroup = s.file.rowGroupFor(s.pos.offset)
+	if s.hasHistory {
+		s.posCRC = crc32.Update(s.posCRC, castagnoliTable(), p)
+		s.pos.inode = passProgress{fullCRC: s.posCRC}.pack()
 	}
-	s.mark = s.place.append(s.mark[:0])
-	return s.mark
+	s.encodedPos = s.pos.appendTo(s.encodedPos[:0])
+	return s.encodedPos
 }
 
-func (s *ranged) Location() (string, int64) { return s.in.Name(), s.place.offset }
+func (s *rangeSource) Location() (string, int64) { return s.file.Name(), s.pos.offset }
 
-func (s *ranged) Close() error {
-	s.in.Close()
+func (s *rangeSource) Close() error {
+	s.file.Close()
 	return nil
 }

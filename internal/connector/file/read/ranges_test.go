@@ -19,24 +19,24 @@ import (
 	"weir/stream"
 )
 
-func TestSpans(t *testing.T) {
+func TestSplitIntoRanges(t *testing.T) {
 	const m = 64 << 20
 	for _, tc := range []struct {
 		size int64
 		n    int
-		last span
+		last byteRange
 	}{
-		{0, 1, span{0, -1}}, {m, 1, span{0, -1}}, {2*m - 1, 1, span{0, -1}}, {2 * m, 2, span{m, -1}},
-		{64 * m, 64, span{63 * m, -1}}, {65 * m, 32, span{62 * m, -1}}, {1 << 40, 64, span{63 << 34, -1}},
+		{0, 1, byteRange{0, -1}}, {m, 1, byteRange{0, -1}}, {2*m - 1, 1, byteRange{0, -1}}, {2 * m, 2, byteRange{m, -1}},
+		{64 * m, 64, byteRange{63 * m, -1}}, {65 * m, 32, byteRange{62 * m, -1}}, {1 << 40, 64, byteRange{63 << 34, -1}},
 	} {
-		all := spans(tc.size, rangeBytesMin)
+		all := splitIntoRanges(tc.size, minRangeBytes)
 		if len(all) != tc.n || all[len(all)-1] != tc.last {
 			t.Errorf("%d bytes: %d ranges, the last %v; want %d, %v", tc.size, len(all), all[len(all)-1], tc.n, tc.last)
 		}
 		tp := &rangesTap{path: "/x[1-2)"}
 		for _, s := range all {
-			if got, ok := tp.span(tp.partition(s)); !ok || got != s {
-				t.Errorf("%s is read as %v, %v", tp.partition(s), got, ok)
+			if got, ok := tp.parsePartition(tp.partitionName(s)); !ok || got != s {
+				t.Errorf("%s is read as %v, %v", tp.partitionName(s), got, ok)
 			}
 		}
 	}
@@ -46,7 +46,7 @@ func TestSpans(t *testing.T) {
 	}
 }
 
-// The ranges of any file have each of its lines once, in blocks and from any mark too.
+// Together the ranges of a file hold each of its lines once, also in blocks and when resuming from any position.
 func TestRanges(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	tier.Slow(t)
@@ -67,9 +67,9 @@ func TestRanges(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg := text.Config{Shared: true, Block: rapid.Bool().Draw(t, "block")}
-		tp := &rangesTap{cfg: cfg, path: path, each: rapid.Int64Range(1, 200).Draw(t, "each")}
+		tp := &rangesTap{cfg: cfg, path: path, rangeBytes: rapid.Int64Range(1, 200).Draw(t, "each")}
 		parts, err := tp.Partitions(t.Context())
-		if err != nil || len(parts) > rangesMax {
+		if err != nil || len(parts) > maxRanges {
 			t.Fatal(len(parts), err)
 		}
 		read := func(part string, at stream.Position) ([][]byte, []stream.Position) {
@@ -102,7 +102,7 @@ func TestRanges(t *testing.T) {
 	})
 }
 
-// Files of a shared glob are divided by their names: each is in one partition, whole, and stays there.
+// A shared glob divides its files by path: each file is entirely in one partition, and stays there.
 func TestSharedGlob(t *testing.T) {
 	dir := t.TempDir()
 	var want []string
@@ -115,7 +115,7 @@ func TestSharedGlob(t *testing.T) {
 		t.Fatal(err)
 	}
 	parts, err := tp.Partitions(t.Context())
-	if err != nil || len(parts) < 32 || len(parts) > bucketsMax {
+	if err != nil || len(parts) < 32 || len(parts) > maxBuckets {
 		t.Fatalf("%d partitions, %v", len(parts), err)
 	}
 	var got []string
@@ -147,11 +147,11 @@ func TestSharedGlob(t *testing.T) {
 	}
 }
 
-// The first mark of a range knows its head, though it begins in the middle of the file.
-func TestRangeHead(t *testing.T) {
+// The first position of a range has a head checksum, although the range starts in the middle of the file.
+func TestRangeHeadChecksum(t *testing.T) {
 	path := taptest.WriteFile(t, t.TempDir(), "f", "0\nhead\n1\n2\n")
-	tp := &rangesTap{path: path, each: 4}
-	const second = "[4-8)" // head is of the first
+	tp := &rangesTap{path: path, rangeBytes: 4}
+	const second = "[4-8)" // The head checksum is that of the first position.
 	r, err := tp.Open(t.Context(), path+second, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -173,9 +173,10 @@ func TestRangeHead(t *testing.T) {
 	}
 }
 
-// The runner takes back what a reader has counted when its partition moves, so each reader counts the file exactly once.
+// When a partition moves, the runner subtracts what its reader has counted. Each reader must therefore count the file
+// exactly once.
 func TestReaderOfARangeCountsOnce(t *testing.T) {
-	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.WriteFile(t, t.TempDir(), "f", "1\n2\n3\n4\n"), each: 4}
+	tp := &rangesTap{cfg: text.Config{Shared: true}, path: taptest.WriteFile(t, t.TempDir(), "f", "1\n2\n3\n4\n"), rangeBytes: 4}
 	part := taptest.Must(tp.Partitions(t.Context()))[0]
 	first := taptest.Must(tp.Beyond(nil).Open(t.Context(), part, nil))
 	defer first.Close()

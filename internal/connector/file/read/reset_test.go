@@ -18,11 +18,11 @@ import (
 	"weir/stream"
 )
 
-// changeFiles does what a line says: "write NAME TEXT", "append NAME TEXT", "remove NAME", "rename NAME
-// NAME", "link NAME NAME". What is made is newer than what was there.
+// changeFiles runs a script of the commands "write NAME TEXT", "append NAME TEXT", "remove NAME", "rename NAME NAME"
+// and "link NAME NAME". The files that it touches get later timestamps than all existing ones.
 func changeFiles(t *testing.T, dir, script string) {
 	t.Helper()
-	time.Sleep(20 * time.Millisecond) // two ticks of the clock that files are dated by
+	time.Sleep(20 * time.Millisecond) // two ticks of the file system's clock
 	for line := range strings.SplitSeq(script, ";") {
 		w := append(strings.Fields(line), "", "", "")
 		path, arg := filepath.Join(dir, w[1]), w[2]
@@ -49,15 +49,15 @@ func changeFiles(t *testing.T, dir, script string) {
 	}
 }
 
-// What became of the files between two starts decides whether the second goes on. Before is a, b, c of
-// three lines each; so many records were acked.
-func TestResume(t *testing.T) {
+// The changes to the files between two starts decide whether the second one resumes or resets. Initially there are the
+// files a, b and c with three lines each, of which a given number were acked.
+func TestResumeOrResetAfterFileChanges(t *testing.T) {
 	tier.Slow(t)
 	for _, tc := range []struct {
 		name, path string
 		acked      int
 		change     string
-		want       string // the records that follow, or "reset: " and why
+		want       string // the remaining records, or "reset: " and the reason
 	}{
 		{"nothing", "a", 2, "", "a3"},
 		{"all read", "a", 3, "", ""},
@@ -98,9 +98,9 @@ func TestResume(t *testing.T) {
 			for _, f := range []string{"a", "b", "c"} {
 				taptest.WriteFile(t, dir, f, fmt.Sprintf("%[1]s1\n%[1]s2\n%[1]s3\n", f))
 			}
-			made := file(dir + "/" + tc.path)
+			made := fileTapFactory(dir + "/" + tc.path)
 			if strings.Contains(tc.path, "[") {
-				made = globOf(dir + "/" + tc.path)
+				made = globTapFactory(dir + "/" + tc.path)
 			}
 			tp, err := made(text.Config{})
 			if err != nil {
@@ -127,9 +127,9 @@ func TestResume(t *testing.T) {
 	}
 }
 
-// A change anywhere in what a mark sums up, 4 to 8 KiB before it, is seen, and none behind it, but for the
-// first mark: that is of the head too.
-func TestSum(t *testing.T) {
+// A position detects any change in the 4 to 8 KiB before it, and none after it. The exception is the first position,
+// which also covers the head of the file.
+func TestPositionChecksumDetectsChanges(t *testing.T) {
 	content := []byte(strings.Repeat("0123456789abcde\n", 5000)) // 80 KB
 	dir := t.TempDir()
 	for _, records := range []int{1, 100, 255, 256, 257, 1000} {
@@ -142,7 +142,7 @@ func TestSum(t *testing.T) {
 		for _, tc := range []struct {
 			flip int
 			seen bool
-		}{{end - 1, true}, {max(0, end-4096), true}, {end, records == 1}, {headMax - 1, records == 1}, {headMax, false}} {
+		}{{end - 1, true}, {max(0, end-4096), true}, {end, records == 1}, {maxHeadBytes - 1, records == 1}, {maxHeadBytes, false}} {
 			content[tc.flip] ^= 1
 			taptest.WriteFile(t, dir, "f", string(content))
 			content[tc.flip] ^= 1
@@ -153,8 +153,8 @@ func TestSum(t *testing.T) {
 	}
 }
 
-// A record goes on from any mark as it did the first time.
-func TestReadFromAnyMark(t *testing.T) {
+// Resuming from any position yields the same records as the first read.
+func TestReadFromAnyPosition(t *testing.T) {
 	tier.In(t, tier.Default, tier.Soak)
 	rapid.Check(t, func(t *rapid.T) {
 		dir := writeTree(t)

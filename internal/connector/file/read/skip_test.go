@@ -22,8 +22,9 @@ import (
 	"weir/stream"
 )
 
-// drain reads until a reader ends or rests for a minute, and closes it. An item that was set aside has the body "!".
-func drain(t *testing.T, r stream.Reader) (h haul) {
+// readUntilIdle reads until r ends or has been idle for a minute, and then closes it. Skipped input is reported with
+// the body "!".
+func readUntilIdle(t *testing.T, r stream.Reader) (result readResult) {
 	t.Helper()
 	defer r.Close()
 	var tally badinput.Counter
@@ -35,26 +36,27 @@ func drain(t *testing.T, r stream.Reader) (h haul) {
 		out, mark, err := r.Next(ctx)
 		switch after, _ := tally.Stats(); {
 		case err == io.EOF:
-			h.ledger, h.err = r.(stream.LedgerReader).Ledger(ctx, last, true)
-			return h
+			result.history, result.err = r.(stream.LedgerReader).Ledger(ctx, last, true)
+			return result
 		case errors.Is(err, context.DeadlineExceeded):
-			return h
+			return result
 		case err == stream.ErrGap && after == before+1:
 			out.Body = []byte("!")
 		case err != nil:
-			t.Fatalf("after %.100q: %v", h.bodies, err)
+			t.Fatalf("after %.100q: %v", result.bodies, err)
 		}
 		last = slices.Clone(mark)
-		h.bodies = append(h.bodies, string(out.Body))
-		h.marks = append(h.marks, last)
+		result.bodies = append(result.bodies, string(out.Body))
+		result.positions = append(result.positions, last)
 	}
 }
 
-// watched returns a tap with watch of these objects or files, which are complete by then. It needs a synctest bubble.
-func watched(t *testing.T, onDisk bool, cfg text.Config, texts map[string]string) (_ stream.RereadTap, partition string) {
+// newWatchTap returns a watching tap over files or objects with the given texts, which are ready to be read. It must
+// run in a synctest bubble.
+func newWatchTap(t *testing.T, onDisk bool, cfg text.Config, texts map[string]string) (_ stream.RereadTap, partition string) {
 	cfg.Watch = true
 	if !onDisk {
-		tap := (&shop{texts: texts}).tap(cfg, "*")
+		tap := (&memoryStore{texts: texts}).newTap(cfg, "*")
 		return tap, tap.partition
 	}
 	dir := t.TempDir()
@@ -62,13 +64,14 @@ func watched(t *testing.T, onDisk bool, cfg text.Config, texts map[string]string
 		taptest.WriteFile(t, dir, name, content)
 	}
 	tap := taptest.Must(NewGlobTap([]string{dir + "/*"}, cfg)).(*filesTap)
-	taptest.Must(tap.listing(true))
-	time.Sleep(watchQuiet)
+	taptest.Must(tap.currentListing(true))
+	time.Sleep(watchQuietPeriod)
 	return tap, tap.partition
 }
 
-// A watched tap continues after each kind of bad item. From any position it gives the same records, and then it has nothing left.
-func TestWatchSetsAside(t *testing.T) {
+// A watching tap continues after each kind of bad input. It yields the same records from any position, and afterwards
+// has nothing left to read.
+func TestWatchSkipsBadInput(t *testing.T) {
 	tier.Slow(t)
 	long := strings.Repeat("x", 300<<10)
 	cut := func(content string) string {
@@ -95,16 +98,16 @@ func TestWatchSetsAside(t *testing.T) {
 			tc.cfg.Block = way >= 2 && !tc.cfg.Files
 			t.Run(fmt.Sprint(name, way), func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
-					tap, part := watched(t, way%2 == 0, tc.cfg, map[string]string{"a": tc.a, "b": tc.b, "c": tc.c})
-					all := drain(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, nil)))
+					tap, part := newWatchTap(t, way%2 == 0, tc.cfg, map[string]string{"a": tc.a, "b": tc.b, "c": tc.c})
+					all := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, nil)))
 					if got := strings.NewReplacer("\n", " ", `{"k":"`, "", `","v":"a"}`, "").Replace(strings.Join(all.bodies, " ")); got != tc.want {
 						t.Fatalf("read %.200q, want %q", got, tc.want)
 					}
-					again := taptest.Must(tap.Beyond(nil).(stream.Comparer).Again(t.Context(), part, all.marks[0]))
-					drain(t, again).want(t, strings.Join(all.bodies, " "))
-					for i, at := range append([]stream.Position{nil}, all.marks...) {
-						rest := drain(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, at))).want(t, strings.Join(all.bodies[i:], " "))
-						if taptest.Must(tap.Unread(t.Context(), part, rest.ledger)) {
+					again := taptest.Must(tap.Beyond(nil).(stream.Comparer).Again(t.Context(), part, all.positions[0]))
+					readUntilIdle(t, again).expectBodies(t, strings.Join(all.bodies, " "))
+					for i, at := range append([]stream.Position{nil}, all.positions...) {
+						rest := readUntilIdle(t, taptest.Must(tap.Beyond(nil).Open(t.Context(), part, at))).expectBodies(t, strings.Join(all.bodies[i:], " "))
+						if taptest.Must(tap.Unread(t.Context(), part, rest.history)) {
 							t.Errorf("after a restart at record %d, input is left", i)
 						}
 					}
@@ -114,35 +117,35 @@ func TestWatchSetsAside(t *testing.T) {
 	}
 }
 
-func TestRepairedObjectGivesItsRest(t *testing.T) {
+func TestRestOfRepairedObjectIsRead(t *testing.T) {
 	packed := taptest.Compress(t, ".gz", "1\n2")
-	s := &shop{texts: map[string]string{"a": packed[:len(packed)-4]}}
-	tap := s.tap(text.Config{Watch: true}, "*")
-	first := drain(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).want(t, "1 !")
+	s := &memoryStore{texts: map[string]string{"a": packed[:len(packed)-4]}}
+	tap := s.newTap(text.Config{Watch: true}, "*")
+	first := readUntilIdle(t, taptest.Must(tap.Open(t.Context(), tap.partition, nil))).expectBodies(t, "1 !")
 	s.put("a", taptest.Compress(t, ".gz", "1\n2\n3\n"))
-	drain(t, taptest.Must(tap.Beyond(first.ledger).Open(t.Context(), tap.partition, nil))).want(t, "2 3")
+	readUntilIdle(t, taptest.Must(tap.Beyond(first.history).Open(t.Context(), tap.partition, nil))).expectBodies(t, "2 3")
 }
 
-func TestFollowSetsALongLineAside(t *testing.T) {
+func TestFollowSkipsLongLine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		long := strings.Repeat("x", 300<<10)
 		path := taptest.WriteFile(t, t.TempDir(), "log", "1\n"+long)
 		tap := taptest.Must(NewFollowTap(path, text.Config{RecordMax: 100}))
 		time.AfterFunc(time.Second, func() { changeFiles(t, filepath.Dir(path), "append log x/2/") })
-		all := drain(t, taptest.Must(taptest.Open(t, tap, nil))).want(t, "1 ! 2")
-		drain(t, taptest.Must(taptest.Open(t, tap, all.marks[0]))).want(t, "! 2")
-		drain(t, taptest.Must(taptest.Open(t, tap, all.marks[1]))).want(t, "2")
+		all := readUntilIdle(t, taptest.Must(taptest.Open(t, tap, nil))).expectBodies(t, "1 ! 2")
+		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[0]))).expectBodies(t, "! 2")
+		readUntilIdle(t, taptest.Must(taptest.Open(t, tap, all.positions[1]))).expectBodies(t, "2")
 	})
 }
 
-func TestTapsSayWhyTheyAreIdle(t *testing.T) {
+func TestTapsReportIdleReason(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		follow := taptest.Must(NewFollowTap(dir+"/log", text.Config{})).(*followTap)
 		watch := taptest.Must(NewGlobTap([]string{dir + "/*"}, text.Config{Watch: true})).(*filesTap)
 		check := func(ofFollow, ofWatch string) {
 			t.Helper()
-			drain(t, taptest.Must(taptest.Open(t, follow, nil)))
+			readUntilIdle(t, taptest.Must(taptest.Open(t, follow, nil)))
 			taptest.Must(watch.Unread(t.Context(), watch.partition, nil))
 			for _, pair := range [][2]string{{follow.Idle(), ofFollow}, {watch.Idle(), ofWatch}} {
 				if got, want := pair[0], pair[1]; !strings.Contains(got, want) || want == "" && got != "" {

@@ -21,24 +21,24 @@ import (
 	"weir/stream"
 )
 
-// samples have characters whose bytes look like a backslash or a newline.
-var samples = map[string]string{
+// encodingSamples contain characters whose bytes look like a backslash or a newline.
+var encodingSamples = map[string]string{
 	"gbk": "错误乗", "Shift_JIS": "表ソ能", "Latin-1": "Zoë €", "utf-16le": "上ਊĀ😀", "utf-16be": "上Āਊ😀", "gb18030": "错😀",
 }
 
-func encoded(name, s string) string {
+func encodeAs(name, s string) string {
 	e, _ := csv.Dialect{Encoding: name}.Charset()
 	return taptest.Must(e.NewEncoder().String(s))
 }
 
-// logging returns settings whose warnings go to said.
-func logging(c text.Config) (_ text.Config, said *strings.Builder) {
-	said = new(strings.Builder)
-	c.Log = slog.New(slog.NewTextHandler(said, nil))
-	return text.WithSharedWarnings(c), said
+// withCapturedLog returns settings whose warnings are written to log.
+func withCapturedLog(c text.Config) (_ text.Config, log *strings.Builder) {
+	log = new(strings.Builder)
+	c.Log = slog.New(slog.NewTextHandler(log, nil))
+	return text.WithSharedWarnings(c), log
 }
 
-func grow(t *testing.T, path, more string) {
+func appendToFile(t *testing.T, path, more string) {
 	t.Helper()
 	f := taptest.Must(os.OpenFile(path, os.O_APPEND|os.O_WRONLY, 0))
 	defer f.Close()
@@ -47,7 +47,7 @@ func grow(t *testing.T, path, more string) {
 
 func TestEncodings(t *testing.T) {
 	dir := t.TempDir()
-	for name, word := range samples {
+	for name, word := range encodingSamples {
 		for _, tc := range []struct {
 			cfg        text.Config
 			text, want string
@@ -60,16 +60,16 @@ func TestEncodings(t *testing.T) {
 		} {
 			tc.cfg.Encoding = name
 			tc.cfg.Shared = true
-			cfg, said := logging(tc.cfg)
+			cfg, said := withCapturedLog(tc.cfg)
 			for _, packing := range []string{"", ".gz"} {
-				content := taptest.Compress(t, packing, encoded(name, strings.ReplaceAll(tc.text, "W", word)))
+				content := taptest.Compress(t, packing, encodeAs(name, strings.ReplaceAll(tc.text, "W", word)))
 				for _, tap := range []stream.Tap{
 					taptest.Must(read.NewFileTap(taptest.WriteFile(t, dir, "in", content), cfg)),
 					taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), cfg)),
 				} {
 					got, _, err := taptest.ReadCSV(t, tap, nil)
-					if want := strings.ReplaceAll(tc.want, "W", word); terse.Replace(got) != want || err != nil || said.Len() > 0 {
-						t.Errorf("%T%s in %s: got %q, %v, %s; want %q", tap, packing, name, terse.Replace(got), err, said, want)
+					if want := strings.ReplaceAll(tc.want, "W", word); eventAbbreviator.Replace(got) != want || err != nil || said.Len() > 0 {
+						t.Errorf("%T%s in %s: got %q, %v, %s; want %q", tap, packing, name, eventAbbreviator.Replace(got), err, said, want)
 					}
 				}
 			}
@@ -77,22 +77,22 @@ func TestEncodings(t *testing.T) {
 	}
 }
 
-// Each file has its own mark, and from each position a reader gives the same records as the first one did.
+// Each file has its own byte order mark, and resuming from any position yields the same records as the first read.
 func TestEncodingResumes(t *testing.T) {
 	dir := t.TempDir()
 	log := strings.Repeat("上 错误\n 上\n", 12) + "上"
 	for i, content := range []string{
-		encoded("gbk", log), "\xff\xfe", encoded("utf-16le", "\ufeff"+log), "", "\ufeff" + log,
-		taptest.Compress(t, ".gz", encoded("utf-16be", "\ufeff"+log)), "\xfe\xff",
+		encodeAs("gbk", log), "\xff\xfe", encodeAs("utf-16le", "\ufeff"+log), "", "\ufeff" + log,
+		taptest.Compress(t, ".gz", encodeAs("utf-16be", "\ufeff"+log)), "\xfe\xff",
 	} {
 		taptest.WriteFile(t, dir, fmt.Sprint(i), content)
 	}
-	for want, events := range map[string]*text.Events{log + "\n": nil, strings.Repeat(`<上 错误\n 上>`+"\n", 12) + "<上>\n": traces} {
+	for want, events := range map[string]*text.Events{log + "\n": nil, strings.Repeat(`<上 错误\n 上>`+"\n", 12) + "<上>\n": traceEvents} {
 		for _, size := range []int{0, 50} {
 			cfg := text.Config{Encoding: "gbk", Events: events, Block: size > 0, BlockBytes: size, Numbered: true}
 			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)).(stream.RereadTap).Beyond(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
-			if got := terse.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(want, 4) {
+			if got := eventAbbreviator.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(want, 4) {
 				t.Fatalf("%s, %v", got, err)
 			}
 			for i, at := range marks {
@@ -106,15 +106,15 @@ func TestEncodingResumes(t *testing.T) {
 }
 
 func TestEncodingInSecondRun(t *testing.T) {
-	for name, word := range samples {
-		cfg, said := logging(text.Config{Encoding: name, Events: &text.Events{Start: "^" + word}})
+	for name, word := range encodingSamples {
+		cfg, said := withCapturedLog(text.Config{Encoding: name, Events: &text.Events{Start: "^" + word}})
 		path := taptest.WriteFile(t, t.TempDir(), "log", "")
 		var ledger []byte
 		for _, step := range [][2]string{{"W1\n", "<W1>"}, {"W2\nW3", "<W2> <W3>"}, {"\r\nW4\n", "<W4>"}} {
-			grow(t, path, encoded(name, strings.ReplaceAll(step[0], "W", word)))
+			appendToFile(t, path, encodeAs(name, strings.ReplaceAll(step[0], "W", word)))
 			r := taptest.Must(taptest.Open(t, taptest.Must(read.NewFileTap(path, cfg)).(stream.RereadTap).Beyond(ledger), nil))
 			all, marks, err := taptest.ReadAll(r)
-			got := terse.Replace(string(bytes.Join(all, []byte(" "))))
+			got := eventAbbreviator.Replace(string(bytes.Join(all, []byte(" "))))
 			if want := strings.ReplaceAll(step[1], "W", word); got != want || err != nil || said.Len() > 0 {
 				t.Fatalf("%s: got %q, %v, %s; want %q", name, got, err, said, want)
 			}
@@ -123,15 +123,15 @@ func TestEncodingInSecondRun(t *testing.T) {
 	}
 }
 
-// A follower sets a long line aside, waits for the rest of a character, and resumes at its position.
+// A follower skips an overlong line, waits for the rest of a partial character, and resumes at its position.
 func TestEncodingFollowed(t *testing.T) {
 	for _, tc := range []struct{ key, name, mark string }{
 		{"gbk", "gbk", ""}, {"utf-16", "utf-16le", "\xff\xfe"}, {"utf-16", "utf-16be", "\xfe\xff"}, {"utf-16be", "utf-16be", ""},
 	} {
 		name := tc.name
-		cfg, said := logging(text.Config{Encoding: tc.key, RecordMax: 20})
-		raw := tc.mark + encoded(name, "a上\n"+strings.Repeat("错", 100_000)+"\n误\n上误\n")
-		cut := len(raw) - len(encoded(name, "误\n")) + 1
+		cfg, said := withCapturedLog(text.Config{Encoding: tc.key, RecordMax: 20})
+		raw := tc.mark + encodeAs(name, "a上\n"+strings.Repeat("错", 100_000)+"\n误\n上误\n")
+		cut := len(raw) - len(encodeAs(name, "误\n")) + 1
 		path := taptest.WriteFile(t, t.TempDir(), "log", raw[:cut])
 		tap := taptest.Must(read.NewFollowTap(path, cfg))
 		r := taptest.Must(taptest.Open(t, tap, nil))
@@ -143,7 +143,7 @@ func TestEncodingFollowed(t *testing.T) {
 			}
 			at = position
 		}
-		grow(t, path, raw[cut:])
+		appendToFile(t, path, raw[cut:])
 		for _, r := range []stream.Reader{r, taptest.Must(taptest.Open(t, tap, at))} {
 			if got, _, err := taptest.NextWithin(t, r, time.Minute); got != "上误" || said.Len() > 0 {
 				t.Errorf("%s: got %q, %v, %s", name, got, err, said)
@@ -152,13 +152,13 @@ func TestEncodingFollowed(t *testing.T) {
 	}
 }
 
-// With from: end, a tap of blocks reads what comes later, also across a rotation.
+// With `from: end`, a tap of blocks reads what is written later, also across a rotation.
 func TestEncodingRotated(t *testing.T) {
 	for _, name := range []string{"gbk", "utf-16le", "utf-16be"} {
 		synctest.Test(t, func(t *testing.T) {
 			mark := map[string]string{"utf-16le": "\xff\xfe", "utf-16be": "\xfe\xff"}[name]
-			path := taptest.WriteFile(t, t.TempDir(), "log", mark+encoded(name, "old\n"))
-			cfg, said := logging(text.Config{Encoding: name, Block: true})
+			path := taptest.WriteFile(t, t.TempDir(), "log", mark+encodeAs(name, "old\n"))
+			cfg, said := withCapturedLog(text.Config{Encoding: name, Block: true})
 			tap := taptest.Must(read.NewFollowFileTap(path, cfg, true)).(stream.RereadTap)
 			ends := taptest.Must(tap.Ledger(t.Context(), path, nil, nil))
 			r := taptest.Must(taptest.Open(t, tap.Beyond(ends), nil))
@@ -168,26 +168,26 @@ func TestEncodingRotated(t *testing.T) {
 					t.Fatalf("%s: got %q, %v, %s; want %q", name, got, err, said, want)
 				}
 			}
-			grow(t, path, encoded(name, "上1\n上2"))
+			appendToFile(t, path, encodeAs(name, "上1\n上2"))
 			expect("上1")
 			if err := os.Rename(path, path+".1"); err != nil {
 				t.Fatal(err)
 			}
-			taptest.WriteFile(t, filepath.Dir(path), "log", mark+encoded(name, "上3\n"))
+			taptest.WriteFile(t, filepath.Dir(path), "log", mark+encodeAs(name, "上3\n"))
 			expect("上2")
 			expect("上3")
 		})
 	}
 }
 
-// Whatever the bytes are, a file and a pipe give the same lines of UTF-8.
+// For any bytes, a file and a pipe yield the same UTF-8 lines.
 func FuzzDecoder(f *testing.F) {
 	for _, seed := range []string{"\x81\n\x81\x30\nab", "\xff\xfe\x00\xd8\n\x00a", "\xef\xbb", "\xfe\xff\n\x00\x00\n\xd8"} {
 		f.Add(seed)
 	}
 	dir := f.TempDir()
 	f.Fuzz(func(t *testing.T, content string) {
-		for name := range samples {
+		for name := range encodingSamples {
 			cfg := text.Config{Encoding: name}
 			filed, _, refused := taptest.ReadCSV(t, taptest.Must(read.NewFileTap(taptest.WriteFile(t, dir, "in", content), cfg)), nil)
 			piped, _, err := taptest.ReadCSV(t, taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), cfg)), nil)

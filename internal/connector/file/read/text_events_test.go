@@ -21,25 +21,25 @@ import (
 )
 
 var (
-	traces    = &text.Events{Start: `^\S`}
-	criTraces = &text.Events{Format: "cri", Start: `^\S`}
-	// terse shortens events to their values.
-	terse = strings.NewReplacer(`{"time":"`, "<", `","stream":"std`, " ", `","message":"`, " ", `{"message":"`, "<", `"}`, ">")
+	traceEvents    = &text.Events{Start: `^\S`}
+	criTraceEvents = &text.Events{Format: "cri", Start: `^\S`}
+	// eventAbbreviator shortens the JSON of events to their values.
+	eventAbbreviator = strings.NewReplacer(`{"time":"`, "<", `","stream":"std`, " ", `","message":"`, " ", `{"message":"`, "<", `"}`, ">")
 )
 
 var conversions = []struct {
 	cfg             text.Config
 	text, want, err string
 }{
-	{text.Config{Events: traces}, "\ufeff lost\r\na\r\n\n\tb\xff\nc", `< lost> <a\n\n\tb�> <c>`, ""},
+	{text.Config{Events: traceEvents}, "\ufeff lost\r\na\r\n\n\tb\xff\nc", `< lost> <a\n\n\tb�> <c>`, ""},
 	{text.Config{Events: &text.Events{Continue: "^ "}}, "a\n b\nc\n", `<a\n b> <c>`, ""},
-	{text.Config{Events: criTraces}, "1 stdout P \xc3\n2 stderr F x\n3 stdout F:y \xa9\n\ntorn\n4 stderr F\n5 stdout F  b\n6 stdout P c", `<1 out é\n b> <2 err x\n> <torn> <6 out c>`, ""},
+	{text.Config{Events: criTraceEvents}, "1 stdout P \xc3\n2 stderr F x\n3 stdout F:y \xa9\n\ntorn\n4 stderr F\n5 stdout F  b\n6 stdout P c", `<1 out é\n b> <2 err x\n> <torn> <6 out c>`, ""},
 	{text.Config{Events: &text.Events{Format: "docker"}, JSON: true}, `{"log":"\"\u0061","stream":"stdout","time":"1"}
 {"log":"x\r\n","stream":"stderr","attrs":{"a":"b"},"time":"2"}
 {"time": "3", "log": "b\n", "stream": "stdout"}`, `<1 out \"ab> <2 err","attrs":{"a":"b>,"message":"x>`, ""},
-	{text.Config{Events: criTraces}, "plain\n", "", "byte 0 is not in the format cri"},
-	{text.Config{Events: traces, RecordMax: 20}, "a\nb\n c\n d\n", "<a>", "the event at byte 2 does not end within 20 bytes"},
-	{text.Config{Events: traces, RecordMax: 20}, "123456\n1234567\n", "<123456>", "the line at byte 7 is longer"},
+	{text.Config{Events: criTraceEvents}, "plain\n", "", "byte 0 is not in the format cri"},
+	{text.Config{Events: traceEvents, RecordMax: 20}, "a\nb\n c\n d\n", "<a>", "the event at byte 2 does not end within 20 bytes"},
+	{text.Config{Events: traceEvents, RecordMax: 20}, "123456\n1234567\n", "<123456>", "the line at byte 7 is longer"},
 	{text.Config{JSON: true}, "{\n \"a\": 1\n}\n[\n]", `{"a":1} []`, ""},
 	{text.Config{JSON: true}, "{}{}", `{} {}`, ""},
 	{text.Config{JSON: true}, "{ }\noops\n", `{ } oops`, ""},
@@ -49,7 +49,7 @@ var conversions = []struct {
 	{text.Config{JSONPath: ".[]"}, `[1,2,{"a`, `1 2`, "cut short"},
 }
 
-// Files and pipes give the same lines, compressed or not.
+// Files and pipes yield the same lines, whether they are compressed or not.
 func TestConversions(t *testing.T) {
 	dir := t.TempDir()
 	for _, tc := range conversions {
@@ -62,16 +62,16 @@ func TestConversions(t *testing.T) {
 				taptest.Must(text.Stdin(iotest.OneByteReader(strings.NewReader(content)), tc.cfg)),
 			} {
 				got, _, err := taptest.ReadCSV(t, tap, nil)
-				if terse.Replace(got) != tc.want || !strings.Contains(taptest.ErrorMessage(err), tc.err) || err != nil && (tc.err == "" || stream.ExitCode(err) != 65) {
-					t.Errorf("%T%s of %q: %s, %v; want %s, %s", tap, packing, tc.text, terse.Replace(got), err, tc.want, tc.err)
+				if eventAbbreviator.Replace(got) != tc.want || !strings.Contains(taptest.ErrorMessage(err), tc.err) || err != nil && (tc.err == "" || stream.ExitCode(err) != 65) {
+					t.Errorf("%T%s of %q: %s, %v; want %s, %s", tap, packing, tc.text, eventAbbreviator.Replace(got), err, tc.want, tc.err)
 				}
 			}
 		}
 	}
 }
 
-// overlapping returns a log in which the events of both streams overlap, and these events.
-func overlapping(n int) (log string, events []string) {
+// overlappingEventLog returns a log in which the events of stdout and stderr overlap, and those events.
+func overlappingEventLog(n int) (log string, events []string) {
 	dice := rand.New(rand.NewPCG(1, 1))
 	var left [2][]string
 	for len(events) < n || len(left[0])+len(left[1]) > 0 {
@@ -89,14 +89,14 @@ func overlapping(n int) (log string, events []string) {
 	return log, events
 }
 
-// From each position, a reader gives the same records as the first one did.
+// Resuming from any position yields the same records as the first read.
 func TestConversionsResume(t *testing.T) {
-	log, events := overlapping(40)
+	log, events := overlappingEventLog(40)
 	for content, tc := range map[string]struct {
 		cfg  text.Config
 		want []string
 	}{
-		log:                               {text.Config{Events: criTraces}, events},
+		log:                               {text.Config{Events: criTraceEvents}, events},
 		strings.Repeat("[\n 1234\n]", 40): {text.Config{JSON: true}, slices.Repeat([]string{"[1234]"}, 40)},
 	} {
 		dir := t.TempDir()
@@ -108,7 +108,7 @@ func TestConversionsResume(t *testing.T) {
 			tc.cfg.Numbered = true
 			tap := taptest.Must(read.NewGlobTap([]string{dir + "/*"}, tc.cfg)).(stream.RereadTap).Beyond(nil)
 			all, marks, err := taptest.ReadAll(taptest.Must(taptest.Open(t, tap, nil)))
-			if got := terse.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
+			if got := eventAbbreviator.Replace(string(taptest.JoinLines(all))); err != nil || got != strings.Repeat(strings.Join(tc.want, "\n")+"\n", 2) {
 				t.Fatalf("%s, %v", got, err)
 			}
 			for i, at := range marks {
@@ -121,10 +121,10 @@ func TestConversionsResume(t *testing.T) {
 	}
 }
 
-// trickle is an endless source of the texts in a channel.
-type trickle chan string
+// channelSource is an unbounded text.Source of the strings that are sent to it.
+type channelSource chan string
 
-func (s trickle) Read(ctx context.Context, p []byte) (int, error) {
+func (s channelSource) Read(ctx context.Context, p []byte) (int, error) {
 	select {
 	case piece, ok := <-s:
 		if !ok {
@@ -136,17 +136,17 @@ func (s trickle) Read(ctx context.Context, p []byte) (int, error) {
 	}
 }
 
-func (trickle) Consume([]byte) stream.Position { return nil }
-func (trickle) Location() (string, int64)      { return "trickle", 0 }
-func (trickle) Close() error                   { return nil }
-func (trickle) Endless() bool                  { return true }
+func (channelSource) Consume([]byte) stream.Position { return nil }
+func (channelSource) Location() (string, int64)      { return "trickle", 0 }
+func (channelSource) Close() error                   { return nil }
+func (channelSource) Endless() bool                  { return true }
 
 func TestEventsOfAStream(t *testing.T) {
 	long := strings.Repeat("x", 15)
 	for _, packing := range []string{"", ".gz", ".zst"} {
 		synctest.Test(t, func(t *testing.T) {
-			src := make(trickle, 1)
-			r := text.NewLiveReader(text.Config{Events: criTraces, Block: true, RecordMax: 64}, src)
+			src := make(channelSource, 1)
+			r := text.NewLiveReader(text.Config{Events: criTraceEvents, Block: true, RecordMax: 64}, src)
 			defer r.Close()
 			for _, step := range []struct {
 				text, want string
@@ -160,13 +160,13 @@ func TestEventsOfAStream(t *testing.T) {
 				{"", stream.ErrGap.Error(), 0},
 				{"", "<8 out e>", time.Second},
 			} {
-				time.Sleep(time.Minute) // Backpressure ends no event.
+				time.Sleep(time.Minute) // Backpressure must not end an event.
 				if step.text != "" {
 					src <- taptest.Compress(t, packing, step.text)
 				}
 				began := time.Now()
 				got, _, err := taptest.NextWithin(t, r, time.Hour)
-				if terse.Replace(got)+taptest.ErrorMessage(err) != step.want || time.Since(began) != step.after {
+				if eventAbbreviator.Replace(got)+taptest.ErrorMessage(err) != step.want || time.Since(began) != step.after {
 					t.Fatalf("%s: %s, %v after %v; want %v", packing, got, err, time.Since(began), step)
 				}
 			}
@@ -174,22 +174,23 @@ func TestEventsOfAStream(t *testing.T) {
 	}
 }
 
-// A silent stream holds the other back only within the window.
+// If stdout or stderr is silent, it delays the events of the other only within a bounded window.
 func TestEventWindow(t *testing.T) {
-	j := text.NewEventJoiner(text.Config{Events: criTraces})
+	j := text.NewEventJoiner(text.Config{Events: criTraceEvents})
 	log := "1 stderr F a\n" + strings.Repeat("2 stdout F "+taptest.KilobyteLines(1), j.MaxScanBytes()>>10)
-	if got, e := j.Next(nil, []byte(log), text.ConsumedAhead{}, text.InputGrowing); terse.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
+	if got, e := j.Next(nil, []byte(log), text.ConsumedAhead{}, text.InputGrowing); eventAbbreviator.Replace(string(got)) != "<1 err a>" || e.Flaw != 0 {
 		t.Errorf("%s, %+v", got, e)
 	}
 }
 
-// Each event is JSON within the limit, and one that is decided early is the same as with all text.
+// Each event is valid JSON within the size limit. An event that is completed early is the same as it would be with all
+// text available.
 func FuzzJoiner(f *testing.F) {
 	for _, tc := range conversions {
 		f.Add([]byte(tc.text), uint8(30))
 	}
 	var joiners []*text.EventJoiner
-	for _, e := range []*text.Events{traces, criTraces, {Format: "cri", Start: "b$"}, {Format: "docker", Continue: "b"}} {
+	for _, e := range []*text.Events{traceEvents, criTraceEvents, {Format: "cri", Start: "b$"}, {Format: "docker", Continue: "b"}} {
 		joiners = append(joiners, text.NewEventJoiner(text.Config{Events: e, RecordMax: 55}))
 	}
 	f.Fuzz(func(t *testing.T, log []byte, part uint8) {

@@ -13,7 +13,7 @@ import (
 	"weir/stream"
 )
 
-// No tap cuts compressed data into lines, and the error names the format and the remedy.
+// No tap splits compressed data into lines. The error names the format and the remedy.
 func TestFormats(t *testing.T) {
 	dir := t.TempDir()
 	for _, tc := range []struct{ name, content, want string }{

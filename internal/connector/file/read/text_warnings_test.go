@@ -18,7 +18,7 @@ func TestWarningsOfText(t *testing.T) {
 	}{
 		{dated, "2026 \xb4\xed\n2026 \xce\n", "set encoding"},
 		{dated, "2026 \ufffd é\n", ""},
-		{text.Config{Events: criTraces}, "1 stdout P \xc3\n2 stdout F \xa9\n", ""},
+		{text.Config{Events: criTraceEvents}, "1 stdout P \xc3\n2 stdout F \xa9\n", ""},
 		{text.Config{}, "\xb4\xed\n", ""},
 		{text.Config{Encoding: "gbk"}, "\xb4\n\xff\n", "do not fit the encoding"},
 		{text.Config{Encoding: "utf-16"}, "a\x00b", "do not fit the encoding"},
@@ -29,7 +29,7 @@ func TestWarningsOfText(t *testing.T) {
 		{dated, "\x1b[32m2026 a\n\x1b[32m2026 b\n", "start matches no line"},
 		{dated, " at a\n at b\n at c\n2026 d\n", ""},
 		{dated, "2026 a\n at b\n at c\n", ""},
-		{text.Config{Events: criTraces}, "1 stdout F  a\n2 stdout F  b\n", "start matches no line"},
+		{text.Config{Events: criTraceEvents}, "1 stdout F  a\n2 stdout F  b\n", "start matches no line"},
 		{indented, "a\n  at b\nc\n", "continue matches no line"},
 		{indented, "a\nb\nc\n", ""},
 		{dated, `C:\new\x` + "\n", ""},
@@ -40,7 +40,7 @@ func TestWarningsOfText(t *testing.T) {
 		taptest.WriteFile(t, dir, "a", tc.text)
 		taptest.WriteFile(t, dir, "b", tc.text)
 		for _, block := range []bool{false, true} {
-			cfg, said := logging(tc.cfg)
+			cfg, said := withCapturedLog(tc.cfg)
 			cfg.Block = block
 			_, _, err := taptest.ReadCSV(t, taptest.Must(read.NewGlobTap([]string{dir + "/*"}, cfg)), nil)
 			if got := said.String(); err != nil || !strings.Contains(got, tc.want) || strings.Count(got, "\n") != min(len(tc.want), 1) {
@@ -50,12 +50,12 @@ func TestWarningsOfText(t *testing.T) {
 	}
 }
 
-// A stream has no end at which to judge its pattern.
+// A stream has no end at which the event pattern could be evaluated.
 func TestWarningsOfAStream(t *testing.T) {
 	for want, events := range map[string]*text.Events{"start matches no line": {Start: "^2026"}, "continue matches no line": {Continue: "^\t"}} {
 		events.Wait = 1
-		cfg, said := logging(text.Config{Events: events})
-		src := make(trickle, 1)
+		cfg, said := withCapturedLog(text.Config{Events: events})
+		src := make(channelSource, 1)
 		r := text.NewLiveReader(cfg, src)
 		for _, line := range []string{"a\n", " b\n"} {
 			src <- line

@@ -18,132 +18,138 @@ import (
 	"weir/stream"
 )
 
-// A file of a glob that cannot be opened does not stop the others. It gets no entry in the ledger, so a later run reads it.
+// Handling of input that cannot be read. A file of a glob that cannot be opened does not stop the others. The tap
+// reports it in the status and gives it no entry in the read history (the record of what has been read), so a later run
+// tries it again.
 
-// unreadable returns why a file cannot be opened, or nil. Its arguments are the results of stat.
-func unreadable(f found, info os.FileInfo, err error) error {
+// checkReadable returns why a file cannot be opened, or nil if it can. Its arguments are the results of statFile.
+func checkReadable(f listedFile, info os.FileInfo, err error) error {
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && f.changed != 0:
+	case errors.Is(err, fs.ErrNotExist) && f.ctime != 0:
 		return errors.New("it is a link to a file that is not there")
 	case err != nil:
-		return unwrapPath(err)
+		return unwrapPathError(err)
 	case info.IsDir():
 		return errors.New("it is a directory: add /* to read its files")
 	case info.Mode()&fs.ModeSocket != 0:
 		return errors.New("it is a socket")
-	case !f.regular || unix.Access(f.path, unix.R_OK) == nil:
+	case !f.isRegular || unix.Access(f.path, unix.R_OK) == nil:
 		return nil
 	}
-	file, err := os.Open(f.path) // access(2) does not know of capabilities
+	file, err := os.Open(f.path) // access(2) ignores capabilities, so try for real.
 	if err != nil {
-		return unwrapPath(err)
+		return unwrapPathError(err)
 	}
 	return file.Close()
 }
 
-func (t *filesTap) warnUnreadable(path string, why error) {
-	text.Logger(t.cfg).Warn("an input cannot be read: it is left for a later run", "file", path, "err", why)
+func (t *filesTap) warnUnreadable(path string, reason error) {
+	text.Logger(t.cfg).Warn("an input cannot be read: it is left for a later run", "file", path, "err", reason)
 }
 
-// Unreadable returns how many files and directories of a partition were left out since they cannot be read, and one of them with
-// the reason.
-func (t *filesTap) Unreadable(partition string) (n int, first string) {
-	t.tally.mu.Lock()
-	defer t.tally.mu.Unlock()
+// Unreadable returns how many files and directories of a partition were skipped because they cannot be read, and
+// describes the first of them. See connector.TapCapabilities.
+func (t *filesTap) Unreadable(partition string) (n int, example string) {
+	t.inputStats.mu.Lock()
+	defer t.inputStats.mu.Unlock()
 	var path string
-	for other, why := range t.faults[partition] {
+	for other, reason := range t.unreadable[partition] {
 		if path == "" || other < path {
-			path, first = other, glob.EscapeInvalidUTF8(other)+": "+why.Error()
+			path, example = other, glob.EscapeInvalidUTF8(other)+": "+reason.Error()
 		}
 	}
-	return len(t.faults[partition]), first
+	return len(t.unreadable[partition]), example
 }
 
-// noteUnreadable keeps for Unreadable why a path cannot be read; nil: it can by now.
-func (t *tally) noteUnreadable(partition, path string, why error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if why == nil {
-		delete(t.faults[partition], path)
+// setUnreadable stores why a path cannot be read, for Unreadable. A nil reason removes the path.
+func (s *inputStats) setUnreadable(partition, path string, reason error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if reason == nil {
+		delete(s.unreadable[partition], path)
 		return
 	}
-	if t.faults == nil {
-		t.faults = make(map[string]map[string]error)
+	if s.unreadable == nil {
+		s.unreadable = make(map[string]map[string]error)
 	}
-	if t.faults[partition] == nil {
-		t.faults[partition] = make(map[string]error)
+	if s.unreadable[partition] == nil {
+		s.unreadable[partition] = make(map[string]error)
 	}
-	t.faults[partition][path] = why
+	s.unreadable[partition][path] = reason
 }
 
-// noteListing keeps for Unreadable what a listing says of a partition. A watched one has no end, so there it replaces what was known.
-func (t *filesTap) noteListing(partition string, bucket uint64, l *listing) {
+// recordUnreadable stores the unreadable paths that a listing has found in a partition. A watched partition never ends,
+// so there the paths replace those that were stored before.
+func (t *filesTap) recordUnreadable(partition string, bucket uint64, l *fileListing) {
 	if t.cfg.Watch {
-		t.tally.mu.Lock()
-		maps.DeleteFunc(t.faults[partition], func(path string, _ error) bool { return l.unread[path] == nil })
-		t.tally.mu.Unlock()
+		t.inputStats.mu.Lock()
+		maps.DeleteFunc(t.unreadable[partition], func(path string, _ error) bool { return l.unreadable[path] == nil })
+		t.inputStats.mu.Unlock()
 	}
-	for path, why := range l.unread {
-		if t.bucketOf(keyOf(path)) == bucket {
-			t.noteUnreadable(partition, path, why)
+	for path, reason := range l.unreadable {
+		if t.bucketOfHash(hashPath(path)) == bucket {
+			t.setUnreadable(partition, path, reason)
 		}
 	}
 }
 
-// skips reports whether the pass continues without a file that was listed, and cannot be opened now.
-func (p *pass) skips(i int, err error) bool {
-	if p.gone(i, err) {
+// skipOnOpenError reports whether the pass continues without task i, whose file was listed but failed to open with err.
+// If so, it logs and records the error.
+func (p *pass) skipOnOpenError(i int, err error) bool {
+	if p.isWatchedFileRemoved(i, err) {
 		return true
 	}
-	failed, ok := errors.AsType[*fs.PathError](err)
-	if !ok || failed.Op != "open" || p.tap.patterns == nil {
+	pathErr, ok := errors.AsType[*fs.PathError](err)
+	if !ok || pathErr.Op != "open" || p.tap.patterns == nil {
 		return false
 	}
-	ofFile := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
-	if !slices.ContainsFunc(ofFile, func(e error) bool { return errors.Is(failed.Err, e) }) {
-		return false // the fault is the machine's, as with too many open files
+	fileErrors := []error{fs.ErrNotExist, fs.ErrPermission, syscall.ENOTDIR, syscall.ELOOP, syscall.ENXIO}
+	if !slices.ContainsFunc(fileErrors, func(e error) bool { return errors.Is(pathErr.Err, e) }) {
+		return false // The problem is with the machine, such as too many open files.
 	}
-	p.tap.warnUnreadable(p.todo[i].path, failed.Err)
-	p.tap.noteUnreadable(p.partition, p.todo[i].path, failed.Err)
+	p.tap.warnUnreadable(p.tasks[i].path, pathErr.Err)
+	p.tap.setUnreadable(p.partition, p.tasks[i].path, pathErr.Err)
 	return true
 }
 
-// Endless implements text.UnboundedSource.
-func (s *files) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
+// Endless implements text.UnboundedSource. A watching tap is unbounded, so it skips bad input instead of failing.
+func (s *multiFileSource) Endless() bool { return s.pass != nil && s.tap.cfg.Watch }
 
-// SkipFile implements text.FileSkipper. The ledger gets what was taken of the file, so the rest is read when the file is repaired.
-func (s *files) SkipFile() stream.Position {
-	s.Location() // It moves the place out of the files that have ended.
+// SkipFile implements text.FileSkipper. The read history records only the part of the file that became records, so the
+// rest is read once the file is repaired.
+func (s *multiFileSource) SkipFile() stream.Position {
+	s.Location() // Called for its side effect: it moves pos out of finished files.
 	_ = s.Close()
-	s.pass.ends(s.taken, s.place.offset, s.all)
-	s.ends = []int64{s.place.offset}
+	s.pass.finishTask(s.posIndex, s.pos.offset, s.posCRC)
+	s.finishedSizes = []int64{s.pos.offset}
 	position := s.Consume(nil)
-	s.index = s.taken + 1
-	s.had = 0
-	s.whole = true
-	s.skipped = 0
+	s.readIndex = s.posIndex + 1
+	s.readOffset = 0
+	s.atLineEnd = true
+	s.skippedEnd = 0
 	if s.Exhausted() {
-		s.ends = nil
+		s.finishedSizes = nil
 	}
 	return position
 }
 
-// keepUnseen keeps the entries of files that may be there, though the listing lacks them. Else they would be read again when they are
-// mended. loose are the entries that no file has got.
-func (p *pass) keepUnseen(loose map[uint64]entry) {
-	unread := make(map[uint64]bool)
-	for path := range p.listing.unread {
-		unread[keyOf(path)] = true
+// retainUnlistedEntries keeps the history entries of files that may still exist although the listing could not see
+// them. Without their entries, those files would be read again once they become accessible. unmatched holds the entries
+// that no listed file has claimed.
+func (p *pass) retainUnlistedEntries(unmatched map[uint64]historyEntry) {
+	unreadable := make(map[uint64]bool)
+	for path := range p.listing.unreadable {
+		unreadable[hashPath(path)] = true
 	}
-	for key, e := range loose {
-		if _, has := p.ledger.files[key]; !has && (p.listing.closed > 0 || unread[key]) {
-			p.ledger.files[key] = e
+	for key, e := range unmatched {
+		if _, has := p.history.files[key]; !has && (p.listing.inaccessibleDirs > 0 || unreadable[key]) {
+			p.history.files[key] = e
 		}
 	}
 }
 
-// whyMissing explains the error of a file that a user may believe to be there.
-func whyMissing(path string, err error) string {
+// missingFileHint returns a suffix for the error of a missing file that the user may believe to exist, or "".
+func missingFileHint(path string, err error) string {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return ""
 	}

@@ -12,14 +12,14 @@ import (
 	"weir/stream"
 )
 
-// Files that cannot be opened are counted, the others are read, and a later run reads what is mended and nothing else.
+// Files that cannot be opened are counted, and the others are read. A later run reads only those that have been fixed.
 func TestUnreadableFiles(t *testing.T) {
 	for _, cfg := range []text.Config{{}, {Block: true}, {Files: true}} {
 		dir := t.TempDir()
 		taptest.WriteFile(t, dir, "a.txt", "a")
 		taptest.WriteFile(t, dir, "e.txt", "e")
 		var last *filesTap
-		r := runs{t: t, make: func() (stream.Tap, error) {
+		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) {
 			last = taptest.Must(NewGlobTap([]string{dir + "/*.txt"}, cfg)).(*filesTap)
 			return last, nil
 		}}
@@ -31,7 +31,7 @@ func TestUnreadableFiles(t *testing.T) {
 			}
 		}
 		r.must(errors.Join(os.Symlink("target", dir+"/b.txt"), os.Symlink("c.txt", dir+"/c.txt"), os.Mkdir(dir+"/d.txt", 0o700)))
-		run("a e", 2) // the directory is no input
+		run("a e", 2) // The directory is not input.
 		run("", 2)
 		taptest.WriteFile(t, dir, "target", "b")
 		r.must(errors.Join(os.Remove(dir+"/c.txt"), os.Remove(dir+"/d.txt")))
@@ -61,12 +61,13 @@ func TestFileVanishesWhileOthersAreRead(t *testing.T) {
 	}
 }
 
-// A directory that cannot be listed is mended between a kill and the next start. Its files sort before the position, and are old.
-func TestDirectoryIsMendedAfterKill(t *testing.T) {
+// A directory that cannot be listed is fixed between a kill and the next start. Its files are old, and sort before the
+// position.
+func TestDirectoryIsFixedAfterKill(t *testing.T) {
 	dir := t.TempDir()
 	taptest.WriteFile(t, dir, "old/f", "a\n")
 	taptest.WriteFile(t, dir, "in/b/f", "b1\nb2\n")
-	r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/in/*/*"}, text.Config{}) }}
+	r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/in/*/*"}, text.Config{}) }}
 	r.must(os.Symlink("a", dir+"/in/a"))
 	got := r.run(1, true)
 	r.must(errors.Join(os.Remove(dir+"/in/a"), os.Rename(dir+"/old", dir+"/in/a")))
@@ -75,7 +76,7 @@ func TestDirectoryIsMendedAfterKill(t *testing.T) {
 	}
 }
 
-// Patterns keep their order over stops and kills. A run that began in the order of the paths keeps that.
+// Patterns keep their order across stops and kills. A run that started in path order keeps that order.
 func TestOrderOfPatterns(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"a", "b1", "b2", "c"} {
@@ -85,21 +86,21 @@ func TestOrderOfPatterns(t *testing.T) {
 	named := func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/c", dir + "/{b*,a}"}, text.Config{}) }
 	for n := 1; n < 8; n++ {
 		for _, killed := range []bool{false, true} {
-			r := runs{t: t, make: named}
+			r := fakeRunner{t: t, newTap: named}
 			if got := strings.Join(append(r.run(n, killed), r.run(-1, false)...), " "); got != want || r.resets > 0 {
 				t.Errorf("ended after %d: read %s, with %d resets", n, got, r.resets)
 			}
 		}
-		r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
+		r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 		got := r.run(n, true)
-		r.make = named
+		r.newTap = named
 		if got := strings.Join(append(got, r.run(-1, false)...), " "); got != "a a b1 b1 b2 b2 c c" || r.resets > 0 {
 			t.Errorf("began by path, ended after %d: read %s, with %d resets", n, got, r.resets)
 		}
 	}
 }
 
-// The log keeps the names of partitions as JSON, and files differ by any byte.
+// The Raft log stores partition names as JSON, but paths may differ in any byte, even in invalid UTF-8.
 func TestPathsAreBytes(t *testing.T) {
 	dir := t.TempDir() + "/caf\xe9"
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -107,7 +108,7 @@ func TestPathsAreBytes(t *testing.T) {
 	}
 	path := taptest.WriteFile(t, dir, "\xe8", "1\n")
 	taptest.WriteFile(t, dir, "\xe9", "2\n")
-	r := runs{t: t, make: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
+	r := fakeRunner{t: t, newTap: func() (stream.Tap, error) { return NewGlobTap([]string{dir + "/*"}, text.Config{}) }}
 	got := append(r.run(1, true), r.run(-1, false)...)
 	taptest.WriteFile(t, dir, "\xe7", "3\n")
 	if got := strings.Join(append(got, r.run(-1, false)...), " "); got != "1 2 3" {
@@ -124,7 +125,7 @@ func TestPathsAreBytes(t *testing.T) {
 	}
 }
 
-// A run that an earlier release began is found by the name of its partition.
+// A run that an earlier release started is found by its partition name, so that name must not change.
 func TestPartitionOfADirectoryWithBraces(t *testing.T) {
 	names, err := taptest.Must(NewGlobTap([]string{`/in\{a,b}/x\\{c,d}`}, text.Config{})).Partitions(t.Context())
 	if got := strings.Join(names, " "); got != `/in{a,b}/x\\{c,d}` || err != nil {

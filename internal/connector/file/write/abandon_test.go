@@ -11,9 +11,10 @@ import (
 	"weir/stream"
 )
 
-// hookedDisk calls before with the name of an operation and its path. An error fails the operation.
+// hookedDisk calls before with the name and the path of each sync, truncate and rename. If before returns an error, the
+// operation fails.
 type hookedDisk struct {
-	systemDisk
+	osDisk
 	before func(op, path string) error
 }
 
@@ -23,10 +24,10 @@ type hookedFile struct {
 	path string
 }
 
-func healthyDisk(string, string) error { return nil }
+func noFaults(string, string) error { return nil }
 
 func (d *hookedDisk) Open(path string) (File, error) {
-	f, err := d.systemDisk.Open(path)
+	f, err := d.osDisk.Open(path)
 	return hookedFile{f, d, path}, err
 }
 
@@ -34,7 +35,7 @@ func (d *hookedDisk) Rename(from, to string) error {
 	if err := d.before("rename", to); err != nil {
 		return err
 	}
-	return d.systemDisk.Rename(from, to)
+	return d.osDisk.Rename(from, to)
 }
 
 func (f hookedFile) Sync() error { return f.disk.before("sync", f.path) }
@@ -46,10 +47,10 @@ func (f hookedFile) Truncate(size int64) error {
 	return f.File.Truncate(size)
 }
 
-// hookedSink returns a sink that has written "a". With a size it writes a series.
-func hookedSink(t *testing.T, dir string, size int64) (s stream.Sink, disk *hookedDisk) {
+// openHookedSink returns a sink that has already written "a". If size is positive, the sink rotates at that size.
+func openHookedSink(t *testing.T, dir string, size int64) (s stream.Sink, disk *hookedDisk) {
 	t.Helper()
-	disk = &hookedDisk{systemDisk{hasty: true}, healthyDisk}
+	disk = &hookedDisk{osDisk{skipSync: true}, noFaults}
 	var err error
 	if size == 0 {
 		s, err = OpenFile(FileConfig{Path: filepath.Join(dir, "out.txt"), Disk: disk})
@@ -60,13 +61,13 @@ func hookedSink(t *testing.T, dir string, size int64) (s stream.Sink, disk *hook
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = s.Close() })
-	if err := s.Write(t.Context(), records("a"), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), makeRecords("a"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	return s, disk
 }
 
-func TestAbandonedWrite(t *testing.T) {
+func TestAbandonedWriteIsRolledBackUnlessCommitted(t *testing.T) {
 	for name, tc := range map[string]struct {
 		size int64
 		op   string
@@ -80,7 +81,7 @@ func TestAbandonedWrite(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
-			s, disk := hookedSink(t, dir, tc.size)
+			s, disk := openHookedSink(t, dir, tc.size)
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
 			disk.before = func(op, path string) error {
@@ -90,13 +91,13 @@ func TestAbandonedWrite(t *testing.T) {
 				cancel(health.ErrAbandoned)
 				return tc.err
 			}
-			if s.Write(ctx, records("b", "b"), stream.Seen{}) == nil {
+			if s.Write(ctx, makeRecords("b", "b"), stream.Seen{}) == nil {
 				t.Error("the abandoned write has succeeded")
 			}
-			disk.before = healthyDisk
-			err := s.Write(t.Context(), records("c"), stream.Seen{})
+			disk.before = noFaults
+			err := s.Write(t.Context(), makeRecords("c"), stream.Seen{})
 			got := ""
-			for _, named := range textsIn(t, dir, "out*") {
+			for _, named := range readNamedFiles(t, dir, "out*") {
 				_, text, _ := strings.Cut(named, " ")
 				got += text
 			}
@@ -107,16 +108,17 @@ func TestAbandonedWrite(t *testing.T) {
 	}
 }
 
-func TestTornWriteIsNotLeftToOtherNodes(t *testing.T) {
+// A disk error lets another node take over, unless the write could not be rolled back and has left torn output.
+func TestFailedRollbackPreventsFailover(t *testing.T) {
 	for _, torn := range []bool{false, true} {
-		s, disk := hookedSink(t, t.TempDir(), 0)
+		s, disk := openHookedSink(t, t.TempDir(), 0)
 		disk.before = func(op, _ string) error {
 			if op == "sync" || torn {
 				return syscall.EIO
 			}
 			return nil
 		}
-		if err := s.Write(t.Context(), records("b"), stream.Seen{}); stream.ExitCode(err) != 74 || health.IsLocal(err) == torn {
+		if err := s.Write(t.Context(), makeRecords("b"), stream.Seen{}); stream.ExitCode(err) != 74 || health.IsLocal(err) == torn {
 			t.Errorf("torn %v, local %v: %v", torn, health.IsLocal(err), err)
 		}
 	}

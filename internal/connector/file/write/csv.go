@@ -16,64 +16,73 @@ import (
 	"weir/internal/connector"
 )
 
-// csvEncoding writes JSON objects as rows of CSV (RFC 4180), with a newline after each.
+// csvEncoding converts JSON objects into CSV rows (RFC 4180), each followed by a newline. It is the connector.Encoding
+// of a sink with the csv option. The columns are either declared in the sink's header option or inferred from the
+// fields of the first rows.
 type csvEncoding struct {
-	names  []string
-	index  map[string]int   // into names
-	chosen bool             // The user has named the columns, so other fields are left out.
-	paths  []fieldpath.Path // of chosen columns
-	keys   []string         // each name in JSON, with a colon; "" if JSON cannot spell it
+	names       []string         // of the columns, in order
+	indexByName map[string]int   // index into names
+	declared    bool             // true if the user listed the columns, in which case other fields are dropped
+	paths       []fieldpath.Path // the names of declared columns, parsed as field paths such as user.id
+	jsonKeys    []string         // each name as a JSON key with its colon, or "" if the name is not valid UTF-8
 
-	keepsFormulas bool
-	guarded       func(cell []byte) // is told of each cell that gets an apostrophe; nil: nobody is
+	// keepFormulas disables the apostrophe that otherwise precedes any cell that a spreadsheet would evaluate.
+	keepFormulas bool
+	// onFormulaEscaped is called with each cell that gets such an apostrophe. It may be nil.
+	onFormulaEscaped func(cell []byte)
 
-	values sync.Pool // of *[][]byte, for split; a buffer in each of many partitions would be large
+	// valuesPool holds *[][]byte scratch buffers for extractValues. One buffer per csvRowBuffer would take too much
+	// memory in a sink that writes to many files.
+	valuesPool sync.Pool
 }
 
-// newCSV returns the encoding with these columns; nil: it learns them.
-func newCSV(names []string) *csvEncoding {
-	e := &csvEncoding{index: make(map[string]int), chosen: names != nil}
-	e.values.New = func() any { return new([][]byte) }
+// newCSVEncoding returns an encoding with the given columns. If names is nil, the columns are inferred later.
+func newCSVEncoding(names []string) *csvEncoding {
+	e := &csvEncoding{indexByName: make(map[string]int), declared: names != nil}
+	e.valuesPool.New = func() any { return new([][]byte) }
 	for _, name := range names {
-		e.add(name)
+		e.addColumn(name)
 		e.paths = append(e.paths, fieldpath.Parse(name))
 	}
 	return e
 }
 
-func (e *csvEncoding) add(name string) {
-	if _, has := e.index[name]; !has && len(e.names) < connector.MaxColumns {
-		e.index[name] = len(e.names)
+// addColumn appends a column, unless it already exists or the maximum number of columns has been reached.
+func (e *csvEncoding) addColumn(name string) {
+	if _, exists := e.indexByName[name]; !exists && len(e.names) < connector.MaxColumns {
+		e.indexByName[name] = len(e.names)
 		e.names = append(e.names, name)
-		e.keys = append(e.keys, keyOf(name))
+		e.jsonKeys = append(e.jsonKeys, jsonKeyOf(name))
 	}
 }
 
-func keyOf(name string) string {
+func jsonKeyOf(name string) string {
 	if !utf8.ValidString(name) {
 		return ""
 	}
-	quoted, _ := json.Marshal(name) // It is a text.
+	quoted, _ := json.Marshal(name) // Marshaling a string cannot fail.
 	return string(quoted) + ":"
 }
 
+// Schema returns the column names as a JSON array, or nil if they are not known yet.
 func (e *csvEncoding) Schema() []byte {
 	if e.names == nil {
 		return nil
 	}
-	schema, _ := json.Marshal(e.names) // They are texts.
+	schema, _ := json.Marshal(e.names) // Marshaling strings cannot fail.
 	return schema
 }
 
+// InferSchema adds a column for each top-level field of the lines, in order of first appearance.
 func (e *csvEncoding) InferSchema(lines [][]byte) {
 	var row []byte
 	for _, line := range lines {
 		line = jsonl.Trim(line)
-		var known bool
-		row, known = e.appendUsual(row[:0], line)
-		if !known && isObject(line) {
+		var matched bool
+		row, matched = e.appendRowFast(row[:0], line)
+		if !matched && isJSONObject(line) {
 			for name := range fieldpath.Members(line) {
-				e.add(string(name))
+				e.addColumn(string(name))
 			}
 		}
 	}
@@ -83,27 +92,28 @@ func (e *csvEncoding) RestoreSchema(schema []byte) error {
 	var names []string
 	err := json.Unmarshal(schema, &names)
 	for _, name := range names {
-		e.add(name)
+		e.addColumn(name)
 	}
 	return err
 }
 
-// header returns the first line, without its newline.
-func (e *csvEncoding) header() string {
+// headerLine returns the CSV header, without its newline.
+func (e *csvEncoding) headerLine() string {
 	cells := make([]string, len(e.names))
 	for i, name := range e.names {
-		cells[i] = string(e.appendCell(nil, []byte(name)))
+		cells[i] = string(e.appendTextCell(nil, []byte(name)))
 	}
 	return strings.Join(cells, ",")
 }
 
-func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRows{e: e} }
+func (e *csvEncoding) NewRowBuffer() connector.RowBuffer { return &csvRowBuffer{encoding: e} }
 
-func isObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
+func isJSONObject(line []byte) bool { return len(line) > 0 && line[0] == '{' && json.Valid(line) }
 
-// split sets the value of each column to that of a line.
-func (e *csvEncoding) split(values [][]byte, line []byte) error {
-	if !isObject(line) {
+// extractValues sets values[i] to the JSON value that line has for column i, or to nil if it has none. If the columns
+// were inferred, it rejects a line with an additional non-null field, because that value would be lost.
+func (e *csvEncoding) extractValues(values [][]byte, line []byte) error {
+	if !isJSONObject(line) {
 		return errors.New("it is no JSON object, so it cannot be a row of CSV: parse it first")
 	}
 	if e.names == nil {
@@ -111,9 +121,9 @@ func (e *csvEncoding) split(values [][]byte, line []byte) error {
 	}
 	clear(values)
 	for name, value := range fieldpath.Members(line) {
-		if i, has := e.index[string(name)]; has {
+		if i, ok := e.indexByName[string(name)]; ok {
 			values[i] = value
-		} else if !e.chosen && value[0] != 'n' {
+		} else if !e.declared && value[0] != 'n' {
 			return fmt.Errorf("its field %.40q is no column, since the first rows lacked it: name all columns in header", name)
 		}
 	}
@@ -125,12 +135,12 @@ func (e *csvEncoding) split(values [][]byte, line []byte) error {
 	return nil
 }
 
-// appendUsual appends the row of a line that has exactly the columns, in their order, as most lines do. It checks the line in the same
-// pass. For any other line ok is false.
-func (e *csvEncoding) appendUsual(dst, line []byte) (_ []byte, ok bool) {
-	before := byte('{')
-	for i, key := range e.keys {
-		if len(line) == 0 || line[0] != before {
+// appendRowFast is the fast path for a line whose fields are exactly the columns, in the same order, which is true of
+// most lines. It validates the JSON and appends the row in a single pass. For any other line, ok is false.
+func (e *csvEncoding) appendRowFast(dst, line []byte) (_ []byte, ok bool) {
+	separator := byte('{')
+	for i, key := range e.jsonKeys {
+		if len(line) == 0 || line[0] != separator {
 			return dst, false
 		}
 		line = skipSpace(line[1:])
@@ -148,14 +158,14 @@ func (e *csvEncoding) appendUsual(dst, line []byte) (_ []byte, ok bool) {
 		if i > 0 {
 			dst = append(dst, ',')
 		}
-		dst = e.appendValue(dst, value)
+		dst = e.appendJSONValue(dst, value)
 		line = line[len(value):]
-		before = ','
+		separator = ','
 	}
-	return dst, len(e.keys) > 0 && string(line) == "}"
+	return dst, len(e.jsonKeys) > 0 && string(line) == "}"
 }
 
-// skipSpace skips the space that some programs write after a comma or a colon.
+// skipSpace skips the single space that some programs write after a comma or a colon.
 func skipSpace(text []byte) []byte {
 	if len(text) > 0 && text[0] == ' ' {
 		return text[1:]
@@ -163,21 +173,22 @@ func skipSpace(text []byte) []byte {
 	return text
 }
 
-type csvRows struct {
-	textRows
-	e *csvEncoding
+// csvRowBuffer collects the encoded CSV rows for one output in memory.
+type csvRowBuffer struct {
+	textRowBuffer
+	encoding *csvEncoding
 
-	row []byte
+	row []byte // scratch buffer for the row that is being encoded
 }
 
-func (r *csvRows) Add(line []byte) error {
+func (r *csvRowBuffer) Add(line []byte) error {
 	line = jsonl.Trim(line)
-	row, usual := r.e.appendUsual(r.row[:0], line)
-	if !usual {
-		values := r.e.values.Get().(*[][]byte)
-		defer r.e.values.Put(values)
-		*values = slices.Grow((*values)[:0], len(r.e.names))[:len(r.e.names)]
-		if err := r.e.split(*values, line); err != nil {
+	row, matched := r.encoding.appendRowFast(r.row[:0], line)
+	if !matched {
+		values := r.encoding.valuesPool.Get().(*[][]byte)
+		defer r.encoding.valuesPool.Put(values)
+		*values = slices.Grow((*values)[:0], len(r.encoding.names))[:len(r.encoding.names)]
+		if err := r.encoding.extractValues(*values, line); err != nil {
 			return err
 		}
 		row = row[:0]
@@ -185,52 +196,56 @@ func (r *csvRows) Add(line []byte) error {
 			if i > 0 {
 				row = append(row, ',')
 			}
-			row = r.e.appendValue(row, value)
+			row = r.encoding.appendJSONValue(row, value)
 		}
 	}
-	if len(row) == 0 { // Readers skip an empty line.
-		row = r.e.appendCell(row, nil)
+	if len(row) == 0 { // CSV readers skip empty lines, so write an empty quoted cell.
+		row = r.encoding.appendTextCell(row, nil)
 	}
 	r.row = row
-	return r.textRows.Add(row)
+	return r.textRowBuffer.Add(row)
 }
 
-func (r *csvRows) EncodePending() {}
+// EncodePending does nothing, because Add has already encoded each row.
+func (r *csvRowBuffer) EncodePending() {}
 
-func (r *csvRows) MoveFrom(piece connector.ChunkedRowBuffer) {
-	other := piece.(*csvRows)
+// MoveFrom appends the rows of chunk to r, and empties chunk.
+func (r *csvRowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
+	other := chunk.(*csvRowBuffer)
 	r.reserve(len(other.text))
 	r.text = append(r.text, other.text...)
 	other.text = other.text[:0]
 }
 
-// appendValue appends a valid value of JSON as a cell. That of null, or of no value, is empty.
-func (e *csvEncoding) appendValue(dst, value []byte) []byte {
+// appendJSONValue appends a valid JSON value as a cell. A null or missing value gives an empty cell.
+func (e *csvEncoding) appendJSONValue(dst, value []byte) []byte {
 	switch {
 	case value == nil || value[0] == 'n':
 		return dst
 	case value[0] == '{' || value[0] == '[':
-		return e.appendCell(dst, value)
+		return e.appendTextCell(dst, value)
 	case value[0] != '"':
 		return append(dst, value...)
 	case bytes.IndexByte(value, '\\') < 0:
-		return e.appendCell(dst, value[1:len(value)-1])
+		return e.appendTextCell(dst, value[1:len(value)-1])
 	}
-	return e.appendCell(dst, fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value))
+	return e.appendTextCell(dst, fieldpath.AppendUnquoted(make([]byte, 0, len(value)), value))
 }
 
-// needsQuotes also has semicolons and tabs, at which some spreadsheets split.
+// needsQuotes marks the bytes that force a cell to be quoted. It includes semicolons and tabs, because some
+// spreadsheets split cells there.
 var needsQuotes = [256]bool{'"': true, ',': true, ';': true, '\t': true, '\r': true, '\n': true}
 
-// appendCell appends a text. An empty one gets quotes, which tell it from null.
-func (e *csvEncoding) appendCell(dst, text []byte) []byte {
+// appendTextCell appends text as a cell, quoting it and escaping a formula where necessary. Empty text is quoted to
+// distinguish it from null.
+func (e *csvEncoding) appendTextCell(dst, text []byte) []byte {
 	quoted := len(text) == 0 || slices.ContainsFunc(text, func(c byte) bool { return needsQuotes[c] })
 	if quoted {
 		dst = append(dst, '"')
 	}
-	if !e.keepsFormulas && isFormula(text) {
-		if e.guarded != nil {
-			e.guarded(text)
+	if !e.keepFormulas && isFormula(text) {
+		if e.onFormulaEscaped != nil {
+			e.onFormulaEscaped(text)
 		}
 		dst = append(dst, '\'')
 	}
@@ -248,7 +263,7 @@ func (e *csvEncoding) appendCell(dst, text []byte) []byte {
 
 var signedNumber = regexp.MustCompile(`^[-+](\d+\.?\d*|\.\d+)([eE][-+]?\d+)?$`)
 
-// isFormula reports whether a spreadsheet might compute a cell. A number with a sign is none, nor is a sign alone.
+// isFormula reports whether a spreadsheet might evaluate a cell as a formula. Signed numbers and a lone sign are safe.
 func isFormula(text []byte) bool {
 	for len(text) > 0 && (text[0] == ' ' || text[0] == '\n') {
 		text = text[1:]

@@ -10,74 +10,74 @@ import (
 	"weir/internal/base/atomicfile"
 )
 
-// Disk is the file system as the sink of a file uses it: the system's, unless a simulator brings
-// one that loses at a power cut what was not made durable.
+// Disk is the part of a file system that a file sink uses. It is normally the operating system's. A simulator can
+// substitute one that loses unsynced data in a simulated power failure.
 type Disk interface {
-	// Open opens the file at path for reading and writing, or makes it.
+	// Open opens the file at path for reading and writing, and creates it if it does not exist.
 	Open(path string) (File, error)
 	Rename(from, to string) error
 	Remove(path string) error
-	// SyncDir makes the names in a directory survive a power cut (fsync(2): a file's own Sync
-	// does not).
+	// SyncDir makes the entries of a directory durable. Syncing a file does not make its name durable; see fsync(2).
 	SyncDir(dir string) error
 }
 
-// File is an open file of a Disk.
+// File is an open file on a Disk.
 type File interface {
 	io.ReaderAt
 	io.WriterAt
 	Size() (int64, error)
 	Truncate(size int64) error
 	Sync() error
-	// Lock takes the file until Close, or says by a *LockedError that another has it.
+	// Lock locks the file exclusively until Close. It returns a *LockedError if somebody else holds the lock.
 	Lock() error
-	// Named reports whether the file still has the path that it was opened by.
+	// Named reports whether the file is still at the path by which it was opened, and so was not moved or removed.
 	Named() bool
 	Close() error
 }
 
-// LockedError says that another run has the output.
+// LockedError reports that another run holds the lock on the output.
 type LockedError struct{ Path string }
 
 func (e *LockedError) Error() string { return e.Path + " is locked by another run" }
 
-// ExitCode is EX_TEMPFAIL of sysexits.h: later it is free.
+// ExitCode returns EX_TEMPFAIL from sysexits.h, because the lock may be free later.
 func (e *LockedError) ExitCode() int { return 75 }
 
-// systemDisk is the file system of this machine. If it is hasty, it skips every sync.
-type systemDisk struct{ hasty bool }
+// osDisk is the Disk of the operating system. If skipSync is set, all syncs are no-ops.
+type osDisk struct{ skipSync bool }
 
-func (d systemDisk) Open(path string) (File, error) {
+func (d osDisk) Open(path string) (File, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o666)
 	if err != nil {
 		return nil, err
 	}
-	return systemFile{f, d.hasty}, nil
+	return osFile{f, d.skipSync}, nil
 }
 
-func (systemDisk) Rename(from, to string) error { return os.Rename(from, to) }
-func (systemDisk) Remove(path string) error     { return os.Remove(path) }
+func (osDisk) Rename(from, to string) error { return os.Rename(from, to) }
+func (osDisk) Remove(path string) error     { return os.Remove(path) }
 
-func (d systemDisk) SyncDir(dir string) error {
-	if d.hasty {
+func (d osDisk) SyncDir(dir string) error {
+	if d.skipSync {
 		return nil
 	}
 	return atomicfile.SyncDir(dir)
 }
 
-type systemFile struct {
+// osFile is a File on an osDisk. It is locked with flock(2).
+type osFile struct {
 	*os.File
-	hasty bool
+	skipSync bool
 }
 
-func (f systemFile) Sync() error {
-	if f.hasty {
+func (f osFile) Sync() error {
+	if f.skipSync {
 		return nil
 	}
 	return f.File.Sync()
 }
 
-func (f systemFile) Size() (int64, error) {
+func (f osFile) Size() (int64, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return 0, err
@@ -85,7 +85,7 @@ func (f systemFile) Size() (int64, error) {
 	return info.Size(), nil
 }
 
-func (f systemFile) Lock() error {
+func (f osFile) Lock() error {
 	switch err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); {
 	case errors.Is(err, syscall.EWOULDBLOCK):
 		return &LockedError{Path: f.Name()}
@@ -95,19 +95,20 @@ func (f systemFile) Lock() error {
 	return nil
 }
 
-// Close unlocks first. A child process shares the lock between its fork and its exec, and would keep the next run out.
-func (f systemFile) Close() error {
+// Close releases the lock explicitly and then closes the file. A child process shares the lock between its fork and its
+// exec, so closing alone could leave the file locked against the next run.
+func (f osFile) Close() error {
 	if raw, err := f.SyscallConn(); err == nil {
 		_ = raw.Control(func(fd uintptr) { _ = syscall.Flock(int(fd), syscall.LOCK_UN) }) // At worst, the lock ends with the exec.
 	}
 	return f.File.Close()
 }
 
-func (f systemFile) Named() bool {
-	ours, err := f.Stat()
+func (f osFile) Named() bool {
+	opened, err := f.Stat()
 	if err != nil {
 		return false
 	}
-	there, err := os.Stat(f.Name())
-	return err == nil && os.SameFile(ours, there)
+	atPath, err := os.Stat(f.Name())
+	return err == nil && os.SameFile(opened, atPath)
 }

@@ -6,18 +6,18 @@ import (
 	"testing"
 )
 
-// A copy of the descriptor stands for a child process that has not called exec yet.
-func TestLockEndsAtClose(t *testing.T) {
+// The duplicated descriptor simulates a child process that has not called exec yet.
+func TestCloseReleasesLockDespiteInheritedDescriptor(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	for range 2 {
-		f, err := systemDisk{}.Open(path)
+		f, err := osDisk{}.Open(path)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if err := f.Lock(); err != nil {
 			t.Fatal(err)
 		}
-		inherited, err := syscall.Dup(int(f.(systemFile).Fd()))
+		inherited, err := syscall.Dup(int(f.(osFile).Fd()))
 		if err != nil {
 			t.Fatal(err)
 		}

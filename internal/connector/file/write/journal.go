@@ -17,56 +17,68 @@ import (
 	"weir/stream"
 )
 
-// journal is the hidden file beside a sink's file. It says how far the sink's file is whole, and what was seen of each source. It
-// belongs to one run of a pipeline. The lock of the sink's file protects it too.
+// journal is the hidden file next to a sink's output file that makes writes exactly-once. It records how many bytes of
+// the output are valid, and holds the dedup set of each source (stream.Seen), by which redelivered records are
+// recognized. A journal belongs to one run of a pipeline, and is protected by the lock on the output file.
 //
-// It is a list of entries. An entry is written before the bytes that it describes, and synced with them. So only the last entry may
-// describe bytes that are missing. Each entry is
+// The journal is an append-only sequence of entries. Each entry is written before the output bytes that it describes,
+// and is synced together with them, so only the last entry can describe missing bytes. All integers are big-endian:
 //
-//	salt (4), bytes that follow from kind on (4), CRC-32C of where the entry is (8) and of all of it (4),
-//	kind (1), end (8), bytes (8), their CRC-32C (4), source (8), what was seen
+//	salt       4  a random number that is the same for all entries of one journal file
+//	length     4  the number of bytes from kind to the end of the entry
+//	checksum   4  CRC-32C of the entry's offset in the journal (8 bytes) and of all its other fields
+//	kind       1
+//	endOffset  8  the size of the output after the write
+//	dataLen    8  the number of output bytes that the write added
+//	dataCRC    4  CRC-32C of those bytes
+//	source     8
+//	body          the update to the source's dedup set
 //
-// big endian. The first one of a file has the boot of the machine instead, and then a zero byte and the note, if there is one. The salt
-// is the file's own.
+// The body of the first entry instead holds the machine's boot ID, followed by a zero byte and the metadata if there is
+// any.
 //
-// An entry is written when the one before it is durable. So an entry that is not whole was torn if it is the last, and is damaged if
-// a whole one follows. As soon as the last entry is durable, an entry without a body follows it, until the next one takes its
-// place: it says that the last one cannot be torn.
+// An entry is written only after the previous one is durable. An invalid entry is therefore a torn write if it is the
+// last one, and corruption if a valid entry follows it. To detect corruption of the last entry too, a sync marker is
+// appended as soon as that entry is durable. The marker is an entry without a body, and the next entry overwrites it.
 type journal struct {
 	disk Disk
 	path string
-	min  int64  // journalMin
-	note []byte // which file of a series it is about, or see file.ownFrom; rewrite stores it
+	// minCompactBytes is minJournalCompactBytes, except in tests.
+	minCompactBytes int64
+	// metadata is opaque to the journal, and is persisted by rewrite. A rotating sink stores its rotationState here.
+	// For a single file, see fileSink.ownedFrom.
+	metadata []byte
 
-	f       File                   // nil: there is none
-	salt    uint32                 // of its entries
-	damaged bool                   // an entry was passed over
-	settled bool                   // the last walk ended at an entryAfter
-	size    int64                  // bytes of entries
-	live    map[uint64]*sourceKept // by source
-	next    int64                  // bytes at which it is rewritten
-	buf     []byte
+	f                  File                  // nil if no journal file is open
+	salt               uint32                // the salt of this file's entries
+	damaged            bool                  // a corrupt entry was found and skipped
+	endsWithSyncMarker bool                  // the last valid entry that forEachEntry read was a sync marker
+	size               int64                 // total bytes of the accepted entries, and so the offset of the next one
+	live               map[uint64]*liveRange // by source
+	nextCheckSize      int64                 // the size at which needsCompaction next counts the live bytes
+	buf                []byte                // scratch buffer for encoding
 }
 
-// sourceKept locates the entries of a source that still count: the offsets of the first and the last, and their total size.
-type sourceKept struct{ from, to, bytes int64 }
+// liveRange locates the entries of one source that no later snapshot has superseded: the journal offsets of the first
+// and the last of them, and their total size.
+type liveRange struct{ firstOffset, lastOffset, bytes int64 }
 
-// entry says that the first end bytes of the sink's file are whole; the last bytes of these, whose
-// CRC is sum, came with it.
-type entry struct {
-	kind   entryKind
-	end    int64
-	bytes  int64
-	sum    uint32
-	source uint64
-	body   []byte
+// journalEntry states that the first endOffset bytes of the output are valid. The last dataLen of those bytes were
+// written together with the entry, and have the checksum dataCRC.
+type journalEntry struct {
+	kind      entryKind
+	endOffset int64
+	dataLen   int64
+	dataCRC   uint32
+	source    uint64
+	body      []byte
 }
 
-// entryOf returns the entry of a Write that adds bytes to a file of that size.
-func entryOf(seen stream.Seen, size, bytes int64) entry {
-	e := entry{kind: entryPart, end: size + bytes, bytes: bytes, source: seen.Source, body: seen.Bytes}
+// newWriteEntry returns the entry for a Write that appends dataLen bytes to an output of fileSize bytes.
+func newWriteEntry(seen stream.Seen, fileSize, dataLen int64) journalEntry {
+	e := journalEntry{kind: entryDelta, endOffset: fileSize + dataLen, dataLen: dataLen, source: seen.Source, body: seen.Bytes}
 	if seen.Whole {
-		e.kind = entryWhole
+		e.kind = entrySnapshot
 	}
 	return e
 }
@@ -74,30 +86,31 @@ func entryOf(seen stream.Seen, size, bytes int64) entry {
 type entryKind byte
 
 const (
-	entryBegin entryKind = iota // body is the boot
-	entryPart                   // body is appended to what was seen
-	entryWhole                  // body replaces what was seen
-	entryAfter                  // all before it is durable
+	entryBegin      entryKind = iota // the first entry; body holds the boot ID and the metadata
+	entryDelta                       // body is appended to the source's dedup set
+	entrySnapshot                    // body replaces the source's dedup set
+	entrySyncMarker                  // all earlier entries are durable
 )
 
 const (
-	// entryHead is an entry's bytes before its kind, entryFixed those from there to its body.
-	entryHead  = 4 + 4 + 4
-	entryFixed = 1 + 8 + 8 + 4 + 8
-	// journalMin is the least size at which a journal is rewritten, in bytes: small beside what
-	// it is about, and seldom.
-	journalMin = 1 << 20
-	// journalSources is how many sources a journal keeps when it is rewritten: those last written
-	// of. The sink's handler remembers as many.
-	journalSources = 4096
+	// entryHeaderBytes is the size of the fields before kind, and entryFixedBytes that of the fields from kind to
+	// source.
+	entryHeaderBytes = 4 + 4 + 4
+	entryFixedBytes  = 1 + 8 + 8 + 4 + 8
+	// minJournalCompactBytes is the smallest journal that is compacted. It is small compared with the output, yet large
+	// enough that compactions are rare.
+	minJournalCompactBytes = 1 << 20
+	// maxDedupSources is how many sources keep their dedup sets in a compaction. The most recently written ones are
+	// kept. The sink's handler tracks the same number.
+	maxDedupSources = 4096
 )
 
-// castagnoli is CRC-32C, which processors compute.
+// castagnoli returns the table for CRC-32C, which CPUs compute in hardware.
 func castagnoli() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
 
-// journalOf is the journal of the file at path.
-func journalOf(disk Disk, path string) *journal {
-	return &journal{disk: disk, path: journalPath(path), min: journalMin}
+// newJournal returns the journal of the output file at path. It does not open the journal file.
+func newJournal(disk Disk, path string) *journal {
+	return &journal{disk: disk, path: journalPath(path), minCompactBytes: minJournalCompactBytes}
 }
 
 func journalPath(path string) string {
@@ -105,9 +118,10 @@ func journalPath(path string) string {
 	return filepath.Join(dir, "."+name+".seen")
 }
 
-// replay reads the journal from its start, up to its last entry, which is returned: nil where there
-// is none. Before it, the first known bytes of the sink's file are whole.
-func (j *journal) replay() (boot string, last *entry, known int64, err error) {
+// replay opens the journal and rebuilds its in-memory state. It accepts all entries but the last one, which it returns
+// so that the caller can verify it against the output first. last is nil if the journal has no entries. validSize is
+// the size of the output that the entries before last confirm.
+func (j *journal) replay() (bootID string, last *journalEntry, validSize int64, err error) {
 	if err := j.close(); err != nil {
 		return "", nil, 0, err
 	}
@@ -120,74 +134,74 @@ func (j *journal) replay() (boot string, last *entry, known int64, err error) {
 		return "", nil, 0, err
 	}
 	j.size = 0
-	j.live = make(map[uint64]*sourceKept)
-	j.note = nil
+	j.live = make(map[uint64]*liveRange)
+	j.metadata = nil
 	j.damaged = false
-	err = j.walk(length, func(at int64, e *entry) error {
+	err = j.forEachEntry(length, func(offset int64, e *journalEntry) error {
 		if e.kind == entryBegin {
-			text, note, _ := bytes.Cut(e.body, []byte{0})
-			boot = string(text)
-			j.note = bytes.Clone(note)
+			id, metadata, _ := bytes.Cut(e.body, []byte{0})
+			bootID = string(id)
+			j.metadata = bytes.Clone(metadata)
 		}
 		if last == nil {
-			last = new(entry)
+			last = new(journalEntry)
 		} else {
-			j.keep(last)
-			known = last.end
+			j.acceptEntry(last)
+			validSize = last.endOffset
 		}
-		*last, j.size = *e, at
+		*last, j.size = *e, offset
 		return nil
 	})
-	return boot, last, known, err
+	return bootID, last, validSize, err
 }
 
-// walk calls f with each whole entry in the first length bytes, until f fails. The entry is valid only during the call. A damaged
-// entry is skipped, and sets j.damaged.
-func (j *journal) walk(length int64, f func(at int64, e *entry) error) error {
-	r := bufio.NewReaderSize(io.NewSectionReader(j.f, 0, length), tailBytes)
+// forEachEntry calls visit with each valid entry in the first length bytes of the journal, except for sync markers, and
+// stops at the first error. The entry is valid only during the call. A corrupt entry is skipped, and sets j.damaged.
+func (j *journal) forEachEntry(length int64, visit func(offset int64, e *journalEntry) error) error {
+	r := bufio.NewReaderSize(io.NewSectionReader(j.f, 0, length), readBufferBytes)
 	var buf []byte
-	for at := int64(0); length-at >= entryHead+entryFixed; {
-		head, err := r.Peek(entryHead)
+	for offset := int64(0); length-offset >= entryHeaderBytes+entryFixedBytes; {
+		header, err := r.Peek(entryHeaderBytes)
 		if err != nil {
 			return err
 		}
-		if at == 0 {
-			j.salt = binary.BigEndian.Uint32(head)
+		if offset == 0 {
+			j.salt = binary.BigEndian.Uint32(header)
 		}
-		n := int64(binary.BigEndian.Uint32(head[4:]))
-		if n >= entryFixed && n <= length-at-entryHead {
-			buf = slices.Grow(buf[:0], int(entryHead+n))[:entryHead+n]
+		n := int64(binary.BigEndian.Uint32(header[4:]))
+		if n >= entryFixedBytes && n <= length-offset-entryHeaderBytes {
+			buf = slices.Grow(buf[:0], int(entryHeaderBytes+n))[:entryHeaderBytes+n]
 			if _, err := io.ReadFull(r, buf); err != nil {
 				return err
 			}
 		}
-		if n < entryFixed || n > length-at-entryHead || !j.whole(buf, at) {
-			next, err := j.behind(at, length)
+		if n < entryFixedBytes || n > length-offset-entryHeaderBytes || !j.isValidEntry(buf, offset) {
+			next, err := j.findNextValidEntry(offset, length)
 			if err != nil || next == length {
-				j.damaged = j.damaged || at == 0
+				j.damaged = j.damaged || offset == 0
 				return err
 			}
-			j.damaged, at = true, next
-			r.Reset(io.NewSectionReader(j.f, at, length-at))
+			j.damaged, offset = true, next
+			r.Reset(io.NewSectionReader(j.f, offset, length-offset))
 			continue
 		}
-		e := parseEntry(buf[entryHead:])
-		j.settled = e.kind == entryAfter
-		if !j.settled {
-			if err := f(at, &e); err != nil {
+		e := decodeEntry(buf[entryHeaderBytes:])
+		j.endsWithSyncMarker = e.kind == entrySyncMarker
+		if !j.endsWithSyncMarker {
+			if err := visit(offset, &e); err != nil {
 				return err
 			}
 		}
-		at += int64(len(buf))
+		offset += int64(len(buf))
 	}
 	return nil
 }
 
-// behind is where the first whole entry behind a damaged one begins, or length: then that is the rest of a write
-// that was never durable.
-func (j *journal) behind(at, length int64) (int64, error) {
-	b := make([]byte, length-at)
-	if _, err := j.f.ReadAt(b, at); err != nil {
+// findNextValidEntry searches for the salt to find the first valid entry after the invalid one at offset. It returns
+// length if there is none. The invalid entry is then the remainder of a write that never became durable.
+func (j *journal) findNextValidEntry(offset, length int64) (int64, error) {
+	b := make([]byte, length-offset)
+	if _, err := j.f.ReadAt(b, offset); err != nil {
 		return 0, err
 	}
 	salt := binary.BigEndian.AppendUint32(nil, j.salt)
@@ -196,72 +210,74 @@ func (j *journal) behind(at, length int64) (int64, error) {
 		if n < 0 {
 			return length, nil
 		}
-		if i += n; j.whole(b[i:], at+int64(i)) {
-			return at + int64(i), nil
+		if i += n; j.isValidEntry(b[i:], offset+int64(i)) {
+			return offset + int64(i), nil
 		}
 	}
 }
 
-// whole reports whether b begins with an entry of this journal, which is at that place of it.
-func (j *journal) whole(b []byte, at int64) bool {
-	if len(b) < entryHead+entryFixed || binary.BigEndian.Uint32(b) != j.salt {
+// isValidEntry reports whether b starts with an intact entry that was written to this journal at the given offset.
+func (j *journal) isValidEntry(b []byte, offset int64) bool {
+	if len(b) < entryHeaderBytes+entryFixedBytes || binary.BigEndian.Uint32(b) != j.salt {
 		return false
 	}
 	n := int64(binary.BigEndian.Uint32(b[4:]))
-	return n >= entryFixed && n <= int64(len(b)-entryHead) && entrySum(b[:entryHead+n], at) == binary.BigEndian.Uint32(b[8:]) &&
-		(at == 0) == (entryKind(b[entryHead]) == entryBegin)
+	return n >= entryFixedBytes && n <= int64(len(b)-entryHeaderBytes) && entryChecksum(b[:entryHeaderBytes+n], offset) == binary.BigEndian.Uint32(b[8:]) &&
+		(offset == 0) == (entryKind(b[entryHeaderBytes]) == entryBegin)
 }
 
-// entrySum is the CRC that belongs into the entry b at a place of the journal.
-func entrySum(b []byte, at int64) uint32 {
-	sum := crc32.Checksum(binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(at)), castagnoli())
-	return crc32.Update(crc32.Update(sum, castagnoli(), b[:8]), castagnoli(), b[entryHead:])
+// entryChecksum computes the checksum field for the encoded entry b at the given offset of the journal.
+func entryChecksum(b []byte, offset int64) uint32 {
+	sum := crc32.Checksum(binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(offset)), castagnoli())
+	return crc32.Update(crc32.Update(sum, castagnoli(), b[:8]), castagnoli(), b[entryHeaderBytes:])
 }
 
-func parseEntry(b []byte) entry {
-	return entry{
-		kind: entryKind(b[0]), end: int64(binary.BigEndian.Uint64(b[1:])), bytes: int64(binary.BigEndian.Uint64(b[9:])),
-		sum: binary.BigEndian.Uint32(b[17:]), source: binary.BigEndian.Uint64(b[21:]), body: b[entryFixed:],
+// decodeEntry decodes an entry, starting at its kind field. The body of the result aliases b.
+func decodeEntry(b []byte) journalEntry {
+	return journalEntry{
+		kind: entryKind(b[0]), endOffset: int64(binary.BigEndian.Uint64(b[1:])), dataLen: int64(binary.BigEndian.Uint64(b[9:])),
+		dataCRC: binary.BigEndian.Uint32(b[17:]), source: binary.BigEndian.Uint64(b[21:]), body: b[entryFixedBytes:],
 	}
 }
 
-// code encodes an entry for the end of the journal.
-func (j *journal) code(e *entry) []byte {
-	b := append(j.buf[:0], make([]byte, entryHead)...)
+// encodeEntry encodes an entry for the current end of the journal, because the checksum depends on the offset.
+func (j *journal) encodeEntry(e *journalEntry) []byte {
+	b := append(j.buf[:0], make([]byte, entryHeaderBytes)...)
 	b = append(b, byte(e.kind))
-	b = binary.BigEndian.AppendUint64(b, uint64(e.end))
-	b = binary.BigEndian.AppendUint64(b, uint64(e.bytes))
-	b = binary.BigEndian.AppendUint32(b, e.sum)
+	b = binary.BigEndian.AppendUint64(b, uint64(e.endOffset))
+	b = binary.BigEndian.AppendUint64(b, uint64(e.dataLen))
+	b = binary.BigEndian.AppendUint32(b, e.dataCRC)
 	b = binary.BigEndian.AppendUint64(b, e.source)
 	b = append(b, e.body...)
 	binary.BigEndian.PutUint32(b, j.salt)
-	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-entryHead))
-	binary.BigEndian.PutUint32(b[8:], entrySum(b, j.size))
+	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-entryHeaderBytes))
+	binary.BigEndian.PutUint32(b[8:], entryChecksum(b, j.size))
 	return b
 }
 
-// keep accepts the entry that was put last, and moves the end of the journal past it.
-func (j *journal) keep(e *entry) {
-	at := j.size
-	j.size += entryHead + entryFixed + int64(len(e.body))
+// acceptEntry makes the entry that was just written or replayed part of the journal, and advances the end past it.
+func (j *journal) acceptEntry(e *journalEntry) {
+	offset := j.size
+	j.size += entryHeaderBytes + entryFixedBytes + int64(len(e.body))
 	if e.kind == entryBegin {
 		return
 	}
-	k := j.live[e.source]
-	if k == nil {
-		k = &sourceKept{from: at}
-		j.live[e.source] = k
+	span := j.live[e.source]
+	if span == nil {
+		span = &liveRange{firstOffset: offset}
+		j.live[e.source] = span
 	}
-	if e.kind == entryWhole {
-		k.from, k.bytes = at, 0
+	if e.kind == entrySnapshot {
+		span.firstOffset, span.bytes = offset, 0
 	}
-	k.to = at
-	k.bytes += j.size - at
+	span.lastOffset = offset
+	span.bytes += j.size - offset
 }
 
-// put writes an entry behind the others. Sync makes it durable; keep or drop says what becomes of it.
-func (j *journal) put(e *entry) (err error) {
-	j.buf = j.code(e)
+// writeEntry writes an entry at the end of the journal, without syncing it or advancing the end. The caller follows up
+// with acceptEntry or discardEntry.
+func (j *journal) writeEntry(e *journalEntry) (err error) {
+	j.buf = j.encodeEntry(e)
 	_, err = j.f.WriteAt(j.buf, j.size)
 	if cap(j.buf) > MaxRetainedBufferBytes {
 		j.buf = nil
@@ -269,106 +285,107 @@ func (j *journal) put(e *entry) (err error) {
 	return err
 }
 
-// synced appends the mark which says that all entries are durable.
-func (j *journal) synced() error { return j.put(&entry{kind: entryAfter}) }
+// writeSyncMarker writes the marker that declares all entries so far durable.
+func (j *journal) writeSyncMarker() error { return j.writeEntry(&journalEntry{kind: entrySyncMarker}) }
 
-// drop removes the entry that was put last.
-func (j *journal) drop() error { return j.f.Truncate(j.size) }
+// discardEntry removes an entry that was written but not accepted.
+func (j *journal) discardEntry() error { return j.f.Truncate(j.size) }
 
-// large reports whether most of the journal is of no use any more.
-func (j *journal) large() bool {
-	if j.size < max(j.min, j.next) {
+// needsCompaction reports whether most of the journal is obsolete, or whether it tracks far too many sources.
+func (j *journal) needsCompaction() bool {
+	if j.size < max(j.minCompactBytes, j.nextCheckSize) {
 		return false
 	}
-	live := int64(0)
-	for _, k := range j.live {
-		live += k.bytes
+	liveBytes := int64(0)
+	for _, span := range j.live {
+		liveBytes += span.bytes
 	}
-	j.next = j.size + j.size/4 // The next count is due at this size.
-	return j.size > 2*live || len(j.live) > 2*journalSources
+	j.nextCheckSize = j.size + j.size/4 // Count again once the journal has grown by a quarter.
+	return j.size > 2*liveBytes || len(j.live) > 2*maxDedupSources
 }
 
-// rewrite replaces the journal by a durable copy of its live entries, which says that the sink's file is whole up to the offset at.
-// If it fails, the old journal stays as it was.
-func (j *journal) rewrite(boot string, at int64) error {
+// rewrite atomically replaces the journal with a durable copy of its live entries. The copy states that the output is
+// valid up to endOffset. If the copy cannot be written or renamed, the old journal remains unchanged.
+func (j *journal) rewrite(bootID string, endOffset int64) error {
 	path := j.path + ".new"
 	f, err := j.disk.Open(path)
 	if err != nil {
 		return err
 	}
-	fresh := &journal{disk: j.disk, path: j.path, min: j.min, note: j.note, f: f, salt: rand.Uint32(), live: make(map[uint64]*sourceKept)}
-	if err := j.copy(fresh, boot, at); err != nil {
+	replacement := &journal{disk: j.disk, path: j.path, minCompactBytes: j.minCompactBytes, metadata: j.metadata, f: f, salt: rand.Uint32(), live: make(map[uint64]*liveRange)}
+	if err := j.copyLiveEntries(replacement, bootID, endOffset); err != nil {
 		return errors.Join(err, f.Close(), j.disk.Remove(path))
 	}
 	if err := j.disk.Rename(path, j.path); err != nil {
 		return errors.Join(err, f.Close())
 	}
 	_ = j.close() // The new journal has replaced it.
-	*j = *fresh
+	*j = *replacement
 	if err := j.disk.SyncDir(filepath.Dir(j.path)); err != nil {
-		// A power cut may bring the old one back: nothing may be acked any more.
+		// A power failure could bring the old journal back, so nothing more may be acked. With %v, the error is never
+		// retried.
 		return fmt.Errorf("keep the name of %s: %v", j.path, err)
 	}
 	return nil
 }
 
-// copy writes what is of use to a new journal and makes it durable.
-func (j *journal) copy(fresh *journal, boot string, end int64) error {
-	if err := fresh.f.Truncate(0); err != nil { // A crash may have left a partial copy.
+// copyLiveEntries writes a first entry and all live entries to dst, and syncs it.
+func (j *journal) copyLiveEntries(dst *journal, bootID string, endOffset int64) error {
+	if err := dst.f.Truncate(0); err != nil { // A crash may have left a partial copy.
 		return err
 	}
-	begin := entry{kind: entryBegin, end: end, body: []byte(boot)}
-	if len(j.note) > 0 {
-		begin.body = append(append(begin.body, 0), j.note...)
+	begin := journalEntry{kind: entryBegin, endOffset: endOffset, body: []byte(bootID)}
+	if len(j.metadata) > 0 {
+		begin.body = append(append(begin.body, 0), j.metadata...)
 	}
-	if err := fresh.put(&begin); err != nil {
+	if err := dst.writeEntry(&begin); err != nil {
 		return err
 	}
-	fresh.keep(&begin)
+	dst.acceptEntry(&begin)
 	if len(j.live) > 0 {
-		j.forget()
-		err := j.walk(j.size, func(at int64, e *entry) error {
-			if k := j.live[e.source]; e.kind == entryBegin || k == nil || at < k.from {
+		j.evictOldSources()
+		err := j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
+			if span := j.live[e.source]; e.kind == entryBegin || span == nil || offset < span.firstOffset {
 				return nil
 			}
-			e.end = end
-			e.bytes = 0
-			e.sum = 0
-			if err := fresh.put(e); err != nil {
+			e.endOffset = endOffset
+			e.dataLen = 0
+			e.dataCRC = 0
+			if err := dst.writeEntry(e); err != nil {
 				return err
 			}
-			fresh.keep(e)
+			dst.acceptEntry(e)
 			return nil
 		})
 		if err != nil {
 			return err
 		}
 	}
-	if err := fresh.synced(); err != nil { // The mark may precede the sync, since the rename follows both.
+	if err := dst.writeSyncMarker(); err != nil { // The marker may precede the sync, because the rename follows both.
 		return err
 	}
-	return fresh.f.Sync()
+	return dst.f.Sync()
 }
 
-// forget drops the least recently written sources, if there are too many.
-func (j *journal) forget() {
-	if len(j.live) <= journalSources {
+// evictOldSources drops the least recently written sources, so that at most maxDedupSources remain.
+func (j *journal) evictOldSources() {
+	if len(j.live) <= maxDedupSources {
 		return
 	}
-	sources := slices.SortedFunc(maps.Keys(j.live), func(a, b uint64) int { return cmp.Compare(j.live[a].to, j.live[b].to) })
-	for _, source := range sources[:len(sources)-journalSources] {
+	sources := slices.SortedFunc(maps.Keys(j.live), func(a, b uint64) int { return cmp.Compare(j.live[a].lastOffset, j.live[b].lastOffset) })
+	for _, source := range sources[:len(sources)-maxDedupSources] {
 		delete(j.live, source)
 	}
 }
 
-// seen is what the journal keeps of a source.
-func (j *journal) seen(source uint64) (seen []byte, err error) {
-	k := j.live[source]
-	if k == nil {
+// loadDedupSet returns the dedup set of a source, which is the concatenated bodies of its live entries.
+func (j *journal) loadDedupSet(source uint64) (seen []byte, err error) {
+	span := j.live[source]
+	if span == nil {
 		return nil, nil
 	}
-	err = j.walk(j.size, func(at int64, e *entry) error {
-		if e.kind != entryBegin && e.source == source && at >= k.from {
+	err = j.forEachEntry(j.size, func(offset int64, e *journalEntry) error {
+		if e.kind != entryBegin && e.source == source && offset >= span.firstOffset {
 			seen = append(seen, e.body...)
 		}
 		return nil

@@ -1,12 +1,16 @@
-// Package write holds the sinks that write text: a file, a series of files, a directory with a file for each record, and an io.Writer.
+// Package write implements the sinks that write text: to a single file, to a series of rotating files, to a directory
+// with one file per record, and to an io.Writer.
 //
 //	[]Record ──Write──> body \n body \n … ──> fsync ──> nil: the records are acked
 //
-// A file named .gz or .zst is compressed, each Write by itself. A record that comes twice is in a file once, also after kill -9 or a
-// power cut, since a journal beside the file keeps what the sink has seen. A pipe or a terminal has no journal.
-// A sink that names or encodes each line (parts.go) promises the same by a manifest.
+// A file whose name ends in .gz or .zst is compressed, with one gzip member or zstd frame per Write.
 //
-// The package never retries. A Write waits for the goroutines that it starts, and the timer of a series ends with Close.
+// A record that is delivered twice appears in a file only once, even after kill -9 or a power failure. To achieve that,
+// a journal next to the file stores the sink's dedup set (stream.Seen), by which redelivered records are recognized. A
+// pipe or a terminal has no journal. A sink that chooses a file for each line, or encodes lines as CSV or Parquet
+// (partition_sink.go), gives the same guarantee with a manifest instead of a journal.
+//
+// The package never retries. A Write waits for the goroutines that it starts, and Close stops a rotating sink's timer.
 package write
 
 import (
@@ -17,18 +21,18 @@ import (
 	"weir/stream"
 )
 
-// Sizes of a sink's buffer, in bytes.
+// Sizes of a sink's write buffer.
 const (
-	// WriteBatchBytes is what is gathered for one write(2): two of a tap's largest blocks, so
-	// that the cost of the call does not show.
+	// WriteBatchBytes is how much text is collected for one write(2). At twice the size of a tap's largest block, the
+	// cost of the system call is negligible.
 	WriteBatchBytes = 1 << 20
-	// MaxRetainedBufferBytes is the largest buffer that is kept for the next Write: ordinary records
-	// grow it to this.
+	// MaxRetainedBufferBytes is the largest buffer that is reused for the next Write. Records of ordinary size can grow
+	// a buffer this far.
 	MaxRetainedBufferBytes = 4 * WriteBatchBytes
 )
 
-// AppendText appends a record as text: its body and a newline. A whole file that ends with a newline gets no second one,
-// and a record with HeaderNoNewline gets none.
+// AppendText appends a record's body and a newline to b. The newline is omitted if the record has HeaderNoNewline, or
+// if the record holds an entire file that is empty or already ends with a newline.
 func AppendText(b []byte, r *stream.Record) []byte {
 	b = append(b, r.Body...)
 	if r.IsFile() && (len(r.Body) == 0 || bytes.HasSuffix(r.Body, newline)) || r.Header != nil && r.Header[HeaderNoNewline] != "" {
@@ -37,20 +41,20 @@ func AppendText(b []byte, r *stream.Record) []byte {
 	return append(b, '\n')
 }
 
-// Discard is a sink that forgets each record.
-func Discard() stream.Sink { return discard{} }
+// Discard returns a sink that drops every record.
+func Discard() stream.Sink { return discardSink{} }
 
-type discard struct{ store.NoDedup }
+type discardSink struct{ store.NoDedup }
 
-func (discard) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
+func (discardSink) Write(context.Context, []stream.Record, stream.Seen) error { return nil }
 
-func (discard) Close() error { return nil }
+func (discardSink) Close() error { return nil }
 
-// HeaderNoNewline marks a record behind which a file and a Writer put no newline: the end of an output that has none, or a piece of one
-// that is not lines.
+// HeaderNoNewline marks a record after which file sinks and Writer sinks add no newline. Such a record is either the
+// end of an output that has no final newline, or a chunk of an output that does not consist of lines.
 const HeaderNoNewline = "weir-unended"
 
-// NoNewlineHeader returns the header of such a record.
+// NoNewlineHeader returns a record header in which HeaderNoNewline is set.
 func NoNewlineHeader() map[string]string { return map[string]string{HeaderNoNewline: "1"} }
 
 var newline = []byte{'\n'}

@@ -14,7 +14,7 @@ import (
 	"weir/stream"
 )
 
-func records(bodies ...string) []stream.Record {
+func makeRecords(bodies ...string) []stream.Record {
 	rs := make([]stream.Record, len(bodies))
 	for i, b := range bodies {
 		rs[i].Body = []byte(b)
@@ -22,8 +22,8 @@ func records(bodies ...string) []stream.Record {
 	return rs
 }
 
-// Every sink of text writes the same for the same records.
-func TestText(t *testing.T) {
+// Every text sink writes the same bytes for the same records.
+func TestAllTextSinksWriteSameBytes(t *testing.T) {
 	large := strings.Repeat("x", WriteBatchBytes/2)
 	for _, tc := range []struct {
 		name   string
@@ -31,9 +31,9 @@ func TestText(t *testing.T) {
 		want   string
 	}{
 		{"nothing", nil, ""},
-		{"lines", [][]stream.Record{records("a", "", "b"), records("c")}, "a\n\nb\nc\n"},
-		{"a block", [][]stream.Record{records("a\nb\n"), records("\x00\r")}, "a\nb\n\n\x00\r\n"},
-		{"more than is gathered", [][]stream.Record{records(large, large, large, "end"), records("z")}, large + "\n" + large + "\n" + large + "\nend\nz\n"},
+		{"lines", [][]stream.Record{makeRecords("a", "", "b"), makeRecords("c")}, "a\n\nb\nc\n"},
+		{"a block", [][]stream.Record{makeRecords("a\nb\n"), makeRecords("\x00\r")}, "a\nb\n\n\x00\r\n"},
+		{"more than is gathered", [][]stream.Record{makeRecords(large, large, large, "end"), makeRecords("z")}, large + "\n" + large + "\n" + large + "\nend\nz\n"},
 	} {
 		path := filepath.Join(t.TempDir(), "out")
 		fifo := filepath.Join(t.TempDir(), "fifo")
@@ -76,7 +76,7 @@ func TestText(t *testing.T) {
 	}
 }
 
-func TestFileIsReplacedWhenItIsFree(t *testing.T) {
+func TestFileIsReplacedOnlyAfterUnlockAndBegin(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out.txt")
 	if err := os.WriteFile(path, []byte("of the last run, and longer"), 0o644); err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestFileIsReplacedWhenItIsFree(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := first.Write(t.Context(), records("mine"), stream.Seen{}); err != nil {
+	if err := first.Write(t.Context(), makeRecords("mine"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := OpenFile(FileConfig{Path: path}); err == nil || err.Error() != path+" is locked by another run" {
@@ -105,7 +105,7 @@ func TestFileIsReplacedWhenItIsFree(t *testing.T) {
 	if got, _ := os.ReadFile(path); string(got) != "mine\n" {
 		t.Errorf("before its run begins the second left %q", got)
 	}
-	if err := begin(t, second, true); err != nil {
+	if err := beginSink(t, second, true); err != nil {
 		t.Fatal(err)
 	}
 	if got, _ := os.ReadFile(path); len(got) != 0 {
@@ -113,14 +113,14 @@ func TestFileIsReplacedWhenItIsFree(t *testing.T) {
 	}
 }
 
-func begin(t *testing.T, s stream.Sink, fresh bool) error {
+func beginSink(t *testing.T, s stream.Sink, fresh bool) error {
 	t.Helper()
 	return s.(interface {
 		Begin(context.Context, bool) error
 	}).Begin(t.Context(), fresh)
 }
 
-// A file that was moved away before the run begins is left alone.
+// A file that was moved away before the run starts is left alone.
 func TestBeginAfterTheFileWasMoved(t *testing.T) {
 	for _, fresh := range []bool{true, false} {
 		dir := t.TempDir()
@@ -135,10 +135,10 @@ func TestBeginAfterTheFileWasMoved(t *testing.T) {
 		if err := os.Rename(path, old); err != nil {
 			t.Fatal(err)
 		}
-		if err := begin(t, s, fresh); err != nil {
+		if err := beginSink(t, s, fresh); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Write(t.Context(), records("new"), stream.Seen{}); err != nil {
+		if err := s.Write(t.Context(), makeRecords("new"), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.Close(); err != nil {
@@ -152,7 +152,7 @@ func TestBeginAfterTheFileWasMoved(t *testing.T) {
 	}
 }
 
-// With Keep, a fresh run renames what another run wrote, and replaces what is of no run.
+// With Keep, a fresh run renames the output of another run, but replaces a file that weir did not write.
 func TestBeginKeepsTheOutputOfAnotherRun(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out.txt")
 	run := func(line string) {
@@ -161,7 +161,7 @@ func TestBeginKeepsTheOutputOfAnotherRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := errors.Join(begin(t, s, true), s.Write(t.Context(), records(line), stream.Seen{}), s.Close()); err != nil {
+		if err := errors.Join(beginSink(t, s, true), s.Write(t.Context(), makeRecords(line), stream.Seen{}), s.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -178,13 +178,13 @@ func TestBeginKeepsTheOutputOfAnotherRun(t *testing.T) {
 	}
 }
 
-// A run that goes on writes behind what was acked; a fresh one replaces it.
-func TestBegin(t *testing.T) {
-	long := strings.Repeat("x", tailBytes)
+// A resumed run appends after the last complete line, and a fresh run replaces the content.
+func TestBeginResumesOrReplaces(t *testing.T) {
+	long := strings.Repeat("x", readBufferBytes)
 	for _, tc := range []struct {
-		name, was string
-		fresh     bool
-		want      string
+		name, existing string
+		fresh          bool
+		want           string
 	}{
 		{"fresh, nothing there", "", true, "new\n"},
 		{"fresh", "a\nb\n", true, "new\n"},
@@ -198,17 +198,17 @@ func TestBegin(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "out")
-			if err := os.WriteFile(path, []byte(tc.was), 0o644); err != nil {
+			if err := os.WriteFile(path, []byte(tc.existing), 0o644); err != nil {
 				t.Fatal(err)
 			}
 			s, err := OpenFile(FileConfig{Path: path})
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := begin(t, s, tc.fresh); err != nil {
+			if err := beginSink(t, s, tc.fresh); err != nil {
 				t.Fatal(err)
 			}
-			if err := s.Write(t.Context(), records("new"), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), makeRecords("new"), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.Close(); err != nil {
@@ -217,14 +217,14 @@ func TestBegin(t *testing.T) {
 			if got, _ := os.ReadFile(path); string(got) != tc.want {
 				t.Errorf("the file holds %.60q, want %.60q", got, tc.want)
 			}
-			// Closed, it can serve the next run.
-			if err := begin(t, s, false); err != nil {
+			// A closed sink can be used for the next run.
+			if err := beginSink(t, s, false); err != nil {
 				t.Fatal(err)
 			}
 			if _, err := OpenFile(FileConfig{Path: path}); err == nil {
 				t.Error("it is not locked again")
 			}
-			if err := s.Write(t.Context(), records("more"), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), makeRecords("more"), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
 			if err := s.Close(); err != nil {
@@ -250,19 +250,19 @@ func TestOpenErrors(t *testing.T) {
 	}
 }
 
-// A write that fails is taken back, so that what is in the file is what was acked.
-func TestFailedWriteIsTakenBack(t *testing.T) {
+// A failed write is rolled back, so that the file holds exactly what was acked.
+func TestFailedWriteIsRolledBack(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "out")
 	s, err := OpenFile(FileConfig{Path: path})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	if err := s.Write(t.Context(), records("kept"), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), makeRecords("kept"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	// A limit on the size of files is what this process can have as a full disk. It is above what the
-	// test's own log may hold, which go test writes meanwhile.
+	// A limit on the file size simulates a full disk. The limit must exceed the size of the test's own log, which go
+	// test writes in the meantime.
 	var old syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_FSIZE, &old); err != nil {
 		t.Fatal(err)
@@ -270,7 +270,7 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 1 << 20, Max: old.Max}); err != nil {
 		t.Fatal(err)
 	}
-	failed := s.Write(t.Context(), records(strings.Repeat("x", 2<<20)), stream.Seen{})
+	failed := s.Write(t.Context(), makeRecords(strings.Repeat("x", 2<<20)), stream.Seen{})
 	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &old); err != nil {
 		t.Fatal(err)
 	}
@@ -284,7 +284,7 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 	if got, _ := os.ReadFile(path); string(got) != "kept\n" {
 		t.Errorf("the file holds %.40q", got)
 	}
-	if err := s.Write(t.Context(), records("again"), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), makeRecords("again"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
 	if got, _ := os.ReadFile(path); string(got) != "kept\nagain\n" {
@@ -292,21 +292,21 @@ func TestFailedWriteIsTakenBack(t *testing.T) {
 	}
 }
 
-func TestReaderGone(t *testing.T) {
+func TestWriterReportsBrokenPipe(t *testing.T) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Close()
 	_ = r.Close()
-	ours, theirs := io.Pipe()
-	_ = ours.Close()
-	for _, w := range []io.Writer{w, theirs} {
+	pipeReader, pipeWriter := io.Pipe()
+	_ = pipeReader.Close()
+	for _, w := range []io.Writer{w, pipeWriter} {
 		s := Writer(w, "stdout")
 		for range 2 {
-			err := s.Write(t.Context(), records("a"), stream.Seen{})
-			var gone *ReaderGone
-			if !errors.As(err, &gone) || gone.ExitCode() != 141 || err.Error() != "nobody reads stdout any more" {
+			err := s.Write(t.Context(), makeRecords("a"), stream.Seen{})
+			var pipeErr *ReaderGone
+			if !errors.As(err, &pipeErr) || pipeErr.ExitCode() != 141 || err.Error() != "nobody reads stdout any more" {
 				t.Errorf("%T: error %v", w, err)
 			}
 			if _, stops := errors.AsType[*stream.ConfigError](err); !stops {
@@ -316,13 +316,13 @@ func TestReaderGone(t *testing.T) {
 	}
 }
 
-// After a write that failed in part nothing more may follow its torn end: the run stops at once,
-// with the disk's code.
+// Nothing may be written after the torn end of a partial write. The run stops immediately, with the exit code of a disk
+// error.
 func TestWriterStaysBroken(t *testing.T) {
-	w := &failing{err: errors.New("line down")}
+	w := &failingWriter{err: errors.New("line down")}
 	s := Writer(w, "the terminal")
 	for range 2 {
-		err := s.Write(t.Context(), records("abc"), stream.Seen{})
+		err := s.Write(t.Context(), makeRecords("abc"), stream.Seen{})
 		if err == nil || err.Error() != "write the terminal: line down" || stream.ExitCode(err) != 74 {
 			t.Errorf("error %v with code %d", err, stream.ExitCode(err))
 		}
@@ -336,28 +336,28 @@ func TestWriterStaysBroken(t *testing.T) {
 	}
 }
 
-type failing struct {
+type failingWriter struct {
 	err   error
 	calls int
 }
 
-func (f *failing) Write(p []byte) (int, error) {
+func (f *failingWriter) Write(p []byte) (int, error) {
 	f.calls++
 	return 1, f.err
 }
 
-func TestCancelled(t *testing.T) {
+func TestWriteReturnsCancelCause(t *testing.T) {
 	f, err := OpenFile(FileConfig{Path: filepath.Join(t.TempDir(), "out")})
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer f.Close()
-	why := errors.New("why")
+	cause := errors.New("why")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(why)
+	cancel(cause)
 	for _, s := range []stream.Sink{f, Writer(io.Discard, "x")} {
-		if err := s.Write(ctx, records("a"), stream.Seen{}); !errors.Is(err, why) {
-			t.Errorf("%T: error %v, want %v", s, err, why)
+		if err := s.Write(ctx, makeRecords("a"), stream.Seen{}); !errors.Is(err, cause) {
+			t.Errorf("%T: error %v, want %v", s, err, cause)
 		}
 	}
 }
@@ -367,7 +367,7 @@ func TestDiscard(t *testing.T) {
 	if seen, err := s.Load(t.Context(), 1); seen != nil || err != nil {
 		t.Errorf("load: %q, %v", seen, err)
 	}
-	if err := s.Write(t.Context(), records("a"), stream.Seen{}); err != nil {
+	if err := s.Write(t.Context(), makeRecords("a"), stream.Seen{}); err != nil {
 		t.Error(err)
 	}
 	if err := s.Close(); err != nil {
@@ -375,11 +375,11 @@ func TestDiscard(t *testing.T) {
 	}
 }
 
-// A large record does not stay in memory once it is written.
+// A large record does not stay in memory after it has been written.
 func TestBufferIsBounded(t *testing.T) {
-	s := &writer{w: io.Discard}
+	s := &writerSink{w: io.Discard}
 	for _, n := range []int{1, WriteBatchBytes, 64 << 20, 1} {
-		if err := s.Write(t.Context(), records(string(make([]byte, n))), stream.Seen{}); err != nil {
+		if err := s.Write(t.Context(), makeRecords(string(make([]byte, n))), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
 		if cap(s.buf) > MaxRetainedBufferBytes {

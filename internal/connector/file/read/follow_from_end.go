@@ -1,0 +1,85 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"time"
+
+	"weir/internal/connector/file/logrotate"
+	"weir/stream"
+)
+
+// lastLineEnd returns the offset just after the last complete line of an uncompressed file.
+func (in *inputFile) lastLineEnd() fileOffset {
+	offset := in.size
+	for last := -1; last < 0 && offset > 0; {
+		from := max(0, offset-checksumWindowBytes)
+		last = bytes.LastIndexByte(in.readTextAt(from, offset-from), '\n')
+		offset = from + int64(last) + 1
+	}
+	pos := filePosition{partitionOffset: offset, offset: offset, windowSum: in.checksumAt(offset), inode: inodeOf(in.info), ageCutoff: in.info.ModTime().UnixNano()}
+	return fileOffset{filePosition: pos, birthTime: fileIDOf(in).birthTime, prefixChecksum: checksumPrefix(in.readTextAt(0, prefixChecksumBytes))}
+}
+
+// endOffset returns the offset after the last complete line of the file at path. It returns the zero value for a file
+// that cannot be opened now, which is then read from its start once it can.
+func endOffset(path string) fileOffset {
+	in, err := openUncompressed(path)
+	if err != nil {
+		return fileOffset{}
+	}
+	defer in.Close()
+	end := in.lastLineEnd()
+	if end.offset == 0 { // No follower searches for a file at offset 0, so record its predecessors now.
+		end.ageCutoff = int64(new(logrotate.DirCache).CurrentPredecessors(path))
+	}
+	return end
+}
+
+// endOffsets returns an offset store in which all existing text counts as read.
+func (t journaledFollowTap) endOffsets() (offsetStore, error) {
+	if t.matcher == nil {
+		end := endOffset(t.path)
+		return offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(end.appendTo(nil))}}, nil
+	}
+	now := binary.AppendUvarint(nil, uint64(time.Now().UnixNano()))
+	offsets := offsetStore{format: formatGlob, entries: map[string]string{keyHorizon: string(now)}}
+	result, err := expandGlobs(t.matcher.patterns)
+	files, _ := t.followableFiles(result) // The reader reports the other matches.
+	seen := make(map[fileID]bool)
+	for _, f := range files[:min(len(files), maxFollowedFiles)] {
+		if end := endOffset(f.path); end.inode != 0 && !seen[end.id()] {
+			seen[end.id()] = true
+			offsets.entries[f.path] = string(end.appendTo(nil))
+		}
+	}
+	return offsets, err
+}
+
+// skipPositionName is the filePosition.name of the first position of a followTap that has started by skipping text.
+const skipPositionName = "end"
+
+// openWithGap opens the file at end, and returns a reader whose first result is a gap (a position without a record)
+// that ends there. The Raft log stores that position before any line is sent.
+func (t *followTap) openWithGap(ctx context.Context, partition string, end stream.Position) (stream.Reader, error) {
+	r, err := t.Open(ctx, partition, end)
+	if err != nil {
+		return nil, err
+	}
+	return &initialGapReader{r, end}, nil
+}
+
+// initialGapReader returns one gap before the records of the reader that it wraps.
+type initialGapReader struct {
+	stream.Reader
+	end stream.Position // position of the gap; nil once it has been returned
+}
+
+func (r *initialGapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if end := r.end; end != nil {
+		r.end = nil
+		return stream.Out{}, end, stream.ErrGap
+	}
+	return r.Reader.Next(ctx)
+}

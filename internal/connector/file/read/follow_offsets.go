@@ -1,0 +1,220 @@
+package read
+
+import (
+	"bytes"
+	"compress/flate"
+	"encoding/binary"
+	"io"
+	"maps"
+	"slices"
+
+	"weir/internal/base/varint"
+	"weir/stream"
+)
+
+// This file defines how taps with follow store their progress: the offset of each followed file, and the offset store
+// that holds all of them. It does no I/O.
+
+// fileID identifies a file regardless of its name. Inodes are reused, so it includes the birth time.
+type fileID struct {
+	inode     uint64
+	birthTime int64 // the negated device number if the file system has no birth times
+}
+
+// fileOffset records how far one followed file has been read, and how to recognize that file later.
+type fileOffset struct {
+	filePosition
+	birthTime int64 // see fileID
+	// prefixChecksum covers the first bytes of the file. It identifies a copy that ends before the position.
+	prefixChecksum headChecksum
+	// retiredAt is when the tap stopped reading the file, in Unix seconds. It is 0 while the file is being read.
+	retiredAt int64
+}
+
+func (o *fileOffset) id() fileID { return fileID{o.inode, o.birthTime} }
+
+// appendTo appends the offset to b, encoded as a position with the additional fields in place of the file name.
+func (o *fileOffset) appendTo(b []byte) []byte {
+	b = o.filePosition.appendTo(b)
+	for _, n := range []int64{o.birthTime, o.prefixChecksum.end, int64(o.prefixChecksum.crc), o.retiredAt} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+// decodeFileOffset is the inverse of fileOffset.appendTo. It also accepts a plain position.
+func decodeFileOffset(entry string) (fileOffset, error) {
+	offset, _, err := cutFileOffset(entry)
+	return offset, err
+}
+
+// cutFileOffset is decodeFileOffset, and also returns the bytes that follow the offset.
+func cutFileOffset(entry string) (offset fileOffset, rest []byte, err error) {
+	pos, err := decodePosition(stream.Position(entry))
+	r := varint.Reader{Rest: []byte(pos.name)}
+	pos.name = ""
+	offset = fileOffset{filePosition: pos, birthTime: int64(r.Uvarint())}
+	offset.prefixChecksum = headChecksum{int64(min(r.Uvarint(), prefixChecksumBytes)), uint32(r.Uvarint())}
+	offset.retiredAt = int64(r.Uvarint())
+	return offset, r.Rest, err
+}
+
+// keyValueList is an encoded list of keys and values, each prefixed with its length.
+type keyValueList []byte
+
+func (l *keyValueList) add(key string, value []byte) {
+	*l = varint.AppendBytes(varint.AppendBytes(*l, key), value)
+}
+
+// has reports whether the list contains key.
+func (l keyValueList) has(key string) bool {
+	for other := range l.all {
+		if string(other) == key {
+			return true
+		}
+	}
+	return false
+}
+
+// all iterates over the pairs, and stops at an incomplete one.
+func (l keyValueList) all(yield func(key, value []byte) bool) {
+	for r := (varint.Reader{Rest: l}); len(r.Rest) > 0; {
+		key, value := r.Bytes(), r.Bytes()
+		if r.Short || !yield(key, value) {
+			return
+		}
+	}
+}
+
+// recordSerial identifies a record of a journaledFollowTap. Every position of that tap ends with one.
+type recordSerial struct {
+	generationID uint64 // chosen at random; 0 if unknown
+	count        uint64 // number of the generation's records up to and including this one
+}
+
+const serialBytes = 2 * 8
+
+func (s recordSerial) appendTo(b []byte) []byte {
+	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(b, s.generationID), s.count)
+}
+
+// decodeSerial decodes the end of a position that is known to have a serial.
+func decodeSerial(position []byte) recordSerial {
+	position = position[len(position)-serialBytes:]
+	return recordSerial{binary.LittleEndian.Uint64(position), binary.LittleEndian.Uint64(position[8:])}
+}
+
+// An encoded offsetStore starts with one of these bytes.
+const (
+	// formatFileAcked is followed by a position in a single file. Everything before that position is acked.
+	formatFileAcked = 'b'
+	// formatFileUnacked is also followed by a position, but nothing is acked. The position only identifies the file in
+	// which reading started.
+	formatFileUnacked = 'w'
+	// formatGlob is followed by a serial and the deflated entries. The position of a glob has this format too, without
+	// entries.
+	formatGlob = 'g'
+)
+
+// The key of an offsetStore entry is the followed path, or one of these.
+const (
+	keySingleFile = ""      // the fileOffset of a tap that follows a single path
+	keyHorizon    = "\x00h" // tailSet.horizon, as a uvarint
+	keyRetired    = "\x00r" // prefix, followed by a fileID: the fileOffset of a retired file
+	keyDeparted   = "\x00g" // a departedList; a change appends to it instead of replacing it
+)
+
+// maxOffsetStoreBytes limits the inflated size of the entries. It allows for maxFollowedFiles paths of 4 KiB, and as
+// many retired files.
+const maxOffsetStoreBytes = 64 << 20
+
+// offsetStore holds the offsets of all followed files as of one record. Each record carries the changes that it makes
+// to the entries, and the reader applies them when the record is acked. The encoded store serves as the tap's read
+// history (its ledger, in package stream), from which the next generation starts.
+type offsetStore struct {
+	recordSerial      // the last record that was applied
+	format       byte // first byte of the encoding; 0 if nothing was stored
+	entries      map[string]string
+	truncated    bool // the Raft log kept only a prefix of the encoding
+}
+
+// apply advances the store past the next record, which carries changes. An empty value deletes its key.
+func (s *offsetStore) apply(changes keyValueList) {
+	s.count++
+	if s.format == formatFileUnacked {
+		s.format = formatFileAcked
+	}
+	for key, value := range changes.all {
+		switch {
+		case len(value) == 0:
+			delete(s.entries, string(key))
+		case string(key) == keyDeparted && s.entries[keyDeparted] != "":
+			s.addDeparted(decodeDeparted(value)...)
+		default:
+			s.entries[string(key)] = string(value)
+		}
+	}
+}
+
+func (s offsetStore) departed() departedList { return decodeDeparted([]byte(s.entries[keyDeparted])) }
+
+// addDeparted records files that are no longer at their followed path.
+func (s offsetStore) addDeparted(files ...departedFile) {
+	if departed := s.departed().withFiles(maxDeparted, files...); len(departed) > 0 {
+		s.entries[keyDeparted] = string(departed.appendTo(nil))
+	}
+}
+
+func (s offsetStore) clone() offsetStore {
+	s.entries = maps.Clone(s.entries)
+	return s
+}
+
+// encode serializes the store in its format. ../DESIGN.md describes the layouts.
+func (s offsetStore) encode() []byte {
+	if s.format != formatGlob {
+		encoded := append([]byte{s.format}, s.entries[keySingleFile]...)
+		if departed := s.entries[keyDeparted]; departed != "" {
+			offset, _ := decodeFileOffset(s.entries[keySingleFile]) // Re-encode: the end of a plain position could not be found again.
+			encoded = append(offset.appendTo(encoded[:1]), departed...)
+		}
+		return s.recordSerial.appendTo(encoded)
+	}
+	var all keyValueList
+	for _, key := range slices.Sorted(maps.Keys(s.entries)) {
+		all.add(key, []byte(s.entries[key]))
+	}
+	buf := bytes.NewBuffer(s.recordSerial.appendTo([]byte{formatGlob}))
+	w, _ := flate.NewWriter(buf, flate.BestSpeed) // The level is valid, and writing to a buffer cannot fail.
+	_, _ = w.Write(all)
+	_ = w.Close()
+	return buf.Bytes()
+}
+
+// decodeOffsetStore decodes as much of an encoded store as it can. Files whose entries are missing are read again.
+func decodeOffsetStore(encoded []byte) offsetStore {
+	store := offsetStore{entries: make(map[string]string)}
+	if len(encoded) < 1+serialBytes {
+		return store
+	}
+	switch format, rest := encoded[0], encoded[1:]; format {
+	case formatGlob:
+		all, err := io.ReadAll(io.LimitReader(flate.NewReader(bytes.NewReader(rest[serialBytes:])), maxOffsetStoreBytes))
+		store.apply(all)
+		store.format = format
+		store.recordSerial = decodeSerial(rest[:serialBytes])
+		store.truncated = err != nil
+	case formatFileAcked, formatFileUnacked:
+		store.format = format
+		if pos, err := decodePosition(rest); err != nil || len(pos.name) >= serialBytes { // The positions of 0.3.0 have no serial.
+			store.recordSerial = decodeSerial(rest)
+			rest = rest[:len(rest)-serialBytes]
+		}
+		if _, departed, _ := cutFileOffset(string(rest)); len(departed) >= departedFileBytes {
+			store.entries[keyDeparted] = string(departed)
+			rest = rest[:len(rest)-len(departed)]
+		}
+		store.entries[keySingleFile] = string(rest)
+	}
+	return store
+}

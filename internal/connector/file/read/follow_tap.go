@@ -1,0 +1,195 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// NewFollowTap returns a tap that reads the lines of a file as they are written, indefinitely and across log rotations,
+// like `tail -n +1 -F`. It waits for a file that is missing or unreadable. It reads a renamed file to its end before
+// the file that takes its place. If a file is copied and truncated, it continues in the copy. Renamed files and copies
+// may be compressed.
+//
+// From a position, the tap resumes where it stopped, even in a rotated file, and then reads the files that were rotated
+// in the meantime. If the position's file no longer exists, the error is stream.ErrReset. ../DESIGN.md describes how
+// the tap recognizes files.
+//
+// With cfg.Block, a record holds all lines that are available. Such a tap, like one that reads multi-line events,
+// starts a new generation at each start (see journaledFollowTap). Without cfg.LedgerDir, lines that were unacked at a
+// crash may then reach the sinks twice.
+func NewFollowTap(path string, cfg text.Config) (stream.Tap, error) {
+	return NewFollowFileTap(path, cfg, false)
+}
+
+// NewFollowFileTap is NewFollowTap with an option: with fromEnd, the tap skips the complete lines that exist at its
+// first start.
+func NewFollowFileTap(path string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, fmt.Errorf("tap follow %s: %w", path, err)
+	}
+	if text.CompressionByName(path) != "" {
+		return nil, fmt.Errorf("tap follow %s: a packed file does not grow", path)
+	}
+	t := &followTap{PartitionScope: text.NewPartitionScope(cfg.Shared, true), cfg: cfg, path: path, fromEnd: fromEnd}
+	if cfg.Block || cfg.Events != nil {
+		return newJournaledFollowTap(t, nil), nil
+	}
+	return t, nil
+}
+
+// followTap follows one path, and emits one record per line. The sequence numbers of these records do not depend on
+// timing, so a generation lasts across restarts.
+type followTap struct {
+	text.PartitionScope
+	cfg     text.Config
+	path    string
+	fromEnd bool
+
+	// startPos is the start of the first file that was read. Lag is measured from there until the first ack.
+	startPos atomic.Pointer[filePosition]
+	// rejectedPos is the last position that Open rejected because it was made with other settings. With fromEnd, the
+	// next generation starts there, instead of skipping to the end again.
+	rejectedPos atomic.Pointer[filePosition]
+	idleReasons
+}
+
+func (t *followTap) Partitions(context.Context) ([]string, error) {
+	return []string{glob.EscapeInvalidUTF8(t.path)}, nil
+}
+
+// checkPartition returns an error unless partition is the tap's only one.
+func (t *followTap) checkPartition(partition string) error {
+	if partition != glob.EscapeInvalidUTF8(t.path) {
+		return fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
+	}
+	return nil
+}
+
+func (t *followTap) lineRule() text.FramingRule { return text.NewFramingRule(t.cfg, text.FrameLines) }
+
+// Open implements stream.Tap. Given a position, it first searches for the file that the position is in.
+func (t *followTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	if err := t.checkPartition(partition); err != nil {
+		return nil, err
+	}
+	rule := t.lineRule()
+	if t.fromEnd && len(position) == 0 {
+		end := endOffset(t.path).filePosition
+		if prev := t.rejectedPos.Load(); prev != nil {
+			end = *prev
+		}
+		end.ruleHash = rule.Hash("follow")
+		end.name = skipPositionName
+		return t.openWithGap(ctx, partition, end.appendTo(nil))
+	}
+	from, err := resumePosition(rule, position, "follow")
+	if err != nil {
+		if prev := from; prev.offset > 0 {
+			t.rejectedPos.Store(&prev)
+		}
+		return nil, fmt.Errorf("open tap %s: %w", partition, err)
+	}
+	from.name = ""
+	src := &follower{path: t.path, cfg: t.cfg, log: text.Logger(t.cfg), pos: from, startPos: &t.startPos, idleReasons: &t.idleReasons}
+	if from.inode != 0 || from.partitionOffset > 0 {
+		src.needsSearch = true
+		src.resetIfMissing = !t.fromEnd // With fromEnd, a reset would skip to the end again.
+		if err := src.searchAndResume(); err != nil && !errors.Is(err, text.ErrRewind) && !errors.Is(err, text.ErrNextFile) {
+			if errors.Is(err, stream.ErrReset) {
+				return nil, err
+			}
+			src.reportReadError(err) // The first read tries again.
+		}
+	}
+	return text.NewReader(t.cfg, src, rule, from.partitionOffset), nil
+}
+
+// Again implements stream.Comparer. It finds the file as Open does, and then rewinds to its start.
+func (t *followTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	if firstPos, _ := decodePosition(first); firstPos.name == skipPositionName {
+		return t.openWithGap(ctx, partition, first)
+	}
+	opened, err := t.Open(ctx, partition, first)
+	if err != nil {
+		return nil, err
+	}
+	src := followerOf(opened)
+	src.rewindWhenFound = true
+	if src.file != nil {
+		if err := src.rewind(); err != nil {
+			_ = src.Close()
+			return nil, err
+		}
+	}
+	return text.NewReader(t.cfg, src, t.lineRule(), 0), nil
+}
+
+// Beyond implements stream.RereadTap. The read history is an encoded offsetStore, which holds the offset that an
+// earlier generation, or an earlier tap of the role, has reached.
+func (t *followTap) Beyond(history []byte) stream.Tap {
+	return incrementalFollowTap{t, decodeOffsetStore(history)}
+}
+
+// Unread implements stream.RereadTap. It always reports true, since the reader itself waits for new lines.
+func (t *followTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
+
+// Input implements stream.RereadTap. The tap does not count files.
+func (t *followTap) Input(string) stream.Input { return stream.Input{} }
+
+// Ledger implements stream.RereadTap. It returns a read history that holds position as the file's offset.
+func (t *followTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+	offset, err := decodeFileOffset(string(position))
+	if err != nil {
+		return history, nil // Nothing is acked.
+	}
+	offsets := offsetStore{format: formatFileAcked, entries: map[string]string{keySingleFile: string(offset.appendTo(nil))}}
+	offsets.addDeparted(decodeOffsetStore(history).departed()...)
+	return offsets.encode(), nil
+}
+
+// incrementalFollowTap is a followTap whose new generations start at the offset in a read history.
+type incrementalFollowTap struct {
+	*followTap
+	offsets offsetStore
+}
+
+func (t incrementalFollowTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	return t.trackDepartures(t.openLines(ctx, partition, position))
+}
+
+// Again implements stream.Comparer.
+func (t incrementalFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	return t.trackDepartures(t.followTap.Again(ctx, partition, first))
+}
+
+// openLines resumes at position if there is one, and otherwise at the stored offset.
+func (t incrementalFollowTap) openLines(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	if len(position) > 0 || t.offsets.format != formatFileAcked {
+		return t.followTap.Open(ctx, partition, position)
+	}
+	from, _ := decodeFileOffset(t.offsets.entries[keySingleFile]) // Without an offset, everything is read.
+	from.ruleHash = t.lineRule().Hash("follow")
+	from.name = skipPositionName
+	r, err := t.openWithGap(ctx, partition, from.filePosition.appendTo(nil))
+	if errors.Is(err, stream.ErrReset) { // The file of that offset no longer exists.
+		r, err = t.followTap.Open(ctx, partition, nil)
+		if err == nil && !t.fromEnd {
+			followerOf(r).pos.ageCutoff = from.ageCutoff // Start with the files that were rotated after it.
+		}
+	}
+	return r, err
+}
+
+// Lag implements stream.LagTap. Until a generation has an acked record, the position comes from the stored offset.
+func (t incrementalFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	if len(acked) == 0 && t.offsets.format == formatFileAcked {
+		acked = stream.Position(t.offsets.entries[keySingleFile])
+	}
+	return t.followTap.Lag(ctx, partition, acked)
+}

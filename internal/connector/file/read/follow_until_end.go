@@ -1,0 +1,135 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Support for `until: end`, with which a following tap stops at the current end of its files. The tap lists the files
+// once, and reads each up to the size that it had when it was opened. An incomplete multi-line event, or a line without
+// its newline, does not become a record. The stored offset stays before it, so the next run reads it again together
+// with the rest.
+
+// StopAtEnd makes a tap from NewFollowFileTap or NewFollowGlobTap stop at the current end of its files.
+func StopAtEnd(tap stream.Tap) stream.Tap {
+	t, ok := tap.(journaledFollowTap)
+	if !ok {
+		t = newJournaledFollowTap(tap.(*followTap), nil)
+	}
+	t.untilEnd = true
+	return t
+}
+
+// Unreadable returns how many files a tap with untilEnd has left for the next run, and describes one of them. See
+// connector.TapCapabilities.
+func (t journaledFollowTap) Unreadable(string) (n int, example string) {
+	for path, reason := range t.unreadable.Range {
+		n++
+		example = max(example, fmt.Sprintf("%s: %v", glob.EscapeInvalidUTF8(path.(string)), reason))
+	}
+	return n, example
+}
+
+// recordUnreadable stores why a path is not read, for Unreadable.
+func (r *tailReader) recordUnreadable(path string, reason error) {
+	if r.tap.untilEnd {
+		r.tap.unreadable.Store(path, unwrapPathError(reason))
+	}
+}
+
+// OpenBytes implements connector.TapCapabilities.OpenBytes.
+func (t journaledFollowTap) OpenBytes() int64 { return t.incompleteBytes.Load() }
+
+// reachedOpenSize reports whether the follower has read all that the log's newest file held when it was opened.
+// Stopping there ends the run even if the file grows faster than it is read.
+func (fl *follower) reachedOpenSize() bool { return fl.stopAtOpenSize && fl.readOffset >= fl.file.size }
+
+// recordListingErrors stores the paths that the run's only listing had to skip. It returns noMatchErr if the pattern
+// has never matched a file, which is an error without follow too.
+func (set *tailSet) recordListingErrors(unreadable map[string]error, noMatchErr error) error {
+	for path, reason := range unreadable {
+		if reason != errCompressed {
+			set.reader.recordUnreadable(path, reason)
+		}
+	}
+	if len(set.byPath) == 0 && set.reader.tap.loadOffsets(set.reader.tap.history).format == 0 {
+		return noMatchErr
+	}
+	return nil
+}
+
+// finishTail closes a tail that has reached the end of its text. It returns an error if the tap follows a single path
+// and cannot read it.
+func (r *tailReader) finishTail(t *fileTail) error {
+	switch missing := errors.Is(t.readErr, fs.ErrNotExist); {
+	case t.readErr == nil, missing && len(t.pending) > 0: // A rotation need not create the new file immediately.
+	case r.set == nil:
+		r.ready = append(r.ready, t) // The next batch runs into the error again.
+		return t.readErr
+	default:
+		r.recordUnreadable(t.path, t.readErr)
+	}
+	for _, pending := range t.pending {
+		r.tap.incompleteBytes.Add(int64(pending.length))
+	}
+	t.awake = false
+	t.infoAtSleep, _ = os.Stat(t.path) // Other tails may still call isOnLiveFile.
+	_ = t.closeForSearch(nil)
+	return nil
+}
+
+// queueFinalChanges queues the last changes to a glob's offset store, once all tails have finished.
+func (set *tailSet) queueFinalChanges() {
+	if set.listingComplete {
+		set.expireRetired(set.allDirsScan.startedAt)
+	}
+	set.publishFileList()
+}
+
+// isFinished reports whether the tap has untilEnd, and all its tails have finished.
+func (r *tailReader) isFinished() bool { return r.tap.untilEnd && len(r.ready)+len(r.waiting) == 0 }
+
+// finalLineReader finishes a generation of single lines that a tap without untilEnd has started. Its read history
+// carries the position over to the next generation.
+type finalLineReader struct {
+	stream.Reader
+	tap journaledFollowTap
+}
+
+// Ledger implements stream.LedgerReader.
+func (r finalLineReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+	if !done {
+		return nil, nil
+	}
+	return r.tap.Ledger(ctx, r.tap.path, r.tap.history, position)
+}
+
+// stopLinesAtEnd wraps the result of opening a generation of single lines. If the tap has untilEnd, it makes the reader
+// stop at the current end of the log.
+func (t journaledFollowTap) stopLinesAtEnd(r stream.Reader, err error) (stream.Reader, error) {
+	if err != nil || !t.untilEnd {
+		return r, err
+	}
+	src := followerOf(r)
+	src.untilEnd = true
+	src.stopAtOpenSize = src.file != nil && pathNamesFile(src.path, src.file.info)
+	return finalLineReader{r, t}, nil
+}
+
+// signalEnd ends the text of a follower of single lines. The first call returns text.ErrRewind, which makes the reader
+// drop a line that lacks its newline. Later calls return io.EOF.
+func (fl *follower) signalEnd() error {
+	if fl.stopped {
+		return io.EOF
+	}
+	fl.stopped = true
+	return text.ErrRewind
+}

@@ -1,0 +1,108 @@
+package read
+
+import (
+	"os"
+
+	"weir/internal/connector/text"
+)
+
+// BlockMax returns the largest block size in bytes if blocks may exceed the record size limit, and 0 otherwise.
+func (t *filesTap) BlockMax() int { return text.OversizedBlockLimit(t.cfg) }
+
+// defaultRule returns the tap's framing rule before a generation has chosen its block size.
+func (t *filesTap) defaultRule() text.FramingRule {
+	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	if rule.Cut == text.FrameGrowingBlocks {
+		rule.Cut = text.FramePlannedBlocks
+	}
+	return rule
+}
+
+// chooseRule returns the framing rule, which decides where records end, for reading src from a position on.
+//
+// Records are identified by their sequence numbers, so every reader of a generation must split the text at the same
+// points. The first reader chooses a rule that suits the size of the input, and stores its hash in from. Later readers
+// recover the rule from that hash.
+func (t *filesTap) chooseRule(src *multiFileSource, from *filePosition) (text.FramingRule, error) {
+	settings := t.hashedSettings(from.ruleHash)
+	rule, _ := t.defaultRule().FindByHash(from.ruleHash, settings...) // parsePosition has validated the hash.
+	if rule.MaxBodyBytes() > rule.RecordMax && t.cfg.BlockMax == 0 {
+		return rule, text.ResetErrorf("its blocks were larger than the roles downstream take now")
+	}
+	if rule.Cut != text.FramePlannedBlocks || rule.Block > 0 {
+		return rule, nil
+	}
+	if t.cfg.Workers > 0 {
+		rule.Block = text.PlanBlockBytes(t.cfg, src.unreadBytes)
+	}
+	switch info, err := statRegular(t.path); {
+	case info != nil && err != nil: // A named pipe: its writer may pause, and nothing is ever read twice.
+		rule.Cut, rule.Block = text.FrameAvailableLines, 0
+	case (t.cfg.Numbered || text.NamesFiles(t.cfg)) && t.patterns != nil && !t.cfg.CSV:
+		rule.Cut = text.FramePlannedPerFile
+	case rule.Block <= text.MinBlockBytes:
+		rule.Cut, rule.Block = text.FrameGrowingBlocks, 0 // The same blocks, under a hash that every release understands.
+	}
+	from.ruleHash = rule.Hash(settings...)
+	return rule, nil
+}
+
+// unreadBytes returns the stored size of the files, less the offsets at which their reading starts. It stops counting
+// once it reaches limit.
+func (s *multiFileSource) unreadBytes(limit int64) (size int64) {
+	for i := 0; i < len(s.paths) && size < limit; i++ {
+		if s.view != nil {
+			size += max(0, s.pass.tasks[i].size-s.startOffset(i).offset)
+		} else if info, err := os.Stat(s.paths[i]); err == nil { // Otherwise the reader reports the error.
+			size += max(0, info.Size()-s.startOffset(i).offset)
+		}
+	}
+	return size
+}
+
+// InputSize returns the total size in bytes of the files that patterns match, or of the file at path if there are no
+// patterns. It returns 0 if the size of the text is unknown, as for compressed files. Only the first file is opened to
+// check for Parquet.
+func InputSize(path string, patterns []string) (total int64) {
+	paths := []string{path}
+	if len(patterns) > 0 {
+		result, _ := expandGlobs(patterns) // The tap reports the error.
+		paths = nil
+		for _, m := range result.all {
+			paths = append(paths, m.path)
+		}
+	}
+	for _, path := range paths {
+		info, err := os.Stat(path)
+		if err == nil && info.IsDir() {
+			continue
+		}
+		if err != nil || !info.Mode().IsRegular() || text.CompressionByName(path) != "" || path == paths[0] && IsParquet(path) {
+			return 0
+		}
+		total += info.Size()
+	}
+	return total
+}
+
+// hashedSettings returns the settings that are hashed into positions along with the framing rule. ruleHash is the hash
+// that the generation already has, if any.
+func (t *filesTap) hashedSettings(ruleHash uint32) []any {
+	if t.cfg.CSV {
+		return []any{t.csvDialectKey(ruleHash)}
+	}
+	return text.HashedSettings(t.cfg)
+}
+
+// legacyCSVDialect is the string that the first releases hashed into CSV positions. They parsed some rows differently,
+// and so produced different blocks.
+const legacyCSVDialect = "csv"
+
+// csvDialectKey returns the CSV dialect as it is hashed into positions. A generation whose ruleHash shows that it was
+// started with legacyCSVDialect keeps that.
+func (t *filesTap) csvDialectKey(ruleHash uint32) string {
+	if _, isLegacy := t.defaultRule().FindByHash(ruleHash, legacyCSVDialect); isLegacy && t.cfg.Dialect == nil {
+		return legacyCSVDialect
+	}
+	return text.Dialect(t.cfg).String()
+}

@@ -1,0 +1,183 @@
+package read
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
+	"hash/fnv"
+	"io"
+	"maps"
+	"slices"
+
+	"weir/internal/base/varint"
+	"weir/internal/connector/text"
+)
+
+// This file defines the read history of a partition and its encoding. It does no I/O.
+
+// readHistory records which files the earlier generations of a partition have read, and how far. It lets a later run
+// read only new files, and the new ends of files that have grown.
+//
+// The Raft log stores the encoded history, which package stream calls a ledger. If the log is short of space, it keeps
+// only the first bytes. The encoding is designed so that such a prefix can still be decoded.
+type readHistory struct {
+	files             map[uint64]historyEntry // by path hash
+	oldestUnreadCtime int64                   // ctime of the oldest file that remains to be read; 0 if there is none
+	truncated         *truncatedEntries       // nil if no entry is missing
+	departed          departedList            // files that recently disappeared or were replaced
+}
+
+// truncatedEntries summarizes the entries that were lost when an encoded history was truncated.
+type truncatedEntries struct {
+	digest   uint64 // sum of the hashes of their fingerprints
+	maxCtime int64  // upper bound on their ctimes
+}
+
+// historyEntry records how much of one file was read.
+type historyEntry struct {
+	fileFingerprint        // taken before the file was read; statHash is 0 unless it was read to its end
+	size            int64  // bytes of text that were read, from the start
+	crc             uint32 // CRC-32C of that text
+	rotationIdentity
+	eventOverlap text.ConsumedAhead // at offset size; see filePosition.eventOverlap
+}
+
+// newEntry returns an entry which records that f was read to its end, and had size bytes of text with checksum crc.
+func (f listedFile) newEntry(size int64, crc uint32) historyEntry {
+	return historyEntry{fileFingerprint: f.fileFingerprint, size: size, crc: crc, rotationIdentity: f.rotationIdentity}
+}
+
+// fileFingerprint shows that a file is unchanged, without reading it.
+type fileFingerprint struct {
+	pathHash uint64 // see hashPath
+	ctime    int64  // in Unix nanoseconds; see statFile
+	statHash uint32 // hash of inode, size and mtime, all of which survive a rename
+}
+
+// hashPath returns the key under which a history stores a file. Histories hold no paths.
+func hashPath(path string) uint64 {
+	h := fnv.New64a()
+	_, _ = io.WriteString(h, path) // Writing to a hash cannot fail.
+	return h.Sum64()
+}
+
+func hash64(b []byte) uint64 {
+	sum := sha256.Sum256(b)
+	return binary.LittleEndian.Uint64(sum[:])
+}
+
+func (fp fileFingerprint) hash() uint64 {
+	var b [8 + 8 + 4]byte
+	binary.LittleEndian.PutUint64(b[:], fp.pathHash)
+	binary.LittleEndian.PutUint64(b[8:], uint64(fp.ctime))
+	binary.LittleEndian.PutUint32(b[16:], fp.statHash)
+	return hash64(b[:])
+}
+
+// covers reports whether the file with fingerprint fp was read to its end, and has not changed since.
+func (h readHistory) covers(fp fileFingerprint) bool {
+	return h.files[fp.pathHash].fileFingerprint == fp
+}
+
+const (
+	// formatPass is the first byte of an encoded readHistory. Following taps use other formats, such as formatGlob.
+	formatPass = 1
+	// historyIDEnd is the offset after the format byte and the ID, which is a hash of all that follows.
+	historyIDEnd = 1 + 8
+	// historyHeaderBytes also includes the digest of all fingerprints.
+	historyHeaderBytes = historyIDEnd + 8
+	// entryFixedBytes is the size of an entry's pathHash, statHash, crc and rotationIdentity.
+	entryFixedBytes = 8 + 4*4
+	// overlapEntryBytes is the size of a path hash with its eventOverlap. These pairs follow all entries, where older
+	// releases ignore them.
+	overlapEntryBytes = 8 + 2*4
+)
+
+// historyID returns the ID of an encoded history, and whether the history is complete.
+func historyID(b []byte) (id uint64, intact bool) {
+	if len(b) < historyIDEnd {
+		return 0, len(b) == 0
+	}
+	id = binary.LittleEndian.Uint64(b[1:])
+	return id, id == hash64(b[historyIDEnd:])
+}
+
+// encode serializes the history with the most recently changed file first. Truncation therefore loses the entries of
+// the files that are least likely to change.
+func (h readHistory) encode() []byte {
+	entries := slices.SortedFunc(maps.Values(h.files), func(a, b historyEntry) int {
+		return cmp.Or(cmp.Compare(b.ctime, a.ctime), cmp.Compare(a.pathHash, b.pathHash))
+	})
+	ctime, digest := int64(0), uint64(0)
+	for _, e := range entries {
+		ctime, digest = max(ctime, e.ctime), digest+e.hash()
+	}
+	b := binary.LittleEndian.AppendUint64(make([]byte, historyIDEnd), digest)
+	for _, n := range []int64{h.oldestUnreadCtime, int64(len(entries)), ctime} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	for _, e := range entries {
+		b = binary.AppendUvarint(b, uint64(ctime-e.ctime))
+		b = binary.AppendUvarint(b, uint64(e.size))
+		b = binary.LittleEndian.AppendUint64(b, e.pathHash)
+		for _, n := range []uint32{e.statHash, e.crc, e.inodeHash, e.logPathHash} {
+			b = binary.LittleEndian.AppendUint32(b, n)
+		}
+		ctime = e.ctime
+	}
+	for _, e := range entries {
+		if e.eventOverlap != (text.ConsumedAhead{}) {
+			b = appendEventOverlap(binary.LittleEndian.AppendUint64(b, e.pathHash), e.eventOverlap)
+		}
+	}
+	if len(h.departed) > 0 { // No path hashes to 0, so a pair of zeros ends the overlaps.
+		b = h.departed.appendTo(append(b, make([]byte, overlapEntryBytes)...))
+	}
+	b[0] = formatPass
+	binary.LittleEndian.PutUint64(b[1:], hash64(b[historyIDEnd:]))
+	return b
+}
+
+var errBadHistory = errors.New("the list of files that were read is damaged, or of a newer weir")
+
+// decodeHistory is the inverse of readHistory.encode. It also accepts a prefix, and then sets readHistory.truncated.
+func decodeHistory(b []byte) (readHistory, error) {
+	h := readHistory{files: make(map[uint64]historyEntry)}
+	if len(b) == 0 {
+		return h, nil
+	}
+	if b[0] != formatPass || len(b) < historyHeaderBytes {
+		return h, errBadHistory
+	}
+	digest := binary.LittleEndian.Uint64(b[historyIDEnd:])
+	r := varint.Reader{Rest: b[historyHeaderBytes:]}
+	h.oldestUnreadCtime = int64(r.Uvarint())
+	count, ctime := int64(r.Uvarint()), int64(r.Uvarint())
+	if r.Short {
+		return h, errBadHistory
+	}
+	for range count {
+		ctimeDelta, size := int64(r.Uvarint()), int64(r.Uvarint())
+		if b = r.Rest; len(b) < entryFixedBytes {
+			h.truncated = &truncatedEntries{digest, ctime}
+			break
+		}
+		ctime -= ctimeDelta
+		word := func(i int) uint32 { return binary.LittleEndian.Uint32(b[8+4*i:]) }
+		fp := fileFingerprint{binary.LittleEndian.Uint64(b), ctime, word(0)}
+		h.files[fp.pathHash] = historyEntry{fp, size, word(1), rotationIdentity{word(2), word(3)}, text.ConsumedAhead{}}
+		r.Rest, digest = b[entryFixedBytes:], digest-fp.hash()
+	}
+	for b = r.Rest; h.truncated == nil && len(b) >= overlapEntryBytes; b = b[overlapEntryBytes:] {
+		if binary.LittleEndian.Uint64(b) == 0 {
+			h.departed = decodeDeparted(b[overlapEntryBytes:])
+			break
+		}
+		if e, known := h.files[binary.LittleEndian.Uint64(b)]; known {
+			e.eventOverlap = decodeEventOverlap(b[8:])
+			h.files[e.pathHash] = e
+		}
+	}
+	return h, nil
+}

@@ -1,0 +1,118 @@
+package read
+
+import (
+	"cmp"
+	"encoding/binary"
+	"slices"
+	"time"
+)
+
+// A file that was moved or rotated out of a pattern may reappear when the user widens the pattern. To avoid reading it
+// twice, the read history (the record of what a partition has read) also lists the last files that have departed. The
+// migration after such an edit consults this list; see historyMigration. To an unedited tap without follow, a file that
+// comes back is new input.
+
+const (
+	// maxDeparted is how many departed files a tap remembers. They add 36 KB to its history.
+	maxDeparted = 1000
+	// maxDepartedPerBucket is the limit for one partition of a shared glob. It is twice an even share, since hashing
+	// spreads the files unevenly.
+	maxDepartedPerBucket = 32
+	// departedFileBytes is the size of an encoded departedFile.
+	departedFileBytes = 2*8 + 5*4
+)
+
+// departedFile records what was read of a file that is no longer at its path.
+type departedFile struct {
+	size      int64          // bytes of text that were read
+	noticedAt int64          // when the tap noticed the departure, in Unix nanoseconds
+	crc       uint32         // CRC-32C of all that text; 0 if a follower read it
+	windowSum windowChecksum // what a follower has instead of crc
+	inodeHash uint32         // see rotationIdentity
+	pathHash  uint32         // lower half of hashPath of the file's former path
+}
+
+func (e historyEntry) asDeparted() departedFile {
+	return departedFile{size: e.size, noticedAt: time.Now().UnixNano(), crc: e.crc, inodeHash: e.inodeHash, pathHash: uint32(e.pathHash)}
+}
+
+// asDeparted describes the followed file as departed. pathHash is that of the followed path.
+func (o *fileOffset) asDeparted(pathHash uint64) departedFile {
+	return departedFile{size: o.offset, noticedAt: time.Now().UnixNano(), windowSum: o.windowSum, inodeHash: o.id().hash(), pathHash: uint32(pathHash)}
+}
+
+// endsAt reports whether p, an offset in some file, is at the end of the same text that was read of f.
+func (f departedFile) endsAt(p checksummedOffset) bool {
+	if f.windowSum != (windowChecksum{}) {
+		return p.offset == f.size && p.windowSum == f.windowSum
+	}
+	return p.offset == f.size && p.fullCRC == f.crc
+}
+
+// departedList lists departed files, the earliest departure first.
+type departedList []departedFile
+
+// withFiles returns a copy of the list with files added, and the oldest entries beyond limit dropped. A file that is
+// renamed a second time keeps its first path.
+func (l departedList) withFiles(limit int, files ...departedFile) departedList {
+	l = slices.Clone(l)
+	for _, f := range files[max(0, len(files)-limit):] {
+		same := slices.IndexFunc(l, func(other departedFile) bool {
+			return other.size == f.size && other.crc == f.crc && other.windowSum == f.windowSum && other.inodeHash == f.inodeHash
+		})
+		if same >= 0 {
+			f.pathHash = l[same].pathHash
+			l = slices.Delete(l, same, same+1)
+		}
+		if f.size > 0 {
+			l = append(l, f)
+		}
+	}
+	return l[max(0, len(l)-limit):]
+}
+
+// appendTo appends the encoded list to b. The encoding starts with a zero byte, so it cannot be mistaken for a
+// position.
+func (l departedList) appendTo(b []byte) []byte {
+	for _, f := range l {
+		b = binary.BigEndian.AppendUint64(b, uint64(f.size))
+		b = binary.BigEndian.AppendUint64(b, uint64(f.noticedAt))
+		for _, n := range []uint32{f.crc, f.windowSum.previous, f.windowSum.current, f.inodeHash, f.pathHash} {
+			b = binary.BigEndian.AppendUint32(b, n)
+		}
+	}
+	return b
+}
+
+// decodeDeparted is the inverse of departedList.appendTo. It also accepts a prefix.
+func decodeDeparted(b []byte) (l departedList) {
+	for ; len(b) >= departedFileBytes && b[0] == 0; b = b[departedFileBytes:] {
+		word := func(i int) uint32 { return binary.BigEndian.Uint32(b[2*8+4*i:]) }
+		l = append(l, departedFile{
+			size: int64(binary.BigEndian.Uint64(b)), noticedAt: int64(binary.BigEndian.Uint64(b[8:])),
+			crc: word(0), windowSum: windowChecksum{word(1), word(2)}, inodeHash: word(3), pathHash: word(4),
+		})
+	}
+	return l
+}
+
+// departedLimit returns how many departed files one partition remembers.
+func (t *filesTap) departedLimit() int {
+	if t.isPartitioned() {
+		return maxDepartedPerBucket
+	}
+	return maxDeparted
+}
+
+// addDeparted records the files of entries as departed. It does nothing for objects, which are never renamed.
+func (p *pass) addDeparted(entries ...historyEntry) {
+	if p.view != nil || len(entries) == 0 {
+		return
+	}
+	slices.SortFunc(entries, func(a, b historyEntry) int { return cmp.Compare(a.ctime, b.ctime) })
+	files := make([]departedFile, len(entries))
+	for i, e := range entries {
+		files[i] = e.asDeparted()
+	}
+	p.history.departed = p.history.departed.withFiles(p.tap.departedLimit(), files...)
+}

@@ -1,0 +1,143 @@
+package read
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+)
+
+// Recovery from truncated read histories. A read history lists the files that a partition has read, and the Raft log
+// truncates it if it is too long. There are two remedies:
+//
+//  1. The node that wrote the history keeps a complete copy in its localHistoryStore.
+//  2. Any other node checks whether the old files without an entry are exactly those whose entries were lost. See
+//     findTruncatedFiles.
+
+const (
+	// minStoredHistoryBytes is the size of the smallest history that is written to disk, about 150 files. The Raft log
+	// truncates a smaller one only if other taps have used up its capacity.
+	minStoredHistoryBytes = 4 << 10
+	// maxSpareHistories is how many earlier histories of a partition stay on disk, besides the one that the last pass
+	// started with. The Raft log may not have received the newest.
+	maxSpareHistories = 2
+)
+
+// localHistoryStore keeps complete copies of the histories of a tap's partitions, keyed by historyID.
+type localHistoryStore struct {
+	dir string // "" keeps them in memory only
+
+	// recent maps a partition to a [2][]byte: the history that its last pass started with, and the one that it
+	// produced.
+	recent sync.Map
+}
+
+func (s *localHistoryStore) path(partition string, id uint64) string {
+	return filepath.Join(s.dir, fmt.Sprintf("%016x", hashPath(partition)), fmt.Sprintf("%016x", id))
+}
+
+// restore returns the complete history of which stored is a prefix. If this node has no copy, it returns stored.
+func (s *localHistoryStore) restore(partition string, stored []byte) []byte {
+	id, intact := historyID(stored)
+	if intact {
+		return stored
+	}
+	value, _ := s.recent.Load(partition)
+	recent, _ := value.([2][]byte)
+	for _, b := range recent {
+		if bytes.HasPrefix(b, stored) {
+			return b
+		}
+	}
+	if s.dir != "" {
+		b, _ := os.ReadFile(s.path(partition, id)) // An unreadable copy counts as missing.
+		if _, intact := historyID(b); intact && bytes.HasPrefix(b, stored) {
+			return b
+		}
+	}
+	return stored
+}
+
+// save stores updated, the history that a pass has produced from initial.
+func (s *localHistoryStore) save(partition string, initial, updated []byte) error {
+	if _, intact := historyID(initial); intact {
+		s.recent.Store(partition, [2][]byte{initial, updated})
+	} else {
+		s.recent.Store(partition, [2][]byte{updated})
+	}
+	if s.dir == "" || len(updated) < minStoredHistoryBytes {
+		return nil
+	}
+	id, _ := historyID(updated)
+	initialID, _ := historyID(initial)
+	path := s.path(partition, id)
+	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+		return err
+	}
+	pruneHistories(filepath.Dir(path), s.path(partition, initialID))
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE, 0o600) // No O_TRUNC: an existing file has the same bytes, so a crash cannot damage it.
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(updated)
+	return errors.Join(err, f.Sync(), f.Close())
+}
+
+// pruneHistories removes all files in dir except keep and the newest maxSpareHistories others. Errors are ignored,
+// since a leftover file only wastes space.
+func pruneHistories(dir, keep string) {
+	var others []os.FileInfo
+	entries, _ := os.ReadDir(dir)
+	for _, e := range entries {
+		if info, err := e.Info(); err == nil && e.Name() != filepath.Base(keep) {
+			others = append(others, info)
+		}
+	}
+	slices.SortFunc(others, func(a, b os.FileInfo) int { return b.ModTime().Compare(a.ModTime()) })
+	for _, info := range others[min(maxSpareHistories, len(others)):] {
+		_ = os.Remove(filepath.Join(dir, info.Name()))
+	}
+}
+
+// truncatedHistoryError reports that it is impossible to tell which of the old files of a partition were read.
+type truncatedHistoryError struct {
+	partition string
+	files     int   // number of files in doubt
+	maxCtime  int64 // upper bound on their ctimes
+}
+
+func (e *truncatedHistoryError) Error() string {
+	return fmt.Sprintf("glob %s: the list of the files that were read is too long for the cluster, this node has no copy of it, and old files "+
+		"have come, gone or changed: of the %d files that last changed at %s or before, move away those that were read and touch the others",
+		e.partition, e.files, time.Unix(0, e.maxCtime).UTC().Format(time.RFC3339Nano))
+}
+
+// findTruncatedFiles returns the files whose entries were lost to truncation, which therefore count as read. It
+// verifies them against the digest of the lost entries. The files that sort before posName were read by the current
+// generation. The error is a *truncatedHistoryError.
+func (h readHistory) findTruncatedFiles(partition string, files []listedFile, posName string) (lost []listedFile, err error) {
+	old := slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
+		_, known := h.files[f.pathHash]
+		return known || !f.isRegular || f.ctime > h.truncated.maxCtime
+	})
+	for _, readUpTo := range []string{posName, ""} { // The history dates from a stop within this generation, or from its start.
+		lost = slices.DeleteFunc(slices.Clone(old), func(f listedFile) bool {
+			return h.oldestUnreadCtime > 0 && f.ctime >= h.oldestUnreadCtime && f.name >= readUpTo
+		})
+		var digest uint64
+		for _, f := range lost {
+			digest += f.hash()
+		}
+		if digest == h.truncated.digest {
+			return lost, nil
+		}
+	}
+	if len(old) == 0 {
+		return nil, nil
+	}
+	return nil, &truncatedHistoryError{partition, len(old), h.truncated.maxCtime}
+}

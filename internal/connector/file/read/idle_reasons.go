@@ -1,0 +1,57 @@
+package read
+
+import (
+	"fmt"
+	"sync"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/platform"
+)
+
+// idleReasons lets the status explain why a long-running tap is not producing records. Readers store the reasons, and
+// any goroutine may query them.
+type idleReasons struct {
+	// The embedded map holds a reason string for each partition or followed path.
+	sync.Map
+	// partialLineSince maps a followed path to the time.Time since which its file has ended within a line.
+	partialLineSince sync.Map
+}
+
+// Idle returns one of the reasons, or "". It picks the greatest string, so that the status is stable. See
+// connector.TapCapabilities.
+func (r *idleReasons) Idle() (result string) {
+	for _, reason := range r.Range {
+		result = max(result, reason.(string))
+	}
+	if result != "" {
+		return result
+	}
+	for path, since := range r.partialLineSince.Range {
+		if time.Since(since.(time.Time)) >= rotationGracePeriod {
+			result = max(result, fmt.Sprintf("the last line of %s waits for its newline", glob.EscapeInvalidUTF8(path.(string))))
+		}
+	}
+	return result
+}
+
+// idleReason returns why a watched partition has nothing to read. It returns "" if everything has been read, or soon
+// will be.
+func (p *pass) idleReason() string {
+	for _, f := range p.candidates {
+		switch {
+		case f.isEmpty || f.part != nil:
+		case platform.IsOpenForWriting(f.path):
+			return fmt.Sprintf("%s is open for writing, and is read when it is closed: for a log, use follow instead of watch", glob.EscapeInvalidUTF8(f.path))
+		case !f.isQuiet:
+			return fmt.Sprintf("%s is still being written, and is read when it has not changed for %v", glob.EscapeInvalidUTF8(f.path), watchQuietPeriod)
+		}
+	}
+	if n, example := p.tap.Unreadable(p.partition); n > 0 {
+		return "it cannot read " + example
+	}
+	if p.listing.noMatchErr != nil {
+		return p.listing.noMatchErr.Error()
+	}
+	return ""
+}

@@ -1,0 +1,320 @@
+package read
+
+import (
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"syscall"
+
+	"weir/internal/connector/text"
+	"weir/node/pipes"
+)
+
+// openRaw opens the stored bytes of an object in v, or of a local file if v is nil.
+func openRaw(v *objectView, path string) (text.InputFile, error) {
+	if v != nil {
+		return v.open(path)
+	}
+	return os.Open(path)
+}
+
+// inputFile is an open file or object, as all taps of this package read it. Read returns its text: compressed files are
+// decompressed, and Parquet or JSON documents are converted to lines. The offsets in positions count that text.
+type inputFile struct {
+	text.InputFile
+	// info describes the file at the time it was opened.
+	info os.FileInfo
+	// decoder decompresses or converts the file. It is nil for plain text.
+	decoder *text.FileDecoder
+	// isRegular is false for a pipe, terminal or device, where a read may block on another process.
+	isRegular bool
+	// legacyJSON is set if the file was opened with the settings of withoutJSONSplitting.
+	legacyJSON bool
+	// size is the length of the text in bytes when the file was opened, or 0 if that is unknown.
+	size int64
+	// peeked is text that was read in order to inspect it. Read returns it first.
+	peeked []byte
+	// peekErr is the error that Read returns after peeked.
+	peekErr error
+}
+
+// openToFollow opens a file that is to be followed. It rejects UTF-16, unless that is the tap's encoding.
+func openToFollow(cfg text.Config, path string) (*inputFile, error) {
+	if text.IsUTF16(cfg) {
+		return openAnyEncoding(nil, path)
+	}
+	return rejectUTF16(openAnyEncoding(nil, path))
+}
+
+// openText opens the text that a tap with the settings cfg splits into records, and that its offsets count. It rejects
+// formats and encodings that those settings cannot handle.
+func openText(cfg text.Config, v *objectView, path string) (*inputFile, error) {
+	in, err := openUnchecked(v, path, cfg)
+	if err == nil && (in.info.Size() > 0 || !in.isRegular) {
+		if err := text.CheckParquet(cfg, in.Name(), in.parquetReader() != nil); err != nil {
+			in.Close()
+			return nil, err
+		}
+	}
+	switch {
+	case cfg.CSV, cfg.Files, cfg.Encoding != "": // These settings allow UTF-16.
+		return rejectBinaryFormat(in, err)
+	case cfg.Raw:
+		return rejectUTF16(in, err)
+	}
+	return rejectUTF16(rejectBinaryFormat(in, err))
+}
+
+// rejectUTF16 wraps the result of opening a file. It closes the file and fails if that starts with a UTF-16 byte order
+// mark.
+func rejectUTF16(in *inputFile, err error) (*inputFile, error) {
+	if err == nil && in.size > 0 {
+		var bom [2]byte
+		if _, _ = in.ReadAt(bom[:], 0); text.HasUTF16BOM(bom[:]) { // The next read reports any error.
+			in.Close()
+			return nil, &text.EncodingError{File: in.Name()}
+		}
+	}
+	return in, err
+}
+
+// openAnyEncoding opens a text file without checking its encoding.
+func openAnyEncoding(v *objectView, path string) (*inputFile, error) {
+	return rejectBinaryFormat(openUnchecked(v, path, text.Config{}))
+}
+
+// rejectBinaryFormat wraps the result of opening a file. It closes the file and fails if that has a known format which
+// cannot be read as lines. Parquet is accepted.
+func rejectBinaryFormat(in *inputFile, err error) (*inputFile, error) {
+	if err != nil {
+		return nil, err
+	}
+	if err := text.RejectUnsupportedFormat(in.InputFile); err != nil && in.parquetReader() == nil {
+		in.Close()
+		return nil, err
+	}
+	return in, nil
+}
+
+// newDecoder returns the decompressor or converter for f, or nil if f is read as it is. With text.Config.Raw, a file is
+// decoded only if its name has a compression suffix.
+func newDecoder(f text.InputFile, cfg text.Config) *text.FileDecoder {
+	if cfg.Raw && text.CompressionByName(f.Name()) == "" {
+		return nil
+	}
+	if rows := newParquetReader(f, cfg); rows != nil {
+		return text.WrapConverter(f, rows)
+	}
+	return text.WithJSONConversion(f, text.NewDecompressor(f), cfg)
+}
+
+// mayNeedDecoding reports whether the name or the first bytes of a file show that it is compressed or converted. Such a
+// file cannot be split into ranges. Parquet does not count, since it can be split by row groups.
+func mayNeedDecoding(path string, cfg text.Config) bool {
+	if text.CompressionByName(path) != "" {
+		return true
+	}
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
+		return false
+	}
+	in, err := openUnchecked(nil, path, cfg)
+	if err != nil {
+		return false // The reader reports the error.
+	}
+	defer in.Close()
+	return in.decoder != nil && in.parquetReader() == nil
+}
+
+// openUnchecked opens the file at path for reading from its start, without validating its format or encoding.
+func openUnchecked(v *objectView, path string, cfg text.Config) (*inputFile, error) {
+	f, err := openRaw(v, path)
+	if err != nil && v != nil {
+		return nil, err
+	} else if err != nil {
+		return nil, fmt.Errorf("read the input: %w%s", err, missingFileHint(path, err))
+	}
+	info, err := f.Stat()
+	in := &inputFile{InputFile: f, info: info, decoder: newDecoder(f, cfg), isRegular: err == nil && info.Mode().IsRegular()}
+	switch {
+	case err != nil:
+	case info.IsDir():
+		err = fmt.Errorf("%s is a directory", f.Name())
+	case !in.isRegular && in.decoder != nil:
+		err = fmt.Errorf("%s is no regular file: have it unpacked before it comes here, or read it by tap: {sh: 'cat PATH'}", f.Name())
+	case !in.isRegular:
+		pipes.Grow(f.(*os.File)) // A block can only be as large as the pipe's buffer.
+	case in.decoder == nil:
+		in.size = info.Size()
+	}
+	if err != nil {
+		in.Close()
+		return nil, fmt.Errorf("read the input: %w", err)
+	}
+	return in, nil
+}
+
+// peekHead returns the checksum of the start of the text, without consuming it. The file offset must be textStart.
+func (in *inputFile) peekHead(textStart int64) headChecksum {
+	if !in.isRegular {
+		return headChecksum{}
+	}
+	in.peeked = in.peek(maxHeadBytes)
+	if len(in.peeked) == 0 {
+		return headChecksum{}
+	}
+	return headChecksum{textStart + int64(len(in.peeked)), crc32.Checksum(in.peeked, castagnoliTable())}
+}
+
+// peek reads up to n bytes, and stores any error other than EOF for a later Read.
+func (in *inputFile) peek(n int64) []byte {
+	text := make([]byte, n)
+	got, err := io.ReadFull(in, text)
+	if err != io.EOF && err != io.ErrUnexpectedEOF { // EOF is not stored, since the file may grow.
+		in.peekErr = err
+	}
+	return text[:got]
+}
+
+// seekAndVerify moves to pos in a text that starts at textStart, and compares the text with the checksums in pos. The
+// error is a reset (stream.ErrReset) if the file is not the one that was read before.
+func (in *inputFile) seekAndVerify(pos filePosition, textStart int64) error {
+	if pos.offset == 0 {
+		return nil
+	}
+	if !in.isRegular {
+		return text.ResetErrorf("%s is no regular file: what was read of it cannot be read again", in.Name())
+	}
+	if pos.head.end > pos.offset {
+		return in.seekAndVerifyInHead(pos, textStart)
+	}
+	from := checksumStart(pos.offset, textStart)
+	var reached int64
+	var err error
+	if in.decoder != nil {
+		reached, err = in.discardUpTo(from, pos.rowGroup)
+	} else {
+		reached, err = in.Seek(from, io.SeekStart)
+	}
+	content := make([]byte, pos.offset-from)
+	if err == nil {
+		var n int
+		n, err = io.ReadFull(in, content)
+		reached += int64(n)
+	}
+	switch {
+	case err == io.EOF || err == io.ErrUnexpectedEOF:
+		return in.truncatedError(reached, pos.offset)
+	case err != nil:
+		return fmt.Errorf("read the input: %w", err)
+	}
+	var checksum windowChecksum
+	checksum.update(content, from)
+	if checksum != pos.windowSum {
+		return in.replacedError(pos)
+	}
+	return nil
+}
+
+// seekAndVerifyInHead is seekAndVerify for a position inside the text that its head checksum covers. That checksum
+// includes everything before the position, so no other comparison is needed.
+func (in *inputFile) seekAndVerifyInHead(pos filePosition, textStart int64) error {
+	n := pos.head.end - textStart
+	if n > maxHeadBytes || pos.offset < textStart {
+		return in.replacedError(pos)
+	}
+	if in.decoder == nil {
+		if _, err := in.Seek(textStart, io.SeekStart); err != nil {
+			return fmt.Errorf("read the input: %w", err)
+		}
+	}
+	text := in.peek(n)
+	if in.peekErr != nil {
+		return fmt.Errorf("read the input: %w", in.peekErr)
+	}
+	if int64(len(text)) < n || crc32.Checksum(text, castagnoliTable()) != pos.head.crc {
+		return in.replacedError(pos)
+	}
+	in.peeked = text[pos.offset-textStart:]
+	return nil
+}
+
+// replacedError returns the reset for a file whose text differs from what was read before.
+func (in *inputFile) replacedError(pos filePosition) error {
+	return text.ResetErrorf("%s is another file than the one of which %d bytes were read before", in.Name(), pos.offset)
+}
+
+// truncatedError returns the reset for a file that is shorter than what was read of it before.
+func (in *inputFile) truncatedError(size, offset int64) error {
+	if in.decoder == nil {
+		size = in.size
+	}
+	return text.ResetErrorf("%s has %d bytes, and %d were read before: it is another file now", in.Name(), size, offset)
+}
+
+// Read reads the decoded text, starting with any bytes that were peeked.
+func (in *inputFile) Read(p []byte) (int, error) {
+	if len(in.peeked) > 0 {
+		n := copy(p, in.peeked)
+		in.peeked = in.peeked[n:]
+		return n, nil
+	}
+	in.peeked = nil
+	if in.peekErr != nil {
+		return 0, in.peekErr
+	}
+	if in.decoder != nil {
+		return in.decoder.Read(p)
+	}
+	return in.InputFile.Read(p)
+}
+
+// Seek sets the file offset and discards peeked bytes. It must not be used on a file that has a decoder.
+func (in *inputFile) Seek(offset int64, whence int) (int64, error) {
+	in.peeked, in.peekErr = nil, nil
+	return in.InputFile.Seek(offset, whence)
+}
+
+func (in *inputFile) Close() error {
+	if in.decoder != nil {
+		in.decoder.Free()
+	}
+	return in.InputFile.Close()
+}
+
+// Support for `from: end`, which skips the text that followed files have at the tap's first start. The tap stores the
+// end offsets in the cluster before it emits anything. A restart then resumes from those offsets, instead of skipping
+// to the new ends and losing the lines in between.
+
+// openUncompressed opens a regular local file, and returns errCompressed if it needs decoding.
+func openUncompressed(path string) (*inputFile, error) {
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
+		return nil, err
+	}
+	in, err := openAnyEncoding(nil, path)
+	if err == nil && in.decoder != nil {
+		in.Close()
+		return nil, errCompressed
+	}
+	return in, err
+}
+
+// checksumAt returns the checksum that a position at offset in an uncompressed file would have.
+func (in *inputFile) checksumAt(offset int64) (checksum windowChecksum) {
+	from := checksumStart(offset, 0)
+	checksum.update(in.readTextAt(from, offset-from), from)
+	return checksum
+}
+
+// isLinked reports whether the file still has a name in some directory.
+func (in *inputFile) isLinked() bool {
+	info, err := in.Stat()
+	return err == nil && info.Sys().(*syscall.Stat_t).Nlink > 0
+}
+
+// readTextAt returns up to n bytes at offset in an uncompressed file, without moving the file offset.
+func (in *inputFile) readTextAt(offset, n int64) []byte {
+	text := make([]byte, n)
+	got, _ := in.ReadAt(text, offset) // A regular read reports any error.
+	return text[:got]
+}

@@ -1,0 +1,162 @@
+package read
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Lag implements stream.LagTap. The lag of a followed log is the number of stored bytes after the acked position, in
+// the current file and in all files that were rotated since. Before the first ack, it is measured from where the reader
+// started.
+func (t *followTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
+	from, err := decodePosition(acked)
+	if start := t.startPos.Load(); err != nil && start != nil {
+		from = *start
+	}
+	return followerLag(ctx, &follower{path: t.path, pos: from}, false)
+}
+
+// Lag implements stream.LagTap. Until a generation has an acked record, the position comes from the stored read
+// history.
+func (t journaledFollowTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	switch live := t.activeReader.Load(); {
+	case t.matcher != nil && live != nil:
+		offsets, complete := live.laggingOffsets()
+		return t.globLag(ctx, offsets, complete)
+	case t.matcher != nil:
+		return t.globLag(ctx, t.loadOffsets(t.history), false)
+	case len(acked) > 0 || len(t.history) == 0:
+		return t.followTap.Lag(ctx, partition, acked)
+	}
+	from, _ := decodePosition(t.history[1:]) // After an error, everything is read again.
+	return followerLag(ctx, &follower{path: t.path, pos: from}, t.history[0] == formatFileUnacked)
+}
+
+// caughtUpPeriod is how long a reader counts as caught up after it last found nothing to read.
+const caughtUpPeriod = time.Second
+
+// laggingOffsets returns the acked offsets of the files that may have lag. If the reader is caught up, those are just
+// the files with unacked records, and complete is true, so quiet files cost nothing. Otherwise it returns all acked
+// offsets, and the caller must also look for files that have none.
+func (r *tailReader) laggingOffsets() (_ offsetStore, complete bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if time.Since(r.caughtUpAt) >= caughtUpPeriod {
+		return r.acked.clone(), false
+	}
+	entries, zeroOffset := make(map[string]string), string(new(fileOffset).appendTo(nil))
+	for _, record := range r.unacked {
+		for key, value := range record.changes.all {
+			if key[0] != 0 && len(value) > 0 && entries[string(key)] == "" { // The key is a path, and is not being deleted.
+				entries[string(key)] = cmp.Or(r.acked.entries[string(key)], zeroOffset)
+			}
+		}
+	}
+	return offsetStore{entries: entries}, true
+}
+
+// globLag adds up the lag of the files in offsets. Unless complete is set, it also counts the glob's other matches in
+// full.
+func (t journaledFollowTap) globLag(ctx context.Context, offsets offsetStore, complete bool) (stream.Lag, error) {
+	total, knownInodes := stream.Lag{Unit: stream.LagBytes}, make(map[uint64]bool)
+	dirCache := new(logrotate.DirCache)
+	add := func(path string, from filePosition) {
+		info, err := os.Stat(path)
+		if ctx.Err() != nil || err == nil && inodeOf(info) == from.inode && info.Size() == from.offset {
+			return
+		}
+		lag, _ := followerLag(ctx, &follower{path: path, pos: from, inGlob: true, dirCache: dirCache}, false) // Unreadable files do not count.
+		total.Behind += lag.Behind
+		total.Files += lag.Files
+	}
+	for path, entry := range offsets.entries {
+		from, err := decodeFileOffset(entry)
+		if err == nil && from.retiredAt == 0 && path != keyFileList {
+			knownInodes[from.inode] = true
+			add(path, from.filePosition)
+		}
+	}
+	if complete {
+		return total, context.Cause(ctx)
+	}
+	result, err := expandGlobs(t.matcher.patterns)
+	result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return offsets.entries[m.path] != "" })
+	files, _ := t.followableFiles(result)
+	for _, f := range files {
+		if !knownInodes[f.inode] {
+			add(f.path, filePosition{})
+		}
+	}
+	return total, cmp.Or(context.Cause(ctx), err)
+}
+
+// followerLag adds up the unread bytes after the position of fl. It visits the files as a reader would: the file of the
+// position, those that were rotated after it, and finally the one at the followed path. With fromFileStart, the text
+// before the position counts too.
+func followerLag(ctx context.Context, fl *follower, fromFileStart bool) (lag stream.Lag, err error) {
+	if _, err := os.Stat(filepath.Dir(fl.path)); err != nil { // The directory may not be mounted.
+		return lag, err
+	}
+	fl.log = slog.New(slog.DiscardHandler)
+	in, err := fl.locateFile()
+	offset := fl.pos.offset
+	advance := func() {
+		var next nextFile
+		next, err = fl.openNext(in)
+		in, offset = next.inputFile, 0
+		fl.pos.ageCutoff = int64(next.predecessors)
+	}
+	if in == nil && (err == nil || errors.Is(err, fs.ErrNotExist)) {
+		advance()
+	} else if fromFileStart {
+		offset = 0
+	}
+	for lag.Unit = stream.LagBytes; err == nil; {
+		last, isLive := in, pathNamesFile(fl.path, in.info)
+		if remaining := in.bytesAfter(offset, isLive); remaining > 0 {
+			lag.Behind, lag.Files = lag.Behind+remaining, lag.Files+1
+		}
+		if err = context.Cause(ctx); err == nil && !isLive {
+			advance()
+		}
+		last.Close()
+		if isLive {
+			break
+		}
+	}
+	if errors.Is(err, fs.ErrNotExist) || err == errRetrySoon { // The tap is waiting for the next file.
+		err = nil
+	}
+	return lag, err
+}
+
+// bytesAfter returns how many stored bytes come after offset in the file's text. The file must be positioned at offset.
+// isLive means that the file is at the followed path. A last line without a newline then does not count, since it is
+// not a record yet.
+func (in *inputFile) bytesAfter(offset int64, isLive bool) int64 {
+	size := in.info.Size()
+	switch {
+	case in.decoder != nil && offset > 0 && len(in.peek(1)) == 0:
+		return 0
+	case in.decoder != nil && offset > 0:
+		return max(size-in.decoder.CompressedOffset(), 1)
+	case !isLive || size <= offset:
+		return max(size-offset, 0)
+	}
+	start := max(offset, size-text.MinReadBytes)
+	tail := make([]byte, size-start)
+	n, _ := in.ReadAt(tail, start) // n is smaller if the file was just truncated.
+	return start - offset + int64(bytes.LastIndexByte(tail[:n], '\n')+1)
+}

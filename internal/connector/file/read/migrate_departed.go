@@ -1,0 +1,180 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"os"
+	"slices"
+	"strings"
+
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+)
+
+// Departed files during a migration. A file that was read, and then rotated or moved out of the tap's old pattern, may
+// match the edited pattern. Read histories keep a short list of such departed files. This file matches that list
+// against the tap's current files, by the same rules as for a file that has just been rotated or moved.
+
+// asDeparted describes the observed file as departed.
+func (o fileObservation) asDeparted() departedFile {
+	if o.followed != nil {
+		return o.followed.asDeparted(o.pathHash)
+	}
+	return o.historyEntry.asDeparted()
+}
+
+// departUnchosen takes all observations of the path of f. Any that does not describe the current file may describe an
+// earlier file at that path, and is added to the departed files.
+func (hm *historyMigration) departUnchosen(f listedFile, observations []fileObservation, chosen fileObservation, fits bool) {
+	for _, obs := range observations {
+		departed := obs.asDeparted()
+		if fits && (obs.seq == chosen.seq || departed.inodeHash == f.inodeHash) || obs.fileRange != nil && obs.fileRange.start > 0 {
+			continue
+		}
+		if obs.isOwn {
+			hm.ownDeparted = append(hm.ownDeparted, departed)
+		}
+		departed.noticedAt = 0 // The file may still exist, so matching text alone proves nothing.
+		hm.departed = append(hm.departed, departed)
+	}
+}
+
+// departedToKeep returns the departed files for the partition's new history. That history overwrites the only copy of
+// the partition's own observations, so those of unlisted files are kept as departed too.
+func (hm *historyMigration) departedToKeep() departedList {
+	departed := hm.ownDeparted
+	for _, obs := range hm.ownObservations {
+		if !hm.listed[obs.pathHash] {
+			departed = append(departed, obs.asDeparted())
+		}
+	}
+	return departedList{}.withFiles(hm.tap.departedLimit(), departed...)
+}
+
+// matchDeparted adds an entry to history for each file that starts with the text of a departed file, unless it already
+// has a longer entry. It matches by inode first, then by rotated name, and finally by exact text.
+func (hm *historyMigration) matchDeparted(ctx context.Context, files []listedFile, history readHistory, offsets map[string]fileOffset) {
+	if len(hm.departed) == 0 {
+		return
+	}
+	hm.departedByInode = make(map[uint32]departedList)
+	hm.departedByPathHash = make(map[uint32]departedList)
+	for _, departed := range hm.departed {
+		hm.departedByInode[departed.inodeHash] = append(hm.departedByInode[departed.inodeHash], departed)
+		hm.departedByPathHash[departed.pathHash] = append(hm.departedByPathHash[departed.pathHash], departed)
+	}
+	hm.departed = slices.DeleteFunc(hm.departed, func(departed departedFile) bool { return departed.noticedAt == 0 })
+	matched := make(map[departedFile]bool)
+	hasOffset := make(map[uint64]bool) // by inode
+	for _, stored := range offsets {
+		hasOffset[stored.inode] = true
+	}
+	files = slices.DeleteFunc(slices.Clone(files), func(f listedFile) bool {
+		e := history.files[f.pathHash]
+		complete := e.statHash == f.statHash && e.size > 0
+		for _, departed := range hm.departedByInode[e.inodeHash] {
+			matched[departed] = matched[departed] || complete && departed.size == e.size
+		}
+		return !f.isRegular || complete || hasOffset[f.inode] && len(hm.departedByInode[rotationIdentityOf(f).inodeHash]) == 0
+	})
+	for i := range files {
+		files[i].rotationIdentity = rotationIdentityOf(files[i])
+	}
+	for _, rule := range []func(context.Context, listedFile) departedList{hm.candidatesByInode, hm.candidatesByName, hm.candidatesBySize} {
+		files = slices.DeleteFunc(files, func(f listedFile) bool {
+			candidates := slices.DeleteFunc(rule(ctx, f), func(departed departedFile) bool { return matched[departed] })
+			departed, end := longestDepartedPrefix(ctx, hm.tap.cfg, f.path, candidates)
+			if departed.size == 0 {
+				return false
+			}
+			matched[departed] = true
+			if e, has := history.files[f.pathHash]; !hasOffset[f.inode] && (!has || e.size < departed.size || !hm.startsWith(ctx, f.path, e.asDeparted())) {
+				history.files[f.pathHash] = historyEntry{fileFingerprint: fileFingerprint{f.pathHash, f.ctime, 0}, size: end.offset, crc: end.fullCRC, rotationIdentity: f.rotationIdentity}
+			}
+			return true
+		})
+	}
+}
+
+// candidatesByInode returns the departed files that are the very file f.
+func (hm *historyMigration) candidatesByInode(_ context.Context, f listedFile) departedList {
+	if f.inodeHash == 0 {
+		return nil
+	}
+	return slices.Clone(hm.departedByInode[f.inodeHash])
+}
+
+// candidatesByName returns the files that have departed from a log, if f is named like a rotation of that log.
+func (hm *historyMigration) candidatesByName(ctx context.Context, f listedFile) (l departedList) {
+	for _, logPath := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} {
+		if logPath == "" || logPath == f.path {
+			continue
+		}
+		fromLog := hm.departedByPathHash[uint32(hashPath(logPath))]
+		for _, m := range hm.moves {
+			if rest, below := strings.CutPrefix(logPath, m.to); below {
+				fromLog = slices.Concat(fromLog, hm.departedByPathHash[uint32(hashPath(m.from+rest))])
+			}
+		}
+		stillInLog, _ := longestDepartedPrefix(ctx, hm.tap.cfg, logPath, fromLog)
+		if stillInLog.size == 0 || !hm.startsWith(ctx, f.path, stillInLog) { // Otherwise f is just a copy beside the log.
+			l = append(l, fromLog...)
+		}
+	}
+	return l
+}
+
+// candidatesBySize returns the departed files of which f may be an exact copy. If f was written after they departed, it
+// is new input.
+func (hm *historyMigration) candidatesBySize(ctx context.Context, f listedFile) departedList {
+	info, err := os.Stat(f.path)
+	if err != nil {
+		return nil // The reader reports the error.
+	}
+	older := slices.DeleteFunc(slices.Clone(hm.departed), func(departed departedFile) bool { return departed.noticedAt <= info.ModTime().UnixNano() })
+	size := f.size
+	if len(older) > 0 && text.CompressionByName(f.path) != "" {
+		scan, _ := scanPrefix(ctx, hm.tap.cfg, nil, f.path, 0, noLimit) // The reader reports any error.
+		size = scan.end.offset
+	}
+	return slices.DeleteFunc(older, func(departed departedFile) bool { return departed.size != size })
+}
+
+// startsWith reports whether the file at path starts with the text that was read of departed.
+func (hm *historyMigration) startsWith(ctx context.Context, path string, departed departedFile) bool {
+	longest, _ := longestDepartedPrefix(ctx, hm.tap.cfg, path, departedList{departed})
+	return longest.size > 0
+}
+
+// longestDepartedPrefix returns the longest candidate with whose text the file at path starts, and where that text
+// ends. It returns zero values if there is none. It stops silently at an error, which the reader reports later.
+func longestDepartedPrefix(ctx context.Context, cfg text.Config, path string, candidates departedList) (longest departedFile, end checksummedOffset) {
+	if len(candidates) == 0 {
+		return longest, end
+	}
+	if _, err := statRegular(path); err != nil { // Opening a named pipe would block.
+		return longest, end
+	}
+	in, err := openText(cfg, nil, path)
+	if err != nil {
+		return longest, end
+	}
+	defer in.Close()
+	var scanned checksummedOffset
+	buf := make([]byte, text.MinReadBytes)
+	for _, departed := range slices.SortedStableFunc(slices.Values(candidates), func(a, b departedFile) int { return cmp.Compare(a.size, b.size) }) {
+		for scanned.offset < departed.size {
+			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), departed.size-scanned.offset)])
+			if err != nil || ctx.Err() != nil {
+				return longest, end
+			}
+			scanned.advance(buf[:n])
+		}
+		if departed.endsAt(scanned) {
+			longest = departed
+			end = scanned
+		}
+	}
+	return longest, end
+}

@@ -1,0 +1,332 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/file/logrotate"
+	"weir/stream"
+)
+
+// This file builds the read history of a partition after its tap was edited. A read history records which files have
+// been read, and how far. ../DESIGN.md has the rules.
+
+// fileObservation is what the stored progress of one current or previous partition of the role (a connector.PartitionProgress)
+// says about one file.
+type fileObservation struct {
+	historyEntry             // if followed is set, only pathHash is filled in
+	followed     *fileOffset // set if the partition followed the file
+	fileRange    *byteRange  // set if the entry describes a range
+	partitioned  bool        // the partition was one of a shared glob
+	seq          int         // higher for a partition that was read later
+	isOwn        bool        // comes from the partition being migrated
+}
+
+// historyMigration works out what a role has already read of a partition's files, under other partition names or in
+// other ways. It has three steps:
+//
+//  1. addProgress collects the observations of all partitions, oldest first.
+//  2. matchFiles gives each current file the newest observation that fits its text. It looks under the file's path,
+//     then under its path before a directory move, and then applies the rules for rotated, departed and copied files.
+//  3. The result is encoded in the history format that the edited tap reads.
+type historyMigration struct {
+	positionMigrator
+	pipelineDir string // directory of the pipeline file
+
+	byPathHash   map[uint64][]fileObservation // oldest first
+	byInode      map[uint64]fileObservation   // the newest follower offset of each inode
+	baseDirs     []string                     // base directories of all partitions' patterns
+	patterns     []string                     // patterns of all partitions
+	globMetadata map[string]string            // entries of a glob's offset store that belong to no path
+
+	departed           departedList // departed files of all partitions
+	ownDeparted        departedList // departed files of the partition being migrated
+	ownObservations    []fileObservation
+	departedByInode    map[uint32]departedList
+	departedByPathHash map[uint32]departedList
+
+	listed map[uint64]bool // path hashes of the tap's current files, in all partitions
+	moves  []dirMove
+}
+
+// MergeHistories implements connector.PositionMigrator. It returns the encoded history of the partition own, merged with those of
+// the partitions that were read later.
+func (pm positionMigrator) MergeHistories(ctx context.Context, dir string, own connector.PartitionProgress, later []connector.PartitionProgress) ([]byte, error) {
+	hm := historyMigration{positionMigrator: pm, pipelineDir: dir, byPathHash: make(map[uint64][]fileObservation), byInode: make(map[uint64]fileObservation), globMetadata: make(map[string]string)}
+	hasOwn := pm.ranges == nil || len(later) == 0 // Later progress on that file includes all its ranges.
+	if hasOwn {
+		later = append([]connector.PartitionProgress{own}, later...)
+	}
+	for seq, r := range later {
+		if err := hm.addProgress(ctx, r, seq, hasOwn && seq == 0); err != nil {
+			return nil, err
+		}
+	}
+	if pm.tap.objects != nil {
+		if err := (objectsTap{incrementalTap{filesTap: pm.tap}}).refreshListing(ctx, false); err != nil {
+			return nil, err
+		}
+	}
+	bucket, _ := pm.tap.bucketOfPartition(own.Partition)
+	l, err := pm.tap.currentListing(false)
+	if err != nil {
+		return nil, err
+	}
+	if len(own.Ledger) == 0 && pm.format == formatPass && l.noMatchErr != nil && !pm.tap.cfg.Watch && !slices.ContainsFunc(hm.baseDirs, isMissing) {
+		return nil, nil // A new pattern must match. Opening the partition reports that it does not.
+	}
+	files := l.buckets[bucket]
+	if pm.format == formatFileAcked && len(files) == 0 { // The log may be missing in the middle of a rotation.
+		files = []listedFile{{path: pm.tap.path, fileFingerprint: fileFingerprint{pathHash: hashPath(pm.tap.path)}}}
+	}
+	history, offsets, err := hm.matchFiles(ctx, files, l)
+	switch {
+	case err != nil:
+		return nil, err
+	case pm.format != formatPass:
+		return hm.encodeForFollower(ctx, own, files, history, offsets)
+	case pm.ranges != nil:
+		return pm.ranges.historyForRange(ctx, own, history)
+	}
+	updated := history.encode()
+	_ = pm.tap.localHistory.save(own.Partition, own.Ledger, updated) // The next pass saves it again, or warns.
+	return updated, nil
+}
+
+// unsafeEditError returns the error for an edit after which it is impossible to tell which lines were read.
+func unsafeEditError(format, input string) error {
+	reason := fmt.Sprintf(format, input)
+	return &stream.ConfigError{Err: fmt.Errorf("%s, so lines would be read twice or never: take the edit back, or start over with --from-start", reason)}
+}
+
+// addProgress collects the observations of r, which must be later than all progress added so far.
+func (hm *historyMigration) addProgress(ctx context.Context, r connector.PartitionProgress, seq int, isOwn bool) error {
+	encoded, err := hm.AckedHistory(ctx, r) // The first releases stored only positions, and no histories.
+	if err != nil {
+		return err
+	}
+	spec := hm.parsePartitionName(r.Partition)
+	if !slices.Contains(hm.baseDirs, spec.baseDir()) {
+		hm.baseDirs = append(hm.baseDirs, spec.baseDir())
+	}
+	if !slices.Contains(hm.patterns, spec.patterns[0]) || len(spec.patterns) > 1 {
+		hm.patterns = append(hm.patterns, spec.patterns...)
+	}
+	store := hm.followTapFor(r).loadOffsets(encoded)
+	if store.format != 0 {
+		encoded = []byte(store.entries[keyPassHistory])
+	}
+	history, err := decodeHistory((&localHistoryStore{dir: hm.tap.cfg.LedgerDir}).restore(r.Partition, encoded))
+	if err != nil || history.truncated != nil || store.truncated {
+		return unsafeEditError("the tap's input has changed from %s, and this node lacks the full list of the files that were read there", r.Partition)
+	}
+	departed := append(history.departed, store.departed()...)
+	hm.departed = append(hm.departed, departed...)
+	if isOwn {
+		hm.ownDeparted = departed
+	}
+	for _, e := range history.files {
+		hm.addObservation(fileObservation{historyEntry: e, fileRange: spec.fileRange, partitioned: spec.bucketSuffix != "", seq: seq, isOwn: isOwn})
+	}
+	for path, value := range store.entries {
+		if strings.HasPrefix(path, keyRetired) || path == keyHorizon || path == keyFileList {
+			hm.globMetadata[path] = value
+		}
+		stored, err := decodeFileOffset(value)
+		if err != nil || store.format == formatFileUnacked || path == keyFileList || path == keyHorizon {
+			continue
+		}
+		obs := fileObservation{historyEntry: historyEntry{fileFingerprint: fileFingerprint{pathHash: hashPath(cmp.Or(path, r.Partition))}}, followed: &stored, seq: seq, isOwn: isOwn}
+		if stored.retiredAt == 0 {
+			hm.addObservation(obs)
+		}
+		if other, known := hm.byInode[stored.inode]; !known || other.seq < seq || other.followed.offset < stored.offset {
+			hm.byInode[stored.inode] = obs
+		}
+	}
+	return nil
+}
+
+func (hm *historyMigration) addObservation(obs fileObservation) {
+	hm.byPathHash[obs.pathHash] = append(hm.byPathHash[obs.pathHash], obs)
+	if obs.isOwn {
+		hm.ownObservations = append(hm.ownObservations, obs)
+	}
+}
+
+// matchFiles gives each file the newest observation that fits it. It returns the resulting history and, for a following
+// tap, the offsets by path.
+func (hm *historyMigration) matchFiles(ctx context.Context, files []listedFile, l *fileListing) (readHistory, map[string]fileOffset, error) {
+	hm.listed = make(map[uint64]bool)
+	for _, bucket := range l.buckets {
+		for _, f := range bucket {
+			hm.listed[f.pathHash] = true
+		}
+	}
+	if hm.tap.objects != nil {
+		history, err := hm.matchObjects(files)
+		return history, nil, err
+	}
+	hm.inferDirMoves(files)
+	offsets := make(map[string]fileOffset)
+	byPath, nameMatchOnly := make(map[uint64]historyEntry), make(map[uint64]bool)
+	for _, f := range files {
+		if f.isRegular {
+			f.rotationIdentity = rotationIdentityOf(f)
+		}
+		observations := hm.takeObservations(f.path)
+		obs, fits, err := hm.chooseObservation(ctx, f, observations)
+		hm.departUnchosen(f, observations, obs, fits)
+		switch {
+		case err != nil:
+			return readHistory{}, nil, err
+		case obs.followed != nil && fits:
+			offsets[f.path] = *obs.followed
+		case obs.followed == nil && obs.pathHash != 0:
+			nameMatchOnly[f.pathHash] = !fits && obs.pathHash != f.pathHash
+			obs.pathHash = f.pathHash
+			byPath[f.pathHash] = obs.historyEntry
+		}
+	}
+	for _, f := range files {
+		for _, original := range []string{logrotate.TrimCompressionExt(f.path), logrotate.OriginalPath(f.path)} { // After a rotation, the original path may be missing.
+			if key := hashPath(original); original != "" && !hm.listed[key] {
+				hm.byPathHash[key] = hm.takeObservations(original)
+			}
+		}
+	}
+	hm.matchOffsetsByInode(ctx, files, byPath, offsets)
+	history, err := hm.matchRotations(ctx, files, byPath)
+	for key, e := range history.files {
+		if nameMatchOnly[key] && e == byPath[key] { // The file merely has the name of one that was read.
+			delete(history.files, key)
+		}
+	}
+	hm.matchDeparted(ctx, files, history, offsets)
+	hm.matchExactCopies(ctx, files, history, offsets)
+	history.departed = hm.departedToKeep()
+	return history, offsets, err
+}
+
+// maxComparedObservations is how many observations are compared with one file, since each comparison may read the file.
+// Each history has absorbed all earlier ones, so older observations matter only if a path is reused again and again.
+const maxComparedObservations = 4
+
+// chooseObservation returns the newest observation that fits f, converted to the form that the tap needs. If none fits,
+// it returns the newest one.
+func (hm *historyMigration) chooseObservation(ctx context.Context, f listedFile, observations []fileObservation) (_ fileObservation, fits bool, err error) {
+	slices.Reverse(observations)
+	for i, obs := range observations[:min(len(observations), maxComparedObservations)] {
+		switch {
+		case !f.isRegular && obs.followed == nil, obs.fileRange != nil && i > 0 && observations[i-1].fileRange != nil && observations[i-1].pathHash == obs.pathHash:
+			continue
+		case obs.followed != nil && hm.format != formatPass:
+			fits = obs.pathHash == f.pathHash || hm.followerCanFind(f.path, *obs.followed)
+		case obs.followed != nil:
+			if obs.historyEntry, fits = hm.offsetToEntry(ctx, f, *obs.followed); fits {
+				obs.followed = nil
+			}
+		case obs.fileRange != nil:
+			obs.historyEntry, fits, err = hm.mergeRangeEntries(ctx, f, observations[i:])
+		case obs.statHash == f.statHash:
+			fits = true
+		default:
+			prefix, _ := scanEntryText(ctx, hm.tap.cfg, nil, f.path, obs.historyEntry) // The reader reports any error.
+			if fits = prefix.matches(obs.historyEntry); fits && len(prefix.lookahead) == 0 && !prefix.damaged {
+				obs.historyEntry = f.newEntry(obs.size, obs.crc)
+			}
+		}
+		if fits || err != nil {
+			return obs, fits, err
+		}
+	}
+	if len(observations) == 0 {
+		return fileObservation{}, false, nil
+	}
+	return observations[0], false, context.Cause(ctx)
+}
+
+// followerCanFind reports whether a follower of path would find the file of the stored offset, which may have been
+// rotated.
+func (hm *historyMigration) followerCanFind(path string, stored fileOffset) bool {
+	in, _ := (&follower{path: path, pos: stored.filePosition, inGlob: hm.format == formatGlob}).locateFile()
+	if in != nil {
+		in.Close()
+	}
+	return in != nil
+}
+
+// offsetToEntry converts a follower's offset to a history entry for f, and reports whether f has the text before that
+// offset.
+func (hm *historyMigration) offsetToEntry(ctx context.Context, f listedFile, stored fileOffset) (historyEntry, bool) {
+	if !f.isRegular {
+		return historyEntry{}, false
+	}
+	prefix, err := scanPrefix(ctx, withoutJSONSplitting(hm.tap.cfg), nil, f.path, 0, stored.offset)
+	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, stored.offset, prefix.end.fullCRC, rotationIdentityOf(f), stored.eventOverlap}
+	return e, err == nil && prefix.end.offset == stored.offset && prefix.end.windowSum == stored.windowSum
+}
+
+// matchOffsetsByInode handles the follower offsets that no path has claimed. It adds an entry to byPath for each file
+// that has the inode and the text of such an offset.
+func (hm *historyMigration) matchOffsetsByInode(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry, offsets map[string]fileOffset) {
+	for _, stored := range offsets {
+		delete(hm.byInode, stored.inode)
+	}
+	for _, f := range files {
+		obs, known := hm.byInode[f.inode]
+		if _, has := offsets[f.path]; !known || has {
+			continue
+		}
+		if e, fits := hm.offsetToEntry(ctx, f, *obs.followed); fits && (e.size > byPath[f.pathHash].size || byPath[f.pathHash].inodeHash != e.inodeHash) {
+			byPath[f.pathHash] = e
+		}
+	}
+}
+
+// matchRotations returns the history of files after rotated ones have received the entries of their previous paths, as
+// in any pass. byPath holds the entries that the files have under their own paths.
+func (hm *historyMigration) matchRotations(ctx context.Context, files []listedFile, byPath map[uint64]historyEntry) (readHistory, error) {
+	p := &pass{tap: &filesTap{cfg: hm.tap.cfg}, listing: new(fileListing), oldEntries: make(map[uint64]historyEntry)}
+	p.history.files = make(map[uint64]historyEntry, len(byPath))
+	for key, e := range byPath {
+		p.oldEntries[key] = e
+		p.history.files[key] = e
+	}
+	for _, f := range files {
+		if !p.history.covers(f.fileFingerprint) {
+			p.candidates = append(p.candidates, f)
+		}
+	}
+	newest := make(map[uint64]historyEntry) // by rename key
+	for _, e := range byPath {
+		newest[e.renameKey()] = e
+	}
+	for key, observations := range hm.byPathHash {
+		if len(observations) == 0 {
+			continue
+		}
+		obs := observations[len(observations)-1]
+		obs.pathHash = key
+		other, known := newest[obs.renameKey()]
+		known = known && obs.renameKey() != 0
+		if obs.followed != nil || obs.fileRange != nil || known && !obs.isNewerThan(other) {
+			continue
+		}
+		if known {
+			delete(p.oldEntries, other.pathHash)
+			delete(p.history.files, other.pathHash)
+		}
+		if hm.listed[key] { // The path is in another partition, so only a rename can have brought its file here.
+			obs.pathHash = hash64(fmt.Append(nil, key))
+			obs.logPathHash = 0
+		}
+		newest[obs.renameKey()] = obs.historyEntry
+		p.oldEntries[obs.pathHash] = obs.historyEntry
+	}
+	return p.history, p.matchRotatedFiles(ctx)
+}

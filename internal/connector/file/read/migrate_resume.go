@@ -1,0 +1,162 @@
+package read
+
+import (
+	"context"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Finishing a killed generation after the tap was edited (see positionMigrator). After a kill, sinks may hold records
+// that the Raft log has no checkpoint for. Only the same generation resends those with the same IDs, which lets sinks
+// drop them as duplicates. That is possible in two cases: the generation has a journal, or its files are unchanged and
+// only their directory has moved.
+
+// ResumePrevious implements connector.PositionMigrator. It returns a tap that finishes the generation of r, or nil if there is
+// none.
+func (pm positionMigrator) ResumePrevious(ctx context.Context, dir string, r connector.PartitionProgress) stream.Tap {
+	t := pm.tap
+	pos, _ := decodePosition(r.Position)
+	format, spec := historyFormat(r), pm.parsePartitionName(r.Partition)
+	moved := format == pm.format && t.objects == nil && filepath.Base(r.Partition) == filepath.Base(t.partition) &&
+		(r.Partition == t.partition || mayHaveMoved(dir, spec.baseDir(), pm.parsePartitionName(t.partition).baseDir()))
+	switch {
+	case format == formatGlob, format == formatFileAcked && pos.ruleHash == 0:
+		return pm.followTapFor(r)
+	case !moved, len(spec.patterns) != max(len(t.patterns), 1):
+		return nil
+	case format == formatFileAcked:
+		if _, err := statRegular(t.path); err != nil {
+			return nil
+		}
+		return renamedPartitionTap{StopAtEnd(&followTap{cfg: t.cfg, path: t.path}).(journaledFollowTap), t.partition}
+	case (pos.name == "") != (t.patterns == nil && !t.cfg.Files):
+		return nil
+	}
+	history, err := pm.MergeHistories(ctx, dir, connector.PartitionProgress{Partition: t.partition}, []connector.PartitionProgress{{Partition: r.Partition, Ledger: r.Ledger}})
+	if err != nil {
+		return nil // The tap's own partition reports the error.
+	}
+	return movedPassTap{incrementalTap{t, history}, isMissing(spec.baseDir())}
+}
+
+// renamedPartitionTap opens the only partition of a following tap, whatever partition name the caller passes.
+type renamedPartitionTap struct {
+	journaledFollowTap
+	partition string
+}
+
+func (t renamedPartitionTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
+	return t.journaledFollowTap.Open(ctx, t.partition, position)
+}
+
+func (t renamedPartitionTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
+	return t.journaledFollowTap.Again(ctx, t.partition, first)
+}
+
+// movedPassTap continues a pass (one scan over a fixed set of files) that was started in another directory.
+type movedPassTap struct {
+	incrementalTap
+	oldDirMissing bool // that directory no longer exists
+}
+
+func (t movedPassTap) Again(ctx context.Context, _ string, first stream.Position) (stream.Reader, error) {
+	pos, _, err := t.translatePosition(ctx, first)
+	if err != nil {
+		return nil, err
+	}
+	return t.incrementalTap.Again(ctx, t.partition, pos.appendTo(nil))
+}
+
+func (t movedPassTap) Open(ctx context.Context, _ string, position stream.Position) (stream.Reader, error) {
+	pos, copied, err := t.translatePosition(ctx, position)
+	if err != nil {
+		return nil, err
+	}
+	r, err := t.incrementalTap.Open(ctx, t.partition, pos.appendTo(nil))
+	if err != nil || t.oldDirMissing && !copied {
+		return r, err
+	}
+	if err := r.(passReader).verifyBytesBefore(ctx, pos); err != nil {
+		_ = r.Close() // Nothing was read.
+		return nil, err
+	}
+	return r, nil
+}
+
+// translatePosition rewrites a position to refer to the current files, and reports whether those are copies. It picks
+// the file whose path shares the longest suffix with the old one. The error is a reset unless that file has the text
+// that was read.
+func (t movedPassTap) translatePosition(ctx context.Context, position stream.Position) (pos filePosition, copied bool, err error) {
+	pos, _ = decodePosition(position) // The position was validated when this tap was created.
+	files, _, err := t.listPartition(t.partition, true, false)
+	if pos.name == "" || err != nil {
+		return pos, false, err
+	}
+	oldPath := pos.filePath()
+	if len(files) == 0 {
+		return pos, false, text.ResetErrorf("%s is gone", oldPath)
+	}
+	f := slices.MaxFunc(files, func(a, b listedFile) int { return commonSuffixLen(a.path, oldPath) - commonSuffixLen(b.path, oldPath) })
+	entry := historyEntry{size: pos.offset, crc: pos.progress().fullCRC}
+	if strings.HasSuffix(pos.name, "\x00") {
+		entry.size = noLimit
+	}
+	prefix, err := scanEntryText(ctx, t.cfg, nil, f.path, entry)
+	padded := prefix.end // The pass has supplied any missing final newline.
+	padded.advance([]byte{'\n'})
+	same := t.cfg.Files || prefix.end.fullCRC == entry.crc || padded.fullCRC == entry.crc
+	if err != nil || filepath.Base(f.path) != filepath.Base(oldPath) || !same {
+		return pos, false, text.ResetErrorf("no file is the one that was read as %s", oldPath)
+	}
+	pos.name = strings.Replace(pos.name, oldPath, f.path, 1)
+	if copied = f.ctime > pos.ageCutoff; copied {
+		for _, f := range files {
+			pos.ageCutoff = max(pos.ageCutoff, f.ctime)
+		}
+	}
+	return pos, copied, nil
+}
+
+// commonSuffixLen returns the length in bytes of the longest common suffix of a and b.
+func commonSuffixLen(a, b string) (n int) {
+	for n < min(len(a), len(b)) && a[len(a)-1-n] == b[len(b)-1-n] {
+		n++
+	}
+	return n
+}
+
+// verifyBytesBefore returns a reset unless the files that the pass considers finished hold as much text as was read
+// before pos. Copies all have new ctimes, so those cannot show which files are new.
+func (p *pass) verifyBytesBefore(ctx context.Context, pos filePosition) error {
+	var total, padding int64
+	for _, f := range p.alreadyRead {
+		scan, err := scanPrefix(ctx, p.tap.cfg, nil, f.path, 0, noLimit)
+		if err != nil {
+			return err
+		}
+		unread := scan.end.offset
+		if e := p.history.files[f.pathHash]; e.size <= unread {
+			unread -= e.size
+		}
+		if p.tap.cfg.Files { // Such a position counts files, not bytes.
+			unread = min(unread, 1)
+		}
+		total += unread
+		if scan.lastLineEnd != scan.end || scan.end.offset == 0 {
+			padding++
+		}
+	}
+	inCurrentFile := pos.offset
+	if pos.offset > 0 {
+		inCurrentFile -= p.history.files[hashPath(pos.filePath())].size
+	}
+	if missing := pos.partitionOffset - inCurrentFile - total; total > 0 && (missing < 0 || missing > padding) {
+		return text.ResetErrorf("the files before %s are others than those that were read", pos.filePath())
+	}
+	return nil
+}

@@ -1,0 +1,392 @@
+package read
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path"
+	"slices"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/base/wait"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+const (
+	// maxPrefetches is how many objects a tap with one partition opens ahead of reading them, since each request takes
+	// tens of milliseconds.
+	maxPrefetches = 32
+	// objectHeadBytes is how much of an object is downloaded when it is opened. All prefetches together hold 8 MiB.
+	objectHeadBytes = 256 << 10
+	// minObjectHeadBytes is enough to detect the format, even of an object that is longer than its listing says.
+	minObjectHeadBytes = 512
+)
+
+// objectView presents the objects of one pass (one scan over a fixed set of inputs) as files, in the versions that were
+// listed. It lets the code for local files read an object store, and prefetches the next objects to hide the latency of
+// requests. Only the goroutine of the pass's reader may use it, except where noted.
+type objectView struct {
+	*objectStoreState
+	files         []listedFile // sorted by path
+	cfg           text.Config
+	prefetchLimit int // how many objects are opened ahead
+
+	// ctx is the context of the current call to the reader. It is stored because decompressors do not pass one through.
+	ctx context.Context
+	// lineStarts maps the path of each opened range, except an object's first, to the offset of its first line.
+	lineStarts map[string]int64
+	prefetches map[string]*prefetch // by path
+}
+
+// prefetch is an object that a background goroutine is opening. file and err are valid once done is closed.
+type prefetch struct {
+	cancel context.CancelFunc
+	done   chan struct{}
+	file   *objectFile
+	err    error
+}
+
+// newObjectView returns the view of files, or nil if the tap reads local files.
+func (t *filesTap) newObjectView(files []listedFile) *objectView {
+	if t.objects == nil {
+		return nil
+	}
+	v := &objectView{objectStoreState: t.objects, files: files, cfg: t.cfg, lineStarts: make(map[string]int64), prefetches: make(map[string]*prefetch)}
+	if !t.isPartitioned() { // With several partitions, the others keep the node busy during a request.
+		v.prefetchLimit = maxPrefetches
+	}
+	return v
+}
+
+// findPart returns the object or range that was listed under path, or nil.
+func (v *objectView) findPart(path string) *objectPart {
+	i, has := slices.BinarySearchFunc(v.files, path, func(f listedFile, path string) int { return cmp.Compare(f.path, path) })
+	if !has {
+		return nil
+	}
+	return v.files[i].part
+}
+
+// startPrefetches starts to open the objects of the next tasks in the background.
+func (v *objectView) startPrefetches(next []fileTask) {
+	for _, t := range next[:min(len(next), v.prefetchLimit)] {
+		if v.prefetches[t.path] != nil {
+			continue
+		}
+		ctx, cancel := context.WithCancel(context.WithoutCancel(v.ctx))
+		f := &prefetch{cancel: cancel, done: make(chan struct{})}
+		v.prefetches[t.path] = f
+		go func() { // Ends when the store responds, or when close cancels it.
+			defer close(f.done)
+			f.file, f.err = v.openPart(ctx, t.part)
+		}()
+	}
+}
+
+// open returns the object or range at path as a file, using its prefetch if there is one.
+func (v *objectView) open(path string) (_ text.InputFile, err error) {
+	var o *objectFile
+	if f := v.prefetches[path]; f != nil {
+		if err := wait.For(v.ctx, f.done); err != nil {
+			return nil, err
+		}
+		f.cancel()
+		delete(v.prefetches, path)
+		o, err = f.file, f.err
+	} else if p := v.findPart(path); p != nil {
+		o, err = v.openPart(v.ctx, p)
+	} else {
+		err = &fs.PathError{Op: "open", Path: path, Err: fs.ErrNotExist}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if o.start > 0 {
+		v.lineStarts[path] = o.lineStart
+	}
+	return o, nil
+}
+
+// openPart opens an object or a range of one. Ranges are assigned from the listing, but only the content may reveal
+// that an object is compressed and cannot be split. In that case the first range gets the entire object, and the others
+// are empty. openPart is safe for concurrent use.
+func (v *objectView) openPart(ctx context.Context, p *objectPart) (*objectFile, error) {
+	if !p.isRange() {
+		return v.openWithHead(ctx, p, objectHeadBytes)
+	}
+	size := int64(minObjectHeadBytes)
+	if v.cfg.JSON {
+		size = jsonl.HeadBytes
+	}
+	// Read the head as a range, so that a replaced object fails in the same way as for any other range.
+	entire, err := v.openWithHead(ctx, &objectPart{Object: p.Object, byteRange: byteRange{0, 1}}, size)
+	if err != nil {
+		return nil, err
+	}
+	entire.end = p.Size
+	_ = entire.Close() // The next read reopens the download.
+	switch {
+	case text.IsParquet(entire):
+		return &objectFile{view: v, objectPart: p, lineStart: p.start, isParquetRange: true, endsWithHead: true}, nil
+	case text.DetectCompression(entire, p.Path) == "" && text.WithJSONConversion(entire, nil, v.cfg) == nil && text.RejectUnsupportedFormat(entire) == nil:
+		return v.openWithHead(ctx, p, objectHeadBytes)
+	case p.start == 0:
+		return entire, nil
+	}
+	return &objectFile{view: v, objectPart: p, lineStart: p.end, endsWithHead: true}, nil
+}
+
+// openWithHead opens an object, skips to the first line of the range, and buffers up to size bytes from there.
+func (v *objectView) openWithHead(ctx context.Context, p *objectPart, size int64) (*objectFile, error) {
+	o := &objectFile{view: v, objectPart: p, lineStart: max(0, p.start-1)}
+	buf := make([]byte, max(minObjectHeadBytes, min(size, p.Size-o.lineStart+1))) // The extra byte reveals the end.
+	for seekingLine := p.start > 0; !o.done && len(o.head) < len(buf) || seekingLine && !o.done; {
+		n, err := o.downloadAt(ctx, buf[len(o.head):], o.lineStart+int64(len(o.head)))
+		if err != nil && err != io.EOF {
+			_ = o.Close()
+			return nil, o.wrapError("open", err)
+		}
+		if seekingLine {
+			skip := bytes.IndexByte(buf[:n], '\n') + 1
+			if seekingLine = skip == 0; seekingLine {
+				skip = n
+			}
+			n, o.lineStart = copy(buf, buf[skip:n]), o.lineStart+int64(skip)
+		}
+		o.head = buf[:len(o.head)+n]
+		o.done = err == io.EOF
+		o.endsWithHead = o.done
+		if o.hasNoLines() {
+			o.head, o.done = nil, true
+		}
+	}
+	o.done = o.hasNoLines()
+	return o, nil
+}
+
+// checkNotReplaced returns an error if p is a range of an object that has a different version by now.
+func (v *objectView) checkNotReplaced(ctx context.Context, p *objectPart) error {
+	if !p.isRange() {
+		return nil
+	}
+	o := &objectFile{view: v, objectPart: p}
+	defer o.Close()
+	if _, err := o.downloadAt(ctx, make([]byte, 1), p.Size-1); errors.Is(err, ErrReplaced) {
+		return o.wrapError("read", err)
+	}
+	return context.Cause(ctx) // A deleted or denied object has no new version that another node could read.
+}
+
+// close cancels all prefetches, and waits for their goroutines.
+func (v *objectView) close() {
+	for _, f := range v.prefetches {
+		f.cancel()
+	}
+	for _, f := range v.prefetches {
+		if <-f.done; f.file != nil {
+			_ = f.file.Close() // Close never fails.
+		}
+	}
+	clear(v.prefetches)
+}
+
+// objectOffset translates an offset in one of the view's files to the object's real path and the offset in it.
+func (v *objectView) objectOffset(path string, offset int64) (string, int64) {
+	if start, ranged := v.lineStarts[path]; ranged {
+		return v.findPart(path).Path, start + offset
+	}
+	return path, offset
+}
+
+// objectFile presents an objectPart as a file, which holds the lines that start within the part's range.
+type objectFile struct {
+	view *objectView
+	*objectPart
+	lineStart      int64  // offset in the object of the first line
+	head           []byte // buffered bytes of the object, from lineStart on
+	endsWithHead   bool   // head reaches the end of the object
+	offset         int64  // of the next Read, relative to lineStart
+	done           bool   // the last line of the range has been read
+	isParquetRange bool   // only newParquetReader reads such a file
+
+	body       Download // nil if no download is open
+	bodyOffset int64    // offset in the object of the next byte of body
+}
+
+// hasNoLines reports whether no line starts in the range. The last range extends to the real end of the object,
+// whatever size was listed.
+func (o *objectFile) hasNoLines() bool { return o.lineStart >= o.end && o.end < o.objectPart.Size }
+
+// downloadAt reads from an offset in the object. It reuses the open download if that is at the right offset.
+func (o *objectFile) downloadAt(ctx context.Context, p []byte, offset int64) (int, error) {
+	if o.body == nil || o.bodyOffset != offset {
+		_ = o.Close()
+		o.body, o.bodyOffset = o.view.store.Open(o.Object, offset), offset
+	}
+	n, err := o.body.Read(ctx, p)
+	o.bodyOffset += int64(n)
+	return n, err
+}
+
+// wrapError turns an error of the store into a *fs.PathError, so that callers do not mistake it for damaged data. It
+// also records denied access, so that listings omit the object for a while.
+func (o *objectFile) wrapError(op string, err error) error {
+	switch {
+	case errors.Is(err, ErrReplaced) && o.isRange() && !o.view.cfg.Watch: // Other partitions may have finished the old version.
+		err = errors.New("it was replaced while its ranges were read, so the output may mix both versions: run again to read the new one")
+	case errors.Is(err, ErrReplaced):
+		err = text.ResetErrorf("it was replaced since it was listed")
+	case errors.Is(err, fs.ErrNotExist) && op == "read" && o.view.cfg.Watch:
+		err = text.ResetErrorf("it was removed, and its rest is lost")
+	case errors.Is(err, fs.ErrNotExist) && op == "read":
+		err = errors.New("it was removed before all of it was read")
+	case errors.Is(err, fs.ErrPermission):
+		o.view.denied.Store(o.Path, deniedObject{o.Version, err, time.Now().Add(deniedRetryDelay)})
+		if op == "read" && o.view.cfg.Watch {
+			err = text.ResetErrorf("its rest is left for later: %v", err)
+		}
+	}
+	return &fs.PathError{Op: op, Path: o.Path, Err: err}
+}
+
+func (o *objectFile) Read(p []byte) (n int, err error) {
+	absOffset := o.lineStart + o.offset
+	switch {
+	case o.done:
+		return 0, io.EOF
+	case o.offset < int64(len(o.head)):
+		n = copy(p, o.head[o.offset:])
+	case o.endsWithHead: // The entire object arrived in one piece, however long ago.
+		return 0, io.EOF
+	default:
+		if n, err = o.downloadAt(o.view.ctx, p, absOffset); err != nil && err != io.EOF {
+			err = o.wrapError("read", err)
+		}
+	}
+	// From the last byte of the range on, stop at the next newline.
+	if last := max(0, o.end-1-absOffset); last < int64(n) && o.end < o.objectPart.Size {
+		if i := bytes.IndexByte(p[last:n], '\n'); i >= 0 {
+			n, o.done = int(last)+i+1, true
+		}
+	}
+	o.offset += int64(n)
+	return n, err
+}
+
+// ReadAt reads only from the buffered head, which suffices to detect the format. For any range but the first, it
+// returns io.EOF.
+func (o *objectFile) ReadAt(p []byte, offset int64) (int, error) {
+	if o.start > 0 {
+		return 0, io.EOF
+	}
+	return bytes.NewReader(o.head).ReadAt(p, offset)
+}
+
+// Seek moves to an offset, which must be before the end of the last line. Only io.SeekStart is supported.
+func (o *objectFile) Seek(offset int64, whence int) (int64, error) {
+	if whence != io.SeekStart {
+		return 0, fmt.Errorf("seek in %s: %w", o.Path, errors.ErrUnsupported)
+	}
+	o.offset, o.done = offset, o.hasNoLines()
+	return offset, nil
+}
+
+func (o *objectFile) Close() error {
+	if o.body != nil {
+		o.body.Close()
+		o.body = nil
+	}
+	return nil
+}
+
+func (o *objectFile) Name() string { return o.Path }
+
+func (o *objectFile) Stat() (fs.FileInfo, error) { return partInfo{o.objectPart}, nil }
+
+// partInfo is the fs.FileInfo that describes an objectPart as a regular file.
+type partInfo struct{ part *objectPart }
+
+func (i partInfo) Name() string { return path.Base(i.part.Path) }
+
+func (i partInfo) Size() int64 { return i.part.end - i.part.start }
+
+func (i partInfo) Mode() fs.FileMode { return 0o444 }
+
+func (i partInfo) ModTime() time.Time { return i.part.Written }
+
+func (i partInfo) IsDir() bool { return false }
+
+func (i partInfo) Sys() any { return nil }
+
+// objectReader is the reader of a pass over objects. It passes each call's context to the view, and closes the view.
+type objectReader struct{ passReader }
+
+func (r objectReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	r.view.ctx = ctx
+	return r.Reader.Next(ctx)
+}
+
+func (r objectReader) Close() error {
+	r.view.close()
+	return r.Reader.Close()
+}
+
+// Ledger implements stream.LedgerReader. At the end of a pass, it fails if an object of which the pass read a range has
+// been replaced. A node that has started since then reads the new version of the other ranges, but leaves an unfinished
+// partition to its current reader, so this partition must not finish with the old version.
+func (r objectReader) Ledger(ctx context.Context, position stream.Position, done bool) ([]byte, error) {
+	if done && !r.tap.cfg.Watch {
+		for _, f := range r.candidates {
+			if err := r.view.checkNotReplaced(ctx, f.part); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return r.pass.Ledger(ctx, position, done)
+}
+
+// objectDigests are sums of fingerprint hashes, by which a position identifies sets of objects. For local files a ctime
+// cutoff is enough, but an object that appeared after the listing may have an older time than those that were listed.
+type objectDigests struct {
+	// finished covers the objects before the position that this generation has read, and that are missing from the read
+	// history with which the reader started.
+	finished uint32
+	// remaining covers the task that the position is in, and all later ones.
+	remaining uint32
+}
+
+func fingerprintDigest(files ...listedFile) (sum uint32) {
+	for _, f := range files {
+		sum += uint32(f.hash())
+	}
+	return sum
+}
+
+// digestsAt returns the digests for a position with the given file name. It updates them incrementally, so name must
+// never decrease between calls.
+func (p *pass) digestsAt(name string) objectDigests {
+	for ; len(p.sameContent) > 0 && p.sameContent[0].name < name; p.sameContent = p.sameContent[1:] {
+		p.digests.finished += fingerprintDigest(p.sameContent[0])
+	}
+	for ; p.digestedTasks < len(p.tasks) && p.tasks[p.digestedTasks].name < name; p.digestedTasks++ {
+		t := p.tasks[p.digestedTasks]
+		p.digests.remaining -= fingerprintDigest(t.listedFile)
+		if t.result != nil {
+			p.digests.finished += fingerprintDigest(t.listedFile)
+		}
+	}
+	return p.digests
+}
+
+// matchesFinishedDigest reports whether the objects that look finished by their names and times are really those that
+// were read before pos.
+func (p *pass) matchesFinishedDigest(pos filePosition) bool {
+	finished := slices.DeleteFunc(slices.Clone(p.candidates), func(f listedFile) bool { return f.name >= pos.name || f.ctime > pos.ageCutoff })
+	return len(finished) == 0 || fingerprintDigest(finished...) == pos.digests.finished
+}

@@ -1,0 +1,60 @@
+package read
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/wait"
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+)
+
+// A copytruncate rotation first copies a log and then truncates it. In between, two files have the same lines, and a
+// pass (one scan over the files of a glob) would read them twice. Only waiting distinguishes this from two inputs that
+// really are alike, so the pass waits for the truncation. If none comes, it reads both files and loses nothing.
+
+// copyTruncateTimeout is how long a pass waits for a copy that keeps growing. It allows for several gigabytes on a slow
+// disk.
+const copyTruncateTimeout = time.Minute
+
+// newPassAfterRotation is newPass, but first waits for any copytruncate rotation in progress. A watching tap need not
+// wait, since it reads only files that have stopped changing.
+func (t incrementalTap) newPassAfterRotation(ctx context.Context, partition, posName string) (*pass, []listedFile, error) {
+	for startedAt := time.Now(); ; {
+		p, candidates, err := t.newPass(partition, t.history, true, posName)
+		if err != nil || t.patterns == nil || t.objects != nil || t.cfg.Watch || time.Since(startedAt) > copyTruncateTimeout {
+			return p, candidates, err
+		}
+		hasCopyInProgress := func(files []listedFile) bool {
+			return slices.ContainsFunc(files, func(f listedFile) bool { return t.isCopyInProgress(ctx, p.listing, f) })
+		}
+		if !slices.ContainsFunc(p.listing.buckets[:], hasCopyInProgress) {
+			return p, candidates, nil
+		}
+		if err := wait.Sleep(ctx, followPollInterval); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+// isCopyInProgress reports whether f looks like a fresh copy of a listed log: it was just written, its name is that of
+// the log plus a number or date, and it starts with the same text.
+func (t *filesTap) isCopyInProgress(ctx context.Context, l *fileListing, f listedFile) bool {
+	if !f.isRegular || time.Since(time.Unix(0, f.ctime)).Abs() >= watchQuietPeriod {
+		return false
+	}
+	logPath := logrotate.OriginalPath(f.path)
+	files := l.buckets[t.bucketOfHash(hashPath(logPath))]
+	i, listed := slices.BinarySearchFunc(files, logPath, func(f listedFile, path string) int { return strings.Compare(f.path, path) })
+	if !listed || !files[i].isRegular || f.isEmpty || files[i].size < f.size {
+		return false
+	}
+	copied, err := scanPrefix(ctx, text.Config{}, nil, f.path, 0, min(f.size, maxHeadBytes))
+	if err != nil {
+		return false // The reader reports the error.
+	}
+	original, err := scanPrefix(ctx, text.Config{}, nil, logPath, 0, copied.end.offset)
+	return err == nil && original.end == copied.end
+}

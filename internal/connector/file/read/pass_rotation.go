@@ -1,0 +1,249 @@
+package read
+
+import (
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"os"
+	"slices"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+)
+
+// Log rotation between two passes. The read history records by path how much of each file was read, but a rotation
+// renames, copies or compresses files. To avoid reading their text twice, a pass first moves each history entry to the
+// file that now holds its text:
+//
+//  1. A renamed file is recognized by its inode (matchRenames).
+//  2. A copy is recognized by a rotated name together with matching text (matchCopies).
+//
+// ../DESIGN.md has the full rules.
+
+// rotationIdentity holds the properties of a file that survive a log rotation.
+type rotationIdentity struct {
+	inodeHash   uint32 // hash of inode and birth time; 0 if the file system has no birth times
+	logPathHash uint32 // hash of the path that this file may be a rotation of; 0 if there is none
+}
+
+func rotationIdentityOf(f listedFile) rotationIdentity {
+	return rotationIdentity{inodeHash: fileID{f.inode, platform.BirthTime(f.path)}.hash(), logPathHash: hashLogPath(f.path)}
+}
+
+// hash returns the value for rotationIdentity.inodeHash.
+func (id fileID) hash() uint32 {
+	if id.birthTime <= 0 {
+		return 0
+	}
+	return crc32.ChecksumIEEE(fmt.Append(nil, id.inode, id.birthTime)) | 1
+}
+
+// hashLogPath returns the value for rotationIdentity.logPathHash.
+func hashLogPath(path string) uint32 {
+	if log := logrotate.OriginalPath(path); log != "" {
+		return uint32(hashPath(log))
+	}
+	return 0
+}
+
+// entryMatcher assigns history entries to the files that now hold their text. An entry goes to at most one file. All
+// maps are keyed by path hash.
+type entryMatcher struct {
+	cfg        text.Config
+	oldEntries map[uint64]historyEntry // the history before the pass
+	newEntries map[uint64]historyEntry // the history that the pass is building
+	candidates map[uint64]listedFile   // files that the history does not cover
+	unmatched  map[uint64]historyEntry // entries whose file has changed or disappeared, under their old path hashes
+}
+
+// matchRotatedFiles fills in the rotationIdentity of each candidate, and moves entries to the files that were read
+// under another path. Entries that match no file are recorded as departed.
+func (p *pass) matchRotatedFiles(ctx context.Context) error {
+	m := entryMatcher{p.tap.cfg, p.oldEntries, p.history.files, make(map[uint64]listedFile), make(map[uint64]historyEntry)}
+	var candidates []listedFile
+	for i := range p.candidates {
+		if f := &p.candidates[i]; f.isRegular {
+			f.rotationIdentity = rotationIdentityOf(*f)
+			m.candidates[f.pathHash], candidates = *f, append(candidates, *f)
+		}
+	}
+	for key, e := range p.oldEntries {
+		_, changed := m.candidates[key]
+		if _, exists := m.newEntries[key]; changed || !exists {
+			m.unmatched[key] = e
+		}
+	}
+	if len(m.unmatched) == 0 {
+		return nil
+	}
+	candidates = m.matchRenames(candidates)
+	if p.tap.isPartitioned() {
+		p.retainMovedEntries(m)
+	}
+	if !m.cfg.Files {
+		m.matchCopies(ctx, candidates)
+	}
+	p.retainUnlistedEntries(m.unmatched)
+	maps.DeleteFunc(m.unmatched, func(key uint64, e historyEntry) bool { return m.newEntries[key] == e })
+	p.addDeparted(slices.Collect(maps.Values(m.unmatched))...)
+	return context.Cause(ctx)
+}
+
+// detachEntry removes an unmatched entry from its old path, and returns it.
+func (m *entryMatcher) detachEntry(key uint64) historyEntry {
+	e := m.unmatched[key]
+	delete(m.unmatched, key)
+	if m.newEntries[key] == e {
+		delete(m.newEntries, key)
+	}
+	return e
+}
+
+// assignEntry moves the entry under key to f. It clears statHash, so that the pass compares the text before it treats f
+// as read.
+func (m *entryMatcher) assignEntry(key uint64, f listedFile) {
+	e := m.detachEntry(key)
+	e.pathHash = f.pathHash
+	e.statHash = 0
+	e.rotationIdentity = f.rotationIdentity
+	m.newEntries[f.pathHash] = e
+}
+
+// matchRenames assigns entries to the very files that they were made from, and returns the remaining candidates.
+func (m *entryMatcher) matchRenames(candidates []listedFile) (others []listedFile) {
+	type matchKey struct{ inodeHash, statHash uint32 }
+	same := func(e historyEntry, f listedFile) bool {
+		return e.statHash == f.statHash || e.inodeHash != 0 && e.inodeHash == f.inodeHash
+	}
+	keys := make(map[matchKey]uint64)
+	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
+		e := m.unmatched[key]
+		if f, exists := m.candidates[key]; exists && same(e, f) {
+			continue
+		}
+		if keys[matchKey{e.inodeHash, e.statHash}] = key; e.inodeHash != 0 {
+			keys[matchKey{e.inodeHash, 0}] = key // The file may have grown.
+		}
+	}
+	for _, f := range candidates {
+		key, known := keys[matchKey{f.inodeHash, f.statHash}]
+		if !known && f.inodeHash != 0 {
+			key, known = keys[matchKey{f.inodeHash, 0}]
+		}
+		own, has := m.oldEntries[f.pathHash]
+		if _, available := m.unmatched[key]; known && available && !(has && same(own, f)) {
+			m.assignEntry(key, f)
+		} else {
+			others = append(others, f)
+		}
+	}
+	return others
+}
+
+// logPrefix identifies the start of a text among the files of one log.
+type logPrefix struct {
+	logPathHash uint32
+	size        int64
+	crc         uint32
+}
+
+// matchCopies considers each candidate that is named like a rotation of some log, and assigns it the longest entry of
+// that log whose text it starts with.
+func (m *entryMatcher) matchCopies(ctx context.Context, candidates []listedFile) {
+	sizes, keys := make(map[uint32][]int64), make(map[logPrefix][]uint64)
+	for _, key := range slices.Sorted(maps.Keys(m.unmatched)) {
+		e := m.unmatched[key]
+		for _, log := range []uint32{uint32(key), e.logPathHash} {
+			if t := (logPrefix{log, e.size, e.crc}); log != 0 && e.size > 0 {
+				sizes[log], keys[t] = append(sizes[log], e.size), append(keys[t], key)
+			}
+		}
+	}
+	for log := range sizes {
+		slices.Sort(sizes[log])
+		sizes[log] = slices.Compact(sizes[log])
+	}
+	for _, f := range candidates {
+		for _, log := range m.possibleOriginals(f, sizes) {
+			if m.assignLongestPrefix(ctx, f, checksumPrefixes(ctx, m.cfg, f.path, log, sizes[log]), keys) {
+				break
+			}
+		}
+	}
+}
+
+// possibleOriginals returns the hashes of the paths that f may be a copy of, and for which there are entries. A number
+// in a name indicates a rotation only if the name without it is or was a file: job-2 is not a copy of job-1.
+func (m *entryMatcher) possibleOriginals(f listedFile, sizes map[uint32][]int64) (logs []uint32) {
+	if plain := uint32(hashPath(logrotate.TrimCompressionExt(f.path))); text.CompressionByName(f.path) != "" && sizes[plain] != nil {
+		logs = append(logs, plain)
+	}
+	if sizes[f.logPathHash] == nil {
+		return logs
+	}
+	log := logrotate.OriginalPath(f.path)
+	_, wasRead := m.oldEntries[hashPath(log)]
+	if info, err := os.Stat(log); wasRead || err == nil && info.Mode().IsRegular() {
+		logs = append(logs, f.logPathHash)
+	}
+	return logs
+}
+
+// assignLongestPrefix assigns f the entry that matches the longest of its prefixes, unless the entry's own file still
+// has that text. It reports whether f then has an entry.
+func (m *entryMatcher) assignLongestPrefix(ctx context.Context, f listedFile, prefixes []logPrefix, keys map[logPrefix][]uint64) bool {
+	for _, t := range slices.Backward(prefixes) {
+		if own, has := m.newEntries[f.pathHash]; has && own.size == t.size && own.crc == t.crc {
+			delete(m.unmatched, f.pathHash)
+			return true
+		}
+		for len(keys[t]) > 0 {
+			key := keys[t][0]
+			keys[t] = keys[t][1:]
+			if m.hasLeftPath(ctx, key) {
+				m.assignEntry(key, f)
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// hasLeftPath reports whether the entry under key is still unmatched, and its text is no longer at its path.
+func (m *entryMatcher) hasLeftPath(ctx context.Context, key uint64) bool {
+	e, available := m.unmatched[key]
+	if !available || m.newEntries[key] != e {
+		return available
+	}
+	prefix, err := scanEntryText(ctx, m.cfg, nil, m.candidates[key].path, e)
+	return err == nil && !prefix.matches(e)
+}
+
+// checksumPrefixes returns the checksums of the file's prefixes with the given sizes, which must ascend. It stops
+// silently at an error, which the reader reports later.
+func checksumPrefixes(ctx context.Context, cfg text.Config, path string, logPathHash uint32, sizes []int64) (prefixes []logPrefix) {
+	in, err := openText(cfg, nil, path)
+	if err != nil {
+		return nil
+	}
+	defer in.Close()
+	if splitsJSONImplicitly(cfg, in.decoder) {
+		prefixes = checksumPrefixes(ctx, withoutJSONSplitting(cfg), path, logPathHash, sizes)
+	}
+	var scanned checksummedOffset
+	buf := make([]byte, min(text.MinReadBytes, sizes[len(sizes)-1]))
+	for _, size := range sizes {
+		for scanned.offset < size {
+			n, err := io.ReadFull(in, buf[:min(int64(len(buf)), size-scanned.offset)])
+			if err != nil || ctx.Err() != nil {
+				return prefixes
+			}
+			scanned.advance(buf[:n])
+		}
+		prefixes = append(prefixes, logPrefix{logPathHash, size, scanned.fullCRC})
+	}
+	return prefixes
+}

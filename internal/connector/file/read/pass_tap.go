@@ -1,0 +1,291 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector/text"
+	"weir/internal/linelimit"
+	"weir/stream"
+)
+
+// Input implements stream.RereadTap.
+func (t *filesTap) Input(partition string) stream.Input {
+	if _, ours := t.bucketOfPartition(partition); !ours {
+		return stream.Input{}
+	}
+	return t.updateCounts(partition, func(in *stream.Input) { in.Several, in.Watched = t.patterns != nil, t.cfg.Watch })
+}
+
+// isReady reports whether a file may be read now. A watched local file must have been unchanged for a while, and no
+// process may have it open for writing.
+func (t *filesTap) isReady(f listedFile) bool {
+	return !t.cfg.Watch || f.part != nil || f.isQuiet && !platform.IsOpenForWriting(f.path)
+}
+
+// Unread implements stream.RereadTap. It decides from the listing alone, without reading a file.
+func (t *filesTap) Unread(_ context.Context, partition string, history []byte) (bool, error) {
+	if t.cfg.Watch { // A watched partition is polled constantly, so skip the work if nothing has changed.
+		l, err := t.currentListing(false)
+		if err != nil || !t.lastPolls.changedSinceLastPoll(partition, l, history) {
+			return false, err
+		}
+	}
+	p, candidates, err := t.newPass(partition, history, false, "")
+	unread := slices.ContainsFunc(candidates, func(f listedFile) bool { return (t.cfg.Files || !f.isEmpty) && t.isReady(f) })
+	if _, unknown := errors.AsType[*truncatedHistoryError](err); unknown {
+		unread, err = true, nil // The node that reads the partition may have the complete history.
+	} else if err == nil && t.cfg.Watch && len(p.truncatedFiles) > 0 {
+		unread = true // Run a pass to rebuild the history before old files are deleted.
+	}
+	if unread {
+		t.lastPolls.Delete(partition)
+		t.idleReasons.Delete(partition)
+	} else if err == nil && t.cfg.Watch {
+		t.idleReasons.Store(partition, p.idleReason())
+	}
+	return unread, err
+}
+
+// pollCache remembers, for each partition, the listing and history for which Unread last found nothing to read.
+type pollCache struct{ sync.Map }
+
+// changedSinceLastPoll reports whether the listing or the history differs from that of the previous call. Histories are
+// compared by address.
+func (c *pollCache) changedSinceLastPoll(partition string, l *fileListing, history []byte) bool {
+	type pollState struct {
+		listing uint64
+		history *byte
+	}
+	current := pollState{listing: l.seq}
+	if len(history) > 0 {
+		current.history = &history[0]
+	}
+	last, _ := c.Swap(partition, current)
+	return last != current
+}
+
+// Ledger implements stream.RereadTap. It returns the read history extended by everything before position, for a
+// generation that cannot be continued.
+func (t *filesTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+	from, err := decodePosition(position)
+	if err != nil {
+		return history, nil // Nothing is acked, or the position is unusable.
+	}
+	from = t.withFileName(from)
+	p, candidates, err := t.newPass(partition, history, true, from.name)
+	if err != nil {
+		return nil, err
+	}
+	from = p.validateAgeCutoff(from)
+	isPartlyRead := from.offset > 0 && from.progress().filesLeft >= 0
+	if isPartlyRead {
+		p.recordPartialFile(from)
+	}
+	if err := p.matchEntries(ctx); err != nil {
+		return nil, err
+	}
+	for _, f := range candidates {
+		switch {
+		case f.name < from.name && f.ctime <= from.ageCutoff:
+			p.alreadyRead = append(p.alreadyRead, f)
+		case f.name == from.name && from.offset > 0 && f.isRegular && !isPartlyRead:
+			p.history.files[f.pathHash], err = entryUpTo(ctx, t.cfg, f, 0, from)
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return p.Ledger(ctx, nil, true)
+}
+
+// entryUpTo returns the history entry of a file that was read from textStart up to pos. A position that does not come
+// from a pass checksums only the last few KiB. If those still match, the entry takes the checksum of the file's current
+// text.
+func entryUpTo(ctx context.Context, cfg text.Config, f listedFile, textStart int64, pos filePosition) (historyEntry, error) {
+	e := historyEntry{fileFingerprint{f.pathHash, f.ctime, 0}, pos.offset, pos.progress().fullCRC, f.rotationIdentity, pos.eventOverlap}
+	if pos.progress().filesLeft >= 0 {
+		return e, nil
+	}
+	prefix, err := scanPrefix(ctx, cfg, nil, f.path, textStart, pos.offset)
+	if prefix.end.offset == pos.offset && prefix.end.windowSum == pos.windowSum {
+		e.crc = prefix.end.fullCRC
+		if len(prefix.lookahead) == 0 {
+			e.statHash = f.statHash
+		}
+	}
+	return e, err
+}
+
+// withFileName returns p with the name of its file, which the positions of a single-file tap omit.
+func (t *filesTap) withFileName(p filePosition) filePosition {
+	if t.patterns == nil && !t.cfg.Files {
+		p.name = t.path
+	}
+	return p
+}
+
+// Beyond implements stream.RereadTap.
+func (t *filesTap) Beyond(history []byte) stream.Tap { return incrementalTap{t, history} }
+
+// incrementalTap is a filesTap that skips what earlier generations have read. The runner creates it through Beyond from
+// the partition's read history, and each of its readers performs one pass over the files that are new or have changed.
+type incrementalTap struct {
+	*filesTap
+	history []byte // encoded readHistory
+}
+
+func (t incrementalTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	return t.openPass(ctx, partition, position, false)
+}
+
+// Again implements stream.Comparer. It reads the same files, from the start, as the reader whose first record ended at
+// first.
+func (t incrementalTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	return t.openPass(ctx, partition, first, true)
+}
+
+// openPass plans a pass and returns its reader. An empty position starts a new generation. Otherwise the reader resumes
+// at position, or, with fromStart, repeats the generation whose first record ended there.
+func (t incrementalTap) openPass(ctx context.Context, partition string, position stream.Position, fromStart bool) (stream.Reader, error) {
+	from, err := t.parsePosition(position)
+	if err != nil {
+		return nil, err
+	}
+	p, candidates, err := t.newPassAfterRotation(ctx, partition, from.name)
+	if err == nil {
+		err = p.matchEntries(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if len(position) == 0 {
+		if (len(t.history) == 0 || t.isPartitioned()) && !t.cfg.Watch { // Another node has seen files, but this one may see none.
+			_, _, err = t.listPartition(partition, false, true)
+		}
+		if err = errors.Join(err, p.planTasks(ctx, candidates, nil, false)); err != nil {
+			return nil, err
+		}
+		return t.newPassReader(p, filePosition{ruleHash: from.ruleHash})
+	}
+	named := p.validateAgeCutoff(t.withFileName(from))
+	if err := p.planTasks(ctx, candidates, &named, fromStart); err != nil {
+		return nil, err
+	}
+	if fromStart {
+		return t.restartPass(ctx, p, named)
+	}
+	if err := p.resumeAt(ctx, named); err != nil {
+		return nil, err
+	}
+	return t.newPassReader(p, from)
+}
+
+// restartPass returns a reader of the entire pass. The error is a reset unless the pass has the same files as the
+// reader whose first record ended at first.
+func (t incrementalTap) restartPass(ctx context.Context, p *pass, first filePosition) (stream.Reader, error) {
+	for i, f := range p.tasks {
+		mayHaveGrown := f.name == first.name && first.head.end > 0 && (first.progress().filesLeft <= 0 || f.ctime <= first.ageCutoff)
+		if f.ctime > first.ageCutoff && !mayHaveGrown || !f.isRegular {
+			return nil, text.ResetErrorf("%s came or was changed since the files were listed", f.path)
+		}
+		if mayHaveGrown {
+			if err := p.tasks[i].verifyHead(t.cfg, p.view, first); err != nil {
+				return nil, err
+			}
+		}
+	}
+	got, err := t.probeFirstRecord(ctx, p, first, 0)
+	if err == nil && got.partitionOffset != first.partitionOffset && linelimit.MayBeShortened(ctx) {
+		got, err = t.probeFirstRecord(linelimit.WithSingleLineBlocks(ctx), p, first, first.partitionOffset)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if got = t.withFileName(got); got.partitionOffset != first.partitionOffset || first.inode != 0 && got.inode != first.inode || got.filePath() != first.filePath() {
+		return nil, text.ResetErrorf("the files begin with another record than before")
+	}
+	if got.digests != first.digests {
+		return nil, text.ResetErrorf("objects came, went or were replaced since they were listed")
+	}
+	return t.newPassReader(p, filePosition{ruleHash: first.ruleHash})
+}
+
+// probeFirstRecord runs a copy of the pass, and returns the position after its first record. It reads further records
+// until the position is at least minBytes into the partition.
+func (t incrementalTap) probeFirstRecord(ctx context.Context, p *pass, first filePosition, minBytes int64) (filePosition, error) {
+	probe := *p // The copy gets its own tap, so that its files are not counted.
+	probe.tap, probe.tasks = &filesTap{cfg: t.cfg, patterns: t.patterns}, slices.Clone(p.tasks)
+	probe.tap.cfg.Log = nil
+	r, err := t.newPassReader(&probe, filePosition{ruleHash: first.ruleHash})
+	if err != nil {
+		return filePosition{}, err
+	}
+	defer r.Close() // The probe only reads.
+	for {
+		_, position, _ := r.Next(ctx)
+		pos, _ := decodePosition(position) // Without a record, the zero position fails the caller's comparison.
+		if len(position) == 0 || pos.partitionOffset >= minBytes {
+			return pos, context.Cause(ctx)
+		}
+	}
+}
+
+// verifyHead returns a reset unless the file starts as it did when its first record ended at first. It also records
+// whether the file was read without JSON splitting then.
+func (t *fileTask) verifyHead(cfg text.Config, v *objectView, first filePosition) error {
+	in, err := openText(cfg, v, t.path)
+	if err == nil {
+		in, err = seekInEitherForm(cfg, v, t.path, in, first)
+	}
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	t.legacyJSON = in.legacyJSON
+	return nil
+}
+
+// newPassReader returns the reader of the tasks of p, starting at from.
+func (t incrementalTap) newPassReader(p *pass, from filePosition) (r stream.Reader, err error) {
+	paths, names := make([]string, len(p.tasks)), make([]string, len(p.tasks))
+	for i, task := range p.tasks {
+		paths[i], names[i] = task.path, task.name
+	}
+	from.ageCutoff = p.ageCutoff
+	view := p.view
+	if t.cfg.Files {
+		r = &wholeFileReader{tap: t.filesTap, names: names, pos: from, pass: p, view: view}
+	} else {
+		r, err = t.newTextReader(&multiFileSource{paths: paths, names: names, pass: p, view: view}, from)
+	}
+	switch {
+	case err != nil && view != nil:
+		view.close()
+		return nil, err
+	case err != nil:
+		return nil, err
+	case view != nil:
+		return objectReader{passReader{r, p}}, nil
+	}
+	return passReader{r, p}, nil
+}
+
+// parsePosition decodes a position and checks it against the tap's settings. An empty position is the start of the
+// partition.
+func (t *filesTap) parsePosition(position stream.Position) (p filePosition, err error) {
+	if t.cfg.Files {
+		p, err = resumePosition(text.FramingRule{Cut: text.FrameFiles}, position) // These records do not depend on record-max.
+	} else {
+		decoded, _ := decodePosition(position) // resumePosition reports the error.
+		p, err = resumePosition(t.defaultRule(), position, t.hashedSettings(decoded.ruleHash)...)
+	}
+	if err != nil {
+		err = fmt.Errorf("open tap %s: %w", t.partition, err)
+	}
+	return p, err
+}

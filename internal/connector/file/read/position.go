@@ -1,0 +1,246 @@
+package read
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+
+	"weir/internal/base/varint"
+	"weir/internal/connector/parquet"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// This file defines the position of a file tap and the checksums in it. It does no I/O.
+
+// filePosition is the decoded form of a file tap's stream.Position: the point in a partition at which a record ends.
+//
+// An offset alone is not enough to resume, because the file may have been replaced in the meantime. A position
+// therefore also carries checksums of the text before it, and a hash of the settings that split the text into records.
+// If either differs after a restart, the tap returns stream.ErrReset and a new generation starts.
+//
+// Two kinds of reader share this type. A pass reads a fixed set of files once, and a follower reads a growing log.
+type filePosition struct {
+	// ruleHash identifies the framing rule. A different rule would make different records of the same bytes.
+	ruleHash uint32
+	// partitionOffset counts the bytes before this position in the whole partition, across all its files.
+	partitionOffset int64
+	// offset is the byte offset in the decompressed text of the current file.
+	offset int64
+	// windowSum covers the text just before offset.
+	windowSum windowChecksum
+	// head covers the start of the text. Only the first position of a generation has it.
+	head headChecksum
+	// ageCutoff separates old files from new ones. For several files, it is the newest ctime that the listing saw, in
+	// Unix nanoseconds. For a followed file, it is a logrotate.Predecessors value.
+	ageCutoff int64
+	// inode is the inode of a followed file. A pass stores a packed passProgress here instead.
+	inode uint64
+	// name identifies the current file if there are several. A trailing zero byte means "just after that file".
+	name string
+
+	// digests is set only by a pass over an object store.
+	digests objectDigests
+	// eventOverlap is set only for a log whose multi-line events on stdout and stderr overlap at offset.
+	eventOverlap text.ConsumedAhead
+	// rowGroup is the Parquet row group from which decoding can resume.
+	rowGroup parquet.RowPosition
+	// atPassEnd is set if a pass ended here, possibly within a line or an event, and no follower has read anything
+	// since.
+	atPassEnd bool
+}
+
+// advance moves the position past b, the next bytes of its file.
+func (p *filePosition) advance(b []byte) {
+	if p.partitionOffset > 0 {
+		p.head = headChecksum{}
+	}
+	p.atPassEnd = p.atPassEnd && len(b) == 0
+	p.windowSum.update(b, p.offset)
+	p.offset += int64(len(b))
+	p.partitionOffset += int64(len(b))
+}
+
+// positionVersion is the first byte of the mandatory part of an encoded position. Optional tagged fields may precede
+// it. A position with any other byte here belongs to another tap or version.
+const positionVersion = 3
+
+// tagDigests introduces filePosition.digests, as two uint32. The field directly precedes positionVersion.
+const tagDigests = 4
+
+// tagEventOverlap introduces filePosition.eventOverlap, as two uint32. The field precedes tagDigests.
+const tagEventOverlap = 5
+
+// tagPassEnd is the very first byte of a position that has filePosition.atPassEnd set.
+const tagPassEnd = 6
+
+// tagRowGroup introduces filePosition.rowGroup, as two uint64. The field precedes tagEventOverlap, and is present only
+// after the first row group of a Parquet file.
+const tagRowGroup = 'P'
+
+// appendTo appends the encoded position to b. ../DESIGN.md describes the format.
+func (p *filePosition) appendTo(b []byte) []byte {
+	if p.atPassEnd {
+		b = append(b, tagPassEnd)
+	}
+	if p.rowGroup != (parquet.RowPosition{}) {
+		b = binary.LittleEndian.AppendUint64(append(b, tagRowGroup), uint64(p.rowGroup.Row))
+		b = binary.LittleEndian.AppendUint64(b, uint64(p.rowGroup.Offset))
+	}
+	if p.eventOverlap != (text.ConsumedAhead{}) {
+		b = appendEventOverlap(append(b, tagEventOverlap), p.eventOverlap)
+	}
+	if p.digests != (objectDigests{}) {
+		b = binary.LittleEndian.AppendUint32(append(b, tagDigests), p.digests.finished)
+		b = binary.LittleEndian.AppendUint32(b, p.digests.remaining)
+	}
+	b = append(b, positionVersion)
+	b = binary.LittleEndian.AppendUint32(b, p.ruleHash)
+	b = binary.LittleEndian.AppendUint32(b, p.windowSum.previous)
+	b = binary.LittleEndian.AppendUint32(b, p.windowSum.current)
+	b = binary.LittleEndian.AppendUint32(b, p.head.crc)
+	b = binary.AppendUvarint(b, uint64(p.partitionOffset))
+	b = binary.AppendUvarint(b, uint64(p.offset))
+	b = binary.AppendUvarint(b, uint64(p.ageCutoff))
+	b = binary.AppendUvarint(b, uint64(p.head.end))
+	b = binary.AppendUvarint(b, p.inode)
+	return append(b, p.name...)
+}
+
+// decodePosition is the inverse of filePosition.appendTo. An empty position is an error.
+func decodePosition(encoded stream.Position) (filePosition, error) {
+	const fixedBytes = 1 + 4*4
+	encoded, atPassEnd := bytes.CutPrefix(encoded, []byte{tagPassEnd})
+	var group parquet.RowPosition
+	if len(encoded) > 1+2*8 && encoded[0] == tagRowGroup {
+		group = parquet.RowPosition{Row: int64(binary.LittleEndian.Uint64(encoded[1:])), Offset: int64(binary.LittleEndian.Uint64(encoded[9:]))}
+		encoded = encoded[17:]
+	}
+	var overlap text.ConsumedAhead
+	if len(encoded) > 1+2*4 && encoded[0] == tagEventOverlap {
+		overlap = decodeEventOverlap(encoded[1:])
+		encoded = encoded[9:]
+	}
+	var d objectDigests
+	if len(encoded) > 1+2*4 && encoded[0] == tagDigests {
+		d, encoded = objectDigests{binary.LittleEndian.Uint32(encoded[1:]), binary.LittleEndian.Uint32(encoded[5:])}, encoded[9:]
+	}
+	if len(encoded) < fixedBytes || encoded[0] != positionVersion {
+		return filePosition{}, fmt.Errorf("mark %x: of another tap or version", []byte(encoded))
+	}
+	p := filePosition{
+		ruleHash:  binary.LittleEndian.Uint32(encoded[1:]),
+		windowSum: windowChecksum{binary.LittleEndian.Uint32(encoded[5:]), binary.LittleEndian.Uint32(encoded[9:])},
+		head:      headChecksum{crc: binary.LittleEndian.Uint32(encoded[13:])},
+
+		digests:      d,
+		rowGroup:     group,
+		eventOverlap: overlap,
+		atPassEnd:    atPassEnd,
+	}
+	r := varint.Reader{Rest: encoded[fixedBytes:]}
+	var v [5]uint64
+	for i := range v {
+		v[i] = r.Uvarint()
+		if r.Short || i < 4 && v[i] > 1<<62 {
+			return filePosition{}, fmt.Errorf("mark %x: cut short or damaged", []byte(encoded))
+		}
+	}
+	p.partitionOffset = int64(v[0])
+	p.offset = int64(v[1])
+	p.ageCutoff = int64(v[2])
+	p.head.end = int64(v[3])
+	p.inode = v[4]
+	p.name = string(r.Rest)
+	return p, nil
+}
+
+func appendEventOverlap(b []byte, a text.ConsumedAhead) []byte {
+	b = binary.LittleEndian.AppendUint32(b, uint32(a[0]))
+	return binary.LittleEndian.AppendUint32(b, uint32(a[1]))
+}
+
+func decodeEventOverlap(b []byte) text.ConsumedAhead {
+	return text.ConsumedAhead{int(binary.LittleEndian.Uint32(b)), int(binary.LittleEndian.Uint32(b[4:]))}
+}
+
+// resumePosition decodes the position from which reading continues. An empty position is the start of the partition.
+// The error is a reset if the position is damaged, or was made with a framing rule or settings that the tap cannot
+// continue.
+func resumePosition(rule text.FramingRule, position stream.Position, settings ...any) (filePosition, error) {
+	ruleHash := rule.Hash(settings...)
+	if len(position) == 0 {
+		return filePosition{ruleHash: ruleHash}, nil
+	}
+	p, err := decodePosition(position)
+	if err != nil {
+		return p, text.ResetErrorf("%v", err)
+	}
+	if _, ok := rule.FindByHash(p.ruleHash, settings...); !ok {
+		return p, text.ResetErrorf("records are cut otherwise than before")
+	}
+	return p, nil
+}
+
+// checksumWindowBytes is the size of the aligned windows of a file that a windowChecksum covers.
+const checksumWindowBytes = 4 << 10
+
+// windowChecksum is the CRC-32C of the last 4 to 8 KiB of text before a position, or of all text if there is less.
+// However large a record is, at most its last 8 KiB have to be checksummed.
+type windowChecksum struct {
+	previous uint32 // the last complete window
+	current  uint32 // the bytes since that window
+}
+
+// update extends the checksum by p, which starts at offset in the file.
+func (c *windowChecksum) update(p []byte, offset int64) {
+	if from := checksumStart(offset+int64(len(p)), offset); from > offset { // Earlier windows drop out.
+		*c = windowChecksum{}
+		p = p[from-offset:]
+		offset = from
+	}
+	for len(p) > 0 {
+		n := min(len(p), checksumWindowBytes-int(offset%checksumWindowBytes))
+		c.current = crc32.Update(c.current, castagnoliTable(), p[:n])
+		if offset += int64(n); offset%checksumWindowBytes == 0 {
+			c.previous, c.current = c.current, 0
+		}
+		p = p[n:]
+	}
+}
+
+// maxHeadBytes is the most that a headChecksum covers. It equals the size of a reader's first read.
+const maxHeadBytes = text.MinReadBytes
+
+// headChecksum covers the start of a text as it was when reading began. Many files start with the same line, so the
+// text of the first record alone would not tell them apart.
+type headChecksum struct {
+	end int64  // offset at which the covered text ends; 0 if there is no checksum
+	crc uint32 // CRC-32C
+}
+
+// checksumStart returns the offset of the first byte that the windowChecksum at offset covers, in a file that is read
+// from textStart on.
+func checksumStart(offset, textStart int64) int64 {
+	return max(textStart, offset-offset%checksumWindowBytes-checksumWindowBytes)
+}
+
+// castagnoliTable returns the table for CRC-32C, which processors compute in hardware.
+func castagnoliTable() *crc32.Table { return crc32.MakeTable(crc32.Castagnoli) }
+
+// AppendCountPosition appends a position that holds only the number of bytes read from a partition. It serves taps
+// whose text cannot change, such as the generator.
+func AppendCountPosition(b []byte, ruleHash uint32, count int64) []byte {
+	return (&filePosition{ruleHash: ruleHash, partitionOffset: count}).appendTo(b)
+}
+
+// ParseCountPosition returns the count in a position from AppendCountPosition, or 0 for an empty position. The error is
+// a stream.ErrReset unless the position was made with the hash of rule and settings.
+func ParseCountPosition(rule text.FramingRule, position stream.Position, settings ...any) (int64, error) {
+	p, err := resumePosition(rule, position, settings...)
+	return p.partitionOffset, err
+}
+
+// filePath returns the path of the file that the position is in, or directly after.
+func (p *filePosition) filePath() string { return pathFromName(p.name) }

@@ -1,0 +1,141 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math"
+
+	"weir/internal/connector/csv"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// checksummedOffset is an offset in the text of a file, together with checksums of the text before it.
+type checksummedOffset struct {
+	offset    int64
+	windowSum windowChecksum // the last few KiB, as in a filePosition
+	fullCRC   uint32         // CRC-32C of all text before offset
+
+	eventOverlap text.ConsumedAhead // see filePosition.eventOverlap
+}
+
+func (o *checksummedOffset) advance(b []byte) {
+	o.windowSum.update(b, o.offset)
+	o.fullCRC = crc32.Update(o.fullCRC, castagnoliTable(), b)
+	o.offset += int64(len(b))
+}
+
+// prefixScan is the result of reading the start of a file again. Before a tap resumes a file that has changed, it scans
+// the part that it has read earlier, to check that this text is still the same and to find where the new text starts.
+type prefixScan struct {
+	// end is where the scan stopped.
+	end checksummedOffset
+	// lastLineEnd is just after the last complete line or CSV row.
+	lastLineEnd checksummedOffset
+	// lookahead holds up to two characters that follow end. It is empty at the end of the file.
+	lookahead []byte
+	// lineEndBytes is the number of leading bytes of lookahead that form a line terminator.
+	lineEndBytes int
+
+	// damaged is set if a watched file cannot be decompressed any further.
+	damaged bool
+	// splitsJSON is set if the scanned text was converted to one JSON document per line. See splitsJSONImplicitly.
+	splitsJSON bool
+}
+
+// noLimit makes scanPrefix read to the end of the file.
+const noLimit = math.MaxInt64
+
+// scanPrefix checksums the text of a file from offset start to offset limit, or to the end of a shorter file. v is nil
+// for a local file.
+func scanPrefix(ctx context.Context, cfg text.Config, v *objectView, path string, start, limit int64) (prefixScan, error) {
+	p := prefixScan{end: checksummedOffset{offset: start}, lastLineEnd: checksummedOffset{offset: start}}
+	f, err := openRaw(v, path)
+	if err != nil {
+		return p, fmt.Errorf("read the input: %w", err)
+	}
+	defer f.Close() // The file is only read.
+	var content io.Reader = io.NewSectionReader(f, start, noLimit-start)
+	if v != nil {
+		content = f // A range of an object is presented as a file of its own, so start is 0.
+	}
+	if decoder := newDecoder(f, cfg); decoder != nil && !cfg.Files {
+		defer func() { decoder.Free() }()
+		content = decoder
+		p.splitsJSON = splitsJSONImplicitly(cfg, decoder)
+	}
+	form, hasRows := csv.PlainTextFormat(), false
+	if cfg.CSV || text.DecodesLines(cfg) {
+		if detected := detectCSVForm(cfg, v, path); detected != nil { // Otherwise the row reader reports the error.
+			form, hasRows = detected, true
+		}
+	}
+	buf := make([]byte, min(text.MinReadBytes, max(limit-start, 0)))
+	var partialRow []byte // for CSV or UTF-16, the text after p.lastLineEnd
+	for err == nil && p.end.offset < limit {
+		if ctx.Err() != nil {
+			return p, context.Cause(ctx)
+		}
+		var n int
+		n, err = content.Read(buf[:min(int64(len(buf)), limit-p.end.offset)])
+		completeBytes := bytes.LastIndexByte(buf[:n], '\n') + 1
+		if hasRows {
+			partialRow = append(partialRow, buf[:n]...)
+			size := form.CompleteRowsLen(partialRow, text.MaxRecordBytes(cfg))
+			p.lastLineEnd.advance(partialRow[:size])
+			partialRow, completeBytes = append(partialRow[:0], partialRow[size:]...), 0
+		}
+		p.end.advance(buf[:completeBytes])
+		if completeBytes > 0 {
+			p.lastLineEnd = p.end
+		}
+		p.end.advance(buf[completeBytes:n])
+	}
+	if form.EndsInCR(partialRow) {
+		p.lastLineEnd = p.end // The CR ends the line, even if no LF follows.
+	}
+	if err == nil {
+		p.lookahead, p.lineEndBytes, err = form.ReadLineEnd(content)
+	}
+	p.damaged = cfg.Watch && stream.ExitCode(err) == 65
+	if p.damaged && p.end.offset < limit {
+		p.end = p.lastLineEnd // Readers never emit a line that the damage truncates.
+	}
+	if err == io.EOF || p.damaged {
+		err = nil
+	}
+	return p, err
+}
+
+// matches reports whether the scanned text is the text that e records as read.
+func (p prefixScan) matches(e historyEntry) bool {
+	return p.end.offset == e.size && p.end.fullCRC == e.crc
+}
+
+// resumeOffset returns where the new text starts. That is normally the end of the scan. If the last line lacked its
+// newline and has gained just that, the newline is skipped. If the line has grown, it counts as a different line and is
+// read again from its start.
+func (p prefixScan) resumeOffset() checksummedOffset {
+	offset := p.end
+	switch {
+	case p.lastLineEnd == p.end || len(p.lookahead) == 0:
+	case p.lineEndBytes > 0:
+		offset.advance(p.lookahead[:p.lineEndBytes])
+	default:
+		return p.lastLineEnd
+	}
+	return offset
+}
+
+// detectCSVForm returns how rows end in a CSV or UTF-16 file, or nil if the file cannot be read.
+func detectCSVForm(cfg text.Config, v *objectView, path string) *csv.FileFormat {
+	in, err := openAnyEncoding(v, path)
+	if err != nil {
+		return nil
+	}
+	defer in.Close()
+	return text.DetectRowFormat(cfg, in)
+}

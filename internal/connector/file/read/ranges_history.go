@@ -1,0 +1,209 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Repeated runs over a file that is split into ranges (see rangesTap). Each range has its own read history, which lets
+// a later generation skip what has been read. That history has a single entry, whose checksum covers the text from the
+// first line of the range on.
+
+// Input implements stream.RereadTap. Only the first range reports the file, so that it is counted once.
+func (t *rangesTap) Input(partition string) stream.Input {
+	if r, ours := t.parsePartition(partition); !ours || r.start > 0 {
+		return stream.Input{}
+	}
+	return t.updateCounts(partition, func(in *stream.Input) { in.Files = 1 })
+}
+
+// Unread implements stream.RereadTap.
+func (t *rangesTap) Unread(_ context.Context, _ string, encoded []byte) (bool, error) {
+	history, err := decodeHistory(encoded)
+	f, _, statErr := statFile(t.path)
+	return statErr == nil && !history.covers(f.fileFingerprint), err
+}
+
+// Ledger implements stream.RereadTap. It returns the read history of a range that was read up to position.
+func (t *rangesTap) Ledger(ctx context.Context, partition string, encoded []byte, position stream.Position) ([]byte, error) {
+	from, err := decodePosition(position)
+	if err != nil {
+		return encoded, nil // Nothing is acked, or the position is unusable.
+	}
+	src, f, err := t.openSource(partition)
+	if errors.Is(err, fs.ErrNotExist) {
+		return encoded, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer src.Close()
+	e, err := entryUpTo(ctx, src.cfg, f, src.lineStart, from)
+	if src.end >= 0 && e.size >= src.end && e.crc != 0 && from.progress().filesLeft < 0 {
+		e.statHash = f.statHash // The range is complete, since any further text belongs to the next one.
+	}
+	return updateRangeHistory(encoded, e), err
+}
+
+// updateRangeHistory returns the encoded history with e as its only entry. It records the previous entry as departed,
+// since that file may have been rotated.
+func updateRangeHistory(encoded []byte, e historyEntry) []byte {
+	history, _ := decodeHistory(encoded) // Opening the range reports any error.
+	if prev, known := history.files[e.pathHash]; known && prev.crc != e.crc {
+		history.departed = history.departed.withFiles(maxDeparted, prev.asDeparted())
+	}
+	return readHistory{files: map[uint64]historyEntry{e.pathHash: e}, departed: history.departed}.encode()
+}
+
+// openSource opens the file, and finds the first line of the partition's range.
+func (t *rangesTap) openSource(partition string) (src *rangeSource, f listedFile, err error) {
+	r, ok := t.parsePartition(partition)
+	if !ok {
+		return nil, f, fmt.Errorf("open tap %s: it has no partition %s", t.path, partition)
+	}
+	f, _, _ = statFile(t.path) // openText reports any error.
+	f.rotationIdentity = rotationIdentityOf(f)
+	src = &rangeSource{byteRange: r, cfg: text.WithRowGroupRange(t.cfg, r.start, r.end)}
+	src.reportProgress = func(textBytes int64) { t.ratios.record(partition, src.file, textBytes) }
+	src.file, err = openText(src.cfg, nil, t.path)
+	if err != nil {
+		return nil, f, err
+	}
+	if src.file.parquetReader() != nil {
+		src.end = -1 // The text of a Parquet range has only its own rows.
+		return src, f, nil
+	}
+	src.lineStart, err = src.findFirstLine()
+	if err != nil {
+		_ = src.Close()
+		return nil, f, fmt.Errorf("read the input: %w", err)
+	}
+	return src, f, nil
+}
+
+// Beyond implements stream.RereadTap.
+func (t *rangesTap) Beyond(history []byte) stream.Tap { return incrementalRangesTap{t, history} }
+
+// incrementalRangesTap is a rangesTap that skips what its read history covers.
+type incrementalRangesTap struct {
+	*rangesTap
+	history []byte // encoded readHistory
+}
+
+func (t incrementalRangesTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	r, err := t.openReader(ctx, partition, position)
+	if err != nil {
+		return nil, err
+	}
+	t.updateCounts(partition, r.addToCounts)
+	return r, nil
+}
+
+// Again implements stream.Comparer. The second reader, which only verifies the first record, does not count the file.
+func (t incrementalRangesTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	r, err := t.Open(ctx, partition, nil) // Open before checking, to catch a replacement between the two.
+	if err != nil {
+		return nil, err
+	}
+	check, err := t.openReader(ctx, partition, first)
+	if err != nil {
+		_ = r.Close() // Nothing was read.
+		return nil, err
+	}
+	return r, check.Close()
+}
+
+// openReader opens a range without counting its file in the tap's stats.
+func (t incrementalRangesTap) openReader(ctx context.Context, partition string, position stream.Position) (*rangeReader, error) {
+	history, err := decodeHistory(t.history)
+	if err != nil {
+		return nil, err
+	}
+	rule := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
+	from, err := resumePosition(rule, position)
+	if err != nil {
+		return nil, fmt.Errorf("open tap %s: %w", partition, err)
+	}
+	src, f, err := t.openSource(partition)
+	if err != nil {
+		return nil, err
+	}
+	src.pos, src.hasHistory = from, true
+	addToCounts, err := t.skipOrVerify(ctx, src, f, history, len(position) == 0)
+	if err == nil {
+		err = src.seekToStart(src.pos.offset == 0)
+	}
+	if err != nil {
+		_ = src.Close()
+		return nil, err
+	}
+	src.pos.ageCutoff = f.ctime
+	return &rangeReader{text.NewReader(t.cfg, src, rule, from.partitionOffset), src, f, t.history, addToCounts}, nil
+}
+
+// skipOrVerify prepares src for reading. In a fresh generation, it skips the text that history covers. When resuming,
+// it verifies all text before the position if the file has changed. It returns a function that counts the file as new,
+// resumed or replaced.
+func (t incrementalRangesTap) skipOrVerify(ctx context.Context, src *rangeSource, f listedFile, history readHistory, fresh bool) (func(*stream.Input), error) {
+	resumed := func(in *stream.Input) { in.Resumed++ }
+	if progress := src.pos.progress(); !fresh {
+		src.posCRC = progress.fullCRC
+		if progress.filesLeft >= 0 && f.ctime <= src.pos.ageCutoff {
+			return resumed, nil
+		}
+		prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, src.pos.offset)
+		src.posCRC = prefix.end.fullCRC
+		if err == nil && (prefix.resumeOffset().offset != src.pos.offset || progress.filesLeft >= 0 && progress.fullCRC != src.posCRC) {
+			err = src.file.replacedError(src.pos)
+		}
+		return resumed, err
+	}
+	e, known := history.files[f.pathHash]
+	if !known {
+		return func(in *stream.Input) { in.New++ }, nil
+	}
+	prefix, err := scanPrefix(ctx, src.cfg, nil, t.path, src.lineStart, e.size)
+	if err != nil || !prefix.matches(e) {
+		text.Logger(t.cfg).Warn("a file has another content than the one that was read: it is read from its start", "file", t.path, "from", src.start)
+		return func(in *stream.Input) { in.Replaced++ }, err
+	}
+	warnIfContinued(src.cfg, nil, t.path, e.size, prefix.resumeOffset().offset)
+	if resume := prefix.resumeOffset(); resume.offset > src.lineStart {
+		src.pos.offset = resume.offset
+		src.pos.windowSum = resume.windowSum
+		src.posCRC = resume.fullCRC
+	}
+	if len(prefix.lookahead) == 0 {
+		return func(*stream.Input) {}, nil
+	}
+	return resumed, nil
+}
+
+// rangeReader is the reader of an incrementalRangesTap.
+type rangeReader struct {
+	stream.Reader
+	src            *rangeSource
+	file           listedFile
+	initialHistory []byte              // the encoded history that the generation started with
+	addToCounts    func(*stream.Input) // see skipOrVerify
+}
+
+// CountedFiles implements connector.FileCounter. Only the first range counts the file.
+func (r rangeReader) CountedFiles(stream.Position) (in stream.Input) {
+	if r.src.start == 0 {
+		r.addToCounts(&in)
+	}
+	return in
+}
+
+// Ledger implements stream.LedgerReader.
+func (r rangeReader) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
+	if !done {
+		return r.initialHistory, nil
+	}
+	return updateRangeHistory(r.initialHistory, r.file.newEntry(r.src.pos.offset, r.src.posCRC)), nil
+}

@@ -1,0 +1,367 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"hash/crc32"
+	"io"
+	"io/fs"
+	"os"
+	"slices"
+	"time"
+
+	"weir/internal/badinput"
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+const (
+	// prefixChecksumBytes is the most that fileOffset.prefixChecksum covers: a line or two, with their timestamps.
+	prefixChecksumBytes = 256
+	// renamedGracePeriod is how long a glob keeps reading a quiet file that was renamed, while no other file has taken
+	// its path.
+	renamedGracePeriod = 10 * time.Second
+)
+
+// errRetrySoon ends a tail's time slice although more text is expected soon, for example during a rotation. Unlike
+// text.ErrWouldBlock, it does not allow an incomplete multi-line event to be ended.
+var errRetrySoon = logrotate.ErrInProgress
+
+// fileTail is the non-blocking text.Source of one followed path. A tailReader polls many tails from one goroutine, and
+// gives each a time slice that is limited by a quota of bytes.
+//
+// The embedded follower tracks the path through rotations. The tail joins the successive files into one text, so that a
+// rotation does not split a multi-line event. The follower's pos is therefore just after all text that was read, while
+// the entries of pending track how much of each file has become records.
+type fileTail struct {
+	follower
+	reader   *tailReader
+	splitter *text.PolledReader // splits the tail's text into records
+
+	// pending has one entry for each file with text that is not in a record yet, oldest first. The last entry is that
+	// of the follower's file, and may be empty.
+	pending []pendingText
+	// partialLineBytes counts the bytes read since the last newline.
+	partialLineBytes int
+	// owesFileEnd is set, for CSV and UTF-16, if text was read since the splitter was last told that a file has ended.
+	owesFileEnd bool
+	// fileChanged is set if the offset store still names a different file for this path.
+	fileChanged bool
+	// quota is the number of bytes left in the current time slice.
+	quota int
+	// awake is set while the tail is in tailReader.ready or tailReader.waiting.
+	awake bool
+
+	// The remaining fields are used only within a glob.
+	done           bool        // the tail's text has ended
+	missingSince   time.Time   // since when the path has been missing with no new text; zero otherwise
+	delayedSince   time.Time   // since when tailSet.acquireFile has been delaying the next file
+	infoAtSleep    os.FileInfo // the file's metadata when the tail last went to sleep
+	watch          int         // watch descriptor from platform.FileWatcher; 0 if the file is polled
+	closesWhenIdle bool        // close the file while it has no new text, to save descriptors
+}
+
+// pendingText is text from one file that has been read, but is not in a record yet.
+type pendingText struct {
+	fileOffset      // where the text starts
+	length     int  // in bytes
+	padded     bool // the last byte is a newline that the file itself lacks
+}
+
+// newFileTail returns a tail that resumes at from, or starts at the beginning if from is zero.
+func newFileTail(r *tailReader, path string, from fileOffset) *fileTail {
+	cfg := r.tap.cfg
+	t := &fileTail{reader: r, follower: follower{path: path, cfg: cfg, log: r.log, startPos: &r.tap.startPos, idleReasons: &r.tap.idleReasons, pos: from.filePosition}}
+	t.untilEnd = r.tap.untilEnd
+	if r.tap.matcher != nil {
+		t.inGlob = true
+		t.dirCache = &r.dirCache
+		t.wasRead = func(f *logrotate.File) bool { return r.set.wasRead(path, f) }
+		t.pos.partitionOffset = max(t.pos.partitionOffset, text.MinReadBytes) // Skip the ramp-up: tiny first blocks for each file would only cost time.
+		cfg.Spread = nil
+	}
+	t.prefixChecksum = from.prefixChecksum
+	t.fileChanged = from.offset == 0 && hasInode(path, from.inode) // The file may have been filled, copied and truncated since, so look for a copy first.
+	if from.inode != 0 && !t.fileChanged {
+		t.needsSearch = true
+		t.pending = []pendingText{{fileOffset: from}}
+	}
+	t.splitter = text.NewPolledReader(cfg, t, t.pos.partitionOffset, from.eventOverlap, &r.buffers)
+	return t
+}
+
+func (t *fileTail) newestPending() *pendingText { return &t.pending[len(t.pending)-1] }
+
+// Read implements text.Source. It never blocks: it returns text.ErrWouldBlock if there is no more text, and errRetrySoon if
+// the quota is used up or a rotation is in progress. At the end of a file, it supplies a missing final newline.
+func (t *fileTail) Read(ctx context.Context, p []byte) (int, error) {
+	for {
+		switch betweenFiles := t.file == nil && !t.needsSearch; {
+		case t.owesFileEnd && (betweenFiles || t.done):
+			t.owesFileEnd = false
+			t.partialLineBytes = 0
+			return 0, text.ErrNextFile
+		case t.partialLineBytes > 0 && (betweenFiles || t.done):
+			t.partialLineBytes = 0
+			t.newestPending().length++
+			t.newestPending().padded = true
+			return copy(p, "\n"), nil
+		case t.done:
+			return 0, io.EOF
+		case t.quota == 0:
+			return 0, errRetrySoon
+		}
+		n, err := t.readOrSwitchFile(ctx, p[:min(len(p), t.quota)])
+		t.setPartialLine(n == 0 && t.partialLineBytes > 0)
+		switch {
+		case n > 0:
+			t.recordRead(p[:n])
+			return n, nil
+		case errors.Is(err, text.ErrNextFile), errors.Is(err, text.ErrRewind):
+			continue
+		case isPermanent(err), errors.Is(err, errRetrySoon):
+			return 0, err
+		case t.next != nil && err == nil:
+			return 0, errRetrySoon
+		case t.inGlob && (err == nil || errors.Is(err, fs.ErrNotExist)):
+			if t.expireMissingFile() {
+				continue
+			}
+			if t.untilEnd && !t.missingSince.IsZero() {
+				return 0, errRetrySoon
+			}
+		case err != nil:
+			t.reportReadError(err)
+		}
+		return 0, text.ErrWouldBlock
+	}
+}
+
+// readOrSwitchFile reads from the current file. If it moves to another file instead, it returns text.ErrNextFile or
+// text.ErrRewind.
+func (t *fileTail) readOrSwitchFile(ctx context.Context, p []byte) (int, error) {
+	if t.mayBeTruncatedUnread() {
+		_ = t.Close() // Look for a rotated copy first.
+	}
+	if t.file == nil && !t.needsSearch {
+		return 0, t.openNextFile()
+	}
+	t.sawEOF = t.file != nil && t.file.decoder == nil // Time slices may be far apart, so check for truncation at every read.
+	willRewind := t.rewindWhenFound
+	n, err := t.poll(ctx, p)
+	switch _, damaged := errors.AsType[*text.DamagedError](err); {
+	case err == nil:
+		t.clearReadError()
+	case damaged && t.file != nil:
+		badinput.Report(ctx, err)
+		err = t.endFile()
+	case errors.Is(err, text.ErrRewind):
+		err = t.adoptFoundFile(willRewind)
+	case t.inGlob && t.needsSearch && errors.Is(err, fs.ErrNotExist):
+		t.needsSearch = false
+		err = text.ErrNextFile
+		if t.infoAtSleep == nil && t.pos.offset > 0 { // A tail that was asleep had read the file to its end.
+			t.log.Warn("a followed file is gone, and no copy is beside it: any unread lines are lost", "file", t.path, "read", t.pos.offset)
+		}
+	}
+	if t.inGlob && errors.Is(err, text.ErrNextFile) && t.prevFile == nil { // The file is lost, but a shorter copy may exist.
+		lostOffset := t.newestPending().fileOffset
+		lostOffset.filePosition = t.pos
+		t.reader.set.retire(lostOffset)
+	}
+	return n, err
+}
+
+// openNextFile opens the log's next file and, within a glob, acquires it from the tail set. On success it returns
+// text.ErrRewind.
+func (t *fileTail) openNextFile() error {
+	set := t.reader.set
+	if set != nil && t.pos.ageCutoff == 0 {
+		t.pos.ageCutoff = set.horizon
+	}
+	prevPos, prevPrefix, prevResumeOffset := t.pos, t.prefix, t.resumeOffset
+	if err := t.startNextFile(); err != nil {
+		return err
+	}
+	from := fileOffset{filePosition: t.pos, birthTime: t.birthTime, prefixChecksum: checksumPrefix(t.prefix)}
+	if set != nil {
+		if err := set.acquireFile(t, &from); err != nil {
+			_ = t.Close()
+			t.pos, t.prefix, t.resumeOffset = prevPos, prevPrefix, prevResumeOffset
+			return err
+		}
+		t.pos = from.filePosition
+		t.readOffset = from.offset
+		t.onlyNULs = from.offset == 0
+		t.loadPrefix()
+	}
+	t.pending = append(t.pending, pendingText{fileOffset: from})
+	t.infoAtSleep = nil
+	t.fileChanged = true
+	return text.ErrRewind
+}
+
+// adoptFoundFile is called when the follower's search has found a file with the text before its position, which may be
+// a copy. It updates the file's identity, or abandons the file if the match is likely to be a coincidence.
+func (t *fileTail) adoptFoundFile(rewound bool) error {
+	pending, id := t.newestPending(), fileIDOf(t.file)
+	set := t.reader.set
+	unproven := t.pos.offset == 0 || set != nil && t.file.decoder == nil // No text, or possibly too little, shows that it is a copy.
+	inodeReused := id.inode == pending.inode && id.birthTime > 0 && pending.birthTime > 0 && t.file.Name() != t.path && unproven
+	// If the tail's own path is a rotated name, a longer file there that starts alike is the next rotation of the log.
+	// The tail of that log may own it, or reach it later.
+	rotated := set != nil && t.file.Name() == t.path && t.file.size > t.pos.offset && len(set.originalTails(t.path)) > 0
+	if id != pending.id() && (inodeReused || rotated || set != nil && set.owners[id] != nil) {
+		t.pos.inode = pending.inode
+		return t.abandonFile()
+	}
+	if set != nil && id != pending.id() {
+		delete(set.owners, pending.id())
+		if t.file.Name() == t.path { // The replaced file may survive as a backup that the glob matches too.
+			set.retire(fileOffset{filePosition: filePosition{offset: t.pos.offset, windowSum: t.pos.windowSum, inode: pending.inode}, birthTime: pending.birthTime})
+		}
+		set.owners[id] = t
+		t.fileChanged = true
+	}
+	if rewound {
+		pending.filePosition = t.pos
+	}
+	pending.inode = id.inode
+	pending.birthTime = id.birthTime
+	return text.ErrRewind
+}
+
+// recordRead adds p, which was just read, to the pending text and charges it to the quota.
+func (t *fileTail) recordRead(p []byte) {
+	pending := t.newestPending()
+	if pending.length == 0 { // The follower may have skipped a hole.
+		pending.filePosition = t.pos
+	}
+	if t.pos.offset == 0 {
+		pending.prefixChecksum = checksumPrefix(p)
+	}
+	pending.length += len(p)
+	t.pos.advance(p)
+	t.quota -= len(p)
+	wide := text.IsUTF16(t.cfg)
+	t.owesFileEnd = t.cfg.CSV || wide
+	t.missingSince = time.Time{}
+	if i := bytes.LastIndexByte(p, '\n'); i >= 0 {
+		t.partialLineBytes = len(p) - i - 1
+	} else {
+		t.partialLineBytes += len(p)
+	}
+	if wide && t.partialLineBytes == 1 && p[len(p)-1] == 0 { // This is the second byte of a UTF-16 newline.
+		t.partialLineBytes = 0
+	}
+}
+
+// checksumPrefix returns the checksum of up to prefixChecksumBytes at the start of text.
+func checksumPrefix(text []byte) headChecksum {
+	text = text[:min(len(text), prefixChecksumBytes)]
+	return headChecksum{int64(len(text)), crc32.Checksum(text, castagnoliTable())}
+}
+
+// expireMissingFile ends the current file, or the tail if it has none, once its path in a glob has been missing for a
+// grace period. It reports whether it did so.
+func (t *fileTail) expireMissingFile() bool {
+	if _, err := os.Stat(t.path); !errors.Is(err, fs.ErrNotExist) {
+		t.missingSince = time.Time{}
+		return false
+	}
+	if t.missingSince.IsZero() {
+		t.missingSince = time.Now()
+	}
+	gracePeriod := rotationGracePeriod
+	if t.file != nil && t.file.isLinked() {
+		gracePeriod = renamedGracePeriod
+	}
+	if t.untilEnd { // With `until: end`, wait only for a file that is still being written.
+		gracePeriod = 0
+		if t.file != nil && time.Since(t.file.info.ModTime()) < rotationGracePeriod {
+			gracePeriod = rotationGracePeriod
+		}
+	}
+	switch {
+	case time.Since(t.missingSince) < gracePeriod:
+		return false
+	case t.file != nil:
+		_ = t.endFile() // Later files may have been rotated too.
+	default:
+		t.done = true
+	}
+	return true
+}
+
+// Consume implements text.Source. It removes the bytes of one record from the pending text. It returns nil, since the
+// tailReader builds the positions.
+func (t *fileTail) Consume(p []byte) stream.Position {
+	for i := range t.pending {
+		pending := &t.pending[i]
+		taken := p[:min(len(p), pending.length)]
+		p = p[len(taken):]
+		pending.length -= len(taken)
+		if pending.padded && pending.length == 0 {
+			taken = bytes.TrimSuffix(taken, []byte{'\n'})
+		}
+		pending.advance(taken)
+	}
+	return nil
+}
+
+// storeOffset queues the tail's offset as a change to the offset store, which goes out with the next record. It is
+// called after each record, with madeRecord set, and at the end of the time slice.
+func (t *fileTail) storeOffset(madeRecord bool) {
+	for len(t.pending) > 1 && t.pending[0].length == 0 {
+		t.dropOldestPending()
+	}
+	if len(t.pending) == 0 || !madeRecord && !(t.fileChanged && (t.inGlob || t.untilEnd)) {
+		return
+	}
+	offset, key := t.pending[0].fileOffset, keySingleFile
+	offset.ruleHash = 0 // These records are never split again, so no framing rule applies.
+	offset.head = headChecksum{}
+	offset.eventOverlap = t.splitter.ConsumedAhead()
+	if t.inGlob {
+		key = t.path
+	}
+	t.encodedPos = offset.appendTo(t.encodedPos[:0])
+	t.reader.changes.add(key, t.encodedPos)
+	t.fileChanged = false
+}
+
+// dropOldestPending removes the oldest entry of pending. It records that file as departed and, within a glob, retires
+// it.
+func (t *fileTail) dropOldestPending() {
+	old := t.pending[0].fileOffset
+	t.pending = t.pending[1:]
+	t.fileChanged = true
+	if old.offset > 0 {
+		t.reader.departed = t.reader.departed.withFiles(maxDeparted, old.asDeparted(hashPath(t.path)))
+		t.reader.changes.add(keyDeparted, departedList{old.asDeparted(hashPath(t.path))}.appendTo(nil))
+	}
+	if t.inGlob && !slices.ContainsFunc(t.pending, func(p pendingText) bool { return p.id() == old.id() }) {
+		delete(t.reader.set.owners, old.id())
+		t.reader.set.retire(old)
+	}
+}
+
+// Location implements text.Source.
+func (t *fileTail) Location() (path string, offset int64) {
+	for i := range t.pending {
+		offset = t.pending[i].offset
+		if t.pending[i].length > 0 {
+			break
+		}
+	}
+	return t.path, offset
+}
+
+// FileOfNext implements text.NumberedSource.
+func (t *fileTail) FileOfNext(int) (string, bool) { return t.path, true }
+
+// LineAt implements text.NumberedSource. It reports no line number, since counting the old lines of every log would
+// delay the new ones.
+func (t *fileTail) LineAt(context.Context, int64) int64 { return 0 }

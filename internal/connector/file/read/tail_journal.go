@@ -1,0 +1,184 @@
+package read
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/base/varint"
+	"weir/stream"
+)
+
+const (
+	// journalSegmentBytes is the size of the records in a segment at which the next one starts. This much may stay on
+	// disk after it is acked.
+	journalSegmentBytes = 8 << 20
+	// frameHeaderBytes is the size of a frame's header: the CRC-32C of the rest of the frame (uint32), the length of
+	// the payload (uint32), and a record count (uint64).
+	frameHeaderBytes = 4 + 4 + 8
+)
+
+// recordJournal is a write-ahead log that keeps the records of a journaledFollowTap's generation on disk until they are
+// acked. Which lines form a record depends on timing, and the files may be deleted, so nothing else could resend the
+// records with the same IDs after a crash. A missing or damaged journal causes duplicates, but no loss.
+//
+// The journal is a series of segment files, each a list of frames. The first frame holds the offset store (the offsets
+// of all followed files) that was acked when the segment started. Every other frame holds a batch of records, and the
+// number of the generation's records before them.
+type recordJournal struct {
+	dir          string
+	generationID uint64
+
+	file     *os.File // the current segment; nil if the next write starts a new one
+	size     int      // bytes of records in that segment
+	segments []uint64 // for each live segment, the number of records before it
+}
+
+func (j *recordJournal) segmentPath(recordsBefore uint64) string {
+	return filepath.Join(j.dir, fmt.Sprintf("%016x-%016x.unacked", j.generationID, recordsBefore))
+}
+
+// appendBatch writes and syncs a batch of encoded records. It calls acked only if it starts a new segment.
+func (j *recordJournal) appendBatch(recordsBefore uint64, records []byte, acked func() offsetStore) error {
+	if j.file == nil || j.size >= journalSegmentBytes {
+		if err := j.startSegment(recordsBefore, acked()); err != nil {
+			return err
+		}
+	}
+	j.size += len(records)
+	return j.writeFrame(recordsBefore, records)
+}
+
+// startSegment starts a new segment, and then removes those that are fully acked or belong to another generation.
+func (j *recordJournal) startSegment(recordsBefore uint64, acked offsetStore) (err error) {
+	j.close()
+	if err := os.MkdirAll(j.dir, 0o700); err != nil {
+		return err
+	}
+	j.file, err = os.OpenFile(j.segmentPath(recordsBefore), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(j.writeFrame(0, acked.encode()), atomicfile.SyncDir(j.dir)); err != nil {
+		j.close()
+		return errors.Join(err, os.Remove(j.segmentPath(recordsBefore)))
+	}
+	j.size = 0
+	j.segments = append(j.segments, recordsBefore)
+	for len(j.segments) > 1 && j.segments[1] <= acked.count {
+		j.segments = j.segments[1:]
+	}
+	for _, path := range glob.FindIn(j.dir, "*.unacked") {
+		if path < j.segmentPath(j.segments[0]) || path > j.segmentPath(recordsBefore) {
+			_ = os.Remove(path) // A leftover segment only wastes space.
+		}
+	}
+	return nil
+}
+
+// writeFrame appends and syncs one frame. A failure closes the segment.
+func (j *recordJournal) writeFrame(count uint64, payload []byte) error {
+	var header [frameHeaderBytes]byte
+	binary.LittleEndian.PutUint32(header[4:], uint32(len(payload)))
+	binary.LittleEndian.PutUint64(header[8:], count)
+	binary.LittleEndian.PutUint32(header[:], crc32.Update(crc32.Checksum(header[4:], castagnoliTable()), castagnoliTable(), payload))
+	_, err := j.file.Write(header[:])
+	if err == nil {
+		_, err = j.file.Write(payload)
+	}
+	if err == nil {
+		err = j.file.Sync()
+	}
+	if err != nil {
+		j.close()
+	}
+	return err
+}
+
+func (j *recordJournal) close() {
+	if j.file != nil {
+		_ = j.file.Close() // All writes have been synced and checked.
+		j.file = nil
+	}
+}
+
+// recover reads the journal after a restart. It returns the later of offsets and the journal's own offset store, and
+// the records that follow that store, up to the first missing one.
+func (j *recordJournal) recover(offsets offsetStore) (_ offsetStore, records []journalRecord) {
+	var batches []journalFrame
+	for _, path := range glob.FindIn(j.dir, fmt.Sprintf("%016x-*.unacked", j.generationID)) {
+		content, _ := os.ReadFile(path) // The records of an unreadable segment count as missing.
+		frames := decodeFrames(content)
+		if len(frames) == 0 {
+			continue
+		}
+		if saved := decodeOffsetStore(frames[0].payload); saved.count > offsets.count || offsets.truncated {
+			offsets = saved
+		}
+		batches = append(batches, frames[1:]...)
+	}
+	for _, batch := range batches {
+		for i, r := range decodeJournalRecords(nil, batch.payload) {
+			if batch.count+uint64(i) == offsets.count+uint64(len(records)) {
+				records = append(records, r)
+			}
+		}
+	}
+	return offsets, records
+}
+
+type journalFrame struct {
+	count   uint64 // number of the generation's records before this frame
+	payload []byte
+}
+
+// decodeFrames returns the frames of a segment, up to the first damaged one.
+func decodeFrames(b []byte) (frames []journalFrame) {
+	for len(b) >= frameHeaderBytes {
+		end := frameHeaderBytes + int64(binary.LittleEndian.Uint32(b[4:]))
+		if end > int64(len(b)) || crc32.Checksum(b[4:end], castagnoliTable()) != binary.LittleEndian.Uint32(b) {
+			break
+		}
+		frames = append(frames, journalFrame{binary.LittleEndian.Uint64(b[8:]), b[frameHeaderBytes:end]})
+		b = b[end:]
+	}
+	return frames
+}
+
+// journalRecord is a record, together with the changes that it makes to the offset store.
+type journalRecord struct {
+	outcome         error // one of recordOutcomes
+	body            []byte
+	header, changes keyValueList
+}
+
+// recordOutcomes are the errors that Next may return along with a position. The journal stores the index.
+var recordOutcomes = []error{nil, stream.ErrGone, stream.ErrGap}
+
+func (r journalRecord) appendTo(b []byte) []byte {
+	b = append(b, byte(slices.Index(recordOutcomes, r.outcome)))
+	for _, field := range [][]byte{r.body, r.header, r.changes} {
+		b = varint.AppendBytes(b, field)
+	}
+	return b
+}
+
+// decodeJournalRecords appends the records in a frame's payload to records. They alias payload.
+func decodeJournalRecords(records []journalRecord, payload []byte) []journalRecord {
+	for dec := (varint.Reader{Rest: payload}); len(dec.Rest) > 0; {
+		outcome := dec.Uvarint()
+		r := journalRecord{body: dec.Bytes(), header: dec.Bytes(), changes: dec.Bytes()}
+		if dec.Short || outcome >= uint64(len(recordOutcomes)) {
+			break
+		}
+		r.outcome = recordOutcomes[outcome]
+		records = append(records, r)
+	}
+	return records
+}

@@ -1,0 +1,327 @@
+package read
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/badinput"
+	"weir/internal/brokermsg"
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+const (
+	// tailTickInterval is how often the files that have changed are read.
+	tailTickInterval = 100 * time.Millisecond
+	// A tail's time slice ends after this many bytes of lines or of blocks, so that a busy file does not starve the
+	// others.
+	lineQuotaBytes  = 32 << 10
+	blockQuotaBytes = text.DefaultMaxBlockBytes
+	// quotasPerBatch is how many full time slices share one sync of the journal.
+	quotasPerBatch = 4
+	// A glob sends its offsets to the cluster once per second, but at no more than maxHistoryBytesPerSecond, since
+	// every node receives them. If only this node can continue the partition, and it has a journal, the interval is
+	// localHistoryIntervalFactor times longer.
+	maxHistoryBytesPerSecond   = 16 << 10
+	localHistoryIntervalFactor = 30
+)
+
+// tailReader is the reader of a journaledFollowTap. It multiplexes the tails (one fileTail per followed path) into one
+// partition, without a goroutine of its own.
+//
+// Records go through four steps:
+//
+//  1. Next gives each tail that may have text a time slice, and collects the records in a batch. Each record carries
+//     the changes that it makes to the file offsets.
+//  2. The batch is synced to the journal, so that a restarted node can resend it with the same IDs.
+//  3. Next returns the records one by one.
+//  4. Done applies the changes of acked records to the offset store, in record order.
+//
+// The offset store thus never gets ahead of the acks. Its encoding is the read history from which the next generation
+// starts.
+type tailReader struct {
+	recordBuilder
+	tap      journaledFollowTap
+	log      *slog.Logger
+	set      *tailSet       // nil if the tap follows a single path
+	journal  *recordJournal // nil if the node has no data directory
+	warnOnce sync.Once      // limits the warning about journal errors
+
+	ready      []*fileTail // queue of tails that are waiting for a time slice
+	waiting    []*fileTail // tails that become ready at the next tick
+	lastTickAt time.Time
+	buffers    text.SharedBuffers
+	dirCache   logrotate.DirCache
+	departed   departedList    // unlike the list in acked, includes files with unacked records
+	changes    keyValueList    // offset changes to attach to the next record
+	scratch    keyValueList    // reused buffer for a record's header
+	batch      []byte          // encoded journalRecords
+	records    []journalRecord // batch, decoded
+	nextRecord int             // index in records of the next one to return
+
+	mu         sync.Mutex       // protects the fields below
+	acked      offsetStore      // the offsets after the last contiguously acked record
+	unacked    []inflightRecord // the records returned since then, in order
+	unsaved    bool             // acked has changes that the cluster has not stored
+	nextSaveAt time.Time        // earliest time to send those changes
+	caughtUpAt time.Time        // when the tails last had nothing to read
+}
+
+// inflightRecord is a record that Next has returned, and whose changes are not in the offset store yet.
+type inflightRecord struct {
+	changes keyValueList
+	acked   bool
+}
+
+// newTailReader starts a new generation at the offsets in the tap's read history.
+func newTailReader(t journaledFollowTap) *tailReader {
+	offsets := t.loadOffsets(t.history)
+	offsets.recordSerial = recordSerial{generationID: rand.Uint64() | 1}
+	r := &tailReader{tap: t, log: text.Logger(t.cfg), journal: t.journalFor(offsets.generationID), departed: offsets.departed()}
+	if offsets.truncated {
+		r.log.Warn("the list of followed files is too long for the cluster, and this node has no copy: some are read again", "glob", t.path)
+	}
+	if t.matcher != nil {
+		offsets.format = formatGlob
+		r.set = newTailSet(r, offsets)
+	} else {
+		offsets.format = cmp.Or(offsets.format, formatFileAcked)
+		from, _ := decodeFileOffset(offsets.entries[keySingleFile]) // Without an offset, everything is read.
+		tail := newFileTail(r, t.path, from)
+		tail.rewindWhenFound = tail.needsSearch && offsets.format == formatFileUnacked
+		r.wake(tail)
+	}
+	r.recordBuilder = newRecordBuilder(offsets, offsets.recordSerial)
+	r.acked = offsets
+	t.incompleteBytes.Store(0)
+	t.activeReader.Store(r)
+	return r
+}
+
+func (r *tailReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	for r.nextRecord == len(r.records) {
+		if err := r.fillBatch(ctx); err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+	record := r.records[r.nextRecord]
+	r.nextRecord++
+	r.mu.Lock()
+	r.unacked = append(r.unacked, inflightRecord{changes: bytes.Clone(record.changes)})
+	r.mu.Unlock()
+	return r.buildRecord(record)
+}
+
+// fillBatch builds the next batch and writes it to the journal. If the files have no new text, it waits for the next
+// tick instead.
+func (r *tailReader) fillBatch(ctx context.Context) (err error) {
+	r.batch = r.batch[:0]
+	if time.Since(r.lastTickAt) >= tailTickInterval {
+		r.lastTickAt = time.Now()
+		r.ready = append(r.ready, r.waiting...)
+		r.waiting = nil
+		r.dirCache = logrotate.DirCache{} // Drop cached listings, since a file server's clock may be wrong.
+		if r.set != nil {
+			err = r.set.tick()
+			r.set.publishFileList()
+		}
+	}
+	for startedAt := time.Now(); err == nil && len(r.ready) > 0; {
+		if len(r.batch) >= quotasPerBatch*r.quotaBytes() || len(r.batch) > 0 && time.Since(startedAt) >= tailTickInterval {
+			break
+		}
+		t := r.ready[0]
+		r.ready = r.ready[1:]
+		err = r.runTimeSlice(ctx, t)
+	}
+	if err != nil && len(r.batch) == 0 && r.tap.untilEnd { // The files are listed only once, so the error would not recur.
+		return err
+	}
+	if r.isFinished() && r.set != nil {
+		r.set.queueFinalChanges()
+	}
+	if len(r.changes) > 0 && (r.set != nil || r.tap.untilEnd) || len(r.batch) == 0 && r.needsCheckpoint() {
+		r.addRecord(stream.Out{}, stream.ErrGap) // Only an ack advances the offsets and triggers a checkpoint, so send a gap.
+	}
+	switch {
+	case len(r.batch) > 0: // The next batch runs into any error again.
+	case err != nil:
+		return err
+	case r.isFinished():
+		return io.EOF
+	default:
+		r.mu.Lock()
+		r.caughtUpAt = time.Now()
+		r.mu.Unlock()
+		return text.SleepIdle(ctx, tailTickInterval-time.Since(r.lastTickAt))
+	}
+	if r.journal != nil {
+		if err := r.journal.appendBatch(r.lastSerial.count, r.batch, r.ackedOffsets); err != nil {
+			r.warnOnce.Do(func() {
+				r.log.Warn("the records of followed files are not kept in the data directory: a crash may repeat lines", "err", err)
+			})
+		}
+	}
+	r.records = decodeJournalRecords(r.records[:0], r.batch)
+	r.nextRecord = 0
+	return nil
+}
+
+func (r *tailReader) quotaBytes() int {
+	if r.tap.cfg.Block {
+		return blockQuotaBytes
+	}
+	return lineQuotaBytes
+}
+
+// wake queues t for a time slice, unless it is awake already.
+func (r *tailReader) wake(t *fileTail) {
+	if !t.awake {
+		t.awake = true
+		r.ready = append(r.ready, t)
+	}
+}
+
+// runTimeSlice adds the records of one tail to the batch, and then requeues the tail, lets it sleep, or removes it.
+func (r *tailReader) runTimeSlice(ctx context.Context, t *fileTail) error {
+	t.quota = r.quotaBytes()
+	err := r.collectRecords(ctx, t)
+	isWaiting := errors.Is(err, text.ErrWouldBlock) || errors.Is(err, errRetrySoon)
+	switch {
+	case ctx.Err() != nil, !isWaiting && r.set == nil:
+		r.ready = append(r.ready, t)
+		return cmp.Or(context.Cause(ctx), err)
+	case !isWaiting:
+		if !t.done {
+			badinput.Report(ctx, err)
+			r.set.rejectFile(t.path)
+			r.recordUnreadable(t.path, err)
+		}
+		r.set.removeTail(t)
+	case t.quota == 0:
+		r.ready = append(r.ready, t)
+	case r.tap.untilEnd && errors.Is(err, text.ErrWouldBlock):
+		return r.finishTail(t)
+	case !r.tap.untilEnd && r.set != nil && r.set.trySleep(t):
+		t.awake = false
+	default:
+		r.waiting = append(r.waiting, t)
+	}
+	return nil
+}
+
+// collectRecords adds the records of t to the batch, and returns the error that ended its time slice.
+func (r *tailReader) collectRecords(ctx context.Context, t *fileTail) error {
+	t.splitter.AcquireBuffers(&r.buffers)
+	defer t.splitter.ReleaseBuffers(&r.buffers)
+	for {
+		out, err := t.splitter.Next(ctx)
+		madeRecord := slices.Contains(recordOutcomes, err)
+		t.storeOffset(madeRecord)
+		if !madeRecord {
+			return err
+		}
+		r.addRecord(out, err)
+	}
+}
+
+// addRecord appends a record to the batch, and attaches all queued offset changes to it.
+func (r *tailReader) addRecord(out stream.Out, outcome error) {
+	r.scratch = r.scratch[:0]
+	for name, value := range out.Header {
+		r.scratch.add(name, []byte(value))
+	}
+	if r.set != nil && r.set.fileList.header != nil {
+		r.scratch.add(brokermsg.HeaderFiles, r.set.fileList.header)
+	}
+	r.batch = journalRecord{outcome, out.Body, r.scratch, r.changes}.appendTo(r.batch)
+	r.changes = r.changes[:0]
+}
+
+// Done implements stream.Reader. It marks a record as acked, and applies the changes of all contiguously acked records
+// to the offset store.
+func (r *tailReader) Done(position stream.Position, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.unacked[decodeSerial(position).count-r.acked.count-1].acked = true
+	for len(r.unacked) > 0 && r.unacked[0].acked {
+		r.acked.apply(r.unacked[0].changes)
+		switch changes := r.unacked[0].changes; {
+		// Save these without delay. Time windows downstream wait for the file list, and the position of a single file
+		// does not include departed files.
+		case changes.has(keyFileList), r.set == nil && changes.has(keyDeparted):
+			r.unsaved = true
+			r.nextSaveAt = time.Time{}
+		case r.set != nil && len(changes) > 0:
+			r.unsaved = true
+		}
+		r.unacked = r.unacked[1:]
+	}
+}
+
+func (r *tailReader) ackedOffsets() offsetStore {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.acked.clone()
+}
+
+// needsCheckpoint reports whether the offsets are due to be saved, but no ack is outstanding that would trigger a
+// checkpoint.
+func (r *tailReader) needsCheckpoint() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.isSaveDueLocked() && len(r.unacked) == 0
+}
+
+func (r *tailReader) isSaveDueLocked() bool {
+	return r.unsaved && !time.Now().Before(r.nextSaveAt)
+}
+
+// Interim returns the encoded offset store if it is due to be saved with a checkpoint, and nil otherwise. A position is
+// too small to hold all offsets. See connector.ReaderCapabilities.
+func (r *tailReader) Interim() []byte {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isSaveDueLocked() {
+		return nil
+	}
+	history := r.acked.encode()
+	interval := time.Second * time.Duration(1+len(history)/maxHistoryBytesPerSecond)
+	if r.journal != nil && !r.tap.Shared() {
+		interval *= localHistoryIntervalFactor
+	}
+	r.unsaved = false
+	r.nextSaveAt = time.Now().Add(interval)
+	return history
+}
+
+// Ledger implements stream.LedgerReader. It returns the acked offsets as the read history.
+func (r *tailReader) Ledger(context.Context, stream.Position, bool) ([]byte, error) {
+	return r.ackedOffsets().encode(), nil
+}
+
+func (r *tailReader) Close() error {
+	r.tap.activeReader.CompareAndSwap(r, nil)
+	for _, t := range slices.Concat(r.ready, r.waiting) {
+		_ = t.Close() // The file was only read.
+	}
+	if r.set != nil {
+		r.set.close()
+	}
+	if r.journal != nil && r.journal.file != nil {
+		if acked := r.ackedOffsets(); acked.count == r.lastSerial.count {
+			_ = r.journal.startSegment(acked.count, acked) // Everything is acked, so free the space of the old segments.
+		}
+		r.journal.close()
+	}
+	return nil
+}

@@ -1,0 +1,353 @@
+package read
+
+import (
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/base/platform"
+	"weir/internal/connector/text"
+)
+
+const (
+	// maxFollowedFiles is how many files a glob follows concurrently. Their offsets just about fit into the Raft log.
+	// Further files wait until others are removed.
+	maxFollowedFiles = 10_000
+	// A scan of all files or directories is repeated after a multiple of the time that it took. pollIntervalFactor
+	// applies if the scan may find something. fallbackIntervalFactor applies if the kernel should have reported any
+	// change. Such a fallback scan finds writes through mmap, and changed links.
+	pollIntervalFactor     = 10
+	fallbackIntervalFactor = 400
+	// minFallbackInterval and maxFallbackInterval bound the interval between fallback scans.
+	minFallbackInterval = time.Second
+	maxFallbackInterval = time.Minute
+)
+
+// tailSet manages the tails of a followed glob. A tail (fileTail) reads one matching path. The set creates a tail for
+// each new path, lets tails without new text sleep, and wakes them when their files change.
+//
+// Changes are reported by kernel watches where those are available. Periodic scans cover the files without a watch, and
+// the changes that the kernel misses. Only the goroutine of the tailReader uses the set.
+type tailSet struct {
+	reader       *tailReader
+	byPath       map[string]*fileTail
+	byWatch      map[int]*fileTail // by watch descriptor
+	watcher      *platform.FileWatcher
+	maxOpenFiles int // tails beyond this number close their files while they sleep
+	fileList     fileListState
+
+	dirWatches  map[string]int // watch descriptor of each listed directory, by clean path
+	changedDirs map[int]bool   // the directory watches that have fired since the last scan
+
+	allDirsScan     periodicScan // lists all directories, to find new paths
+	changedDirsScan periodicScan // lists only the directories whose watches have fired
+	watchedScan     periodicScan // checks watched files for changes that the kernel does not report
+	unwatchedScan   periodicScan // polls the files that have no watch
+
+	needsListing    bool                    // a listing may find something new
+	listingComplete bool                    // the last listing showed no sign of an unmounted disk
+	loggedPaths     map[string]bool         // paths for which a "not followed" warning has been logged
+	rejected        map[string]rejectedFile // paths whose files cannot be read as lines
+
+	// owners maps each file that is being read to the only tail that may read it.
+	owners map[fileID]*fileTail
+	// retired holds the offsets of recently finished files, in case they reappear under a rotated name.
+	retired map[fileID]fileOffset
+	// horizon is a time in Unix nanoseconds. Any file that was written after it and has been read is in owners or
+	// retired.
+	horizon int64
+}
+
+// rejectedFile holds enough metadata to notice that a rejected file was replaced or truncated.
+type rejectedFile struct {
+	inode uint64
+	size  int64
+}
+
+// periodicScan is a recurring scan of files or directories. The longer it takes, the less often it is due.
+type periodicScan struct {
+	startedAt time.Time
+	duration  time.Duration
+}
+
+// isDue reports whether it is time to scan again.
+func (s *periodicScan) isDue(isFallback bool) bool {
+	if isFallback {
+		return time.Since(s.startedAt) >= min(max(minFallbackInterval, fallbackIntervalFactor*s.duration), maxFallbackInterval)
+	}
+	return time.Since(s.startedAt) >= max(followPollInterval, pollIntervalFactor*s.duration)
+}
+
+func (s *periodicScan) recordRun(startedAt time.Time) {
+	*s = periodicScan{startedAt, time.Since(startedAt)}
+}
+
+// newTailSet creates a tail for each path in offsets, and restores the retired files.
+func newTailSet(r *tailReader, offsets offsetStore) *tailSet {
+	limit := syscall.Rlimit{Cur: 1024}
+	_ = syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit) // On failure, the usual limit applies.
+	set := &tailSet{
+		reader: r, watcher: platform.NewFileWatcher(), maxOpenFiles: int(min(limit.Cur/4, maxFollowedFiles)),
+		byPath: make(map[string]*fileTail), byWatch: make(map[int]*fileTail), rejected: make(map[string]rejectedFile),
+		owners: make(map[fileID]*fileTail), retired: make(map[fileID]fileOffset), changedDirs: make(map[int]bool),
+	}
+	set.fileList.version, _ = binary.Uvarint([]byte(offsets.entries[keyFileList]))
+	if horizon, n := binary.Uvarint([]byte(offsets.entries[keyHorizon])); n > 0 {
+		set.horizon = int64(horizon)
+	} else {
+		set.raiseHorizon(time.Now().UnixNano())
+	}
+	for _, key := range slices.Sorted(maps.Keys(offsets.entries)) {
+		switch from, err := decodeFileOffset(offsets.entries[key]); {
+		case err != nil, key == keyFileList:
+		case from.retiredAt != 0:
+			set.retired[from.id()] = from
+		default:
+			if t := set.addTail(key, from); t.needsSearch {
+				set.owners[from.id()] = t
+			}
+		}
+	}
+	return set
+}
+
+func hasInode(path string, inode uint64) bool {
+	info, err := os.Stat(path)
+	return err == nil && inodeOf(info) == inode
+}
+
+// addTail creates and wakes the tail for a path, which starts at from.
+func (set *tailSet) addTail(path string, from fileOffset) *fileTail {
+	t := newFileTail(set.reader, path, from)
+	t.closesWhenIdle = len(set.byPath) >= set.maxOpenFiles
+	set.byPath[path] = t
+	set.fileList.upToDate = false
+	set.reader.wake(t)
+	return t
+}
+
+// tick wakes the tails that may have new text, and looks for new files. With `until: end`, it lists the files only
+// once.
+func (set *tailSet) tick() error {
+	if set.reader.tap.untilEnd && !set.allDirsScan.startedAt.IsZero() {
+		return nil
+	}
+	noEventsLost := set.watcher.Drain(func(watch int) {
+		if t := set.byWatch[watch]; t != nil {
+			set.reader.wake(t)
+		} else {
+			set.needsListing = true
+			set.changedDirs[watch] = true
+		}
+	})
+	set.needsListing = set.needsListing || !noEventsLost
+	if !noEventsLost || set.watchedScan.isDue(true) {
+		set.wakeChangedTails(&set.watchedScan, true)
+	}
+	if len(set.byWatch) < len(set.byPath) && set.unwatchedScan.isDue(false) {
+		set.wakeChangedTails(&set.unwatchedScan, false)
+	}
+	if set.allDirsScan.isDue(!set.needsListing) {
+		return set.scanAllDirs()
+	}
+	if len(set.changedDirs) > 0 && set.changedDirsScan.isDue(false) {
+		return set.scanChangedDirs()
+	}
+	return nil
+}
+
+// wakeChangedTails stats the files of the sleeping tails that have a watch, or of those that have none, and wakes the
+// tails whose files have changed.
+func (set *tailSet) wakeChangedTails(scan *periodicScan, watched bool) {
+	defer scan.recordRun(time.Now())
+	for path, t := range set.byPath {
+		if t.awake || (t.watch != 0) != watched {
+			continue
+		}
+		info, err := os.Stat(path)
+		if err != nil || !os.SameFile(info, t.infoAtSleep) || info.Size() != t.infoAtSleep.Size() || !info.ModTime().Equal(t.infoAtSleep.ModTime()) {
+			set.reader.wake(t)
+		}
+	}
+}
+
+// scanAllDirs expands the patterns, creates tails for new paths, and reports the paths that cannot be followed.
+func (set *tailSet) scanAllDirs() error {
+	startedAt := time.Now()
+	hasUnstartedTail := slices.ContainsFunc(set.reader.ready, func(t *fileTail) bool { return len(t.pending) == 0 })
+	if set.listingComplete && !hasUnstartedTail || len(set.retired) > maxFollowedFiles {
+		set.expireRetired(set.allDirsScan.startedAt)
+	}
+	set.needsListing = false
+	set.dirWatches = make(map[string]int, len(set.dirWatches))
+	result, err := set.expandAndWatch(nil)
+	if err != nil {
+		return err
+	}
+	set.allDirsScan.recordRun(startedAt)
+	rejected, unreadable := set.addNewTails(result)
+	set.rejected = rejected
+	set.reportUnreadable(unreadable, result.noMatchErr)
+	set.listingComplete = result.noMatchErr == nil && len(result.unlistableDirs) == 0
+	if set.reader.tap.untilEnd {
+		return set.recordListingErrors(unreadable, result.noMatchErr)
+	}
+	return nil
+}
+
+// scanChangedDirs creates tails for the new paths in the directories whose watches have fired. Among thousands of
+// directories, a new file thus does not have to wait for the next full scan. That scan still follows, and reports any
+// problems.
+func (set *tailSet) scanChangedDirs() error {
+	defer set.changedDirsScan.recordRun(time.Now())
+	unchanged := maps.Clone(set.dirWatches)
+	for dir, watch := range set.dirWatches {
+		for child := ""; set.changedDirs[watch] && dir != child; child, dir = dir, filepath.Dir(dir) {
+			delete(unchanged, dir)
+		}
+	}
+	result, err := set.expandAndWatch(unchanged)
+	if err == nil {
+		set.addNewTails(result)
+	}
+	return err
+}
+
+// expandAndWatch returns the matches outside the skipped directories, and watches each directory that it visits.
+func (set *tailSet) expandAndWatch(skipped map[string]int) (globResult, error) {
+	clear(set.changedDirs)
+	return expandGlobsVisiting(set.reader.tap.matcher.patterns, func(dir string) bool {
+		clean := filepath.Clean(dir)
+		if _, skip := skipped[clean]; skip {
+			return false
+		}
+		set.dirWatches[clean] = set.watcher.WatchDir(dir)
+		set.needsListing = set.needsListing || set.dirWatches[clean] == 0
+		return true
+	})
+}
+
+// addNewTails creates tails for the matches that have none. It returns the files that remain rejected, and the reasons
+// why other paths are not read.
+func (set *tailSet) addNewTails(result globResult) (map[string]rejectedFile, map[string]error) {
+	tap := set.reader.tap
+	result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return set.byPath[m.path] != nil })
+	files, unreadable := tap.followableFiles(result)
+	rejected := make(map[string]rejectedFile)
+	for _, f := range files {
+		switch prev, isRejected := set.rejected[f.path]; {
+		case isRejected && prev.inode == f.inode && prev.size <= f.size:
+			rejected[f.path] = prev
+		case text.CompressionByName(f.path) != "":
+			if set.loggedPaths == nil || len(set.originalTails(f.path)) == 0 { // Otherwise a rotation has created it, which deserves no warning.
+				unreadable[f.path] = errCompressed
+			}
+		case len(set.byPath) >= maxFollowedFiles:
+			unreadable[tap.path] = fmt.Errorf("more than %d files match: remove old ones, or divide the pattern among several roles", maxFollowedFiles)
+		default:
+			set.addTail(f.path, fileOffset{})
+		}
+	}
+	return rejected, unreadable
+}
+
+var errCompressed = errors.New("it is compressed, so it does not grow: read it without follow")
+
+// followableFiles returns the matches that are readable input, and the reasons why other matches cannot be read.
+func (t journaledFollowTap) followableFiles(result globResult) ([]listedFile, map[string]error) {
+	if t.cfg.LedgerDir != "" { // Following its own journal would feed the tap forever.
+		journalDir, _ := filepath.Abs(t.cfg.LedgerDir)
+		result.all = slices.DeleteFunc(result.all, func(m globMatch) bool { return strings.HasPrefix(m.path, journalDir+"/") })
+	}
+	l := &fileListing{unreadable: make(map[string]error)}
+	return t.matcher.statMatches(slog.New(slog.DiscardHandler), l, result), l.unreadable
+}
+
+// reportUnreadable logs once for each path why it is not read, and shows one of the reasons in the status.
+func (set *tailSet) reportUnreadable(unreadable map[string]error, noMatchErr error) {
+	logged, reason := make(map[string]bool), ""
+	if len(set.byPath) == 0 && noMatchErr != nil {
+		reason = noMatchErr.Error()
+	}
+	for path, err := range unreadable {
+		logged[path] = true
+		if !set.loggedPaths[path] {
+			set.reader.log.Warn("a file that a pattern names is not followed", "file", path, "err", err)
+		}
+		if err != errCompressed {
+			reason = max(reason, fmt.Sprintf("it cannot read %s: %v", glob.EscapeInvalidUTF8(path), err))
+		}
+	}
+	set.loggedPaths = logged
+	set.reader.tap.idleReasons.Store(keySingleFile, reason)
+}
+
+// trySleep reports whether t has caught up and may sleep until its file changes. It sets up the watch that will wake t.
+func (set *tailSet) trySleep(t *fileTail) bool {
+	info, ok := t.isOnLiveFile()
+	if !ok || info.Size() != t.readOffset {
+		return false
+	}
+	if t.closesWhenIdle {
+		_ = t.closeForSearch(nil)
+	}
+	if len(t.pending) > 1 || t.newestPending().length > t.partialLineBytes { // An incomplete event is waiting for its end.
+		return false
+	}
+	sameFile := t.infoAtSleep != nil && os.SameFile(info, t.infoAtSleep)
+	t.infoAtSleep = info
+	if !sameFile { // Poll once more, for text that was written before the watch started.
+		set.unwatch(t)
+		t.watch = set.watcher.WatchFile(t.path)
+		if t.watch != 0 {
+			set.byWatch[t.watch] = t
+		}
+	}
+	return sameFile
+}
+
+func (set *tailSet) unwatch(t *fileTail) {
+	if set.byWatch[t.watch] == t {
+		delete(set.byWatch, t.watch)
+		set.watcher.Unwatch(t.watch)
+	}
+}
+
+// rejectFile makes the set ignore a path until its file is replaced or truncated.
+func (set *tailSet) rejectFile(path string) {
+	if info, err := os.Stat(path); err == nil {
+		set.rejected[path] = rejectedFile{inodeOf(info), info.Size()}
+	}
+}
+
+// removeTail closes t, retires its files and deletes its offset.
+func (set *tailSet) removeTail(t *fileTail) {
+	for len(t.pending) > 0 {
+		t.dropOldestPending()
+	}
+	if t.fileChanged {
+		set.reader.changes.add(t.path, nil)
+	}
+	_ = t.Close() // The file was only read.
+	t.clearReadError()
+	t.setPartialLine(false)
+	set.unwatch(t)
+	delete(set.byPath, t.path)
+	set.fileList.upToDate = false
+}
+
+func (set *tailSet) close() {
+	for _, t := range set.byPath {
+		_ = t.Close() // The file was only read.
+	}
+	set.watcher.Close()
+}

@@ -1,0 +1,56 @@
+package read
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"weir/internal/base/varint"
+	"weir/internal/brokermsg"
+	"weir/internal/connector/text"
+)
+
+// A time window downstream waits for each file of a followed glob, even for one that has produced no record yet. It
+// therefore needs the list of followed files. The tap keeps that list in its offset store, which reaches all nodes
+// through the Raft log as the tap's read history. Each record carries the list's version in the header
+// brokermsg.HeaderFiles, so a node can tell when its copy is out of date.
+
+// keyFileList is the key of the list in the offset store. The value is the version as a uvarint, followed by the
+// length-prefixed names.
+const keyFileList = "\x00f"
+
+// FollowedFiles returns the list of files in the read history of a followed glob, named as in the header
+// brokermsg.HeaderFile. Version 0 means that the history has no list.
+func FollowedFiles(history []byte) (version uint64, names []string) {
+	r := varint.Reader{Rest: []byte(decodeOffsetStore(history).entries[keyFileList])}
+	version = r.Uvarint()
+	for len(r.Rest) > 0 {
+		names = append(names, string(r.Bytes()))
+	}
+	return version, names
+}
+
+// fileListState tracks the list that a tailSet has last published.
+type fileListState struct {
+	version  uint64
+	header   []byte // the version in decimal; nil if no list is kept
+	upToDate bool   // no path has been added or removed since
+}
+
+// publishFileList attaches the list to the next record if it has changed. Versions are based on the clock, so that they
+// keep rising even if a crash has lost some.
+func (set *tailSet) publishFileList() {
+	cfg := set.reader.tap.cfg
+	if set.fileList.upToDate || !text.ListsFiles(cfg) {
+		return
+	}
+	version := max(set.fileList.version+1, uint64(time.Now().UnixMilli()))
+	set.fileList = fileListState{version: version, header: strconv.AppendUint(nil, version, 10), upToDate: true}
+	list := binary.AppendUvarint(nil, version)
+	for _, path := range slices.Sorted(maps.Keys(set.byPath)) {
+		list = varint.AppendBytes(list, text.OriginHeader(cfg.Origin, path, 0)[brokermsg.HeaderFile])
+	}
+	set.reader.changes.add(keyFileList, list)
+}

@@ -1,0 +1,228 @@
+package read
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"slices"
+	"syscall"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector/file/logrotate"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Rotation within a followed glob. Each path that the glob matches has its own reader, a fileTail. A pattern such as
+// *.log* also matches rotated names, so after app.log is renamed to app.log.1, two tails can reach the same file. These
+// rules keep its lines from being read twice:
+//
+//  1. A file is owned by one tail at a time (tailSet.owners).
+//  2. When the owner moves on, the file is retired: the set keeps its offset for a while (tailSet.retired).
+//  3. A tail that opens a retired file continues at that offset.
+//  4. A tail whose path looks like a rotation of another followed log waits for that log's tail to reach the file
+//     first.
+
+const (
+	// retiredOffsetTTL is the minimum time for which the offset of a retired file is kept.
+	retiredOffsetTTL = time.Minute
+	// originalTailTimeout bounds how long a possible rotation of a log waits for that log's tail, on top of the time
+	// that copying the file may take.
+	originalTailTimeout = 10 * time.Second
+	// slowCopyBytesPerSecond is the speed that is assumed for a copy in progress.
+	slowCopyBytesPerSecond = 5 << 20
+)
+
+func fileIDOf(in *inputFile) fileID {
+	return fileIDAt(fmt.Sprint("/dev/fd/", in.InputFile.(*os.File).Fd()), in.info) // Use the descriptor, since the path may name another file by now.
+}
+
+func fileIDAt(path string, info os.FileInfo) fileID {
+	return fileID{inodeOf(info), cmp.Or(platform.BirthTime(path), -int64(info.Sys().(*syscall.Stat_t).Dev))}
+}
+
+// retiredKey returns the key under which the offset store keeps the file once it is retired.
+func (id fileID) retiredKey() string {
+	return fmt.Sprintf("%s%x.%x", keyRetired, id.inode, id.birthTime)
+}
+
+// isOnLiveFile stats the tail's path, and reports whether the tail is reading that very file. If not, the tail has yet
+// to process a rotation or truncation.
+func (t *fileTail) isOnLiveFile() (os.FileInfo, bool) {
+	atPath, err := os.Stat(t.path)
+	switch {
+	case err != nil || atPath.Size() < t.readOffset:
+		return nil, false
+	case t.file == nil:
+		return atPath, t.needsSearch && !t.awake && os.SameFile(atPath, t.infoAtSleep) // An idle tail may have closed its file.
+	}
+	return atPath, os.SameFile(atPath, t.file.info)
+}
+
+// acquireFile makes t the owner of the file that it has just opened. It advances both the file and from past any text
+// that other tails have read. If another tail owns the file, it ends t. It returns errRetrySoon while another tail may
+// still turn out to be the owner.
+func (set *tailSet) acquireFile(t *fileTail, from *fileOffset) error {
+	id := from.id()
+	if owner := set.owners[id]; owner != nil && owner != t {
+		t.done = true
+		return text.ErrNextFile
+	}
+	if prev, retired := set.retired[id]; retired {
+		switch err := t.file.seekAndVerify(prev.filePosition, 0); {
+		case err == nil:
+			from.advanceTo(prev)
+			set.unretire(id)
+			set.owners[id] = t
+			return nil
+		case !errors.Is(err, stream.ErrReset):
+			return err
+		}
+	}
+	if t.file.decoder == nil {
+		originals := set.originalTails(t.path)
+		if t.mustWaitFor(originals) {
+			return errRetrySoon
+		}
+		if len(originals) > 0 && set.isShortCopy(t.file) {
+			from.advanceTo(t.file.lastLineEnd())
+		}
+		if departed := set.departedFrom(t.path); len(t.pending) == 0 && len(departed) > 0 && from.offset == 0 { // The previous file may have been put back.
+			_, end := longestDepartedPrefix(context.Background(), text.Config{}, t.path, departed[len(departed)-1:])
+			from.offset, from.windowSum = end.offset, end.windowSum
+		}
+		if _, err := t.file.Seek(from.offset, io.SeekStart); err != nil {
+			return err
+		}
+	}
+	t.delayedSince = time.Time{}
+	set.owners[id] = t
+	return nil
+}
+
+// advanceTo takes over the progress of other, but keeps the identity of o's own file.
+func (o *fileOffset) advanceTo(other fileOffset) {
+	o.offset = other.offset
+	o.windowSum = other.windowSum
+	o.prefixChecksum = other.prefixChecksum
+	o.atPassEnd = other.atPassEnd
+}
+
+// originalTails returns the tails of the logs of which path may be a rotation.
+func (set *tailSet) originalTails(path string) (tails []*fileTail) {
+	for _, original := range logrotate.PossibleOriginals(path) {
+		if t := set.byPath[original]; t != nil {
+			tails = append(tails, t)
+		}
+	}
+	return tails
+}
+
+// mustWaitFor reports whether one of the originals may still reach the file that t has opened. Only waiting
+// distinguishes a copy whose original is about to be truncated from an unrelated file with the same text.
+func (t *fileTail) mustWaitFor(originals []*fileTail) bool {
+	if t.delayedSince.IsZero() {
+		t.delayedSince = time.Now()
+	}
+	waited := time.Since(t.delayedSince)
+	copyTime := rotationGracePeriod + time.Duration(t.file.size/slowCopyBytesPerSecond)*time.Second
+	return slices.ContainsFunc(originals, func(other *fileTail) bool {
+		if t.file.isPrefixOf(other.path) {
+			return waited < copyTime
+		}
+		_, onLiveFile := other.isOnLiveFile()
+		return !(onLiveFile && hasChecksumAt(other.path, other.pos.offset, other.pos.windowSum)) && waited < copyTime+originalTailTimeout
+	})
+}
+
+// isPrefixOf reports whether the file at path appears to start with all the text of in. It compares only the last few
+// KiB.
+func (in *inputFile) isPrefixOf(path string) bool {
+	return hasChecksumAt(path, in.size, in.checksumAt(in.size))
+}
+
+// hasChecksumAt reports whether the text before offset in the file at path has the given checksum.
+func hasChecksumAt(path string, offset int64, checksum windowChecksum) bool {
+	in, err := openUncompressed(path)
+	if err != nil {
+		return false
+	}
+	defer in.Close()
+	return in.size >= offset && in.checksumAt(offset) == checksum
+}
+
+// isShortCopy reports whether in is a copy of a retired file that ends before the offset read of that file, and so has
+// nothing new.
+func (set *tailSet) isShortCopy(in *inputFile) bool {
+	prefix := in.readTextAt(0, prefixChecksumBytes)
+	for _, prev := range set.retired {
+		if in.size < prev.offset && prev.prefixChecksum.end > 0 && checksumPrefix(prefix[:min(len(prefix), int(prev.prefixChecksum.end))]) == prev.prefixChecksum {
+			return true
+		}
+	}
+	return false
+}
+
+// wasRead reports whether f, a rotated file of a log that has no stored offset, can be skipped. That is the case if a
+// tail owns it or has read its text, or will read that text in the log itself.
+func (set *tailSet) wasRead(logPath string, f *logrotate.File) bool {
+	id := fileIDAt(f.Path, f.Info)
+	if prev, retired := set.retired[id]; set.owners[id] != nil || retired && prev.offset >= f.Info.Size() {
+		return true
+	}
+	in, err := openUncompressed(f.Path)
+	if err == nil {
+		defer in.Close()
+	}
+	if err == nil && in.size > 0 && (in.isPrefixOf(logPath) || set.isShortCopy(in)) {
+		return true
+	}
+	departed := set.departedFrom(logPath)
+	if len(departed) == 0 {
+		return false
+	}
+	scan, _ := scanPrefix(context.Background(), text.Config{}, nil, f.Path, 0, noLimit) // The reader reports any error.
+	return slices.ContainsFunc(departed, func(prev departedFile) bool { return prev.endsAt(scan.end) })
+}
+
+// departedFrom returns the files that were read at path and are no longer there.
+func (set *tailSet) departedFrom(path string) departedList {
+	pathHash := uint32(hashPath(path))
+	return slices.DeleteFunc(slices.Clone(set.reader.departed), func(prev departedFile) bool { return prev.pathHash != pathHash })
+}
+
+// retire keeps the offset of a file that its tail has finished with, for any tail that opens it under another name.
+func (set *tailSet) retire(offset fileOffset) {
+	offset.retiredAt = time.Now().Unix()
+	set.retired[offset.id()] = offset
+	set.reader.changes.add(offset.id().retiredKey(), offset.appendTo(nil))
+	set.needsListing = true
+}
+
+func (set *tailSet) unretire(id fileID) {
+	delete(set.retired, id)
+	set.reader.changes.add(id.retiredKey(), nil)
+}
+
+// expireRetired drops the offsets that were retired more than retiredOffsetTTL before listedAt. That must be the time
+// of a listing whose tails have all been polled.
+func (set *tailSet) expireRetired(listedAt time.Time) {
+	for id, prev := range set.retired {
+		if retiredAt := time.Unix(prev.retiredAt+1, 0); listedAt.Sub(retiredAt) > retiredOffsetTTL {
+			set.unretire(id)
+			set.raiseHorizon(retiredAt.UnixNano())
+		}
+	}
+}
+
+// raiseHorizon advances set.horizon to at least the given time, in Unix nanoseconds, and stores it with the next
+// record.
+func (set *tailSet) raiseHorizon(to int64) {
+	set.horizon = max(set.horizon, to)
+	set.reader.changes.add(keyHorizon, binary.AppendUvarint(nil, uint64(set.horizon)))
+}

@@ -1,0 +1,270 @@
+package read
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/connector"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// NewFollowGlobTap returns a tap that follows every file that matches one of the patterns, as NewFollowFileTap does for
+// one. It picks up new files, and drops those that are removed. All files form one partition, in which they are read
+// round-robin.
+func NewFollowGlobTap(patterns []string, cfg text.Config, fromEnd bool) (stream.Tap, error) {
+	listCfg := cfg
+	listCfg.Watch = true
+	tap, err := NewGlobTap(patterns, listCfg)
+	if err != nil {
+		return nil, err
+	}
+	matcher := tap.(*filesTap)
+	return newJournaledFollowTap(&followTap{PartitionScope: matcher.PartitionScope, cfg: cfg, path: matcher.partition, fromEnd: fromEnd}, matcher), nil
+}
+
+// journaledFollowTap follows one or more files in the cases where timing determines the records: blocks, multi-line
+// events, or the interleaved lines of several files.
+//
+// A second reader could not number such records as the first one did, and sinks would drop its records as duplicates of
+// different ones. Each generation therefore has only one reader of the files. After a restart:
+//
+//  1. A journalReplayer resends the old generation's unacked records from the journal on disk, and ends that
+//     generation.
+//  2. The read history (the ledger, in package stream) carries the file offsets over to a new generation.
+//  3. A tailReader continues in the files from those offsets.
+type journaledFollowTap struct {
+	*followTap
+	matcher         *filesTap                        // finds the files of a glob; nil if the tap follows a single path
+	untilEnd        bool                             // stop at the current end of the files
+	unreadable      *sync.Map                        // with untilEnd, the error of each path that is left for the next run
+	incompleteBytes *atomic.Int64                    // with untilEnd, bytes that wait for the end of their line or event
+	history         []byte                           // encoded offsetStore
+	firstPosition   *atomic.Pointer[stream.Position] // the argument of the last call to Again
+	activeReader    *atomic.Pointer[tailReader]      // nil while no reader of the files is open
+}
+
+func newJournaledFollowTap(t *followTap, matcher *filesTap) journaledFollowTap {
+	return journaledFollowTap{
+		followTap: t, matcher: matcher, unreadable: new(sync.Map), incompleteBytes: new(atomic.Int64),
+		firstPosition: new(atomic.Pointer[stream.Position]), activeReader: new(atomic.Pointer[tailReader]),
+	}
+}
+
+// Open implements stream.Tap. Without a position, it starts a new generation at the offsets in the history. With a
+// position, it replays the journal from there.
+func (t journaledFollowTap) Open(ctx context.Context, partition string, position stream.Position) (stream.Reader, error) {
+	switch err := t.checkPartition(partition); {
+	case err != nil:
+		return nil, err
+	case t.isLineGeneration(position):
+		return t.stopLinesAtEnd(t.followTap.Open(ctx, partition, position))
+	case len(position) > 0:
+		return t.openReplayer(position, true)
+	case t.fromEnd && t.loadOffsets(t.history).format == 0:
+		return nil, connector.RoutineReset("the ends of the followed files are noted first")
+	}
+	return newTailReader(t), nil
+}
+
+// Again implements stream.Comparer. Records after the first may have been sent too, so it replays the entire journal.
+func (t journaledFollowTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	t.firstPosition.Store(&first)
+	if t.isLineGeneration(first) {
+		return t.stopLinesAtEnd(t.followTap.Again(ctx, partition, first))
+	}
+	return t.openReplayer(first, false)
+}
+
+// isLineGeneration reports whether position belongs to a generation that a plain followTap started, with one record per
+// line. Single lines are valid blocks too, so such a generation simply continues.
+func (t journaledFollowTap) isLineGeneration(position stream.Position) bool {
+	pos, err := decodePosition(position)
+	return err == nil && t.matcher == nil && t.cfg.Events == nil && pos.ruleHash == t.lineRule().Hash("follow")
+}
+
+// openReplayer returns a reader of the journal, or a reset if there is nothing to replay. See recoverJournal for acked.
+func (t journaledFollowTap) openReplayer(position stream.Position, acked bool) (stream.Reader, error) {
+	r := t.recoverJournal(t.history, position, acked)
+	if len(r.records) == 0 {
+		return nil, connector.RoutineReset("the records of followed files cannot be cut again as before")
+	}
+	return r, nil
+}
+
+// recoverJournal returns a replayer of the journal of position's generation. If acked is set, it replays the records
+// after position. Otherwise position is that of the first record, and it replays from the start.
+func (t journaledFollowTap) recoverJournal(history []byte, position stream.Position, acked bool) *journalReplayer {
+	offsets, atPosition := t.loadOffsets(history), decodeOffsetStore(position)
+	if t.matcher == nil {
+		atPosition = decodeOffsetStore(append([]byte{formatFileAcked}, position...))
+	}
+	if !acked {
+		atPosition.count = 0
+		atPosition.format = formatFileUnacked
+	}
+	switch {
+	case t.matcher != nil:
+		offsets.format = formatGlob
+	case acked || offsets.format == 0:
+		atPosition.addDeparted(offsets.departed()...)
+		offsets = atPosition
+	}
+	if offsets.generationID != atPosition.generationID {
+		offsets.recordSerial = recordSerial{generationID: atPosition.generationID}
+	}
+	r := &journalReplayer{tap: t, offsets: offsets}
+	if j := t.journalFor(atPosition.generationID); j != nil {
+		r.offsets, r.records = j.recover(offsets)
+	}
+	for r.offsets.count < atPosition.count && len(r.records) > 0 {
+		r.offsets.apply(r.records[0].changes)
+		r.records = r.records[1:]
+	}
+	if i := slices.IndexFunc(r.records, func(r journalRecord) bool { return len(r.body) > text.MaxRecordBytes(t.cfg) }); i >= 0 {
+		r.records = r.records[:i] // The user has lowered record-max.
+	}
+	r.recordBuilder = newRecordBuilder(r.offsets, atPosition.recordSerial)
+	return r
+}
+
+// journalFor returns the journal of a generation, or nil on a node without a data directory.
+func (t journaledFollowTap) journalFor(generationID uint64) *recordJournal {
+	if t.cfg.LedgerDir == "" {
+		return nil
+	}
+	return &recordJournal{dir: filepath.Join(t.cfg.LedgerDir, fmt.Sprintf("%016x.follow", hashPath(t.path))), generationID: generationID}
+}
+
+// loadOffsets decodes a read history. If the Raft log has truncated it, the node that wrote it has a complete copy.
+func (t journaledFollowTap) loadOffsets(history []byte) offsetStore {
+	offsets := decodeOffsetStore(history)
+	if j := t.journalFor(0); offsets.truncated && j != nil {
+		if full, _ := os.ReadFile(filepath.Join(j.dir, "ledger")); bytes.HasPrefix(full, history) {
+			return decodeOffsetStore(full)
+		}
+	}
+	return offsets
+}
+
+// saveOffsets returns the read history with which the next generation starts. It keeps a local copy of one that is
+// large enough to be truncated.
+func (t journaledFollowTap) saveOffsets(offsets offsetStore) ([]byte, error) {
+	history, j := offsets.encode(), t.journalFor(0)
+	if j == nil || len(history) < minStoredHistoryBytes {
+		return history, nil
+	}
+	if err := os.MkdirAll(j.dir, 0o700); err != nil {
+		return nil, err
+	}
+	return history, atomicfile.Write(filepath.Join(j.dir, "ledger"), history)
+}
+
+// Beyond implements stream.RereadTap.
+func (t journaledFollowTap) Beyond(history []byte) stream.Tap {
+	t.history = history
+	return t
+}
+
+// Ledger implements stream.RereadTap. It returns the read history for the next generation after a reset. At the first
+// start with fromEnd, that holds the current ends of the files.
+func (t journaledFollowTap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+	switch first := t.firstPosition.Swap(nil); {
+	case len(position) > 0:
+		return t.saveOffsets(t.recoverJournal(history, position, true).offsets)
+	case first != nil:
+		return t.saveOffsets(t.recoverJournal(history, *first, false).offsets)
+	case t.fromEnd && t.loadOffsets(history).format == 0:
+		offsets, err := t.endOffsets()
+		if err != nil {
+			return nil, err
+		}
+		return t.saveOffsets(offsets)
+	}
+	return history, nil
+}
+
+// Unread implements stream.RereadTap. It always reports true, since the reader itself waits for new lines.
+func (t journaledFollowTap) Unread(context.Context, string, []byte) (bool, error) { return true, nil }
+
+// Input implements stream.RereadTap. Setting Watched makes the node wait until the cluster stores read histories.
+// Setting Several keeps the node from reading without a leader, based on cluster state that may not show that the
+// generation has already started.
+func (t journaledFollowTap) Input(partition string) stream.Input {
+	ours := t.checkPartition(partition) == nil
+	return stream.Input{Several: ours, Watched: ours && !t.untilEnd}
+}
+
+// recordBuilder converts journal records to the results of Next, and assigns their positions.
+type recordBuilder struct {
+	lastSerial     recordSerial      // of the last record that was returned
+	positionPrefix []byte            // precedes the serial: the offset of the only file, or formatGlob
+	header         map[string]string // reused for each record
+}
+
+func newRecordBuilder(offsets offsetStore, lastSerial recordSerial) recordBuilder {
+	b := recordBuilder{lastSerial, []byte(offsets.entries[keySingleFile]), make(map[string]string)}
+	if offsets.format == formatGlob {
+		b.positionPrefix = []byte{formatGlob}
+	}
+	return b
+}
+
+func (b *recordBuilder) buildRecord(r journalRecord) (stream.Out, stream.Position, error) {
+	out := stream.Out{Body: r.body}
+	clear(b.header)
+	for name, value := range r.header.all {
+		b.header[string(name)] = string(value)
+		out.Header = b.header
+	}
+	for key, value := range r.changes.all {
+		if string(key) == keySingleFile {
+			b.positionPrefix = append(b.positionPrefix[:0], value...)
+		}
+	}
+	b.lastSerial.count++
+	b.positionPrefix = slices.Grow(b.positionPrefix, serialBytes)
+	return out, b.lastSerial.appendTo(b.positionPrefix), r.outcome
+}
+
+// journalReplayer resends the records in a journal. It then ends its generation, because records with later numbers may
+// already have been sent.
+type journalReplayer struct {
+	recordBuilder
+	tap     journaledFollowTap
+	offsets offsetStore // as of just before records[0]
+	records []journalRecord
+}
+
+func (r *journalReplayer) Next(context.Context) (stream.Out, stream.Position, error) {
+	if r.lastSerial.count < r.offsets.count { // This record was acked after the last checkpoint, so a gap takes its number.
+		return r.buildRecord(journalRecord{outcome: stream.ErrGap})
+	}
+	if len(r.records) == 0 {
+		return stream.Out{}, nil, io.EOF
+	}
+	record := r.records[0]
+	r.records = r.records[1:]
+	r.offsets.apply(record.changes)
+	return r.buildRecord(record)
+}
+
+func (r *journalReplayer) Done(stream.Position, error) {}
+
+func (r *journalReplayer) Close() error { return nil }
+
+// Ledger implements stream.LedgerReader. It returns a read history only once all records have been replayed and acked.
+func (r *journalReplayer) Ledger(_ context.Context, _ stream.Position, done bool) ([]byte, error) {
+	if !done {
+		return nil, nil
+	}
+	return r.tap.saveOffsets(r.offsets)
+}

@@ -1,0 +1,189 @@
+package read
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"weir/internal/badinput"
+	"weir/internal/base/glob"
+	"weir/internal/connector/text"
+	"weir/stream"
+)
+
+// Headers of a record that holds an entire file, in addition to text.HeaderPath and stream.HeaderRecord.
+const (
+	headerName  = "name"  // base name of the file
+	headerDir   = "dir"   // directory relative to where the pattern's wildcards start; "." if it is that directory
+	headerMtime = "mtime" // modification time (RFC 3339, UTC)
+)
+
+// FileSizeError reports a file that is too large for one record. Retrying does not help, and the exit code is 65.
+type FileSizeError struct {
+	File      string
+	Size      int64 // bytes
+	RecordMax int   // bytes
+}
+
+func (e *FileSizeError) Error() string {
+	return fmt.Sprintf("%s has %d bytes, and a record at most %d: raise record-max, to 64MiB at most", e.File, e.Size, e.RecordMax)
+}
+
+// ExitCode returns EX_DATAERR from sysexits.h.
+func (e *FileSizeError) ExitCode() int { return 65 }
+
+// wholeFileReader is the reader for `records: file`, which turns each file into one record.
+//
+// The position after a record holds the file's name followed by a zero byte. That sorts directly after the name, so a
+// reader resumes with the next file in order.
+type wholeFileReader struct {
+	tap        *filesTap
+	names      []string     // the remaining files, as positions name them
+	pass       *pass        // its last len(names) tasks are those files; nil without a read history
+	pos        filePosition // just after the last record
+	encodedPos []byte       // reused buffer for the encoded pos
+	body       []byte
+	view       *objectView // nil for local files
+}
+
+// Next returns the next file as a record. The body and the position are valid until the next call. A watching tap skips
+// a file that is too large, and returns a gap in its place.
+func (r *wholeFileReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if ctx.Err() != nil {
+		return stream.Out{}, nil, context.Cause(ctx)
+	}
+	if len(r.names) == 0 {
+		return stream.Out{}, nil, io.EOF
+	}
+	name, path := r.names[0], pathFromName(r.names[0])
+	if r.view != nil {
+		r.view.startPrefetches(r.pass.tasks[len(r.pass.tasks)-len(r.names)+1:])
+	}
+	modTime, err := r.readBody(path)
+	_, tooLarge := errors.AsType[*FileSizeError](err)
+	skipped := tooLarge && r.tap.cfg.Watch
+	if skipped {
+		badinput.Report(ctx, err)
+		r.body = r.body[:0]
+		err = nil
+	}
+	if r.pass != nil {
+		i := len(r.pass.tasks) - len(r.names)
+		if r.pass.skipOnOpenError(i, err) {
+			r.names = r.names[1:]
+			return r.Next(ctx)
+		}
+		if err == nil {
+			r.pass.startTask(i)
+			r.pass.finishTask(i, int64(len(r.body)), crc32.Checksum(r.body, castagnoliTable()))
+			r.pos.inode = passProgress{filesLeft: len(r.names) - 1, inaccessibleDirs: r.pass.listing.inaccessibleDirs}.pack()
+		}
+	}
+	if err != nil {
+		return stream.Out{}, nil, err
+	}
+	out := stream.Out{Body: r.body, Header: map[string]string{
+		stream.HeaderRecord: stream.RecordFile, text.HeaderPath: path, headerName: filepath.Base(path), headerDir: r.tap.relativeDir(path),
+		headerMtime: modTime.UTC().Format(time.RFC3339Nano),
+	}}
+	for key, value := range text.OriginHeader(r.tap.cfg.Origin, path, 0) {
+		if key != text.HeaderPath && key != text.HeaderLine {
+			out.Header[key] = value
+		}
+	}
+	r.names = r.names[1:]
+	r.pos.head = headChecksum{}
+	if r.pos.partitionOffset == 0 {
+		r.pos.head.end = 1 // Flag the first position, so that findResumeFile rejects it if any file has changed.
+	}
+	r.pos.partitionOffset++ // Count files rather than bytes, since files may be empty.
+	r.pos.name = name + "\x00"
+	if r.view != nil {
+		r.pos.digests = r.pass.digestsAt(r.pos.name)
+	}
+	r.encodedPos = r.pos.appendTo(r.encodedPos[:0])
+	if skipped {
+		return stream.Out{}, r.encodedPos, stream.ErrGap
+	}
+	return out, r.encodedPos, nil
+}
+
+// readBody reads an entire file into r.body, and returns its modification time.
+func (r *wholeFileReader) readBody(path string) (modTime time.Time, err error) {
+	f, err := openRaw(r.view, path)
+	if err != nil {
+		return modTime, fmt.Errorf("read the input: %w", err)
+	}
+	defer f.Close() // The file is only read.
+	info, err := f.Stat()
+	switch maxBytes := text.MaxRecordBytes(r.tap.cfg); {
+	case err != nil:
+		return modTime, fmt.Errorf("read the input: %w", err)
+	case !info.Mode().IsRegular():
+		return modTime, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: records: file needs one", path)}
+	case info.Size() > int64(maxBytes):
+		return modTime, &FileSizeError{path, info.Size(), maxBytes}
+	}
+	if size := int(info.Size()) + 1; cap(r.body) < size { // The extra byte reveals a file that is growing.
+		r.body = make([]byte, size)
+	}
+	n, err := io.ReadFull(f, r.body[:cap(r.body)])
+	r.body = r.body[:n]
+	switch {
+	case r.view != nil && int64(n) > info.Size() && (err == nil || errors.Is(err, io.ErrUnexpectedEOF)):
+		return info.ModTime(), r.readBeyondListedSize(f)
+	case err == nil:
+		return modTime, fmt.Errorf("read the input: %s grows while it is read", path)
+	case errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, io.EOF):
+		return info.ModTime(), nil
+	}
+	return modTime, fmt.Errorf("read the input: %w", err)
+}
+
+// relativeDir returns the directory of a file, relative to the directory in which the wildcards of its pattern start.
+// If several patterns lead to the file, the deepest such directory is used.
+func (t *filesTap) relativeDir(path string) string {
+	dir, deepest := ".", -1
+	for _, base := range t.baseDirs {
+		rest, err := filepath.Rel(base, filepath.Dir(path))
+		if err == nil && rest != ".." && !strings.HasPrefix(rest, "../") && len(base) > deepest {
+			dir, deepest = rest, len(base)
+		}
+	}
+	return dir
+}
+
+// patternBaseDir returns the directory in which the wildcards or braces of a pattern start.
+func patternBaseDir(pattern string) string {
+	words, _ := glob.ExpandBraces(pattern) // The pattern has been validated.
+	common, _ := glob.LiteralPrefix(words[0])
+	for _, word := range words[1:] {
+		for literal, _ := glob.LiteralPrefix(word); !strings.HasPrefix(literal, common); {
+			common = common[:len(common)-1]
+		}
+	}
+	return filepath.Dir(common + "x")
+}
+
+// Done does nothing, since the position alone is enough to resume.
+func (r *wholeFileReader) Done(stream.Position, error) {}
+
+// Close does nothing, since no file is open between records.
+func (r *wholeFileReader) Close() error { return nil }
+
+// readBeyondListedSize appends the rest of an object that is longer than its listing says to r.body.
+func (r *wholeFileReader) readBeyondListedSize(f text.InputFile) error {
+	maxBytes := text.MaxRecordBytes(r.tap.cfg)
+	rest, err := io.ReadAll(io.LimitReader(f, int64(maxBytes+1-len(r.body))))
+	r.body = append(r.body, rest...)
+	if err == nil && len(r.body) > maxBytes {
+		more, _ := io.Copy(io.Discard, f) // The size is needed only for the error message.
+		return &FileSizeError{f.Name(), int64(len(r.body)) + more, maxBytes}
+	}
+	return err
+}

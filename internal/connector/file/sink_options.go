@@ -1,0 +1,97 @@
+package file
+
+import (
+	"cmp"
+	"regexp"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
+	"weir/internal/connector/parquet"
+)
+
+// NewPartsConfig returns the configuration of a sink that chooses a file for each line, or encodes lines as CSV or
+// Parquet. name is the template for the names of the files. The file sink and the object store sink share this code,
+// and the validation below.
+func NewPartsConfig(name string, env connector.SinkEnv) write.PartitionedConfig {
+	if env.Hive {
+		env.RemoveColumns(write.HiveKeys(env.Dir, name))
+	}
+	cfg := write.PartitionedConfig{SinkEnv: env, Template: env.ExpandNode(name), OnAllNodes: name}
+	if connector.IsParquet(name) {
+		cfg.Encoding = func() connector.FileEncoding { return parquet.NewEncoding(env.Columns) }
+	}
+	return cfg
+}
+
+// CheckPartsOptions rejects sink options that do not fit the name template of the files or objects, such as columns
+// without Parquet. n is the sink's mapping in the pipeline file.
+func CheckPartsOptions(d *configkey.Decoder, n configkey.Node, name string, o *connector.SinkOptions) error {
+	for _, c := range o.Columns {
+		if err := parquet.CheckType(c.Type); err != nil {
+			return d.Errorf(configkey.ValueOf(configkey.ValueOf(n, "columns"), c.Name), "column %s: %v", configkey.Truncate(c.Name), err)
+		}
+	}
+	seen := configkey.KeyNodes(n)
+	switch csvKey := cmp.Or(seen["csv"], seen["header"]); {
+	case connector.IsParquet(name) && csvKey != nil:
+		return d.Errorf(csvKey, "sink has %s, and its name says Parquet: leave one out", csvKey.Value)
+	case connector.IsParquet(name), d.IsUnresolved(name):
+	case connector.IsParquet(strings.TrimSuffix(strings.TrimSuffix(name, ".gz"), ".zst")):
+		return d.Errorf(n, "Parquet is compressed already: end the name with .parquet")
+	case o.Columns != nil:
+		return d.Errorf(seen["columns"], "sink has columns, which needs a name that ends with .parquet: those of CSV go in header")
+	}
+	return cmp.Or(o.CheckTime(d, n, name), o.CheckHeader(d, n), checkHive(d, n, name, *o))
+}
+
+// checkHive validates the option hive, which omits from the files those columns that appear in directory names such as
+// app=web. It rejects the option if that would omit no column, or all of them.
+func checkHive(d *configkey.Decoder, n configkey.Node, name string, o connector.SinkOptions) error {
+	if !o.Hive || d.IsUnresolved(name) {
+		return nil
+	}
+	columns, remaining := write.HiveKeys(d.Dir, name), o
+	remaining.RemoveColumns(columns)
+	switch {
+	case len(columns) == 0:
+		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which needs a directory such as app={json:app} in the name")
+	case len(o.Columns) > 0 && len(remaining.Columns) == 0, o.Header != "" && remaining.Header == "":
+		return d.Errorf(configkey.KeyNodes(n)["hive"], "sink has hive, which leaves the files no column: name one that the directories lack")
+	}
+	return nil
+}
+
+var (
+	urlSchemeRE = regexp.MustCompile(`^([a-zA-Z][a-zA-Z0-9+.-]+)://`)
+	variableRE  = regexp.MustCompile(`\$\{[^}]*\}`)
+)
+
+// rejectURL returns an error if the path of a sink is a URL. The error shows only the scheme, since the rest may
+// contain a password.
+func rejectURL(d *configkey.Decoder, n configkey.Node, key string) error {
+	text, err := d.ExpandedText(n, key)
+	if m := urlSchemeRE.FindStringSubmatch(text); m != nil {
+		return d.Errorf(n, "%s is a URL (%s), and must be a local path: for a bucket write {s3: 's3://…'}, and for a server {http: URL}", key, configkey.Truncate(m[0]))
+	}
+	return err
+}
+
+// checkFileName validates a file sink's name before expansion, since the pipeline's directory and the values of
+// variables may contain arbitrary braces.
+func checkFileName(d *configkey.Decoder, n configkey.Node, _ string) error {
+	if err := fileseries.CheckName(variableRE.ReplaceAllString(n.Value, "x")); err != nil {
+		return d.Errorf(n, "file: %v", err)
+	}
+	return rejectURL(d, n, "file")
+}
+
+// checkDirectoryName rejects URLs, and placeholders other than {node}, in the path of a directory sink.
+func checkDirectoryName(d *configkey.Decoder, n configkey.Node, _ string) error {
+	if fileseries.NeedsNamer(variableRE.ReplaceAllString(n.Value, "x")) {
+		return d.Errorf(n, "directory can have only {node}: to sort lines into files, write {file: 'out/{json:app}/{date}.jsonl'}")
+	}
+	return rejectURL(d, n, "directory")
+}

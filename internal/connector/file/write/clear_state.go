@@ -1,0 +1,333 @@
+package write
+
+// This file implements --from-start for the file sinks: each sink removes the output that it has written, and nothing
+// else. A sink therefore tracks, for each file, the offset from which the content is its own:
+//
+//   - If the offset is 0, the sink created the file, and deletes or empties it.
+//   - If the offset is positive, the sink appended to somebody else's text, and truncates the file there.
+//   - If the offset is mixedOwnership, other lines may be anywhere, so the file is renamed to a backup.
+//
+// A file is also renamed if the taps cannot replay their input, because it may be the only copy of those records.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+)
+
+// The reasons for renaming a file to a backup instead of deleting its text, as they are shown to the user.
+const (
+	reasonMixed         = "it may have lines that this pipeline has not written"
+	reasonNotReplayable = "a tap cannot give its lines again"
+	reasonReplaced      = "the sink no longer appends"
+)
+
+// ClaimPreviousOutput makes ClearState also remove what the pipeline wrote under its previous name.
+func (s *rotatingSink) ClaimPreviousOutput(pipeline string) { s.written.previousPipeline = pipeline }
+
+// ClaimPreviousOutput makes ClearState also remove what the pipeline wrote under its previous name.
+func (s *partitionedFileSink) ClaimPreviousOutput(pipeline string) {
+	s.written.previousPipeline = pipeline
+}
+
+// ClearState implements connector.StateClearer. It removes the sink's text from the file, and deletes the journal.
+func (s *fileSink) ClearState(_ context.Context, report func(string)) (err error) {
+	defer func() { err = cmp.Or(err, s.Close()) }()
+	if err := cmp.Or(s.Close(), s.openAndLock()); err != nil {
+		return err
+	}
+	length, err := s.f.Size()
+	if err != nil {
+		return s.classifyError(err)
+	}
+	ownedFrom, err := s.ownedFrom(length)
+	willReplace := !s.cfg.Append && !s.cfg.upstream.Continues // The next run empties any file of this name.
+	hasMetadata := len(s.journal.metadata) > 0
+	switch {
+	case err != nil || length == 0:
+	case ownedFrom == length && !willReplace:
+		report("leaves the text of " + s.cfg.Path + ", which it has not written")
+	case s.cfg.upstream.Fleeting && ownedFrom != length: // Fleeting: a tap cannot replay its input.
+		err = renameToBackup(s.cfg.Path, bytesToRestore(ownedFrom, willReplace), reasonNotReplayable, report)
+	case ownedFrom == 0, !hasMetadata && !s.cfg.Append: // A first run would replace the file too.
+		report("empties " + s.cfg.Path)
+		err = errors.Join(s.f.Truncate(0), s.f.Sync())
+	case ownedFrom == mixedOwnership:
+		err = renameToBackup(s.cfg.Path, 0, reasonMixed, report)
+	default:
+		if err = truncateOwnText(s.cfg.Path, ownedFrom, report); err == nil && willReplace {
+			err = renameToBackup(s.cfg.Path, 0, reasonReplaced, report)
+		}
+	}
+	if err = cmp.Or(err, removeDurably(s.journal.path)); err != nil {
+		return s.classifyError(err)
+	}
+	return nil
+}
+
+// ownedFrom returns the offset from which the file, whose size is length, holds only this sink's text. It returns
+// mixedOwnership if there is no such offset or it is unknown. The offset is stored in the journal's metadata, in the
+// form "OFFSET PIPELINE".
+func (s *fileSink) ownedFrom(length int64) (int64, error) {
+	_, last, _, err := s.journal.replay()
+	switch {
+	case err != nil:
+		return mixedOwnership, err
+	case length == 0, last == nil && !s.journal.damaged:
+		return length, nil
+	}
+	digits, _, _ := strings.Cut(string(s.journal.metadata), " ")
+	from, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || last == nil || s.belongsToOtherPipeline() || from < 0 || from > length || length > last.endOffset {
+		return mixedOwnership, nil
+	}
+	return from, nil
+}
+
+// belongsToOtherPipeline reports whether the journal's metadata names a different pipeline.
+func (s *fileSink) belongsToOtherPipeline() bool {
+	_, pipeline, hasName := strings.Cut(string(s.journal.metadata), " ")
+	return hasName && !s.isRotating && pipeline != s.cfg.pipeline
+}
+
+// setOwnedFrom sets the offset that ownedFrom returns. It becomes durable with the next rewrite of the journal.
+func (s *fileSink) setOwnedFrom(offset int64) {
+	if !s.isRotating {
+		s.journal.metadata = fmt.Appendf(nil, "%d %s", offset, s.cfg.pipeline)
+	}
+}
+
+// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its journal.
+func (s *rotatingSink) ClearState(ctx context.Context, report func(string)) (err error) {
+	defer func() { err = cmp.Or(err, s.Close()) }()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.acquireLock(); err != nil {
+		return err
+	}
+	_ = s.recoverFiles(ctx) // Only the last file number is needed. A damaged journal is removed like any other.
+	s.closeCurrent()
+	if err := s.written.createIfMissing(s.inferWrittenFiles); err != nil {
+		return ClassifyDiskError(s.template, err)
+	}
+	return s.written.clearOutputs(s.names, s.hiddenPrefix+".seen", false, report)
+}
+
+// inferWrittenFiles reconstructs which files the sink has written, and from which offsets, if it has no
+// writtenFileList. If the names have no {n}, the sink may have appended to somebody else's files.
+func (s *rotatingSink) inferWrittenFiles() map[string]int64 {
+	files, numberOf := make(map[string]int64), s.names.Numbers()
+	for _, name := range matchingFiles(s.dir, s.names) {
+		if n := numberOf(name); n > 0 && n <= s.state.Number {
+			files[name] = 0
+		} else if n == 0 && s.current.journal.metadata != nil {
+			files[name] = mixedOwnership
+		}
+	}
+	return files
+}
+
+// ClearState implements connector.StateClearer. It removes the files that the sink has written, and its manifest.
+func (s *partitionedFileSink) ClearState(ctx context.Context, report func(string)) (err error) {
+	defer func() { err = cmp.Or(err, s.Close()) }()
+	if err := s.acquireLock(); err != nil {
+		return err
+	}
+	if s.recoverOutputs(ctx) == nil { // A damaged manifest is removed like any other.
+		if err := s.publishHidden(); err != nil { // The rows in hidden files are acked, and may have to be preserved.
+			return ClassifyDiskError(s.cfg.Template, err)
+		}
+	}
+	err = s.written.createIfMissing(s.inferWrittenFiles)
+	// Remove the staged files, whose names start with the manifest's.
+	if err = cmp.Or(err, removeDurably(glob.FindIn(s.dir, filepath.Base(s.manifest.path)+".*")...)); err != nil {
+		return ClassifyDiskError(s.cfg.Template, err)
+	}
+	willReplace := !s.cfg.Append && !s.cfg.Feed.Continues && !s.cfg.Series("").Rotates()
+	return s.written.clearOutputs(s.names, s.manifest.path, willReplace, report)
+}
+
+// inferWrittenFiles reconstructs from the manifest which files the sink has written, and from which offsets, if it has
+// no writtenFileList.
+func (s *partitionedFileSink) inferWrittenFiles() map[string]int64 {
+	m, files := &s.manifest, make(map[string]int64)
+	if m.Commit == 0 {
+		return files
+	}
+	numberOf := s.names.Numbers()
+	for _, name := range matchingFiles(s.dir, s.names) {
+		_, written := m.Files[xxh3.HashString(name)]
+		switch n := numberOf(name); {
+		case written && (s.cfg.Append || s.cfg.Series("").Rotates()):
+			files[name] = mixedOwnership
+		case written, n > 0 && n <= m.Number:
+			files[name] = 0
+		}
+	}
+	return files
+}
+
+// clearOutputs deletes, truncates or renames each listed file that belongs to this pipeline. It then removes the
+// journal or manifest at statePath, and finally the pipeline's lines in the list. willReplace means that the next run
+// replaces an existing file instead of appending to it.
+func (l *writtenFileList) clearOutputs(names fileseries.Series, statePath string, willReplace bool, report func(string)) error {
+	files, err := l.load()
+	otherPipelines := maps.Clone(files)
+	maps.DeleteFunc(otherPipelines, func(_ string, o fileOwnership) bool {
+		return slices.Contains([]string{"", l.pipeline, l.previousPipeline}, o.pipeline)
+	})
+	for name := range otherPipelines {
+		delete(files, name)
+		if name == names.Name { // The name has no placeholders, so treat the file as a single-file sink would.
+			files[name] = fileOwnership{ownedFrom: mixedOwnership}
+			delete(otherPipelines, name)
+		}
+	}
+	foreignFiles := slices.DeleteFunc(matchingFiles(l.dir, names), func(name string) bool {
+		_, owned := files[name]
+		return owned
+	})
+	removed, dirs := 0, make(map[string]bool)
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		path, ownedFrom := filepath.Join(l.dir, name), files[name].ownedFrom
+		info, statErr := os.Stat(path)
+		if err != nil || statErr != nil || !info.Mode().IsRegular() || ownedFrom > 0 && info.Size() <= ownedFrom && !willReplace {
+			continue
+		}
+		if reason := l.reasonToPreserve(ownedFrom, willReplace); reason != "" {
+			err = renameToBackup(path, bytesToRestore(ownedFrom, willReplace), reason, report)
+			continue
+		}
+		if ownedFrom > 0 {
+			err = truncateOwnText(path, ownedFrom, report)
+			continue
+		}
+		err = os.Remove(path)
+		removed++
+		dir := filepath.Dir(path)
+		for dir != l.dir && os.Remove(dir) == nil { // Remove fails unless the directory is empty.
+			delete(dirs, dir)
+			dir = filepath.Dir(dir)
+		}
+		dirs[dir] = true
+	}
+	for dir := range dirs {
+		err = cmp.Or(err, atomicfile.SyncDir(dir))
+	}
+	if err == nil {
+		err = removeDurably(statePath)
+	}
+	if err == nil && len(otherPipelines) > 0 {
+		err = l.save(otherPipelines)
+	} else if err == nil {
+		err = removeDurably(l.path)
+	}
+	if err != nil {
+		return ClassifyDiskError(l.dir, err)
+	}
+	if removed > 0 {
+		report(fmt.Sprintf("removes the files that it has written as %s, %d in all", filepath.Join(l.dir, names.Shown()), removed))
+	}
+	for i, name := range foreignFiles {
+		foreignFiles[i] = filepath.Join(l.dir, name)
+	}
+	if len(foreignFiles) > 0 {
+		report("leaves the files that it has not written: " + connector.FormatNames(foreignFiles))
+	}
+	return nil
+}
+
+// reasonToPreserve returns why a file whose text belongs to the sink from ownedFrom on must be renamed to a backup, or
+// "" if that text may be destroyed.
+func (o listOwner) reasonToPreserve(ownedFrom int64, willReplace bool) string {
+	switch {
+	case o.notReplayable:
+		return reasonNotReplayable
+	case ownedFrom == mixedOwnership, o.appendMode:
+		return reasonMixed
+	case ownedFrom > 0 && willReplace:
+		return reasonReplaced
+	}
+	return ""
+}
+
+// bytesToRestore returns how many leading bytes must remain under the original name of a file that is renamed to a
+// backup. These are the bytes that others wrote, unless the next run would replace them anyway.
+func bytesToRestore(ownedFrom int64, willReplace bool) int64 {
+	if willReplace {
+		return 0
+	}
+	return max(ownedFrom, 0)
+}
+
+// renameToBackup renames a file to PATH.N, with the first free N. It then copies the first restoreBytes bytes, if any,
+// back to the original path.
+func renameToBackup(path string, restoreBytes int64, reason string, report func(string)) error {
+	backup := path + ".1"
+	for i := 2; (osDisk{}).Exists(backup); i++ {
+		backup = fmt.Sprintf("%s.%d", path, i)
+	}
+	report(fmt.Sprintf("renames %s to %s, since %s", path, backup, reason))
+	if err := atomicfile.Rename(path, backup, true); err != nil || restoreBytes == 0 {
+		return err
+	}
+	report(fmt.Sprintf("leaves in %s the %d bytes that it had before", path, restoreBytes))
+	m := manifest{disk: osDisk{}}
+	return m.withFile(backup, func(old File, _ int64) error {
+		info, err := os.Stat(backup)
+		if err != nil {
+			return err
+		}
+		f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, info.Mode().Perm())
+		if err != nil {
+			return err
+		}
+		_, err = io.Copy(f, io.NewSectionReader(old, 0, restoreBytes))
+		return errors.Join(err, f.Sync(), f.Close())
+	})
+}
+
+// truncateOwnText removes the sink's text from the end of a file that starts with somebody else's text.
+func truncateOwnText(path string, ownedFrom int64, report func(string)) error {
+	m := manifest{disk: osDisk{}}
+	return m.withFile(path, func(f File, size int64) error {
+		report(fmt.Sprintf("cuts %s back to the %d bytes that weir has not written", path, min(ownedFrom, size)))
+		return errors.Join(f.Truncate(min(ownedFrom, size)), f.Sync())
+	})
+}
+
+// removeDurably removes the given files in order, skipping those that do not exist, and then syncs their directory. All
+// paths must be in the same directory.
+func removeDurably(paths ...string) error {
+	for _, path := range paths {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return err
+		}
+	}
+	if len(paths) == 0 {
+		return nil
+	}
+	return atomicfile.SyncDir(filepath.Dir(paths[0]))
+}
+
+// matchingFiles returns the files below dir, relative to dir, whose names match the series' template.
+func matchingFiles(dir string, names fileseries.Series) []string {
+	matches := fileseries.Matcher(names.Name)
+	return slices.DeleteFunc(osDisk{}.ListSeries(dir, names), func(name string) bool { return !matches(name) })
+}

@@ -1,0 +1,190 @@
+package write
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/connector/store"
+	"weir/stream"
+)
+
+// DirectoryConfig configures a sink that writes one file per record. Path and Name are required.
+type DirectoryConfig struct {
+	Path string // the directory, which is created if it does not exist
+	Name string // the template for file names; see CheckFileName
+	Log  *slog.Logger
+}
+
+const (
+	// tempFilePrefix starts the names of files that are still being written.
+	tempFilePrefix = ".weir-"
+	// maxConcurrentFiles is how many files are written concurrently. A disk syncs several files in the time it takes
+	// for one.
+	maxConcurrentFiles = 8
+	// maxTrackedNames is how many file names a sink tracks in order to detect collisions. They take about 4 MB.
+	maxTrackedNames = 1 << 17
+)
+
+// OpenDirectory returns a sink that writes the exact bytes of each record to a separate file. A file is written under a
+// temporary name, synced, and then renamed over any existing file of its final name. A redelivered record therefore
+// rewrites the same file, and the sink needs no deduplication state. Several sinks may write to the same directory.
+//
+// A record is rejected with stream.Poison if its file name leads out of the directory, or if it lacks a header that the
+// name template requires.
+func OpenDirectory(cfg DirectoryConfig) (stream.Sink, error) {
+	if err := CheckFileName(cfg.Name); err != nil {
+		return nil, fmt.Errorf("name %q: %w", cfg.Name, err)
+	}
+	cfg.Path = filepath.Clean(cfg.Path) // Write compares paths with it.
+	if err := os.MkdirAll(cfg.Path, 0o777); err != nil {
+		return nil, &DiskError{cfg.Path, fmt.Errorf("the directory cannot be made: %w", newDiskError(cfg.Path, err).Err)}
+	}
+	removeStaleTempFiles(cfg.Path)
+	return &directorySink{cfg: cfg, collisions: NewCollisionDetector(cfg.Log)}, nil
+}
+
+// directorySink writes one file per record. See OpenDirectory.
+type directorySink struct {
+	store.NoDedup
+	cfg        DirectoryConfig
+	collisions CollisionDetector
+
+	// foreignMounts has an entry for each subdirectory that turned out to be on another file system. The value is a
+	// func() that removes the stale temporary files of that subdirectory on its first call.
+	foreignMounts sync.Map
+}
+
+// Write creates a file for each record, and returns once all of them are durable.
+func (s *directorySink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	files := make(map[string][]byte, len(records)) // by path; of several records with the same name, the last one wins
+	for i := range records {
+		name, err := ExpandFileName(s.cfg.Name, &records[i])
+		if err != nil {
+			return stream.Poison(err)
+		}
+		files[filepath.Join(s.cfg.Path, name)] = records[i].Body
+		s.collisions.Observe(s.cfg.Path, name, records[i].ID)
+	}
+	dirs := map[string]bool{s.cfg.Path: true}
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentFiles)
+	for path, body := range files {
+		for dir := filepath.Dir(path); !dirs[dir]; dir = filepath.Dir(dir) { // A new directory needs its parent synced too.
+			dirs[dir] = true
+		}
+		g.Go(func() error {
+			if ctx.Err() != nil {
+				return context.Cause(ctx)
+			}
+			return s.writeFile(path, body)
+		})
+	}
+	if err := g.Wait(); err != nil {
+		return err
+	}
+	for dir := range dirs {
+		if err := atomicfile.SyncDir(dir); err != nil {
+			return ClassifyDiskError(dir, err)
+		}
+	}
+	return nil
+}
+
+// writeFile atomically creates or replaces one file. The temporary file normally goes into the sink's top directory, so
+// that a single scan finds all leftovers. A rename cannot cross file systems, though, so for a path on another file
+// system the temporary file goes into the path's own directory.
+func (s *directorySink) writeFile(path string, body []byte) error {
+	dir := filepath.Dir(path)
+	if dir != s.cfg.Path {
+		if err := os.MkdirAll(dir, 0o777); err != nil {
+			return classifyNameError(path, err)
+		}
+	}
+	cleanOnce, isForeign := s.foreignMounts.Load(dir)
+	if !isForeign {
+		if err := writeViaTempFile(s.cfg.Path, path, body); !errors.Is(err, syscall.EXDEV) {
+			return err
+		}
+		cleanOnce, _ = s.foreignMounts.LoadOrStore(dir, sync.OnceFunc(func() { removeStaleTempFiles(dir) }))
+	}
+	cleanOnce.(func())()
+	return writeViaTempFile(dir, path, body)
+}
+
+// writeViaTempFile writes body to a temporary file in tempDir, syncs it, and renames it to path.
+func writeViaTempFile(tempDir, path string, body []byte) error {
+	f, err := os.OpenFile(filepath.Join(tempDir, tempFilePrefix+rand.Text()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o666)
+	if err != nil {
+		return ClassifyDiskError(path, err)
+	}
+	defer f.Close() // Sync has already reported any write error.
+	// The lock keeps other sinks from removing the file as stale. If one of them got there first, the rename fails.
+	_ = (osFile{File: f}).Lock()
+	_, err = f.Write(body)
+	if err == nil {
+		err = f.Sync()
+	}
+	if err != nil {
+		_ = os.Remove(f.Name()) // If this fails, removeStaleTempFiles cleans up later.
+		return ClassifyDiskError(path, err)
+	}
+	if err = os.Rename(f.Name(), path); err != nil {
+		_ = os.Remove(f.Name())
+		return classifyNameError(path, err)
+	}
+	return nil
+}
+
+// classifyNameError classifies a failure to rename a file to path or to create its directory. An impossible name is the
+// record's fault, a missing file is worth a retry, and anything else is a disk error.
+func classifyNameError(path string, err error) error {
+	if errors.Is(err, fs.ErrNotExist) { // Another process removed the temporary file or the directory.
+		return stream.Retry(0, newDiskError(path, err))
+	}
+	for _, errno := range []error{
+		syscall.ENAMETOOLONG, syscall.ENOTDIR, syscall.EISDIR, syscall.EEXIST, syscall.ENOTEMPTY, syscall.EINVAL, syscall.EILSEQ,
+	} {
+		if errors.Is(err, errno) {
+			return stream.Poison(fmt.Errorf("no file can be called %s: %w", path, errno))
+		}
+	}
+	return ClassifyDiskError(path, err)
+}
+
+// removeStaleTempFiles removes the unlocked temporary files in dir, which killed sinks have left behind. No data is
+// lost: their records were never acked, so they are redelivered to this sink or to another one.
+func removeStaleTempFiles(dir string) {
+	entries, _ := os.ReadDir(dir) // Leftovers are hidden files, and harmless.
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), tempFilePrefix) {
+			continue
+		}
+		path := filepath.Join(dir, e.Name())
+		f, err := os.OpenFile(path, os.O_RDWR, 0)
+		if err != nil {
+			continue
+		}
+		if (osFile{File: f}).Lock() == nil {
+			_ = os.Remove(path)
+		}
+		_ = f.Close() // Nothing was written.
+	}
+}
+
+// Close removes stale temporary files. Every acked record is already durable.
+func (s *directorySink) Close() error {
+	removeStaleTempFiles(s.cfg.Path)
+	return nil
+}

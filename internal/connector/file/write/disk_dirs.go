@@ -1,0 +1,57 @@
+package write
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/fileseries"
+)
+
+// diskWithDirs extends Disk with the directory operations that a sink needs when it writes a series of files, that is,
+// files whose names come from one template such as out/{date}/part-{n}.jsonl.
+type diskWithDirs interface {
+	Disk
+	// Exists reports whether path exists, as a file of any type.
+	Exists(path string) bool
+	// MkdirAll durably creates a directory and any missing parents.
+	MkdirAll(dir string) error
+	// ListSeries returns the paths below dir, relative to dir, that may belong to the series. Each placeholder is
+	// treated as a wildcard, so the result can include unrelated files.
+	ListSeries(dir string, s fileseries.Series) []string
+}
+
+func (osDisk) Exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+func (d osDisk) MkdirAll(dir string) error {
+	parent := filepath.Dir(dir)
+	if d.Exists(dir) || parent == dir {
+		return nil
+	}
+	if err := d.MkdirAll(parent); err != nil {
+		return err
+	}
+	if err := os.Mkdir(dir, 0o777); err != nil && !errors.Is(err, fs.ErrExist) {
+		return err
+	}
+	return d.SyncDir(parent)
+}
+
+func (osDisk) ListSeries(dir string, s fileseries.Series) (names []string) {
+	literals := strings.Split(s.Shown(), "*")
+	for i := range literals {
+		literals[i] = glob.Quote(literals[i])
+	}
+	for _, path := range glob.FindIn(dir, strings.Join(literals, "*")) {
+		if name, err := filepath.Rel(dir, path); err == nil {
+			names = append(names, name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,49 @@
+package write
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"syscall"
+
+	"weir/internal/health"
+	"weir/stream"
+)
+
+// DiskError reports that the output cannot be written, because its disk is full or read-only, or the path is wrong.
+type DiskError struct {
+	Path string // the file's path, or the name of a Writer
+	Err  error
+}
+
+// newDiskError wraps an operating system error. It strips an *fs.PathError, so that the message names the path only
+// once.
+func newDiskError(path string, err error) *DiskError {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		err = pe.Err
+	}
+	return &DiskError{Path: path, Err: err}
+}
+
+func (e *DiskError) Error() string { return fmt.Sprintf("write %s: %v", e.Path, e.Err) }
+
+func (e *DiskError) Unwrap() error { return e.Err }
+
+// ExitCode returns EX_IOERR from sysexits.h.
+func (e *DiskError) ExitCode() int { return 74 }
+
+// ClassifyDiskError returns the error that a sink reports for a failed write to path. That is a stream.Retry if the
+// disk is full, and otherwise a *DiskError that stops the run.
+func ClassifyDiskError(path string, err error) error {
+	diskErr := newDiskError(path, err)
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		diskErr.Path = pe.Path // The error may concern the journal rather than the output.
+	}
+	diskErr.Err = health.MarkLocal(diskErr.Err)
+	if errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) {
+		diskErr.Err = fmt.Errorf("%w: make room there, and the sink goes on", diskErr.Err)
+		return stream.Retry(0, diskErr)
+	}
+	diskErr.Err = &stream.ConfigError{Err: diskErr.Err} // Wrapping it keeps the exit code of the DiskError.
+	return diskErr
+}

@@ -1,0 +1,470 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector"
+	"weir/internal/health"
+	"weir/stream"
+)
+
+// FileConfig configures a sink that writes to a single file. Path is required.
+//
+// A fresh run is one that starts from the beginning, rather than resuming after a restart. By default, a fresh run
+// empties the file.
+type FileConfig struct {
+	Path   string
+	Append bool         // a fresh run appends to the existing content, as `>>` does
+	Keep   bool         // a fresh run renames the output of another run to PATH.1, or to the next free number
+	Header string       // the first line of the file, or "" for none
+	Hasty  bool         // skip all syncs, because the file is of no use after a power failure
+	Disk   Disk         // nil means the operating system's file system
+	Log    *slog.Logger // nil discards the log
+
+	// bootID identifies the current boot of the machine. While it is unchanged there has been no power failure, so even
+	// unsynced writes are all present and in order. OpenFile sets it if Disk is nil. An empty ID means unknown.
+	bootID string
+
+	// FileConfigFor sets the fields below. upstream describes where the taps that feed the sink start reading.
+	upstream connector.UpstreamTaps
+	pipeline string
+}
+
+// OpenFile returns a sink for the file at cfg.Path, which it creates if necessary. The file is locked until Close, so a
+// second OpenFile on this machine fails. Existing content is left alone until a run starts (see Begin), and with Append
+// even then. If the name ends in .gz or .zst, the text is compressed.
+//
+// When Write returns nil, both the records and the dedup set that comes with them (stream.Seen, which identifies the
+// records written so far) survive a power failure. The dedup set is stored in a hidden journal named .NAME.seen. A
+// failed Write is rolled back. Its error is a stream.Retry if the disk is full, and otherwise a *stream.ConfigError,
+// because retrying does not repair a disk.
+//
+// A path that is not a regular file (a pipe, a terminal, /dev/null) is written as by Writer: it is not emptied, locked,
+// compressed or synced, and the sink has no Begin method. Opening a named pipe blocks until it has a reader.
+func OpenFile(cfg FileConfig) (stream.Sink, error) {
+	if cfg.Disk == nil {
+		cfg.Disk = osDisk{cfg.Hasty}
+		cfg.bootID = platform.BootID()
+		if info, err := os.Stat(cfg.Path); err == nil && !info.Mode().IsRegular() && !info.IsDir() {
+			f, err := os.OpenFile(cfg.Path, os.O_WRONLY|syscall.O_NOCTTY, 0)
+			if err != nil {
+				return nil, newDiskError(cfg.Path, err)
+			}
+			return &writerSink{w: f, name: cfg.Path, closer: f, buf: FormatOf("", cfg.Header).header}, nil
+		}
+	}
+	s := newFileSink(cfg)
+	if err := s.openAndLock(); err != nil {
+		return nil, err
+	}
+	resolvedPath := cfg.Path
+	if _, ok := cfg.Disk.(osDisk); ok { // For a symlink such as /dev/stdout, the journal goes next to the target.
+		if target, err := filepath.EvalSymlinks(cfg.Path); err == nil {
+			resolvedPath = target
+		}
+	}
+	s.journal = newJournal(cfg.Disk, resolvedPath)
+	return s, nil
+}
+
+// fileSink writes records to a regular file exactly once, even across crashes and power failures.
+//
+// Each Write takes three steps:
+//
+//  1. Append an entry to the journal. It has the update to the dedup set, and the offset and checksum of the new text.
+//  2. Append the text to the file.
+//  3. Sync both files in parallel.
+//
+// After a crash, the last journal entry counts only if the file holds the bytes that it describes. Otherwise those
+// bytes are truncated, and their records are redelivered. The file and the dedup set therefore always agree.
+type fileSink struct {
+	Format
+	cfg        FileConfig
+	journal    *journal
+	isRotating bool // the file belongs to a rotatingSink, which uses the journal's metadata for its own state
+
+	f          File   // open and locked, or nil when closed
+	started    bool   // Begin has run, so size is valid
+	fatalErr   error  // set when a failure leaves the sink unusable, as after a failed rollback
+	size       int64  // bytes in the file, all of them durable
+	emptySize  int64  // size of a file that has no text yet, and so still needs its header
+	buf        []byte // the text of the last Write
+	compressed []byte // the same text after compression
+}
+
+func newFileSink(cfg FileConfig) *fileSink {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	s := &fileSink{cfg: cfg, Format: FormatOf(cfg.Path, cfg.Header)}
+	if s.compressor != nil && cfg.Header != "" {
+		s.emptySize = int64(len(s.compressor.compress(nil, nil)))
+	}
+	return s
+}
+
+// openAndLock opens and locks the file, unless it is already open.
+func (s *fileSink) openAndLock() error {
+	if s.f != nil {
+		return nil
+	}
+	f, err := s.cfg.Disk.Open(s.cfg.Path)
+	if err != nil {
+		return newDiskError(s.cfg.Path, err)
+	}
+	if err := f.Lock(); err != nil {
+		_ = f.Close() // Nothing was written.
+		return err
+	}
+	s.f = f
+	return nil
+}
+
+// Path returns the file's path. The node uses it to record for which files a run has already called Begin.
+func (s *fileSink) Path() string { return s.cfg.Path }
+
+// Begin prepares the file for a run of its pipeline. For a fresh run, chooseStartPolicy decides whether the existing
+// content is replaced. A run that resumes after its node has restarted continues after the last acked record, and
+// recovers its dedup set from the journal. It truncates any unacked text, because those records are redelivered.
+//
+// Begin reopens the file if it was closed, or if the path now refers to another file. If Begin is never called, the
+// first Write starts a fresh run.
+func (s *fileSink) Begin(ctx context.Context, fresh bool) error {
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if s.f != nil && !s.f.Named() { // The file was moved away, for example by logrotate.
+		if err := s.Close(); err != nil {
+			return err
+		}
+	}
+	if err := s.openAndLock(); err != nil {
+		return err
+	}
+	size, err := s.applyStartPolicy(ctx, fresh)
+	if err != nil {
+		return s.classifyError(err)
+	}
+	if fresh {
+		s.journal.live = nil
+		s.journal.damaged = false
+	}
+	s.size, err = s.truncateAndCheckpoint(size)
+	if err != nil {
+		return s.classifyError(err)
+	}
+	s.started, s.fatalErr = true, nil
+	return nil
+}
+
+// maxPreservedOutputs limits how many outputs of earlier runs are preserved. It is more than anybody looks at.
+const maxPreservedOutputs = 100
+
+// preservePreviousOutput renames the file to PATH.N and creates a new one, if the file holds the output of another run.
+// That output may be the only copy of acked records. A file without a journal was not written by weir, and is not
+// preserved.
+func (s *fileSink) preservePreviousOutput() error {
+	length, err := s.f.Size()
+	if err != nil || length == 0 {
+		return err
+	}
+	_, last, _, err := s.journal.replay()
+	writtenByWeir := last != nil || s.journal.damaged
+	if err != nil || !writtenByWeir {
+		return err
+	}
+	for i := 1; i <= maxPreservedOutputs; i++ {
+		name := fmt.Sprintf("%s.%d", s.cfg.Path, i)
+		f, err := s.cfg.Disk.Open(name)
+		if err != nil {
+			return err
+		}
+		length, err := f.Size()
+		if err = errors.Join(err, f.Close()); err != nil {
+			return err
+		}
+		if length > 0 {
+			continue
+		}
+		if err := s.cfg.Disk.Rename(s.cfg.Path, name); err != nil {
+			return err
+		}
+		s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", s.cfg.Path, "kept", name)
+		_ = s.f.Close() // The content is already durable.
+		s.f = nil
+		return s.openAndLock()
+	}
+	return &stream.ConfigError{Err: fmt.Errorf("%s is of another run, and so are %[1]s.1 to %[1]s.%d: move them away", s.cfg.Path, maxPreservedOutputs)}
+}
+
+// prepareForWrite calls Begin if nobody has, and adapts to changes that other processes have made to the file. It
+// recreates a file that was moved or removed, and continues at the file's current end. Otherwise new text would be
+// lost, follow a hole, or overwrite somebody else's text.
+func (s *fileSink) prepareForWrite(ctx context.Context) error {
+	if !s.started {
+		return s.Begin(ctx, true)
+	}
+	if s.f != nil && !s.f.Named() {
+		_ = s.f.Close() // Everything that was acked is already durable.
+		s.f = nil
+	}
+	if err := s.openAndLock(); err != nil {
+		return s.classifyError(err)
+	}
+	length, err := s.f.Size()
+	if err != nil {
+		return s.classifyError(err)
+	}
+	if length == s.size {
+		return nil
+	}
+	s.handleExternalChange(length, s.size)
+	size, err := s.findAppendOffset(ctx, true)
+	if err == nil {
+		size, err = s.truncateAndCheckpoint(size)
+	}
+	if err != nil {
+		return s.classifyError(err)
+	}
+	s.size = size
+	return nil
+}
+
+// handleExternalChange logs a warning that another process has changed the file, and records that the sink no longer
+// knows which part of it is its own, unless it is empty. length is the file's actual size, and written the expected
+// one.
+func (s *fileSink) handleExternalChange(length, written int64) {
+	msg := "others have written to the output: it is kept"
+	if length < written {
+		msg = "the output is shorter than what was written: what is gone does not come again"
+	}
+	if length == 0 {
+		s.setOwnedFrom(0)
+	} else {
+		s.setOwnedFrom(mixedOwnership)
+	}
+	s.cfg.Log.Warn(msg, "file", s.cfg.Path, "bytes", length, "written", written)
+}
+
+// truncateAndCheckpoint truncates the file to size, syncs it, and rewrites the journal to match. It returns the new
+// size. That is larger than requested for an empty compressed file, which needs one empty frame to be valid.
+func (s *fileSink) truncateAndCheckpoint(size int64) (int64, error) {
+	if err := s.f.Truncate(size); err != nil {
+		return 0, err
+	}
+	if s.compressor != nil && size == 0 {
+		s.compressed = s.compressor.compress(s.compressed[:0], nil)
+		if _, err := s.f.WriteAt(s.compressed, 0); err != nil {
+			return 0, err
+		}
+		size = int64(len(s.compressed))
+	}
+	if err := s.f.Sync(); err != nil {
+		return 0, err
+	}
+	return size, s.journal.rewrite(s.cfg.bootID, size) // This also syncs the directory, which makes the file's name durable.
+}
+
+// findAppendOffset returns the offset after the last complete line, or after the last complete frame of a compressed
+// file. If keepPartialLine is set, an unterminated last line is kept, and a newline is appended to complete it.
+func (s *fileSink) findAppendOffset(ctx context.Context, keepPartialLine bool) (int64, error) {
+	length, err := s.f.Size()
+	if err != nil {
+		return 0, err
+	}
+	if s.compressor != nil {
+		size, err := s.compressor.validPrefixSize(ctx, s.f, length)
+		if damaged, ok := errors.AsType[*DamagedError](err); ok {
+			damaged.Path = s.cfg.Path
+		}
+		return size, err
+	}
+	size, err := lastLineEnd(s.f, length)
+	if err == nil && keepPartialLine && length > size {
+		_, err = s.f.WriteAt([]byte{'\n'}, length)
+		size = length + 1
+	}
+	return size, err
+}
+
+// classifyError converts an error from the file or its journal into the error that the sink reports to its caller.
+func (s *fileSink) classifyError(err error) error {
+	if _, ok := errors.AsType[*DamagedError](err); ok || errors.Is(err, context.Canceled) || errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	if errors.Is(err, health.ErrAbandoned) {
+		return stream.Retry(0, err)
+	}
+	if configErr, ok := err.(*stream.ConfigError); ok { // The disk is not at fault.
+		return configErr
+	}
+	if diskErr, ok := errors.AsType[*DiskError](err); ok { // openAndLock has already wrapped the error.
+		err = diskErr.Err
+	}
+	return ClassifyDiskError(s.cfg.Path, err)
+}
+
+// lastLineEnd returns the offset after the last newline in the first length bytes of f, or 0 if there is none.
+func lastLineEnd(f io.ReaderAt, length int64) (int64, error) {
+	buf := make([]byte, readBufferBytes)
+	for end := length; end > 0; {
+		from := max(0, end-readBufferBytes)
+		chunk := buf[:end-from]
+		if _, err := f.ReadAt(chunk, from); err != nil {
+			return 0, err
+		}
+		if i := bytes.LastIndexByte(chunk, '\n'); i >= 0 {
+			return from + int64(i) + 1, nil
+		}
+		end = from
+	}
+	return 0, nil
+}
+
+// readBufferBytes is the size of the reads with which a sink scans its files. One read usually finds the last newline,
+// because a torn write rarely leaves a longer stretch without one.
+const readBufferBytes = 64 << 10
+
+// Load returns the stored dedup set of a source, so that a resumed run can drop the records that it has already
+// written.
+func (s *fileSink) Load(_ context.Context, source uint64) ([]byte, error) {
+	if !s.started {
+		return nil, nil
+	}
+	seen, err := s.journal.loadDedupSet(source)
+	if err = cmp.Or(err, s.checkJournalDamage()); err != nil {
+		return nil, s.classifyError(err)
+	}
+	return seen, nil
+}
+
+// checkJournalDamage returns an error if a corrupt entry was found in the journal.
+func (s *fileSink) checkJournalDamage() error {
+	if !s.journal.damaged {
+		return nil
+	}
+	return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
+		"start over with --from-start, or remove that file to continue at that risk", s.journal.path)}
+}
+
+// Write appends the records to the file and seen to the journal, and returns once both are durable.
+func (s *fileSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	if s.fatalErr != nil {
+		return s.fatalErr
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	if err := s.prepareForWrite(ctx); err != nil {
+		return err
+	}
+	data := s.encodeRecords(records)
+	e := newWriteEntry(seen, s.size, int64(len(data)))
+	e.dataCRC = crc32.Checksum(data, castagnoli())
+	if err := cmp.Or(s.writeAndSync(data, &e), checkAbandoned(ctx)); err != nil {
+		if rollbackErr := s.rollBack(err); rollbackErr != nil {
+			s.fatalErr = health.MarkNonLocal(s.classifyError(fmt.Errorf("%v; what was written of it stays: %w", err, rollbackErr)))
+			return s.fatalErr
+		}
+		return s.classifyError(err)
+	}
+	s.size = e.endOffset
+	s.journal.acceptEntry(&e)
+	_ = s.journal.writeSyncMarker() // The entry is durable even if the marker is not written.
+	if s.journal.needsCompaction() {
+		s.compactJournal()
+	}
+	return nil
+}
+
+// checkAbandoned returns an error if the Write with this context was abandoned, which means that its records have been
+// handed to other nodes.
+func checkAbandoned(ctx context.Context) error {
+	if err := context.Cause(ctx); errors.Is(err, health.ErrAbandoned) {
+		return err
+	}
+	return nil
+}
+
+// rollBack removes the text and the journal entry of a Write that will not be acked.
+func (s *fileSink) rollBack(cause error) error {
+	// Both are already durable. Remove the text durably first, so that a power failure cannot leave it without its
+	// entry.
+	if errors.Is(cause, health.ErrAbandoned) {
+		return errors.Join(s.f.Truncate(s.size), s.f.Sync(), s.journal.discardEntry(), s.journal.f.Sync())
+	}
+	return errors.Join(s.f.Truncate(s.size), s.journal.discardEntry())
+}
+
+// compactJournal rewrites the journal without its obsolete entries. If the disk has no space for the copy, the journal
+// keeps growing. Any other failure is fatal.
+func (s *fileSink) compactJournal() {
+	err := s.journal.rewrite(s.cfg.bootID, s.size)
+	if err == nil {
+		return
+	}
+	s.cfg.Log.Warn("what the sink has seen grows", "file", s.cfg.Path, "err", err)
+	if _, ok := stream.RetryAfter(s.classifyError(err)); !ok {
+		s.fatalErr = s.classifyError(err)
+	}
+}
+
+// writeAndSync writes a journal entry, then the data that the entry describes, and syncs both files.
+func (s *fileSink) writeAndSync(data []byte, e *journalEntry) error {
+	if err := s.journal.writeEntry(e); err != nil {
+		return err
+	}
+	if _, err := s.f.WriteAt(data, s.size); err != nil {
+		return err
+	}
+	journalSynced := make(chan error, 1)
+	go func() { journalSynced <- s.journal.f.Sync() }() // Two parallel syncs take the time of one. The next line waits for it.
+	return errors.Join(s.f.Sync(), <-journalSynced)
+}
+
+// Next switches the sink to another file, and carries the dedup set over into a journal for that file. After a crash,
+// the caller must continue in the file with the newest journal. Until the new journal has been renamed into place, that
+// is the old file. The caller also removes the old file and its journal.
+func (s *fileSink) Next(path string) error {
+	if s.fatalErr != nil {
+		return s.fatalErr
+	}
+	next := &fileSink{cfg: s.cfg}
+	next.cfg.Path = path
+	if err := next.openAndLock(); err != nil {
+		return s.classifyError(err)
+	}
+	oldJournalPath := s.journal.path
+	s.journal.path = journalPath(path)
+	if err := s.journal.rewrite(s.cfg.bootID, 0); err != nil {
+		s.journal.path = oldJournalPath
+		return errors.Join(s.classifyError(err), next.f.Close())
+	}
+	_ = s.f.Close() // The content is already durable.
+	s.f = next.f
+	s.cfg.Path = path
+	s.size = 0
+	return nil
+}
+
+// Close unlocks and closes the file. Its content is already durable.
+func (s *fileSink) Close() error {
+	f := s.f
+	s.f, s.started = nil, false
+	if f == nil {
+		return nil
+	}
+	if err := errors.Join(s.journal.close(), f.Close()); err != nil {
+		return fmt.Errorf("close the output: %w", err)
+	}
+	return nil
+}

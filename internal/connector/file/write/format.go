@@ -1,0 +1,166 @@
+package write
+
+import (
+	"bytes"
+	"io"
+	"slices"
+
+	"weir/stream"
+)
+
+// This file converts records into the bytes of an output file: lines of text, with an optional header line and optional
+// compression. It opens no files.
+
+const (
+	// maxRetainedTextBytes is the largest text buffer that is reused for the next Write. It is twice the usual size of
+	// a Write of blocks.
+	maxRetainedTextBytes = 8 << 20
+	// maxFrameOverheadBytes is the most that compression adds to a short text: the header and trailer of a gzip member
+	// or zstd frame, and the headers of its blocks.
+	maxFrameOverheadBytes = 64
+)
+
+// Format describes how a file or an object stores text: its header line and its compression. It is not safe for
+// concurrent use.
+type Format struct {
+	header     []byte      // includes the newline; nil if there is no header
+	compressor *compressor // nil for plain text
+	hasQuoting bool        // a newline between double quotes does not end a line, as in CSV
+}
+
+// FormatOf returns the format of a file with the given name and header line. The name's extension selects the
+// compression. header may be empty.
+func FormatOf(name, header string) Format {
+	f := Format{compressor: compressorFor(name)}
+	if header != "" {
+		f.header = slices.Clip([]byte(header + "\n"))
+	}
+	return f
+}
+
+// CompressFile compresses the entire content of a file, unless it is already compressed in this format.
+func (f Format) CompressFile(body []byte) []byte {
+	if f.compressor == nil || bytes.HasPrefix(body, []byte(f.compressor.magic)) {
+		return body
+	}
+	return f.compressor.compress(nil, body)
+}
+
+// maxTextSize returns an upper bound for the size of the records as lines of text.
+func maxTextSize(records []stream.Record) (n int) {
+	for i := range records {
+		n += len(records[i].Body) + 1
+	}
+	return n
+}
+
+// joinLines returns prefix followed by the records as lines of text. The result is valid until the next call.
+func (s *fileSink) joinLines(prefix []byte, records []stream.Record) []byte {
+	if max(cap(s.buf), cap(s.compressed)) > maxRetainedTextBytes {
+		s.buf, s.compressed = nil, nil
+	}
+	s.buf = append(slices.Grow(s.buf[:0], len(prefix)+maxTextSize(records)), prefix...)
+	for i := range records {
+		s.buf = AppendText(s.buf, &records[i])
+	}
+	return s.buf
+}
+
+// encodeRecords returns the bytes to append to the file for the records: with the header if the file has no text yet,
+// and compressed if the format requires it.
+func (s *fileSink) encodeRecords(records []stream.Record) []byte {
+	var header []byte
+	if s.size <= s.emptySize {
+		header = s.header
+	}
+	text := s.joinLines(header, records)
+	if s.compressor == nil {
+		return text
+	}
+	s.compressed = s.compressor.compress(s.compressed[:0], text)
+	return s.compressed
+}
+
+// TextCapacity returns how many bytes of text are sure to fit into fileBytes, even if the text does not compress at
+// all.
+func (f Format) TextCapacity(fileBytes int64) int64 {
+	if f.compressor != nil {
+		return fileBytes - maxFrameOverheadBytes - fileBytes/1024
+	}
+	return fileBytes
+}
+
+// FitLines encodes as many complete lines of text as fit into limit bytes of the file, and returns them along with the
+// remaining text. If isNewFile is set, the result starts with the header and has at least one line, even if that
+// exceeds the limit.
+func (f Format) FitLines(text []byte, limit int64, isNewFile bool) (encoded, rest []byte) {
+	var header []byte
+	if isNewFile {
+		header = f.header
+	}
+	for ; len(text) > 0; header, isNewFile = nil, false { // Compression may leave space for more lines.
+		n := len(text)
+		if capacity := f.TextCapacity(limit-int64(len(encoded))) - int64(len(header)); int64(n) > capacity {
+			n = f.lastLineEnd(text[:max(capacity, 0)])
+		}
+		if n == 0 && !isNewFile {
+			break
+		}
+		if n == 0 {
+			n = f.firstLineEnd(text)
+		}
+		lines := text[:n]
+		if header != nil {
+			lines = append(header, lines...)
+		}
+		if text = text[n:]; f.compressor == nil {
+			return lines, text
+		}
+		encoded = f.compressor.compress(encoded, lines)
+	}
+	return encoded, text
+}
+
+// countQuotes returns the number of double quotes in text, or 0 if the format has no quoting.
+func (f Format) countQuotes(text []byte) int {
+	if !f.hasQuoting {
+		return 0
+	}
+	return bytes.Count(text, []byte{'"'})
+}
+
+// firstLineEnd returns the offset after the first newline of text that is outside quotes.
+func (f Format) firstLineEnd(text []byte) (end int) {
+	quotes := 0
+	for line := range bytes.Lines(text) {
+		end += len(line)
+		if quotes += f.countQuotes(line); quotes%2 == 0 {
+			break
+		}
+	}
+	return end
+}
+
+// lastLineEnd returns the offset after the last newline of text that is outside quotes, or 0 if there is none.
+func (f Format) lastLineEnd(text []byte) int {
+	end := bytes.LastIndexByte(text, '\n') + 1
+	for quotes := f.countQuotes(text[:end]); quotes%2 == 1; {
+		start := bytes.LastIndexByte(text[:end-1], '\n') + 1
+		quotes -= f.countQuotes(text[start:end])
+		end = start
+	}
+	return end
+}
+
+// startsWithHeader reports whether the file that r reads starts with the format's header line.
+func (f Format) startsWithHeader(r io.Reader) bool {
+	if f.compressor != nil {
+		var err error
+		if r, err = f.compressor.newReader(r); err != nil {
+			return false
+		}
+	}
+	head := make([]byte, len(f.header))
+	n, _ := io.ReadFull(r, head) // A read error counts as a mismatch.
+	return bytes.Equal(bytes.TrimRight(head[:n], "\r\n"), bytes.TrimSuffix(f.header, newline))
+}

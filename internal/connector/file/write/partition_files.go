@@ -1,0 +1,448 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+const (
+	// maxManifestFiles is how many file names without {n} the manifest tracks, which takes 2 MB. A run that writes more
+	// files than that appends to the files of earlier runs instead of replacing them.
+	maxManifestFiles = 1 << 16
+	// slowCopyWarnBytes is the file size above which copying a file takes longer than encoding the rows of a Flush.
+	slowCopyWarnBytes = 64 << 20
+)
+
+// partitionedFileSink is a partitionedSink that stores its partitions in local files. A partition is the set of lines
+// for which the name template, such as out/{json:app}/{n}.csv, gives the same name.
+//
+// A Flush appends to existing files, and stages new ones under hidden names. It commits both by replacing the manifest,
+// a hidden file that says what has been stored, and then renames the staged files. Parquet files cannot simply be
+// appended to. If the template has no running number {n}, new rows are merged into the existing file instead.
+type partitionedFileSink struct {
+	*partitionedSink
+	dir               string            // the directory that contains all files
+	singleName        string            // the name of the only file if the template has no placeholders, otherwise ""
+	names             fileseries.Series // the template, relative to dir
+	written           writtenFileList   // tells --from-start which files to remove
+	numbered          bool              // the template has {n}
+	lock              File              // the lock file; nil when closed
+	warnedSlowCopy    bool              // the warning about slowCopyWarnBytes has been logged
+	workerCompressors []*compressor     // one for each goroutine of appendInParallel
+}
+
+// OpenPartitioned returns a partitioned sink for local files, and locks the template's files until Close. Its Flush
+// gives the same guarantees as a Write of OpenFile.
+func OpenPartitioned(cfg PartitionedConfig) (stream.Sink, error) {
+	fullSeries := fileseries.Series{Name: cfg.Template}
+	dir, relName := splitTemplate(fullSeries)
+	s := &partitionedFileSink{numbered: fullSeries.Numbered(), dir: dir, names: fileseries.Series{Name: relName}}
+	if fullSeries.Prefix() == fullSeries.Name {
+		if info, err := os.Stat(fullSeries.Name); err == nil && !info.Mode().IsRegular() {
+			return openCSVStream(cfg)
+		}
+		s.singleName = relName
+	}
+	s.partitionedSink = newPartitionedSink(cfg, relName)
+	s.target = s
+	s.manifest.path = filepath.Join(dir, manifestName(relName))
+	s.written = newWrittenFileList(s.manifest.disk, dir, relName, newListOwner(cfg.SinkEnv))
+	if err := s.acquireLock(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// splitTemplate splits a template into the directory that contains all its files, and the name relative to that. A
+// template without placeholders is resolved first, in case it is a symlink.
+func splitTemplate(fullSeries fileseries.Series) (dir, relName string) {
+	path := fullSeries.Name
+	if fullSeries.Prefix() != path {
+		dir, rest := fullSeries.Split()
+		return dir, rest.Name
+	}
+	if target, err := filepath.EvalSymlinks(path); err == nil {
+		path = target
+	}
+	return filepath.Dir(path), filepath.Base(path)
+}
+
+func manifestName(relName string) string {
+	return fmt.Sprintf(".weir.%016x.seen", xxh3.HashString(relName))
+}
+
+func (s *partitionedFileSink) acquireLock() (err error) {
+	if s.lock == nil {
+		s.lock, err = lockSeries(s.manifest.disk, strings.TrimSuffix(s.manifest.path, ".seen"), s.cfg.Template)
+	}
+	return err
+}
+
+// Path returns the path template, with its placeholders.
+func (s *partitionedFileSink) Path() string { return s.cfg.Template }
+
+// Begin recovers the files after any earlier crash. A fresh run also discards the dedup sets, by which redelivered
+// records are recognized.
+func (s *partitionedFileSink) Begin(ctx context.Context, fresh bool) error {
+	if err := s.acquireLock(); err != nil {
+		return err
+	}
+	err := s.recoverOutputs(ctx)
+	if err == nil && (fresh || !s.hidesUntilClose()) {
+		err = s.publishHidden()
+	}
+	if err == nil {
+		err = s.written.createIfMissing(s.inferWrittenFiles)
+	}
+	if err == nil && fresh {
+		err = s.beginFreshRun()
+	}
+	if err == nil {
+		err = s.manifest.save()
+	}
+	if err == nil {
+		err = s.start(ctx)
+	}
+	return s.classifyError(err)
+}
+
+// beginFreshRun decides what happens to the files of earlier runs. The decision normally takes effect when a file gets
+// its first line. If the sink has only one file, it takes effect immediately, because no line may ever arrive.
+func (s *partitionedFileSink) beginFreshRun() error {
+	m := &s.manifest
+	m.Seen = nil
+	for hash := range m.Files {
+		m.Files[hash] = false
+	}
+	rotates := s.cfg.Series("").Rotates()
+	m.Start = chooseStartPolicy(FileConfig{Append: s.cfg.Append || rotates, Keep: s.cfg.Keep, upstream: s.cfg.Feed}, true, true)
+	if m.Start == startAppend || m.Start == startContinue {
+		m.Start = ""
+	}
+	if m.Start != "" || s.numbered || s.singleName != "" && !m.disk.Exists(s.pathOf(s.singleName)) {
+		m.Schema = nil
+	}
+	if s.singleName == "" {
+		return nil
+	}
+	path := s.pathOf(s.singleName)
+	switch keepContent, err := s.resolveExistingFile(s.singleName); {
+	case err != nil || keepContent:
+		return err
+	case !s.immutableOutputs && s.format.compressor == nil:
+		s.markWritten(s.singleName)
+		return cmp.Or(s.written.add(s.singleName, 0), m.createFile(path, writeBytes(nil)), m.syncPaths([]string{path}, nil))
+	case m.disk.Exists(path):
+		return m.disk.Remove(path)
+	}
+	return nil
+}
+
+func (s *partitionedFileSink) pathOf(name string) string { return filepath.Join(s.dir, name) }
+
+// resolveExistingFile applies the run's start policy to a file whose name has no {n}. It reports whether the file
+// exists and its content must be kept. If not, the caller may replace the file.
+func (s *partitionedFileSink) resolveExistingFile(name string) (keepContent bool, _ error) {
+	m, path := &s.manifest, s.pathOf(name)
+	switch writtenThisRun, writtenBySink := m.Files[xxh3.HashString(name)]; {
+	case !m.disk.Exists(path):
+		return false, nil
+	case writtenThisRun || m.Start == "":
+		return true, nil
+	// The errors of the next two cases recommend append: true, which the user may set after the run has started.
+	case s.cfg.Append && (m.Start == startReject || !writtenBySink):
+		return true, nil
+	case m.Start == startReject:
+		return false, startRejectedError(path)
+	case !writtenBySink && s.singleName == "": // The name comes from a record, which must not be able to destroy arbitrary files.
+		return false, &stream.ConfigError{Err: fmt.Errorf("%s exists, and this sink has not written it: move it away, or write append: true", path)}
+	case m.Start == startRename:
+		for i := 1; ; i++ {
+			if backup := fmt.Sprintf("%s.%d", path, i); !m.disk.Exists(backup) {
+				s.cfg.Log.Warn("the output is of another run: it is kept under another name", "file", path, "kept", backup)
+				return false, m.disk.Rename(path, backup)
+			}
+		}
+	}
+	return false, nil
+}
+
+// markWritten records in the manifest that this run writes a file whose name has no {n}.
+func (s *partitionedFileSink) markWritten(name string) {
+	m := &s.manifest
+	if len(m.Files) >= maxManifestFiles {
+		m.Files = nil
+		m.Start = ""
+	}
+	if m.Files == nil {
+		m.Files = make(map[uint64]bool)
+	}
+	m.Files[xxh3.HashString(name)] = true
+}
+
+// stage implements partitionTarget. It saves the sizes of the files that will grow in the manifest, so that a crash can
+// be rolled back, and then appends to those files and stages the new ones.
+func (s *partitionedFileSink) stage(ctx context.Context, partitions []*partition) error {
+	m, now := &s.manifest, time.Now()
+	if err := m.disk.MkdirAll(s.dir); err != nil {
+		return err
+	}
+	if len(m.Hidden) == 0 {
+		if err := s.written.compactIfDue(); err != nil {
+			return err
+		}
+	}
+	m.Undo = make(map[string]int64)
+	for _, p := range partitions {
+		if err := s.selectOpenFile(ctx, p, now); err != nil {
+			return err
+		}
+	}
+	if len(m.Undo) > 0 {
+		if err := m.save(); err != nil {
+			return err
+		}
+	}
+	bodies, err := s.appendInParallel(partitions)
+	if err != nil {
+		return err
+	}
+	for i, p := range partitions {
+		if err := s.stageNewFiles(p, bodies[i], now); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// selectOpenFile sets p.openFile to the existing file to which the partition's rows are added, if there is one. If that
+// file may grow in place, its size is recorded for rollback.
+func (s *partitionedFileSink) selectOpenFile(ctx context.Context, p *partition, now time.Time) error {
+	m := &s.manifest
+	if m.Hidden[p.name] {
+		p.openFile = s.hiddenName(p.name)
+	}
+	if p.openFile != "" && (!p.rotateAt.IsZero() && !now.Before(p.rotateAt) || !m.disk.Exists(s.pathOf(p.openFile))) {
+		p.openFile = ""
+	}
+	alreadyOpen := p.openFile != ""
+	if !alreadyOpen && !s.numbered {
+		if keepContent, err := s.resolveExistingFile(p.name); !keepContent {
+			return err
+		}
+		p.openFile = p.name
+		p.rotateAt = time.Time{}
+		if s.immutableOutputs {
+			return s.written.add(p.name, mixedOwnership)
+		}
+	}
+	if p.openFile == "" || s.immutableOutputs && p.openFile != s.hiddenName(p.name) {
+		return nil
+	}
+	return m.withFile(s.pathOf(p.openFile), func(f File, size int64) (err error) {
+		if !alreadyOpen && size > 0 {
+			size, err = s.prepareForAppend(ctx, f, p.openFile)
+		}
+		if !alreadyOpen && err == nil {
+			err = s.written.add(p.openFile, size)
+		}
+		m.Undo[p.openFile] = size
+		return err
+	})
+}
+
+// prepareForAppend checks that lines can be appended to an existing file, and returns the offset at which they go. For
+// a file that this run has not written, it first completes an unterminated last line or removes a truncated last frame.
+func (s *partitionedFileSink) prepareForAppend(ctx context.Context, f File, name string) (int64, error) {
+	path := s.pathOf(name)
+	if s.cfg.CSV && !s.format.startsWithHeader(io.NewSectionReader(f, 0, math.MaxInt64)) {
+		return 0, &stream.ConfigError{Err: fmt.Errorf("%s has other columns than %.200s: move it away, or name its columns in header",
+			path, bytes.TrimSpace(s.format.header))}
+	}
+	if s.manifest.Files[xxh3.HashString(name)] {
+		return f.Size()
+	}
+	size, err := (&fileSink{Format: s.format, cfg: FileConfig{Path: path}, f: f}).findAppendOffset(ctx, true)
+	if err != nil {
+		return 0, err
+	}
+	return size, cmp.Or(f.Truncate(size), f.Sync())
+}
+
+// appendInParallel calls appendToOpenFile for each partition, on several cores. It returns the contents of the new
+// files, indexed like partitions.
+func (s *partitionedFileSink) appendInParallel(partitions []*partition) ([][][]byte, error) {
+	bodies := make([][][]byte, len(partitions))
+	workers := workerCount(len(partitions))
+	for len(s.workerCompressors) < workers {
+		s.workerCompressors = append(s.workerCompressors, compressorFor(cmp.Or(s.singleName, s.cfg.Template)))
+	}
+	var g errgroup.Group
+	for worker := range workers {
+		format := s.format
+		format.compressor = s.workerCompressors[worker]
+		g.Go(func() (err error) {
+			for i := worker; i < len(partitions) && err == nil; i += workers {
+				bodies[i], err = s.appendToOpenFile(partitions[i], format)
+			}
+			return err
+		})
+	}
+	return bodies, g.Wait()
+}
+
+// appendToOpenFile appends as many lines as fit to the partition's open file, and returns the rest as the contents of
+// new files.
+func (s *partitionedFileSink) appendToOpenFile(p *partition, format Format) (bodies [][]byte, _ error) {
+	if p.openFile == "" || s.immutableOutputs {
+		return s.splitIntoOutputs(format, p.encoded), nil
+	}
+	err := s.manifest.withFile(s.pathOf(p.openFile), func(f File, size int64) error {
+		tail, rest := format.FitLines(p.encoded[0], s.maxOutputBytes-size, size == 0)
+		bodies = s.splitIntoOutputs(format, [][]byte{rest})
+		_, err := f.WriteAt(tail, size)
+		return err
+	})
+	return bodies, err
+}
+
+// stageNewFiles writes the new files of a partition under hidden names. If the partition has an open Parquet file, it
+// merges the rows into that file instead.
+func (s *partitionedFileSink) stageNewFiles(p *partition, bodies [][]byte, now time.Time) error {
+	m := &s.manifest
+	if !s.numbered {
+		s.markWritten(p.name)
+	}
+	if p.openFile != "" && s.immutableOutputs {
+		return s.mergeIntoFile(p)
+	}
+	if p.openFile != "" {
+		m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.openFile))
+	}
+	for _, body := range bodies {
+		name := s.storageName(p.name)
+		for taken := s.numbered; taken; taken = m.disk.Exists(s.pathOf(name)) {
+			m.Number++
+			name = fileseries.WithNumber(p.name, m.Number)
+		}
+		finalName := p.name // A file that stays hidden until Close is listed under its final name.
+		if s.numbered {
+			finalName = name
+		}
+		if err := s.written.add(finalName, 0); err != nil {
+			return err
+		}
+		if err := m.stage(stagedOutput{Name: name, Replace: !s.numbered && m.disk.Exists(s.pathOf(name))}, writeBytes(body)); err != nil {
+			return err
+		}
+		if !s.immutableOutputs {
+			p.openFile = name
+			p.rotateAt = s.periodEnd(now)
+		}
+	}
+	return nil
+}
+
+// mergeIntoFile adds the partition's new rows to its existing Parquet file.
+func (s *partitionedFileSink) mergeIntoFile(p *partition) error {
+	var newFiles []*io.SectionReader
+	for _, data := range p.encoded {
+		newFiles = append(newFiles, io.NewSectionReader(bytes.NewReader(data), 0, int64(len(data))))
+	}
+	return s.manifest.withFile(s.pathOf(p.openFile), func(f File, size int64) error {
+		err := s.extendOrCopy(p, f, size, newFiles)
+		if _, isDiskErr := errors.AsType[syscall.Errno](err); err != nil && !isDiskErr {
+			return &stream.ConfigError{Err: fmt.Errorf("no rows can be added to %s: %w", s.pathOf(p.name), err)}
+		}
+		return err
+	})
+}
+
+// extendOrCopy extends the file in place if it is hidden, since nobody reads it then, and if the encoding considers
+// that worthwhile. Otherwise it stages a merged copy, which replaces the file.
+func (s *partitionedFileSink) extendOrCopy(p *partition, f File, size int64, newFiles []*io.SectionReader) error {
+	m, encoding, old := &s.manifest, s.encoding.(connector.FileEncoding), io.NewSectionReader(f, 0, size)
+	if _, undoable := m.Undo[p.openFile]; undoable {
+		tail, err := encoding.AppendableSuffix(old, newFiles)
+		if err != nil {
+			return err
+		}
+		if tail != nil {
+			p.lastFlushCopied = false
+			m.unsyncedPaths = append(m.unsyncedPaths, s.pathOf(p.openFile))
+			_, err = f.WriteAt(tail, size)
+			return err
+		}
+	}
+	if size > slowCopyWarnBytes && !s.warnedSlowCopy && p.lastFlushCopied {
+		s.warnedSlowCopy = true
+		s.cfg.Log.Warn("the output is copied whenever rows are added, which gets slow: put {n} in its name", "file", s.pathOf(p.name))
+	}
+	p.lastFlushCopied = true
+	if size > 0 {
+		newFiles = slices.Insert(newFiles, 0, old)
+	}
+	return m.stage(stagedOutput{Name: s.storageName(p.name), Replace: true}, func(w io.Writer) error { return encoding.Join(w, newFiles) })
+}
+
+func (s *partitionedFileSink) publish(context.Context) error {
+	m := &s.manifest
+	return s.renameIntoPlace(m.Pending, func(i int) string { return m.stagedPath(m.Commit, i) })
+}
+
+// renameIntoPlace durably renames each file from sourcePath(i) to its final name. It skips files that were already
+// renamed.
+func (s *partitionedFileSink) renameIntoPlace(files []stagedOutput, sourcePath func(i int) string) error {
+	m := &s.manifest
+	noSyncDisk := m.disk
+	if _, isReal := m.disk.(osDisk); isReal {
+		noSyncDisk = osDisk{skipSync: true} // All directories are synced at the end.
+	}
+	dirs := make(map[string]bool)
+	for i, p := range files {
+		from, to := sourcePath(i), s.pathOf(p.Name)
+		switch sourceExists, targetExists := m.disk.Exists(from), m.disk.Exists(to); {
+		case sourceExists && targetExists && !p.Replace:
+			return &stream.ConfigError{Err: fmt.Errorf("%s has appeared while the sink wrote a file of that name: move it away", to)}
+		case sourceExists:
+			if err := cmp.Or(noSyncDisk.MkdirAll(filepath.Dir(to)), m.disk.Rename(from, to)); err != nil {
+				return err
+			}
+		case !targetExists: // The file was renamed earlier, and another process has since moved it away.
+			continue
+		}
+		dirs[s.dir] = true
+		for dir := filepath.Dir(to); !dirs[dir]; dir = filepath.Dir(dir) {
+			dirs[dir] = true
+		}
+	}
+	return m.syncPaths(nil, slices.Collect(maps.Keys(dirs)))
+}
+
+func (s *partitionedFileSink) close() error {
+	lock := s.lock
+	s.lock = nil
+	if lock == nil {
+		return nil
+	}
+	return lock.Close()
+}

@@ -1,0 +1,113 @@
+package write
+
+// This file handles Parquet outputs whose name has no running number {n}. Anybody who finds such a file assumes that it
+// holds the complete result. So if the sink's input is bounded, the rows accumulate in a hidden file, which is renamed
+// to its final name at Close. The manifest, the sink's commit record, lists the files that are still hidden.
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector/fileseries"
+)
+
+// hidesUntilClose reports whether the files stay hidden until Close. They do not if Close may never come: if the input
+// is unbounded (Endless), or on a node that preserves the files of earlier runs (Keep), which outlives its pipelines.
+func (s *partitionedFileSink) hidesUntilClose() bool {
+	return s.immutableOutputs && !s.numbered && !s.cfg.Endless && !s.cfg.Keep
+}
+
+// hiddenName returns the name under which a file is stored while it is hidden.
+func (s *partitionedFileSink) hiddenName(name string) string {
+	return fmt.Sprintf("%s.%x", filepath.Base(s.manifest.path), xxh3.HashString128(name).Bytes())
+}
+
+// CheckNoHiddenOutput returns an error if a closed sink has left rows in a hidden file, which happens if the sink is
+// killed after its last ack.
+func CheckNoHiddenOutput(template string) error {
+	dir, relName := splitTemplate(fileseries.Series{Name: template})
+	hidden := glob.FindIn(dir, manifestName(relName)+"."+strings.Repeat("[0-9a-f]", 32))
+	if len(hidden) == 0 {
+		return nil
+	}
+	return fmt.Errorf("rows of %s are still in %s, which could not be renamed: run again", template, hidden[0])
+}
+
+// storageName returns the name under which the next commit stores a file. If that is a hidden name, it also lists the
+// file as hidden in the manifest.
+func (s *partitionedFileSink) storageName(name string) string {
+	if !s.hidesUntilClose() {
+		return name
+	}
+	m := &s.manifest
+	if m.Hidden == nil {
+		m.Hidden = make(map[string]bool)
+	}
+	m.Hidden[name] = true
+	return s.hiddenName(name)
+}
+
+// publishHidden renames the hidden files to their final names. The sink must have been recovered first.
+func (s *partitionedFileSink) publishHidden() error {
+	m := &s.manifest
+	if len(m.Hidden) == 0 {
+		return nil
+	}
+	var files []stagedOutput
+	for _, name := range slices.Sorted(maps.Keys(m.Hidden)) {
+		files = append(files, stagedOutput{Name: name, Replace: true})
+	}
+	if err := s.renameIntoPlace(files, func(i int) string { return s.pathOf(s.hiddenName(files[i].Name)) }); err != nil {
+		return err
+	}
+	m.Hidden = nil
+	return m.save()
+}
+
+// Close publishes the hidden files. It does so even after a failure, because their rows have been acked.
+func (s *partitionedFileSink) Close() (err error) {
+	if m := &s.manifest; s.lock != nil && s.immutableOutputs && !s.numbered && m.disk.Exists(m.path) {
+		err = s.finalizeOutputs(context.Background())
+	}
+	if err != nil {
+		s.cfg.Log.Error("the output stays in hidden files until the sink runs again", "file", s.cfg.Template, "err", err)
+	}
+	return cmp.Or(err, s.partitionedSink.Close())
+}
+
+// finalizeOutputs publishes the hidden files. If the sink has a single output and received no rows, it writes a valid
+// file without rows there.
+func (s *partitionedFileSink) finalizeOutputs(ctx context.Context) error {
+	if err := s.recoverOutputs(ctx); err != nil {
+		return err
+	}
+	if err := s.publishHidden(); err != nil {
+		return err
+	}
+	m := &s.manifest
+	if !s.started || len(s.dedupUpdates) > 0 || s.singleName == "" || m.disk.Exists(s.pathOf(s.singleName)) {
+		return nil
+	}
+	if m.Files[xxh3.HashString(s.singleName)] { // The file was written, and another process has moved it away.
+		return nil
+	}
+	empty, err := s.newRowBuffer().Finish() // No row has arrived.
+	if err != nil {
+		return err
+	}
+	if err := cmp.Or(s.written.add(s.singleName, 0), m.stage(stagedOutput{Name: s.singleName}, writeBytes(empty))); err != nil {
+		return err
+	}
+	if err := m.commit(nil); err != nil {
+		return err
+	}
+	return s.partitionedSink.publish(ctx)
+}

@@ -1,0 +1,55 @@
+package write
+
+// This file supports Hive-style partitioning, in which directories are named key=value, as in out/app=web/1.parquet.
+// Query engines read such a tree as one table, with a column for each key. With the hive option, the sink omits those
+// columns from the files themselves.
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/hivepath"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+)
+
+// hiveLayoutOf returns the key=value directories of a sink's template. relName is the suffix of the template that the
+// sink expands for each line.
+func hiveLayoutOf(cfg PartitionedConfig, relName string) hivepath.Layout {
+	prefix := strings.TrimSuffix(cfg.Template, relName)
+	return hivepath.NewLayout(hivepath.TrimBaseDir(cfg.Dir, prefix), fileseries.Series{Name: relName}.Shown())
+}
+
+// routeLine returns the name of the partition that a line belongs to, and the row to write there. With the hive option,
+// the row lacks the fields that the directory names hold. An error means that the line is rejected.
+func (s *partitionedSink) routeLine(namer *fileseries.Namer, line []byte, now time.Time) (name, row []byte, _ error) {
+	name, err := namer.Name(line, now)
+	if err != nil || !s.cfg.Hive {
+		return name, line, err
+	}
+	row, err = s.hiveLayout.OmitColumns(name, line)
+	return name, row, err
+}
+
+// readsFields reports whether the result of routeLine depends on the fields of the line.
+func (s *partitionedSink) readsFields() bool { return s.cfg.Hive || s.namer.ReadsJSON() }
+
+// findDuplicatedColumn returns a column that is both in the files and in the directory names, or "" if there is none.
+func (s *partitionedSink) findDuplicatedColumn() string {
+	e, ok := s.encoding.(connector.SeriesEncoding)
+	if !ok {
+		return ""
+	}
+	i := slices.IndexFunc(s.hiveLayout.Keys, e.HasColumn)
+	if i < 0 {
+		return ""
+	}
+	return s.hiveLayout.Keys[i]
+}
+
+// HiveKeys returns the keys of the key=value directories in a sink's name template. dir is the directory of the
+// pipeline file; directories above it are ignored.
+func HiveKeys(dir, template string) []string {
+	return hivepath.NewLayout("", fileseries.Series{Name: hivepath.TrimBaseDir(dir, template)}.Shown()).Keys
+}

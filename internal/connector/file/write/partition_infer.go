@@ -1,0 +1,152 @@
+package write
+
+// This file infers the columns of a CSV or Parquet sink for which the user has declared none. The sink holds back its
+// first rows as a sample, infers the columns from all of them, and only then adds them to their partitions (the buffers
+// for the individual outputs). The result therefore does not depend on how the rows were split into batches.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+const (
+	// maxSampleLines is how many rows the columns are inferred from, unless a Flush comes first.
+	maxSampleLines = 10_000
+	// unboundedSampleTimeout is how long the first CSV rows wait for more to arrive if the input is unbounded.
+	unboundedSampleTimeout = 5 * time.Second
+)
+
+// rowSample holds the lines that wait for the columns to be inferred, and the partition name of each.
+type rowSample struct{ names, lines [][]byte }
+
+// newEncoding returns a new encoding for the sink, or nil for plain text. start has already validated the header
+// option.
+func (s *partitionedSink) newEncoding() connector.Encoding {
+	switch {
+	case s.cfg.Encoding != nil:
+		return s.cfg.Encoding()
+	case s.cfg.CSV:
+		names, _ := s.cfg.HeaderNames()
+		e := newCSVEncoding(names)
+		e.keepFormulas = s.cfg.KeepFormulas
+		e.onFormulaEscaped = s.warnFormulaEscaped
+		return e
+	}
+	return nil
+}
+
+// refreshSchema updates the inferring flag and the CSV header. Call it whenever the encoding may have gained its
+// columns.
+func (s *partitionedSink) refreshSchema() {
+	s.inferring = s.encoding != nil && s.encoding.Schema() == nil
+	if e, ok := s.encoding.(*csvEncoding); ok {
+		s.format.header = FormatOf("", e.headerLine()).header
+		s.format.hasQuoting = true
+	}
+}
+
+// newValidator returns a throwaway row buffer whose only purpose is to find out which lines of a record are rejected.
+// While the columns are still being inferred, it rejects only the lines that do not even fit columns inferred from the
+// record itself.
+func (s *partitionedSink) newValidator(r *stream.Record) connector.RowBuffer {
+	if !s.inferring {
+		return s.newRowBuffer()
+	}
+	var lines [][]byte
+	if len(s.sample.lines) > 0 { // A row without fields is valid only if another row provides columns.
+		lines = append(lines, s.sample.lines[0])
+	}
+	for line := range bytes.SplitSeq(r.Body, newline) {
+		if !jsonl.IsBlank(line) {
+			lines = append(lines, line)
+		}
+	}
+	e := s.newEncoding()
+	e.InferSchema(lines)
+	return e.NewRowBuffer()
+}
+
+// addToSample validates a line and adds it to the sample. A full sample triggers the inference. An error means that the
+// line is rejected.
+func (s *partitionedSink) addToSample(validator connector.RowBuffer, name, line []byte) error {
+	if err := validator.Add(line); err != nil {
+		return err
+	}
+	s.sample.names = append(s.sample.names, bytes.Clone(name))
+	s.sample.lines = append(s.sample.lines, bytes.Clone(line))
+	s.bufferedBytes += len(name) + len(line)
+	if len(s.sample.lines) == maxSampleLines {
+		s.inferAndReleaseSample()
+	}
+	return nil
+}
+
+// inferAndReleaseSample determines the columns from the sample, and then moves the sampled lines to their partitions.
+func (s *partitionedSink) inferAndReleaseSample() {
+	sample, now := s.sample, time.Now()
+	if len(sample.lines) == 0 {
+		return
+	}
+	if s.defersSchemaAdoption() {
+		s.fatalErr = cmp.Or(s.fatalErr, s.adoptExistingSchema(context.Background())) // This only reads a local file.
+	}
+	s.sample = rowSample{}
+	s.bufferedBytes = 0
+	if s.inferring {
+		s.encoding.InferSchema(sample.lines)
+		s.refreshSchema()
+	}
+	if !s.immutableOutputs {
+		s.flushAt = s.flushDeadline(now)
+	}
+	for i, line := range sample.lines {
+		if err := s.addLine(sample.names[i], line, now); err != nil {
+			s.fatalErr = &stream.ConfigError{Err: s.explainSampleMismatch(err)}
+			return
+		}
+	}
+}
+
+// defersSchemaAdoption reports whether the sink must wait for its sample before it adopts the columns of an existing
+// output. That is so if the run replaces files, because only the sampled rows show which existing files will remain.
+func (s *partitionedSink) defersSchemaAdoption() bool {
+	files, isLocal := s.target.(*partitionedFileSink)
+	return isLocal && files.replacesExistingFiles()
+}
+
+// explainSampleMismatch explains why a sampled row does not fit the columns that were finally chosen.
+func (s *partitionedSink) explainSampleMismatch(err error) error {
+	switch {
+	case s.schemaSource != "":
+		return s.addSchemaRemedy(err)
+	case s.inferring:
+		return errors.New("hive leaves its first rows no field for the files: add one, or leave hive out")
+	}
+	return fmt.Errorf("its first rows have too many different fields: %w", err)
+}
+
+// PartitionedRejectFunc returns a function that predicts, without storing anything, which lines a sink with this
+// configuration would reject. It infers the columns just as the sink would, and retains no rows after that.
+func PartitionedRejectFunc(cfg PartitionedConfig) (connector.RejectFunc, error) {
+	s := newPartitionedSink(cfg, cfg.Template)
+	return func(r *stream.Record) stream.FailedLines {
+		s.addSequentially([]stream.Record{*r}, time.Now())
+		failed := s.rejected[r.ID]
+		clear(s.rejected)
+		if !s.inferring {
+			s.resetBuffers()
+		}
+		if s.fatalErr != nil {
+			return stream.FailedLines{{Body: r.Body, Err: errors.New(s.fatalErr.Error())}}
+		}
+		return failed
+	}, s.start(context.Background())
+}

@@ -1,0 +1,268 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"maps"
+	"path/filepath"
+	"slices"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/platform"
+	"weir/stream"
+)
+
+// manifest is the commit record of a partitioned sink, which writes to many files or objects in one flush. It is a
+// hidden file that is replaced atomically, and that replacement is what commits a flush:
+//
+//  1. Before appending to existing files, the sink saves their sizes in Undo.
+//  2. It appends to those files, and stages each new output, that is, writes it under a hidden name.
+//  3. commit syncs all that data. It then saves the manifest with the names of the staged outputs, and with the updated
+//     dedup sets, by which redelivered records are recognized.
+//  4. The sink renames or uploads the staged outputs.
+//
+// After a crash, load rolls back step 2 if it was not committed, and the sink repeats step 4.
+//
+// The first line of the file holds the format version and the CRC-32C of the rest, which is a manifestState in JSON.
+type manifest struct {
+	manifestState
+	disk diskWithDirs
+	path string // "" if the manifest exists only in memory
+
+	// staged and unsyncedPaths accumulate the outputs and the written files of the next commit.
+	staged        []stagedOutput
+	unsyncedPaths []string
+}
+
+// manifestState is the stored content of a manifest. File names are relative to the manifest's directory.
+type manifestState struct {
+	Commit  int64                     `json:"commit"`            // the number of commits so far
+	Number  int64                     `json:"number"`            // the last value of {n}, the running number in output names
+	Seen    map[uint64]sourceDedupSet `json:"seen,omitempty"`    // the dedup sets, by source
+	Schema  []byte                    `json:"schema,omitempty"`  // the columns, for CSV and Parquet
+	Pending []stagedOutput            `json:"pending,omitempty"` // the staged outputs of the last commit
+	Undo    map[string]int64          `json:"undo,omitempty"`    // the previous sizes of the files that the next commit appends to
+
+	// The fields below apply only to name templates without {n}, where a later run produces the same names again.
+	Start  startPolicy     `json:"start,omitempty"`  // what this run does with a file of an earlier run; "" means append
+	Files  map[uint64]bool `json:"files,omitempty"`  // hashes of the names that the sink has written; true if in this run
+	Hidden map[string]bool `json:"hidden,omitempty"` // the final names of the files that stay hidden until Close
+}
+
+// sourceDedupSet is the stored dedup set of one source.
+type sourceDedupSet struct {
+	Commit int64  `json:"commit"` // the last commit that had records from the source
+	Bytes  []byte `json:"bytes"`
+}
+
+// stagedOutput describes a file or object that has been written under a hidden name, and awaits its final name.
+type stagedOutput struct {
+	Name    string `json:"name"`
+	Replace bool   `json:"replace,omitempty"` // an existing file of that name may be overwritten
+	Number  int64  `json:"number,omitempty"`  // for objects: the first {n} to try
+	Token   string `json:"token,omitempty"`   // for objects: a random value by which the sink recognizes its own upload
+}
+
+// manifestHeader returns the first line of a manifest with the given body, without the newline.
+func manifestHeader(body []byte) []byte {
+	return fmt.Appendf(nil, "1 %08x", crc32.Checksum(body, castagnoli()))
+}
+
+func (m *manifest) dir() string { return filepath.Dir(m.path) }
+
+// stagedPath returns the hidden path of output i of a commit.
+func (m *manifest) stagedPath(commit int64, i int) string {
+	return fmt.Sprintf("%s.%d.%d", m.path, commit, i)
+}
+
+// load reads the manifest, and rolls back everything that was written after its last commit.
+func (m *manifest) load() error {
+	m.staged = nil
+	m.unsyncedPaths = nil
+	if m.path == "" {
+		return nil
+	}
+	if err := m.disk.MkdirAll(m.dir()); err != nil {
+		return err
+	}
+	m.manifestState = manifestState{}
+	if m.disk.Exists(m.path) {
+		data, err := m.readFile(m.path)
+		if err != nil {
+			return err
+		}
+		header, body, _ := bytes.Cut(data, newline)
+		if !bytes.Equal(header, manifestHeader(body)) || json.Unmarshal(body, &m.manifestState) != nil {
+			return &stream.ConfigError{Err: fmt.Errorf("%s is damaged, so records that come again would be written twice: "+
+				"start over with --from-start, or remove that file to continue at that risk", m.path)}
+		}
+	}
+	if err := m.disk.SyncDir(m.dir()); err != nil { // A killed process may have renamed the manifest without syncing.
+		return err
+	}
+	return m.rollBackUncommitted()
+}
+
+// rollBackUncommitted truncates the files in Undo to their previous sizes, and removes the uncommitted staged files.
+func (m *manifest) rollBackUncommitted() error {
+	var truncated []string
+	for _, name := range slices.Sorted(maps.Keys(m.Undo)) {
+		path := filepath.Join(m.dir(), name)
+		if !m.disk.Exists(path) {
+			continue
+		}
+		if err := m.withFile(path, func(f File, size int64) error { return f.Truncate(min(size, m.Undo[name])) }); err != nil {
+			return err
+		}
+		truncated = append(truncated, path)
+	}
+	m.Undo = nil
+	n := 0
+	for m.disk.Exists(m.stagedPath(m.Commit+1, n)) {
+		n++
+	}
+	for n--; n >= 0; n-- { // Remove the last file first, so that a crash leaves no gap in the numbers.
+		if err := m.disk.Remove(m.stagedPath(m.Commit+1, n)); err != nil {
+			return err
+		}
+	}
+	return m.syncPaths(truncated, nil)
+}
+
+// stage writes an output under a hidden name, and adds it to the next commit.
+func (m *manifest) stage(output stagedOutput, writeContent func(io.Writer) error) error {
+	m.staged = append(m.staged, output)
+	path := m.stagedPath(m.Commit+1, len(m.staged)-1)
+	m.unsyncedPaths = append(m.unsyncedPaths, path)
+	return m.createFile(path, writeContent)
+}
+
+// commit syncs all staged and appended data, and then saves the manifest with the given updates to the dedup sets.
+func (m *manifest) commit(seen []stream.Seen) error {
+	m.Commit++
+	m.Pending = m.staged
+	m.staged = nil
+	m.Undo = nil
+	if m.path == "" {
+		return nil
+	}
+	var dirs []string
+	if len(m.Pending) > 0 {
+		dirs = []string{m.dir()}
+	}
+	if err := m.syncPaths(m.unsyncedPaths, dirs); err != nil {
+		return err
+	}
+	m.unsyncedPaths = nil
+	m.mergeDedupUpdates(seen)
+	return m.save()
+}
+
+// mergeDedupUpdates applies updates to the dedup sets. If there are too many sources, it evicts the least recently
+// written ones.
+func (m *manifest) mergeDedupUpdates(updates []stream.Seen) {
+	if m.Seen == nil {
+		m.Seen = make(map[uint64]sourceDedupSet)
+	}
+	for _, s := range updates {
+		if s.Whole {
+			delete(m.Seen, s.Source)
+		}
+		m.Seen[s.Source] = sourceDedupSet{m.Commit, append(m.Seen[s.Source].Bytes, s.Bytes...)}
+	}
+	if extra := len(m.Seen) - maxDedupSources; extra > 0 {
+		sources := slices.SortedFunc(maps.Keys(m.Seen), func(a, b uint64) int { return cmp.Compare(m.Seen[a].Commit, m.Seen[b].Commit) })
+		for _, source := range sources[:extra] {
+			delete(m.Seen, source)
+		}
+	}
+}
+
+// save atomically and durably replaces the manifest file.
+func (m *manifest) save() error {
+	body, _ := json.Marshal(m.manifestState) // Marshaling strings and numbers cannot fail.
+	tempPath := m.path + ".new"
+	if err := m.createFile(tempPath, writeBytes(slices.Concat(manifestHeader(body), newline, body))); err != nil {
+		return err
+	}
+	if err := m.syncPaths([]string{tempPath}, nil); err != nil {
+		return err
+	}
+	if err := m.disk.Rename(tempPath, m.path); err != nil {
+		return err
+	}
+	return m.disk.SyncDir(m.dir())
+}
+
+// maxIndividualSyncs is the most files and directories that are synced one by one. Beyond that, it is faster to sync
+// the entire file system.
+const maxIndividualSyncs = 32
+
+// syncPaths makes the content of files, and the entries of dirs, durable.
+func (m *manifest) syncPaths(files, dirs []string) error {
+	if _, isReal := m.disk.(osDisk); isReal && len(files)+len(dirs) > maxIndividualSyncs {
+		if err := platform.SyncFileSystem(m.dir()); !errors.Is(err, errors.ErrUnsupported) {
+			return err
+		}
+	}
+	var g errgroup.Group
+	g.SetLimit(maxConcurrentFiles)
+	for _, path := range files {
+		if m.disk.Exists(path) {
+			g.Go(func() error { return m.withFile(path, func(f File, _ int64) error { return f.Sync() }) })
+		}
+	}
+	for _, dir := range dirs {
+		g.Go(func() error { return m.disk.SyncDir(dir) })
+	}
+	return g.Wait()
+}
+
+// withFile opens or creates a file, calls fn, and closes the file again. The sink thus holds no open files, however
+// many partitions it has.
+func (m *manifest) withFile(path string, fn func(f File, size int64) error) error {
+	f, err := m.disk.Open(path)
+	if err != nil {
+		return err
+	}
+	size, err := f.Size()
+	if err == nil {
+		err = fn(f, size)
+	}
+	return cmp.Or(err, f.Close())
+}
+
+// createFile creates or empties a file, and lets writeContent fill it. It does not sync.
+func (m *manifest) createFile(path string, writeContent func(io.Writer) error) error {
+	return m.withFile(path, func(f File, size int64) error {
+		if size > 0 {
+			if err := f.Truncate(0); err != nil {
+				return err
+			}
+		}
+		return writeContent(io.NewOffsetWriter(f, 0))
+	})
+}
+
+func (m *manifest) readFile(path string) (data []byte, _ error) {
+	err := m.withFile(path, func(f File, size int64) error {
+		data = make([]byte, size)
+		_, err := io.ReadFull(io.NewSectionReader(f, 0, size), data)
+		return err
+	})
+	return data, err
+}
+
+// writeBytes returns a writeContent function that writes data.
+func writeBytes(data []byte) func(io.Writer) error {
+	return func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	}
+}

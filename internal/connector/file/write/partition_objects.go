@@ -1,0 +1,116 @@
+package write
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"path/filepath"
+
+	"github.com/zeebo/xxh3"
+	"golang.org/x/sync/errgroup"
+
+	"weir/stream"
+)
+
+// ObjectStore is a store of immutable objects, such as S3. Object names contain {n}, a running number.
+type ObjectStore interface {
+	// LastNumber returns the highest {n} that is known to be in use.
+	LastNumber(ctx context.Context) (int64, error)
+	// Create stores an object under the first free {n} that is at least number. If it comes across an object with the
+	// same token, an earlier attempt has succeeded and nothing is stored. Create may be called concurrently.
+	Create(ctx context.Context, name string, number int64, token string, body []byte) error
+	// InspectNewest calls inspect with the object that has the highest {n}, if there is one.
+	InspectNewest(ctx context.Context, inspect InspectFunc) error
+	Close()
+}
+
+// partitionedObjectSink is a partitionedSink that stores its partitions in an object store. Each Flush creates new
+// objects.
+//
+// If the node has a data directory, a Flush first writes the objects there (stage) and commits them in the manifest, a
+// local file that lists them. It then uploads them (publish). After a crash, the sink can thus upload the missing ones.
+// Without a data directory, the objects and the manifest exist only in memory.
+type partitionedObjectSink struct {
+	*partitionedSink
+	objects ObjectStore
+	bodies  [][]byte // contents of the pending objects if there is no data directory; nil once uploaded
+}
+
+// NewPartitionedObjectSink returns a sink that writes objects whose keys come from cfg.Template, which must contain
+// {n}. address distinguishes the sink's manifest from those of other sinks.
+func NewPartitionedObjectSink(cfg PartitionedConfig, address string, objects ObjectStore) stream.Sink {
+	s := &partitionedObjectSink{partitionedSink: newPartitionedSink(cfg, cfg.Template), objects: objects}
+	s.target = s
+	s.immutableOutputs = true
+	if cfg.DataDir != "" {
+		s.manifest.path = filepath.Join(cfg.DataDir, "uploads", fmt.Sprintf("%016x.seen", xxh3.HashString(cfg.QualifiedRole()+" "+address)))
+	}
+	return s
+}
+
+func (s *partitionedObjectSink) stage(ctx context.Context, partitions []*partition) error {
+	m := &s.manifest
+	last, err := s.objects.LastNumber(ctx)
+	if err != nil {
+		return err
+	}
+	m.Number = max(m.Number, last)
+	s.bodies = nil
+	for _, p := range partitions {
+		for _, body := range s.splitIntoOutputs(s.format, p.encoded) {
+			m.Number++
+			object := stagedOutput{Name: p.name, Number: m.Number, Token: rand.Text()}
+			if m.path == "" {
+				m.staged = append(m.staged, object)
+				s.bodies = append(s.bodies, body)
+			} else if err := m.stage(object, writeBytes(body)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (s *partitionedObjectSink) publish(ctx context.Context) error {
+	g, groupCtx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentFiles)
+	for i := range s.manifest.Pending {
+		g.Go(func() error {
+			if groupCtx.Err() != nil { // After a failure, start no more uploads, but let the running ones finish.
+				return context.Cause(groupCtx)
+			}
+			return s.upload(ctx, i)
+		})
+	}
+	return g.Wait()
+}
+
+// upload stores the manifest's pending object i, unless it has already been uploaded.
+func (s *partitionedObjectSink) upload(ctx context.Context, i int) error {
+	m := &s.manifest
+	p, path := m.Pending[i], m.stagedPath(m.Commit, i)
+	switch {
+	case m.path == "" && s.bodies[i] != nil:
+		if err := s.objects.Create(ctx, p.Name, p.Number, p.Token, s.bodies[i]); err != nil {
+			return err
+		}
+		s.bodies[i] = nil
+	case m.path != "" && m.disk.Exists(path):
+		body, err := m.readFile(path)
+		if err != nil {
+			return err
+		}
+		if err := s.objects.Create(ctx, p.Name, p.Number, p.Token, body); err != nil {
+			return err
+		}
+		return m.disk.Remove(path)
+	}
+	return nil
+}
+
+func (s *partitionedObjectSink) close() error {
+	s.manifest.Pending = nil
+	s.bodies = nil
+	s.objects.Close()
+	return nil
+}

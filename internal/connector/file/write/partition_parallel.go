@@ -1,0 +1,229 @@
+package write
+
+// This file lets a partitioned sink buffer a large batch on several cores. A partition is the buffer for all lines that
+// go to the same output name. The result is the same as that of addSequentially, including the order within each
+// partition:
+//
+//  1. Split the records into lines.
+//  2. Compute each line's partition in parallel, and then link the lines of each partition into a list.
+//  3. Divide the partitions among the workers, which encode their lines. If there is only one partition, divide its
+//     lines into chunks instead, and concatenate the encoded chunks.
+
+import (
+	"bytes"
+	"sync"
+	"time"
+
+	"weir/internal/base/gctune"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/platform"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+const (
+	// minParallelBytes is the smallest batch that is worth starting goroutines for.
+	minParallelBytes = 64 << 10
+	// maxRoutedLines is how many lines are processed in one round. Their routedLine structs take 6 MB.
+	maxRoutedLines = 1 << 16
+	// maxWorkers limits the goroutines of one sink, because each needs several megabytes for compression.
+	maxWorkers = 4
+)
+
+// routedLine is a line on its way to its partition.
+type routedLine struct {
+	body                   []byte     // the original line
+	row                    []byte     // the line as it is written, without the fields that the hive option omits
+	recordIndex, lineIndex int32      // the record's index in the batch, and the line's index in the record
+	next                   int32      // 1-based index of the next line of the same partition; 0 for none
+	partition              *partition // nil if the partition did not exist yet or the line has no valid name
+	err                    error      // why the line is rejected
+}
+
+// shouldParallelize reports whether a batch is large enough, and its lines costly enough, for addInParallel.
+func (s *partitionedSink) shouldParallelize(records []stream.Record) bool {
+	return (s.encoding != nil || s.readsFields()) && maxTextSize(records) >= minParallelBytes
+}
+
+// addInParallel buffers the lines of the records in their partitions, and records which lines were rejected.
+func (s *partitionedSink) addInParallel(records []stream.Record, now time.Time) {
+	if s.encoding != nil {
+		gctune.LimitHeapGrowth() // The rows and the unacked records will make up most of the heap.
+	}
+	for i := range records {
+		s.rejected[records[i].ID] = nil
+		index := int32(0)
+		for line := range bytes.SplitSeq(records[i].Body, newline) {
+			if !jsonl.IsBlank(line) {
+				s.routedLines = append(s.routedLines, routedLine{body: line, row: line, recordIndex: int32(i), lineIndex: index})
+			}
+			if len(s.routedLines) == maxRoutedLines {
+				s.addRoutedLines(records, now)
+			}
+			index++
+		}
+	}
+	s.addRoutedLines(records, now)
+}
+
+// addRoutedLines buffers the lines that addInParallel has collected in s.routedLines, and empties that slice.
+func (s *partitionedSink) addRoutedLines(records []stream.Record, now time.Time) {
+	lines := s.routedLines
+	partitions := s.groupByPartition(lines, now)
+	if len(partitions) != 1 || !s.addInChunks(partitions[0], lines) {
+		s.addByPartition(partitions, lines)
+	}
+	for _, p := range partitions {
+		p.firstLine = 0
+		s.markDirty(p, now)
+	}
+	for i := range lines {
+		if l := &lines[i]; l.err != nil {
+			id := records[l.recordIndex].ID
+			s.rejected[id] = append(s.rejected[id], stream.FailedLine{Index: int(l.lineIndex), Body: l.body, Err: s.addSchemaRemedy(l.err)})
+		}
+	}
+	clear(lines)
+	s.routedLines = lines[:0]
+}
+
+// addByPartition divides the partitions among the workers. Each worker finishes one partition before it starts the
+// next, which also suits the CPU caches.
+func (s *partitionedSink) addByPartition(partitions []*partition, lines []routedLine) {
+	var addedBytes [maxWorkers]int
+	runInParallel(partitions, func(worker int, subset []*partition) {
+		sum := 0
+		for _, p := range subset {
+			for pos := p.firstLine; pos > 0; pos = lines[pos-1].next {
+				n, err := s.addToPartition(p, lines[pos-1].row)
+				if err != nil {
+					lines[pos-1].err = err
+				}
+				sum += n
+			}
+		}
+		addedBytes[worker] = sum
+	})
+	for _, n := range addedBytes {
+		s.bufferedBytes += n
+	}
+}
+
+// addInChunks divides the lines of a single partition among the workers. It adds nothing and returns false if the row
+// buffer cannot be filled in chunks, or if the size limit might require a new file to start among these lines.
+func (s *partitionedSink) addInChunks(p *partition, lines []routedLine) bool {
+	last := s.newRowBufferFor(p)
+	if len(p.buffers) > 0 {
+		last = p.buffers[len(p.buffers)-1]
+	}
+	rows, ok := last.(connector.ChunkedRowBuffer)
+	if !ok {
+		return false
+	}
+	total, longest := 0, 0
+	for i := range lines {
+		total += len(lines[i].body)
+		longest = max(longest, len(lines[i].body))
+	}
+	if !s.hasCapacity(rows, total) {
+		return false
+	}
+	var wg sync.WaitGroup
+	wg.Go(rows.EncodePending) // Meanwhile, encode what the previous chunks left pending.
+	workers := runInParallel(lines, s.fillChunk)
+	wg.Wait()
+	chunks := s.workerChunks[:workers]
+	addedBytes := 0
+	for _, chunk := range chunks {
+		addedBytes += chunk.Size()
+	}
+	if !s.hasCapacity(rows, addedBytes+longest) { // Encoded rows can be larger than their lines.
+		clear(chunks)
+		return false
+	}
+	for _, chunk := range chunks {
+		rows.MoveFrom(chunk)
+	}
+	if len(p.buffers) == 0 && addedBytes > 0 {
+		p.buffers = append(p.buffers, rows)
+	}
+	s.bufferedBytes += addedBytes
+	return true
+}
+
+// fillChunk encodes lines into the worker's own row buffer.
+func (s *partitionedSink) fillChunk(worker int, lines []routedLine) {
+	if s.workerChunks[worker] == nil {
+		s.workerChunks[worker] = s.newRowBuffer().(connector.ChunkedRowBuffer)
+	}
+	chunk := s.workerChunks[worker]
+	for i := range lines {
+		if l := &lines[i]; l.err == nil {
+			l.err = chunk.Add(l.row)
+		}
+	}
+	chunk.EncodePending()
+}
+
+// groupByPartition links the lines of each partition into a list, and returns the partitions that received lines. The
+// parallel phase only looks up existing partitions. The sequential phase creates the missing ones.
+func (s *partitionedSink) groupByPartition(lines []routedLine, now time.Time) (partitions []*partition) {
+	runInParallel(lines, func(worker int, subset []routedLine) {
+		for i := range subset {
+			if i > 0 && !s.readsFields() { // All lines have the same name.
+				subset[i].partition = subset[0].partition
+				continue
+			}
+			name, row, err := s.routeLine(s.workerNamers[worker], subset[i].body, now)
+			if err == nil {
+				subset[i].row = row
+				subset[i].partition = s.partitions[string(name)]
+			}
+		}
+	})
+	for i := range lines {
+		l := &lines[i]
+		p := l.partition
+		if p == nil || p.firstLine == 0 && now.Sub(p.lastUsedAt) > partitionIdleTimeout { // An idle partition may have been evicted for a new one.
+			var name []byte
+			name, l.row, l.err = s.routeLine(s.namer, l.body, now)
+			if l.err != nil {
+				continue
+			}
+			if p = s.getOrCreatePartition(name, now); p == nil {
+				continue
+			}
+		}
+		if p.firstLine == 0 {
+			p.firstLine = int32(i + 1)
+			p.lastUsedAt = now
+			partitions = append(partitions, p)
+		} else {
+			lines[p.lastLine].next = int32(i + 1)
+		}
+		p.lastLine = int32(i)
+	}
+	return partitions
+}
+
+func newWorkerNamers(template, timeField string, zone fileseries.Zone) (namers [maxWorkers]*fileseries.Namer) {
+	for i := range namers {
+		namers[i] = fileseries.NewNamer(template, timeField, fileseries.PathAlphabet).WithZone(zone)
+	}
+	return namers
+}
+
+func workerCount(items int) int { return min(platform.WorkerCount(), maxWorkers, items) }
+
+// runInParallel splits items into contiguous subsets, calls fn for each on its own goroutine, and waits for all of
+// them. It returns the number of workers, which can change between calls along with the number of available cores.
+func runInParallel[T routedLine | *partition](items []T, fn func(worker int, subset []T)) int {
+	var wg sync.WaitGroup
+	n := workerCount(len(items))
+	for i := range n {
+		wg.Go(func() { fn(i, items[i*len(items)/n:(i+1)*len(items)/n]) })
+	}
+	wg.Wait()
+	return n
+}

@@ -1,0 +1,218 @@
+package write
+
+// This file keeps the schema consistent across all files or objects of a CSV or Parquet sink, so that query engines can
+// read them as one table. A sink without declared columns adopts those of the newest existing output instead of
+// inferring its own. A sink whose columns differ from that output's logs a warning.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/csv"
+	"encoding/json"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+// maxCSVHeaderBytes is how much of a CSV file is read, at most, to find its header.
+const maxCSVHeaderBytes = 4 << 20
+
+// An InspectFunc reads an output of an earlier run. file is valid only during the call.
+type InspectFunc func(name string, file *io.SectionReader) error
+
+// existingSchema returns the schema and the name of the newest output that this run will not replace. The schema is nil
+// if there is no such output. An unreadable output is treated the same way, with a warning.
+func (s *partitionedSink) existingSchema(ctx context.Context) (schema []byte, name string, _ error) {
+	e, ok := s.encoding.(connector.SeriesEncoding)
+	if !ok || s.target == nil {
+		return nil, "", nil
+	}
+	err := s.target.inspectNewest(ctx, func(path string, file *io.SectionReader) (err error) {
+		name = path
+		schema, err = e.SchemaOf(path, file)
+		return err
+	})
+	if err != nil && name != "" && ctx.Err() == nil {
+		s.cfg.Log.Warn("the columns of an earlier file cannot be taken over, so new files may have others", "file", name, "err", err)
+		return nil, "", nil
+	}
+	return schema, name, err
+}
+
+// adoptExistingSchema gives the sink the columns of its existing outputs, if there are any, so that it need not infer
+// them.
+func (s *partitionedSink) adoptExistingSchema(ctx context.Context) error {
+	schema, name, err := s.existingSchema(ctx)
+	if err != nil {
+		return err
+	}
+	s.schemaCompared = true
+	if schema == nil {
+		return nil
+	}
+	s.schemaSource = name
+	err = s.encoding.RestoreSchema(schema)
+	s.refreshSchema()
+	return err
+}
+
+// newSchemaRemedy returns the advice for a user who wants outputs with different columns.
+func (s *partitionedSink) newSchemaRemedy() string {
+	if _, isLocal := s.target.(*partitionedFileSink); isLocal {
+		return "write to a new directory, or run --from-start, which deletes the written files"
+	}
+	return "write below a new prefix"
+}
+
+// addSchemaRemedy extends the error for a line that does not fit the inferred columns. If the sink writes several
+// files, declaring the columns is not enough, because the existing files keep the old ones.
+func (s *partitionedSink) addSchemaRemedy(err error) error {
+	if s.target == nil || (fileseries.Series{Name: s.cfg.Template}).Prefix() == s.cfg.Template || !strings.Contains(err.Error(), connector.InferredSchemaPhrase) {
+		return err
+	}
+	if s.schemaSource != "" {
+		return fmt.Errorf("%w; files such as %s keep their columns, so also %s", err, s.schemaSource, s.newSchemaRemedy())
+	}
+	return fmt.Errorf("%w; written files keep their columns, so also %s", err, s.newSchemaRemedy())
+}
+
+// checkSchema runs once, before the first rows are stored. It reports columns and directory names that would keep other
+// tools from reading all files as one table.
+func (s *partitionedSink) checkSchema(ctx context.Context) error {
+	if s.schemaChecked || s.encoding == nil || s.inferring || len(s.dirty) == 0 {
+		return nil
+	}
+	column := s.findDuplicatedColumn()
+	if column != "" && s.cfg.Hive {
+		return &stream.ConfigError{Err: fmt.Errorf("the output has the column %s, which hive leaves out: %s", column, s.newSchemaRemedy())}
+	}
+	if !s.schemaCompared {
+		schema, name, err := s.existingSchema(ctx)
+		if err != nil {
+			return err
+		}
+		if schema != nil && !bytes.Equal(schema, s.encoding.Schema()) {
+			s.cfg.Log.Warn("new files get other columns or types than those that are there, and readers expect one schema", "file", name,
+				"remedy", s.newSchemaRemedy())
+		}
+	}
+	s.schemaChecked = true
+	if column != "" {
+		s.cfg.Log.Warn("a column is both in the files and in the names of their directories, which pyarrow and pandas refuse", "column", column,
+			"remedy", "set hive: true on the sink")
+	}
+	hiddenKey := slices.IndexFunc(s.hiveLayout.Keys, func(key string) bool { return key[0] == '_' || key[0] == '.' })
+	if hiddenKey >= 0 {
+		s.cfg.Log.Warn("pyarrow and Spark skip directories that begin with an underscore or a dot", "key", s.hiveLayout.Keys[hiddenKey], "remedy", "choose another key")
+	}
+	return nil
+}
+
+// inspectNewest implements partitionTarget. It also considers the files that other nodes write from the same template,
+// and ignores the files that this run is about to replace.
+func (s *partitionedFileSink) inspectNewest(_ context.Context, inspect InspectFunc) error {
+	m := &s.manifest
+	if s.singleName != "" && (!s.inferring || !m.disk.Exists(s.pathOf(s.singleName))) { // Appending to the single file compares the columns anyway.
+		return nil
+	}
+	fullSeries := fileseries.Series{Name: strings.ReplaceAll(cmp.Or(s.cfg.OnAllNodes, s.cfg.Template), "{node}", "{json:node}")}
+	dir, relName := splitTemplate(fullSeries)
+	names := fileseries.Series{Name: relName}
+	found := []string{relName}
+	if fullSeries.Prefix() != fullSeries.Name {
+		found = m.disk.ListSeries(dir, names)
+	}
+	replaced := s.pathsToReplace()
+	numberOf := names.Numbers()
+	path, highest := "", int64(-1)
+	for _, name := range found {
+		candidate, n := filepath.Join(dir, name), numberOf(name)
+		_, written := m.Files[xxh3.HashString(name)]
+		isOwn := n > 0 || written || s.singleName != "" // A template such as {json:app}.csv also matches unrelated files.
+		if isOwn && !replaced[candidate] && (n > highest || n == highest && candidate > path) {
+			path = candidate
+			highest = n
+		}
+	}
+	if path == "" {
+		return nil
+	}
+	f, err := os.Open(path)
+	if err != nil {
+		return nil // A consumer may have moved the file away.
+	}
+	defer f.Close() // The file is only read.
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	return inspect(path, io.NewSectionReader(f, 0, info.Size()))
+}
+
+// replacesExistingFiles reports whether this run replaces each file of an earlier run for which it has lines.
+func (s *partitionedFileSink) replacesExistingFiles() bool {
+	return !s.numbered && s.manifest.Start != "" && !s.cfg.Append
+}
+
+// pathsToReplace returns the paths of the files that the buffered rows will replace.
+func (s *partitionedFileSink) pathsToReplace() map[string]bool {
+	paths := make(map[string]bool)
+	if !s.replacesExistingFiles() {
+		return paths
+	}
+	for _, name := range s.sample.names {
+		paths[s.pathOf(s.hiveLayout.EscapeForReaders(string(name)))] = true
+	}
+	for _, p := range s.dirty {
+		paths[s.pathOf(p.name)] = true
+	}
+	return paths
+}
+
+func (s *partitionedObjectSink) inspectNewest(ctx context.Context, inspect InspectFunc) error {
+	return s.objects.InspectNewest(ctx, inspect)
+}
+
+func (s *csvStreamSink) inspectNewest(context.Context, InspectFunc) error { return nil }
+
+// HasColumn implements connector.SeriesEncoding.
+func (e *csvEncoding) HasColumn(column string) bool { return slices.Contains(e.names, column) }
+
+// SchemaOf implements connector.SeriesEncoding. It reads the header line, and strips the apostrophes that were added to
+// keep spreadsheets from evaluating column names as formulas.
+func (e *csvEncoding) SchemaOf(name string, file *io.SectionReader) (_ []byte, err error) {
+	if file.Size() == 0 {
+		return nil, nil
+	}
+	text := io.Reader(file)
+	if codec := compressorFor(name); codec != nil {
+		text, err = codec.newReader(file)
+		if err != nil {
+			return nil, err
+		}
+	}
+	names, err := csv.NewReader(io.LimitReader(text, maxCSVHeaderBytes)).Read()
+	if err == io.EOF {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range names {
+		unescaped, found := strings.CutPrefix(name, "'")
+		if found && isFormula([]byte(unescaped)) {
+			names[i] = unescaped
+		}
+	}
+	return json.Marshal(names)
+}

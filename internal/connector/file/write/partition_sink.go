@@ -1,0 +1,518 @@
+package write
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math"
+	"slices"
+	"syscall"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/base/hivepath"
+	"weir/internal/base/jsonl"
+	"weir/internal/base/platform"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+const (
+	// maxPartitions limits how many partitions may receive lines within partitionIdleTimeout. A higher number suggests
+	// that the name template uses a field with unbounded values, such as an ID.
+	maxPartitions        = 10_000
+	partitionIdleTimeout = 10 * time.Minute
+	// Lines for appendable files are buffered for lingerFactor times the duration of the last flush, but at least
+	// minLinger and at most maxLinger. A trickle of lines is thus stored promptly, while a flood into many files does
+	// not spend most of its time on syncs.
+	lingerFactor = 4
+	minLinger    = 50 * time.Millisecond
+	maxLinger    = time.Second
+	// maxSpareBufferRatio limits the reuse of text buffers: a buffer is kept for the next flush only if its capacity is
+	// at most this multiple of its content.
+	maxSpareBufferRatio = 4
+	// defaultFlushInterval is how long lines are buffered by default if outputs cannot be appended to, or while the
+	// columns are still being inferred.
+	defaultFlushInterval = time.Minute
+)
+
+// PartitionedConfig configures a sink that routes each line to an output based on its fields or time, or encodes lines
+// as CSV or Parquet, or both.
+type PartitionedConfig struct {
+	connector.SinkEnv
+	Template   string                        // the name template of the outputs, with {node} already filled in
+	Encoding   func() connector.FileEncoding // creates the Parquet encoding; nil for text and CSV
+	OnAllNodes string                        // Template before {node} was filled in; "" if that is the same
+
+	disk diskWithDirs // nil means the operating system's file system
+}
+
+// A partitionTarget is the storage behind a partitionedSink: local files, an object store, or a pipe.
+type partitionTarget interface {
+	// stage writes the encoded data of the partitions in such a way that the manifest can still roll it back.
+	stage(ctx context.Context, partitions []*partition) error
+	// publish gives the manifest's pending outputs their final names. It is idempotent.
+	publish(ctx context.Context) error
+	// inspectNewest calls inspect with the newest existing output that this run will not replace, if there is one.
+	inspectNewest(ctx context.Context, inspect InspectFunc) error
+	close() error
+}
+
+// partitionedSink is the core of the sinks that process each line individually. It expands a name template such as
+// out/{json:app}/{date}.csv for each line, and buffers the line in the partition of that name. It implements
+// stream.BufferedSink, so records are acked only after a Flush.
+//
+//	Write ──> row buffers of each partition ──Flush──> stage ──> commit the manifest ──> publish
+//
+// A Flush is atomic across all partitions. It first stages the data, that is, writes it in a way that can be undone. It
+// then replaces the manifest, a hidden file that records the new outputs along with the dedup sets by which redelivered
+// records are recognized. Only then do the outputs get their final names.
+type partitionedSink struct {
+	cfg              PartitionedConfig
+	target           partitionTarget
+	manifest         manifest
+	hiveLayout       hivepath.Layout // the key=value directories in the template
+	zone             fileseries.Zone
+	namer            *fileseries.Namer
+	workerNamers     [maxWorkers]*fileseries.Namer          // one for each goroutine of addInParallel
+	routedLines      []routedLine                           // scratch buffer of addInParallel
+	workerChunks     [maxWorkers]connector.ChunkedRowBuffer // scratch buffers of addInChunks
+	maxOutputBytes   int64
+	immutableOutputs bool // outputs cannot simply be appended to, as with Parquet files and objects
+
+	started      bool
+	fatalErr     error              // once set, every Write and Flush returns it
+	encoding     connector.Encoding // nil for plain text
+	inferring    bool               // the encoding has no columns yet
+	format       Format
+	partitions   map[string]*partition // by name
+	linger       time.Duration         // how long lines for appendable files are buffered; see lingerFactor
+	spareBuffers map[*partition][]byte // the text buffers that the last Flush emptied, for reuse
+
+	schemaSource   string // the existing output from which the columns were taken; "" if none
+	schemaCompared bool   // the columns are known not to differ from those of existing outputs
+	schemaChecked  bool   // checkSchema has run
+
+	warnings encodingWarnings
+
+	// The fields below describe the Writes since the last Flush.
+	sample          rowSample    // the lines held back for inferring the columns
+	dirty           []*partition // the partitions that have buffered rows
+	bufferedBytes   int
+	dedupUpdates    []stream.Seen // one for each Write
+	flushAt         time.Time
+	rejected        map[stream.ID]stream.FailedLines // has an entry for each record of the current batch
+	attemptedCommit int64                            // the commit number that a failed Flush tried to reach; 0 if none
+}
+
+// partition buffers the lines for which the name template gives the same name, apart from the running number {n}.
+type partition struct {
+	name       string
+	lastUsedAt time.Time
+	buffers    []connector.RowBuffer // more than one only for Parquet, where each buffer becomes a file
+	encoded    [][]byte              // the results of finishing the buffers
+
+	isDirty             bool  // the partition is in partitionedSink.dirty
+	firstLine, lastLine int32 // ends of its list in routedLines; firstLine is 1-based, with 0 for none
+
+	openFile        string    // the file to which lines are appended; "" if none is known
+	rotateAt        time.Time // when the period of openFile ends; zero means never
+	lastFlushCopied bool      // the last rows were added by copying openFile
+}
+
+func newPartitionedSink(cfg PartitionedConfig, template string) *partitionedSink {
+	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
+	zone := cfg.NameZone()
+	return &partitionedSink{
+		cfg: cfg, zone: zone, format: FormatOf(template, cfg.Header), manifest: manifest{disk: cmp.Or[diskWithDirs](cfg.disk, osDisk{})},
+		namer: fileseries.NewNamer(template, cfg.Time, fileseries.PathAlphabet).WithZone(zone), workerNamers: newWorkerNamers(template, cfg.Time, zone),
+		maxOutputBytes: cmp.Or(cfg.Rotate.Size, math.MaxInt64), immutableOutputs: cfg.Encoding != nil, linger: minLinger, hiveLayout: hiveLayoutOf(cfg, template),
+	}
+}
+
+// recoverOutputs rolls back a Flush that was not committed, and completes one that was.
+func (s *partitionedSink) recoverOutputs(ctx context.Context) error {
+	for _, p := range s.partitions {
+		p.openFile = ""
+	}
+	if err := s.manifest.load(); err != nil {
+		return err
+	}
+	return s.publish(ctx)
+}
+
+func (s *partitionedSink) publish(ctx context.Context) error {
+	if err := s.target.publish(ctx); err != nil {
+		return err
+	}
+	s.manifest.Pending = nil
+	return nil
+}
+
+// start prepares a recovered sink for its first Write. It takes the columns from the configuration, or else from the
+// manifest, or else from existing outputs. Failing that, they are inferred from the first rows.
+func (s *partitionedSink) start(ctx context.Context) error {
+	s.resetBuffers()
+	s.partitions = make(map[string]*partition)
+	s.rejected = make(map[stream.ID]stream.FailedLines)
+	s.fatalErr = nil
+	if _, err := s.cfg.HeaderNames(); s.cfg.CSV && err != nil {
+		return err
+	}
+	s.encoding = s.newEncoding()
+	if s.encoding != nil && s.encoding.Schema() == nil && s.manifest.Schema != nil {
+		if err := s.encoding.RestoreSchema(s.manifest.Schema); err != nil {
+			return err
+		}
+	}
+	s.refreshSchema()
+	if s.inferring && !s.defersSchemaAdoption() {
+		err := s.adoptExistingSchema(ctx)
+		if err != nil {
+			return err
+		}
+	}
+	s.started = true
+	return nil
+}
+
+// ensureStarted recovers and starts the sink, unless it has already started.
+func (s *partitionedSink) ensureStarted(ctx context.Context) error {
+	if s.started {
+		return s.fatalErr
+	}
+	if err := s.recoverOutputs(ctx); err != nil {
+		return s.classifyError(err)
+	}
+	return s.classifyError(s.start(ctx))
+}
+
+// Load returns the committed dedup set of a source.
+func (s *partitionedSink) Load(ctx context.Context, source uint64) ([]byte, error) {
+	err := s.ensureStarted(ctx)
+	return s.manifest.Seen[source].Bytes, err
+}
+
+// Write buffers each line in its partition. Lines that cannot be stored are left out, and RejectedLines reports them.
+func (s *partitionedSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	if err := s.ensureStarted(ctx); err != nil {
+		return err
+	}
+	now := time.Now()
+	if len(s.dedupUpdates) == 0 {
+		s.flushAt = s.flushDeadline(now)
+	}
+	s.warnInvalidUTF8(records)
+	for ; s.inferring && len(records) > 0; records = records[1:] {
+		s.addSequentially(records[:1], now)
+	}
+	if s.shouldParallelize(records) {
+		s.addInParallel(records, now)
+	} else {
+		s.addSequentially(records, now)
+	}
+	seen.Bytes = slices.Clone(seen.Bytes)
+	s.dedupUpdates = append(s.dedupUpdates, seen)
+	return s.fatalErr
+}
+
+// addSequentially buffers the lines of the records on the calling goroutine, and records which lines were rejected.
+func (s *partitionedSink) addSequentially(records []stream.Record, now time.Time) {
+	for i := range records {
+		var validator connector.RowBuffer
+		if s.inferring {
+			validator = s.newValidator(&records[i])
+		}
+		s.rejected[records[i].ID] = s.forEachRow(&records[i], now, func(name, line []byte) error {
+			if s.inferring {
+				return s.addToSample(validator, name, line)
+			}
+			return s.addLine(name, line, now)
+		})
+	}
+}
+
+// flushDeadline returns when lines that arrive now must be flushed.
+func (s *partitionedSink) flushDeadline(now time.Time) time.Time {
+	switch {
+	case !s.immutableOutputs && !s.inferring:
+		return now.Add(s.linger)
+	case !s.immutableOutputs && s.cfg.Endless:
+		return now.Add(unboundedSampleTimeout)
+	case !s.immutableOutputs || s.cfg.Rotate.Every == 0:
+		return now.Add(defaultFlushInterval)
+	}
+	return s.periodEnd(now)
+}
+
+// periodEnd returns the end of the rotation period that contains now, or the zero time if there are no periods.
+func (s *partitionedSink) periodEnd(now time.Time) time.Time {
+	return fileseries.Series{Every: s.cfg.Rotate.Every, Zone: s.zone}.End(now)
+}
+
+// forEachRow calls add with the partition name and the row of each line of a record. It returns the lines for which no
+// name could be computed, or that add rejected.
+func (s *partitionedSink) forEachRow(r *stream.Record, now time.Time, add func(name, row []byte) error) (failed stream.FailedLines) {
+	readsJSON := s.encoding != nil || s.readsFields()
+	body := r.Body
+	if r.IsFile() {
+		body = bytes.TrimSuffix(body, newline)
+	}
+	index := -1
+	for line := range bytes.SplitSeq(body, newline) {
+		index++
+		if readsJSON && jsonl.IsBlank(line) {
+			continue
+		}
+		name, row, err := s.routeLine(s.namer, line, now)
+		if err == nil {
+			err = add(name, row)
+		}
+		if err != nil {
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: s.addSchemaRemedy(err)})
+		}
+	}
+	return failed
+}
+
+// RejectedLines implements connector.LineRejecter. A duplicate record is not passed to Write, so its lines are validated
+// here.
+func (s *partitionedSink) Refused(r *stream.Record) stream.FailedLines {
+	if failed, inBatch := s.rejected[r.ID]; inBatch {
+		return failed
+	}
+	validator := s.newValidator(r)
+	return s.forEachRow(r, time.Now(), func(_, line []byte) error { return validator.Add(line) })
+}
+
+func (s *partitionedSink) newRowBuffer() connector.RowBuffer {
+	if s.encoding == nil {
+		return new(textRowBuffer)
+	}
+	return s.encoding.NewRowBuffer()
+}
+
+// addLine buffers a line in the named partition. An error means that the line is rejected.
+func (s *partitionedSink) addLine(name, line []byte, now time.Time) error {
+	p := s.getOrCreatePartition(name, now)
+	if p == nil {
+		return nil
+	}
+	addedBytes, err := s.addToPartition(p, line)
+	s.bufferedBytes += addedBytes
+	s.markDirty(p, now)
+	return err
+}
+
+// addToPartition buffers a line, and returns by how many bytes the partition grew. It modifies only p, so calls for
+// different partitions may run concurrently.
+func (s *partitionedSink) addToPartition(p *partition, line []byte) (addedBytes int, _ error) {
+	if n := len(p.buffers); n > 0 {
+		rows := p.buffers[n-1]
+		if before := rows.Size(); s.hasCapacity(rows, len(line)) {
+			err := rows.Add(line)
+			return rows.Size() - before, err
+		}
+	}
+	rows := s.newRowBufferFor(p)
+	if err := rows.Add(line); err != nil {
+		return 0, err
+	}
+	p.buffers = append(p.buffers, rows)
+	return rows.Size(), nil
+}
+
+// hasCapacity reports whether rows may grow by the given number of bytes. Only a Parquet buffer is limited, because it
+// becomes exactly one file. Text is split into files later.
+func (s *partitionedSink) hasCapacity(rows connector.RowBuffer, bytes int) bool {
+	return s.cfg.Encoding == nil || int64(rows.Size()+bytes) <= s.maxOutputBytes
+}
+
+// newRowBufferFor returns an empty row buffer that reuses the partition's spare memory, if possible.
+func (s *partitionedSink) newRowBufferFor(p *partition) connector.RowBuffer {
+	rows := s.newRowBuffer()
+	if text, ok := rows.(interface{ reuse([]byte) }); ok {
+		text.reuse(s.spareBuffers[p])
+	}
+	return rows
+}
+
+// markDirty includes a partition in the next Flush, if it has any rows.
+func (s *partitionedSink) markDirty(p *partition, now time.Time) {
+	if p.buffers != nil && !p.isDirty {
+		p.isDirty = true
+		p.lastUsedAt = now
+		s.dirty = append(s.dirty, p)
+	}
+}
+
+func (s *partitionedSink) getOrCreatePartition(name []byte, now time.Time) *partition {
+	if p := s.partitions[string(name)]; p != nil {
+		return p
+	}
+	return s.newPartition(string(name), now)
+}
+
+// newPartition creates a partition, and evicts the idle ones if maxPartitions has been reached. If there are still too
+// many, it sets a fatal error and returns nil.
+func (s *partitionedSink) newPartition(name string, now time.Time) *partition {
+	if s.fatalErr != nil {
+		return nil
+	}
+	if len(s.partitions) == maxPartitions {
+		maps.DeleteFunc(s.partitions, func(_ string, p *partition) bool {
+			return p.buffers == nil && now.Sub(p.lastUsedAt) > partitionIdleTimeout
+		})
+	}
+	if len(s.partitions) == maxPartitions {
+		s.fatalErr = &stream.ConfigError{Err: fmt.Errorf("its lines go to more than %d partitions within %.0f minutes, such as %s: "+
+			"name them by a field with fewer values, or by a longer period", maxPartitions, partitionIdleTimeout.Minutes(), name)}
+		return nil
+	}
+	s.partitions[name] = &partition{name: s.hiveLayout.EscapeForReaders(name)}
+	return s.partitions[name]
+}
+
+// Buffered implements stream.BufferedSink.
+func (s *partitionedSink) Buffered() (bytes int, due time.Time) { return s.bufferedBytes, s.flushAt }
+
+// Flush implements stream.BufferedSink. It stores nothing unless all is set: one Write has lines for many partitions,
+// so no Write is ready before the others.
+func (s *partitionedSink) Flush(ctx context.Context, all bool) (unstored int, err error) {
+	clear(s.rejected)
+	if !all || len(s.dedupUpdates) == 0 || s.fatalErr != nil {
+		return len(s.dedupUpdates), s.fatalErr
+	}
+	startedAt := time.Now()
+	if err := s.commitBuffered(ctx); err != nil {
+		return len(s.dedupUpdates), s.classifyError(err)
+	}
+	s.linger = min(max(lingerFactor*time.Since(startedAt), minLinger), maxLinger)
+	s.resetBuffers()
+	return 0, nil
+}
+
+// commitBuffered stages, commits and publishes the buffered rows. After a failed attempt it first recovers as from a
+// crash, which also shows whether that attempt got as far as its commit.
+func (s *partitionedSink) commitBuffered(ctx context.Context) error {
+	m := &s.manifest
+	if s.attemptedCommit == 0 {
+		s.inferAndReleaseSample()
+		err := s.checkSchema(ctx)
+		if err != nil {
+			return err
+		}
+		s.fatalErr = cmp.Or(s.fatalErr, s.encodeBuffers())
+		if s.fatalErr != nil {
+			return s.fatalErr
+		}
+		s.attemptedCommit = m.Commit + 1
+	} else if err := s.recoverOutputs(ctx); err != nil || m.Commit == s.attemptedCommit {
+		return err
+	}
+	if err := s.target.stage(ctx, s.dirty); err != nil {
+		return err
+	}
+	if s.encoding != nil {
+		m.Schema = s.encoding.Schema()
+	}
+	if err := m.commit(s.dedupUpdates); err != nil {
+		return err
+	}
+	return s.publish(ctx)
+}
+
+// encodeBuffers finishes the row buffers of all dirty partitions in parallel.
+func (s *partitionedSink) encodeBuffers() error {
+	var g errgroup.Group
+	g.SetLimit(platform.WorkerCount())
+	for _, p := range s.dirty {
+		p.encoded = make([][]byte, len(p.buffers))
+		for i, rows := range p.buffers {
+			g.Go(func() (err error) {
+				p.encoded[i], err = rows.Finish()
+				return err
+			})
+		}
+		p.buffers = nil
+	}
+	return g.Wait()
+}
+
+// splitIntoOutputs turns the encoded data of a partition into the contents of new files or objects, each within the
+// size limit.
+func (s *partitionedSink) splitIntoOutputs(format Format, data [][]byte) (bodies [][]byte) {
+	if s.cfg.Encoding != nil {
+		return data
+	}
+	for text := data[0]; len(text) > 0; {
+		var body []byte
+		body, text = format.FitLines(text, s.maxOutputBytes, true)
+		bodies = append(bodies, body)
+	}
+	return bodies
+}
+
+// resetBuffers discards everything that was buffered since the last Flush.
+func (s *partitionedSink) resetBuffers() {
+	s.spareBuffers = make(map[*partition][]byte)
+	for _, p := range s.dirty {
+		if !s.immutableOutputs && len(p.encoded) > 0 && cap(p.encoded[0]) <= maxSpareBufferRatio*len(p.encoded[0]) {
+			s.spareBuffers[p] = p.encoded[0]
+		}
+		p.buffers = nil
+		p.encoded = nil
+		p.isDirty = false
+	}
+	clear(s.workerChunks[:])
+	s.sample = rowSample{}
+	s.dirty = nil
+	s.dedupUpdates = nil
+	s.bufferedBytes = 0
+	s.flushAt = time.Time{}
+	s.attemptedCommit = 0
+}
+
+// classifyError passes a system call error through ClassifyDiskError, unless it has already been classified.
+func (s *partitionedSink) classifyError(err error) error {
+	if _, isDiskErr := errors.AsType[syscall.Errno](err); !isDiskErr || errors.As(err, new(*stream.ConfigError)) {
+		return err
+	}
+	if _, retry := stream.RetryAfter(err); retry {
+		return err
+	}
+	return ClassifyDiskError(s.cfg.Template, err)
+}
+
+// Close discards the buffered rows. They have not been acked, so they will be redelivered.
+func (s *partitionedSink) Close() error {
+	s.resetBuffers()
+	s.started = false
+	return s.target.close()
+}
+
+// textRowBuffer is the row buffer for plain text. It stores lines unchanged.
+type textRowBuffer struct{ text []byte }
+
+func (r *textRowBuffer) Add(line []byte) error {
+	r.reserve(len(line) + 1)
+	r.text = append(append(r.text, line...), '\n')
+	return nil
+}
+
+// reserve doubles the buffer if it is too small. append alone grows it by only a quarter, and so would copy more often.
+func (r *textRowBuffer) reserve(bytes int) {
+	if len(r.text)+bytes > cap(r.text) {
+		r.text = slices.Grow(r.text, len(r.text)+bytes)
+	}
+}
+
+func (r *textRowBuffer) reuse(buf []byte)        { r.text = buf[:0] }
+func (r *textRowBuffer) Size() int               { return len(r.text) }
+func (r *textRowBuffer) Finish() ([]byte, error) { return r.text, nil }

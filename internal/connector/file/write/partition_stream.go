@@ -1,0 +1,53 @@
+package write
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// csvStreamSink writes CSV to a pipe or a terminal. It reuses partitionedSink for buffering, column inference and
+// encoding, with a single partition. A stream cannot be rolled back, so stage writes the rows directly, and publish has
+// nothing left to do.
+type csvStreamSink struct {
+	*partitionedSink
+	out           stream.Sink
+	headerWritten bool
+}
+
+// CSVWriter returns a sink that encodes JSON lines as CSV and passes the text to out, a sink returned by Writer.
+func CSVWriter(env connector.SinkEnv, out stream.Sink) stream.Sink {
+	s := &csvStreamSink{partitionedSink: newPartitionedSink(PartitionedConfig{SinkEnv: env}, ""), out: out}
+	s.target = s
+	return s
+}
+
+// openCSVStream opens a sink for a path that is not a regular file. Only CSV can be written there.
+func openCSVStream(cfg PartitionedConfig) (stream.Sink, error) {
+	if !cfg.CSV {
+		return nil, &stream.ConfigError{Err: fmt.Errorf("%s is no regular file: choose another name", cfg.Template)}
+	}
+	out, err := OpenFile(FileConfig{Path: cfg.Template})
+	if err != nil {
+		return nil, err
+	}
+	return CSVWriter(cfg.SinkEnv, out), nil
+}
+
+func (s *csvStreamSink) stage(ctx context.Context, partitions []*partition) error {
+	if len(partitions) == 0 {
+		return nil
+	}
+	text := partitions[0].encoded[0]
+	if !s.headerWritten {
+		text = slices.Concat(s.format.header, text)
+		s.headerWritten = true
+	}
+	return s.out.Write(ctx, []stream.Record{{Out: stream.Out{Body: text, Header: NoNewlineHeader()}}}, stream.Seen{})
+}
+
+func (s *csvStreamSink) publish(context.Context) error { return nil }
+func (s *csvStreamSink) close() error                  { return s.out.Close() }

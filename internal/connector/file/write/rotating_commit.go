@@ -1,0 +1,227 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"weir/stream"
+)
+
+// A rotating sink writes a series of files, and keeps one journal that records what they hold. A Write that starts new
+// files touches several files, yet must take effect completely or not at all. It takes three steps:
+//
+//  1. Stage: append the lines that still fit to the current file, and write each new file under a hidden name.
+//  2. Commit: atomically replace the journal with one that has the updated dedup set, by which redelivered records are
+//     recognized, and the final names of the staged files.
+//  3. Publish: rename the staged files to those names.
+//
+// After a crash, recoverFiles rolls back a Write that was not committed, and publishes one that was.
+
+// writeAcrossFiles writes text that may not fit into the current file, using the three steps above.
+func (s *rotatingSink) writeAcrossFiles(ctx context.Context, text []byte, seen stream.Seen, now time.Time) error {
+	current, j := s.current, s.current.journal
+	if err := s.written.compactIfDue(); err != nil {
+		return err
+	}
+	var tail []byte
+	if current.f != nil {
+		if err := current.prepareForWrite(ctx); err != nil {
+			return err
+		}
+		tail, text = current.FitLines(text, s.maxFileBytes-current.size, false)
+	}
+	// The entry deliberately claims one byte more than is written. If the process crashes before the commit, the entry
+	// can therefore never match the file, and recovery truncates the tail.
+	e := newWriteEntry(seen, current.size, int64(len(tail))+1)
+	state, size := s.state, current.size+int64(len(tail))
+	err := j.writeEntry(&e)
+	if err == nil && len(tail) > 0 {
+		_, err = current.f.WriteAt(tail, current.size)
+		err = errors.Join(err, current.f.Sync())
+	}
+	for err == nil && len(text) > 0 {
+		var data []byte
+		data, text = current.FitLines(text, s.maxFileBytes, true)
+		size = int64(len(data))
+		err = s.stageFile(&state, data, now)
+	}
+	err = cmp.Or(err, checkAbandoned(ctx))
+	if err == nil {
+		err = s.commitJournal(&e, state, size)
+	}
+	if err != nil {
+		return s.rollBack(err)
+	}
+	if len(state.Pending) == 0 { // Everything fit into the current file.
+		current.size = size
+		return nil
+	}
+	s.pendingWasAbandoned = func() bool { return checkAbandoned(ctx) != nil }
+	s.closeCurrent()
+	current.size = size
+	s.rotateAt = s.names.End(now)
+	return s.publish()
+}
+
+// stagedPath returns the hidden path of staged file number i.
+func (s *rotatingSink) stagedPath(i int64) string { return fmt.Sprintf("%s.%d", s.hiddenPrefix, i) }
+
+// stageFile writes the next file under a hidden name, and adds its final name to state. It skips numbers that are
+// taken.
+func (s *rotatingSink) stageFile(state *rotationState, data []byte, now time.Time) error {
+	for taken := true; taken; taken = s.names.Numbered() && s.disk.Exists(filepath.Join(s.dir, state.Open)) {
+		state.Number++
+		state.Open = s.names.Path(now, state.Number)
+	}
+	if err := s.disk.MkdirAll(s.dir); err != nil {
+		return err
+	}
+	if err := s.written.add(state.Open, 0); err != nil {
+		return err
+	}
+	f, err := s.disk.Open(s.stagedPath(state.Staged))
+	if err != nil {
+		return err
+	}
+	state.Staged++
+	state.Pending = append(state.Pending, state.Open)
+	_, err = f.WriteAt(data, 0)
+	return errors.Join(err, f.Truncate(int64(len(data))), f.Sync(), f.Close())
+}
+
+// commitJournal replaces the journal with one that includes e and state. If that fails, it restores the journal's
+// in-memory state.
+func (s *rotatingSink) commitJournal(e *journalEntry, state rotationState, size int64) error {
+	if len(state.Pending) > 0 {
+		if err := s.disk.SyncDir(s.dir); err != nil {
+			return err
+		}
+	}
+	j := s.current.journal
+	oldSize, oldRange := j.size, j.live[e.source]
+	if oldRange != nil {
+		j.live[e.source] = new(*oldRange)
+	}
+	j.acceptEntry(e)
+	err := s.saveState(state, size)
+	if err != nil {
+		j.size, j.live[e.source] = oldSize, oldRange
+		if oldRange == nil {
+			delete(j.live, e.source)
+		}
+	}
+	return err
+}
+
+// rollBack undoes a Write that was abandoned or found the disk full, so that it can be retried. After any other error
+// the sink stops, and recoverFiles later determines whether the Write was committed.
+func (s *rotatingSink) rollBack(cause error) error {
+	if _, retry := stream.RetryAfter(s.current.classifyError(cause)); !retry {
+		return cause
+	}
+	var err error
+	if s.current.f != nil {
+		err = s.truncateCurrent(s.current.size)
+	}
+	if err == nil {
+		err = errors.Join(s.current.journal.discardEntry(), s.removeUncommittedFiles())
+	}
+	if err != nil {
+		return fmt.Errorf("%v; what was written of it stays: %v", cause, err)
+	}
+	return cause
+}
+
+// removeUncommittedFiles removes the staged files that the journal has not committed. It starts with the last one, so
+// that a crash leaves no gap in their numbers.
+func (s *rotatingSink) removeUncommittedFiles() error {
+	i := s.state.Staged
+	for s.disk.Exists(s.stagedPath(i)) {
+		i++
+	}
+	for i--; i >= s.state.Staged; i-- {
+		if err := s.disk.Remove(s.stagedPath(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// publish renames the committed files to their final names, and opens the last one as the current file.
+func (s *rotatingSink) publish() error {
+	if err := s.renamePending(); err != nil {
+		return err
+	}
+	if s.disk.Exists(filepath.Join(s.dir, s.state.Open)) {
+		if err := s.openCurrent(s.state.Open); err != nil {
+			return err
+		}
+		s.scheduleRotation(s.rotateAt)
+	} else if err := s.finalizeCurrent(); err != nil { // Another process has already moved the file away.
+		return err
+	}
+	s.state.Pending = nil
+	return nil
+}
+
+// renamePending renames the committed files that still have their hidden names, in order, and syncs their directories.
+func (s *rotatingSink) renamePending() error {
+	dirs := make(map[string]bool)
+	for i, name := range s.state.Pending {
+		from, to := s.stagedPath(s.state.Staged-int64(len(s.state.Pending)-i)), filepath.Join(s.dir, name)
+		if s.disk.Exists(from) {
+			if err := cmp.Or(s.disk.MkdirAll(filepath.Dir(to)), s.disk.Rename(from, to)); err != nil {
+				return err
+			}
+		}
+		if s.disk.Exists(to) { // Sync in any case: a killed process may have renamed the file without syncing.
+			dirs[s.dir], dirs[filepath.Dir(to)] = true, true
+		}
+	}
+	for dir := range dirs {
+		if err := s.disk.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// recoverFiles replays the journal, and brings the files into the state that it describes.
+func (s *rotatingSink) recoverFiles(ctx context.Context) error {
+	j := s.current.journal
+	_, last, _, err := j.replay()
+	if err != nil {
+		return err
+	}
+	s.state = rotationState{}
+	if len(j.metadata) > 0 {
+		if err := json.Unmarshal(j.metadata, &s.state); err != nil {
+			return fmt.Errorf("%s was written by another version of weir: %w", j.path, err)
+		}
+	}
+	if err := errors.Join(s.renamePending(), s.removeUncommittedFiles()); err != nil {
+		return err
+	}
+	s.state.Pending = nil
+	if s.state.Open == "" || !s.disk.Exists(filepath.Join(s.dir, s.state.Open)) {
+		// The file is closed or missing, so the last entry cannot be verified. Accept it only if it is known to be
+		// committed.
+		if last != nil && (last.dataLen == 0 || j.endsWithSyncMarker) {
+			j.acceptEntry(last)
+		}
+		return s.current.checkJournalDamage()
+	}
+	if err := s.openCurrent(s.state.Open); err != nil {
+		return err
+	}
+	size, err := s.current.recoverOffset(ctx)
+	if err != nil {
+		return err
+	}
+	return s.truncateCurrent(size)
+}

@@ -1,0 +1,344 @@
+package write
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"math"
+	"path/filepath"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+// closeRetryDelay is the delay before the next attempt to finalize a file whose period has ended.
+const closeRetryDelay = time.Second
+
+// SeriesConfig configures a sink that writes a series of rotating files, one after the other. Path is required.
+type SeriesConfig struct {
+	Path   string        // a template with {n} (a running number), {date} (the day, by default in UTC), or both
+	Size   int64         // maximum bytes per file, which only a file with a single line exceeds; 0 means no limit
+	Every  time.Duration // rotation period; 0 means daily if Path has {date}, and otherwise never
+	Header string        // the first line of each file, or "" for none
+	Log    *slog.Logger  // nil discards the log
+
+	disk   diskWithDirs    // nil means the operating system's file system
+	bootID string          // as in FileConfig
+	owner  listOwner       // set by SeriesConfigFor
+	zone   fileseries.Zone // set by SeriesConfigFor
+}
+
+// OpenSeries returns a sink that writes rotating files, and locks the series until Close. The sink creates directories
+// as needed, and removes files only in ClearState. Its Write gives the same guarantees as that of OpenFile.
+//
+// All files share one journal, so other processes may move or remove a file as soon as the sink has closed it.
+func OpenSeries(cfg SeriesConfig) (stream.Sink, error) {
+	fullSeries := fileseries.Series{Name: cfg.Path, Size: cfg.Size, Every: cfg.Every, Zone: cfg.zone}
+	if err := fullSeries.Check(); err != nil {
+		return nil, &stream.ConfigError{Err: err}
+	}
+	if cfg.disk == nil {
+		cfg.disk = osDisk{}
+		cfg.bootID = platform.BootID()
+	}
+	s := &rotatingSink{template: cfg.Path, disk: cfg.disk, maxFileBytes: cmp.Or(cfg.Size, math.MaxInt64)}
+	s.dir, s.names = fullSeries.Split()
+	s.hiddenPrefix = filepath.Join(s.dir, "."+strings.ReplaceAll(s.names.Name, "/", "%"))
+	s.current = newFileSink(FileConfig{Path: cfg.Path, Header: cfg.Header, Disk: cfg.disk, Log: cfg.Log, bootID: cfg.bootID})
+	s.written = newWrittenFileList(cfg.disk, s.dir, s.names.Name, cfg.owner)
+	s.current.isRotating = true
+	s.current.journal = &journal{disk: cfg.disk, path: s.hiddenPrefix + ".seen", minCompactBytes: minJournalCompactBytes}
+	if err := s.acquireLock(); err != nil {
+		return nil, err
+	}
+	return s, nil
+}
+
+// rotatingSink writes to one file at a time, and starts the next one when a size or time limit is reached. Like
+// fileSink, it achieves exactly-once output with a journal, a hidden file that records what has been written.
+//
+// A Write that fits into the current file is delegated to a fileSink. Any other Write must update several files
+// atomically, which writeAcrossFiles does.
+type rotatingSink struct {
+	template     string            // the path with its placeholders
+	dir          string            // the directory that contains all files
+	names        fileseries.Series // the template, relative to dir
+	hiddenPrefix string            // the common prefix of the paths of the journal, the lock file and the staged files
+	maxFileBytes int64
+	disk         diskWithDirs
+
+	// mu protects the fields below. It serializes the rotation timer with the sink's caller, and so is held during disk
+	// I/O.
+	mu          sync.Mutex
+	lock        File      // the lock file; nil when closed
+	current     *fileSink // holds the journal, and the current file if current.f is not nil
+	state       rotationState
+	written     writtenFileList
+	rotateAt    time.Time // when the period of the current file ends; zero means never
+	rotateTimer *time.Timer
+
+	// pendingWasAbandoned reports whether the Write that produced state.Pending was abandoned, which means that its
+	// records were handed to other nodes.
+	pendingWasAbandoned func() bool
+}
+
+// rotationState is the progress of a rotating sink. It is stored as JSON in the journal's metadata. File names are
+// relative to the sink's directory. A staged file is a new file that is written under a hidden name, and is renamed
+// after the journal has committed it.
+type rotationState struct {
+	Open    string   `json:"open,omitempty"`    // the file that the journal's entries describe; "" if all files are closed
+	Number  int64    `json:"number"`            // the last {n} that was used
+	Staged  int64    `json:"staged"`            // how many staged files have been committed in total
+	Pending []string `json:"pending,omitempty"` // the final names of the most recently staged files
+}
+
+// acquireLock locks the series, unless this sink already holds the lock.
+func (s *rotatingSink) acquireLock() (err error) {
+	if s.lock == nil {
+		s.lock, err = lockSeries(s.disk, s.hiddenPrefix, s.template)
+	}
+	return err
+}
+
+// lockSeries locks all files of a template by means of the lock file hiddenPrefix + ".lock".
+func lockSeries(disk diskWithDirs, hiddenPrefix, template string) (File, error) {
+	dir := filepath.Dir(hiddenPrefix)
+	if err := disk.MkdirAll(dir); err != nil {
+		return nil, newDiskError(dir, err)
+	}
+	f, err := disk.Open(hiddenPrefix + ".lock")
+	if err != nil {
+		return nil, newDiskError(template, err)
+	}
+	if err := f.Lock(); err != nil {
+		_ = f.Close() // Nothing was written.
+		if locked, ok := errors.AsType[*LockedError](err); ok {
+			locked.Path = template
+		}
+		return nil, err
+	}
+	_, _ = f.WriteAt([]byte("weir locks this file while it writes.\n"), 0) // People might delete an empty file.
+	return f, nil
+}
+
+// Path returns the path template, with its placeholders.
+func (s *rotatingSink) Path() string { return s.template }
+
+// Begin recovers from the previous process: it truncates unacked text from the file that was left open, and finalizes
+// that file. A fresh run also discards the dedup sets, but keeps all files.
+func (s *rotatingSink) Begin(ctx context.Context, fresh bool) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.beginLocked(ctx, fresh)
+}
+
+// beginLocked implements Begin. The caller must hold s.mu.
+func (s *rotatingSink) beginLocked(ctx context.Context, fresh bool) error {
+	if err := s.acquireLock(); err != nil {
+		return err
+	}
+	s.closeCurrent()
+	if err := s.recoverFiles(ctx); err != nil {
+		return s.handleError(err)
+	}
+	if err := s.written.createIfMissing(s.inferWrittenFiles); err != nil {
+		return s.handleError(err)
+	}
+	if fresh {
+		s.current.journal.live = nil
+	}
+	s.state.Number = max(s.state.Number, s.names.Last(s.disk.ListSeries(s.dir, s.names)))
+	if err := s.finalizeCurrent(); err != nil {
+		return s.handleError(err)
+	}
+	s.current.started, s.current.fatalErr = true, nil
+	return nil
+}
+
+// Load returns the stored dedup set of a source, so that a resumed run can drop the records that it has already
+// written.
+func (s *rotatingSink) Load(ctx context.Context, source uint64) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current.Load(ctx, source)
+}
+
+// Write stores the records and the update to the dedup set, and returns once both are durable. After a stream.Retry,
+// the next call must pass the same records.
+func (s *rotatingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case s.current.fatalErr != nil:
+		return s.current.fatalErr
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case !s.current.started:
+		if err := s.beginLocked(ctx, true); err != nil {
+			return err
+		}
+	// The previous attempt committed its files, but failed to rename them. They hold these very records, unless that
+	// attempt was abandoned.
+	case len(s.state.Pending) > 0:
+		if err := s.publish(); err != nil || !s.pendingWasAbandoned() {
+			return s.handleError(err)
+		}
+	}
+	now := time.Now()
+	if err := s.selectCurrentFile(ctx, now); err != nil {
+		return s.handleError(err)
+	}
+	if s.current.f != nil && int64(maxTextSize(records)) <= s.current.TextCapacity(s.maxFileBytes-s.current.size) {
+		return s.current.Write(ctx, records, seen)
+	}
+	return s.handleError(s.writeAcrossFiles(ctx, s.current.joinLines(nil, records), seen, now))
+}
+
+// selectCurrentFile finalizes the current file if its period has ended or another process has moved it away. If the
+// template has no {n}, it then reopens today's file for appending, provided that the file exists.
+func (s *rotatingSink) selectCurrentFile(ctx context.Context, now time.Time) error {
+	if s.current.f != nil && (s.isRotationDue(now) || !s.current.f.Named()) {
+		if err := s.finalizeCurrent(); err != nil {
+			return err
+		}
+	}
+	if s.current.f != nil || s.names.Numbered() {
+		return nil
+	}
+	state := s.state
+	state.Open = s.names.Path(now, 0)
+	if !s.disk.Exists(filepath.Join(s.dir, state.Open)) {
+		return nil
+	}
+	var size int64
+	err := s.openCurrent(state.Open)
+	if err == nil {
+		size, err = s.current.findAppendOffset(ctx, true)
+	}
+	if err == nil {
+		err = cmp.Or(s.truncateCurrent(size), s.written.add(state.Open, size))
+	}
+	if err == nil {
+		err = s.saveState(state, size)
+	}
+	if err != nil {
+		s.closeCurrent()
+		return err
+	}
+	s.current.size = size
+	s.scheduleRotation(s.names.End(now))
+	return nil
+}
+
+func (s *rotatingSink) isRotationDue(now time.Time) bool {
+	return !s.rotateAt.IsZero() && !now.Before(s.rotateAt)
+}
+
+// scheduleRotation arranges for the current file to be finalized at rotateAt, even if no more records arrive. A zero
+// time cancels the timer.
+func (s *rotatingSink) scheduleRotation(rotateAt time.Time) {
+	if s.rotateTimer != nil {
+		s.rotateTimer.Stop()
+	}
+	s.rotateAt = rotateAt
+	if !rotateAt.IsZero() {
+		s.rotateTimer = time.AfterFunc(time.Until(rotateAt), s.rotateIfDue)
+	}
+}
+
+// rotateIfDue is the callback of the rotation timer.
+func (s *rotatingSink) rotateIfDue() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.current.f == nil || s.current.fatalErr != nil || s.rotateAt.IsZero() {
+		return
+	}
+	if !s.isRotationDue(time.Now()) { // The clock was set back.
+		s.scheduleRotation(s.rotateAt)
+	} else if s.handleError(s.finalizeCurrent()) != nil { // The next Write reports the error.
+		s.rotateTimer.Reset(closeRetryDelay)
+	}
+}
+
+func (s *rotatingSink) openCurrent(name string) error {
+	s.current.cfg.Path = filepath.Join(s.dir, name)
+	return s.current.openAndLock()
+}
+
+// truncateCurrent truncates the current file to size, and syncs it.
+func (s *rotatingSink) truncateCurrent(size int64) error {
+	return errors.Join(s.current.f.Truncate(size), s.current.f.Sync())
+}
+
+// finalizeCurrent removes the current file from the journal and closes it. Recovery never touches that file again.
+func (s *rotatingSink) finalizeCurrent() error {
+	state := s.state
+	state.Open = ""
+	if err := s.saveState(state, 0); err != nil {
+		return err
+	}
+	s.closeCurrent()
+	return nil
+}
+
+// closeCurrent closes the current file, whose content is already durable, without updating the journal.
+func (s *rotatingSink) closeCurrent() {
+	if s.current.f != nil {
+		_ = s.current.f.Close()
+	}
+	s.current.f, s.current.size = nil, 0
+	s.scheduleRotation(time.Time{})
+}
+
+// saveState makes state durable by rewriting the journal, along with all accepted entries. size is the size of the file
+// state.Open.
+func (s *rotatingSink) saveState(state rotationState, size int64) error {
+	j := s.current.journal
+	oldMetadata := j.metadata
+	j.metadata, _ = json.Marshal(state) // Marshaling strings and numbers cannot fail.
+	err := s.disk.MkdirAll(s.dir)
+	if err == nil {
+		err = j.rewrite(s.current.cfg.bootID, size)
+	}
+	if err != nil {
+		j.metadata = oldMetadata
+		return err
+	}
+	s.state = state
+	return nil
+}
+
+// handleError classifies the error of an operation. Unless the error can be retried, as for a full disk, it also stops
+// all further writes, because the journal on disk may then be ahead of the sink's state in memory.
+func (s *rotatingSink) handleError(err error) error {
+	if _, retry := stream.RetryAfter(err); err == nil || retry {
+		return err
+	}
+	err = s.current.classifyError(err)
+	if _, retry := stream.RetryAfter(err); !retry {
+		s.current.fatalErr = err
+	}
+	return err
+}
+
+// Close finalizes the current file and unlocks the series.
+func (s *rotatingSink) Close() (err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lock == nil {
+		return nil
+	}
+	if s.current.f != nil && s.current.fatalErr == nil {
+		err = s.finalizeCurrent()
+	}
+	s.closeCurrent()
+	err = errors.Join(err, s.current.journal.close(), s.lock.Close())
+	s.lock, s.current.started = nil, false
+	return err
+}

@@ -1,0 +1,51 @@
+package write
+
+import "weir/internal/connector"
+
+// This file decides whether a file sink starts with an empty file. It does no I/O.
+
+// startPolicy says what a sink does with the existing content of its file when it starts.
+type startPolicy string
+
+const (
+	startResume   startPolicy = "resume"   // Keep what this run has written, and drop those records if they are redelivered.
+	startAppend   startPolicy = "append"   // Keep everything.
+	startRename   startPolicy = "rename"   // Preserve the output of another run under another name.
+	startContinue startPolicy = "continue" // Keep what earlier runs have acked.
+	startEmpty    startPolicy = "empty"    // Discard everything.
+	startReject   startPolicy = "refuse"   // Fail, because emptying the file would lose lines and keeping it would duplicate others.
+)
+
+// chooseStartPolicy picks the policy for a sink's file. The file is emptied only if every record in it will be read
+// again. That is not so if a tap continues from a position stored outside weir, such as a Kafka consumer group's
+// offsets.
+//
+// fresh means that the Raft log has no tap positions from a time when this sink was accepting records. hasText means
+// that the file is not empty.
+func chooseStartPolicy(cfg FileConfig, fresh, hasText bool) startPolicy {
+	switch {
+	case !fresh:
+		return startResume
+	case cfg.Append:
+		return startAppend
+	case cfg.Keep:
+		return startRename
+	case !cfg.upstream.Continues, !hasText:
+		return startEmpty
+	case cfg.upstream.Restarts:
+		return startReject
+	}
+	return startContinue
+}
+
+// FileConfigFor returns the configuration of a pipeline's sink that writes a single file.
+func FileConfigFor(path string, env connector.SinkEnv) FileConfig {
+	return FileConfig{Path: path, Append: env.Append, Keep: env.Keep, Header: env.Header, Log: env.Log, upstream: env.Feed, pipeline: env.Pipeline}
+}
+
+// SeriesConfigFor returns the configuration of a pipeline's sink that writes rotating files.
+func SeriesConfigFor(path string, env connector.SinkEnv) SeriesConfig {
+	return SeriesConfig{
+		Path: path, Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Log: env.Log, owner: newListOwner(env), zone: env.NameZone(),
+	}
+}

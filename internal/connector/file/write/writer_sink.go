@@ -1,0 +1,85 @@
+package write
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"syscall"
+
+	"weir/internal/connector/store"
+	"weir/stream"
+)
+
+// ReaderGone reports a broken pipe: the process reading the output has exited, as `head` does. It ends the run with
+// exit code 141 and does not count as a failure.
+//
+// By default, Go kills a process with SIGPIPE when it writes to a closed standard output. The process sees this error
+// only if it handles the signal. Use signal.Notify for that, not signal.Ignore, which child processes would inherit.
+type ReaderGone struct{ Name string }
+
+func (e *ReaderGone) Error() string { return "nobody reads " + e.Name + " any more" }
+
+// Unwrap returns a *stream.ConfigError, which stops the run: no retry brings the reader back, and the record is not at
+// fault.
+func (e *ReaderGone) Unwrap() error { return &stream.ConfigError{Err: syscall.EPIPE} }
+
+// ExitCode returns what a shell reports for a program that was killed by SIGPIPE: 128 plus the signal number 13.
+func (e *ReaderGone) ExitCode() int { return 141 }
+
+// Writer returns a sink that writes records as lines to w. Error messages refer to w by name.
+//
+// The sink's Write returns nil once w has accepted the records, which need not be durable. It blocks for as long as w
+// does, regardless of its context. A failed write returns a *DiskError that wraps a *stream.ConfigError, so the run
+// stops. Close leaves w open.
+func Writer(w io.Writer, name string) stream.Sink { return &writerSink{w: w, name: name} }
+
+// writerSink is the sink for outputs that are not regular files, such as pipes and terminals. Nothing can be synced or
+// truncated there, so the sink keeps no journal and does not remember records across restarts.
+type writerSink struct {
+	store.NoDedup
+	w        io.Writer
+	name     string
+	closer   io.Closer // w if the sink must close it, otherwise nil
+	buf      []byte
+	fatalErr error // the first write error; it is final, because w may have accepted part of that write
+}
+
+func (s *writerSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	if s.fatalErr != nil {
+		return s.fatalErr
+	}
+	if ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	var err error
+	for i := 0; i < len(records) && err == nil; i++ { // Batch the records into writes of about WriteBatchBytes.
+		s.buf = AppendText(s.buf, &records[i])
+		if len(s.buf) >= WriteBatchBytes || i == len(records)-1 {
+			_, err = s.w.Write(s.buf)
+			s.buf = s.buf[:0]
+		}
+	}
+	if cap(s.buf) > MaxRetainedBufferBytes {
+		s.buf = nil
+	}
+	switch {
+	case errors.Is(err, syscall.EPIPE), errors.Is(err, io.ErrClosedPipe):
+		s.fatalErr = &ReaderGone{Name: s.name}
+	case err != nil:
+		diskErr := newDiskError(s.name, err)
+		diskErr.Err = &stream.ConfigError{Err: diskErr.Err} // Wrapping it keeps the exit code of the DiskError.
+		s.fatalErr = diskErr
+	}
+	return s.fatalErr
+}
+
+func (s *writerSink) Close() error {
+	if s.closer == nil {
+		return nil
+	}
+	if err := s.closer.Close(); err != nil {
+		return fmt.Errorf("close %s: %w", s.name, err)
+	}
+	return nil
+}

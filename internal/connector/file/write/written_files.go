@@ -1,0 +1,167 @@
+package write
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"github.com/zeebo/xxh3"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/connector"
+)
+
+const (
+	// mixedOwnership takes the place of an offset for a file that may have other writers' lines anywhere.
+	mixedOwnership = -1
+	// minListCompactBytes is the size at which a list first drops the files that no longer exist. It does so again
+	// whenever it has doubled in size.
+	minListCompactBytes = 1 << 20
+)
+
+// writtenFileList is a hidden file that lists the files written by a sink whose path has placeholders, such as
+// out/{date}.jsonl. With this list, --from-start can remove the sink's output without touching other files that happen
+// to match the same template.
+//
+// Each line holds the offset at which the sink's text starts in a file, the quoted file name, and the quoted pipeline
+// name. An offset of 0 means that the sink created the file, and overrides earlier lines about it. Any other offset
+// applies only if the file is not listed yet. If the file is listed for another pipeline, its ownership becomes mixed.
+//
+// The list is not synced. If a power failure loses a line, that file counts as somebody else's and is left alone.
+type writtenFileList struct {
+	listOwner
+	dir            string // the directory to which the file names are relative
+	path           string // of the list itself; "" on a simulated disk, where no list is kept
+	compactAtBytes int64  // the size at which the list needs compaction
+	compactionDue  bool   // the list has reached that size
+}
+
+// listOwner holds what --from-start needs to know about the sink that keeps a list.
+type listOwner struct {
+	pipeline         string
+	previousPipeline string // the pipeline's name before it was renamed, if it was
+	appendMode       bool   // the sink has append: true, so other processes may have appended to its files too
+	notReplayable    bool   // a tap cannot replay its input, so the output may be the only copy
+}
+
+func newListOwner(env connector.SinkEnv) listOwner {
+	return listOwner{pipeline: env.Pipeline, appendMode: env.Append, notReplayable: env.Feed.Fleeting}
+}
+
+// fileOwnership records from which offset on a file holds the text of a pipeline.
+type fileOwnership struct {
+	ownedFrom int64
+	pipeline  string // "" for several pipelines, or for an unnamed one
+}
+
+// newWrittenFileList returns the list for the files below dir whose names come from template. It does no I/O.
+func newWrittenFileList(disk diskWithDirs, dir, template string, owner listOwner) writtenFileList {
+	if _, isReal := disk.(osDisk); !isReal {
+		return writtenFileList{}
+	}
+	return writtenFileList{listOwner: owner, dir: dir, path: filepath.Join(dir, fmt.Sprintf(".weir.%016x.made", xxh3.HashString(template))), compactAtBytes: minListCompactBytes}
+}
+
+// createIfMissing creates the list unless it exists. Releases up to 0.4.0 kept no list, so a new one starts with the
+// files and offsets that inferFiles attributes to the sink.
+func (l *writtenFileList) createIfMissing(inferFiles func() map[string]int64) error {
+	if _, err := os.Lstat(l.path); l.path == "" || err == nil {
+		return nil
+	}
+	files := make(map[string]fileOwnership)
+	for name, ownedFrom := range inferFiles() {
+		files[name] = fileOwnership{ownedFrom, l.pipeline}
+	}
+	return l.save(files)
+}
+
+// add appends a file to the list. It must be called before the sink writes to that file.
+func (l *writtenFileList) add(name string, ownedFrom int64) error {
+	if l.path == "" {
+		return nil
+	}
+	f, err := os.OpenFile(l.path, os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o666)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(appendListLine(nil, name, fileOwnership{ownedFrom, l.pipeline}))
+	size, _ := f.Seek(0, io.SeekCurrent)
+	if err = cmp.Or(err, f.Close()); err != nil || size < l.compactAtBytes {
+		return err
+	}
+	l.compactionDue = true
+	return nil
+}
+
+// compactIfDue drops the files that no longer exist, if the list has grown large. It must not be called while a listed
+// file is still under a temporary name, because that file would be dropped too.
+func (l *writtenFileList) compactIfDue() error {
+	if !l.compactionDue {
+		return nil
+	}
+	files, err := l.load()
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(files, func(name string, _ fileOwnership) bool { return !(osDisk{}).Exists(filepath.Join(l.dir, name)) })
+	l.compactionDue = false
+	return l.save(files)
+}
+
+// appendListLine encodes one line of the list. The newline comes first, so that a torn line cannot corrupt the next
+// one.
+func appendListLine(text []byte, name string, o fileOwnership) []byte {
+	return fmt.Appendf(text, "\n%d %q %q", o.ownedFrom, name, o.pipeline)
+}
+
+// save atomically replaces the list.
+func (l *writtenFileList) save(files map[string]fileOwnership) error {
+	var text []byte
+	for _, name := range slices.Sorted(maps.Keys(files)) {
+		text = appendListLine(text, name, files[name])
+	}
+	l.compactAtBytes = max(minListCompactBytes, 2*int64(len(text)))
+	tempPath := l.path + ".new"
+	if err := os.WriteFile(tempPath, text, 0o666); err != nil {
+		return err
+	}
+	return atomicfile.Rename(tempPath, l.path, false)
+}
+
+// load returns the ownership of each listed file, by name.
+func (l *writtenFileList) load() (map[string]fileOwnership, error) {
+	f, err := os.Open(l.path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	defer f.Close() // The file is only read.
+	return parseWrittenFileList(f)
+}
+
+// parseWrittenFileList decodes a list. It skips corrupt lines, and names that lead out of the directory.
+func parseWrittenFileList(r io.Reader) (map[string]fileOwnership, error) {
+	files := make(map[string]fileOwnership)
+	lines := bufio.NewScanner(r)
+	for lines.Scan() {
+		var name string
+		var o fileOwnership
+		if _, err := fmt.Sscanf(lines.Text(), "%d %q %q", &o.ownedFrom, &name, &o.pipeline); err != nil || o.ownedFrom < mixedOwnership || !filepath.IsLocal(name) {
+			continue
+		}
+		if previous, listed := files[name]; o.ownedFrom == 0 || !listed {
+			files[name] = o
+		} else if previous.pipeline != o.pipeline {
+			files[name] = fileOwnership{ownedFrom: mixedOwnership}
+		}
+	}
+	return files, lines.Err()
+}
