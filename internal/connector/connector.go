@@ -1,7 +1,9 @@
-// Package connector says what a kind of tap or sink is. Each folder below it is one connector, with its keys, its tap and its sink, or
-// is shared by several: text, csv, table and endpoint. Package kinds has the table of all kinds.
+// Package connector defines what a kind of tap or sink, such as kafka or file, must declare. Each directory below it
+// either holds one connector, with its configuration keys, its tap and its sink, or is shared by several connectors:
+// text, csv, table and endpoint. Package kinds has the registry of all kinds.
 //
-// Code outside the connectors asks for the traits of a tap or sink, and never for its kind. docs/design.md says how to add one.
+// Code outside the connectors inspects the traits of a tap or sink, and never switches on its kind. docs/design.md
+// explains how to add a connector.
 package connector
 
 import (
@@ -16,21 +18,30 @@ import (
 	"weir/stream"
 )
 
-// A Kind is a kind of tap or sink: see Tap and Sink.
+// A Kind declares one kind of tap or sink: how to parse its settings in a pipeline file, which properties follow from
+// them, and how to open it. Connectors use it through the aliases Tap and Sink.
 type Kind[Settings, Options, Traits, Env, Instance any] struct {
-	Name string                   // the key that selects it, as in tap: {kafka: ...}
-	Doc  string                   // describes that key to users
-	Type configkey.Type[Settings] // reads the value of that key. Its JSON is part of the program hash.
-	Bare func() Settings          // returns the settings if the name stands alone, as in tap: stdin; nil: it cannot
+	// Name is the key that selects the kind, as in tap: {kafka: ...}.
+	Name string
+	// Doc describes that key to users.
+	Doc string
+	// Type parses the value of that key. The JSON encoding of the result is part of the program hash.
+	Type configkey.Type[Settings]
+	// Bare returns the settings to use if the name appears without a value, as in tap: stdin. It is nil if a value is
+	// required.
+	Bare func() Settings
 
-	Options []string // the keys that may stand beside Name
-	Ignores []string // options without effect, which a release has accepted
-	// Check refuses options that do not fit the settings, and fills in their defaults. n is the whole mapping. It may be nil.
+	// Options lists the other keys that may appear next to Name.
+	Options []string
+	// Ignores lists options that have no effect, but remain valid because an earlier release accepted them.
+	Ignores []string
+	// Check rejects options that do not fit the settings, and fills in their defaults. n is the whole mapping of the
+	// tap or sink. Check may be nil.
 	Check func(d *configkey.Decoder, n configkey.Node, s Settings, o *Options) error
 
-	// Traits does no I/O, since lint calls it.
+	// Traits returns the static properties that follow from the settings. It must do no I/O, because lint calls it.
 	Traits func(Settings, Options) Traits
-	// Open makes the tap or sink on the node that serves its role. It must not wait for a server.
+	// Open creates the tap or sink on the node that serves its role. It must not wait for a server.
 	Open func(Settings, Env) (Instance, error)
 }
 
@@ -41,78 +52,89 @@ type (
 	Sink[S any] = Kind[S, SinkOptions, SinkTraits, SinkEnv, stream.Sink]
 )
 
-// NoSettings is the Bare of a kind whose Type is configkey.Flag.
+// NoSettings is the Kind.Bare function for kinds whose Type is configkey.Flag.
 func NoSettings() bool { return true }
 
-// Env says where a tap or a sink runs.
+// Env describes the environment in which a tap or sink runs.
 type Env struct {
 	Pipeline, Role, Node string
 
-	Dir     string       // of the pipeline file
-	DataDir string       // of the node; "" = it has none
-	Environ []string     // the role's key env, as NAME=VALUE
+	Dir     string       // the directory of the pipeline file
+	DataDir string       // the node's data directory; "" if it has none
+	Environ []string     // the role's env setting, as NAME=VALUE entries
 	Log     *slog.Logger // never nil
 }
 
-// ExpandNode puts the node's ID in place of {node}.
+// ExpandNode replaces the placeholder {node} in name with the node's ID.
 func (e Env) ExpandNode(name string) string { return strings.ReplaceAll(name, "{node}", e.Node) }
 
-// QualifiedRole names the role among all pipelines.
+// QualifiedRole returns "pipeline/role", which is unique among all pipelines.
 func (e Env) QualifiedRole() string { return e.Pipeline + "/" + e.Role }
 
-// TapEnv is what a tap gets beside its settings.
+// TapEnv is what Kind.Open receives for a tap, in addition to its settings.
 type TapEnv struct {
 	Env
 	TapOptions
-	Text    text.Config // how records are cut
+	Text    text.Config // how text is split into records
 	Stdin   io.Reader
 	Counted Counted
 
 	Alone        bool     // No other node serves the role.
-	Divided      bool     // The user has asked that the nodes of the role divide the input.
-	VolatileAcks bool     // A role downstream acks records that only its temporary files hold.
-	OwnObjects   []string // The pipeline writes numbered objects at these addresses, and must not read them.
+	Divided      bool     // The user has configured the nodes of the role to divide the input.
+	VolatileAcks bool     // A downstream role acks records that exist only in its temporary files.
+	OwnObjects   []string // addresses at which the pipeline writes numbered objects; the tap must not read them
 
-	// These are for a tap of a broker's messages.
-	AnyRecords bool // The user has not chosen between blocks and lines, and either will do.
-	Documents  bool // Each JSON document must be one line.
-	Tombstones bool // A sink downstream stores tombstones.
-	Meta       bool // A filter downstream reads $meta.
+	// The remaining fields are for taps that read from a message broker.
+	//
+	// AnyRecords means that the user has not chosen between blocks and lines, and that either will do.
+	AnyRecords bool
+	Documents  bool // Each JSON document must be converted to one line.
+	Tombstones bool // A downstream sink stores tombstones.
+	Meta       bool // A downstream filter reads $meta.
 }
 
-// SinkEnv is what a sink gets beside its settings.
+// SinkEnv is what Kind.Open receives for a sink, in addition to its settings.
 type SinkEnv struct {
 	Env
 	SinkOptions
 	Stdout io.Writer
 	Feed   UpstreamTaps
 
-	Keep     bool          // The file of an earlier run is renamed, and not replaced.
-	Endless  bool          // A tap of the pipeline never ends.
-	Ordered  bool          // The role has order: source.
-	Attempts int           // of a record; at least 1
-	Deadline time.Duration // of a program; 0 = the default
+	Keep     bool          // The file of an earlier run is renamed instead of replaced.
+	Endless  bool          // The pipeline has an unbounded tap.
+	Ordered  bool          // The role has the setting "order: source".
+	Attempts int           // the maximum number of attempts per record; at least 1
+	Deadline time.Duration // the time limit for a program; 0 means the default
 }
 
-// UpstreamTaps says where the taps upstream of a sink begin when weir has no positions for them.
+// UpstreamTaps describes where the taps that feed a sink start when weir has no stored positions for them.
 type UpstreamTaps struct {
-	Continues bool // One may continue from a position that it has committed outside weir.
-	Restarts  bool // One gives all of its input again.
-	Fleeting  bool // One does not give again what the sink has got, so the output may be the only copy.
+	Continues bool // Some tap may continue from a position that it committed outside weir.
+	Restarts  bool // Some tap delivers all of its input again.
+	Fleeting  bool // Some tap cannot redeliver what the sink received, so the output may be the only copy.
 }
 
-// Counted says what the whole roles downstream of a tap keep of its lines. Roles with periods do not count.
+// Counted describes the roles downstream of a tap that accumulate state from its lines. A tap needs this to know
+// whether rereading or skipping input would corrupt a result.
 type Counted struct {
-	By      string // One such role; "" = there is none.
-	ForEver bool   // It keeps them after its result too, since the next result replaces that one.
+	// By names one downstream whole-input role (mode: whole) that would count reread lines twice, or is "" if there is
+	// none. Roles with periods are not considered.
+	By string
+	// ForEver means that this role retains the lines even after it has emitted its result, because the next result
+	// replaces that one.
+	ForEver bool
 
-	// These tell what follows if the tap begins behind lines that no role has got.
-	Keeper   string // One role with any state, also with periods, whose output would differ.
-	Replaces string // One role whose result would replace a total in a table by a part.
+	// The remaining fields describe the effect if the tap starts after lines that no role has received.
+	//
+	// Keeper names one role with any kind of state, including a role with periods, whose output would differ.
+	Keeper string
+	// Replaces names one role whose partial result would overwrite a total in a table.
+	Replaces string
 }
 
-// Twice returns the error of a tap whose input would start over.
-func (c Counted) Twice(why string) error {
+// Twice returns the double-counting error for a tap that would have to reread input which the role c.By has already
+// counted.
+func (c Counted) Twice(reason string) error {
 	return &stream.ConfigError{Err: fmt.Errorf("%s, and role %s would count lines twice: "+
-		"start over with --from-start", why, c.By)}
+		"start over with --from-start", reason, c.By)}
 }

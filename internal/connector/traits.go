@@ -8,127 +8,140 @@ import (
 	"weir/topology"
 )
 
-// TapTraits are the properties of a tap that follow from its settings. Abilities has what it can do once it is open.
+// TapTraits are the static properties of a tap, which follow from its settings alone. Lint and the planner base their
+// decisions on them, and so need not know the kinds of taps. TapCapabilities describes what a tap can do once it is
+// open.
 type TapTraits struct {
-	Endless    bool // It never ends by itself.
-	Suspends   bool // It ends, but its input does not. What is open then waits for the next run.
-	Resumes    bool // It can continue from a stored position, so a crash loses nothing.
-	Rereadable bool // A run can read it again from its start, and can tell whether it has changed.
-	StableIDs  bool // A record that it reads again has the same ID, so sinks can drop the duplicate.
-	Ordered    bool // Its records have one order. Otherwise only those of each partition have one.
-	SkipsOld   bool // Without a position, it begins at the present end of its input.
-	Commits    bool // It also stores its position outside weir, and may continue from there.
+	Endless    bool // The tap is unbounded: it never ends by itself.
+	Suspends   bool // The tap ends although its input does not. Unfinished work waits for the next run.
+	Resumes    bool // The tap can continue from a stored position, so a crash loses nothing.
+	Rereadable bool // A run can read the input again from its start, and can tell whether it changed.
+	StableIDs  bool // A reread record has the same ID, so sinks can drop the duplicate.
+	Ordered    bool // All records have a total order, rather than an order per partition.
+	SkipsOld   bool // Without a stored position, the tap starts at the current end of its input.
+	Commits    bool // The tap also stores its position outside weir, and may continue from there.
 
-	// Spent says why a second run reads nothing, with the remedy; "" = it may find more.
+	// Spent explains why a second run would read nothing, and gives the remedy. It is "" if a second run may find more
+	// input.
 	Spent string
 
-	Sharable bool // The nodes of its role can divide it, if the role says that they see the same.
-	Remote   bool // All nodes see the same, so it is always shared.
-	Listens  bool // It listens on a port, which one machine has only once.
-	Stdin    bool // It reads the standard input of the command.
-	Unserved bool // No node serves it, since weir put brings its records.
+	Sharable bool // The role's nodes can divide the input, if the role declares that they all see it.
+	Remote   bool // All nodes see the same input, so it is always shared.
+	Listens  bool // The tap listens on a port, so only one instance can run per machine.
+	Stdin    bool // The tap reads the command's standard input.
+	Unserved bool // No node serves the tap, because "weir put" supplies its records.
 
-	Messages   bool // Each request or entry is one record, and the role cannot cut them otherwise.
-	Headers    bool // Its records have keys or headers, which a block would lose.
-	Origin     bool // It knows where each line comes from.
-	WholeFiles bool // It can make one record of each file.
-	Follows    bool // It reads files that grow. Its blocks would end elsewhere when it reads them again.
-	Journals   bool // Even its lines have stable IDs only by a journal in the data directory.
-	Trickles   bool // Its lines come about one by one, and a sink should get them so.
+	Messages   bool // Each request or entry is one record, and the role cannot choose another framing.
+	Headers    bool // Records have keys or headers, which would be lost in a block.
+	Origin     bool // The tap knows where each line came from.
+	WholeFiles bool // The tap can make one record of each file.
+	Follows    bool // The tap reads growing files, so a reread would end its blocks at other offsets.
+	Journals   bool // Even single lines have stable IDs only thanks to a journal in the data directory.
+	Trickles   bool // Lines arrive more or less one at a time, and should reach a sink that way.
 
-	Program Program        // It reads what this prints.
-	Jobs    *topology.Jobs // It reads the jobs in the cluster's log, which has these limits.
-	File    string         // It reads this local file,
-	Globs   []string       // or those that match these patterns,
-	Objects []string       // or the objects that match these.
+	Program Program        // the program whose output the tap reads
+	Jobs    *topology.Jobs // the limits on jobs, if the tap reads the jobs in the Raft log
+	File    string         // the local file that the tap reads
+	Globs   []string       // the patterns of the local files that the tap reads
+	Objects []string       // the patterns of the objects that the tap reads
 
-	Schedule topology.Schedule // It gets a job at these times.
+	Schedule topology.Schedule // the times at which a job is submitted automatically
 
-	Brokers       []string // At these brokers,
-	Topics        []string // it reads these topics,
-	TopicPatterns []string // and those that match these regular expressions.
+	Brokers       []string // the brokers from which the tap reads
+	Topics        []string // the topics that the tap reads
+	TopicPatterns []string // regular expressions for further topics
 
-	// Size returns how many bytes it has to read, or 0 if that is not known. It may be nil.
+	// Size returns how many bytes the tap has to read, or 0 if that is unknown. Size may be nil.
 	Size func() int64
 }
 
-// SinkTraits are the properties of a sink that follow from its settings.
+// SinkTraits are the static properties of a sink, which follow from its settings alone.
 type SinkTraits struct {
-	Repeats   DuplicateRisk
-	Stores    StorageUnit
-	HoldsAcks bool // It collects records, and acks them much later than it takes them.
-	Upserts   bool // A later line replaces an earlier one, so it needs its input in order.
-	ByLine    bool // It names or encodes each line, so its output is not the bytes that it gets.
-	ReadsJSON bool // It does so by the fields of the line.
+	Repeats   DuplicateRisk // when the sink may store a record twice
+	Stores    StorageUnit   // what the sink turns a record into
+	HoldsAcks bool          // The sink buffers records, and acks them long after it receives them.
+	Upserts   bool          // A later line replaces an earlier one, so the sink needs its input in order.
+	ByLine    bool          // The sink routes or encodes each line, so its output differs from its input bytes.
+	ReadsJSON bool          // The sink parses each line as JSON in order to route or encode it.
 
-	Stdout  bool    // It writes the standard output of the command.
-	Posts   bool    // It makes a request of each record, also of a block.
-	Results bool    // It gives each record to the submitter of its job.
-	Locks   bool    // It holds a lock while it is open, so a node cannot open it twice.
-	Program Program // It feeds this.
+	Stdout  bool    // The sink writes to the command's standard output.
+	Posts   bool    // The sink sends one request per record, even if the record is a block.
+	Results bool    // The sink returns each record to the submitter of its job.
+	Locks   bool    // The sink holds a lock while it is open, so a node cannot open it twice.
+	Program Program // the program to which the sink writes
 
-	// Clash says what several nodes of its role would share, with the remedy, as in "one stream: name it a-{node}"; "" = nothing.
+	// Clash describes the resource on which several nodes of the role would conflict, and gives the remedy, as in "one
+	// stream: name it a-{node}". It is "" if there is no conflict.
 	Clash string
-	// Warning completes the sentence "role NAME ..." for lint; "" = none.
+	// Warning is a lint warning that completes the sentence "role NAME ...", or "".
 	Warning string
 
-	// Delivered returns an error if the sink of a node has closed with acked records that nobody would find. It may be nil.
+	// Delivered returns an error if the sink on a node was closed with acked records in a location where no user would
+	// find them. Delivered may be nil.
 	Delivered func(node string) error
-	// Stored lists the objects that fit Objects. It gives each address a text that changes when the object is written. It is nil
-	// without Objects.
+	// Stored lists the existing objects that match Objects. It maps each address to a version string that changes
+	// whenever the object is written. Stored is nil if Objects is empty.
 	Stored func(context.Context) (map[string]string, error)
 
-	// These say where it writes. They may have placeholders, such as {node}.
-	File       string // a file of lines
-	Rotates    bool   // File or Objects names a series.
-	Database   string // a file in another format
-	Directory  string // gets a file for each record
+	// The remaining fields say where the sink writes. They may contain placeholders such as {node}.
+	//
+	// File is the path of a file of lines.
+	File       string
+	Rotates    bool   // File or Objects is the name template of a series of rotated outputs.
+	Database   string // the path of a file in another format, such as SQLite
+	Directory  string // a directory that gets one file per record
 	Objects    string // an address in an object store
-	RecordName string // names the file or object of each record
-	Sample     string // a path like those that it writes, to try patterns on
-	Shown      string // for the summary of a run
+	RecordName string // the name template for the file or object of each record
+	Sample     string // an example of a path that the sink writes, for testing glob patterns
+	Shown      string // the destination as shown in the summary of a run
 
-	Brokers []string // At these brokers,
-	Topic   string   // it writes this topic, which may have placeholders.
+	Brokers []string // the brokers to which the sink writes
+	Topic   string   // the topic that the sink writes, which may contain placeholders
 }
 
-// IsHiddenFromGlob reports whether a tap with this word of a glob leaves out all files that fit the sink's name. One like {json:app}.jsonl also
-// fits in-1.jsonl, so it counts only if the tap would read the file of any value.
-func (t SinkTraits) IsHiddenFromGlob(word string) bool {
+// IsHiddenFromGlob reports whether a tap with this glob pattern excludes all files that match the sink's name template,
+// so that the pipeline does not read its own output. A template such as {json:app}.jsonl also matches an input such as
+// in-1.jsonl, so it counts only if the pattern would match the file for an arbitrary value.
+func (t SinkTraits) IsHiddenFromGlob(pattern string) bool {
 	if fileseries.HasField(t.File) && !t.Rotates {
-		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(word))
+		return fileseries.Series{Name: t.File}.Typical().Meets(glob.Regexp(pattern))
 	}
 	return t.File != "" && (t.Rotates || t.ByLine)
 }
 
-// WritesByteStream reports whether the sink writes one stream of bytes, which can equal the output of a program exactly.
+// WritesByteStream reports whether the sink writes a single stream of bytes, which can equal a program's output
+// exactly.
 func (t SinkTraits) WritesByteStream() bool { return t.Stdout || t.File != "" }
 
-// DuplicateRisk says when a sink may store a record twice that it gets twice with the same ID.
+// DuplicateRisk says under which failures a sink may store a record twice when it receives the same ID twice.
 type DuplicateRisk int
 
 const (
-	DuplicatesAfterAnyFailure DuplicateRisk = iota // also after a fault of its server
-	DuplicatesAfterCrash                           // only after a node has died
-	DuplicatesOnOtherNode                          // only if the record comes to another node of its role
+	DuplicatesAfterAnyFailure DuplicateRisk = iota // even after a failure of the sink's server
+	DuplicatesAfterCrash                           // only after a node has crashed
+	DuplicatesOnOtherNode                          // only if the record is redelivered to another node of the role
 	DuplicatesNever
 )
 
-// StorageUnit says what a sink makes of a record.
+// StorageUnit says what a sink turns a record into.
 type StorageUnit int
 
 const (
-	StoresRecords  StorageUnit = iota // It takes each record as one thing, so by default it gets no blocks.
-	StoresText                        // It writes the lines one after another, without keys and headers.
-	StoresRows                        // It makes a row of each line, and names a line that fails by its number.
-	StoresMessages                    // It makes a message of each line, with the key and headers of its record.
+	// StoresRecords means that the sink treats each record as one item, so by default it receives no blocks.
+	StoresRecords StorageUnit = iota
+	// StoresText means that the sink writes the lines one after another, without keys or headers.
+	StoresText
+	// StoresRows means that the sink makes a row of each line, and identifies a failed line by its number.
+	StoresRows
+	// StoresMessages means that the sink makes a message of each line, with the key and headers of its record.
+	StoresMessages
 )
 
-// A Program is a command line, or the text of sh -c.
+// A Program is an external command: either an argument vector (Exec) or a script for sh -c (Sh).
 type Program struct {
 	Exec []string
 	Sh   string
 }
 
-// IsSet reports whether there is a program.
+// IsSet reports whether p names a program.
 func (p Program) IsSet() bool { return len(p.Exec) > 0 || p.Sh != "" }

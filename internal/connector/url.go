@@ -1,6 +1,8 @@
 package connector
 
-// Addresses, and variables in them. Pure but for variables of the environment.
+// This file parses the URLs in a pipeline file. It expands ${VARIABLE} references, escapes each value for the part of
+// the URL in which it appears, and keeps passwords out of logs and errors. It does no I/O other than reading
+// environment variables.
 
 import (
 	"net/url"
@@ -12,104 +14,109 @@ import (
 	"weir/internal/urltemplate"
 )
 
-// URL is an address that may hold a password. Only string(u) shows the password.
+// A URL is an address that may contain a password. Formatting or marshaling it masks the password; only the conversion
+// string(u) reveals it.
 type URL string
 
 func (u URL) String() string {
 	scheme, rest, ok := strings.Cut(string(u), "://")
-	if hasKeywords(string(u)) {
+	if isKeywordValueForm(string(u)) {
 		return keywordPassword.ReplaceAllString(string(u), "${1}***")
 	}
-	at := strings.LastIndexByte(rest[:authority(rest)], '@')
-	if !ok || at < 0 {
+	atSign := strings.LastIndexByte(rest[:authorityLen(rest)], '@')
+	if !ok || atSign < 0 {
 		return string(u)
 	}
-	user, _, has := strings.Cut(rest[:at], ":")
-	if has {
+	user, _, hasPassword := strings.Cut(rest[:atSign], ":")
+	if hasPassword {
 		user += ":***"
 	}
-	return scheme + "://" + user + rest[at:]
+	return scheme + "://" + user + rest[atSign:]
 }
 
-// GoString is for %#v.
+// GoString masks the password in %#v output.
 func (u URL) GoString() string { return u.String() }
 
-// MarshalText is for JSON.
+// MarshalText masks the password in JSON output.
 func (u URL) MarshalText() ([]byte, error) { return []byte(u.String()), nil }
 
-// URLType is a URL of one of the schemes.
-func URLType(schemes ...string) keys.Type[URL] {
-	return keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, _ string) (URL, error) { return readURL(d, n, schemes...) })
+// URLType parses a URL with one of the given schemes. The first scheme selects any special rules, such as those for
+// Postgres.
+func URLType(schemes ...string) configkey.Type[URL] {
+	return configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, _ string) (URL, error) { return readURL(d, n, schemes...) })
 }
 
-// readURL reads an address of one of the schemes. What is in it may be secret: no error repeats it.
-func readURL(d *keys.Decoder, n keys.Node, schemes ...string) (URL, error) {
-	written, err := d.Text(n, "url")
-	s, postgres := written, schemes[0] == "postgres"
+// readURL expands and validates an address with one of the given schemes. The address may contain secrets, so no error
+// message repeats it.
+func readURL(d *configkey.Decoder, n configkey.Node, schemes ...string) (URL, error) {
+	raw, err := d.Text(n, "url")
+	s, postgres := raw, schemes[0] == "postgres"
 	switch {
 	case err != nil:
-	case postgres && hasKeywords(written):
-		if found := keywordPassword.FindStringSubmatch(written); found != nil && !strings.Contains(found[2], "${") {
+	case postgres && isKeywordValueForm(raw):
+		if found := keywordPassword.FindStringSubmatch(raw); found != nil && !strings.Contains(found[2], "${") {
 			return "", d.Errorf(n, "url has a password that others could read: take it from a variable, as in password=${PASSWORD}")
 		}
-		s, err = d.ExpandFunc(n, written, escapeKeyword)
+		s, err = d.ExpandFunc(n, raw, escapeKeywordValue)
 	default:
-		s, err = d.ExpandFunc(n, written, new(escaper).escape)
+		s, err = d.ExpandFunc(n, raw, new(urlEscaper).escape)
 	}
-	if err != nil || strings.Contains(s, "${") || strings.Contains(s, keys.Placeholder) || postgres && hasKeywords(s) {
-		return URL(s), err // a variable without a value, or keywords, which the sink checks
+	if err != nil || strings.Contains(s, "${") || strings.Contains(s, configkey.Placeholder) || postgres && isKeywordValueForm(s) {
+		return URL(s), err // An unresolved variable, or the keyword/value form, which the sink validates.
 	}
 	if _, err := urltemplate.Fields(s); err != nil && strings.HasPrefix(schemes[0], "http") {
 		return "", d.Errorf(n, "%v", err)
 	}
 	u, err := url.Parse(s)
 	if postgres {
-		u, err = url.Parse(withOneHost(s))
+		u, err = url.Parse(withPlaceholderHost(s))
 	}
-	socket := err == nil && schemes[0] == "redis" && (u.Scheme == "unix" || u.Scheme == "redis+unix") && u.Host == "" && u.Path != ""
+	isUnixSocket := err == nil && schemes[0] == "redis" && (u.Scheme == "unix" || u.Scheme == "redis+unix") && u.Host == "" && u.Path != ""
 	switch {
 	case s == "":
-		return "", d.Errorf(n, "url has no value: %s is empty", written)
-	case err != nil, !socket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
+		return "", d.Errorf(n, "url has no value: %s is empty", raw)
+	case err != nil, !isUnixSocket && !strings.HasPrefix(schemes[0], "http") && strings.Contains(u.Path, "@"):
 		return "", d.Errorf(n, "url cannot be read: special characters of a password are written as %%XX")
-	case !socket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
+	case !isUnixSocket && (!slices.Contains(schemes, u.Scheme) || u.Host == ""):
 		return "", d.Errorf(n, "url must begin with %s:// and a host", strings.Join(schemes, ":// or "))
 	case u.Query().Has("password"):
 		return "", d.Errorf(n, "url has its password behind the question mark: write it before the host, as in %s://USER:PASSWORD@HOST", schemes[0])
 	}
-	if u.User != nil { // others find the end of a password by its first @
+	if u.User != nil { // Escape the user info, because other parsers end the password at the first @.
 		scheme, rest, _ := strings.Cut(s, "://")
-		s = scheme + "://" + u.User.String() + rest[strings.LastIndexByte(rest[:authority(rest)], '@'):]
+		s = scheme + "://" + u.User.String() + rest[strings.LastIndexByte(rest[:authorityLen(rest)], '@'):]
 	}
 	return URL(s), nil
 }
 
-// withOneHost replaces what package url cannot read of a URL of Postgres: no host, the path of a socket, or several hosts.
-func withOneHost(s string) string {
+// withPlaceholderHost replaces the host part of a Postgres URL with a dummy, because net/url cannot parse all that
+// libpq allows there: no host, a socket path, or several hosts.
+func withPlaceholderHost(s string) string {
 	scheme, rest, ok := strings.Cut(s, "://")
 	if !ok {
 		return s
 	}
-	end := authority(rest)
-	begin := strings.LastIndexByte(rest[:end], '@') + 1
-	if !postgresHosts.MatchString(rest[begin:end]) {
+	end := authorityLen(rest)
+	hostStart := strings.LastIndexByte(rest[:end], '@') + 1
+	if !postgresHosts.MatchString(rest[hostStart:end]) {
 		return s
 	}
-	return scheme + "://" + rest[:begin] + "host" + rest[end:]
+	return scheme + "://" + rest[:hostStart] + "host" + rest[end:]
 }
 
-// The forms of libpq (PostgreSQL manual, "Connection Strings").
+// These patterns match the forms that libpq accepts (PostgreSQL manual, "Connection Strings").
 var (
 	postgresHosts   = regexp.MustCompile(`^((\[[^]]+\]|[^:,]*)(:\d*)?(,|$))+$`)
-	keywords        = regexp.MustCompile(`^\s*\w+\s*=`)
+	keywordPrefix   = regexp.MustCompile(`^\s*\w+\s*=`)
 	keywordPassword = regexp.MustCompile(`(?s)(password\s*=\s*)('(?:\\.|[^'\\])*'?|(?:\\.|\S)*)`)
 )
 
-// hasKeywords reports whether an address has the form host=db.example dbname=app.
-func hasKeywords(s string) bool { return keywords.MatchString(s) }
+// isKeywordValueForm reports whether s has the libpq form "host=db.example dbname=app".
+func isKeywordValueForm(s string) bool { return keywordPrefix.MatchString(s) }
 
-// escapeKeyword returns the value of a variable as the value of a keyword needs it.
-func escapeKeyword(before, value, after string) string {
+// escapeKeywordValue escapes the value of a variable for a keyword/value connection string. before and after are the
+// text around the variable. It adds quotes if the variable is a keyword's entire value.
+func escapeKeywordValue(before, value, after string) string {
 	value = strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace(value)
 	if strings.HasSuffix(strings.TrimRight(before, " "), "=") && (after == "" || after[0] == ' ') {
 		return "'" + value + "'"
@@ -117,47 +124,48 @@ func escapeKeyword(before, value, after string) string {
 	return value
 }
 
-// authority is how many bytes of what follows the scheme are user, password and host.
-func authority(rest string) int {
+// authorityLen returns the length of the user, password and host at the start of rest, the part of a URL after "://".
+func authorityLen(rest string) int {
 	if end := strings.IndexAny(rest, "/?#"); end >= 0 {
 		return end
 	}
 	return len(rest)
 }
 
-// escaper goes through an address while that grows.
-type escaper struct {
-	seen        int  // bytes of it, once its path has begun
-	path, query bool // they have begun
+// A urlEscaper escapes the variables of one URL from left to right, and tracks which part of the URL the expansion has
+// reached.
+type urlEscaper struct {
+	scannedBytes    int // how much of the URL was already examined; set once the path has started
+	inPath, inQuery bool
 }
 
-// escape returns a value as its place in an address needs it. before and after are the text around it. A value at the
-// beginning is an address itself, and one behind the @ is a host: these stay as they are.
-func (e *escaper) escape(before, value, after string) string {
-	rest, inside := before[e.seen:], true
-	if !e.path {
-		_, rest, inside = strings.Cut(before, "://")
+// escape escapes the value of a variable as its location in the URL requires. before and after are the text around it.
+// Two kinds of value are left unchanged: one at the start, which is a URL itself, and one in the host.
+func (e *urlEscaper) escape(before, value, after string) string {
+	rest, afterScheme := before[e.scannedBytes:], true
+	if !e.inPath {
+		_, rest, afterScheme = strings.Cut(before, "://")
 	}
-	if !inside || strings.Contains(value, keys.Placeholder) {
+	if !afterScheme || strings.Contains(value, configkey.Placeholder) {
 		return value
 	}
-	e.path = e.path || authority(rest) < len(rest)
-	if e.path {
-		e.seen = len(before)
-		e.query = e.query || strings.ContainsAny(rest, "?#")
-		if e.query {
+	e.inPath = e.inPath || authorityLen(rest) < len(rest)
+	if e.inPath {
+		e.scannedBytes = len(before)
+		e.inQuery = e.inQuery || strings.ContainsAny(rest, "?#")
+		if e.inQuery {
 			return escapeAll(value)
 		}
 		return (&url.URL{Path: value}).EscapedPath()
 	}
-	if !strings.Contains(after[:authority(after)], "@") {
+	if !strings.Contains(after[:authorityLen(after)], "@") {
 		return value
 	}
-	if user, password, both := strings.Cut(value, ":"); both && rest == "" && after[0] == '@' {
+	if user, password, hasPassword := strings.Cut(value, ":"); hasPassword && rest == "" && after[0] == '@' {
 		return escapeAll(user) + ":" + escapeAll(password)
 	}
 	return escapeAll(value)
 }
 
-// escapeAll leaves no character that means something in an address.
+// escapeAll percent-encodes every character that has a special meaning in a URL.
 func escapeAll(s string) string { return strings.ReplaceAll(url.QueryEscape(s), "+", "%20") }

@@ -1,5 +1,5 @@
-// Package csv detects the form of a CSV file, and converts its rows to JSON objects. It opens no files: package text feeds it, and makes
-// records of the objects.
+// Package csv detects the format of a CSV file and converts its rows to JSON objects. It opens no files: package text
+// supplies the bytes, and makes records of the objects.
 package csv
 
 import (
@@ -13,19 +13,20 @@ import (
 	"golang.org/x/text/encoding/htmlindex"
 )
 
-// Dialect is what a pipeline says of its CSV. A field with the zero value is detected for each file, or has the default.
+// A Dialect holds the CSV settings from a pipeline file. A field with the zero value is detected separately for each
+// file, or takes its default.
 type Dialect struct {
-	Sep      string   `json:"sep,omitempty"`      // one character of ASCII
-	Skip     *int     `json:"skip,omitempty"`     // lines above the table
-	Encoding string   `json:"encoding,omitempty"` // of a file without a byte order mark; "" = UTF-8
-	Names    []string `json:"names,omitempty"`    // of the columns, where no row has them
+	Sep      string   `json:"sep,omitempty"`      // the field separator, one ASCII character
+	Skip     *int     `json:"skip,omitempty"`     // the number of lines above the table
+	Encoding string   `json:"encoding,omitempty"` // for files without a byte order mark; "" means UTF-8
+	Names    []string `json:"names,omitempty"`    // the column names, for files without a header row
 	Numbers  []string `json:"numbers,omitempty"`  // the columns that are numbers instead of strings
-	Decimal  string   `json:"decimal,omitempty"`  // the decimal mark of Numbers; "" = "."
-	Quotes   string   `json:"quotes,omitempty"`   // "backslash" or "none"; "" = a quote within quotes is doubled
-	Ragged   string   `json:"ragged,omitempty"`   // "fill" or "skip" rows with another number of fields; "" = refuse them
+	Decimal  string   `json:"decimal,omitempty"`  // the decimal mark in Numbers; "" means "."
+	Quotes   string   `json:"quotes,omitempty"`   // "backslash" or "none"; "" means that quotes are escaped by doubling
+	Ragged   string   `json:"ragged,omitempty"`   // "fill" or "skip" rows with the wrong number of fields; "" rejects them
 }
 
-// String returns the key as a pipeline file has it.
+// String formats the dialect as the csv key of a pipeline file. Error messages use it to suggest settings.
 func (c Dialect) String() string {
 	var parts []string
 	add := func(key string, values ...string) {
@@ -36,7 +37,7 @@ func (c Dialect) String() string {
 		for _, v := range values {
 			if v == "\t" {
 				v = "tab"
-			} else if !plainWord.MatchString(v) {
+			} else if !unquotedYAMLWord.MatchString(v) {
 				v = "'" + strings.ReplaceAll(v, "'", "''") + "'"
 			}
 			text += ", " + v
@@ -62,16 +63,17 @@ func (c Dialect) String() string {
 	return "csv: {" + strings.Join(parts, ", ") + "}"
 }
 
-var plainWord = regexp.MustCompile(`^\w[\w-]*$`)
+var unquotedYAMLWord = regexp.MustCompile(`^\w[\w-]*$`)
 
-// aliases are common names that the WHATWG Encoding Standard lacks.
-var aliases = map[string]string{
+// encodingAliases maps common encoding names that the WHATWG Encoding Standard lacks to standard names.
+var encodingAliases = map[string]string{
 	"latin-1": "latin1", "cp932": "shift_jis", "cp936": "gbk", "cp949": "euc-kr", "cp950": "big5",
 	"utf16": "utf-16", "utf16le": "utf-16le", "utf16be": "utf-16be",
 }
 
-// Charset returns the Encoding and its standard name; nil: it is not known. The names are those of the WHATWG Encoding Standard, the
-// aliases, and two code pages of the Windows console.
+// Charset returns the encoding that c.Encoding names, and its standard name. The encoding is nil if the name is unknown
+// or unsupported. Charset accepts the names in the WHATWG Encoding Standard, some common aliases, and two code pages of
+// the Windows console.
 func (c Dialect) Charset() (encoding.Encoding, string) {
 	switch name := strings.ToLower(c.Encoding); name {
 	case "cp437":
@@ -79,9 +81,9 @@ func (c Dialect) Charset() (encoding.Encoding, string) {
 	case "cp850":
 		return charmap.CodePage850, name
 	}
-	e, _ := htmlindex.Get(cmp.Or(aliases[strings.ToLower(c.Encoding)], c.Encoding))
+	e, _ := htmlindex.Get(cmp.Or(encodingAliases[strings.ToLower(c.Encoding)], c.Encoding))
 	name, err := htmlindex.Name(e)
-	if err != nil || name == "iso-2022-jp" || name == "replacement" { // a byte of these may look like a comma
+	if err != nil || name == "iso-2022-jp" || name == "replacement" { // In these, part of a character may look like a comma.
 		return nil, ""
 	}
 	return e, name

@@ -6,13 +6,14 @@ import (
 	"weir/internal/configkey"
 )
 
-// skipMax is the most lines that may be above a table.
-const skipMax = 10_000
+// maxSkipLines is the largest number of lines that may precede a table.
+const maxSkipLines = 10_000
 
-// DialectType is true, which it reads as nil, or a mapping.
+// DialectType parses the value of the csv key in a pipeline file. The value is either true, which yields a nil
+// *Dialect, or a mapping of settings.
 var DialectType = configkey.NewType(configkey.AnyOf(configkey.Flag.Schema, new(Dialect).keys().Schema()), readDialect)
 
-// EncodingType is the name of an encoding.
+// EncodingType parses and validates the name of a character encoding.
 var EncodingType = configkey.Text.WithCheck(checkEncoding)
 
 func (c *Dialect) keys() configkey.Set {
@@ -53,7 +54,7 @@ func readSep(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
 }
 
 func readSkip(d *configkey.Decoder, n configkey.Node, key string) (*int, error) {
-	lines, err := d.Int(n, key, 0, skipMax)
+	lines, err := d.Int(n, key, 0, maxSkipLines)
 	return &lines, err
 }
 

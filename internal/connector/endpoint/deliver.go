@@ -16,55 +16,61 @@ import (
 )
 
 const (
-	// failsMax is how many parts of a block may fail before the first one passes. Then the endpoint takes nothing now.
-	failsMax = 32
-	// memoBytesMax is how much a client remembers of unfinished blocks, in bytes. Forgetting costs requests.
-	memoBytesMax = 32 << 20
-	// resultBytes is what a remembered result costs besides its answer.
-	resultBytes = 512
+	// maxFailedPartsWithoutSuccess is how many parts of a block may fail before any has succeeded. Beyond that, the
+	// endpoint is assumed to reject everything for now.
+	maxFailedPartsWithoutSuccess = 32
+	// maxResultCacheBytes limits the results that a client caches for partly delivered blocks. Evicting them costs
+	// repeated requests.
+	maxResultCacheBytes = 32 << 20
+	// resultOverheadBytes is the memory charged for a cached result, in addition to its response.
+	resultOverheadBytes = 512
 )
 
 var newline = []byte{'\n'}
 
-// Deliver gives a record to the endpoint, and its answers to keep, in their order. keep must not change them.
+// Deliver sends a record to the endpoint, and calls onResponse with each response body in order. onResponse must not
+// modify the body.
 //
-// A block that is refused is posted in halves, down to the lines that are refused alone: these are a stream.PoisonLines. Where the
-// URL has fields, each line is a request. If the block has to come again, no part that is done with is posted again.
-func (c *Client) Deliver(ctx context.Context, r *stream.Record, keep func(answer []byte) error) error {
-	d := delivery{Client: c, r: r, keep: keep, last: r.Attempt >= c.cfg.Attempts}
+// One bad line should not make a whole block of lines a dead letter. A rejected block is therefore bisected: its halves
+// are posted separately, down to the lines that are rejected on their own, and those are returned as a
+// stream.PoisonLines error. If the URL has placeholders for record fields, each line is a separate request.
+//
+// If the block must be retried, the results of its finished parts are cached, so that they are not posted again.
+func (c *Client) Deliver(ctx context.Context, r *stream.Record, onResponse func(response []byte) error) error {
+	d := deliveryAttempt{Client: c, record: r, onResponse: onResponse, isLastAttempt: r.Attempt >= c.cfg.Attempts}
 	if c.url.HasFields() && !r.IsFile() && fieldpath.IsBlank(r.Body) {
 		return nil
 	}
 	if isOneRequest(c.url, r) {
-		answer, err := d.post(ctx, r.Body, "")
+		response, err := d.post(ctx, r.Body, "")
 		if err != nil {
 			return err
 		}
-		return keep(answer)
+		return onResponse(response)
 	}
-	d.lines, d.done = bytes.Split(r.Body, newline), c.memo.take(r.ID)
+	d.lines, d.finished = bytes.Split(r.Body, newline), c.results.remove(r.ID)
 	d.journal = stream.PartsOf(ctx, r)
 	var err error
 	if c.url.HasFields() {
-		err = d.eachLine(ctx)
+		err = d.postEachLine(ctx)
 	} else {
-		err = d.block(ctx)
+		err = d.postBlock(ctx)
 	}
 	if err != nil && !stream.IsPoison(err) {
-		c.memo.put(r.ID, d.done)
+		c.results.put(r.ID, d.finished)
 	}
 	return err
 }
 
-// isOneRequest reports whether a record cannot be taken apart into lines.
+// isOneRequest reports whether a record must be sent as a single request, because it cannot be split into lines.
 func isOneRequest(url *urltemplate.Template, r *stream.Record) bool {
 	return r.IsFile() || !bytes.Contains(r.Body, newline) || url.HasFields() && urltemplate.IsMultilineDocument(r.Body)
 }
 
-// RejectFunc returns those of an endpoint: the lines that lack a field of its URL.
+// RejectFunc returns the validation that needs no request: it rejects lines that lack a field used in the URL.
 func RejectFunc(url string) connector.RejectFunc {
 	t, err := urltemplate.Parse(url)
-	if err != nil || !t.HasFields() { // An error is that of a variable without a value.
+	if err != nil || !t.HasFields() { // An error here means that the URL has an unresolved variable.
 		return nil
 	}
 	return func(r *stream.Record) stream.FailedLines {
@@ -81,193 +87,201 @@ func RejectFunc(url string) connector.RejectFunc {
 	}
 }
 
-// DeliverBatch posts a record that the caller has made of so many lines, and returns the answer. The caller bisects a batch that fails.
-// So only single lines are judged, and a doubtful outcome of several is a plain error.
+// DeliverBatch posts a record that the caller has assembled from the given number of lines, and returns the response
+// body. The caller bisects a failed batch itself. Blame is therefore assigned only to single lines, and an
+// *AmbiguousError for several lines becomes a plain error.
 func (c *Client) DeliverBatch(ctx context.Context, r *stream.Record, lines int) ([]byte, error) {
-	d := delivery{Client: c, r: r, last: r.Attempt >= c.cfg.Attempts, mixed: lines > 1}
+	d := deliveryAttempt{Client: c, record: r, isLastAttempt: r.Attempt >= c.cfg.Attempts, isBatch: lines > 1}
 	return d.post(ctx, r.Body, "")
 }
 
-// delivery is one try at a record.
-type delivery struct {
+// A deliveryAttempt is one attempt to deliver one record. It may involve many requests.
+type deliveryAttempt struct {
 	*Client
-	r     *stream.Record
-	keep  func([]byte) error
-	last  bool // attempt
-	mixed bool // the record is a batch of several lines
-	lines [][]byte
-	done  *results
-	made  int // requests
+	record        *stream.Record
+	onResponse    func([]byte) error
+	isLastAttempt bool
+	isBatch       bool // The record is a DeliverBatch of several lines.
+	lines         [][]byte
+	finished      *blockResults // the parts that need not be posted again
+	requestCount  int
 
-	journal *stream.Parts // It has answers that outlast this process.
+	journal *stream.Parts // stores responses so that they survive a restart of this process
 
-	guilty *guilty // the first part that is to blame for what may be the endpoint's fault; so are its halves then, at once
+	// firstBlamed is the first part of the block that was blamed for an ambiguous failure. Once it is set, further
+	// ambiguous failures are blamed immediately, so that bisection does not wait again at each level.
+	firstBlamed *blamedError
 }
 
-// post makes one request. The first is paid for by the record, the others wait for the rate.
-func (d *delivery) post(ctx context.Context, body []byte, part string) ([]byte, error) {
+// post sends one request. The role's rate limit has already charged the record for its first request; later ones wait
+// for the limiter.
+func (d *deliveryAttempt) post(ctx context.Context, body []byte, part string) ([]byte, error) {
 	u, err := d.url.Expand(body)
 	if err != nil {
 		return nil, stream.Poison(err)
 	}
-	if d.made++; d.made > 1 {
+	if d.requestCount++; d.requestCount > 1 {
 		if err := stream.Pace(ctx, 1); err != nil {
 			return nil, err
 		}
 	}
-	t := d.judge.Start(d.r.ID, part)
-	again := t.again || d.r.Attempt > 1 && d.made == 1
-	answer, err := d.cfg.Post(ctx, &Request{Record: d.r, Part: part, body: body, url: u, again: again})
-	_, doubtful := err.(*AmbiguousError)
+	t := d.blame.Start(d.record.ID, part)
+	isRetry := t.isRetry || d.record.Attempt > 1 && d.requestCount == 1
+	response, err := d.cfg.Post(ctx, &Request{Record: d.record, Part: part, body: body, url: u, isRetry: isRetry})
+	_, ambiguous := err.(*AmbiguousError)
 	switch {
 	case err != nil && ctx.Err() != nil:
 		err = context.Cause(ctx)
-	case doubtful && d.mixed:
+	case ambiguous && d.isBatch:
 		err = errors.New(err.Error())
-	case doubtful && d.guilty != nil:
-		err = stream.Poison(&guilty{errors.New(err.Error()), d.guilty.sure})
-	case err != nil && stream.ExitCode(err) == 0 && d.last && d.lines != nil:
-		err = stream.Poison(&guilty{err, true})
+	case ambiguous && d.firstBlamed != nil:
+		err = stream.Poison(&blamedError{errors.New(err.Error()), d.firstBlamed.proven})
+	case err != nil && stream.ExitCode(err) == 0 && d.isLastAttempt && d.lines != nil:
+		err = stream.Poison(&blamedError{err, true})
 	default:
-		err = d.judge.Finish(t, d.last, err)
+		err = d.blame.Finish(t, d.isLastAttempt, err)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", d.name, err)
 	}
-	return answer, nil
+	return response, nil
 }
 
-// part posts the lines from lo to below hi, unless that was done before.
-func (d *delivery) part(ctx context.Context, lo, hi int) ([]byte, error) {
+// postPart posts the lines in the range [lo, hi), unless the cache or the journal already has their result.
+func (d *deliveryAttempt) postPart(ctx context.Context, lo, hi int) ([]byte, error) {
 	part := fmt.Sprintf("-%d-%d", lo, hi-1)
 	if hi-lo == len(d.lines) {
 		part = ""
 	}
-	res, known := d.done.of[part]
-	if known {
+	res, cached := d.finished.byPart[part]
+	if cached {
 		if res.discarded {
-			d.r.Calls.Reuse()
+			d.record.Calls.Reuse()
 		}
-		return res.answer, res.err
+		return res.response, res.err
 	}
 	if outs, found := d.journal.Find(lo, hi-lo); found && len(outs) == 1 {
 		return outs[0].Body, nil
 	}
-	res.answer, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
-	res.discarded = d.url.HasFields() && res.err == nil && d.journal == nil && !d.r.Calls.Redelivered()
-	d.done.note(part, res)
-	if res.err == nil && part != "" { // The inlet adds a whole record.
-		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.answer}})
+	res.response, res.err = d.post(ctx, bytes.Join(d.lines[lo:hi], newline), part)
+	res.discarded = d.url.HasFields() && res.err == nil && d.journal == nil && !d.record.Calls.Redelivered()
+	d.finished.add(part, res)
+	if res.err == nil && part != "" { // The inlet journals the result of a complete record.
+		d.journal.Add(lo, hi-lo, []stream.Out{{Body: res.response}})
 	}
-	return res.answer, res.err
+	return res.response, res.err
 }
 
-// block posts a block whole, or in parts as large as the endpoint takes them.
-func (d *delivery) block(ctx context.Context) error {
-	var refused post.Refused
-	var why error // of d.guilty
-	fails, passed := 0, false
-	err := refused.Sift(d.lines, 0, nil, func(lo, hi int) error {
-		answer, err := d.part(ctx, lo, hi)
+// postBlock posts the whole block, and bisects it as far as needed for the endpoint to accept the parts.
+func (d *deliveryAttempt) postBlock(ctx context.Context) error {
+	var rejected post.Refused
+	var firstBlamedErr error // the error that wraps d.firstBlamed
+	failures, anyAccepted := 0, false
+	err := rejected.Sift(d.lines, 0, nil, func(lo, hi int) error {
+		response, err := d.postPart(ctx, lo, hi)
 		if err == nil {
-			passed = true
-			return d.keep(answer)
+			anyAccepted = true
+			return d.onResponse(response)
 		}
-		if g, ok := errors.AsType[*guilty](err); ok {
-			d.guilty, why = cmp.Or(d.guilty, g), cmp.Or(why, err)
-			if fails++; fails > failsMax && !passed {
-				return errTakesNothing
+		if blamed, ok := errors.AsType[*blamedError](err); ok {
+			d.firstBlamed, firstBlamedErr = cmp.Or(d.firstBlamed, blamed), cmp.Or(firstBlamedErr, err)
+			if failures++; failures > maxFailedPartsWithoutSuccess && !anyAccepted {
+				return errAllPartsFailed
 			}
 		}
 		return err
 	})
-	switch nothing := errors.Is(err, errTakesNothing); {
-	case (nothing || err == nil) && !passed && d.guilty != nil && !d.guilty.sure && len(d.lines) > fewMax:
-		d.done = newResults() // so many lines are refused as all would be
-		return stream.Defer(refusedAlone, errors.New(why.Error()))
-	case nothing:
-		return why
+	switch allFailed := errors.Is(err, errAllPartsFailed); {
+	case (allFailed || err == nil) && !anyAccepted && d.firstBlamed != nil && !d.firstBlamed.proven && len(d.lines) > maxIsolatedFailures:
+		// So many rejected lines without any success point to the endpoint, not the lines. Discard the results and
+		// retry later.
+		d.finished = newBlockResults()
+		return stream.Defer(isolatedRejectionDelay, errors.New(firstBlamedErr.Error()))
+	case allFailed:
+		return firstBlamedErr
 	}
-	return cmp.Or(err, refused.Err())
+	return cmp.Or(err, rejected.Err())
 }
 
-var errTakesNothing = errors.New("each part of the block fails")
+var errAllPartsFailed = errors.New("each part of the block fails")
 
-// eachLine makes a request of each line. One that has to come again holds up no other.
-func (d *delivery) eachLine(ctx context.Context) error {
-	var refused post.Refused
-	var later error
+// postEachLine sends one request per line. A line that must be retried does not keep later lines from being posted,
+// unless the endpoint is ordered or the error affects all requests.
+func (d *deliveryAttempt) postEachLine(ctx context.Context) error {
+	var rejected post.Refused
+	var retryErr error
 	for i := range d.lines {
 		if fieldpath.IsBlank(d.lines[i]) {
 			continue
 		}
-		err := refused.Sift(d.lines[i:i+1], i, nil, func(int, int) error {
-			answer, err := d.part(ctx, i, i+1)
-			if err != nil || later != nil {
+		err := rejected.Sift(d.lines[i:i+1], i, nil, func(int, int) error {
+			response, err := d.postPart(ctx, i, i+1)
+			if err != nil || retryErr != nil {
 				return err
 			}
-			return d.keep(answer)
+			return d.onResponse(response)
 		})
 		if err != nil && (d.cfg.Ordered || ctx.Err() != nil || stream.ExitCode(err) != 0 && !stream.IsDeferred(err)) {
 			return err
 		}
-		later = cmp.Or(later, err)
+		retryErr = cmp.Or(retryErr, err)
 	}
-	return cmp.Or(later, refused.Err())
+	return cmp.Or(retryErr, rejected.Err())
 }
 
-// result is how a request has ended.
-type result struct {
-	answer []byte
-	err    error
+// A partResult is the outcome of one request.
+type partResult struct {
+	response []byte
+	err      error
 	// discarded says that the request counts as repeated if its block is retried, which may happen on another node.
 	discarded bool
 }
 
-// results are the parts of a block that are done with.
-type results struct {
-	of    map[string]result
-	bytes int
+// blockResults holds the final results of a block's parts: successes and permanent rejections.
+type blockResults struct {
+	byPart map[string]partResult
+	bytes  int
 }
 
-func newResults() *results { return &results{of: make(map[string]result)} }
+func newBlockResults() *blockResults { return &blockResults{byPart: make(map[string]partResult)} }
 
-func (rs *results) note(part string, r result) {
-	if size := len(r.answer) + resultBytes; (r.err == nil || stream.IsPoison(r.err)) && rs.bytes+size <= memoBytesMax {
-		rs.of[part] = r
+// add stores r if it is final and fits within maxResultCacheBytes.
+func (rs *blockResults) add(part string, r partResult) {
+	if size := len(r.response) + resultOverheadBytes; (r.err == nil || stream.IsPoison(r.err)) && rs.bytes+size <= maxResultCacheBytes {
+		rs.byPart[part] = r
 		rs.bytes += size
 	}
 }
 
-// memo keeps the results of blocks that have to come again.
-type memo struct {
-	mu    sync.Mutex
-	of    map[stream.ID]*results
-	bytes int
+// A resultCache holds the results of partly delivered blocks until they are retried.
+type resultCache struct {
+	mu       sync.Mutex
+	byRecord map[stream.ID]*blockResults // protected by mu
+	bytes    int                         // protected by mu
 }
 
-// take takes the results of a block out; they may be empty.
-func (m *memo) take(id stream.ID) *results {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	rs := m.of[id]
+// remove deletes the results of a block from the cache and returns them. They are empty if none were cached.
+func (c *resultCache) remove(id stream.ID) *blockResults {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	rs := c.byRecord[id]
 	if rs == nil {
-		return newResults()
+		return newBlockResults()
 	}
-	delete(m.of, id)
-	m.bytes -= rs.bytes
+	delete(c.byRecord, id)
+	c.bytes -= rs.bytes
 	return rs
 }
 
-func (m *memo) put(id stream.ID, rs *results) {
+func (c *resultCache) put(id stream.ID, rs *blockResults) {
 	if rs.bytes == 0 {
 		return
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.of == nil || m.bytes+rs.bytes > memoBytesMax { // some of these were finished on other nodes
-		m.of, m.bytes = make(map[stream.ID]*results), 0
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.byRecord == nil || c.bytes+rs.bytes > maxResultCacheBytes { // Evict all: some blocks were finished on other nodes.
+		c.byRecord, c.bytes = make(map[stream.ID]*blockResults), 0
 	}
-	m.of[id] = rs
-	m.bytes += rs.bytes
+	c.byRecord[id] = rs
+	c.bytes += rs.bytes
 }

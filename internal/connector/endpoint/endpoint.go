@@ -1,9 +1,10 @@
-// Package endpoint gives records to an HTTP endpoint, for roles and sinks alike: it makes the requests, takes blocks apart, and
-// decides whether an answer is the fault of a record.
+// Package endpoint delivers records to an HTTP endpoint, for both http roles and http sinks. It sends the requests,
+// bisects rejected blocks, and decides whether a failure is the fault of the record or of the endpoint.
 //
-//	Deliver ──> the record, or parts of it ──> Config.Post ──> Do ──> Outcome ──> BlameTracker.Finish
+//	Deliver ──> the record, or parts of it ──> Config.Post ──> Do ──> ClassifyResponse ──> BlameTracker.Finish
 //
-// It never waits out a failure: a record that has to come again goes back to package stream. It starts no goroutine.
+// The package never sleeps to retry a failure: a record that must be retried goes back to package stream. It starts no
+// goroutines.
 package endpoint
 
 import (
@@ -30,36 +31,37 @@ import (
 	"weir/stream"
 )
 
-// pingMax is how long a connection of HTTP/2 may be silent before it gets a ping, and how long the answer may take.
-const pingMax = 15 * time.Second
+// maxPingTimeout limits both how long an HTTP/2 connection may be silent before it is pinged, and how long the ping may
+// take.
+const maxPingTimeout = 15 * time.Second
 
-// Config says which endpoint gets records, and how.
+// Config says which endpoint receives the records, and how.
 type Config struct {
 	URL         string
-	Method      string // "" = POST
+	Method      string // "" means POST
 	Header      map[string]string
-	Dead, Retry []int         // see Table
-	Timeout     time.Duration // that Post allows
-	Attempts    int           // a record is blamed for what may be the endpoint's fault from this attempt on
-	Conns       int           // requests at once
-	Ordered     bool          // no line of a block overtakes another
-	// Post makes one request by Do, and returns the body of a 2xx.
+	Dead, Retry []int         // see StatusPolicy
+	Timeout     time.Duration // the time that Post allows for one request
+	Attempts    int           // the first attempt at which an ambiguous failure can be blamed on the record
+	Conns       int           // the maximum number of concurrent requests
+	Ordered     bool          // The lines of a block must be delivered in order.
+	// Post sends one request by calling Client.Do, and returns the body of a 2xx response.
 	Post func(context.Context, *Request) ([]byte, error)
 }
 
-// Client is an endpoint. Its methods may be called concurrently.
+// A Client delivers records to one endpoint. Its methods are safe for concurrent use.
 type Client struct {
-	cfg   Config
-	url   *urltemplate.Template
-	name  string // in errors
-	table StatusPolicy
-	kept  *http.Transport // its connections are used again
-	fresh *http.Transport // a connection for each request
-	judge BlameTracker
-	memo  memo
+	cfg          Config
+	url          *urltemplate.Template
+	name         string // the method and origin, for error messages
+	statusPolicy StatusPolicy
+	pooled       *http.Transport // reuses connections
+	unpooled     *http.Transport // opens a new connection for each request
+	blame        BlameTracker
+	results      resultCache
 }
 
-// New makes a client. Its error is a *stream.ConfigError.
+// New creates a client. Any error is a *stream.ConfigError.
 func New(cfg Config) (*Client, error) {
 	t, err := urltemplate.Parse(cfg.URL)
 	if err != nil {
@@ -74,87 +76,91 @@ func New(cfg Config) (*Client, error) {
 			return nil, &stream.ConfigError{Err: errors.New("http: the header Host must be a name or NAME:PORT, as in app.example")}
 		}
 	}
-	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), kept: NewTransport(cfg.Timeout)}
-	c.table = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
-	c.kept.MaxConnsPerHost, c.kept.MaxIdleConns, c.kept.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
-	c.kept.Proxy = once
-	c.fresh = NewTransport(cfg.Timeout)
-	c.fresh.DisableKeepAlives = true
+	c := &Client{cfg: cfg, url: t, name: strings.ToLower(cfg.Method) + " " + t.Origin(), pooled: NewTransport(cfg.Timeout)}
+	c.statusPolicy = StatusPolicy{cfg.Dead, cfg.Retry, urltemplate.CollectSecrets(cfg.URL, slices.Collect(maps.Values(cfg.Header))...)}
+	c.pooled.MaxConnsPerHost, c.pooled.MaxIdleConns, c.pooled.MaxIdleConnsPerHost = cfg.Conns, cfg.Conns, cfg.Conns
+	c.pooled.Proxy = proxyWithoutResend
+	c.unpooled = NewTransport(cfg.Timeout)
+	c.unpooled.DisableKeepAlives = true
 	return c, nil
 }
 
-// NewTransport returns one that closes a connection of HTTP/2 which has gone silent. net/http would use it for ever.
+// NewTransport returns a transport that uses pings to detect and close a dead HTTP/2 connection. By default, net/http
+// would keep using it forever.
 func NewTransport(timeout time.Duration) *http.Transport {
 	t := http.DefaultTransport.(*http.Transport).Clone()
 	t.MaxResponseHeaderBytes = post.HeaderBytesMax
-	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: min(timeout/2, pingMax), PingTimeout: min(timeout, pingMax)}
+	t.HTTP2 = &http.HTTP2Config{SendPingTimeout: min(timeout/2, maxPingTimeout), PingTimeout: min(timeout, maxPingTimeout)}
 	return t
 }
 
-// Close closes the idle connections, and the others when they are not in use any more.
-func (c *Client) Close() { c.kept.CloseIdleConnections() }
+// Close closes the idle connections now, and the others once they become idle.
+func (c *Client) Close() { c.pooled.CloseIdleConnections() }
 
-// Request is one request for a record.
+// A Request is one HTTP request for a record, or for a part of it.
 type Request struct {
 	Record *stream.Record
-	Part   string       // the lines that it has, from 0, as in -0-499; "": all
-	Moved  atomic.Int64 // bytes of bodies, either way
+	Part   string       // the range of lines, counted from 0, as in "-0-499"; "" for the whole record
+	Moved  atomic.Int64 // body bytes transferred so far, in both directions
 
-	// Post sets these. Config.Header goes over ContentType, and Header over Config.Header.
+	// Config.Post sets the next two fields. Config.Header overrides ContentType, and Header overrides Config.Header.
 	ContentType string
 	Header      map[string]string
 
-	body  []byte
-	url   *url.URL
-	again bool // it has failed before
+	body    []byte
+	url     *url.URL
+	isRetry bool // The same request has failed before.
 }
 
-// smallBody is the largest body that a socket takes at once, so that sending it shows no progress.
-const smallBody = 16 << 10
+// maxSmallBodyBytes is the largest body that a socket accepts in one write. Counting the bytes of such a body would not
+// show any real progress.
+const maxSmallBodyBytes = 16 << 10
 
-// reader returns the body. net/http sends the headers in a packet of their own, unless it sees that the body is in memory.
-func (q *Request) reader() io.ReadCloser {
+// bodyReader returns a reader of the request body. A small body is not wrapped in a counter, because net/http sends the
+// headers in a separate packet unless it can see that the body is in memory.
+func (q *Request) bodyReader() io.ReadCloser {
 	body := io.NopCloser(bytes.NewReader(q.body))
-	if len(q.body) <= smallBody {
+	if len(q.body) <= maxSmallBodyBytes {
 		return body
 	}
-	return &counting{body, &q.Moved}
+	return &countingReader{body, &q.Moved}
 }
 
-// trace is how far a request came.
-type trace struct {
-	connected, reused, multiplexed, wrote, answered atomic.Bool
+// requestProgress records how far a request got. httptrace callbacks set its fields.
+type requestProgress struct {
+	connected, reused, multiplexed, wroteHeaders, gotResponse atomic.Bool
 }
 
-type traceKey struct{}
+type progressKey struct{}
 
-var errNoAnswer = errors.New("the connection was closed without an answer")
+var errNoResponse = errors.New("the connection was closed without an answer")
 
-// once is the Proxy of a transport, which net/http asks before each try. It refuses a second try of what was sent: net/http would
-// repeat a GET, or a request with an Idempotency-Key, on each idle connection in turn.
-func once(req *http.Request) (*url.URL, error) {
-	if t, ok := req.Context().Value(traceKey{}).(*trace); ok && t.wrote.Load() {
-		return nil, errNoAnswer
+// proxyWithoutResend is the Proxy function of the pooled transport. net/http calls it before each try, which makes it
+// the place to prevent a second try of a request that was already sent. Otherwise net/http would repeat a GET, or a
+// request with an Idempotency-Key, on every idle connection in turn.
+func proxyWithoutResend(req *http.Request) (*url.URL, error) {
+	if progress, ok := req.Context().Value(progressKey{}).(*requestProgress); ok && progress.wroteHeaders.Load() {
+		return nil, errNoResponse
 	}
 	return http.ProxyFromEnvironment(req)
 }
 
-// Do makes a request. With an error, connected says whether the endpoint may have got it.
+// Do sends a request. If it fails, connected reports whether the endpoint may have received the request.
 //
-// Servers close idle connections. So a request that gets no answer on a used connection of HTTP/1 is made once more, on a new one.
-// A record that has failed gets a new one at once, since the used ones may be dead.
+// Servers close idle connections, so a request that gets no response on a reused HTTP/1 connection is sent once more on
+// a new one. A record that has failed before gets a new connection right away, because the pooled ones may be dead.
 func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, connected bool, err error) {
-	transport, t := c.kept, new(trace)
-	if q.again {
-		transport = c.fresh
+	transport, progress := c.pooled, new(requestProgress)
+	if q.isRetry {
+		transport = c.unpooled
 	}
-	resp, err = transport.RoundTrip(c.request(ctx, q, t))
-	if err != nil && t.reused.Load() && !t.multiplexed.Load() && !t.answered.Load() && stream.Pace(ctx, 1) == nil && ctx.Err() == nil {
-		t = new(trace)
-		resp, err = c.fresh.RoundTrip(c.request(ctx, q, t))
+	resp, err = transport.RoundTrip(c.newHTTPRequest(ctx, q, progress))
+	if err != nil && progress.reused.Load() && !progress.multiplexed.Load() && !progress.gotResponse.Load() && stream.Pace(ctx, 1) == nil && ctx.Err() == nil {
+		progress = new(requestProgress)
+		resp, err = c.unpooled.RoundTrip(c.newHTTPRequest(ctx, q, progress))
 	}
 	if err == nil {
-		resp.Body = &counting{resp.Body, &q.Moved}
+		resp.Body = &countingReader{resp.Body, &q.Moved}
 		return resp, true, nil
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
@@ -164,33 +170,34 @@ func (c *Client) Do(ctx context.Context, q *Request) (resp *http.Response, conne
 	case ctx.Err() != nil:
 		err = context.Cause(ctx)
 	case errors.Is(err, io.EOF):
-		err = errNoAnswer
-	case t.connected.Load():
-		err = c.table.Secrets.RedactError(err)
+		err = errNoResponse
+	case progress.connected.Load():
+		err = c.statusPolicy.Secrets.RedactError(err)
 	default:
 		err = dialerror.Explain(err)
 	}
-	return nil, t.connected.Load(), err
+	return nil, progress.connected.Load(), err
 }
 
-func (c *Client) request(ctx context.Context, q *Request, t *trace) *http.Request {
-	ctx = httptrace.WithClientTrace(context.WithValue(ctx, traceKey{}, t), &httptrace.ClientTrace{
-		GetConn: func(string) { t.connected.Store(t.wrote.Load()) }, // net/http tries again what it could not send
+// newHTTPRequest builds the http.Request for q, with a trace that updates progress.
+func (c *Client) newHTTPRequest(ctx context.Context, q *Request, progress *requestProgress) *http.Request {
+	ctx = httptrace.WithClientTrace(context.WithValue(ctx, progressKey{}, progress), &httptrace.ClientTrace{
+		GetConn: func(string) { progress.connected.Store(progress.wroteHeaders.Load()) }, // net/http retries unsent requests.
 		GotConn: func(got httptrace.GotConnInfo) {
 			secure, ok := got.Conn.(*tls.Conn)
-			t.multiplexed.Store(ok && secure.ConnectionState().NegotiatedProtocol == "h2")
-			t.connected.Store(true)
-			t.reused.Store(got.Reused)
+			progress.multiplexed.Store(ok && secure.ConnectionState().NegotiatedProtocol == "h2")
+			progress.connected.Store(true)
+			progress.reused.Store(got.Reused)
 		},
-		WroteHeaders:         func() { t.wrote.Store(true) },
-		GotFirstResponseByte: func() { t.answered.Store(true) },
+		WroteHeaders:         func() { progress.wroteHeaders.Store(true) },
+		GotFirstResponseByte: func() { progress.gotResponse.Store(true) },
 	})
 	req := (&http.Request{Method: c.cfg.Method, URL: q.url, Host: q.url.Host, Header: make(http.Header), Body: http.NoBody}).WithContext(ctx)
 	if c.hasBody() {
 		req.Header.Set("Content-Type", q.ContentType)
 	}
 	if c.hasBody() && len(q.body) > 0 {
-		req.GetBody = func() (io.ReadCloser, error) { return q.reader(), nil }
+		req.GetBody = func() (io.ReadCloser, error) { return q.bodyReader(), nil }
 		req.Body, _ = req.GetBody()
 		req.ContentLength = int64(len(q.body))
 	}
@@ -205,32 +212,33 @@ func (c *Client) request(ctx context.Context, q *Request, t *trace) *http.Reques
 			req.Header.Set(name, value)
 		}
 	}
-	req.Host = cmp.Or(req.Header.Get("Host"), req.Host) // net/http ignores the header
+	req.Host = cmp.Or(req.Header.Get("Host"), req.Host) // net/http ignores a Host entry in Header.
 	return req
 }
 
-// hasBody reports whether the record is the body of its request.
+// hasBody reports whether the record is sent as the body of its request.
 func (c *Client) hasBody() bool {
 	m := c.cfg.Method
 	return m != http.MethodGet && m != http.MethodHead && (m != http.MethodDelete || !c.url.HasFields())
 }
 
-// ClassifyResponse reads the beginning of an answer, and says what it means.
+// ClassifyResponse returns nil for a 2xx response. For any other, it reads the start of the body and returns the error
+// from StatusPolicy.Classify.
 func (c *Client) ClassifyResponse(resp *http.Response) error {
 	if resp.StatusCode/100 == 2 {
 		return nil
 	}
-	start, _ := io.ReadAll(io.LimitReader(resp.Body, answerRead)) // the status counts
-	return c.table.Classify(resp, start)
+	start, _ := io.ReadAll(io.LimitReader(resp.Body, maxErrorBodyBytes)) // Only the status matters.
+	return c.statusPolicy.Classify(resp, start)
 }
 
-// counting counts the bytes that are read.
-type counting struct {
+// A countingReader adds the number of bytes read to n.
+type countingReader struct {
 	io.ReadCloser
 	n *atomic.Int64
 }
 
-func (c *counting) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.ReadCloser.Read(p)
 	c.n.Add(int64(n))
 	return n, err

@@ -13,7 +13,7 @@ func TestHostHeader(t *testing.T) {
 		got := ""
 		if err == nil {
 			u, _ := url.Parse(c.cfg.URL)
-			got = c.request(t.Context(), &Request{Record: new(stream.Record), url: u}, new(trace)).Host
+			got = c.newHTTPRequest(t.Context(), &Request{Record: new(stream.Record), url: u}, new(requestProgress)).Host
 		}
 		if got != want {
 			t.Errorf("Host: %s is sent as %q (%v), want %q", value, got, err, want)

@@ -18,36 +18,39 @@ import (
 )
 
 const (
-	// noValue stands for a field that is missing, null or empty. Query engines read it as NULL.
-	noValue = "__HIVE_DEFAULT_PARTITION__"
-	// partMax is the most bytes between two slashes: Kafka's limit for a topic, and below the 255 of file systems.
-	partMax = 249
-	// valueMax is the most bytes of a value. Values that share a part get fewer, down to valueMin.
-	valueMax = 128
-	valueMin = 32
-	// hashBytes of a long value's hash replace its end, in hex.
+	// missingValueName replaces a field that is missing, null or empty. Query engines read it as NULL.
+	missingValueName = "__HIVE_DEFAULT_PARTITION__"
+	// maxSegmentBytes limits the text between two slashes. It is Kafka's limit for a topic name, and below the 255
+	// bytes that file systems allow.
+	maxSegmentBytes = 249
+	// maxValueBytes limits the escaped form of one field value. If several values share a path segment, their limit is
+	// lower, but at least minValueLimitBytes.
+	maxValueBytes      = 128
+	minValueLimitBytes = 32
+	// hashBytes is how many bytes of its hash, in hex, replace the end of a value that is too long.
 	hashBytes = 8
 )
 
-// An Alphabet says which characters of a value stay as they are. Each byte of another one becomes the Alphabet and two hex digits.
+// An Alphabet determines which characters of a field value may appear unchanged in a name. Its own value is the escape
+// character: each byte of any other character is written as the escape character and two hex digits.
 type Alphabet byte
 
 const (
-	PathAlphabet  Alphabet = '%' // of files and objects
-	TopicAlphabet Alphabet = '_' // of Kafka
+	PathAlphabet  Alphabet = '%' // for files and objects
+	TopicAlphabet Alphabet = '_' // for Kafka topics
 )
 
-// inAll reports whether each Alphabet has a character.
-func inAll(r rune) bool {
+// isAlwaysAllowed reports whether every Alphabet allows a character.
+func isAlwaysAllowed(r rune) bool {
 	return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' || 'A' <= r && r <= 'Z' || r == '-' || r == '_' || r == '.'
 }
 
-// keptASCII is has as a table, for the bytes that are characters by themselves.
-func (a Alphabet) keptASCII() (kept [256]bool) {
+// allowedASCII returns a lookup table of the ASCII characters that the alphabet allows.
+func (a Alphabet) allowedASCII() (allowed [256]bool) {
 	for r := range rune(utf8.RuneSelf) {
-		kept[r] = a.has(r)
+		allowed[r] = a.allows(r)
 	}
-	return kept
+	return allowed
 }
 
 func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
@@ -55,39 +58,40 @@ func (a Alphabet) appendEscaped(dst []byte, c byte) []byte {
 	return append(dst, byte(a), hex[c>>4], hex[c&15])
 }
 
-// appendValue is that of the Alphabet, and faster for a short value in ASCII.
+// appendValue gives the same result as Alphabet.appendValue, with a fast path for short ASCII values.
 func (n *Namer) appendValue(dst, value []byte) []byte {
-	out, all := dst, byte(0)
-	for _, c := range value[:min(len(value), n.limit+1)] {
-		all |= c
-		if n.kept[c] {
+	out, allBits := dst, byte(0)
+	for _, c := range value[:min(len(value), n.valueLimit+1)] {
+		allBits |= c
+		if n.allowed[c] {
 			out = append(out, c)
 		} else {
 			out = n.alphabet.appendEscaped(out, c)
 		}
 	}
-	if all >= utf8.RuneSelf || value[0] == '.' || len(out)-len(dst) > n.limit {
-		return n.alphabet.appendValue(dst, value, n.limit)
+	if allBits >= utf8.RuneSelf || value[0] == '.' || len(out)-len(dst) > n.valueLimit {
+		return n.alphabet.appendValue(dst, value, n.valueLimit)
 	}
 	return out
 }
 
-func (a Alphabet) has(r rune) bool {
-	if inAll(r) {
+func (a Alphabet) allows(r rune) bool {
+	if isAlwaysAllowed(r) {
 		return true
 	}
 	return a == PathAlphabet && r != utf8.RuneError && unicode.IsPrint(r) && !strings.ContainsRune(`/\%="*:<>?|#[]{}`, r)
 }
 
-// appendValue appends at most limit bytes for a value that is not empty. They have no slash, and no leading dot.
+// appendValue appends the escaped form of a non-empty value, which contains no slash and does not start with a dot. If
+// that form would exceed limit bytes, it is truncated and ends with a hash of the value.
 func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 	start := len(dst)
-	cut := start // The hash would fit after this.
+	hashOffset := start // the last character boundary after which the hash still fits
 	for i := 0; i < len(value); {
 		r, size := utf8.DecodeRune(value[i:])
-		kept := a.has(r) && (i > 0 || r != '.')
+		allowed := a.allows(r) && (i > 0 || r != '.')
 		for end := i + size; i < end; i++ {
-			if kept {
+			if allowed {
 				dst = append(dst, value[i])
 			} else {
 				dst = a.appendEscaped(dst, value[i])
@@ -95,151 +99,161 @@ func (a Alphabet) appendValue(dst, value []byte, limit int) []byte {
 		}
 		if n := len(dst) - start; n > limit {
 			sum := sha256.Sum256(value)
-			return fmt.Appendf(dst[:cut], "-%x", sum[:hashBytes])
+			return fmt.Appendf(dst[:hashOffset], "-%x", sum[:hashBytes])
 		} else if n < limit-2*hashBytes {
-			cut = len(dst)
+			hashOffset = len(dst)
 		}
 	}
 	return dst
 }
 
-// A Namer fills in the fields and the time of a line. It leaves all other placeholders. One goroutine at a time uses it.
+// A Namer computes the name of the file, object or Kafka topic that a line goes to. It expands a template such as
+// out/{json:app}/{date}.jsonl with the line's JSON fields and its time, and leaves other placeholders, such as {n},
+// unchanged. Field values are escaped and limited in length, so no record can produce an unsafe name.
+//
+// A Namer is not safe for concurrent use.
 type Namer struct {
-	pieces   []piece
-	alphabet Alphabet
-	kept     [256]bool       // of the alphabet
-	time     *fieldpath.Path // nil: the clock's
-	json     bool            // Lines must be JSON.
-	limit    int             // bytes of a value
-	zone     Zone
+	parts      []templatePart
+	alphabet   Alphabet
+	allowed    [256]bool       // alphabet.allowedASCII()
+	timeField  *fieldpath.Path // the field that holds a line's time; nil means the wall clock
+	readsJSON  bool            // lines must be JSON
+	valueLimit int             // maximum bytes of an escaped value
+	zone       Zone
 
-	from, until int64 // The texts of the pieces are those of this hour, in Unix time.
-	name, value []byte
+	hourStart, hourEnd int64 // in Unix seconds: the hour for which the time parts are formatted
+	nameBuf, valueBuf  []byte
 }
 
-// piece is a text, a time or a field.
-type piece struct {
-	text   string
-	layout string
-	field  *fieldpath.Path
+// templatePart is a part of a template: literal text, a time placeholder, or a field placeholder.
+type templatePart struct {
+	text   string          // the literal text, or the formatted time
+	layout string          // set for a time placeholder
+	field  *fieldpath.Path // set for a field placeholder
 }
 
-// NewNamer returns the Namer of a name. timeField is the path of a line's time; "": the clock counts.
-func NewNamer(name, timeField string, a Alphabet) *Namer {
-	n := &Namer{alphabet: a, kept: a.keptASCII(), json: timeField != "" || HasField(name), limit: valueMax}
+// NewNamer returns a Namer for a template. timeField is the path of the field that holds a line's time. If it is "",
+// the wall clock is used.
+func NewNamer(template, timeField string, a Alphabet) *Namer {
+	n := &Namer{alphabet: a, allowed: a.allowedASCII(), readsJSON: timeField != "" || HasField(template), valueLimit: maxValueBytes}
 	if timeField != "" {
-		n.time = new(fieldpath.Parse(timeField))
+		n.timeField = new(fieldpath.Parse(timeField))
 	}
-	shape := ""
-	for _, t := range tokens(name) {
-		p := piece{text: t, layout: layouts[t]}
-		if isField(t) {
-			p.field = new(pathOf(t))
+	sample := ""
+	for _, t := range tokenize(template) {
+		p := templatePart{text: t, layout: timeLayouts[t]}
+		if isFieldPlaceholder(t) {
+			p.field = new(fieldPathOf(t))
 			t = "\x00"
 		}
-		shape += SampleName(t, time.Time{})
-		n.pieces = append(n.pieces, p)
+		sample += SampleName(t, time.Time{})
+		n.parts = append(n.parts, p)
 	}
-	for part := range strings.SplitSeq(shape, "/") {
-		if fields := strings.Count(part, "\x00"); fields > 0 {
-			n.limit = max(valueMin, min(n.limit, (partMax-len(part))/fields))
+	for segment := range strings.SplitSeq(sample, "/") {
+		if fields := strings.Count(segment, "\x00"); fields > 0 {
+			n.valueLimit = max(minValueLimitBytes, min(n.valueLimit, (maxSegmentBytes-len(segment))/fields))
 		}
 	}
 	return n
 }
 
-// WithZone sets the zone of the names, and of times that have no offset. It returns n, which must not have named a line yet.
+// WithZone sets the time zone for names, and for input times that have no offset, and returns n. It must be called
+// before Name.
 func (n *Namer) WithZone(zone Zone) *Namer {
 	n.zone = zone
 	return n
 }
 
-// ReadsJSON reports whether a name depends on its line.
-func (n *Namer) ReadsJSON() bool { return n.json }
+// ReadsJSON reports whether names depend on the content of the line.
+func (n *Namer) ReadsJSON() bool { return n.readsJSON }
 
-// Name returns the name of a line, which is valid until the next call. An error is the reason for a dead letter.
+// Name returns the name for a line. The result is valid until the next call. An error means that the line is to become
+// a dead letter, and gives the reason.
 func (n *Namer) Name(line []byte, now time.Time) (_ []byte, err error) {
-	if n.json && !isDocument(line) && !isDocument(jsonl.Trim(line)) {
+	if n.readsJSON && !looksLikeJSON(line) && !looksLikeJSON(jsonl.Trim(line)) {
 		return nil, errors.New("it is no JSON object, and the sink takes its name from a field: parse it first")
 	}
-	if n.time != nil {
+	if n.timeField != nil {
 		if now, err = n.timeOf(line); err != nil {
 			return nil, err
 		}
 	}
-	if second := now.Unix(); second < n.from || second >= n.until {
+	if second := now.Unix(); second < n.hourStart || second >= n.hourEnd {
 		n.setHour(now)
 	}
-	name := n.name[:0]
-	for i := range n.pieces {
-		p := &n.pieces[i]
+	name := n.nameBuf[:0]
+	for i := range n.parts {
+		p := &n.parts[i]
 		if p.field == nil {
 			name = append(name, p.text...)
 			continue
 		}
 		found := p.field.Find(line)
-		n.value = fieldpath.AppendCanonicalKey(n.value[:0], found)
-		if len(n.value) > 0 {
-			name = n.appendValue(name, n.value)
-		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) { // Query engines read "app=" as an empty text.
-			name = append(name, noValue...)
+		n.valueBuf = fieldpath.AppendCanonicalKey(n.valueBuf[:0], found)
+		if len(n.valueBuf) > 0 {
+			name = n.appendValue(name, n.valueBuf)
+		} else if found == nil || !bytes.HasSuffix(name, []byte("=")) { // Query engines read "app=" as an empty string.
+			name = append(name, missingValueName...)
 		}
 	}
-	n.name = name
+	n.nameBuf = name
 	return name, nil
 }
 
-// isDocument reports whether a line has the ends of an object or an array.
-func isDocument(line []byte) bool {
+// looksLikeJSON reports whether a line starts and ends like a JSON object or array.
+func looksLikeJSON(line []byte) bool {
 	last := len(line) - 1
 	return last > 0 && (line[0] == '{' && line[last] == '}' || line[0] == '[' && line[last] == ']')
 }
 
-// setHour fills in the pieces for the hour of a time. The time of a line has the offset with which it was written.
+// setHour formats the time placeholders for the hour that contains t. If t comes from a line, it has the UTC offset
+// with which it was written there, so setHour can warn if the default zone puts the line under a different date.
 func (n *Namer) setHour(t time.Time) {
-	n.from, n.until = n.zone.hourOf(t)
-	for i := range n.pieces {
-		p := &n.pieces[i]
+	n.hourStart, n.hourEnd = n.zone.hourBounds(t)
+	for i := range n.parts {
+		p := &n.parts[i]
 		if p.layout == "" {
 			continue
 		}
-		p.text = t.In(n.zone.get()).Format(p.layout)
-		if n.zone.warning != nil && n.time != nil && p.layout != layouts["{hour}"] && p.text != t.Format(p.layout) {
-			n.zone.warning.give(t)
+		p.text = t.In(n.zone.locationOrUTC()).Format(p.layout)
+		if n.zone.warning != nil && n.timeField != nil && p.layout != timeLayouts["{hour}"] && p.text != t.Format(p.layout) {
+			n.zone.warning.logOnce(t)
 		}
 	}
 }
 
 func (n *Namer) timeOf(line []byte) (time.Time, error) {
-	found := n.time.Find(line)
+	found := n.timeField.Find(line)
 	if found == nil {
-		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.time)
+		return time.Time{}, fmt.Errorf("it has no field %s, from which the sink takes its time", n.timeField)
 	}
-	n.value = fieldpath.AppendUnquoted(n.value[:0], found)
-	t, ok := parseTime(string(n.value), n.zone.get())
+	n.valueBuf = fieldpath.AppendUnquoted(n.valueBuf[:0], found)
+	t, ok := parseTime(string(n.valueBuf), n.zone.locationOrUTC())
 	if !ok {
-		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.time, n.value)
+		return t, fmt.Errorf("its field %s is %.40q, which is no time: write it as 2026-03-01T12:00:00Z, or in seconds since 1970", n.timeField, n.valueBuf)
 	}
 	return t, nil
 }
 
-// webLayouts are the times of access logs, mail and HTTP.
+// webLayouts are the time formats of access logs, mail and HTTP.
 var webLayouts = []string{"02/Jan/2006:15:04:05 -0700", time.RFC1123Z, "Mon, 02 Jan 2006 15:04:05 GMT"}
 
-// secondsMax tells the units of Unix time apart. As seconds it is in the year 5138, and as milliseconds in 1973.
-const secondsMax = 1e11
+// maxUnixSeconds distinguishes the units of a Unix time: a larger number must be in a finer unit. As seconds it is in
+// the year 5138, and as milliseconds in 1973.
+const maxUnixSeconds = 1e11
 
-// parseTime reads a date, or Unix time in seconds, milliseconds, microseconds or nanoseconds. zone is that of a date without one.
+// parseTime parses a date, or a Unix time in seconds, milliseconds, microseconds or nanoseconds. zone applies to a date
+// that has no UTC offset.
 func parseTime(text string, zone *time.Location) (t time.Time, ok bool) {
 	if strings.IndexByte(text, '-') == len("2026") {
 		t, err := timeparse.ParseInLocation(text, zone)
 		return t, err == nil
 	}
-	if count, ok := parseCount(text); ok {
-		for count >= secondsMax {
+	if count, ok := parseFloor(text); ok {
+		for count >= maxUnixSeconds {
 			count /= 1000
 		}
-		return time.Unix(count, 0).UTC(), count > -secondsMax/10
+		return time.Unix(count, 0).UTC(), count > -maxUnixSeconds/10
 	}
 	for _, layout := range webLayouts {
 		if t, err := time.Parse(layout, text); err == nil {
@@ -249,8 +263,8 @@ func parseTime(text string, zone *time.Location) (t time.Time, ok bool) {
 	return t, false
 }
 
-// parseCount reads a number, and rounds it down.
-func parseCount(text string) (int64, bool) {
+// parseFloor parses a number, and rounds it down to an integer.
+func parseFloor(text string) (int64, bool) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
 		return n, true
 	}

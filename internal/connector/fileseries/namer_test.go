@@ -10,7 +10,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestNamesOfValues(t *testing.T) {
+func TestNamerEscapesFieldValues(t *testing.T) {
 	n := NewNamer("{json:a.b}/k={json:a.b}/{year}{month}{day}{hour}-{n}", "", PathAlphabet)
 	now := time.Date(2026, 3, 1, 0, 30, 0, 0, time.FixedZone("", 3600))
 	for value, want := range map[string]string{
@@ -18,8 +18,8 @@ func TestNamesOfValues(t *testing.T) {
 		`"../é"`: "%2E.%2Fé/k=%2E.%2Fé",
 		`"{n}%"`: "%7Bn%7D%25/k=%7Bn%7D%25",
 		`1.0`:    "1/k=1",
-		`""`:     noValue + "/k=",
-		`null`:   noValue + "/k=" + noValue,
+		`""`:     missingValueName + "/k=",
+		`null`:   missingValueName + "/k=" + missingValueName,
 	} {
 		got, err := n.Name([]byte(`{"a":{"b":`+value+"}}\r"), now)
 		if want += "/2026022823-{n}"; string(got) != want {
@@ -28,7 +28,7 @@ func TestNamesOfValues(t *testing.T) {
 	}
 }
 
-func TestNamesOfTimes(t *testing.T) {
+func TestNamerParsesTimeFormats(t *testing.T) {
 	n := NewNamer("{date} {hour}", "t", PathAlphabet)
 	for want, values := range map[string][]string{
 		"2026-02-28 23": {
@@ -56,7 +56,7 @@ func TestCheckName(t *testing.T) {
 	}
 }
 
-// A value stays one part of a name, which no other value has.
+// Any field value yields a single safe path segment, which differs from that of other values.
 func FuzzNamer(f *testing.F) {
 	for _, value := range []string{"", ".", "..", "/", "a\x00\n", "{n}", "2026-03-01T00:00:00", strings.Repeat("é/", 5000)} {
 		f.Add(value)
@@ -69,7 +69,7 @@ func FuzzNamer(f *testing.F) {
 			return string(got)
 		}
 		got := name(value, PathAlphabet)
-		if !filepath.IsLocal(got) || got[0] == '.' || strings.ContainsAny(got, "/\x00\n{") || len(got) > partMax || !utf8.ValidString(got) ||
+		if !filepath.IsLocal(got) || got[0] == '.' || strings.ContainsAny(got, "/\x00\n{") || len(got) > maxSegmentBytes || !utf8.ValidString(got) ||
 			got == name(value+"x", PathAlphabet) || !topic.MatchString(name(value, TopicAlphabet)) {
 			t.Errorf("%q becomes %q and %q", value, got, name(value, TopicAlphabet))
 		}

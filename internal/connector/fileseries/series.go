@@ -1,6 +1,7 @@
-// Package fileseries names the outputs of a sink that rotates, and says when each one ends. It knows nothing of where they are stored.
+// Package fileseries names the outputs (files or objects) of a sink that writes more than one, and determines when each
+// output ends. It does not know where the outputs are stored.
 //
-//	out/{date}/part-{n}.jsonl.gz  ->  out/2026-03-01/part-00000001.jsonl.gz, out/2026-03-01/part-00000002.jsonl.gz, …
+//	out/{date}/part-{n}.jsonl.gz -> out/2026-03-01/part-00000001.jsonl.gz, out/2026-03-01/part-00000002.jsonl.gz, …
 package fileseries
 
 import (
@@ -14,37 +15,43 @@ import (
 	"time"
 )
 
-// The placeholders of every series. template.go has those that a Namer fills in.
+// The placeholders that every series supports. template.go has the additional ones that a Namer fills in for each line.
 const (
-	date   = "{date}"
-	number = "{n}"
-	node   = "{node}"
+	datePlaceholder   = "{date}"
+	numberPlaceholder = "{n}"
+	nodePlaceholder   = "{node}"
 )
 
 const (
 	day = 24 * time.Hour
-	// digits is the width of {n}, by which names sort: enough for one output a second for three years.
-	digits = 8
+	// numberDigits is the zero-padded width of {n}, which makes names sort by number. It is enough for one output per
+	// second for three years.
+	numberDigits = 8
 )
 
-// Series is the name of a sink's outputs, and when it begins the next one.
+// Series describes the outputs of a sink: a template for their names, and the limits at which the sink rotates to the
+// next one. In the template, {n} is a running number, {date} is the current day, and {node} is the node's name.
 type Series struct {
-	Name  string        // with placeholders
-	Size  int64         // the most bytes of an output; 0 = no limit
-	Every time.Duration // the period of an output; 0 = a day if Name has {date}, else none
-	Zone  Zone          // of {date}, and of the periods
+	Name  string        // the template
+	Size  int64         // maximum bytes per output; 0 means no limit
+	Every time.Duration // rotation period; 0 means daily if Name has {date}, and otherwise never
+	Zone  Zone          // the time zone of {date} and of the periods
 }
 
-// Rotates reports whether the series has a limit. Without one, a pipeline file means the name as it is, as in earlier releases.
+// Rotates reports whether the series has a size or time limit. Without one, the name in a pipeline file is taken
+// literally, as in earlier releases.
 func (s Series) Rotates() bool { return s.Size > 0 || s.Every > 0 }
 
-// HasPlaceholder reports whether the name has {date} or {n}.
-func (s Series) HasPlaceholder() bool { return s.Numbered() || strings.Contains(s.Name, date) }
+// HasPlaceholder reports whether the template has {date} or {n}.
+func (s Series) HasPlaceholder() bool {
+	return s.Numbered() || strings.Contains(s.Name, datePlaceholder)
+}
 
-// Numbered reports whether each output gets a new name. Otherwise those of one day have the same.
-func (s Series) Numbered() bool { return strings.Contains(s.Name, number) }
+// Numbered reports whether the template has {n}, so that each output gets a new name. Otherwise all outputs of one day
+// have the same name.
+func (s Series) Numbered() bool { return strings.Contains(s.Name, numberPlaceholder) }
 
-// Check returns an error if two outputs could get one name.
+// Check returns an error if rotation could give two outputs the same name.
 func (s Series) Check() error {
 	daily := (s.HasPlaceholder() || strings.Contains(s.Name, "{day}")) && s.Every%day == 0
 	hourly := strings.Contains(s.Name, "{hour}") && s.Every == time.Hour
@@ -54,100 +61,102 @@ func (s Series) Check() error {
 	return errors.New("rotate needs {n} in the name to tell the files apart, as in 'out-{n}.jsonl'")
 }
 
-// Path returns the name of output n, which begins at a time.
-func (s Series) Path(begins time.Time, n int64) string {
-	return WithNumber(strings.ReplaceAll(s.Name, date, begins.In(s.Zone.get()).Format(time.DateOnly)), n)
+// Path returns the name of output number n, which starts at startAt.
+func (s Series) Path(startAt time.Time, n int64) string {
+	return WithNumber(strings.ReplaceAll(s.Name, datePlaceholder, startAt.In(s.Zone.locationOrUTC()).Format(time.DateOnly)), n)
 }
 
-// Shown returns the name with a * for each placeholder.
-func (s Series) Shown() string { return mask(s.Name, "*") }
+// Shown returns the template as a wildcard pattern, with a * for each placeholder other than {node}.
+func (s Series) Shown() string { return maskPlaceholders(s.Name, "*") }
 
-// End returns when an output ends that begins at a time; zero: never. Periods follow the clock, so one of 1h ends at the full hour.
-func (s Series) End(begins time.Time) (end time.Time) {
+// End returns when an output that starts at startAt must be closed, or the zero time for never. Periods are aligned to
+// the clock, so a period of 1h ends on the full hour.
+func (s Series) End(startAt time.Time) (end time.Time) {
 	if s.Every > 0 {
-		end = s.Zone.periodEnd(begins, s.Every)
+		end = s.Zone.periodEnd(startAt, s.Every)
 	}
-	midnight := s.Zone.periodEnd(begins, day)
-	if strings.Contains(s.Name, date) && s.Every <= day && (end.IsZero() || end.After(midnight)) {
+	midnight := s.Zone.periodEnd(startAt, day)
+	if strings.Contains(s.Name, datePlaceholder) && s.Every <= day && (end.IsZero() || end.After(midnight)) {
 		return midnight
 	}
 	return end
 }
 
-// Split returns the directory that all outputs are below, and the series relative to it.
-func (s Series) Split() (dir string, below Series) {
-	first := strings.Index(mask(s.Name, "\x00"), "\x00")
-	at := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
-	dir, s.Name = filepath.Clean(s.Name[:at]), s.Name[at:]
+// Split returns the deepest directory that contains all outputs, and the series relative to that directory.
+func (s Series) Split() (dir string, rel Series) {
+	first := strings.Index(maskPlaceholders(s.Name, "\x00"), "\x00")
+	dirLen := strings.LastIndex(s.Name[:max(first, 0)], "/") + 1
+	dir, s.Name = filepath.Clean(s.Name[:dirLen]), s.Name[dirLen:]
 	return dir, s
 }
 
-// Last returns the highest number in those of the paths that belong to the series; 0: there is none.
-func (s Series) Last(paths []string) (last int64) {
+// Last returns the highest {n} among the paths that belong to the series, or 0 if there is none.
+func (s Series) Last(paths []string) (highest int64) {
 	numberOf := s.Numbers()
 	for _, path := range paths {
-		last = max(last, numberOf(path))
+		highest = max(highest, numberOf(path))
 	}
-	return last
+	return highest
 }
 
-// Numbers returns a function that gives the number in a path; 0: the path does not belong to the series.
+// Numbers returns a parser that extracts {n} from a path. The parser returns 0 if the path does not belong to the
+// series.
 func (s Series) Numbers() func(path string) int64 {
-	pattern := s.pattern()
+	pattern := s.nameRegexp()
 	return func(path string) (n int64) {
 		if m := pattern.FindStringSubmatch(path); len(m) > 1 {
-			n, _ = strconv.ParseInt(m[1], 10, 64) // The pattern limits its digits.
+			n, _ = strconv.ParseInt(m[1], 10, 64) // The pattern limits the digits, so this cannot overflow.
 		}
 		return n
 	}
 }
 
-// Prefix returns the text with which all names begin.
+// Prefix returns the literal part of the template before its first placeholder other than {node}.
 func (s Series) Prefix() string {
-	prefix, _, _ := strings.Cut(mask(s.Name, "\x00"), "\x00")
+	prefix, _, _ := strings.Cut(maskPlaceholders(s.Name, "\x00"), "\x00")
 	return prefix
 }
 
-// BeforeNumber returns the text before the number, in the names of the outputs that begin at a time.
-func (s Series) BeforeNumber(begins time.Time) string {
-	s.Name, _, _ = strings.Cut(s.Name, number)
-	return s.Path(begins, 0)
+// BeforeNumber returns the text that precedes {n} in the names of the outputs that start at startAt.
+func (s Series) BeforeNumber(startAt time.Time) string {
+	s.Name, _, _ = strings.Cut(s.Name, numberPlaceholder)
+	return s.Path(startAt, 0)
 }
 
-// pattern matches the names of all outputs, on any node.
-func (s Series) pattern() *regexp.Regexp {
-	all := tokens(string([]rune(s.Name))) // As runes, it is UTF-8.
-	for i, t := range all {
+// nameRegexp returns an expression that matches the names of all outputs, on any node. Its first group captures {n}.
+func (s Series) nameRegexp() *regexp.Regexp {
+	tokens := tokenize(string([]rune(s.Name))) // Converting through runes replaces invalid UTF-8.
+	for i, t := range tokens {
 		switch {
-		case t == date:
-			all[i] = `\d{4}-\d\d-\d\d`
-		case t == number:
-			all[i] = fmt.Sprintf(`(\d{%d,18})`, digits)
-		case t == node:
-			all[i] = `[^/]+`
-		case isTime(t):
-			all[i] = strings.Repeat(`\d`, len(layouts[t]))
-		case isField(t):
-			all[i] = `[^/]*`
+		case t == datePlaceholder:
+			tokens[i] = `\d{4}-\d\d-\d\d`
+		case t == numberPlaceholder:
+			tokens[i] = fmt.Sprintf(`(\d{%d,18})`, numberDigits)
+		case t == nodePlaceholder:
+			tokens[i] = `[^/]+`
+		case isTimePlaceholder(t):
+			tokens[i] = strings.Repeat(`\d`, len(timeLayouts[t]))
+		case isFieldPlaceholder(t):
+			tokens[i] = `[^/]*`
 		default:
-			all[i] = regexp.QuoteMeta(t)
+			tokens[i] = regexp.QuoteMeta(t)
 		}
 	}
-	return regexp.MustCompile("^" + strings.Join(all, "") + "$")
+	return regexp.MustCompile("^" + strings.Join(tokens, "") + "$")
 }
 
-// Matcher returns a function that reports whether a path is that of an output of one of the series with these names.
+// Matcher returns a function that reports whether a path could be an output of any of the given name templates.
 func Matcher(names ...string) func(path string) bool {
 	var patterns []*regexp.Regexp
 	for _, name := range names {
-		patterns = append(patterns, Series{Name: absolute(name)}.pattern())
+		patterns = append(patterns, Series{Name: absPath(name)}.nameRegexp())
 	}
 	return func(path string) bool {
-		return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(absolute(path)) })
+		return slices.ContainsFunc(patterns, func(p *regexp.Regexp) bool { return p.MatchString(absPath(path)) })
 	}
 }
 
-func absolute(path string) string {
+func absPath(path string) string {
 	if abs, err := filepath.Abs(path); err == nil {
 		return abs
 	}

@@ -10,92 +10,95 @@ import (
 	"weir/internal/base/fieldpath"
 )
 
-// layouts has the placeholders of a time.
-var layouts = map[string]string{date: time.DateOnly, "{year}": "2006", "{month}": "01", "{day}": "02", "{hour}": "15"}
+// timeLayouts maps each time placeholder to its layout for time.Format.
+var timeLayouts = map[string]string{datePlaceholder: time.DateOnly, "{year}": "2006", "{month}": "01", "{day}": "02", "{hour}": "15"}
 
-// words are the placeholders but for those of fields.
-var words = []string{date, "{year}", "{month}", "{day}", "{hour}", number, node}
+// fixedPlaceholders lists all placeholders except {json:PATH}, which stands for a field of the line.
+var fixedPlaceholders = []string{datePlaceholder, "{year}", "{month}", "{day}", "{hour}", numberPlaceholder, nodePlaceholder}
 
 const fieldPrefix = "{json:"
 
-// tokens cuts a name into texts in braces and those between them.
-func tokens(name string) (all []string) {
+// tokenize splits the name template of a sink, such as out/{json:app}/{date}-{n}.jsonl, into placeholders, with their
+// braces, and the literal text between them.
+func tokenize(name string) (tokens []string) {
 	for name != "" {
 		end := strings.IndexByte(name[1:], '{') + 1
 		end = cmp.Or(end, len(name))
 		if closing := strings.IndexByte(name[:end], '}'); name[0] == '{' && closing > 0 {
 			end = closing + 1
 		}
-		all = append(all, name[:end])
+		tokens = append(tokens, name[:end])
 		name = name[end:]
 	}
-	return all
+	return tokens
 }
 
-func isField(token string) bool {
+func isFieldPlaceholder(token string) bool {
 	return strings.HasPrefix(token, fieldPrefix) && strings.HasSuffix(token, "}")
 }
 
-func isTime(token string) bool { return layouts[token] != "" }
+func isTimePlaceholder(token string) bool { return timeLayouts[token] != "" }
 
-func pathOf(token string) fieldpath.Path {
+func fieldPathOf(token string) fieldpath.Path {
 	return fieldpath.Parse(token[len(fieldPrefix) : len(token)-1])
 }
 
 // HasField reports whether a name has {json:PATH}.
-func HasField(name string) bool { return slices.ContainsFunc(tokens(name), isField) }
+func HasField(name string) bool { return slices.ContainsFunc(tokenize(name), isFieldPlaceholder) }
 
-// HasTime reports whether a name has {date} or a part of a time.
-func HasTime(name string) bool { return slices.ContainsFunc(tokens(name), isTime) }
+// HasTime reports whether a name has a time placeholder, such as {date} or {hour}.
+func HasTime(name string) bool { return slices.ContainsFunc(tokenize(name), isTimePlaceholder) }
 
-// NeedsNamer reports whether a name has a placeholder that only a Namer fills in.
+// NeedsNamer reports whether a name has a placeholder that only a Namer can fill in: a field, or a time other than
+// {date}.
 func NeedsNamer(name string) bool {
-	return slices.ContainsFunc(tokens(name), func(t string) bool { return isField(t) || isTime(t) && t != date })
+	return slices.ContainsFunc(tokenize(name), func(t string) bool { return isFieldPlaceholder(t) || isTimePlaceholder(t) && t != datePlaceholder })
 }
 
-// CheckName returns an error if a name has braces that are no placeholder.
+// CheckName returns an error if a name has braces that do not form a valid placeholder.
 func CheckName(name string) error {
-	for _, t := range tokens(name) {
+	for _, t := range tokenize(name) {
 		switch {
-		case t[0] != '{', slices.Contains(words, t):
+		case t[0] != '{', slices.Contains(fixedPlaceholders, t):
 		case !strings.HasSuffix(t, "}"):
 			return fmt.Errorf("%.40s has no }", t)
-		case isField(t):
-			if pathOf(t).IsLikelyTypo() {
+		case isFieldPlaceholder(t):
+			if fieldPathOf(t).IsLikelyTypo() {
 				return fmt.Errorf("%.40s names no field: write a path, as in {json:user.id}", t)
 			}
 		default:
-			return fmt.Errorf("there is no %.40s: it can be {json:PATH}, %s or %s", t, strings.Join(words[:len(words)-1], ", "), node)
+			return fmt.Errorf("there is no %.40s: it can be {json:PATH}, %s or %s", t, strings.Join(fixedPlaceholders[:len(fixedPlaceholders)-1], ", "), nodePlaceholder)
 		}
 	}
 	return nil
 }
 
-// SampleName returns a name that a line might get at a time. It leaves {node}, and unknown placeholders.
-func SampleName(name string, at time.Time) string {
-	all := tokens(WithNumber(name, 1))
-	for i, t := range all {
-		if isField(t) {
-			all[i] = "x"
-		} else if isTime(t) {
-			all[i] = at.UTC().Format(layouts[t])
+// SampleName returns a name that a line could get at the given time. It leaves {node} and unknown placeholders
+// unchanged.
+func SampleName(name string, now time.Time) string {
+	tokens := tokenize(WithNumber(name, 1))
+	for i, t := range tokens {
+		if isFieldPlaceholder(t) {
+			tokens[i] = "x"
+		} else if isTimePlaceholder(t) {
+			tokens[i] = now.UTC().Format(timeLayouts[t])
 		}
 	}
-	return strings.Join(all, "")
+	return strings.Join(tokens, "")
 }
 
-// WithNumber fills in {n}.
+// WithNumber replaces {n} with the zero-padded number n.
 func WithNumber(name string, n int64) string {
-	return strings.ReplaceAll(name, number, fmt.Sprintf("%0*d", digits, n))
+	return strings.ReplaceAll(name, numberPlaceholder, fmt.Sprintf("%0*d", numberDigits, n))
 }
 
-// mask replaces each placeholder but {node} by a text.
-func mask(name, by string) string {
-	all := tokens(name)
-	for i, t := range all {
-		if isField(t) || isTime(t) || t == number {
-			all[i] = by
+// maskPlaceholders replaces each placeholder other than {node} with replacement.
+func maskPlaceholders(name, replacement string) string {
+	tokens := tokenize(name)
+	for i, t := range tokens {
+		if isFieldPlaceholder(t) || isTimePlaceholder(t) || t == numberPlaceholder {
+			tokens[i] = replacement
 		}
 	}
-	return strings.Join(all, "")
+	return strings.Join(tokens, "")
 }

@@ -9,54 +9,58 @@ import (
 	"weir/internal/base/timeparse"
 )
 
-// Zone is the time zone of the dates in a sink's names. The zero value is UTC. It is safe for concurrent use.
+// Zone is the time zone for the dates and hours in the names of a sink's outputs. The zero value is UTC. A Zone is safe
+// for concurrent use.
 type Zone struct {
 	location *time.Location
-	warning  *zoneWarning // It is nil if the user has chosen the zone. A pointer keeps the configs of sinks comparable.
+	warning  *zoneWarning // nil if the user chose the zone; a pointer, so that sink configs stay comparable
 }
 
-// zoneWarning says once that a line's own date is not the one in its name.
+// zoneWarning warns once that a line was stored under a date other than the one written in it, because the sink
+// defaults to UTC.
 type zoneWarning struct {
 	log  *slog.Logger
 	role string
 	once sync.Once
 }
 
-func (w *zoneWarning) give(at time.Time) {
+func (w *zoneWarning) logOnce(lineTime time.Time) {
 	w.once.Do(func() {
 		w.log.Warn("the dates in a sink's names are in UTC, and differ from those in its lines: give the sink a zone, or zone: UTC if that is meant",
-			"role", w.role, "line_time", at.Format(time.RFC3339))
+			"role", w.role, "line_time", lineTime.Format(time.RFC3339))
 	})
 }
 
-// NewZone returns the zone of a name that has been checked. Without a name it is UTC, and warns once if that moves a line to another date.
-// The warning names the role. log may be nil.
+// NewZone returns the zone with the given IANA name, which must already have been validated. An empty name means UTC,
+// with a one-time warning that names the role if UTC moves a line to another date. log may be nil.
 func NewZone(name, role string, log *slog.Logger) Zone {
 	if name != "" || log == nil {
-		location, _ := time.LoadLocation(name) // An error gives nil.
+		location, _ := time.LoadLocation(name) // On error, location is nil, which means UTC.
 		return Zone{location: location}
 	}
 	return Zone{warning: &zoneWarning{log: log, role: role}}
 }
 
-func (z Zone) get() *time.Location { return cmp.Or(z.location, time.UTC) }
+func (z Zone) locationOrUTC() *time.Location { return cmp.Or(z.location, time.UTC) }
 
-// periodEnd returns when the period of the zone's clocks ends that a time is in.
+// periodEnd returns the end of the period that contains t, where periods of length every are aligned to the zone's wall
+// clock.
 func (z Zone) periodEnd(t time.Time, every time.Duration) time.Time {
-	return timeparse.PeriodEnd(t, every, z.get())
+	return timeparse.PeriodEnd(t, every, z.locationOrUTC())
 }
 
-// hourOf returns the span of Unix time around t in which the zone's clocks show the same hour.
-func (z Zone) hourOf(t time.Time) (from, until int64) {
-	t = t.In(z.get())
+// hourBounds returns the half-open range of Unix seconds around t during which the zone's wall clock shows the same
+// hour.
+func (z Zone) hourBounds(t time.Time) (from, until int64) {
+	t = t.In(z.locationOrUTC())
 	from = t.Unix() - int64(60*t.Minute()+t.Second())
 	until = from + int64(time.Hour/time.Second)
-	began, ends := t.ZoneBounds() // Some zones change within an hour.
-	if !began.IsZero() && !began.After(t) {
-		from = max(from, began.Unix())
+	zoneStart, zoneEnd := t.ZoneBounds() // Some zones change their offset in the middle of an hour.
+	if !zoneStart.IsZero() && !zoneStart.After(t) {
+		from = max(from, zoneStart.Unix())
 	}
-	if ends.After(t) {
-		until = min(until, ends.Unix())
+	if zoneEnd.After(t) {
+		until = min(until, zoneEnd.Unix())
 	}
 	return from, until
 }

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-func TestNamesInAZone(t *testing.T) {
-	for zone, pairs := range map[string][]string{ // a line's time, and its name
+func TestNamerUsesZone(t *testing.T) {
+	for zone, pairs := range map[string][]string{ // pairs of a line's time and its expected name
 		"Asia/Kolkata":     {`"2026-02-28T18:29:59Z"`, "2026-02-28 23", `"2026-02-28T18:30:00Z"`, "2026-03-01 00", `1772303399`, "2026-02-28 23"},
 		"America/New_York": {`"2026-03-01"`, "2026-03-01 00", `"2026-03-01 23:30"`, "2026-03-01 23", `"2026-03-08T07:00:00Z"`, "2026-03-08 03"},
 		"Pacific/Chatham":  {`"2026-09-26T13:59:00Z"`, "2026-09-27 02", `"2026-09-26T14:00:00Z"`, "2026-09-27 03", `"2026-09-26T13:58:00Z"`, "2026-09-27 02"},
@@ -23,15 +23,15 @@ func TestNamesInAZone(t *testing.T) {
 	}
 }
 
-func TestSeriesInAZone(t *testing.T) {
+func TestSeriesUsesZone(t *testing.T) {
 	s := Series{Name: "{date}-{n}", Zone: NewZone("Europe/Berlin", "", nil)}
-	begins := time.Date(2026, 3, 28, 23, 30, 0, 0, time.UTC)
-	if path, took := s.Path(begins, 1), s.End(begins).Sub(begins); path != "2026-03-29-00000001" || took != 22*time.Hour+30*time.Minute {
+	startAt := time.Date(2026, 3, 28, 23, 30, 0, 0, time.UTC)
+	if path, took := s.Path(startAt, 1), s.End(startAt).Sub(startAt); path != "2026-03-29-00000001" || took != 22*time.Hour+30*time.Minute {
 		t.Errorf("%s ends after %v", path, took)
 	}
 }
 
-func TestWarningOfUTC(t *testing.T) {
+func TestDefaultZoneWarnsWhenDateDiffers(t *testing.T) {
 	for _, c := range []struct {
 		name, zone, clock string
 		warnings          int

@@ -10,37 +10,37 @@ import (
 	"weir/topology"
 )
 
-// sizeDefault is the size of a line, in bytes.
-const sizeDefault = 128
+// defaultLineBytes is the default size of a generated line.
+const defaultLineBytes = 128
 
-// TapSettings says what made-up records look like.
+// TapSettings holds the pipeline file settings of a generate tap.
 type TapSettings struct {
-	Records int `json:",omitempty"` // how many; 0 = without end
-	Size    int `json:",omitempty"` // bytes of a line, without its end; 0 = 128
-	Rate    int `json:",omitempty"` // records a second; 0 = as fast as they are taken
+	Records int `json:",omitempty"` // the number of lines; 0 means unbounded
+	Size    int `json:",omitempty"` // bytes per line, without the newline; 0 means 128
+	Rate    int `json:",omitempty"` // lines per second; 0 means as fast as they are consumed
 }
 
-func (s *TapSettings) keys() keys.Set {
-	return keys.Set{
-		"records": keys.Count(math.MaxInt).Bind(&s.Records, keys.ChangesResults, "How many lines to generate (default: no limit)."),
-		"size":    keys.Size(topology.RecordBytesCeiling).Bind(&s.Size, keys.ChangesResults, "The size of a line, as in 1KiB (default: 128)."),
-		"rate":    keys.Count(math.MaxInt).Bind(&s.Rate, keys.TuningOnly, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
+func (s *TapSettings) keys() configkey.Set {
+	return configkey.Set{
+		"records": configkey.Count(math.MaxInt).Bind(&s.Records, configkey.ChangesResults, "How many lines to generate (default: no limit)."),
+		"size":    configkey.Size(topology.RecordBytesCeiling).Bind(&s.Size, configkey.ChangesResults, "The size of a line, as in 1KiB (default: 128)."),
+		"rate":    configkey.Count(math.MaxInt).Bind(&s.Rate, configkey.TuningOnly, "How many lines to generate per second (default: as fast as the pipeline accepts them)."),
 	}
 }
 
-// TapKind makes lines up.
+// TapKind declares the generate tap, which produces numbered test lines.
 var TapKind = connector.Tap[*TapSettings]{
 	Name: "generate",
 	Doc:  "Generates numbered test lines.",
-	Type: keys.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
+	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).keys}.Type(),
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
 			Endless: s.Records == 0, Resumes: true, Rereadable: s.Records > 0, StableIDs: true, Ordered: true, Trickles: s.Rate > 0,
 			Spent: "generates its lines only once: use a program, as in tap: {sh: seq 10}",
-			Size:  func() int64 { return int64(s.Records) * int64(cmp.Or(s.Size, sizeDefault)+1) },
+			Size:  func() int64 { return int64(s.Records) * int64(cmp.Or(s.Size, defaultLineBytes)+1) },
 		}
 	},
 	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
-		return NewTap(Lines{Records: s.Records, Size: cmp.Or(s.Size, sizeDefault), Rate: float64(s.Rate)}, env.Text)
+		return NewTap(Lines{Records: s.Records, Size: cmp.Or(s.Size, defaultLineBytes), Rate: float64(s.Rate)}, env.Text)
 	},
 }

@@ -1,4 +1,5 @@
-// Package generate is the tap that makes numbered lines, for trials and benchmarks. It starts no goroutines.
+// Package generate implements the tap that produces numbered lines, for experiments and benchmarks. It starts no
+// goroutines.
 package generate
 
 import (
@@ -15,95 +16,95 @@ import (
 	"weir/stream"
 )
 
-// Lines says what a generator makes.
+// Lines holds the parameters of the lines to generate.
 type Lines struct {
-	Records int     // lines in all; 0 = without end
-	Size    int     // bytes of a line without its newline; at least its number's 12
-	Rate    float64 // lines a second; 0 = as fast as they are taken
+	Records int     // the total number of lines; 0 means unbounded
+	Size    int     // bytes per line, without the newline; raised to the 12 digits of its number
+	Rate    float64 // lines per second; 0 means as fast as they are consumed
 }
 
-// Validate returns the first error, with the field's name.
-func (g Lines) Validate() error {
+// Validate returns an error that names the first invalid field.
+func (l Lines) Validate() error {
 	switch {
-	case g.Records < 0:
-		return fmt.Errorf("field Records: %d is negative", g.Records)
-	case g.Size < 0:
-		return fmt.Errorf("field Size: %d is negative", g.Size)
-	case g.Rate != 0 && !(g.Rate >= rateMin && g.Rate <= rateMax): // so NaN is refused
-		return fmt.Errorf("field Rate: %v lines a second is not between %v and %v", g.Rate, rateMin, rateMax)
+	case l.Records < 0:
+		return fmt.Errorf("field Records: %d is negative", l.Records)
+	case l.Size < 0:
+		return fmt.Errorf("field Size: %d is negative", l.Size)
+	case l.Rate != 0 && !(l.Rate >= minRate && l.Rate <= maxRate): // Written this way to reject NaN too.
+		return fmt.Errorf("field Rate: %v lines a second is not between %v and %v", l.Rate, minRate, maxRate)
 	}
 	return nil
 }
 
-// Rates for which the arithmetic of times is exact, in lines a second: one in 11 days, and one
-// a nanosecond.
+// These are the limits, in lines per second, within which the time arithmetic is exact: one line in 11 days, and one
+// per nanosecond.
 const (
-	rateMin = 1e-6
-	rateMax = 1e9
+	minRate = 1e-6
+	maxRate = 1e9
 )
 
-// Times of a generator with a rate.
+// These durations apply to a tap with a rate.
 const (
-	// catchUp is how much of the time in which nobody took lines is made up for at once: more
-	// would be a burst that the rate was to prevent.
-	catchUp = 100 * time.Millisecond
-	// blockTime is how much time a block of lines holds: what it delays its first line by.
-	blockTime = 100 * time.Millisecond
+	// maxCatchUp is how much lost time the tap makes up for after a period in which no lines were consumed. More would
+	// cause the kind of burst that the rate is meant to prevent.
+	maxCatchUp = 100 * time.Millisecond
+	// blockInterval is the time span of the lines in one block, and thus the delay of the block's first line.
+	blockInterval = 100 * time.Millisecond
 )
 
-// NewTap returns a tap of numbered lines, `000000000001 xxx…`, from 1. It gives the same lines
-// from the same mark. Blocks are counted in lines: g.Records are lines even there.
-func NewTap(g Lines, cfg text.Config) (stream.Tap, error) {
-	if err := cmp.Or(g.Validate(), cfg.Validate()); err != nil {
+// NewTap returns a tap of numbered lines, starting with `000000000001 xxx…`. It always produces the same lines from the
+// same position. params.Records counts lines, even if they are grouped into blocks.
+func NewTap(params Lines, cfg text.Config) (stream.Tap, error) {
+	if err := cmp.Or(params.Validate(), cfg.Validate()); err != nil {
 		return nil, fmt.Errorf("tap generate: %w", err)
 	}
-	if g.Size > text.MaxRecordBytes(cfg) {
-		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", g.Size, text.MaxRecordBytes(cfg))
+	if params.Size > text.MaxRecordBytes(cfg) {
+		return nil, fmt.Errorf("tap generate: Size: %d is more than a record may hold, %d bytes: raise record-max", params.Size, text.MaxRecordBytes(cfg))
 	}
-	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, g: g}, nil
+	return &generateTap{PartitionScope: text.NewPartitionScope(false, true), cfg: cfg, params: params}, nil
 }
 
 type generateTap struct {
 	text.PartitionScope
-	cfg text.Config
-	g   Lines
+	cfg    text.Config
+	params Lines
 }
 
 func (t *generateTap) Partitions(context.Context) ([]string, error) {
 	return []string{"generate"}, nil
 }
 
-// Open starts with the line at the mark; a rate counts from here.
-func (t *generateTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+// Open starts with the line at pos. Any rate is measured from this call.
+func (t *generateTap) Open(_ context.Context, partition string, pos stream.Position) (stream.Reader, error) {
 	if partition != "generate" {
 		return nil, fmt.Errorf("open tap generate: it has no partition %s", partition)
 	}
-	line := template(t.g.Size)
+	line := lineTemplate(t.params.Size)
 	r := text.NewFramingRule(t.cfg, text.FrameGrowingBlocks)
-	if t.cfg.Block && t.g.Rate > 0 {
+	if t.cfg.Block && t.params.Rate > 0 {
 		r.Cut = text.FrameFixedBlocks
-		r.Block = int(min(t.g.Rate*blockTime.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
+		r.Block = int(min(t.params.Rate*blockInterval.Seconds()*float64(len(line)), text.DefaultMaxBlockBytes))
 	}
-	from, err := read.ParseCountPosition(r, at, t.g.Size)
+	offset, err := read.ParseCountPosition(r, pos, t.params.Size)
 	if err != nil {
 		return nil, fmt.Errorf("open tap %s: %w", partition, err)
 	}
-	src := &generator{
-		g:     t.g,
-		line:  line,
-		made:  from / int64(len(line)),
-		how:   r.Hash(t.g.Size),
-		taken: from,
-		pace:  pace{rate: t.g.Rate, began: time.Now()},
+	src := &lineSource{
+		params:         t.params,
+		line:           line,
+		linesGenerated: offset / int64(len(line)),
+		ruleHash:       r.Hash(t.params.Size),
+		consumedBytes:  offset,
+		pacer:          pacer{rate: t.params.Rate, startedAt: time.Now()},
 	}
-	return text.NewReader(text.Config{Spread: t.cfg.Spread}, src, r, from), nil
+	return text.NewReader(text.Config{Spread: t.cfg.Spread}, src, r, offset), nil
 }
 
-// numberDigits is how many digits a line's number has; it begins anew after them.
+// numberDigits is the width of a line's number. The number wraps around when it overflows.
 const numberDigits = 12
 
-// template is a line of size bytes and its newline, its number to be written over.
-func template(size int) []byte {
+// lineTemplate returns a line of size bytes plus a newline. The caller overwrites its start with the line's number.
+func lineTemplate(size int) []byte {
 	line := bytes.Repeat([]byte("x"), max(size, numberDigits)+1)
 	if size > numberDigits {
 		line[numberDigits] = ' '
@@ -112,104 +113,105 @@ func template(size int) []byte {
 	return line
 }
 
-// generator is the source of the lines.
-type generator struct {
-	g     Lines
-	line  []byte // the present one
-	rest  []byte // what of it was not read yet
-	made  int64  // lines
-	how   uint32 // the hash of the rule
-	taken int64  // bytes
-	mark  []byte // after what was taken
-	pace  pace
+// lineSource is the text.Source that generates the lines.
+type lineSource struct {
+	params         Lines
+	line           []byte // the current line
+	unread         []byte // the suffix of line that Read has not yet returned
+	linesGenerated int64
+	ruleHash       uint32 // the hash of the framing rule and line size, stored in positions
+	consumedBytes  int64
+	position       []byte // the position after consumedBytes
+	pacer          pacer
 }
 
-func (s *generator) Read(ctx context.Context, p []byte) (int, error) {
-	due, err := s.due(ctx)
+func (s *lineSource) Read(ctx context.Context, p []byte) (int, error) {
+	due, err := s.waitForDueLines(ctx)
 	if err != nil {
 		return 0, err
 	}
 	n := 0
 	for n < len(p) {
-		if len(s.rest) == 0 {
+		if len(s.unread) == 0 {
 			if due <= 0 {
 				break
 			}
-			s.number()
+			s.nextLine()
 			due--
 		}
-		m := copy(p[n:], s.rest)
-		s.rest = s.rest[m:]
+		m := copy(p[n:], s.unread)
+		s.unread = s.unread[m:]
 		n += m
 	}
 	return n, nil
 }
 
-// due returns how many lines may be made now; it waits for the first where there is a rate.
-func (s *generator) due(ctx context.Context) (int, error) {
+// waitForDueLines returns how many lines may be generated now. If there is a rate, it waits until one is due.
+func (s *lineSource) waitForDueLines(ctx context.Context) (int, error) {
 	due := math.MaxInt
-	if s.g.Records > 0 {
-		due = s.g.Records - int(s.made)
+	if s.params.Records > 0 {
+		due = s.params.Records - int(s.linesGenerated)
 	}
 	switch {
-	case due <= 0 && len(s.rest) == 0:
+	case due <= 0 && len(s.unread) == 0:
 		return 0, io.EOF
-	case s.g.Rate == 0:
+	case s.params.Rate == 0:
 		return due, nil
-	case len(s.rest) > 0: // it has been waited for
+	case len(s.unread) > 0: // Finish the current line, which was already due.
 		return 0, nil
 	}
-	paced, err := s.pace.wait(ctx)
+	paced, err := s.pacer.wait(ctx)
 	return min(due, paced), err
 }
 
-// number makes the next line.
-func (s *generator) number() {
-	s.made++
-	s.pace.taken++
-	for i, v := numberDigits-1, s.made; i >= 0; i-- {
+// nextLine writes the next number into the current line and marks it as unread.
+func (s *lineSource) nextLine() {
+	s.linesGenerated++
+	s.pacer.linesIssued++
+	for i, v := numberDigits-1, s.linesGenerated; i >= 0; i-- {
 		s.line[i] = byte('0' + v%10)
 		v /= 10
 	}
-	s.rest = s.line
+	s.unread = s.line
 }
 
-func (s *generator) Consume(p []byte) stream.Position {
-	s.taken += int64(len(p))
-	s.mark = read.AppendCountPosition(s.mark[:0], s.how, s.taken)
-	return s.mark
+func (s *lineSource) Consume(p []byte) stream.Position {
+	s.consumedBytes += int64(len(p))
+	s.position = read.AppendCountPosition(s.position[:0], s.ruleHash, s.consumedBytes)
+	return s.position
 }
 
-func (s *generator) Location() (string, int64) { return "generate", s.taken }
+func (s *lineSource) Location() (string, int64) { return "generate", s.consumedBytes }
 
-func (s *generator) Close() error { return nil }
+func (s *lineSource) Close() error { return nil }
 
-// pace says how many lines are due.
-type pace struct {
-	rate  float64 // lines a second
-	began time.Time
-	taken int64 // lines, those included that nobody took in time
+// A pacer computes how many lines are due at a fixed rate.
+type pacer struct {
+	rate        float64 // lines per second
+	startedAt   time.Time
+	linesIssued int64 // includes the time slots that were dropped because of maxCatchUp
 }
 
-// due is how many lines there are to take at now: the first at once, then one each 1/rate.
-func (p *pace) due(now time.Time) int {
-	due := int64(p.rate*now.Sub(p.began).Seconds()) + 1 - p.taken
-	most := max(1, int64(p.rate*catchUp.Seconds()))
-	if due > most {
-		p.taken += due - most
-		due = most
+// dueLines returns how many lines may be generated at now. The first is due immediately, and another every 1/rate
+// seconds.
+func (p *pacer) dueLines(now time.Time) int {
+	due := int64(p.rate*now.Sub(p.startedAt).Seconds()) + 1 - p.linesIssued
+	maxBurst := max(1, int64(p.rate*maxCatchUp.Seconds()))
+	if due > maxBurst {
+		p.linesIssued += due - maxBurst
+		due = maxBurst
 	}
 	return int(due)
 }
 
-// wait returns how many lines are due once one is.
-func (p *pace) wait(ctx context.Context) (int, error) {
+// wait blocks until at least one line is due, and returns how many are.
+func (p *pacer) wait(ctx context.Context) (int, error) {
 	for {
-		if n := p.due(time.Now()); n > 0 {
+		if n := p.dueLines(time.Now()); n > 0 {
 			return n, nil
 		}
-		at := p.began.Add(time.Duration(float64(p.taken) / p.rate * float64(time.Second)))
-		if err := text.SleepIdle(ctx, max(time.Until(at), time.Microsecond)); err != nil { // at may be rounded down
+		dueAt := p.startedAt.Add(time.Duration(float64(p.linesIssued) / p.rate * float64(time.Second)))
+		if err := text.SleepIdle(ctx, max(time.Until(dueAt), time.Microsecond)); err != nil { // dueAt may be rounded down.
 			return 0, err
 		}
 	}

@@ -17,24 +17,24 @@ import (
 	"weir/stream"
 )
 
-func openGenerate(t *testing.T, g Lines, cfg text.Config, at stream.Position) stream.Reader {
+func openGenerate(t *testing.T, params Lines, cfg text.Config, pos stream.Position) stream.Reader {
 	t.Helper()
-	tp, err := NewTap(g, cfg)
+	tp, err := NewTap(params, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := taptest.Open(t, tp, at)
+	r, err := taptest.Open(t, tp, pos)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-func TestGenerate(t *testing.T) {
+func TestGenerateProducesNumberedLines(t *testing.T) {
 	for _, tc := range []struct {
-		g    Lines
-		cfg  text.Config
-		want string
+		params Lines
+		cfg    text.Config
+		want   string
 	}{
 		{Lines{Records: 2, Size: 16}, text.Config{}, `["000000000001 xxx" "000000000002 xxx"]`},
 		{Lines{Records: 2, Size: 13}, text.Config{}, `["000000000001 " "000000000002 "]`},
@@ -44,28 +44,28 @@ func TestGenerate(t *testing.T) {
 		{Lines{Records: 2, Rate: 1000}, text.Config{Block: true}, `["000000000001\n000000000002"]`},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			bodies, _, err := taptest.ReadAll(openGenerate(t, tc.g, tc.cfg, nil))
+			bodies, _, err := taptest.ReadAll(openGenerate(t, tc.params, tc.cfg, nil))
 			if got := fmt.Sprintf("%q", bodies); err != nil || got != tc.want {
-				t.Errorf("%+v: got %s, %v; want %s", tc.g, got, err, tc.want)
+				t.Errorf("%+v: got %s, %v; want %s", tc.params, got, err, tc.want)
 			}
 		})
 	}
 }
 
-// Lines of any size, larger than a read too, and the same ones from any mark.
+// Lines may have any size, even larger than one read, and resuming at a position yields the same lines.
 func TestGenerateSizes(t *testing.T) {
 	tier.Slow(t)
 	for _, size := range []int{12, 100, 4096, 100_000, 1 << 20} {
 		for _, block := range []bool{false, true} {
-			g := Lines{Records: 2<<20/size + 3, Size: size}
-			bodies, marks, err := taptest.ReadAll(openGenerate(t, g, text.Config{Block: block}, nil))
+			params := Lines{Records: 2<<20/size + 3, Size: size}
+			bodies, positions, err := taptest.ReadAll(openGenerate(t, params, text.Config{Block: block}, nil))
 			if err != nil {
 				t.Fatal(err)
 			}
 			all := string(taptest.JoinLines(bodies))
 			lines := strings.Split(strings.TrimSuffix(all, "\n"), "\n")
-			if len(lines) != g.Records {
-				t.Fatalf("%d lines of %d bytes, want %d", len(lines), size, g.Records)
+			if len(lines) != params.Records {
+				t.Fatalf("%d lines of %d bytes, want %d", len(lines), size, params.Records)
 			}
 			for i, l := range lines {
 				if len(l) != size || !strings.HasPrefix(l, fmt.Sprintf("%012d", i+1)) {
@@ -73,7 +73,7 @@ func TestGenerateSizes(t *testing.T) {
 				}
 			}
 			half := len(bodies) / 2
-			rest, _, err := taptest.ReadAll(openGenerate(t, g, text.Config{Block: block}, marks[half]))
+			rest, _, err := taptest.ReadAll(openGenerate(t, params, text.Config{Block: block}, positions[half]))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,42 +84,42 @@ func TestGenerateSizes(t *testing.T) {
 	}
 }
 
-// At a rate each line comes when it is due, not before and not in bursts.
-func TestGenerateRate(t *testing.T) {
+// With a rate, each line arrives when it is due: neither early nor in bursts.
+func TestGenerateKeepsRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := openGenerate(t, Lines{Rate: 8}, text.Config{}, nil)
-		began := time.Now()
+		startedAt := time.Now()
 		for i := range 100 {
 			if _, _, err := r.Next(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 			due := time.Duration(i) * time.Second / 8
-			if late := time.Since(began) - due; late < 0 || late > time.Millisecond {
+			if late := time.Since(startedAt) - due; late < 0 || late > time.Millisecond {
 				t.Fatalf("line %d came %v after its time", i+1, late)
 			}
 		}
 	})
 }
 
-// Who took nothing for a while gets a tenth of a second's lines at once, then the rate again.
-func TestGenerateCatchUp(t *testing.T) {
+// After a pause, the consumer immediately gets a tenth of a second's worth of lines, and then the normal rate again.
+func TestGenerateLimitsCatchUpBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := openGenerate(t, Lines{Rate: 1000}, text.Config{}, nil)
 		time.Sleep(time.Minute)
-		began := time.Now()
-		atOnce := 0
+		startedAt := time.Now()
+		burst := 0
 		for range 1000 {
 			if _, _, err := r.Next(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if time.Since(began) == 0 {
-				atOnce++
+			if time.Since(startedAt) == 0 {
+				burst++
 			}
 		}
-		if atOnce != 100 {
-			t.Errorf("%d lines at once, want 100", atOnce)
+		if burst != 100 {
+			t.Errorf("%d lines at once, want 100", burst)
 		}
-		if took := time.Since(began); took < 899*time.Millisecond || took > 901*time.Millisecond {
+		if took := time.Since(startedAt); took < 899*time.Millisecond || took > 901*time.Millisecond {
 			t.Errorf("1000 lines took %v, want 900 ms", took)
 		}
 	})
@@ -128,14 +128,14 @@ func TestGenerateCatchUp(t *testing.T) {
 func TestGenerateBlocksAtARate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := openGenerate(t, Lines{Rate: 1000, Size: 99}, text.Config{Block: true}, nil)
-		began := time.Now()
+		startedAt := time.Now()
 		for range 10 {
 			o, _, err := r.Next(t.Context())
 			if lines := bytes.Count(o.Body, []byte("\n")) + 1; err != nil || lines != 100 {
 				t.Fatalf("a block of %d lines, %v; want 100", lines, err)
 			}
 		}
-		if took := time.Since(began); took < 998*time.Millisecond || took > 1001*time.Millisecond {
+		if took := time.Since(startedAt); took < 998*time.Millisecond || took > 1001*time.Millisecond {
 			t.Errorf("1000 lines took %v, want 999 ms", took)
 		}
 	})
@@ -143,25 +143,25 @@ func TestGenerateBlocksAtARate(t *testing.T) {
 
 func TestGenerateIsInterrupted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := openGenerate(t, Lines{Rate: rateMin}, text.Config{}, nil)
+		r := openGenerate(t, Lines{Rate: minRate}, text.Config{}, nil)
 		if _, _, err := r.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		why := errors.New("why")
-		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Hour, why)
+		cause := errors.New("why")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), time.Hour, cause)
 		defer cancel()
-		if _, _, err := r.Next(ctx); !errors.Is(err, why) {
-			t.Errorf("error %v, want %v", err, why)
+		if _, _, err := r.Next(ctx); !errors.Is(err, cause) {
+			t.Errorf("error %v, want %v", err, cause)
 		}
 	})
 }
 
-func TestGenerateErrors(t *testing.T) {
+func TestGenerateRejectsInvalidParams(t *testing.T) {
 	nan := 0.0
 	nan /= nan
 	for _, tc := range []struct {
-		g   Lines
-		err string
+		params Lines
+		err    string
 	}{
 		{Lines{Records: -1}, "tap generate: field Records: -1 is negative"},
 		{Lines{Size: -1}, "tap generate: field Size: -1 is negative"},
@@ -170,7 +170,7 @@ func TestGenerateErrors(t *testing.T) {
 		{Lines{Rate: 1e10}, "tap generate: field Rate: 1e+10 lines a second is not between 1e-06 and 1e+09"},
 		{Lines{Rate: nan}, "tap generate: field Rate: NaN lines a second is not between 1e-06 and 1e+09"},
 	} {
-		if _, err := NewTap(tc.g, text.Config{}); taptest.ErrorMessage(err) != tc.err {
+		if _, err := NewTap(tc.params, text.Config{}); taptest.ErrorMessage(err) != tc.err {
 			t.Errorf("error %q, want %q", taptest.ErrorMessage(err), tc.err)
 		}
 	}

@@ -18,61 +18,65 @@ import (
 	"weir/stream"
 )
 
-// SinkConfig says where a sink posts to.
+// SinkConfig says where and how an HTTP sink posts its records.
 type SinkConfig struct {
-	// URL is http or https. A user and password in it are sent as basic authentication. {json:FIELD} in its path or query stands
-	// for that field of the record: then each line of a block is a request.
+	// URL is an http or https URL. A user and password in it are sent as basic authentication. {json:FIELD} in its path
+	// or query is replaced by that field of the record, in which case each line of a block is a separate request.
 	URL     string
-	Method  string // "" = POST
+	Method  string // "" means POST
 	Header  map[string]string
-	Timeout time.Duration // for one request, its answer included; 0 = 30 s
-	Ordered bool          // a record is posted only when the one before it was taken, or is a dead letter
+	Timeout time.Duration // for one request, including its response; 0 means 30 s
+	Ordered bool          // Post a record only after the previous one was accepted or dead-lettered.
 
-	Dead, Retry []int // statuses that make a dead letter, and that ask for later, whatever they mean otherwise
-	Attempts    int   // of the role: a record has them all where the fault may be the endpoint's; 0: it need not
+	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the
+	// default meaning of a status.
+	Dead, Retry []int
+	// Attempts is the role's number of attempts. A record gets all of them before it is blamed for a failure that may
+	// be the endpoint's fault. With 0, it can be blamed at any attempt.
+	Attempts int
 }
 
-// Limits of posting.
 const (
-	// sinkPostsMax is how many requests are under way at once: enough to hide a round trip, and few
-	// for a server that has a thread for each.
-	sinkPostsMax = 16
-	// answerBytesMax is how much of an answer is read so that its connection can be used again, in
-	// bytes; of a longer one the connection is closed.
-	answerBytesMax = 64 << 10
-	// drainWithin is how long the rest of an answer is waited for once its status is known.
-	drainWithin = time.Second
-	// knownMax is how many records of Writes that failed in part are remembered: two of
-	// the largest batches (4096). Forgetting costs requests, which their key makes harmless.
-	knownMax = 8192
-	// faultMin is how long an answer is waited out that may be the endpoint's fault, though the endpoint
-	// takes other records: longer than one of several servers behind an address is bad.
-	faultMin = 10 * time.Second
-	// faultPause is the shortest pause of such a record once its attempts are spent.
-	faultPause = time.Second
+	// maxConcurrentPosts is how many requests may be in flight. It is enough to hide the round-trip time, and few
+	// enough for a server with one thread per request.
+	maxConcurrentPosts = 16
+	// maxDrainBytes is how much of a response body is read so that its connection can be reused. If the body is longer,
+	// the connection is closed.
+	maxDrainBytes = 64 << 10
+	// drainTimeout is how long to wait for the rest of a response once its status is known.
+	drainTimeout = time.Second
+	// maxCachedOutcomes is how many records of partly failed Writes are remembered: two of the largest batches, which
+	// have 4096 records. Eviction costs repeated requests, which the idempotency key makes harmless.
+	maxCachedOutcomes = 8192
+	// minBlameDelay is how long a record is retried after an ambiguous failure, even though the endpoint accepts other
+	// records. It should outlast a brief failure of one of several servers behind the same address.
+	minBlameDelay = 10 * time.Second
+	// ambiguousRetryDelay is the minimum delay between the retries of such a record once its attempts are used up.
+	ambiguousRetryDelay = time.Second
 )
 
-// NewSink returns a sink that posts each record to an endpoint, up to 16 at once; a block of lines is one body.
-// Idempotency-Key is the record's ID in 80 hex digits, the same on every attempt. So a record that comes twice is
-// posted twice with one key.
+// NewSink returns a sink that posts each record to an endpoint, up to 16 concurrently. A block of lines is one request
+// body. The Idempotency-Key header is the record's ID in 80 hex digits, and is the same on every attempt, so a record
+// that is delivered twice is posted twice with the same key.
 //
-// 2xx acks the record. Whether it is durable then is up to the endpoint. The sink waits if there is no connection,
-// or an answer that asks for later (post.Outcome), as long as Retry-After says. Another 4xx is a
-// stream.Poison. A redirect, which would lose the body, and a certificate that is not trusted are a
-// *stream.ConfigError. No error shows a header, or the URL's user, password, path or query.
+// A 2xx response acks the record. Whether the record is durable by then is up to the endpoint. The sink retries if it
+// cannot connect, or if the response calls for a retry (see post.Outcome), and it honors Retry-After. Any other 4xx is
+// a stream.Poison. A redirect, which would lose the body, and an untrusted certificate are a *stream.ConfigError.
+// Errors never show a header, or the user, password, path or query of the URL.
 //
-// A block that is refused, or too large (413), is posted in halves, down to its lines. The lines that are refused
-// alone are the dead letter. The key of a part has the numbers of its lines at its end, as in -0-499.
+// A block that is rejected or too large (413) is bisected, down to single lines. Only the lines that are rejected on
+// their own become dead letters. The idempotency key of a part ends with its range of lines, as in -0-499.
 //
-// An answer such as 404 or 500, or none at all, may be the fault of the endpoint or of the record. The record waits, and others
-// go on. It is to blame if the endpoint takes these, and for a 5xx after 5 minutes in any case.
+// A response such as 404 or 500, or no response at all, may be the fault of either the endpoint or the record. That
+// record then waits while others proceed. It is blamed if the endpoint accepts the others, and in the case of a 5xx
+// after 5 minutes regardless.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
 	cfg.Timeout = cmp.Or(cfg.Timeout, store.ResponseTimeout)
-	s := &sink{cfg: cfg, known: make(map[stream.ID]sinkOutcome)}
+	s := &sink{cfg: cfg, outcomes: make(map[stream.ID]cachedOutcome)}
 	var err error
 	s.client, err = endpoint.New(endpoint.Config{
 		URL: cfg.URL, Method: cfg.Method, Header: cfg.Header, Dead: cfg.Dead, Retry: cfg.Retry, Timeout: cfg.Timeout,
-		Attempts: cfg.Attempts, Conns: sinkPostsMax, Ordered: cfg.Ordered, Post: s.post,
+		Attempts: cfg.Attempts, Conns: maxConcurrentPosts, Ordered: cfg.Ordered, Post: s.post,
 	})
 	if err != nil {
 		return nil, err
@@ -82,79 +86,83 @@ func NewSink(cfg SinkConfig) (stream.Sink, error) {
 
 type sink struct {
 	store.NoDedup
-	cfg    SinkConfig
-	client *endpoint.Client
-	known  map[stream.ID]sinkOutcome // of the records of Writes that failed
+	cfg      SinkConfig
+	client   *endpoint.Client
+	outcomes map[stream.ID]cachedOutcome // for the records of failed Writes
 }
 
-// sinkOutcome is the result of a record, and the number of records in its Write.
-type sinkOutcome struct {
-	err   error // nil: it was taken
-	among int
+// A cachedOutcome is the result of posting one record in a Write that failed.
+type cachedOutcome struct {
+	err       error // nil if the record was accepted
+	batchSize int   // the number of records in that Write
 }
 
-// Write posts the records. If some fail, the caller finds them by smaller Writes, which reuse the results and post nothing again.
-func (s *sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	if len(s.known) > knownMax {
-		clear(s.known)
+// Write posts the records. If some fail, the caller bisects the batch with smaller Writes to find them. Those Writes
+// reuse the cached outcomes, and post nothing twice.
+func (s *sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	if len(s.outcomes) > maxCachedOutcomes {
+		clear(s.outcomes)
 	}
-	results := s.postAll(ctx, rs)
-	err := worst(results)
+	results := s.postAll(ctx, records)
+	err := mostSevere(results)
 	if ctx.Err() != nil && err != nil {
 		err = context.Cause(ctx)
 	}
-	for i := range rs {
-		if err == nil || len(rs) == 1 {
-			delete(s.known, rs[i].ID)
-		} else if results[i] == nil || blamesRecord(results[i]) {
-			s.known[rs[i].ID] = sinkOutcome{results[i], len(rs)}
+	for i := range records {
+		if err == nil || len(records) == 1 {
+			delete(s.outcomes, records[i].ID)
+		} else if results[i] == nil || isRecordSpecific(results[i]) {
+			s.outcomes[records[i].ID] = cachedOutcome{results[i], len(records)}
 		}
 	}
 	return err
 }
 
-// blamesRecord reports whether an error is about its record, and says nothing of the others.
-func blamesRecord(err error) bool { return stream.IsPoison(err) || stream.IsDeferred(err) }
+// isRecordSpecific reports whether an error concerns only its own record, and implies nothing about the others.
+func isRecordSpecific(err error) bool { return stream.IsPoison(err) || stream.IsDeferred(err) }
 
-// postAll posts the records of which nothing is known yet, and returns what became of each; nil: it was taken.
-func (s *sink) postAll(ctx context.Context, rs []stream.Record) []error {
-	results := make([]error, len(rs))
-	var standing atomic.Bool // no further request is any use now
-	var g errgroup.Group     // each request ends by its timeout
-	g.SetLimit(sinkPostsMax)
+// postAll posts the records that have no cached outcome, and returns the result for each record. A nil result means
+// that the record was accepted.
+func (s *sink) postAll(ctx context.Context, records []stream.Record) []error {
+	results := make([]error, len(records))
+	var halted atomic.Bool // set when further requests would be useless or out of order
+	var g errgroup.Group   // Every request ends within its timeout.
+	g.SetLimit(maxConcurrentPosts)
 	if s.cfg.Ordered {
 		g.SetLimit(1)
 	}
-	for i := range rs {
-		// A record that has to wait is posted again by any Write that is no part of the search for it.
-		if was, known := s.known[rs[i].ID]; known && (!stream.IsDeferred(was.err) || len(rs) < was.among) {
-			results[i] = was.err
-			if was.err != nil && s.cfg.Ordered {
-				_ = g.Wait() // the records before it are posted
-				standing.Store(true)
+	for i := range records {
+		// A deferred record is posted again, unless this Write is smaller and thus part of the bisection that is
+		// looking for it.
+		if previous, cached := s.outcomes[records[i].ID]; cached && (!stream.IsDeferred(previous.err) || len(records) < previous.batchSize) {
+			results[i] = previous.err
+			if previous.err != nil && s.cfg.Ordered {
+				_ = g.Wait() // Let the earlier records be posted first.
+				halted.Store(true)
 			}
 			continue
 		}
 		results[i] = errNotTried
 		g.Go(func() error {
-			if standing.Load() || ctx.Err() != nil {
+			if halted.Load() || ctx.Err() != nil {
 				return nil
 			}
-			results[i] = s.client.Deliver(ctx, &rs[i], func([]byte) error { return nil })
-			if results[i] != nil && (s.cfg.Ordered || !blamesRecord(results[i])) {
-				standing.Store(true)
+			results[i] = s.client.Deliver(ctx, &records[i], func([]byte) error { return nil })
+			if results[i] != nil && (s.cfg.Ordered || !isRecordSpecific(results[i])) {
+				halted.Store(true)
 			}
 			return nil
 		})
 	}
-	_ = g.Wait() // its errors are in results
+	_ = g.Wait() // The errors are in results.
 	return results
 }
 
 var errNotTried = errors.New("not tried, as others failed")
 
-// worst returns the most serious error. The order is: wrong configuration, retry, poison, deferral.
-func worst(results []error) error {
+// mostSevere returns the most severe error. From most to least severe, the order is: configuration error, retry,
+// poison, deferral.
+func mostSevere(results []error) error {
 	for _, code := range [...]int{exitcode.Config, exitcode.Busy, exitcode.Data} {
 		for _, err := range results {
 			if stream.ExitCode(err) == code && !stream.IsDeferred(err) {
@@ -168,7 +176,7 @@ func worst(results []error) error {
 	return cmp.Or(results...)
 }
 
-// post makes a request.
+// post sends one request. It is the sink's endpoint.Config.Post function.
 func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, s.cfg.Timeout, fmt.Errorf("no answer for %v", s.cfg.Timeout))
 	defer cancel()
@@ -182,20 +190,20 @@ func (s *sink) post(ctx context.Context, q *endpoint.Request) ([]byte, error) {
 	case !connected:
 		return nil, stream.Retry(0, store.NetworkCause(err))
 	default:
-		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: faultPause, Proven: faultMin, Alone: store.RetryTimeout, Stands: true}
+		return nil, &endpoint.AmbiguousError{Err: store.NetworkCause(err), Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Stands: true}
 	}
 	defer resp.Body.Close()
-	enough := time.AfterFunc(drainWithin, cancel)
-	defer enough.Stop()
+	drainTimer := time.AfterFunc(drainTimeout, cancel)
+	defer drainTimer.Stop()
 	err = s.client.ClassifyResponse(resp)
-	_, _ = io.CopyN(io.Discard, resp.Body, answerBytesMax)
+	_, _ = io.CopyN(io.Discard, resp.Body, maxDrainBytes)
 	if err != nil && stream.ExitCode(err) == 0 {
-		err = &endpoint.AmbiguousError{Err: err, Pause: faultPause, Proven: faultMin, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
+		err = &endpoint.AmbiguousError{Err: err, Pause: ambiguousRetryDelay, Proven: minBlameDelay, Alone: store.RetryTimeout, Ever: store.RetryTimeout}
 	}
 	return nil, err
 }
 
-// Close closes the connections. All that was acked was answered.
+// Close closes the connections. There is nothing to flush, because records are acked only after their response.
 func (s *sink) Close() error {
 	s.client.Close()
 	return nil

@@ -19,64 +19,64 @@ import (
 	"weir/stream"
 )
 
-// posts is an endpoint that keeps what it took.
-type posts struct {
-	mu    sync.Mutex
-	taken map[string]string // key -> body
-	again int               // posted with a key that was taken
-	asked int
-	now   int // under way
-	most  int
-	// answer decides about a request; nil: it is taken.
-	answer func(w http.ResponseWriter, body string) (taken bool)
+// recordingEndpoint is an HTTP handler that records the bodies that it accepts.
+type recordingEndpoint struct {
+	mu          sync.Mutex
+	accepted    map[string]string // idempotency key -> body
+	duplicates  int               // accepted requests whose key was already known
+	requests    int
+	inFlight    int
+	maxInFlight int
+	// respond decides whether to accept a request. If it is nil, all requests are accepted.
+	respond func(w http.ResponseWriter, body string) (accepted bool)
 }
 
-func (p *posts) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (p *recordingEndpoint) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mu.Lock()
-	p.asked++
-	p.now++
-	p.most = max(p.most, p.now)
-	answer := p.answer
+	p.requests++
+	p.inFlight++
+	p.maxInFlight = max(p.maxInFlight, p.inFlight)
+	respond := p.respond
 	p.mu.Unlock()
 	defer func() {
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.now--
+		p.inFlight--
 	}()
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return
 	}
-	if answer != nil && !answer(w, string(body)) {
+	if respond != nil && !respond(w, string(body)) {
 		return
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	key := r.Header.Get("Idempotency-Key")
-	if _, ok := p.taken[key]; ok {
-		p.again++
+	if _, ok := p.accepted[key]; ok {
+		p.duplicates++
 	}
-	p.taken[key] = string(body)
+	p.accepted[key] = string(body)
 }
 
-func (p *posts) set(answer func(w http.ResponseWriter, body string) bool) {
+func (p *recordingEndpoint) setResponder(respond func(w http.ResponseWriter, body string) bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.answer = answer
+	p.respond = respond
 }
 
-func (p *posts) lines(*testing.T) []string {
+func (p *recordingEndpoint) lines(*testing.T) []string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var all []string
-	for _, body := range p.taken {
+	for _, body := range p.accepted {
 		all = append(all, strings.Split(body, "\n")...)
 	}
 	slices.Sort(all)
 	return all
 }
 
-func sinkServer(t *testing.T, h http.Handler) *httptest.Server {
+func startServer(t *testing.T, h http.Handler) *httptest.Server {
 	t.Helper()
 	s := httptest.NewUnstartedServer(h)
 	s.Config.ErrorLog = nil
@@ -95,34 +95,34 @@ func openSink(t *testing.T, cfg SinkConfig) stream.Sink {
 	return s
 }
 
-func TestSink(t *testing.T) {
-	p := &posts{taken: make(map[string]string)}
-	p.answer = func(w http.ResponseWriter, body string) bool {
+func TestSinkPassesStoreSuite(t *testing.T) {
+	p := &recordingEndpoint{accepted: make(map[string]string)}
+	p.respond = func(w http.ResponseWriter, body string) bool {
 		if body == "bad" {
 			http.Error(w, "no\nthank  you", http.StatusUnprocessableEntity)
 			return false
 		}
 		return true
 	}
-	server := sinkServer(t, p)
+	server := startServer(t, p)
 	storetest.Run(t, storetest.Store{
 		Open:  func(*testing.T) stream.Sink { return openSink(t, SinkConfig{URL: server.URL}) },
 		Lines: p.lines,
 		Bad:   "bad",
 		Alone: true,
 	})
-	if p.again != 80 { // those that the suite wrote again by another sink
-		t.Errorf("%d records were posted again, want 80", p.again)
+	if p.duplicates != 80 { // The suite writes these records again through a second sink.
+		t.Errorf("%d records were posted again, want 80", p.duplicates)
 	}
 }
 
-func TestSinkAtOnce(t *testing.T) {
-	p := &posts{taken: make(map[string]string)}
+func TestSinkPostsConcurrently(t *testing.T) {
+	p := &recordingEndpoint{accepted: make(map[string]string)}
 	full := make(chan struct{})
 	release := sync.OnceFunc(func() { close(full) }) // Several requests may see the last one arrive.
-	p.answer = func(http.ResponseWriter, string) bool {
+	p.respond = func(http.ResponseWriter, string) bool {
 		p.mu.Lock()
-		if p.now == sinkPostsMax && p.asked == sinkPostsMax {
+		if p.inFlight == maxConcurrentPosts && p.requests == maxConcurrentPosts {
 			release()
 		}
 		p.mu.Unlock()
@@ -133,19 +133,19 @@ func TestSinkAtOnce(t *testing.T) {
 		}
 		return true
 	}
-	server := sinkServer(t, p)
-	if err := openSink(t, SinkConfig{URL: server.URL}).Write(t.Context(), storetest.NumberedRecords(0, 5*sinkPostsMax), stream.Seen{}); err != nil {
+	server := startServer(t, p)
+	if err := openSink(t, SinkConfig{URL: server.URL}).Write(t.Context(), storetest.NumberedRecords(0, 5*maxConcurrentPosts), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	if p.most != sinkPostsMax {
-		t.Errorf("%d requests at once, want %d", p.most, sinkPostsMax)
+	if p.maxInFlight != maxConcurrentPosts {
+		t.Errorf("%d requests at once, want %d", p.maxInFlight, maxConcurrentPosts)
 	}
 }
 
-// Each answer has its meaning, and none hangs or fills the sink.
-func TestSinkAnswers(t *testing.T) {
+// Each kind of response maps to the right error, and none makes the sink hang or buffer without limit.
+func TestSinkClassifiesResponses(t *testing.T) {
 	tier.Slow(t)
-	long := strings.Repeat("x", 4*answerBytesMax)
+	long := strings.Repeat("x", 4*maxDrainBytes)
 	raw := func(text string) func(w http.ResponseWriter, _ string) bool {
 		return func(w http.ResponseWriter, _ string) bool {
 			c, _, err := w.(http.Hijacker).Hijack()
@@ -165,22 +165,22 @@ func TestSinkAnswers(t *testing.T) {
 			return false
 		}
 	}
-	const taken = 0
+	const accepted = 0
 	for name, tc := range map[string]struct {
-		answer func(w http.ResponseWriter, body string) bool
-		exit   int
-		text   string // after the address
+		respond func(w http.ResponseWriter, body string) bool
+		exit    int
+		text    string // the error message after the URL
 	}{
-		"no content":           {func(w http.ResponseWriter, _ string) bool { w.WriteHeader(204); return false }, taken, ""},
-		"a long answer":        {func(w http.ResponseWriter, _ string) bool { _, _ = io.WriteString(w, long); return false }, taken, ""},
-		"shorter than it says": {raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nabc"), taken, ""},
-		"longer than it says":  {raw("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcdef"), taken, ""},
+		"no content":           {func(w http.ResponseWriter, _ string) bool { w.WriteHeader(204); return false }, accepted, ""},
+		"a long answer":        {func(w http.ResponseWriter, _ string) bool { _, _ = io.WriteString(w, long); return false }, accepted, ""},
+		"shorter than it says": {raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\nabc"), accepted, ""},
+		"longer than it says":  {raw("HTTP/1.1 200 OK\r\nContent-Length: 3\r\n\r\nabcdef"), accepted, ""},
 		"without an end": {func(w http.ResponseWriter, _ string) bool {
 			w.WriteHeader(200)
 			w.(http.Flusher).Flush()
-			time.Sleep(2 * drainWithin)
+			time.Sleep(2 * drainTimeout)
 			return false
-		}, taken, ""},
+		}, accepted, ""},
 		"429":                  {status(429, "Retry-After", "7"), 75, "429 Too Many Requests: why"},
 		"503":                  {status(503), 75, "503 Service Unavailable: why"},
 		"408":                  {status(408), 75, "408 Request Timeout: why"},
@@ -197,8 +197,8 @@ func TestSinkAnswers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := &posts{taken: make(map[string]string), answer: tc.answer}
-			server := sinkServer(t, p)
+			p := &recordingEndpoint{accepted: make(map[string]string), respond: tc.respond}
+			server := startServer(t, p)
 			timeout := store.ResponseTimeout
 			if name == "a hang" {
 				timeout = 300 * time.Millisecond
@@ -215,12 +215,12 @@ func TestSinkAnswers(t *testing.T) {
 	}
 }
 
-// Of many records those that were taken are not posted again, whatever becomes of the others.
-func TestSinkPart(t *testing.T) {
-	p := &posts{taken: make(map[string]string)}
-	server := sinkServer(t, p)
+// The accepted records of a batch are not posted again, whatever happens to the others.
+func TestSinkDoesNotRepostAcceptedRecords(t *testing.T) {
+	p := &recordingEndpoint{accepted: make(map[string]string)}
+	server := startServer(t, p)
 	s := openSink(t, SinkConfig{URL: server.URL})
-	p.set(func(w http.ResponseWriter, body string) bool {
+	p.setResponder(func(w http.ResponseWriter, body string) bool {
 		if body >= "record 000050" {
 			w.WriteHeader(503)
 			return false
@@ -230,10 +230,10 @@ func TestSinkPart(t *testing.T) {
 	if err := s.Write(t.Context(), storetest.NumberedRecords(0, 1000), stream.Seen{}); stream.ExitCode(err) != 75 {
 		t.Fatalf("error %v, want a Retry", err)
 	}
-	if p.asked > 50+sinkPostsMax {
-		t.Errorf("asked %d times of an endpoint that stands after 50", p.asked)
+	if p.requests > 50+maxConcurrentPosts {
+		t.Errorf("asked %d times of an endpoint that stands after 50", p.requests)
 	}
-	p.set(func(w http.ResponseWriter, body string) bool {
+	p.setResponder(func(w http.ResponseWriter, body string) bool {
 		if body == "record 000500" {
 			w.WriteHeader(400)
 			return false
@@ -248,17 +248,17 @@ func TestSinkPart(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if p.again != 0 || len(p.taken) != 999 {
-		t.Errorf("%d records taken, %d posted again", len(p.taken), p.again)
+	if p.duplicates != 0 || len(p.accepted) != 999 {
+		t.Errorf("%d records taken, %d posted again", len(p.accepted), p.duplicates)
 	}
-	if n := len(s.(*sink).known); n != 0 {
+	if n := len(s.(*sink).outcomes); n != 0 {
 		t.Errorf("%d are still remembered", n)
 	}
 }
 
-func TestSinkRequest(t *testing.T) {
+func TestSinkBuildsRequest(t *testing.T) {
 	var got *http.Request
-	server := sinkServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r }))
+	server := startServer(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { got = r }))
 	s := openSink(t, SinkConfig{URL: strings.Replace(server.URL, "//", "//u:p@", 1) + "/a?b=c", Header: map[string]string{"Content-Type": "text/plain", "X-Y": "z"}})
 	rs := storetest.NumberedRecords(3, 4)
 	rs[0].Body = []byte("a\nb")
@@ -272,15 +272,15 @@ func TestSinkRequest(t *testing.T) {
 	}
 }
 
-func TestSinkNobodyThere(t *testing.T) {
-	nobody := servertest.FreeAddr()
+func TestSinkReportsConnectionErrors(t *testing.T) {
+	unusedAddr := servertest.FreeAddr()
 	tls := httptest.NewUnstartedServer(http.NotFoundHandler())
 	tls.Config.ErrorLog = nil
 	tls.StartTLS()
 	defer tls.Close()
 	for url, want := range map[string]string{
-		"http://" + nobody: "the server cannot be reached (connection refused): check the url, and that the server runs",
-		tls.URL:            "tls: failed to verify certificate: x509: certificate signed by unknown authority",
+		"http://" + unusedAddr: "the server cannot be reached (connection refused): check the url, and that the server runs",
+		tls.URL:                "tls: failed to verify certificate: x509: certificate signed by unknown authority",
 	} {
 		err := openSink(t, SinkConfig{URL: url}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		if err == nil || err.Error() != "post "+url+": "+want {
@@ -292,67 +292,67 @@ func TestSinkNobodyThere(t *testing.T) {
 	}
 }
 
-// Of a block that is refused, all lines arrive that the endpoint takes alone, and a part is posted once.
-func TestSinkBlock(t *testing.T) {
+// If a block is rejected, every line that the endpoint accepts on its own is delivered, and no part is posted twice.
+func TestSinkBisectsRejectedBlock(t *testing.T) {
 	lines := make([]string, 300)
 	for i := range lines {
 		lines[i] = fmt.Sprintf("line %03d", i)
 	}
 	for name, tc := range map[string]struct {
-		status func(body string) int
-		letter int // lines
+		status    func(body string) int
+		deadLines int
 	}{
 		"too large":   {func(body string) int { return map[bool]int{true: 413, false: 200}[len(body) > 100] }, 0},
-		"every tenth": {func(body string) int { return map[bool]int{true: 400, false: 200}[tenth(body)] }, 30},
+		"every tenth": {func(body string) int { return map[bool]int{true: 400, false: 200}[hasLineEndingIn7(body)] }, 30},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			p := &posts{taken: make(map[string]string)}
-			p.answer = func(w http.ResponseWriter, body string) bool {
+			p := &recordingEndpoint{accepted: make(map[string]string)}
+			p.respond = func(w http.ResponseWriter, body string) bool {
 				w.WriteHeader(tc.status(body))
 				return tc.status(body) == 200
 			}
-			s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL})
+			s := openSink(t, SinkConfig{URL: startServer(t, p).URL})
 			rs := storetest.NumberedRecords(0, 1)
 			rs[0].Body = []byte(strings.Join(lines, "\n"))
 			err := s.Write(t.Context(), rs, stream.Seen{})
-			if got := p.lines(t); len(got) != len(lines)-tc.letter || p.again != 0 {
-				t.Errorf("%d lines arrived, %d parts again", len(got), p.again)
+			if got := p.lines(t); len(got) != len(lines)-tc.deadLines || p.duplicates != 0 {
+				t.Errorf("%d lines arrived, %d parts again", len(got), p.duplicates)
 			}
-			if stream.IsPoison(err) != (tc.letter > 0) || !stream.IsPoison(err) && err != nil {
+			if stream.IsPoison(err) != (tc.deadLines > 0) || !stream.IsPoison(err) && err != nil {
 				t.Errorf("error %v", err)
 			}
 		})
 	}
 }
 
-// tenth reports whether one of the lines ends in 7.
-func tenth(body string) bool { return strings.Contains(body+"\n", "7\n") }
+func hasLineEndingIn7(body string) bool { return strings.Contains(body+"\n", "7\n") }
 
-// A record that may be at fault waits alone, and the search for it posts nothing.
-func TestSinkFault(t *testing.T) {
+// A record with an ambiguous failure is deferred by itself, and bisecting the batch to find it sends no further
+// requests.
+func TestSinkDefersAmbiguousFailure(t *testing.T) {
 	for _, status := range []int{404, 500} {
-		p := &posts{taken: make(map[string]string)}
-		p.answer = func(w http.ResponseWriter, body string) bool {
+		p := &recordingEndpoint{accepted: make(map[string]string)}
+		p.respond = func(w http.ResponseWriter, body string) bool {
 			if body == "record 000000" {
 				w.WriteHeader(status)
 			}
 			return body != "record 000000"
 		}
-		s := openSink(t, SinkConfig{URL: sinkServer(t, p).URL, Attempts: 3})
+		s := openSink(t, SinkConfig{URL: startServer(t, p).URL, Attempts: 3})
 		for _, span := range [][2]int{{0, 100}, {0, 50}, {0, 1}, {1, 50}, {50, 100}} {
 			err := s.Write(t.Context(), storetest.NumberedRecords(span[0], span[1]), stream.Seen{})
 			if span[0] == 0 && !stream.IsDeferred(err) || span[0] > 0 && err != nil {
 				t.Errorf("%d, records %v: %v", status, span, err)
 			}
 		}
-		if p.asked != 100 {
-			t.Errorf("%d: %d requests for 100 records", status, p.asked)
+		if p.requests != 100 {
+			t.Errorf("%d: %d requests for 100 records", status, p.requests)
 		}
 	}
 }
 
-// With an order no record overtakes another one: neither a slow one, nor one that has to be posted again.
+// In an ordered sink, no record overtakes an earlier one, even if that one is slow or must be posted again.
 func TestSinkKeepsOrder(t *testing.T) {
 	var mu sync.Mutex
 	var got []byte
@@ -360,7 +360,7 @@ func TestSinkKeepsOrder(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		if body[0] == 'a' {
-			time.Sleep(20 * time.Millisecond) // time for others to overtake it
+			time.Sleep(20 * time.Millisecond) // Give later records time to overtake it.
 		}
 		mu.Lock()
 		defer mu.Unlock()

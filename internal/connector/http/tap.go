@@ -1,5 +1,5 @@
-// Package http is the connector for HTTP. Its tap is a server that makes a record of each POST, and its sink sends records to a URL.
-// The goroutines of the server end when the tap's reader is closed.
+// Package http is the HTTP connector. Its tap is a server that makes a record of each POST, and its sink sends records
+// to a URL. The server's goroutines end when the tap's reader is closed.
 package http
 
 import (
@@ -32,61 +32,67 @@ import (
 
 // These limits protect the tap from its clients.
 const (
-	// requestsMax is the most requests that wait for their acks: as many as a link keeps records.
-	requestsMax = 4096
-	// connsMax is the most connections: room for as many that are told to come back.
-	connsMax = 2 * requestsMax
-	// bodiesMax is the most bytes of bodies that are read at once, beside one of any size.
-	bodiesMax = 32 << 20
-	// takeWait is how long a request waits for the tap to take it, before it is told to come back:
-	// longer than a hand-over, and an answer within 100 ms.
-	takeWait = 50 * time.Millisecond
-	// headerWait and bodyWait are what a client has to send either, and to read its answer.
-	headerWait = 5 * time.Second
-	bodyWait   = 30 * time.Second
-	idleWait   = 60 * time.Second
-	// headerBytesMax is the most a request's header may hold.
-	headerBytesMax = 16 << 10
+	// maxActiveRequests limits the requests that are being read or are waiting for their acks. It equals the number of
+	// unacked records that a link can hold.
+	maxActiveRequests = 4096
+	// maxConnections leaves space for as many connections again, whose clients are told to retry.
+	maxConnections = 2 * maxActiveRequests
+	// maxBufferedBodyBytes limits the memory of all bodies that are being read concurrently. A single body may exceed
+	// it.
+	maxBufferedBodyBytes = 32 << 20
+	// handoffTimeout is how long a request waits for Next to accept it before the client is told to retry. It is longer
+	// than a normal handoff, and still allows a response within 100 ms.
+	handoffTimeout = 50 * time.Millisecond
+	// headerTimeout and bodyTimeout limit how long a client may take to send the header and the body. bodyTimeout also
+	// limits how long it may take to read the response.
+	headerTimeout = 5 * time.Second
+	bodyTimeout   = 30 * time.Second
+	idleTimeout   = 60 * time.Second
+	// maxHeaderBytes limits the size of a request's header.
+	maxHeaderBytes = 16 << 10
 )
 
-// Listen says where requests come from.
+// Listen configures where an HTTP tap listens, and how it authenticates clients.
 type Listen struct {
-	Listen string // host:port; without a host it is 127.0.0.1
-	Path   string // "" = /
+	Listen string // host:port; the host defaults to 127.0.0.1
+	Path   string // "" means /
 
-	Token     string // that each request must bear; "" = none
-	Cert, Key string // paths of PEM files; "" = no TLS
+	Token     string // the bearer token that each request must have; "" for none
+	Cert, Key string // paths of PEM files; "" for no TLS
 }
 
-// NewTap returns a tap that makes a record of the body of each POST, less a final newline. It unpacks gzip. It answers
+// NewTap returns a tap that makes a record of the body of each POST, without a final newline. It decompresses gzip
+// bodies. The response is sent only once the record is acked:
 //
-//	200  the record is acked: all that came of it is durable at its sinks, or a dead letter
-//	429  nobody took it within 50 ms, or too many wait: try again after Retry-After seconds
-//	503  the node stops: if the request was taken, its record may or may not be acked
-//	400 401 403 404 405 408 413 415 421 431  the request is wrong: nothing was taken
+//	200 the record is acked: all of its results are durable at their sinks, or are dead letters
+//	429 the record was not accepted within 50 ms, or too many are waiting: retry after Retry-After seconds
+//	503 the node is stopping: if the record was accepted, it may or may not be acked
+//	400 401 403 404 405 408 413 415 421 431 the request is invalid: no record was made
 //
-// If the client goes away, its record still goes on. If it asks again without a 200, that is another record. A request
-// cannot be read again, so positions mean nothing here.
-func NewTap(in Listen, cfg text.Config) (stream.Tap, error) { return newTap(in, nil, cfg) }
+// If the client disconnects, its record is still processed. If it repeats a request that got no 200, that makes another
+// record. A request cannot be read again, so the tap cannot resume from a position.
+func NewTap(listenCfg Listen, cfg text.Config) (stream.Tap, error) {
+	return newTap(listenCfg, nil, cfg)
+}
 
-// newTap is NewTap for a tap that passes on some request headers.
-func newTap(in Listen, headers []string, cfg text.Config) (stream.Tap, error) {
+// newTap is like NewTap, and also copies the named request headers into each record.
+func newTap(listenCfg Listen, headers []string, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap http: %w", err)
 	}
-	host, port, err := net.SplitHostPort(in.Listen)
+	host, port, err := net.SplitHostPort(listenCfg.Listen)
 	if err != nil {
-		return nil, fmt.Errorf("tap http: listen %q: write it as 127.0.0.1:8080 or :8080", in.Listen)
+		return nil, fmt.Errorf("tap http: listen %q: write it as 127.0.0.1:8080 or :8080", listenCfg.Listen)
 	}
-	host, in.Path = cmp.Or(host, "127.0.0.1"), cmp.Or(in.Path, "/")
-	if !strings.HasPrefix(in.Path, "/") || strings.ContainsAny(in.Path, "?# ") {
-		return nil, fmt.Errorf("tap http: path %q: write it as /in", in.Path)
+	host, listenCfg.Path = cmp.Or(host, "127.0.0.1"), cmp.Or(listenCfg.Path, "/")
+	if !strings.HasPrefix(listenCfg.Path, "/") || strings.ContainsAny(listenCfg.Path, "?# ") {
+		return nil, fmt.Errorf("tap http: path %q: write it as /in", listenCfg.Path)
 	}
-	cert, err := serverauth.LoadCertificate(in.Cert, in.Key)
+	cert, err := serverauth.LoadCertificate(listenCfg.Cert, listenCfg.Key)
 	if err != nil {
-		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", in.Cert, in.Key, err)}
+		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: cert %s with key %s: %w", listenCfg.Cert, listenCfg.Key, err)}
 	}
-	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: in.Path, token: in.Token, cert: cert, headers: headers}, nil
+	return &httpTap{cfg: cfg, listen: net.JoinHostPort(host, port), path: listenCfg.Path, token: listenCfg.Token, cert: cert, headers: headers}, nil
 }
 
 type httpTap struct {
@@ -104,15 +110,15 @@ func (t *httpTap) Partitions(context.Context) ([]string, error) {
 	return []string{"http://" + t.listen + t.path}, nil
 }
 
-// Open listens.
-func (t *httpTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	if len(at) > 0 {
+// Open starts listening.
+func (t *httpTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
+	if len(pos) > 0 {
 		return nil, fmt.Errorf("open tap %s: requests cannot be read again from a mark", partition)
 	}
 	ln, err := (&net.ListenConfig{}).Listen(ctx, "tcp", t.listen)
 	switch {
 	case errors.Is(err, syscall.EADDRINUSE):
-		return nil, &busyError{fmt.Errorf("tap http: %s is in use: stop who listens there, or choose another port", t.listen)}
+		return nil, &portInUseError{fmt.Errorf("tap http: %s is in use: stop who listens there, or choose another port", t.listen)}
 	case err != nil:
 		return nil, &stream.ConfigError{Err: fmt.Errorf("tap http: %w", err)}
 	}
@@ -124,61 +130,70 @@ func (t *httpTap) Open(ctx context.Context, partition string, at stream.Position
 	return t.serve(ln), nil
 }
 
-// busyError says that another process has the port (exit 75).
-type busyError struct{ error }
+// portInUseError reports that another process is listening on the port. Its exit code is 75 (EX_TEMPFAIL).
+type portInUseError struct{ error }
 
-func (e *busyError) ExitCode() int { return 75 }
+func (e *portInUseError) ExitCode() int { return 75 }
 
-// serve takes requests of the listener until the reader is closed.
+// serve handles the requests on ln until the returned reader is closed.
 func (t *httpTap) serve(ln net.Listener) *tapReader {
 	r := &tapReader{
-		path: t.path, token: t.token, hosts: t.hosts(ln), recordMax: text.MaxRecordBytes(t.cfg), origin: t.cfg.Origin != nil, headers: t.headers,
-		taken: make(chan *tapRequest), stopped: make(chan struct{}), waiting: make(map[uint64]*tapRequest),
+		path: t.path, token: t.token, allowedHosts: t.allowedHosts(ln), maxRecordBytes: text.MaxRecordBytes(t.cfg), addsOriginHeaders: t.cfg.Origin != nil, headerNames: t.headers,
+		handoff: make(chan *tapRequest), stopped: make(chan struct{}), awaitingAck: make(map[uint64]*tapRequest),
 	}
 	r.server = &http.Server{
-		Handler:           http.NewCrossOriginProtection().Handler(r), // a page in somebody's browser is no client
-		ReadHeaderTimeout: headerWait, IdleTimeout: idleWait, MaxHeaderBytes: headerBytesMax,
+		Handler:           http.NewCrossOriginProtection().Handler(r), // Web pages must not post through a user's browser.
+		ReadHeaderTimeout: headerTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: slog.NewLogLogger(text.Logger(t.cfg).Handler(), slog.LevelDebug),
 	}
-	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(netutil.LimitListener(ln, connsMax))) }) // ended by Close
+	r.serving.Go(func() { _ = r.server.Serve(t.cert.WrapListener(netutil.LimitListener(ln, maxConnections))) }) // Close ends it.
 	return r
 }
 
-// hosts are the names by which a listener on loopback may be asked, beside addresses; nil: any. A page in a browser of this
-// machine may have had its own name point here (DNS rebinding), and sends that name. What listens elsewhere has names
-// that only its users know. A token or a certificate keeps such a page out by itself.
-func (t *httpTap) hosts(ln net.Listener) []string {
-	at, ok := ln.Addr().(*net.TCPAddr)
-	if !ok || !at.IP.IsLoopback() || t.token != "" || t.cert.PrivateKey != nil {
+// allowedHosts returns the names, other than IP addresses, that are accepted in the Host header, or nil if any name is.
+//
+// This protects a loopback listener from DNS rebinding, in which a web page points its own name at this machine and
+// sends that name as Host. A listener on another address has names that only its users know, so it cannot be checked. A
+// token or a certificate already keeps such a page out.
+func (t *httpTap) allowedHosts(ln net.Listener) []string {
+	addr, ok := ln.Addr().(*net.TCPAddr)
+	if !ok || !addr.IP.IsLoopback() || t.token != "" || t.cert.PrivateKey != nil {
 		return nil
 	}
-	name, _, _ := net.SplitHostPort(t.listen) // NewTap has checked it
+	name, _, _ := net.SplitHostPort(t.listen) // newTap has validated the address.
 	return []string{"localhost", strings.ToLower(name)}
 }
 
-// tapReader is the reader of an HTTP tap.
+// A tapReader is both the stream.Reader of an HTTP tap and the handler of its server. Each request goes through these
+// steps:
+//
+//  1. ServeHTTP checks the request and reads its entire body.
+//  2. The handler passes the request to Next over an unbuffered channel. Nothing is queued: if Next is not ready in
+//     time, the client gets a 429.
+//  3. Next returns the record, with the request's number as its position.
+//  4. When the record is acked, Done wakes the handler, which responds with 200.
 type tapReader struct {
-	path      string
-	token     string   // "" = none is needed
-	hosts     []string // see httpTap.hosts
-	headers   []string // Records get these of their requests.
-	recordMax int
-	origin    bool // records have headers that say where they come from
-	server    *http.Server
-	serving   sync.WaitGroup
-	taken     chan *tapRequest
-	stopped   chan struct{} // closed by Close
-	mark      [8]byte       // of the last request
+	path              string
+	token             string   // "" if none is required
+	allowedHosts      []string // see httpTap.allowedHosts
+	headerNames       []string // the request headers to copy into records
+	maxRecordBytes    int
+	addsOriginHeaders bool // Records get headers with the client's address and the path.
+	server            *http.Server
+	serving           sync.WaitGroup
+	handoff           chan *tapRequest
+	stopped           chan struct{} // closed by Close
+	positionBuf       [8]byte       // backs the position that Next returned last
 
-	mu      sync.Mutex
-	drains  bool                   // nothing more is taken
-	next    uint64                 // number of the next request
-	waiting map[uint64]*tapRequest // by number
-	asking  int                    // requests at work
-	bytes   int                    // of bodies that are being read
+	mu             sync.Mutex // protects all fields below
+	draining       bool       // No further requests are accepted.
+	nextNumber     uint64
+	awaitingAck    map[uint64]*tapRequest // by request number
+	activeRequests int                    // admitted and not yet answered
+	bufferedBytes  int                    // memory reserved for the bodies that are being read
 }
 
-// tapRequest is a request that waits for the ack of its record.
+// A tapRequest is a request whose handler is waiting for the ack of its record.
 type tapRequest struct {
 	number uint64
 	body   []byte
@@ -186,48 +201,49 @@ type tapRequest struct {
 	acked  chan struct{} // closed by Done
 }
 
-// Next takes the next request over from its handler.
+// Next receives the next request from its handler. If ctx ends first, the reader starts draining and rejects all
+// further requests.
 func (r *tapReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
 	defer stream.Starved(ctx)()
 	select {
-	case q := <-r.taken:
+	case q := <-r.handoff:
 		out := stream.Out{Body: q.body, Header: q.header}
 		q.body = nil
-		return out, binary.LittleEndian.AppendUint64(r.mark[:0], q.number), nil
+		return out, binary.LittleEndian.AppendUint64(r.positionBuf[:0], q.number), nil
 	case <-ctx.Done():
 		r.mu.Lock()
-		r.drains = true
+		r.draining = true
 		r.mu.Unlock()
 		return stream.Out{}, nil, context.Cause(ctx)
 	}
 }
 
-// Done answers a request.
-func (r *tapReader) Done(m stream.Position, _ error) {
-	if len(m) != len(r.mark) {
+// Done wakes the handler of the acked request, which then responds.
+func (r *tapReader) Done(pos stream.Position, _ error) {
+	if len(pos) != len(r.positionBuf) {
 		return
 	}
-	if q := r.forget(binary.LittleEndian.Uint64(m)); q != nil {
+	if q := r.removeRequest(binary.LittleEndian.Uint64(pos)); q != nil {
 		close(q.acked)
 	}
 }
 
-// forget takes a request out of those that wait, and returns it; nil: it was not there.
-func (r *tapReader) forget(number uint64) *tapRequest {
+// removeRequest removes a request from awaitingAck and returns it, or nil if it was not there.
+func (r *tapReader) removeRequest(number uint64) *tapRequest {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	q := r.waiting[number]
-	delete(r.waiting, number)
+	q := r.awaitingAck[number]
+	delete(r.awaitingAck, number)
 	return q
 }
 
-// Close stops listening and answers what waits.
+// Close stops listening, and responds with 503 to the requests that are still waiting.
 func (r *tapReader) Close() error {
 	close(r.stopped)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // for the answers to leave
+	ctx, cancel := context.WithTimeout(context.Background(), time.Second) // time to send the responses
 	defer cancel()
 	if r.server.Shutdown(ctx) != nil {
-		_ = r.server.Close() // drop the clients that do not read theirs
+		_ = r.server.Close() // Drop the clients that do not read their responses.
 	}
 	r.serving.Wait()
 	return nil
@@ -235,130 +251,135 @@ func (r *tapReader) Close() error {
 
 // ServeHTTP handles one request.
 func (r *tapReader) ServeHTTP(w http.ResponseWriter, req *http.Request) {
-	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyWait)) // The server also reads the body of a refused request.
-	status, text := r.admit(req)
+	// Set the deadline first, because the server also reads the body of a rejected request.
+	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout))
+	status, message := r.admit(req)
 	if status == 0 {
-		status, text = r.handle(req)
+		status, message = r.handle(req)
 		r.mu.Lock()
-		r.asking--
+		r.activeRequests--
 		r.mu.Unlock()
 	}
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(bodyWait))
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(bodyTimeout))
 	switch status {
 	case http.StatusOK:
-		return // which is the answer
+		return // net/http sends 200 by default.
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		w.Header().Set("Retry-After", "1")
 	case http.StatusUnauthorized:
 		w.Header().Set("Www-Authenticate", serverauth.BearerChallenge)
-		w.Header().Set("Connection", "close") // A stranger keeps no connection.
+		w.Header().Set("Connection", "close") // An unauthenticated client must not occupy a connection.
 	case http.StatusMethodNotAllowed:
 		w.Header().Set("Allow", http.MethodPost)
 	}
-	http.Error(w, text, status)
+	http.Error(w, message, status)
 }
 
-// admit refuses requests whose body need not be read; status 0 accepts, and counts the request.
-func (r *tapReader) admit(req *http.Request) (status int, text string) {
+// admit runs the checks that do not need the body. It returns the status with which to reject the request, or 0 after
+// counting it in activeRequests.
+func (r *tapReader) admit(req *http.Request) (status int, message string) {
 	if r.token != "" && !serverauth.HasToken(req, r.token) {
 		return http.StatusUnauthorized, "the token is missing or wrong: send it as Authorization: Bearer TOKEN"
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch {
-	case !r.hostKnown(req.Host):
+	case !r.isHostAllowed(req.Host):
 		return http.StatusMisdirectedRequest, fmt.Sprintf("host %q is not this machine: ask for 127.0.0.1 or localhost, or have "+
 			"the tap listen on an address that has that name", req.Host)
 	case req.URL.Path != r.path:
 		return http.StatusNotFound, "records are posted to " + r.path
 	case req.Method != http.MethodPost:
 		return http.StatusMethodNotAllowed, "records are posted"
-	case !slices.Contains([]string{"", "identity", "gzip", "x-gzip"}, encoding(req)):
-		return http.StatusUnsupportedMediaType, "the body is encoded as " + encoding(req) + ": send it as it is, or as gzip"
-	case req.ContentLength > int64(r.recordMax)+1 && !strings.HasSuffix(encoding(req), "gzip"):
-		return http.StatusRequestEntityTooLarge, r.tooLarge()
-	case r.drains:
+	case !slices.Contains([]string{"", "identity", "gzip", "x-gzip"}, contentEncoding(req)):
+		return http.StatusUnsupportedMediaType, "the body is encoded as " + contentEncoding(req) + ": send it as it is, or as gzip"
+	case req.ContentLength > int64(r.maxRecordBytes)+1 && !strings.HasSuffix(contentEncoding(req), "gzip"):
+		return http.StatusRequestEntityTooLarge, r.tooLargeMessage()
+	case r.draining:
 		return http.StatusServiceUnavailable, "this node stops"
-	case r.asking >= requestsMax:
+	case r.activeRequests >= maxActiveRequests:
 		return http.StatusTooManyRequests, "too many requests wait for their acks"
 	}
-	r.asking++
+	r.activeRequests++
 	return 0, ""
 }
 
-// hostKnown reports whether a Host header is an address, which no stranger's DNS gives away, or one of hosts.
-func (r *tapReader) hostKnown(hostport string) bool {
+// isHostAllowed reports whether a Host header is one of allowedHosts or an IP address, which DNS rebinding cannot
+// produce.
+func (r *tapReader) isHostAllowed(hostport string) bool {
 	u := url.URL{Host: hostport}
 	host := strings.ToLower(u.Hostname())
-	return r.hosts == nil || host == "" || net.ParseIP(host) != nil || slices.Contains(r.hosts, host)
+	return r.allowedHosts == nil || host == "" || net.ParseIP(host) != nil || slices.Contains(r.allowedHosts, host)
 }
 
-func (r *tapReader) tooLarge() string {
-	return fmt.Sprintf("the body is larger than %d bytes: raise record-max", r.recordMax)
+func (r *tapReader) tooLargeMessage() string {
+	return fmt.Sprintf("the body is larger than %d bytes: raise record-max", r.maxRecordBytes)
 }
 
-// encoding is how the client packed the body.
-func encoding(req *http.Request) string {
+// contentEncoding returns the Content-Encoding of the request in lower case.
+func contentEncoding(req *http.Request) string {
 	return strings.ToLower(strings.Join(req.Header.Values("Content-Encoding"), ", "))
 }
 
-// gzipped unpacks what it reads.
-type gzipped struct {
-	packed io.Reader
-	text   *gzip.Reader // nil until the first Read
+// A lazyGzipReader decompresses gzip data. It reads the gzip header in the first Read, so that header errors are
+// handled like other errors in the body.
+type lazyGzipReader struct {
+	compressed   io.Reader
+	decompressed *gzip.Reader // nil until the first Read
 }
 
-func (g *gzipped) Read(p []byte) (n int, err error) {
-	if g.text == nil {
-		g.text, err = gzip.NewReader(g.packed)
+func (g *lazyGzipReader) Read(p []byte) (n int, err error) {
+	if g.decompressed == nil {
+		g.decompressed, err = gzip.NewReader(g.compressed)
 		if err != nil {
 			return 0, err
 		}
 	}
-	return g.text.Read(p)
+	return g.decompressed.Read(p)
 }
 
-// handle reads the body, hands it over and waits for its ack.
-func (r *tapReader) handle(req *http.Request) (status int, why string) {
-	header, fits := passed(req, r.headers)
+// handle reads the body, hands the request to Next, and waits for the ack of its record.
+func (r *tapReader) handle(req *http.Request) (status int, message string) {
+	header, fits := forwardedHeaders(req, r.headerNames)
 	if !fits {
-		return http.StatusRequestHeaderFieldsTooLarge, fmt.Sprintf("the headers that the tap passes on have more than %d bytes", passedBytesMax)
+		return http.StatusRequestHeaderFieldsTooLarge, fmt.Sprintf("the headers that the tap passes on have more than %d bytes", maxForwardedHeaderBytes)
 	}
 	q := &tapRequest{header: header, acked: make(chan struct{})}
-	if r.origin {
+	if r.addsOriginHeaders {
 		client, _, _ := net.SplitHostPort(req.RemoteAddr)
 		q.header = map[string]string{text.HeaderHost: client, text.HeaderPath: req.URL.Path}
 		maps.Copy(q.header, header)
 	}
 	var body io.Reader = req.Body
-	if strings.HasSuffix(encoding(req), "gzip") {
-		body = &gzipped{packed: body}
+	if strings.HasSuffix(contentEncoding(req), "gzip") {
+		body = &lazyGzipReader{compressed: body}
 	}
-	size, status, why := r.read(body, &q.body)
+	size, status, message := r.readBody(body, &q.body)
 	if status == 0 {
-		status, why = r.hand(q)
+		status, message = r.handOff(q)
 	}
 	r.mu.Lock()
-	r.bytes -= size
+	r.bufferedBytes -= size
 	r.mu.Unlock()
 	if status != 0 {
-		return status, why
+		return status, message
 	}
 	select {
 	case <-q.acked:
 		return http.StatusOK, ""
-	case <-req.Context().Done(): // its record goes on
+	case <-req.Context().Done(): // The client has left, but its record is still processed.
 	case <-r.stopped:
 	}
-	r.forget(q.number)
+	r.removeRequest(q.number)
 	return http.StatusServiceUnavailable, "this node stops, and the record was taken: it may or may not be acked"
 }
 
-// read reads a body into to, within the memory that all bodies share. The caller must release size bytes of that.
-func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, why string) {
+// readBody reads a body into dst, and reserves its buffer from the memory that all bodies share. The caller must
+// release size bytes, even after a failure. status is 0 on success.
+func (r *tapReader) readBody(body io.Reader, dst *[]byte) (size, status int, message string) {
 	buf := make([]byte, 0, text.MinBlockBytes)
 	for {
-		if !r.reserve(cap(buf) - size) {
+		if !r.reserveMemory(cap(buf) - size) {
 			return size, http.StatusTooManyRequests, "too many bodies are being read"
 		}
 		size = cap(buf)
@@ -367,12 +388,12 @@ func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, why stri
 			buf = buf[:len(buf)+n]
 			var timeout net.Error
 			switch {
-			case len(buf) > r.recordMax+1 || len(buf) == r.recordMax+1 && !bytes.HasSuffix(buf, []byte("\n")):
-				return size, http.StatusRequestEntityTooLarge, r.tooLarge()
+			case len(buf) > r.maxRecordBytes+1 || len(buf) == r.maxRecordBytes+1 && !bytes.HasSuffix(buf, []byte("\n")):
+				return size, http.StatusRequestEntityTooLarge, r.tooLargeMessage()
 			case err == io.EOF && len(buf) == 0:
 				return size, http.StatusBadRequest, "the body is empty: an empty line is a newline"
 			case err == io.EOF:
-				*to = bytes.TrimSuffix(buf, []byte("\n"))
+				*dst = bytes.TrimSuffix(buf, []byte("\n"))
 				return size, 0, ""
 			case errors.As(err, &timeout) && timeout.Timeout():
 				return size, http.StatusRequestTimeout, "the body did not come in time"
@@ -382,45 +403,46 @@ func (r *tapReader) read(body io.Reader, to *[]byte) (size, status int, why stri
 				return size, http.StatusBadRequest, "the body was cut short"
 			}
 		}
-		buf = append(make([]byte, 0, min(4*cap(buf), r.recordMax+2)), buf...)
+		buf = append(make([]byte, 0, min(4*cap(buf), r.maxRecordBytes+2)), buf...)
 	}
 }
 
-// reserve takes n bytes of the memory that all bodies share. A single body always gets them.
-func (r *tapReader) reserve(n int) bool {
+// reserveMemory reserves n bytes of the memory that all bodies share, and reports whether they were available. A body
+// always succeeds if it is the only one.
+func (r *tapReader) reserveMemory(n int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.bytes > 0 && r.bytes+n > max(bodiesMax, r.recordMax+2) {
+	if r.bufferedBytes > 0 && r.bufferedBytes+n > max(maxBufferedBodyBytes, r.maxRecordBytes+2) {
 		return false
 	}
-	r.bytes += n
+	r.bufferedBytes += n
 	return true
 }
 
-// hand gives the request to Next. Status 0 says that Next took it.
-func (r *tapReader) hand(q *tapRequest) (status int, text string) {
+// handOff passes the request to Next. It returns status 0 if Next received it.
+func (r *tapReader) handOff(q *tapRequest) (status int, message string) {
 	r.mu.Lock()
-	q.number = r.next
-	r.next++
-	r.waiting[q.number] = q // before its ack can come
-	drains := r.drains
+	q.number = r.nextNumber
+	r.nextNumber++
+	r.awaitingAck[q.number] = q // Register the request before its ack can arrive.
+	draining := r.draining
 	r.mu.Unlock()
-	if !drains {
+	if !draining {
 		select {
-		case r.taken <- q:
+		case r.handoff <- q:
 			return 0, ""
-		case <-time.After(takeWait):
-			status, text = http.StatusTooManyRequests, "no record is taken now"
+		case <-time.After(handoffTimeout):
+			status, message = http.StatusTooManyRequests, "no record is taken now"
 		case <-r.stopped:
-			drains = true
+			draining = true
 		}
 	}
-	if drains {
-		status, text = http.StatusServiceUnavailable, "this node stops"
+	if draining {
+		status, message = http.StatusServiceUnavailable, "this node stops"
 	}
-	r.forget(q.number)
-	return status, text
+	r.removeRequest(q.number)
+	return status, message
 }
 
-// Awaited says that a client waits for the ack of each record, so a sink that buffers stores it at once.
+// Awaited reports that a client is waiting for the ack of each record, so a buffering sink should flush immediately.
 func (*httpTap) Awaited() bool { return true }

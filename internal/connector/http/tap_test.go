@@ -20,7 +20,8 @@ import (
 	"weir/stream"
 )
 
-// pipeListener accepts what dial makes: connections in memory, so that time is the bubble's.
+// A pipeListener accepts the in-memory connections that its dial method creates. Unlike sockets, they work with the
+// fake clock of testing/synctest.
 type pipeListener struct {
 	conns  chan net.Conn
 	closed chan struct{}
@@ -50,71 +51,71 @@ func (l *pipeListener) dial(context.Context, string, string) (net.Conn, error) {
 	}
 }
 
-// web is an HTTP tap and a client of it.
-type web struct {
+// A tapFixture is an HTTP tap with a client that is connected to it.
+type tapFixture struct {
 	r      *tapReader
 	ln     *pipeListener
 	client *http.Client
 }
 
-func openWeb(t *testing.T, cfg text.Config) *web {
+func newTapFixture(t *testing.T, cfg text.Config) *tapFixture {
 	t.Helper()
 	tp, err := NewTap(Listen{Listen: ":0", Path: "/in"}, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	ln := &pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})}
-	w := &web{tp.(*httpTap).serve(ln), ln, &http.Client{Transport: &http.Transport{DialContext: ln.dial, DisableKeepAlives: true}}}
+	w := &tapFixture{tp.(*httpTap).serve(ln), ln, &http.Client{Transport: &http.Transport{DialContext: ln.dial, DisableKeepAlives: true}}}
 	return w
 }
 
-// post posts a body; the answer comes as "STATUS text".
-func (w *web) post(ctx context.Context, body io.Reader) <-chan string {
-	answer := make(chan string, 1)
-	go func() { // ended by the answer, or by ctx
+// post sends body in the background. The channel receives the response as "STATUS text".
+func (w *tapFixture) post(ctx context.Context, body io.Reader) <-chan string {
+	response := make(chan string, 1)
+	go func() { // ends with the response, or with ctx
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://localhost/in", body)
 		var resp *http.Response
 		if err == nil {
 			resp, err = w.client.Do(req)
 		}
 		if err != nil {
-			answer <- err.Error()
+			response <- err.Error()
 			return
 		}
 		text, _ := io.ReadAll(resp.Body)
 		resp.Body.Close()
-		answer <- strings.TrimSpace(fmt.Sprint(resp.StatusCode, " ", string(text)))
+		response <- strings.TrimSpace(fmt.Sprint(resp.StatusCode, " ", string(text)))
 	}()
-	return answer
+	return response
 }
 
-// pending reports whether there is no answer yet.
-func pending(answer <-chan string) bool {
+// isPending reports whether the response has not arrived yet.
+func isPending(response <-chan string) bool {
 	synctest.Wait()
-	return len(answer) == 0
+	return len(response) == 0
 }
 
-// The answer is 200 once the record is acked, not before, whatever order the acks have.
-func TestHTTPAcks(t *testing.T) {
+// The response is 200 once the record is acked and not before, in whatever order the acks arrive.
+func TestTapRespondsAfterAck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := openWeb(t, text.Config{})
-		var answers []<-chan string
-		var marks []stream.Position
+		w := newTapFixture(t, text.Config{})
+		var responses []<-chan string
+		var positions []stream.Position
 		for i, body := range []string{"one", "two\n", "three\nlines\n\n"} {
-			answers = append(answers, w.post(t.Context(), strings.NewReader(body)))
+			responses = append(responses, w.post(t.Context(), strings.NewReader(body)))
 			o, m, err := w.r.Next(t.Context())
 			if want := strings.TrimSuffix(body, "\n"); err != nil || string(o.Body) != want {
 				t.Fatalf("record %d is %q, %v; want %q", i, o.Body, err, want)
 			}
-			marks = append(marks, append(stream.Position{}, m...))
+			positions = append(positions, append(stream.Position{}, m...))
 		}
 		time.Sleep(time.Hour)
 		for i := 2; i >= 0; i-- {
-			if !pending(answers[i]) {
-				t.Errorf("request %d was answered before its ack: %s", i, <-answers[i])
+			if !isPending(responses[i]) {
+				t.Errorf("request %d was answered before its ack: %s", i, <-responses[i])
 			}
-			w.r.Done(marks[i], nil)
-			if got := <-answers[i]; got != "200" {
+			w.r.Done(positions[i], nil)
+			if got := <-responses[i]; got != "200" {
 				t.Errorf("request %d: %s", i, got)
 			}
 		}
@@ -124,42 +125,42 @@ func TestHTTPAcks(t *testing.T) {
 	})
 }
 
-// Where nobody takes a record, the client is told to come back within 100 ms.
-func TestHTTPFull(t *testing.T) {
+// If nothing is calling Next, the client is told to retry within 100 ms.
+func TestTapRejectsQuicklyUnderBackpressure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := openWeb(t, text.Config{})
-		began := time.Now()
+		w := newTapFixture(t, text.Config{})
+		startedAt := time.Now()
 		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 no record is taken now" {
 			t.Error(got)
 		}
-		if took := time.Since(began); took >= 100*time.Millisecond {
+		if took := time.Since(startedAt); took >= 100*time.Millisecond {
 			t.Errorf("after %v", took)
 		}
-		if len(w.r.waiting) != 0 || w.r.asking != 0 || w.r.bytes != 0 {
+		if len(w.r.awaitingAck) != 0 || w.r.activeRequests != 0 || w.r.bufferedBytes != 0 {
 			t.Errorf("left behind: %+v", w.r)
 		}
 		_ = w.r.Close()
 	})
 }
 
-// Requests that wait, and bytes that are being read, have a bound.
-func TestHTTPBounds(t *testing.T) {
+// Both the number of active requests and the memory for their bodies are limited.
+func TestTapLimitsRequestsAndMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := openWeb(t, text.Config{})
-		w.r.asking = requestsMax
+		w := newTapFixture(t, text.Config{})
+		w.r.activeRequests = maxActiveRequests
 		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 too many requests wait for their acks" {
 			t.Error(got)
 		}
-		w.r.asking, w.r.bytes = 0, bodiesMax
+		w.r.activeRequests, w.r.bufferedBytes = 0, maxBufferedBodyBytes
 		if got := <-w.post(t.Context(), strings.NewReader("x")); got != "429 too many bodies are being read" {
 			t.Error(got)
 		}
-		w.r.bytes = 0
+		w.r.bufferedBytes = 0
 		_ = w.r.Close()
 	})
 }
 
-func TestHTTPRefusals(t *testing.T) {
+func TestTapRejectsInvalidRequests(t *testing.T) {
 	post := func(path, header, body string) string {
 		return fmt.Sprintf("POST %s HTTP/1.1\r\nHost: localhost\r\n%sContent-Length: %d\r\n\r\n%s", path, header, len(body), body)
 	}
@@ -187,8 +188,8 @@ func TestHTTPRefusals(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := openWeb(t, text.Config{RecordMax: 8})
-				go func() { // ended by Close: takes and acks
+				w := newTapFixture(t, text.Config{RecordMax: 8})
+				go func() { // reads and acks records until the test ends
 					for {
 						_, m, err := w.r.Next(t.Context())
 						if err != nil {
@@ -201,7 +202,7 @@ func TestHTTPRefusals(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				go io.WriteString(c, tc.request) // ended by the connection's end
+				go io.WriteString(c, tc.request) // ends when the connection is closed
 				resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 				if err != nil {
 					t.Fatal(err)
@@ -212,46 +213,47 @@ func TestHTTPRefusals(t *testing.T) {
 				}
 				c.Close()
 				_ = w.r.Close()
-				if len(w.r.waiting) != 0 || w.r.asking != 0 || w.r.bytes != 0 {
-					t.Errorf("left behind: waiting %d, asking %d, bytes %d", len(w.r.waiting), w.r.asking, w.r.bytes)
+				if len(w.r.awaitingAck) != 0 || w.r.activeRequests != 0 || w.r.bufferedBytes != 0 {
+					t.Errorf("left behind: waiting %d, asking %d, bytes %d", len(w.r.awaitingAck), w.r.activeRequests, w.r.bufferedBytes)
 				}
 			})
 		})
 	}
 }
 
-// A client that goes away takes no record with it; what it held is given back.
-func TestHTTPClientGone(t *testing.T) {
+// If a client disconnects, its record is not lost, and the resources of its request are released.
+func TestTapSurvivesClientDisconnect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := openWeb(t, text.Config{})
+		w := newTapFixture(t, text.Config{})
 		ctx, cancel := context.WithCancel(t.Context())
-		answer := w.post(ctx, strings.NewReader("x"))
+		response := w.post(ctx, strings.NewReader("x"))
 		o, m, err := w.r.Next(t.Context())
 		if err != nil || string(o.Body) != "x" {
 			t.Fatalf("%q, %v", o.Body, err)
 		}
 		cancel()
-		<-answer
+		<-response
 		synctest.Wait()
-		w.r.Done(m, nil) // the ack finds nobody
-		if len(w.r.waiting) != 0 || w.r.asking != 0 {
+		w.r.Done(m, nil) // No handler is waiting for this ack.
+		if len(w.r.awaitingAck) != 0 || w.r.activeRequests != 0 {
 			t.Errorf("left behind: %+v", w.r)
 		}
 		_ = w.r.Close()
 	})
 }
 
-// A tap that is to stop takes nothing more, and tells who waits in the end that it does not know.
-func TestHTTPDrains(t *testing.T) {
+// A draining tap accepts no more requests. When it closes, it tells the waiting clients that the outcome of their
+// records is unknown.
+func TestTapDrains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := openWeb(t, text.Config{})
-		acked, left := w.post(t.Context(), strings.NewReader("a")), (<-chan string)(nil)
+		w := newTapFixture(t, text.Config{})
+		acked, neverAcked := w.post(t.Context(), strings.NewReader("a")), (<-chan string)(nil)
 		_, m, err := w.r.Next(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
 		m = append(stream.Position{}, m...)
-		left = w.post(t.Context(), strings.NewReader("b"))
+		neverAcked = w.post(t.Context(), strings.NewReader("b"))
 		if _, _, err := w.r.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -270,14 +272,14 @@ func TestHTTPDrains(t *testing.T) {
 		if err := w.r.Close(); err != nil {
 			t.Error(err)
 		}
-		if got := <-left; got != "503 this node stops, and the record was taken: it may or may not be acked" {
+		if got := <-neverAcked; got != "503 this node stops, and the record was taken: it may or may not be acked" {
 			t.Errorf("never acked: %s", got)
 		}
 	})
 }
 
-// Real sockets: two taps cannot have one port, and the sentence says so with exit code 75.
-func TestHTTPListens(t *testing.T) {
+// With real sockets, a port that is in use gives a clear message and exit code 75. Other invalid addresses fail too.
+func TestTapReportsListenErrors(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -304,7 +306,7 @@ func TestHTTPListens(t *testing.T) {
 	}
 }
 
-func TestOriginOfRequests(t *testing.T) {
+func TestTapAddsOriginHeaders(t *testing.T) {
 	tp, err := NewTap(Listen{Listen: "127.0.0.1:0", Path: "/in"}, text.Config{Origin: &text.Origin{Host: "h"}})
 	if err != nil {
 		t.Fatal(err)
@@ -317,7 +319,7 @@ func TestOriginOfRequests(t *testing.T) {
 	defer r.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	go func() { // ended by the answer, or Close
+	go func() { // ends with the response, or with Close
 		resp, err := http.Post("http://"+ln.Addr().String()+"/in", "text/plain", strings.NewReader("a line"))
 		if err == nil {
 			resp.Body.Close()

@@ -1,4 +1,5 @@
-// Package jobs declares the tap of jobs and the sink of their results. Package internal/jobs implements both.
+// Package jobs declares two connectors: the tap that reads submitted jobs, and the sink that returns their results.
+// Package internal/jobs implements both.
 package jobs
 
 import (
@@ -13,66 +14,70 @@ import (
 )
 
 const (
-	// jobsMax is the highest max.
-	jobsMax = 10_000_000
-	// historyMax is how many ended ones are kept by default, and the most.
-	historyMax = 10_000
-	// bytesMin holds the largest job, and bytesMax fits an int of 32 bits.
-	bytesMin, bytesMax = 128 << 10, 2000 << 20
-	// timeoutMax is the longest timeout of a job.
-	timeoutMax = time.Hour
+	// maxUnfinishedJobs is the upper limit for the max setting.
+	maxUnfinishedJobs = 10_000_000
+	// maxHistory is both the default and the upper limit for the number of finished jobs to retain.
+	maxHistory = 10_000
+	// minBacklogBytes and maxBacklogBytes limit the bytes setting. The minimum holds the largest possible job, and the
+	// maximum fits in a 32-bit int.
+	minBacklogBytes, maxBacklogBytes = 128 << 10, 2000 << 20
+	// maxJobTimeout is the upper limit for the timeout setting.
+	maxJobTimeout = time.Hour
 )
 
-// TapSettings limits the jobs of a pipeline.
+// TapSettings holds the pipeline file settings of a jobs tap, most of which limit the pipeline's jobs.
 type TapSettings struct {
-	Max     int           // that have not ended
-	History int           // that have ended and are kept
-	Timeout time.Duration `json:",omitempty"` // of each; 0 = none
-	Bytes   int           `json:",omitempty"` // of those that have not ended; 0 = the default
-	Partial bool          `json:",omitempty"` // a result is enough, though a part of the job failed
+	Max     int           // the maximum number of unfinished jobs
+	History int           // the number of finished jobs to retain
+	Timeout time.Duration `json:",omitempty"` // per job; 0 means none
+	Bytes   int           `json:",omitempty"` // the maximum total size of unfinished jobs; 0 means the default
+	Partial bool          `json:",omitempty"` // A job with any result succeeds, even if a part of it failed.
 
-	hasMax   bool // The file sets Max.
+	hasMax   bool // The pipeline file sets Max explicitly.
 	schedule topology.Schedule
 }
 
-func defaults() *TapSettings { return &TapSettings{Max: state.JobsMaxUnset, History: historyMax} }
+func defaultSettings() *TapSettings {
+	return &TapSettings{Max: state.JobsMaxUnset, History: maxHistory}
+}
 
-// limits returns the settings as the log has them, where JobsMaxUnset without Bytes stands for both defaults.
+// limits converts the settings to the form that the Raft log stores. There, a Max of state.JobsMaxUnset with zero Bytes
+// means that both limits have their defaults.
 func (s *TapSettings) limits() *topology.Jobs {
 	limits := &topology.Jobs{Max: s.Max, Bytes: s.Bytes, History: s.History, Timeout: s.Timeout, Partial: s.Partial}
 	switch {
 	case s.Max != state.JobsMaxUnset:
 	case s.hasMax && s.Bytes == 0:
 		limits.Bytes = state.BacklogBytesDefault
-	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}): // A file of 0.3.0 keeps its limits.
+	case !s.hasMax && state.NeedsBacklog(topology.Jobs{Bytes: s.Bytes}): // A pipeline file for 0.3.0 keeps its limits.
 		limits.Max = state.JobsMaxDefault
 	}
 	return limits
 }
 
-func (s *TapSettings) keys() keys.Set {
-	return keys.Set{
-		"max":     keys.Count(jobsMax).Bind(&s.Max, keys.TuningOnly, "How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
-		"bytes":   keys.Size(bytesMax).WithCheck(checkBytes).Bind(&s.Bytes, keys.TuningOnly, "The maximum total size of all unfinished jobs, as in 1GiB."),
-		"history": keys.Count(historyMax).Bind(&s.History, keys.TuningOnly, "How many ended jobs the cluster keeps."),
-		"timeout": keys.Duration(timeoutMax).Bind(&s.Timeout, keys.TuningOnly, "How long a job may take, as in 5m."),
-		"partial": keys.Flag.Bind(&s.Partial, keys.TuningOnly, "Counts a job as done if it has any result, even if one of its branches failed."),
+func (s *TapSettings) keys() configkey.Set {
+	return configkey.Set{
+		"max":     configkey.Count(maxUnfinishedJobs).Bind(&s.Max, configkey.TuningOnly, "How many jobs may be unfinished at once.").OnPresent(func() { s.hasMax = true }),
+		"bytes":   configkey.Size(maxBacklogBytes).WithCheck(checkBytes).Bind(&s.Bytes, configkey.TuningOnly, "The maximum total size of all unfinished jobs, as in 1GiB."),
+		"history": configkey.Count(maxHistory).Bind(&s.History, configkey.TuningOnly, "How many ended jobs the cluster keeps."),
+		"timeout": configkey.Duration(maxJobTimeout).Bind(&s.Timeout, configkey.TuningOnly, "How long a job may take, as in 5m."),
+		"partial": configkey.Flag.Bind(&s.Partial, configkey.TuningOnly, "Counts a job as done if it has any result, even if one of its branches failed."),
 	}.With(s.scheduleKeys())
 }
 
-func checkBytes(d *keys.Decoder, n keys.Node, bytes int) error {
-	if bytes < bytesMin {
-		return d.Errorf(n, "bytes must be at least %dKiB, so that the largest job fits", bytesMin>>10)
+func checkBytes(d *configkey.Decoder, n configkey.Node, bytes int) error {
+	if bytes < minBacklogBytes {
+		return d.Errorf(n, "bytes must be at least %dKiB, so that the largest job fits", minBacklogBytes>>10)
 	}
 	return nil
 }
 
-// TapKind reads the jobs in the cluster's log.
+// TapKind declares the jobs tap, which reads the jobs in the cluster's Raft log.
 var TapKind = connector.Tap[*TapSettings]{
 	Name:    "jobs",
 	Doc:     "Accepts jobs from weir submit and the HTTP API.",
-	Type:    keys.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaults(), Check: checkSchedule}.Type(),
-	Bare:    defaults,
+	Type:    configkey.Object[TapSettings]{Keys: (*TapSettings).keys, Default: *defaultSettings(), Check: checkSchedule}.Type(),
+	Bare:    defaultSettings,
 	Ignores: []string{"csv"},
 	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
 		return connector.TapTraits{
@@ -82,11 +87,11 @@ var TapKind = connector.Tap[*TapSettings]{
 	Open: func(*TapSettings, connector.TapEnv) (stream.Tap, error) { return new(jobs.Tap), nil },
 }
 
-// SinkKind stores the results of jobs.
+// SinkKind declares the result sink, which stores the results of jobs.
 var SinkKind = connector.Sink[bool]{
 	Name: "result",
 	Doc:  "Returns the record to the job's submitter, as a result.",
-	Type: keys.Flag,
+	Type: configkey.Flag,
 	Bare: connector.NoSettings,
 	Traits: func(bool, connector.SinkOptions) connector.SinkTraits {
 		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Results: true}

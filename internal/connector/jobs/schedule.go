@@ -9,6 +9,7 @@ import (
 	"weir/internal/configkey"
 )
 
+// scheduleKeys declares the keys with which a jobs tap submits a job on a cron schedule.
 func (s *TapSettings) scheduleKeys() configkey.Set {
 	document := configkey.NewType(configkey.AnyOf(configkey.TextSchema, configkey.Schema{"type": "object"}), readDocument)
 	return configkey.Set{
@@ -18,6 +19,8 @@ func (s *TapSettings) scheduleKeys() configkey.Set {
 	}
 }
 
+// checkSchedule fills in the default document of a schedule, and rejects the zone and document keys if there is no
+// schedule.
 func checkSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) error {
 	if s.schedule.Cron != "" {
 		s.schedule.Document = cmp.Or(s.schedule.Document, "{}")
@@ -25,17 +28,18 @@ func checkSchedule(d *configkey.Decoder, n configkey.Node, s *TapSettings) error
 		return nil
 	}
 	for _, key := range []string{"zone", "document"} {
-		if at := configkey.ValueOf(n, key); at != nil {
-			return d.Errorf(at, "jobs has %s, which goes with schedule", key)
+		if node := configkey.ValueOf(n, key); node != nil {
+			return d.Errorf(node, "jobs has %s, which goes with schedule", key)
 		}
 	}
 	return nil
 }
 
-// readDocument returns one line of JSON. It takes no variables, since the log and the status show it.
+// readDocument parses the document of the scheduled job, a YAML mapping or JSON text, into one line of JSON. It does
+// not expand variables, which may hold secrets, because the document is visible in the Raft log and in the status.
 func readDocument(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
-	text, written := configkey.Scalar(n)
-	if !written {
+	text, isScalar := configkey.Scalar(n)
+	if !isScalar {
 		text = string(appendJSON(nil, n))
 	}
 	var doc bytes.Buffer
@@ -48,13 +52,14 @@ func readDocument(d *configkey.Decoder, n configkey.Node, _ string) (string, err
 	return doc.String(), nil
 }
 
-// appendJSON keeps the order of keys and the digits of numbers. A plain value that is no JSON, such as 007 or a date, is a text.
+// appendJSON appends a YAML node as JSON, preserving the order of keys and the digits of numbers. An unquoted scalar
+// that is not valid JSON, such as 007 or a date, becomes a string.
 func appendJSON(b []byte, n configkey.Node) []byte {
 	switch {
 	case configkey.IsMapping(n):
 		b = append(b, '{')
 		for key, value := range configkey.Pairs(n) {
-			b = append(appendText(b, key.Value), ':')
+			b = append(appendJSONString(b, key.Value), ':')
 			b = append(appendJSON(b, value), ',')
 		}
 		return append(bytes.TrimSuffix(b, []byte(",")), '}')
@@ -69,13 +74,13 @@ func appendJSON(b []byte, n configkey.Node) []byte {
 	case n.Style == 0 && json.Valid([]byte(n.Value)):
 		return append(b, n.Value...)
 	}
-	return appendText(b, n.Value)
+	return appendJSONString(b, n.Value)
 }
 
-func appendText(b []byte, text string) []byte {
+func appendJSONString(b []byte, text string) []byte {
 	out := bytes.NewBuffer(b)
 	encoder := json.NewEncoder(out)
 	encoder.SetEscapeHTML(false)
-	_ = encoder.Encode(text) // A text can be encoded.
+	_ = encoder.Encode(text) // Encoding a string cannot fail.
 	return out.Bytes()
 }

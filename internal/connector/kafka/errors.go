@@ -1,6 +1,7 @@
 package kafka
 
-// What the errors of brokers mean. Pure.
+// This file sorts the errors of brokers into permanent and transient ones, and turns them into messages on which a
+// user can act. It does no I/O.
 
 import (
 	"context"
@@ -16,26 +17,29 @@ import (
 )
 
 var (
-	errUnanswered = errors.New("the broker's answer lacks what was asked for")
-	errHungUp     = errors.New("the broker hangs up after its greeting")
+	errIncompleteResponse = errors.New("the broker's answer lacks what was asked for")
+	// errClosedAfterHandshake means that a broker answered the ApiVersions request and then closed the connection.
+	// Some brokers reject a login in this way.
+	errClosedAfterHandshake = errors.New("the broker hangs up after its greeting")
 )
 
-// judge returns a *stream.ConfigError if no retry helps, and else the reason for status.
-func (d *dialer) judge(err error) error {
+// classifyError returns a *stream.ConfigError if a retry cannot help. Otherwise it returns a transientError, whose text
+// is suitable for status output. An error that has already been classified is returned unchanged.
+func (f *clientFactory) classifyError(err error) error {
 	switch {
-	case isRefusal(err), errors.As(err, new(awayError)):
+	case isConfigError(err), errors.As(err, new(transientError)):
 		return err
-	case lasts(err):
-		return d.refused(d.explain(err))
+	case isPermanent(err):
+		return f.configError(f.explainError(err))
 	}
-	return awayError{fmt.Errorf("%s: %w", d.name, d.explain(err))}
+	return transientError{fmt.Errorf("%s: %w", f.name, f.explainError(err))}
 }
 
-// awayError is an error that judge has found worth a retry.
-type awayError struct{ error }
+// transientError wraps an error that classifyError has found worth a retry.
+type transientError struct{ error }
 
-// lasts reports whether an error is about the settings or the rights of the user.
-func lasts(err error) bool {
+// isPermanent reports whether an error is caused by the user's settings or permissions.
+func isPermanent(err error) bool {
 	code, _ := errors.AsType[*kerr.Error](err)
 	switch code {
 	case kerr.SaslAuthenticationFailed, kerr.UnsupportedSaslMechanism, kerr.IllegalSaslState, kerr.TopicAuthorizationFailed,
@@ -45,34 +49,35 @@ func lasts(err error) bool {
 	}
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
-	return untrusted || plaintext || alerted(err)
+	return untrusted || plaintext || isTLSRejection(err)
 }
 
-// alerted reports whether the broker has refused the handshake of TLS.
-func alerted(err error) bool {
+// isTLSRejection reports whether the broker has rejected the TLS handshake with an alert.
+func isTLSRejection(err error) bool {
 	op, ok := errors.AsType[*net.OpError](err)
 	return ok && op.Op == "remote error" && op.Err.Error() != "tls: internal error" && op.Err.Error() != "tls: user canceled"
 }
 
-func hungUp(err error) bool {
+func isConnectionClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
 }
 
-// explain says what an error means to the user. It leaves out what a broker says about a login, which may repeat it.
-func (d *dialer) explain(err error) error {
+// explainError translates an error into a message for the user. It omits the broker's own text about a failed login,
+// because that text may repeat the credentials.
+func (f *clientFactory) explainError(err error) error {
 	code, _ := errors.AsType[*kerr.Error](err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
 	_, plaintext := errors.AsType[tls.RecordHeaderError](err)
 	op, _ := errors.AsType[*net.OpError](err)
-	name, _ := errors.AsType[*net.DNSError](err)
+	dnsErr, _ := errors.AsType[*net.DNSError](err)
 	switch {
-	case name != nil:
-		return fmt.Errorf("the host %s is not found: check brokers, and the advertised.listeners of the cluster", name.Name)
+	case dnsErr != nil:
+		return fmt.Errorf("the host %s is not found: check brokers, and the advertised.listeners of the cluster", dnsErr.Name)
 	case op != nil && op.Op == "dial" && op.Addr != nil:
 		return fmt.Errorf("no broker can be reached at %s: check that it runs, and that the address is right", op.Addr)
-	case code == kerr.SaslAuthenticationFailed, errors.Is(err, errHungUp) && d.login:
+	case code == kerr.SaslAuthenticationFailed, errors.Is(err, errClosedAfterHandshake) && f.usesSASL:
 		return errors.New("the broker refuses the login: check user, password and mechanism of sasl")
-	case errors.Is(err, errHungUp):
+	case errors.Is(err, errClosedAfterHandshake):
 		return errors.New("the broker hangs up on a client that does not log in: set sasl")
 	case code == kerr.UnsupportedSaslMechanism, code == kerr.IllegalSaslState:
 		return errors.New("the broker does not offer this mechanism of sasl at this port")
@@ -86,11 +91,11 @@ func (d *dialer) explain(err error) error {
 		return fmt.Errorf("%w; check the broker's name, and ca of tls", err)
 	case plaintext:
 		return errors.New("the broker does not speak TLS at this port")
-	case alerted(err):
+	case isTLSRejection(err):
 		return fmt.Errorf("the broker refuses the connection (%w): check cert and key of tls", err)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, os.ErrDeadlineExceeded):
 		return errors.New("the broker does not answer")
-	case hungUp(err):
+	case isConnectionClosed(err):
 		return errors.New("the broker hangs up: it is starting or stopping, or tls does not fit its port")
 	}
 	return err

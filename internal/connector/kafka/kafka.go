@@ -1,14 +1,16 @@
-// Package kafka reads and writes topics of Kafka, with the client franz-go.
+// Package kafka is weir's Kafka connector: a tap that reads topics and a sink that writes them. It uses the franz-go
+// client.
 //
-//	brokers ──fetch──> session ──batches──> a reader for each partition ──> records, and gaps
-//	                   session <──acked offsets── readers;  session ──commit──> the group
+//	brokers ──fetch──> tapSession ──batches──> a partitionReader for each partition ──> records and gaps
+//	                   tapSession <──acked offsets── readers;  tapSession ──commit──> the consumer group
 //
-//	records ──> Sink ──a message for each line, in rounds──> brokers
+//	records ──> Sink ──one message per line, in rounds──> brokers
 //
-// It never joins a consumer group and never creates a topic. DESIGN.md says how records are numbered.
+// The package never joins a consumer group and never creates a topic. DESIGN.md explains how records are numbered.
 //
-// Goroutines, beside those of the client: a session has one that commits, and one for each broker that it fetches from. They end with the
-// last reader. A sink has one while a Write is in flight, which Close ends.
+// Goroutines, in addition to those of the client: a session has one that commits offsets, and one for each broker
+// that it fetches from. They exit when the last reader closes. A sink has one while a Write is in flight, and Close
+// stops it.
 package kafka
 
 import (
@@ -32,22 +34,24 @@ import (
 )
 
 const (
-	// askTimeout is how long the brokers may take over a small request before status says that they are away.
-	askTimeout = 5 * time.Second
-	// retryMin and retryMax bound the pauses between two attempts.
-	retryMin = 50 * time.Millisecond
-	retryMax = 2 * time.Second
-	// batchBytesMax is the most that a batch of records may hold when it is decompressed: a record of the largest record-max with room to
-	// spare, and less than the 100 MiB that a broker takes in one request.
-	batchBytesMax = 96 << 20
+	// requestTimeout is how long the brokers may take to answer a small request before they are reported as
+	// unreachable.
+	requestTimeout = 5 * time.Second
+	// minRetryDelay and maxRetryDelay bound the backoff between two attempts.
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
+	// maxBatchBytes is the size limit of a decompressed record batch. It leaves ample space for a record of the largest
+	// allowed record-max, and is below the 100 MiB that a broker accepts in one request.
+	maxBatchBytes = 96 << 20
 )
 
-// HeaderID is the header of a Kafka record that has the ID of the weir record, in 80 hex digits. If that record became several, a
-// hyphen and the number of the line follow, from 1.
+// HeaderID is the Kafka header in which the sink stores the ID of the weir record, as 80 hex digits. If that record
+// became several messages, a hyphen and the line number follow, counting from 1.
 const HeaderID = "weir-id"
 
-// steers reports whether a header tells weir how to treat a record. Such headers are neither taken from Kafka nor written to it.
-func steers(name string) bool {
+// isControlHeader reports whether a header tells weir how to treat a record. Such headers are neither read from Kafka
+// nor written to it.
+func isControlHeader(name string) bool {
 	switch name {
 	case brokermsg.HeaderValue, brokermsg.HeaderSingle, brokermsg.HeaderMessages, stream.HeaderRecord, stream.HeaderAt, "weir-job", "weir-unended":
 		return true
@@ -55,52 +59,54 @@ func steers(name string) bool {
 	return brokermsg.IsOriginHeader(name)
 }
 
-// dialer makes the clients of a topic.
-type dialer struct {
-	topic   string
-	name    string // in errors
-	login   bool
-	options []kgo.Opt
+// clientFactory holds the connection settings of a topic, and creates franz-go clients from them. The tap and the sink
+// both embed it.
+type clientFactory struct {
+	topic    string
+	name     string // describes the brokers and the topic in error messages
+	usesSASL bool
+	options  []kgo.Opt
 }
 
-// newDialer reads the files of TLS. Its error is a *stream.ConfigError.
-func newDialer(t KafkaTopic) (*dialer, error) {
-	// Later versions of these requests name a topic by an ID, which the client may remember of a topic that was deleted.
+// newClientFactory builds the client options for a topic, and reads its TLS files. Any error is a *stream.ConfigError.
+func newClientFactory(t KafkaTopic) (*clientFactory, error) {
+	// Later versions of these requests identify a topic by ID, and the client may have cached the ID of a deleted topic.
 	versions := kversion.Stable()
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetCommit), 8)
 	versions.SetMaxKeyVersion(int16(kmsg.OffsetFetch), 7)
-	// Later versions of these add nothing that is needed here, and the mock cluster of librdkafka 2.0 garbles its answers to them.
+	// Later versions of these requests add nothing that weir needs, and the mock cluster of librdkafka 2.0 sends
+	// malformed responses to them.
 	versions.SetMaxKeyVersion(int16(kmsg.ApiVersions), 2)
 	versions.SetMaxKeyVersion(int16(kmsg.ListOffsets), 3)
-	d := &dialer{topic: t.Topic, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), login: t.SASL != nil}
-	d.options = []kgo.Opt{
+	f := &clientFactory{topic: t.Topic, name: fmt.Sprintf("kafka at %s, topic %s", strings.Join(t.Brokers, ","), t.Topic), usesSASL: t.SASL != nil}
+	f.options = []kgo.Opt{
 		kgo.SeedBrokers(t.Brokers...), kgo.ClientID("weir"), kgo.MaxVersions(versions), kgo.DisableClientMetrics(),
-		kgo.DialTimeout(askTimeout), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(30 * time.Second),
-		kgo.MaxDecompressBatchBytes(batchBytesMax),
-		kgo.RetryBackoffFn(func(fails int) time.Duration { return min(retryMin<<min(max(fails, 0), 8), retryMax) }),
+		kgo.DialTimeout(requestTimeout), kgo.MetadataMinAge(250 * time.Millisecond), kgo.MetadataMaxAge(30 * time.Second),
+		kgo.MaxDecompressBatchBytes(maxBatchBytes),
+		kgo.RetryBackoffFn(func(fails int) time.Duration { return min(minRetryDelay<<min(max(fails, 0), 8), maxRetryDelay) }),
 	}
 	if t.TLS != nil {
-		config, err := t.TLS.config()
+		config, err := t.TLS.loadConfig()
 		if err != nil {
-			return nil, d.refused(err)
+			return nil, f.configError(err)
 		}
-		d.options = append(d.options, kgo.DialTLSConfig(config))
+		f.options = append(f.options, kgo.DialTLSConfig(config))
 	}
 	switch s := t.SASL; {
 	case s == nil:
 	case s.Mechanism == "plain":
-		d.options = append(d.options, kgo.SASL(plain.Auth{User: string(s.User), Pass: string(s.Password)}.AsMechanism()))
+		f.options = append(f.options, kgo.SASL(plain.Auth{User: string(s.User), Pass: string(s.Password)}.AsMechanism()))
 	case s.Mechanism == "scram-sha-256":
-		d.options = append(d.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha256Mechanism()))
+		f.options = append(f.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha256Mechanism()))
 	case s.Mechanism == "scram-sha-512":
-		d.options = append(d.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha512Mechanism()))
+		f.options = append(f.options, kgo.SASL(scram.Auth{User: string(s.User), Pass: string(s.Password)}.AsSha512Mechanism()))
 	default:
-		return nil, d.refused(fmt.Errorf("%q is no mechanism of SASL", s.Mechanism))
+		return nil, f.configError(fmt.Errorf("%q is no mechanism of SASL", s.Mechanism))
 	}
-	return d, nil
+	return f, nil
 }
 
-func (t *TLS) config() (*tls.Config, error) {
+func (t *TLS) loadConfig() (*tls.Config, error) {
 	config := &tls.Config{MinVersion: tls.VersionTLS12}
 	if t.CA != "" {
 		pem, err := os.ReadFile(t.CA)
@@ -121,32 +127,32 @@ func (t *TLS) config() (*tls.Config, error) {
 	return config, nil
 }
 
-// client makes a client, which connects at its first request.
-func (d *dialer) client(more ...kgo.Opt) (*kgo.Client, error) {
-	client, err := kgo.NewClient(append(d.options[:len(d.options):len(d.options)], more...)...)
+// newClient creates a client, which connects on its first request.
+func (f *clientFactory) newClient(extra ...kgo.Opt) (*kgo.Client, error) {
+	client, err := kgo.NewClient(append(f.options[:len(f.options):len(f.options)], extra...)...)
 	if err != nil {
-		return nil, d.refused(err)
+		return nil, f.configError(err)
 	}
 	return client, nil
 }
 
-// refused makes the error that stops a run.
-func (d *dialer) refused(err error) error {
-	return &stream.ConfigError{Err: fmt.Errorf("%s: %w", d.name, err)}
+// configError wraps err in a *stream.ConfigError, which stops the run instead of being retried.
+func (f *clientFactory) configError(err error) error {
+	return &stream.ConfigError{Err: fmt.Errorf("%s: %w", f.name, err)}
 }
 
-func isRefusal(err error) bool {
+func isConfigError(err error) bool {
 	_, ok := errors.AsType[*stream.ConfigError](err)
 	return ok
 }
 
-// ask sends a request that must be answered soon.
-func ask[R kmsg.Response](ctx context.Context, to kmsg.Requestor, req kmsg.Request) (answer R, err error) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+// requestWithTimeout sends a request that must be answered within requestTimeout, and returns the typed response.
+func requestWithTimeout[R kmsg.Response](ctx context.Context, requestor kmsg.Requestor, req kmsg.Request) (resp R, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	got, err := to.Request(ctx, req)
+	untyped, err := requestor.Request(ctx, req)
 	if err == nil {
-		answer = got.(R)
+		resp = untyped.(R)
 	}
-	return answer, err
+	return resp, err
 }

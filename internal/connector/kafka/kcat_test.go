@@ -12,15 +12,16 @@ import (
 	"weir/topology"
 )
 
-// kcat writes what the tap reads, with each codec, and reads what the sink writes. Both put a key into the same partition.
-func TestWithKcat(t *testing.T) {
+// The tap reads what kcat writes with each compression codec, and kcat reads what the sink writes. kcat and the sink
+// assign a key to the same partition.
+func TestInteroperatesWithKcat(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "kcat")
 	t.Parallel()
 	servertest.EachKafka(t, func(t *testing.T, brokers []string) {
 		theirs, ours := servertest.KafkaTopic(t, brokers), servertest.KafkaTopic(t, brokers)
 		kcat := func(stdin string, args ...string) []string {
-			cmd := exec.CommandContext(patient(t), "kcat", append([]string{"-q", "-b", strings.Join(brokers, ",")}, args...)...)
+			cmd := exec.CommandContext(testContext(t), "kcat", append([]string{"-q", "-b", strings.Join(brokers, ",")}, args...)...)
 			cmd.Stdin = strings.NewReader(stdin)
 			return slices.Sorted(strings.Lines(string(must(cmd.Output()))))
 		}
@@ -35,18 +36,18 @@ func TestWithKcat(t *testing.T) {
 		}
 		tap := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: KafkaTopic{Brokers: brokers, Topic: theirs}, Group: theirs, UntilEnd: true}}))
 		var read []string
-		for i, partition := range must(tap.Partitions(patient(t))) {
-			got := pass(t, tap, partition, nil)
+		for i, partition := range must(tap.Partitions(testContext(t))) {
+			got := readToEnd(t, tap, partition, nil)
 			for _, r := range got.records {
 				read = append(read, fmt.Sprintf("%d %s %s %s\n", i, r.Key, r.Body, r.Header["h"]))
 			}
-			equal(t, "lag", must(tap.Lag(patient(t), partition, got.positions[0])).Behind, int64(len(got.records)))
-			equal(t, "what the group has not had", pass(t, tap, partition, nil).String(), "_")
+			equal(t, "lag", must(tap.Lag(testContext(t), partition, got.positions[0])).Behind, int64(len(got.records)))
+			equal(t, "what the group has not had", readToEnd(t, tap, partition, nil).String(), "_")
 		}
 		slices.Sort(read)
 		equal(t, "records", len(read), len(lines))
 		sink := newSink(t, KafkaTopic{Brokers: brokers, Topic: ours}, &topology.Key{Kind: topology.KeyJSON, Name: "id"})
-		check(t, write(t, sink, recordsOf(strings.Join(lines, "\n"))))
+		check(t, writeWithRetry(t, sink, recordsOf(strings.Join(lines, "\n"))))
 		equal(t, "what kcat reads", kcat("", "-C", "-e", "-t", ours, "-f", "%p %k %s v\n"), read)
 	})
 }

@@ -14,99 +14,103 @@ import (
 	"weir/internal/base/wait"
 )
 
-// doubtsMax is how often in a row the brokers must hang up, or lack the topic, before that counts as their answer. A broker may be
-// stopping, or may not have heard of a new topic yet.
-const doubtsMax = 4
+// requiredConfirmations is how many times in a row the brokers must close the connection, or report a topic as unknown,
+// before that is believed. A broker may be shutting down, or may not have heard of a new topic yet.
+const requiredConfirmations = 4
 
-// metadata is what the brokers say of a topic.
-type metadata struct {
-	uuid    [16]byte // zero before Kafka 2.8
-	leaders []leader // by partition
-	asked   time.Time
-	topics  map[string]int // how many partitions each has, if no topic was named
+// topicMetadata is the part of a Metadata response that the connector uses: the identity of a topic and the leaders of
+// its partitions.
+type topicMetadata struct {
+	uuid            [16]byte          // zero before Kafka 2.8
+	leaders         []partitionLeader // indexed by partition
+	requestedAt     time.Time
+	partitionCounts map[string]int // by topic name; set instead of uuid and leaders if the request was for all topics
 }
 
-type leader struct {
-	broker int32 // -1: none
+type partitionLeader struct {
+	broker int32 // -1 if the partition has no leader
 	epoch  int32
 }
 
-// id tells the topic from others that had its name; 0: the brokers do not say.
-func (m *metadata) id() uint64 {
+// topicID folds the topic's UUID into 64 bits. It distinguishes the topic from deleted topics with the same name, and
+// is 0 if the brokers report no UUID.
+func (m *topicMetadata) topicID() uint64 {
 	return binary.BigEndian.Uint64(m.uuid[:]) ^ binary.BigEndian.Uint64(m.uuid[8:])
 }
 
-// describe asks for the metadata of a topic, without creating it. Without a name it lists all topics.
-func describe(ctx context.Context, to kmsg.Requestor, topic string) (*metadata, error) {
-	m := &metadata{asked: time.Now()}
+// fetchMetadata requests the metadata of a topic, without creating the topic. If topic is "", it lists all topics.
+func fetchMetadata(ctx context.Context, requestor kmsg.Requestor, topic string) (*topicMetadata, error) {
+	m := &topicMetadata{requestedAt: time.Now()}
 	req := kmsg.NewPtrMetadataRequest()
 	if topic != "" {
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &topic}}
 	}
-	answer, err := ask[*kmsg.MetadataResponse](ctx, to, req)
+	resp, err := requestWithTimeout[*kmsg.MetadataResponse](ctx, requestor, req)
 	if err != nil {
 		return nil, err
 	}
-	if len(answer.Brokers) == 0 { // The broker has just started, and knows no topic yet.
-		return nil, errUnanswered
+	if len(resp.Brokers) == 0 { // The broker has just started, and has no cluster metadata yet.
+		return nil, errIncompleteResponse
 	}
 	if topic == "" {
-		m.topics = make(map[string]int)
-		for _, t := range answer.Topics {
+		m.partitionCounts = make(map[string]int)
+		for _, t := range resp.Topics {
 			if t.Topic != nil {
-				m.topics[*t.Topic] = len(t.Partitions)
+				m.partitionCounts[*t.Topic] = len(t.Partitions)
 			}
 		}
 		return m, nil
 	}
-	if len(answer.Topics) != 1 {
-		return nil, errUnanswered
+	if len(resp.Topics) != 1 {
+		return nil, errIncompleteResponse
 	}
-	t := answer.Topics[0]
+	t := resp.Topics[0]
 	if err := kerr.ErrorForCode(t.ErrorCode); err != nil {
 		return nil, err
 	}
 	if len(t.Partitions) == 0 {
 		return nil, kerr.LeaderNotAvailable
 	}
-	m.uuid, m.leaders = t.TopicID, make([]leader, len(t.Partitions))
+	m.uuid, m.leaders = t.TopicID, make([]partitionLeader, len(t.Partitions))
 	for _, p := range t.Partitions {
 		if p.Partition < 0 || int(p.Partition) >= len(m.leaders) {
-			return nil, errUnanswered
+			return nil, errIncompleteResponse
 		}
-		m.leaders[p.Partition] = leader{p.Leader, p.LeaderEpoch}
+		m.leaders[p.Partition] = partitionLeader{p.Leader, p.LeaderEpoch}
 	}
 	return m, nil
 }
 
-// probe describes the topic over new connections, so that it also tries the login. An error that no retry helps is a *stream.ConfigError.
-func (d *dialer) probe(ctx context.Context) (*metadata, error) {
-	for pause, doubts := (wait.Backoff{Min: 2 * retryMin, Max: retryMax}), 1; ; doubts++ {
-		m, err := d.probeOnce(ctx)
-		switch doubtful := errors.Is(err, errHungUp) || errors.Is(err, kerr.UnknownTopicOrPartition); {
+// probe fetches the topic's metadata over new connections, so that it also tests the credentials. An error that a retry
+// cannot fix is a *stream.ConfigError.
+func (f *clientFactory) probe(ctx context.Context) (*topicMetadata, error) {
+	for backoff, attempt := (wait.Backoff{Min: 2 * minRetryDelay, Max: maxRetryDelay}), 1; ; attempt++ {
+		m, err := f.probeOnce(ctx)
+		switch needsConfirmation := errors.Is(err, errClosedAfterHandshake) || errors.Is(err, kerr.UnknownTopicOrPartition); {
 		case err == nil:
 			return m, nil
-		case !doubtful:
-			return nil, d.judge(err)
-		case doubts == doubtsMax:
-			return nil, d.refused(d.explain(err))
+		case !needsConfirmation:
+			return nil, f.classifyError(err)
+		case attempt == requiredConfirmations:
+			return nil, f.configError(f.explainError(err))
 		}
-		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return nil, err
 		}
 	}
 }
 
-// probeOnce asks all brokers of the settings at once. It returns the first description, else the error that says most.
-func (d *dialer) probeOnce(ctx context.Context) (*metadata, error) {
-	var greeting greeting
-	client, err := d.client(kgo.WithHooks(&greeting))
+// probeOnce queries all bootstrap brokers concurrently. It returns the first metadata that arrives or, if all requests
+// fail, the most informative error.
+func (f *clientFactory) probeOnce(ctx context.Context) (*topicMetadata, error) {
+	var handshake handshakeObserver
+	client, err := f.newClient(kgo.WithHooks(&handshake))
 	if err != nil {
 		return nil, err
 	}
 	defer client.Close()
 	type result struct {
-		m   *metadata
+		m   *topicMetadata
 		err error
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -114,19 +118,19 @@ func (d *dialer) probeOnce(ctx context.Context) (*metadata, error) {
 	seeds := client.SeedBrokers()
 	results := make(chan result)
 	for _, seed := range seeds {
-		go func() { // ended by the timeout of describe, or by cancel
-			m, err := describe(ctx, seed, d.topic)
+		go func() { // exits on the request's timeout, or on cancel
+			m, err := fetchMetadata(ctx, seed, f.topic)
 			results <- result{m, err}
 		}()
 	}
 	var best result
 	for range seeds {
 		r := <-results
-		if hungUp(r.err) && greeting.answered.Load() {
-			r.err = errHungUp
+		if isConnectionClosed(r.err) && handshake.completed.Load() {
+			r.err = errClosedAfterHandshake
 		}
-		_, told := errors.AsType[*kerr.Error](r.err)
-		if best.m == nil && (best.err == nil || r.m != nil || told || r.err == errHungUp || lasts(r.err)) {
+		_, isKafkaError := errors.AsType[*kerr.Error](r.err)
+		if best.m == nil && (best.err == nil || r.m != nil || isKafkaError || r.err == errClosedAfterHandshake || isPermanent(r.err)) {
 			best = r
 		}
 		if best.m != nil {
@@ -136,59 +140,61 @@ func (d *dialer) probeOnce(ctx context.Context) (*metadata, error) {
 	return best.m, best.err
 }
 
-// greeting notes that a broker has said which versions it speaks. One that hangs up after that is there, and refuses the client.
-type greeting struct{ answered atomic.Bool }
+// handshakeObserver is a client hook that records whether any broker has answered an ApiVersions request. A broker that
+// closes the connection after that is up, and is rejecting the client.
+type handshakeObserver struct{ completed atomic.Bool }
 
 // OnBrokerRead implements kgo.HookBrokerRead.
-func (g *greeting) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
+func (h *handshakeObserver) OnBrokerRead(_ kgo.BrokerMetadata, key int16, _ int, _, _ time.Duration, err error) {
 	if key == int16(kmsg.ApiVersions) && err == nil {
-		g.answered.Store(true)
+		h.completed.Store(true)
 	}
 }
 
-// The places of a partition that ListOffsets can name.
+// Special targets for listOffsets.
 const (
-	offsetEnd   = -1 // after the last record that no open transaction holds back
-	offsetStart = -2
-	offsetHigh  = -100 // after the last record; a request names it as offsetEnd, without the isolation level
+	offsetEnd           = -1   // the last stable offset: after the last record that no open transaction holds back
+	offsetStart         = -2   // the earliest offset
+	offsetHighWatermark = -100 // after the last record; sent as offsetEnd with isolation level read_uncommitted
 )
 
-// readCommitted is the isolation level of requests.
+// readCommitted is the value of the read_committed isolation level in requests.
 const readCommitted = 1
 
-// listOffsets returns a place of each partition that has an answer, and an error if one has none. A place above 0 is a time in
-// Unix milliseconds, whose offset is -1 if all records are older.
-func listOffsets(ctx context.Context, client *kgo.Client, topic string, place int64, partitions ...int32) (map[int32]int64, error) {
+// listOffsets looks up the offset of target in each partition. It returns the offsets that it has found, and an
+// error if any is missing. A positive target is a time in Unix milliseconds, whose offset is -1 if all records are
+// older.
+func listOffsets(ctx context.Context, client *kgo.Client, topic string, target int64, partitions ...int32) (map[int32]int64, error) {
 	req := kmsg.NewPtrListOffsetsRequest()
 	req.IsolationLevel, req.Topics = readCommitted, []kmsg.ListOffsetsRequestTopic{{Topic: topic}}
-	if place == offsetHigh {
-		req.IsolationLevel, place = 0, offsetEnd
+	if target == offsetHighWatermark {
+		req.IsolationLevel, target = 0, offsetEnd
 	}
 	for _, partition := range partitions {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = partition, place
+		p.Partition, p.Timestamp = partition, target
 		req.Topics[0].Partitions = append(req.Topics[0].Partitions, p)
 	}
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	offsets, why := make(map[int32]int64), errUnanswered
+	offsets, lastErr := make(map[int32]int64), errIncompleteResponse
 	for _, shard := range client.RequestSharded(ctx, req) {
 		if shard.Err != nil {
-			why = shard.Err
+			lastErr = shard.Err
 			continue
 		}
 		for _, t := range shard.Resp.(*kmsg.ListOffsetsResponse).Topics {
 			for _, p := range t.Partitions {
 				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-					why = err
-				} else if p.Offset >= 0 || place > 0 {
+					lastErr = err
+				} else if p.Offset >= 0 || target > 0 {
 					offsets[p.Partition] = p.Offset
 				}
 			}
 		}
 	}
 	if len(offsets) < len(partitions) {
-		return offsets, why
+		return offsets, lastErr
 	}
 	return offsets, nil
 }

@@ -12,106 +12,111 @@ import (
 	"weir/stream"
 )
 
-// stallAfter is how long a Write waits for the brokers before it tells status why. Its records stay in flight.
-const stallAfter = 3 * time.Second
+// writeStallTimeout is how long Write waits for the brokers before it returns a retryable error, so that status output
+// can show the reason. The records stay in flight.
+const writeStallTimeout = 3 * time.Second
 
-// Sink makes a Kafka record of each line, or of a whole file. Write returns when all in-sync replicas have them. The sink keeps nothing of
-// what it has seen, so a record that comes again after its restart is written again, with the same HeaderID.
+// Sink writes weir records to Kafka. Each line, or each entire file, becomes one Kafka record. Write succeeds once all
+// in-sync replicas have the records. The sink stores no dedup set, so a record that is redelivered after a restart is
+// written again, with the same HeaderID.
 //
-// The sink waits for brokers that are away; brokers that refuse it are a *stream.ConfigError. A record that they refuse is a dead letter.
+// The sink waits for unreachable brokers. If the brokers reject the sink itself, as for wrong credentials, the error is
+// a *stream.ConfigError. A record that they reject becomes a dead letter.
 type Sink struct {
 	store.NoDedup
-	producer producer // the goroutine of the flight uses it
-	encoder  encoder
+	producer orderedProducer // used by the goroutine of the write in flight
+	encoder  messageEncoder
 
-	flight *flight // nil: none
-	// written has the records of the last flight if the brokers refused a line, with the refused lines of each. The caller searches for
-	// these by smaller Writes, which must not write the others again.
-	written map[stream.ID]stream.FailedLines
+	inflight *inflightWrite // nil if there is none
+	// outcomes is filled when a line of the last write was rejected. It maps every record of that write to its rejected
+	// lines, if any. The caller then isolates the bad records by repeating the write in smaller parts. Those calls are
+	// answered from this map, so that the accepted lines are not written again.
+	outcomes map[stream.ID]stream.FailedLines
 }
 
-// flight is a Write on its way. It may outlast the call, and the next call for the same records waits for it: the producer is idempotent
-// only within its own retries.
-type flight struct {
+// inflightWrite is a write that runs in the background, and may outlast the call of Write that started it. A retry with
+// the same records waits for it instead of resending, because the producer is idempotent only across its own retries.
+type inflightWrite struct {
 	ids      []stream.ID
-	messages []message
+	messages []outgoingMessage
 	cancel   context.CancelFunc
-	landed   chan struct{} // closed when err and the refusals of the messages are set
+	done     chan struct{} // closed once err and the rejections of the messages are set
 	err      error
 }
 
-// NewSink makes a sink, which does not connect yet.
+// NewSink creates a sink. It does not connect until the first Write.
 func NewSink(cfg SinkSettings, log *slog.Logger) (*Sink, error) {
-	d, err := newDialer(cfg.KafkaTopic)
+	factory, err := newClientFactory(cfg.KafkaTopic)
 	if err != nil {
 		return nil, err
 	}
-	s := &Sink{producer: producer{dialer: d, round: roundBytes}, written: make(map[stream.ID]stream.FailedLines)}
+	s := &Sink{producer: orderedProducer{clientFactory: factory, roundLimit: maxRoundBytes}, outcomes: make(map[stream.ID]stream.FailedLines)}
 	s.encoder.log = cmp.Or(log, slog.New(slog.DiscardHandler))
 	if cfg.Key != nil {
-		s.encoder.key, s.encoder.keyName = stream.KeyFinder(*cfg.Key), cfg.Key.String()
+		s.encoder.extractKey, s.encoder.keyName = stream.KeyFinder(*cfg.Key), cfg.Key.String()
 	}
 	return s, nil
 }
 
 // Write implements stream.Sink.
-func (s *Sink) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	if len(s.written) > 0 && !slices.ContainsFunc(rs, func(r stream.Record) bool { _, ok := s.written[r.ID]; return !ok }) {
-		return s.verdict(rs)
+func (s *Sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	if len(s.outcomes) > 0 && !slices.ContainsFunc(records, func(r stream.Record) bool { _, ok := s.outcomes[r.ID]; return !ok }) {
+		return s.resultFromOutcomes(records)
 	}
-	clear(s.written)
-	if f := s.flight; f != nil && !slices.EqualFunc(f.ids, rs, func(id stream.ID, r stream.Record) bool { return id == r.ID }) {
-		if err := s.await(ctx); err != nil { // its caller has given up, and these records must not overtake it
+	clear(s.outcomes)
+	if w := s.inflight; w != nil && !slices.EqualFunc(w.ids, records, func(id stream.ID, r stream.Record) bool { return id == r.ID }) {
+		if err := s.awaitWrite(ctx); err != nil { // The caller abandoned that write, but these records must not overtake it.
 			return err
 		}
 	}
-	if s.flight == nil {
-		s.launch(ctx, rs)
+	if s.inflight == nil {
+		s.startWrite(ctx, records)
 	}
-	f := s.flight
-	if err := s.await(ctx); err != nil || !slices.ContainsFunc(f.messages, func(m message) bool { return m.refusal != nil }) {
+	w := s.inflight
+	if err := s.awaitWrite(ctx); err != nil || !slices.ContainsFunc(w.messages, func(m outgoingMessage) bool { return m.rejection != nil }) {
 		return err
 	}
-	for _, id := range f.ids {
-		s.written[id] = nil
+	for _, id := range w.ids {
+		s.outcomes[id] = nil
 	}
-	for _, m := range f.messages {
-		if id := f.ids[m.record]; m.refusal != nil {
-			s.written[id] = append(s.written[id], stream.FailedLine{Index: m.line, Body: slices.Clone(m.value), Err: m.refusal})
+	for _, m := range w.messages {
+		if id := w.ids[m.recordIndex]; m.rejection != nil {
+			s.outcomes[id] = append(s.outcomes[id], stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: m.rejection})
 		}
 	}
-	return s.verdict(rs)
+	return s.resultFromOutcomes(records)
 }
 
-// launch begins the flight of records.
-func (s *Sink) launch(ctx context.Context, rs []stream.Record) {
-	f := &flight{ids: make([]stream.ID, len(rs)), messages: s.encoder.encode(rs), landed: make(chan struct{})}
-	for i := range rs {
-		f.ids[i] = rs[i].ID
+// startWrite encodes the records, and starts a goroutine that produces them.
+func (s *Sink) startWrite(ctx context.Context, records []stream.Record) {
+	w := &inflightWrite{ids: make([]stream.ID, len(records)), messages: s.encoder.encode(records), done: make(chan struct{})}
+	for i := range records {
+		w.ids[i] = records[i].ID
 	}
-	ctx, f.cancel = context.WithCancel(context.WithoutCancel(ctx))
-	s.flight = f
-	go func() { // ended by the brokers' answers, or by Close
-		defer close(f.landed)
-		defer f.cancel()
-		f.err = s.producer.deliver(ctx, f.messages)
+	ctx, w.cancel = context.WithCancel(context.WithoutCancel(ctx))
+	s.inflight = w
+	go func() { // exits when the brokers have responded, or on Close
+		defer close(w.done)
+		defer w.cancel()
+		w.err = s.producer.produceAll(ctx, w.messages)
 	}()
 }
 
-// await waits a while for the flight. If that has not landed by then, await finds out why.
-func (s *Sink) await(ctx context.Context) error {
-	f := s.flight
+// awaitWrite waits up to writeStallTimeout for the write in flight. If the write has not finished by then, awaitWrite
+// returns an error that explains the delay, and probes the brokers if the producer has no explanation.
+func (s *Sink) awaitWrite(ctx context.Context) error {
+	w := s.inflight
 	select {
-	case <-f.landed:
-		s.flight = nil
-		return f.err
+	case <-w.done:
+		s.inflight = nil
+		return w.err
 	case <-ctx.Done():
 		return context.Cause(ctx)
-	case <-time.After(stallAfter):
+	case <-time.After(writeStallTimeout):
 	}
-	why := s.producer.trouble.Load()
-	if why != nil {
-		return stream.Retry(0, *why)
+	retryReason := s.producer.retryReason.Load()
+	if retryReason != nil {
+		return stream.Retry(0, *retryReason)
 	}
 	var err error
 	if s.producer.router == nil {
@@ -120,7 +125,7 @@ func (s *Sink) await(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case isRefusal(err):
+	case isConfigError(err):
 		return err
 	case err == nil:
 		err = fmt.Errorf("%s: records are not acknowledged: a partition lacks a leader or in-sync replicas, or its broker is slow", s.producer.name)
@@ -128,34 +133,35 @@ func (s *Sink) await(ctx context.Context) error {
 	return stream.Retry(0, err)
 }
 
-// verdict is the result of a Write whose records have all been to the brokers.
-func (s *Sink) verdict(rs []stream.Record) error {
+// resultFromOutcomes returns the result of a Write whose records all have an entry in s.outcomes. It removes those
+// entries, unless several records fail together and the caller will retry them in smaller parts.
+func (s *Sink) resultFromOutcomes(records []stream.Record) error {
 	var failed stream.FailedLines
-	for i := 0; i < len(rs) && failed == nil; i++ {
-		failed = s.written[rs[i].ID]
+	for i := 0; i < len(records) && failed == nil; i++ {
+		failed = s.outcomes[records[i].ID]
 	}
-	if failed != nil && len(rs) > 1 {
+	if failed != nil && len(records) > 1 {
 		return stream.Poison(failed[0].Err)
 	}
-	for i := range rs {
-		delete(s.written, rs[i].ID)
+	for i := range records {
+		delete(s.outcomes, records[i].ID)
 	}
 	switch {
 	case failed == nil:
 		return nil
-	case isOneValue(&rs[0]):
+	case isSingleMessage(&records[0]):
 		return stream.Poison(failed[0].Err)
 	}
 	return stream.Poison(failed)
 }
 
-// Close ends the flight and the connections. The brokers have all that was acked.
+// Close cancels the write in flight and closes the connections. Everything that was acked is already on the brokers.
 func (s *Sink) Close() error {
-	if f := s.flight; f != nil {
-		f.cancel()
-		<-f.landed
-		s.flight = nil
+	if w := s.inflight; w != nil {
+		w.cancel()
+		<-w.done
+		s.inflight = nil
 	}
-	s.producer.close()
+	s.producer.closeClient()
 	return nil
 }

@@ -31,9 +31,9 @@ func recordsOf(bodies ...string) (rs []stream.Record) {
 	return rs
 }
 
-// write calls Write as the engine does: again after a Retry.
-func write(t *testing.T, s *Sink, rs []stream.Record) error {
-	for ctx := patient(t); ; {
+// writeWithRetry calls Write as the stream engine does: it repeats the call after a retryable error.
+func writeWithRetry(t *testing.T, s *Sink, rs []stream.Record) error {
+	for ctx := testContext(t); ; {
 		err := s.Write(ctx, rs, stream.Seen{})
 		if _, again := stream.RetryAfter(err); !again {
 			return err
@@ -41,10 +41,10 @@ func write(t *testing.T, s *Sink, rs []stream.Record) error {
 	}
 }
 
-// What a tap reads, a sink writes to the byte.
-func TestValuesSurviveACopy(t *testing.T) {
+// A sink writes exactly the bytes that a tap has read.
+func TestTapToSinkCopyIsExact(t *testing.T) {
 	t.Parallel()
-	from, to := newFake(t, 1, nil), newFake(t, 1, nil)
+	from, to := newFakeCluster(t, 1, nil), newFakeCluster(t, 1, nil)
 	want := []*kgo.Record{
 		{Key: []byte("tombstone")},
 		{Key: []byte{}, Value: []byte{}},
@@ -52,59 +52,59 @@ func TestValuesSurviveACopy(t *testing.T) {
 		{Value: []byte("ended\n")},
 		{Key: []byte{0, 255}, Value: []byte("\x00\n\xff\n\n"), Headers: []kgo.RecordHeader{{Key: "a", Value: []byte{255}}, {Key: "b", Value: []byte{}}}},
 	}
-	check(t, from.client().ProduceSync(patient(t), want...).FirstErr())
-	read := pass(t, from.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
-	equal(t, "bodies", read.numbers[3:5], []string{"two\nlines", "ended"})
-	files := pass(t, from.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Files: true}), "t/0", nil)
-	equal(t, "a file", fmt.Sprint(files.numbers[4], files.records[3].IsFile()), "ended\ntrue")
+	check(t, from.newClient().ProduceSync(testContext(t), want...).FirstErr())
+	read := readToEnd(t, from.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	equal(t, "bodies", read.bodies[3:5], []string{"two\nlines", "ended"})
+	files := readToEnd(t, from.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Files: true}), "t/0", nil)
+	equal(t, "a file", fmt.Sprint(files.bodies[4], files.records[3].IsFile()), "ended\ntrue")
 	var rs []stream.Record
 	for i, out := range append(read.records, files.records...) {
 		rs = append(rs, stream.Record{ID: stream.ID{Seq: uint64(i)}, Out: out})
 	}
-	check(t, write(t, newSink(t, to.topic(), nil), rs))
-	c := to.client(kgo.ConsumeTopics("t"))
-	for i, ctx := 0, patient(t); i < len(rs); i++ {
+	check(t, writeWithRetry(t, newSink(t, to.topic(), nil), rs))
+	c := to.newClient(kgo.ConsumeTopics("t"))
+	for i, ctx := 0, testContext(t); i < len(rs); i++ {
 		got, w := c.PollRecords(ctx, 1).Records()[0], want[i%len(want)]
 		id := kgo.RecordHeader{Key: HeaderID, Value: fmt.Appendf(nil, "%048x%032x", i, 0)}
 		equal(t, "record", fmt.Sprintf("%#v %#v %q", got.Key, got.Value, got.Headers), fmt.Sprintf("%#v %#v %q", w.Key, w.Value, append(w.Headers, id)))
 	}
 }
 
-func TestRefusedLinesAreDeadAndOthersWrittenOnce(t *testing.T) {
+func TestRejectedLinesFailAndOthersAreWrittenOnce(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, map[string]string{"max.message.bytes": "2000"})
+	f := newFakeCluster(t, 1, map[string]string{"max.message.bytes": "2000"})
 	noise := make([]byte, 3000)
 	rand.NewChaCha8([32]byte{}).Read(noise)
 	large := fmt.Sprintf("%x", noise)
 	s, rs := newSink(t, f.topic(), nil), recordsOf("a", "b\n"+large+"\nc", large, "d")
-	equal(t, "all", stream.IsPoison(write(t, s, rs)), true)
-	equal(t, "first half", stream.IsPoison(write(t, s, rs[:2])), true)
-	check(t, write(t, s, rs[:1]))
-	lines, _ := errors.AsType[stream.FailedLines](write(t, s, rs[1:2]))
+	equal(t, "all", stream.IsPoison(writeWithRetry(t, s, rs)), true)
+	equal(t, "first half", stream.IsPoison(writeWithRetry(t, s, rs[:2])), true)
+	check(t, writeWithRetry(t, s, rs[:1]))
+	lines, _ := errors.AsType[stream.FailedLines](writeWithRetry(t, s, rs[1:2]))
 	equal(t, "the line", fmt.Sprint(len(lines), lines[0].Index, string(lines[0].Body) == large), "1 1 true")
-	failsWith(t, write(t, s, rs[2:3]), 65, "a record of 6000 bytes is above the broker's limit")
-	check(t, write(t, s, rs[3:]))
-	got := pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	assertFailsWith(t, writeWithRetry(t, s, rs[2:3]), 65, "a record of 6000 bytes is above the broker's limit")
+	check(t, writeWithRetry(t, s, rs[3:]))
+	got := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
 	equal(t, "the topic", got.String(), "_ a b c d")
 	equal(t, "the ID of a line", got.records[2].Header[HeaderID][80:], "-3")
 
-	var many []string // only their batch is too large
+	var many []string // Each line is small enough, but a batch of all of them is too large.
 	for i := range 100 {
 		many = append(many, large[i*50:][:50])
 	}
-	check(t, write(t, s, recordsOf(many...)))
-	equal(t, "small records", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", got.last()).numbers, many)
+	check(t, writeWithRetry(t, s, recordsOf(many...)))
+	equal(t, "small records", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", got.lastPosition()).bodies, many)
 }
 
-func TestOrderThroughRetries(t *testing.T) {
+func TestSinkKeepsOrderAcrossRetries(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	f := newFake(t, 1, nil)
+	f := newFakeCluster(t, 1, nil)
 	var requests atomic.Int32
 	f.ControlKey(int16(kmsg.Produce), func(req kmsg.Request) (kmsg.Response, error, bool) {
 		f.KeepControl()
-		asked := req.(*kmsg.ProduceRequest)
-		equal(t, "acks", asked.Acks, -1)
+		produceReq := req.(*kmsg.ProduceRequest)
+		equal(t, "acks", produceReq.Acks, -1)
 		code := map[int32]*kerr.Error{2: kerr.NotEnoughReplicas, 4: kerr.UnknownServerError}[requests.Add(1)]
 		switch {
 		case requests.Load() == 3:
@@ -112,67 +112,67 @@ func TestOrderThroughRetries(t *testing.T) {
 		case code == nil:
 			return nil, nil, false
 		}
-		answer := asked.ResponseKind().(*kmsg.ProduceResponse)
-		answer.Topics = []kmsg.ProduceResponseTopic{{
-			Topic: "t", TopicID: asked.Topics[0].TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: code.Code}},
+		resp := produceReq.ResponseKind().(*kmsg.ProduceResponse)
+		resp.Topics = []kmsg.ProduceResponseTopic{{
+			Topic: "t", TopicID: produceReq.Topics[0].TopicID, Partitions: []kmsg.ProduceResponseTopicPartition{{ErrorCode: code.Code}},
 		}}
-		return answer, nil, true
+		return resp, nil, true
 	})
 	var lines []string
-	for i := range 3000 { // several rounds
+	for i := range 3000 { // enough for several rounds
 		lines = append(lines, fmt.Sprintf("k %01000d", i))
 	}
-	check(t, write(t, newSink(t, f.topic(), &topology.Key{Kind: topology.KeyField, Field: 1}), recordsOf(strings.Join(lines, "\n"))))
-	got := pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
-	equal(t, "lines", got.numbers[1:], lines)
+	check(t, writeWithRetry(t, newSink(t, f.topic(), &topology.Key{Kind: topology.KeyField, Field: 1}), recordsOf(strings.Join(lines, "\n"))))
+	got := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil)
+	equal(t, "lines", got.bodies[1:], lines)
 	equal(t, "key", string(got.records[0].Key), "k")
 }
 
-// A Write that waits says why, and its records are written once when the broker goes on.
-func TestStalledWrite(t *testing.T) {
+// A stalled Write reports the reason, and its records are written exactly once when the broker resumes.
+func TestStalledWriteIsReportedAndNotDuplicated(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	f := newFake(t, 1, nil)
-	thaw := make(chan struct{})
+	f := newFakeCluster(t, 1, nil)
+	unblock := make(chan struct{})
 	f.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
 		f.DropControl()
-		f.SleepControl(func() { <-thaw })
+		f.SleepControl(func() { <-unblock })
 		return nil, nil, false
 	})
 	s, rs := newSink(t, f.topic(), nil), recordsOf("a", "b")
-	failsWith(t, s.Write(patient(t), rs, stream.Seen{}), 75, "topic t: ")
-	close(thaw)
-	check(t, write(t, s, rs))
-	equal(t, "the topic", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ a b")
+	assertFailsWith(t, s.Write(testContext(t), rs, stream.Seen{}), 75, "topic t: ")
+	close(unblock)
+	check(t, writeWithRetry(t, s, rs))
+	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ a b")
 }
 
-func TestSinkAfterTopicCreatedAgain(t *testing.T) {
+func TestSinkWritesToRecreatedTopic(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
-	f := newFake(t, 1, nil)
+	f := newFakeCluster(t, 1, nil)
 	s := newSink(t, f.topic(), nil)
-	check(t, write(t, s, recordsOf("a")))
+	check(t, writeWithRetry(t, s, recordsOf("a")))
 	check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
-	check(t, write(t, s, recordsOf("b", "c")))
-	equal(t, "the topic", pass(t, f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ b c")
+	check(t, writeWithRetry(t, s, recordsOf("b", "c")))
+	equal(t, "the topic", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), "t/0", nil).String(), "_ b c")
 }
 
 func TestMissingTopicIsNotCreated(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
-	f := newFake(t, 1, nil, kfake.AllowAutoTopicCreation())
+	f := newFakeCluster(t, 1, nil, kfake.AllowAutoTopicCreation())
 	topic := KafkaTopic{Brokers: f.ListenAddrs(), Topic: "typo"}
-	refused(t, topic, "topic typo: the topic does not exist")
+	assertTapAndSinkRejected(t, topic, "topic typo: the topic does not exist")
 	equal(t, "the topic is there", f.TopicInfo("typo") != nil, false)
 }
 
-// refused checks that both a tap and a sink stop with one sentence.
-func refused(t *testing.T, topic KafkaTopic, words string) {
+// assertTapAndSinkRejected checks that a tap and a sink both stop with a configuration error that contains substring.
+func assertTapAndSinkRejected(t *testing.T, topic KafkaTopic, substring string) {
 	listed := make(chan error)
 	go func() {
-		_, err := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})).Partitions(patient(t))
+		_, err := must(NewTap(TapConfig{TapSettings: TapSettings{KafkaTopic: topic}})).Partitions(testContext(t))
 		listed <- err
 	}()
-	failsWith(t, write(t, newSink(t, topic, nil), recordsOf("a")), 78, words)
-	failsWith(t, <-listed, 78, words)
+	assertFailsWith(t, writeWithRetry(t, newSink(t, topic, nil), recordsOf("a")), 78, substring)
+	assertFailsWith(t, <-listed, 78, substring)
 }

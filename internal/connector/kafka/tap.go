@@ -21,58 +21,61 @@ import (
 	"weir/stream"
 )
 
-// TapConfig says which topic a tap reads, and how. Topic is needed.
+// TapConfig specifies which topic a tap reads, and how it turns Kafka values into records. Topic is required.
 type TapConfig struct {
 	TapSettings
-	NoCommit   bool // the group gets no offsets, since an ack does not make a record safe
-	Blocks     bool // a record has many values as lines, and no key or headers; Files and Origin do not go with it
-	Files      bool // each value is a whole file; false: it is text
-	Origin     bool // records have the headers host, path and line
-	SkipBlank  bool // blank values and tombstones are passed over
-	Tombstones bool // SkipBlank does not apply to tombstones
-	Documents  bool // each JSON document becomes one line
-	Meta       bool // records have the header brokermsg.HeaderMessages
-	AnyRecords bool // with Blocks: a block may as well have a single value
+	NoCommit   bool // commit no offsets to the group, because an ack does not mean that a record is durable
+	Blocks     bool // put many values into each record as lines, without keys or headers; excludes Files and Origin
+	Files      bool // treat each value as an entire file instead of as text
+	Origin     bool // add the headers host, path and line
+	SkipBlank  bool // skip blank values and tombstones
+	Tombstones bool // keep tombstones even with SkipBlank
+	Documents  bool // put each JSON document on one line
+	Meta       bool // add the header brokermsg.HeaderMessages, which describes the original messages
+	AnyRecords bool // with Blocks: the tap may fall back to one value per record
 
-	Counted   connector.Counted // says which roles downstream have state
-	RecordMax int               // bytes of a value; 0 = stream.RecordBytesMax
-	Log       *slog.Logger      // nil = discard
+	Counted   connector.Counted // which downstream roles have state
+	RecordMax int               // the size limit of a value in bytes; 0 means stream.RecordBytesMax
+	Log       *slog.Logger      // nil discards the log
 }
 
-// Tap reads the committed records of a topic. Each partition of the topic is one of the tap, named TOPIC/NUMBER. The tap waits for brokers
-// that are away; brokers that refuse it are a *stream.ConfigError. Its methods may be called concurrently.
+// Tap reads the committed records of one Kafka topic into a pipeline. Each Kafka partition is a partition of the tap,
+// named TOPIC/NUMBER. weir assigns those partitions to nodes, and stores a position for each.
+//
+// The tap waits for unreachable brokers. If the brokers reject it, as for wrong credentials, the error is a
+// *stream.ConfigError. A Tap is safe for concurrent use.
 type Tap struct {
-	*dialer
+	*clientFactory
 	cfg TapConfig
 
-	emitting turn // see streak; the taps of several topics share it
+	emitMu contextMutex // lets one reader emit at a time (see emitLease); shared by all topics of a multiTopicTap
 
-	older     atomic.Bool // a release before 0.4.0 may read the positions
-	policy    sync.Once   // asks whether the topic is compacted
-	skipped   sync.Once   // warns of lines before the group's offsets
-	compacted atomic.Bool
-	later     atomic.Bool   // the topic came after the group had begun to read others of the same tap
-	missing   atomic.Bool   // the brokers have denied the topic since it was first listed
-	id        atomic.Uint64 // of the topic, when its partitions were last named
+	hasOldNodes         atomic.Bool // nodes of a release before 0.4.0 may read the positions
+	compactionCheck     sync.Once   // runs detectCompaction
+	missingStateWarning sync.Once   // warns that downstream state lacks the records before the group's offsets
+	compacted           atomic.Bool
+	addedLater          atomic.Bool   // the topic appeared after the group had started on other topics of the same multiTopicTap
+	topicDeleted        atomic.Bool   // the topic was listed before, but the brokers report that it does not exist
+	topicID             atomic.Uint64 // as of the last call of Partitions
 
-	mu       sync.Mutex
-	session  *session // nil: nobody uses one
-	users    int
-	width    int              // the fewest partitions that the topic is known to have had; 0: not known yet
-	ends     map[int32]int64  // of the partitions that were opened, with UntilEnd
-	troubles map[int32]string // why partitions wait; listing stands for Partitions
-	bounds   *bounds          // the last that Lag has asked for
+	mu            sync.Mutex
+	session       *tapSession // nil while sessionRefs is 0
+	sessionRefs   int
+	minPartitions int              // the fewest partitions that the topic is known to have had; 0 if unknown
+	endOffsets    map[int32]int64  // with UntilEnd: where the reader of each opened partition stops
+	waitReasons   map[int32]string // why the tap waits for the brokers, by partition or waitKey constant
+	cachedRanges  *offsetRanges    // the last offsets queried for Lag
 }
 
-// These stand for a partition in Tap.troubles.
+// Keys of Tap.waitReasons that are not partition numbers.
 const (
-	listing = -1 // Partitions waits.
-	crowded = -2 // Too many topics match.
+	waitKeyListing       = -1 // listing partitions or topics is being retried
+	waitKeyTooManyTopics = -2 // the patterns match more than maxTopics topics
 )
 
-// NewTap makes a tap, which does not connect yet.
+// NewTap creates a tap. It does not connect to the brokers yet.
 func NewTap(cfg TapConfig) (*Tap, error) {
-	d, err := newDialer(cfg.KafkaTopic)
+	factory, err := newClientFactory(cfg.KafkaTopic)
 	if err != nil {
 		return nil, err
 	}
@@ -81,39 +84,41 @@ func NewTap(cfg TapConfig) (*Tap, error) {
 		cfg.Log.Warn("offsets are not committed to the group: a role downstream keeps its input only as long as the run", "group", cfg.Group,
 			"topic", cfg.Topic, "remedy", "use --data-dir")
 	}
-	return &Tap{dialer: d, cfg: cfg, emitting: make(turn, 1), ends: make(map[int32]int64), troubles: make(map[int32]string)}, nil
+	return &Tap{clientFactory: factory, cfg: cfg, emitMu: make(contextMutex, 1), endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string)}, nil
 }
 
-// sibling returns a tap of another topic at the same brokers.
-func (t *Tap) sibling(cfg TapConfig) *Tap {
-	d := *t.dialer
-	d.topic = cfg.Topic
-	d.name = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
-	return &Tap{dialer: &d, cfg: cfg, emitting: t.emitting, ends: make(map[int32]int64), troubles: make(map[int32]string)}
+// cloneForTopic returns a tap for another topic on the same brokers. The two taps share emitMu.
+func (t *Tap) cloneForTopic(cfg TapConfig) *Tap {
+	factory := *t.clientFactory
+	factory.topic = cfg.Topic
+	factory.name = fmt.Sprintf("kafka at %s, topic %s", strings.Join(cfg.Brokers, ","), cfg.Topic)
+	return &Tap{clientFactory: &factory, cfg: cfg, emitMu: t.emitMu, endOffsets: make(map[int32]int64), waitReasons: make(map[int32]string)}
 }
 
 // Shared implements stream.SharedTap.
 func (t *Tap) Shared() bool { return true }
 
-// Conform keeps the positions in the form that older nodes of the role can read.
-func (t *Tap) Conform(_ []string, older bool) { t.older.Store(older) }
+// Conform tells the tap whether nodes of a release before 0.4.0 serve the same role. If so, the tap writes positions in
+// the format that those nodes can parse.
+func (t *Tap) Conform(_ []string, hasOldNodes bool) { t.hasOldNodes.Store(hasOldNodes) }
 
-// Partitions waits until the brokers say which partitions the topic has. A topic that was deleted while the tap ran has none.
+// Partitions returns the names of the topic's partitions, and waits for the brokers if necessary. A topic that was
+// deleted while the tap was running has no partitions.
 func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
-	var m *metadata
-	err = t.insist(ctx, listing, func() (err error) {
+	var meta *topicMetadata
+	err = t.retryTransient(ctx, waitKeyListing, func() (err error) {
 		t.mu.Lock()
-		listed, reads := t.width > 0, t.session != nil
+		listedBefore, hasSession := t.minPartitions > 0, t.session != nil
 		t.mu.Unlock()
 		switch {
-		case listed && reads:
-			err = t.with(func(s *session) (err error) { m, err = s.metadata(ctx, time.Now()); return err })
-		case listed && t.Grows():
-			m, err = t.probeOnce(ctx)
+		case listedBefore && hasSession:
+			err = t.withSession(func(s *tapSession) (err error) { meta, err = s.metadataSince(ctx, time.Now()); return err })
+		case listedBefore && t.Grows():
+			meta, err = t.probeOnce(ctx)
 		default:
-			m, err = t.probe(ctx)
+			meta, err = t.probe(ctx)
 		}
-		if listed && t.Grows() && errors.Is(err, kerr.UnknownTopicOrPartition) {
+		if listedBefore && t.Grows() && errors.Is(err, kerr.UnknownTopicOrPartition) {
 			return nil
 		}
 		return err
@@ -121,185 +126,195 @@ func (t *Tap) Partitions(ctx context.Context) (names []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	t.missing.Store(m == nil)
-	if m == nil {
+	t.topicDeleted.Store(meta == nil)
+	if meta == nil {
 		return nil, nil
 	}
-	if t.cfg.Blocks && t.cfg.AnyRecords && !t.older.Load() {
-		t.policy.Do(func() { t.askPolicy(ctx) })
+	if t.cfg.Blocks && t.cfg.AnyRecords && !t.hasOldNodes.Load() {
+		t.compactionCheck.Do(func() { t.detectCompaction(ctx) })
 	}
-	t.id.Store(m.id())
-	t.narrow(len(m.leaders))
-	for i := range m.leaders {
+	t.topicID.Store(meta.topicID())
+	t.observePartitionCount(len(meta.leaders))
+	for i := range meta.leaders {
 		names = append(names, t.topic+"/"+strconv.Itoa(i))
 	}
 	return names, nil
 }
 
-// Grows implements stream.GrowingTap.
+// Grows implements stream.GrowingTap. An unbounded tap also reads partitions that are added while it runs.
 func (t *Tap) Grows() bool { return !t.cfg.UntilEnd }
 
-// Beside implements stream.GrowingTap.
-func (t *Tap) Beside(at stream.Position) {
-	if m, ok := parseMark(at); ok && m.width > 0 {
-		t.narrow(int(m.width))
+// Beside implements stream.GrowingTap. It receives the position of another partition, and takes the topic's initial
+// partition count from it. The count shows whether a partition without a position was added later.
+func (t *Tap) Beside(position stream.Position) {
+	if pos, ok := parsePosition(position); ok && pos.initialPartitions > 0 {
+		t.observePartitionCount(int(pos.initialPartitions))
 	}
 }
 
-// narrow notes that the topic has had so many partitions, and returns the fewest that it has had.
-func (t *Tap) narrow(width int) int {
+// observePartitionCount records that the topic has had count partitions at some time. It returns the lowest count
+// observed so far.
+func (t *Tap) observePartitionCount(count int) int {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.width = min(cmp.Or(t.width, width), width)
-	return t.width
+	t.minPartitions = min(cmp.Or(t.minPartitions, count), count)
+	return t.minPartitions
 }
 
-// number returns the number of a partition.
-func (t *Tap) number(partition string) (int32, error) {
-	digits, ours := strings.CutPrefix(partition, t.topic+"/")
+// parsePartition returns the number in a partition name of the form TOPIC/NUMBER.
+func (t *Tap) parsePartition(partition string) (int32, error) {
+	digits, hasPrefix := strings.CutPrefix(partition, t.topic+"/")
 	n, err := strconv.ParseUint(digits, 10, 31)
-	if !ours || err != nil {
+	if !hasPrefix || err != nil {
 		return 0, fmt.Errorf("%s: it has no partition %s", t.name, partition)
 	}
 	return int32(n), nil
 }
 
-// Open does not wait for the brokers: the reader does.
+// Open returns a reader that resumes a partition after a position. It does not wait for the brokers; the reader does.
 func (t *Tap) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
-	return beyond{t, nil}.Open(ctx, partition, after)
+	return tapWithHistory{t, nil}.Open(ctx, partition, after)
 }
 
-// Again implements stream.Comparer. The first position of a generation is the place where it begins, so the reader begins there again.
+// Again implements stream.Comparer. It rereads a generation (a run of consecutively numbered records) from its start.
+// The first position of a generation holds its starting offset, so the reader starts at that offset again.
 func (t *Tap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
 	r, err := t.Open(ctx, partition, first)
 	if err == nil {
-		r.(*reader).pinned = false
+		r.(*partitionReader).startEmitted = false
 	}
 	return r, err
 }
 
-// Beyond implements stream.RereadTap.
-func (t *Tap) Beyond(ledger []byte) stream.Tap { return beyond{t, ledger} }
+// Beyond implements stream.RereadTap. It returns a tap that continues after the given read history.
+func (t *Tap) Beyond(history []byte) stream.Tap { return tapWithHistory{t, history} }
 
-// beyond is a tap whose partitions begin at the mark in a ledger.
-type beyond struct {
+// tapWithHistory is a Tap that starts a new generation where the previous one ended. The read history of a Kafka
+// partition is the encoded last position of the previous generation, or nil.
+type tapWithHistory struct {
 	*Tap
-	ledger []byte
+	history []byte
 }
 
-func (t beyond) Open(_ context.Context, partition string, after stream.Position) (stream.Reader, error) {
-	n, err := t.number(partition)
+// Open returns a reader that resumes after the given position or, without one, after the read history. It returns a
+// reset error if the position's generation cannot be continued.
+func (t tapWithHistory) Open(_ context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	n, err := t.parsePartition(partition)
 	if err != nil {
 		return nil, err
 	}
-	r := &reader{tap: t.Tap, partition: n, end: endless, header: make(map[string]string), left: make(chan struct{}, 1)}
-	r.at, r.pinned = parseMark(after)
-	switch r.placed, r.resumed = r.pinned, r.pinned; {
+	r := &partitionReader{tap: t.Tap, partition: n, endOffset: noEndOffset, header: make(map[string]string), generationAcked: make(chan struct{}, 1)}
+	r.pos, r.startEmitted = parsePosition(after)
+	switch r.hasPosition, r.resumed = r.startEmitted, r.startEmitted; {
 	case len(after) == 0:
-		r.at, r.placed = parseMark(t.ledger)
-		r.at.last, r.at.cut = false, t.cut()
-	case !r.pinned:
+		r.pos, r.hasPosition = parsePosition(t.history)
+		r.pos.endsGeneration, r.pos.framing = false, t.currentFraming()
+	case !r.startEmitted:
 		return nil, fmt.Errorf("%s: the position is that of another tap: %w", t.name, stream.ErrReset)
-	case r.at.last, !t.continues(r.at.cut):
-		return nil, resetAt(r.at.offset)
+	case r.pos.endsGeneration, !t.canResumeFraming(r.pos.framing):
+		return nil, generationResetError(r.pos.offset)
 	}
-	if r.session, err = t.acquire(); err != nil {
+	if r.session, err = t.acquireSession(); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
-// Ledger implements stream.RereadTap.
-func (t *Tap) Ledger(_ context.Context, _ string, ledger []byte, at stream.Position) ([]byte, error) {
-	if _, ok := parseMark(at); ok {
-		return slices.Clone(at), nil
+// Ledger implements stream.RereadTap. It returns the read history up to a position, which is that position itself.
+func (t *Tap) Ledger(_ context.Context, _ string, history []byte, position stream.Position) ([]byte, error) {
+	if _, ok := parsePosition(position); ok {
+		return slices.Clone(position), nil
 	}
-	return ledger, nil
+	return history, nil
 }
 
-// Unread implements stream.RereadTap. Without UntilEnd it is the reader that waits for records.
-func (t *Tap) Unread(ctx context.Context, partition string, ledger []byte) (unread bool, err error) {
-	at, ok := parseMark(ledger)
-	n, err := t.number(partition)
+// Unread implements stream.RereadTap. It reports whether the partition has changed since the read history was stored.
+// An unbounded tap always returns true, and leaves it to the reader to wait for records.
+func (t *Tap) Unread(ctx context.Context, partition string, history []byte) (unread bool, err error) {
+	pos, ok := parsePosition(history)
+	n, err := t.parsePartition(partition)
 	if err != nil || !ok || !t.cfg.UntilEnd {
 		return true, err
 	}
-	err = t.with(func(s *session) error {
-		return t.insist(ctx, n, func() error {
-			m, err := s.metadata(ctx, time.Now())
-			if err != nil || int(n) >= len(m.leaders) {
+	err = t.withSession(func(s *tapSession) error {
+		return t.retryTransient(ctx, n, func() error {
+			meta, err := s.metadataSince(ctx, time.Now())
+			if err != nil || int(n) >= len(meta.leaders) {
 				return err
 			}
-			end, err := s.offset(ctx, n, offsetEnd)
-			if err == nil && end == at.offset && at.of(m) {
-				end, err = s.validUpTo(ctx, m, n, at)
+			end, err := s.lookupOffset(ctx, n, offsetEnd)
+			if err == nil && end == pos.offset && pos.belongsTo(meta) {
+				end, err = s.untruncatedOffset(ctx, meta, n, pos)
 			}
-			unread = end != at.offset || !at.of(m)
+			unread = end != pos.offset || !pos.belongsTo(meta)
 			return err
 		})
 	})
 	return unread, err
 }
 
-// Input implements stream.RereadTap. A partition has no files, but it must not look like one of another tap.
+// Input implements stream.RereadTap. A Kafka partition has no files to count. The result must be nonzero nevertheless,
+// because zero means that the partition belongs to another tap.
 func (t *Tap) Input(partition string) stream.Input {
-	_, err := t.number(partition)
+	_, err := t.parsePartition(partition)
 	return stream.Input{Watched: err == nil && !t.cfg.UntilEnd, Several: err == nil && t.cfg.UntilEnd}
 }
 
-// Waits says why the tap waits for the brokers; "": it does not.
+// Waits returns why the tap is waiting for the brokers, or "" if it is not.
 func (t *Tap) Waits() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if len(t.troubles) == 0 {
+	if len(t.waitReasons) == 0 {
 		return ""
 	}
-	return t.troubles[slices.Min(slices.Collect(maps.Keys(t.troubles)))]
+	return t.waitReasons[slices.Min(slices.Collect(maps.Keys(t.waitReasons)))]
 }
 
-// insist calls do until it succeeds, the brokers refuse it, or ctx is done. From the second failure on, Waits says why: a single one is
-// the normal way to learn of a new leader.
-func (t *Tap) insist(ctx context.Context, partition int32, do func() error) error {
-	for pause, fails := (wait.Backoff{Min: retryMin, Max: retryMax}), 1; ; fails++ {
-		began := time.Now()
-		err := do()
+// retryTransient calls attempt until it succeeds, the brokers reject it permanently, or ctx is done. A quick first
+// failure is the normal way to discover a new leader, so the error appears in status output only from the second
+// failure on, or after a slow attempt.
+func (t *Tap) retryTransient(ctx context.Context, partition int32, attempt func() error) error {
+	for backoff, failures := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}), 1; ; failures++ {
+		startedAt := time.Now()
+		err := attempt()
 		switch {
 		case err == nil:
 			return nil
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case partition != listing && t.cfg.UntilEnd && (hungUp(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
-			if _, refusal := t.probe(ctx); isRefusal(refusal) { // one pass does not wait for a topic that is gone
-				err = refusal
+		case partition != waitKeyListing && t.cfg.UntilEnd && (isConnectionClosed(err) || errors.Is(err, kerr.UnknownTopicOrPartition)):
+			if _, probeErr := t.probe(ctx); isConfigError(probeErr) { // A bounded tap does not wait for a deleted topic.
+				err = probeErr
 			}
 		}
-		if err = t.judge(err); isRefusal(err) {
+		if err = t.classifyError(err); isConfigError(err) {
 			return err
 		}
-		if fails == 1 {
-			defer t.trouble(partition, nil)
+		if failures == 1 {
+			defer t.setWaitReason(partition, nil)
 		}
-		if fails > 1 || time.Since(began) > time.Second {
-			t.trouble(partition, err)
+		if failures > 1 || time.Since(startedAt) > time.Second {
+			t.setWaitReason(partition, err)
 		}
-		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-// trouble notes why a partition waits; nil: it does not. The log gets one line for all partitions.
-func (t *Tap) trouble(partition int32, why error) {
+// setWaitReason records why a partition is waiting, or clears that if reason is nil. It logs only when the first
+// partition starts to wait and when the last one stops.
+func (t *Tap) setWaitReason(partition int32, reason error) {
 	t.mu.Lock()
-	before := len(t.troubles)
-	if delete(t.troubles, partition); why != nil {
-		t.troubles[partition] = why.Error()
+	before := len(t.waitReasons)
+	if delete(t.waitReasons, partition); reason != nil {
+		t.waitReasons[partition] = reason.Error()
 	}
-	now := len(t.troubles)
+	after := len(t.waitReasons)
 	t.mu.Unlock()
-	if before == 0 && now > 0 {
-		t.cfg.Log.Warn("tap waits", "err", why)
-	} else if before > 0 && now == 0 {
+	if before == 0 && after > 0 {
+		t.cfg.Log.Warn("tap waits", "err", reason)
+	} else if before > 0 && after == 0 {
 		t.cfg.Log.Info("tap no longer waits", "topic", t.topic)
 	}
 }

@@ -23,58 +23,58 @@ import (
 	"weir/stream"
 )
 
-func TestPositionsAndTheGroup(t *testing.T) {
+func TestTapResumesFromPositionOrGroupOffset(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 2, nil)
-	f.put(1, "a b c")
-	tap := f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
-	equal(t, "partitions", must(tap.Partitions(patient(t))), []string{"t/0", "t/1"})
-	equal(t, "lag", must(tap.Lag(patient(t), "t/1", nil)), stream.Lag{Unit: stream.LagOffsets, Behind: 3, Total: 3})
-	equal(t, "an empty partition", pass(t, tap, "t/0", nil).String(), "_")
+	f := newFakeCluster(t, 2, nil)
+	f.produceWords(1, "a b c")
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
+	equal(t, "partitions", must(tap.Partitions(testContext(t))), []string{"t/0", "t/1"})
+	equal(t, "lag", must(tap.Lag(testContext(t), "t/1", nil)), stream.Lag{Unit: stream.LagOffsets, Behind: 3, Total: 3})
+	equal(t, "an empty partition", readToEnd(t, tap, "t/0", nil).String(), "_")
 
 	r := must(tap.Open(t.Context(), "t/1", nil))
-	first := next(t, r, 2)
-	_, _, err := r.Next(patient(t)) // b is read, and not acked
+	first := readAndAck(t, r, 2)
+	_, _, err := r.Next(testContext(t)) // Reads b without acking it.
 	check(t, errors.Join(err, r.Close()))
 	equal(t, "committed at Close", f.groupOffset(1), 1)
-	equal(t, "lag", must(tap.Lag(patient(t), "t/1", first.last())).Behind, 2)
-	equal(t, "a run without a position", pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true, Latest: true}}), "t/1", nil).String(), "_ b c")
+	equal(t, "lag", must(tap.Lag(testContext(t), "t/1", first.lastPosition())).Behind, 2)
+	equal(t, "a run without a position", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true, Latest: true}}), "t/1", nil).String(), "_ b c")
 	equal(t, "committed", f.groupOffset(1), 3)
 
-	rest := pass(t, tap, "t/1", first.last())
+	rest := readToEnd(t, tap, "t/1", first.lastPosition())
 	equal(t, "a position goes before the group", rest.String(), "b c")
-	equal(t, "unread", must(tap.Unread(patient(t), "t/1", rest.last())), false)
-	f.put(1, "d")
-	equal(t, "unread", must(tap.Unread(patient(t), "t/1", rest.last())), true)
-	equal(t, "a second pass", pass(t, tap.Beyond(rest.last()), "t/1", nil).String(), "_ d")
+	equal(t, "unread", must(tap.Unread(testContext(t), "t/1", rest.lastPosition())), false)
+	f.produceWords(1, "d")
+	equal(t, "unread", must(tap.Unread(testContext(t), "t/1", rest.lastPosition())), true)
+	equal(t, "a second pass", readToEnd(t, tap.Beyond(rest.lastPosition()), "t/1", nil).String(), "_ d")
 }
 
-func TestLatestIsPinned(t *testing.T) {
+func TestFromLatestKeepsItsOffsetAcrossRestarts(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil)
-	f.put(0, "old")
-	pin := pass(t, f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
+	f := newFakeCluster(t, 1, nil)
+	f.produceWords(0, "old")
+	pin := readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}}), "t/0", nil)
 	equal(t, "first run", pin.String(), "_")
 
-	f.put(0, "new")
+	f.produceWords(0, "new")
 	grow := kmsg.NewPtrCreatePartitionsRequest()
 	grow.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: "t", Count: 2}}
-	must(grow.RequestWith(patient(t), f.client()))
-	f.put(1, "added")
+	must(grow.RequestWith(testContext(t), f.newClient()))
+	f.produceWords(1, "added")
 
-	tap := f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
-	equal(t, "partitions", len(must(tap.Partitions(patient(t)))), 2)
-	r := must(tap.Again(t.Context(), "t/0", pin.last()))
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
+	equal(t, "partitions", len(must(tap.Partitions(testContext(t)))), 2)
+	r := must(tap.Again(t.Context(), "t/0", pin.lastPosition()))
 	defer r.Close()
-	equal(t, "after a restart", next(t, r, -1).String(), "_ new")
-	tap.Beside(pin.last())
-	equal(t, "a partition that came meanwhile", pass(t, tap, "t/1", nil).String(), "_ added")
+	equal(t, "after a restart", readAndAck(t, r, -1).String(), "_ new")
+	tap.Beside(pin.lastPosition())
+	equal(t, "a partition that came meanwhile", readToEnd(t, tap, "t/1", nil).String(), "_ added")
 }
 
-func TestOnlyCommittedRecords(t *testing.T) {
+func TestTapReadsOnlyCommittedRecords(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil)
-	c, ctx := f.client(kgo.TransactionalID("x")), patient(t)
+	f := newFakeCluster(t, 1, nil)
+	c, ctx := f.newClient(kgo.TransactionalID("x")), testContext(t)
 	for _, word := range []string{"no", "yes", "no", "no", "again", "open"} {
 		check(t, c.BeginTransaction())
 		check(t, c.ProduceSync(ctx, kgo.StringRecord(word)).FirstErr())
@@ -82,98 +82,98 @@ func TestOnlyCommittedRecords(t *testing.T) {
 			check(t, c.EndTransaction(ctx, word != "no"))
 		}
 	}
-	f.put(0, "later")
-	tap := f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
-	all := pass(t, tap, "t/0", nil)
+	f.produceWords(0, "later")
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}})
+	all := readToEnd(t, tap, "t/0", nil)
 	equal(t, "numbers", all.String(), "_ _ _ yes _ _ _ _ _ again _")
 	equal(t, "committed, with the last marker", f.groupOffset(0), 10)
 	for i, at := range all.positions {
-		equal(t, "from a position", pass(t, tap, "t/0", at).numbers, all.numbers[i+1:])
+		equal(t, "from a position", readToEnd(t, tap, "t/0", at).bodies, all.bodies[i+1:])
 	}
 }
 
-func TestRecordsKeepTheirNumbers(t *testing.T) {
+func TestSequenceNumbersSurviveCompactionAndRetention(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, map[string]string{"cleanup.policy": "compact"})
-	f.put(0, "a=1 b=2 a=3 b=4 c=5")
-	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}})
-	before := pass(t, tap, "t/0", nil)
+	f := newFakeCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
+	f.produceWords(0, "a=1 b=2 a=3 b=4 c=5")
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}})
+	before := readToEnd(t, tap, "t/0", nil)
 	equal(t, "at first", before.String(), "_ 1 2 3 4 5")
-	f.put(0, "d=6")
+	f.produceWords(0, "d=6")
 	f.Compact()
-	equal(t, "after compaction", pass(t, tap, "t/0", before.positions[0]).String(), "_ _ 3 4 5 6")
+	equal(t, "after compaction", readToEnd(t, tap, "t/0", before.positions[0]).String(), "_ _ 3 4 5 6")
 	check(t, f.DeleteRecords("t", 0, 4))
-	equal(t, "after retention", pass(t, tap, "t/0", before.positions[1]).String(), "_ _ _ 5 6")
-	f.log.has(t, `"retention has removed records before they were read" topic=t partition=0 offsets=3 from=1 goes_on_at=4`)
+	equal(t, "after retention", readToEnd(t, tap, "t/0", before.positions[1]).String(), "_ _ _ 5 6")
+	f.log.assertContains(t, `"retention has removed records before they were read" topic=t partition=0 offsets=3 from=1 goes_on_at=4`)
 }
 
-func TestBlocks(t *testing.T) {
+func TestBlocksAreReproducibleUntilCompaction(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, map[string]string{"cleanup.policy": "compact"})
-	c := f.client(kgo.ManualFlushing())
-	f.put(0, "x=0")
+	f := newFakeCluster(t, 1, map[string]string{"cleanup.policy": "compact"})
+	c := f.newClient(kgo.ManualFlushing())
+	f.produceWords(0, "x=0")
 	for _, batch := range []string{"abcdef", "ah"} {
 		for _, key := range batch {
-			c.Produce(patient(t), kgo.KeyStringRecord(string(key), string(key)), nil)
+			c.Produce(testContext(t), kgo.KeyStringRecord(string(key), string(key)), nil)
 		}
 		eventually(t, "the client knows the partition", func() bool {
 			c.ForceMetadataRefresh()
 			leader, _, _ := c.PartitionLeader("t", 0)
 			return leader >= 0
 		})
-		check(t, c.Flush(patient(t)))
+		check(t, c.Flush(testContext(t)))
 	}
-	f.put(0, "z=z")
-	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: true, RecordMax: 8})
-	all := pass(t, tap, "t/0", nil)
+	f.produceWords(0, "z=z")
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: true, RecordMax: 8})
+	all := readToEnd(t, tap, "t/0", nil)
 	equal(t, "lines", fmt.Sprint(strings.Fields(all.String())), "[_ 0 a b c d e f a h z]")
 	equal(t, "several lines in a record", len(all.records) < 10, true)
 	for i, at := range all.positions {
-		equal(t, "from a position", fmt.Sprintf("%q", pass(t, tap, "t/0", at).numbers), fmt.Sprintf("%q", all.numbers[i+1:]))
+		equal(t, "from a position", fmt.Sprintf("%q", readToEnd(t, tap, "t/0", at).bodies), fmt.Sprintf("%q", all.bodies[i+1:]))
 	}
-	_, err := f.tap(TapConfig{}).Open(t.Context(), "t/0", all.last())
+	_, err := f.newTap(TapConfig{}).Open(t.Context(), "t/0", all.lastPosition())
 	equal(t, "another cut resets", errors.Is(err, stream.ErrReset), true)
 
 	f.Compact()
 	r := must(tap.Open(t.Context(), "t/0", all.positions[1]))
 	defer r.Close()
-	end := next(t, r, -1)
+	end := readAndAck(t, r, -1)
 	equal(t, "after compaction", fmt.Sprint(end, errors.Is(end.err, stream.ErrReset)), "_ true")
-	equal(t, "the next generation", fmt.Sprint(strings.Fields(pass(t, tap.Beyond(end.last()), "t/0", nil).String())), "[_ b c d e f a h z]")
+	equal(t, "the next generation", fmt.Sprint(strings.Fields(readToEnd(t, tap.Beyond(end.lastPosition()), "t/0", nil).String())), "[_ b c d e f a h z]")
 }
 
 func TestLongGapEndsTheGeneration(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil)
+	f := newFakeCluster(t, 1, nil)
 	const far = 1 << 40
 	f.ControlKey(int16(kmsg.Fetch), func(req kmsg.Request) (kmsg.Response, error, bool) {
-		asked := req.(*kmsg.FetchRequest)
-		answer := asked.ResponseKind().(*kmsg.FetchResponse)
-		empty := (&kmsg.RecordBatch{FirstOffset: far - 1, Length: batchHead - lengthEnd, Magic: 2}).AppendTo(nil)
+		fetchReq := req.(*kmsg.FetchRequest)
+		resp := fetchReq.ResponseKind().(*kmsg.FetchResponse)
+		empty := (&kmsg.RecordBatch{FirstOffset: far - 1, Length: batchHeaderBytes - batchLengthEnd, Magic: 2}).AppendTo(nil)
 		binary.BigEndian.PutUint32(empty[17:], crc32.Checksum(empty[21:], crc32.MakeTable(crc32.Castagnoli)))
-		answer.Topics = []kmsg.FetchResponseTopic{{
-			Topic: "t", TopicID: asked.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{{RecordBatches: empty}},
+		resp.Topics = []kmsg.FetchResponseTopic{{
+			Topic: "t", TopicID: fetchReq.Topics[0].TopicID, Partitions: []kmsg.FetchResponseTopicPartition{{RecordBatches: empty}},
 		}}
-		return answer, nil, true
+		return resp, nil, true
 	})
-	tap := f.tap(TapConfig{})
+	tap := f.newTap(TapConfig{})
 	r := must(tap.Open(t.Context(), "t/0", nil))
 	defer r.Close()
-	next(t, r, 1)
-	_, last, _ := r.Next(patient(t))
+	readAndAck(t, r, 1)
+	_, last, _ := r.Next(testContext(t))
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, _, err := r.Next(ended)
 	equal(t, "before all is acked", err, context.Canceled)
 	connector.ReaderCapabilitiesOf(r).Browse()
-	equal(t, "in a dry run", next(t, r, 1).err, resetAt(far))
+	equal(t, "in a dry run", readAndAck(t, r, 1).err, generationResetError(far))
 	r.(stream.AckedReader).Acked(last)
-	equal(t, "after that", next(t, r, 1).err, resetAt(far))
+	equal(t, "after that", readAndAck(t, r, 1).err, generationResetError(far))
 	_, err = tap.Open(t.Context(), "t/0", last)
 	equal(t, "a restart at that position resets", errors.Is(err, stream.ErrReset), true)
 }
 
-func TestTopicCreatedAgain(t *testing.T) {
+func TestRecreatedTopicIsReadFromItsStart(t *testing.T) {
 	t.Parallel()
 	for name, tt := range map[string]struct {
 		versions   *kversion.Versions
@@ -184,124 +184,125 @@ func TestTopicCreatedAgain(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := newFake(t, 2, nil, kfake.MaxVersions(tt.versions))
-			tap := f.tap(TapConfig{TapSettings: TapSettings{Latest: true}})
+			f := newFakeCluster(t, 2, nil, kfake.MaxVersions(tt.versions))
+			tap := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true}})
 			r := must(tap.Open(t.Context(), "t/0", nil))
 			defer r.Close()
-			next(t, r, 1)
-			f.put(0, "a b")
-			old := next(t, r, 2)
+			readAndAck(t, r, 1)
+			f.produceWords(0, "a b")
+			old := readAndAck(t, r, 2)
 			check(t, errors.Join(f.DeleteTopic("t"), f.CreateTopic("t", 1, nil)))
-			f.put(0, tt.words)
+			f.produceWords(0, tt.words)
 
-			once := f.tap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
-			restarted := must(once.Open(t.Context(), "t/0", old.last()))
+			once := f.newTap(TapConfig{TapSettings: TapSettings{Latest: true, UntilEnd: true}})
+			restarted := must(once.Open(t.Context(), "t/0", old.lastPosition()))
 			defer restarted.Close()
 			for _, r := range []stream.Reader{r, restarted} {
-				end := next(t, r, -1)
+				end := readAndAck(t, r, -1)
 				equal(t, "the end of the generation", fmt.Sprint(end, errors.Is(end.err, stream.ErrReset)), "_ true")
-				equal(t, "the next one", pass(t, once.Beyond(end.last()), "t/0", nil).String(), "_ "+tt.words)
+				equal(t, "the next one", readToEnd(t, once.Beyond(end.lastPosition()), "t/0", nil).String(), "_ "+tt.words)
 			}
-			equal(t, "a partition that is gone", pass(t, once, "t/1", old.last()).String(), "")
-			f.log.has(t, tt.log)
+			equal(t, "a partition that is gone", readToEnd(t, once, "t/1", old.lastPosition()).String(), "")
+			f.log.assertContains(t, tt.log)
 		})
 	}
 }
 
-func TestOversize(t *testing.T) {
+func TestOversizedRecordsFailOrAreTrimmed(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 3, nil)
+	f := newFakeCluster(t, 3, nil)
 	large := make([]byte, 5000)
 	headers := []kgo.RecordHeader{{Key: "large", Value: large}, {Key: "h", Value: []byte("v")}, {Key: "weir-job", Value: []byte("j")}}
-	check(t, f.client().ProduceSync(patient(t), &kgo.Record{Value: large}, &kgo.Record{Partition: 1, Key: large, Value: []byte("k")},
+	check(t, f.newClient().ProduceSync(testContext(t), &kgo.Record{Value: large}, &kgo.Record{Partition: 1, Key: large, Value: []byte("k")},
 		&kgo.Record{Partition: 2, Key: []byte("k"), Headers: headers, Value: []byte("h")}).FirstErr())
 	for partition, words := range []string{"offset 0: the value has 5000 bytes, more than 100: raise record-max", "a key of 5000 bytes", "oversize: trim"} {
-		r := must(f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
-		failsWith(t, next(t, r, -1).err, 65, words)
+		r := must(f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, RecordMax: 100}).Open(t.Context(), fmt.Sprint("t/", partition), nil))
+		assertFailsWith(t, readAndAck(t, r, -1).err, 65, words)
 		r.Close()
 	}
-	tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true, Trim: true}})
-	equal(t, "key", pass(t, tap, "t/1", nil).records[0].Key, nil)
-	equal(t, "headers", pass(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
-	f.log.has(t, "too large are left out")
+	tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true, Trim: true}})
+	equal(t, "key", readToEnd(t, tap, "t/1", nil).records[0].Key, nil)
+	equal(t, "headers", readToEnd(t, tap, "t/2", nil).records[0], stream.Out{Body: []byte("h"), Key: []byte("k"), Header: map[string]string{"h": "v"}})
+	f.log.assertContains(t, "too large are left out")
 }
 
-func TestNoCommit(t *testing.T) {
+func TestNoCommitLeavesGroupOffsetUnchanged(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil, kfake.NumBrokers(1))
-	f.put(0, "a")
-	pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
-	f.put(0, "b")
+	f := newFakeCluster(t, 1, nil, kfake.NumBrokers(1))
+	f.produceWords(0, "a")
+	readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}}), "t/0", nil)
+	f.produceWords(0, "b")
 	for range 2 {
-		equal(t, "a pass from the group's offset", pass(t, f.tap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}, NoCommit: true}), "t/0", nil).String(), "_ b")
+		equal(t, "a pass from the group's offset", readToEnd(t, f.newTap(TapConfig{TapSettings: TapSettings{Group: "g", UntilEnd: true}, NoCommit: true}), "t/0", nil).String(), "_ b")
 	}
-	f.log.has(t, "--data-dir")
+	f.log.assertContains(t, "--data-dir")
 }
 
-// A reader stays open until its records are acked, and a sink that buffers may wait with that for the other partitions.
-func TestEndedReadersHoldNothing(t *testing.T) {
+// A reader stays open until its records are acked, and a buffering sink may delay those acks until other partitions
+// deliver records. So a finished reader must not hold fetched data.
+func TestFinishedReadersReleaseTheirBuffers(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil, kfake.NumBrokers(1))
-	f.put(0, "a b")
+	f := newFakeCluster(t, 1, nil, kfake.NumBrokers(1))
+	f.produceWords(0, "a b")
 	for _, blocks := range []bool{false, true} {
-		r := must(f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
-		got, s := next(t, r, -1), r.(*reader).session
+		r := must(f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}, Blocks: blocks}).Open(t.Context(), "t/0", nil))
+		got, s := readAndAck(t, r, -1), r.(*partitionReader).session
 		s.mu.Lock()
-		held := s.held
+		held := s.bufferedBytes
 		s.mu.Unlock()
 		check(t, r.Close())
-		equal(t, "numbers, end, and bytes held before and after Close", []any{got, got.err, held, s.held}, []any{"_ a b", io.EOF, 0, 0})
+		equal(t, "numbers, end, and bytes held before and after Close", []any{got, got.err, held, s.bufferedBytes}, []any{"_ a b", io.EOF, 0, 0})
 	}
 }
 
-// Readers that are not read from stop the fetching, and all go on when they are.
+// Fetching stops while nobody consumes the readers' records, and all readers continue once they are consumed again.
 func TestFetchingIsBounded(t *testing.T) {
 	tier.Slow(t)
 	t.Parallel()
 	const partitions, each = 24, 3
-	f := newFake(t, partitions, nil, kfake.NumBrokers(1))
-	c, value := f.client(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 900_000)
+	f := newFakeCluster(t, partitions, nil, kfake.NumBrokers(1))
+	c, value := f.newClient(kgo.ProducerBatchCompression(kgo.NoCompression())), make([]byte, 900_000)
 	for i := range partitions * each {
-		check(t, c.ProduceSync(patient(t), &kgo.Record{Partition: int32(i % partitions), Value: value}).FirstErr())
+		check(t, c.ProduceSync(testContext(t), &kgo.Record{Partition: int32(i % partitions), Value: value}).FirstErr())
 	}
-	tap, gate := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), make(chan struct{})
-	s := must(tap.acquire())
-	defer tap.release()
+	tap, gate := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}), make(chan struct{})
+	s := must(tap.acquireSession())
+	defer tap.releaseSession()
 	var readers sync.WaitGroup
 	var records atomic.Int32
 	for i := range partitions {
 		readers.Go(func() {
 			r := must(tap.Open(t.Context(), fmt.Sprint("t/", i), nil))
 			defer r.Close()
-			n := len(next(t, r, 2).records)
+			n := len(readAndAck(t, r, 2).records)
 			<-gate
-			records.Add(int32(n + len(next(t, r, -1).records)))
+			records.Add(int32(n + len(readAndAck(t, r, -1).records)))
 		})
 	}
 	held := 0
 	eventually(t, "the session waits for room", func() bool {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		held = s.held
-		return s.room != nil
+		held = s.bufferedBytes
+		return s.bufferFreed != nil
 	})
 	close(gate)
 	readers.Wait()
-	equal(t, "within the bound", held <= heldBytesMax+fetchBytes, true)
-	equal(t, "records, and bytes still held", []int{int(records.Load()), s.held}, []int{partitions * each, 0})
+	equal(t, "within the bound", held <= maxBufferedBytes+maxFetchBytes, true)
+	equal(t, "records, and bytes still held", []int{int(records.Load()), s.bufferedBytes}, []int{partitions * each, 0})
 }
 
-func TestLeadersMoveAndBrokersFail(t *testing.T) {
+func TestReaderSurvivesLeaderChangesAndOutages(t *testing.T) {
 	t.Parallel()
-	f := newFake(t, 1, nil)
-	tap := f.tap(TapConfig{})
+	f := newFakeCluster(t, 1, nil)
+	tap := f.newTap(TapConfig{})
 	r := must(tap.Open(t.Context(), "t/0", nil))
 	defer r.Close()
-	next(t, r, 1)
+	readAndAck(t, r, 1)
 	for i := range int32(3) {
 		check(t, f.MoveTopicPartition("t", 0, i))
-		f.put(0, fmt.Sprint(i))
-		equal(t, "record", next(t, r, 1).String(), fmt.Sprint(i))
+		f.produceWords(0, fmt.Sprint(i))
+		equal(t, "record", readAndAck(t, r, 1).String(), fmt.Sprint(i))
 	}
 	var down atomic.Bool
 	down.Store(true)
@@ -312,18 +313,18 @@ func TestLeadersMoveAndBrokersFail(t *testing.T) {
 		}
 		return nil, nil, false
 	})
-	got := make(chan reading)
-	go func() { got <- next(t, r, 1) }()
+	got := make(chan readResult)
+	go func() { got <- readAndAck(t, r, 1) }()
 	eventually(t, "the tap says why it waits", func() bool { return strings.Contains(tap.Waits(), "hangs up") })
 	down.Store(false)
 	eventually(t, "it no longer waits, though no record came", func() bool { return tap.Waits() == "" })
-	f.put(0, "back")
+	f.produceWords(0, "back")
 	equal(t, "record", (<-got).String(), "back")
 }
 
 func BenchmarkRead(b *testing.B) {
-	f := newFake(b, 1, nil)
-	c := f.client(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(10*time.Millisecond))
+	f := newFakeCluster(b, 1, nil)
+	c := f.newClient(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(10*time.Millisecond))
 	const records, size = 200_000, 128
 	for range records {
 		c.Produce(b.Context(), &kgo.Record{Value: make([]byte, size)}, nil)
@@ -331,7 +332,7 @@ func BenchmarkRead(b *testing.B) {
 	check(b, c.Flush(b.Context()))
 	b.SetBytes(records * size)
 	b.ReportAllocs()
-	for tap := f.tap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}); b.Loop(); {
+	for tap := f.newTap(TapConfig{TapSettings: TapSettings{UntilEnd: true}}); b.Loop(); {
 		r := must(tap.Open(b.Context(), "t/0", nil))
 		for err := error(nil); err == nil || err == stream.ErrGap; {
 			_, _, err = r.Next(b.Context())

@@ -1,4 +1,5 @@
-// Package kinds has the table of all taps and sinks. It reads the keys tap and sink of a role, tells their traits, and opens them.
+// Package kinds is the registry of all kinds of taps and sinks. It parses the tap and sink keys of a role in a pipeline
+// file, returns their traits, and opens them.
 package kinds
 
 import (
@@ -15,9 +16,10 @@ import (
 	"weir/internal/connector/stdio"
 )
 
-// Taps has a row for each kind of tap, in the order in which messages list them. The function in a row finds the field of Tap that a
-// release has given the kind. A new kind passes nil, and needs no field.
-var Taps = tapTable{
+// Taps registers every kind of tap, in the order in which messages list them. The function in each row returns the
+// field of Tap in which an existing kind stores its settings. A new kind passes nil and needs no field: its settings go
+// in Tap.Other.
+var Taps = tapRegistry{
 	NewTapRow(file.TapKind, func(t *Tap) *string { return &t.File }),
 	NewTapRow(file.GlobTapKind, func(t *Tap) *[]string { return &t.Glob }),
 	NewTapRow(file.DirectoryTapKind, func(t *Tap) *[]string { return &t.Glob }),
@@ -34,8 +36,8 @@ var Taps = tapTable{
 	NewTapRow(jobs.TapKind, func(t *Tap) **jobs.TapSettings { return &t.Jobs }),
 }
 
-// Sinks is the same for sinks.
-var Sinks = sinkTable{
+// Sinks registers every kind of sink, in the same manner as Taps.
+var Sinks = sinkRegistry{
 	NewSinkRow(file.SinkKind, func(s *Sink) *string { return &s.File }),
 	NewSinkRow(file.DirectorySinkKind, func(s *Sink) *string { return &s.Directory }),
 	NewSinkRow(stdio.StdoutKind, func(s *Sink) *bool { return &s.Stdout }),

@@ -14,20 +14,20 @@ import (
 	"weir/stream"
 )
 
-// Sink is where records end: exactly one field is set, but for the options of a kind. Its JSON is part of the
-// program hash.
+// Sink is the parsed configuration of a sink, the destination of a pipeline's records. Exactly one field that selects a
+// kind is set, along with any options of that kind. Its JSON encoding is part of the program hash.
 type Sink struct {
-	File   string           `json:",omitempty"` // path; {node} in it stands for the node's ID; .gz and .zst are packed
-	Append bool             `json:",omitempty"` // of File: what it held before a run stays
-	Header string           `json:",omitempty"` // of File or S3: the first line of each file or object
-	Rotate connector.Rotate `json:",omitzero"`  // of File or S3, which has {date} or {n} then
+	File   string           `json:",omitempty"` // a path; {node} is the node's ID; .gz and .zst files are compressed
+	Append bool             `json:",omitempty"` // for File: preserve the content from before the run
+	Header string           `json:",omitempty"` // for File or S3: the first line of each file or object
+	Rotate connector.Rotate `json:",omitzero"`  // for File or S3, whose name must then contain {date} or {n}
 
-	Directory string `json:",omitempty"` // path: each record is a file there; {node} in it stands for the node's ID
-	Name      string `json:",omitempty"` // of Directory: how the files are called, see CheckFileName
+	Directory string `json:",omitempty"` // a path at which each record becomes a file; {node} is the node's ID
+	Name      string `json:",omitempty"` // for Directory: the template for file names; see CheckFileName
 
 	Stdout  bool `json:",omitempty"`
 	Discard bool `json:",omitempty"`
-	Result  bool `json:",omitempty"` // the results of jobs
+	Result  bool `json:",omitempty"` // return records as the results of jobs
 
 	Postgres *postgres.SinkSettings `json:",omitempty"`
 	SQLite   *sqlite.SinkSettings   `json:",omitempty"`
@@ -35,25 +35,26 @@ type Sink struct {
 	HTTP     *http.Endpoint         `json:",omitempty"`
 	S3       *s3.SinkSettings       `json:",omitempty"`
 	Kafka    *kafka.SinkSettings    `json:",omitempty"`
-	Exec     []string               `json:",omitempty"` // a program that is run for each batch, as a role's
+	Exec     []string               `json:",omitempty"` // a program to run for each batch, given as for a role
 	Sh       string                 `json:",omitempty"`
 
-	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 
-	Time         string             `json:",omitempty"` // of File, S3 or Kafka: the path of the field that gives the date in the name
-	Zone         string             `json:",omitempty"` // of the same: the time zone of that date
-	CSV          bool               `json:",omitempty"` // of File, S3 or Stdout
-	Columns      []connector.Column `json:",omitempty"` // of a File or S3 that is Parquet
-	Hive         bool               `json:",omitempty"` // of File or S3: the files lack the columns of key=value directories
-	KeepFormulas bool               `json:",omitempty"` // of CSV: no cell is guarded against spreadsheets
-	// ByLine has no effect but on the program hash. Releases before 0.4.0 take the name of such a sink for plain text.
+	Time         string             `json:",omitempty"` // for File, S3 or Kafka: the path of the field with the date for the name
+	Zone         string             `json:",omitempty"` // the time zone of that date
+	CSV          bool               `json:",omitempty"` // for File, S3 or Stdout
+	Columns      []connector.Column `json:",omitempty"` // for a File or S3 sink that writes Parquet
+	Hive         bool               `json:",omitempty"` // for File or S3: omit the columns that key=value directories hold
+	KeepFormulas bool               `json:",omitempty"` // for CSV: do not escape cells that spreadsheets treat as formulas
+	// ByLine only affects the program hash. It is set for a sink that routes or encodes each line, because releases
+	// before 0.4.0 would mistake the name template of such a sink for a literal name.
 	ByLine bool `json:",omitempty"`
 }
 
-// Series returns how the files of the sink follow each other.
-func (s *Sink) Series() series.Series {
+// Series returns the series of rotated files that the sink writes.
+func (s *Sink) Series() fileseries.Series {
 	if s.S3 != nil {
-		return series.Series{} // It has no files.
+		return fileseries.Series{} // An S3 sink writes no local files.
 	}
 	return s.options().Series(s.File)
 }
@@ -66,19 +67,20 @@ func (s *Sink) options() connector.SinkOptions {
 }
 
 type (
-	// A SinkRow is a row of Sinks.
-	SinkRow   = row[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
-	sinkTable = table[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
+	// A SinkRow is an entry of the registry Sinks.
+	SinkRow      = registryRow[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
+	sinkRegistry = registry[Sink, connector.SinkOptions, connector.SinkTraits, connector.SinkEnv, stream.Sink]
 )
 
-// NewSinkRow makes a row of Sinks.
+// NewSinkRow creates an entry for Sinks. field returns the field of Sink that stores the kind's settings; if it is nil,
+// they go in Sink.Other.
 func NewSinkRow[S any](k connector.Sink[S], field func(*Sink) *S) SinkRow {
-	return newRow(k, field, func(s *Sink) *others { return &s.Other })
+	return newRow(k, field, func(s *Sink) *settingsByKind { return &s.Other })
 }
 
-// SinkType is the value of the key sink.
-func SinkType() keys.Type[*Sink] {
-	return keys.NewType(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *keys.Decoder, n keys.Node, key string) (*Sink, error) {
+// SinkType parses the value of the sink key in a pipeline file.
+func SinkType() configkey.Type[*Sink] {
+	return configkey.NewType(Sinks.schema(new(connector.SinkOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Sink, error) {
 		var s Sink
 		var o connector.SinkOptions
 		err := Sinks.read(d, n, key, &s, &o, o.Keys(), "sink-grace")
@@ -100,7 +102,7 @@ func SinkType() keys.Type[*Sink] {
 	})
 }
 
-// SinkTraits returns the traits of a sink. It returns none for nil.
+// SinkTraits returns the static properties of a sink, or the zero value if s is nil.
 func SinkTraits(s *Sink) (none connector.SinkTraits) {
 	if r := Sinks.find(s); r != nil {
 		return r.traits(s, s.options())
@@ -108,9 +110,9 @@ func SinkTraits(s *Sink) (none connector.SinkTraits) {
 	return none
 }
 
-// OpenSink opens a sink.
+// OpenSink opens the sink that s describes.
 func OpenSink(s *Sink, env connector.SinkEnv) (stream.Sink, error) {
-	if _, err := cron.LoadZone(s.Zone); err != nil { // A program in Go may have set it.
+	if _, err := cron.LoadZone(s.Zone); err != nil { // A Go program may have set Zone without validation.
 		return nil, &stream.ConfigError{Err: err}
 	}
 	env.SinkOptions = s.options()

@@ -15,35 +15,35 @@ import (
 	"weir/stream"
 )
 
-// Tap is where records come from: exactly one field is set, but for the options, such as Follow and CSV. Its JSON is part of the
-// program hash.
+// Tap is the parsed configuration of a tap, the source of a pipeline's records. Exactly one field that selects a kind
+// is set, along with any options such as Follow and CSV. Its JSON encoding is part of the program hash.
 type Tap struct {
-	File     string                `json:",omitempty"` // path; .gz and .zst are unpacked
-	Follow   bool                  `json:",omitempty"` // of File or Glob: the lines as they are written, for ever
-	FromEnd  bool                  `json:",omitempty"` // of Follow: without the lines that are there at the first start
-	UntilEnd bool                  `json:",omitempty"` // of Follow: each run stops at the present end
-	Glob     []string              `json:",omitempty"` // patterns of paths; ** is any number of directories
-	Watch    bool                  `json:",omitempty"` // of Glob: each file that comes, for ever
+	File     string                `json:",omitempty"` // a path; .gz and .zst files are decompressed
+	Follow   bool                  `json:",omitempty"` // for File or Glob: keep reading lines as they are appended
+	FromEnd  bool                  `json:",omitempty"` // for Follow: skip the lines that exist at the first start
+	UntilEnd bool                  `json:",omitempty"` // for Follow: stop each run at the current end
+	Glob     []string              `json:",omitempty"` // path patterns; ** matches any number of directories
+	Watch    bool                  `json:",omitempty"` // for Glob: keep reading new files as they appear
 	Stdin    bool                  `json:",omitempty"`
 	Generate *generate.TapSettings `json:",omitempty"`
 	HTTP     *http.TapSettings     `json:",omitempty"`
-	Redis    *redis.TapSettings    `json:",omitempty"` // all nodes of the role see the same
-	S3       *s3.TapSettings       `json:",omitempty"` // likewise
-	Kafka    *kafka.TapSettings    `json:",omitempty"` // likewise
-	Postgres *postgres.TapSettings `json:",omitempty"` // likewise
-	Exec     []string              `json:",omitempty"` // a program and its arguments, as of a role
-	Sh       string                `json:",omitempty"` // the text of sh -c
-	Put      bool                  `json:",omitempty"` // what `weir put` brings: no node serves the role
-	Jobs     *jobs.TapSettings     `json:",omitempty"` // what `weir submit` accepts; all nodes of the role see the same
-	CSV      bool                  `json:",omitempty"` // of text: its lines are rows of CSV, which become JSON objects
-	Dialect  *csv.Dialect          `json:",omitempty"` // of CSV; nil: it has no settings
-	Events   *text.Events          `json:",omitempty"` // of text: its lines are joined to events, which become JSON objects
-	Encoding string                `json:",omitempty"` // of text: it is converted to UTF-8
-	JSON     string                `json:",omitempty"` // of text: it is JSON, and the values at this path become lines
-	Columns  []string              `json:",omitempty"` // of Parquet: only these are read
-	Hive     bool                  `json:",omitempty"` // of File, Glob or S3: rows get the columns of key=value directories
+	Redis    *redis.TapSettings    `json:",omitempty"` // shared by all nodes of the role
+	S3       *s3.TapSettings       `json:",omitempty"` // shared by all nodes of the role
+	Kafka    *kafka.TapSettings    `json:",omitempty"` // shared by all nodes of the role
+	Postgres *postgres.TapSettings `json:",omitempty"` // shared by all nodes of the role
+	Exec     []string              `json:",omitempty"` // a program and its arguments, given as for a role
+	Sh       string                `json:",omitempty"` // a script for sh -c
+	Put      bool                  `json:",omitempty"` // records from `weir put`; no node serves the role
+	Jobs     *jobs.TapSettings     `json:",omitempty"` // jobs from `weir submit`; shared by all nodes of the role
+	CSV      bool                  `json:",omitempty"` // for text: parse CSV rows into JSON objects
+	Dialect  *csv.Dialect          `json:",omitempty"` // for CSV; nil if there are no further settings
+	Events   *text.Events          `json:",omitempty"` // for text: join log lines into events, as JSON objects
+	Encoding string                `json:",omitempty"` // for text: convert from this encoding to UTF-8
+	JSON     string                `json:",omitempty"` // for text: parse JSON, and emit the values at this path
+	Columns  []string              `json:",omitempty"` // for Parquet: read only these columns
+	Hive     bool                  `json:",omitempty"` // for File, Glob or S3: add key=value directories as columns
 
-	Other others `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+	Other settingsByKind `json:",omitempty"` // a kind without a field of its own; only a pipeline file can set it
 }
 
 func (t *Tap) options() connector.TapOptions {
@@ -54,17 +54,18 @@ func (t *Tap) options() connector.TapOptions {
 }
 
 type (
-	// A TapRow is a row of Taps.
-	TapRow   = row[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
-	tapTable = table[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
+	// A TapRow is an entry of the registry Taps.
+	TapRow      = registryRow[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
+	tapRegistry = registry[Tap, connector.TapOptions, connector.TapTraits, connector.TapEnv, stream.Tap]
 )
 
-// NewTapRow makes a row of Taps.
+// NewTapRow creates an entry for Taps. field returns the field of Tap that stores the kind's settings; if it is nil,
+// they go in Tap.Other.
 func NewTapRow[S any](k connector.Tap[S], field func(*Tap) *S) TapRow {
-	return newRow(k, field, func(t *Tap) *others { return &t.Other })
+	return newRow(k, field, func(t *Tap) *settingsByKind { return &t.Other })
 }
 
-// TapType is the value of the key tap.
+// TapType parses the value of the tap key in a pipeline file.
 func TapType() configkey.Type[*Tap] {
 	return configkey.NewType(Taps.schema(new(connector.TapOptions).Keys()), func(d *configkey.Decoder, n configkey.Node, key string) (*Tap, error) {
 		var t Tap
@@ -88,7 +89,7 @@ func TapType() configkey.Type[*Tap] {
 	})
 }
 
-// TapTraits returns the traits of a tap. It returns none for nil.
+// TapTraits returns the static properties of a tap, or the zero value if t is nil.
 func TapTraits(t *Tap) (none connector.TapTraits) {
 	if r := Taps.find(t); r != nil {
 		return r.traits(t, t.options())
@@ -96,15 +97,17 @@ func TapTraits(t *Tap) (none connector.TapTraits) {
 	return none
 }
 
-// FormatTapKinds lists the kinds that have a trait, for a message.
-func FormatTapKinds(has func(connector.TapTraits) bool) string {
-	return configkey.JoinOr(Taps.names(func(i int) bool { return has(Taps[i].typical()) }))
+// FormatTapKinds lists the kinds of taps whose default traits satisfy hasTrait, as in "a, b or c", for use in a
+// message.
+func FormatTapKinds(hasTrait func(connector.TapTraits) bool) string {
+	return configkey.JoinOr(Taps.names(func(i int) bool { return hasTrait(Taps[i].defaultTraits()) }))
 }
 
-// OpenTap opens a tap that a node can serve.
+// OpenTap opens the tap that t describes. It must be of a kind that nodes serve, which excludes put.
 func OpenTap(t *Tap, env connector.TapEnv) (stream.Tap, error) {
 	env.TapOptions = t.options()
-	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) { // It may read the rows of a lake.
+	// A tap that reads rows from files may be reading a data lake with Hive-style key=value directories.
+	if TapTraits(t).WholeFiles && !env.Text.Files && t.Events == nil && (t.Hive || t.Columns == nil) {
 		env.Text = text.WithHive(env.Text, t.Hive, env.Dir)
 	}
 	return Taps.open(t, "tap", env)

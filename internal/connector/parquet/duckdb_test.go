@@ -13,28 +13,29 @@ import (
 	"weir/internal/tier"
 )
 
-// duckdb runs statements in the working directory, and returns a file that they have written.
-func duckdb(t *testing.T, sql, result string) []byte {
+// runDuckDB runs SQL statements in the working directory, and returns the content of a file that they wrote.
+func runDuckDB(t *testing.T, sql, resultPath string) []byte {
 	t.Helper()
 	tier.Need(t, "duckdb")
 	cmd := exec.Command("duckdb", "-init", os.DevNull, "-c", "set autoinstall_known_extensions = false; "+sql)
 	cmd.Env = append(os.Environ(), "TZ=UTC")
-	if said, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("%v: %s", err, said)
+	if output, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, output)
 	}
-	return taptest.Must(os.ReadFile(result))
+	return taptest.Must(os.ReadFile(resultPath))
 }
 
-// readsAlike compares the lines of a file with those of DuckDB, to the byte. Only where these are no JSON do they differ.
-func readsAlike(t *testing.T, file []byte) {
+// compareWithDuckDB checks that weir and DuckDB convert a file into the same bytes. The only exception is where
+// DuckDB's output is not valid JSON.
+func compareWithDuckDB(t *testing.T, file []byte) {
 	t.Helper()
 	if err := os.WriteFile("in.parquet", file, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	theirs := string(duckdb(t, "copy (from 'in.parquet') to 'out.json'", "out.json"))
-	want := strings.Split(strings.ReplaceAll(theirs, "NaN,Infinity,-Infinity", `"NaN","Infinity","-Infinity"`), "\n")
-	ours, err := linesOf(file)
-	got := strings.Split(ours, "\n")
+	duckDBText := string(runDuckDB(t, "copy (from 'in.parquet') to 'out.json'", "out.json"))
+	want := strings.Split(strings.ReplaceAll(duckDBText, "NaN,Infinity,-Infinity", `"NaN","Infinity","-Infinity"`), "\n")
+	weirText, err := readLines(file)
+	got := strings.Split(weirText, "\n")
 	if err != nil || len(got) != len(want) {
 		t.Fatalf("%d lines, want %d: %v", len(got), len(want), err)
 	}
@@ -45,26 +46,26 @@ func readsAlike(t *testing.T, file []byte) {
 	}
 }
 
-const mixed = `select i, i::int * -7 as small, i / 7 as f, 'text ' || i as s, 'k' || i % 5 as few, i % 3 = 0 as b,
+const mixedTypesQuery = `select i, i::int * -7 as small, i / 7 as f, 'text ' || i as s, 'k' || i % 5 as few, i % 3 = 0 as b,
 	case when i % 4 > 0 then range(i % 5) end as l, map {i: {x: nullif(i % 2, 0)}} as m from range`
 
 func TestReadsWhatDuckDBWrites(t *testing.T) {
 	tier.Slow(t)
 	t.Chdir(t.TempDir())
-	readsAlike(t, duckdb(t, `copy (select * exclude ("union") from test_all_types(), range(2) order by range) to 'f.parquet'`, "f.parquet"))
+	compareWithDuckDB(t, runDuckDB(t, `copy (select * exclude ("union") from test_all_types(), range(2) order by range) to 'f.parquet'`, "f.parquet"))
 	for i, codec := range []string{"uncompressed", "snappy", "gzip", "zstd", "brotli", "lz4_raw"} {
 		options := fmt.Sprintf("(compression %s, parquet_version v%d, row_group_size 2048)", codec, 1+i%2)
-		readsAlike(t, duckdb(t, "copy ("+mixed+"(5000) t(i)) to 'f.parquet' "+options, "f.parquet"))
+		compareWithDuckDB(t, runDuckDB(t, "copy ("+mixedTypesQuery+"(5000) t(i)) to 'f.parquet' "+options, "f.parquet"))
 	}
-	readsAlike(t, duckdb(t, "copy ("+mixed+"(0) t(i)) to 'f.parquet'", "f.parquet"))
+	compareWithDuckDB(t, runDuckDB(t, "copy ("+mixedTypesQuery+"(0) t(i)) to 'f.parquet'", "f.parquet"))
 }
 
-// These pages have no checksums, so the damage reaches the decoders.
+// DuckDB's pages have no checksums, so the damage reaches the decoders.
 func TestDamagedPages(t *testing.T) {
 	tier.Slow(t)
 	t.Chdir(t.TempDir())
 	for _, options := range []string{"(compression uncompressed, parquet_version v2)", "(compression lz4_raw)"} {
-		survivesDamage(t, duckdb(t, "copy ("+mixed+"(30) t(i)) to 'f.parquet' "+options, "f.parquet"))
+		checkEachByteDamaged(t, runDuckDB(t, "copy ("+mixedTypesQuery+"(30) t(i)) to 'f.parquet' "+options, "f.parquet"))
 	}
 }
 
@@ -78,14 +79,14 @@ func TestDuckDBReadsWhatIsWritten(t *testing.T) {
 			lines = append(lines, fmt.Sprintf(`{"c%d":%s}`, i, c[1]))
 		}
 	}
-	readsAlike(t, finish(t, NewEncoding(columns).NewRowBuffer(), lines...))
-	e := learned(nested...)
-	readsAlike(t, finish(t, e.NewRowBuffer()))
-	readsAlike(t, taptest.Must(join(finish(t, e.NewRowBuffer(), slices.Repeat(nested, 1000)...), finish(t, e.NewRowBuffer(), nested[0]))))
+	compareWithDuckDB(t, encodeFile(t, NewEncoding(columns).NewRowBuffer(), lines...))
+	e := inferredEncoding(nestedRows...)
+	compareWithDuckDB(t, encodeFile(t, e.NewRowBuffer()))
+	compareWithDuckDB(t, taptest.Must(joinFiles(encodeFile(t, e.NewRowBuffer(), slices.Repeat(nestedRows, 1000)...), encodeFile(t, e.NewRowBuffer(), nestedRows[0]))))
 
 	// With wrong statistics, a filter would skip rows.
 	const count = "(select count(*) from 'in.parquet' where "
-	got := duckdb(t, "copy (select "+count+"n = 1), "+count+"n < 0), "+count+"n is null)) to 'n.csv' (header false)", "n.csv")
+	got := runDuckDB(t, "copy (select "+count+"n = 1), "+count+"n < 0), "+count+"n is null)) to 'n.csv' (header false)", "n.csv")
 	if string(got) != "1001,1000,1000\n" {
 		t.Errorf("the filters count %s", got)
 	}

@@ -1,10 +1,11 @@
-// Package parquet turns the rows of Parquet files into JSON lines, and JSON lines into Parquet files:
+// Package parquet converts the rows of Parquet files into JSON lines, and JSON lines into Parquet files:
 //
-//	file ──> chunk (pages) ──> column (levels, values) ──> node (nesting) ──> Reader
-//	line ──> rows (levels, values), by a tree of shapes ──> file
+//	reading: file ──> chunkReader (pages) ──> columnReader (levels, values) ──> schemaNode (nesting) ──> Reader
+//	writing: line ──> rowBuffer (levels, values), guided by a tree of fieldSchema ──> file
 //
-// The metadata and the encodings are those of parquet-go. Its reader of files is not used: it allocates whatever a damaged file
-// claims, and a damaged page of LZ4 makes it allocate until the process dies. Its writer cannot take back a row that does not fit.
+// The package takes the metadata types and the encodings from parquet-go, but neither its file reader nor its writer.
+// That reader allocates whatever a damaged file claims to need, and a damaged LZ4 page makes it allocate until the
+// process dies. That writer cannot roll back a row that turns out not to fit the schema.
 //
 // The package opens no files and starts no goroutines.
 package parquet
@@ -25,60 +26,62 @@ import (
 const (
 	magic          = "PAR1"
 	magicEncrypted = "PARE"
-	// tailBytes follow the footer: its length, and the magic.
-	tailBytes = 8
-	// footerBytesMax is enough for half a million column chunks.
-	footerBytesMax = 64 << 20
+	// trailerBytes is the size of what follows the footer: the footer's length and the magic number.
+	trailerBytes = 8
+	// maxFooterBytes limits the footer to a size that is enough for half a million column chunks.
+	maxFooterBytes = 64 << 20
 )
 
-// A refusal says why a file cannot be read, and what helps. It continues a sentence that begins with the file's name.
-type refusal string
+// A rejectionError says why a file cannot be read and what the user can do about it. Its text continues a sentence that
+// starts with the file's name.
+type rejectionError string
 
-func (r refusal) Error() string { return string(r) }
+func (r rejectionError) Error() string { return string(r) }
 
-// explain returns the sentence for an error in a file. Errors of the disk or the store stay as they are.
-func explain(name string, err error) error {
+// describeError turns an error from reading the named file into a message for the user. Errors of the disk or the
+// object store are returned unchanged. Anything else that is not a rejectionError is reported as a damaged file.
+func describeError(name string, err error) error {
 	if _, ok := errors.AsType[*fs.PathError](err); ok {
 		return err
 	}
-	if why, ok := errors.AsType[refusal](err); ok {
-		return text.BadDataErrorf("%s %v", name, why)
+	if rejection, ok := errors.AsType[rejectionError](err); ok {
+		return text.BadDataErrorf("%s %v", name, rejection)
 	}
 	return text.BadDataErrorf("%s is a damaged Parquet file (%.200v): copy or write it again", name, err)
 }
 
-// readFooter returns the metadata of a file, and the offset at which that begins.
-func readFooter[T footer | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
-	var tail [tailBytes]byte
-	if size > tailBytes {
-		if err := readAt(f, tail[:], size-tailBytes); err != nil {
+// readFooter returns the metadata of a file, and the offset at which the metadata starts.
+func readFooter[T fileFooter | format.FileMetaData](f io.ReaderAt, size int64) (*T, int64, error) {
+	var trailer [trailerBytes]byte
+	if size > trailerBytes {
+		if err := readFullAt(f, trailer[:], size-trailerBytes); err != nil {
 			return nil, 0, err
 		}
 	}
-	length := int64(binary.LittleEndian.Uint32(tail[:]))
-	start := size - tailBytes - length
+	length := int64(binary.LittleEndian.Uint32(trailer[:]))
+	start := size - trailerBytes - length
 	switch {
-	case string(tail[4:]) == magicEncrypted:
-		return nil, 0, refusal("is an encrypted Parquet file: decrypt it first")
-	case string(tail[4:]) != magic:
-		return nil, 0, refusal("lacks the footer of a Parquet file, so it was cut short or is still being written: read it when it is complete")
+	case string(trailer[4:]) == magicEncrypted:
+		return nil, 0, rejectionError("is an encrypted Parquet file: decrypt it first")
+	case string(trailer[4:]) != magic:
+		return nil, 0, rejectionError("lacks the footer of a Parquet file, so it was cut short or is still being written: read it when it is complete")
 	case start < int64(len(magic)):
 		return nil, 0, errors.New("its footer is longer than the file")
-	case length > footerBytesMax:
-		return nil, 0, refusal(fmt.Sprintf("has a Parquet footer above %d MiB: write it with fewer row groups", footerBytesMax>>20))
+	case length > maxFooterBytes:
+		return nil, 0, rejectionError(fmt.Sprintf("has a Parquet footer above %d MiB: write it with fewer row groups", maxFooterBytes>>20))
 	}
 	data := make([]byte, length)
-	if err := readAt(f, data, start); err != nil {
+	if err := readFullAt(f, data, start); err != nil {
 		return nil, 0, err
 	}
 	meta := new(T)
-	if _, err := unmarshal(data, meta); err != nil {
+	if _, err := unmarshalThrift(data, meta); err != nil {
 		return nil, 0, errors.New("its footer cannot be decoded")
 	}
 	return meta, start, nil
 }
 
-// appendFooter appends the end of a file.
+// appendFooter appends the end of a file: the metadata, its length, and the magic number.
 func appendFooter(dst []byte, meta *format.FileMetaData) ([]byte, error) {
 	footer, err := thrift.Marshal(new(thrift.CompactProtocol), meta)
 	dst = append(dst, footer...)
@@ -86,7 +89,8 @@ func appendFooter(dst []byte, meta *format.FileMetaData) ([]byte, error) {
 	return append(dst, magic...), err
 }
 
-func readAt(f io.ReaderAt, p []byte, offset int64) error {
+// readFullAt fills p from the given offset. A short read gives io.ErrUnexpectedEOF.
+func readFullAt(f io.ReaderAt, p []byte, offset int64) error {
 	switch n, err := f.ReadAt(p, offset); {
 	case n == len(p):
 		return nil
@@ -97,39 +101,40 @@ func readAt(f io.ReaderAt, p []byte, offset int64) error {
 	}
 }
 
-// unmarshal decodes the start of data, to which the result refers, and returns how many bytes that took.
-func unmarshal[T footer | format.FileMetaData | format.PageHeader](data []byte, to *T) (_ int, err error) {
-	defer contain(&err)
-	r := &boundedReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), size: len(data)}
-	err = thrift.NewDecoder(r).Decode(to)
+// unmarshalThrift decodes the start of data into dst, and returns the number of bytes consumed. dst may alias data.
+func unmarshalThrift[T fileFooter | format.FileMetaData | format.PageHeader](data []byte, dst *T) (_ int, err error) {
+	defer recoverAsError(&err)
+	r := &boundedThriftReader{BytesReader: new(thrift.CompactProtocol).NewReaderFromBytes(data), size: len(data)}
+	err = thrift.NewDecoder(r).Decode(dst)
 	return r.BytesRead(), err
 }
 
-// contain turns a panic into an error. The decoders of parquet-go index beyond some damaged inputs.
-func contain(err *error) {
+// recoverAsError, when deferred, turns a panic into an error. The decoders of parquet-go index out of range on some
+// damaged inputs.
+func recoverAsError(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("%v", p)
 	}
 }
 
-// listMax is the length of the longest list in metadata, such as that of the row groups.
-const listMax = 1 << 18
+// maxListLength limits the length of any list in the metadata, such as the list of row groups.
+const maxListLength = 1 << 18
 
-// boundedReader refuses a list that is too long before the decoder allocates it.
-type boundedReader struct {
+// boundedThriftReader rejects an implausibly long list before the decoder allocates memory for it.
+type boundedThriftReader struct {
 	thrift.BytesReader
-	size int
+	size int // of the input, in bytes
 }
 
-func (r *boundedReader) ReadList() (thrift.List, error) {
+func (r *boundedThriftReader) ReadList() (thrift.List, error) {
 	list, err := r.BytesReader.ReadList()
-	if int(list.Size) > min(listMax, r.size-r.BytesRead()) {
+	if int(list.Size) > min(maxListLength, r.size-r.BytesRead()) {
 		return thrift.List{}, io.ErrUnexpectedEOF
 	}
 	return list, err
 }
 
-// Discard is how the decoder skips a field that it does not know.
-func (r *boundedReader) Discard(n int) (int, error) {
+// Discard forwards to the underlying reader. The decoder calls it to skip unknown fields.
+func (r *boundedThriftReader) Discard(n int) (int, error) {
 	return r.BytesReader.(interface{ Discard(int) (int, error) }).Discard(n)
 }

@@ -10,45 +10,48 @@ import (
 	"weir/internal/fieldprune"
 )
 
-// aheadBytes is about how much of a row group is read ahead, over all its columns. A smaller group is read from front to back, which
-// takes a store one request.
-const aheadBytes = 16 << 20
+// readAheadBudgetBytes is roughly how much of a row group is read ahead, over all of its columns. A smaller row group
+// is read from front to back, which takes only one request to an object store.
+const readAheadBudgetBytes = 16 << 20
 
-// Input says what a Reader reads.
+// Input describes the file that a Reader reads, and which parts of it.
 type Input struct {
-	File    io.ReaderAt // Its errors, but for io.EOF, are of the type *fs.PathError.
+	File    io.ReaderAt // must return errors other than io.EOF as *fs.PathError
 	Name    string
-	Size    int64    // bytes
-	Columns []string // nil: all
-	// First and End select the row groups that begin in this range of bytes. An End that is not positive is that of the file.
+	Size    int64    // in bytes
+	Columns []string // the top-level columns to read; nil means all
+	// First and End select the row groups that start within this byte range. If End is not positive, the range extends
+	// to the end of the file.
 	First, End int64
-	Pruning    fieldprune.Columns
-	Hive       []hivepath.Column // Each row gets those that the file lacks.
+	Pruning    fieldprune.Columns // lets the Reader skip columns that no downstream step reads
+	Hive       []hivepath.Column  // columns from key=value directories, added to each row unless the file has them
 }
 
-// RowPosition is where a row group begins: after so many rows, and so many bytes of lines, of a Reader.
+// A RowPosition is a position in the output of a Reader: the number of rows before it, and the total bytes of their
+// lines.
 type RowPosition struct{ Row, Offset int64 }
 
-// Reader gives a line of JSON for each row. Positions count the bytes of these lines, so their form must not change.
+// Reader is an io.Reader that presents a Parquet file as text, with one line of JSON per row, so that a tap can treat
+// it like any other file. The tap's checkpoints count the bytes of these lines, so their format must never change.
 type Reader struct {
-	in     Input
-	root   *node         // nil until the footer is read
-	groups []rowGroup    // not yet begun
-	group  *rowGroup     // the one that is being read
-	left   int64         // its unread rows
-	at     RowPosition   // of the next row
-	starts []RowPosition // of the groups that were begun
-	rows   int64         // of all groups in the range
+	in            Input
+	root          *schemaNode   // the fields that are output; nil until the footer has been read
+	pendingGroups []rowGroup    // the row groups that have not been started
+	group         *rowGroup     // the current row group
+	rowsLeft      int64         // in the current row group
+	pos           RowPosition   // of the next row
+	groupStarts   []RowPosition // of the row groups started so far
+	totalRows     int64         // in all selected row groups
 
-	whole, narrow *node // root is one of them
-	decided       int64 // the offset up to which root stays
+	fullRoot, prunedRoot *schemaNode // root is one of these two
+	rootValidUntil       int64       // the output offset at which chooseRoot must be called again
 
-	lines []byte
-	given int   // bytes of lines
-	err   error // follows lines
+	lines    []byte // buffered output
+	returned int    // bytes of lines that Read has already returned
+	err      error  // returned once lines is drained
 }
 
-// NewReader reads nothing yet.
+// NewReader returns a Reader for in. It does no I/O.
 func NewReader(in Input) *Reader {
 	if in.End <= 0 {
 		in.End = in.Size
@@ -56,75 +59,79 @@ func NewReader(in Input) *Reader {
 	return &Reader{in: in}
 }
 
-// Resume skips the row groups before a Start of an earlier Reader, and returns the offset of the next Read. That is 0 if no group begins
-// there any more. It must be called before Read.
-func (r *Reader) Resume(at RowPosition) int64 {
-	r.open()
+// Resume skips to a row group whose position an earlier Reader returned from RowGroupStart. It returns the output
+// offset of the next Read, which is 0 if no row group starts at that position any more. Resume must be called before
+// Read.
+func (r *Reader) Resume(pos RowPosition) int64 {
+	r.ensureOpen()
 	row := int64(0)
-	for i, g := range r.groups {
-		if row == at.Row {
-			r.groups = r.groups[i:]
-			r.at = at
+	for i, g := range r.pendingGroups {
+		if row == pos.Row {
+			r.pendingGroups = r.pendingGroups[i:]
+			r.pos = pos
 			break
 		}
 		row += g.NumRows
 	}
-	return r.at.Offset
+	return r.pos.Offset
 }
 
-// RowGroupStart returns the start of the row group that has an offset which was read.
+// RowGroupStart returns the position of the row group that contains an output offset. The offset must already have been
+// read.
 func (r *Reader) RowGroupStart(offset int64) RowPosition {
-	if i := sort.Search(len(r.starts), func(i int) bool { return r.starts[i].Offset > offset }); i > 0 {
-		return r.starts[i-1]
+	if i := sort.Search(len(r.groupStarts), func(i int) bool { return r.groupStarts[i].Offset > offset }); i > 0 {
+		return r.groupStarts[i-1]
 	}
 	return RowPosition{}
 }
 
-// BytesConsumed estimates how many bytes of the range have become lines.
+// BytesConsumed estimates how many bytes of the selected file range have been converted into lines.
 func (r *Reader) BytesConsumed() int64 {
-	return int64(float64(r.in.End-r.in.First) * (float64(r.at.Row) / float64(max(r.rows, 1))))
+	return int64(float64(r.in.End-r.in.First) * (float64(r.pos.Row) / float64(max(r.totalRows, 1))))
 }
 
-// Read fills p if it can. An error comes after all rows before it, and after no part of a row.
+// Read implements io.Reader, and fills p if it can. It returns an error only after all rows that precede the error, and
+// never outputs part of a failed row.
 func (r *Reader) Read(p []byte) (int, error) {
-	r.open()
-	if len(r.lines)-r.given < len(p) {
-		r.lines = append(r.lines[:0], r.lines[r.given:]...)
-		r.given = 0
+	r.ensureOpen()
+	if len(r.lines)-r.returned < len(p) {
+		r.lines = append(r.lines[:0], r.lines[r.returned:]...)
+		r.returned = 0
 		for r.err == nil && len(r.lines) < len(p) {
-			r.fail(r.next())
+			r.setErr(r.appendNextRow())
 		}
 	}
-	n := copy(p, r.lines[r.given:])
-	r.given += n
+	n := copy(p, r.lines[r.returned:])
+	r.returned += n
 	if n > 0 {
 		return n, nil
 	}
 	return 0, r.err
 }
 
-func (r *Reader) fail(err error) {
+func (r *Reader) setErr(err error) {
 	if err != nil && err != io.EOF {
-		err = explain(r.in.Name, err)
+		err = describeError(r.in.Name, err)
 	}
 	r.err = err
 }
 
-func (r *Reader) open() {
+func (r *Reader) ensureOpen() {
 	if r.root == nil && r.err == nil {
-		r.fail(r.readMetadata())
+		r.setErr(r.readMetadata())
 	}
 }
 
+// readMetadata reads the footer, and selects the row groups and the columns to read.
 func (r *Reader) readMetadata() error {
-	meta, end, err := readFooter[footer](r.in.File, r.in.Size)
+	meta, end, err := readFooter[fileFooter](r.in.File, r.in.Size)
 	if err != nil {
 		return err
 	}
-	if len(meta.Schema) == 1 && meta.NumRows == 0 { // It is a table of nothing, as pandas writes for an empty frame.
+	if len(meta.Schema) == 1 && meta.NumRows == 0 { // pandas writes such a file, without columns, for an empty data frame.
 		return io.EOF
 	}
-	root, err := treeOf(meta.Schema)
+	root, err := buildSchemaTree(meta.Schema)
 	if err != nil {
 		return err
 	}
@@ -134,74 +141,75 @@ func (r *Reader) readMetadata() error {
 			return errors.New("a row group does not fit the schema")
 		}
 		rows += g.NumRows
-		// Each group is in exactly one range, even if its offset is damaged.
-		first := min(max(0, firstPage(&g.Columns[0].MetaData)), end)
+		// Clamping puts each row group into exactly one byte range, even if its offset is damaged.
+		first := min(max(0, firstPageOffset(&g.Columns[0].MetaData)), end)
 		if g.NumRows > 0 && r.in.First <= first && first < r.in.End {
-			r.groups = append(r.groups, g)
-			r.rows += g.NumRows
+			r.pendingGroups = append(r.pendingGroups, g)
+			r.totalRows += g.NumRows
 		}
 	}
 	if rows < meta.NumRows {
 		return fmt.Errorf("its row groups have %d of %d rows", rows, meta.NumRows)
 	}
 	root.addConstants(r.in.Hive)
-	r.root, err = root.only(r.in.Columns)
+	r.root, err = root.selectFields(r.in.Columns)
 	if err == nil {
 		r.planPruning()
 	}
 	return err
 }
 
-// next appends a row to the lines.
-func (r *Reader) next() error {
-	if r.left == 0 {
-		if err := r.nextGroup(); err != nil {
+// appendNextRow appends the next row to r.lines.
+func (r *Reader) appendNextRow() error {
+	if r.rowsLeft == 0 {
+		if err := r.startNextGroup(); err != nil {
 			return err
 		}
 	}
-	if r.at.Offset >= r.decided {
+	if r.pos.Offset >= r.rootValidUntil {
 		if err := r.chooseRoot(); err != nil {
 			return err
 		}
 	}
 	lines, err := r.root.appendObject(r.lines)
 	if err != nil {
-		return fmt.Errorf("row %d: %w", r.at.Row+1, err)
+		return fmt.Errorf("row %d: %w", r.pos.Row+1, err)
 	}
-	r.left--
-	r.at.Row++
-	r.at.Offset += int64(len(lines) + 1 - len(r.lines))
+	r.rowsLeft--
+	r.pos.Row++
+	r.pos.Offset += int64(len(lines) + 1 - len(r.lines))
 	r.lines = append(lines, '\n')
 	return nil
 }
 
-func (r *Reader) nextGroup() error {
+func (r *Reader) startNextGroup() error {
 	for _, c := range r.root.columns {
-		if !c.ended() {
+		if !c.atEnd() {
 			return fmt.Errorf("the column %q has more values than rows", c.name)
 		}
 	}
-	if len(r.groups) == 0 {
+	if len(r.pendingGroups) == 0 {
 		return io.EOF
 	}
-	r.group = &r.groups[0]
-	r.groups = r.groups[1:]
-	r.left = r.group.NumRows
-	r.starts = append(r.starts, r.at)
-	return r.beginColumns()
+	r.group = &r.pendingGroups[0]
+	r.pendingGroups = r.pendingGroups[1:]
+	r.rowsLeft = r.group.NumRows
+	r.groupStarts = append(r.groupStarts, r.pos)
+	return r.rewindColumns()
 }
 
-// beginColumns moves the columns to the start of the row group.
-func (r *Reader) beginColumns() error {
+// rewindColumns moves the column readers to the start of the current row group, and divides the read-ahead budget among
+// them in proportion to their sizes.
+func (r *Reader) rewindColumns() error {
 	size := int64(0)
 	for _, c := range r.root.columns {
-		if err := c.begin(r.in, &r.group.Columns[c.index]); err != nil {
+		if err := c.startChunk(r.in, &r.group.Columns[c.index]); err != nil {
 			return err
 		}
-		size += c.chunk.unread
+		size += c.chunk.unreadBytes
 	}
 	for _, c := range r.root.columns {
-		c.chunk.ahead = c.chunk.unread / (1 + size/aheadBytes)
+		c.chunk.readAheadBytes = c.chunk.unreadBytes / (1 + size/readAheadBudgetBytes)
 	}
 	return nil
 }

@@ -10,39 +10,40 @@ import (
 	"weir/stream"
 )
 
-func TestColumns(t *testing.T) {
-	file := finish(t, learned(nested...).NewRowBuffer(), nested[1])
-	if got, err := linesOf(file, "m", "n", "m"); err != nil || got != `{"m":[],"n":null}`+"\n" {
+func TestReaderSelectsColumns(t *testing.T) {
+	file := encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows[1])
+	if got, err := readLines(file, "m", "n", "m"); err != nil || got != `{"m":[],"n":null}`+"\n" {
 		t.Errorf("got %s, %v", got, err)
 	}
-	if _, err := linesOf(file, "x"); stream.ExitCode(err) != 65 || err.Error() != `f has no column "x": choose columns from "n, s, o, m, j"` {
+	if _, err := readLines(file, "x"); stream.ExitCode(err) != 65 || err.Error() != `f has no column "x": choose columns from "n, s, o, m, j"` {
 		t.Errorf("an unknown column: %v", err)
 	}
 }
 
-func TestObjectsThatMayBeMergedKeepRowsWhole(t *testing.T) {
-	file := finish(t, learned(nested...).NewRowBuffer(), nested...)
+func TestMergeableObjectsDisablePruning(t *testing.T) {
+	file := encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...)
 	for name, prunes := range map[string]bool{"n": true, "s": true, "o": false, "m": false, "j": false} {
 		pruning := fieldprune.Columns{Gate: fieldprune.NewGate(), Fields: []string{name}, Merges: true}
 		r := NewReader(Input{File: bytes.NewReader(file), Size: int64(len(file)), Pruning: pruning})
-		if r.open(); r.err != nil || (r.narrow != r.whole) != prunes {
+		if r.ensureOpen(); r.err != nil || (r.prunedRoot != r.fullRoot) != prunes {
 			t.Errorf("%s: want pruning %v, %v", name, prunes, r.err)
 		}
 	}
 }
 
-func TestCutFile(t *testing.T) {
-	file := finish(t, learned(nested...).NewRowBuffer(), nested...)
+func TestTruncatedFileIsRejected(t *testing.T) {
+	file := encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...)
 	for size := range len(file) {
-		if got, err := linesOf(file[:size]); got != "" || stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "cut short") {
+		if got, err := readLines(file[:size]); got != "" || stream.ExitCode(err) != 65 || !strings.Contains(err.Error(), "cut short") {
 			t.Fatalf("%d bytes: %q, %v", size, got, err)
 		}
 	}
 }
 
-// survives checks that any bytes give whole lines of JSON, and at most an error of the data.
-func survives(t *testing.T, file []byte) {
-	text, err := linesOf(file)
+// checkReadsSafely checks that arbitrary bytes yield only valid lines of JSON, and no error other than one for bad
+// data.
+func checkReadsSafely(t *testing.T, file []byte) {
+	text, err := readLines(file)
 	if err != nil && stream.ExitCode(err) != 65 {
 		t.Fatal(err)
 	}
@@ -53,21 +54,21 @@ func survives(t *testing.T, file []byte) {
 	}
 }
 
-func survivesDamage(t *testing.T, file []byte) {
+func checkEachByteDamaged(t *testing.T, file []byte) {
 	for i := range file {
 		for _, flip := range []byte{0x02, 0xff} {
 			damaged := bytes.Clone(file)
 			damaged[i] ^= flip
-			survives(t, damaged)
+			checkReadsSafely(t, damaged)
 		}
 	}
 }
 
-func TestDamagedFile(t *testing.T) {
-	survivesDamage(t, finish(t, learned(nested...).NewRowBuffer(), nested...))
+func TestDamagedFileIsReadSafely(t *testing.T) {
+	checkEachByteDamaged(t, encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...))
 }
 
 func FuzzReader(f *testing.F) {
-	f.Add(finish(f, learned(nested...).NewRowBuffer(), nested...))
-	f.Fuzz(survives)
+	f.Add(encodeFile(f, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...))
+	f.Fuzz(checkReadsSafely)
 }

@@ -13,7 +13,7 @@ import (
 	"weir/stream"
 )
 
-func learned(lines ...string) connector.FileEncoding {
+func inferredEncoding(lines ...string) connector.FileEncoding {
 	e := NewEncoding(nil)
 	var first [][]byte
 	for _, line := range lines {
@@ -23,7 +23,7 @@ func learned(lines ...string) connector.FileEncoding {
 	return e
 }
 
-func finish(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
+func encodeFile(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
 	t.Helper()
 	for _, line := range lines {
 		if err := rows.Add([]byte(line)); err != nil {
@@ -37,7 +37,7 @@ func finish(t testing.TB, rows connector.RowBuffer, lines ...string) []byte {
 	return file
 }
 
-func join(files ...[]byte) ([]byte, error) {
+func joinFiles(files ...[]byte) ([]byte, error) {
 	var sections []*io.SectionReader
 	for _, f := range files {
 		sections = append(sections, io.NewSectionReader(bytes.NewReader(f), 0, int64(len(f))))
@@ -47,26 +47,26 @@ func join(files ...[]byte) ([]byte, error) {
 	return out.Bytes(), err
 }
 
-func linesOf(file []byte, columns ...string) (string, error) {
+func readLines(file []byte, columns ...string) (string, error) {
 	text, err := io.ReadAll(NewReader(Input{File: bytes.NewReader(file), Name: "f", Size: int64(len(file)), Columns: columns}))
 	return string(text), err
 }
 
 func wantLines(t *testing.T, file []byte, want ...string) {
 	t.Helper()
-	if got, err := linesOf(file); err != nil || got != strings.Join(want, "\n")+"\n" {
+	if got, err := readLines(file); err != nil || got != strings.Join(want, "\n")+"\n" {
 		t.Errorf("got %s, %v; want %s", got, err, want)
 	}
 }
 
-// nested has rows that are read as they were written.
-var nested = []string{
+// nestedRows are rows that are read back exactly as they were written.
+var nestedRows = []string{
 	`{"n":1,"s":"a\n\"é","o":{"l":[[1,null],[],null],"b":true},"m":[{"x":1.5,"y":["p","q"]},null,{"x":null,"y":[]}],"j":1}`,
 	`{"n":null,"s":"","o":null,"m":[],"j":{"k":[]}}`,
 	`{"n":-9223372036854775808,"s":null,"o":{"l":null,"b":false},"m":null,"j":"1"}`,
 }
 
-// conversions has for each type a value, and how that is read; "": it does not fit.
+// conversions lists a column type, an input value, and how that value is read back, or "" if it does not fit the type.
 var conversions = [][3]string{
 	{"boolean", `"true"`, "true"}, {"boolean", "1", ""},
 	{"integer", "-2147483648", "-2147483648"}, {"integer", "2147483648", ""},
@@ -88,7 +88,7 @@ func TestDeclaredTypes(t *testing.T) {
 		if (err != nil) != (c[2] == "") {
 			t.Errorf("%s as %s: %v", c[1], c[0], err)
 		} else if err == nil {
-			wantLines(t, finish(t, rows), `{"v":`+c[2]+"}")
+			wantLines(t, encodeFile(t, rows), `{"v":`+c[2]+"}")
 		}
 	}
 	for _, name := range []string{"", "list", "struct", "decimal", "decimal(39,0)", "struct()", "struct(a int, a int)", "struct((a int)", "x[]"} {
@@ -98,10 +98,10 @@ func TestDeclaredTypes(t *testing.T) {
 	}
 }
 
-func TestLearningLosesNothing(t *testing.T) {
+func TestInferenceLosesNothing(t *testing.T) {
 	deep := strings.Repeat("[", 300) + strings.Repeat("]", 300)
 	wide := `{"k":0`
-	for i := range fieldsMax + 1 {
+	for i := range maxInferredFields + 1 {
 		wide += fmt.Sprintf(`,"k%d":1`, i)
 	}
 	for _, values := range [][]string{{"18446744073709551615"}, {"{}"}, {"[]"}, {"null"}, {deep}, {wide + "}"}} {
@@ -110,20 +110,20 @@ func TestLearningLosesNothing(t *testing.T) {
 			lines = append(lines, `{"v":`+v+"}")
 		}
 		restored := NewEncoding(nil)
-		if err := restored.RestoreSchema(learned(lines...).Schema()); err != nil {
+		if err := restored.RestoreSchema(inferredEncoding(lines...).Schema()); err != nil {
 			t.Fatal(err)
 		}
-		wantLines(t, finish(t, restored.NewRowBuffer(), lines...), lines...)
+		wantLines(t, encodeFile(t, restored.NewRowBuffer(), lines...), lines...)
 	}
-	if e := learned("text", "[1]", "{}"); e.Schema() != nil || e.NewRowBuffer().Add([]byte("{}")) == nil {
+	if e := inferredEncoding("text", "[1]", "{}"); e.Schema() != nil || e.NewRowBuffer().Add([]byte("{}")) == nil {
 		t.Error("columns were learned without a row")
 	}
 }
 
-func TestMisfitLeavesNoTrace(t *testing.T) {
-	rows := learned(nested...).NewRowBuffer()
+func TestRejectedLineIsRolledBack(t *testing.T) {
+	rows := inferredEncoding(nestedRows...).NewRowBuffer()
 	var want []string
-	for line, why := range map[string]string{
+	for line, wantErr := range map[string]string{
 		`{"s":"x","n":"1"}`:              `.n is "1", but the first rows gave it the type bigint`,
 		`{"n":1,"o":{"l":[[1,2.5]]}}`:    ".o.l[][] is 2.5",
 		`{"m":[{"x":9007199254740993}]}`: ".m[].x is 9007199254740993",
@@ -133,47 +133,47 @@ func TestMisfitLeavesNoTrace(t *testing.T) {
 		`{"n":1,}`:                       "no JSON object",
 		`{"n":1}{"n":2}`:                 "no JSON object",
 	} {
-		if err := rows.Add([]byte(line)); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("%s: got %v, want %s", line, err, why)
+		if err := rows.Add([]byte(line)); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("%s: got %v, want %s", line, err, wantErr)
 		}
-		want = append(want, nested[len(want)%len(nested)])
+		want = append(want, nestedRows[len(want)%len(nestedRows)])
 		if err := rows.Add([]byte(want[len(want)-1])); err != nil {
 			t.Fatal(err)
 		}
 	}
-	file := finish(t, rows, ` { "new" : null , "\u006e" : 2 } `)
+	file := encodeFile(t, rows, ` { "new" : null , "\u006e" : 2 } `)
 	wantLines(t, file, append(want, `{"n":2,"s":null,"o":null,"m":null,"j":null}`)...)
 }
 
 func TestJoin(t *testing.T) {
-	e := learned(nested...)
-	file := finish(t, e.NewRowBuffer())
-	for _, line := range nested {
+	e := inferredEncoding(nestedRows...)
+	file := encodeFile(t, e.NewRowBuffer())
+	for _, line := range nestedRows {
 		var err error
-		if file, err = join(file, finish(t, e.NewRowBuffer(), line)); err != nil {
+		if file, err = joinFiles(file, encodeFile(t, e.NewRowBuffer(), line)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	wantLines(t, file, nested...)
-	for _, other := range [][]byte{[]byte(nested[0]), finish(t, learned(`{"n":1}`).NewRowBuffer(), `{"n":1}`)} {
-		if _, err := join(other, file); stream.ExitCode(err) != 65 {
+	wantLines(t, file, nestedRows...)
+	for _, other := range [][]byte{[]byte(nestedRows[0]), encodeFile(t, inferredEncoding(`{"n":1}`).NewRowBuffer(), `{"n":1}`)} {
+		if _, err := joinFiles(other, file); stream.ExitCode(err) != 65 {
 			t.Errorf("joining another file: %v", err)
 		}
 	}
 }
 
-// Only JSON is accepted, and each accepted line is a row.
+// Only valid JSON is accepted, and each accepted line can be read back as a row.
 func FuzzRows(f *testing.F) {
-	for _, line := range nested {
-		f.Add(nested[0], line, "struct(l int[][], b decimal(20,2))")
+	for _, line := range nestedRows {
+		f.Add(nestedRows[0], line, "struct(l int[][], b decimal(20,2))")
 	}
 	f.Fuzz(func(t *testing.T, first, line, typ string) {
-		for _, e := range []connector.FileEncoding{learned(first), NewEncoding([]connector.Column{{Name: "o", Type: typ}})} {
+		for _, e := range []connector.FileEncoding{inferredEncoding(first), NewEncoding([]connector.Column{{Name: "o", Type: typ}})} {
 			rows := e.NewRowBuffer()
 			if rows.Add([]byte(line)) != nil {
 				continue
 			}
-			got, err := linesOf(finish(t, rows))
+			got, err := readLines(encodeFile(t, rows))
 			if err != nil || !json.Valid([]byte(got)) || !json.Valid(jsonl.Trim([]byte(line))) {
 				t.Fatalf("%q is read as %q, %v", line, got, err)
 			}
@@ -181,15 +181,15 @@ func FuzzRows(f *testing.F) {
 	})
 }
 
-// A file without rows needs no known columns, and rows with any columns can follow it.
+// A file without rows needs no known columns, and can be joined with rows that have any columns.
 func TestFileWithoutRows(t *testing.T) {
-	empty := finish(t, NewEncoding(nil).NewRowBuffer())
-	if got, err := linesOf(empty); got != "" || err != nil {
+	empty := encodeFile(t, NewEncoding(nil).NewRowBuffer())
+	if got, err := readLines(empty); got != "" || err != nil {
 		t.Errorf("got %q, %v", got, err)
 	}
-	file, err := join(empty, finish(t, learned(nested...).NewRowBuffer(), nested...))
+	file, err := joinFiles(empty, encodeFile(t, inferredEncoding(nestedRows...).NewRowBuffer(), nestedRows...))
 	if err != nil {
 		t.Fatal(err)
 	}
-	wantLines(t, file, nested...)
+	wantLines(t, file, nestedRows...)
 }

@@ -19,139 +19,146 @@ import (
 	"weir/stream"
 )
 
-// LookupSettings names the table of a lookup.
+// LookupSettings is the configuration of the Postgres table that a lookup step reads.
 type LookupSettings struct {
 	URL   connector.URL
 	Table string // NAME or SCHEMA.NAME
 }
 
-// LookupType reads LookupSettings.
+// LookupType decodes LookupSettings from a pipeline file.
 var LookupType = configkey.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) configkey.Set {
 		return configkey.Set{
-			"url":   urlKey(&s.URL, configkey.ChangesResults),
-			"table": configkey.NewType(configkey.TextSchema, readRelation).Bind(&s.Table, configkey.ChangesResults, "The table or view, as NAME or SCHEMA.NAME."),
+			"url":   urlConfigKey(&s.URL, configkey.ChangesResults),
+			"table": configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesResults, "The table or view, as NAME or SCHEMA.NAME."),
 		}
 	},
 	Needs:   []string{"url", "table"},
 	Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: users}",
 }.Type()
 
-// Lookup selects rows by one column. One goroutine uses it at a time.
+// Lookup fetches the rows of a table by the values of one column. The lookup step uses it to add columns of a
+// database to its records. A Lookup is not safe for concurrent use.
 type Lookup struct {
 	session session
 	column  string
 }
 
-// NewLookup does not connect yet.
+// NewLookup returns a Lookup that searches by the given column. It does not connect until the first Select.
 func NewLookup(s *LookupSettings, column string) (*Lookup, error) {
-	src, err := newSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
-	return &Lookup{session{source: src, settings: "; SAVEPOINT lookup", patience: answerWithin}, column}, err
+	src, err := newDataSource(Config{URL: string(s.URL), Table: s.Table}, "weir lookup")
+	return &Lookup{session{dataSource: src, setupSQL: "; SAVEPOINT lookup", txTimeout: responseTimeout}, column}, err
 }
 
-// Select yields each row whose column equals one of the texts, as the tap would read it, with the index of that text. The type and the
-// collation of the column decide, and a text that is no value of the type equals nothing. An outage is a stream.Retry.
-func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
-	err := l.session.try(ctx, func(ctx context.Context) error { return l.query(ctx, texts, yield) })
+// Select calls yield for each row whose column equals one of texts. It passes the index of that text, and the row
+// as the same JSON that the tap would emit. Equality follows the type and collation of the column, and a text that
+// is not a valid value of the type matches nothing. An outage is returned as a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
+	err := l.session.runTxWithTimeout(ctx, func(ctx context.Context) error { return l.query(ctx, texts, yield) })
 	if err == nil {
 		return nil
 	}
 	if stream.ExitCode(err) == 0 {
-		err = l.session.judge(err)
+		err = l.session.classifyError(err)
 	}
 	if stream.ExitCode(err) == 0 {
-		return stream.Retry(0, l.session.named(err))
+		return stream.Retry(0, l.session.wrapError(err))
 	}
-	return l.session.named(err)
+	return l.session.wrapError(err)
 }
 
-func (l *Lookup) query(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
+// query does the work of Select inside a transaction.
+func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
 	table := pgx.Identifier(strings.Split(l.session.Table, ".")).Sanitize()
-	columns, err := l.session.describe(ctx, "SELECT * FROM "+table)
+	columns, err := l.session.newRowEncoder(ctx, "SELECT * FROM "+table)
 	if err != nil {
 		return err
 	}
-	i := columns.index(l.column)
+	i := columns.columnIndex(l.column)
 	if i < 0 {
-		return badConfig("it has no column %s", l.column)
+		return configErrorf("it has no column %s", l.column)
 	}
-	value, typeName, err := l.comparison(ctx, columns[i])
+	expr, typeName, err := l.comparisonExpr(ctx, columns[i])
 	if err != nil {
 		return err
 	}
-	// OFFSET 0 keeps the search apart from the join, so that an index serves, also behind a view that groups its rows.
+	// OFFSET 0 stops the planner from merging the search into the join. The search can then use an index, even through
+	// a view that groups its rows.
 	sql := fmt.Sprintf("SELECT %[1]s, k.n FROM (SELECT * FROM %[2]s r WHERE %[3]s = ANY ($1::%[4]s[]) OFFSET 0) r "+
-		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(columns.selectList(), ", "), table, value, typeName)
-	search := func(asked []sought) error {
-		result := l.session.pg.ExecParams(ctx, sql, [][]byte{arrayOf(asked)}, nil, nil, nil)
+		"JOIN unnest($1::%[4]s[]) WITH ORDINALITY k (value, n) ON %[3]s = k.value", strings.Join(columns.selectList(), ", "), table, expr, typeName)
+	search := func(keys []lookupKey) error {
+		result := l.session.conn.ExecParams(ctx, sql, [][]byte{arrayLiteral(keys)}, nil, nil, nil)
 		for result.NextRow() {
 			values := result.Values()
-			n := number(string(values[len(columns)]))
-			if err := yield(asked[n-1].index, columns.append(nil, values)); err != nil {
-				return err // The session drops its connection, and the other rows with it.
+			n := parseInt(string(values[len(columns)]))
+			if err := yield(keys[n-1].index, columns.appendRow(nil, values)); err != nil {
+				return err // The session closes its connection, which discards the remaining rows.
 			}
 		}
 		_, err := result.Close()
 		return err
 	}
-	var asked []sought
+	var candidates []lookupKey
 	for index, text := range texts {
-		if mayFit(columns[i].oid, text) {
-			asked = append(asked, sought{index, text})
+		if mayBeValidValue(columns[i].typeOID, text) {
+			candidates = append(candidates, lookupKey{index, text})
 		}
 	}
-	refusal := search(asked)
-	if !mayBeOfValue(refusal) {
-		return refusal
+	searchErr := search(candidates)
+	if !mayBeInvalidValueError(searchErr) {
+		return searchErr
 	}
-	// One text that is no value of the type fails the statement, before it has any row.
-	valid, err := l.valid(ctx, typeName, asked)
+	// A single text that is invalid for the type fails the whole statement before it returns any row. Find such texts,
+	// and search again without them.
+	valid, err := l.filterValidKeys(ctx, typeName, candidates)
 	if err != nil {
 		return err
 	}
-	if len(valid) == len(asked) {
-		return refusal
+	if len(valid) == len(candidates) {
+		return searchErr
 	}
 	return search(valid)
 }
 
-// sought is a text that is asked for, and its index among those of Select.
-type sought struct {
+// lookupKey is a text to search for, with its index in the argument of Select.
+type lookupKey struct {
 	index int
 	text  string
 }
 
-var arrayEscapes = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
+var arrayEscaper = strings.NewReplacer(`\`, `\\`, `"`, `\"`)
 
-// arrayOf returns the literal of an array.
-func arrayOf(asked []sought) []byte {
-	items := make([]string, len(asked))
-	for i, k := range asked {
-		items[i] = `"` + arrayEscapes.Replace(k.text) + `"`
+// arrayLiteral returns the texts of keys as a Postgres array literal.
+func arrayLiteral(keys []lookupKey) []byte {
+	items := make([]string, len(keys))
+	for i, k := range keys {
+		items[i] = `"` + arrayEscaper.Replace(k.text) + `"`
 	}
 	return []byte("{" + strings.Join(items, ",") + "}")
 }
 
-// comparison returns the expression of a column of r that is compared, and its type. That type has no modifier, which would cut or
-// round a text. JSON, XML, arrays, rows and shapes are compared by the text that a line shows.
-func (l *Lookup) comparison(ctx context.Context, c column) (value, typeName string, err error) {
-	value = "r." + quote(c.name)
-	row, err := l.session.row(ctx, "SELECT format_type(oid, -1), typcategory FROM pg_type WHERE oid = $1", fmt.Append(nil, c.oid))
+// comparisonExpr returns the SQL expression by which the column c of the relation r is compared, and its type. The
+// type has no modifier, since a modifier would truncate or round the searched text. JSON, XML, arrays, composite
+// types and geometric types are compared by the text that they have in an emitted row.
+func (l *Lookup) comparisonExpr(ctx context.Context, c resultColumn) (expr, typeName string, err error) {
+	expr = "r." + quoteIdent(c.name)
+	row, err := l.session.queryRow(ctx, "SELECT format_type(oid, -1), typcategory FROM pg_type WHERE oid = $1", fmt.Append(nil, c.typeOID))
 	if err != nil {
 		return "", "", err
 	}
 	typeName, category := row[0], row[1]
-	if c.form == asJSON || c.oid == pgtype.XMLOID || strings.Contains("ACG", category) {
-		return "(to_json(" + value + ") #>> '{}')", "text", nil
+	if c.format == formatJSON || c.typeOID == pgtype.XMLOID || strings.Contains("ACG", category) {
+		return "(to_json(" + expr + ") #>> '{}')", "text", nil
 	}
-	return value + "::" + typeName, typeName, nil // A domain becomes its base type.
+	return expr + "::" + typeName, typeName, nil // The cast turns a domain into its base type.
 }
 
-// uuidText matches all spellings that the server takes.
-var uuidText = regexp.MustCompile(`^\{?([0-9a-fA-F]{4}-?){8}\}?$`)
+// uuidPattern matches every spelling of a UUID that the server accepts.
+var uuidPattern = regexp.MustCompile(`^\{?([0-9a-fA-F]{4}-?){8}\}?$`)
 
-// mayFit reports false for a text that is no value of one of the usual types of keys. It spares the server the statements of valid.
-func mayFit(oid uint32, text string) bool {
+// mayBeValidValue is a local check for the usual key types. It returns false if text cannot be a value of the type
+// oid, which saves the round trips of filterValidKeys.
+func mayBeValidValue(oid uint32, text string) bool {
 	var err error
 	switch oid {
 	case pgtype.Int2OID:
@@ -164,36 +171,39 @@ func mayFit(oid uint32, text string) bool {
 		_, err = strconv.ParseFloat(strings.TrimSpace(text), 64)
 		return !errors.Is(err, strconv.ErrSyntax)
 	case pgtype.UUIDOID:
-		return uuidText.MatchString(text)
+		return uuidPattern.MatchString(text)
 	}
 	return err == nil
 }
 
-// mayBeOfValue reports whether the server may have refused a value. The types of extensions use any SQLSTATE for that.
-func mayBeOfValue(err error) bool {
+// mayBeInvalidValueError reports whether err may mean that the server rejected a value. The test is broad, because
+// types from extensions use arbitrary SQLSTATE codes for that.
+func mayBeInvalidValueError(err error) bool {
 	pe, ok := errors.AsType[*pgconn.PgError](err)
 	return ok && ClassifyError(pe) != store.Transient && pe.Code != CodeQueryCanceled
 }
 
-// valid returns those texts that are values of a type. It finds them by bisection. The transaction may have failed before.
-func (l *Lookup) valid(ctx context.Context, typeName string, asked []sought) ([]sought, error) {
-	if err := l.session.pg.Exec(ctx, "ROLLBACK TO lookup").Close(); err != nil || len(asked) == 0 {
+// filterValidKeys returns the keys that are valid values of a type, and finds them by bisection. It first rolls
+// back to the savepoint, so it may be called in a transaction that has failed.
+func (l *Lookup) filterValidKeys(ctx context.Context, typeName string, keys []lookupKey) ([]lookupKey, error) {
+	if err := l.session.conn.Exec(ctx, "ROLLBACK TO lookup").Close(); err != nil || len(keys) == 0 {
 		return nil, err
 	}
-	_, err := l.session.row(ctx, "SELECT cardinality($1::"+typeName+"[])", arrayOf(asked))
-	if !mayBeOfValue(err) {
-		return asked, err
+	_, err := l.session.queryRow(ctx, "SELECT cardinality($1::"+typeName+"[])", arrayLiteral(keys))
+	if !mayBeInvalidValueError(err) {
+		return keys, err
 	}
-	if len(asked) == 1 {
-		return l.valid(ctx, typeName, nil)
+	if len(keys) == 1 {
+		// The key is invalid. The call with no keys only rolls back.
+		return l.filterValidKeys(ctx, typeName, nil)
 	}
-	first, err := l.valid(ctx, typeName, asked[:len(asked)/2])
+	first, err := l.filterValidKeys(ctx, typeName, keys[:len(keys)/2])
 	if err != nil {
 		return nil, err
 	}
-	second, err := l.valid(ctx, typeName, asked[len(asked)/2:])
+	second, err := l.filterValidKeys(ctx, typeName, keys[len(keys)/2:])
 	return slices.Concat(first, second), err
 }
 
-// Close ends the connection. A later Select makes another.
+// Close closes the connection. A later Select opens a new one.
 func (l *Lookup) Close() { l.session.close() }

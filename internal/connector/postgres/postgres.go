@@ -1,9 +1,11 @@
-// Package postgres has the taps that read a table or a query of Postgres, and what they share with the sink.
+// Package postgres connects weir to PostgreSQL. It has taps that read a table or a query, a sink that fills a table,
+// and the client of the lookup step. In a tap, data flows as follows:
 //
-//	server ──rows as text──> encoder ──JSON──> spool ──> cutter ──> lines or blocks
+//	server ──rows as text──> rowEncoder ──JSON──> rowSpool ──> recordFramer ──> lines or blocks
 //
-// A statement's result is read to its end into a spool, so no transaction waits for the pipeline. All transactions are read-only. The
-// package starts no goroutine. DESIGN.md says why no row is lost.
+// The result of each statement is read completely into a spool, so backpressure from the pipeline never holds a
+// transaction open. All transactions of the taps and the lookup are read-only. The package starts no goroutines.
+// DESIGN.md explains why a tap loses no rows.
 package postgres
 
 import (
@@ -20,72 +22,76 @@ import (
 	"weir/stream"
 )
 
-// application is the name under which the server lists a tap's connections.
-const application = "weir tap"
+// tapApplicationName is the application_name under which the server lists a tap's connections.
+const tapApplicationName = "weir tap"
 
-// Config says what a tap reads, and how it cuts records. Either Table or Query is set.
+// Config specifies what a tap reads, and how it frames rows into records. Exactly one of Table and Query is set.
 type Config struct {
 	URL    string
 	Table  string        // NAME or SCHEMA.NAME
-	Cursor []string      // the columns by which Table is read; nil: its primary key
-	Poll   time.Duration // between two looks for new rows of Table; 0: one pass
+	Cursor []string      // columns in whose order Table is read; nil means its primary key
+	Poll   time.Duration // interval between checks for new rows of Table; 0 means read it once
 	Query  string
 
-	Block      bool         // a record is a block of rows, and not one row
-	BlockBytes int          // with Block: the bytes of each; 0: they grow with the input
-	RecordMax  int          // bytes of a record; 0: stream.RecordBytesMax
-	Dir        string       // holds results that are too large for memory; "": the temporary directory
-	JournalDir string       // keeps the rows of Table until they are acked; "": each reader gives them new IDs
-	Log        *slog.Logger // nil: discard
+	Block      bool         // each record is a block of several rows, instead of a single row
+	BlockBytes int          // size of a block; 0 means that blocks grow as more input is read
+	RecordMax  int          // maximum size of a record in bytes; 0 means stream.RecordBytesMax
+	Dir        string       // for results that do not fit in memory; "" means the temporary directory
+	JournalDir string       // stores the rows of Table until they are acked; if "", each reader gives them new IDs
+	Log        *slog.Logger // nil discards the log
 }
 
-// NewTap returns a tap whose lines are rows, as JSON objects. It has one partition, which all nodes of its role see, and connects when that
-// is read. It waits for a server that is away. A server that refuses it is a *stream.ConfigError. No error shows the URL's password.
+// NewTap returns a tap that emits each row as a line with a JSON object. The tap has a single partition, which all
+// nodes of its role see, and it connects when that partition is first read.
+//
+// The tap waits for a server that is unavailable. If the server rejects it, the error is a *stream.ConfigError. No
+// error contains the password of the URL.
 func NewTap(cfg Config) (stream.Tap, error) {
-	src, err := newSource(cfg, application)
+	src, err := newDataSource(cfg, tapApplicationName)
 	switch {
 	case err != nil:
 		return nil, err
 	case cfg.Query != "":
-		return &queryTap{source: src}, nil
+		return &queryTap{dataSource: src}, nil
 	}
-	return tableTap{source: src, gauge: &gauge{view: newView(src)}}, nil
+	return tableTap{dataSource: src, lag: &lagMeter{session: newTableSession(src)}}, nil
 }
 
-func newSource(cfg Config, application string) (*source, error) {
-	conn, err := ParseURL(cfg.URL, application)
+// newDataSource parses the URL and fills in the defaults of cfg. It does not connect.
+func newDataSource(cfg Config, applicationName string) (*dataSource, error) {
+	conn, err := ParseURL(cfg.URL, applicationName)
 	if err != nil {
 		return nil, err
 	}
 	conn.RuntimeParams["client_encoding"] = "UTF8"
 	cfg.RecordMax, cfg.Log = cmp.Or(cfg.RecordMax, stream.RecordBytesMax), cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	addr := net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
-	src := &source{Config: cfg, conn: &conn.Config, database: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
-	src.slow = slowAfter
-	src.name = "postgres at " + addr + ", table " + cfg.Table
+	src := &dataSource{Config: cfg, connConfig: &conn.Config, databaseURL: fmt.Sprintf("postgres://%s/%s", addr, cmp.Or(conn.Database, conn.User))}
+	src.slowThreshold = defaultSlowThreshold
+	src.displayName = "postgres at " + addr + ", table " + cfg.Table
 	if cfg.Query != "" {
-		src.name = "postgres at " + addr + ", query"
+		src.displayName = "postgres at " + addr + ", query"
 	}
 	return src, nil
 }
 
-// source is what both kinds of taps and a lookup have.
-type source struct {
+// dataSource holds the configuration and status that are common to the table tap, the query tap and the lookup.
+type dataSource struct {
 	Config
-	status
-	conn     *pgconn.Config
-	database string // begins the name of the partition
-	name     string // in messages
+	waitStatus
+	connConfig  *pgconn.Config
+	databaseURL string // without credentials; prefix of the partition name
+	displayName string // identifies the source in errors and logs
 
-	restarts atomic.Int64 // how often a table was read from its start again
+	restartCount atomic.Int64 // how often the tap had to go back to the start of its table
 }
 
 // Shared implements stream.SharedTap.
-func (*source) Shared() bool { return true }
+func (*dataSource) Shared() bool { return true }
 
-func badConfig(format string, args ...any) error {
+func configErrorf(format string, args ...any) error {
 	return &stream.ConfigError{Err: fmt.Errorf(format, args...)}
 }
 
-// named puts the tap's name before an error.
-func (s *source) named(err error) error { return fmt.Errorf("%s: %w", s.name, err) }
+// wrapError prefixes err with the name of the source.
+func (s *dataSource) wrapError(err error) error { return fmt.Errorf("%s: %w", s.displayName, err) }

@@ -22,98 +22,101 @@ import (
 	"weir/stream"
 )
 
-// TestServer runs all tests that need a Postgres on one. They run in turn, since the transaction of one would hold back another's tap.
-func TestServer(t *testing.T) {
+// TestAgainstServer runs the tests that need a Postgres server on a shared one. They run sequentially, because an
+// open transaction of one test would block the tap of another.
+func TestAgainstServer(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Postgres(t)
-	connect(t, server).exec(`ALTER SYSTEM SET synchronous_commit = off`, `SELECT pg_reload_conf()`, `CREATE USER reader PASSWORD 'hidden'`,
+	connectAsOwner(t, server).exec(`ALTER SYSTEM SET synchronous_commit = off`, `SELECT pg_reload_conf()`, `CREATE USER reader PASSWORD 'hidden'`,
 		`ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO reader`,
 		`ALTER USER reader SET TimeZone = 'Asia/Kolkata'`, `ALTER USER reader SET DateStyle = 'German'`, `ALTER USER reader SET extra_float_digits = -3`)
 	for _, test := range []struct {
 		name string
-		run  func(*database)
+		run  func(*testDatabase)
 	}{
-		{"values", testValues}, {"refusals", testRefusals}, {"query", testQuery}, {"cursors", testCursors}, {"equal values", testEqualValues},
-		{"late commits", testLateCommits}, {"second runs", testSecondRuns}, {"lag", testLag}, {"crashes", testCrashes},
-		{"corrections", testCorrections}, {"large rows", testLargeRows}, {"operators", testOperators}, {"risks", testRisks},
-		{"variables", testVariables}, {"copies", testCopies}, {"nulls", testNulls}, {"swaps", testSwaps}, {"acked blocks", testAckedBlocks},
-		{"changed ties", testChangedTies}, {"locked partition", testLockedPartition}, {"outages", testOutages},
+		{"values", testRowsMatchToJSON}, {"refusals", testTapErrors}, {"query", testQueryResumes}, {"cursors", testResumeWithEachCursorType}, {"equal values", testEqualCursorValues},
+		{"late commits", testLateCommits}, {"second runs", testRerunsReadOnlyNewRows}, {"lag", testLag}, {"crashes", testReplayAfterCrash},
+		{"corrections", testReplayPicksUpCorrections}, {"large rows", testOversizedRowIsSkipped}, {"operators", testOperatorsOutsideSearchPath}, {"risks", testOrderingWarnings},
+		{"variables", testQueryVariables}, {"copies", testTapToSinkRoundTrip}, {"nulls", testSinkStoresJSONNull}, {"swaps", testReplacedTableIsReported}, {"acked blocks", testAckedBlocksAreNotRefreshed},
+		{"changed ties", testChangedTiesCauseReset}, {"locked partition", testLockedPartition}, {"outages", testReaderSurvivesOutages},
 	} {
-		t.Run(test.name, func(t *testing.T) { test.run(connect(t, server)) })
+		t.Run(test.name, func(t *testing.T) { test.run(connectAsOwner(t, server)) })
 	}
 }
 
-// database is a connection of the owner. Taps connect as a user who may only read.
-type database struct {
+// testDatabase is a test's connection as the owner of the database. The taps that it creates connect as a user who
+// may only read.
+type testDatabase struct {
 	*testing.T
 	server *servertest.Server
 	conn   *pgx.Conn
 	log    bytes.Buffer
 }
 
-func connect(t *testing.T, server *servertest.Server) *database {
+func connectAsOwner(t *testing.T, server *servertest.Server) *testDatabase {
 	conn, err := pgx.Connect(t.Context(), server.URL())
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close(context.Background()) })
-	return &database{T: t, server: server, conn: conn}
+	return &testDatabase{T: t, server: server, conn: conn}
 }
 
-func (d *database) check(err error) {
+func (d *testDatabase) must(err error) {
 	d.Helper()
 	if err != nil {
 		d.Fatal(err)
 	}
 }
 
-func (d *database) exec(statements ...string) {
+func (d *testDatabase) exec(statements ...string) {
 	d.Helper()
 	for _, sql := range statements {
 		_, err := d.conn.Exec(d.Context(), sql)
-		d.check(err)
+		d.must(err)
 	}
 }
 
-func (d *database) texts(sql string) []string {
+func (d *testDatabase) queryStrings(sql string) []string {
 	d.Helper()
-	rows, _ := d.conn.Query(d.Context(), sql) // CollectRows has the error
+	rows, _ := d.conn.Query(d.Context(), sql) // CollectRows returns the error
 	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
-	d.check(err)
+	d.must(err)
 	return all
 }
 
-func (d *database) tap(cfg Config) stream.Tap {
+func (d *testDatabase) newTap(cfg Config) stream.Tap {
 	if cfg.URL == "" {
 		cfg.URL = "postgres://reader:hidden@" + d.server.Addr + "/postgres"
 	}
 	cfg.Log, cfg.Dir = slog.New(slog.NewTextHandler(&d.log, nil)), d.TempDir()
 	tap, err := NewTap(cfg)
-	d.check(err)
+	d.must(err)
 	if table, ok := tap.(tableTap); ok {
-		table.slow = 50 * time.Millisecond
+		table.slowThreshold = 50 * time.Millisecond
 	}
 	return tap
 }
 
-// open opens a tap after a position, as a node does.
-func (d *database) open(tap stream.Tap, at stream.Position) stream.Reader {
+// openReader opens tap at pos as a node without the journal would. A table tap must return a reset then, and is
+// reopened with pos as its read history.
+func (d *testDatabase) openReader(tap stream.Tap, pos stream.Position) stream.Reader {
 	d.Helper()
-	r, err := tap.Open(d.Context(), "", at)
-	if table, ok := tap.(stream.RereadTap); ok && len(at) > 0 {
+	r, err := tap.Open(d.Context(), "", pos)
+	if table, ok := tap.(stream.RereadTap); ok && len(pos) > 0 {
 		if !errors.Is(err, stream.ErrReset) {
 			d.Fatalf("a table goes on in its generation: %v", err)
 		}
-		ledger, _ := table.Ledger(d.Context(), "", nil, at)
-		r, err = table.Beyond(ledger).Open(d.Context(), "", nil)
+		history, _ := table.Ledger(d.Context(), "", nil, pos)
+		r, err = table.Beyond(history).Open(d.Context(), "", nil)
 	}
-	d.check(err)
+	d.must(err)
 	d.Cleanup(func() { _ = r.Close() })
 	return r
 }
 
-// take reads n records, or all if n is negative. It returns their lines and the last position.
-func (d *database) take(r stream.Reader, n int) (lines []string, at stream.Position, err error) {
+// readLines reads n records, or all of them if n is negative. It returns their lines and the last position.
+func (d *testDatabase) readLines(r stream.Reader, n int) (lines []string, lastPos stream.Position, err error) {
 	ctx, cancel := context.WithTimeout(d.Context(), time.Minute)
 	defer cancel()
 	for ; n != 0; n-- {
@@ -123,62 +126,64 @@ func (d *database) take(r stream.Reader, n int) (lines []string, at stream.Posit
 		} else if errors.Is(err, stream.ErrGap) {
 			continue
 		} else if err != nil {
-			return lines, at, err
+			return lines, lastPos, err
 		}
-		lines, at = append(lines, strings.Split(string(out.Body), "\n")...), append(at[:0], position...)
+		lines, lastPos = append(lines, strings.Split(string(out.Body), "\n")...), append(lastPos[:0], position...)
 	}
-	return lines, at, nil
+	return lines, lastPos, nil
 }
 
-// read is take on a reader of its own.
-func (d *database) read(cfg Config, from stream.Position, n int) ([]string, stream.Position) {
+// openAndRead is like readLines, but opens and closes a tap and reader of its own.
+func (d *testDatabase) openAndRead(cfg Config, from stream.Position, n int) ([]string, stream.Position) {
 	d.Helper()
-	r := d.open(d.tap(cfg), from)
+	r := d.openReader(d.newTap(cfg), from)
 	defer r.Close()
-	lines, at, err := d.take(r, n)
-	d.check(err)
+	lines, at, err := d.readLines(r, n)
+	d.must(err)
 	return lines, at
 }
 
-// expect compares the member n of some lines.
-func (d *database) expect(lines []string, want ...string) {
+// expectRows checks that the JSON members "n" of lines equal want.
+func (d *testDatabase) expectRows(lines []string, want ...string) {
 	d.Helper()
-	if got := d.members(lines); !slices.Equal(got, want) {
+	if got := d.rowNumbers(lines); !slices.Equal(got, want) {
 		d.Fatalf("got %d rows %.20v, want %d rows %.20v", len(got), got[:min(len(got), 20)], len(want), want[:min(len(want), 20)])
 	}
 }
 
-func (d *database) members(lines []string) (all []string) {
+// rowNumbers returns the JSON member "n" of each line.
+func (d *testDatabase) rowNumbers(lines []string) (all []string) {
 	for _, line := range lines {
 		var row struct{ N json.Number }
-		d.check(json.Unmarshal([]byte(line), &row))
+		d.must(json.Unmarshal([]byte(line), &row))
 		all = append(all, row.N.String())
 	}
 	return all
 }
 
-// whileWaiting reads n records. It calls mend when the tap's status has some words, which must be before the last record.
-func (d *database) whileWaiting(tap stream.Tap, r stream.Reader, n int, words string, mend func()) (lines []string) {
+// readWhileBlocked reads n records, and calls unblock as soon as the tap's status contains wantStatus. The test
+// fails if the read finishes before that.
+func (d *testDatabase) readWhileBlocked(tap stream.Tap, r stream.Reader, n int, wantStatus string, unblock func()) (lines []string) {
 	d.Helper()
 	done := make(chan error, 1)
-	go func() { // ended by the test's context
+	go func() { // exits when the test's context is canceled
 		var err error
-		lines, _, err = d.take(r, n)
+		lines, _, err = d.readLines(r, n)
 		done <- err
 	}()
-	for !strings.Contains(tap.(interface{ Waits() string }).Waits(), words) {
+	for !strings.Contains(tap.(interface{ Waits() string }).Waits(), wantStatus) {
 		select {
 		case err := <-done:
-			d.Fatalf("the tap did not wait for %q: %v, %v", words, lines, err)
+			d.Fatalf("the tap did not wait for %q: %v, %v", wantStatus, lines, err)
 		case <-time.After(5 * time.Millisecond):
 		}
 	}
-	mend()
-	d.check(<-done)
+	unblock()
+	d.must(<-done)
 	return lines
 }
 
-func testValues(d *database) {
+func testRowsMatchToJSON(d *testDatabase) {
 	d.exec(`CREATE TYPE mood AS ENUM ('sad', 'glad'); CREATE TYPE pair AS (a int, j json); CREATE DOMAIN price AS numeric;
 		CREATE TABLE "Odd ""name""; --" (id int PRIMARY KEY, "a ""b""" text, n numeric, f float8, b bool, at timestamptz, local timestamp, day date,
 			j json, jb jsonb, raw bytea, list int[], m mood, p pair, cost price, span interval, u uuid, c char(3));
@@ -187,16 +192,17 @@ func testValues(d *database) {
 				'2026-03-01', E'{"a":\r\n [1, "\\n"]}', '{"b": 1e30}', '\x00ff', '{{1,2},{3,NULL}}', 'glad', ROW(1, E'[\n]'), 1.50, '1 day 2s', gen_random_uuid(), 'a'),
 			(2, '', 'NaN', '-Infinity', false, '0044-03-15 12:00 BC', 'infinity', '0044-03-15 BC', 'null', '""', '', '{}', NULL, NULL, -0.1, NULL, NULL, ''),
 			(3, NULL, 0, 1e300, NULL, '-infinity', '0044-03-15 12:00 BC', NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL)`, `SET TimeZone = 'UTC'`)
-	want := d.texts(`SELECT translate(to_json(t)::text, E'\r\n', '  ') FROM "Odd ""name""; --" t ORDER BY id`)
+	want := d.queryStrings(`SELECT translate(to_json(t)::text, E'\r\n', '  ') FROM "Odd ""name""; --" t ORDER BY id`)
 	for _, cfg := range []Config{{Table: `Odd "name"; --`}, {Query: `SELECT * FROM "Odd ""name""; --" ORDER BY id; `, Block: true}} {
-		if got, _ := d.read(cfg, nil, -1); !slices.Equal(got, want) {
+		if got, _ := d.openAndRead(cfg, nil, -1); !slices.Equal(got, want) {
 			d.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 		}
 	}
 }
 
-// testCopies gives the sink what the tap prints: first a few rows, and then enough for COPY.
-func testCopies(d *database) {
+// testTapToSinkRoundTrip feeds the tap's output to the sink, and checks that values of many types survive. It writes
+// one row, which uses INSERT, and then enough rows for COPY.
+func testTapToSinkRoundTrip(d *testDatabase) {
 	d.exec(`CREATE EXTENSION hstore; CREATE TYPE part AS (a int[], b text); CREATE DOMAIN blob AS bytea`)
 	for _, value := range []string{
 		`'\x00ff'::bytea`, `''::blob`, `'\x00'::text`, `ARRAY['\x00'::bytea]`, `'{{1,2},{3,NULL}}'::int[]`, `'{}'::int[]`, `NULL::int[]`,
@@ -207,45 +213,45 @@ func testCopies(d *database) {
 	} {
 		d.exec(`DROP TABLE IF EXISTS original, copy; CREATE TABLE original AS SELECT ` + value + ` AS value;
 			CREATE TABLE copy (id bytea, line int, LIKE original, UNIQUE (id, line))`)
-		lines, _ := d.read(Config{Query: "TABLE original"}, nil, -1)
+		lines, _ := d.openAndRead(Config{Query: "TABLE original"}, nil, -1)
 		s, err := NewSink(d.server.URL(), table.Config{Table: "copy", Columns: []table.Column{{Name: "value", JSON: "value"}}})
-		d.check(err)
+		d.must(err)
 		for _, rows := range []int{1, MinCopyRows} {
 			block := stream.Out{Body: []byte(strings.Join(slices.Repeat(lines, rows), "\n"))}
 			err = errors.Join(err, s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{}))
 		}
-		d.check(s.Close())
-		same := d.texts(`SELECT '' FROM copy c JOIN original o ON c.value::text IS NOT DISTINCT FROM o.value::text`)
+		d.must(s.Close())
+		same := d.queryStrings(`SELECT '' FROM copy c JOIN original o ON c.value::text IS NOT DISTINCT FROM o.value::text`)
 		if err != nil || len(same) != 1+MinCopyRows {
 			d.Errorf("%s: %d rows are the same: %.300v", value, len(same), err)
 		}
 	}
 }
 
-// testNulls expects JSON's null only where the line has one, and the column refuses NULL.
-func testNulls(d *database) {
+// testSinkStoresJSONNull checks that a JSON null is stored only if the line contains one and the column is NOT NULL.
+func testSinkStoresJSONNull(d *testDatabase) {
 	d.exec(`CREATE DOMAIN document AS json NOT NULL;
 		CREATE TABLE nulls (id bytea, line int, a jsonb NOT NULL, b document, c jsonb, UNIQUE (id, line))`)
 	columns := []table.Column{{Name: "a", JSON: "a"}, {Name: "b", JSON: "in.b"}, {Name: "c", JSON: "a"}}
 	s, err := NewSink(d.server.URL(), table.Config{Table: "nulls", Columns: columns})
-	d.check(err)
+	d.must(err)
 	defer s.Close()
 	write := func(line string, rows int) error {
 		block := stream.Out{Body: []byte(line + strings.Repeat("\n"+line, rows-1))}
 		return s.Write(d.Context(), []stream.Record{{ID: stream.ID{Seq: uint64(rows)}, Out: block}}, stream.Seen{})
 	}
 	for _, rows := range []int{2, MinCopyRows} {
-		d.check(write(`{"a":null,"in":{"b":null}}`, rows))
+		d.must(write(`{"a":null,"in":{"b":null}}`, rows))
 	}
 	if err := write(`{"in":{"b":null}}`, 1); !stream.IsPoison(err) {
 		d.Errorf("a missing field gives %v", err)
 	}
-	if n := len(d.texts(`SELECT '' FROM nulls WHERE a = 'null' AND b::text = 'null' AND c IS NULL`)); n != 2+MinCopyRows {
+	if n := len(d.queryStrings(`SELECT '' FROM nulls WHERE a = 'null' AND b::text = 'null' AND c IS NULL`)); n != 2+MinCopyRows {
 		d.Errorf("%d rows are right", n)
 	}
 }
 
-func TestErrorsOfPgBouncer(t *testing.T) {
+func TestClassifyPgBouncerErrors(t *testing.T) {
 	for message, want := range map[string]store.ErrorClass{
 		"password authentication failed":                store.Permanent,
 		"SASL authentication failed":                    store.Permanent,
@@ -253,19 +259,19 @@ func TestErrorsOfPgBouncer(t *testing.T) {
 		"no more connections allowed (max_client_conn)": store.Transient,
 		"query_wait_timeout":                            store.Transient,
 	} {
-		if got := ClassifyError(&pgconn.PgError{Code: protocolViolation, Message: message}); got != want {
+		if got := ClassifyError(&pgconn.PgError{Code: codeProtocolViolation, Message: message}); got != want {
 			t.Errorf("%s: got %v, want %v", message, got, want)
 		}
 	}
 }
 
-func testRefusals(d *database) {
+func testTapErrors(d *testDatabase) {
 	d.exec(`CREATE TABLE bad (n int PRIMARY KEY, maybe int, body text, j json); CREATE TABLE keyless (n int); CREATE TABLE private (n int PRIMARY KEY);
 		REVOKE ALL ON private FROM reader; GRANT DELETE ON keyless TO reader; INSERT INTO bad VALUES (1, 1, ''), (2, NULL, repeat('x', 2000))`)
 	for _, c := range []struct {
 		cfg        Config
 		rows, code int
-		words      string
+		message    string
 	}{
 		{Config{URL: "postgres://reader:hiddenwrong@" + d.server.Addr + "/postgres", Table: "bad"}, 0, 78, "password authentication failed"},
 		{Config{Table: "missing"}, 0, 78, `relation "missing" does not exist`},
@@ -283,51 +289,51 @@ func testRefusals(d *database) {
 		{Config{Query: "SELECT n, n FROM bad"}, 0, 78, "two columns named n"},
 		{Config{Query: "SELECT $1::int"}, 0, 78, "parameter"},
 	} {
-		lines, _, err := d.take(d.open(d.tap(c.cfg), nil), -1)
-		if len(lines) != c.rows || stream.ExitCode(err) != c.code || !strings.Contains(err.Error(), c.words) || strings.Contains(err.Error(), "hidden") {
-			d.Errorf("%s%s: %d rows, exit code %d, %v; want %d, %d, %s", c.cfg.Table, c.cfg.Query, len(lines), stream.ExitCode(err), err, c.rows, c.code, c.words)
+		lines, _, err := d.readLines(d.openReader(d.newTap(c.cfg), nil), -1)
+		if len(lines) != c.rows || stream.ExitCode(err) != c.code || !strings.Contains(err.Error(), c.message) || strings.Contains(err.Error(), "hidden") {
+			d.Errorf("%s%s: %d rows, exit code %d, %v; want %d, %d, %s", c.cfg.Table, c.cfg.Query, len(lines), stream.ExitCode(err), err, c.rows, c.code, c.message)
 		}
 	}
 }
 
-func testQuery(d *database) {
+func testQueryResumes(d *testDatabase) {
 	d.exec(`CREATE TABLE q AS SELECT n, 'x' AS fill FROM generate_series(1, 1000) n`)
-	cfg := Config{Query: "SELECT n, repeat(fill, 9000) FROM q ORDER BY n", Block: true} // three chunks
-	tap := d.tap(cfg)
-	first, at, err := d.take(d.open(tap, nil), 40)
-	d.check(err)
-	if open := d.texts(`SELECT state FROM pg_stat_activity WHERE usename = 'reader' AND xact_start IS NOT NULL AND query LIKE '%fill%'`); len(open) > 0 {
+	cfg := Config{Query: "SELECT n, repeat(fill, 9000) FROM q ORDER BY n", Block: true} // fills three spool chunks
+	tap := d.newTap(cfg)
+	first, at, err := d.readLines(d.openReader(tap, nil), 40)
+	d.must(err)
+	if open := d.queryStrings(`SELECT state FROM pg_stat_activity WHERE usename = 'reader' AND xact_start IS NOT NULL AND query LIKE '%fill%'`); len(open) > 0 {
 		d.Errorf("a transaction waits for the pipeline: %v", open)
 	}
 	if lag, _ := tap.(stream.LagTap).Lag(d.Context(), "", at); lag.Total != 1000 || lag.Behind != int64(1000-len(first)) {
 		d.Errorf("the lag after %d rows is %+v", len(first), lag)
 	}
-	others, _ := d.read(cfg, at, -1)
-	d.expect(append(first, others...), d.texts(`SELECT n::text FROM q ORDER BY q.n`)...)
+	others, _ := d.openAndRead(cfg, at, -1)
+	d.expectRows(append(first, others...), d.queryStrings(`SELECT n::text FROM q ORDER BY q.n`)...)
 
 	d.exec(`UPDATE q SET fill = 'y' WHERE n = 999`)
 	again, err := tap.(stream.Comparer).Again(d.Context(), "", at)
-	d.check(err)
+	d.must(err)
 	defer again.Close()
-	for _, r := range []stream.Reader{d.open(tap, at), again} {
-		if lines, _, err := d.take(r, -1); len(lines) > 0 || stream.ExitCode(err) != 65 {
+	for _, r := range []stream.Reader{d.openReader(tap, at), again} {
+		if lines, _, err := d.readLines(r, -1); len(lines) > 0 || stream.ExitCode(err) != 65 {
 			d.Errorf("a result that has changed gives %d rows and %v", len(lines), err)
 		}
 	}
 }
 
-func TestMark(t *testing.T) {
-	m := mark{how: 1 << 31, files: 7, from: bound{keyOf([]string{""}), 1 << 40}, to: bound{keyOf([]string{"é"}), 9}, after: keyOf([]string{"a", ""})}
-	b := m.append(nil)
-	if got := parseMark(b); got != m || !slices.Equal(got.after.values(), []string{"a", ""}) {
-		t.Errorf("got %+v, want %+v", got, m)
+func TestTablePositionEncoding(t *testing.T) {
+	pos := tablePosition{keyHash: 1 << 31, filenodeHash: 7, lower: roundBound{newRowKey([]string{""}), 1 << 40}, upper: roundBound{newRowKey([]string{"é"}), 9}, lastKey: newRowKey([]string{"a", ""})}
+	b := pos.appendTo(nil)
+	if got := parseTablePosition(b); got != pos || !slices.Equal(got.lastKey.values(), []string{"a", ""}) {
+		t.Errorf("got %+v, want %+v", got, pos)
 	}
 	b = b[:len(b)-3]
-	if got := parseMark(b); got != m {
+	if got := parseTablePosition(b); got != pos {
 		t.Errorf("a position of 0.3.0 gives %+v", got)
 	}
-	for n := range b { // the cluster cuts a ledger for which it has no room
-		if got := parseMark(b[:n]); got != (mark{}) {
+	for n := range b { // the cluster truncates a read history when it runs out of space
+		if got := parseTablePosition(b[:n]); got != (tablePosition{}) {
 			t.Errorf("the first %d bytes give %+v", n, got)
 		}
 	}

@@ -17,200 +17,208 @@ import (
 )
 
 const (
-	// answerWithin is how long a server may take before the connection is taken for dead, as for the sink. A slow statement looks the
-	// same, so each try that runs out of time doubles it.
-	answerWithin = 30 * time.Second
-	// slowAfter is how long a tap waits for the server, or for others' transactions, before status says so.
-	slowAfter = 2 * time.Second
-	// closeWithin is how long a server is given for a goodbye.
-	closeWithin = time.Second
-	// retryMin and retryMax are the pauses between two tries.
-	retryMin = 100 * time.Millisecond
-	retryMax = 2 * time.Second
+	// responseTimeout is how long the server may take before the connection is considered dead. The sink uses the same
+	// value. A slow statement is indistinguishable from a dead connection, so each attempt that times out doubles the
+	// session's limit.
+	responseTimeout = 30 * time.Second
+	// defaultSlowThreshold is how long a tap waits for the server, or for the transactions of other sessions, before its
+	// status reports the wait.
+	defaultSlowThreshold = 2 * time.Second
+	// closeTimeout limits the graceful shutdown of a connection.
+	closeTimeout = time.Second
+	// minRetryDelay and maxRetryDelay bound the backoff between two attempts of a transaction.
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
 )
 
-// begin starts a transaction. A pooler may give each one another connection, so each makes its settings. They fix the text of values,
-// and have the server end the transaction of a node that hangs.
-const begin = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO';
+// beginReadOnlySQL starts a transaction. The settings are local to it, because a connection pooler may run each
+// transaction on a different connection. They fix the text format of values, and make the server abort the
+// transaction of a node that hangs.
+const beginReadOnlySQL = `BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY; SET LOCAL TimeZone = 'UTC'; SET LOCAL DateStyle = 'ISO';
 	SET LOCAL IntervalStyle = 'postgres'; SET LOCAL extra_float_digits = 3; SET LOCAL bytea_output = 'hex';
 	SET LOCAL lock_timeout = '20s'; SET LOCAL idle_in_transaction_session_timeout = '60s'`
 
-// readOnly is the SQLSTATE of a statement that would write.
-const readOnly = "25006"
+// codeReadOnlyTransaction is the SQLSTATE of a statement that tries to write in a read-only transaction.
+const codeReadOnlyTransaction = "25006"
 
-// session is a connection that is made when it is needed. One goroutine uses it at a time.
+// session runs the read-only transactions of a tap or a lookup. It connects on demand, and closes the connection
+// after any error, so that the next transaction starts from a clean state. It is not safe for concurrent use.
 type session struct {
-	*source
-	pg       *pgconn.PgConn // nil: none
-	settings string         // more statements for the start of a transaction, each after a semicolon
-	patience time.Duration  // how long a transaction may take; 0: there is no limit
+	*dataSource
+	conn      *pgconn.PgConn // nil if not connected
+	setupSQL  string         // extra statements to run after BEGIN, each preceded by a semicolon
+	txTimeout time.Duration  // time limit of a transaction; 0 means none
 }
 
-// transact runs do in a transaction. After an error there is no connection.
-func (s *session) transact(ctx context.Context, do func(context.Context) error) (err error) {
+// runTx runs fn in a transaction, and connects first if necessary. It closes the connection on any error.
+func (s *session) runTx(ctx context.Context, fn func(context.Context) error) (err error) {
 	defer func() {
 		if err != nil {
 			s.close()
 		}
 	}()
-	if s.pg == nil {
-		connecting, cancel := context.WithTimeout(ctx, answerWithin)
+	if s.conn == nil {
+		connectCtx, cancel := context.WithTimeout(ctx, responseTimeout)
 		defer cancel()
-		if s.pg, err = pgconn.ConnectConfig(connecting, s.conn); err != nil {
+		if s.conn, err = pgconn.ConnectConfig(connectCtx, s.connConfig); err != nil {
 			return err
 		}
 	}
-	if err := s.pg.Exec(ctx, begin+s.settings).Close(); err != nil {
+	if err := s.conn.Exec(ctx, beginReadOnlySQL+s.setupSQL).Close(); err != nil {
 		return err
 	}
-	if err := do(ctx); err != nil {
+	if err := fn(ctx); err != nil {
 		return err
 	}
-	return s.pg.Exec(ctx, "ROLLBACK").Close()
+	return s.conn.Exec(ctx, "ROLLBACK").Close()
 }
 
-// insist repeats a transaction until it succeeds, or fails in a way that lasts.
-func (s *session) insist(ctx context.Context, do func(context.Context) error) error {
-	defer s.fault("")
-	for pause, warned := (wait.Backoff{Min: retryMin, Max: retryMax}), false; ; warned = true {
-		err := s.try(ctx, do)
+// runTxWithRetry repeats a transaction until it succeeds, fails permanently, or ctx is done.
+func (s *session) runTxWithRetry(ctx context.Context, fn func(context.Context) error) error {
+	defer s.setLastError("")
+	for backoff, warned := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}), false; ; warned = true {
+		err := s.runTxWithTimeout(ctx, fn)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
 		case err == nil && warned:
-			s.Log.Info("postgres is back", "tap", s.name)
+			s.Log.Info("postgres is back", "tap", s.displayName)
 			return nil
 		case err == nil:
 			return nil
 		}
-		if err = s.named(s.judge(err)); stream.ExitCode(err) != 0 {
+		if err = s.wrapError(s.classifyError(err)); stream.ExitCode(err) != 0 {
 			return err
 		}
-		if s.fault(err.Error()); !warned {
+		if s.setLastError(err.Error()); !warned {
 			s.Log.Warn("postgres cannot be read, trying again", "err", err)
 		}
-		if err := text.SleepIdle(ctx, pause.Next()); err != nil {
+		if err := text.SleepIdle(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-func (s *session) try(ctx context.Context, do func(context.Context) error) error {
-	defer s.asking()()
-	if s.patience == 0 {
-		return s.transact(ctx, do)
+// runTxWithTimeout makes one attempt at a transaction within txTimeout. If the attempt times out, it doubles
+// txTimeout, up to an hour.
+func (s *session) runTxWithTimeout(ctx context.Context, fn func(context.Context) error) error {
+	defer s.trackRequest()()
+	if s.txTimeout == 0 {
+		return s.runTx(ctx, fn)
 	}
-	ctx, cancel := context.WithTimeout(ctx, s.patience)
+	ctx, cancel := context.WithTimeout(ctx, s.txTimeout)
 	defer cancel()
-	err := s.transact(ctx, do)
+	err := s.runTx(ctx, fn)
 	if err != nil && ctx.Err() != nil {
-		err = fmt.Errorf("no answer for %v", s.patience)
-		s.patience = min(2*s.patience, time.Hour)
+		err = fmt.Errorf("no answer for %v", s.txTimeout)
+		s.txTimeout = min(2*s.txTimeout, time.Hour)
 	}
 	return err
 }
 
-// judge puts an error into one sentence. It has an exit code unless another try may succeed.
-func (s *session) judge(err error) error {
+// classifyError condenses err into one sentence. The result carries an exit code (see stream.ExitCode) if the error
+// is permanent, and none if a retry may succeed.
+func (s *session) classifyError(err error) error {
 	pe, ok := errors.AsType[*pgconn.PgError](err)
 	if !ok {
-		return connectionError(err)
+		return describeConnectionError(err)
 	}
 	err = fmt.Errorf("%s (SQLSTATE %s)", pe.Message, pe.Code)
-	switch m := ClassifyError(pe); {
-	case m == store.Transient && pe.Code != readOnly, pe.Code == CodeQueryCanceled && s.Query == "": // a table is then read in smaller pages
+	switch class := ClassifyError(pe); {
+	case class == store.Transient && pe.Code != codeReadOnlyTransaction, pe.Code == CodeQueryCanceled && s.Query == "": // after a timeout, a table is read in smaller pages
 		return err
-	case m == store.BadRecord:
+	case class == store.BadRecord:
 		return text.BadDataErrorf("%v", err)
 	}
 	return &stream.ConfigError{Err: err}
 }
 
-// rows returns the result of a statement. NULL is "".
-func (s *session) rows(ctx context.Context, sql string, args ...[]byte) (all [][]string, err error) {
-	result := s.pg.ExecParams(ctx, sql, args, nil, nil, nil)
+// queryRows runs a statement, and returns all rows of its result as text. NULL is returned as "".
+func (s *session) queryRows(ctx context.Context, sql string, args ...[]byte) (rows [][]string, err error) {
+	result := s.conn.ExecParams(ctx, sql, args, nil, nil, nil)
 	for result.NextRow() {
 		var row []string
 		for _, v := range result.Values() {
 			row = append(row, string(v))
 		}
-		all = append(all, row)
+		rows = append(rows, row)
 	}
 	_, err = result.Close()
-	return all, err
+	return rows, err
 }
 
-// row returns the only row of a statement.
-func (s *session) row(ctx context.Context, sql string, args ...[]byte) ([]string, error) {
-	all, err := s.rows(ctx, sql, args...)
+// queryRow is like queryRows for a statement that must return exactly one row.
+func (s *session) queryRow(ctx context.Context, sql string, args ...[]byte) ([]string, error) {
+	rows, err := s.queryRows(ctx, sql, args...)
 	if err != nil {
 		return nil, err
 	}
-	if len(all) != 1 {
-		return nil, fmt.Errorf("the server sent %d rows in place of one", len(all))
+	if len(rows) != 1 {
+		return nil, fmt.Errorf("the server sent %d rows in place of one", len(rows))
 	}
-	return all[0], nil
+	return rows[0], nil
 }
 
-// number reads a whole number that the server has printed. NULL is 0.
-func number(text string) int64 {
+// parseInt parses an integer that the server has printed. It returns 0 for NULL.
+func parseInt(text string) int64 {
 	n, _ := strconv.ParseInt(text, 10, 64)
 	return n
 }
 
 func (s *session) close() {
-	if s.pg == nil {
+	if s.conn == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin) // the caller's context may be over
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout) // the caller's context may already be canceled
 	defer cancel()
-	_ = s.pg.Close(ctx) // nothing was written
-	s.pg = nil
+	_ = s.conn.Close(ctx) // the session never writes, so an error loses nothing
+	s.conn = nil
 }
 
-// status is why a tap waits. Its methods may be called concurrently.
-type status struct {
-	slow time.Duration // slowAfter, but in tests
+// waitStatus records why a tap is waiting, for the node's status output. It is safe for concurrent use.
+type waitStatus struct {
+	slowThreshold time.Duration // defaultSlowThreshold, except in tests
 
-	mu     sync.Mutex
-	failed string    // the error of the last try
-	held   string    // the transactions of others
-	asked  time.Time // zero: no answer is awaited
+	mu               sync.Mutex
+	lastError        string    // error of the latest attempt, while it is being retried
+	blockedReason    string    // describes the open transaction of another session that the tap waits for
+	requestStartedAt time.Time // zero if no request is in flight
 }
 
-// Waits says why the tap reads nothing; "": it reads, or there is nothing to read.
-func (s *source) Waits() string {
+// Waits returns the reason why the tap is not making progress. It returns "" if the tap is reading, or if there is
+// nothing to read.
+func (s *dataSource) Waits() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	switch took := time.Since(s.asked); {
-	case s.failed != "":
-		return s.failed
-	case !s.asked.IsZero() && took > s.slow:
-		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.name, took.Round(time.Second))
+	switch elapsed := time.Since(s.requestStartedAt); {
+	case s.lastError != "":
+		return s.lastError
+	case !s.requestStartedAt.IsZero() && elapsed > s.slowThreshold:
+		return fmt.Sprintf("%s: the server has not finished its answer for %v", s.displayName, elapsed.Round(time.Second))
 	}
-	return s.held
+	return s.blockedReason
 }
 
-func (s *status) fault(why string) {
+func (s *waitStatus) setLastError(message string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.failed = why
+	s.lastError = message
 }
 
-func (s *status) hold(why string) {
+func (s *waitStatus) setBlockedReason(reason string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held = why
+	s.blockedReason = reason
 }
 
-// asking notes that the tap waits for the server, until the caller calls the result.
-func (s *status) asking() (answered func()) {
+// trackRequest records that the tap is waiting for the server, until the caller calls done.
+func (s *waitStatus) trackRequest() (done func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked = time.Now()
+	s.requestStartedAt = time.Now()
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		s.asked = time.Time{}
+		s.requestStartedAt = time.Time{}
 	}
 }

@@ -20,93 +20,103 @@ import (
 	"weir/stream"
 )
 
-// timeouts selects the statements that make the server give up before serverTimeout, unless its own limits are shorter. Its error then
-// tells a lock, which is waited for, from a slow row. The numbers are milliseconds.
-const timeouts = `SELECT coalesce(string_agg('; SET LOCAL ' || name || ' = ' || most, ''), '')
+// timeoutSettingsSQL returns the SET LOCAL statements that make the server time out before the client does, at
+// store.ResponseTimeout. A server limit that is already shorter is left alone. The server's error then distinguishes a lock,
+// which the sink waits for, from a slow row. The numbers are milliseconds.
+const timeoutSettingsSQL = `SELECT coalesce(string_agg('; SET LOCAL ' || name || ' = ' || most, ''), '')
 	FROM (VALUES ('lock_timeout', 20000), ('statement_timeout', 25000)) v (name, most)
 	WHERE extract(epoch FROM current_setting(name)::interval) * 1000 NOT BETWEEN 1 AND most`
 
-// NewSink returns a sink that makes each line of a record a row of a table: id, the record's ID of 40 bytes; line, its
-// number in the record from 0; and body. It makes the table where there is none, at any time. A table of yours needs
-// these columns (body as text, varchar, json, jsonb or bytea), a unique index on (id, line), and defaults for all
-// other columns. With columns given, the table has these instead of body; the column of a header or of a field of JSON
-// may have any type that its text can be cast to.
+// NewSink returns a sink that inserts each line of a record as a row of a table. The default columns are id (the
+// record's ID, 40 bytes), line (the line's index in the record, from 0) and body. The sink creates the table
+// whenever it is missing. An existing table needs these columns, with body of type text, varchar, json, jsonb or
+// bytea. It also needs a unique index on (id, line), and defaults for all other columns. If tableCfg lists columns,
+// they replace body. A column that holds a header or a JSON field may have any type that its text can be cast to.
 //
-// The ack: the rows are committed, as durable as the server's fsync makes that. The sink turns synchronous_commit on
-// for itself. A record that comes twice, to any node, is there once.
+// A record is acked once its rows are committed, so it is as durable as the server's fsync makes it. The sink turns
+// on synchronous_commit for its own transactions. A record that is delivered twice, to any node, is stored once.
 //
-// The sink waits for a server that is away, full or read-only. A row that the table refuses (no JSON, a NUL in text, a
-// constraint) is a stream.Poison; of a block only that line is. So is a row that fails for another reason while others go in. If none
-// goes in, the error is a stream.Defer, and in the end a *stream.ConfigError. No error shows the URL's password.
-func NewSink(url string, of table.Config) (stream.Sink, error) {
+// Errors are handled as follows, and none contains the password of the URL:
+//
+//   - The sink waits for a server that is unavailable, full or read-only.
+//   - A row that the table rejects (invalid JSON, a NUL in text, a constraint) is a stream.Poison, and becomes a dead
+//     letter. In a block of lines, only that line does.
+//   - So does a row that fails for any other reason while other rows succeed.
+//   - If no row succeeds, the error is a stream.Defer, and eventually a *stream.ConfigError.
+func NewSink(url string, tableCfg table.Config) (stream.Sink, error) {
 	cfg, err := ParseURL(url, "weir")
 	if err != nil {
 		return nil, err
 	}
 	s := &sink{
-		cfg: cfg, log: cmp.Or(of.Log, slog.New(slog.DiscardHandler)),
-		written: of.Table, statementRows: table.MaxBatchRows,
-		name: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), of.Table),
+		connConfig: cfg, log: cmp.Or(tableCfg.Log, slog.New(slog.DiscardHandler)),
+		configuredTable: tableCfg.Table, statementRows: table.MaxBatchRows,
+		displayName: fmt.Sprintf("postgres at %s, table %s", net.JoinHostPort(cfg.Host, strconv.Itoa(int(cfg.Port))), tableCfg.Table),
 	}
-	s.Writer = table.NewWriter(s, of)
+	s.Writer = table.NewWriter(s, tableCfg)
 	return s, nil
 }
 
+// sink is the Postgres implementation of table.Database. The embedded table.Writer turns records into rows and
+// decides which rows are bad, and calls back into the sink to run transactions.
 type sink struct {
 	*table.Writer
-	cfg     *pgx.ConnConfig
-	written string // the name of the table, as the user has written it
-	table   string // quoted, as it was found
-	name    string // in errors
+	connConfig      *pgx.ConnConfig
+	configuredTable string // table name as the user wrote it
+	quotedTable     string // table name as it was resolved on the server
+	displayName     string // identifies the sink in errors and logs
 
 	log *slog.Logger
 
-	statementRows int // the most rows of a statement: fewer after one that took too long
+	statementRows int // maximum rows per statement; halved after a timeout, and grows back with each commit
 
-	conn  *pgx.Conn  // nil: none
-	begin string     // begins a transaction that is durable when it is committed
-	sql   statements // prepared for the table after connecting; zero if that has failed
+	conn     *pgx.Conn      // nil if not connected
+	beginSQL string         // starts a transaction whose commit is durable
+	stmts    sinkStatements // built for the table after connecting; zero if that failed
 }
 
+// IsOpen implements table.Database.
 func (s *sink) IsOpen() bool { return s.conn != nil }
 
-func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transaction) error) error {
-	try, cancel := context.WithCancelCause(ctx)
+// Transact implements table.Database. If the server does not respond within store.ResponseTimeout, the sink closes the
+// connection and returns a stream.Retry.
+func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
+	attemptCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	clock := time.AfterFunc(store.ResponseTimeout, func() { cancel(fmt.Errorf("no answer for %v", store.ResponseTimeout)) })
-	defer clock.Stop()
-	err := s.connect(try)
+	watchdog := time.AfterFunc(store.ResponseTimeout, func() { cancel(fmt.Errorf("no answer for %v", store.ResponseTimeout)) })
+	defer watchdog.Stop()
+	err := s.ensureConnected(attemptCtx)
 	if err != nil {
-		err = s.judge(err)
-	} else if err = s.work(try, apart, do, clock); err != nil && !store.HasErrorClass(err) {
-		err = s.judge(err)
+		err = s.classifyError(err)
+	} else if err = s.runTx(attemptCtx, useSavepoints, fn, watchdog); err != nil && !store.HasErrorClass(err) {
+		err = s.classifyError(err)
 	}
 	switch {
 	case err == nil:
 		s.statementRows = min(s.statementRows+s.statementRows/32+1, table.MaxBatchRows)
 	case ctx.Err() != nil:
-		s.drop()
+		s.disconnect()
 		return context.Cause(ctx)
-	case try.Err() != nil:
-		s.drop()
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, context.Cause(try)))
+	case attemptCtx.Err() != nil:
+		s.disconnect()
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.displayName, context.Cause(attemptCtx)))
 	}
 	return err
 }
 
-// work runs one transaction. Each insert restarts the timeout.
-func (s *sink) work(ctx context.Context, apart bool, do func(table.Transaction) error, clock *time.Timer) error {
-	begin := s.begin
-	if apart {
+// runTx runs fn in one transaction. Each insert restarts the watchdog timer.
+func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error, watchdog *time.Timer) error {
+	begin := s.beginSQL
+	if useSavepoints {
 		begin += "; SET CONSTRAINTS ALL IMMEDIATE; SAVEPOINT weir"
 	}
 	return pgx.BeginTxFunc(ctx, s.conn, pgx.TxOptions{BeginQuery: begin}, func(tx pgx.Tx) error {
-		return do(table.Transaction{
-			Insert: func(part []table.Row) error {
-				if apart {
-					return s.insertApart(ctx, tx, part, clock)
+		return fn(table.Transaction{
+			Insert: func(rows []table.Row) error {
+				if useSavepoints {
+					return s.insertUnderSavepoint(ctx, tx, rows, watchdog)
 				}
-				return s.insertRows(ctx, tx, part, clock)
+				return s.insertInChunks(ctx, tx, rows, watchdog)
 			},
 			Query: func(sql string, args ...any) (value []byte, err error) {
 				if err = tx.QueryRow(ctx, sql, args...).Scan(&value); errors.Is(err, pgx.ErrNoRows) {
@@ -118,47 +128,49 @@ func (s *sink) work(ctx context.Context, apart bool, do func(table.Transaction) 
 	})
 }
 
-// insertApart inserts rows, and takes back these rows alone if they are refused.
-func (s *sink) insertApart(ctx context.Context, tx pgx.Tx, part []table.Row, clock *time.Timer) error {
-	// The search makes statements smaller by itself, and one slow row must not slow down all later Writes.
-	defer func(rows int) {
+// insertUnderSavepoint inserts rows. If the table rejects them, it rolls back only these rows, and the transaction
+// remains usable.
+func (s *sink) insertUnderSavepoint(ctx context.Context, tx pgx.Tx, rows []table.Row, watchdog *time.Timer) error {
+	// Restore statementRows afterwards. The caller is bisecting, which shrinks the statements anyway, and one slow row
+	// must not slow down all later Writes.
+	defer func(saved int) {
 		if ctx.Err() == nil {
-			s.statementRows = rows
+			s.statementRows = saved
 		}
 	}(s.statementRows)
-	failed := s.insertRows(ctx, tx, part, clock)
-	if failed == nil {
+	insertErr := s.insertInChunks(ctx, tx, rows, watchdog)
+	if insertErr == nil {
 		_, err := tx.Exec(ctx, "RELEASE weir; SAVEPOINT weir")
 		return err
 	}
-	pe, _ := errors.AsType[*pgconn.PgError](failed)
-	if failed = s.judge(failed); !store.MayBeBadRecord(failed) {
-		return failed
+	pe, _ := errors.AsType[*pgconn.PgError](insertErr)
+	if insertErr = s.classifyError(insertErr); !store.MayBeBadRecord(insertErr) {
+		return insertErr
 	}
 	if _, err := tx.Exec(ctx, "ROLLBACK TO weir"); err != nil {
 		return err
 	}
-	if pe == nil || len(part) > 1 {
-		return failed
+	if pe == nil || len(rows) > 1 {
+		return insertErr
 	}
 	switch duplicate, err := s.isDuplicate(ctx, pe); {
 	case err != nil:
 		return err
 	case duplicate:
 		return table.ErrDuplicate
-	case pe.Code == notUnique && ClassifyError(pe) == store.BadRecord:
-		return stream.Poison(errors.New(failed.Error()))
+	case pe.Code == codeUniqueViolation && ClassifyError(pe) == store.BadRecord:
+		return stream.Poison(errors.New(insertErr.Error()))
 	}
-	return failed
+	return insertErr
 }
 
-// insertRows inserts rows by statements that take no longer than they may.
-func (s *sink) insertRows(ctx context.Context, tx pgx.Tx, all []table.Row, clock *time.Timer) error {
-	for part := range slices.Chunk(all, s.statementRows) {
-		clock.Reset(store.ResponseTimeout)
-		err := s.insertAll(ctx, tx, part)
+// insertInChunks inserts rows with at most statementRows in each statement, and lowers that limit after a timeout.
+func (s *sink) insertInChunks(ctx context.Context, tx pgx.Tx, rows []table.Row, watchdog *time.Timer) error {
+	for chunk := range slices.Chunk(rows, s.statementRows) {
+		watchdog.Reset(store.ResponseTimeout)
+		err := s.copyOrInsert(ctx, tx, chunk)
 		if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == CodeQueryCanceled || err != nil && ctx.Err() != nil {
-			s.statementRows = max(len(part)/2, 1)
+			s.statementRows = max(len(chunk)/2, 1)
 		}
 		if err != nil {
 			return err
@@ -167,31 +179,31 @@ func (s *sink) insertRows(ctx context.Context, tx pgx.Tx, all []table.Row, clock
 	return nil
 }
 
-// insertAll writes rows by COPY if it can, and else by an INSERT.
-func (s *sink) insertAll(ctx context.Context, tx pgx.Tx, part []table.Row) error {
-	if s.sql.copy != "" && len(part) >= MinCopyRows {
-		if done, err := s.copyRows(ctx, tx, part); done || err != nil {
+// copyOrInsert writes rows with COPY if possible, and otherwise with one INSERT.
+func (s *sink) copyOrInsert(ctx context.Context, tx pgx.Tx, rows []table.Row) error {
+	if s.stmts.copy != "" && len(rows) >= MinCopyRows {
+		if done, err := s.copyRows(ctx, tx, rows); done || err != nil {
 			return err
 		}
 	}
-	args, err := s.arrays(ctx, part)
+	args, err := s.columnArrays(ctx, rows)
 	if err == nil {
-		_, err = tx.Exec(ctx, s.sql.insert, args...)
+		_, err = tx.Exec(ctx, s.stmts.insert, args...)
 	}
 	return err
 }
 
-// arrays are the arguments of the INSERT: one for each column, with the values of all rows.
-func (s *sink) arrays(ctx context.Context, part []table.Row) ([]any, error) {
-	ids := make([][]byte, len(part))
-	lines := make([]int32, len(part))
+// columnArrays returns the arguments of the INSERT: one array for each column, with the values of all rows.
+func (s *sink) columnArrays(ctx context.Context, rows []table.Row) ([]any, error) {
+	ids := make([][]byte, len(rows))
+	lines := make([]int32, len(rows))
 	columns := make([][][]byte, len(s.Columns))
 	for i := range columns {
-		columns[i] = make([][]byte, len(part))
+		columns[i] = make([][]byte, len(rows))
 	}
-	texts := []byte{} // never nil, which is NULL
-	for i := range part {
-		r := &part[i]
+	texts := []byte{} // not nil, because an empty value sliced from nil would be sent as NULL
+	for i := range rows {
+		r := &rows[i]
 		values, err := s.RowValues(ctx, r)
 		if err != nil {
 			return nil, err
@@ -214,99 +226,101 @@ func (s *sink) arrays(ctx context.Context, part []table.Row) ([]any, error) {
 	return args, nil
 }
 
-// connect connects where there is no connection, and readies the table.
-func (s *sink) connect(ctx context.Context) error {
-	if s.conn != nil && !s.conn.IsClosed() && s.sql.insert != "" {
+// ensureConnected connects if there is no usable connection, creates missing tables, and builds the statements.
+func (s *sink) ensureConnected(ctx context.Context) error {
+	if s.conn != nil && !s.conn.IsClosed() && s.stmts.insert != "" {
 		return nil
 	}
-	s.drop()
-	conn, err := pgx.ConnectConfig(ctx, s.cfg)
+	s.disconnect()
+	conn, err := pgx.ConnectConfig(ctx, s.connConfig)
 	if err != nil {
 		return err
 	}
-	s.conn, s.sql = conn, statements{}
-	var durable, limits string
-	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeouts+`)`).Scan(&durable, &limits); err != nil {
+	s.conn, s.stmts = conn, sinkStatements{}
+	var synchronousCommit, timeoutSettings string
+	if err := conn.QueryRow(ctx, `SELECT current_setting('synchronous_commit'), (`+timeoutSettingsSQL+`)`).Scan(&synchronousCommit, &timeoutSettings); err != nil {
 		return err
 	}
-	s.begin = "BEGIN" + limits
-	if durable == "off" {
-		s.begin += "; SET LOCAL synchronous_commit = on"
+	s.beginSQL = "BEGIN" + timeoutSettings
+	if synchronousCommit == "off" {
+		s.beginSQL += "; SET LOCAL synchronous_commit = on"
 	}
-	if err := s.findProgress(ctx); err != nil {
+	if err := s.prepareDedupTable(ctx); err != nil {
 		return err
 	}
-	s.sql, err = s.statements(ctx)
+	s.stmts, err = s.buildStatements(ctx)
 	return err
 }
 
-// findProgress makes the table of progress where there is none. A user without the rights for it goes on without it.
-func (s *sink) findProgress(ctx context.Context) error {
-	_, made := s.conn.Exec(ctx, table.CreateDedupTableSQL("bytea")) // it may be there, though this user may not make it
-	const may = `SELECT coalesce(bool_and(has_table_privilege(to_regclass('weir_seen'), p)), false) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) p`
-	var kept bool
-	if err := s.conn.QueryRow(ctx, may).Scan(&kept); err != nil {
+// prepareDedupTable creates the table weir_seen if it is missing. The sink stores the set of records that it has
+// written there. If the user lacks the privileges for that table, the sink continues without it.
+func (s *sink) prepareDedupTable(ctx context.Context) error {
+	_, createErr := s.conn.Exec(ctx, table.CreateDedupTableSQL("bytea")) // the table may exist even if this user cannot create it
+	const hasPrivilegesSQL = `SELECT coalesce(bool_and(has_table_privilege(to_regclass('weir_seen'), p)), false) FROM unnest('{SELECT,INSERT,UPDATE}'::text[]) p`
+	var usable bool
+	if err := s.conn.QueryRow(ctx, hasPrivilegesSQL).Scan(&usable); err != nil {
 		return err
 	}
-	s.SetDedupEnabled(kept)
-	about := []any{"sink", s.name, "remedy", table.CreateDedupTableSQL("bytea") + ", and grant SELECT, INSERT and UPDATE on it", "err", made}
+	s.SetDedupEnabled(usable)
+	logAttrs := []any{"sink", s.displayName, "remedy", table.CreateDedupTableSQL("bytea") + ", and grant SELECT, INSERT and UPDATE on it", "err", createErr}
 	switch {
-	case kept:
+	case usable:
 	case s.IsUpsert():
-		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one", about...)
+		s.log.Warn("upsert may not use the table weir_seen: if this node dies, an earlier line can overwrite a later one", logAttrs...)
 	default:
-		s.log.Info("the sink may not use the table weir_seen: if this node dies, a second result of a line is stored too", about...)
+		s.log.Info("the sink may not use the table weir_seen: if this node dies, a second result of a line is stored too", logAttrs...)
 	}
 	return nil
 }
 
-// judge says what is to be done about an error.
-func (s *sink) judge(err error) error {
+// classifyError converts err to one of the kinds that table.Database may return. It closes the connection unless
+// the error may have been caused by a row.
+func (s *sink) classifyError(err error) error {
 	if stream.IsPoison(err) {
 		return err
 	}
 	pe, ok := errors.AsType[*pgconn.PgError](err)
-	if config, ok := errors.AsType[*stream.ConfigError](err); ok {
-		s.drop()
-		return &stream.ConfigError{Err: fmt.Errorf("%s: %w", s.name, config.Err)}
+	if configErr, ok := errors.AsType[*stream.ConfigError](err); ok {
+		s.disconnect()
+		return &stream.ConfigError{Err: fmt.Errorf("%s: %w", s.displayName, configErr.Err)}
 	}
-	if !ok { // The connection has failed, or could not be made.
-		s.drop()
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, connectionError(err)))
+	if !ok { // The connection broke, or could not be established.
+		s.disconnect()
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.displayName, describeConnectionError(err)))
 	}
-	m := ClassifyError(pe)
+	class := ClassifyError(pe)
 	switch {
-	case pe.Code == "42P10" && m == store.Permanent: // The server's message is about our ON CONFLICT clause, which the user never sees.
+	case pe.Code == "42P10" && class == store.Permanent: // The server's message is about our ON CONFLICT clause, which the user never sees.
 		pe.Message = "it has no unique key of " + s.DescribeKey()
-	case pe.Code == "42501" && m == store.Permanent && s.IsUpsert() && s.sql.insert != "":
+	case pe.Code == "42501" && class == store.Permanent && s.IsUpsert() && s.stmts.insert != "":
 		pe.Message += ": upsert needs SELECT, INSERT and UPDATE"
-	case pe.Code == notNull && pe.ColumnName != "" && !s.FillsColumn(pe.ColumnName):
-		m = store.Unclassified // no line has a say in that column
-	case pe.Code == notUnique && s.sql.plain:
-		m = store.Unclassified // the row may have come twice
+	case pe.Code == codeNotNullViolation && pe.ColumnName != "" && !s.FillsColumn(pe.ColumnName):
+		class = store.Unclassified // the sink does not fill that column, so the line is not at fault
+	case pe.Code == codeUniqueViolation && s.stmts.failsOnDuplicate:
+		class = store.Unclassified // without ON CONFLICT, the row may just be a redelivery
 	}
-	if m == store.Transient || m == store.Permanent {
-		s.drop() // it may have become a standby, or end
+	if class == store.Transient || class == store.Permanent {
+		s.disconnect() // the server may have become a standby, or may be shutting down
 	}
-	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.name, pe.Message, pe.Code); m == store.Unclassified {
+	if err = fmt.Errorf("%s: %s (SQLSTATE %s)", s.displayName, pe.Message, pe.Code); class == store.Unclassified {
 		return store.UnclassifiedError{Err: err, Where: pe.Where}
 	}
-	return m.Wrap(err)
+	return class.Wrap(err)
 }
 
-// drop gives the connection up.
-func (s *sink) drop() {
+// disconnect closes the connection, if there is one.
+func (s *sink) disconnect() {
 	if s.conn == nil {
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin) // Close has no context, and Write's may be over
+	ctx, cancel := context.WithTimeout(context.Background(), closeTimeout) // Close has no context, and that of Write may be canceled
 	defer cancel()
 	_ = s.conn.Close(ctx) // An error here cannot undo a commit.
 	s.conn = nil
 }
 
-// Close ends the connection. All that was acked is committed.
+// Close closes the connection. Everything that was acked is already committed.
 func (s *sink) Close() error {
-	s.drop()
+	s.disconnect()
 	return nil
 }

@@ -31,7 +31,7 @@ func TestSink(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	column := func(t *testing.T, sql string) []string {
+	queryColumn := func(t *testing.T, sql string) []string {
 		t.Helper()
 		c, err := pgx.Connect(t.Context(), server.URL())
 		if err != nil {
@@ -61,7 +61,7 @@ func TestSink(t *testing.T) {
 	t.Run("suite", func(t *testing.T) {
 		storetest.Run(t, storetest.Store{
 			Open:  func(*testing.T) stream.Sink { return open(t, server.URL(), "lines") },
-			Lines: func(t *testing.T) []string { return column(t, "SELECT body FROM lines") },
+			Lines: func(t *testing.T) []string { return queryColumn(t, "SELECT body FROM lines") },
 			Bad:   "a NUL \x00",
 			Kill:  server.Kill, Start: server.Start, Freeze: server.Freeze, Thaw: server.Thaw,
 		})
@@ -85,13 +85,13 @@ func TestSink(t *testing.T) {
 			if err := s.Write(t.Context(), rs[1:], stream.Seen{}); tc.bad != "" && stream.ExitCode(err) != 65 {
 				t.Errorf("%s: error %v, want a Poison", kind, err)
 			}
-			if got := column(t, "SELECT body::text FROM typed WHERE body::text <> '\\x'"); !slices.Equal(got, []string{tc.shown}) {
+			if got := queryColumn(t, "SELECT body::text FROM typed WHERE body::text <> '\\x'"); !slices.Equal(got, []string{tc.shown}) {
 				t.Errorf("%s: the table has %q, want %q", kind, got, tc.shown)
 			}
 		}
 	})
 
-	// However many lines of a block are bad, the others are rows, and the letter has the bad ones.
+	// However many lines of a block are bad, the others become rows, and only the bad ones become dead letters.
 	t.Run("many bad lines", func(t *testing.T) {
 		var lines, good []string
 		for i := range 1000 {
@@ -107,12 +107,12 @@ func TestSink(t *testing.T) {
 			t.Errorf("error %v, want a Poison of line 2 and others", err)
 		}
 		slices.Sort(good)
-		if got := column(t, "SELECT body FROM many"); !slices.Equal(got, good) {
+		if got := queryColumn(t, "SELECT body FROM many"); !slices.Equal(got, good) {
 			t.Errorf("the table has %d rows, want %d", len(got), len(good))
 		}
 	})
 
-	// Sinks that find no table at the same moment all write to the one that is made.
+	// Sinks that find the table missing at the same moment all write to the one that gets created.
 	t.Run("made by all at once", func(t *testing.T) {
 		for round := range 5 {
 			tableName := fmt.Sprintf("race%d", round)
@@ -124,14 +124,14 @@ func TestSink(t *testing.T) {
 			if err := g.Wait(); err != nil {
 				t.Fatal(err)
 			}
-			if got := column(t, "SELECT body FROM "+tableName); !slices.Equal(got, storetest.NumberedBodies(0, 8)) {
+			if got := queryColumn(t, "SELECT body FROM "+tableName); !slices.Equal(got, storetest.NumberedBodies(0, 8)) {
 				t.Errorf("the table has %q", got)
 			}
 		}
 	})
 
-	// A pooler gives each transaction another connection: nothing of the session may be needed by the next one. A statement
-	// with a name would be there once more than the pooler allows.
+	// A connection pooler may run each transaction on a different connection, so the sink must not rely on session state.
+	// A named prepared statement would be left behind on a connection that other clients use.
 	t.Run("nothing is left in the session", func(t *testing.T) {
 		exec(t, "ALTER ROLE weir SET synchronous_commit = off")
 		defer exec(t, "ALTER ROLE weir RESET synchronous_commit")
@@ -149,7 +149,7 @@ func TestSink(t *testing.T) {
 		}
 	})
 
-	// A table that is dropped in mid-run is made again, and one that became another is looked at again.
+	// A table that is dropped during a run is created again, and one that was replaced is inspected again.
 	t.Run("dropped", func(t *testing.T) {
 		s := open(t, server.URL(), "dropped")
 		for i, between := range []string{"", "DROP TABLE dropped", "DROP TABLE dropped; CREATE TABLE dropped (id bytea, line int, body bytea, UNIQUE (id, line))"} {
@@ -159,7 +159,7 @@ func TestSink(t *testing.T) {
 			if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 				t.Fatalf("after %q: %v", between, err)
 			}
-			if got := column(t, "SELECT convert_from(body::bytea, 'UTF8') FROM dropped"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
+			if got := queryColumn(t, "SELECT convert_from(body::bytea, 'UTF8') FROM dropped"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
 				t.Errorf("after %q the table has %q, want %q", between, got, storetest.NumberedBodies(i, i+1))
 			}
 		}
@@ -173,17 +173,17 @@ func TestSink(t *testing.T) {
 		exec(t, `CREATE TABLE nokey (id bytea, line int, body text); CREATE TABLE nobody (id bytea, line int);
 			CREATE TABLE number (id bytea, line int, body int); CREATE TABLE noid (body text); CREATE SCHEMA closed;
 			CREATE ROLE guest LOGIN PASSWORD 'guest'`)
-		at := "postgres at " + server.Addr + ", table "
+		prefix := "postgres at " + server.Addr + ", table "
 		wrong := strings.Replace(server.URL(), servertest.PostgresPassword, "s3cret-canary", 1)
 		guest := strings.Replace(server.URL(), "weir:"+servertest.PostgresPassword, "guest:guest", 1)
 		for _, tc := range []struct{ url, tableName, want string }{
-			{wrong, "x", at + `x: password authentication failed for user "weir" (SQLSTATE 28P01)`},
-			{server.URL() + "x", "x", at + `x: database "postgresx" does not exist (SQLSTATE 3D000)`},
-			{server.URL(), "nokey", at + "nokey: it has no unique key of id and line (SQLSTATE 42P10)"},
-			{server.URL(), "nobody", at + "nobody: it has no column body: it needs id bytea, line integer, body text"},
-			{server.URL(), "number", at + "number: its column body is of type integer: it must be text, varchar, json, jsonb or bytea"},
-			{server.URL(), "noid", at + `noid: column "id" of relation "noid" does not exist (SQLSTATE 42703)`},
-			{guest, "closed.x", at + "closed.x: permission denied for schema closed (SQLSTATE 42501)"},
+			{wrong, "x", prefix + `x: password authentication failed for user "weir" (SQLSTATE 28P01)`},
+			{server.URL() + "x", "x", prefix + `x: database "postgresx" does not exist (SQLSTATE 3D000)`},
+			{server.URL(), "nokey", prefix + "nokey: it has no unique key of id and line (SQLSTATE 42P10)"},
+			{server.URL(), "nobody", prefix + "nobody: it has no column body: it needs id bytea, line integer, body text"},
+			{server.URL(), "number", prefix + "number: its column body is of type integer: it must be text, varchar, json, jsonb or bytea"},
+			{server.URL(), "noid", prefix + `noid: column "id" of relation "noid" does not exist (SQLSTATE 42703)`},
+			{guest, "closed.x", prefix + "closed.x: permission denied for schema closed (SQLSTATE 42501)"},
 		} {
 			err := open(t, tc.url, tc.tableName).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 			if stream.ExitCode(err) != 78 || err.Error() != tc.want {
@@ -196,7 +196,7 @@ func TestSink(t *testing.T) {
 	})
 }
 
-func TestSinkURL(t *testing.T) {
+func TestSinkURLErrorHidesPassword(t *testing.T) {
 	_, err := NewSink("postgres://weir:s3cret-canary@host:no/db", table.Config{Table: "x"})
 	if stream.ExitCode(err) != 78 || strings.Contains(err.Error(), "canary") {
 		t.Errorf("error %v (%d)", err, stream.ExitCode(err))

@@ -1,3 +1,3 @@
 package program
 
-const Rest = programRest
+const OrphanOutputTimeout = orphanOutputTimeout

@@ -11,49 +11,52 @@ import (
 	"weir/stream"
 )
 
-// The taps and sinks of a command line, and of a text for the shell.
+// These are the kinds of taps and sinks that run an external program. The exec kinds take an argument vector, and the
+// sh kinds take a shell script.
 var (
-	ExecTapKind  = tapKind("exec", "A program and its arguments.", ArgvType, ofArgv)
-	ShTapKind    = tapKind("sh", "A command for sh -c.", configkey.Text, ofText)
-	ExecSinkKind = sinkKind("exec", "A program and its arguments.", ArgvType, ofArgv)
-	ShSinkKind   = sinkKind("sh", "A command for sh -c.", configkey.Text, ofText)
+	ExecTapKind  = newTapKind("exec", "A program and its arguments.", ArgvType, programFromArgv)
+	ShTapKind    = newTapKind("sh", "A command for sh -c.", configkey.Text, programFromScript)
+	ExecSinkKind = newSinkKind("exec", "A program and its arguments.", ArgvType, programFromArgv)
+	ShSinkKind   = newSinkKind("sh", "A command for sh -c.", configkey.Text, programFromScript)
 )
 
-func ofArgv(argv []string) connector.Program { return connector.Program{Exec: argv} }
-func ofText(sh string) connector.Program     { return connector.Program{Sh: sh} }
+func programFromArgv(argv []string) connector.Program { return connector.Program{Exec: argv} }
+func programFromScript(sh string) connector.Program   { return connector.Program{Sh: sh} }
 
-func tapKind[S any](name, doc string, value configkey.Type[S], program func(S) connector.Program) connector.Tap[S] {
+// newTapKind declares a tap that reads the standard output of a program.
+func newTapKind[S any](name, doc string, value configkey.Type[S], toProgram func(S) connector.Program) connector.Tap[S] {
 	return connector.Tap[S]{
 		Name:    name,
 		Doc:     doc + " The tap reads the lines that it prints.",
 		Type:    value,
 		Options: connector.TextOptions(),
 		Traits: func(s S, _ connector.TapOptions) connector.TapTraits {
-			return connector.TapTraits{Ordered: true, Trickles: true, Program: program(s)}
+			return connector.TapTraits{Ordered: true, Trickles: true, Program: toProgram(s)}
 		},
 		Open: func(s S, env connector.TapEnv) (stream.Tap, error) {
-			cfg := workerConfig(program(s), env.Env)
+			cfg := workerConfig(toProgram(s), env.Env)
 			cfg.OK = shellcmd.DefaultOKCodes(cfg.Exec, cfg.Sh)
 			run, err := worker.Prints(cfg)
 			if err != nil {
 				return nil, err
 			}
 			name := filepath.Base(append(cfg.Exec, "sh")[0])
-			return &programTap{cfg: env.Text, name: name, run: run, countedBy: env.Counted.By}, env.Text.Validate()
+			return &programTap{cfg: env.Text, name: name, run: run, countingRole: env.Counted.By}, env.Text.Validate()
 		},
 	}
 }
 
-func sinkKind[S any](name, doc string, value configkey.Type[S], program func(S) connector.Program) connector.Sink[S] {
+// newSinkKind declares a sink that runs a program for each batch of lines.
+func newSinkKind[S any](name, doc string, value configkey.Type[S], toProgram func(S) connector.Program) connector.Sink[S] {
 	return connector.Sink[S]{
 		Name: name,
 		Doc:  doc + " It runs for each batch of lines.",
 		Type: value,
 		Traits: func(s S, _ connector.SinkOptions) connector.SinkTraits {
-			return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Program: program(s)}
+			return connector.SinkTraits{Repeats: connector.DuplicatesAfterCrash, Program: toProgram(s)}
 		},
 		Open: func(s S, env connector.SinkEnv) (stream.Sink, error) {
-			cfg := workerConfig(program(s), env.Env)
+			cfg := workerConfig(toProgram(s), env.Env)
 			cfg.Deadline = env.Deadline
 			return worker.NewSink(cfg)
 		},
@@ -64,9 +67,11 @@ func workerConfig(p connector.Program, env connector.Env) worker.Config {
 	return worker.Config{Exec: p.Exec, Sh: p.Sh, Dir: env.Dir, Env: env.Environ, Pipeline: env.Pipeline, Role: env.Role, Node: env.Node, Log: env.Log}
 }
 
-// ArgvType is a program and its arguments.
+// ArgvType parses the value of an exec key: a list of a program and its arguments.
 var ArgvType = configkey.NewType(configkey.ListOf(configkey.TextSchema), readArgv)
 
+// readArgv expands the variables in each argument. A program path that contains a slash is resolved relative to the
+// pipeline file.
 func readArgv(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
 	return configkey.DecodeList(d, n, "exec", "[grep, -v, draft]", func(a configkey.Node) (string, error) {
 		s, ok := configkey.Scalar(a)

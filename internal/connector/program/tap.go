@@ -1,5 +1,6 @@
-// Package program is the tap that reads what a program prints, and restarts the program when it fails. One goroutine waits for the
-// process, and Close of the reader ends both.
+// Package program implements the tap that reads the standard output of a program, and restarts the program if it fails.
+// It also declares the sinks that run a program. One goroutine waits for the tap's process, and closing the reader ends
+// both.
 package program
 
 import (
@@ -18,24 +19,26 @@ import (
 )
 
 const (
-	// restartMin and restartMax bound the pause before a program that failed is restarted.
-	restartMin = time.Second
-	restartMax = 30 * time.Second
-	// programSoon is how long a program must have run for its failure not to count as an attempt.
-	programSoon = 30 * time.Second
-	// programRest is how long what a program left behind may hold its output without printing, while somebody reads.
-	programRest = 2 * time.Second
+	// minRestartDelay and maxRestartDelay bound the exponential backoff before a failed program is restarted.
+	minRestartDelay = time.Second
+	maxRestartDelay = 30 * time.Second
+	// minHealthyRuntime is how long a program must have run for its failure not to count as an attempt.
+	minHealthyRuntime = 30 * time.Second
+	// orphanOutputTimeout is how long the tap waits, after the program has exited, for leftover child processes that
+	// hold its stdout open but print nothing. The timer runs only during a read.
+	orphanOutputTimeout = 2 * time.Second
 )
 
 // NewTap returns a tap of the lines that a program prints. One goroutine calls run, which runs the program once. If run
-// returns nil or a *stream.ConfigError, the tap has ended. After any other error the program starts again, after 1 s
-// to 30 s, and what it prints then are new records. If it fails within 30 s of its start cfg.Attempts times in a row, the tap fails.
+// returns nil or a *stream.ConfigError, the tap ends. After any other error, the program is restarted with a delay of 1
+// s to 30 s, and its output makes new records. The tap fails if the program fails within 30 s of its start cfg.Attempts
+// times in a row.
 //
-// A program cannot be read again: lines that nobody had acked are lost with the node. Close of the reader ends the
-// program.
+// A program's output cannot be read again, so unacked lines are lost if the node fails. Closing the reader terminates
+// the program.
 //
-// When its process has ended, run calls rest and waits for it. Meanwhile the tap reads what processes print that the
-// program left behind. If they still hold stdout and print nothing for 2 s, rest returns true, and run kills them.
+// Once its process has exited, run must call drain, which blocks while the tap reads the output of any leftover child
+// processes. If they keep stdout open but print nothing for 2 s, drain returns true and run must kill them.
 func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap program: %w", err)
@@ -43,8 +46,8 @@ func NewTap(name string, run RunFunc, cfg text.Config) (stream.Tap, error) {
 	return &programTap{cfg: cfg, name: name, run: run}, nil
 }
 
-// RunFunc runs a program once.
-type RunFunc = func(ctx context.Context, stdout *os.File, rest func() (held bool)) error
+// A RunFunc runs a program once. See NewTap for its contract.
+type RunFunc = func(ctx context.Context, stdout *os.File, drain func() (held bool)) error
 
 type programTap struct {
 	text.PartitionScope
@@ -52,80 +55,84 @@ type programTap struct {
 	name string
 	run  RunFunc
 
-	countedBy string // the whole role that has its lines; "" = none
+	// countingRole names a downstream whole-input role (mode: whole) that accumulates the tap's lines, or is "". With
+	// such a role, a program that has printed anything cannot be restarted.
+	countingRole string
 }
 
 func (t *programTap) Partitions(context.Context) ([]string, error) {
 	return []string{t.name}, nil
 }
 
-// Open readies the program; the first Next starts it.
-func (t *programTap) Open(ctx context.Context, partition string, at stream.Position) (stream.Reader, error) {
-	if len(at) > 0 {
+// Open returns a reader. The program is not started until the first call to Next.
+func (t *programTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
+	if len(pos) > 0 {
 		return nil, fmt.Errorf("open tap %s: what a program printed cannot be read again from a mark", partition)
 	}
-	src := &program{tap: t}
-	src.ctx, src.cancel = context.WithCancel(context.WithoutCancel(ctx)) // until Close
+	src := &programSource{tap: t}
+	src.ctx, src.cancel = context.WithCancel(context.WithoutCancel(ctx)) // canceled by Close
 	return text.NewLiveReader(t.cfg, src), nil
 }
 
-// program is the source of a program.
-type program struct {
+// programSource is the text.Source that runs the program and reads its output.
+type programSource struct {
 	tap    *programTap
-	ctx    context.Context // of its processes
+	ctx    context.Context // governs the program's processes
 	cancel context.CancelFunc
 
-	out    *os.File      // what the process prints; nil: none was started
-	exited chan struct{} // closed when the process has ended, and others may still print
-	held   chan bool     // of length 1: tells, once the output is read, whether a child still holds it open
-	result chan error    // of length 1: why the process ended
-	began  time.Time
-	pause  time.Duration // the last one before a start
-	fails  int           // in a row, each soon after its start
-	taken  int64         // bytes
+	stdout        *os.File      // the read end of the process's stdout; nil if no process is running
+	exited        chan struct{} // closed when the process has exited; its children may still print
+	heldOpen      chan bool     // capacity 1; after the output is drained, whether a child still holds it open
+	result        chan error    // capacity 1; the result of the RunFunc
+	startedAt     time.Time
+	restartDelay  time.Duration // the delay before the most recent or upcoming start
+	earlyFailures int           // consecutive failures within minHealthyRuntime of the start
+	consumedBytes int64
 
-	printed bool // Some output was read.
+	sawOutput bool
 }
 
-func (s *program) Read(ctx context.Context, p []byte) (int, error) {
-	if s.out == nil {
+func (s *programSource) Read(ctx context.Context, p []byte) (int, error) {
+	if s.stdout == nil {
 		if err := s.start(ctx); err != nil {
 			return 0, err
 		}
 	}
 	for {
-		_ = s.out.SetReadDeadline(time.Time{}) // before the look at exited, whose closer sets one
+		// Clear the deadline before checking exited, because the goroutine that closes exited sets a deadline
+		// afterwards.
+		_ = s.stdout.SetReadDeadline(time.Time{})
 		exited := wait.Poll(s.exited)
 		if exited {
-			_ = s.out.SetReadDeadline(time.Now().Add(programRest))
+			_ = s.stdout.SetReadDeadline(time.Now().Add(orphanOutputTimeout))
 		}
-		stop := context.AfterFunc(ctx, func() { _ = s.out.SetReadDeadline(time.Unix(1, 0)) })
-		fed := stream.Starved(ctx)
-		n, err := s.out.Read(p[:min(len(p), text.MaxReadBytes)])
-		fed()
+		stop := context.AfterFunc(ctx, func() { _ = s.stdout.SetReadDeadline(time.Unix(1, 0)) })
+		doneWaiting := stream.Starved(ctx)
+		n, err := s.stdout.Read(p[:min(len(p), text.MaxReadBytes)])
+		doneWaiting()
 		interrupted := !stop()
 		switch {
 		case n > 0:
-			s.printed = true
+			s.sawOutput = true
 			return n, nil
 		case err == io.EOF:
-			return 0, s.over(ctx, false)
+			return 0, s.waitForExit(ctx, false)
 		case interrupted:
 			return 0, context.Cause(ctx)
 		case !errors.Is(err, os.ErrDeadlineExceeded):
 			return 0, fmt.Errorf("read what %s prints: %w", s.tap.name, err)
-		case exited && pipes.Unread(s.out) == 0: // a deadline alone says nothing of what is there
+		case exited && pipes.Unread(s.stdout) == 0: // A timeout alone does not prove that the pipe is empty.
 			text.Logger(s.tap.cfg).Warn("a program has ended, and something it started holds its output and prints nothing: it is killed",
-				"program", s.tap.name, "after", programRest, "remedy", "have the program wait for it, or send its output elsewhere")
-			return 0, s.over(ctx, true)
+				"program", s.tap.name, "after", orphanOutputTimeout, "remedy", "have the program wait for it, or send its output elsewhere")
+			return 0, s.waitForExit(ctx, true)
 		}
 	}
 }
 
-// start starts a process, when its time has come.
-func (s *program) start(ctx context.Context) error {
-	if s.pause > 0 {
-		if err := text.SleepIdle(ctx, s.pause); err != nil {
+// start waits for any restart delay, and then starts a process.
+func (s *programSource) start(ctx context.Context) error {
+	if s.restartDelay > 0 {
+		if err := text.SleepIdle(ctx, s.restartDelay); err != nil {
 			return err
 		}
 	}
@@ -134,18 +141,18 @@ func (s *program) start(ctx context.Context) error {
 		return fmt.Errorf("read what %s prints: %w", s.tap.name, err)
 	}
 	pipes.Grow(r)
-	s.out, s.began = r, time.Now()
+	s.stdout, s.startedAt = r, time.Now()
 	exited := make(chan struct{})
 	held := make(chan bool, 1)
 	result := make(chan error, 1)
 	s.exited = exited
-	s.held = held
+	s.heldOpen = held
 	s.result = result
-	go func() { // ended by the process's end, or by close
+	go func() { // ends when the process does, or on Close
 		err := s.tap.run(s.ctx, w, func() bool {
 			_ = w.Close()
 			close(exited)
-			_ = r.SetReadDeadline(time.Unix(1, 0)) // a read that waits looks at exited
+			_ = r.SetReadDeadline(time.Unix(1, 0)) // Wake a blocked read, so that it checks exited.
 			select {
 			case h := <-held:
 				return h
@@ -153,63 +160,66 @@ func (s *program) start(ctx context.Context) error {
 				return true
 			}
 		})
-		_ = w.Close() // where no process was started
+		_ = w.Close() // in case no process was started
 		result <- err
 	}()
 	return nil
 }
 
-// over waits for a process whose output is read. It returns text.ErrNextFile if the program is to be restarted.
-func (s *program) over(ctx context.Context, held bool) (err error) {
+// waitForExit waits for the result of a process whose output has been drained. It returns io.EOF if the program
+// succeeded, and text.ErrNextFile if it will be restarted.
+func (s *programSource) waitForExit(ctx context.Context, held bool) (err error) {
 	select {
-	case s.held <- held:
-	default: // it was said before ctx ended the last call
+	case s.heldOpen <- held:
+	default: // An earlier call has sent the value, and was then interrupted by its ctx.
 	}
 	select {
 	case err = <-s.result:
-	case <-ctx.Done(): // the process continues without its output
+	case <-ctx.Done(): // The process is still running, with its stdout closed.
 		return context.Cause(ctx)
 	}
-	_ = s.out.Close() // it was read
-	s.out = nil
-	switch _, config := errors.AsType[*stream.ConfigError](err); {
+	_ = s.stdout.Close() // The pipe is drained.
+	s.stdout = nil
+	switch _, isConfigErr := errors.AsType[*stream.ConfigError](err); {
 	case err == nil:
 		return io.EOF
-	case config:
+	case isConfigErr:
 		return err
-	case s.printed && s.tap.countedBy != "":
+	case s.sawOutput && s.tap.countingRole != "":
 		return fmt.Errorf("its program failed (%v), and role %s would count its lines twice if it started again: "+
-			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.countedBy)
-	case time.Since(s.began) > programSoon:
-		s.pause, s.fails = 0, 0
+			"repeat the run, with --from-start if it has a --data-dir", err, s.tap.countingRole)
+	case time.Since(s.startedAt) > minHealthyRuntime:
+		s.restartDelay, s.earlyFailures = 0, 0
 	default:
-		s.fails++
+		s.earlyFailures++
 	}
-	if s.fails >= cmp.Or(s.tap.cfg.Attempts, stream.AttemptsDefault) {
-		return fmt.Errorf("its program failed soon after its start, in attempt %d of %[1]d: %v", s.fails, err)
+	if s.earlyFailures >= cmp.Or(s.tap.cfg.Attempts, stream.AttemptsDefault) {
+		return fmt.Errorf("its program failed soon after its start, in attempt %d of %[1]d: %v", s.earlyFailures, err)
 	}
-	s.pause = min(max(2*s.pause, restartMin), restartMax)
-	text.Logger(s.tap.cfg).Warn("a program that is read has failed: it is started again", "program", s.tap.name, "after", s.pause, "err", err)
+	s.restartDelay = min(max(2*s.restartDelay, minRestartDelay), maxRestartDelay)
+	text.Logger(s.tap.cfg).Warn("a program that is read has failed: it is started again", "program", s.tap.name, "after", s.restartDelay, "err", err)
 	return text.ErrNextFile
 }
 
-// Endless implements text.UnboundedSource, since the program may be one such as tail -F.
-func (s *program) Endless() bool { return true }
+// Endless implements text.UnboundedSource. It reports true because the program may never end, like tail -F.
+func (s *programSource) Endless() bool { return true }
 
-func (s *program) Consume(p []byte) stream.Position {
-	s.taken += int64(len(p))
+func (s *programSource) Consume(p []byte) stream.Position {
+	s.consumedBytes += int64(len(p))
 	return nil
 }
 
-func (s *program) Location() (string, int64) { return "what " + s.tap.name + " prints", s.taken }
+func (s *programSource) Location() (string, int64) {
+	return "what " + s.tap.name + " prints", s.consumedBytes
+}
 
-// Close ends the process and waits for it.
-func (s *program) Close() error {
+// Close terminates the process and waits for it.
+func (s *programSource) Close() error {
 	s.cancel()
-	if s.out != nil {
+	if s.stdout != nil {
 		<-s.result
-		_ = s.out.Close() // nobody reads on
-		s.out = nil
+		_ = s.stdout.Close() // Any remaining output is discarded.
+		s.stdout = nil
 	}
 	return nil
 }

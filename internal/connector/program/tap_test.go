@@ -38,19 +38,19 @@ func openProgram(t *testing.T, sh string, cfg text.Config) stream.Reader {
 	return r
 }
 
-func TestProgram(t *testing.T) {
+func TestTapReadsOutputAndRestartsProgram(t *testing.T) {
 	tier.Slow(t)
 	dir := t.TempDir()
-	again := fmt.Sprintf("test -e %[1]s/$0 && exit 0; : >%[1]s/$0; ", dir) // the second time
+	succeedOnRestart := fmt.Sprintf("test -e %[1]s/$0 && exit 0; : >%[1]s/$0; ", dir)
 	for i, tc := range []struct{ name, sh, want, log string }{
 		{"lines", `printf 'a\n\nb'`, `["a" "" "b"]`, ""},
 		{"nothing", `:`, `[]`, ""},
 		{"NULs", `printf 'a\0b\n\0'`, `["a\x00b" "\x00"]`, ""},
 		{"a code that is as good as 0", `echo a; exit 1`, `["a"]`, ""},
 		{"no input", `cat; echo x`, `["x"]`, ""},
-		{"it closes its output, then fails", again + `echo x; exec >&-; sleep 0.1; exit 3`, `["x"]`, "exit 3"},
-		{"it fails", again + `printf 'a\nb'; echo wrong >&2; exit 3`, `["a" "b"]`, "wrong"},
-		{"it is killed", again + `echo a; kill -9 $$`, `["a"]`, "killed"},
+		{"it closes its output, then fails", succeedOnRestart + `echo x; exec >&-; sleep 0.1; exit 3`, `["x"]`, "exit 3"},
+		{"it fails", succeedOnRestart + `printf 'a\nb'; echo wrong >&2; exit 3`, `["a" "b"]`, "wrong"},
+		{"it is killed", succeedOnRestart + `echo a; kill -9 $$`, `["a"]`, "killed"},
 		{"it fails at each start", `echo a; exit 3`, `["a" "a"] error of exit code 1`, "exit 3"},
 		{"it leaves a daemon", `sleep 5 & echo a`, `["a"]`, ""},
 		{"not there", `no-such-program`, `[] error of exit code 78`, ""},
@@ -73,14 +73,14 @@ func TestProgram(t *testing.T) {
 	}
 }
 
-// What a program and those that it left behind have printed is read to its end, however long the records wait for what
-// follows. A Read that is late finds more in the pipe than it can hold, since the program has ended by then.
-func TestProgramIsReadSlowly(t *testing.T) {
+// The output of a program and of its leftover children is read to the end, however long the downstream roles take. By
+// the time of the late Read, the program has exited and the pipe holds more than one Read can return.
+func TestSlowReaderLosesNoOutput(t *testing.T) {
 	tier.In(t, tier.E2E)
 	programs := []string{
 		"seq 100000",
 		"seq 50000; sleep 0.1; seq 50001 100000",
-		"(seq 50000; sleep 0.1; seq 50001 100000) &", // sh has ended long before
+		"(seq 50000; sleep 0.1; seq 50001 100000) &", // sh exits long before its child.
 	}
 	got := make([][]byte, len(programs))
 	readers := make([]stream.Reader, len(programs))
@@ -97,7 +97,7 @@ func TestProgramIsReadSlowly(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(program.Rest + 100*time.Millisecond) // this is what follows
+	time.Sleep(program.OrphanOutputTimeout + 100*time.Millisecond) // Simulate a slow downstream role.
 	for i, sh := range programs {
 		var err error
 		for err == nil {
@@ -110,9 +110,9 @@ func TestProgramIsReadSlowly(t *testing.T) {
 	}
 }
 
-// A program that prints as fast as it can is held up by whoever reads, and ended with the tap: by
-// SIGKILL, where it does not hear.
-func TestProgramIsEnded(t *testing.T) {
+// A program that prints as fast as it can is slowed by backpressure, and terminated when the tap closes. SIGKILL is
+// used if it ignores SIGTERM.
+func TestCloseTerminatesProgram(t *testing.T) {
 	tier.In(t, tier.Default, tier.Figures)
 	tier.Slow(t)
 	for _, sh := range []string{"yes", "trap '' TERM; yes", "trap '' TERM; sleep 3600"} {
@@ -121,21 +121,21 @@ func TestProgramIsEnded(t *testing.T) {
 		if _, _, err := r.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		why := errors.New("why")
-		ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, why)
+		cause := errors.New("why")
+		ctx, cancel := context.WithTimeoutCause(t.Context(), 50*time.Millisecond, cause)
 		var err error
 		for err == nil {
 			_, _, err = r.Next(ctx)
 		}
 		cancel()
-		if !errors.Is(err, why) {
+		if !errors.Is(err, cause) {
 			t.Errorf("%s: error %v", sh, err)
 		}
-		began := time.Now()
+		startedAt := time.Now()
 		if err := r.Close(); err != nil {
 			t.Error(err)
 		}
-		tier.AtMost(t, "time to end the tap "+sh, time.Since(began), 20*time.Second)
+		tier.AtMost(t, "time to end the tap "+sh, time.Since(startedAt), 20*time.Second)
 		content, err := os.ReadFile(pidFile)
 		if err != nil {
 			t.Fatal(err)
@@ -146,7 +146,8 @@ func TestProgramIsEnded(t *testing.T) {
 	}
 }
 
-// A program may be endless, so a bad line does not stop it. If it ends all the same, its input was not complete.
+// A program may run forever, so a bad line is skipped instead of stopping the tap. If the program does end, the tap
+// fails, because its input was incomplete.
 func TestBadLineFailsOnlyAtTheEnd(t *testing.T) {
 	for _, csv := range []bool{false, true} {
 		r := openProgram(t, `printf 'k,v\n1,a\n2,%099d\n3,a\n' 0`, text.Config{RecordMax: 50, CSV: csv})

@@ -1,5 +1,6 @@
-// Package redis is the connector for Redis: a tap that reads a stream, a sink, and the connection that both use. The connection never
-// retries a command. The goroutines of its client end with Close.
+// Package redis connects weir to Redis Streams. It has a tap that reads a stream, a sink that appends to one, and the
+// connection that both use. The connection never retries a command by itself. The goroutines of its client exit on
+// Close.
 package redis
 
 import (
@@ -14,22 +15,23 @@ import (
 	"weir/internal/base/dialerror"
 )
 
-// Conn is the way to one server, or to its cluster. One goroutine at a time uses it.
+// Conn is a lazily opened connection to a Redis server, or to the cluster that the server belongs to. It is not safe
+// for concurrent use.
 type Conn struct {
-	Addr string // host:port, or the path of a socket
+	Addr string // host:port, or the path of a Unix socket
 	DB   int
 
-	opt    rueidis.ClientOption
-	client rueidis.Client // nil: not connected
+	options rueidis.ClientOption
+	client  rueidis.Client // nil if not connected
 }
 
-// NewConn reads a URL, and does not connect yet. A connection that gives no answer within timeout counts as dead. The error does not
-// repeat the URL, which may hold a password.
+// NewConn parses a URL, and does not connect yet. A connection that does not respond within timeout is considered dead.
+// The error does not quote the URL, which may contain a password.
 func NewConn(address string, timeout time.Duration) (*Conn, error) {
-	unreadable := errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB or unix:///PATH?db=DB")
+	errBadURL := errors.New("redis: the URL cannot be read: write it as redis://USER:PASSWORD@HOST:PORT/DB or unix:///PATH?db=DB")
 	u, err := url.Parse(address)
 	if err != nil {
-		return nil, unreadable
+		return nil, errBadURL
 	}
 	if u.Scheme == "redis+unix" {
 		u.Scheme = "unix"
@@ -37,22 +39,24 @@ func NewConn(address string, timeout time.Duration) (*Conn, error) {
 	u.Path, u.RawPath = strings.TrimRight(u.Path, "/"), ""
 	opt, err := rueidis.ParseURL(u.String())
 	if err != nil || opt.InitAddress[0] == "" {
-		return nil, unreadable
+		return nil, errBadURL
 	}
-	// The addresses that a cluster tells may not be reachable from outside, so they are used only when an answer leads there.
+	// The node addresses that a cluster advertises may not be reachable from outside it. So cluster mode stays off until
+	// the server responds with a redirect.
 	opt.ForceSingleClient = len(opt.InitAddress) == 1
 	opt.DisableCache, opt.DisableRetry, opt.ConnWriteTimeout = true, true, timeout
-	return &Conn{Addr: opt.InitAddress[0], DB: opt.SelectDB, opt: opt}, nil
+	return &Conn{Addr: opt.InitAddress[0], DB: opt.SelectDB, options: opt}, nil
 }
 
-// Client returns the client, and whether it has connected just now. The timeouts bound the wait.
-func (c *Conn) Client() (client rueidis.Client, fresh bool, err error) {
+// Client returns the client, and connects if necessary. isNew reports whether this call connected. It takes no context;
+// the connection's timeouts bound the wait.
+func (c *Conn) Client() (client rueidis.Client, isNew bool, err error) {
 	if c.client != nil {
 		return c.client, false, nil
 	}
-	client, err = rueidis.NewClient(c.opt)
-	if re, ok := rueidis.IsRedisErr(err); ok && strings.HasPrefix(re.Error(), "NOPROTO") && !c.opt.AlwaysRESP2 {
-		c.opt.AlwaysRESP2 = true
+	client, err = rueidis.NewClient(c.options)
+	if re, ok := rueidis.IsRedisErr(err); ok && strings.HasPrefix(re.Error(), "NOPROTO") && !c.options.AlwaysRESP2 {
+		c.options.AlwaysRESP2 = true
 		return c.Client()
 	}
 	if err != nil {
@@ -62,29 +66,30 @@ func (c *Conn) Client() (client rueidis.Client, fresh bool, err error) {
 	return client, true, nil
 }
 
-// How errors begin. One that has no kind of its own comes without the word ERR.
+// Prefixes of the server errors that are known to be transient or permanent. The client strips the word ERR from errors
+// that have no code of their own.
 var (
-	passing = []string{"ASK ", "BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "MISCONF ", "MOVED ", "NOREPLICAS ", "OOM ", "READONLY ",
+	transientPrefixes = []string{"ASK ", "BUSY ", "CLUSTERDOWN ", "LOADING ", "MASTERDOWN ", "MISCONF ", "MOVED ", "NOREPLICAS ", "OOM ", "READONLY ",
 		"TRYAGAIN ", "UNBLOCKED ", "UNKILLABLE ", "max number of clients"}
-	lasting = []string{"CROSSSLOT ", "DENIED ", "NOAUTH ", "NOPERM ", "WRONGPASS ", "WRONGTYPE ", "unknown command", "DB index", "invalid DB index",
+	permanentPrefixes = []string{"CROSSSLOT ", "DENIED ", "NOAUTH ", "NOPERM ", "WRONGPASS ", "WRONGTYPE ", "unknown command", "DB index", "invalid DB index",
 		"invalid password", "AUTH ", "SELECT is not allowed", "The user executing the script", "ACL failure in script"}
 )
 
-// HandleServerError takes the error that a server has answered, and reports whether it is known to pass by itself, or known to last. If another
-// server may do better, the next Client connects anew.
-func (c *Conn) HandleServerError(answer *rueidis.RedisError) (passes, lasts bool) {
-	begins := func(s string) bool { return strings.HasPrefix(answer.Error(), s) }
+// HandleServerError reports whether an error response is known to be transient, or known to be permanent. If a
+// different server may do better, it also closes the connection, so that the next call of Client reconnects.
+func (c *Conn) HandleServerError(serverErr *rueidis.RedisError) (transient, permanent bool) {
+	hasPrefix := func(s string) bool { return strings.HasPrefix(serverErr.Error(), s) }
 	switch {
-	case begins("MOVED "), begins("ASK "):
-		c.opt.ForceSingleClient = false
+	case hasPrefix("MOVED "), hasPrefix("ASK "):
+		c.options.ForceSingleClient = false
 		c.Close()
-	case begins("READONLY "), begins("MASTERDOWN "): // the address may lead to the new primary by now
+	case hasPrefix("READONLY "), hasPrefix("MASTERDOWN "): // after a failover, the address may lead to the new primary
 		c.Close()
 	}
-	return slices.ContainsFunc(passing, begins), slices.ContainsFunc(lasting, begins)
+	return slices.ContainsFunc(transientPrefixes, hasPrefix), slices.ContainsFunc(permanentPrefixes, hasPrefix)
 }
 
-// Close ends the connection. Client may be called again.
+// Close closes the connection. A later call of Client opens a new one.
 func (c *Conn) Close() {
 	if c.client != nil {
 		c.client.Close()

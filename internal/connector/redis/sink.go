@@ -21,191 +21,203 @@ import (
 	"weir/stream"
 )
 
-// SinkConfig says which stream a sink appends to.
+// SinkConfig specifies the stream that a sink appends to.
 type SinkConfig struct {
 	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
-	MaxLen int          // entries that the stream keeps, about; 0 = all
-	Log    *slog.Logger // nil = discard
+	MaxLen int          // approximate number of entries to trim the stream to; 0 means no trimming
+	Log    *slog.Logger // nil discards the log
 }
 
-// NewSink returns a sink that makes each line of a record, or a whole file, an entry of a stream: id, the record's ID in 80 hex digits; line,
-// its number in the record from 0; body; and header:NAME for each header of the record.
+// NewSink returns a sink that appends each line of a record to a Redis stream as an entry. A record that holds an
+// entire file is a single entry. The fields of an entry are id (the record's ID, as 80 hex digits), line (the line's
+// index in the record, from 0), body, and header:NAME for each header of the record.
 //
-// The ack: Redis has the entries, and with them what it has seen of the source. Only with appendfsync always do they
-// survive a power cut; the sink warns once where Redis is set otherwise. A record that comes twice is there once, even
-// if a connection died before its answer: each Write has a number, and Redis takes it once. So a stream has one sink,
-// and a sink waits when another has begun to write there. The keys weir:seen:{STREAM}:writer and
-// weir:seen:{STREAM}:SOURCE belong to the stream STREAM.
+// A record is acked once Redis has its entries, together with the sink's dedup set (a stream.Seen: the records that
+// it has already written). They survive a power failure only with appendfsync always, and the sink warns when it
+// connects if Redis is configured otherwise.
 //
-// The sink waits for a server that is away, loading, full or a replica. Any other error is a *stream.ConfigError. No
-// error shows the URL's password.
+// A record that is delivered twice is stored once, even if a connection breaks before the response arrives: each Write
+// has a sequence number, and Redis applies each number once. Therefore a stream can have only one sink, and a sink
+// waits if another one has started to write to its stream. For a stream STREAM, the sink also uses the keys
+// weir:seen:{STREAM}:writer and weir:seen:{STREAM}:SOURCE.
+//
+// The sink waits for a server that is unavailable, loading, full or a replica. Any other error is a
+// *stream.ConfigError. No error contains the password of the URL.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
-	conn, err := NewConn(cfg.URL, sinkTimeout)
+	conn, err := NewConn(cfg.URL, sinkResponseTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
-	var writer [8]byte
-	_, _ = rand.Read(writer[:])
+	var writerID [8]byte
+	_, _ = rand.Read(writerID[:])
 	return &sink{
-		cfg: cfg, conn: conn, script: rueidis.NewLuaScript(appendOnce), writer: hex.EncodeToString(writer[:]),
-		name: fmt.Sprintf("redis at %s, stream %s", conn.Addr, cfg.Stream),
+		cfg: cfg, conn: conn, script: rueidis.NewLuaScript(appendScript), writerID: hex.EncodeToString(writerID[:]),
+		displayName: fmt.Sprintf("redis at %s, stream %s", conn.Addr, cfg.Stream),
 	}, nil
 }
 
-// sinkTimeout is how long Redis may take to answer before the connection is taken for dead: shorter
-// than others', since one thread does all, and Write may be tried again at no cost.
-const sinkTimeout = store.ResponseTimeout / 3
+// sinkResponseTimeout is how long Redis may take to respond before the connection is considered dead. It is shorter
+// than for other stores, because a single thread serves all requests, and retrying a Write costs nothing.
+const sinkResponseTimeout = store.ResponseTimeout / 3
 
-// appendOnce is what Redis runs for a Write.
+// appendScript is the Lua script that performs a Write atomically on the server.
 //
 //go:embed sink.lua
-var appendOnce string
+var appendScript string
 
+// sink applies each Write to its stream only once, by a compare-and-swap on the stream's writer key. That key holds a
+// token made of writerID and writeCount. The script applies a Write only if it finds the expected token, and then
+// advances it.
 type sink struct {
-	cfg    SinkConfig
-	conn   *Conn
-	script *rueidis.Lua
-	writer string // names this sink
-	name   string // in errors
+	cfg         SinkConfig
+	conn        *Conn
+	script      *rueidis.Lua
+	writerID    string // random; distinguishes this sink from all others
+	displayName string // identifies the sink in errors
 
-	patience store.RetryBudget
+	retryBudget store.RetryBudget // limits how long unclassified errors are retried
 
-	client rueidis.Client // of conn, since the last take
-	taken  bool           // the stream is ours
-	count  uint64         // Writes that Redis has taken
+	client     rueidis.Client // client of conn, as of the last call of ensureOwnership
+	ownsStream bool           // this sink has stored its token in the writer key
+	writeCount uint64         // Writes that Redis has applied
 }
 
-// Load returns what the stream has seen of the source, and makes the stream this sink's.
+// Load implements stream.Sink. It takes ownership of the stream, and returns the stored dedup set of a source.
 func (s *sink) Load(ctx context.Context, source uint64) ([]byte, error) {
-	if err := s.take(ctx); err != nil {
-		return nil, s.judge(ctx, err)
+	if err := s.ensureOwnership(ctx); err != nil {
+		return nil, s.classifyError(ctx, err)
 	}
-	seen, err := s.client.Do(ctx, s.client.B().Get().Key(s.key(store.HexSource(source))).Build()).AsBytes()
+	seen, err := s.client.Do(ctx, s.client.B().Get().Key(s.companionKey(store.HexSource(source))).Build()).AsBytes()
 	if err != nil && !rueidis.IsRedisNil(err) {
-		return nil, s.judge(ctx, err)
+		return nil, s.classifyError(ctx, err)
 	}
 	return seen, nil
 }
 
-// Write appends the entries and what was seen with them, both or neither, and once.
-func (s *sink) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	if err := s.take(ctx); err != nil {
-		return s.judge(ctx, err)
+// Write implements stream.Sink. It appends the entries and updates the dedup set atomically, and at most once.
+func (s *sink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	if err := s.ensureOwnership(ctx); err != nil {
+		return s.classifyError(ctx, err)
 	}
 	mode := "append"
 	if seen.Whole {
 		mode = "replace"
 	}
-	args := make([]string, 0, 5+2*len(rs))
-	args = append(args, s.token(s.count), s.token(s.count+1), strconv.Itoa(cmp.Or(s.cfg.MaxLen, math.MaxInt)), mode, rueidis.BinaryString(seen.Bytes))
+	args := make([]string, 0, 5+2*len(records))
+	args = append(args, s.writerToken(s.writeCount), s.writerToken(s.writeCount+1), strconv.Itoa(cmp.Or(s.cfg.MaxLen, math.MaxInt)), mode, rueidis.BinaryString(seen.Bytes))
 	var id [store.IDBytes]byte
-	for i := range rs {
-		args = append(args, hex.EncodeToString(store.AppendID(id[:0], rs[i].ID)), rueidis.BinaryString(rs[i].Body))
-		if len(rs[i].Header) > 0 {
-			args = appendHeader(args, &rs[i])
+	for i := range records {
+		args = append(args, hex.EncodeToString(store.AppendID(id[:0], records[i].ID)), rueidis.BinaryString(records[i].Body))
+		if len(records[i].Header) > 0 {
+			args = appendHeaderArgs(args, &records[i])
 		}
 	}
-	keys := []string{s.cfg.Stream, s.key("writer"), s.key(store.HexSource(seen.Source))}
-	last, err := s.script.Exec(ctx, s.client, keys, args).ToString()
+	keys := []string{s.cfg.Stream, s.companionKey("writer"), s.companionKey(store.HexSource(seen.Source))}
+	storedToken, err := s.script.Exec(ctx, s.client, keys, args).ToString()
 	if err != nil {
-		return s.judge(ctx, err)
+		return s.classifyError(ctx, err)
 	}
-	switch writer, count, _ := strings.Cut(last, "/"); {
-	case last == s.token(s.count+1):
-		s.count++
-		s.patience.RecordSuccess()
+	switch writerID, count, _ := strings.Cut(storedToken, "/"); {
+	case storedToken == s.writerToken(s.writeCount+1):
+		s.writeCount++
+		s.retryBudget.RecordSuccess()
 		return nil
-	case last == "", writer == s.writer: // Redis has an earlier state of this sink.
+	case storedToken == "", writerID == s.writerID: // Redis has reverted to an earlier state of this sink.
 		s.cfg.Log.Warn("redis lost what it had acknowledged: appendfsync always would keep it",
-			"stream", s.cfg.Stream, "writes", s.count, "kept", count)
-		s.taken = false
-		return stream.Retry(0, fmt.Errorf("%s: it lost what it had acknowledged", s.name))
+			"stream", s.cfg.Stream, "writes", s.writeCount, "kept", count)
+		s.ownsStream = false
+		return stream.Retry(0, fmt.Errorf("%s: it lost what it had acknowledged", s.displayName))
 	}
 	return stream.Retry(0, fmt.Errorf("%s: another sink writes to it now: give each node a stream of its own, with {node} "+
-		"in the name", s.name))
+		"in the name", s.displayName))
 }
 
-// appendHeader appends the fields that a record's headers are, and their number to its ID: below 0 for a whole file.
-func appendHeader(args []string, r *stream.Record) []string {
-	fields := 2 * len(r.Header)
+// appendHeaderArgs appends a record's headers to the script arguments, as field names and values. It also appends the
+// number of those arguments to the record's ID argument. A negative number tells the script that the record is an
+// entire file, and must not be split into lines.
+func appendHeaderArgs(args []string, r *stream.Record) []string {
+	argCount := 2 * len(r.Header)
 	if r.IsFile() {
-		fields = -fields
+		argCount = -argCount
 	}
-	args[len(args)-2] += strconv.Itoa(fields)
+	args[len(args)-2] += strconv.Itoa(argCount)
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
 		args = append(args, "header:"+name, r.Header[name])
 	}
 	return args
 }
 
-// token names the state of the stream after so many Writes of this sink.
-func (s *sink) token(count uint64) string { return s.writer + "/" + strconv.FormatUint(count, 10) }
+// writerToken returns the value of the writer key after count Writes of this sink.
+func (s *sink) writerToken(count uint64) string {
+	return s.writerID + "/" + strconv.FormatUint(count, 10)
+}
 
-// key is the name of what is kept beside the stream, in its slot: what is between the first { and the next } of a name
-// says the slot, else the whole name does.
-func (s *sink) key(what string) string {
+// companionKey returns the name of a key that belongs to the stream, and has the same hash slot in a Redis cluster.
+// Redis hashes the text between the first { and the next } of a name, or else the entire name.
+func (s *sink) companionKey(suffix string) string {
 	stream := s.cfg.Stream
 	if _, tag, ok := strings.Cut(stream, "{"); !ok || strings.IndexByte(tag, '}') < 1 {
 		stream = "{" + stream + "}"
 	}
-	return "weir:seen:" + stream + ":" + what
+	return "weir:seen:" + stream + ":" + suffix
 }
 
-// take connects if necessary, and claims the stream. From then on, Redis refuses the Writes that an earlier sink has in flight.
-func (s *sink) take(ctx context.Context) error {
+// ensureOwnership connects if necessary, and stores this sink's token in the writer key unless it has done so before.
+// From then on, Redis rejects any Writes that an earlier sink still has in flight.
+func (s *sink) ensureOwnership(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	client, fresh, err := s.conn.Client()
+	client, isNew, err := s.conn.Client()
 	if err != nil {
 		return err
 	}
 	s.client = client
-	if fresh {
-		s.checkDurable(ctx)
+	if isNew {
+		s.warnIfNotDurable(ctx)
 	}
-	if s.taken {
+	if s.ownsStream {
 		return nil
 	}
-	err = s.client.Do(ctx, s.client.B().Set().Key(s.key("writer")).Value(s.token(s.count)).Build()).Error()
-	s.taken = err == nil
+	err = s.client.Do(ctx, s.client.B().Set().Key(s.companionKey("writer")).Value(s.writerToken(s.writeCount)).Build()).Error()
+	s.ownsStream = err == nil
 	return err
 }
 
-// checkDurable warns where Redis says that it acks before its disk has what it acks.
-func (s *sink) checkDurable(ctx context.Context) {
-	got, err := s.client.Do(ctx, s.client.B().ConfigGet().Parameter("appendonly").Parameter("appendfsync").Build()).AsStrMap()
-	if err == nil && (got["appendonly"] != "yes" || got["appendfsync"] != "always") {
+// warnIfNotDurable logs a warning if Redis is configured to acknowledge writes before it has synced them to disk.
+func (s *sink) warnIfNotDurable(ctx context.Context) {
+	config, err := s.client.Do(ctx, s.client.B().ConfigGet().Parameter("appendonly").Parameter("appendfsync").Build()).AsStrMap()
+	if err == nil && (config["appendonly"] != "yes" || config["appendfsync"] != "always") {
 		s.cfg.Log.Warn("redis acks what a power cut may take away: only appendfsync always keeps it",
-			"stream", s.cfg.Stream, "appendonly", got["appendonly"], "appendfsync", got["appendfsync"])
+			"stream", s.cfg.Stream, "appendonly", config["appendonly"], "appendfsync", config["appendfsync"])
 	}
 }
 
-// judge says what is to be done about an error.
-func (s *sink) judge(ctx context.Context, err error) error {
+// classifyError converts err to a stream.Retry or a *stream.ConfigError, unless ctx is done.
+func (s *sink) classifyError(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	re, ok := rueidis.IsRedisErr(err)
 	if !ok {
-		return stream.Retry(0, fmt.Errorf("%s: %w", s.name, store.NetworkCause(dialerror.Explain(err))))
+		return stream.Retry(0, fmt.Errorf("%s: %w", s.displayName, store.NetworkCause(dialerror.Explain(err))))
 	}
-	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a position in our script.
-	err = fmt.Errorf("%s: %s", s.name, text)
-	m := store.Unclassified // no error of Redis is about one entry, so there is nothing to search for
-	if passing, lasting := s.conn.HandleServerError(re); passing {
-		m = store.Transient
-	} else if lasting {
-		m = store.Permanent
+	text, _, _ := strings.Cut(re.Error(), " script: ") // The rest is a location in the Lua script.
+	err = fmt.Errorf("%s: %s", s.displayName, text)
+	class := store.Unclassified // Redis never rejects an individual entry, so there is no bad record to search for
+	if transient, permanent := s.conn.HandleServerError(re); transient {
+		class = store.Transient
+	} else if permanent {
+		class = store.Permanent
 	}
-	return s.patience.WrapError(m, err)
+	return s.retryBudget.WrapError(class, err)
 }
 
-// Close ends the connection. Redis has all that was acked.
+// Close closes the connection. Everything that was acked is already in Redis.
 func (s *sink) Close() error {
 	s.conn.Close()
-	s.taken = false
+	s.ownsStream = false
 	return nil
 }

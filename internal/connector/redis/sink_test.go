@@ -22,8 +22,8 @@ import (
 	"weir/stream"
 )
 
-// sinkEntries are the bodies of a stream, sorted.
-func sinkEntries(t *testing.T, c rueidis.Client, name string) []string {
+// sortedEntryBodies returns the body fields of all entries of a stream, in sorted order.
+func sortedEntryBodies(t *testing.T, c rueidis.Client, name string) []string {
 	t.Helper()
 	got, err := c.Do(t.Context(), c.B().Xrange().Key(name).Start("-").End("+").Build()).AsXRange()
 	if err != nil {
@@ -57,51 +57,53 @@ func TestSink(t *testing.T) {
 	storetest.Run(t, storetest.Store{
 		Open: func(*testing.T) stream.Sink { return openSink(t, SinkConfig{URL: server.URL(), Stream: "lines"}) },
 		Lines: func(t *testing.T) []string {
-			return sinkEntries(t, servertest.RedisClient(t, server.URL()), "lines")
+			return sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "lines")
 		},
 		Kill: server.Kill, Start: server.Start, Freeze: server.Freeze, Thaw: server.Thaw,
 	})
 }
 
-// A connection that dies with the answer to a Write on it, or with the Write itself, makes no entry
-// twice and loses none.
-func TestSinkAnswerLost(t *testing.T) {
+// A connection that breaks while it carries a Write, or the response to one, neither duplicates nor loses an entry.
+func TestSinkSurvivesLostMessages(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
-	for name, fault := range map[string]func(p *sinkProxy) (heal func()){
-		"the answer is lost":         func(p *sinkProxy) func() { p.swallow.Store(true); return func() { p.swallow.Store(false) } },
-		"the request is lost":        func(p *sinkProxy) func() { p.drop.Store(true); return func() { p.drop.Store(false) } },
-		"the request comes too late": func(p *sinkProxy) func() { p.hold.Store(true); return func() { p.hold.Store(false) } },
+	for name, fault := range map[string]func(p *faultProxy) (restore func()){
+		"the answer is lost": func(p *faultProxy) func() {
+			p.dropResponses.Store(true)
+			return func() { p.dropResponses.Store(false) }
+		},
+		"the request is lost":        func(p *faultProxy) func() { p.dropRequests.Store(true); return func() { p.dropRequests.Store(false) } },
+		"the request comes too late": func(p *faultProxy) func() { p.holdRequests.Store(true); return func() { p.holdRequests.Store(false) } },
 	} {
 		t.Run(name, func(t *testing.T) {
-			p := newSinkProxy(t, server.Addr)
+			p := newFaultProxy(t, server.Addr)
 			s := openSink(t, SinkConfig{URL: "redis://" + p.addr, Stream: name})
 			r := storetest.NewDedupSink(t, s)
 			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 				t.Fatal(err)
 			}
-			heal := fault(p)
+			restore := fault(p)
 			if err := s.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{Source: 7}); stream.ExitCode(err) != 75 {
 				t.Fatalf("error %v, want a Retry", err)
 			}
-			heal()
+			restore()
 			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(10, 20)); err != nil {
 				t.Fatal(err)
 			}
-			p.release()
+			p.releaseHeldRequests()
 			if err := r.WriteNew(t.Context(), storetest.NumberedRecords(20, 30)); err != nil {
 				t.Fatal(err)
 			}
-			if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
+			if got := sortedEntryBodies(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
 				t.Errorf("the stream has %q", got)
 			}
 		})
 	}
 }
 
-// A sink that was taken for dead writes no more once another has begun.
-func TestSinkTwoSinks(t *testing.T) {
+// A sink that was presumed dead can no longer write once another sink has taken over its stream.
+func TestNewSinkFencesOldSink(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	old := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: server.URL(), Stream: "s"}))
@@ -116,12 +118,12 @@ func TestSinkTwoSinks(t *testing.T) {
 	if err := next.WriteNew(t.Context(), storetest.NumberedRecords(0, 30)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sinkEntries(t, servertest.RedisClient(t, server.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
+	if got := sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(0, 30)) {
 		t.Errorf("the stream has %q", got)
 	}
 }
 
-func TestSinkSeen(t *testing.T) {
+func TestSinkStoresDedupSet(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	s := openSink(t, SinkConfig{URL: server.URL(), Stream: "s", MaxLen: 100})
@@ -139,7 +141,7 @@ func TestSinkSeen(t *testing.T) {
 	if got, err := s.Load(t.Context(), 3); err != nil || got != nil {
 		t.Errorf("loaded %q, %v", got, err)
 	}
-	if n := len(sinkEntries(t, servertest.RedisClient(t, server.URL()), "s")); n < 100 || n > 300 {
+	if n := len(sortedEntryBodies(t, servertest.RedisClient(t, server.URL()), "s")); n < 100 || n > 300 {
 		t.Errorf("the stream keeps %d entries, want about 100", n)
 	}
 }
@@ -147,17 +149,17 @@ func TestSinkSeen(t *testing.T) {
 func TestSinkMisconfigured(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t, "--requirepass", "right", "--appendfsync", "everysec")
-	at := "redis at " + server.Addr + ", stream "
+	prefix := "redis at " + server.Addr + ", stream "
 	url := func(password string) string { return "redis://:" + password + "@" + server.Addr }
 	c := servertest.RedisClient(t, url("right"))
 	if err := c.Do(t.Context(), c.B().Set().Key("text").Value("x").Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
 	for _, tc := range []struct{ url, stream, want string }{
-		{url("s3cret-canary"), "s", at + "s: WRONGPASS invalid username-password pair or user is disabled."},
-		{"redis://" + server.Addr, "s", at + "s: NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"},
-		{url("right") + "/99", "s", at + "s: DB index is out of range"},
-		{url("right"), "text", at + "text: WRONGTYPE Operation against a key holding the wrong kind of value"},
+		{url("s3cret-canary"), "s", prefix + "s: WRONGPASS invalid username-password pair or user is disabled."},
+		{"redis://" + server.Addr, "s", prefix + "s: NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"},
+		{url("right") + "/99", "s", prefix + "s: DB index is out of range"},
+		{url("right"), "text", prefix + "text: WRONGTYPE Operation against a key holding the wrong kind of value"},
 	} {
 		err := openSink(t, SinkConfig{URL: tc.url, Stream: tc.stream}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{})
 		if stream.ExitCode(err) != 78 || err.Error() != tc.want {
@@ -178,37 +180,38 @@ func TestSinkMisconfigured(t *testing.T) {
 	if n := strings.Count(log.String(), "appendfsync=everysec"); n != 1 {
 		t.Errorf("warned %d times: %s", n, &log)
 	}
-	// A Redis without memory has the sink wait, and takes what comes when there is some.
-	limit := func(to string) {
-		if err := c.Do(t.Context(), c.B().ConfigSet().ParameterValue().ParameterValue("maxmemory", to).Build()).Error(); err != nil {
+	// The sink waits while Redis is out of memory, and succeeds once there is memory again.
+	setMaxMemory := func(value string) {
+		if err := c.Do(t.Context(), c.B().ConfigSet().ParameterValue().ParameterValue("maxmemory", value).Build()).Error(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	limit("1")
+	setMaxMemory("1")
 	if err := s.Write(t.Context(), storetest.NumberedRecords(3, 10), stream.Seen{}); stream.ExitCode(err) != 75 || !strings.Contains(fmt.Sprint(err), "OOM") {
 		t.Errorf("error %v, want a Retry of OOM", err)
 	}
-	limit("0")
+	setMaxMemory("0")
 	if err := s.Write(t.Context(), storetest.NumberedRecords(3, 10), stream.Seen{}); err != nil {
 		t.Error(err)
 	}
-	// One that lost all goes on, and it is said.
+	// If Redis loses all its data, the sink continues and logs a warning.
 	if err := c.Do(t.Context(), c.B().Flushall().Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
 	if err := storetest.NewDedupSink(t, s).WriteNew(t.Context(), storetest.NumberedRecords(20, 30)); err != nil {
 		t.Error(err)
 	}
-	if got := sinkEntries(t, c, "s"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) || !strings.Contains(log.String(), "redis lost what it had acknowledged") {
+	if got := sortedEntryBodies(t, c, "s"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) || !strings.Contains(log.String(), "redis lost what it had acknowledged") {
 		t.Errorf("the stream has %q; log %s", got, &log)
 	}
 }
 
-// A server that became a replica keeps its connections, while its address leads to another: the sink connects again.
-func TestSinkFailover(t *testing.T) {
+// A server that is demoted to a replica keeps its connections, while its address leads to the new primary. The sink
+// must reconnect.
+func TestSinkReconnectsAfterFailover(t *testing.T) {
 	tier.In(t, tier.E2E)
 	old, next := servertest.Redis(t), servertest.Redis(t)
-	p := newSinkProxy(t, old.Addr)
+	p := newFaultProxy(t, old.Addr)
 	r := storetest.NewDedupSink(t, openSink(t, SinkConfig{URL: "redis://" + p.addr, Stream: "s"}))
 	if err := r.WriteNew(t.Context(), storetest.NumberedRecords(0, 10)); err != nil {
 		t.Fatal(err)
@@ -218,11 +221,11 @@ func TestSinkFailover(t *testing.T) {
 	if err := c.Do(t.Context(), c.B().Replicaof().Host(host).Port(atoi(t, port)).Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
-	p.to.Store(next.Addr)
+	p.target.Store(next.Addr)
 	if err := r.WriteNew(t.Context(), storetest.NumberedRecords(10, 20)); err != nil {
 		t.Fatal(err)
 	}
-	if got := sinkEntries(t, servertest.RedisClient(t, next.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
+	if got := sortedEntryBodies(t, servertest.RedisClient(t, next.URL()), "s"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
 		t.Errorf("the new primary has %q", got)
 	}
 }
@@ -236,15 +239,15 @@ func atoi(t *testing.T, s string) int64 {
 	return n
 }
 
-// In a cluster all keys of a stream are in its slot, whatever its name.
-func TestSinkCluster(t *testing.T) {
+// In a cluster, all keys that belong to a stream are in the stream's hash slot, whatever its name is.
+func TestSinkKeysShareClusterSlot(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--cluster-enabled", "yes")
 	c := servertest.RedisClient(t, server.URL())
 	if err := c.Do(t.Context(), c.B().ClusterAddslotsrange().StartSlotEndSlot().StartSlotEndSlot(0, 16383).Build()).Error(); err != nil {
 		t.Fatal(err)
 	}
-	for ok := false; !ok; { // within a second or two; the test's own time ends it
+	for ok := false; !ok; { // takes a second or two; bounded by the test's timeout
 		info, err := c.Do(t.Context(), c.B().ClusterInfo().Build()).ToString()
 		if err != nil {
 			t.Fatal(err)
@@ -257,51 +260,51 @@ func TestSinkCluster(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 			continue
 		}
-		if got := sinkEntries(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
+		if got := sortedEntryBodies(t, c, name); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
 			t.Errorf("stream %s has %q", name, got)
 		}
 	}
 }
 
-// sinkProxy stands between a sink and its server, and spoils what passes.
-type sinkProxy struct {
-	addr                string
-	to                  atomic.Value // where new connections lead
-	swallow, drop, hold atomic.Bool  // answers; requests; requests, until release
+// faultProxy is a TCP proxy between a sink and its server that can drop or delay messages.
+type faultProxy struct {
+	addr                                      string
+	target                                    atomic.Value // address to which new connections are forwarded
+	dropResponses, dropRequests, holdRequests atomic.Bool  // held requests wait for releaseHeldRequests
 
-	mu    sync.Mutex
-	conns []net.Conn
-	held  []func()
+	mu           sync.Mutex
+	conns        []net.Conn
+	heldRequests []func()
 }
 
-func newSinkProxy(t *testing.T, to string) *sinkProxy {
+func newFaultProxy(t *testing.T, target string) *faultProxy {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &sinkProxy{addr: l.Addr().String()}
-	p.to.Store(to)
-	var all sync.WaitGroup
-	all.Go(func() { // ended by l's end
+	p := &faultProxy{addr: l.Addr().String()}
+	p.target.Store(target)
+	var wg sync.WaitGroup
+	wg.Go(func() { // exits when l is closed
 		for {
-			near, err := l.Accept()
+			client, err := l.Accept()
 			if err != nil {
 				return
 			}
-			far, err := net.Dial("tcp", p.to.Load().(string))
+			server, err := net.Dial("tcp", p.target.Load().(string))
 			if err != nil {
-				_ = near.Close()
+				_ = client.Close()
 				continue
 			}
 			p.mu.Lock()
-			p.conns = append(p.conns, near, far)
+			p.conns = append(p.conns, client, server)
 			p.mu.Unlock()
-			answered := make(chan struct{})
-			all.Go(func() { p.requests(far, near, answered) }) // ended by near's end
-			all.Go(func() {                                    // ended by far's end
-				p.answers(near, far)
-				close(answered)
+			responsesDone := make(chan struct{})
+			wg.Go(func() { p.forwardRequests(server, client, responsesDone) }) // exits when client is closed
+			wg.Go(func() {                                                     // exits when server is closed
+				p.forwardResponses(client, server)
+				close(responsesDone)
 			})
 		}
 	})
@@ -312,72 +315,73 @@ func newSinkProxy(t *testing.T, to string) *sinkProxy {
 			_ = c.Close()
 		}
 		p.mu.Unlock()
-		all.Wait()
+		wg.Wait()
 	})
 	return p
 }
 
-// requests carries what the sink asks. A request that is dropped or held ends the sink's connection.
-func (p *sinkProxy) requests(far, near net.Conn, answered chan struct{}) {
+// forwardRequests copies the sink's requests to the server. Dropping or holding a request closes the sink's connection.
+func (p *faultProxy) forwardRequests(server, client net.Conn, responsesDone chan struct{}) {
 	buf := make([]byte, 1<<20)
 	for {
-		n, err := near.Read(buf)
+		n, err := client.Read(buf)
 		if err != nil {
-			if !p.hold.Load() {
-				_ = far.Close()
+			if !p.holdRequests.Load() {
+				_ = server.Close()
 			}
 			return
 		}
 		switch {
-		case p.hold.Load():
+		case p.holdRequests.Load():
 			text := bytes.Clone(buf[:n])
 			p.mu.Lock()
-			p.held = append(p.held, func() {
-				_, _ = far.Write(text)
-				<-answered // which the sink's end of it does not live to see
-				_ = far.Close()
+			p.heldRequests = append(p.heldRequests, func() {
+				_, _ = server.Write(text)
+				<-responsesDone // the sink's side is already closed, so it never sees the response
+				_ = server.Close()
 			})
 			p.mu.Unlock()
-			_ = near.Close()
+			_ = client.Close()
 			return
-		case p.drop.Load():
-			_ = near.Close()
-			_ = far.Close()
+		case p.dropRequests.Load():
+			_ = client.Close()
+			_ = server.Close()
 			return
 		}
-		if _, err := far.Write(buf[:n]); err != nil {
+		if _, err := server.Write(buf[:n]); err != nil {
 			return
 		}
 	}
 }
 
-// answers carries what the server answers. One that is swallowed ends the sink's connection.
-func (p *sinkProxy) answers(near, far net.Conn) {
+// forwardResponses copies the server's responses to the sink. Dropping a response closes the sink's connection.
+func (p *faultProxy) forwardResponses(client, server net.Conn) {
 	buf := make([]byte, 64<<10)
 	for {
-		n, err := far.Read(buf)
-		if err != nil || p.swallow.Load() {
-			_ = near.Close()
+		n, err := server.Read(buf)
+		if err != nil || p.dropResponses.Load() {
+			_ = client.Close()
 			return
 		}
-		if _, err := near.Write(buf[:n]); err != nil {
+		if _, err := client.Write(buf[:n]); err != nil {
 			return
 		}
 	}
 }
 
-// release has the server get what was held.
-func (p *sinkProxy) release() {
+// releaseHeldRequests delivers the held requests to the server.
+func (p *faultProxy) releaseHeldRequests() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, f := range p.held {
+	for _, f := range p.heldRequests {
 		f()
 	}
-	p.held = nil
+	p.heldRequests = nil
 }
 
-// Each line of a record has the record's headers as fields, whatever their names; the record behind it has its own. A whole file is one entry.
-func TestSinkHeaders(t *testing.T) {
+// Each line of a record gets the record's headers as fields, whatever their names are, and the next record gets only
+// its own. An entire file is a single entry.
+func TestSinkStoresHeadersAsFields(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	s := openSink(t, SinkConfig{URL: server.URL(), Stream: "s"})

@@ -24,229 +24,235 @@ import (
 )
 
 const (
-	// entriesMax is the most entries that are asked for at once: what comes is held, so that they are
-	// fewer where entries are large, and entriesBytes together.
-	entriesMax   = 64
-	entriesBytes = 1 << 20
-	// tapBlock is how long Redis may wait for an entry before it says that there is none; as often
-	// the stream is looked at, whether it is still the one that was read.
-	tapBlock = time.Second
-	// tapTimeout is how long Redis may take beyond that before the connection is taken for dead.
-	tapTimeout = 5 * time.Second
-	// tapRetryMin and tapRetryMax bound the pause before a retry.
-	tapRetryMin = 100 * time.Millisecond
-	tapRetryMax = 2 * time.Second
+	// maxBatchEntries is the most entries that one XREAD requests. A batch is held in memory, so if entries are large, the
+	// tap requests fewer of them, aiming at targetBatchBytes.
+	maxBatchEntries  = 64
+	targetBatchBytes = 1 << 20
+	// xreadBlockTimeout is how long XREAD waits for an entry before it returns none. It is also the interval at which the
+	// tap checks that the stream has not been replaced.
+	xreadBlockTimeout = time.Second
+	// tapResponseTimeout is how long Redis may take beyond that before the connection is considered dead.
+	tapResponseTimeout = 5 * time.Second
+	// minTapRetryDelay and maxTapRetryDelay bound the backoff before a retry.
+	minTapRetryDelay = 100 * time.Millisecond
+	maxTapRetryDelay = 2 * time.Second
 )
 
-// Stream says which stream is read.
+// Stream specifies the Redis stream that a tap reads.
 type Stream struct {
 	URL    string // redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// or unix://
 	Stream string
-	Field  string // that is the body; "" = the only one, or all as a JSON object
+	Field  string // field that becomes the record; "" means the only field, or all fields as a JSON object
 }
 
-// NewTap returns a tap of the entries of a stream, for ever. Each entry is a record. Its body is one field, less a final
-// newline, or all fields as a JSON object. The tap uses no consumer group: its position is an entry's ID, so the same
-// entries are the same records after a restart, on any node of the role.
+// NewTap returns a tap that follows a Redis stream indefinitely. Each entry becomes a record, whose body is either one
+// field without its final newline, or all fields as a JSON object. The tap does not use a consumer group. Its position
+// is an entry ID, so after a restart the same entries yield the same records, on any node of the role.
 //
-// Redis keeps entries that are acked until somebody trims the stream. A warning counts those that were trimmed before
-// they were read (since Redis 7). A stream that was deleted and begins anew is a stream.ErrReset. The tap waits for a
-// server that is away; a server that refuses it is a *stream.ConfigError. No error shows the URL's password.
-func NewTap(in Stream, cfg text.Config) (stream.Tap, error) {
+// Redis retains acked entries until someone trims the stream. With Redis 7 or later, the tap logs how many entries were
+// trimmed before it could read them. If the stream is deleted and recreated, the reader returns stream.ErrReset.
+//
+// The tap waits for a server that is unavailable. If the server rejects it, the error is a *stream.ConfigError. No
+// error contains the password of the URL.
+func NewTap(source Stream, cfg text.Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap redis: %w", err)
 	}
-	conn, err := NewConn(in.URL, tapTimeout)
+	conn, err := NewConn(source.URL, tapResponseTimeout)
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
 	return &redisTap{
-		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, in: in, conn: *conn,
-		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, in.Stream),
+		PartitionScope: text.NewPartitionScope(true, true), cfg: cfg, source: source, connTemplate: *conn,
+		name: fmt.Sprintf("redis://%s/%d/%s", conn.Addr, conn.DB, source.Stream),
 	}, nil
 }
 
+// redisTap is the stream.Tap that NewTap returns. It has a single partition.
 type redisTap struct {
 	text.PartitionScope
-	cfg  text.Config
-	in   Stream
-	conn Conn   // never connected: each reader has a copy
-	name string // of the partition, and in errors
+	cfg          text.Config
+	source       Stream
+	connTemplate Conn   // never connected; each reader makes a copy
+	name         string // name of the partition, also used in errors
 
-	waits atomic.Value // a string: why the reader retries
+	waitReason atomic.Value // string; why the reader is retrying
 }
 
-// Waits says why the tap waits for its server; "": it does not.
+// Waits returns the reason why the tap is waiting for its server, or "" if it is not.
 func (t *redisTap) Waits() string {
-	why, _ := t.waits.Load().(string)
-	return why
+	reason, _ := t.waitReason.Load().(string)
+	return reason
 }
 
 func (t *redisTap) Partitions(context.Context) ([]string, error) { return []string{t.name}, nil }
 
-// Open connects at the first Next: a server that is away is waited for there.
-func (t *redisTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+// Open implements stream.Tap. The reader connects in its first call of Next, and waits there for an unavailable server.
+func (t *redisTap) Open(_ context.Context, partition string, resumeAt stream.Position) (stream.Reader, error) {
 	if partition != t.name {
 		return nil, fmt.Errorf("open tap %s: it has no partition %s", t.name, partition)
 	}
-	r := &entries{tap: t, conn: t.conn, at: entryMark{how: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.in.Field)}, count: entriesMax}
-	if len(at) > 0 {
-		m, err := parseEntryMark(at)
+	r := &entryReader{tap: t, conn: t.connTemplate, pos: entryPosition{settingsHash: text.FramingRule{RecordMax: text.MaxRecordBytes(t.cfg)}.Hash("redis", t.source.Field)}, batchSize: maxBatchEntries}
+	if len(resumeAt) > 0 {
+		pos, err := parseEntryPosition(resumeAt)
 		switch {
 		case err != nil:
 			return nil, text.ResetErrorf("open tap %s: %v", t.name, err)
-		case m.how != r.at.how:
+		case pos.settingsHash != r.pos.settingsHash:
 			return nil, text.ResetErrorf("%s: another field is the body now", t.name)
 		}
-		r.at = m
+		r.pos = pos
 	}
 	return r, nil
 }
 
-// Again compares the first entry when it comes.
+// Again implements stream.Comparer. It opens the stream at its start. The reader returns a reset if the first entry
+// that it receives is not the one at the given position.
 func (t *redisTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
-	opened, err := t.Open(ctx, partition, first) // it reads nothing yet
+	opened, err := t.Open(ctx, partition, first) // does no I/O
 	if err != nil {
 		return nil, err
 	}
-	r := opened.(*entries)
-	r.first, r.at = r.at.id, entryMark{how: r.at.how}
+	r := opened.(*entryReader)
+	r.expectedFirstID, r.pos = r.pos.entryID, entryPosition{settingsHash: r.pos.settingsHash}
 	return r, nil
 }
 
-// entryMark is a place in a stream of Redis.
-type entryMark struct {
-	how  uint32
-	read uint64 // entries that the stream ever had, up to this one
-	id   string // of this one; "" = none
+// entryPosition is the position after an entry of a Redis stream.
+type entryPosition struct {
+	settingsHash uint32 // hash of the settings that determine the body of a record
+	entriesRead  uint64 // entries ever added to the stream, up to and including this one
+	entryID      string // "" at the start of the stream
 }
 
-// entryMarkVersion begins each mark of an entry.
-const entryMarkVersion = 3
+// entryPositionVersion is the first byte of an encoded entryPosition.
+const entryPositionVersion = 3
 
-func (m entryMark) append(b []byte) []byte {
-	b = append(b, entryMarkVersion)
-	b = binary.LittleEndian.AppendUint32(b, m.how)
-	b = binary.AppendUvarint(b, m.read)
-	return append(b, m.id...)
+func (p entryPosition) appendTo(b []byte) []byte {
+	b = append(b, entryPositionVersion)
+	b = binary.LittleEndian.AppendUint32(b, p.settingsHash)
+	b = binary.AppendUvarint(b, p.entriesRead)
+	return append(b, p.entryID...)
 }
 
-func parseEntryMark(b stream.Position) (m entryMark, err error) {
-	if len(b) < 6 || b[0] != entryMarkVersion {
-		return m, fmt.Errorf("mark %x: of another tap or version", []byte(b))
+func parseEntryPosition(b stream.Position) (p entryPosition, err error) {
+	if len(b) < 6 || b[0] != entryPositionVersion {
+		return p, fmt.Errorf("mark %x: of another tap or version", []byte(b))
 	}
-	m.how = binary.LittleEndian.Uint32(b[1:])
-	read, n := binary.Uvarint(b[5:])
+	p.settingsHash = binary.LittleEndian.Uint32(b[1:])
+	entriesRead, n := binary.Uvarint(b[5:])
 	if n <= 0 {
-		return m, fmt.Errorf("mark %x: cut short or damaged", []byte(b))
+		return p, fmt.Errorf("mark %x: cut short or damaged", []byte(b))
 	}
-	m.read, m.id = read, string(b[5+n:])
-	if _, _, ok := entryID(m.id); !ok {
-		return m, fmt.Errorf("mark %x: damaged", []byte(b))
+	p.entriesRead, p.entryID = entriesRead, string(b[5+n:])
+	if _, _, ok := parseEntryID(p.entryID); !ok {
+		return p, fmt.Errorf("mark %x: damaged", []byte(b))
 	}
-	return m, nil
+	return p, nil
 }
 
-// entryID reads the ID of an entry: a time in ms and a number.
-func entryID(id string) (ms, seq uint64, ok bool) {
-	a, b, _ := strings.Cut(id, "-")
-	ms, err := strconv.ParseUint(a, 10, 64)
-	seq, err2 := strconv.ParseUint(b, 10, 64)
+// parseEntryID splits an entry ID into its timestamp in milliseconds and its sequence number.
+func parseEntryID(id string) (ms, seq uint64, ok bool) {
+	msText, seqText, _ := strings.Cut(id, "-")
+	ms, err := strconv.ParseUint(msText, 10, 64)
+	seq, err2 := strconv.ParseUint(seqText, 10, 64)
 	return ms, seq, err == nil && err2 == nil
 }
 
-// before reports whether entry a comes before b.
-func before(a, b string) bool {
-	ms, seq, _ := entryID(a)
-	ms2, seq2, _ := entryID(b)
+// entryIDLess reports whether the entry ID a sorts before b.
+func entryIDLess(a, b string) bool {
+	ms, seq, _ := parseEntryID(a)
+	ms2, seq2, _ := parseEntryID(b)
 	return ms < ms2 || ms == ms2 && seq < seq2
 }
 
-// entries is the reader of a stream of Redis.
-type entries struct {
-	tap     *redisTap
-	conn    Conn
-	client  rueidis.Client // of conn, since the last read
-	at      entryMark      // of the last entry returned
-	first   string         // the ID that the next entry must have; "" = any
-	checked time.Time
-	away    time.Duration // the last pause before a retry; 0: the server answers
+// entryReader is the stream.Reader of a redisTap.
+type entryReader struct {
+	tap             *redisTap
+	conn            Conn
+	client          rueidis.Client // client of conn, as of the last call of fetchBatch
+	pos             entryPosition  // position after the last returned entry
+	expectedFirstID string         // ID that the next entry must have, or "" for any; see redisTap.Again
+	checkedAt       time.Time      // time of the last checkStream
+	retryDelay      time.Duration  // latest backoff; 0 while the server is responding
 
-	have  []rueidis.XRangeSlice // read and not returned yet
-	count int64                 // how many entries the next read asks for
-	body  []byte
-	mark  []byte
+	buffered  []rueidis.XRangeSlice // fetched, but not returned yet
+	batchSize int64                 // COUNT of the next XREAD
+	body      []byte                // reused for the body that Next returns
+	posBuf    []byte                // reused for the position that Next returns
 }
 
-// Next returns the next entry.
-func (r *entries) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	for len(r.have) == 0 {
-		if err := r.read(ctx); err != nil {
-			if err := r.wait(ctx, err); err != nil {
+// Next implements stream.Reader. An entry that cannot become a record is reported as skipped input, and yields
+// stream.ErrGap.
+func (r *entryReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	for len(r.buffered) == 0 {
+		if err := r.fetchBatch(ctx); err != nil {
+			if err := r.backOffOrFail(ctx, err); err != nil {
 				return stream.Out{}, nil, err
 			}
-		} else if r.away > 0 {
-			r.away = 0
-			r.tap.waits.Store("")
+		} else if r.retryDelay > 0 {
+			r.retryDelay = 0
+			r.tap.waitReason.Store("")
 			text.Logger(r.tap.cfg).Info("redis is back", "stream", r.tap.name)
 		}
 	}
-	e := r.have[0]
-	if r.first != "" && e.ID != r.first {
-		return stream.Out{}, nil, text.ResetErrorf("%s begins with entry %s now, and with %s before", r.tap.name, e.ID, r.first)
+	entry := r.buffered[0]
+	if r.expectedFirstID != "" && entry.ID != r.expectedFirstID {
+		return stream.Out{}, nil, text.ResetErrorf("%s begins with entry %s now, and with %s before", r.tap.name, entry.ID, r.expectedFirstID)
 	}
-	r.first = ""
-	r.have = r.have[1:]
-	r.at.id, r.at.read = e.ID, r.at.read+1
-	r.mark = r.at.append(r.mark[:0])
-	if err := r.take(e); err != nil {
+	r.expectedFirstID = ""
+	r.buffered = r.buffered[1:]
+	r.pos.entryID, r.pos.entriesRead = entry.ID, r.pos.entriesRead+1
+	r.posBuf = r.pos.appendTo(r.posBuf[:0])
+	if err := r.buildBody(entry); err != nil {
 		badinput.Report(ctx, err)
-		return stream.Out{}, r.mark, stream.ErrGap
+		return stream.Out{}, r.posBuf, stream.ErrGap
 	}
 	out := stream.Out{Body: r.body}
 	if r.tap.cfg.Origin != nil {
-		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.in.Stream, text.HeaderLine: e.ID}
+		out.Header = map[string]string{text.HeaderHost: r.conn.Addr, text.HeaderPath: r.tap.source.Stream, text.HeaderLine: entry.ID}
 	}
-	return out, r.mark, nil
+	return out, r.posBuf, nil
 }
 
-// read asks for entries, and waits for some a while.
-func (r *entries) read(ctx context.Context) error {
+// fetchBatch requests the next entries, and waits up to xreadBlockTimeout if there are none.
+func (r *entryReader) fetchBatch(ctx context.Context) error {
 	var err error
 	r.client, _, err = r.conn.Client()
 	if err != nil {
 		return err
 	}
-	if time.Since(r.checked) >= tapBlock {
-		if err := r.check(ctx); err != nil {
+	if time.Since(r.checkedAt) >= xreadBlockTimeout {
+		if err := r.checkStream(ctx); err != nil {
 			return err
 		}
-		r.checked = time.Now()
+		r.checkedAt = time.Now()
 	}
-	from := cmp.Or(r.at.id, "0-0")
-	cmd := r.client.B().Xread().Count(r.count).Block(tapBlock.Milliseconds()).Streams().Key(r.tap.in.Stream).Id(from).Build()
-	fed := stream.Starved(ctx)
-	got, err := r.client.Do(ctx, cmd).AsXReadSlices()
-	fed()
+	from := cmp.Or(r.pos.entryID, "0-0")
+	cmd := r.client.B().Xread().Count(r.batchSize).Block(xreadBlockTimeout.Milliseconds()).Streams().Key(r.tap.source.Stream).Id(from).Build()
+	doneWaiting := stream.Starved(ctx)
+	streams, err := r.client.Do(ctx, cmd).AsXReadSlices()
+	doneWaiting()
 	if err != nil && !rueidis.IsRedisNil(err) {
 		return err
 	}
-	r.have = got[r.tap.in.Stream]
-	if len(r.have) > 0 {
+	r.buffered = streams[r.tap.source.Stream]
+	if len(r.buffered) > 0 {
 		size := 0
-		for _, e := range r.have {
+		for _, e := range r.buffered {
 			for _, v := range e.FieldValues {
 				size += len(v.Value)
 			}
 		}
-		r.count = int64(max(1, min(entriesMax, entriesBytes/(size/len(r.have)+1))))
+		r.batchSize = int64(max(1, min(maxBatchEntries, targetBatchBytes/(size/len(r.buffered)+1))))
 	}
 	return nil
 }
 
-// check looks whether the stream is the one that was read, and whether entries are missing.
-func (r *entries) check(ctx context.Context) error {
-	info, err := r.client.Do(ctx, r.client.B().XinfoStream().Key(r.tap.in.Stream).Build()).AsMap()
+// checkStream returns a reset if the stream was deleted since it was last read. It logs a warning if entries were
+// removed before the tap could read them.
+func (r *entryReader) checkStream(ctx context.Context) error {
+	info, err := r.client.Do(ctx, r.client.B().XinfoStream().Key(r.tap.source.Stream).Build()).AsMap()
 	if re, ok := rueidis.IsRedisErr(err); ok && re.Error() == "no such key" {
 		err = nil
 	}
@@ -255,31 +261,32 @@ func (r *entries) check(ctx context.Context) error {
 	}
 	last := info["last-generated-id"]
 	lastID, _ := last.ToString()
-	if r.at.id != "" && (lastID == "" || before(lastID, r.at.id)) {
-		return text.ResetErrorf("%s was deleted: it was read up to entry %s, and its last is %s now", r.tap.name, r.at.id, cmp.Or(lastID, "none"))
+	if r.pos.entryID != "" && (lastID == "" || entryIDLess(lastID, r.pos.entryID)) {
+		return text.ResetErrorf("%s was deleted: it was read up to entry %s, and its last is %s now", r.tap.name, r.pos.entryID, cmp.Or(lastID, "none"))
 	}
-	value := func(key string) uint64 {
+	infoUint := func(key string) uint64 {
 		m := info[key]
 		n, _ := m.AsUint64()
 		return n
 	}
-	added, length := value("entries-added"), value("length")
-	switch gone := added - length; {
-	case info == nil || added < length: // nothing is there, or Redis before 7
-	case r.at.id == "":
-		r.at.read = gone
-	case added < r.at.read:
-		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.at.read, added)
-	case gone > r.at.read:
+	added, length := infoUint("entries-added"), infoUint("length")
+	switch removed := added - length; {
+	case info == nil || added < length: // the stream does not exist, or Redis is older than 7 and lacks entries-added
+	case r.pos.entryID == "":
+		r.pos.entriesRead = removed
+	case added < r.pos.entriesRead:
+		return text.ResetErrorf("%s was deleted: %d of its entries were read, and it had %d ever", r.tap.name, r.pos.entriesRead, added)
+	case removed > r.pos.entriesRead:
 		text.Logger(r.tap.cfg).Warn("entries were taken out of a stream of redis before they were read",
-			"stream", r.tap.name, "entries", gone-r.at.read, "behind", r.at.id)
-		r.at.read = gone
+			"stream", r.tap.name, "entries", removed-r.pos.entriesRead, "behind", r.pos.entryID)
+		r.pos.entriesRead = removed
 	}
 	return nil
 }
 
-// wait waits for a server that is away, or returns why that would not help.
-func (r *entries) wait(ctx context.Context, err error) error {
+// backOffOrFail handles an error of fetchBatch. If a retry may help, it sleeps and returns nil. Otherwise it returns
+// the error that stops the reader.
+func (r *entryReader) backOffOrFail(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
@@ -287,79 +294,80 @@ func (r *entries) wait(ctx context.Context, err error) error {
 		return err
 	}
 	if re, ok := rueidis.IsRedisErr(err); ok {
-		if passes, _ := r.conn.HandleServerError(re); !passes {
+		if transient, _ := r.conn.HandleServerError(re); !transient {
 			return &stream.ConfigError{Err: fmt.Errorf("%s: %s", r.tap.name, re.Error())}
 		}
-		if _, moved := re.IsMoved(); moved && r.away == 0 { // the next read follows it
-			return text.SleepIdle(ctx, tapRetryMin)
+		if _, moved := re.IsMoved(); moved && r.retryDelay == 0 { // the next attempt follows the redirect
+			return text.SleepIdle(ctx, minTapRetryDelay)
 		}
 	}
-	if r.away == 0 {
+	if r.retryDelay == 0 {
 		if _, ok := errors.AsType[*net.OpError](err); ok || errors.Is(err, io.EOF) {
 			err = fmt.Errorf("nobody answers: %w", err)
 		}
 		text.Logger(r.tap.cfg).Warn("redis is away: it is waited for", "stream", r.tap.name, "err", err)
-	} else { // A connection that breaks once is no reason to worry.
-		r.tap.waits.Store(fmt.Sprintf("%s: %v", r.tap.name, err))
+	} else { // Only a repeated failure appears in the status, since a single broken connection is harmless.
+		r.tap.waitReason.Store(fmt.Sprintf("%s: %v", r.tap.name, err))
 	}
-	r.away = min(max(2*r.away, tapRetryMin), tapRetryMax)
-	r.checked = time.Time{} // it may be another when it is back
-	return text.SleepIdle(ctx, r.away)
+	r.retryDelay = min(max(2*r.retryDelay, minTapRetryDelay), maxTapRetryDelay)
+	r.checkedAt = time.Time{} // the stream may have been replaced by the time the server is back
+	return text.SleepIdle(ctx, r.retryDelay)
 }
 
-// take makes the body of an entry. An entry may have a field twice, and bytes that no text in JSON can hold: it is refused then.
-func (r *entries) take(e rueidis.XRangeSlice) error {
-	refuse := func(format string, args ...any) error {
-		return &EntryError{r.tap.name, e.ID, fmt.Sprintf(format, args...)}
+// buildBody sets r.body to the record for an entry. It returns an *EntryError if the entry has a relevant field twice,
+// lacks the configured field, has bytes that a JSON string cannot hold, or is too large.
+func (r *entryReader) buildBody(entry rueidis.XRangeSlice) error {
+	reject := func(format string, args ...any) error {
+		return &EntryError{r.tap.name, entry.ID, fmt.Sprintf(format, args...)}
 	}
-	fields := make(map[string]string, len(e.FieldValues))
-	for _, f := range e.FieldValues {
-		if _, twice := fields[f.Field]; twice && (r.tap.in.Field == "" || r.tap.in.Field == f.Field) {
-			return refuse("it has field %q twice", f.Field)
+	fields := make(map[string]string, len(entry.FieldValues))
+	for _, f := range entry.FieldValues {
+		if _, duplicate := fields[f.Field]; duplicate && (r.tap.source.Field == "" || r.tap.source.Field == f.Field) {
+			return reject("it has field %q twice", f.Field)
 		}
 		fields[f.Field] = f.Value
 	}
 	r.body = r.body[:0]
-	switch value, ok := fields[r.tap.in.Field]; {
-	case r.tap.in.Field != "" && !ok:
-		return refuse("it has no field %q", r.tap.in.Field)
-	case r.tap.in.Field != "":
+	switch value, ok := fields[r.tap.source.Field]; {
+	case r.tap.source.Field != "" && !ok:
+		return reject("it has no field %q", r.tap.source.Field)
+	case r.tap.source.Field != "":
 		r.body = append(r.body, value...)
-	case len(e.FieldValues) == 1:
-		r.body = append(r.body, e.FieldValues[0].Value...)
+	case len(entry.FieldValues) == 1:
+		r.body = append(r.body, entry.FieldValues[0].Value...)
 	default:
-		for _, f := range e.FieldValues {
+		for _, f := range entry.FieldValues {
 			if !utf8.ValidString(f.Field) || !utf8.ValidString(f.Value) {
-				return refuse("field %q is no UTF-8, which JSON needs: choose the field that is the record with field", f.Field)
+				return reject("field %q is no UTF-8, which JSON needs: choose the field that is the record with field", f.Field)
 			}
 		}
 		var b bytes.Buffer
 		enc := json.NewEncoder(&b)
 		enc.SetEscapeHTML(false)
-		_ = enc.Encode(fields) // strings can be encoded; the keys are sorted, so it is the same each time
+		_ = enc.Encode(fields) // cannot fail for strings; the keys are sorted, so the output is deterministic
 		r.body = append(r.body, b.Bytes()...)
 	}
 	r.body = bytes.TrimSuffix(r.body, []byte("\n"))
-	if most := text.MaxRecordBytes(r.tap.cfg); len(r.body) > most {
-		return refuse("it has %d bytes, more than %d: raise record-max", len(r.body), most)
+	if maxBytes := text.MaxRecordBytes(r.tap.cfg); len(r.body) > maxBytes {
+		return reject("it has %d bytes, more than %d: raise record-max", len(r.body), maxBytes)
 	}
 	return nil
 }
 
-// EntryError says that an entry can be no record. The tap sets it aside.
+// EntryError reports that an entry cannot be turned into a record, and Why gives the reason. The tap skips the entry.
 type EntryError struct{ Stream, ID, Why string }
 
 func (e *EntryError) Error() string { return fmt.Sprintf("%s, entry %s: %s", e.Stream, e.ID, e.Why) }
 
-// ExitCode is EX_DATAERR of sysexits.h.
+// ExitCode returns EX_DATAERR of sysexits.h.
 func (e *EntryError) ExitCode() int { return 65 }
 
-// Done has nothing to do: the place is in the mark.
-func (r *entries) Done(stream.Position, error) {}
+// Done implements stream.Reader. It does nothing, because the position holds all progress.
+func (r *entryReader) Done(stream.Position, error) {}
 
-// Close ends the connection.
-func (r *entries) Close() error {
-	r.tap.waits.Store("")
+// Close closes the connection.
+func (r *entryReader) Close() error {
+	r.tap.waitReason.Store("")
 	r.conn.Close()
 	return nil
 }

@@ -22,10 +22,10 @@ import (
 	"weir/stream"
 )
 
-var redisAway = flag.Duration("redis-away", 300*time.Millisecond, "how long a Redis is stopped while it is read")
+var outageDuration = flag.Duration("redis-away", 300*time.Millisecond, "how long a Redis is stopped while it is read")
 
-// do runs a command, once the server has loaded what it had; its words have no spaces.
-func do(t *testing.T, c rueidis.Client, command string) {
+// runCommand runs a command, whose arguments are separated by spaces. It retries while the server is loading its data.
+func runCommand(t *testing.T, c rueidis.Client, command string) {
 	t.Helper()
 	var err error
 	for range 1000 {
@@ -41,21 +41,22 @@ func do(t *testing.T, c rueidis.Client, command string) {
 	t.Fatal(command, ": ", err)
 }
 
-func openRedis(t *testing.T, in Stream, cfg text.Config, at stream.Position) stream.Reader {
+func openReader(t *testing.T, source Stream, cfg text.Config, pos stream.Position) stream.Reader {
 	t.Helper()
-	tp, err := NewTap(in, cfg)
+	tp, err := NewTap(source, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := taptest.Open(t, tp, at)
+	r, err := taptest.Open(t, tp, pos)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return r
 }
 
-// From the mark behind its first record a stream is read from its start, if it still begins with that.
-func TestRedisAgain(t *testing.T) {
+// Given the position after the first record, Again reads a stream from its start if it still begins with that entry,
+// and returns a reset otherwise.
+func TestAgainComparesFirstEntry(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
@@ -66,31 +67,31 @@ func TestRedisAgain(t *testing.T) {
 		{"another stream", "DEL KEY;XADD KEY 5-1 body new", "reset"},
 	} {
 		key := fmt.Sprint("again", i)
-		do(t, c, "XADD "+key+" 1-1 body one")
-		do(t, c, "XADD "+key+" 2-1 body two")
+		runCommand(t, c, "XADD "+key+" 1-1 body one")
+		runCommand(t, c, "XADD "+key+" 2-1 body two")
 		tp, err := NewTap(Stream{URL: server.URL(), Stream: key}, text.Config{})
 		if err != nil {
 			t.Fatal(err)
 		}
-		at := taptest.PositionAfter(t, tp, 1)
+		firstPos := taptest.PositionAfter(t, tp, 1)
 		for command := range strings.SplitSeq(tc.change, ";") {
 			if command != "" {
-				do(t, c, strings.ReplaceAll(command, "KEY", key))
+				runCommand(t, c, strings.ReplaceAll(command, "KEY", key))
 			}
 		}
 		name, err := tp.Partitions(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}
-		r, err := tp.(*redisTap).Again(t.Context(), name[0], at)
+		r, err := tp.(*redisTap).Again(t.Context(), name[0], firstPos)
 		if err != nil {
 			t.Fatal(err)
 		}
-		body, m, err := taptest.NextWithin(t, r, 10*time.Second)
+		body, pos, err := taptest.NextWithin(t, r, 10*time.Second)
 		if errors.Is(err, stream.ErrReset) {
 			body, err = "reset", nil
-		} else if !bytes.Equal(m, at) {
-			t.Errorf("%s: the mark is %x, and was %x", tc.name, m, at)
+		} else if !bytes.Equal(pos, firstPos) {
+			t.Errorf("%s: the mark is %x, and was %x", tc.name, pos, firstPos)
 		}
 		if err != nil || body != tc.want {
 			t.Errorf("%s: got %s, want %s (%v)", tc.name, body, tc.want, err)
@@ -99,52 +100,52 @@ func TestRedisAgain(t *testing.T) {
 	}
 }
 
-// The server is killed, and frozen, while a stream is read: every entry comes once, in order, and from
-// any mark those that follow it.
-func TestRedisAway(t *testing.T) {
+// The server is killed and then frozen while a stream is read. Every entry must arrive once and in order, and a reader
+// that opens at any position must return the entries after it.
+func TestTapSurvivesOutages(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
-	r := openRedis(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, nil)
-	var marks []stream.Position
+	r := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, nil)
+	var positions []stream.Position
 	step := func(from, to int) {
 		t.Helper()
 		for i := from; i < to; i++ {
-			do(t, c, fmt.Sprintf("XADD s * body line-%d", i))
+			runCommand(t, c, fmt.Sprintf("XADD s * body line-%d", i))
 		}
 		for i := from; i < to; i++ {
-			body, m, err := taptest.NextWithin(t, r, 30*time.Second)
+			body, pos, err := taptest.NextWithin(t, r, 30*time.Second)
 			if want := fmt.Sprintf("line-%d", i); err != nil || body != want {
 				t.Fatalf("got %q, %v; want %s", body, err, want)
 			}
-			marks = append(marks, m)
+			positions = append(positions, pos)
 		}
 	}
 	step(0, 100)
 	server.Kill()
-	if _, _, err := taptest.NextWithin(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
+	if _, _, err := taptest.NextWithin(t, r, *outageDuration); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("while it is away: %v", err)
 	}
 	server.Start()
 	step(100, 200)
 	server.Freeze()
-	if _, _, err := taptest.NextWithin(t, r, *redisAway); !errors.Is(err, context.DeadlineExceeded) {
+	if _, _, err := taptest.NextWithin(t, r, *outageDuration); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("while it is frozen: %v", err)
 	}
 	server.Thaw()
 	step(200, 300)
 	for _, i := range []int{0, 99, 150, 298} {
-		again := openRedis(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, marks[i])
+		again := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{}, positions[i])
 		for j := i + 1; j < 300; j++ {
-			body, m, err := taptest.NextWithin(t, again, 10*time.Second)
-			if want := fmt.Sprintf("line-%d", j); err != nil || body != want || !bytes.Equal(m, marks[j]) {
-				t.Fatalf("from mark %d: got %q, mark %x, %v; want %s, %x", i, body, m, err, want, marks[j])
+			body, pos, err := taptest.NextWithin(t, again, 10*time.Second)
+			if want := fmt.Sprintf("line-%d", j); err != nil || body != want || !bytes.Equal(pos, positions[j]) {
+				t.Fatalf("from mark %d: got %q, mark %x, %v; want %s, %x", i, body, pos, err, want, positions[j])
 			}
 		}
 	}
 }
 
-func TestRedisBodies(t *testing.T) {
+func TestEntryBodies(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
@@ -160,20 +161,20 @@ func TestRedisBodies(t *testing.T) {
 		{"", "a 123456789", "error: STREAM, entry 1-1: it has 9 bytes, more than 8: raise record-max"},
 	} {
 		name := fmt.Sprint("s", i)
-		do(t, c, "XADD "+name+" 1-1 "+tc.entry)
-		most := 8
+		runCommand(t, c, "XADD "+name+" 1-1 "+tc.entry)
+		maxBytes := 8
 		if strings.HasPrefix(tc.want, "{") {
-			most = 0
+			maxBytes = 0
 		}
-		r := openRedis(t, Stream{URL: server.URL(), Stream: name, Field: tc.field}, text.Config{RecordMax: most}, nil)
+		r := openReader(t, Stream{URL: server.URL(), Stream: name, Field: tc.field}, text.Config{RecordMax: maxBytes}, nil)
 		var tally badinput.Counter
-		out, at, err := r.Next(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)))
+		out, pos, err := r.Next(tally.NewContext(t.Context(), slog.New(slog.DiscardHandler)))
 		got := string(out.Body)
 		if err != nil {
-			_, why := tally.Stats()
-			got = "error: " + why
-			if mark, _ := parseEntryMark(at); err != stream.ErrGap || mark.read != 1 {
-				t.Errorf("%s is no gap: %v, at %+v", tc.entry, err, mark)
+			_, reason := tally.Stats()
+			got = "error: " + reason
+			if decoded, _ := parseEntryPosition(pos); err != stream.ErrGap || decoded.entriesRead != 1 {
+				t.Errorf("%s is no gap: %v, at %+v", tc.entry, err, decoded)
 			}
 		}
 		if want := strings.ReplaceAll(tc.want, "STREAM", "redis://"+server.Addr+"/0/"+name); got != want {
@@ -182,9 +183,9 @@ func TestRedisBodies(t *testing.T) {
 	}
 }
 
-// What was taken out before it was read is said, with a count; what is gone that was read is not. A
-// stream that begins anew is a reset, whether its IDs are lower or not, while it is read or at the start.
-func TestRedisTrimmedAndDeleted(t *testing.T) {
+// Entries that were trimmed before they were read are counted in a warning, and those trimmed afterwards are not. A
+// stream that is recreated causes a reset, whether its IDs are lower or higher, both while reading and on opening.
+func TestTapDetectsTrimmedAndDeletedStream(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
@@ -200,27 +201,27 @@ func TestRedisTrimmedAndDeleted(t *testing.T) {
 			t.Run(fmt.Sprintf("%s/live=%v", tc.name, live), func(t *testing.T) {
 				key := fmt.Sprintf("s%d-%v", i, live)
 				for j := 1; j <= 10; j++ {
-					do(t, c, fmt.Sprintf("XADD %s %d-1 id %d-1", key, j, j))
+					runCommand(t, c, fmt.Sprintf("XADD %s %d-1 id %d-1", key, j, j))
 				}
 				var log bytes.Buffer
 				in, cfg := Stream{URL: server.URL(), Stream: key}, text.Config{Log: slog.New(slog.NewTextHandler(&log, nil))}
-				r := openRedis(t, in, cfg, nil)
-				r.(*entries).count = 1 // reads nothing ahead
-				var at stream.Position
+				r := openReader(t, in, cfg, nil)
+				r.(*entryReader).batchSize = 1 // disables read-ahead
+				var pos stream.Position
 				for range 3 {
 					var err error
-					if _, at, err = taptest.NextWithin(t, r, 10*time.Second); err != nil {
+					if _, pos, err = taptest.NextWithin(t, r, 10*time.Second); err != nil {
 						t.Fatal(err)
 					}
-					r.(*entries).count = 1
+					r.(*entryReader).batchSize = 1
 				}
 				for _, command := range strings.Split(tc.change, ";") {
-					do(t, c, strings.ReplaceAll(command, "KEY", key))
+					runCommand(t, c, strings.ReplaceAll(command, "KEY", key))
 				}
 				if live {
-					r.(*entries).checked = time.Time{} // a second has passed
+					r.(*entryReader).checkedAt = time.Time{} // makes the next check due
 				} else {
-					r = openRedis(t, in, cfg, at)
+					r = openReader(t, in, cfg, pos)
 				}
 				body, _, err := taptest.NextWithin(t, r, 10*time.Second)
 				switch {
@@ -239,17 +240,17 @@ func TestRedisTrimmedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestRedisRefuses(t *testing.T) {
+func TestTapRejectedByServer(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t, "--requirepass", "right")
 	c := servertest.RedisClient(t, "redis://:right@"+server.Addr)
-	do(t, c, "SET text x")
+	runCommand(t, c, "SET text x")
 	for _, tc := range []struct{ url, want string }{
 		{"redis://:wrong@" + server.Addr, "redis://" + server.Addr + "/0/text: WRONGPASS invalid username-password pair or user is disabled."},
 		{"redis://" + server.Addr, "redis://" + server.Addr + "/0/text: NOAUTH"},
 		{"redis://:right@" + server.Addr, "redis://" + server.Addr + "/0/text: WRONGTYPE Operation against a key holding the wrong kind of value"},
 	} {
-		_, _, err := taptest.NextWithin(t, openRedis(t, Stream{URL: tc.url, Stream: "text"}, text.Config{}, nil), 10*time.Second)
+		_, _, err := taptest.NextWithin(t, openReader(t, Stream{URL: tc.url, Stream: "text"}, text.Config{}, nil), 10*time.Second)
 		if err == nil || !strings.HasPrefix(err.Error(), tc.want) || stream.ExitCode(err) != 78 {
 			t.Errorf("error %v of exit code %d, want %s", err, stream.ExitCode(err), tc.want)
 		}
@@ -259,7 +260,7 @@ func TestRedisRefuses(t *testing.T) {
 	}
 }
 
-func TestLagOfRedis(t *testing.T) {
+func TestTapLag(t *testing.T) {
 	tier.In(t, tier.Gate)
 	server := servertest.Redis(t)
 	c := servertest.RedisClient(t, server.URL())
@@ -268,19 +269,19 @@ func TestLagOfRedis(t *testing.T) {
 		t.Errorf("without a stream the lag is %+v", lag)
 	}
 	for i := range 5 {
-		do(t, c, fmt.Sprintf("XADD s %d-1 body x", i+1))
+		runCommand(t, c, fmt.Sprintf("XADD s %d-1 body x", i+1))
 	}
 	_, all := taptest.ReadPositions(t, tp, 5)
 	for _, step := range []struct {
 		command string
-		at      stream.Position
+		pos     stream.Position
 		want    int64
 	}{
 		{"PING", nil, 5}, {"PING", all[1], 3}, {"PING", all[4], 0}, {"XADD s 6-1 body x", all[4], 1}, {"XDEL s 6-1", all[4], 0},
 		{"XTRIM s MAXLEN 2", all[0], 2}, {"DEL s", all[4], 0}, {"XADD s 1-1 body x", all[4], 1},
 	} {
-		do(t, c, step.command)
-		if got := taptest.TotalLag(t, tp, step.at).Behind; got != step.want {
+		runCommand(t, c, step.command)
+		if got := taptest.TotalLag(t, tp, step.pos).Behind; got != step.want {
 			t.Errorf("after %s, %d entries are left, want %d", step.command, got, step.want)
 		}
 	}
@@ -290,11 +291,11 @@ func TestLagOfRedis(t *testing.T) {
 	}
 }
 
-func TestOriginOfEntries(t *testing.T) {
+func TestTapSetsOriginHeaders(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Redis(t)
-	do(t, servertest.RedisClient(t, server.URL()), "XADD s 1-7 body one")
-	r := openRedis(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{Origin: &text.Origin{Host: "h"}}, nil)
+	runCommand(t, servertest.RedisClient(t, server.URL()), "XADD s 1-7 body one")
+	r := openReader(t, Stream{URL: server.URL(), Stream: "s"}, text.Config{Origin: &text.Origin{Host: "h"}}, nil)
 	o, _, err := r.Next(t.Context())
 	if want := map[string]string{"host": server.Addr, "path": "s", "line": "1-7"}; err != nil || !maps.Equal(o.Header, want) {
 		t.Errorf("headers %v, %v, want %v", o.Header, err, want)

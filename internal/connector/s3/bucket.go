@@ -25,116 +25,120 @@ import (
 )
 
 const (
-	// answerWait is how long a sink waits for the answer to a small request, and for each page of a listing.
-	answerWait = 10 * time.Second
-	// uploadWait is how long an upload may stand still. That includes the time in which the socket's buffer empties.
-	uploadWait = 30 * time.Second
+	// responseTimeout is how long a sink waits for the response to a small request, and for each page of a listing.
+	responseTimeout = 10 * time.Second
+	// uploadStallTimeout is how long an upload may go without progress. That includes the time for the socket's send buffer
+	// to drain.
+	uploadStallTimeout = 30 * time.Second
 )
 
 // Errors of Bucket.Put.
 var (
-	// ErrKeyExists says that the key has an object already.
+	// ErrKeyExists reports that an object with the key already exists.
 	ErrKeyExists = errors.New("the key is taken")
-	// ErrObjectRejected is wrapped by the sentence about an object whose size or key the store does not take.
+	// ErrObjectRejected is wrapped by the error for an object whose size or key the store does not accept.
 	ErrObjectRejected = errors.New("the store does not take the object")
 )
 
-// Bucket makes the requests of a sink, each once and within a time limit. Its errors are a stream.Retry or a *stream.ConfigError, unless
-// its context has ended or a method names others. Any goroutine may use it.
+// Bucket sends the requests of the S3 sinks. It attempts each request once, within a time limit, and leaves retries to
+// the caller. Its errors are a stream.Retry or a *stream.ConfigError, unless the context is done or a method documents
+// others. It is safe for concurrent use.
 type Bucket struct {
 	Client *Client
 	Name   string
-	Own    bool // No other node writes the same keys.
+	Own    bool // no other node writes the same keys
 }
 
 // Upload is an object to be stored.
 type Upload struct {
 	Key     string
-	Body    [][]byte          // in pieces, so that it grows without being copied
-	Meta    map[string]string // The names are in the canonical form of HTTP headers.
-	Replace bool              // Without it, an object that has the key stays, and the error is ErrKeyExists.
+	Body    [][]byte          // in chunks, so that it can grow without being copied
+	Meta    map[string]string // user metadata; the names are in the canonical form of HTTP headers
+	Replace bool              // if false, an existing object is left alone and Put returns ErrKeyExists
 }
 
-// Put stores an object. After a Retry the store may have it nevertheless.
+// Put stores an object. If it returns a stream.Retry, the object may have been stored nevertheless.
 func (b Bucket) Put(ctx context.Context, u Upload) error {
-	at := Address{Bucket: b.Name, Key: u.Key}
+	addr := Address{Bucket: b.Name, Key: u.Key}
 	sum, size := md5.New(), int64(0)
-	for _, piece := range u.Body {
-		sum.Write(piece)
-		size += int64(len(piece))
+	for _, chunk := range u.Body {
+		sum.Write(chunk)
+		size += int64(len(chunk))
 	}
 	switch {
 	case len(u.Key) > urltemplate.MaxS3KeyBytes:
-		return refusal{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", at, len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("the key of %.80s… has %d bytes, and S3 takes at most %d", addr, len(u.Key), urltemplate.MaxS3KeyBytes), ErrObjectRejected}
 	case size > urltemplate.MaxS3PutBytes:
-		return refusal{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", at, size), ErrObjectRejected}
+		return rejectionError{fmt.Sprintf("%s would have %d bytes, and S3 takes at most 5 GiB in one request", addr, size), ErrObjectRejected}
 	}
 	in := sdk.PutObjectInput{
-		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: optional(mime.TypeByExtension(path.Ext(u.Key))),
+		Bucket: &b.Name, Key: &u.Key, Metadata: u.Meta, ContentType: nilIfEmpty(mime.TypeByExtension(path.Ext(u.Key))),
 		ContentLength: &size, ContentMD5: new(base64.StdEncoding.EncodeToString(sum.Sum(nil))),
 	}
 	if u.Replace {
-		return b.send(ctx, in, u.Body)
+		return b.putOnce(ctx, in, u.Body)
 	}
-	return b.create(ctx, in, u.Body)
+	return b.putIfAbsent(ctx, in, u.Body)
 }
 
-// errUnconditional says that the store refuses an upload with If-None-Match.
-var errUnconditional = errors.New("the store has no conditional uploads, so nodes could replace each other's objects: put {node} in the address")
+// errNoConditionalPut reports that the store does not support uploads with If-None-Match.
+var errNoConditionalPut = errors.New("the store has no conditional uploads, so nodes could replace each other's objects: put {node} in the address")
 
-// create stores an object unless its key is taken. If the store cannot check that, create looks first, which is safe only for one writer.
-func (b Bucket) create(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
-	if !b.Client.unconditional.Load() {
+// putIfAbsent stores an object unless its key exists. If the store lacks conditional uploads, it checks for the key
+// in a separate request. That is safe only with a single writer, so it requires b.Own.
+func (b Bucket) putIfAbsent(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
+	if !b.Client.lacksConditionalPut.Load() {
 		conditional := in
 		conditional.IfNoneMatch = new("*")
-		if err := b.send(ctx, conditional, body); !b.Own || !errors.Is(err, errUnconditional) {
+		if err := b.putOnce(ctx, conditional, body); !b.Own || !errors.Is(err, errNoConditionalPut) {
 			return err
 		}
-		b.Client.unconditional.Store(true)
+		b.Client.lacksConditionalPut.Store(true)
 	}
-	if there, err := b.GetMetadata(ctx, *in.Key); err != nil || there != nil {
+	if existing, err := b.GetMetadata(ctx, *in.Key); err != nil || existing != nil {
 		return cmp.Or(err, ErrKeyExists)
 	}
-	return b.send(ctx, in, body)
+	return b.putOnce(ctx, in, body)
 }
 
-// send makes the request of an upload.
-func (b Bucket) send(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
-	at := Address{Bucket: b.Name, Key: *in.Key}
-	ctx, limit := timeLimit(ctx, uploadWait)
-	defer limit.end(nil)
-	err := b.Client.call(ctx, b.Name, func(signed option) error {
-		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), limit)
-		_, err := b.Client.api.PutObject(ctx, &in, signed, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
+// putOnce sends one PutObject request, and translates the error responses that are specific to uploads.
+func (b Bucket) putOnce(ctx context.Context, in sdk.PutObjectInput, body [][]byte) error {
+	addr := Address{Bucket: b.Name, Key: *in.Key}
+	ctx, watchdog := withStallTimeout(ctx, uploadStallTimeout)
+	defer watchdog.finish(nil)
+	err := b.Client.callInBucketRegion(ctx, b.Name, func(sign requestOption) error {
+		in.Body = io.TeeReader(new(net.Buffers(slices.Clone(body))), watchdog)
+		_, err := b.Client.api.PutObject(ctx, &in, sign, sdk.WithAPIOptions(v4.SwapComputePayloadSHA256ForUnsignedPayloadMiddleware))
 		return err
 	})
-	switch answer := answerOf(err); {
-	case in.IfNoneMatch != nil && (answer.status == http.StatusNotImplemented || answer.code == "NotImplemented"):
-		return &stream.ConfigError{Err: errUnconditional}
-	case answer.status == http.StatusPreconditionFailed:
+	switch response := errorResponseOf(err); {
+	case in.IfNoneMatch != nil && (response.status == http.StatusNotImplemented || response.code == "NotImplemented"):
+		return &stream.ConfigError{Err: errNoConditionalPut}
+	case response.status == http.StatusPreconditionFailed:
 		return ErrKeyExists
-	case answer.code == "EntityTooLarge", answer.status == http.StatusRequestEntityTooLarge:
-		return refusal{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", at, *in.ContentLength), ErrObjectRejected}
-	case answer.code == "KeyTooLongError", answer.code == "XMinioInvalidObjectName", answer.code == "XMinioInvalidResourceName",
-		answer.code == "XMinioObjectExistsAsDirectory", answer.code == "XMinioParentIsObject":
-		return refusal{fmt.Sprintf("no object can be called %s (%s)", at, answer.code), ErrObjectRejected}
-	case answer.code == "BadDigest":
-		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", at))
+	case response.code == "EntityTooLarge", response.status == http.StatusRequestEntityTooLarge:
+		return rejectionError{fmt.Sprintf("%s would have %d bytes, which is above the store's limit", addr, *in.ContentLength), ErrObjectRejected}
+	case response.code == "KeyTooLongError", response.code == "XMinioInvalidObjectName", response.code == "XMinioInvalidResourceName",
+		response.code == "XMinioObjectExistsAsDirectory", response.code == "XMinioParentIsObject":
+		return rejectionError{fmt.Sprintf("no object can be called %s (%s)", addr, response.code), ErrObjectRejected}
+	case response.code == "BadDigest":
+		return stream.Retry(0, fmt.Errorf("%s was damaged on its way to the store", addr))
 	}
-	return b.judge(ctx, err, at.Key)
+	return b.classifyError(ctx, err, addr.Key)
 }
 
-// GetMetadata returns the metadata of an object; nil: there is no such object. It asks by GET, since the answer to a HEAD has no reason for an error.
+// GetMetadata returns the user metadata of an object, or nil if the object does not exist. It uses GET, because an
+// error response to HEAD has no body that gives the reason.
 func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string, error) {
-	ctx, limit := timeLimit(ctx, answerWait)
-	defer limit.end(nil)
-	out, err := b.Client.get(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
-	if err = b.judge(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
+	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
+	defer watchdog.finish(nil)
+	out, err := b.Client.getObject(ctx, &sdk.GetObjectInput{Bucket: &b.Name, Key: &key})
+	if err = b.classifyError(ctx, err, key); errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
 	}
-	_ = out.Body.Close() // Nothing of it is needed.
+	_ = out.Body.Close() // The body is not needed.
 	meta := make(map[string]string)
 	for name, value := range out.Metadata {
 		meta[http.CanonicalHeaderKey(name)] = value
@@ -142,22 +146,24 @@ func (b Bucket) GetMetadata(ctx context.Context, key string) (map[string]string,
 	return meta, nil
 }
 
-// ListKeys calls more for the keys with a prefix that come after a key, in ascending order, until it returns false.
-func (b Bucket) ListKeys(ctx context.Context, prefix, after string, more func(key string) bool) error {
-	return b.objects(ctx, prefix, after, func(key string, _ read.Object) bool { return more(key) })
+// ListKeys calls yield for the keys that have the prefix and sort after the key after, in ascending order, until yield
+// returns false.
+func (b Bucket) ListKeys(ctx context.Context, prefix, after string, yield func(key string) bool) error {
+	return b.listObjects(ctx, prefix, after, func(key string, _ read.Object) bool { return yield(key) })
 }
 
-// objects is Keys with what the listing says of each object.
-func (b Bucket) objects(ctx context.Context, prefix, after string, more func(key string, o read.Object) bool) error {
-	ctx, limit := timeLimit(ctx, answerWait)
-	defer limit.end(nil)
-	l := &listing{prefix: Address{Bucket: b.Name, Key: prefix}, deep: true, after: after}
-	err := b.Client.list(ctx, l, limit.extend, more)
-	return b.judge(ctx, err, prefix)
+// listObjects is like ListKeys, but also passes the size, time and version of each object.
+func (b Bucket) listObjects(ctx context.Context, prefix, after string, yield func(key string, o read.Object) bool) error {
+	ctx, watchdog := withStallTimeout(ctx, responseTimeout)
+	defer watchdog.finish(nil)
+	l := &listCursor{prefix: Address{Bucket: b.Name, Key: prefix}, recursive: true, lastKey: after}
+	err := b.Client.listObjects(ctx, l, watchdog.extend, yield)
+	return b.classifyError(ctx, err, prefix)
 }
 
-// judge gives the error of a request its meaning for a sink.
-func (b Bucket) judge(ctx context.Context, err error, key string) error {
+// classifyError converts the error of a request to a stream.Retry if it is transient, and to a *stream.ConfigError if
+// not.
+func (b Bucket) classifyError(ctx context.Context, err error, key string) error {
 	if err == nil {
 		return nil
 	}
@@ -174,8 +180,9 @@ func (b Bucket) judge(ctx context.Context, err error, key string) error {
 
 var errTimedOut = errors.New("the request timed out")
 
-// timeLimit returns the context of a request, which ends with errTimedOut if that makes no progress.
-func timeLimit(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
-	w := newWatchdog(ctx, limit, fmt.Errorf("%w after %v", errTimedOut, limit))
+// withStallTimeout returns a context for a request, which is canceled with errTimedOut if the request makes no progress
+// for the duration of timeout.
+func withStallTimeout(ctx context.Context, timeout time.Duration) (context.Context, *watchdog) {
+	w := newWatchdog(ctx, timeout, fmt.Errorf("%w after %v", errTimedOut, timeout))
 	return w.ctx, w
 }

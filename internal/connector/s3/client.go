@@ -1,5 +1,5 @@
-// Package s3 reads and writes the objects of Amazon S3, and of stores with the same API. It takes its settings from the AWS_* variables
-// and files, as the AWS CLI does. No error shows a credential.
+// Package s3 reads and writes objects in Amazon S3, and in stores with the same API. Like the AWS CLI, it takes its
+// settings from the AWS_* environment variables and the shared configuration files. No error contains a credential.
 package s3
 
 import (
@@ -26,47 +26,49 @@ import (
 )
 
 const (
-	// idleMax is how many connections stay open between requests: one for each partition of a tap.
-	idleMax = 64
-	// refusalBytesMax is how much is read of the body of an error. Those of S3 have a few KB at most.
-	refusalBytesMax = 64 << 10
-	// regionHeader is where an answer names the region of its bucket.
+	// maxIdleConns is how many connections stay open between requests: one for each partition that a tap can have.
+	maxIdleConns = 64
+	// maxErrorBodyBytes limits how much of an error response is read. Those of S3 have a few KB at most.
+	maxErrorBodyBytes = 64 << 10
+	// regionHeader is the response header that names the region of the bucket.
 	regionHeader = "X-Amz-Bucket-Region"
 )
 
 // Address is a bucket and a key.
 type Address = urltemplate.S3Location
 
-// Client makes each request once: its caller retries, and bounds the time. Any goroutine may use it.
+// Client wraps the AWS SDK for the S3 tap and sinks. It adds region discovery and anonymous access. It does not retry
+// failed requests or limit their time; both are up to the caller. It is safe for concurrent use.
 type Client struct {
-	api     *sdk.Client
-	http    httpClient
-	host    string // for messages
-	keys    *keyring
-	region  string   // of the settings
-	regions sync.Map // by bucket, the region that the store has named instead
+	api           *sdk.Client
+	http          httpClient
+	host          string // host of the endpoint, for error messages
+	credentials   *credentialCache
+	defaultRegion string   // from the AWS settings
+	bucketRegions sync.Map // bucket name -> region, for buckets that the store reported to be elsewhere
 
-	unconditional atomic.Bool // The store refuses uploads with If-None-Match.
+	lacksConditionalPut atomic.Bool // the store rejects uploads with If-None-Match
 }
 
-// NewClient returns a client with the settings of the environment. It sends nothing. Its error is a *stream.ConfigError.
+// NewClient returns a client with the settings from the environment. It sends no request. An error is a
+// *stream.ConfigError.
 func NewClient() (*Client, error) {
-	cfg, err := loadConfig(context.Background()) // It only reads files.
+	cfg, err := loadConfig(context.Background()) // only reads local files
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
 	}
-	c := &Client{http: newHTTPClient(cfg), host: "s3.amazonaws.com", keys: newKeyring(), region: cfg.Region}
+	c := &Client{http: newHTTPClient(cfg), host: "s3.amazonaws.com", credentials: newCredentialCache(), defaultRegion: cfg.Region}
 	c.api = sdk.NewFromConfig(cfg, func(o *sdk.Options) {
 		o.HTTPClient = c.http
-		o.Credentials = c.keys
+		o.Credentials = c.credentials
 		o.RetryMaxAttempts = 0
-		// Many stores know neither Expect nor the newer checksums. Uploads have Content-MD5.
+		// Many stores support neither the Expect header nor the newer checksums. Uploads carry Content-MD5 instead.
 		o.ContinueHeaderThresholdBytes = -1
 		o.RequestChecksumCalculation = aws.RequestChecksumCalculationWhenRequired
 		o.ResponseChecksumValidation = aws.ResponseChecksumValidationWhenRequired
 		if o.BaseEndpoint != nil {
-			c.host, err = hostOf(*o.BaseEndpoint)
-			o.UsePathStyle = !strings.HasSuffix(c.host, ".aliyuncs.com") // Alibaba takes the bucket only as part of the host.
+			c.host, err = endpointHost(*o.BaseEndpoint)
+			o.UsePathStyle = !strings.HasSuffix(c.host, ".aliyuncs.com") // Alibaba Cloud accepts the bucket only as part of the host name.
 		}
 	})
 	if err != nil {
@@ -75,7 +77,7 @@ func NewClient() (*Client, error) {
 	return c, nil
 }
 
-func hostOf(endpoint string) (string, error) {
+func endpointHost(endpoint string) (string, error) {
 	u, err := url.Parse(endpoint)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil {
 		return "", errors.New("AWS_ENDPOINT_URL or the profile's endpoint_url must be http://HOST:PORT or https://HOST, without a user")
@@ -83,93 +85,95 @@ func hostOf(endpoint string) (string, error) {
 	return u.Host, nil
 }
 
-// Close closes the connections that no request uses. The client may be used again.
+// Close closes the idle connections. The client remains usable.
 func (c *Client) Close() { c.http.CloseIdleConnections() }
 
-// option gives a request its region and its keys.
-type option = func(*sdk.Options)
+// requestOption sets the region and the credentials with which a request is signed.
+type requestOption = func(*sdk.Options)
 
-// call makes a request about a bucket. If the store names another region, it makes the request again for that one, as the AWS CLI does.
-func (c *Client) call(ctx context.Context, bucket string, request func(option) error) error {
-	keys, err := c.keys.Retrieve(ctx)
+// callInBucketRegion runs a request for a bucket. If the response shows that the bucket is in another region, it
+// remembers that region and repeats the request there, as the AWS CLI does.
+func (c *Client) callInBucketRegion(ctx context.Context, bucket string, request func(requestOption) error) error {
+	creds, err := c.credentials.Retrieve(ctx)
 	if err != nil {
 		return err
 	}
 	region := c.regionOf(bucket)
-	signed := func(o *sdk.Options) {
+	sign := func(o *sdk.Options) {
 		o.Region = region
-		if keys.Source == nobody {
+		if creds.Source == anonymousSource {
 			o.Credentials = nil
 		}
 	}
-	err = request(signed)
-	a := answerOf(err)
-	if a.region == "" && (a.status == http.StatusMovedPermanently || a.code == "BadRequest" || a.code == "AuthorizationHeaderMalformed") {
-		head, failed := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, signed)
-		a.region = answerOf(failed).region
-		if failed == nil {
-			a.region = aws.ToString(head.BucketRegion)
+	err = request(sign)
+	response := errorResponseOf(err)
+	if response.region == "" && (response.status == http.StatusMovedPermanently || response.code == "BadRequest" || response.code == "AuthorizationHeaderMalformed") {
+		head, headErr := c.api.HeadBucket(ctx, &sdk.HeadBucketInput{Bucket: &bucket}, sign)
+		response.region = errorResponseOf(headErr).region
+		if headErr == nil {
+			response.region = aws.ToString(head.BucketRegion)
 		}
 	}
-	if a.region == "" || a.region == region {
+	if response.region == "" || response.region == region {
 		return err
 	}
-	region = a.region
-	c.regions.Store(bucket, region)
-	return request(signed)
+	region = response.region
+	c.bucketRegions.Store(bucket, region)
+	return request(sign)
 }
 
 func (c *Client) regionOf(bucket string) string {
-	if region, named := c.regions.Load(bucket); named {
+	if region, ok := c.bucketRegions.Load(bucket); ok {
 		return region.(string)
 	}
-	return c.region
+	return c.defaultRegion
 }
 
-// get begins a download.
-func (c *Client) get(ctx context.Context, in *sdk.GetObjectInput) (out *sdk.GetObjectOutput, err error) {
-	err = c.call(ctx, *in.Bucket, func(signed option) error {
-		out, err = c.api.GetObject(ctx, in, signed)
+// getObject starts a download. The caller must close the body.
+func (c *Client) getObject(ctx context.Context, in *sdk.GetObjectInput) (out *sdk.GetObjectOutput, err error) {
+	err = c.callInBucketRegion(ctx, *in.Bucket, func(sign requestOption) error {
+		out, err = c.api.GetObject(ctx, in, sign)
 		return err
 	})
 	return out, err
 }
 
-// listing is a list of the objects with a prefix, and how much of it was read.
-type listing struct {
-	prefix Address
-	deep   bool   // It also has the keys with a slash after the prefix.
-	after  string // The next key is above this one.
+// listCursor describes a listing of the objects with a prefix, and tracks its progress so that a retry can resume it.
+type listCursor struct {
+	prefix    Address
+	recursive bool   // also list the keys that have a slash after the prefix
+	lastKey   string // the listing continues after this key
 }
 
-// list calls each for the objects of a listing, until it returns false. It calls alive for each page.
-func (c *Client) list(ctx context.Context, l *listing, alive func(), each func(key string, o read.Object) bool) error {
-	in := &sdk.ListObjectsV2Input{Bucket: &l.prefix.Bucket, Prefix: &l.prefix.Key, StartAfter: optional(l.after), EncodingType: "url"}
-	if !l.deep {
+// listObjects calls yield for each remaining object of a listing, until yield returns false. It calls onPage whenever a
+// page arrives, as a sign of progress.
+func (c *Client) listObjects(ctx context.Context, l *listCursor, onPage func(), yield func(key string, o read.Object) bool) error {
+	in := &sdk.ListObjectsV2Input{Bucket: &l.prefix.Bucket, Prefix: &l.prefix.Key, StartAfter: nilIfEmpty(l.lastKey), EncodingType: "url"}
+	if !l.recursive {
 		in.Delimiter = new("/")
 	}
 	for {
 		var page *sdk.ListObjectsV2Output
-		err := c.call(ctx, l.prefix.Bucket, func(signed option) (err error) {
-			page, err = c.api.ListObjectsV2(ctx, in, signed)
+		err := c.callInBucketRegion(ctx, l.prefix.Bucket, func(sign requestOption) (err error) {
+			page, err = c.api.ListObjectsV2(ctx, in, sign)
 			return err
 		})
 		if err != nil {
 			return err
 		}
-		alive()
+		onPage()
 		for _, o := range page.Contents {
 			key := aws.ToString(o.Key)
-			if plain, err := url.QueryUnescape(key); err == nil && page.EncodingType == in.EncodingType {
-				key = plain
+			if decoded, err := url.QueryUnescape(key); err == nil && page.EncodingType == in.EncodingType {
+				key = decoded
 			}
-			l.after = key
-			if !each(key, objectOf(Address{Bucket: l.prefix.Bucket, Key: key}, o.Size, o.LastModified, o.ETag)) {
+			l.lastKey = key
+			if !yield(key, newObjectInfo(Address{Bucket: l.prefix.Bucket, Key: key}, o.Size, o.LastModified, o.ETag)) {
 				return nil
 			}
 		}
 		switch next := aws.ToString(page.NextContinuationToken); {
-		case in.ContinuationToken != nil && page.IsTruncated == nil && len(page.Contents) == 0: // The SDK takes any body for a page.
+		case in.ContinuationToken != nil && page.IsTruncated == nil && len(page.Contents) == 0: // The SDK parses any body as an empty page.
 			return errors.New("a page of the listing is missing")
 		case !aws.ToBool(page.IsTruncated):
 			return nil
@@ -180,80 +184,85 @@ func (c *Client) list(ctx context.Context, l *listing, alive func(), each func(k
 	}
 }
 
-// objectOf describes an object. Stored positions depend on the precision of its time and on the form of its version.
-func objectOf(at Address, size *int64, written *time.Time, etag *string) read.Object {
-	return read.Object{Path: at.String(), Size: aws.ToInt64(size), Written: aws.ToTime(written).Truncate(time.Millisecond), Version: versionOf(etag)}
+// newObjectInfo builds the description of an object. The stored positions of taps depend on the precision of its time
+// and on the format of its version, so neither may change.
+func newObjectInfo(addr Address, size *int64, modifiedAt *time.Time, etag *string) read.Object {
+	return read.Object{Path: addr.String(), Size: aws.ToInt64(size), Written: aws.ToTime(modifiedAt).Truncate(time.Millisecond), Version: versionFromETag(etag)}
 }
 
-// versionOf returns an ETag without its quotes. A store makes it weak when it decompresses the object.
-func versionOf(etag *string) string {
+// versionFromETag strips the quotes and the weak prefix W/ from an ETag. A store marks the ETag as weak when it
+// decompresses the object.
+func versionFromETag(etag *string) string {
 	return strings.Trim(strings.TrimPrefix(aws.ToString(etag), "W/"), `"`)
 }
 
-// optional returns nil for an empty text, so that a request leaves it out.
-func optional(text string) *string {
+// nilIfEmpty returns nil for an empty string, so that the parameter is omitted from a request.
+func nilIfEmpty(text string) *string {
 	if text == "" {
 		return nil
 	}
 	return &text
 }
 
-// httpClient sends the requests of the SDK. It follows no redirect, since that needs another signature.
+// httpClient sends the requests of the SDK. It does not follow redirects, since those would need a new signature.
 type httpClient struct{ *http.Client }
 
 func newHTTPClient(cfg aws.Config) httpClient {
-	transport := cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport() // It trusts the authorities of the settings.
-	transport.MaxIdleConnsPerHost = idleMax
+	transport := cfg.HTTPClient.(*awshttp.BuildableClient).GetTransport() // trusts the configured CA bundle
+	transport.MaxIdleConnsPerHost = maxIdleConns
 	transport.Protocols = new(http.Protocols)
-	transport.Protocols.SetHTTP1(true) // HTTP/2 would retry on the connection that is silent.
+	transport.Protocols.SetHTTP1(true) // With HTTP/2, a retry would reuse the connection that has stalled.
 	transport.TLSClientConfig.NextProtos = nil
 	return httpClient{&http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}}
 }
 
-// Do limits the body of an error, and copies its region to the header, since the SDK drops that field.
+// Do sends a request. For an error response, it limits the size of the body, and copies the region from the body to
+// regionHeader, because the SDK discards that field.
 func (c httpClient) Do(r *http.Request) (*http.Response, error) {
 	res, err := c.Client.Do(r)
 	if err != nil || res.StatusCode < http.StatusMultipleChoices {
 		return res, err
 	}
 	defer res.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(res.Body, refusalBytesMax))
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxErrorBodyBytes))
 	if err != nil {
 		return nil, err
 	}
-	var said struct{ Region string }
-	if xml.Unmarshal(body, &said) == nil && said.Region != "" {
-		res.Header.Set(regionHeader, said.Region)
+	var errorBody struct{ Region string }
+	if xml.Unmarshal(body, &errorBody) == nil && errorBody.Region != "" {
+		res.Header.Set(regionHeader, errorBody.Region)
 	}
 	res.Body = io.NopCloser(bytes.NewReader(body))
 	return res, nil
 }
 
-// watchdog ends a request that makes no progress.
+// watchdog cancels the context of a request that makes no progress for the duration of timeout.
 type watchdog struct {
-	ctx    context.Context
-	cancel context.CancelCauseFunc
-	timer  *time.Timer
-	limit  time.Duration
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	timer   *time.Timer
+	timeout time.Duration
 }
 
-func newWatchdog(ctx context.Context, limit time.Duration, why error) *watchdog {
-	w := &watchdog{limit: limit}
+func newWatchdog(ctx context.Context, timeout time.Duration, cause error) *watchdog {
+	w := &watchdog{timeout: timeout}
 	w.ctx, w.cancel = context.WithCancelCause(ctx)
-	w.timer = time.AfterFunc(limit, func() { w.cancel(why) })
+	w.timer = time.AfterFunc(timeout, func() { w.cancel(cause) })
 	return w
 }
 
-func (w *watchdog) extend() { w.timer.Reset(w.limit) }
+// extend restarts the timeout.
+func (w *watchdog) extend() { w.timer.Reset(w.timeout) }
 
-// Write takes a copy of the bytes that are sent, as a sign of progress.
+// Write discards p and restarts the timeout. Uploads tee their body into the watchdog to signal progress.
 func (w *watchdog) Write(p []byte) (int, error) {
 	w.extend()
 	return len(p), nil
 }
 
-// end ends the request, and returns why it has failed.
-func (w *watchdog) end(err error) error {
+// finish stops the timer and cancels the context. It returns err, or the cause of the cancellation if the request
+// failed after its context was canceled.
+func (w *watchdog) finish(err error) error {
 	if w.timer.Stop(); err != nil && w.ctx.Err() != nil {
 		err = context.Cause(w.ctx)
 	}

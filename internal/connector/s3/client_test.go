@@ -19,19 +19,20 @@ import (
 	"weir/internal/tier"
 )
 
-// listSigner answers a listing with one key, which is the access key of the request. It also lets anybody assume a role.
-func listSigner(w http.ResponseWriter, r *http.Request) {
+// serveAccessKeyListing responds to a listing with a single object, whose key is the access key that signed the
+// request. It also acts as an STS endpoint that lets anyone assume a role.
+func serveAccessKeyListing(w http.ResponseWriter, r *http.Request) {
 	_, scope, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
-	who, _, _ := strings.Cut(scope, "/")
+	accessKey, _, _ := strings.Cut(scope, "/")
 	if r.Method == http.MethodPost {
 		fmt.Fprintf(w, `<AssumeRoleResponse><AssumeRoleResult><Credentials><AccessKeyId>role-of-%s</AccessKeyId><SecretAccessKey>s</SecretAccessKey>
-			<SessionToken>t</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>`, who)
+			<SessionToken>t</SessionToken><Expiration>2200-01-01T00:00:00Z</Expiration></Credentials></AssumeRoleResult></AssumeRoleResponse>`, accessKey)
 		return
 	}
-	fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", who)
+	fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", accessKey)
 }
 
-// firstKey returns the first key of the bucket, or the text of the error.
+// firstKey returns the first key in the bucket, or the error message if the listing fails.
 func firstKey(t *testing.T, s *Store) (key string) {
 	if err := s.List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { key = o.Path; return false }); err != nil {
 		return err.Error()
@@ -39,8 +40,8 @@ func firstKey(t *testing.T, s *Store) (key string) {
 	return strings.TrimPrefix(key, "s3://bucket/")
 }
 
-func TestProfiles(t *testing.T) {
-	server := httptest.NewServer(http.HandlerFunc(listSigner))
+func TestProfileCredentialSources(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(serveAccessKeyListing))
 	defer server.Close()
 	other := httptest.NewServer(http.NotFoundHandler())
 	defer other.Close()
@@ -66,19 +67,19 @@ func TestProfiles(t *testing.T) {
 		keys + "endpoint_url = " + other.URL + "\nservices = own\n[services own]\ns3 =\n  endpoint_url = " + server.URL: "file",
 	} {
 		write("config", "[default]\nendpoint_url = "+server.URL+"\n"+strings.ReplaceAll(profile, "DIR", dir)+"\n")
-		s := mockStore(t, nil, "AWS_CONFIG_FILE="+dir+"/config", "AWS_ENDPOINT_URL=", "AWS_ENDPOINT_URL_S3=", "AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY=")
+		s := newMockStore(t, nil, "AWS_CONFIG_FILE="+dir+"/config", "AWS_ENDPOINT_URL=", "AWS_ENDPOINT_URL_S3=", "AWS_ACCESS_KEY_ID=", "AWS_SECRET_ACCESS_KEY=")
 		if got := firstKey(t, s); got != want {
 			t.Errorf("%s: got %q, want %q", profile, got, want)
 		}
 	}
 }
 
-func TestRegionIsFollowed(t *testing.T) {
+func TestClientFollowsBucketRegion(t *testing.T) {
 	for _, namedIn := range []string{"header", "body", http.MethodHead} {
 		for _, region := range []string{"", "us-west-2"} {
-			s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
+			s := newMockStore(t, func(w http.ResponseWriter, r *http.Request) {
 				if strings.Contains(r.Header.Get("Authorization"), "/eu-west-1/") {
-					listSigner(w, r)
+					serveAccessKeyListing(w, r)
 					return
 				}
 				if namedIn == "header" || namedIn == r.Method {
@@ -97,29 +98,30 @@ func TestRegionIsFollowed(t *testing.T) {
 }
 
 func TestUnreachableStore(t *testing.T) {
-	gone := httptest.NewServer(nil)
-	s := mockStore(t, nil, "AWS_ENDPOINT_URL="+gone.URL)
-	gone.Close()
+	closed := httptest.NewServer(nil)
+	s := newMockStore(t, nil, "AWS_ENDPOINT_URL="+closed.URL)
+	closed.Close()
 	_, err := Bucket{Client: s.client, Name: "bucket"}.GetMetadata(t.Context(), "a")
-	if want := "the object store at " + gone.Listener.Addr().String() + " does not answer: connection refused"; IsPermanent(err) || fmt.Sprint(err) != want {
+	if want := "the object store at " + closed.Listener.Addr().String() + " does not answer: connection refused"; IsPermanent(err) || fmt.Sprint(err) != want {
 		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
-// readOddObject reads the objects a and b. The listing gives a the size listed, and odd serves it.
-func readOddObject(t *testing.T, cfg text.Config, listed int, odd http.HandlerFunc) (all string, unreadable int) {
-	s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
+// readWithFaultyObject runs a tap over the two objects "a" and "b". The listing reports listedSize for "a", and serveA
+// handles its downloads. It returns the text that was read, and the number of unreadable objects.
+func readWithFaultyObject(t *testing.T, cfg text.Config, listedSize int, serveA http.HandlerFunc) (all string, unreadable int) {
+	s := newMockStore(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/bucket/a":
-			odd(w, r)
+			serveA(w, r)
 		case "/bucket/b":
 			fmt.Fprint(w, "b")
 		default:
 			fmt.Fprintf(w, `<ListBucketResult><Contents><Key>a</Key><Size>%d</Size><ETag>"v"</ETag></Contents>
-				<Contents><Key>b</Key><Size>1</Size></Contents></ListBucketResult>`, listed)
+				<Contents><Key>b</Key><Size>1</Size></Contents></ListBucketResult>`, listedSize)
 		}
 	})
-	s.silence = 500 * time.Millisecond
+	s.stallTimeout = 500 * time.Millisecond
 	const pattern = "s3://bucket/*"
 	tap := taptest.Must(read.NewObjectsTap(s, []string{pattern}, cfg))
 	r := taptest.Must(tap.Open(t.Context(), pattern, nil))
@@ -136,14 +138,14 @@ func readOddObject(t *testing.T, cfg text.Config, listed int, odd http.HandlerFu
 	}
 }
 
-func TestAnswersSayWhereAnObjectEnds(t *testing.T) {
+func TestResponseDeterminesObjectSize(t *testing.T) {
 	tier.Slow(t)
 	content := strings.Repeat("a line\n", 1000) + "end"
 	for _, cfg := range []text.Config{{Block: true}, {Files: true}} {
 		for _, listed := range []int{0, 600, len(content), 2 * len(content)} {
 			for _, framing := range []string{"length", "chunked", "identity"} {
 				var broke atomic.Bool
-				got, _ := readOddObject(t, cfg, listed, func(w http.ResponseWriter, _ *http.Request) {
+				got, _ := readWithFaultyObject(t, cfg, listed, func(w http.ResponseWriter, _ *http.Request) {
 					w.Header().Set("ETag", `W/"v"`)
 					w.Header().Set("Expires", "0")
 					if framing == "length" {
@@ -166,10 +168,10 @@ func TestAnswersSayWhereAnObjectEnds(t *testing.T) {
 	}
 }
 
-func TestOneObjectDoesNotStopTheOthers(t *testing.T) {
+func TestUnreadableObjectIsSkipped(t *testing.T) {
 	tier.Slow(t)
 	for code, status := range map[string]int{"KMS.DisabledException": 400, "InvalidObjectState": 403, "NoSuchKey": 404, "": 451, "InternalError": 500} {
-		got, unreadable := readOddObject(t, text.Config{}, 1, func(w http.ResponseWriter, _ *http.Request) {
+		got, unreadable := readWithFaultyObject(t, text.Config{}, 1, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(status)
 			fmt.Fprintf(w, "<Error><Code>%s</Code></Error>", code)
 		})

@@ -28,24 +28,24 @@ import (
 )
 
 const (
-	// keysKept is how long keys without an end are used before they are looked up again, since a file may get new ones. Other keys are
-	// renewed that long before their end.
-	keysKept = 5 * time.Minute
-	// roleTimeout is how long a service may take to give keys.
-	roleTimeout = 10 * time.Second
-	// nobody stands for the keys of anonymous requests, since the SDK caches no empty keys.
-	nobody = "nobody"
+	// credentialRefreshInterval is how long credentials without an expiry are cached, since the file that holds them may
+	// be updated. Credentials that expire are refreshed this long before their expiry.
+	credentialRefreshInterval = 5 * time.Minute
+	// credentialFetchTimeout is how long a service such as STS may take to return credentials.
+	credentialFetchTimeout = 10 * time.Second
+	// anonymousSource marks the placeholder credentials of anonymous requests. The SDK does not cache empty credentials.
+	anonymousSource = "nobody"
 )
 
-// loadConfig reads the AWS_* variables and files.
-func loadConfig(ctx context.Context, more ...func(*config.LoadOptions) error) (aws.Config, error) {
-	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") { // The SDK would silently use other keys.
+// loadConfig reads the AWS_* environment variables and the shared configuration files.
+func loadConfig(ctx context.Context, extraOptions ...func(*config.LoadOptions) error) (aws.Config, error) {
+	if (os.Getenv("AWS_ACCESS_KEY_ID") == "") != (os.Getenv("AWS_SECRET_ACCESS_KEY") == "") { // The SDK would silently use other credentials.
 		return aws.Config{}, errors.New("only one of AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY is set: set both")
 	}
-	cfg, err := config.LoadDefaultConfig(ctx, append(more,
+	cfg, err := config.LoadDefaultConfig(ctx, append(extraOptions,
 		config.WithDefaultRegion("us-east-1"),
-		config.WithDefaultsMode(aws.DefaultsModeLegacy), // The mode auto would ask the metadata service now.
-		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(roleTimeout)),
+		config.WithDefaultsMode(aws.DefaultsModeLegacy), // The mode "auto" would query the instance metadata service here.
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(credentialFetchTimeout)),
 		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }),
 		config.WithLogger(logging.Nop{}),
 	)...)
@@ -65,68 +65,73 @@ func profileName() string {
 	return cmp.Or(os.Getenv("AWS_PROFILE"), os.Getenv("AWS_DEFAULT_PROFILE"), "default")
 }
 
-// keyring caches the keys that the SDK finds. Any goroutine may use it.
-type keyring struct {
+// credentialCache provides the AWS credentials of a Client. It caches what the SDK's provider chain finds, reloads it
+// periodically, and falls back to anonymous access. It also remembers the source of the credentials, so that errors
+// can tell the user what to check. It is safe for concurrent use.
+type credentialCache struct {
 	*aws.CredentialsCache
-	last atomic.Pointer[aws.Credentials]
+	current atomic.Pointer[aws.Credentials] // last credentials that were resolved; anonymous until then
 }
 
-func newKeyring() *keyring {
-	k := new(keyring)
-	k.CredentialsCache = aws.NewCredentialsCache(aws.CredentialsProviderFunc(k.find))
-	k.last.Store(&aws.Credentials{Source: nobody})
-	return k
+func newCredentialCache() *credentialCache {
+	c := new(credentialCache)
+	c.CredentialsCache = aws.NewCredentialsCache(aws.CredentialsProviderFunc(c.resolve))
+	c.current.Store(&aws.Credentials{Source: anonymousSource})
+	return c
 }
 
-// find reads the settings again, and asks their source for keys. If they name none and the machine has no role, requests are anonymous.
-func (k *keyring) find(ctx context.Context) (keys aws.Credentials, err error) {
+// resolve reloads the settings, and retrieves credentials from the provider that they select. If they select none and
+// the machine has no instance role, it returns the anonymous placeholder.
+func (c *credentialCache) resolve(ctx context.Context) (creds aws.Credentials, err error) {
 	provider, err := loadProvider(ctx)
 	if err == nil {
-		keys, err = provider.Retrieve(ctx)
+		creds, err = provider.Retrieve(ctx)
 	}
 	switch {
 	case err == nil:
-	case k.anonymous() && aws.IsCredentialsProvider(provider, new(ec2rolecreds.Provider)):
-		keys = aws.Credentials{AccessKeyID: nobody, SecretAccessKey: nobody, Source: nobody}
-	case k.anonymous() && !retry.NewStandard().IsErrorRetryable(err):
-		return keys, &stream.ConfigError{Err: keysError{err}}
+	case c.isAnonymous() && aws.IsCredentialsProvider(provider, new(ec2rolecreds.Provider)):
+		creds = aws.Credentials{AccessKeyID: anonymousSource, SecretAccessKey: anonymousSource, Source: anonymousSource}
+	case c.isAnonymous() && !retry.NewStandard().IsErrorRetryable(err):
+		return creds, &stream.ConfigError{Err: credentialsError{err}}
 	default:
-		return keys, keysError{err}
+		return creds, credentialsError{err}
 	}
-	if keys.CanExpire {
-		keys.Expires = keys.Expires.Add(-min(keysKept, time.Until(keys.Expires)/2))
+	if creds.CanExpire {
+		creds.Expires = creds.Expires.Add(-min(credentialRefreshInterval, time.Until(creds.Expires)/2))
 	} else {
-		keys.CanExpire = true
-		keys.Expires = time.Now().Add(keysKept)
+		creds.CanExpire = true
+		creds.Expires = time.Now().Add(credentialRefreshInterval)
 	}
-	k.last.Store(&keys)
-	return keys, nil
+	c.current.Store(&creds)
+	return creds, nil
 }
 
-// loadProvider returns the source of keys. The SDK makes its clients of STS before it knows the general endpoint, so they would ask Amazon
-// for the role of another store. A second load corrects them.
+// loadProvider returns the credentials provider that the settings select. The SDK creates its STS clients before it has
+// resolved the global endpoint, so they would ask Amazon for a role that belongs to another store. The settings are
+// therefore loaded twice, and the second load fixes those clients.
 func loadProvider(ctx context.Context) (aws.CredentialsProvider, error) {
-	first, err := loadConfig(ctx)
+	baseConfig, err := loadConfig(ctx)
 	if err != nil {
 		return nil, err
 	}
-	correct := func(o *sts.Options) {
-		o.BaseEndpoint = cmp.Or(o.BaseEndpoint, first.BaseEndpoint)
-		o.Credentials = withOwnProcess(o.Credentials, first)
+	fixSTSOptions := func(o *sts.Options) {
+		o.BaseEndpoint = cmp.Or(o.BaseEndpoint, baseConfig.BaseEndpoint)
+		o.Credentials = withoutProcessStdin(o.Credentials, baseConfig)
 	}
 	cfg, err := loadConfig(ctx,
 		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
 			if client, ok := o.Client.(*sts.Client); ok {
-				o.Client = sts.New(client.Options(), correct)
+				o.Client = sts.New(client.Options(), fixSTSOptions)
 			}
 		}),
-		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) { o.Client = sts.NewFromConfig(first, correct) }),
+		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) { o.Client = sts.NewFromConfig(baseConfig, fixSTSOptions) }),
 	)
-	return withOwnProcess(cfg.Credentials, first), err
+	return withoutProcessStdin(cfg.Credentials, baseConfig), err
 }
 
-// withOwnProcess replaces the provider of a credential_process. The SDK's would give it the standard input, which may be the pipeline's.
-func withOwnProcess(provider aws.CredentialsProvider, cfg aws.Config) aws.CredentialsProvider {
+// withoutProcessStdin replaces a credential_process provider with one whose command has no standard input. The SDK's
+// provider passes on that of weir, which may be the input of the pipeline. Other providers are returned unchanged.
+func withoutProcessStdin(provider aws.CredentialsProvider, cfg aws.Config) aws.CredentialsProvider {
 	for _, source := range cfg.ConfigSources {
 		profile, ok := source.(config.SharedConfig)
 		if !ok || !aws.IsCredentialsProvider(provider, new(processcreds.Provider)) {
@@ -136,7 +141,7 @@ func withOwnProcess(provider aws.CredentialsProvider, cfg aws.Config) aws.Creden
 			profile = *profile.Source
 		}
 		return processcreds.NewProviderCommand(processcreds.NewCommandBuilderFunc(func(ctx context.Context) (*exec.Cmd, error) {
-			cmd := exec.CommandContext(ctx, "sh", "-c", requoted(profile.CredentialProcess))
+			cmd := exec.CommandContext(ctx, "sh", "-c", restoreQuotes(profile.CredentialProcess))
 			cmd.Stderr = os.Stderr
 			return cmd, nil
 		}))
@@ -144,10 +149,11 @@ func withOwnProcess(provider aws.CredentialsProvider, cfg aws.Config) aws.Creden
 	return provider
 }
 
-// requoted returns a command as its file has it. The SDK drops the first and the last character of a value if both are quotes.
-func requoted(command string) string {
+// restoreQuotes returns a credential_process command as it is written in its file. The SDK strips the first and last
+// character of a value if both are quotes, which breaks a command such as "my program" "an argument".
+func restoreQuotes(command string) string {
 	if _, err := os.Stat(command); err != nil && !strings.ContainsAny(command, `"'`) {
-		return command // Any quotes were around all its words.
+		return command // If there were quotes, they enclosed the entire command line.
 	}
 	for _, path := range []string{
 		cmp.Or(os.Getenv("AWS_SHARED_CREDENTIALS_FILE"), config.DefaultSharedCredentialsFilename()),
@@ -163,51 +169,53 @@ func requoted(command string) string {
 	return command
 }
 
-// keysError says why there are no keys.
-type keysError struct{ cause error }
+// credentialsError reports why no credentials could be obtained.
+type credentialsError struct{ cause error }
 
-func (e keysError) Error() string {
-	why := strings.ReplaceAll(e.cause.Error(), "failed to refresh cached credentials, ", "")
+func (e credentialsError) Error() string {
+	reason := strings.ReplaceAll(e.cause.Error(), "failed to refresh cached credentials, ", "")
 	if process, ok := errors.AsType[*processcreds.ProviderError](e.cause); ok {
-		why = process.Err.Error()
-		if strings.HasPrefix(why, "parse failed") { // The rest is the output, which may have a key.
-			why = "credential_process does not print them as JSON"
+		reason = process.Err.Error()
+		if strings.HasPrefix(reason, "parse failed") { // The rest of the message is the program's output, which may contain a secret.
+			reason = "credential_process does not print them as JSON"
 		}
-	} else if refused, ok := errors.AsType[smithy.APIError](e.cause); ok {
-		why = fmt.Sprintf("%s (%s)", refused.ErrorMessage(), refused.ErrorCode())
-	} else if failed, ok := errors.AsType[*url.Error](e.cause); ok {
-		why = fmt.Sprintf("%s does not answer: %v", failed.URL, causeOf(failed))
+	} else if apiErr, ok := errors.AsType[smithy.APIError](e.cause); ok {
+		reason = fmt.Sprintf("%s (%s)", apiErr.ErrorMessage(), apiErr.ErrorCode())
+	} else if urlErr, ok := errors.AsType[*url.Error](e.cause); ok {
+		reason = fmt.Sprintf("%s does not answer: %v", urlErr.URL, rootCause(urlErr))
 	}
-	return fmt.Sprintf("profile %s gives no credentials: %.400s", profileName(), why)
+	return fmt.Sprintf("profile %s gives no credentials: %.400s", profileName(), reason)
 }
 
-// renew has the next request look the keys up again. It reports whether they may be new then.
-func (k *keyring) renew() bool {
-	k.Invalidate()
-	return k.last.Load().Source != config.CredentialsSourceName
+// invalidateForRetry makes the next request resolve the credentials again. It reports whether that can yield different
+// ones, which is not the case if they come from environment variables.
+func (c *credentialCache) invalidateForRetry() bool {
+	c.Invalidate()
+	return c.current.Load().Source != config.CredentialsSourceName
 }
 
-func (k *keyring) anonymous() bool { return k.last.Load().Source == nobody }
+func (c *credentialCache) isAnonymous() bool { return c.current.Load().Source == anonymousSource }
 
-// source says where a user finds the key that may be in a variable.
-func (k *keyring) source(variable string) string {
-	switch from := k.last.Load().Source; {
-	case from == config.CredentialsSourceName, from == nobody:
+// describeSource returns where the user should look for a bad credential. variable is the environment variable that
+// could hold that credential.
+func (c *credentialCache) describeSource(variable string) string {
+	switch source := c.current.Load().Source; {
+	case source == config.CredentialsSourceName, source == anonymousSource:
 		return variable
-	case strings.HasPrefix(from, "SharedConfigCredentials"):
+	case strings.HasPrefix(source, "SharedConfigCredentials"):
 		return strings.ToLower(variable) + " in profile " + profileName()
-	case from == processcreds.ProviderName:
+	case source == processcreds.ProviderName:
 		return "credential_process in profile " + profileName()
 	}
 	return "the role of this machine or of profile " + profileName()
 }
 
-// hide returns a text without the secret key and the token.
-func (k *keyring) hide(text string) string {
-	keys := k.last.Load()
+// redact removes the secret key and the session token from text.
+func (c *credentialCache) redact(text string) string {
+	creds := c.current.Load()
 	var secrets urltemplate.Secrets
-	for _, secret := range []string{keys.SessionToken, keys.SecretAccessKey} {
-		if len(secret) >= 8 { // no store takes a shorter key, and such words are in any text
+	for _, secret := range []string{creds.SessionToken, creds.SecretAccessKey} {
+		if len(secret) >= 8 { // no store accepts a shorter key, and a short string could match ordinary text
 			secrets = append(secrets, secret)
 		}
 	}

@@ -19,107 +19,117 @@ import (
 )
 
 const (
-	// requestBytes is the most that one request asks for. Each checks that the object is still the same, and costs a round trip. Two cover
-	// a range of a tap with the end of its last line.
-	requestBytes = 32<<20 + 32<<10
-	// checkAfter is how long the last request may have lasted before one more checks that the object is still the same.
-	checkAfter = time.Second
-	// skipBytes is how much of an answer is skipped at once. Even a slow link brings that within silenceMax.
-	skipBytes = 64 << 10
-	// unknown stands for an offset that no answer has told yet.
-	unknown = math.MaxInt64
+	// maxRangeBytes is the most that one request asks for. Each request verifies that the object is unchanged, and costs a
+	// round trip. Two requests cover one of the byte ranges into which a tap splits a large object, including the end of
+	// the range's last line.
+	maxRangeBytes = 32<<20 + 32<<10
+	// versionRecheckThreshold is how long the last request may have taken before an extra request verifies that the object
+	// is unchanged.
+	versionRecheckThreshold = time.Second
+	// maxSkipBytes is how much of a response is discarded in one step. Even a slow connection delivers that within
+	// defaultStallTimeout.
+	maxSkipBytes = 64 << 10
+	// unknownOffset stands for an offset or size that no response has revealed yet.
+	unknownOffset = math.MaxInt64
 )
 
-// Open implements read.Store.
+// Open implements read.Store. It sends no request until the first Read.
 func (s *Store) Open(o read.Object, offset int64) read.Download {
-	at, _ := urltemplate.ParseS3(o.Path) // the store has made it
-	return &download{store: s, object: o, at: at, offset: offset, size: unknown, closedAt: unknown}
+	addr, _ := urltemplate.ParseS3(o.Path) // the path comes from this store, so it is valid
+	return &download{store: s, object: o, addr: addr, offset: offset, size: unknownOffset, lastCloseOffset: unknownOffset}
 }
 
-// download reads an object in requests of requestBytes. One that breaks is made again from the first byte that is missing.
+// download reads one version of an object for the S3 tap, in range requests of up to maxRangeBytes. If a request
+// breaks, it is repeated from the first missing byte.
 //
-// The answers say where the object ends. The listed size may differ, as when the store decompresses an object for its reader.
+// The responses determine where the object ends. The size in the listing may differ, for example if the store
+// decompresses the object while serving it.
 type download struct {
 	store  *Store
 	object read.Object
-	at     Address
-	offset int64
-	size   int64 // may be unknown
+	addr   Address
+	offset int64 // next byte to return
+	size   int64 // size according to the responses, or unknownOffset
 
-	closedAt int64 // where the last unframed answer ended; may be unknown
+	lastCloseOffset int64 // where the last close-delimited response ended, or unknownOffset
 
-	dog      *watchdog // nil: no request is open
-	body     io.ReadCloser
-	next     int64     // the offset of the body's next byte, which is less than offset if the store ignores Range
-	end      int64     // of the body; may be unknown
-	unframed bool      // Only the end of its connection ends the body.
-	asked    time.Time // when the request was made; zero: there is nothing to check at the end
+	watchdog       *watchdog // of the open request; nil if there is none
+	body           io.ReadCloser
+	bodyOffset     int64     // offset of the body's next byte; less than offset if the store ignores Range
+	bodyEnd        int64     // offset at which the body ends, or unknownOffset
+	closeDelimited bool      // the body is not chunked, so without a length only the closing connection ends it
+	requestedAt    time.Time // start of the last request; zero if there is nothing to verify at EOF
 }
 
+// Read implements read.Download. It retries transient errors until ctx is done. An object that keeps failing while the
+// store otherwise works is reported as fs.ErrPermission, so that the tap can go on with other objects.
 func (d *download) Read(ctx context.Context, p []byte) (n int, err error) {
-	var failing time.Time // since when the store fails for this object, and still lists it
-	err = d.store.retry(ctx, d.at, func() (err error) {
+	var failingSince time.Time // since when the store has failed for this object while it still serves listings
+	err = d.store.retry(ctx, d.addr, func() (err error) {
 		for n == 0 && err == nil && d.offset < d.size && len(p) > 0 {
-			n, err = d.try(ctx, p)
+			n, err = d.readOnce(ctx, p)
 		}
 		switch {
 		case err == nil:
-		case !d.failsAlone(ctx, err):
-			failing = time.Time{}
-		case failing.IsZero():
-			failing = time.Now()
-		case time.Since(failing) > d.store.silence:
-			return &stream.ConfigError{Err: refusal{d.store.client.ExplainError(err, d.at).Error(), fs.ErrPermission}}
+		case !d.isObjectSpecificFailure(ctx, err):
+			failingSince = time.Time{}
+		case failingSince.IsZero():
+			failingSince = time.Now()
+		case time.Since(failingSince) > d.store.stallTimeout:
+			return &stream.ConfigError{Err: rejectionError{d.store.client.ExplainError(err, d.addr).Error(), fs.ErrPermission}}
 		}
 		return err
 	})
 	if n == 0 && err == nil && d.offset >= d.size {
-		return 0, d.check(ctx)
+		return 0, d.verifyVersionAtEOF(ctx)
 	}
 	return n, err
 }
 
-// failsAlone reports whether an error says that the object cannot be opened, in a store that otherwise works.
-func (d *download) failsAlone(ctx context.Context, err error) bool {
-	return d.offset == 0 && answerOf(err).status == http.StatusInternalServerError &&
-		d.store.list(ctx, &listing{prefix: d.at}, func(read.Object) bool { return false }) == nil
+// isObjectSpecificFailure reports whether err means that this object cannot be opened, although the store can be
+// listed.
+func (d *download) isObjectSpecificFailure(ctx context.Context, err error) bool {
+	return d.offset == 0 && errorResponseOf(err).status == http.StatusInternalServerError &&
+		d.store.listOnce(ctx, &listCursor{prefix: d.addr}, func(read.Object) bool { return false }) == nil
 }
 
-// check returns io.EOF unless the object was replaced during a long request, which goes on with the old version.
-func (d *download) check(ctx context.Context) error {
-	if !d.asked.IsZero() && time.Since(d.asked) > checkAfter {
-		switch now, err := d.store.Stat(ctx, d.object.Path); {
+// verifyVersionAtEOF returns io.EOF, or read.ErrReplaced if the object was replaced during a long request. Such a
+// request keeps delivering the old version, so it does not reveal the replacement.
+func (d *download) verifyVersionAtEOF(ctx context.Context) error {
+	if !d.requestedAt.IsZero() && time.Since(d.requestedAt) > versionRecheckThreshold {
+		switch current, err := d.store.Stat(ctx, d.object.Path); {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case err == nil && d.other(now.Version): // an object may go once all of it is here
+		case err == nil && d.isDifferentVersion(current.Version): // errors are ignored: the object may be deleted once it is fully read
 			return read.ErrReplaced
 		}
 	}
-	d.asked = time.Time{}
+	d.requestedAt = time.Time{}
 	return io.EOF
 }
 
-func (d *download) other(version string) bool {
+func (d *download) isDifferentVersion(version string) bool {
 	return version != "" && d.object.Version != "" && version != d.object.Version
 }
 
-// try reads once. The request outlives ctx if that ends between two reads.
-func (d *download) try(ctx context.Context, p []byte) (n int, err error) {
-	if d.dog == nil {
-		d.dog = d.store.watchdog(context.WithoutCancel(ctx))
+// readOnce makes one attempt to read, and sends a request first if none is open. The request is canceled if ctx is done
+// during this call, but survives if ctx is done between two calls.
+func (d *download) readOnce(ctx context.Context, p []byte) (n int, err error) {
+	if d.watchdog == nil {
+		d.watchdog = d.store.startWatchdog(context.WithoutCancel(ctx))
 	}
-	dog := d.dog
-	dog.extend()
-	defer dog.timer.Stop()
-	defer context.AfterFunc(ctx, func() { dog.cancel(nil) })()
+	w := d.watchdog
+	w.extend()
+	defer w.timer.Stop()
+	defer context.AfterFunc(ctx, func() { w.cancel(nil) })()
 	if d.body == nil {
-		err = d.request()
+		err = d.sendRequest()
 	}
 	if err == nil && d.offset < d.size {
 		n, err = d.readBody(p)
 	}
-	if err != nil || d.offset >= min(d.end, d.size) {
-		err = dog.end(err)
+	if err != nil || d.offset >= min(d.bodyEnd, d.size) {
+		err = w.finish(err)
 		d.Close()
 	}
 	if n > 0 {
@@ -128,44 +138,48 @@ func (d *download) try(ctx context.Context, p []byte) (n int, err error) {
 	return 0, err
 }
 
-// readBody reads once, or skips some of the bytes before the offset.
+// readBody reads once from the response body. If the body starts before offset, it discards some of those bytes
+// instead.
 func (d *download) readBody(p []byte) (n int, err error) {
-	if d.next < d.offset {
+	if d.bodyOffset < d.offset {
 		var skipped int64
-		skipped, err = io.CopyN(io.Discard, d.body, min(d.offset-d.next, skipBytes))
-		d.next += skipped
+		skipped, err = io.CopyN(io.Discard, d.body, min(d.offset-d.bodyOffset, maxSkipBytes))
+		d.bodyOffset += skipped
 	} else {
-		n, err = d.body.Read(p[:min(int64(len(p)), d.end-d.offset)])
+		n, err = d.body.Read(p[:min(int64(len(p)), d.bodyEnd-d.offset)])
 		d.offset += int64(n)
-		d.next = d.offset
+		d.bodyOffset = d.offset
 	}
-	if err != io.EOF || d.end != unknown {
+	if err != io.EOF || d.bodyEnd != unknownOffset {
 		return n, err
 	}
-	if d.unframed && d.next != d.object.Size && d.next != d.closedAt { // It may have broken, so a second answer must end there too.
-		d.closedAt = d.next
+	// A closed connection looks the same as a broken one. At an unexpected offset, it counts as the end of the object only
+	// if a second response ends there too.
+	if d.closeDelimited && d.bodyOffset != d.object.Size && d.bodyOffset != d.lastCloseOffset {
+		d.lastCloseOffset = d.bodyOffset
 		return n, io.ErrUnexpectedEOF
 	}
-	d.size = d.next
+	d.size = d.bodyOffset
 	return n, nil
 }
 
-func (d *download) request() error {
-	in := &sdk.GetObjectInput{Bucket: &d.at.Bucket, Key: &d.at.Key}
+// sendRequest opens a response body that covers offset. It returns read.ErrReplaced if the object has another version.
+func (d *download) sendRequest() error {
+	in := &sdk.GetObjectInput{Bucket: &d.addr.Bucket, Key: &d.addr.Key}
 	if d.object.Version != "" {
 		in.IfMatch = new(`"` + d.object.Version + `"`)
 	}
-	if d.offset > 0 || d.object.Size > requestBytes {
-		end := d.offset + requestBytes
+	if d.offset > 0 || d.object.Size > maxRangeBytes {
+		end := d.offset + maxRangeBytes
 		if d.offset < d.object.Size {
 			end = min(end, d.object.Size)
 		}
 		in.Range = new(fmt.Sprintf("bytes=%d-%d", d.offset, end-1))
 	}
-	d.asked = time.Now()
-	out, err := d.store.client.get(d.dog.ctx, in)
-	switch status := answerOf(err).status; {
-	case status == http.StatusRequestedRangeNotSatisfiable && d.offset >= d.object.Size && d.size == unknown:
+	d.requestedAt = time.Now()
+	out, err := d.store.client.getObject(d.watchdog.ctx, in)
+	switch status := errorResponseOf(err).status; {
+	case status == http.StatusRequestedRangeNotSatisfiable && d.offset >= d.object.Size && d.size == unknownOffset:
 		d.size = d.offset
 		return nil
 	case status == http.StatusPreconditionFailed, status == http.StatusRequestedRangeNotSatisfiable:
@@ -174,38 +188,39 @@ func (d *download) request() error {
 		return err
 	}
 	d.body = out.Body
-	if d.other(versionOf(out.ETag)) { // The store ignores If-Match.
+	if d.isDifferentVersion(versionFromETag(out.ETag)) { // The store ignores If-Match.
 		return read.ErrReplaced
 	}
-	return d.place(awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response).Response)
+	return d.parseResponseRange(awsmiddleware.GetRawResponse(out.ResultMetadata).(*smithyhttp.Response).Response)
 }
 
-// place notes which bytes of the object an answer has.
-func (d *download) place(res *http.Response) error {
-	d.next = 0
-	d.end = unknown
-	d.unframed = len(res.TransferEncoding) == 0
-	if span := res.Header.Get("Content-Range"); span != "" {
+// parseResponseRange records which bytes of the object a response contains.
+func (d *download) parseResponseRange(res *http.Response) error {
+	d.bodyOffset = 0
+	d.bodyEnd = unknownOffset
+	d.closeDelimited = len(res.TransferEncoding) == 0
+	if contentRange := res.Header.Get("Content-Range"); contentRange != "" {
 		var last int64
-		size := d.object.Size // A store may write * instead.
-		if n, _ := fmt.Sscanf(span, "bytes %d-%d/%d", &d.next, &last, &size); n < 2 || d.next < 0 || d.next > d.offset || last < d.offset || last >= size {
-			return fmt.Errorf("it sent the range %.60q instead of one from byte %d", span, d.offset)
+		size := d.object.Size // A store may send * in place of the total size.
+		if n, _ := fmt.Sscanf(contentRange, "bytes %d-%d/%d", &d.bodyOffset, &last, &size); n < 2 || d.bodyOffset < 0 || d.bodyOffset > d.offset || last < d.offset || last >= size {
+			return fmt.Errorf("it sent the range %.60q instead of one from byte %d", contentRange, d.offset)
 		}
-		d.end = last + 1
+		d.bodyEnd = last + 1
 		d.size = size
 	} else if res.ContentLength >= 0 {
-		d.end = res.ContentLength
+		d.bodyEnd = res.ContentLength
 		d.size = res.ContentLength
 	}
 	return nil
 }
 
+// Close implements read.Download. It aborts the open request, if there is one.
 func (d *download) Close() {
-	if d.dog != nil {
-		_ = d.dog.end(nil)
+	if d.watchdog != nil {
+		_ = d.watchdog.finish(nil)
 	}
 	if d.body != nil {
-		_ = d.body.Close() // it is only read
+		_ = d.body.Close() // the body is only read, so an error loses nothing
 	}
-	d.dog, d.body = nil, nil
+	d.watchdog, d.body = nil, nil
 }

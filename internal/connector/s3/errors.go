@@ -19,108 +19,111 @@ import (
 	"weir/stream"
 )
 
-// answer is how a store has refused a request. It is zero for any other error.
-type answer struct {
+// errorResponse holds the details of an HTTP error response from the object store.
+type errorResponse struct {
 	status        int
 	code, message string
-	region        string // of the bucket; "": the store does not say
+	region        string // region of the bucket, or "" if the store did not report it
 }
 
-func answerOf(err error) (a answer) {
-	failed, ok := errors.AsType[*smithyhttp.ResponseError](err)
-	if !ok || failed.HTTPStatusCode() < http.StatusMultipleChoices {
-		return a
+// errorResponseOf extracts the error response from an error of the SDK. It returns the zero value if there is none, as
+// after a network error.
+func errorResponseOf(err error) (response errorResponse) {
+	responseErr, ok := errors.AsType[*smithyhttp.ResponseError](err)
+	if !ok || responseErr.HTTPStatusCode() < http.StatusMultipleChoices {
+		return response
 	}
-	a.status = failed.HTTPStatusCode()
-	a.region = failed.Response.Header.Get(regionHeader)
-	if said, ok := errors.AsType[smithy.APIError](err); ok {
-		a.code = said.ErrorCode()
-		a.message = strings.TrimSuffix(strings.Join(strings.Fields(said.ErrorMessage()), " "), ".")
+	response.status = responseErr.HTTPStatusCode()
+	response.region = responseErr.Response.Header.Get(regionHeader)
+	if apiErr, ok := errors.AsType[smithy.APIError](err); ok {
+		response.code = apiErr.ErrorCode()
+		response.message = strings.TrimSuffix(strings.Join(strings.Fields(apiErr.ErrorMessage()), " "), ".")
 	}
-	a.code = cmp.Or(a.code, fmt.Sprint(a.status))
-	a.message = cmp.Or(a.message, http.StatusText(a.status))
-	return a
+	response.code = cmp.Or(response.code, fmt.Sprint(response.status))
+	response.message = cmp.Or(response.message, http.StatusText(response.status))
+	return response
 }
 
-// IsPermanent reports whether an error of Explain stays however often the request is made.
+// IsPermanent reports whether an error from ExplainError would recur however often the request is retried.
 func IsPermanent(err error) bool {
 	_, ok := errors.AsType[*stream.ConfigError](err)
 	return ok
 }
 
-// refusal is a sentence about an answer of the store. It is fs.ErrNotExist for a missing object, and fs.ErrPermission for one that
-// the store refuses while it may serve others.
-type refusal struct {
-	text string
-	kind error
+// rejectionError describes why a request was rejected. It may wrap a sentinel error: fs.ErrNotExist for a missing
+// object, fs.ErrPermission for an object that the store denies while it may still serve others, or ErrObjectRejected.
+type rejectionError struct {
+	message  string
+	sentinel error
 }
 
-func (r refusal) Error() string { return r.text }
-func (r refusal) Unwrap() error { return r.kind }
+func (e rejectionError) Error() string { return e.message }
+func (e rejectionError) Unwrap() error { return e.sentinel }
 
-// ExplainError turns the error of a request about a place into one sentence without credentials. The result is a *stream.ConfigError unless a
-// retry may help.
-func (c *Client) ExplainError(err error, at Address) error {
-	if lasting, ok := errors.AsType[*stream.ConfigError](err); ok {
-		return lasting
+// ExplainError turns the SDK's error for a request about addr into one sentence for the user, without credentials. It
+// also classifies the error: the result is a *stream.ConfigError unless a retry may help. A case below with an empty
+// body is a transient error.
+func (c *Client) ExplainError(err error, addr Address) error {
+	if configErr, ok := errors.AsType[*stream.ConfigError](err); ok {
+		return configErr
 	}
-	if keyless, ok := errors.AsType[keysError](err); ok {
-		return keyless
+	if credsErr, ok := errors.AsType[credentialsError](err); ok {
+		return credsErr
 	}
 	host := c.host
-	lasts := func(kind error, format string, args ...any) error {
-		return &stream.ConfigError{Err: refusal{c.keys.hide(fmt.Sprintf(format, args...)), kind}}
+	permanent := func(sentinel error, format string, args ...any) error {
+		return &stream.ConfigError{Err: rejectionError{c.credentials.redact(fmt.Sprintf(format, args...)), sentinel}}
 	}
-	a, cause := answerOf(err), causeOf(err)
+	response, cause := errorResponseOf(err), rootCause(err)
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	switch code, status := a.code, a.status; {
+	switch code, status := response.code, response.status; {
 	case untrusted:
-		return lasts(nil, "the certificate of %s is not trusted (%v): name its authority in AWS_CA_BUNDLE", host, cause)
+		return permanent(nil, "the certificate of %s is not trusted (%v): name its authority in AWS_CA_BUNDLE", host, cause)
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return lasts(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
-	case unsent(err) != nil:
-		return lasts(nil, "the AWS_* variables and files allow no request for %s: %v", at, unsent(err))
+		return permanent(nil, "%s does not speak TLS: begin AWS_ENDPOINT_URL with http://", host)
+	case requestBuildError(err) != nil:
+		return permanent(nil, "the AWS_* variables and files allow no request for %s: %v", addr, requestBuildError(err))
 	case status == 0:
-		return errors.New(c.keys.hide(fmt.Sprintf("the object store at %s does not answer: %v", host, cause)))
+		return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s does not answer: %v", host, cause)))
 	case code == "NoSuchBucket":
-		return lasts(nil, "there is no bucket %s at %s", at.Bucket, host)
-	case code == "NoSuchKey", code == "NotFound": // The answer to a HEAD has only its status.
-		return lasts(fs.ErrNotExist, "there is no object %s", at)
+		return permanent(nil, "there is no bucket %s at %s", addr.Bucket, host)
+	case code == "NoSuchKey", code == "NotFound": // The response to a HEAD request has only a status, and no code.
+		return permanent(fs.ErrNotExist, "there is no object %s", addr)
 	case code == "InvalidAccessKeyId":
-		return lasts(nil, "%s does not know the access key: check %s", host, c.keys.source("AWS_ACCESS_KEY_ID"))
+		return permanent(nil, "%s does not know the access key: check %s", host, c.credentials.describeSource("AWS_ACCESS_KEY_ID"))
 	case code == "SignatureDoesNotMatch":
-		return lasts(nil, "%s refuses the secret key: check %s", host, c.keys.source("AWS_SECRET_ACCESS_KEY"))
-	case code == "ExpiredToken" && c.keys.renew(): // the next request has new keys
+		return permanent(nil, "%s refuses the secret key: check %s", host, c.credentials.describeSource("AWS_SECRET_ACCESS_KEY"))
+	case code == "ExpiredToken" && c.credentials.invalidateForRetry(): // the next request uses fresh credentials
 	case code == "ExpiredToken", code == "InvalidToken", code == "InvalidTokenId":
-		return lasts(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.keys.source("AWS_SESSION_TOKEN"))
+		return permanent(nil, "%s refuses the session token, which is wrong or has expired: check %s", host, c.credentials.describeSource("AWS_SESSION_TOKEN"))
 	case code == "PermanentRedirect", code == "AuthorizationHeaderMalformed":
-		return lasts(nil, "%s does not serve bucket %s in region %s: check AWS_REGION and AWS_ENDPOINT_URL", host, at.Bucket, c.regionOf(at.Bucket))
+		return permanent(nil, "%s does not serve bucket %s in region %s: check AWS_REGION and AWS_ENDPOINT_URL", host, addr.Bucket, c.regionOf(addr.Bucket))
 	case code == "RequestTimeTooSkewed":
-		return lasts(nil, "%s refuses the time of the request: set the clock of this machine", host)
-	case (code == "AccessDenied" || code == "Forbidden") && c.keys.anonymous():
-		return lasts(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", at)
+		return permanent(nil, "%s refuses the time of the request: set the clock of this machine", host)
+	case (code == "AccessDenied" || code == "Forbidden") && c.credentials.isAnonymous():
+		return permanent(fs.ErrPermission, "access to %s is denied without credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE", addr)
 	case code == "AccessDenied", code == "Forbidden":
-		return lasts(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", at)
+		return permanent(fs.ErrPermission, "access to %s is denied: check the policies of the bucket and of the access key", addr)
 	case code == "InvalidObjectState":
-		return lasts(fs.ErrPermission, "%s is archived: restore it first", at)
+		return permanent(fs.ErrPermission, "%s is archived: restore it first", addr)
 	case status >= 500 && status != http.StatusNotImplemented, status == 408, status == 429, status == 499:
 	case code == "RequestTimeout", code == "IncompleteBody", code == "OperationAborted", code == "ConditionalRequestConflict":
 	case code == "InternalError", code == "SlowDown":
 	default:
-		return lasts(fs.ErrPermission, "%s refuses the request for %s: %.200s (%s)", host, at, a.message, code)
+		return permanent(fs.ErrPermission, "%s refuses the request for %s: %.200s (%s)", host, addr, response.message, code)
 	}
-	return errors.New(c.keys.hide(fmt.Sprintf("the object store at %s fails: %.200s (%s)", host, a.message, a.code)))
+	return errors.New(c.credentials.redact(fmt.Sprintf("the object store at %s fails: %.200s (%s)", host, response.message, response.code)))
 }
 
-// causeOf returns the error of a request without the words of the layers that it has passed.
-func causeOf(err error) error {
-	if failed, ok := errors.AsType[*url.Error](err); ok {
-		err = failed.Err
-	} else if failed, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
-		err = failed.Err
+// rootCause returns the underlying error of a failed request, without the prefixes that the SDK and net/http add.
+func rootCause(err error) error {
+	if urlErr, ok := errors.AsType[*url.Error](err); ok {
+		err = urlErr.Err
+	} else if responseErr, ok := errors.AsType[*smithyhttp.ResponseError](err); ok {
+		err = responseErr.Err
 	}
-	if failed, ok := errors.AsType[*os.SyscallError](err); ok {
-		return failed.Err
+	if syscallErr, ok := errors.AsType[*os.SyscallError](err); ok {
+		return syscallErr.Err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return errors.New("it closed the connection")
@@ -128,8 +131,9 @@ func causeOf(err error) error {
 	return store.NetworkCause(err)
 }
 
-// unsent returns why the SDK could not make a request of the settings, or nil.
-func unsent(err error) error {
+// requestBuildError returns the reason why the SDK could not build a request from the settings. It returns nil if the
+// request was sent.
+func requestBuildError(err error) error {
 	op, failed := errors.AsType[*smithy.OperationError](err)
 	if _, sent := errors.AsType[*smithyhttp.ResponseError](err); failed && !sent {
 		return op.Err

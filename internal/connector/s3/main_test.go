@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestMain keeps all requests on this machine. The SDK has default hosts, and a request for one of them ends at a proxy that refuses it.
+// TestMain keeps all requests on this machine. The SDK has default hosts, and a request for one of them goes to a local
+// proxy that rejects it.
 func TestMain(m *testing.M) {
 	proxy := httptest.NewServer(http.NotFoundHandler())
 	defer proxy.Close()

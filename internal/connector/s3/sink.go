@@ -19,52 +19,55 @@ import (
 	"weir/stream"
 )
 
-// SinkConfig says where a sink stores objects. Address is needed.
+// SinkConfig specifies where and how a sink stores objects. Only Address is required.
 type SinkConfig struct {
-	// Address is s3://BUCKET/KEY. With {n} in the key, objects follow each other as the files of a series do. Otherwise each record is
-	// an object, and the key has the placeholders of write.CheckFileName. Both may have {date}.
+	// Address is s3://BUCKET/KEY, where KEY is a template. If it contains {n}, the sink writes a series of numbered
+	// objects, like rotated files. Otherwise each record becomes an object, and the key contains the placeholders of
+	// write.CheckFileName. Both forms may contain {date}.
 	Address string
-	Size    int64         // the most bytes of an object of a series, unless it has only one line; 0 = 128 MiB
-	Every   time.Duration // the period of such an object; 0 = a minute
-	Header  string        // its first line; "" = none
-	Role    string        // tells this sink from others that write to the same address
-	Log     *slog.Logger  // nil = discard
+	Size    int64         // maximum bytes of a numbered object, unless it has a single line; 0 means 128 MiB
+	Every   time.Duration // rotation interval of numbered objects; 0 means one minute
+	Header  string        // first line of each numbered object; "" means none
+	Role    string        // distinguishes this sink from others that write to the same address
+	Log     *slog.Logger  // nil discards the log
 
-	time string // as in fileseries.NewNamer
-	zone fileseries.Zone
-	own  bool // No other node has this address.
+	timeField string // selects the time of a record for {date} and the like; see fileseries.NewNamer
+	zone      fileseries.Zone
+	exclusive bool // no other node writes to this address
 }
 
-// objectsAtOnce is how many objects of single records are uploaded at once: each takes a round trip, whatever its size.
-const objectsAtOnce = 16
+// maxConcurrentUploads limits the parallel uploads of a recordObjectSink. Each upload takes a round trip, however small
+// the object is.
+const maxConcurrentUploads = 16
 
-// NewSink returns a sink that stores objects with the settings of the AWS_* variables and files. It sends nothing before the first record.
-// Several sinks may write to one address.
+// NewSink returns a sink that stores objects, using the settings from the AWS_* variables and files. It sends no
+// request before the first record. Several sinks may write to the same address.
 func NewSink(cfg SinkConfig) (stream.Sink, error) {
-	bucket, key, err := openBucket(cfg.Address, cfg.own)
+	bucket, key, err := openBucket(cfg.Address, cfg.exclusive)
 	if err != nil {
 		return nil, err
 	}
 	if (fileseries.Series{Name: key}).Numbered() {
-		return newObjectSeries(bucket, key, cfg), nil
+		return newSeriesSink(bucket, key, cfg), nil
 	}
-	return &namedObjects{
-		bucket: bucket, namer: fileseries.NewNamer(key, cfg.time, fileseries.PathAlphabet).WithZone(cfg.zone), format: write.FormatOf(key, ""), names: write.NewCollisionDetector(cfg.Log),
+	return &recordObjectSink{
+		bucket: bucket, namer: fileseries.NewNamer(key, cfg.timeField, fileseries.PathAlphabet).WithZone(cfg.zone), format: write.FormatOf(key, ""), names: write.NewCollisionDetector(cfg.Log),
 	}, nil
 }
 
-// openBucket returns the bucket and the key of an address.
-func openBucket(address string, own bool) (Bucket, string, error) {
-	at, err := urltemplate.ParseS3(address)
+// openBucket creates a client for the bucket of an address, and also returns the key part of the address.
+func openBucket(address string, exclusive bool) (Bucket, string, error) {
+	addr, err := urltemplate.ParseS3(address)
 	if err != nil {
 		return Bucket{}, "", &stream.ConfigError{Err: err}
 	}
 	client, err := NewClient()
-	return Bucket{Client: client, Name: at.Bucket, Own: own}, at.Key, err
+	return Bucket{Client: client, Name: addr.Bucket, Own: exclusive}, addr.Key, err
 }
 
-// namedObjects stores each record as an object, which replaces the one that had the key. So a record that comes twice is the same object.
-type namedObjects struct {
+// recordObjectSink stores each record as an object of its own, and overwrites any object with the same key. That makes
+// writes idempotent: a record that is delivered twice produces the same object.
+type recordObjectSink struct {
 	store.NoDedup
 	bucket Bucket
 	namer  *fileseries.Namer
@@ -72,20 +75,20 @@ type namedObjects struct {
 	names  write.CollisionDetector
 }
 
-// Write stores the objects.
-func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.Seen) error {
-	today := time.Now()
-	bodies := make(map[string][]byte, len(rs)) // Of several records with one key, only the last one is written.
-	for i := range rs {
-		prefix, name, err := keyOf(s.namer, &rs[i], today)
+// Write implements stream.Sink. It uploads the records concurrently.
+func (s *recordObjectSink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {
+	now := time.Now()
+	bodies := make(map[string][]byte, len(records)) // If several records have the same key, only the last is written.
+	for i := range records {
+		prefix, name, err := recordObjectKey(s.namer, &records[i], now)
 		if err != nil {
 			return stream.Poison(err)
 		}
-		bodies[prefix+name] = rs[i].Body
-		s.names.Observe("s3://"+s.bucket.Name+"/"+prefix, name, rs[i].ID)
+		bodies[prefix+name] = records[i].Body
+		s.names.Observe("s3://"+s.bucket.Name+"/"+prefix, name, records[i].ID)
 	}
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(objectsAtOnce)
+	g.SetLimit(maxConcurrentUploads)
 	for key, body := range bodies {
 		if ctx.Err() != nil {
 			g.Go(func() error { return context.Cause(ctx) })
@@ -101,13 +104,13 @@ func (s *namedObjects) Write(ctx context.Context, rs []stream.Record, _ stream.S
 	return err
 }
 
-// keyOf returns the key of the object that a record is, in two parts.
-func keyOf(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
+// recordObjectKey returns the key of the object for a record, split as by SplitObjectKey.
+func recordObjectKey(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, name string, _ error) {
 	key, err := namer.Name(r.Body, now)
 	if err != nil {
 		return "", "", err
 	}
-	prefix, template := SplitObjectKey(string(key)) // No record can lead out of the prefix.
+	prefix, template := SplitObjectKey(string(key)) // No record can escape from the prefix.
 	name, err = write.ExpandFileName(template, r)
 	if err == nil && !utf8.ValidString(name) {
 		err = fmt.Errorf("its object cannot be called %q, which is not UTF-8", name)
@@ -115,28 +118,30 @@ func keyOf(namer *fileseries.Namer, r *stream.Record, now time.Time) (prefix, na
 	return prefix, name, err
 }
 
-// NewRecordKeyValidator returns those of a sink that stores each record as an object.
+// NewRecordKeyValidator returns a function that finds the records for which no valid object key can be built, without
+// contacting the store. It is for a sink that stores each record as an object. It returns nil if the address is
+// unusable.
 func NewRecordKeyValidator(address string, env connector.SinkEnv) connector.RejectFunc {
-	at, err := urltemplate.ParseS3(env.ExpandNode(address))
-	if err != nil || strings.Contains(at.Key, "${") { // It has a variable without a value.
+	addr, err := urltemplate.ParseS3(env.ExpandNode(address))
+	if err != nil || strings.Contains(addr.Key, "${") { // The address contains an unresolved variable.
 		return nil
 	}
-	namer := fileseries.NewNamer(at.Key, env.Time, fileseries.PathAlphabet)
+	namer := fileseries.NewNamer(addr.Key, env.Time, fileseries.PathAlphabet)
 	return connector.RejectWholeRecord(func(r *stream.Record) error {
-		_, _, err := keyOf(namer, r, time.Now())
+		_, _, err := recordObjectKey(namer, r, time.Now())
 		return err
 	})
 }
 
-func (s *namedObjects) Close() error {
+func (s *recordObjectSink) Close() error {
 	s.bucket.Client.Close()
 	return nil
 }
 
-// SplitObjectKey returns the directories at the start of a key that no record names, and the rest.
+// SplitObjectKey splits a key template into its leading directories that do not depend on the record, and the rest.
 func SplitObjectKey(key string) (prefix, name string) {
 	masked := strings.NewReplacer("{date}", "------", "{node}", "------").Replace(key)
-	before, _, _ := strings.Cut(masked, "{")
-	at := strings.LastIndex(before, "/") + 1
-	return key[:at], key[at:]
+	fixed, _, _ := strings.Cut(masked, "{")
+	split := strings.LastIndex(fixed, "/") + 1
+	return key[:split], key[split:]
 }

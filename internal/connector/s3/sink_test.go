@@ -21,14 +21,16 @@ import (
 	"weir/stream"
 )
 
-// fakeBucket is the bucket bkt of an object store.
+// fakeBucket is an in-memory object store with a single bucket, named bkt.
 type fakeBucket struct {
 	mu      sync.Mutex
 	bodies  map[string]string
 	headers map[string]http.Header
-	onPut   func(key string) (status int, code string, stores bool) // A status of 0 leaves the PUT alone.
+	// onPut injects a failure into a PUT: its status and error code, and whether the object is stored nevertheless. A
+	// status of 0 lets the PUT succeed.
+	onPut func(key string) (status int, code string, stores bool)
 
-	unconditional bool // It refuses If-None-Match.
+	lacksConditionalPut bool // rejects If-None-Match
 }
 
 func newFakeBucket(t *testing.T) *fakeBucket {
@@ -63,7 +65,7 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case !ours:
 		fail(404, "NoSuchBucket")
-	case b.unconditional && r.Header.Get("If-None-Match") != "":
+	case b.lacksConditionalPut && r.Header.Get("If-None-Match") != "":
 		fail(501, "NotImplemented")
 	case r.Method == http.MethodPut && has && r.Header.Get("If-None-Match") == "*":
 		fail(412, "PreconditionFailed")
@@ -97,7 +99,7 @@ func (b *fakeBucket) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func (b *fakeBucket) has(t *testing.T, want map[string]string) {
+func (b *fakeBucket) expectObjects(t *testing.T, want map[string]string) {
 	t.Helper()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -119,8 +121,8 @@ func openSink(t *testing.T, cfg SinkConfig) stream.Sink {
 	return s
 }
 
-// storeText writes a record, of which the sink is to remember the text, and flushes.
-func storeText(t *testing.T, s stream.Sink, text string, all bool) (left int, err error) {
+// writeAndFlush writes text as one record, and flushes. The text also serves as the Write's update of the dedup set.
+func writeAndFlush(t *testing.T, s stream.Sink, text string, all bool) (remaining int, err error) {
 	t.Helper()
 	if err := s.Write(t.Context(), []stream.Record{{Out: stream.Out{Body: []byte(text)}}}, stream.Seen{Source: 1, Bytes: []byte(text)}); err != nil {
 		t.Fatal(err)
@@ -128,9 +130,9 @@ func storeText(t *testing.T, s stream.Sink, text string, all bool) (left int, er
 	return s.(stream.BufferedSink).Flush(t.Context(), all)
 }
 
-func gunzipped(t *testing.T, packed string) string {
+func gunzip(t *testing.T, compressed string) string {
 	t.Helper()
-	z, err := gzip.NewReader(strings.NewReader(packed))
+	z, err := gzip.NewReader(strings.NewReader(compressed))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -141,7 +143,7 @@ func gunzipped(t *testing.T, packed string) string {
 	return string(text)
 }
 
-func TestSinkCutsObjects(t *testing.T) {
+func TestSinkRotatesObjectsBySize(t *testing.T) {
 	b := newFakeBucket(t)
 	b.bodies["o/00000007"] = "of another run"
 	s := openSink(t, SinkConfig{Address: "s3://bkt/o/{n}", Size: 10, Header: "h"})
@@ -150,11 +152,11 @@ func TestSinkCutsObjects(t *testing.T) {
 		all  bool
 		left int
 	}{{"aa", false, 1}, {"bb", false, 2}, {"c\ndd\nlonger than all\ne", false, 1}, {"f", true, 0}} {
-		if left, err := storeText(t, s, step.text, step.all); err != nil || left != step.left {
+		if left, err := writeAndFlush(t, s, step.text, step.all); err != nil || left != step.left {
 			t.Fatalf("after %q, %d Writes are left (%v), want %d", step.text, left, err, step.left)
 		}
 	}
-	b.has(t, map[string]string{
+	b.expectObjects(t, map[string]string{
 		"o/00000007": "of another run", "o/00000008": "h\naa\nbb\nc\n", "o/00000009": "h\ndd\n", "o/00000010": "h\nlonger than all\n", "o/00000011": "h\ne\nf\n",
 	})
 }
@@ -165,7 +167,7 @@ func TestSinkCompresses(t *testing.T) {
 	var want, got strings.Builder
 	for i := range 3000 {
 		fmt.Fprintln(&want, i*i)
-		if _, err := storeText(t, s, fmt.Sprint(i*i), i == 2999); err != nil {
+		if _, err := writeAndFlush(t, s, fmt.Sprint(i*i), i == 2999); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -173,49 +175,49 @@ func TestSinkCompresses(t *testing.T) {
 		if size := len(b.bodies[key]); size > 2000 || size < 1500 && i < len(b.bodies)-1 {
 			t.Errorf("%s has %d bytes, want nearly 2000", key, size)
 		}
-		got.WriteString(gunzipped(t, b.bodies[key]))
+		got.WriteString(gunzip(t, b.bodies[key]))
 	}
 	if got.String() != want.String() {
 		t.Error("the objects have other lines than were written")
 	}
 }
 
-// Whatever becomes of the first PUT, each line is stored once, and the object of another sink stays.
-func TestSinkPutGoesWrong(t *testing.T) {
+// However the first PUT fails, each line is stored once, and the object of another sink is not overwritten.
+func TestSinkRecoversFromFailedPut(t *testing.T) {
 	for what, test := range map[string]struct {
-		status        int
-		stores, rival bool
-		want          map[string]string
+		status                int
+		stores, otherSinkWins bool
+		want                  map[string]string
 	}{
 		"the answer is lost":          {status: 500, stores: true, want: map[string]string{"00000001": "a\n"}},
 		"the request is lost":         {status: 500, want: map[string]string{"00000001": "a\n"}},
-		"another sink is first":       {rival: true, want: map[string]string{"00000001": "other", "00000002": "a\n"}},
-		"it is first, with no answer": {status: 500, rival: true, want: map[string]string{"00000001": "other", "00000002": "a\n"}},
+		"another sink is first":       {otherSinkWins: true, want: map[string]string{"00000001": "other", "00000002": "a\n"}},
+		"it is first, with no answer": {status: 500, otherSinkWins: true, want: map[string]string{"00000001": "other", "00000002": "a\n"}},
 	} {
 		t.Run(what, func(t *testing.T) {
 			b := newFakeBucket(t)
 			b.onPut = func(key string) (int, string, bool) {
-				if b.onPut = nil; test.rival {
+				if b.onPut = nil; test.otherSinkWins {
 					b.bodies[key] = "other"
 				}
 				return test.status, "InternalError", test.stores
 			}
 			s := openSink(t, SinkConfig{Address: "s3://bkt/{n}"})
-			_, err := storeText(t, s, "a", true)
+			_, err := writeAndFlush(t, s, "a", true)
 			if _, retry := stream.RetryAfter(err); retry {
 				_, err = s.(stream.BufferedSink).Flush(t.Context(), true)
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			b.has(t, test.want)
+			b.expectObjects(t, test.want)
 		})
 	}
 }
 
 func TestSinkWithoutConditionalUploads(t *testing.T) {
 	b := newFakeBucket(t)
-	b.unconditional = true
+	b.lacksConditionalPut = true
 	b.onPut = func(key string) (int, string, bool) {
 		b.onPut = nil
 		b.bodies[key] = "other"
@@ -226,23 +228,23 @@ func TestSinkWithoutConditionalUploads(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer own.Close()
-	if _, err := storeText(t, own, "1", true); err != nil {
+	if _, err := writeAndFlush(t, own, "1", true); err != nil {
 		t.Fatal(err)
 	}
-	_, err = storeText(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "2", true)
+	_, err = writeAndFlush(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "2", true)
 	if !IsPermanent(err) || !strings.Contains(err.Error(), "put {node} in the address") {
 		t.Errorf("an address that nodes may share: %v", err)
 	}
-	b.has(t, map[string]string{"a-00000001": "other", "a-00000002": "1\n"})
+	b.expectObjects(t, map[string]string{"a-00000001": "other", "a-00000002": "1\n"})
 }
 
-// The next start of the role learns of the Writes that are wholly stored, and of no others.
-func TestSinkRemembersWhatIsStored(t *testing.T) {
+// After a restart, a role recovers the dedup updates of the Writes that were completely stored, and no others.
+func TestSinkRecoversDedupSet(t *testing.T) {
 	newFakeBucket(t)
 	cfg := SinkConfig{Address: "s3://bkt/{date}/{n}", Size: 4, Role: "p/out"}
 	s := openSink(t, cfg)
 	for _, text := range []string{"a", "b\nc"} {
-		if _, err := storeText(t, s, text, false); err != nil {
+		if _, err := writeAndFlush(t, s, text, false); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -254,7 +256,7 @@ func TestSinkRemembersWhatIsStored(t *testing.T) {
 	}
 }
 
-func TestSinkNamesObjects(t *testing.T) {
+func TestSinkStoresRecordsAsObjects(t *testing.T) {
 	b := newFakeBucket(t)
 	named := func(dir, name, body string) []stream.Record {
 		return []stream.Record{{Out: stream.Out{Body: []byte(body), Header: map[string]string{"dir": dir, "name": name}}}}
@@ -270,19 +272,19 @@ func TestSinkNamesObjects(t *testing.T) {
 			t.Errorf("%.40q: %v, want a Poison", rs[0].Header, err)
 		}
 	}
-	b.has(t, map[string]string{"out/empty": "", "out/a b/{date}+%41?#ж.gz": "new"})
+	b.expectObjects(t, map[string]string{"out/empty": "", "out/a b/{date}+%41?#ж.gz": "new"})
 
 	s = openSink(t, SinkConfig{Address: "s3://bkt/{stem}.gz"})
 	packed := write.FormatOf(".gz", "").CompressFile([]byte("text"))
 	if err := s.Write(t.Context(), slices.Concat(named(".", "a.txt", "text"), named(".", "b.gz", string(packed))), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	if gunzipped(t, b.bodies["a.gz"]) != "text" || !bytes.Equal([]byte(b.bodies["b.gz"]), packed) {
+	if gunzip(t, b.bodies["a.gz"]) != "text" || !bytes.Equal([]byte(b.bodies["b.gz"]), packed) {
 		t.Errorf("the objects are not compressed once: %q", b.bodies)
 	}
 }
 
-func TestSinkRefusals(t *testing.T) {
+func TestSinkPermanentErrors(t *testing.T) {
 	b := newFakeBucket(t)
 	missing, _ := NewSink(SinkConfig{Address: "s3://nothing/{n}"})
 	defer missing.Close()
@@ -290,7 +292,7 @@ func TestSinkRefusals(t *testing.T) {
 	errs := map[string]error{"there is no bucket nothing": err}
 	for code, want := range map[string]string{"EntityTooLarge": "above the store's limit", "SignatureDoesNotMatch": "refuses the secret key"} {
 		b.onPut = func(string) (int, string, bool) { return 400, code, false }
-		_, errs[want] = storeText(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "a", true)
+		_, errs[want] = writeAndFlush(t, openSink(t, SinkConfig{Address: "s3://bkt/{n}"}), "a", true)
 	}
 	for want, err := range errs {
 		if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), want) {

@@ -16,96 +16,98 @@ import (
 )
 
 const (
-	// silenceMax is how long a store may send nothing before the request is made again.
-	silenceMax = 10 * time.Second
-	// pauseMin and pauseMax bound the pauses between two tries.
-	pauseMin = 50 * time.Millisecond
-	pauseMax = 2 * time.Second
+	// defaultStallTimeout is how long the store may send nothing before the request is retried.
+	defaultStallTimeout = 10 * time.Second
+	// minRetryDelay and maxRetryDelay bound the backoff between two attempts.
+	minRetryDelay = 50 * time.Millisecond
+	maxRetryDelay = 2 * time.Second
 )
 
-// Store is the read.Store of a client. Its paths are addresses.
+// Store implements read.Store, through which the S3 tap lists and downloads objects. Its paths have the form
+// s3://BUCKET/KEY. It retries transient errors until the context is done, and is safe for concurrent use.
 type Store struct {
-	client  *Client
-	log     *slog.Logger
-	silence time.Duration
+	client       *Client
+	log          *slog.Logger
+	stallTimeout time.Duration // defaultStallTimeout, except in tests
 
-	waiting atomic.Int64 // requests that are being retried
-	why     atomic.Pointer[error]
+	retryingCount atomic.Int64          // requests that have failed at least twice and are still being retried
+	lastErr       atomic.Pointer[error] // latest transient error
 }
 
-// NewStore returns a store that logs when it begins and ends to retry.
+// NewStore returns a Store that logs a warning when the object store becomes unavailable.
 func NewStore(c *Client, log *slog.Logger) *Store {
-	return &Store{client: c, log: log, silence: silenceMax}
+	return &Store{client: c, log: log, stallTimeout: defaultStallTimeout}
 }
 
-// Away implements read.Store.
+// Away implements read.Store. It returns the error that is being retried, or nil if the store is available.
 func (s *Store) Away() error {
-	if why := s.why.Load(); why != nil && s.waiting.Load() > 0 {
-		return *why
+	if lastErr := s.lastErr.Load(); lastErr != nil && s.retryingCount.Load() > 0 {
+		return *lastErr
 	}
 	return nil
 }
 
-// retry calls try until it succeeds, its error lasts, or ctx ends. The first retry is quiet: stores close idle connections.
-func (s *Store) retry(ctx context.Context, at Address, try func() error) error {
-	pause := wait.Backoff{Min: pauseMin, Max: pauseMax}
-	for tries := 1; ; tries++ {
-		err := try()
+// retry calls attempt until it succeeds, fails permanently, or ctx is done. The first failure is not reported, because
+// stores routinely close idle connections.
+func (s *Store) retry(ctx context.Context, addr Address, attempt func() error) error {
+	backoff := wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}
+	for attempts := 1; ; attempts++ {
+		err := attempt()
 		if err == nil || errors.Is(err, read.ErrReplaced) {
 			return err
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		why := s.client.ExplainError(err, at)
-		if IsPermanent(why) {
-			return why
+		explained := s.client.ExplainError(err, addr)
+		if IsPermanent(explained) {
+			return explained
 		}
-		if s.why.Store(&why); tries == 2 {
-			if s.waiting.Add(1) == 1 {
-				s.log.Warn("the object store is away, retrying", "err", why)
+		if s.lastErr.Store(&explained); attempts == 2 {
+			if s.retryingCount.Add(1) == 1 {
+				s.log.Warn("the object store is away, retrying", "err", explained)
 			}
-			defer s.waiting.Add(-1)
+			defer s.retryingCount.Add(-1)
 		}
-		if err := wait.Sleep(ctx, pause.Next()); err != nil {
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
 			return err
 		}
 	}
 }
 
-// watchdog ends a request if the store is silent while somebody waits for it.
-func (s *Store) watchdog(ctx context.Context) *watchdog {
-	return newWatchdog(ctx, s.silence, fmt.Errorf("it has sent nothing for %v", s.silence))
+// startWatchdog returns a watchdog that cancels a request if the store sends nothing for stallTimeout.
+func (s *Store) startWatchdog(ctx context.Context) *watchdog {
+	return newWatchdog(ctx, s.stallTimeout, fmt.Errorf("it has sent nothing for %v", s.stallTimeout))
 }
 
-// List implements read.Store. A listing that breaks goes on behind its last key.
-func (s *Store) List(ctx context.Context, prefix string, deep bool, each func(read.Object) bool) error {
-	at, err := urltemplate.ParseS3(prefix)
+// List implements read.Store. If a listing is interrupted, it resumes after the last key that it returned.
+func (s *Store) List(ctx context.Context, prefix string, recursive bool, yield func(read.Object) bool) error {
+	addr, err := urltemplate.ParseS3(prefix)
 	if err != nil {
 		return err
 	}
-	l := &listing{prefix: at, deep: deep}
-	return s.retry(ctx, at, func() error { return s.list(ctx, l, each) })
+	l := &listCursor{prefix: addr, recursive: recursive}
+	return s.retry(ctx, addr, func() error { return s.listOnce(ctx, l, yield) })
 }
 
-// list tries once to read the rest of a listing.
-func (s *Store) list(ctx context.Context, l *listing, each func(read.Object) bool) error {
-	w := s.watchdog(ctx)
-	return w.end(s.client.list(w.ctx, l, w.extend, func(_ string, o read.Object) bool { return each(o) }))
+// listOnce makes one attempt to read the rest of a listing.
+func (s *Store) listOnce(ctx context.Context, l *listCursor, yield func(read.Object) bool) error {
+	w := s.startWatchdog(ctx)
+	return w.finish(s.client.listObjects(w.ctx, l, w.extend, func(_ string, o read.Object) bool { return yield(o) }))
 }
 
 // Stat implements read.Store.
 func (s *Store) Stat(ctx context.Context, path string) (o read.Object, err error) {
-	at, err := urltemplate.ParseS3(path)
+	addr, err := urltemplate.ParseS3(path)
 	if err != nil {
 		return o, err
 	}
-	err = s.retry(ctx, at, func() error {
-		w := s.watchdog(ctx)
-		return w.end(s.client.call(w.ctx, at.Bucket, func(signed option) error {
-			head, err := s.client.api.HeadObject(w.ctx, &sdk.HeadObjectInput{Bucket: &at.Bucket, Key: &at.Key}, signed)
+	err = s.retry(ctx, addr, func() error {
+		w := s.startWatchdog(ctx)
+		return w.finish(s.client.callInBucketRegion(w.ctx, addr.Bucket, func(sign requestOption) error {
+			head, err := s.client.api.HeadObject(w.ctx, &sdk.HeadObjectInput{Bucket: &addr.Bucket, Key: &addr.Key}, sign)
 			if err == nil {
-				o = objectOf(at, head.ContentLength, head.LastModified, head.ETag)
+				o = newObjectInfo(addr, head.ContentLength, head.LastModified, head.ETag)
 			}
 			return err
 		}))

@@ -21,8 +21,9 @@ import (
 	"weir/internal/tier"
 )
 
-// mockStore returns a store whose settings lead only to a handler.
-func mockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
+// newMockStore returns a Store whose settings point only to a local server with the handler h. variables are additional
+// environment variables, as NAME=VALUE.
+func newMockStore(t *testing.T, h http.HandlerFunc, variables ...string) *Store {
 	server := httptest.NewServer(h)
 	t.Cleanup(server.Close)
 	for _, pair := range os.Environ() {
@@ -57,19 +58,20 @@ func downloadAll(ctx context.Context, d read.Download) (text string, err error) 
 	return text, err
 }
 
-// A download that breaks, freezes or is refused goes on with the first byte that is missing, and only in the same version.
+// A download that breaks, stalls or gets a transient error resumes at the first missing byte, but only if the object
+// still has the same version.
 func TestDownloadResumes(t *testing.T) {
 	tier.Slow(t)
 	const text = "0123456789"
 	for _, last := range []string{"v1", "v2"} {
 		var requests atomic.Int32
-		s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
+		s := newMockStore(t, func(w http.ResponseWriter, r *http.Request) {
 			if got := r.Header.Get("If-Match"); got != `"v1"` && r.Method == http.MethodGet {
 				t.Errorf("If-Match: %s", got)
 			}
 			w.Header().Set("ETag", `"v1"`)
 			switch n := requests.Add(1); n {
-			case 1, 2: // These ignore Range.
+			case 1, 2: // These responses ignore the Range header.
 				w.Header().Set("Last-Modified", time.Now().UTC().Format(http.TimeFormat))
 				w.Header().Set("Content-Length", "10")
 				_, _ = io.WriteString(w, text[:2*n])
@@ -83,7 +85,7 @@ func TestDownloadResumes(t *testing.T) {
 				http.ServeContent(w, r, "", time.Now(), strings.NewReader(text))
 			}
 		})
-		s.silence = 200 * time.Millisecond
+		s.stallTimeout = 200 * time.Millisecond
 		got, err := downloadAll(t.Context(), s.Open(read.Object{Path: "s3://bucket/a", Size: 10, Version: "v1"}, 0))
 		if last == "v1" && (got != text || err != io.EOF) || last == "v2" && err != read.ErrReplaced || s.Away() != nil {
 			t.Errorf("%s: read %q, error %v, away %v", last, got, err, s.Away())
@@ -91,10 +93,10 @@ func TestDownloadResumes(t *testing.T) {
 	}
 }
 
-// A listing that freezes continues after its last key.
+// A listing that stalls resumes after its last key.
 func TestListingResumes(t *testing.T) {
 	var froze atomic.Bool
-	s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
+	s := newMockStore(t, func(w http.ResponseWriter, r *http.Request) {
 		key, more := "a+%2B%25", true
 		if q := r.URL.Query(); q.Has("continuation-token") && !froze.Swap(true) {
 			<-r.Context().Done()
@@ -105,7 +107,7 @@ func TestListingResumes(t *testing.T) {
 		fmt.Fprintf(w, `<ListBucketResult><EncodingType>url</EncodingType><IsTruncated>%v</IsTruncated><NextContinuationToken>t</NextContinuationToken>
 			<Contents><Key>%s</Key></Contents><CommonPrefixes><Prefix>z/</Prefix></CommonPrefixes></ListBucketResult>`, more, key)
 	})
-	s.silence = 200 * time.Millisecond
+	s.stallTimeout = 200 * time.Millisecond
 	var got []string
 	err := s.List(t.Context(), "s3://bucket/", false, func(o read.Object) bool { got = append(got, o.Path); return true })
 	if want := []string{"s3://bucket/a +%", "s3://bucket/b"}; err != nil || !slices.Equal(got, want) {
@@ -113,7 +115,7 @@ func TestListingResumes(t *testing.T) {
 	}
 }
 
-func TestRefusals(t *testing.T) {
+func TestPermanentErrorMessages(t *testing.T) {
 	for _, tc := range []struct {
 		status       int
 		code, region string
@@ -128,7 +130,7 @@ func TestRefusals(t *testing.T) {
 		{400, "AuthorizationHeaderMalformed", "", "in region us-east-1: check AWS_REGION"},
 		{400, "Odd", "", "refuses the request for s3://bucket/logs/: It has *** in it (Odd)"},
 	} {
-		s := mockStore(t, func(w http.ResponseWriter, _ *http.Request) {
+		s := newMockStore(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("x-amz-bucket-region", tc.region)
 			w.WriteHeader(tc.status)
 			fmt.Fprintf(w, "<Error><Code>%s</Code><Message>It has\nthe-secret-key in it.</Message></Error>", tc.code)
@@ -140,10 +142,10 @@ func TestRefusals(t *testing.T) {
 }
 
 func TestStoreWithTLS(t *testing.T) {
-	answer := func(w http.ResponseWriter, _ *http.Request) {
+	handler := func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "<ListBucketResult><Contents><Key>a</Key></Contents></ListBucketResult>")
 	}
-	secure, plain := httptest.NewUnstartedServer(http.HandlerFunc(answer)), httptest.NewServer(http.HandlerFunc(answer))
+	secure, plain := httptest.NewUnstartedServer(http.HandlerFunc(handler)), httptest.NewServer(http.HandlerFunc(handler))
 	secure.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	secure.StartTLS()
 	defer secure.Close()
@@ -158,7 +160,7 @@ func TestStoreWithTLS(t *testing.T) {
 		"does not speak TLS":                  {"AWS_ENDPOINT_URL=https://" + plain.Listener.Addr().String()},
 	} {
 		var got string
-		err := mockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
+		err := newMockStore(t, nil, variables...).List(t.Context(), "s3://bucket/", true, func(o read.Object) bool { got = o.Path; return true })
 		if IsPermanent(err) {
 			got = err.Error()
 		}
@@ -182,7 +184,7 @@ func TestCredentials(t *testing.T) {
 		"of-machine us-east-1": append(none, "AWS_EC2_METADATA_DISABLED="),
 		"nobody":               none,
 	} {
-		s := mockStore(t, func(w http.ResponseWriter, r *http.Request) {
+		s := newMockStore(t, func(w http.ResponseWriter, r *http.Request) {
 			switch {
 			case strings.HasSuffix(r.URL.Path, "/role"):
 				fmt.Fprint(w, `{"Code": "Success", "AccessKeyId": "of-machine", "SecretAccessKey": "secret", "Expiration": "2999-01-01T00:00:00Z"}`)
@@ -190,12 +192,12 @@ func TestCredentials(t *testing.T) {
 				w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
 				fmt.Fprint(w, "role")
 			default:
-				who := "nobody"
+				signer := "nobody"
 				if _, scope, signed := strings.Cut(r.Header.Get("Authorization"), "Credential="); signed {
 					parts := strings.Split(scope, "/")
-					who = parts[0] + " " + parts[2]
+					signer = parts[0] + " " + parts[2]
 				}
-				fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", who)
+				fmt.Fprintf(w, "<ListBucketResult><Contents><Key>%s</Key></Contents></ListBucketResult>", signer)
 			}
 		}, variables...)
 		var got string
@@ -206,11 +208,11 @@ func TestCredentials(t *testing.T) {
 	}
 }
 
-func TestAwayIsRetriedUntilTheEnd(t *testing.T) {
+func TestUnavailableStoreIsRetriedUntilCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var s *Store
 	ready := make(chan struct{})
-	s = mockStore(t, func(w http.ResponseWriter, _ *http.Request) {
+	s = newMockStore(t, func(w http.ResponseWriter, _ *http.Request) {
 		if <-ready; s.Away() != nil {
 			cancel()
 		}

@@ -1,5 +1,5 @@
-// Package sample is the smallest connector. It has no rows in the table of kinds: a test adds them, to show that a connector needs
-// nothing else. It starts no goroutines.
+// Package sample is a minimal connector, meant to be copied. It is not registered in package kinds: a test registers
+// it, to show that a connector needs no other changes. It starts no goroutines.
 package sample
 
 import (
@@ -16,7 +16,7 @@ import (
 	"weir/stream"
 )
 
-// TapKind reads a file that fits in memory, and never changes.
+// TapKind declares a tap that reads a file which fits in memory and never changes.
 var TapKind = connector.Tap[string]{
 	Name: "sample",
 	Doc:  "The small file to read.",
@@ -30,7 +30,8 @@ var TapKind = connector.Tap[string]{
 	},
 }
 
-// SinkKind sends each batch over a TCP connection of its own. The server answers one byte when it has stored the batch.
+// SinkKind declares a sink that sends each batch over a new TCP connection. The server responds with one byte once it
+// has stored the batch.
 var SinkKind = connector.Sink[string]{
 	Name: "sample",
 	Doc:  "The HOST:PORT that gets the lines.",
@@ -46,17 +47,18 @@ type tap struct{ lines [][]byte }
 func (*tap) Partitions(context.Context) ([]string, error) { return []string{"lines"}, nil }
 
 func (t *tap) Open(_ context.Context, _ string, after stream.Position) (stream.Reader, error) {
-	n, err := linesBefore(after)
+	n, err := parsePosition(after)
 	return &reader{lines: t.lines, next: n}, err
 }
 
+// Lag is optional. Implementing it makes the tap a stream.LagTap.
 func (t *tap) Lag(_ context.Context, _ string, acked stream.Position) (stream.Lag, error) {
-	n, err := linesBefore(acked)
+	n, err := parsePosition(acked)
 	return stream.Lag{Unit: stream.LagEntries, Behind: int64(len(t.lines) - n), Total: int64(len(t.lines))}, err
 }
 
-// linesBefore reads a position, which is a decimal number or empty.
-func linesBefore(at stream.Position) (int, error) { return strconv.Atoi("0" + string(at)) }
+// parsePosition returns the number of lines before a position, which is a decimal number or empty.
+func parsePosition(pos stream.Position) (int, error) { return strconv.Atoi("0" + string(pos)) }
 
 type reader struct {
 	lines [][]byte
@@ -78,6 +80,7 @@ func (*reader) Close() error { return nil }
 
 type sink struct{ addr string }
 
+// Load returns nothing, because this sink stores no deduplication state.
 func (sink) Load(context.Context, uint64) ([]byte, error) { return nil, nil }
 
 func (s sink) Write(ctx context.Context, records []stream.Record, _ stream.Seen) error {

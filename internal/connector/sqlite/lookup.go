@@ -19,13 +19,13 @@ import (
 	"weir/stream"
 )
 
-// LookupSettings names the table of a lookup.
+// LookupSettings is the configuration of the SQLite table that a lookup step reads.
 type LookupSettings struct {
-	File  string // as written
+	File  string // path as written in the pipeline file
 	Table string
 }
 
-// LookupType reads LookupSettings.
+// LookupType decodes LookupSettings from a pipeline file.
 var LookupType = configkey.Object[LookupSettings]{
 	Keys: func(s *LookupSettings) configkey.Set {
 		return configkey.Set{
@@ -37,14 +37,16 @@ var LookupType = configkey.Object[LookupSettings]{
 	Example: "{file: users.db, table: users}",
 }.Type()
 
-// Lookup selects rows by one column. It opens the file for each query, so it notices one that was replaced.
+// Lookup fetches the rows of a table by the values of one column. The lookup step uses it to add columns of a
+// database to its records. It opens the file for each query, so it notices when the file is replaced.
 type Lookup struct{ path, table, column string }
 
-// NewLookup checks that the table and its column exist, unless the database is locked.
+// NewLookup returns a Lookup that searches by the given column. It checks that the table and the column exist, unless
+// the database is locked.
 func NewLookup(path, table, column string) (*Lookup, error) {
 	path, err := filepath.Abs(path)
 	if err == nil {
-		_, err = os.Stat(path) // SQLite would only say that it cannot open the file.
+		_, err = os.Stat(path) // SQLite would only report that it cannot open the file.
 	}
 	if err != nil {
 		return nil, &stream.ConfigError{Err: err}
@@ -57,9 +59,9 @@ func NewLookup(path, table, column string) (*Lookup, error) {
 	return l, err
 }
 
-// Select yields each row whose column equals one of the texts, as JSON, with the index of that text. The affinity and the collation of
-// the column apply. A locked database is a stream.Retry.
-func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
+// Select calls yield for each row whose column equals one of texts. It passes the index of that text, and the row as
+// JSON. Equality follows the affinity and collation of the column. A locked database is returned as a stream.Retry.
+func (l *Lookup) Select(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
 	err := l.query(ctx, texts, yield)
 	if err == nil {
 		return nil
@@ -68,47 +70,49 @@ func (l *Lookup) Select(ctx context.Context, texts []string, yield func(text int
 	switch se, ok := errors.AsType[*sqlite.Error](err); {
 	case ctx.Err() != nil || stream.ExitCode(err) != 0:
 		return err
-	case ok && meanings[se.Code()&0xff] == store.Transient:
+	case ok && classByResultCode[se.Code()&0xff] == store.Transient:
 		return stream.Retry(0, err)
 	}
 	return &stream.ConfigError{Err: err}
 }
 
-func (l *Lookup) query(ctx context.Context, texts []string, yield func(text int, row []byte) error) error {
-	options := url.Values{"mode": {"ro"}, "_pragma": {fmt.Sprintf("busy_timeout(%d)", busyMillis)}}
+func (l *Lookup) query(ctx context.Context, texts []string, yield func(textIndex int, row []byte) error) error {
+	options := url.Values{"mode": {"ro"}, "_pragma": {fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis)}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: l.path, RawQuery: options.Encode()}).String())
 	if err != nil {
 		return err
 	}
-	defer db.Close() // It is only read.
-	statement, err := l.statement(ctx, db)
+	defer db.Close() // The database is read-only, so an error loses nothing.
+	statement, err := l.buildQuery(ctx, db)
 	if err != nil || len(texts) == 0 {
 		return err
 	}
-	list, _ := json.Marshal(texts) // Texts can be encoded.
-	rows, err := db.QueryContext(ctx, statement, string(list))
+	textsJSON, _ := json.Marshal(texts) // Strings always marshal.
+	rows, err := db.QueryContext(ctx, statement, string(textsJSON))
 	if err != nil {
 		return err
 	}
 	defer rows.Close()
 	for rows.Next() {
-		var text int
+		var textIndex int
 		var row sql.RawBytes
-		if err := rows.Scan(&text, &row); err != nil {
+		if err := rows.Scan(&textIndex, &row); err != nil {
 			return err
 		}
-		if err := yield(text, row); err != nil {
+		if err := yield(textIndex, row); err != nil {
 			return err
 		}
 	}
 	return rows.Err()
 }
 
-// lookupQuery finds the rows for a JSON array of texts. Its arguments are the members of a row, the table and the column.
+// lookupQuery finds the rows that match a JSON array of texts. Its format arguments are the json_object arguments for
+// a row, the table and the column.
 //
-// A text is also tried as a blob, which a row shows in hexadecimal, and as a number, since a column without a type converts nothing. So
-// that no row is found twice for one text, is_text says whether a form is compared with stored texts or with other values; NULL: with all.
-// The table is searched once, and only the rows that were found are joined with the texts.
+// Each text is also tried as a blob, because rows show blobs in hexadecimal, and as a number, because a column without
+// a type performs no conversion. To avoid finding a row twice for one text, is_text restricts each of these forms to
+// stored texts (1) or to other values (0), or is NULL for no restriction. The table is searched once, and only the
+// matching rows are joined with the texts.
 const lookupQuery = `WITH
 weir_texts AS MATERIALIZED (
 	SELECT key AS n, value, iif(json_valid(value), json_type(value) IN ('integer', 'real'), 0) AS is_number FROM json_each(?1)),
@@ -121,9 +125,9 @@ weir_rows AS MATERIALIZED (
 SELECT f.n, r.json FROM weir_forms f CROSS JOIN weir_rows r
 WHERE r.key = +f.value AND (f.is_text IS NULL OR f.is_text = (typeof(r.key) = 'text'))`
 
-// statement returns lookupQuery for the columns that the table has now.
-func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
-	table := quoted(l.table, `"`)
+// buildQuery fills in lookupQuery for the table's current columns.
+func (l *Lookup) buildQuery(ctx context.Context, db *sql.DB) (string, error) {
+	table := quoteWith(l.table, `"`)
 	rows, err := db.QueryContext(ctx, "SELECT * FROM "+table+" LIMIT 0")
 	if err != nil {
 		return "", err
@@ -138,12 +142,15 @@ func (l *Lookup) statement(ctx context.Context, db *sql.DB) (string, error) {
 	}
 	var members []string
 	for _, name := range columns {
-		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoted(name, "'"), quoted(name, `"`)))
+		members = append(members, fmt.Sprintf("%s, iif(typeof(%[2]s) = 'blob', lower(hex(%[2]s)), %[2]s)", quoteWith(name, "'"), quoteWith(name, `"`)))
 	}
-	return fmt.Sprintf(lookupQuery, strings.Join(members, ", "), table, quoted(l.column, `"`)), nil
+	return fmt.Sprintf(lookupQuery, strings.Join(members, ", "), table, quoteWith(l.column, `"`)), nil
 }
 
-func quoted(text, mark string) string { return mark + strings.ReplaceAll(text, mark, mark+mark) + mark }
+// quoteWith encloses text in quote, and doubles any quotes inside it.
+func quoteWith(text, quote string) string {
+	return quote + strings.ReplaceAll(text, quote, quote+quote) + quote
+}
 
-// Close does nothing, since no file stays open.
+// Close does nothing, since no file stays open between queries.
 func (*Lookup) Close() {}

@@ -1,4 +1,4 @@
-// Package sqlite is the sink that fills a table of SQLite.
+// Package sqlite connects weir to SQLite. It has a sink that fills a table, and the client of the lookup step.
 package sqlite
 
 import (
@@ -21,101 +21,111 @@ import (
 	"weir/stream"
 )
 
-// NewSink returns a sink that makes each line of a record a row of a table of the database in the file at path, with the
-// columns that Postgres has. It makes file and table where there are none. A table of yours needs these columns and a
-// unique index on (id, line). A body that is no text (not UTF-8, or with a NUL) is a BLOB.
+// NewSink returns a sink that inserts each line of a record as a row of a table in the database file at path. The
+// default columns are those of the Postgres sink: id (the record's ID), line (the line's index in the record) and body.
+// The sink creates the file and the table if they are missing. An existing table needs these columns, and a unique
+// index on (id, line). A body that is not text (invalid UTF-8, or with a NUL) is stored as a BLOB.
 //
-// The ack: the rows are committed with synchronous = EXTRA, so they survive a power cut. A record that comes twice is
-// there once, also where several sinks of one machine write to the file. The sink keeps the journal mode of the
-// database; with journal_mode = wal others can read meanwhile.
+// A record is acked once its rows are committed with synchronous = EXTRA, so they survive a power failure. A record
+// that is delivered twice is stored once, even if several sinks on one machine write to the file. The sink leaves the
+// journal mode of the database unchanged; with journal_mode = wal, others can read while it writes.
 //
-// The sink waits for a full disk, and for a database that another process locks. A row that the table refuses (a
-// CHECK) is a stream.Poison; of a block only that line is. So is a row that a trigger refuses while others go in. If none goes in,
-// the error is a stream.Defer, and in the end a *stream.ConfigError.
-func NewSink(path string, of table.Config) stream.Sink {
+// Errors are handled as follows:
+//
+//   - The sink waits while the disk is full, or while another process has locked the database.
+//   - A row that the table rejects (a CHECK constraint) is a stream.Poison, and becomes a dead letter. In a block of
+//     lines, only that line does.
+//   - So does a row that a trigger rejects while other rows succeed.
+//   - If no row succeeds, the error is a stream.Defer, and eventually a *stream.ConfigError.
+func NewSink(path string, cfg table.Config) stream.Sink {
 	s := &sink{
-		path:  path,
-		table: `"` + of.Table + `"`, name: fmt.Sprintf("sqlite %s, table %s", path, of.Table),
+		path:        path,
+		quotedTable: `"` + cfg.Table + `"`, displayName: fmt.Sprintf("sqlite %s, table %s", path, cfg.Table),
 	}
-	s.Writer = table.NewWriter(s, of)
+	s.Writer = table.NewWriter(s, cfg)
 	return s
 }
 
-// busyMillis is how long SQLite itself waits for another that writes, in milliseconds: as long as
-// the longest pause between two tries of a Write.
-const busyMillis = 1000
+// busyTimeoutMillis is how long SQLite itself waits for another writer. It equals the longest backoff between two
+// attempts of a Write.
+const busyTimeoutMillis = 1000
 
-// cacheKiB is the size of SQLite's cache of pages. It holds what a Write of 4 MiB changes; a transaction that outgrows it syncs
-// its journal early, and locks readers out from then on.
-const cacheKiB = 12 << 10
+// pageCacheKiB is the size of SQLite's page cache. It holds the pages that a Write of 4 MiB changes. A transaction that
+// outgrows the cache syncs its journal early, and locks out readers from then on.
+const pageCacheKiB = 12 << 10
 
+// sink is the SQLite implementation of table.Database. The embedded table.Writer turns records into rows and decides
+// which rows are bad, and calls back into the sink to run transactions.
 type sink struct {
 	*table.Writer
-	path  string
-	table string // quoted
-	name  string // in errors
+	path        string
+	quotedTable string
+	displayName string // identifies the sink in errors
 
-	db   *sql.DB     // of one connection; nil: not open
-	file os.FileInfo // of the path when db was opened
-	wal  string      // the path of the write-ahead log; empty if there is none
+	db       *sql.DB     // limited to one connection; nil if not open
+	fileInfo os.FileInfo // of path, at the time when db was opened
+	walPath  string      // path of the write-ahead log, or "" if there is none
 }
 
+// IsOpen implements table.Database.
 func (s *sink) IsOpen() bool { return s.db != nil }
 
-func (s *sink) Transact(ctx context.Context, apart bool, do func(table.Transaction) error) error {
+// Transact implements table.Database. It checks before and after the transaction that the file is still in place.
+func (s *sink) Transact(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	err := s.open(ctx)
+	err := s.ensureOpen(ctx)
 	if err == nil {
-		err = s.there()
+		err = s.checkFilesUnmoved()
 	}
 	if err == nil {
-		err = s.write(ctx, apart, do)
+		err = s.runTx(ctx, useSavepoints, fn)
 	}
 	switch {
 	case err == nil:
-		return s.there()
+		return s.checkFilesUnmoved()
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case store.HasErrorClass(err):
 		return err
 	}
-	return s.judge(err)
+	return s.classifyError(err)
 }
 
-// there returns a stream.Retry if the database or its write-ahead log was moved or removed, since new rows would be lost.
-func (s *sink) there() error {
-	now, err := os.Stat(s.path)
-	if err == nil && s.wal != "" {
-		_, err = os.Stat(s.wal)
+// checkFilesUnmoved returns a stream.Retry if the database or its write-ahead log was moved or removed, since rows
+// that are written to the open file would then be lost.
+func (s *sink) checkFilesUnmoved() error {
+	current, err := os.Stat(s.path)
+	if err == nil && s.walPath != "" {
+		_, err = os.Stat(s.walPath)
 	}
-	if err == nil && os.SameFile(now, s.file) {
+	if err == nil && os.SameFile(current, s.fileInfo) {
 		return nil
 	}
-	_ = s.Close() // the next try makes anew what is gone
-	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: it is made anew", s.name))
+	_ = s.Close() // the next attempt recreates the missing files
+	return stream.Retry(0, fmt.Errorf("%s: the file was moved or removed while the sink had it open: it is made anew", s.displayName))
 }
 
-// open opens the database unless it is open, and readies the table.
-func (s *sink) open(ctx context.Context) error {
+// ensureOpen opens the database unless it is already open, and creates any missing tables.
+func (s *sink) ensureOpen(ctx context.Context) error {
 	if s.db != nil {
 		return nil
 	}
-	if _, err := os.Stat(filepath.Dir(s.path)); errors.Is(err, fs.ErrNotExist) { // SQLite only says that it is unable to open the file
-		return store.Permanent.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.name, filepath.Dir(s.path)))
+	if _, err := os.Stat(filepath.Dir(s.path)); errors.Is(err, fs.ErrNotExist) { // SQLite would only report that it cannot open the file
+		return store.Permanent.Wrap(fmt.Errorf("%s: the directory %s does not exist: make it first", s.displayName, filepath.Dir(s.path)))
 	}
-	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyMillis), fmt.Sprintf("cache_size(-%d)", cacheKiB), "synchronous(EXTRA)"}
+	pragmas := []string{fmt.Sprintf("busy_timeout(%d)", busyTimeoutMillis), fmt.Sprintf("cache_size(-%d)", pageCacheKiB), "synchronous(EXTRA)"}
 	q := url.Values{"_pragma": pragmas, "_txlock": {"immediate"}}
 	db, err := sql.Open("sqlite", (&url.URL{Scheme: "file", Path: s.path, RawQuery: q.Encode()}).String())
 	if err != nil {
 		return err
 	}
 	db.SetMaxOpenConns(1)
-	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.table, "BLOB", ""))
-	if err == nil { // a table that does not fit is found before any line is blamed
+	_, err = db.ExecContext(ctx, s.CreateTableSQL(s.quotedTable, "BLOB", ""))
+	if err == nil { // prepare an INSERT, so that an unsuitable table is detected before any line is blamed
 		var insert *sql.Stmt
-		if insert, err = db.PrepareContext(ctx, s.insertText(form{rows: 1})); err == nil {
+		if insert, err = db.PrepareContext(ctx, s.insertSQL(insertShape{rows: 1})); err == nil {
 			err = insert.Close()
 		}
 	}
@@ -127,35 +137,36 @@ func (s *sink) open(ctx context.Context) error {
 	if err == nil {
 		err = db.QueryRowContext(ctx, "PRAGMA journal_mode").Scan(&mode)
 	}
-	if err == nil { // SQLite follows symbolic links, and keeps its other files beside the target
+	if err == nil { // SQLite follows symbolic links, and keeps its auxiliary files next to the target
 		target, err = filepath.EvalSymlinks(s.path)
 	}
 	if err == nil {
 		file, err = os.Stat(s.path)
 	}
 	if err != nil {
-		_ = db.Close() // the error says more
+		_ = db.Close() // the earlier error is more useful
 		return err
 	}
 	s.db = db
-	s.file = file
-	s.wal = ""
+	s.fileInfo = file
+	s.walPath = ""
 	if mode == "wal" {
-		s.wal = target + "-wal"
+		s.walPath = target + "-wal"
 	}
 	return nil
 }
 
-func (s *sink) write(ctx context.Context, apart bool, do func(table.Transaction) error) error {
+// runTx runs fn in one transaction, and commits if it succeeds.
+func (s *sink) runTx(ctx context.Context, useSavepoints bool, fn func(table.Transaction) error) error {
 	tx, err := s.db.BeginTx(ctx, nil)
 	if err != nil {
 		return err
 	}
-	w := &inserter{sink: s, tx: tx, apart: apart, prepared: make(map[form]*sql.Stmt)}
-	err = do(table.Transaction{
-		Insert: func(part []table.Row) error { return w.insert(ctx, part) },
-		Query: func(text string, args ...any) (value []byte, err error) {
-			if err = tx.QueryRowContext(ctx, text, args...).Scan(&value); errors.Is(err, sql.ErrNoRows) {
+	ins := &txInserter{sink: s, tx: tx, useSavepoints: useSavepoints, prepared: make(map[insertShape]*sql.Stmt)}
+	err = fn(table.Transaction{
+		Insert: func(rows []table.Row) error { return ins.insert(ctx, rows) },
+		Query: func(query string, args ...any) (value []byte, err error) {
+			if err = tx.QueryRowContext(ctx, query, args...).Scan(&value); errors.Is(err, sql.ErrNoRows) {
 				err = nil
 			}
 			return value, err
@@ -168,21 +179,21 @@ func (s *sink) write(ctx context.Context, apart bool, do func(table.Transaction)
 	return tx.Commit()
 }
 
-// nullColumn finds the column in the error of a NOT NULL constraint.
-var nullColumn = regexp.MustCompile(`NOT NULL constraint failed: [^.]*\.(\w+)`)
+// notNullColumnPattern extracts the column name from the error of a NOT NULL constraint.
+var notNullColumnPattern = regexp.MustCompile(`NOT NULL constraint failed: [^.]*\.(\w+)`)
 
-// judge says what is to be done about an error.
-func (s *sink) judge(err error) error {
+// classifyError converts err to one of the kinds that table.Database may return.
+func (s *sink) classifyError(err error) error {
 	if store.MayBeBadRecord(err) {
 		return err
 	}
 	se, ok := errors.AsType[*sqlite.Error](err)
-	err = fmt.Errorf("%s: %w", s.name, err)
+	err = fmt.Errorf("%s: %w", s.displayName, err)
 	if !ok {
 		return stream.Retry(0, err)
 	}
 	code := se.Code() & 0xff // The higher bits are the extended code.
-	m := meanings[code]
+	class := classByResultCode[code]
 	if code == sqlite3.SQLITE_ERROR && s.IsUpsert() {
 		err = fmt.Errorf("%w: upsert needs a table with its columns, and a unique key of %s", err, s.DescribeKey())
 	} else if code == sqlite3.SQLITE_ERROR {
@@ -190,25 +201,25 @@ func (s *sink) judge(err error) error {
 		err = fmt.Errorf("%w: the sink needs a table with its columns, %s BLOB, %s INTEGER, and a unique key of these two", err, id, line)
 	}
 	switch {
-	case code == sqlite3.SQLITE_CORRUPT: // Acked rows are in doubt, so other nodes cannot save the run.
-		return health.MarkNonLocal(m.Wrap(err))
+	case code == sqlite3.SQLITE_CORRUPT: // Acked rows may be lost, so moving the sink to another node cannot save the run.
+		return health.MarkNonLocal(class.Wrap(err))
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_TRIGGER:
-		m = store.Unclassified
+		class = store.Unclassified
 	case se.Code() == sqlite3.SQLITE_CONSTRAINT_NOTNULL:
-		if column := nullColumn.FindStringSubmatch(se.Error()); column != nil && !s.FillsColumn(column[1]) {
-			m = store.Unclassified // no line has a say in that column
+		if column := notNullColumnPattern.FindStringSubmatch(se.Error()); column != nil && !s.FillsColumn(column[1]) {
+			class = store.Unclassified // the sink does not fill that column, so the line is not at fault
 		}
-	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // It has opened before, so disk space or descriptors have run out.
-		m = store.Transient
+	case code == sqlite3.SQLITE_CANTOPEN && s.db != nil: // The file was opened before, so disk space or descriptors have run out.
+		class = store.Transient
 	case code == sqlite3.SQLITE_FULL:
 		err = fmt.Errorf("%w: make room there, and the sink goes on", err)
-	case m == store.Permanent:
-		_ = s.Close() // the next try looks at the table anew
+	case class == store.Permanent:
+		_ = s.Close() // the next attempt inspects the table again
 	}
-	return m.Wrap(err)
+	return class.Wrap(err)
 }
 
-// Close closes the database. All that was acked is in the file.
+// Close closes the database. Everything that was acked is already in the file.
 func (s *sink) Close() error {
 	db := s.db
 	s.db = nil
@@ -216,14 +227,15 @@ func (s *sink) Close() error {
 		return nil
 	}
 	if err := db.Close(); err != nil {
-		return fmt.Errorf("close %s: %w", s.name, err)
+		return fmt.Errorf("close %s: %w", s.displayName, err)
 	}
 	return nil
 }
 
-// meanings are the primary result codes that tell (sqlite.org/rescode.html).
-var meanings = map[int]store.ErrorClass{
-	sqlite3.SQLITE_ERROR:      store.Permanent, // no such column, and the like
+// classByResultCode classifies errors by their primary result code (sqlite.org/rescode.html). Codes that are not
+// listed are store.Unclassified.
+var classByResultCode = map[int]store.ErrorClass{
+	sqlite3.SQLITE_ERROR:      store.Permanent, // such as "no such column"
 	sqlite3.SQLITE_PERM:       store.Permanent,
 	sqlite3.SQLITE_BUSY:       store.Transient,
 	sqlite3.SQLITE_LOCKED:     store.Transient,

@@ -12,8 +12,8 @@ import (
 	"weir/stream"
 )
 
-// A full disk is waited for: nothing of what it did not take is there, all of it is later.
-func TestSinkFullDisk(t *testing.T) {
+// The sink waits while the disk is full. A failed Write stores none of its rows, and its retry stores all of them.
+func TestSinkWaitsForFullDisk(t *testing.T) {
 	tier.In(t, tier.E2E)
 	dir := t.TempDir()
 	if err := syscall.Mount("weir-test", dir, "tmpfs", 0, "size=1m"); err != nil {
@@ -25,7 +25,7 @@ func TestSinkFullDisk(t *testing.T) {
 	if err := s.Write(t.Context(), storetest.NumberedRecords(0, 10), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	_ = os.WriteFile(ballast, make([]byte, 2<<20), 0o600) // as much as there is room for
+	_ = os.WriteFile(ballast, make([]byte, 2<<20), 0o600) // fills whatever space is left
 	for range 2 {
 		if err := s.Write(t.Context(), storetest.NumberedRecords(10, 500), stream.Seen{}); stream.ExitCode(err) != 75 {
 			t.Errorf("error %v, want a Retry", err)
@@ -34,16 +34,16 @@ func TestSinkFullDisk(t *testing.T) {
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
+	if got := querySortedColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 10)) {
 		t.Errorf("the table has %d lines", len(got))
 	}
 	if err := s.Write(t.Context(), storetest.NumberedRecords(10, 500), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 500)) {
+	if got := querySortedColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 500)) {
 		t.Errorf("then the table has %d lines", len(got))
 	}
-	if err := s.Close(); err != nil { // or the disk stays mounted
+	if err := s.Close(); err != nil { // an open database would keep the disk mounted
 		t.Error(err)
 	}
 }

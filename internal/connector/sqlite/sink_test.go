@@ -20,8 +20,8 @@ import (
 
 func sqliteURL(path string) string { return (&url.URL{Scheme: "file", Path: path}).String() }
 
-// sqliteColumn is what a query of one column returns, sorted.
-func sqliteColumn(t *testing.T, path, query string) []string {
+// querySortedColumn runs a query that selects one column, and returns its values in sorted order.
+func querySortedColumn(t *testing.T, path, query string) []string {
 	t.Helper()
 	db, err := sql.Open("sqlite", path)
 	if err != nil {
@@ -72,11 +72,11 @@ func TestSink(t *testing.T) {
 	storetest.Run(t, storetest.Store{
 		Open:  func(*testing.T) stream.Sink { return openSQLite(t, path, "lines") },
 		Bad:   "bad",
-		Lines: func(t *testing.T) []string { return sqliteColumn(t, sqliteURL(path), "SELECT body FROM lines") },
+		Lines: func(t *testing.T) []string { return querySortedColumn(t, sqliteURL(path), "SELECT body FROM lines") },
 	})
 }
 
-func TestSinkBytes(t *testing.T) {
+func TestSinkStoresBinaryAsBlob(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := openSQLite(t, path, "t")
 	rs := storetest.NumberedRecords(0, 3)
@@ -85,13 +85,13 @@ func TestSinkBytes(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := []string{"blob 610062", "blob FF", "text C3A9"}
-	if got := sqliteColumn(t, path, "SELECT typeof(body) || ' ' || hex(body) FROM t"); !slices.Equal(got, want) {
+	if got := querySortedColumn(t, path, "SELECT typeof(body) || ' ' || hex(body) FROM t"); !slices.Equal(got, want) {
 		t.Errorf("the table has %q, want %q", got, want)
 	}
 }
 
-// A table that is dropped in mid-run is made again.
-func TestSinkDropped(t *testing.T) {
+// A table that is dropped during a run is created again.
+func TestSinkRecreatesDroppedTable(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := openSQLite(t, path, "t")
 	for i := range 2 {
@@ -101,16 +101,16 @@ func TestSinkDropped(t *testing.T) {
 		if err := s.Write(t.Context(), storetest.NumberedRecords(i, i+1), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
-		if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
+		if got := querySortedColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(i, i+1)) {
 			t.Errorf("the table has %q, want %q", got, storetest.NumberedBodies(i, i+1))
 		}
 	}
 }
 
-// A database that another writes or reads is waited for.
-func TestSinkBusy(t *testing.T) {
+// The sink waits while another connection writes to or reads from the database.
+func TestSinkWaitsForLockedDatabase(t *testing.T) {
 	tier.Slow(t)
-	for name, hold := range map[string]string{"writes": "BEGIN EXCLUSIVE", "reads": "BEGIN; SELECT * FROM t"} {
+	for name, lockSQL := range map[string]string{"writes": "BEGIN EXCLUSIVE", "reads": "BEGIN; SELECT * FROM t"} {
 		t.Run(name, func(t *testing.T) {
 			path := filepath.Join(t.TempDir(), "x.db")
 			s := openSQLite(t, path, "t")
@@ -123,7 +123,7 @@ func TestSinkBusy(t *testing.T) {
 			}
 			defer db.Close()
 			db.SetMaxOpenConns(1)
-			if _, err := db.ExecContext(t.Context(), hold); err != nil {
+			if _, err := db.ExecContext(t.Context(), lockSQL); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 {
@@ -137,7 +137,7 @@ func TestSinkBusy(t *testing.T) {
 			if err := s.Write(t.Context(), storetest.NumberedRecords(10, 20), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
-			if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 20)) {
+			if got := querySortedColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 20)) {
 				t.Errorf("the table has %q", got)
 			}
 		})
@@ -168,8 +168,8 @@ func TestSinkMisconfigured(t *testing.T) {
 	}
 }
 
-// A database that is moved or removed under the sink is made anew: no row goes where nobody finds it.
-func TestSinkMoved(t *testing.T) {
+// A database that is moved or removed while the sink has it open is created again, so no row ends up in a lost file.
+func TestSinkRecreatesMovedDatabase(t *testing.T) {
 	for _, mode := range []string{"delete", "wal"} {
 		dir := t.TempDir()
 		path := filepath.Join(dir, "x.db")
@@ -186,20 +186,20 @@ func TestSinkMoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		write(10, 20)
-		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
+		if got := querySortedColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(10, 20)) {
 			t.Errorf("%s: the new one has %q", mode, got)
 		}
 		for _, name := range []string{path, path + "-wal", path + "-shm"} {
-			_ = os.Remove(name) // not all are there
+			_ = os.Remove(name) // some of the files do not exist
 		}
 		write(20, 30)
-		if got := sqliteColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) {
+		if got := querySortedColumn(t, sqliteURL(path), "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(20, 30)) {
 			t.Errorf("%s: the newest one has %q", mode, got)
 		}
 	}
 }
 
-func TestSinkBehindLinks(t *testing.T) {
+func TestSinkFollowsSymlinks(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "x.db")
 	sqliteExec(t, path, "PRAGMA journal_mode = wal")
@@ -211,13 +211,13 @@ func TestSinkBehindLinks(t *testing.T) {
 			t.Errorf("%s: %v", link, err)
 		}
 	}
-	if got := sqliteColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 3)) {
+	if got := querySortedColumn(t, path, "SELECT body FROM t"); !slices.Equal(got, storetest.NumberedBodies(0, 3)) {
 		t.Errorf("the table has %q", got)
 	}
 }
 
-// Acked rows are in doubt, so other nodes must not save the run.
-func TestSinkCorrupt(t *testing.T) {
+// Corruption may have destroyed acked rows, so the error must stop the run instead of moving the sink to another node.
+func TestCorruptDatabaseStopsRun(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := openSQLite(t, path, "t")
 	if err := errors.Join(s.Write(t.Context(), storetest.NumberedRecords(0, 9), stream.Seen{}), s.Close()); err != nil {
@@ -227,7 +227,7 @@ func TestSinkCorrupt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	clear(data[100:]) // Only the header stays.
+	clear(data[100:]) // Keep only the file header.
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}

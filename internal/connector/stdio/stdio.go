@@ -1,4 +1,5 @@
-// Package stdio declares the taps and sinks that belong to a command: its standard input and output, what weir put brings, and discard.
+// Package stdio declares the taps and sinks that belong to the weir command rather than to an external system: stdin,
+// stdout, put and discard.
 package stdio
 
 import (
@@ -9,7 +10,8 @@ import (
 	"weir/stream"
 )
 
-// StdinKind reads standard input. It can be read again only if it is a file, which the caller has to check.
+// StdinKind declares the tap that reads standard input. The input can be read again only if it is a file, which the
+// caller has to check.
 var StdinKind = connector.Tap[bool]{
 	Name:    "stdin",
 	Doc:     "Reads standard input.",
@@ -22,7 +24,8 @@ var StdinKind = connector.Tap[bool]{
 	Open: func(_ bool, env connector.TapEnv) (stream.Tap, error) { return text.Stdin(env.Stdin, env.Text) },
 }
 
-// PutKind has no Open, since any node takes its records from the command.
+// PutKind declares the tap for the records that "weir put" sends. It has no Open function, because any node can accept
+// these records from the command.
 var PutKind = connector.Tap[bool]{
 	Name:    "put",
 	Doc:     "Accepts the lines that weir put sends.",
@@ -34,7 +37,7 @@ var PutKind = connector.Tap[bool]{
 	},
 }
 
-// StdoutKind writes standard output.
+// StdoutKind declares the sink that writes to standard output.
 var StdoutKind = connector.Sink[bool]{
 	Name:    "stdout",
 	Doc:     "Writes standard output.",
@@ -58,7 +61,7 @@ var StdoutKind = connector.Sink[bool]{
 	},
 }
 
-// DiscardKind writes nothing.
+// DiscardKind declares the sink that acks and drops all records.
 var DiscardKind = connector.Sink[bool]{
 	Name: "discard",
 	Doc:  "Acks and drops all records, like /dev/null.",

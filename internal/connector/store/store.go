@@ -1,4 +1,5 @@
-// Package store holds what sinks share: the form in which they store IDs, and what an error of their store means.
+// Package store holds what the sinks for external stores have in common: the encoding of record IDs, and the
+// classification of errors.
 package store
 
 import (
@@ -14,12 +15,12 @@ import (
 	"weir/stream"
 )
 
-// ResponseTimeout is how long a server may take to answer before the connection is taken for dead
-// and the Write is tried on another: longer than any of them stalls by itself, and as long as an
-// HTTP endpoint gets.
+// ResponseTimeout is how long a server may take to respond before its connection is considered dead and the Write is
+// retried on another one. It is longer than any supported server normally stalls, and equals the timeout of an HTTP
+// endpoint.
 const ResponseTimeout = 30 * time.Second
 
-// NetworkCause returns the cause of a network error, without the operation and the address.
+// NetworkCause returns the underlying cause of a network error, without the operation and the address.
 func NetworkCause(err error) error {
 	if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded) {
 		return errors.New("no answer in time")
@@ -33,10 +34,10 @@ func NetworkCause(err error) error {
 	return err
 }
 
-// IDBytes is the size of an ID as stores have it, in bytes.
+// IDBytes is the size of an encoded record ID.
 const IDBytes = 40
 
-// AppendID appends the ID in a form that sorts as the records of a source do.
+// AppendID appends the binary encoding of a record ID. Encoded IDs sort in the order of the records of their source.
 func AppendID(b []byte, id stream.ID) []byte {
 	for _, part := range [...]uint64{id.Source, id.Gen, id.Seq, id.Path, id.Sum} {
 		b = binary.BigEndian.AppendUint64(b, part)
@@ -44,7 +45,7 @@ func AppendID(b []byte, id stream.ID) []byte {
 	return b
 }
 
-// ParseID reads what appendID has written.
+// ParseID decodes an ID that AppendID encoded.
 func ParseID(b []byte) stream.ID {
 	part := func(i int) uint64 { return binary.BigEndian.Uint64(b[8*i:]) }
 	return stream.ID{Source: part(0), Gen: part(1), Seq: part(2), Path: part(3), Sum: part(4)}
@@ -53,11 +54,12 @@ func ParseID(b []byte) stream.ID {
 // HexID returns an ID as 80 hex digits.
 func HexID(id stream.ID) string { return hex.EncodeToString(AppendID(nil, id)) }
 
-// HexSource returns the number of a source as 16 hex digits.
+// HexSource returns a source number as 16 hex digits.
 func HexSource(source uint64) string { return fmt.Sprintf("%016x", source) }
 
-// NoDedup is the part of a sink that does not remember what it has seen.
+// NoDedup can be embedded in a sink that stores no dedup set (stream.Seen), and so cannot recognize redelivered records
+// after a restart.
 type NoDedup struct{}
 
-// Load implements stream.Sink.
+// Load implements stream.Sink. It always returns nothing.
 func (NoDedup) Load(context.Context, uint64) ([]byte, error) { return nil, nil }

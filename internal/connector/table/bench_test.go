@@ -11,7 +11,7 @@ import (
 	"weir/stream"
 )
 
-// BenchmarkTables writes three fields of JSON lines to tables, in Writes of eight blocks of 3,000 lines.
+// BenchmarkTables writes three fields of JSON lines to each kind of table. Each Write has eight blocks of 3,000 lines.
 func BenchmarkTables(b *testing.B) {
 	const blocks, lines = 8, 3000
 	columns := []sink.Column{{Name: "url", JSON: "url"}, {Name: "status", JSON: "status"}, {Name: "country", JSON: "user.country"}}
@@ -49,7 +49,8 @@ func BenchmarkTables(b *testing.B) {
 	}
 }
 
-// BenchmarkRefused writes a block of which the table refuses every tenth line. The time of a line should not grow with the block.
+// BenchmarkRefused writes a block of which the table rejects every tenth line. The time per line should not grow with
+// the size of the block.
 func BenchmarkRefused(b *testing.B) {
 	path, url := filepath.Join(b.TempDir(), "x.db"), servertest.Postgres(b).URL()
 	column := sink.Column{Name: "n", JSON: "n"}
@@ -64,7 +65,7 @@ func BenchmarkRefused(b *testing.B) {
 		execSQL(b, openSQL(b, store.driver, store.name), `CREATE TABLE t (id bytea, line int, n int CHECK (n % 10 <> 9), UNIQUE (id, line))`)
 		for _, n := range []int{1000, 10_000} {
 			b.Run(fmt.Sprint(store.driver, "/", n), func(b *testing.B) {
-				rs := block(counted(n)...)
+				rs := blockOf(numberedJSONLines(n)...)
 				for b.Loop() {
 					if rs[0].ID.Seq++; !stream.IsPoison(store.sink.Write(b.Context(), rs, stream.Seen{})) {
 						b.Fatal("no line is refused")

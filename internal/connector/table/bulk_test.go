@@ -17,15 +17,15 @@ import (
 	"weir/stream"
 )
 
-// counted are n lines of JSON, each with its number from 0 as the field n.
-func counted(n int) (lines []string) {
+// numberedJSONLines returns n lines of JSON, each with its index in the field "n".
+func numberedJSONLines(n int) (lines []string) {
 	for i := range n {
 		lines = append(lines, fmt.Sprintf(`{"n":%d}`, i))
 	}
 	return lines
 }
 
-func selected(t *testing.T, db *sql.DB, query string) (got string) {
+func queryString(t *testing.T, db *sql.DB, query string) (got string) {
 	t.Helper()
 	if err := db.QueryRow(query).Scan(&got); err != nil {
 		t.Fatalf("%s: %v", query, err)
@@ -33,29 +33,29 @@ func selected(t *testing.T, db *sql.DB, query string) (got string) {
 	return got
 }
 
-// testBulk writes blocks that are large enough for COPY, and for statements of many rows.
-func testBulk(t *testing.T, db *sql.DB, ofID string, open func(table string, columns ...sink.Column) stream.Sink) {
-	execSQL(t, db, `CREATE TABLE bulk (id `+ofID+`, line integer, n integer CHECK (n <> 100), PRIMARY KEY (id, line))`)
+// testBulkWrites writes blocks that are large enough for COPY in Postgres, and for multi-row statements in SQLite.
+func testBulkWrites(t *testing.T, db *sql.DB, idType string, open func(table string, columns ...sink.Column) stream.Sink) {
+	execSQL(t, db, `CREATE TABLE bulk (id `+idType+`, line integer, n integer CHECK (n <> 100), PRIMARY KEY (id, line))`)
 	s := open("bulk", sink.Column{Name: "n", JSON: "n"})
-	const tally = `SELECT count(*) || ' rows of ' || count(DISTINCT id) || ', wrong: ' || count(CASE WHEN n <> line THEN 1 END) FROM bulk`
+	const summarySQL = `SELECT count(*) || ' rows of ' || count(DISTINCT id) || ', wrong: ' || count(CASE WHEN n <> line THEN 1 END) FROM bulk`
 
-	// Blocks and single lines share statements, and some of them come again.
-	rs := slices.Concat(block(counted(99)...), block(counted(1)...), block(counted(70)...), block(counted(31)...))
+	// Blocks and single lines share statements, and some records are delivered twice.
+	rs := slices.Concat(blockOf(numberedJSONLines(99)...), blockOf(numberedJSONLines(1)...), blockOf(numberedJSONLines(70)...), blockOf(numberedJSONLines(31)...))
 	for _, some := range [][]stream.Record{rs[:3], rs} {
 		if err := s.Write(t.Context(), some, stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if got, want := selected(t, db, tally), "201 rows of 4, wrong: 0"; got != want {
+	if got, want := queryString(t, db, summarySQL), "201 rows of 4, wrong: 0"; got != want {
 		t.Errorf("%s, want %s", got, want)
 	}
 
-	// Each refused line has its own reason, whether the table or the sink refuses it.
+	// Each rejected line has its own reason, whether the table or the sink rejects it.
 	execSQL(t, db, `DELETE FROM bulk`)
-	lines := counted(table.MaxBatchRows + 300)
+	lines := numberedJSONLines(table.MaxBatchRows + 300)
 	lines[200], lines[201], lines[table.MaxBatchRows+1] = "x", "{", "[]"
 	for range 2 {
-		err := s.Write(t.Context(), block(lines...), stream.Seen{})
+		err := s.Write(t.Context(), blockOf(lines...), stream.Seen{})
 		failed, _ := errors.AsType[stream.FailedLines](err)
 		if !stream.IsPoison(err) || len(failed) != 4 {
 			t.Fatalf("error %v with %d lines, want a Poison of 4", err, len(failed))
@@ -65,7 +65,7 @@ func testBulk(t *testing.T, db *sql.DB, ofID string, open func(table string, col
 				t.Errorf("line %d, %q, is refused with %q; want line %d", l.Index, l.Body, l.Err, index)
 			}
 		}
-		if got, want := selected(t, db, tally), fmt.Sprint(len(lines)-4, " rows of 1, wrong: 0"); got != want {
+		if got, want := queryString(t, db, summarySQL), fmt.Sprint(len(lines)-4, " rows of 1, wrong: 0"); got != want {
 			t.Errorf("%s, want %s", got, want)
 		}
 	}
@@ -79,15 +79,15 @@ func TestSQLiteBulk(t *testing.T) {
 		t.Cleanup(func() { _ = s.Close() })
 		return s
 	}
-	testBulk(t, db, "blob", open)
+	testBulkWrites(t, db, "blob", open)
 
-	// What a table and its triggers say about conflicts holds.
+	// The conflict clauses of the table and of its triggers still apply.
 	execSQL(t, db, `CREATE TABLE own (id, line, body UNIQUE ON CONFLICT IGNORE, UNIQUE (id, line)); CREATE TABLE last (one UNIQUE, body);
 		CREATE TRIGGER note AFTER INSERT ON own BEGIN INSERT OR REPLACE INTO last VALUES (1, new.body); END`)
-	if err := open("own").Write(t.Context(), block("a", "b", "a", "c"), stream.Seen{}); err != nil {
+	if err := open("own").Write(t.Context(), blockOf("a", "b", "a", "c"), stream.Seen{}); err != nil {
 		t.Fatal(err)
 	}
-	if got := selected(t, db, `SELECT string_agg(body, '' ORDER BY line) || (SELECT body FROM last) FROM own`); got != "abcc" {
+	if got := queryString(t, db, `SELECT string_agg(body, '' ORDER BY line) || (SELECT body FROM last) FROM own`); got != "abcc" {
 		t.Errorf("the tables have %s, want abcc", got)
 	}
 }
@@ -106,10 +106,10 @@ func TestPostgresBulk(t *testing.T) {
 		return s
 	}
 	open := func(table string, columns ...sink.Column) stream.Sink { return openAs(url, table, columns...) }
-	testBulk(t, db, "bytea", open)
-	t.Run("COPY stores what INSERT does", func(t *testing.T) { testCopyTypes(t, db, open) })
+	testBulkWrites(t, db, "bytea", open)
+	t.Run("COPY stores what INSERT does", func(t *testing.T) { testCopyMatchesInsert(t, db, open) })
 
-	lines := block(counted(postgres.MinCopyRows)...)
+	lines := blockOf(numberedJSONLines(postgres.MinCopyRows)...)
 	for _, tc := range []struct{ table, prepare, want string }{
 		{"viewed", `CREATE VIEW viewed AS SELECT * FROM base`, fmt.Sprint(postgres.MinCopyRows)},
 		{"base", `ALTER TABLE base ENABLE ROW LEVEL SECURITY; CREATE POLICY p ON base USING (true)`, fmt.Sprint(postgres.MinCopyRows)},
@@ -120,12 +120,12 @@ func TestPostgresBulk(t *testing.T) {
 		if err := openAs(url+"?role=loader", tc.table).Write(t.Context(), lines, stream.Seen{}); err != nil {
 			t.Errorf("%s: %v", tc.prepare, err)
 		}
-		if got := selected(t, db, `SELECT count(*) FROM base`); got != tc.want {
+		if got := queryString(t, db, `SELECT count(*) FROM base`); got != tc.want {
 			t.Errorf("%s: %s rows, want %s", tc.prepare, got, tc.want)
 		}
 	}
 
-	// COPY itself needs no unique key. Without one, a record that comes again would be there twice.
+	// COPY itself does not need a unique key, but without one a redelivered record would be stored twice.
 	s := open("keyless")
 	if err := s.Write(t.Context(), lines, stream.Seen{}); err != nil {
 		t.Fatal(err)
@@ -136,8 +136,9 @@ func TestPostgresBulk(t *testing.T) {
 	}
 }
 
-// testCopyTypes writes each value twice: in a block that goes by INSERT, and in one that goes by COPY where that is safe.
-func testCopyTypes(t *testing.T, db *sql.DB, open func(table string, columns ...sink.Column) stream.Sink) {
+// testCopyMatchesInsert writes each value twice, and expects the same result: once in a block that uses INSERT, and
+// once in a block that uses COPY where that is safe.
+func testCopyMatchesInsert(t *testing.T, db *sql.DB, open func(table string, columns ...sink.Column) stream.Sink) {
 	execSQL(t, db, `CREATE DOMAIN short AS varchar(2); CREATE TYPE mood AS ENUM ('up', 'down');
 		CREATE FUNCTION mood(text) RETURNS mood LANGUAGE sql AS $$ SELECT 'down'::mood $$; CREATE CAST (text AS mood) WITH FUNCTION mood(text)`)
 	for _, tc := range []struct{ kind, values, by string }{
@@ -164,12 +165,12 @@ func testCopyTypes(t *testing.T, db *sql.DB, open func(table string, columns ...
 		var got []string
 		for _, times := range []int{1, postgres.MinCopyRows} {
 			execSQL(t, db, `DELETE FROM typed`)
-			if err := s.Write(t.Context(), block(slices.Repeat(lines, times)...), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), blockOf(slices.Repeat(lines, times)...), stream.Seen{}); err != nil {
 				t.Fatalf("%s: %v", tc.kind, err)
 			}
-			got = append(got, selected(t, db, fmt.Sprint(`SELECT string_agg(quote_nullable(v::text) || raw, ' ' ORDER BY line) FROM typed WHERE line < `, len(lines))))
+			got = append(got, queryString(t, db, fmt.Sprint(`SELECT string_agg(quote_nullable(v::text) || raw, ' ' ORDER BY line) FROM typed WHERE line < `, len(lines))))
 		}
-		if by := selected(t, db, `SELECT min(by) FROM typed`); got[0] != got[1] || by != tc.by {
+		if by := queryString(t, db, `SELECT min(by) FROM typed`); got[0] != got[1] || by != tc.by {
 			t.Errorf("%s: INSERT stores %q and %s stores %q; want the same by %s", tc.kind, got[0], by, got[1], tc.by)
 		}
 		_ = s.Close()

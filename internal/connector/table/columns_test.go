@@ -15,21 +15,21 @@ import (
 	"weir/stream"
 )
 
-// headed are two lines that have headers, and one that has none.
-func headed() []stream.Record {
+// recordsWithHeaders returns a record of two lines with headers, and a record of one line without any.
+func recordsWithHeaders() []stream.Record {
 	rs := storetest.NumberedRecords(0, 2)
 	rs[0].Body, rs[0].Header = []byte("a\nb"), map[string]string{"host": "h", "line": "7"}
 	rs[1].Body, rs[1].Header = []byte("c"), nil
 	return rs
 }
 
-const headedRows = "a h 7,b h 7,c - -"
+const wantHeaderRows = "a h 7,b h 7,c - -"
 
-func TestSQLiteColumns(t *testing.T) {
+func TestSQLiteHeaderColumns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	s := sink.SQLite(path, "t", sink.Column{Name: "host", Header: "host"}, sink.Column{Name: "raw"}, sink.Column{Name: "start", Header: "line"})
 	for range 2 {
-		if err := s.Write(t.Context(), headed(), stream.Seen{}); err != nil {
+		if err := s.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -45,14 +45,14 @@ func TestSQLiteColumns(t *testing.T) {
 		}
 		got = append(got, row)
 	}
-	if err := rows.Close(); err != nil || strings.Join(got, ",") != headedRows {
-		t.Errorf("the table has %q, %v, want %s", got, err, headedRows)
+	if err := rows.Close(); err != nil || strings.Join(got, ",") != wantHeaderRows {
+		t.Errorf("the table has %q, %v, want %s", got, err, wantHeaderRows)
 	}
 	if err := s.Close(); err != nil {
 		t.Error(err)
 	}
 	other := sink.SQLite(path, "t", sink.Column{Name: "nosuch", Header: "host"})
-	if err := other.Write(t.Context(), headed(), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "nosuch") {
+	if err := other.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "nosuch") {
 		t.Errorf("a column that is not there: %v", err)
 	}
 	if err := other.Close(); err != nil {
@@ -60,8 +60,8 @@ func TestSQLiteColumns(t *testing.T) {
 	}
 }
 
-// A table that is made has text; one that is there may have any type that the header can be.
-func TestPostgresColumns(t *testing.T) {
+// A table that the sink creates has text columns. An existing table may have any type that the header can be cast to.
+func TestPostgresHeaderColumns(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), server.URL())
@@ -79,7 +79,7 @@ func TestPostgresColumns(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 2 {
-			if err := s.Write(t.Context(), headed(), stream.Seen{}); err != nil {
+			if err := s.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -87,10 +87,10 @@ func TestPostgresColumns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || strings.Join(got, ",") != headedRows {
-			t.Errorf("table %s has %q, %v, want %s", table, got, err, headedRows)
+		if got, err := pgx.CollectRows(rows, pgx.RowTo[string]); err != nil || strings.Join(got, ",") != wantHeaderRows {
+			t.Errorf("table %s has %q, %v, want %s", table, got, err, wantHeaderRows)
 		}
-		bad := headed()[:1]
+		bad := recordsWithHeaders()[:1]
 		bad[0].ID.Seq, bad[0].Header = 9, map[string]string{"line": "x"}
 		if err := s.Write(t.Context(), bad, stream.Seen{}); stream.IsPoison(err) != (table == "typed") {
 			t.Errorf("table %s, a header of another type: %v", table, err)
@@ -104,13 +104,14 @@ func TestPostgresColumns(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer other.Close()
-	if err := other.Write(t.Context(), headed(), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "it has no column nosuch") {
+	if err := other.Write(t.Context(), recordsWithHeaders(), stream.Seen{}); stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "it has no column nosuch") {
 		t.Errorf("a column that is not there: %v", err)
 	}
 }
 
-// typed are lines of JSON, and what the columns have of each: id, name, ok, price, tags.
-var typed = []struct{ line, sqlite, postgres string }{
+// typedLines are lines of JSON, with the values that each database should store in the columns id, name, ok, price and
+// tags. An empty expectation means that the line produces no row.
+var typedLines = []struct{ line, sqlite, postgres string }{
 	{`{"user": {"id": 7, "name": "é\\\""}, "ok": true, "price": 1.50, "tags": [1, "x"]}`,
 		`7 integer|é\" text|1 integer|1.5 real|[1, "x"] text`, `7|é\"|t|1.5|[1, "x"]`},
 	{`{"user": {"id": "8"}, "ok": null}`, `8 text|NULL null|NULL null|NULL null|NULL null`, `8||||`},
@@ -124,30 +125,31 @@ var typed = []struct{ line, sqlite, postgres string }{
 var typedColumns = []sink.Column{{Name: "id", JSON: "user.id"}, {Name: "name", JSON: "user.name"}, {Name: "ok", JSON: "ok"},
 	{Name: "price", JSON: "price"}, {Name: "tags", JSON: "tags"}}
 
-// writeTyped writes the lines as one record, twice. The lines that are to have no row must be refused, and no others.
-func writeTyped(t *testing.T, s stream.Sink, refused string) {
+// writeTypedLines writes typedLines as one record, twice. Each Write must reject lines with an error that contains
+// wantError.
+func writeTypedLines(t *testing.T, s stream.Sink, wantError string) {
 	t.Helper()
 	r := storetest.NumberedRecords(0, 1)
 	var lines []string
-	for _, l := range typed {
+	for _, l := range typedLines {
 		lines = append(lines, l.line)
 	}
 	r[0].Body = []byte(strings.Join(lines, "\n"))
 	for range 2 {
 		err := s.Write(t.Context(), r, stream.Seen{})
-		if !stream.IsPoison(err) || !strings.Contains(err.Error(), refused) {
-			t.Fatalf("got %v, want a dead letter for %s", err, refused)
+		if !stream.IsPoison(err) || !strings.Contains(err.Error(), wantError) {
+			t.Fatalf("got %v, want a dead letter for %s", err, wantError)
 		}
 	}
 }
 
-func TestSQLiteJSON(t *testing.T) {
+func TestSQLiteJSONColumns(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db := openSQL(t, "sqlite", path)
 	s := sink.SQLite(path, "t", typedColumns...)
 	defer s.Close()
-	writeTyped(t, s, "needs a JSON object")
-	for i, want := range typed {
+	writeTypedLines(t, s, "needs a JSON object")
+	for i, want := range typedLines {
 		var got []string
 		for _, c := range typedColumns {
 			var text string
@@ -162,8 +164,8 @@ func TestSQLiteJSON(t *testing.T) {
 	}
 }
 
-// A line that a type refuses is a dead letter with the reason of Postgres.
-func TestPostgresJSON(t *testing.T) {
+// A line that does not fit a column's type becomes a dead letter, with the error of Postgres as its reason.
+func TestPostgresJSONColumns(t *testing.T) {
 	tier.In(t, tier.E2E)
 	server := servertest.Postgres(t)
 	conn, err := pgx.Connect(t.Context(), server.URL())
@@ -180,8 +182,8 @@ func TestPostgresJSON(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer s.Close()
-	writeTyped(t, s, "out of range for type bigint")
-	for i, want := range typed {
+	writeTypedLines(t, s, "out of range for type bigint")
+	for i, want := range typedLines {
 		rows, _ := conn.Query(t.Context(), `SELECT concat_ws('|', id, coalesce(name, ''), coalesce(left(ok::text, 1), ''),
 			coalesce(trim_scale(price)::text, ''), coalesce(tags::text, '')) FROM t WHERE weir_line = $1`, i)
 		got, err := pgx.CollectRows(rows, pgx.RowTo[string])

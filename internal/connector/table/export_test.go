@@ -7,16 +7,16 @@ import (
 	"weir/stream"
 )
 
-const StreakMin = streakMin
+const MinFailureStreak = minFailureStreak
 
 type embedsWriter interface{ writer() *Writer }
 
-func (t *Writer) writer() *Writer { return t }
+func (w *Writer) writer() *Writer { return w }
 
-// EndStall lets a sink try its deferred records again at once.
+// EndStall lets a sink retry its deferred records immediately.
 func EndStall(s stream.Sink) { s.(embedsWriter).writer().stalledUntil = time.Time{} }
 
-// SpendPatience makes it seem that a new sink has waited for its table as long as it may.
-func SpendPatience(s stream.Sink) {
-	s.(embedsWriter).writer().patience.Since = time.Now().Add(-store.InitialRetryTimeout)
+// ExhaustRetryBudget makes a new sink behave as if it had already waited for its table as long as it may.
+func ExhaustRetryBudget(s stream.Sink) {
+	s.(embedsWriter).writer().retryBudget.Since = time.Now().Add(-store.InitialRetryTimeout)
 }

@@ -19,18 +19,18 @@ import (
 	"weir/stream"
 )
 
-// tables is a Postgres whose user loader has only the rights that a test grants.
-type tables struct {
+// postgresFixture is a Postgres database with a role named loader, which has only the privileges that a test grants.
+type postgresFixture struct {
 	*sql.DB
-	url string // of loader
+	url string // connects as loader
 }
 
-const plainTable = "CREATE TABLE t (id bytea, line int, body text, PRIMARY KEY (id, line)); GRANT INSERT ON t TO loader; "
+const plainTableSQL = "CREATE TABLE t (id bytea, line int, body text, PRIMARY KEY (id, line)); GRANT INSERT ON t TO loader; "
 
-// open empties the database, prepares it, and opens a sink.
-func (db tables) open(t *testing.T, prepare string, cfg sink.TableConfig) stream.Sink {
+// openSink empties the database, runs setupSQL, and opens a sink.
+func (db postgresFixture) openSink(t *testing.T, setupSQL string, cfg sink.TableConfig) stream.Sink {
 	t.Helper()
-	execSQL(t, db.DB, "DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO loader; "+prepare)
+	execSQL(t, db.DB, "DROP SCHEMA public CASCADE; CREATE SCHEMA public; GRANT USAGE ON SCHEMA public TO loader; "+setupSQL)
 	s, err := sink.OpenPostgres(db.url, cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -43,13 +43,13 @@ func TestPostgresTables(t *testing.T) {
 	tier.In(t, tier.E2E)
 	t.Parallel()
 	server := servertest.Postgres(t)
-	db := tables{openSQL(t, "pgx", server.URL()), server.URL() + "?role=loader&sslmode=disable"}
+	db := postgresFixture{openSQL(t, "pgx", server.URL()), server.URL() + "?role=loader&sslmode=disable"}
 	execSQL(t, db.DB, "CREATE ROLE loader")
-	t.Run("trials", db.testTrials)
-	t.Run("values", db.testValues)
-	t.Run("kinds of tables", db.testKinds)
-	t.Run("names and upsert", db.testNames)
-	t.Run("timeouts", db.testTimeouts)
+	t.Run("trials", db.testErrorAttribution)
+	t.Run("values", db.testOverlongValuesAreRejected)
+	t.Run("kinds of tables", db.testDedupInEachKindOfTable)
+	t.Run("names and upsert", db.testNameCaseAndUpsertKey)
+	t.Run("timeouts", db.testStatementTimeouts)
 
 	_, port, _ := net.SplitHostPort(server.Addr)
 	user := "postgres://weir:" + servertest.PostgresPassword + "@"
@@ -59,24 +59,24 @@ func TestPostgresTables(t *testing.T) {
 		user + servertest.FreeAddr() + "," + server.Addr + "/postgres",
 		fmt.Sprintf("host=%s port=%s user=weir password='%s' dbname=postgres", server.Dir, port, servertest.PostgresPassword),
 	} {
-		if err := (tables{db.DB, address}).open(t, "", sink.TableConfig{Table: "t"}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{}); err != nil {
+		if err := (postgresFixture{db.DB, address}).openSink(t, "", sink.TableConfig{Table: "t"}).Write(t.Context(), storetest.NumberedRecords(0, 1), stream.Seen{}); err != nil {
 			t.Errorf("%s: %v", address, err)
 		}
 	}
 }
 
-func pgTrigger(body string) string {
+func pgTriggerSQL(body string) string {
 	return `CREATE FUNCTION f() RETURNS trigger SECURITY DEFINER LANGUAGE plpgsql AS $$ BEGIN ` + body + `; RETURN new; END $$;
 		CREATE TRIGGER g BEFORE INSERT ON t FOR EACH ROW EXECUTE FUNCTION f()`
 }
 
-func (db tables) testTrials(t *testing.T) {
+func (db postgresFixture) testErrorAttribution(t *testing.T) {
 	raise := func(code string) func(string) string {
 		return func(when string) string {
-			return pgTrigger("IF " + when + " THEN RAISE 'no' USING ERRCODE = '" + code + "'; END IF")
+			return pgTriggerSQL("IF " + when + " THEN RAISE 'no' USING ERRCODE = '" + code + "'; END IF")
 		}
 	}
-	all := append(triggerTrials("40001", raise("40001")), []trial{
+	all := append(triggerCases("40001", raise("40001")), []attributionCase{
 		{"a check's code for all", raise("23514")("true"), "a b", "", "", "a b"},
 		{"the code of a missing right", raise("42501")("new.body = 'x'"), "a x", "a", "x", ""},
 		{"all fail a check", "ALTER TABLE t ADD CHECK (body = '')", "a b", "", "a b", ""},
@@ -87,67 +87,69 @@ func (db tables) testTrials(t *testing.T) {
 			"a", "a", "", ""},
 		{"a deferred constraint", "ALTER TABLE t ADD UNIQUE (body) DEFERRABLE INITIALLY DEFERRED", "a b a c", "a b c", "a", ""},
 	}...)
-	all = append(all, afterTrials(raise("P0001"), func(when string) string {
+	all = append(all, afterTriggerCases(raise("P0001"), func(when string) string {
 		return strings.NewReplacer("f()", "late()", "g BEFORE", "h AFTER").Replace(raise("P0001")(when))
 	})...)
 	for _, tc := range all {
-		table := plainTable
-		if tc.config().Upsert != nil {
+		table := plainTableSQL
+		if tc.tableConfig().Upsert != nil {
 			table = "CREATE TABLE t (body text); GRANT ALL ON t TO loader;"
 		}
-		tc.run(t, db.DB, func(prepare string) stream.Sink { return db.open(t, table+prepare, tc.config()) })
+		tc.run(t, db.DB, func(prepare string) stream.Sink { return db.openSink(t, table+prepare, tc.tableConfig()) })
 	}
 }
 
-// What a plain INSERT refuses is a dead letter by COPY, by INSERT and by upsert.
-func (db tables) testValues(t *testing.T) {
+// testOverlongValuesAreRejected checks that a value that a plain INSERT would reject becomes a dead letter, whether the
+// sink uses COPY, INSERT or upsert.
+func (db postgresFixture) testOverlongValuesAreRejected(t *testing.T) {
 	const types = `CREATE DOMAIN zip AS varchar(2); CREATE DOMAIN zip2 AS zip; CREATE DOMAIN zips AS char(2)[]; CREATE DOMAIN bits AS bit(2);
 		CREATE TYPE pair AS (z zip); CREATE TABLE t (id bytea, line int, PRIMARY KEY (id, line)); GRANT ALL ON t TO loader;`
 	for kind, form := range map[string]string{"zip2": "%s", "zip[]": "{%s}", "zips": "{%s}", "char(2)": "%s", "bit(2)": "%s", "bits": "%s", "pair": "(%s)"} {
-		for _, way := range []struct {
+		for _, mode := range []struct {
 			lines  int
 			upsert []string
 			key    string
 		}{{1, nil, ""}, {postgres.MinCopyRows, nil, ""}, {1, []string{"k"}, "; ALTER TABLE t DROP id, DROP line, ADD UNIQUE (k)"}} {
-			cfg := sink.TableConfig{Table: "t", Columns: []sink.Column{{Name: "k"}, {Name: "v", JSON: "v"}}, Upsert: way.upsert}
-			s := db.open(t, types+"ALTER TABLE t ADD k text, ADD v "+kind+way.key, cfg)
-			good, bad, f := fmt.Sprintf(`{"v":"`+form+`"}`, "10"), fmt.Sprintf(`{"v":"`+form+`"}`, "101"), new(fate)
-			f.deliver(t, s, block(append(slices.Repeat([]string{good}, way.lines), bad)...))
-			if got := selected(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(way.lines) || !slices.Equal(f.dead, []string{bad}) {
-				t.Errorf("%s, %v: %s rows, %+v", kind, way, got, f)
+			cfg := sink.TableConfig{Table: "t", Columns: []sink.Column{{Name: "k"}, {Name: "v", JSON: "v"}}, Upsert: mode.upsert}
+			s := db.openSink(t, types+"ALTER TABLE t ADD k text, ADD v "+kind+mode.key, cfg)
+			good, bad, f := fmt.Sprintf(`{"v":"`+form+`"}`, "10"), fmt.Sprintf(`{"v":"`+form+`"}`, "101"), new(deliveryOutcome)
+			f.deliver(t, s, blockOf(append(slices.Repeat([]string{good}, mode.lines), bad)...))
+			if got := queryString(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(mode.lines) || !slices.Equal(f.dead, []string{bad}) {
+				t.Errorf("%s, %v: %s rows, %+v", kind, mode, got, f)
 			}
 			_ = s.Close()
 		}
 	}
 }
 
-// With the right to INSERT alone, each kind of table has a record once, however often it comes.
-func (db tables) testKinds(t *testing.T) {
-	const view = plainTable + "CREATE VIEW v AS SELECT * FROM t; GRANT INSERT ON v TO loader; "
+// testDedupInEachKindOfTable checks that a record is stored once however often it is delivered, even if the sink has
+// only the INSERT privilege.
+func (db postgresFixture) testDedupInEachKindOfTable(t *testing.T) {
+	const view = plainTableSQL + "CREATE VIEW v AS SELECT * FROM t; GRANT INSERT ON v TO loader; "
 	for _, tc := range []struct{ table, prepare string }{
-		{"t", plainTable},
-		{"t", plainTable + "CREATE UNIQUE INDEX ON t (body)"},
-		{"t", strings.Replace(plainTable, "line))", "line) DEFERRABLE INITIALLY DEFERRED)", 1)},
-		{"t", strings.Replace(plainTable, "line))", "line, body)) PARTITION BY LIST (body)", 1) + "CREATE TABLE p PARTITION OF t DEFAULT"},
-		{"t", plainTable + "CREATE TABLE log (body text); CREATE RULE r AS ON INSERT TO t DO ALSO INSERT INTO log VALUES (new.body)"},
+		{"t", plainTableSQL},
+		{"t", plainTableSQL + "CREATE UNIQUE INDEX ON t (body)"},
+		{"t", strings.Replace(plainTableSQL, "line))", "line) DEFERRABLE INITIALLY DEFERRED)", 1)},
+		{"t", strings.Replace(plainTableSQL, "line))", "line, body)) PARTITION BY LIST (body)", 1) + "CREATE TABLE p PARTITION OF t DEFAULT"},
+		{"t", plainTableSQL + "CREATE TABLE log (body text); CREATE RULE r AS ON INSERT TO t DO ALSO INSERT INTO log VALUES (new.body)"},
 		{"v", view},
 		{"v", view + "CREATE RULE r AS ON INSERT TO v DO INSTEAD INSERT INTO t VALUES (new.id, new.line, new.body)"},
-		{"v", view + strings.Replace(pgTrigger("INSERT INTO t VALUES (new.*)"), "BEFORE INSERT ON t", "INSTEAD OF INSERT ON v", 1)},
+		{"v", view + strings.Replace(pgTriggerSQL("INSERT INTO t VALUES (new.*)"), "BEFORE INSERT ON t", "INSTEAD OF INSERT ON v", 1)},
 	} {
-		s := db.open(t, tc.prepare, sink.TableConfig{Table: tc.table})
-		rs := append(block(counted(postgres.MinCopyRows)...), storetest.NumberedRecords(0, 4)...)
+		s := db.openSink(t, tc.prepare, sink.TableConfig{Table: tc.table})
+		rs := append(blockOf(numberedJSONLines(postgres.MinCopyRows)...), storetest.NumberedRecords(0, 4)...)
 		for _, some := range [][]stream.Record{rs[:3], rs[1:], rs[4:]} {
 			if err := s.Write(t.Context(), some, stream.Seen{}); err != nil {
 				t.Errorf("%s: %v", tc.prepare, err)
 			}
 		}
-		if got := selected(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(postgres.MinCopyRows+4) {
+		if got := queryString(t, db.DB, "SELECT count(*) FROM t"); got != fmt.Sprint(postgres.MinCopyRows+4) {
 			t.Errorf("%s: %s rows", tc.prepare, got)
 		}
 	}
 }
 
-func (db tables) testNames(t *testing.T) {
+func (db postgresFixture) testNameCaseAndUpsertKey(t *testing.T) {
 	const grant = `; CREATE TABLE weir_seen (sink text, source text, seen bytea, PRIMARY KEY (sink, source));
 		GRANT SELECT, INSERT, UPDATE ON ALL TABLES IN SCHEMA public TO loader`
 	cfg := sink.TableConfig{Table: "Public.Orders", Columns: []sink.Column{{Name: "OrderID", JSON: "n"}, {Name: "Raw"}}, Upsert: []string{"OrderID"}}
@@ -156,27 +158,28 @@ func (db tables) testNames(t *testing.T) {
 		`CREATE TABLE Orders (OrderID int); CREATE TABLE "Orders" ("OrderID" int UNIQUE, raw text)`: `"Orders"`,
 		`CREATE TABLE Orders (OrderID int UNIQUE DEFERRABLE, Raw text)`:                             "",
 	} {
-		err := db.open(t, prepare+grant, cfg).Write(t.Context(), block(counted(2)...), stream.Seen{Bytes: []byte("x")})
+		err := db.openSink(t, prepare+grant, cfg).Write(t.Context(), blockOf(numberedJSONLines(2)...), stream.Seen{Bytes: []byte("x")})
 		if filled == "" {
 			if stream.ExitCode(err) != exitcode.Config || !strings.Contains(err.Error(), "NOT DEFERRABLE") {
 				t.Errorf("%s: %v", prepare, err)
 			}
-		} else if got := selected(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "3" {
+		} else if got := queryString(t, db.DB, "SELECT count(*) + (SELECT count(*) FROM weir_seen) FROM "+filled); err != nil || got != "3" {
 			t.Errorf("%s: %s rows with that of weir_seen, %v", prepare, got, err)
 		}
 	}
 }
 
-// The trigger cancels its statement as a timeout would: at the 50th row, and always for the line x.
-func (db tables) testTimeouts(t *testing.T) {
-	s := db.open(t, plainTable+"ALTER TABLE t ADD at timestamptz DEFAULT statement_timestamp();"+pgTrigger(`
+// testStatementTimeouts uses a trigger that cancels its statement as a timeout would: after 50 rows of one statement,
+// and always for the line x.
+func (db postgresFixture) testStatementTimeouts(t *testing.T) {
+	s := db.openSink(t, plainTableSQL+"ALTER TABLE t ADD at timestamptz DEFAULT statement_timestamp();"+pgTriggerSQL(`
 		IF new.body = 'x' OR (SELECT count(*) FROM t WHERE at = new.at) >= 50 THEN PERFORM pg_cancel_backend(pg_backend_pid()), pg_sleep(60); END IF`),
 		sink.TableConfig{Table: "t"})
-	f := new(fate)
-	f.deliver(t, s, block(counted(200)...))
-	f.deliver(t, s, block("a", "x"))
+	f := new(deliveryOutcome)
+	f.deliver(t, s, blockOf(numberedJSONLines(200)...))
+	f.deliver(t, s, blockOf("a", "x"))
 	rows := reflect.ValueOf(s).Elem().FieldByName("statementRows").Int()
-	if got := selected(t, db.DB, "SELECT count(*) FROM t"); got != "201" || !slices.Equal(f.dead, []string{"x"}) || rows > 150 {
+	if got := queryString(t, db.DB, "SELECT count(*) FROM t"); got != "201" || !slices.Equal(f.dead, []string{"x"}) || rows > 150 {
 		t.Errorf("%s rows, %+v, and statements of %d rows", got, f, rows)
 	}
 }

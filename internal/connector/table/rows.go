@@ -12,26 +12,27 @@ import (
 	"weir/stream"
 )
 
-// Row is one line of a record, as tables have it: a block of lines is as many rows, which share the
-// record's ID. A whole file is one row.
+// Row is one line of a record, on its way into a table. A block (a record of several lines) yields one row for each
+// line, and those rows share the record's ID. A record that holds an entire file is a single row.
 type Row struct {
-	ID   []byte // of the record, as store.AppendID writes it
-	Line int32  // of the record, from 0
+	ID   []byte // ID of the record, as encoded by store.AppendID
+	Line int32  // index of the line in the record, from 0
 	Body []byte
 
-	header map[string]string // of the record
+	header map[string]string // headers of the record
 }
 
-// lastRow is the last row of the records that is not blank, with the number 0; nil: there is none.
-func lastRow(rs []stream.Record) *Row {
-	for i := len(rs) - 1; i >= 0; i-- {
-		for rest := rs[i].Body; len(rest) > 0; {
+// lastNonBlankRow returns the last row of the records that is not blank, or nil if there is none. Its Line is left at
+// 0.
+func lastNonBlankRow(records []stream.Record) *Row {
+	for i := len(records) - 1; i >= 0; i-- {
+		for rest := records[i].Body; len(rest) > 0; {
 			start := 0
-			if !rs[i].IsFile() {
+			if !records[i].IsFile() {
 				start = bytes.LastIndexByte(rest, '\n') + 1
 			}
 			if !fieldpath.IsBlank(rest[start:]) {
-				return &Row{ID: store.AppendID(nil, rs[i].ID), Body: rest[start:], header: rs[i].Header}
+				return &Row{ID: store.AppendID(nil, records[i].ID), Body: rest[start:], header: records[i].Header}
 			}
 			rest = rest[:max(start-1, 0)]
 		}
@@ -39,28 +40,29 @@ func lastRow(rs []stream.Record) *Row {
 	return nil
 }
 
-// Rows that are given to a store at once: at most so many, and no further one once there are so
-// many bytes. The arrays of a statement are held twice, by us and by the driver.
+// Limits of the batch of rows that is passed to a database in one call. A batch ends at MaxBatchRows rows, or once it
+// has fullBatchBytes. They bound memory, since both the sink and the driver hold a copy of a statement's arguments.
 const (
-	MaxBatchRows = 8192
-	rowBytesFull = 1 << 20
+	MaxBatchRows   = 8192
+	fullBatchBytes = 1 << 20
 )
 
-// rows calls write with the rows of the records, as many at once as may be. The slice is write's until it returns.
-func rows(rs []stream.Record, write func([]Row) error) error {
-	batch := make([]Row, 0, min(MaxBatchRows, 2*len(rs)))
+// forEachRowBatch splits records into rows, and calls write with batches that are as large as the limits allow. The
+// slice is reused, so write may modify it but must not retain it.
+func forEachRowBatch(records []stream.Record, write func([]Row) error) error {
+	batch := make([]Row, 0, min(MaxBatchRows, 2*len(records)))
 	size := 0
-	for i := range rs {
-		id := store.AppendID(make([]byte, 0, store.IDBytes), rs[i].ID)
-		line := int32(0) // a record has 64 MiB at most
-		for rest, more := rs[i].Body, true; more; line++ {
+	for i := range records {
+		id := store.AppendID(make([]byte, 0, store.IDBytes), records[i].ID)
+		line := int32(0) // cannot overflow, since a record has at most 64 MiB
+		for rest, more := records[i].Body, true; more; line++ {
 			body := rest
 			more = false
-			if !rs[i].IsFile() {
+			if !records[i].IsFile() {
 				body, rest, more = bytes.Cut(rest, newline)
 			}
-			batch = append(batch, Row{id, line, body, rs[i].Header})
-			if size += len(body); len(batch) < MaxBatchRows && size < rowBytesFull {
+			batch = append(batch, Row{id, line, body, records[i].Header})
+			if size += len(body); len(batch) < MaxBatchRows && size < fullBatchBytes {
 				continue
 			}
 			if err := write(batch); err != nil {
@@ -77,13 +79,14 @@ func rows(rs []stream.Record, write func([]Row) error) error {
 
 var newline = []byte{'\n'}
 
-// NewLineValidator returns those of a sink: the lines that do not fit its columns, whatever their types are.
+// NewLineValidator returns a function that finds the lines that a sink with this configuration would reject, without
+// contacting a database. It finds only the lines that do not fit the columns regardless of their types.
 func NewLineValidator(cfg Config) connector.RejectFunc {
-	f := schemaOf(cfg).fields
+	extractor := newSchema(cfg).extractor
 	return func(r *stream.Record) (failed stream.FailedLines) {
-		_ = rows([]stream.Record{*r}, func(all []Row) error { // It returns no error.
-			for _, row := range all {
-				if _, err := f.of(context.Background(), &row); err != nil && !f.skips(row) { // Finding a member never waits.
+		_ = forEachRowBatch([]stream.Record{*r}, func(batch []Row) error { // The callback never fails.
+			for _, row := range batch {
+				if _, err := extractor.extractValues(context.Background(), &row); err != nil && !extractor.shouldSkip(row) { // Extracting a field never blocks.
 					failed = append(failed, stream.FailedLine{Index: int(row.Line), Body: row.Body, Err: errors.New(err.Error())})
 				}
 			}
@@ -93,51 +96,60 @@ func NewLineValidator(cfg Config) connector.RejectFunc {
 	}
 }
 
-// Database is where a sink writes rows. Its errors are a doubt, a stream.Poison, a stream.Retry or a *stream.ConfigError.
+// Database is the part of a table sink that is specific to Postgres or SQLite. Each error that it returns is one of:
+//
+//   - a stream.Poison, if the rows are at fault;
+//   - a stream.Retry, if the error is transient;
+//   - a *stream.ConfigError, if it is permanent;
+//   - a store.UnclassifiedError, if it is unclassified: either the rows or the database may be at fault.
 type Database interface {
-	// IsOpen reports whether an earlier transaction has left its connection open.
+	// IsOpen reports whether a connection is still open from an earlier transaction.
 	IsOpen() bool
-	// Transact commits what do inserts. With apart, an insert that is a Poison or a doubt writes nothing and
-	// leaves the others as they are; else it ends the transaction, and is final only for a single row.
-	Transact(ctx context.Context, apart bool, do func(Transaction) error) error
-	// MayComeFromAfterTrigger reports whether an error may come from a trigger that a row with a repeated key does not reach.
-	MayComeFromAfterTrigger(tx Transaction, why store.UnclassifiedError) (bool, error)
+	// Transact runs fn in a transaction, and commits if fn succeeds.
+	//
+	// With useSavepoints, an insert that fails with a stream.Poison or a store.UnclassifiedError writes nothing, and leaves the other
+	// inserts intact. Without it, such an error aborts the transaction, and is conclusive only for a single row.
+	Transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error
+	// MayComeFromAfterTrigger reports whether an error may come from a trigger that runs after the unique keys are
+	// checked. A row with a duplicate key never reaches such a trigger.
+	MayComeFromAfterTrigger(tx Transaction, cause store.UnclassifiedError) (bool, error)
 }
 
-// Transaction is what can be done within one.
+// Transaction provides the operations that are available inside Database.Transact.
 type Transaction struct {
-	check  func(*Row) error // returns a Poison if a row does not fit the columns; the Writer sets it
-	Insert func([]Row) error
-	Query  func(sql string, args ...any) ([]byte, error) // returns the one value that it selects; nil: none
+	validate func(*Row) error // set by the Writer; returns a stream.Poison if a row does not fit the columns
+	Insert   func([]Row) error
+	Query    func(sql string, args ...any) ([]byte, error) // returns the single selected value, or nil if there is none
 }
 
-// isBlock reports whether a record is several rows.
+// isBlock reports whether a record yields more than one row.
 func isBlock(r *stream.Record) bool { return !r.IsFile() && bytes.Contains(r.Body, newline) }
 
-// refusal is the lines of a block that a table did not take, from 0, by their reasons. The table weir_seen has it as JSON.
-type refusal map[string][]int32
+// rejectedLines maps each error message to the indexes of the lines of a block that the table rejected with it. It is
+// stored as JSON in the table weir_seen.
+type rejectedLines map[string][]int32
 
-func (r refusal) add(line int32, why error) {
-	text := strings.ToValidUTF8(why.Error(), "\ufffd") // else two reasons could become one key of JSON
+func (r rejectedLines) add(line int32, reason error) {
+	text := strings.ToValidUTF8(reason.Error(), "\ufffd") // otherwise two messages could collapse into one JSON key
 	r[text] = append(r[text], line)
 }
 
-// poison is the error that makes a dead letter of each refused line.
-func (r refusal) poison(block *stream.Record) error {
+// poisonError returns the error that turns each rejected line of block into a dead letter.
+func (r rejectedLines) poisonError(block *stream.Record) error {
 	reasons := make(map[int]error)
 	for text, lines := range r {
-		why := errors.New(text)
+		reason := errors.New(text)
 		if !isBlock(block) {
-			return stream.Poison(why)
+			return stream.Poison(reason)
 		}
 		for _, line := range lines {
-			reasons[int(line)] = why
+			reasons[int(line)] = reason
 		}
 	}
 	failed, index := make(stream.FailedLines, 0, len(reasons)), 0
 	for line := range bytes.SplitSeq(block.Body, newline) {
-		if why := reasons[index]; why != nil {
-			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: why})
+		if reason := reasons[index]; reason != nil {
+			failed = append(failed, stream.FailedLine{Index: index, Body: line, Err: reason})
 		}
 		index++
 	}

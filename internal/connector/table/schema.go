@@ -8,54 +8,58 @@ import (
 	"strings"
 )
 
-// Config says which table a sink fills, and how.
+// Config specifies the table that a Postgres or SQLite sink fills, and how lines map to its columns.
 type Config struct {
 	Table   string
-	Columns []Column // none = one column named body
+	Columns []Column // if empty, there is a single column named body
 
-	// Upsert names the Columns that are a unique key of the table, which then has no columns for the ID of a record. A line
-	// with the key of an existing row updates that row, so the sink must get its records in order. A line without a value
-	// for the key is a stream.Poison.
+	// Upsert names the Columns that form a unique key of the table. The table then has no columns for the record ID and
+	// the line number. A line with the key of an existing row updates that row, so the sink must receive its records in
+	// order. A line that has no value for the key is a stream.Poison, and becomes a dead letter.
 	Upsert []string
 
-	// Endless has the sink wait for ever for a table that takes no row. Without it, the sink gives up after 5 minutes, or after 30 s
-	// if the table has never taken one.
+	// Endless marks the input as unbounded, and makes the sink wait forever for a table that accepts no rows. Otherwise
+	// the sink fails after 5 minutes, or after 30 s if the table has never accepted a row.
 	Endless bool
 
-	Role string       // "pipeline/role": the sink keeps its progress under this name in the table weir_seen
-	Log  *slog.Logger // nil = discard
+	Role string       // "pipeline/role"; identifies the sink's dedup state in the table weir_seen
+	Log  *slog.Logger // nil discards the log
 }
 
-// Schema is the columns of a table and its unique key.
+// Schema describes the columns and the unique key of a sink's table, and generates the SQL that Postgres and SQLite
+// have in common.
 type Schema struct {
-	Columns []Column
-	Upsert  []string // nil: the key is the ID of the record and the number of the line
-	fields  *fields
+	Columns   []Column
+	Upsert    []string // if nil, the key consists of the record ID and the line number
+	extractor *valueExtractor
 }
 
-func schemaOf(cfg Config) Schema {
+func newSchema(cfg Config) Schema {
 	columns := cfg.Columns
 	if len(columns) == 0 {
 		columns = []Column{{Name: "body"}}
 	}
-	return Schema{columns, cfg.Upsert, newFields(columns, cfg.Upsert)}
+	return Schema{columns, cfg.Upsert, newValueExtractor(columns, cfg.Upsert)}
 }
 
-// RowValues returns the values of a row, which are valid until the next call. A line that does not fit the columns is a stream.Poison.
-func (s Schema) RowValues(ctx context.Context, r *Row) ([]Value, error) { return s.fields.of(ctx, r) }
-
-// SetColumnType says whether column i has a JSON type, in which a string keeps its quotes, whether it takes any bytes, and whether it
-// refuses NULL.
-func (s Schema) SetColumnType(i int, json, binary, noNULL bool) {
-	s.fields.columns[i].asJSON = json
-	s.fields.columns[i].binary = binary
-	s.fields.columns[i].noNULL = noNULL
+// RowValues returns the column values of a row. They are valid until the next call. If the line does not fit the
+// columns, the error is a stream.Poison.
+func (s Schema) RowValues(ctx context.Context, r *Row) ([]Value, error) {
+	return s.extractor.extractValues(ctx, r)
 }
 
-// IsUpsert reports whether a line updates the row that has its key.
+// SetColumnType records how the database types column i: whether it has a JSON type, in which a string keeps its
+// quotes, whether it accepts any bytes, and whether it is NOT NULL.
+func (s Schema) SetColumnType(i int, isJSON, isBinary, notNull bool) {
+	s.extractor.columns[i].isJSONType = isJSON
+	s.extractor.columns[i].isBinaryType = isBinary
+	s.extractor.columns[i].notNull = notNull
+}
+
+// IsUpsert reports whether a line updates the existing row that has its key.
 func (s Schema) IsUpsert() bool { return len(s.Upsert) > 0 }
 
-// FillsColumn reports whether an INSERT gives that column a value.
+// FillsColumn reports whether the sink's INSERT provides a value for the column.
 func (s Schema) FillsColumn(column string) bool {
 	if id, line := s.IDColumns(); !s.IsUpsert() && (strings.EqualFold(column, id) || strings.EqualFold(column, line)) {
 		return true
@@ -63,7 +67,7 @@ func (s Schema) FillsColumn(column string) bool {
 	return slices.ContainsFunc(s.Columns, func(c Column) bool { return strings.EqualFold(c.Name, column) })
 }
 
-// KeySQL is the columns of the unique key, as SQL lists them.
+// KeySQL returns the columns of the unique key as an SQL list.
 func (s Schema) KeySQL() string {
 	if s.IsUpsert() {
 		return `"` + strings.Join(s.Upsert, `", "`) + `"`
@@ -72,12 +76,12 @@ func (s Schema) KeySQL() string {
 	return id + ", " + line
 }
 
-// DescribeKey is key for a message.
+// DescribeKey returns the columns of the unique key for use in a message, as in "id and line".
 func (s Schema) DescribeKey() string {
 	return strings.NewReplacer(`"`, "", ", ", " and ").Replace(s.KeySQL())
 }
 
-// ColumnListSQL is all columns that an INSERT fills, as SQL lists them.
+// ColumnListSQL returns all columns that the sink's INSERT fills, as an SQL list.
 func (s Schema) ColumnListSQL() string {
 	var names []string
 	if !s.IsUpsert() {
@@ -89,18 +93,19 @@ func (s Schema) ColumnListSQL() string {
 	return strings.Join(names, ", ")
 }
 
-// CreateTableSQL is the text that makes the table. ofID and ofJSON are the types of the record's ID and of fields.
-func (s Schema) CreateTableSQL(table, ofID, ofJSON string) string {
+// CreateTableSQL returns the statement that creates the table if it is missing. idType is the SQL type of the record
+// ID, and jsonFieldType that of the columns that hold JSON fields.
+func (s Schema) CreateTableSQL(table, idType, jsonFieldType string) string {
 	var columns []string
 	if id, line := s.IDColumns(); !s.IsUpsert() {
-		columns = append(columns, id+" "+ofID+" NOT NULL", line+" INTEGER NOT NULL")
+		columns = append(columns, id+" "+idType+" NOT NULL", line+" INTEGER NOT NULL")
 	}
 	for _, c := range s.Columns {
 		switch {
 		case c.IsLine():
 			columns = append(columns, c.Quoted()+" TEXT NOT NULL")
 		case c.JSON != "":
-			columns = append(columns, c.Quoted()+" "+ofJSON)
+			columns = append(columns, c.Quoted()+" "+jsonFieldType)
 		default:
 			columns = append(columns, c.Quoted()+" TEXT")
 		}
@@ -108,32 +113,37 @@ func (s Schema) CreateTableSQL(table, ofID, ofJSON string) string {
 	return fmt.Sprintf(`CREATE TABLE IF NOT EXISTS %s (%s, PRIMARY KEY (%s))`, table, strings.Join(columns, ", "), s.KeySQL())
 }
 
-// OnConflictSQL ends an INSERT.
+// OnConflictSQL returns the ON CONFLICT clause of the sink's INSERT. It updates the non-key columns for an upsert, and
+// otherwise skips the row.
 func (s Schema) OnConflictSQL() string {
-	var sets []string
+	var assignments []string
 	for _, c := range s.Columns {
 		if s.IsUpsert() && !slices.Contains(s.Upsert, c.Name) {
-			sets = append(sets, c.Quoted()+" = excluded."+c.Quoted())
+			assignments = append(assignments, c.Quoted()+" = excluded."+c.Quoted())
 		}
 	}
-	if len(sets) == 0 {
+	if len(assignments) == 0 {
 		return " ON CONFLICT (" + s.KeySQL() + ") DO NOTHING"
 	}
-	return " ON CONFLICT (" + s.KeySQL() + ") DO UPDATE SET " + strings.Join(sets, ", ")
+	return " ON CONFLICT (" + s.KeySQL() + ") DO UPDATE SET " + strings.Join(assignments, ", ")
 }
 
-// Column is a column of a table, beside id and line, and what a row has there.
+// Column is a column of a table, other than the record ID and the line number, together with the source of its value.
+// If neither Header nor JSON is set, the column holds the line itself.
 type Column struct {
-	Name   string
-	Header string // the record's header of that name, NULL where it has none
-	JSON   string // the field of that name of the line, a JSON object; NULL where it has none. It is a path: a.b, a.0 or ."a b".
+	Name string
+	// Header selects a header of the record. The column is NULL if the record lacks it.
+	Header string
+	// JSON selects a field of the line, which must be a JSON object. It is a path such as a.b, a.0 or ."a b". The column
+	// is NULL if the line lacks that field.
+	JSON string
 }
 
-// IsLine reports whether the column has the line itself.
+// IsLine reports whether the column holds the line itself.
 func (c Column) IsLine() bool { return c.Header == "" && c.JSON == "" }
 
-// IDColumns are the columns of the unique key: the record's ID, and the number of the line. They have other names in a table that
-// has columns of these.
+// IDColumns returns the names of the two columns that form the default unique key: the record ID and the line number.
+// They get a prefix if one of the configured columns is itself named id or line.
 func (s Schema) IDColumns() (id, line string) {
 	for _, c := range s.Columns {
 		if name := strings.ToLower(c.Name); name == "id" || name == "line" {

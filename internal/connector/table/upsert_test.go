@@ -21,12 +21,12 @@ import (
 	"weir/stream"
 )
 
-func upserting(table string, key ...string) sink.TableConfig {
+func upsertConfig(table string, key ...string) sink.TableConfig {
 	return sink.TableConfig{Table: table, Columns: []sink.Column{{Name: "id", JSON: "id"}, {Name: "name", JSON: "name"}}, Upsert: key, Role: "p/out"}
 }
 
-// block is one record of lines. Other lines make another ID.
-func block(lines ...string) []stream.Record {
+// blockOf returns a single record that holds lines. Different lines give it a different ID.
+func blockOf(lines ...string) []stream.Record {
 	rs := storetest.NumberedRecords(0, 1)
 	rs[0].Body = []byte(strings.Join(lines, "\n"))
 	rs[0].ID.Sum = uint64(crc32.ChecksumIEEE(rs[0].Body))
@@ -50,7 +50,7 @@ func execSQL(t testing.TB, db *sql.DB, text string) {
 }
 
 func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
-	has := func(query, want string) {
+	expectRows := func(query, want string) {
 		t.Helper()
 		var got string
 		if err := db.QueryRow(`SELECT string_agg(x, ', ' ORDER BY x) FROM (` + query + `) AS q`).Scan(&got); err != nil || got != want {
@@ -60,7 +60,7 @@ func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sin
 	write := func(cfg sink.TableConfig, seen stream.Seen, lines ...string) error {
 		s := open(cfg)
 		defer s.Close()
-		return s.Write(t.Context(), block(lines...), seen)
+		return s.Write(t.Context(), blockOf(lines...), seen)
 	}
 	must := func(err error) {
 		t.Helper()
@@ -72,35 +72,35 @@ func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sin
 	execSQL(t, db, `CREATE TABLE users (id integer UNIQUE, name text CHECK (name <> 'bad'), note text DEFAULT 'new')`)
 	execSQL(t, db, `INSERT INTO users VALUES (1, 'old', 'mine')`)
 
-	// The later line wins, also where the two spell the key differently. Other columns stay.
-	must(write(upserting("users", "id"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"id":"1","name":"c"}`))
-	has(users, "1 c mine, 2 b new")
+	// The later line wins, even if the two write the key differently. Columns that the sink does not fill are preserved.
+	must(write(upsertConfig("users", "id"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":2,"name":"b"}`, `{"id":"1","name":"c"}`))
+	expectRows(users, "1 c mine, 2 b new")
 
-	// Lines without a key are refused alone, as are those that the table refuses.
-	err := write(upserting("users", "id"), stream.Seen{},
+	// Lines without a key are rejected individually, as are lines that the table rejects.
+	err := write(upsertConfig("users", "id"), stream.Seen{},
 		`{"id":2,"name":"d"}`, `{"name":"x"}`, `{"id":"","name":"y"}`, `{"id":2,"name":"bad"}`, `{"id":3,"name":"e"}`)
 	if !stream.IsPoison(err) {
 		t.Errorf("lines without a key: %v", err)
 	}
-	has(users, "1 c mine, 2 d new, 3 e new")
+	expectRows(users, "1 c mine, 2 d new, 3 e new")
 
-	for range 2 { // a table that the sink makes, and whose columns are all of the key
-		must(write(upserting("pairs", "id", "name"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":1,"name":"b"}`, `{"id":1,"name":"a"}`))
+	for range 2 { // the sink creates this table, and all of its columns belong to the key
+		must(write(upsertConfig("pairs", "id", "name"), stream.Seen{}, `{"id":1,"name":"a"}`, `{"id":1,"name":"b"}`, `{"id":1,"name":"a"}`))
 	}
-	has(`SELECT id || name AS x FROM pairs`, "1a, 1b")
+	expectRows(`SELECT id || name AS x FROM pairs`, "1a, 1b")
 
-	err = write(upserting("users", "name"), stream.Seen{}, `{"id":9,"name":"z"}`)
+	err = write(upsertConfig("users", "name"), stream.Seen{}, `{"id":9,"name":"z"}`)
 	if stream.ExitCode(err) != 78 || !strings.Contains(err.Error(), "unique key of name") {
 		t.Errorf("a key that is not unique: %v", err)
 	}
 
-	// The next start of the role knows what was written, and another role does not.
+	// A restarted sink of the same role loads the dedup set, and a sink of another role does not.
 	for _, seen := range []stream.Seen{{Bytes: []byte("gone")}, {Bytes: []byte("a\x00"), Whole: true}, {Bytes: []byte("\xffb")}} {
 		seen.Source = 7
-		must(write(upserting("users", "id"), seen, `{"id":3,"name":"e"}`))
+		must(write(upsertConfig("users", "id"), seen, `{"id":3,"name":"e"}`))
 	}
 	for role, want := range map[string]string{"p/out": "a\x00\xffb", "p/other": ""} {
-		cfg := upserting("users", "id")
+		cfg := upsertConfig("users", "id")
 		cfg.Role = role
 		s := open(cfg)
 		if got, err := s.Load(t.Context(), 7); err != nil || string(got) != want {
@@ -110,37 +110,38 @@ func testUpsert(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sin
 	}
 }
 
-// A block with a refused line comes again if the sink dies before it has reported that line. It must not overwrite later
-// rows, and must name the same lines, even if the table would take them by now.
-func testRefusedBlockAgain(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
+// testRejectedBlockRedelivery covers a block with a rejected line that is delivered again, because the sink died before
+// it reported that line. The block must not overwrite later rows, and must report the same lines, even if the table
+// would accept them by then.
+func testRejectedBlockRedelivery(t *testing.T, db *sql.DB, open func(sink.TableConfig) stream.Sink) {
 	write := func(rs []stream.Record) error {
-		s := open(upserting("again", "id"))
+		s := open(upsertConfig("again", "id"))
 		defer s.Close()
 		return s.Write(t.Context(), rs, stream.Seen{Source: 7, Bytes: []byte("x")})
 	}
 	execSQL(t, db, `CREATE TABLE again (id integer UNIQUE, name text UNIQUE); INSERT INTO again VALUES (9, 'taken')`)
-	early := block(`{"id":1,"name":"early"}`, `{"id":2,"name":"taken"}`, `{"id":3,"name":"only"}`, `[]`)
+	early := blockOf(`{"id":1,"name":"early"}`, `{"id":2,"name":"taken"}`, `{"id":3,"name":"only"}`, `[]`)
 	first := write(early)
-	letters := func(err error) (all string) {
+	deadLetters := func(err error) (all string) {
 		failed, _ := errors.AsType[stream.FailedLines](err)
 		for _, l := range failed {
 			all += fmt.Sprintf("%d %s: %v\n", l.Index, l.Body, l.Err)
 		}
 		return all
 	}
-	if !regexp.MustCompile(`^1 .*taken.*constraint.*\n3 \[\]: .*JSON object.*\n$`).MatchString(letters(first)) {
-		t.Fatalf("error %v with the lines %q, want the second and the fourth, each with its reason", first, letters(first))
+	if !regexp.MustCompile(`^1 .*taken.*constraint.*\n3 \[\]: .*JSON object.*\n$`).MatchString(deadLetters(first)) {
+		t.Fatalf("error %v with the lines %q, want the second and the fourth, each with its reason", first, deadLetters(first))
 	}
-	if err := write(block(`{"id":1,"name":"late"}`)); err != nil {
+	if err := write(blockOf(`{"id":1,"name":"late"}`)); err != nil {
 		t.Fatal(err)
 	}
 	for _, change := range []string{`SELECT 1`, `DELETE FROM again WHERE id = 9`} {
 		execSQL(t, db, change)
-		if err := write(append(block(`{"id":4,"name":"new"}`), early...)); !stream.IsPoison(err) {
+		if err := write(append(blockOf(`{"id":4,"name":"new"}`), early...)); !stream.IsPoison(err) {
 			t.Errorf("after %s, beside another record: %v, want a Poison", change, err)
 		}
-		if err := write(early); !stream.IsPoison(err) || letters(err) != letters(first) {
-			t.Errorf("after %s: %q, want %q", change, letters(err), letters(first))
+		if err := write(early); !stream.IsPoison(err) || deadLetters(err) != deadLetters(first) {
+			t.Errorf("after %s: %q, want %q", change, deadLetters(err), deadLetters(first))
 		}
 		var got string
 		if err := db.QueryRow(`SELECT string_agg(name, ' ' ORDER BY id) FROM again WHERE id < 9`).Scan(&got); err != nil || got != "late only" {
@@ -154,8 +155,8 @@ func TestSQLiteUpsert(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "x.db")
 	db, open := openSQL(t, "sqlite", path), func(cfg sink.TableConfig) stream.Sink { return sink.OpenSQLite(path, cfg) }
 	testUpsert(t, db, open)
-	testRefusedBlockAgain(t, db, open)
-	testLongProgress(t, db, open)
+	testRejectedBlockRedelivery(t, db, open)
+	testLargeDedupSet(t, db, open)
 }
 
 func TestPostgresUpsert(t *testing.T) {
@@ -171,18 +172,18 @@ func TestPostgresUpsert(t *testing.T) {
 		return s
 	}
 	testUpsert(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
-	testRefusedBlockAgain(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
-	testLongProgress(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
+	testRejectedBlockRedelivery(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
+	testLargeDedupSet(t, db, func(cfg sink.TableConfig) stream.Sink { return open(url, cfg) })
 
-	// A user who has rights only on the table can load it, and is told what that risks.
+	// A user who has privileges only on the table itself can still load it, and is warned of the risk.
 	execSQL(t, db, `CREATE ROLE loader; GRANT SELECT, INSERT, UPDATE ON users TO loader`)
 	var log bytes.Buffer
-	cfg := upserting("users", "id")
+	cfg := upsertConfig("users", "id")
 	cfg.Log = slog.New(slog.NewTextHandler(&log, nil))
 	separator := map[bool]string{true: "&", false: "?"}[strings.Contains(url, "?")]
 	s := open(url+separator+"role=loader", cfg)
 	defer s.Close()
-	err := s.Write(t.Context(), block(`{"id":1,"name":"z"}`), stream.Seen{Source: 7, Bytes: []byte("x")})
+	err := s.Write(t.Context(), blockOf(`{"id":1,"name":"z"}`), stream.Seen{Source: 7, Bytes: []byte("x")})
 	if err != nil || !strings.Contains(log.String(), "weir_seen") {
 		t.Errorf("without rights on weir_seen: %v, and the log has %q", err, &log)
 	}

@@ -1,5 +1,6 @@
-// Package table holds what the sinks of Postgres and SQLite share. It turns records into rows, finds the rows that a table refuses,
-// and keeps the progress of an upsert. Each sink implements Database, and embeds a Writer.
+// Package table implements the parts that the Postgres and SQLite sinks share. It turns records into rows, isolates
+// the rows that a table rejects, and stores the sink's dedup state together with the rows. Each sink implements
+// Database and embeds a Writer.
 package table
 
 import (
@@ -17,283 +18,308 @@ import (
 )
 
 const (
-	// streakMin is after how many doubted rows in a row the first search stops, so that a broken store is not asked about each
-	// row. Each further search goes about eight times as far, up to streakMax.
-	streakMin = 16
-	streakMax = 1 << 20
-	// streakTime ends a streak of rows that each wait for a timeout.
-	streakTime = 10 * time.Second
-	// searchesMax is the most searches of one Write: enough for the streak to grow to its most.
-	searchesMax = 20
-	// doubtsMax is of how many records or rows the trials are remembered. What is forgotten is tried again.
-	doubtsMax = 1 << 16
-	// stallPause is the least time between two tries of records that nothing has cleared or convicted.
-	stallPause = time.Second
+	// minFailureStreak is the number of consecutive undecided rows after which the first bisection stops, so that a
+	// broken database is not tried for every row. Each further bisection goes about eight times as far, up to
+	// maxFailureStreak.
+	minFailureStreak = 16
+	maxFailureStreak = 1 << 20
+	// failureStreakTimeout also ends a streak, in case each of its rows waits for a timeout.
+	failureStreakTimeout = 10 * time.Second
+	// maxBisectionsPerWrite is large enough for the streak limit to grow to its maximum within one Write.
+	maxBisectionsPerWrite = 20
+	// maxTrackedFailures bounds Writer.suspects and Writer.badLines. A map that exceeds it is cleared, and its rows are
+	// simply tested again.
+	maxTrackedFailures = 1 << 16
+	// minStallDelay is the minimum time between two attempts at records whose rows remain undecided.
+	minStallDelay = time.Second
 )
 
-// errSome has the caller find the record by Writes of fewer records.
-var errSome = stream.Poison(errors.New("the table has refused lines of one of these records"))
+// errSplitBatch makes the caller of Write retry with fewer records, until it has found the one with the bad lines.
+var errSplitBatch = stream.Poison(errors.New("the table has refused lines of one of these records"))
 
-// errUndo ends a transaction that was only a trial.
-var errUndo = stream.Poison(errors.New("the transaction was a trial"))
+// errRollback aborts a transaction that served only as an experiment.
+var errRollback = stream.Poison(errors.New("the transaction was a trial"))
 
-// Writer writes records to a table, and finds by experiment whether a doubt is about a row or about the store.
+// Writer writes records to a table, one row for each line.
+//
+// When an insert fails, the Writer must decide whether a row is at fault and becomes a dead letter, or whether the
+// database is at fault and the sink has to wait. Guessing could turn an entire input into dead letters, so an
+// unclassified error (a store.UnclassifiedError, as from a trigger) is settled by experiment:
+//
+//  1. A rowBisector isolates the rows that fail on their own. Those without further evidence are "undecided".
+//  2. Each undecided row is probed between two inserts of a known good row, all of which are rolled back.
+//  3. If that proves nothing either, the records are deferred, so that other records can supply evidence.
+//
+// A transaction with an undecided row is never committed. A Writer is not safe for concurrent use.
 type Writer struct {
 	Schema
-	db       Database
-	progress progress
-	patience store.RetryBudget
-	log      *slog.Logger
+	db          Database
+	dedup       dedupStore
+	retryBudget store.RetryBudget // limits how long unclassified errors are retried
+	log         *slog.Logger
 
-	witness  *Row                          // went in last; it has an ID that no record has
-	commits  uint64                        // transactions that stored rows
-	suspects map[rowID]uint64              // rows that failed alone, and commits at that time
-	guilty   map[stream.ID]map[int32]error // lines that failed while others went in, until their record is written
-	streak   int                           // how far the next search goes beyond streakMin
+	// knownGoodRow is a copy of the last committed row, with its ID inverted so that no real record has it.
+	knownGoodRow *Row
+	commitCount  uint64 // transactions that stored rows
+	// suspects holds the rows that failed a probe inconclusively, each with the commitCount at that time.
+	suspects map[rowID]uint64
+	// badLines holds the lines that failed while other rows succeeded, until their record has been written.
+	badLines    map[stream.ID]map[int32]error
+	extraStreak int // how far the next bisection may go beyond minFailureStreak
 
-	stalled      map[stream.ID]bool // the records of the last Write that was deferred
-	stalledBy    error
+	stalled      map[stream.ID]bool // records of the last deferred Write; until stalledUntil, Write returns stallErr for them
+	stallErr     error
 	stalledUntil time.Time
 }
 
-// NewWriter returns the writer of a table.
+// NewWriter returns a Writer for the table that cfg describes.
 func NewWriter(db Database, cfg Config) *Writer {
 	return &Writer{
-		Schema: schemaOf(cfg), db: db, patience: store.RetryBudget{Endless: cfg.Endless},
-		progress: progress{role: cfg.Role, kept: true, upserts: len(cfg.Upsert) > 0, fullRows: make(map[uint64]int)},
-		log:      cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
+		Schema: newSchema(cfg), db: db, retryBudget: store.RetryBudget{Endless: cfg.Endless},
+		dedup: dedupStore{role: cfg.Role, enabled: true, isUpsert: len(cfg.Upsert) > 0, fullRows: make(map[uint64]int)},
+		log:   cmp.Or(cfg.Log, slog.New(slog.DiscardHandler)),
 	}
 }
 
-// SetDedupEnabled says whether the sink may use the table weir_seen. By default it may.
-func (t *Writer) SetDedupEnabled(may bool) { t.progress.kept = may }
+// SetDedupEnabled sets whether the sink may store its dedup state in the table weir_seen. By default it may.
+func (w *Writer) SetDedupEnabled(enabled bool) { w.dedup.enabled = enabled }
 
-// transact runs a transaction. If a table that was in use does not fit any more, it may have been dropped or replaced. So a second
-// try looks at it anew, and creates it if it is missing.
-func (t *Writer) transact(ctx context.Context, apart bool, do func(Transaction) error) error {
-	do = t.fields.skipping(ctx, do)
-	inUse := t.db.IsOpen()
-	err := t.db.Transact(ctx, apart, do)
-	if _, config := errors.AsType[*stream.ConfigError](err); config && inUse {
-		err = t.db.Transact(ctx, apart, do)
+// transact runs fn in a transaction. A configuration error on a connection that was already open may mean that the
+// table was dropped or replaced. So it makes a second attempt, which inspects the table again and creates it if it is
+// missing.
+func (w *Writer) transact(ctx context.Context, useSavepoints bool, fn func(Transaction) error) error {
+	fn = w.extractor.wrapTransaction(ctx, fn)
+	wasOpen := w.db.IsOpen()
+	err := w.db.Transact(ctx, useSavepoints, fn)
+	if _, isConfigErr := errors.AsType[*stream.ConfigError](err); isConfigErr && wasOpen {
+		err = w.db.Transact(ctx, useSavepoints, fn)
 	}
 	return err
 }
 
+// rowID identifies a line of a record.
 type rowID struct {
 	record stream.ID
 	line   int32
 }
 
-func idOf(r *Row) rowID { return rowID{store.ParseID(r.ID), r.Line} }
+func rowIDOf(r *Row) rowID { return rowID{store.ParseID(r.ID), r.Line} }
 
-// Load returns what the sink has seen of the source.
-func (t *Writer) Load(ctx context.Context, source uint64) (seen []byte, err error) {
-	err = t.transact(ctx, false, func(tx Transaction) (err error) {
-		seen, err = t.progress.read(tx, source)
+// Load implements stream.Sink. It returns the stored dedup set of a source.
+func (w *Writer) Load(ctx context.Context, source uint64) (seen []byte, err error) {
+	err = w.transact(ctx, false, func(tx Transaction) (err error) {
+		seen, err = w.dedup.load(tx, source)
 		return err
 	})
 	if store.IsUnclassified(err) {
-		err = t.patience.WrapError(store.Unclassified, err)
+		err = w.retryBudget.WrapError(store.Unclassified, err)
 	}
 	return seen, err
 }
 
-// Write writes records as rows in one transaction. Of a block that is refused alone, all lines are written but those to blame.
-func (t *Writer) Write(ctx context.Context, rs []stream.Record, seen stream.Seen) error {
-	if time.Now().Before(t.stalledUntil) && !slices.ContainsFunc(rs, func(r stream.Record) bool { return !t.stalled[r.ID] }) {
-		return t.stalledBy // the caller tries parts of what has just failed
+// Write implements stream.Sink. It writes the rows of all records in one transaction. If the only record is a block
+// of lines and the table rejects some of them, Write stores the others and returns the bad ones in a stream.Poison.
+func (w *Writer) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	if time.Now().Before(w.stalledUntil) && !slices.ContainsFunc(records, func(r stream.Record) bool { return !w.stalled[r.ID] }) {
+		return w.stallErr // the caller is retrying a subset of the records that were just deferred
 	}
-	if len(rs) > 1 && len(t.guilty) > 0 && slices.ContainsFunc(rs, func(r stream.Record) bool { return t.guilty[r.ID] != nil }) {
-		return errSome
+	if len(records) > 1 && len(w.badLines) > 0 && slices.ContainsFunc(records, func(r stream.Record) bool { return w.badLines[r.ID] != nil }) {
+		return errSplitBatch
 	}
-	var refused refusal
-	err := t.transact(ctx, false, func(tx Transaction) (err error) {
-		if refused, err = t.progress.refusalOf(tx, rs); err != nil || len(refused) > 0 {
+	var rejected rejectedLines
+	err := w.transact(ctx, false, func(tx Transaction) (err error) {
+		if rejected, err = w.dedup.loadRejectedLines(tx, records); err != nil || len(rejected) > 0 {
 			return err
 		}
-		if err := rows(rs, tx.Insert); err != nil {
+		if err := forEachRowBatch(records, tx.Insert); err != nil {
 			return err
 		}
-		return t.progress.save(tx, seen)
+		return w.dedup.save(tx, seen)
 	})
 	switch {
-	case err == nil && len(refused) == 0:
-		t.stored(lastRow(rs))
-	case store.IsUnclassified(err), len(rs) == 1 && stream.IsPoison(err) && isBlock(&rs[0]):
-		refused, err = t.search(ctx, rs, seen, err)
+	case err == nil && len(rejected) == 0:
+		w.recordCommit(lastNonBlankRow(records))
+	case store.IsUnclassified(err), len(records) == 1 && stream.IsPoison(err) && isBlock(&records[0]):
+		rejected, err = w.isolateBadRows(ctx, records, seen, err)
 	}
-	if len(rs) == 1 && !stream.IsDeferred(err) {
-		delete(t.guilty, rs[0].ID)
+	if len(records) == 1 && !stream.IsDeferred(err) {
+		delete(w.badLines, records[0].ID)
 	}
 	switch {
-	case err != nil || len(refused) == 0:
+	case err != nil || len(rejected) == 0:
 		return err
-	case len(rs) > 1:
-		return errSome
+	case len(records) > 1:
+		return errSplitBatch
 	}
-	return refused.poison(&rs[0])
+	return rejected.poisonError(&records[0])
 }
 
-// stored notes a commit, and one of its rows. A commit of blank lines alone has none, and shows nothing.
-func (t *Writer) stored(r *Row) {
+// recordCommit records a successful commit, and saves its row r as knownGoodRow. r is nil if the commit had only blank
+// lines, which proves nothing about the table.
+func (w *Writer) recordCommit(r *Row) {
 	if r == nil {
 		return
 	}
-	if t.stalledBy != nil {
-		t.log.Info("sink goes on")
+	if w.stallErr != nil {
+		w.log.Info("sink goes on")
 	}
-	t.commits++
-	t.patience.RecordSuccess()
-	t.streak = 0
-	t.stalled = nil
-	t.stalledBy = nil
-	if len(r.Body) > rowBytesFull {
+	w.commitCount++
+	w.retryBudget.RecordSuccess()
+	w.extraStreak = 0
+	w.stalled = nil
+	w.stallErr = nil
+	if len(r.Body) > fullBatchBytes {
 		return
 	}
-	t.witness = &Row{ID: bytes.Clone(r.ID), Line: r.Line, Body: bytes.Clone(r.Body), header: maps.Clone(r.header)}
-	for i := range t.witness.ID {
-		t.witness.ID[i] ^= 0xff
+	w.knownGoodRow = &Row{ID: bytes.Clone(r.ID), Line: r.Line, Body: bytes.Clone(r.Body), header: maps.Clone(r.header)}
+	for i := range w.knownGoodRow.ID {
+		w.knownGoodRow.ID[i] ^= 0xff
 	}
 }
 
-// search sifts the records until each row is in or is to blame. It commits only then.
-func (t *Writer) search(ctx context.Context, rs []stream.Record, seen stream.Seen, why error) (refusal, error) {
-	began, overtaken := time.Now(), make(map[rowID]bool)
-	for range searchesMax {
-		var s sieve
-		err := t.transact(ctx, true, func(tx Transaction) error {
-			s = sieve{writer: t, tx: tx, refused: make(refusal), overtaken: overtaken}
-			return s.sift(rs, seen)
+// isolateBadRows bisects the records repeatedly, until each row is either inserted or proven bad, and commits only
+// then. cause is the error of the plain attempt.
+func (w *Writer) isolateBadRows(ctx context.Context, records []stream.Record, seen stream.Seen, cause error) (rejectedLines, error) {
+	startedAt, failedBeforeSuccess := time.Now(), make(map[rowID]bool)
+	for range maxBisectionsPerWrite {
+		var bisector rowBisector
+		err := w.transact(ctx, true, func(tx Transaction) error {
+			bisector = rowBisector{writer: w, tx: tx, rejected: make(rejectedLines), failedBeforeSuccess: failedBeforeSuccess}
+			return bisector.run(records, seen)
 		})
-		if store.IsUnclassified(err) { // it did not come from a row
-			return nil, t.stall(rs, err, began)
+		if store.IsUnclassified(err) { // the error did not come from inserting a row
+			return nil, w.deferRecords(records, err, startedAt)
 		}
-		if !errors.Is(err, errUndo) {
+		if !errors.Is(err, errRollback) {
 			if err == nil {
-				t.stored(s.taken)
+				w.recordCommit(bisector.lastInserted)
 			}
-			return s.refused, err
+			return bisector.rejected, err
 		}
-		if len(s.doubted) > 0 {
-			why = s.doubted[0].err
-			t.streak = min(8*(t.streak+streakMin), streakMax)
+		if len(bisector.undecided) > 0 {
+			cause = bisector.undecided[0].err
+			w.extraStreak = min(8*(w.extraStreak+minFailureStreak), maxFailureStreak)
 		}
-		convicted, err := t.try(ctx, s.doubted, s.taken)
+		foundBad, err := w.probeUndecidedRows(ctx, bisector.undecided, bisector.lastInserted)
 		switch {
 		case err != nil:
 			return nil, err
-		case convicted || s.again:
-		case len(rs) > 1 && (s.taken != nil || len(s.refused) > 0):
-			return nil, errSome
+		case foundBad || bisector.needsRerun:
+		case len(records) > 1 && (bisector.lastInserted != nil || len(bisector.rejected) > 0):
+			return nil, errSplitBatch
 		default:
-			return nil, t.stall(rs, why, began)
+			return nil, w.deferRecords(records, cause, startedAt)
 		}
 	}
-	return nil, t.stall(rs, why, began)
+	return nil, w.deferRecords(records, cause, startedAt)
 }
 
-// try inserts each doubted row alone, between two inserts of a row that went in before. It undoes all of them. A row is guilty if it
-// fails and both of those get past the place where it fails.
-func (t *Writer) try(ctx context.Context, doubted []doubtedRow, control *Row) (convicted bool, err error) {
-	if len(doubted) == 0 {
+// probeUndecidedRows inserts each undecided row on its own, and inserts the control row before and after them. Every
+// insert is rolled back. The control row is one that succeeded earlier; if it is nil, knownGoodRow is used.
+//
+// A row is marked bad if it fails while both control inserts get past the point at which it fails. It is also marked
+// bad if it has failed both before and after a commit of other rows, and the control row does not fail the same way.
+func (w *Writer) probeUndecidedRows(ctx context.Context, undecided []undecidedRow, control *Row) (foundBad bool, err error) {
+	if len(undecided) == 0 {
 		return false, nil
 	}
-	repeated := control == nil && t.witness != nil
-	if repeated {
-		control = t.witness
+	controlIsStored := control == nil && w.knownGoodRow != nil
+	if controlIsStored {
+		control = w.knownGoodRow
 	}
-	tried := []*Row{control}
-	for i := range doubted {
-		tried = append(tried, &doubted[i].Row)
+	probes := []*Row{control}
+	for i := range undecided {
+		probes = append(probes, &undecided[i].Row)
 	}
-	results := make([]error, len(tried)+1)
-	for i, r := range append(tried, control) {
-		results[i] = t.alone(ctx, r)
+	results := make([]error, len(probes)+1)
+	for i, r := range append(probes, control) {
+		results[i] = w.probeRow(ctx, r)
 		if results[i] != nil && !store.MayBeBadRecord(results[i]) {
 			return false, results[i]
 		}
 	}
-	before, after := results[0], results[len(tried)]
-	if t.suspects == nil || len(t.suspects) > doubtsMax {
-		t.suspects = make(map[rowID]uint64)
+	before, after := results[0], results[len(probes)]
+	if w.suspects == nil || len(w.suspects) > maxTrackedFailures {
+		w.suspects = make(map[rowID]uint64)
 	}
-	for i, r := range tried[1:] {
-		id, why := idOf(r), results[i+1]
-		commits, known := t.suspects[id]
-		passed := func(result error) bool {
-			if d, _ := errors.AsType[store.UnclassifiedError](why); repeated && d.Late {
-				return result == nil && !t.IsUpsert() // an update is no new row
+	for i, r := range probes[1:] {
+		id, rowErr := rowIDOf(r), results[i+1]
+		commitsAtFailure, isSuspect := w.suspects[id]
+		controlPassed := func(result error) bool {
+			if unclassified, _ := errors.AsType[store.UnclassifiedError](rowErr); controlIsStored && unclassified.Late {
+				return result == nil && !w.IsUpsert() // with upsert, the control row is an update, which fires no insert trigger
 			}
-			return result == nil || repeated && stream.IsPoison(result) // a unique key may refuse the witness
+			return result == nil || controlIsStored && stream.IsPoison(result) // another unique key may reject the copy of a stored row
 		}
 		switch {
-		case why == nil:
-			delete(t.suspects, id)
-		case passed(before) && passed(after),
-			known && commits < t.commits && (after == nil || after.Error() != why.Error()):
-			t.convict(id, why)
-			convicted = true
+		case rowErr == nil:
+			delete(w.suspects, id)
+		case controlPassed(before) && controlPassed(after),
+			isSuspect && commitsAtFailure < w.commitCount && (after == nil || after.Error() != rowErr.Error()):
+			w.markBadLine(id, rowErr)
+			foundBad = true
 		default:
-			t.suspects[id] = t.commits
+			w.suspects[id] = w.commitCount
 		}
 	}
-	return convicted, nil
+	return foundBad, nil
 }
 
-// alone inserts one row and rolls back. A nil row counts as refused.
-func (t *Writer) alone(ctx context.Context, r *Row) (err error) {
+// probeRow inserts a single row, rolls back, and returns the result of the insert. A nil row counts as rejected.
+func (w *Writer) probeRow(ctx context.Context, r *Row) (err error) {
 	if r == nil {
-		return errUndo
+		return errRollback
 	}
-	undone := t.transact(ctx, true, func(tx Transaction) error {
+	txErr := w.transact(ctx, true, func(tx Transaction) error {
 		if err = tx.Insert([]Row{*r}); err != nil && !store.MayBeBadRecord(err) {
 			return err
 		}
-		if d, ok := errors.AsType[store.UnclassifiedError](err); ok {
-			d.Late, err = t.db.MayComeFromAfterTrigger(tx, d)
+		if unclassified, ok := errors.AsType[store.UnclassifiedError](err); ok {
+			unclassified.Late, err = w.db.MayComeFromAfterTrigger(tx, unclassified)
 			if err != nil {
 				return err
 			}
-			err = d
+			err = unclassified
 		}
-		return errUndo
+		return errRollback
 	})
-	if store.IsUnclassified(undone) {
-		return t.patience.WrapError(store.Unclassified, undone)
+	if store.IsUnclassified(txErr) {
+		return w.retryBudget.WrapError(store.Unclassified, txErr)
 	}
-	if !errors.Is(undone, errUndo) {
-		return undone
+	if !errors.Is(txErr, errRollback) {
+		return txErr
 	}
 	return err
 }
 
-func (t *Writer) convict(id rowID, why error) {
-	if t.guilty == nil || len(t.guilty) > doubtsMax {
-		t.guilty = make(map[stream.ID]map[int32]error)
+// markBadLine records that a row is at fault, so that the next attempt rejects it without inserting it.
+func (w *Writer) markBadLine(id rowID, reason error) {
+	if w.badLines == nil || len(w.badLines) > maxTrackedFailures {
+		w.badLines = make(map[stream.ID]map[int32]error)
 	}
-	if t.guilty[id.record] == nil {
-		t.guilty[id.record] = make(map[int32]error)
+	if w.badLines[id.record] == nil {
+		w.badLines[id.record] = make(map[int32]error)
 	}
-	t.guilty[id.record][id.line] = why
-	delete(t.suspects, id)
+	w.badLines[id.record][id.line] = reason
+	delete(w.suspects, id)
 }
 
-// stall defers records for which the store may be to blame. Other records may come meanwhile, and show that it is not.
-func (t *Writer) stall(rs []stream.Record, why error, began time.Time) error {
-	err := errors.New(why.Error() + "; no other row goes in, so the store may be at fault")
-	if stop := t.patience.RecordFailure(err); stop != nil {
-		return stop
+// deferRecords returns a stream.Defer for records whose failure may be the database's fault. Other records can be
+// written in the meantime, and prove that it is not. Once the retry budget is used up, the error stops the run.
+func (w *Writer) deferRecords(records []stream.Record, cause error, startedAt time.Time) error {
+	err := errors.New(cause.Error() + "; no other row goes in, so the store may be at fault")
+	if fatal := w.retryBudget.RecordFailure(err); fatal != nil {
+		return fatal
 	}
-	if t.stalledBy == nil {
-		t.log.Warn("sink waits", "err", err)
+	if w.stallErr == nil {
+		w.log.Warn("sink waits", "err", err)
 	}
-	pause := max(stallPause, time.Since(began))
-	t.stalled = make(map[stream.ID]bool, len(rs))
-	t.stalledBy = stream.Defer(pause, err)
-	t.stalledUntil = time.Now().Add(pause)
-	for i := range rs {
-		t.stalled[rs[i].ID] = true
+	delay := max(minStallDelay, time.Since(startedAt))
+	w.stalled = make(map[stream.ID]bool, len(records))
+	w.stallErr = stream.Defer(delay, err)
+	w.stalledUntil = time.Now().Add(delay)
+	for i := range records {
+		w.stalled[records[i].ID] = true
 	}
-	return t.stalledBy
+	return w.stallErr
 }

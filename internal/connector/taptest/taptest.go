@@ -1,4 +1,4 @@
-// Package taptest helps tests to make input for taps, and to read their records. Only tests import it.
+// Package taptest helps tests create input for taps and read their records. Only tests import it.
 package taptest
 
 import (
@@ -21,9 +21,10 @@ import (
 	"weir/stream"
 )
 
-func EncodeUTF16(text string, big bool) string {
+// EncodeUTF16 returns text in UTF-16, without adding a byte order mark.
+func EncodeUTF16(text string, bigEndian bool) string {
 	var order binary.AppendByteOrder = binary.LittleEndian
-	if big {
+	if bigEndian {
 		order = binary.BigEndian
 	}
 	var b []byte
@@ -33,33 +34,33 @@ func EncodeUTF16(text string, big bool) string {
 	return string(b)
 }
 
-// ReadCSV returns the rows of a tap from a position on, with blanks between them.
-func ReadCSV(t *testing.T, tp stream.Tap, at stream.Position) (string, []stream.Position, error) {
+// ReadCSV reads a tap from pos to its end. It returns the rows separated by spaces, and the position after each record.
+func ReadCSV(t *testing.T, tp stream.Tap, pos stream.Position) (string, []stream.Position, error) {
 	t.Helper()
-	r, err := Open(t, tp, at)
+	r, err := Open(t, tp, pos)
 	if err != nil {
 		return "", nil, err
 	}
-	bodies, marks, err := ReadAll(r)
-	return strings.ReplaceAll(strings.TrimSpace(string(JoinLines(bodies))), "\n", " "), marks, err
+	bodies, positions, err := ReadAll(r)
+	return strings.ReplaceAll(strings.TrimSpace(string(JoinLines(bodies))), "\n", " "), positions, err
 }
 
-// ReadAll reads every record of a reader, and its marks.
-func ReadAll(r stream.Reader) (bodies [][]byte, marks []stream.Position, err error) {
+// ReadAll reads r to its end, and returns copies of the body and the position of each record.
+func ReadAll(r stream.Reader) (bodies [][]byte, positions []stream.Position, err error) {
 	for {
-		o, m, err := r.Next(context.Background())
+		o, pos, err := r.Next(context.Background())
 		if errors.Is(err, io.EOF) {
-			return bodies, marks, nil
+			return bodies, positions, nil
 		}
 		if err != nil {
-			return bodies, marks, err
+			return bodies, positions, err
 		}
 		bodies = append(bodies, bytes.Clone(o.Body))
-		marks = append(marks, bytes.Clone(m))
+		positions = append(positions, bytes.Clone(pos))
 	}
 }
 
-// JoinLines is what a sink of text writes of the bodies.
+// JoinLines returns what a text sink would write for these bodies: each one followed by a newline.
 func JoinLines(bodies [][]byte) []byte {
 	var b bytes.Buffer
 	for _, body := range bodies {
@@ -69,7 +70,7 @@ func JoinLines(bodies [][]byte) []byte {
 	return b.Bytes()
 }
 
-// WithNewline is text with its last newline.
+// WithNewline adds a final newline to non-empty text that lacks one.
 func WithNewline(text []byte) []byte {
 	if len(text) == 0 || bytes.HasSuffix(text, []byte("\n")) {
 		return text
@@ -77,6 +78,7 @@ func WithNewline(text []byte) []byte {
 	return append(bytes.Clone(text), '\n')
 }
 
+// ErrorMessage returns the message of err, or "" if err is nil.
 func ErrorMessage(err error) string {
 	if err == nil {
 		return ""
@@ -84,14 +86,14 @@ func ErrorMessage(err error) string {
 	return err.Error()
 }
 
-// Open opens the one partition of a tap.
-func Open(t *testing.T, tp stream.Tap, at stream.Position) (stream.Reader, error) {
+// Open opens the only partition of a tap at pos. The reader is closed when the test ends.
+func Open(t *testing.T, tp stream.Tap, pos stream.Position) (stream.Reader, error) {
 	t.Helper()
 	parts, err := tp.Partitions(t.Context())
 	if err != nil || len(parts) != 1 {
 		t.Fatalf("partitions %q, %v", parts, err)
 	}
-	r, err := tp.Open(t.Context(), parts[0], at)
+	r, err := tp.Open(t.Context(), parts[0], pos)
 	if err == nil {
 		t.Cleanup(func() {
 			if err := r.Close(); err != nil {
@@ -102,7 +104,7 @@ func Open(t *testing.T, tp stream.Tap, at stream.Position) (stream.Reader, error
 	return r, err
 }
 
-// WriteFile makes a file of dir.
+// WriteFile creates a file below dir, along with any parent directories, and returns its path.
 func WriteFile(t testing.TB, dir, name, text string) string {
 	t.Helper()
 	path := filepath.Join(dir, name)
@@ -115,15 +117,15 @@ func WriteFile(t testing.TB, dir, name, text string) string {
 	return path
 }
 
-// TotalLag returns the sum of the lags of all partitions after a position.
-func TotalLag(t *testing.T, tp stream.Tap, at stream.Position) (sum stream.Lag) {
+// TotalLag returns the lag after pos, summed over all partitions.
+func TotalLag(t *testing.T, tp stream.Tap, pos stream.Position) (sum stream.Lag) {
 	t.Helper()
 	parts, err := tp.Partitions(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, part := range parts {
-		lag, err := tp.(stream.LagTap).Lag(t.Context(), part, at)
+		lag, err := tp.(stream.LagTap).Lag(t.Context(), part, pos)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -132,21 +134,22 @@ func TotalLag(t *testing.T, tp stream.Tap, at stream.Position) (sum stream.Lag) 
 	return sum
 }
 
-// ReadPositions opens a tap at its start, and returns the positions after its first n records.
-func ReadPositions(t *testing.T, tp stream.Tap, n int) (r stream.Reader, all []stream.Position) {
+// ReadPositions opens a tap at its start, and returns the reader and the positions after each of its first n records.
+func ReadPositions(t *testing.T, tp stream.Tap, n int) (r stream.Reader, positions []stream.Position) {
 	t.Helper()
 	r, err := Open(t, tp, nil)
 	for i := 0; i < n && err == nil; i++ {
-		var at stream.Position
-		_, at, err = NextWithin(t, r, time.Minute)
-		all = append(all, at)
+		var pos stream.Position
+		_, pos, err = NextWithin(t, r, time.Minute)
+		positions = append(positions, pos)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	return r, all
+	return r, positions
 }
 
+// Must returns v, or panics if err is not nil.
 func Must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
@@ -154,35 +157,35 @@ func Must[T any](v T, err error) T {
 	return v
 }
 
-// KilobyteLines is a text of n lines of 1 KiB.
+// KilobyteLines returns n lines of 1 KiB each.
 func KilobyteLines(n int) string { return strings.Repeat(strings.Repeat("x", 1023)+"\n", n) }
 
-// NextWithin is the next record of a reader, which must come within a while, and its mark.
-func NextWithin(t *testing.T, r stream.Reader, within time.Duration) (string, stream.Position, error) {
+// NextWithin returns the body and position of the next record, or an error if none arrives within timeout.
+func NextWithin(t *testing.T, r stream.Reader, timeout time.Duration) (string, stream.Position, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), within)
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	o, m, err := r.Next(ctx)
-	return string(o.Body), bytes.Clone(m), err
+	o, pos, err := r.Next(ctx)
+	return string(o.Body), bytes.Clone(pos), err
 }
 
-// PositionAfter reads so many records of a tap and returns the mark behind them.
+// PositionAfter reads the first n records of a tap, and returns the position after them.
 func PositionAfter(t *testing.T, tp stream.Tap, n int) stream.Position {
 	t.Helper()
 	r, err := Open(t, tp, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var at stream.Position
+	var pos stream.Position
 	for range n {
-		if _, at, err = r.Next(t.Context()); err != nil {
+		if _, pos, err = r.Next(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
-	return append(stream.Position{}, at...)
+	return append(stream.Position{}, pos...)
 }
 
-// BlockingPipe is a pipe as a shell makes one: it blocks.
+// BlockingPipe returns a pipe in blocking mode, as a shell creates it. Those from os.Pipe are non-blocking.
 func BlockingPipe(t *testing.T) (r, w *os.File) {
 	t.Helper()
 	var fds [2]int
@@ -196,8 +199,8 @@ func BlockingPipe(t *testing.T) (r, w *os.File) {
 	return r, w
 }
 
-// Compress is text as the content of a file of that name; parts after the first are members or frames
-// of their own.
+// Compress compresses parts according to the extension of name: .gz, .zst, or anything else for no compression. Each
+// part becomes a separate gzip member or zstd frame.
 func Compress(t *testing.T, name string, parts ...string) string {
 	t.Helper()
 	var out bytes.Buffer

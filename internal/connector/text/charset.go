@@ -13,32 +13,34 @@ import (
 	"weir/internal/connector/csv"
 )
 
-// This file is pure: it finds and decodes the lines of a file in another encoding than UTF-8.
+// This file finds and decodes the lines of text in encodings other than UTF-8. It keeps no state and opens no files.
 
-// replacement stands for bytes that are no character.
-var replacement = []byte("\ufffd")
+// replacementChar is U+FFFD in UTF-8. Decoders substitute it for bytes that are not a valid character.
+var replacementChar = []byte("\ufffd")
 
-// marks are the byte order marks. They override the encoding of a tap.
-var marks = map[string]string{"\xef\xbb\xbf": "utf-8", "\xff\xfe": "utf-16le", "\xfe\xff": "utf-16be"}
+// byteOrderMarks maps each byte order mark (BOM) to its encoding. A BOM overrides the encoding configured on the tap.
+var byteOrderMarks = map[string]string{"\xef\xbb\xbf": "utf-8", "\xff\xfe": "utf-16le", "\xfe\xff": "utf-16be"}
 
-// markBytesMax is the length of the longest of marks.
-const markBytesMax = 3
+// maxBOMBytes is the length of the longest key of byteOrderMarks.
+const maxBOMBytes = 3
 
-// A charset is the encoding of one file.
+// A charset is the character encoding of one input file. A tap with the encoding setting splits its input into lines
+// but stores positions as offsets into the undecoded file, so it must be able both to find line ends in the raw bytes
+// and to convert them to UTF-8.
 type charset struct {
 	encoding encoding.Encoding
-	name     string // as the WHATWG Encoding Standard has it
-	mark     string // begins the file; "": it has none
-	lineEnd  []byte // is as long as a code unit
+	name     string // the name in the WHATWG Encoding Standard
+	bom      string // the byte order mark that starts the file, or ""
+	lineEnd  []byte // a newline in this encoding; one code unit long
 	decoder  transform.Transformer
 }
 
-// charsetOf returns the charset of a file that begins with head, for a valid Config with an Encoding.
-func charsetOf(c Config, head []byte) *charset {
+// detectCharset returns the charset of a file that starts with head. c must be valid and have an Encoding.
+func detectCharset(c Config, head []byte) *charset {
 	s := &charset{name: c.Encoding, lineEnd: newline}
-	for mark, name := range marks {
-		if bytes.HasPrefix(head, []byte(mark)) {
-			s.mark = mark
+	for bom, name := range byteOrderMarks {
+		if bytes.HasPrefix(head, []byte(bom)) {
+			s.bom = bom
 			s.name = name
 		}
 	}
@@ -53,90 +55,98 @@ func charsetOf(c Config, head []byte) *charset {
 	return s
 }
 
-// beginsMark reports whether more bytes could make head a byte order mark.
-func beginsMark(head []byte) bool {
-	for mark := range marks {
-		if len(head) < len(mark) && mark[:len(head)] == string(head) {
+// isPartialBOM reports whether head is a proper prefix of a byte order mark, so that more bytes are needed to decide.
+func isPartialBOM(head []byte) bool {
+	for bom := range byteOrderMarks {
+		if len(head) < len(bom) && bom[:len(head)] == string(head) {
 			return true
 		}
 	}
 	return false
 }
 
-// wide reports whether s is UTF-16, where the byte of a newline also occurs within other characters.
-func (s *charset) wide() bool { return len(s.lineEnd) == 2 }
+// isUTF16 reports whether s is UTF-16, in which the byte '\n' also occurs inside other characters.
+func (s *charset) isUTF16() bool { return len(s.lineEnd) == 2 }
 
-// firstLine returns the first line of raw without its end, and whether it has one. raw must begin with a code unit.
-func (s *charset) firstLine(raw []byte) (line []byte, whole bool) {
-	for at := 0; ; at++ {
-		i := bytes.Index(raw[at:], s.lineEnd)
+// firstLine returns the first line of raw without its newline, and whether a newline was found. raw must start at a
+// code unit boundary.
+func (s *charset) firstLine(raw []byte) (line []byte, complete bool) {
+	for offset := 0; ; offset++ {
+		i := bytes.Index(raw[offset:], s.lineEnd)
 		if i < 0 {
 			return raw, false
 		}
-		at += i
-		if !s.wide() || at%2 == 0 {
-			return raw[:at], true
+		offset += i
+		if !s.isUTF16() || offset%2 == 0 {
+			return raw[:offset], true
 		}
 	}
 }
 
-// appendText appends raw as UTF-8, and returns how many of its bytes that took. Unless raw has ended, it leaves an incomplete last
-// character. It decodes each line by itself, so that a bad byte cannot swallow a newline.
-func (s *charset) appendText(dst, raw []byte, ended bool) (_ []byte, n int) {
+// appendUTF8 decodes raw, appends the result to dst, and returns how many bytes of raw it consumed. Unless atEOF is
+// set, an incomplete last character is left unconsumed. Each line is decoded separately, so that an invalid byte cannot
+// swallow a newline.
+func (s *charset) appendUTF8(dst, raw []byte, atEOF bool) (_ []byte, n int) {
 	for {
-		line, whole := s.firstLine(raw[n:])
-		dst = slices.Grow(dst, len(replacement)*len(line)+utf8.UTFMax)                     // No byte becomes more than that.
-		made, used, _ := s.decoder.Transform(dst[len(dst):cap(dst)], line, whole || ended) // It fails only at an incomplete character.
-		dst = dst[:len(dst)+made]
-		if !whole {
-			return dst, n + used
+		line, complete := s.firstLine(raw[n:])
+		dst = slices.Grow(dst, len(replacementChar)*len(line)+utf8.UTFMax) // The worst case: every byte is replaced.
+		// Transform fails only at an incomplete character, which it leaves unconsumed.
+		written, consumed, _ := s.decoder.Transform(dst[len(dst):cap(dst)], line, complete || atEOF)
+		dst = dst[:len(dst)+written]
+		if !complete {
+			return dst, n + consumed
 		}
 		dst = append(dst, '\n')
 		n += len(line) + len(s.lineEnd)
 	}
 }
 
-// lost reports whether raw has bytes that are no characters. text is what appendText has made of it.
-func (s *charset) lost(text, raw []byte) bool {
-	replaced := bytes.Count(text, replacement)
+// hasUndecodableBytes reports whether raw contains bytes that are not valid characters. text is the result of
+// appendUTF8 for raw. A U+FFFD that was already in raw does not count.
+func (s *charset) hasUndecodableBytes(text, raw []byte) bool {
+	replaced := bytes.Count(text, replacementChar)
 	if replaced == 0 {
 		return false
 	}
-	own, err := s.encoding.NewEncoder().Bytes(replacement)
-	return err != nil || bytes.Count(raw, own) < replaced
+	encodedReplacement, err := s.encoding.NewEncoder().Bytes(replacementChar)
+	return err != nil || bytes.Count(raw, encodedReplacement) < replaced
 }
 
-// DecodesLines reports whether the reader of a file decodes it, while offsets count the bytes of the file. A record then ends with its file.
+// DecodesLines reports whether the line reader itself converts a file to UTF-8, while offsets count the undecoded
+// bytes. In that mode a record never spans two files.
 func DecodesLines(c Config) bool { return c.Encoding != "" && !c.CSV && !c.Files && c.JSONPath == "" }
 
-// DetectRowFormat returns what finds the rows of CSV or the lines of UTF-16 in the file that in reads from its start. It returns nil for other
-// text, and for CSV that cannot be read.
+// DetectRowFormat returns the format with which a caller can find the row boundaries of CSV, or the line boundaries of
+// UTF-16 text. in must read the file from its start. The result is nil for other text, and for CSV that cannot be
+// parsed.
 func DetectRowFormat(c Config, in io.Reader) *csv.FileFormat {
 	if c.CSV {
 		f, _ := csv.ReadFormat(in, Dialect(c), MaxRecordBytes(c), false)
 		return f
 	}
-	head, _ := io.ReadAll(io.LimitReader(in, markBytesMax)) // The reader of the lines reports an error.
-	if s := charsetOf(c, head); s.wide() {
+	head, _ := io.ReadAll(io.LimitReader(in, maxBOMBytes)) // The line reader will hit and report any error.
+	if s := detectCharset(c, head); s.isUTF16() {
 		return csv.UTF16TextFormat(bytes.IndexByte(s.lineEnd, '\n'))
 	}
 	return nil
 }
 
-// SplitsEvent reports whether the line before an offset of around is in one event with a later line. head begins their file.
+// SplitsEvent reports whether offset falls inside a multi-line log event, that is, whether the line before offset
+// belongs to the same event as a later line. around is an excerpt of a file, offset is an index into around, and head
+// is the start of the same file.
 func SplitsEvent(c Config, head, around []byte, offset int) bool {
 	before := around[:min(offset, len(around))]
 	if DecodesLines(c) {
-		s := charsetOf(c, head)
-		before, _ = s.appendText(nil, before, true)
-		around, _ = s.appendText(nil, around, true)
+		s := detectCharset(c, head)
+		before, _ = s.appendUTF8(nil, before, true)
+		around, _ = s.appendUTF8(nil, around, true)
 	}
-	last := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
-	_, e := NewEventJoiner(c).Next(nil, around[last:], ConsumedAhead{}, InputEnded)
-	return e.Reach > len(before)-last
+	lastLineStart := bytes.LastIndexByte(bytes.TrimSuffix(before, newline), '\n') + 1
+	_, e := NewEventJoiner(c).Next(nil, around[lastLineStart:], ConsumedAhead{}, InputEnded)
+	return e.Reach > len(before)-lastLineStart
 }
 
-// IsUTF16 reports whether the Encoding of c is UTF-16.
+// IsUTF16 reports whether c.Encoding is UTF-16.
 func IsUTF16(c Config) bool {
 	_, name := csv.Dialect{Encoding: c.Encoding}.Charset()
 	return strings.HasPrefix(name, "utf-16")

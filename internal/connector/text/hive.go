@@ -1,6 +1,7 @@
 package text
 
-// This file gives rows the columns of the key=value directories that their file is in, or warns that they lack them.
+// This file implements Hive-style partitioning, in which a path such as year=2024/month=5/rows.json carries column
+// values that the rows themselves omit. A tap either adds these columns to each row, or warns that the rows lack them.
 
 import (
 	"bufio"
@@ -14,56 +15,59 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// hiving is what a tap does about such directories. With nil it does nothing.
-type hiving struct {
-	adds   bool
-	dir    string // of the pipeline file
-	log    *slog.Logger
-	warned atomic.Bool
-	quoted sync.Map // It says by the name of a column whether its first value was a string.
+// hivePartitioning holds a tap's settings and warning state for key=value directories. If Config.hive is nil, such
+// directories are ignored.
+type hivePartitioning struct {
+	addsColumns    bool
+	baseDir        string // the directory of the pipeline file
+	log            *slog.Logger
+	warned         atomic.Bool
+	isStringColumn sync.Map // column name -> whether its first value was a string
 }
 
-// WithHive returns the settings of a tap that adds the columns of the directories below dir, or else warns once if rows lack one.
-func WithHive(c Config, adds bool, dir string) Config {
-	c.hive = &hiving{adds: adds, dir: dir, log: Logger(c)}
+// WithHive returns c configured for the key=value directories below dir. With addColumns, the tap adds their columns to
+// each row. Otherwise it warns once if rows lack such a column.
+func WithHive(c Config, addColumns bool, dir string) Config {
+	c.hive = &hivePartitioning{addsColumns: addColumns, baseDir: dir, log: Logger(c)}
 	return c
 }
 
-// HiveColumns returns the columns that a tap adds to the rows of a file.
+// HiveColumns returns the columns that the tap adds to the rows of the file at path.
 func HiveColumns(c Config, path string) []hivepath.Column {
-	if c.hive == nil || !c.hive.adds {
+	if c.hive == nil || !c.hive.addsColumns {
 		return nil
 	}
-	columns := hivepath.ParseColumns(hivepath.TrimBaseDir(c.hive.dir, path))
+	columns := hivepath.ParseColumns(hivepath.TrimBaseDir(c.hive.baseDir, path))
 	for _, column := range columns {
-		c.hive.noticeType(column, path)
+		c.hive.warnIfMixedTypes(column, path)
 	}
 	return columns
 }
 
-// noticeType warns once if a column is a number in some directories, and a string in others.
-func (h *hiving) noticeType(c hivepath.Column, path string) {
+// warnIfMixedTypes warns once if a column is a number in some directories and a string in others.
+func (h *hivePartitioning) warnIfMixedTypes(c hivepath.Column, path string) {
 	if string(c.Value) == "null" {
 		return
 	}
-	quoted := c.Value[0] == '"'
-	first, _ := h.quoted.LoadOrStore(c.Name, quoted)
-	if first != quoted && !h.warned.Swap(true) {
+	isString := c.Value[0] == '"'
+	firstIsString, _ := h.isStringColumn.LoadOrStore(c.Name, isString)
+	if firstIsString != isString && !h.warned.Swap(true) {
 		h.log.Warn("a column is a number in some directories, and a string in others", "column", c.Name, "file", path,
 			"remedy", "convert it by tostring in a jq step")
 	}
 }
 
-// noticeHive looks at the first record of a reader, and at no later one.
-func (r *Reader) noticeHive(lines []byte) {
+// warnIfHiveColumnMissing warns if the first row lacks a column that appears in the path of its file. It clears r.hive,
+// so only the first record of a reader is checked.
+func (r *Reader) warnIfHiveColumnMissing(lines []byte) {
 	h := r.hive
 	r.hive = nil
 	line, _, _ := bytes.Cut(lines, newline)
-	if h.adds || !hivepath.IsObject(line) {
+	if h.addsColumns || !hivepath.IsObject(line) {
 		return
 	}
 	path, _ := r.src.Location()
-	for _, c := range hivepath.ParseColumns(hivepath.TrimBaseDir(h.dir, path)) {
+	for _, c := range hivepath.ParseColumns(hivepath.TrimBaseDir(h.baseDir, path)) {
 		if !c.IsPresentIn(jsonl.Trim(line)) && !h.warned.Swap(true) {
 			h.log.Warn("the rows lack a column that the name of their directory has", "file", path, "column", c.Name, "remedy",
 				"set hive: true on the tap, and with a data directory run --from-start")
@@ -71,44 +75,46 @@ func (r *Reader) noticeHive(lines []byte) {
 	}
 }
 
-// withHive returns an Unpacker that adds columns to the JSON lines of u, which is nil for a plain file. Without columns it returns u.
-func withHive(f InputFile, u *FileDecoder, c Config) *FileDecoder {
+// withHiveColumns returns a FileDecoder that adds the columns in the path of f to the JSON lines of dec. dec is nil for
+// a plain file, and is returned unchanged if there is nothing to add.
+func withHiveColumns(f InputFile, dec *FileDecoder, c Config) *FileDecoder {
 	columns := HiveColumns(c, f.Name())
 	if len(columns) == 0 || c.CSV {
-		return u
+		return dec
 	}
-	if u == nil {
-		u = newUnpacker(f, f.Name(), "")
-		u.text = u.packed
+	if dec == nil {
+		dec = newFileDecoder(f, f.Name(), "")
+		dec.decompressed = dec.input
 	}
-	from := u.lines
-	if from == nil {
-		from = readerFunc(u.unpack)
+	input := dec.converter
+	if input == nil {
+		input = readerFunc(dec.readDecompressed)
 	}
-	u.lines = &hiveLines{name: f.Name(), from: bufio.NewReaderSize(from, MinReadBytes), columns: columns, lineMax: MaxRecordBytes(c)}
-	return u
+	dec.converter = &hiveColumnReader{name: f.Name(), input: bufio.NewReaderSize(input, MinReadBytes), columns: columns, maxLineBytes: MaxRecordBytes(c)}
+	return dec
 }
 
-// hiveLines adds columns to each line that is an object. Other lines pass, and fail where they are read, unless the file begins so.
-type hiveLines struct {
-	name    string
-	from    *bufio.Reader
-	columns []hivepath.Column
-	lineMax int // bytes; a longer line passes in pieces
+// A hiveColumnReader adds columns to every line that is a JSON object. Other lines pass through and fail in the role
+// that parses them. However, if the first non-blank line is not an object, the whole file is rejected.
+type hiveColumnReader struct {
+	name         string
+	input        *bufio.Reader
+	columns      []hivepath.Column
+	maxLineBytes int // A longer line is passed through in chunks.
 
-	begun bool
-	line  []byte
-	rest  []byte // of line
-	err   error  // follows rest
+	sawFirstRow bool
+	line        []byte
+	unread      []byte // the suffix of line that Read has not yet returned
+	err         error  // returned once unread is drained
 }
 
-func (h *hiveLines) Read(p []byte) (n int, _ error) {
-	for n < len(p) && (len(h.rest) > 0 || h.err == nil) {
-		if len(h.rest) == 0 {
-			h.next()
+func (h *hiveColumnReader) Read(p []byte) (n int, _ error) {
+	for n < len(p) && (len(h.unread) > 0 || h.err == nil) {
+		if len(h.unread) == 0 {
+			h.readLine()
 		}
-		copied := copy(p[n:], h.rest)
-		h.rest = h.rest[copied:]
+		copied := copy(p[n:], h.unread)
+		h.unread = h.unread[copied:]
 		n += copied
 	}
 	if n > 0 {
@@ -117,31 +123,32 @@ func (h *hiveLines) Read(p []byte) (n int, _ error) {
 	return 0, h.err
 }
 
-func (h *hiveLines) next() {
+// readLine reads the next line into h.line and adds the columns to it.
+func (h *hiveColumnReader) readLine() {
 	h.line = h.line[:0]
 	err := bufio.ErrBufferFull
-	for err == bufio.ErrBufferFull && len(h.line) <= h.lineMax {
-		var piece []byte
-		piece, err = h.from.ReadSlice('\n')
-		h.line = append(h.line, piece...)
+	for err == bufio.ErrBufferFull && len(h.line) <= h.maxLineBytes {
+		var chunk []byte
+		chunk, err = h.input.ReadSlice('\n')
+		h.line = append(h.line, chunk...)
 	}
 	if err != bufio.ErrBufferFull {
 		h.err = err
 	}
-	h.rest = h.line
+	h.unread = h.line
 	if err != nil && err != io.EOF || jsonl.IsBlank(h.line) {
 		return
 	}
-	if !h.begun && jsonl.Trim(h.line)[0] != '{' {
-		h.rest = nil
+	if !h.sawFirstRow && jsonl.Trim(h.line)[0] != '{' {
+		h.unread = nil
 		h.err = BadDataErrorf("%s has no rows to which hive could add columns: it must be Parquet, JSON objects, or CSV with csv: true", h.name)
 		return
 	}
-	h.begun = true
-	text, ended := bytes.CutSuffix(h.line, newline)
+	h.sawFirstRow = true
+	text, hasNewline := bytes.CutSuffix(h.line, newline)
 	h.line = hivepath.AddColumns(text, 0, h.columns)
-	if ended {
+	if hasNewline {
 		h.line = append(h.line, '\n')
 	}
-	h.rest = h.line
+	h.unread = h.line
 }

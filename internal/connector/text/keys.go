@@ -10,38 +10,42 @@ import (
 )
 
 const (
-	// waitDefault is far more than a program needs to print a stack trace.
-	waitDefault = time.Second
-	waitMax     = time.Hour
-	// patternBytesMax is the length of the longest pattern of multiline.
-	patternBytesMax = 4 << 10
+	// defaultEventTimeout is how long an event waits for its next line. It is far more than a program needs to print a
+	// stack trace.
+	defaultEventTimeout = time.Second
+	maxEventTimeout     = time.Hour
+	// maxPatternBytes limits the length of a multiline pattern.
+	maxPatternBytes = 4 << 10
 )
 
-// Events says how the lines of a log become events. Its JSON is part of the program hash.
+// Events configures how a tap turns the lines of a log into events, which are JSON objects whose message may span
+// several lines. Its JSON encoding is part of the program hash.
 type Events struct {
-	Format   string        `json:",omitempty"` // cri or docker; "": the lines are not wrapped
-	Start    string        `json:",omitempty"` // matches the first line of an event
-	Continue string        `json:",omitempty"` // matches its other lines
-	Wait     time.Duration `json:",omitempty"` // for the next line of an event; 0 = 1 s
+	Format   string        `json:",omitempty"` // "cri" or "docker"; "" if the lines are not wrapped
+	Start    string        `json:",omitempty"` // a regular expression for the first line of an event
+	Continue string        `json:",omitempty"` // a regular expression for all other lines of an event
+	Wait     time.Duration `json:",omitempty"` // how long to wait for an event's next line; 0 means 1 s
 }
 
-// String returns the settings that say where the events of a complete file end.
+// String returns the settings that determine the event boundaries in a complete file. Positions contain a hash of the
+// result.
 func (e *Events) String() string {
 	return fmt.Sprintf("events %q %q %q", e.Format, e.Start, e.Continue)
 }
 
-// EventKeys declares format and multiline. If a tap has either, *to gets their settings.
-func EventKeys(to **Events) keys.Set {
+// EventKeys declares the pipeline file keys "format" and "multiline". If a tap has either, *dst is set to the parsed
+// settings.
+func EventKeys(dst **Events) configkey.Set {
 	e := new(Events)
-	found := func() { *to = e }
-	pattern := keys.LimitedText(patternBytesMax).WithCheck(checkPattern)
-	set := keys.Set{
-		"start":    pattern.Bind(&e.Start, keys.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
-		"continue": pattern.Bind(&e.Continue, keys.ChangesRecordIDs, "A regular expression that matches each line of an event but the first. Give either this or start."),
-		"wait":     keys.Duration(waitMax).Bind(&e.Wait, keys.TuningOnly, "How long the last event of a stream waits for its next line (default: 1s)."),
+	enable := func() { *dst = e }
+	pattern := configkey.LimitedText(maxPatternBytes).WithCheck(checkPattern)
+	set := configkey.Set{
+		"start":    pattern.Bind(&e.Start, configkey.ChangesRecordIDs, "A regular expression that matches the first line of each event."),
+		"continue": pattern.Bind(&e.Continue, configkey.ChangesRecordIDs, "A regular expression that matches each line of an event but the first. Give either this or start."),
+		"wait":     configkey.Duration(maxEventTimeout).Bind(&e.Wait, configkey.TuningOnly, "How long the last event of a stream waits for its next line (default: 1s)."),
 	}
-	multiline := keys.NewType(set.Schema(), func(d *keys.Decoder, n keys.Node, key string) (*Events, error) {
-		if keys.IsMapping(n) {
+	multiline := configkey.NewType(set.Schema(), func(d *configkey.Decoder, n configkey.Node, key string) (*Events, error) {
+		if configkey.IsMapping(n) {
 			if err := d.DecodeMapping(n, key, set); err != nil {
 				return e, err
 			}
@@ -51,23 +55,23 @@ func EventKeys(to **Events) keys.Set {
 		}
 		return e, nil
 	})
-	return keys.Set{
-		"format":    keys.OneOf("cri", "docker").Bind(&e.Format, keys.ChangesRecordIDs, "The format of container logs, which the tap unwraps.").OnPresent(found),
-		"multiline": multiline.Bind(to, keys.ChangesRecordIDs, "Joins the lines of an event, such as a stack trace."),
+	return configkey.Set{
+		"format":    configkey.OneOf("cri", "docker").Bind(&e.Format, configkey.ChangesRecordIDs, "The format of container logs, which the tap unwraps.").OnPresent(enable),
+		"multiline": multiline.Bind(dst, configkey.ChangesRecordIDs, "Joins the lines of an event, such as a stack trace."),
 	}
 }
 
-func checkPattern(d *keys.Decoder, n keys.Node, pattern string) error {
+func checkPattern(d *configkey.Decoder, n configkey.Node, pattern string) error {
 	if _, err := regexp.Compile(pattern); err != nil {
 		return d.Errorf(n, "multiline: %v", err)
 	}
 	return nil
 }
 
-// JSONPathType is the value of the key json.
-var JSONPathType = keys.Text.WithCheck(func(d *keys.Decoder, n keys.Node, path string) error {
+// JSONPathType parses and validates the value of the pipeline file key "json".
+var JSONPathType = configkey.Text.WithCheck(func(d *configkey.Decoder, n configkey.Node, path string) error {
 	if _, err := jsonl.ParsePath(path); err != nil {
-		return d.Errorf(n, "json is %q: %v", keys.Truncate(path), err)
+		return d.Errorf(n, "json is %q: %v", configkey.Truncate(path), err)
 	}
 	return nil
 })

@@ -17,180 +17,193 @@ import (
 
 var newline = []byte{'\n'}
 
-// Source is a stream of bytes that a reader cuts.
+// A Source is the stream of bytes that a Reader splits into records: a sequence of files, a pipe, or the output of a
+// program. The source, not the reader, defines the format of positions.
 type Source interface {
-	// Read reads some bytes into p, at least one unless it returns an error; io.EOF ends it, ErrNextFile
-	// only the file, ErrRewind only what is pending.
+	// Read reads into p, and returns at least one byte or an error. io.EOF ends the source, ErrNextFile ends only the
+	// current file, and ErrRewind discards the bytes that were read but not consumed.
 	Read(ctx context.Context, p []byte) (int, error)
-	// Consume is told the bytes of the next record and returns the mark behind them, which is the
-	// source's until the next call.
+	// Consume marks p, the bytes of the next record, as consumed and returns the position after them. The position is
+	// valid until the next call.
 	Consume(p []byte) stream.Position
-	// Location names the byte after the last record: its file, as a person calls it, and where in it.
+	// Location returns where the first unconsumed byte is: the name of its file as shown to users, and the offset in
+	// that file.
 	Location() (name string, offset int64)
 	Close() error
 }
 
-// Reader is the stream.Reader of all taps of text. Its buffer holds what is read and not yet
-// returned, and, until the next call, what was returned last.
+// A Reader is the stream.Reader behind every tap that reads text. It reads from a Source into a buffer, asks a
+// FramingRule where the next record ends, and has the source turn the consumed bytes into a position. EventReader and
+// CSVReader embed it for its buffering and its handling of bad input.
+//
+// The buffer holds the pending bytes, which have been read but not yet returned. Until the next call to Next, it also
+// holds the last record.
 type Reader struct {
-	src     Source
-	from    readFunc  // decodes src; nil: its bytes are the text
-	packed  *inflater // nil: from has none
-	decoder *decoder  // maps the text back to the bytes of src; nil: they are the same, or nobody resumes
-	rule    FramingRule
-	spread  *Spread // nil: only the rule says where a record ends
-	origin  *Origin
-	number  *numbering       // nil: records have no numbers
-	marker  *marker          // nil: no block may be pruned
-	narrow  *fieldprune.Gate // knows where rows of Parquet lack columns; nil: nowhere
-	hive    *hiving
+	src          Source
+	readDecoded  readFunc            // reads src through decoders; nil if src is read directly
+	decompressor *streamDecompressor // nil unless readDecoded includes one
+	// decoder maps decoded text back to the bytes of src. It is nil if they are the same, or if the source is never
+	// resumed.
+	decoder    *charsetDecoder
+	rule       FramingRule
+	spread     *Spread // shrinks blocks for a cluster; nil if only rule applies
+	origin     *Origin
+	numberer   *lineNumberer    // nil if records get no line numbers
+	marker     *pruneMarker     // nil if blocks are never marked as prunable
+	columnGate *fieldprune.Gate // knows which Parquet rows lack unread columns; nil if none do
+	hive       *hivePartitioning
 
-	json, raw, skipBlank bool // as in Config
+	expectsJSON, allowsBinary, skipBlank bool // Config.JSON, Config.Raw and Config.SkipBlank
 
-	buf    []byte // [head:] is pending
-	head   int
-	before int64 // bytes of the partition before buf[head]
-	ended  bool  // the source has no more bytes
-	damage error // why it has ended early; nil: it has not
-	turn   bool  // what is pending is the rest of a file, and another follows
+	buf           []byte // buf[head:] holds the pending bytes
+	head          int
+	bytesBefore   int64 // bytes of the partition that precede buf[head]
+	atEOF         bool  // The source has no more bytes.
+	corruptionErr error // the data error that ended the source early, or nil
+	atFileEnd     bool  // The pending bytes end a file, and another file follows.
 
-	endless    bool  // bad items are set aside
-	skipping   bool  // what is pending begins within a line that was set aside
-	incomplete error // takes the place of io.EOF; see setAside
+	unbounded    bool  // Bad lines, rows and files are skipped instead of failing the tap.
+	skippingLine bool  // The pending bytes start inside a line that is being skipped.
+	firstSkipErr error // returned instead of io.EOF; see recordSkip
 }
 
-// NewReader makes the reader of a source that is no CSV.
-func NewReader(c Config, src Source, r FramingRule, before int64) *Reader {
-	made := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, before: before, json: c.JSON, raw: c.Raw, skipBlank: c.SkipBlank}
-	made.marker = newMarker(c, r)
-	made.narrow = c.columns.Gate
-	made.hive = c.hive
+// NewReader returns a reader of lines or blocks. bytesBefore is how many bytes of the partition precede the start of
+// src. For CSV, use NewCSVReader.
+func NewReader(c Config, src Source, r FramingRule, bytesBefore int64) *Reader {
+	reader := &Reader{src: src, rule: r, spread: c.Spread, origin: c.Origin, bytesBefore: bytesBefore, expectsJSON: c.JSON, allowsBinary: c.Raw, skipBlank: c.SkipBlank}
+	reader.marker = newPruneMarker(c, r)
+	reader.columnGate = c.readColumns.Gate
+	reader.hive = c.hive
 	if DecodesLines(c) {
-		made.decoder = &decoder{cfg: WithSharedWarnings(c), from: src.Read, src: src}
-		made.from = made.decoder.read
+		reader.decoder = &charsetDecoder{cfg: WithSharedWarnings(c), readRaw: src.Read, src: src}
+		reader.readDecoded = reader.decoder.read
 	}
 	if c.Numbered {
-		made.number = newNumbering(made.decoder)
+		reader.numberer = newLineNumberer(reader.decoder)
 	}
 	if s, ok := src.(UnboundedSource); ok {
-		made.endless = s.Endless()
+		reader.unbounded = s.Endless()
 	}
-	return made
+	return reader
 }
 
-// NewLiveReader returns the reader of a source that cannot be read again. It cuts lines, events or CSV, and no line waits for others.
+// NewLiveReader returns a reader for a source that cannot be read again, such as a pipe. It frames lines, log events or
+// CSV rows according to c, and never holds back a line in order to fill a block.
 func NewLiveReader(c Config, src Source) stream.Reader {
 	rule := NewFramingRule(c, FrameAvailableLines)
 	switch {
 	case c.CSV:
 		r := NewCSVReader(c, src, rule, 0, false)
-		r.decode(c)
+		r.addStreamDecoders(c)
 		return r
 	case c.Events != nil:
 		r := NewEventReader(c, src, rule, 0, ConsumedAhead{})
-		r.live = true
-		r.decode(c)
+		r.mayBlock = true
+		r.addStreamDecoders(c)
 		return r
 	}
 	r := NewReader(c, src, rule, 0)
-	r.decode(c)
+	r.addStreamDecoders(c)
 	return r
 }
 
-// decode has r do for a stream what an Unpacker does for a file.
-func (r *Reader) decode(c Config) {
+// addStreamDecoders makes r decompress its source, convert it to UTF-8 and convert JSON to JSON Lines, as far as c
+// requires. It does for a stream what a FileDecoder does for a file.
+func (r *Reader) addStreamDecoders(c Config) {
 	name, _ := r.src.Location()
-	r.from = r.src.Read
+	r.readDecoded = r.src.Read
 	r.decoder = nil
 	if !c.Raw {
-		r.packed = &inflater{name: name, from: r.from}
-		r.from = r.packed.read
+		r.decompressor = &streamDecompressor{name: name, readInput: r.readDecoded}
+		r.readDecoded = r.decompressor.read
 	}
-	r.from = decoding(c, name, r.from)
-	if c.readsDocuments() {
-		r.from = (&documents{cfg: c, name: name, from: r.from}).read
+	r.readDecoded = withCharsetDecoding(c, name, r.readDecoded)
+	if c.convertsJSON() {
+		r.readDecoded = (&jsonLinesConverter{cfg: c, name: name, readInput: r.readDecoded}).read
 	}
 }
 
-// Source returns what r reads.
+// Source returns the source that r reads.
 func (r *Reader) Source() Source { return r.src }
 
-// Next returns the next record. Body and mark are the caller's until the next call.
+// Next returns the next record. The body and the position are valid until the next call.
 func (r *Reader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	if r.skipping {
-		return r.skipLine(ctx, plainLineBytes)
+	if r.skippingLine {
+		return r.skipLine(ctx, plainLineLen)
 	}
 	for {
 		pending := r.buf[r.head:]
-		if r.before == 0 {
-			if err := r.checkText(pending); err != nil {
-				return r.badFile(ctx, err)
+		if r.bytesBefore == 0 {
+			if err := r.checkIsText(pending); err != nil {
+				return r.handleBadFile(ctx, err)
 			}
 		}
-		if err := r.checkJSON(pending); err != nil {
-			return r.badFile(ctx, err)
+		if err := r.checkIsJSONLines(pending); err != nil {
+			return r.handleBadFile(ctx, err)
 		}
-		n, ok := r.next(pending, r.ended || r.turn)
+		n, ok := r.nextRecordLen(pending, r.atEOF || r.atFileEnd)
 		switch {
 		case !ok:
-			return r.longLine(ctx)
+			return r.handleLongLine(ctx)
 		case n > 0:
-			n = firstLines(pending[:n], r.mostLines(ctx))
+			n = firstLinesLen(pending[:n], r.maxLines(ctx))
 			if r.hive != nil {
-				r.noticeHive(pending[:n])
+				r.warnIfHiveColumnMissing(pending[:n])
 			}
-			pruned := r.narrow != nil && r.narrow.Covers(r.src.Location())
+			pruned := r.columnGate != nil && r.columnGate.Covers(r.src.Location())
 			if pruned {
-				n = numberable(pending[:n])
+				n = numberablePrefixLen(pending[:n])
 			}
 			out := stream.Out{Body: bytes.TrimSuffix(pending[:n], newline)}
 			if r.origin != nil {
-				out.Header = r.origin.header(r.src.Location())
+				out.Header = r.origin.newHeader(r.src.Location())
 			}
-			raw := r.decoder.source(pending[:n])
-			if r.number != nil {
-				if err := r.number.stamp(ctx, r.src, &out, len(raw)); err != nil {
+			raw := r.decoder.rawBytesOf(pending[:n])
+			if r.numberer != nil {
+				if err := r.numberer.numberRecord(ctx, r.src, &out, len(raw)); err != nil {
 					return stream.Out{}, nil, err
 				}
 			}
-			at := r.advance(n, raw)
+			pos := r.advance(n, raw)
 			if r.skipBlank && jsonl.IsBlank(out.Body) {
-				return stream.Out{}, at, stream.ErrGone
+				return stream.Out{}, pos, stream.ErrGone
 			}
 			if pruned {
-				setMark(&out)
-			} else if r.marker.enter(r.before - int64(len(raw))) {
-				r.marker.mark(&out, at)
+				setPruneHeader(&out)
+			} else if r.marker.tryEnterGate(r.bytesBefore - int64(len(raw))) {
+				r.marker.markIfEntered(&out, pos)
 			}
-			return out, at, nil
-		case r.ended:
-			return r.badFile(ctx, cmp.Or(r.damage, r.incomplete, io.EOF))
+			return out, pos, nil
+		case r.atEOF:
+			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.firstSkipErr, io.EOF))
 		}
-		r.turn = false
+		r.atFileEnd = false
 		if err := r.fill(ctx); err != nil {
 			return stream.Out{}, nil, err
 		}
 	}
 }
 
-// advance takes n pending bytes, which are raw in the source, and returns the position after them.
+// advance consumes n pending bytes and returns the position after them. raw holds the same bytes as the source
+// delivered them, before charset decoding.
 func (r *Reader) advance(n int, raw []byte) stream.Position {
 	r.head += n
-	r.before += int64(len(raw))
-	r.decoder.take(len(raw))
+	r.bytesBefore += int64(len(raw))
+	r.decoder.consume(len(raw))
 	return r.src.Consume(raw)
 }
 
-// mostLines is how many lines the next record may have in a run with a limit; 0: any number.
-func (r *Reader) mostLines(ctx context.Context) int {
+// maxLines returns how many lines the next block may have in a run with --limit, or 0 if there is no limit.
+func (r *Reader) maxLines(ctx context.Context) int {
 	if r.rule.Cut == FrameLines {
 		return 0
 	}
 	return linelimit.LineCap(ctx)
 }
 
-// firstLines returns the bytes of the first lines of a text, or of all if it has no more or lines is 0.
-func firstLines(text []byte, lines int) int {
+// firstLinesLen returns the size of the given number of lines at the start of text. It returns len(text) if text has no
+// more lines than that, or if lines is 0.
+func firstLinesLen(text []byte, lines int) int {
 	if lines == 0 {
 		return len(text)
 	}
@@ -201,82 +214,84 @@ func firstLines(text []byte, lines int) int {
 	return len(text) - len(rest)
 }
 
-// MinReadBytes is the least room that a read is offered, in bytes: what a pipe holds (pipe(7)).
+// MinReadBytes is the smallest buffer offered to a read. It equals the default capacity of a pipe; see pipe(7).
 const MinReadBytes = 64 << 10
 
-// fill reads more.
+// fill reads more input into the buffer. It records the end of a file or of the source in r, rather than returning an
+// error for it.
 func (r *Reader) fill(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if r.decoder.hasLeftover() {
-		r.drop(0)
+		r.discard(0)
 	}
 	pending := r.buf[r.head:]
-	if in, ok := r.src.(*stdin); ok && in.plan != nil {
-		r.rule.Block = in.plan()
+	if in, ok := r.src.(*stdinSource); ok && in.plannedBlockBytes != nil {
+		r.rule.Block = in.plannedBlockBytes()
 	}
-	room := r.rule.room(len(pending), r.before)
-	if cap(pending)-len(pending) < room {
-		to := r.buf[:0]
-		if cap(to) < len(pending)+room {
-			to = make([]byte, 0, len(pending)+room)
+	size := r.rule.readSize(len(pending), r.bytesBefore)
+	if cap(pending)-len(pending) < size {
+		dst := r.buf[:0]
+		if cap(dst) < len(pending)+size {
+			dst = make([]byte, 0, len(pending)+size)
 		}
-		r.buf, r.head = append(to, pending...), 0
+		r.buf, r.head = append(dst, pending...), 0
 	}
-	switch err := r.read(ctx, len(r.buf)+room); {
+	switch err := r.readInto(ctx, len(r.buf)+size); {
 	case errors.Is(err, io.EOF):
-		r.ended = true
+		r.atEOF = true
 	case errors.Is(err, ErrNextFile):
-		r.turn = true
+		r.atFileEnd = true
 	case errors.Is(err, ErrRewind):
 		r.buf = r.buf[:r.head]
-	case stream.ExitCode(err) == 65: // the whole lines before go out, though they fill no block
+	case stream.ExitCode(err) == 65: // Corrupt data: still emit the complete lines before it, even as a short block.
 		r.buf = r.buf[:r.head+bytes.LastIndexByte(r.buf[r.head:], '\n')+1]
-		r.ended, r.damage = true, err
+		r.atEOF, r.corruptionErr = true, err
 	default:
 		return err
 	}
 	return nil
 }
 
-// read appends to the buffer, up to a length. Within a long line it reads again at once, since searching and moving all of the line after
-// each short read would take quadratic time.
-func (r *Reader) read(ctx context.Context, limit int) error {
-	from := r.from
-	if from == nil {
-		from = r.src.Read
+// readInto appends to the buffer until it is at most limit bytes long. It normally reads once. Inside a long line it
+// keeps reading, because searching and moving the whole line after each short read would take quadratic time.
+func (r *Reader) readInto(ctx context.Context, limit int) error {
+	read := r.readDecoded
+	if read == nil {
+		read = r.src.Read
 	}
 	for {
 		end := len(r.buf)
-		n, err := from(ctx, r.buf[end:limit])
+		n, err := read(ctx, r.buf[end:limit])
 		r.buf = r.buf[:end+n]
-		long := end-r.head >= MinReadBytes && len(r.buf)-r.head <= r.rule.MaxBodyBytes()
-		if err != nil || !long || len(r.buf) == limit || bytes.IndexByte(r.buf[end:], '\n') >= 0 || bytes.IndexByte(r.buf[end:], '\r') >= 0 {
+		inLongLine := end-r.head >= MinReadBytes && len(r.buf)-r.head <= r.rule.MaxBodyBytes()
+		if err != nil || !inLongLine || len(r.buf) == limit || bytes.IndexByte(r.buf[end:], '\n') >= 0 || bytes.IndexByte(r.buf[end:], '\r') >= 0 {
 			return err
 		}
 	}
 }
 
-// Done stores nothing: a position says all there is to know.
-func (r *Reader) Done(at stream.Position, _ error) { r.marker.done(at) }
+// Done implements stream.Reader. It only informs the prune marker: a position already holds everything that is needed
+// to resume.
+func (r *Reader) Done(pos stream.Position, _ error) { r.marker.onAck(pos) }
 
-// Close ends the reading.
+// Close releases the reader and closes its source.
 func (r *Reader) Close() error {
 	r.marker.close()
-	if r.packed != nil {
-		r.packed.close()
+	if r.decompressor != nil {
+		r.decompressor.close()
 	}
 	return r.src.Close()
 }
 
-// A Source returns these errors to steer its Reader. They are no failures.
+// A Source returns these errors to control its Reader. They are not failures.
 var (
 	ErrNextFile = errors.New("a file has ended, and another begins")
 	ErrRewind   = errors.New("what was read and not taken comes again")
 )
 
-// SleepIdle waits for a time in which the input has nothing.
+// SleepIdle sleeps for d, or until ctx is done. The tap's metrics count that time as waiting for input, not as reading.
 func SleepIdle(ctx context.Context, d time.Duration) error {
 	defer stream.Starved(ctx)()
 	return wait.Sleep(ctx, d)

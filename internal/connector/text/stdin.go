@@ -16,11 +16,11 @@ import (
 	"weir/stream"
 )
 
-// Stdin is a tap that reads r once. It cannot be read again: what was not acked when the process ends is lost. A block ends
-// with the last whole line that there is, so no line waits for others.
+// Stdin returns a tap that reads r once. The input cannot be read again, so records that are not acked when the process
+// ends are lost. A block ends with the last complete line that has arrived, so no line waits for later ones.
 //
-// Where r is an *os.File (a pipe, a terminal, a socket, a file), Next ends when its context
-// does, at once. The Read of any other reader is waited for. The tap never closes r.
+// If r is an *os.File (a pipe, terminal, socket or file), Next returns as soon as its context is done. With any other
+// reader, Next waits for Read to return. The tap never closes r.
 func Stdin(r io.Reader, cfg Config) (stream.Tap, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, fmt.Errorf("tap stdin: %w", err)
@@ -32,89 +32,93 @@ type stdinTap struct {
 	PartitionScope
 	cfg Config
 	r   io.Reader
-	src *stdin // of the last Open; nil: there was none
+	src *stdinSource // the source of the last Open; nil before the first
 }
 
 func (t *stdinTap) Partitions(context.Context) ([]string, error) {
 	return []string{"stdin"}, nil
 }
 
-// Open starts reading. There is one standard input: it is opened once.
-func (t *stdinTap) Open(_ context.Context, partition string, at stream.Position) (stream.Reader, error) {
+// Open starts reading. It fails if an earlier reader has already read from the input.
+func (t *stdinTap) Open(_ context.Context, partition string, pos stream.Position) (stream.Reader, error) {
 	if partition != "stdin" {
 		return nil, fmt.Errorf("open tap stdin: it has no partition %s", partition)
 	}
-	if len(at) > 0 {
+	if len(pos) > 0 {
 		return nil, fmt.Errorf("open tap %s: standard input cannot be read again from a mark", partition)
 	}
-	if t.src != nil && t.src.had > 0 {
+	if t.src != nil && t.src.readBytes > 0 {
 		return nil, errors.New("the tap has started again, but standard input cannot be read again: run the pipeline once more")
 	}
-	t.src = newStdin(t.r, t.cfg)
+	t.src = newStdinSource(t.r, t.cfg)
 	return NewLiveReader(t.cfg, t.src), nil
 }
 
-// stdin is the source of standard input.
-type stdin struct {
-	r     io.Reader
-	file  *os.File   // r, where it is a file
-	taken int64      // bytes
-	had   int64      // bytes that were read, if only half a line
-	err   error      // of the last read: a socket tells of it only once
-	plan  func() int // returns the size that blocks grow to; nil: they grow slowly
+// stdinSource is the Source for standard input.
+type stdinSource struct {
+	r             io.Reader
+	file          *os.File // r, if r is a file
+	consumedBytes int64    // bytes that are part of records
+	readBytes     int64    // bytes read, including an incomplete line
+	err           error    // the error of the last read; stored because a socket reports it only once
+	// plannedBlockBytes returns the size to which blocks ramp up quickly. If it is nil, blocks grow slowly.
+	plannedBlockBytes func() int
 }
 
 const (
-	// MaxReadBytes is the most that is taken of a pipe at once, in bytes: a block. Its rest is better off in the pipe, where the next block grows.
+	// MaxReadBytes limits one read from a pipe to one block. Further data is better left in the pipe, where the next
+	// block accumulates.
 	MaxReadBytes = DefaultMaxBlockBytes
-	// gatherFor is how long a block of a planned size waits for a writer that was ahead of the tap: a pipe holds less than such a block,
-	// and its writer needs a core to fill it again.
-	gatherFor = 20 * time.Millisecond
+	// blockFillTimeout is how long a block with a planned size waits for a writer that was ahead of the tap. A pipe
+	// holds less than such a block, and the writer needs CPU time to refill it.
+	blockFillTimeout = 20 * time.Millisecond
 )
 
-// newStdin returns the source of r. With Workers, its blocks grow as those of a file do. Of a pipe only what has come so far tells the size.
-func newStdin(r io.Reader, cfg Config) *stdin {
+// newStdinSource returns a source that reads r. With cfg.Workers, its blocks grow like those of a file. The total size
+// of a pipe is unknown, so the bytes read so far stand in for it.
+func newStdinSource(r io.Reader, cfg Config) *stdinSource {
 	pipes.Grow(r)
-	s := &stdin{r: r}
+	s := &stdinSource{r: r}
 	s.file, _ = r.(*os.File)
 	if s.file == nil || !cfg.Block || cfg.Workers <= 0 {
 		return s
 	}
 	size := RemainingBytes(s.file)
-	s.plan = func() int {
+	s.plannedBlockBytes = func() int {
 		if size > 0 {
-			return cfg.plan(size)
+			return cfg.planBlockBytes(size)
 		}
-		return max(cfg.plan(s.had), int(min(s.taken/readShare, int64(cfg.plan(math.MaxInt64)))))
+		return max(cfg.planBlockBytes(s.readBytes), int(min(s.consumedBytes/liveGrowthDivisor, int64(cfg.planBlockBytes(math.MaxInt64)))))
 	}
 	return s
 }
 
-// RemainingBytes is how many bytes f has behind its place; 0 unless it is a regular file.
+// RemainingBytes returns how many bytes of f lie after its current offset, or 0 if f is not a regular file.
 func RemainingBytes(f *os.File) int64 {
 	info, err := f.Stat()
 	if err != nil || !info.Mode().IsRegular() {
 		return 0
 	}
-	at, _ := f.Seek(0, io.SeekCurrent) // a regular file has a place
-	return info.Size() - at
+	offset, _ := f.Seek(0, io.SeekCurrent) // Seek cannot fail on a regular file.
+	return info.Size() - offset
 }
 
-func (s *stdin) Read(ctx context.Context, p []byte) (int, error) {
+// Read implements Source. If the first read shows that the writer is ahead, Read continues for up to blockFillTimeout.
+func (s *stdinSource) Read(ctx context.Context, p []byte) (int, error) {
 	defer stream.Starved(ctx)()
 	n, err := s.readOnce(ctx, p)
-	if s.plan == nil || n < MinReadBytes || n == len(p) {
+	if s.plannedBlockBytes == nil || n < MinReadBytes || n == len(p) {
 		return n, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, gatherFor)
+	ctx, cancel := context.WithTimeout(ctx, blockFillTimeout)
 	defer cancel()
 	for more := n; more > 0 && n < len(p); n += more {
-		more, _ = s.readOnce(ctx, p[n:]) // the next read repeats an error or EOF
+		more, _ = s.readOnce(ctx, p[n:]) // The next Read returns the stored error or EOF.
 	}
 	return n, nil
 }
 
-func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
+func (s *stdinSource) readOnce(ctx context.Context, p []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
 	}
@@ -126,51 +130,52 @@ func (s *stdin) readOnce(ctx context.Context, p []byte) (int, error) {
 	n, err := s.r.Read(p[:min(len(p), MaxReadBytes)])
 	s.err = err
 	if n > 0 {
-		s.had += int64(n)
-		return n, nil // the next read repeats an error or EOF
+		s.readBytes += int64(n)
+		return n, nil // The next call returns the stored error or EOF.
 	}
 	return 0, err
 }
 
-// Consume has no mark to give.
-func (s *stdin) Consume(p []byte) stream.Position {
-	s.taken += int64(len(p))
+// Consume returns no position, because standard input cannot be resumed.
+func (s *stdinSource) Consume(p []byte) stream.Position {
+	s.consumedBytes += int64(len(p))
 	return nil
 }
 
-func (s *stdin) Location() (string, int64) { return "stdin", s.taken }
+func (s *stdinSource) Location() (string, int64) { return "stdin", s.consumedBytes }
 
-func (s *stdin) Close() error { return nil }
+func (s *stdinSource) Close() error { return nil }
 
-// WaitReadable returns when f has something to read or has ended, or with ctx's cause. It
-// waits with poll(2) and not in read(2), which nothing interrupts for the pipes and terminals
-// that other programs give us: those block, and making them non-blocking would change them
-// for the others too. One thread of the system waits with it.
+// WaitReadable blocks until f has data or has reached its end, or returns the cause of ctx once that is done. It
+// occupies one OS thread while it waits.
+//
+// It waits in poll(2), because nothing can interrupt a read(2) on the blocking pipes and terminals that we inherit from
+// other programs. Making these non-blocking is not an option, since the other programs would see that change too.
 func WaitReadable(ctx context.Context, f *os.File) error {
 	conn, err := f.SyscallConn()
 	if err != nil {
 		return err
 	}
-	alarm, ring, free, err := platform.NewWakeupFD()
+	wakeFD, wake, release, err := platform.NewWakeupFD()
 	if err != nil {
 		return err
 	}
-	defer free()
+	defer release()
 	woken := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(woken)
-		ring()
+		wake()
 	})
 	var pollErr error
 	err = conn.Control(func(fd uintptr) {
 		for {
-			if pollErr = platform.AwaitReadable(fd, alarm); !errors.Is(pollErr, unix.EINTR) {
+			if pollErr = platform.AwaitReadable(fd, wakeFD); !errors.Is(pollErr, unix.EINTR) {
 				return
 			}
 		}
 	})
 	if !stop() {
-		<-woken // before alarm is closed and its number another file's
+		<-woken // Let wake finish before wakeFD is closed and its number is reused.
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -178,5 +183,5 @@ func WaitReadable(ctx context.Context, f *os.File) error {
 	return errors.Join(err, pollErr)
 }
 
-// BlockMax is the most bytes of a block, where that may be above the limit of records; else 0.
+// BlockMax returns the maximum size of a block if blocks may exceed the record size limit, and 0 otherwise.
 func (t *stdinTap) BlockMax() int { return OversizedBlockLimit(t.cfg) }

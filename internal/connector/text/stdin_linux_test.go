@@ -9,7 +9,8 @@ import (
 	"weir/internal/connector/taptest"
 )
 
-// A socket tells only once that it was reset, and seems to have ended after that.
+// A socket reports a connection reset only once, and looks like a clean EOF afterwards. The tap must not lose that
+// error while it fills a block.
 func TestStdinKeepsAnErrorWithinABlock(t *testing.T) {
 	fds := taptest.Must(syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM, 0))
 	in, peer := os.NewFile(uintptr(fds[0]), "in"), os.NewFile(uintptr(fds[1]), "peer")

@@ -34,8 +34,8 @@ func openStdin(t *testing.T, in io.Reader, cfg Config) stream.Reader {
 	return r
 }
 
-// A block is what one read returned, to the last newline; the rest begins the next.
-func TestStdinBlocks(t *testing.T) {
+// A block holds what one read returned, up to the last newline. The remainder starts the next block.
+func TestStdinBlockEndsAtLastNewline(t *testing.T) {
 	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{Block: true})
 	for _, step := range []struct{ write, want string }{
@@ -67,13 +67,13 @@ func TestStdinBlocks(t *testing.T) {
 	}
 }
 
-// What is there is taken together, though it was written in pieces, but no more than a part of what came before: so a short list
-// gives work to all processes.
-func TestStdinTakesWhatIsThere(t *testing.T) {
+// Lines that were written separately but are all available form one block. A block is still limited to a fraction of
+// the preceding input, so that a short list gives work to all processes.
+func TestStdinBatchesAvailableLines(t *testing.T) {
 	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{Block: true})
 	line := strings.Repeat("x", 1023) + "\n"
-	pipes.GrowTo(w, pipes.Size) // the tap does not, if other processes of this user have all slots
+	pipes.GrowTo(w, pipes.Size) // The tap does not grow the pipe if this user's other processes have used up the quota.
 	fd := int(w.Fd())
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		t.Fatal(err)
@@ -92,7 +92,7 @@ func TestStdinTakesWhatIsThere(t *testing.T) {
 	}
 	before := 0
 	for _, b := range bodies {
-		if size := len(b) + 1; size > max(len(line), before/readShare) {
+		if size := len(b) + 1; size > max(len(line), before/liveGrowthDivisor) {
 			t.Errorf("a block of %d bytes after %d", size, before)
 		}
 		before += len(b) + 1
@@ -102,7 +102,7 @@ func TestStdinTakesWhatIsThere(t *testing.T) {
 	}
 }
 
-func TestStdinLines(t *testing.T) {
+func TestStdinSplitsLines(t *testing.T) {
 	in, w := taptest.BlockingPipe(t)
 	r := openStdin(t, in, Config{})
 	_, _ = io.WriteString(w, "a\n\nb")
@@ -113,7 +113,7 @@ func TestStdinLines(t *testing.T) {
 	}
 }
 
-// Whatever standard input is, Next ends with its context, and what comes later is not lost.
+// For every kind of standard input, Next returns when its context is done, and data that arrives later is not lost.
 func TestStdinIsInterrupted(t *testing.T) {
 	socket := func(t *testing.T) (r, w *os.File) {
 		fds, err := unix.Socketpair(unix.AF_UNIX, unix.SOCK_STREAM, 0)
@@ -126,8 +126,8 @@ func TestStdinIsInterrupted(t *testing.T) {
 		t.Cleanup(func() { _, _ = r.Close(), w.Close() })
 		return r, w
 	}
-	polled := func(t *testing.T) (r, w *os.File) {
-		r, w, err := os.Pipe() // non-blocking, by the runtime
+	nonBlockingPipe := func(t *testing.T) (r, w *os.File) {
+		r, w, err := os.Pipe() // The Go runtime makes this pipe non-blocking.
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,15 +137,15 @@ func TestStdinIsInterrupted(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		open func(*testing.T) (r, w *os.File)
-	}{{"pipe", taptest.BlockingPipe}, {"socket", socket}, {"non-blocking pipe", polled}} {
+	}{{"pipe", taptest.BlockingPipe}, {"socket", socket}, {"non-blocking pipe", nonBlockingPipe}} {
 		t.Run(tc.name, func(t *testing.T) {
 			in, w := tc.open(t)
 			r := openStdin(t, in, Config{Block: true})
-			why := errors.New("why")
+			cause := errors.New("why")
 			for range 3 {
-				ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Millisecond, why)
-				if _, _, err := r.Next(ctx); !errors.Is(err, why) {
-					t.Errorf("error %v, want %v", err, why)
+				ctx, cancel := context.WithTimeoutCause(t.Context(), 10*time.Millisecond, cause)
+				if _, _, err := r.Next(ctx); !errors.Is(err, cause) {
+					t.Errorf("error %v, want %v", err, cause)
 				}
 				cancel()
 			}
@@ -158,7 +158,7 @@ func TestStdinIsInterrupted(t *testing.T) {
 	}
 }
 
-func TestStdinKinds(t *testing.T) {
+func TestStdinReadsFilesAndReaders(t *testing.T) {
 	null, err := os.Open(os.DevNull)
 	if err != nil {
 		t.Fatal(err)
@@ -185,7 +185,7 @@ func TestStdinKinds(t *testing.T) {
 	}
 }
 
-func TestStdinHasNoMarks(t *testing.T) {
+func TestStdinRejectsPosition(t *testing.T) {
 	tp, err := Stdin(strings.NewReader("a\n"), Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -196,7 +196,7 @@ func TestStdinHasNoMarks(t *testing.T) {
 	}
 }
 
-// Half a line is read when the tap starts again. The other half must not pass for a line.
+// The tap restarts after it has read half a line. The other half must not be mistaken for a line.
 func TestStdinIsOpenedOnce(t *testing.T) {
 	tp, err := Stdin(io.MultiReader(strings.NewReader("12"), iotest.ErrReader(errors.New("interrupted")), strings.NewReader("34\n")), Config{})
 	if err != nil {

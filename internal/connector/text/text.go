@@ -1,17 +1,18 @@
-// Package text cuts streams of bytes into records. The taps of files, objects, standard input, programs and the generator share it:
+// Package text splits streams of bytes into records. It is shared by the taps for files, objects, standard input,
+// programs and generated lines:
 //
 //	Source ──bytes──> Reader ──> Out{Body: a line, or a block of lines}, Position
 //
-// A record's body has no final newline. The records of a tap, each followed by a newline, are what `cat` prints of its input, except
-// that a missing last newline is added. Data of gzip and zstd is decompressed first, and text in another encoding is decoded. Rows
-// of CSV, events of logs and JSON in other forms become lines of JSON.
+// A record's body has no final newline. The records of a tap, each followed by a newline, equal what `cat` prints for
+// its input, except that a missing last newline is added. Before that, gzip and zstd data is decompressed, and text in
+// another encoding is converted to UTF-8. CSV rows, log events and JSON in other layouts become JSON Lines.
 //
-// Config is public as tap.Config, so what only connectors need of it is in functions, not in methods. The package never writes, reads
-// one buffer ahead at most, and starts no goroutines but the coroutine of an inflater.
+// Config is public as tap.Config, so the accessors that only connectors need are functions rather than methods. The
+// package never writes, reads at most one buffer ahead, and starts no goroutines except the coroutine of a
+// streamDecompressor.
 package text
 
 import (
-	"bytes"
 	"cmp"
 	"fmt"
 	"log/slog"
@@ -24,65 +25,87 @@ import (
 	"weir/stream"
 )
 
-// Config says how a tap cuts records, and who sees what it reads. The zero value cuts lines.
+// Config configures how a tap splits its input into records, and which nodes see that input. The zero value makes one
+// record per line.
 type Config struct {
-	// Block makes blocks of whole lines; false: a record for each line. A live tap (Follow, Program, Stdin) gives the lines that are
-	// there, and waits for no more.
+	// Block makes each record a block of complete lines instead of a single line. A live tap (Follow, Program, Stdin)
+	// emits the lines that have arrived, and does not wait for more.
 	Block bool
 
-	// Dialect has the settings of CSV; nil: none.
+	// Dialect holds the CSV settings. It may be nil.
 	Dialect *csv.Dialect
 
-	BlockBytes int          // with Block: bytes of each; 0 = they grow with the input
-	CSV        bool         // the lines are rows of CSV, which become JSON objects
-	Files      bool         // a record for each file, to the byte; neither Block nor CSV applies
-	RecordMax  int          // bytes of a record's body; 0 = stream.RecordBytesMax
-	Shared     bool         // all nodes of the role see the same files
-	Watch      bool         // a glob has no end: its node reads each file that comes, once it is complete
-	Attempts   int          // how often in a row a program may fail soon after its start; 0 = stream.AttemptsDefault
-	Origin     *Origin      // headers that say where records come from; nil: none
-	Outputs    []string     // paths of files that the pipeline writes: no glob reads them
-	Series     []string     // the same for the names of sinks that rotate, with their placeholders
-	LedgerDir  string       // keeps the lists of the files that a glob has read, where the cluster lacks room; "" = memory does
-	Log        *slog.Logger // nil = discard
+	// BlockBytes is the size of each block if Block is set. If it is 0, blocks grow with the input.
+	BlockBytes int
+	// CSV means that the input is CSV, whose rows become JSON objects.
+	CSV bool
+	// Files makes one record of each file, with its exact bytes. Block and CSV do not apply then.
+	Files bool
+	// RecordMax is the maximum size of a record's body in bytes. 0 means stream.RecordBytesMax.
+	RecordMax int
+	// Shared means that all nodes of the role see the same files.
+	Shared bool
+	// Watch makes a glob unbounded: its node reads each new file once that file is complete.
+	Watch bool
+	// Attempts is how many times in a row a program may fail soon after it starts. 0 means stream.AttemptsDefault.
+	Attempts int
+	// Origin adds headers that tell where each record came from. If it is nil, none are added.
+	Origin *Origin
+	// Outputs lists the paths of files that the pipeline writes. Globs never read them.
+	Outputs []string
+	// Series is like Outputs for the file name templates of rotating sinks, including their placeholders.
+	Series []string
+	// LedgerDir is where a glob stores its read history (the list of files that it has read) when that is too large for
+	// the Raft log. If it is empty, the history is held in memory. A tap that follows files also keeps its journal
+	// there.
+	LedgerDir string
+	// Log receives the tap's log messages. If it is nil, they are discarded.
+	Log *slog.Logger
 
-	// Encoding names the encoding of files without a byte order mark, as Dialect.Encoding does. "": the bytes stay as they are.
+	// Encoding names the encoding of files without a byte order mark, as Dialect.Encoding does. If it is empty, bytes
+	// are not converted.
 	Encoding string
-	// JSON says that lines are read as JSON. If an input begins with documents in another form, each of them then becomes a line.
+	// JSON means that lines will be parsed as JSON. If an input starts with documents in another layout, each document
+	// becomes one line.
 	JSON bool
-	// JSONPath says that the input is JSON in any form, and selects the values that become lines, as in .Records[]; "" = none.
+	// JSONPath, if set, means that the input is JSON in any layout, and selects the values that become lines, as in
+	// .Records[].
 	JSONPath string
-	// Events makes a line of JSON of each event of a log; nil: lines stay as they are.
+	// Events turns each event of a log into a line of JSON. If it is nil, lines are left unchanged.
 	Events *Events
-	// Columns says that the input is Parquet, and names the columns that are read; nil: all.
+	// Columns means that the input is Parquet, and names the columns to read. If it is nil, all columns are read.
 	Columns []string
-	// Raw has File cut compressed data and archives at their newlines, where it would refuse them. It does not go with Shared.
+	// Raw makes a File tap split compressed data and archives at their newline bytes instead of rejecting them. It
+	// cannot be combined with Shared.
 	Raw bool
-	// SkipBlank passes over records that have only blank lines. They keep their numbers, so the others keep their IDs.
+	// SkipBlank skips records that contain only blank lines. They still use up sequence numbers, so the other records
+	// keep their IDs.
 	SkipBlank bool
 
-	// Numbered gives each record of text the header stream.HeaderAt, and ends a block with its file. Records have no such header
-	// where their number is not known: the later ranges of a shared file, and a block with lines of two files, which a
-	// run still cuts if it began without Numbered.
+	// Numbered adds the header stream.HeaderAt (line number and file name) to each text record, and keeps a block from
+	// spanning files. The header is omitted where the number is unknown: in the later ranges of a shared file, and in a
+	// block with lines from two files, which a run still produces if it was started without Numbered.
 	Numbered bool
-	// Workers is how many handlers or processes work on the blocks at once. Blocks of files and of stdin then soon have a size that
-	// gives each of them 16 blocks or more. 0: blocks grow slowly, to a 64th of the bytes before them.
+	// Workers is how many handlers or processes work on the blocks concurrently. Blocks from files and stdin then
+	// quickly reach a size that gives each worker at least 16 blocks. If it is 0, blocks grow slowly, to 1/64 of the
+	// bytes before them.
 	Workers int
-	// BlockMax is the most that blocks grow to with Workers, in bytes, up to MaxPlannedBlockBytes; less than 512 KiB counts as that. Set it only
-	// if all that read the tap take blocks above RecordMax, as programs of mode each do. RecordMax then limits lines. It has no effect on
-	// CSV, or with a RecordMax below the default.
+	// BlockMax is the size in bytes to which blocks may grow with Workers. It may be up to 4 MiB (tap.BlockBytesMax),
+	// and values below 512 KiB count as 512 KiB. Set it only if every role that reads from the tap accepts blocks
+	// larger than RecordMax, as programs in mode "each" do. RecordMax then limits lines instead of records. BlockMax
+	// has no effect on CSV or Events, or if RecordMax is below its default.
 	BlockMax int
-	// Spread, with Block, makes blocks smaller where the workers of a cluster need that; nil: nothing does.
+	// Spread, together with Block, shrinks blocks as needed to keep the workers of a cluster busy. It may be nil.
 	Spread *Spread
 
-	groups  [2]int64           // see WithRowGroupRange
-	pruning pruning            // see WithPruning
-	columns fieldprune.Columns // see WithReadColumns
-	warned  *sync.Map          // see WithSharedWarnings
-	hive    *hiving            // see WithHive
+	rowGroupRange [2]int64           // see WithRowGroupRange
+	pruning       pruneConfig        // see WithPruning
+	readColumns   fieldprune.Columns // see WithReadColumns
+	warned        *sync.Map          // see WithSharedWarnings
+	hive          *hivePartitioning  // see WithHive
 }
 
-// Validate returns the first error, with the field's name.
+// Validate returns an error that names the first invalid field.
 func (c Config) Validate() error {
 	switch {
 	case c.RecordMax < 0:
@@ -106,32 +129,35 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// MaxRecordBytes is the most a body may hold, in bytes.
+// MaxRecordBytes returns the maximum size of a record's body: c.RecordMax, or its default.
 func MaxRecordBytes(c Config) int { return cmp.Or(c.RecordMax, stream.RecordBytesMax) }
 
-// Logger returns c.Log, or a logger that discards.
+// Logger returns c.Log, or a logger that discards everything if that is nil.
 func Logger(c Config) *slog.Logger { return cmp.Or(c.Log, slog.New(slog.DiscardHandler)) }
 
-// PartitionScope says who sees the partitions of a tap, and whether they can be read again. Taps embed it.
+// A PartitionScope tells which nodes see the partitions of a tap, and whether they can be read again. Taps embed it to
+// implement stream.SharedTap and stream.ReplayableTap.
 type PartitionScope struct{ shared, replayable bool }
 
-// NewPartitionScope returns a Scope with these answers.
+// NewPartitionScope returns a scope whose methods report the given values.
 func NewPartitionScope(shared, replayable bool) PartitionScope {
 	return PartitionScope{shared, replayable}
 }
 
-// Shared reports whether all nodes of the role see the same partitions; else they are this node's.
+// Shared reports whether all nodes of the role see the same partitions. Otherwise the partitions are local to this
+// node.
 func (s PartitionScope) Shared() bool { return s.shared }
 
-// Replayable reports whether Open reads again from a mark: else each start is a new generation, and
-// marks are of no use.
+// Replayable reports whether Open can resume from a position. Otherwise every start is a new generation, and positions
+// are useless.
 func (s PartitionScope) Replayable() bool { return s.replayable }
 
-// NewFramingRule is how the tap cuts: lines, or else blocks in the given way.
-func NewFramingRule(c Config, blocks FramingMode) FramingRule {
+// NewFramingRule returns the rule that decides where the tap's records end: one record per line, or blocks in blockMode
+// if c.Block is set.
+func NewFramingRule(c Config, blockMode FramingMode) FramingRule {
 	r := FramingRule{RecordMax: MaxRecordBytes(c)}
 	if c.Block {
-		r.Cut = blocks
+		r.Cut = blockMode
 	}
 	if r.Cut == FrameGrowingBlocks && c.BlockBytes > 0 {
 		r.Cut, r.Block = FrameFixedBlocks, c.BlockBytes
@@ -139,7 +165,8 @@ func NewFramingRule(c Config, blocks FramingMode) FramingRule {
 	return r
 }
 
-// HashedSettings returns the settings beside the rule that say where the records of a file end, unless that is CSV.
+// HashedSettings returns the settings, other than the FramingRule, that determine where the records of a non-CSV file
+// end. Callers pass them to FramingRule.Hash.
 func HashedSettings(c Config) (settings []any) {
 	switch {
 	case c.Events != nil:
@@ -152,50 +179,3 @@ func HashedSettings(c Config) (settings []any) {
 	}
 	return settings
 }
-
-// BadDataErrorf returns an error which says that the input can make no record. Reading again does not help (exit 65).
-func BadDataErrorf(format string, args ...any) error { return badData{fmt.Errorf(format, args...)} }
-
-type badData struct{ error }
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (badData) ExitCode() int { return 65 }
-
-// DataError says that a line of the input is too long for a record. Reading again does not help (exit 65).
-type DataError struct {
-	File      string // or what else is read
-	Offset    int64  // of the line's first byte, in bytes
-	RecordMax int    // bytes
-}
-
-func (e *DataError) Error() string {
-	return fmt.Sprintf("%s: the line at byte %d is longer than %d bytes: raise record-max", e.File, e.Offset, e.RecordMax)
-}
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (e *DataError) ExitCode() int { return 65 }
-
-// EncodingError says that the input is text in UTF-16, of which lines cannot be cut; reading again does not help (exit 65).
-type EncodingError struct{ File string }
-
-func (e *EncodingError) Error() string {
-	return fmt.Sprintf("%s is in UTF-16: set encoding: utf-16 on its tap, or convert it first, as with iconv -f UTF-16 -t UTF-8", e.File)
-}
-
-// ExitCode is EX_DATAERR of sysexits.h.
-func (e *EncodingError) ExitCode() int { return 65 }
-
-// HasUTF16BOM reports whether a text begins with the mark of UTF-16, in either byte order (RFC 2781 section 3.2).
-func HasUTF16BOM(text []byte) bool {
-	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))
-}
-
-// resetError is a stream.ErrReset that says why.
-type resetError struct{ reason string }
-
-func (e *resetError) Error() string { return e.reason }
-
-func (e *resetError) Unwrap() error { return stream.ErrReset }
-
-// ResetErrorf returns a stream.ErrReset with a reason.
-func ResetErrorf(format string, args ...any) error { return &resetError{fmt.Sprintf(format, args...)} }

@@ -1,4 +1,4 @@
-// Package storetest is the suite that the sinks of all stores pass.
+// Package storetest is a conformance suite that every sink for an external store must pass.
 package storetest
 
 import (
@@ -14,73 +14,74 @@ import (
 	"weir/stream"
 )
 
-// Store is a sink that keeps what it was given elsewhere, as its suite needs it.
+// Store gives the suite access to the sink under test and to the store behind it.
 type Store struct {
 	Open func(t *testing.T) stream.Sink
-	// Lines are all that the store has, sorted.
+	// Lines returns all lines in the store, sorted.
 	Lines func(t *testing.T) []string
-	Bad   string // a body that it cannot take; "" = there is none
-	Alone bool   // of several records it takes those that it can, and of a block nothing
-	// What follows is nil where there is no server.
+	Bad   string // a record body that the store rejects; "" if there is none
+	Alone bool   // the store takes the good records of a bad batch, but no line of a bad block
+	// Kill, Start, Freeze and Thaw control the store's server. They are nil if there is none.
 	Kill, Start, Freeze, Thaw func()
 }
 
-// NumberedRecords are records of one source with the sequence numbers from lo to below hi, each with its
-// own body.
+// NumberedRecords returns records of one source with the sequence numbers in [lo, hi), each with a distinct body.
 func NumberedRecords(lo, hi int) []stream.Record {
-	var rs []stream.Record
+	var records []stream.Record
 	for seq := lo; seq < hi; seq++ {
 		body := fmt.Sprintf("record %06d", seq)
-		rs = append(rs, stream.Record{
+		records = append(records, stream.Record{
 			ID:  stream.ID{Source: 7, Gen: 1 << 63, Seq: uint64(seq), Path: 1, Sum: 1<<64 - 1 - uint64(seq)},
 			Out: stream.Out{Body: []byte(body)},
 		})
 	}
-	return rs
+	return records
 }
 
-// NumberedBodies are the lines of Numbered.
+// NumberedBodies returns the bodies of NumberedRecords(lo, hi).
 func NumberedBodies(lo, hi int) []string {
-	var all []string
+	var bodies []string
 	for _, r := range NumberedRecords(lo, hi) {
-		all = append(all, string(r.Body))
+		bodies = append(bodies, string(r.Body))
 	}
-	return all
+	return bodies
 }
 
-// DedupSink is what SinkHandler is to a sink, in its simplest form: what it has seen are IDs.
+// DedupSink is a minimal substitute for stream.SinkHandler. It drops the records that the sink had stored when it was
+// opened. Its dedup set is simply the concatenation of their IDs.
 type DedupSink struct {
 	stream.Sink
-	had map[string]bool
+	seenIDs map[string]bool
 }
 
-// NewDedupSink wraps a sink, and loads what it has seen.
+// NewDedupSink wraps a sink, and loads the IDs that it has stored.
 func NewDedupSink(t *testing.T, s stream.Sink) *DedupSink {
 	t.Helper()
 	loaded, err := s.Load(t.Context(), 7)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &DedupSink{s, make(map[string]bool)}
+	d := &DedupSink{s, make(map[string]bool)}
 	for id := range slices.Chunk(loaded, store.IDBytes) {
-		r.had[string(id)] = true
+		d.seenIDs[string(id)] = true
 	}
-	return r
+	return d
 }
 
-// WriteNew writes the records that are new; a Retry is tried again for a while.
-func (r *DedupSink) WriteNew(ctx context.Context, rs []stream.Record) error {
-	var fresh []stream.Record
+// WriteNew writes the records that are not in the dedup set. It retries transient errors (exit code 75) for up to 90
+// seconds.
+func (d *DedupSink) WriteNew(ctx context.Context, records []stream.Record) error {
+	var unseen []stream.Record
 	seen := stream.Seen{Source: 7}
-	for _, rec := range rs {
-		if id := store.AppendID(nil, rec.ID); !r.had[string(id)] {
-			fresh, seen.Bytes = append(fresh, rec), append(seen.Bytes, id...)
+	for _, rec := range records {
+		if id := store.AppendID(nil, rec.ID); !d.seenIDs[string(id)] {
+			unseen, seen.Bytes = append(unseen, rec), append(seen.Bytes, id...)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 90*time.Second)
 	defer cancel()
 	for {
-		err := r.Sink.Write(ctx, fresh, seen)
+		err := d.Sink.Write(ctx, unseen, seen)
 		if stream.ExitCode(err) != 75 {
 			return err
 		}
@@ -92,7 +93,8 @@ func (r *DedupSink) WriteNew(ctx context.Context, rs []stream.Record) error {
 	}
 }
 
-// Run is the suite of all stores.
+// Run tests that a sink stores each record exactly once across a restart, handles blocks and bad records, honors
+// cancellation, and outlasts a server that is killed or frozen.
 func Run(t *testing.T, st Store) {
 	check := func(t *testing.T, want []string) {
 		t.Helper()
@@ -102,32 +104,32 @@ func Run(t *testing.T, st Store) {
 			t.Errorf("the store has %d lines, want %d: %.300q", len(got), len(want), got)
 		}
 	}
-	write := func(t *testing.T, r *DedupSink, rs []stream.Record) {
+	write := func(t *testing.T, sink *DedupSink, records []stream.Record) {
 		t.Helper()
-		if err := r.WriteNew(t.Context(), rs); err != nil {
+		if err := sink.WriteNew(t.Context(), records); err != nil {
 			t.Fatal(err)
 		}
 	}
 	want := NumberedBodies(0, 150)
-	r := NewDedupSink(t, st.Open(t))
+	sink := NewDedupSink(t, st.Open(t))
 	t.Run("written again by another", func(t *testing.T) {
-		write(t, r, NumberedRecords(0, 50))
-		write(t, r, NumberedRecords(50, 100))
-		// Nobody closes it: its process was killed, and what it wrote last comes again.
-		r = NewDedupSink(t, st.Open(t))
-		write(t, r, NumberedRecords(20, 150))
+		write(t, sink, NumberedRecords(0, 50))
+		write(t, sink, NumberedRecords(50, 100))
+		// Simulate a killed process: the first sink is never closed, and its last records are redelivered.
+		sink = NewDedupSink(t, st.Open(t))
+		write(t, sink, NumberedRecords(20, 150))
 		check(t, want)
 	})
 	t.Run("blocks", func(t *testing.T) {
 		block := NumberedRecords(200, 201)
 		block[0].Body = []byte("x1\n\nx3\nx4")
-		write(t, r, block)
+		write(t, sink, block)
 		want = append(want, "x1", "", "x3", "x4")
-		const manyLines = 3 * 8192 // A table gets them in several batches.
+		const manyLines = 3 * 8192 // A table sink needs several batches for this many.
 		large := NumberedRecords(201, 203)
 		large[0].Body = []byte(strings.Repeat("y\n", manyLines) + "y")
 		large[1].Body = []byte(strings.Repeat("z", 1<<20))
-		write(t, r, large)
+		write(t, sink, large)
 		for range manyLines + 1 {
 			want = append(want, "y")
 		}
@@ -138,16 +140,16 @@ func Run(t *testing.T, st Store) {
 		if st.Bad == "" {
 			t.Skip("it takes everything")
 		}
-		rs := NumberedRecords(300, 310)
-		rs[4].Body = []byte(st.Bad)
-		if err := r.WriteNew(t.Context(), rs); stream.ExitCode(err) != 65 {
+		records := NumberedRecords(300, 310)
+		records[4].Body = []byte(st.Bad)
+		if err := sink.WriteNew(t.Context(), records); stream.ExitCode(err) != 65 {
 			t.Errorf("error %v, want a Poison", err)
 		}
 		if !st.Alone {
 			check(t, want)
 		}
-		for i := range rs {
-			err := r.WriteNew(t.Context(), rs[i:i+1])
+		for i := range records {
+			err := sink.WriteNew(t.Context(), records[i:i+1])
 			if (err != nil) != (i == 4) {
 				t.Errorf("record %d alone: %v", i, err)
 			}
@@ -159,7 +161,7 @@ func Run(t *testing.T, st Store) {
 		}
 		block := NumberedRecords(310, 311)
 		block[0].Body = []byte("l1\n" + st.Bad + "\nl3\nl4\n" + st.Bad + "\n" + st.Bad)
-		err := r.WriteNew(t.Context(), block)
+		err := sink.WriteNew(t.Context(), block)
 		if stream.ExitCode(err) != 65 || !strings.HasPrefix(err.Error(), "line 2 of it: ") {
 			t.Errorf("error %v, want a Poison of line 2 and others", err)
 		}
@@ -167,11 +169,11 @@ func Run(t *testing.T, st Store) {
 		check(t, want)
 	})
 	t.Run("cancelled", func(t *testing.T) {
-		why := errors.New("why")
+		cause := errors.New("why")
 		ctx, cancel := context.WithCancelCause(t.Context())
-		cancel(why)
-		if err := r.Sink.Write(ctx, NumberedRecords(400, 401), stream.Seen{}); !errors.Is(err, why) {
-			t.Errorf("error %v, want %v", err, why)
+		cancel(cause)
+		if err := sink.Sink.Write(ctx, NumberedRecords(400, 401), stream.Seen{}); !errors.Is(err, cause) {
+			t.Errorf("error %v, want %v", err, cause)
 		}
 	})
 	if st.Kill == nil {
@@ -179,13 +181,13 @@ func Run(t *testing.T, st Store) {
 	}
 	t.Run("killed", func(t *testing.T) {
 		st.Kill()
-		if err := r.Sink.Write(t.Context(), NumberedRecords(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 {
+		if err := sink.Sink.Write(t.Context(), NumberedRecords(500, 600), stream.Seen{}); stream.ExitCode(err) != 75 {
 			t.Errorf("error %v, want a Retry", err)
 		} else {
 			t.Log(err)
 		}
 		done := make(chan error, 1)
-		go func() { done <- r.WriteNew(t.Context(), NumberedRecords(500, 600)) }() // ended by its time
+		go func() { done <- sink.WriteNew(t.Context(), NumberedRecords(500, 600)) }() // WriteNew has a timeout.
 		st.Start()
 		if err := <-done; err != nil {
 			t.Fatal(err)
@@ -196,7 +198,7 @@ func Run(t *testing.T, st Store) {
 	t.Run("frozen", func(t *testing.T) {
 		st.Freeze()
 		done := make(chan error, 1)
-		go func() { done <- r.WriteNew(t.Context(), NumberedRecords(600, 700)) }() // ended by its time
+		go func() { done <- sink.WriteNew(t.Context(), NumberedRecords(600, 700)) }() // WriteNew has a timeout.
 		select {
 		case err := <-done:
 			t.Errorf("a frozen server took it: %v", err)
@@ -209,7 +211,7 @@ func Run(t *testing.T, st Store) {
 		want = append(want, NumberedBodies(600, 700)...)
 		check(t, want)
 	})
-	if err := r.Close(); err != nil {
+	if err := sink.Close(); err != nil {
 		t.Error(err)
 	}
 }

@@ -1,0 +1,176 @@
+package connector
+
+import (
+	"context"
+	"errors"
+
+	"weir/stream"
+)
+
+// TapCapabilities collects the optional methods of an open tap, beyond those of [stream.Tap], so that callers need no
+// type assertions of their own.
+//
+// A tap has a capability if it has a method with the name of the field, or implements the field's interface. Otherwise
+// the field is zero. A tap without any capabilities reads a fixed set of partitions that are local to its node, and can
+// read them again from any position.
+type TapCapabilities struct {
+	// Shared means that all nodes of the role see the same partitions, so the leader assigns each partition to one
+	// node.
+	Shared bool
+	// ReadsOnce means that the tap cannot read a record again: it is a [stream.ReplayableTap] that reports false. Such
+	// a tap claims no partitions, and the Raft log stores no positions for it.
+	ReadsOnce bool
+	// Awaited means that a client is waiting for the ack of each record, so a buffering sink should flush immediately.
+	Awaited bool
+	// BlockMax is the maximum size of the tap's blocks in bytes, if that may exceed record-max.
+	BlockMax int
+
+	// Keeper is set if the tap's partitions may differ at each start, so that it adopts those in the Raft log instead.
+	Keeper stream.PartitionKeeper
+	// Growing is set if new partitions may appear while the tap is being read.
+	Growing stream.GrowingTap
+	// Comparer is set if the tap can detect that an input was replaced, without being opened twice.
+	Comparer stream.Comparer
+	// Rereads is set if a finished partition may receive more input.
+	Rereads stream.RereadTap
+	// Lags is set if the tap can report its lag.
+	Lags stream.LagTap
+	// Heir is the tap's position migrator, with which it continues what its role has read under another name. The tap
+	// supplies it through a method named Heir.
+	Heir PositionMigrator
+
+	// Conform is called on a shared tap before it lists its partitions. It receives the partitions that the Raft log
+	// has for the role, and whether a release before 0.4.0 also serves that role.
+	Conform func(logged []string, older bool)
+	// Deleted returns those partitions of a growing tap whose input was deleted on the server. It returns none if the
+	// server is unreachable.
+	Deleted func(ctx context.Context, partitions []string) []string
+	// Waits returns why the tap is waiting for its server, or "" if it is not.
+	Waits func() string
+	// Idle returns why the tap has no input, such as a missing file, or "". Unlike the condition that Waits reports,
+	// this may be normal, so the pipeline still counts as running.
+	Idle func() string
+	// Inherit is called before a generation of a partition starts, with the read histories of all partitions. It
+	// returns that partition's history, extended by what the other partitions have read of its input, or nil if they
+	// add nothing.
+	Inherit func(partition string, ledgers map[string][]byte) []byte
+	// Unreadable returns how many files of a partition the tap has skipped because it cannot open them, and describes
+	// the first.
+	Unreadable func(partition string) (n int, first string)
+	// OpenBytes returns how many bytes the tap has left for the next run, because their line or log event is
+	// incomplete.
+	OpenBytes func() int64
+	// Replaced returns how many files of a partition the tap has read again from the start, because their content
+	// changed.
+	Replaced func(partition string) int
+}
+
+// TapCapabilitiesOf returns the capabilities of a tap. A nil tap has none.
+func TapCapabilitiesOf(tap stream.Tap) TapCapabilities {
+	var caps TapCapabilities
+	if t, ok := tap.(stream.SharedTap); ok {
+		caps.Shared = t.Shared()
+	}
+	if t, ok := tap.(stream.ReplayableTap); ok {
+		caps.ReadsOnce = !t.Replayable()
+	}
+	if t, ok := tap.(interface{ Awaited() bool }); ok {
+		caps.Awaited = t.Awaited()
+	}
+	if t, ok := tap.(interface{ BlockMax() int }); ok {
+		caps.BlockMax = t.BlockMax()
+	}
+	caps.Keeper, _ = tap.(stream.PartitionKeeper)
+	caps.Growing, _ = tap.(stream.GrowingTap)
+	caps.Comparer, _ = tap.(stream.Comparer)
+	caps.Rereads, _ = tap.(stream.RereadTap)
+	caps.Lags, _ = tap.(stream.LagTap)
+	if t, ok := tap.(interface{ Conform([]string, bool) }); ok && caps.Shared {
+		caps.Conform = t.Conform
+	}
+	if t, ok := tap.(interface {
+		Deleted(context.Context, []string) []string
+	}); ok && caps.Growing != nil {
+		caps.Deleted = t.Deleted
+	}
+	if t, ok := tap.(interface{ Heir() PositionMigrator }); ok {
+		caps.Heir = t.Heir()
+	}
+	if t, ok := tap.(interface{ Waits() string }); ok {
+		caps.Waits = t.Waits
+	}
+	if t, ok := tap.(interface{ Idle() string }); ok {
+		caps.Idle = t.Idle
+	}
+	if t, ok := tap.(interface {
+		Inherit(string, map[string][]byte) []byte
+	}); ok {
+		caps.Inherit = t.Inherit
+	}
+	if t, ok := tap.(interface{ Unreadable(string) (int, string) }); ok {
+		caps.Unreadable = t.Unreadable
+	}
+	if t, ok := tap.(interface{ OpenBytes() int64 }); ok {
+		caps.OpenBytes = t.OpenBytes
+	}
+	if t, ok := tap.(interface{ Replaced(string) int }); ok {
+		caps.Replaced = t.Replaced
+	}
+	return caps
+}
+
+// ReaderCapabilities collects the optional methods of a reader, beyond those of [stream.Reader]. A field is nil if the
+// reader lacks the corresponding methods.
+type ReaderCapabilities struct {
+	// Acks is notified of the position up to which all records are acked.
+	Acks stream.AckedReader
+	// Ledger supplies the reader's read history: a description of what it has read, which the next generation skips.
+	Ledger stream.LedgerReader
+	// Files counts the files that were read, for the pipeline's status.
+	Files FileCounter
+	// Browse is called before the first Next if no record will ever be acked, as in a dry run. The reader must not wait
+	// for acks then.
+	Browse func()
+	// Interim is called at each checkpoint. It returns nil, or a read history that covers only acked input, which is
+	// then stored in the Raft log.
+	Interim func() []byte
+}
+
+// FileCounter may be implemented by the reader of a [stream.RereadTap].
+type FileCounter interface {
+	// CountedFiles is called after Close. It returns the files that this reader has counted, and that a reader resuming
+	// at pos would count again.
+	CountedFiles(pos stream.Position) stream.Input
+}
+
+// ReaderCapabilitiesOf returns the capabilities of a reader.
+func ReaderCapabilitiesOf(r stream.Reader) ReaderCapabilities {
+	var caps ReaderCapabilities
+	caps.Acks, _ = r.(stream.AckedReader)
+	caps.Ledger, _ = r.(stream.LedgerReader)
+	caps.Files, _ = r.(FileCounter)
+	if b, ok := r.(interface{ Browse() }); ok {
+		caps.Browse = b.Browse
+	}
+	if i, ok := r.(interface{ Interim() []byte }); ok {
+		caps.Interim = i.Interim
+	}
+	return caps
+}
+
+// A RoutineReset is a [stream.ErrReset] with which a tap requests a new generation as part of its normal operation. Its
+// text is the reason.
+type RoutineReset string
+
+func (e RoutineReset) Error() string { return string(e) }
+
+func (RoutineReset) Unwrap() error { return stream.ErrReset }
+
+// Routine marks the error as one that needs no warning.
+func (RoutineReset) Routine() bool { return true }
+
+// IsRoutineReset reports whether a [stream.ErrReset] is part of a tap's normal operation, rather than a sign that the
+// input changed. The error of a [stream.RereadTap] indicates this by having a Routine method.
+func IsRoutineReset(err error) bool {
+	return errors.As(err, new(interface{ Routine() bool }))
+}

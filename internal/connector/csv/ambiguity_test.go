@@ -1,0 +1,32 @@
+package csv
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestDetectRejectsAmbiguousHeaders(t *testing.T) {
+	for _, tc := range []struct {
+		text    string
+		dialect Dialect
+		want    string // the first column's name, or a part of the rejection message
+	}{
+		{"# of items,name\n3,pear\n", Dialect{}, "# of items"},
+		{"# of items,name\nmany,plum\n3,pear\n", Dialect{}, "if line 1 has them, write csv: {skip: 0}"},
+		{"# of items, name\nmany, plum\n3, pear\n", Dialect{}, "may begin with a comment"},
+		{"# of items,name\nmany,plum\n3,pear\n", Dialect{Skip: new(0)}, "# of items"},
+		{"# made by Ann, today\ncount,name\n3,pear\n", Dialect{}, "count"},
+		{"a;b,c\n1,2\n", Dialect{}, "a;b"},
+		{"a;b,c\n1;2,3\n", Dialect{}, "write csv: {sep: ';'} or csv: {sep: ','}"},
+		{"a;b,c\n1;2,3\n", Dialect{Sep: ","}, "a;b"},
+		{"item;price, net\npear;2,5\n", Dialect{}, "item"},
+	} {
+		f, err := Detect([]byte(tc.text), tc.dialect, 1<<20, true, false, false)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if !strings.Contains(f.Unclear, tc.want) && (f.Unclear != "" || f.columns[0].name != tc.want) {
+			t.Errorf("%q: the first name is %q, and the refusal %q; want %q", tc.text, f.columns[0].name, f.Unclear, tc.want)
+		}
+	}
+}

@@ -1,0 +1,200 @@
+package csv
+
+// This file is the fast path for converting ordinary CSV rows to JSON. It scans eight bytes at a time in a uint64, and
+// leaves every unusual or invalid row to the general path, FileFormat.Append. It does no I/O.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"math/bits"
+	"slices"
+	"unicode/utf8"
+)
+
+const (
+	lowBits  = 0x0101010101010101 // the lowest bit of each byte; times c, it repeats the byte c
+	highBits = 0x8080808080808080 // the highest bit of each byte
+	// shortCopyBytes is the size of the fixed-length copy in appendShort. Most names and values are shorter.
+	shortCopyBytes = 32
+)
+
+// A plainColumn is a column with the precomputed JSON that AppendPlain writes before each value.
+type plainColumn struct {
+	column
+	prefix   []byte // a comma, the key and, for a string, the opening quote
+	prunable bool   // No later step reads the column, so pruned rows omit it.
+}
+
+func newPlainColumn(c column) plainColumn {
+	prefix := append(append(make([]byte, 0, shortCopyBytes), ','), c.key...)
+	if !c.numeric {
+		prefix = append(prefix, '"')
+	}
+	return plainColumn{column: c, prefix: prefix}
+}
+
+// SetRequiredColumns sets what a pruned row must retain: the named columns, and at least the first headBytes bytes of
+// the unpruned row's JSON.
+func (f *FileFormat) SetRequiredColumns(names []string, headBytes int) {
+	for i := range f.plainColumns {
+		c := &f.plainColumns[i]
+		c.prunable = headBytes <= 0 && !slices.Contains(names, c.name)
+		if !c.unnamed {
+			headBytes -= len(c.prefix) + 1
+		}
+	}
+}
+
+// AppendPlain converts the first row of text to a JSON object, appends it to body, and returns the row's size in text.
+// It handles only a valid row that is one complete line and has at least one value, and returns 0 for anything else.
+//
+// The object equals the one that Append produces. If pruned is set, it lacks the columns that are not required (see
+// SetRequiredColumns), and is shorter by omitted bytes. Omitted columns are still validated.
+func (f *FileFormat) AppendPlain(body, text []byte, pruned bool) (_ []byte, n, omitted int) {
+	prevLen := len(body)
+	valueBytes := 0
+	var seen uint64 // the OR of all scanned words; a high bit means that UTF-8 must be validated
+	seps := lowBits * uint64(f.sep)
+	for i := range f.plainColumns {
+		terminators := seps
+		quoted := n < len(text) && text[n] == '"'
+		if quoted {
+			terminators = 0
+			n++
+		}
+		start := n
+		for n+8 <= len(text) {
+			word := binary.LittleEndian.Uint64(text[n:])
+			seen |= word
+			if found := findSpecialByte(word, terminators); found != 0 {
+				n += bits.TrailingZeros64(found) / 8
+				break
+			}
+			n += 8
+		}
+		value := text[start:n]
+		end := f.sep
+		if i == len(f.plainColumns)-1 {
+			end = '\n'
+		}
+		switch {
+		case !quoted && n < len(text) && text[n] == end:
+			n++
+		case quoted && n+1 < len(text) && text[n] == '"' && text[n+1] == end:
+			n += 2
+		case !quoted && n+1 < len(text) && text[n] == '\r' && text[n+1] == '\n' && end == '\n':
+			n += 2
+		default:
+			seen = highBits
+			if value, n = f.finishField(value, text, n, quoted, end); n == 0 {
+				return nil, 0, 0
+			}
+		}
+		valueBytes += len(value)
+		c := &f.plainColumns[i]
+		if c.unnamed && len(value) == 0 {
+			continue
+		}
+		if c.numeric && !f.isPlainNumber(value) {
+			var err error
+			if f.decoded, err = f.appendNumber(f.decoded[:0], value, c.name); err != nil {
+				return nil, 0, 0
+			}
+			value = f.decoded
+		}
+		switch omit := pruned && c.prunable; {
+		case omit && c.numeric:
+			omitted += len(c.prefix) + len(value)
+		case omit:
+			omitted += len(c.prefix) + len(value) + len(`"`)
+		case c.numeric:
+			body = appendShort(appendShort(body, c.prefix), value)
+		default:
+			body = append(appendShort(appendShort(body, c.prefix), value), '"')
+		}
+	}
+	if valueBytes == 0 || len(body) == prevLen || seen&highBits != 0 && !utf8.Valid(text[:n]) || len(f.plainColumns) > 1 && bytes.Equal(text[:n], f.header) {
+		return nil, 0, 0
+	}
+	body[prevLen] = '{' // Overwrite the first comma.
+	return append(body, '}'), n, omitted
+}
+
+// findSpecialByte returns a mask whose lowest set bit is the high bit of the first special byte in word, or 0 if there
+// is none. A byte is special if JSON must escape it, or if it equals the byte repeated in terminators. Any higher bits
+// are meaningless.
+func findSpecialByte(word, terminators uint64) uint64 {
+	controlOrQuote := (word ^ lowBits*0x02) - lowBits*0x21 // The XOR swaps the quote with the space.
+	backslash := (word ^ lowBits*'\\') - lowBits
+	end := (word ^ terminators) - lowBits
+	return (controlOrQuote | backslash | end) &^ word & highBits
+}
+
+// finishField scans the rest of a field byte by byte, from offset on. head is the part that is already scanned. It
+// returns the JSON-escaped value, and the offset after the terminator end. That offset is 0 if the field needs the
+// general path or has a different terminator.
+func (f *FileFormat) finishField(head, text []byte, offset int, quoted bool, end byte) (value []byte, next int) {
+	value = append(f.row.text[:0], head...)
+	for closed := false; offset < len(text); offset++ {
+		c := text[offset]
+		var following byte
+		if offset+1 < len(text) {
+			following = text[offset+1]
+		}
+		switch {
+		case !quoted && c == end:
+			f.row.text = value
+			return value, offset + 1
+		case !quoted && c == '\r' && following == '\n':
+		case closed, c == '\r', c == '\n', !quoted && (c < ' ' || c == '"' || c == f.sep):
+			return nil, 0
+		case c != '"':
+			value = appendEscaped(value, c)
+		case following == '"':
+			value = appendEscaped(value, c)
+			offset++
+		default:
+			quoted, closed = false, true
+		}
+	}
+	return nil, 0
+}
+
+// isPlainNumber reports whether value consists of digits, with an optional minus sign and decimal point, that
+// appendNumber would leave unchanged.
+func (f *FileFormat) isPlainNumber(value []byte) bool {
+	if len(value) > 0 && value[0] == '-' {
+		value = value[1:]
+	}
+	intDigits := countDigits(value)
+	switch {
+	case intDigits == 0, intDigits > 1 && value[0] == '0':
+		return false
+	case intDigits == len(value):
+		return true
+	case value[intDigits] != '.', f.dialect.Decimal == ",":
+		return false
+	}
+	fraction := value[intDigits+1:]
+	mayBeThousands := f.sep == ';' && len(fraction) == 3
+	return len(fraction) > 0 && countDigits(fraction) == len(fraction) && !mayBeThousands
+}
+
+// countDigits returns the number of leading digits in text.
+func countDigits(text []byte) (n int) {
+	for n < len(text) && text[n]-'0' <= 9 {
+		n++
+	}
+	return n
+}
+
+// appendShort is like append, but avoids a call to memmove for short text. It may overwrite the spare capacity of dst.
+func appendShort(dst, text []byte) []byte {
+	n := len(dst)
+	if len(text) > shortCopyBytes || cap(text) < shortCopyBytes || cap(dst)-n < shortCopyBytes {
+		return append(dst, text...)
+	}
+	chunk := [shortCopyBytes]byte(text[:shortCopyBytes])
+	*(*[shortCopyBytes]byte)(dst[n : n+shortCopyBytes]) = chunk
+	return dst[:n+len(text)]
+}

@@ -1,0 +1,317 @@
+package csv
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"io"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode/utf8"
+)
+
+// A FileFormat describes how to parse the rows of one CSV file: its encoding, separator, line endings and columns. CSV
+// files do not declare these, so Detect infers whatever the Dialect leaves open from a sample at the start of the file.
+// A FileFormat contains scratch buffers, and is not safe for concurrent use.
+type FileFormat struct {
+	rowSyntax
+	dialect   Dialect
+	Size      int // bytes before the first data row
+	Line      int // the line number at offset Size
+	columns   []column
+	minFields int // A row needs fields up to the last named column.
+	maxFields int // A row may have this many fields if those after the columns are empty.
+
+	header []byte // the raw header row; nil if there is none
+	// Notes describes what is unusual about the file, for the log.
+	Notes []string
+	// Doubts holds warnings about what may be misread, each with the setting that would fix it.
+	Doubts []string
+	// Unclear is non-empty if the file is ambiguous and must be rejected until a setting says how to read it. It holds
+	// the reason, as the rest of a sentence that starts with the file name.
+	Unclear         string
+	altHeaderSkip   *int // the number of lines above another candidate for the header row, or nil
+	sampledDataRows int
+	// Sure means that a larger sample is unlikely to change the result.
+	Sure bool
+
+	plainColumns []plainColumn // nil if AppendPlain cannot handle this file
+
+	row     rawRow // the row that Append is working on
+	decoded []byte // scratch space for decoding its fields
+}
+
+type column struct {
+	name    string
+	key     []byte // the name as a JSON key, including the colon
+	unnamed bool   // The header gave no name, so empty values are omitted.
+	numeric bool
+}
+
+// minSampleBytes is how much of a file is used to detect its format. The sample grows if it contains no data row.
+const minSampleBytes = 64 << 10
+
+// Detect returns the format of a file that starts with text, or nil if it needs more text. live means that the input is
+// a pipe or similar, where more text may be slow to come. Unless live is set, the result does not depend on how much of
+// the file text contains. legacy selects the parsing of weir's first releases. Any error is a *RowError without a file
+// name.
+func Detect(text []byte, dialect Dialect, maxRecordBytes int, atEOF, live, legacy bool) (*FileFormat, error) {
+	for size := minSampleBytes; ; size *= 2 {
+		usesAllText := len(text) <= size
+		if usesAllText && !atEOF && !live {
+			return nil, nil
+		}
+		f := &FileFormat{dialect: dialect, rowSyntax: rowSyntax{unitBytes: 1, quotes: dialect.Quotes, legacy: legacy}}
+		err := f.detectFromSample(text[:min(len(text), size)], usesAllText && atEOF, dialect)
+		f.Sure = f.Sure || !usesAllText || atEOF
+		switch {
+		case err != nil || f.sampledDataRows > 0 || usesAllText && atEOF || !usesAllText && size > maxRecordBytes && f.columns != nil:
+			return f, err
+		case usesAllText:
+			return nil, nil
+		case size > maxRecordBytes:
+			return nil, &RowError{Line: 1, Why: TooLongReason(maxRecordBytes)}
+		}
+	}
+}
+
+// NumColumns returns the number of columns in the file.
+func (f *FileFormat) NumColumns() int { return len(f.columns) }
+
+// ReadFormat detects the format of a file. in must read the file from its start.
+func ReadFormat(in io.Reader, dialect Dialect, maxRecordBytes int, legacy bool) (*FileFormat, error) {
+	var text bytes.Buffer
+	for {
+		// An error is treated as the end of the file here. The reader of the rows will hit it again and report it.
+		_, readErr := io.CopyN(&text, in, int64(max(text.Len(), minSampleBytes+1)))
+		if f, err := Detect(text.Bytes(), dialect, maxRecordBytes, readErr != nil, false, legacy); f != nil || err != nil {
+			return f, err
+		}
+	}
+}
+
+// nonCSVSignatures recognizes files that are often mistaken for CSV, by their first bytes in hexadecimal.
+var nonCSVSignatures = []struct {
+	hexPrefix   *regexp.Regexp
+	description string
+}{
+	{regexp.MustCompile(`^(504b0304|d0cf11e0)`), "a workbook or a ZIP archive, not CSV: save the sheet as CSV, or unpack the archive"},
+	{regexp.MustCompile(`^(1f8b|28b52ffd)`), "compressed data, not CSV: decompress it first"},
+	{regexp.MustCompile(`^(fffe0000|0000feff)`), "UTF-32: convert it first, as with iconv -f UTF-32 -t UTF-8"},
+	{regexp.MustCompile(`^5041523115`), "Parquet, not CSV: read it by a tap of files, without csv"},
+}
+
+var (
+	jsonStart   = regexp.MustCompile(`^\s*(\[\s*)?\{\s*"[^"]*"\s*:|^\s*\[\s*\[`)
+	markupStart = regexp.MustCompile(`(?i)^\s*<(\?xml|!doctype|html|table)[\s>]`)
+	sepLine     = regexp.MustCompile(`^"?(?i:sep)=([\t -!#-~])"?[,;\t]*\r*(\n|\r|$)`)
+)
+
+// detectEncoding determines the file's encoding and returns the length of its byte order mark. A byte order mark
+// overrides the dialect, because the files of a glob may differ.
+func (f *FileFormat) detectEncoding(text []byte, dialect Dialect) (bomBytes int, err error) {
+	for _, kind := range nonCSVSignatures {
+		if kind.hexPrefix.MatchString(fmt.Sprintf("%x", text[:min(len(text), 5)])) {
+			return 0, &RowError{Why: "is " + kind.description}
+		}
+	}
+	charset, name := dialect.Charset()
+	switch start := text[:min(len(text), 256)]; {
+	case bytes.HasPrefix(text, []byte("\ufeff")):
+		return 3, nil
+	case bytes.HasPrefix(text, []byte("\xff\xfe")), bytes.HasPrefix(text, []byte("\xfe\xff")):
+		f.unitBytes = 2
+		f.lowByteIndex = int(0xff - text[0])
+		f.legacy = false
+		f.Notes = append(f.Notes, "UTF-16")
+		return 2, nil
+	case name == "utf-16le":
+		f.unitBytes = 2
+	case name == "utf-16be":
+		f.unitBytes, f.lowByteIndex = 2, 1
+	case bytes.Count(bytes.TrimRight(start, "\x00"), []byte{0}) > max(1, len(start)/16) && !f.legacy:
+		dialect.Encoding = []string{"utf-16be", "utf-16le"}[bytes.IndexByte(start, 0)%2]
+		return 0, &RowError{Why: fmt.Sprintf("has NUL bytes: if it is UTF-16 without a byte order mark, write %s", dialect)}
+	case charset != nil && name != "utf-8":
+		f.decoder = charset.NewDecoder()
+		if utf8.Valid(text) && utf8.RuneCount(text) < len(text) {
+			f.Doubts = append(f.Doubts, "it looks like UTF-8, and is read as "+name+": leave encoding out if its letters arrive garbled")
+		}
+	}
+	return 0, nil
+}
+
+// detectFromSample fills in f from text, the start of a file. It determines, in order, the encoding, the line endings,
+// the separator and header row, and the columns.
+func (f *FileFormat) detectFromSample(text []byte, atEOF bool, dialect Dialect) error {
+	offset, err := f.detectEncoding(text, dialect)
+	if err != nil {
+		return err
+	}
+	var start []byte // one byte per character, for matching ASCII patterns
+	for i := offset; i < min(len(text), 512); i += f.unitBytes {
+		start = append(start, f.charAt(text, i))
+	}
+	seps, allowTitles := cmp.Or(dialect.Sep, ",;\t|"), dialect.Skip == nil && dialect.Names == nil
+	switch sepDirective := sepLine.FindSubmatch(start); {
+	case f.legacy:
+		seps, allowTitles = ",", false
+	case sepDirective != nil:
+		seps, offset = cmp.Or(dialect.Sep, string(sepDirective[1])), offset+len(sepDirective[0])*f.unitBytes
+	case dialect.Sep == "" && allowTitles && jsonStart.Match(start):
+		return &RowError{Why: "is JSON, not CSV: leave csv out of its tap"}
+	case dialect.Sep == "" && allowTitles && markupStart.Match(start):
+		return &RowError{Why: "is HTML or XML, not CSV: export the table as CSV"}
+	}
+	f.crEndsLine = !f.legacy && f.usesCRLineEnds(text)
+	if f.crEndsLine {
+		f.Notes = append(f.Notes, "lines end with CR")
+	}
+	for line := f.CountLines(text[:offset]); dialect.Skip != nil && line < *dialect.Skip && offset < len(text); {
+		n := max(f.lineEndLen(text, offset, true), 0)
+		offset, line = min(offset+max(n, f.unitBytes), len(text)), line+min(n, 1)
+	}
+	rows, headerIndex := f.guessSeparator(text, offset, atEOF, seps, allowTitles)
+	if headerIndex > 0 && len(seps) > 1 && (f.sep == ';' || f.sep == '|') {
+		rows, headerIndex = f.resolveTitleOrSingleColumn(text, offset, atEOF, rows, headerIndex, dialect)
+	}
+	f.Size = offset
+	if len(rows) > 0 {
+		f.checkCommentAmbiguity(text, rows, headerIndex, dialect)
+		f.checkSeparatorAmbiguity(text, atEOF, rows[headerIndex:], seps, dialect)
+		err = f.detectColumns(text, rows, headerIndex, dialect)
+	}
+	if f.legacy { // The first releases rejected no file as ambiguous.
+		f.Unclear = ""
+	}
+	f.Line = 1 + f.CountLines(text[:f.Size])
+	return err
+}
+
+// detectColumns derives the columns from the sampled rows, where the table starts at rows[headerIndex].
+func (f *FileFormat) detectColumns(text []byte, rows []sampledRow, headerIndex int, dialect Dialect) error {
+	first := rows[headerIndex]
+	data := rows[headerIndex:]
+	width := commonFieldCount(rows[headerIndex:])
+	names, linesAboveFirst := dialect.Names, f.CountLines(text[:first.start])
+	f.Size = first.start
+	if names == nil || slices.Equal(names, first.fields) {
+		var r rawRow
+		var buf []byte
+		if _, err := f.splitRow(&r, text[first.start:first.end], true); err != nil {
+			return &RowError{Line: linesAboveFirst + 1, Why: badQuotesReason(err, text[first.start:first.end], dialect)}
+		}
+		if _, ok := f.decodeField(&buf, r.text); !ok {
+			return &RowError{Line: linesAboveFirst + 1, Why: f.badEncodingReason(dialect)}
+		}
+		for k := 0; f.legacy && k < len(r.ends); k++ {
+			first.fields[k] = string(r.field(k))
+		}
+		f.trimsLeadingSpace = len(r.ends) > 1 && !f.legacy
+		for k := 1; k < len(r.ends); k++ {
+			f.trimsLeadingSpace = f.trimsLeadingSpace && f.charAt(r.field(k), 0) == ' '
+		}
+		names = first.fields
+		data = data[1:]
+		f.Size = first.end
+		f.header = bytes.Clone(text[first.start:first.end])
+	}
+	if k := slices.IndexFunc(rows, func(r sampledRow) bool { return len(r.fields) == width }); k > headerIndex && !slices.ContainsFunc(rows[k].fields, looksLikeValue) {
+		f.altHeaderSkip = new(f.CountLines(text[:rows[k].start]))
+	}
+	if f.sep != ',' && dialect.Sep == "" {
+		f.Notes = append(f.Notes, fmt.Sprintf("fields are separated by %q", f.sep))
+	}
+	if f.trimsLeadingSpace {
+		f.Notes = append(f.Notes, "blanks behind a separator are left out")
+	}
+	if headerIndex > 0 {
+		f.Notes = append(f.Notes, fmt.Sprintf("the names are in line %d, and the lines above are left out (skip sets that)", linesAboveFirst+1))
+	}
+	f.buildColumns(names, dialect)
+	f.sampledDataRows, f.maxFields = len(data), len(names)
+	if 2*consistencyScore(data, width) > len(data) {
+		f.maxFields = max(f.maxFields, width)
+	}
+	f.Sure = len(rows) == maxSampleRows || first.nonEmpty > 1 && consistencyScore(data, first.nonEmpty) == len(data)
+	linesAboveSecond := linesAboveFirst
+	if len(data) > 0 {
+		linesAboveSecond = f.CountLines(text[:data[0].start])
+	}
+	f.checkHeaderAmbiguity(first, data, linesAboveFirst, linesAboveSecond, dialect)
+	// A preamble looks like a table without a header row, so an ambiguous result is final only with a full sample.
+	f.Sure = f.Sure && (f.Unclear == "" || len(rows) == maxSampleRows)
+	for _, name := range dialect.Numbers {
+		if !slices.ContainsFunc(f.columns, func(c column) bool { return c.name == name }) && len(data) > 0 {
+			return &RowError{Why: fmt.Sprintf("has no column %q, which numbers names: it has %.300s", name, strings.Join(names, ", "))}
+		}
+	}
+	return nil
+}
+
+// buildColumns creates the columns from their names. An unnamed column is called after its position, as in column_3.
+// The second use of a name gets the suffix _2.
+func (f *FileFormat) buildColumns(names []string, dialect Dialect) {
+	used := make(map[string]bool)
+	counts := make(map[string]int)
+	canUseFastPath := f.unitBytes == 1 && f.decoder == nil && !f.crEndsLine && !f.trimsLeadingSpace && f.quotes == ""
+	for _, name := range names {
+		used[name] = true
+	}
+	var renamed []string
+	for i, name := range names {
+		c := column{name: name, unnamed: name == "" && !f.legacy}
+		if c.unnamed {
+			name = fmt.Sprint("column_", i+1)
+		} else {
+			f.minFields = i + 1
+		}
+		counts[name]++
+		if c.unnamed || counts[name] > 1 {
+			c.name = name
+			if !c.unnamed || used[name] {
+				for counts[name] = max(counts[name], 2); used[fmt.Sprint(name, "_", counts[name])]; {
+					counts[name]++
+				}
+				c.name = fmt.Sprint(name, "_", counts[name])
+			}
+			used[c.name], renamed = true, append(renamed, c.name)
+		}
+		c.key, c.numeric = append(appendJSONString(nil, []byte(c.name)), ':'), slices.Contains(dialect.Numbers, c.name)
+		f.columns = append(f.columns, c)
+		if canUseFastPath {
+			f.plainColumns = append(f.plainColumns, newPlainColumn(c))
+		}
+	}
+	if renamed != nil {
+		f.Notes = append(f.Notes, fmt.Sprintf("columns with an empty or repeated name are called %.200s", strings.Join(renamed, ", ")))
+	}
+}
+
+// TooLongReason returns the RowError.Why of a row that exceeds the record size limit, with the remedy.
+func TooLongReason(maxRecordBytes int) string {
+	return fmt.Sprintf("is longer than %d bytes: close its quotes, or raise record-max", maxRecordBytes)
+}
+
+// badQuotesReason returns the RowError.Why of a row with invalid quoting, with the remedy.
+func badQuotesReason(err error, text []byte, dialect Dialect) string {
+	if bytes.Contains(text, []byte(`\"`)) && dialect.Quotes == "" {
+		dialect.Quotes = "backslash"
+		return fmt.Sprintf(`%v: if \" stands for a quote, write %s`, err, dialect)
+	}
+	dialect.Quotes = "none"
+	return fmt.Sprintf("%v: correct it, or write %s if quotes are ordinary characters in this file", err, dialect)
+}
+
+// badEncodingReason returns the RowError.Why of a row that is invalid in the file's encoding, with the remedy.
+func (f *FileFormat) badEncodingReason(dialect Dialect) string {
+	switch {
+	case f.unitBytes == 2:
+		return "has half a character of UTF-16: the file is damaged"
+	case f.decoder != nil:
+		return fmt.Sprintf("is not %s: set encoding to that of the file", dialect.Encoding)
+	}
+	dialect.Encoding = "windows-1252"
+	return fmt.Sprintf("is not UTF-8: name the encoding of the file, as in %s", dialect)
+}

@@ -1,0 +1,190 @@
+package csv
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// This file holds the heuristics that infer the separator and the header row from the first rows of a CSV file.
+// Exported spreadsheets often have titles or comments above the header row. The file does no I/O.
+
+// maxSampleRows is how many non-empty rows are used to detect the format of a file.
+const maxSampleRows = 64
+
+// A sampledRow is a parsed row near the start of a file.
+type sampledRow struct {
+	start, end     int      // its byte range in the file
+	fields         []string // decoded, with surrounding white space trimmed
+	nonEmpty       int      // the number of non-empty fields
+	afterBlankLine bool     // An empty row precedes this one.
+	hasBadQuotes   bool
+}
+
+// sampleRows returns the first non-empty rows of text from offset on.
+func (s *rowSyntax) sampleRows(text []byte, offset int, atEOF bool) (rows []sampledRow) {
+	var r rawRow
+	var buf []byte
+	for blank := false; offset < len(text) && len(rows) < maxSampleRows; {
+		n, err := s.splitRow(&r, text[offset:], atEOF)
+		if n == 0 {
+			break
+		}
+		sampled := sampledRow{start: offset, end: offset + n, afterBlankLine: blank, hasBadQuotes: err != nil}
+		for i := range r.ends {
+			field, _ := s.decodeField(&buf, r.field(i)) // Encoding errors are reported when the row is converted.
+			sampled.fields = append(sampled.fields, strings.Trim(string(field), paddingChars+"\u00a0\ufeff"))
+			if sampled.fields[i] != "" {
+				sampled.nonEmpty++
+			}
+		}
+		blank = sampled.nonEmpty == 0 && err == nil && (!s.legacy || s.lineEndLen(text, offset, atEOF) > 0)
+		if offset += n; !blank {
+			rows = append(rows, sampled)
+		}
+	}
+	return rows
+}
+
+// usesCRLineEnds reports whether the lines of text end with a bare CR. It tolerates a final LF, which an editor may
+// have added.
+func (s *rowSyntax) usesCRLineEnds(text []byte) bool {
+	var cr, lf int
+	quoted := false
+	for offset := 0; offset < len(text); offset += s.unitBytes {
+		switch c := s.charAt(text, offset); {
+		case c == '"':
+			quoted = !quoted
+		case c == '\n' && !quoted:
+			lf++
+		case c == '\r' && !quoted && s.lineEndLen(text, offset, false) == 0:
+			cr++
+		}
+	}
+	return cr > lf && (lf <= 1 || cr > 16*lf)
+}
+
+// commonFieldCount returns the most frequent number of fields among the rows that have more than one. In a tie, the
+// number that occurs first wins.
+func commonFieldCount(rows []sampledRow) (width int) {
+	counts := make(map[int]int)
+	for _, r := range rows {
+		if n := len(r.fields); n > 1 {
+			counts[n]++
+		}
+	}
+	for _, r := range rows {
+		if counts[len(r.fields)] > counts[width] {
+			width = len(r.fields)
+		}
+	}
+	return width
+}
+
+var (
+	valuePattern = regexp.MustCompile(`^[-+$€£]?\d[\d.,:/ TZ+%-]*$`) // a number, an amount, a date or a time
+	yearPattern  = regexp.MustCompile(`^(19|20)\d\d$`)
+)
+
+// looksLikeValue reports whether a field is unlikely to be a column name. Years do not count, because they often are
+// column names.
+func looksLikeValue(field string) bool {
+	return valuePattern.MatchString(field) && !yearPattern.MatchString(field)
+}
+
+// findHeaderRow returns the index of the header row. That is the first row, unless a later row with more fields filled
+// in looks like a header below titles.
+func findHeaderRow(rows []sampledRow) int {
+	width := commonFieldCount(rows)
+	for i := 1; i < len(rows); i++ {
+		if len(rows[i].fields) == width && rows[i].nonEmpty > 1 && isHeaderBelowTitles(rows, i) {
+			return i
+		}
+	}
+	return 0
+}
+
+// hasValueBelow reports whether some non-empty field of the first row has a number or date below it.
+func hasValueBelow(rows []sampledRow) bool {
+	for k := 0; len(rows) > 1 && k < min(len(rows[0].fields), len(rows[1].fields)); k++ {
+		if rows[0].fields[k] != "" && looksLikeValue(rows[1].fields[k]) {
+			return true
+		}
+	}
+	return false
+}
+
+// isHeaderBelowTitles reports whether rows[i] looks like a header row, and the rows above it like titles or comments.
+func isHeaderBelowTitles(rows []sampledRow, i int) bool {
+	r, valuesBelow := rows[i], hasValueBelow(rows[i:])
+	if r.hasBadQuotes || slices.ContainsFunc(r.fields, looksLikeValue) {
+		return false
+	}
+	if top := rows[0]; !r.afterBlankLine && !rows[1].afterBlankLine && len(top.fields) == len(r.fields) && top.fields[0] == "" && top.nonEmpty == len(r.fields)-1 {
+		return false // The first row is the header: pandas and R leave the index column unnamed.
+	}
+	// Among the rows above that are not comments, find the highest number of non-empty fields, and whether any row has
+	// several words.
+	maxNonEmpty, hasPhrase := 0, false
+	for _, above := range rows[:i] {
+		first := strings.Join(above.fields, "")
+		if !strings.HasPrefix(first, "#") || len(above.fields) == len(r.fields) && above.nonEmpty > 1 && !(valuesBelow && strings.HasPrefix(first, "# ")) {
+			maxNonEmpty, hasPhrase = max(maxNonEmpty, above.nonEmpty), hasPhrase || strings.Contains(first, " ")
+		}
+	}
+	switch {
+	case maxNonEmpty >= r.nonEmpty:
+		return false
+	case maxNonEmpty == 0:
+		return true
+	case 2*maxNonEmpty > r.nonEmpty:
+		return r.afterBlankLine && valuesBelow
+	case i > 1 && !r.afterBlankLine && !hasPhrase: // The rows above may be the start of a sparse table.
+		return false
+	}
+	plainTitle := maxNonEmpty == 1 && (hasPhrase || r.nonEmpty > 2) && !strings.ContainsAny(strings.Join(r.fields, ""), ",;")
+	return r.afterBlankLine || valuesBelow || plainTitle && (hasPhrase || len(rows[0].fields) == 1) && i+1 < len(rows) && len(rows[i+1].fields) == len(r.fields)
+}
+
+// consistencyScore returns the number of rows with width fields, minus the number of other rows. One extra empty field
+// at the end of a row is tolerated.
+func consistencyScore(rows []sampledRow, width int) (score int) {
+	for _, r := range rows {
+		if n := len(r.fields); !r.hasBadQuotes && (n == width || n == width+1 && r.fields[width] == "") {
+			score++
+		} else {
+			score--
+		}
+	}
+	return score
+}
+
+// guessSeparator sets s.sep to the separator in seps that gives the most consistent number of fields. It returns the
+// rows from offset on, parsed with that separator, and the index of the header row. Ties go to the separator with fewer
+// title rows, and then to the one with more columns. allowTitles says whether rows may precede the header.
+func (s *rowSyntax) guessSeparator(text []byte, offset int, atEOF bool, seps string, allowTitles bool) (best []sampledRow, headerIndex int) {
+	var bestScore []int
+	chosen := seps[0]
+	for _, sep := range []byte(seps) {
+		s.sep = sep
+		rows, i := s.sampleRows(text, offset, atEOF), 0
+		if allowTitles {
+			i = findHeaderRow(rows)
+		}
+		score := []int{0}
+		if len(rows) > 0 && len(rows[i].fields) > 1 && !rows[i].hasBadQuotes {
+			score = []int{1, consistencyScore(rows[i:], len(rows[i].fields)), -i, len(rows[i].fields)}
+			if sep == ';' || sep == '\t' { // These occur in ordinary text less often than commas do.
+				score = append(score, 1)
+			}
+		}
+		if slices.Compare(score, bestScore) > 0 {
+			best = rows
+			headerIndex = i
+			bestScore = score
+			chosen = sep
+		}
+	}
+	s.sep = chosen
+	return best, headerIndex
+}

@@ -1,0 +1,161 @@
+package endpoint
+
+import (
+	"errors"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/stream"
+)
+
+const (
+	// maxIsolatedFailures is how many records may fail in a row before the endpoint is assumed to be failing all
+	// records. It is therefore also the maximum number of dead letters that result when an endpoint starts to reject
+	// everything.
+	maxIsolatedFailures = 8
+	// maxSuspects is how many failed requests a BlameTracker remembers. It equals the number of unacked records that
+	// the senders of four nodes can hold.
+	maxSuspects = 1 << 14
+)
+
+// An AmbiguousError is a failure, such as a 404, that could be the fault of either the endpoint or the record. Proven,
+// Alone and Ever are delays, measured from the record's first such failure, after which the record is blamed.
+type AmbiguousError struct {
+	Err error
+	// Pause is the delay before the next try, if this failure does not count as an attempt.
+	Pause time.Duration
+	// Proven applies if the endpoint has accepted a request that started after the record's first failure.
+	Proven time.Duration
+	// Alone applies if no such request exists, but only a few records are failing. It is doubled for the only record
+	// that the endpoint has ever received.
+	Alone time.Duration
+	// Ever applies regardless of any evidence. Zero means never.
+	Ever time.Duration
+	// Stands means that no other records are tried while many records are failing with this error.
+	Stands bool
+}
+
+func (e *AmbiguousError) Error() string { return e.Err.Error() }
+
+// ExitCode returns EX_TEMPFAIL, like an error from stream.Retry.
+func (e *AmbiguousError) ExitCode() int { return 75 }
+
+// A BlameTracker distinguishes an endpoint that rejects particular records from one that rejects everything. A wrong
+// URL must not turn every record into a dead letter, and one bad record must not block a run, yet both can produce the
+// same status.
+//
+// The tracker therefore compares requests. A record is blamed if a request that started after its first failure has
+// succeeded, or if it is one of only a few failing records. While many records fail in a row, the endpoint is suspected
+// instead, and they are retried without using up attempts.
+//
+// Requests are ordered by when they started, because a slow success may complete long after the endpoint has broken.
+//
+// The zero value is ready to use, and safe for concurrent use.
+type BlameTracker struct {
+	mu            sync.Mutex // protects all fields below
+	lastStarted   uint64     // the sequence number of the newest request, counted from 1
+	lastSucceeded uint64     // the highest sequence number of a successful request
+	// failureStreak holds the sequence numbers above lastSucceeded at which records failed for the first time, in
+	// ascending order. Only the highest maxIsolatedFailures+1 are retained.
+	failureStreak []uint64
+	suspects      map[requestKey]firstFailure
+}
+
+// A requestKey identifies a record, or a part of one, across retries.
+type requestKey struct {
+	id   stream.ID
+	part string
+}
+
+// A firstFailure records when a request first failed ambiguously.
+type firstFailure struct {
+	failedAt    time.Time
+	lastStarted uint64 // BlameTracker.lastStarted at that time
+}
+
+// A TrackedRequest is the handle for a request between Start and Finish.
+type TrackedRequest struct {
+	requestKey
+	seq     uint64
+	isRetry bool // The same request has failed before.
+}
+
+// Start registers the start of a request for a record, or for the given part of it.
+func (b *BlameTracker) Start(id stream.ID, part string) TrackedRequest {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.lastStarted++
+	_, isRetry := b.suspects[requestKey{id, part}]
+	return TrackedRequest{requestKey{id, part}, b.lastStarted, isRetry}
+}
+
+// A blamedError is an ambiguous failure that has been blamed on its record.
+type blamedError struct {
+	error
+	proven bool // false if the record was blamed only for lack of contrary evidence
+}
+
+// Finish records the outcome of a request, and returns the error that the caller should report. Only an *AmbiguousError
+// is changed. It becomes:
+//
+//   - stream.Poison, a dead letter, if the record is blamed and this is its last attempt;
+//   - stream.Doubt, a failed attempt, if the record is blamed earlier or the endpoint seems to work;
+//   - otherwise stream.Retry or stream.Defer, which do not count as an attempt.
+func (b *BlameTracker) Finish(t TrackedRequest, isLastAttempt bool, err error) error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	ambiguous, isAmbiguous := errors.AsType[*AmbiguousError](err)
+	if !isAmbiguous {
+		if err == nil {
+			b.lastSucceeded = max(b.lastSucceeded, t.seq)
+			b.failureStreak = slices.DeleteFunc(b.failureStreak, func(n uint64) bool { return n < b.lastSucceeded })
+		}
+		if err == nil || stream.IsPoison(err) {
+			delete(b.suspects, t.requestKey)
+		}
+		return err
+	}
+	// cause retains any context that the caller has added to the message, but drops the exit code.
+	first, cause := b.recordFailure(t), errors.New(err.Error())
+	waited := time.Since(first.failedAt)
+	endpointHealthy := b.lastSucceeded > 0 && len(b.failureStreak) <= maxIsolatedFailures
+	proven := b.lastSucceeded > first.lastStarted && waited >= ambiguous.Proven || ambiguous.Ever > 0 && waited >= ambiguous.Ever
+	blamed := proven || endpointHealthy && waited >= ambiguous.Alone || len(b.failureStreak) == 1 && waited >= 2*ambiguous.Alone
+	switch {
+	case blamed && isLastAttempt:
+		delete(b.suspects, t.requestKey)
+		return stream.Poison(&blamedError{cause, proven})
+	case blamed, endpointHealthy, b.lastSucceeded > first.lastStarted:
+		return stream.Doubt(ambiguous.Pause, cause)
+	case ambiguous.Stands && len(b.failureStreak) > maxIsolatedFailures:
+		return stream.Retry(0, cause)
+	}
+	return stream.Defer(ambiguous.Pause, cause)
+}
+
+// recordFailure returns the first failure of a request, and registers this one if there was none. b.mu must be held.
+func (b *BlameTracker) recordFailure(t TrackedRequest) firstFailure {
+	s, known := b.suspects[t.requestKey]
+	if known {
+		return s
+	}
+	if b.suspects == nil {
+		b.suspects = make(map[requestKey]firstFailure)
+	}
+	if len(b.suspects) == maxSuspects {
+		for other := range b.suspects { // Evict an arbitrary entry. Its delays start over.
+			delete(b.suspects, other)
+			break
+		}
+	}
+	s = firstFailure{time.Now(), b.lastStarted}
+	b.suspects[t.requestKey] = s
+	if t.seq > b.lastSucceeded {
+		i, _ := slices.BinarySearch(b.failureStreak, t.seq)
+		if b.failureStreak = slices.Insert(b.failureStreak, i, t.seq); len(b.failureStreak) > maxIsolatedFailures+1 {
+			b.failureStreak = slices.Delete(b.failureStreak, 0, 1)
+		}
+	}
+	return s
+}

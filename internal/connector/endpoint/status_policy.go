@@ -1,0 +1,57 @@
+package endpoint
+
+import (
+	"errors"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/urltemplate"
+	"weir/node/post"
+	"weir/stream"
+)
+
+const (
+	// maxErrorBodyBytes is how much of an error response is read and searched for secrets. It exceeds the amount that
+	// is shown, so that truncation cannot cut a secret in two and leave its first half visible.
+	maxErrorBodyBytes = 4 << 10
+	// isolatedRejectionDelay is how long the last few records must keep being rejected before they are blamed, when no
+	// later request shows that the endpoint works.
+	isolatedRejectionDelay = 8 * time.Second
+)
+
+// A StatusPolicy maps an endpoint's HTTP responses to errors that tell package stream whether to retry a record or make
+// it a dead letter.
+type StatusPolicy struct {
+	// Dead lists the statuses that make a dead letter, and Retry those that cause a later retry. Both override the
+	// defaults of post.Outcome.
+	Dead, Retry []int
+	Secrets     urltemplate.Secrets // removed from error messages
+}
+
+// Classify returns nil for a 2xx response, and otherwise an error as post.Outcome does, but with secrets redacted. A
+// rejection that could be the fault of either side, such as a 404, is an *AmbiguousError.
+func (p StatusPolicy) Classify(resp *http.Response, body []byte) error {
+	if resp.StatusCode/100 == 2 {
+		return nil
+	}
+	text := p.Secrets.Redact(string(body[:min(len(body), maxErrorBodyBytes)]))
+	text = text[:min(len(text), post.AnswerShown)]
+	redacted := &http.Response{StatusCode: resp.StatusCode, Status: p.Secrets.Redact(resp.Status), Header: resp.Header}
+	message := redacted.Status
+	if words := strings.Fields(strings.ToValidUTF8(text, "?")); len(words) > 0 {
+		message += ": " + strings.Join(words, " ")
+	}
+	switch {
+	case slices.Contains(p.Dead, resp.StatusCode):
+		return stream.Poison(errors.New(message))
+	case slices.Contains(p.Retry, resp.StatusCode):
+		return stream.Defer(post.RetryAfter(resp, time.Now()), errors.New(message))
+	}
+	err := post.Outcome(redacted, []byte(text), time.Now())
+	if after, _ := stream.RetryAfter(err); post.IsRefusal(resp.StatusCode) {
+		return &AmbiguousError{Err: errors.New(err.Error()), Pause: after, Alone: isolatedRejectionDelay}
+	}
+	return err
+}

@@ -1,0 +1,75 @@
+package fileseries
+
+import (
+	"regexp/syntax"
+	"slices"
+	"strings"
+)
+
+// Meets is an overlap test. It reports whether a regular expression matches the start of any name that the series can
+// produce from its template. weir uses it to find patterns in a pipeline that would match a sink's own outputs. The
+// assertions \b and \B are assumed to hold.
+func (s Series) Meets(expr string) bool {
+	namesProg, exprProg := compileProgram(s.nameRegexp().String()), compileProgram("(?:"+expr+")(?s:.*)")
+	if namesProg == nil || exprProg == nil {
+		return false
+	}
+	// Intersect the two automata: search all pairs of instructions that the same text can lead to, for a pair in which
+	// both match.
+	type pair struct {
+		pc    [2]uint32 // the instruction index in each program
+		atEnd bool      // a $ has been passed, so no more text may follow
+	}
+	visited := make(map[pair]bool)
+	var reachesMatch func(pair) bool
+	reachesMatch = func(p pair) bool {
+		if visited[p] {
+			return false
+		}
+		visited[p] = true
+		a, b := &namesProg.Inst[p.pc[0]], &exprProg.Inst[p.pc[1]]
+		for side, inst := range []*syntax.Inst{a, b} {
+			next, alternative := p, p
+			next.pc[side] = inst.Out
+			alternative.pc[side] = inst.Arg
+			switch inst.Op {
+			case syntax.InstAlt, syntax.InstAltMatch:
+				return reachesMatch(next) || reachesMatch(alternative)
+			case syntax.InstCapture, syntax.InstNop:
+				return reachesMatch(next)
+			case syntax.InstEmptyWidth:
+				next.atEnd = p.atEnd || syntax.EmptyOp(inst.Arg)&(syntax.EmptyEndText|syntax.EmptyEndLine) != 0
+				return reachesMatch(next)
+			}
+		}
+		if a.Op == syntax.InstMatch && b.Op == syntax.InstMatch {
+			return true
+		}
+		overlap := slices.ContainsFunc(a.Rune, b.MatchRune) || slices.ContainsFunc(b.Rune, a.MatchRune) // If two ranges overlap, one contains a bound of the other.
+		return overlap && !p.atEnd && reachesMatch(pair{pc: [2]uint32{a.Out, b.Out}})
+	}
+	return reachesMatch(pair{pc: [2]uint32{uint32(namesProg.Start), uint32(exprProg.Start)}})
+}
+
+// compileProgram compiles a regular expression into its instructions. It returns nil if the expression is invalid.
+func compileProgram(expr string) *syntax.Prog {
+	re, err := syntax.Parse(expr, syntax.Perl)
+	if err != nil {
+		return nil
+	}
+	prog, _ := syntax.Compile(re.Simplify()) // Compile never fails.
+	return prog
+}
+
+// Typical returns the series with a fixed sample value in place of {node} and of each {json:PATH}. An expression that
+// matches this series does not depend on particular values of the fields.
+func (s Series) Typical() Series {
+	tokens := tokenize(s.Name)
+	for i, t := range tokens {
+		if isFieldPlaceholder(t) || t == nodePlaceholder {
+			tokens[i] = "x"
+		}
+	}
+	s.Name = strings.Join(tokens, "")
+	return s
+}

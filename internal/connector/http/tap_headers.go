@@ -1,0 +1,56 @@
+package http
+
+// This file implements the headers setting of the HTTP tap, which copies selected request headers into each record.
+
+import (
+	"net/http"
+	"strings"
+
+	"golang.org/x/net/http/httpguts"
+
+	"weir/internal/configkey"
+)
+
+// These limits leave space in a record for the headers that weir adds itself.
+const (
+	maxForwardedHeaders     = 16
+	maxForwardedHeaderBytes = 3 << 10 // the total size of names and values
+)
+
+// readHeaderNames parses the list of header names. It returns them in lower case, without duplicates, and separated by
+// spaces.
+func readHeaderNames(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	names, err := configkey.DecodeList(d, n, key, "[X-Signature]", func(v configkey.Node) (string, error) {
+		name, _ := configkey.Scalar(v)
+		switch lower := strings.ToLower(name); {
+		case !httpguts.ValidHeaderFieldName(name):
+			return "", d.Errorf(v, "%q is no name of a header", name)
+		case strings.HasPrefix(lower, "weir-"), lower == "host", lower == "path":
+			return "", d.Errorf(v, "weir itself sets the header %s of a record, so a client may not", lower)
+		default:
+			return lower, nil
+		}
+	})
+	if err == nil && len(names) > maxForwardedHeaders {
+		err = d.Errorf(n, "headers has %d names, it can have %d", len(names), maxForwardedHeaders)
+	}
+	return strings.Join(configkey.SortedUnique(names), " "), err
+}
+
+// forwardedHeaders returns those of the named headers that req has, and whether they fit in maxForwardedHeaderBytes.
+// The values of a repeated header are joined by commas.
+func forwardedHeaders(req *http.Request, names []string) (header map[string]string, fits bool) {
+	size := 0
+	for _, name := range names {
+		values := req.Header.Values(name)
+		if len(values) == 0 {
+			continue
+		}
+		if header == nil {
+			header = make(map[string]string)
+		}
+		header[name] = strings.Join(values, ", ")
+		size += len(name) + len(header[name])
+	}
+	return header, size <= maxForwardedHeaderBytes
+}

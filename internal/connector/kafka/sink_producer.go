@@ -1,0 +1,199 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"weir/internal/base/wait"
+)
+
+// maxRoundBytes is the size limit of a round, unless it consists of a single larger message. It is below the batch size
+// of 1 MB that brokers accept by default.
+const maxRoundBytes = 960_000
+
+// orderedProducer writes the sink's messages to the brokers, and keeps them in order even when some fail.
+//
+// It sends messages in rounds. A round has at most one record batch per partition, which a broker accepts or rejects
+// atomically. The next round starts only when every message of this one has been acknowledged or rejected, so no
+// message overtakes another. A rejected batch is bisected to find the messages at fault, so the producer need not know
+// the brokers' size limit.
+type orderedProducer struct {
+	*clientFactory
+	client       *kgo.Client     // nil before the first use and after a failure
+	router       *topicRouter    // nil if the sink has a single topic
+	primedTopics map[string]bool // the topics whose partitions the client has discovered, keyed by outgoingMessage.topic
+	roundLimit   int             // in bytes; lowered if the topic accepts only smaller batches
+	records      []kgo.Record    // reused by every round
+
+	// retryReason is the error after which produceAll is retrying. It is nil if there is none, and also while the
+	// client retries internally.
+	retryReason atomic.Pointer[error]
+}
+
+// produceAll returns nil once every message has been acknowledged or has its rejection set. It retries until the
+// brokers reject the client itself or ctx is done.
+func (p *orderedProducer) produceAll(ctx context.Context, messages []outgoingMessage) error {
+	defer p.retryReason.Store(nil)
+	pending := make([]*outgoingMessage, len(messages))
+	for i := range messages {
+		pending[i] = &messages[i]
+	}
+	routed := p.router == nil
+	for backoff := (wait.Backoff{Min: minRetryDelay, Max: maxRetryDelay}); len(pending) > 0; {
+		err := p.ensureClient(ctx)
+		if err == nil && !routed {
+			pending, err = p.router.assignTopics(ctx, p.clientFactory, pending)
+			routed = err == nil
+		}
+		if err == nil && len(pending) > 0 {
+			n := p.nextRoundLen(pending)
+			var unresolved []*outgoingMessage
+			if unresolved, err = p.sendAndBisect(ctx, pending[:n]); len(unresolved) > 0 {
+				copy(pending[n-len(unresolved):], slices.Clone(unresolved))
+			}
+			pending = pending[n-len(unresolved):]
+		}
+		if err == nil {
+			continue
+		}
+		p.closeClient() // A new client gets a new producer ID, and has no cached metadata of a deleted topic.
+		routed = p.router == nil
+		if err = p.classifyError(err); isConfigError(err) {
+			return err
+		}
+		p.retryReason.Store(&err)
+		if err := wait.Sleep(ctx, backoff.Next()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// ensureClient creates a client if there is none, after checking that the topic exists. Like the Java client, it is
+// idempotent and partitions by the murmur2 hash of the key.
+func (p *orderedProducer) ensureClient(ctx context.Context) (err error) {
+	if p.client != nil {
+		return nil
+	}
+	if p.router != nil {
+		clear(p.router.exists)
+	} else if _, err := p.probe(ctx); err != nil {
+		return err
+	}
+	p.retryReason.Store(nil)
+	p.primedTopics = make(map[string]bool)
+	p.client, err = p.clientFactory.newClient(kgo.DefaultProduceTopic(p.topic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ManualFlushing(),
+		kgo.ProducerLinger(0), kgo.ProducerBatchMaxBytes(maxBatchBytes), kgo.MaxBufferedRecords(maxRoundBytes))
+	return err
+}
+
+// nextRoundLen returns how many of the pending messages go into the next round. A client that has not yet discovered a
+// topic's partitions would send part of a round early, so the first round for a topic has only one message.
+func (p *orderedProducer) nextRoundLen(pending []*outgoingMessage) int {
+	n := 1
+	primed := p.primedTopics[pending[0].topic]
+	for bytes := pending[0].estimatedSize(); primed && n < len(pending); n++ {
+		if bytes += pending[n].estimatedSize(); bytes > p.roundLimit || p.router != nil && !p.primedTopics[pending[n].topic] {
+			break
+		}
+	}
+	return n
+}
+
+// sendAndBisect sends a round. If the brokers reject batches, it resends their messages in halves until it has isolated
+// the ones at fault. With an error it returns, in order, the messages that are neither acknowledged nor rejected.
+func (p *orderedProducer) sendAndBisect(ctx context.Context, round []*outgoingMessage) (unresolved []*outgoingMessage, err error) {
+	failed, rejection, err := p.sendRound(ctx, round)
+	switch {
+	case err != nil || len(failed) == 0:
+		return failed, err
+	case len(failed) == 1:
+		failed[0].rejection = p.explainRejection(failed[0], rejection)
+		return nil, nil
+	}
+	half := len(failed) / 2
+	if unresolved, err = p.sendAndBisect(ctx, failed[:half]); err != nil {
+		return slices.Concat(unresolved, failed[half:]), err
+	}
+	unresolved, err = p.sendAndBisect(ctx, failed[half:])
+	// If both halves were accepted, only the size of the batch was at fault. Use smaller rounds from here on.
+	if err == nil && !slices.ContainsFunc(failed, func(m *outgoingMessage) bool { return m.rejection != nil }) {
+		bytes := 0
+		for _, m := range failed[:half] {
+			bytes += m.estimatedSize()
+		}
+		p.roundLimit = min(p.roundLimit, bytes)
+	}
+	return unresolved, err
+}
+
+// sendRound produces a round, and returns the messages that were not acknowledged. If err is nil, all of them were in
+// batches that a broker has rejected, and rejection is the reason.
+func (p *orderedProducer) sendRound(ctx context.Context, round []*outgoingMessage) (failed []*outgoingMessage, rejection, err error) {
+	var mu sync.Mutex
+	var outstanding sync.WaitGroup
+	recordErrs := make(map[*kgo.Record]error)
+	promise := func(r *kgo.Record, err error) {
+		if err != nil {
+			mu.Lock()
+			recordErrs[r] = err
+			mu.Unlock()
+		}
+		outstanding.Done()
+	}
+	outstanding.Add(len(round))
+	p.records = slices.Grow(p.records[:0], len(round))[:len(round)]
+	for i, m := range round {
+		p.records[i] = kgo.Record{Topic: m.topic, Key: m.key, Value: m.value, Headers: m.headers}
+		p.client.Produce(ctx, &p.records[i], promise)
+	}
+	if err := p.client.Flush(ctx); err != nil {
+		p.records = nil // The client still references the records, so they cannot be reused.
+		return round, nil, err
+	}
+	outstanding.Wait()
+	if len(recordErrs) == 0 {
+		p.primedTopics[round[0].topic] = true
+	}
+	for i := 0; i < len(round) && len(recordErrs) > 0; i++ {
+		switch recordErr := recordErrs[&p.records[i]]; {
+		case recordErr == nil:
+			continue
+		case isTooLarge(recordErr), errors.Is(recordErr, kerr.InvalidRecord), errors.Is(recordErr, kerr.CorruptMessage) && round[i].key == nil:
+			rejection = recordErr // Before Kafka 2.4, a compacted topic reports a record without a key as corrupt.
+		default:
+			err = recordErr
+		}
+		failed = append(failed, round[i])
+	}
+	return failed, rejection, err
+}
+
+func isTooLarge(err error) bool {
+	return errors.Is(err, kerr.MessageTooLarge) || errors.Is(err, kerr.RecordListTooLarge)
+}
+
+// explainRejection returns the reason that is stored in the dead letter of a rejected message.
+func (p *orderedProducer) explainRejection(m *outgoingMessage, err error) error {
+	switch {
+	case isTooLarge(err):
+		return fmt.Errorf("%s: a record of %d bytes is above the broker's limit: raise the topic's max.message.bytes", p.name, len(m.key)+len(m.value))
+	case m.key == nil:
+		return fmt.Errorf("%s: the broker refuses the record, which has no key: a compacted topic needs one", p.name)
+	}
+	return fmt.Errorf("%s: the broker refuses the record: %w", p.name, err)
+}
+
+func (p *orderedProducer) closeClient() {
+	if p.client != nil {
+		p.client.Close()
+		p.client = nil
+	}
+}

@@ -1,0 +1,139 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/stream"
+)
+
+const (
+	// missingTopicTTL is how long a sink caches the fact that a topic does not exist.
+	missingTopicTTL = 10 * time.Second
+	// maxMissingTopics is how many missing topics within missingTopicTTL stop the sink. Such a number suggests that the
+	// topic name comes from a high-cardinality field, such as an ID.
+	maxMissingTopics = 1000
+)
+
+// topicRouter picks the topic of each message for a sink whose topic name has placeholders, which are filled from the
+// line's fields or its time. weir never creates topics, so the router also checks that each topic exists.
+type topicRouter struct {
+	namer            *fileseries.Namer
+	exists           map[string]bool
+	missing          map[string]error // the rejection for each topic that is missing, invalid or not authorized
+	missingClearedAt time.Time
+}
+
+// readSinkTopic parses a topic name that may have placeholders. It validates the name by expanding it with sample
+// values.
+func readSinkTopic(d *configkey.Decoder, n configkey.Node, keyName string) (string, error) {
+	name, err := d.ExpandedText(n, keyName)
+	if err != nil || d.IsUnresolved(name) {
+		return name, err
+	}
+	if err := fileseries.CheckName(name); err != nil {
+		return "", d.Errorf(n, "topic: %v", err)
+	}
+	if (fileseries.Series{Name: name}).Numbered() {
+		return "", d.Errorf(n, "topic has {n}, which numbers files and objects: leave it out")
+	}
+	sample := *n
+	sample.Value = fileseries.SampleName(connector.Env{Node: "x"}.ExpandNode(name), time.Time{})
+	_, err = readTopic(d, &sample, keyName)
+	return name, err
+}
+
+// openSink creates a sink, and gives it a topicRouter if its topic varies from line to line.
+func openSink(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+	cfg := *s
+	cfg.Topic = env.ExpandNode(cfg.Topic)
+	sink, err := NewSink(cfg, env.Log)
+	if err != nil {
+		return nil, err
+	}
+	if namer := newTopicNamer(s, env); namer != nil {
+		sink.producer.router = &topicRouter{namer: namer, exists: make(map[string]bool)}
+	}
+	return sink, nil
+}
+
+// newTopicNamer returns the namer that expands the topic's placeholders, or nil if the sink has a single topic.
+func newTopicNamer(s *SinkSettings, env connector.SinkEnv) *fileseries.Namer {
+	if topic := env.ExpandNode(s.Topic); fileseries.HasField(topic) || fileseries.HasTime(topic) {
+		return fileseries.NewNamer(topic, env.Time, fileseries.TopicAlphabet).WithZone(env.NameZone())
+	}
+	return nil
+}
+
+// RejectionCheck returns a function that predicts, without a broker, which lines of a record the sink would reject:
+// those from which no topic name can be built. It returns nil for a sink with a single topic. A line that lacks the
+// key is not rejected, but written without one.
+func RejectionCheck(s *SinkSettings, env connector.SinkEnv) connector.RejectFunc {
+	namer := newTopicNamer(s, env)
+	if namer == nil {
+		return nil
+	}
+	var e messageEncoder
+	return func(r *stream.Record) (failed stream.FailedLines) {
+		for _, m := range e.encode([]stream.Record{*r}) {
+			if _, err := namer.Name(m.value, time.Now()); err != nil && isSingleMessage(r) {
+				return stream.FailedLines{{Body: r.Body, Err: err}}
+			} else if err != nil {
+				failed = append(failed, stream.FailedLine{Index: m.lineIndex, Body: slices.Clone(m.value), Err: err})
+			}
+		}
+		return failed
+	}
+}
+
+// assignTopics gives each message either an existing topic or a rejection. It returns the messages that were not
+// rejected, even if it also returns an error.
+func (r *topicRouter) assignTopics(ctx context.Context, factory *clientFactory, pending []*outgoingMessage) (_ []*outgoingMessage, err error) {
+	now := time.Now()
+	if now.Sub(r.missingClearedAt) > missingTopicTTL {
+		r.missing = make(map[string]error)
+		r.missingClearedAt = now
+	}
+	for i := 0; i < len(pending) && err == nil; i++ {
+		m := pending[i]
+		var name []byte
+		if name, m.rejection = r.namer.Name(m.value, now); m.rejection != nil {
+			continue
+		}
+		m.topic = string(name)
+		if !r.exists[m.topic] && r.missing[m.topic] == nil {
+			err = r.checkTopicExists(ctx, *factory, m.topic)
+		}
+		m.rejection = r.missing[m.topic]
+	}
+	return slices.DeleteFunc(pending, func(m *outgoingMessage) bool { return m.rejection != nil }), err
+}
+
+// checkTopicExists asks the brokers whether a topic exists, and caches the result in r.exists or r.missing.
+func (r *topicRouter) checkTopicExists(ctx context.Context, factory clientFactory, topic string) error {
+	if len(r.missing) == maxMissingTopics {
+		return factory.configError(fmt.Errorf("the lines name more than %d topics that do not exist: name them by a field with fewer values", maxMissingTopics))
+	}
+	factory.topic = topic
+	_, err := factory.probeOnce(ctx)
+	if errors.Is(err, errClosedAfterHandshake) {
+		_, err = factory.probe(ctx)
+	}
+	switch code, _ := errors.AsType[*kerr.Error](err); {
+	case err == nil:
+		r.exists[topic] = true
+	case code == kerr.UnknownTopicOrPartition, code == kerr.InvalidTopicException, code == kerr.TopicAuthorizationFailed:
+		r.missing[topic] = fmt.Errorf("it goes to %s, and %w", topic, factory.explainError(err))
+	default:
+		return err
+	}
+	return nil
+}

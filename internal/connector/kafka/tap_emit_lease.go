@@ -1,0 +1,50 @@
+package kafka
+
+// A sink syncs once for each run of consecutive records from the same partition. Under backpressure, readers that emit
+// concurrently interleave their records ever more finely, until nearly every record needs its own sync. To keep the
+// runs long, only one reader of a tap emits at a time, under a lease that is limited in records and in time.
+
+import (
+	"context"
+	"sync/atomic"
+	"time"
+)
+
+const (
+	// maxLeaseRecords is how many records a reader may emit under one lease.
+	maxLeaseRecords = 4096
+	// maxLeaseDuration is when a lease expires, so that a reader that is blocked downstream does not stop the others.
+	maxLeaseDuration = 100 * time.Millisecond
+)
+
+// emitLease is one reader's temporary hold on the tap's emit mutex. It applies only to single records, not to blocks.
+// The zero value is a lease that is not held.
+type emitLease struct {
+	remaining atomic.Int32 // how many more records the lease covers
+	expiry    *time.Timer  // unlocks the mutex after maxLeaseDuration
+}
+
+// admitRecord charges one record to the lease. If the lease is used up or has expired, it waits for a new one.
+func (l *emitLease) admitRecord(ctx context.Context, emitMu contextMutex) error {
+	if l.remaining.Add(-1) >= 0 {
+		return nil
+	}
+	l.release(emitMu)
+	if err := emitMu.lock(ctx); err != nil {
+		return err
+	}
+	l.remaining.Store(maxLeaseRecords - 1)
+	l.expiry = time.AfterFunc(maxLeaseDuration, func() {
+		l.remaining.Store(0)
+		emitMu.unlock()
+	})
+	return nil
+}
+
+// release ends the lease and unlocks emitMu, if the lease is still held.
+func (l *emitLease) release(emitMu contextMutex) {
+	l.remaining.Store(0)
+	if l.expiry != nil && l.expiry.Stop() {
+		emitMu.unlock()
+	}
+}

@@ -1,0 +1,305 @@
+package kafka
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+
+	"weir/stream"
+)
+
+// maxTopics is how many topics one tap may read. Each topic has its own connections and buffers on every node that
+// reads it.
+const maxTopics = 128
+
+// isPattern reports whether an entry of the topic key is a pattern. Kafka allows neither ^ nor * in a topic name.
+func isPattern(entry string) bool {
+	return strings.HasPrefix(entry, "^") || strings.Contains(entry, "*")
+}
+
+// patternToRegexp returns the regular expression for a pattern. As in librdkafka, a pattern that begins with ^ already
+// is a regular expression. In any other pattern, * matches any text.
+func patternToRegexp(entry string) string {
+	if !strings.HasPrefix(entry, "^") {
+		entry = "^" + strings.ReplaceAll(regexp.QuoteMeta(entry), `\*`, ".*") + "$"
+	}
+	return entry
+}
+
+// namesAndPatterns returns the topics that the tap names explicitly, and the regular expressions of its patterns.
+func (s *TapSettings) namesAndPatterns() (names, patterns []string) {
+	if len(s.Topics) == 0 {
+		return []string{s.Topic}, nil
+	}
+	for _, entry := range s.Topics {
+		if isPattern(entry) {
+			patterns = append(patterns, patternToRegexp(entry))
+		} else {
+			names = append(names, entry)
+		}
+	}
+	return names, patterns
+}
+
+// multiTopicTap reads a list of topics, or all topics that match patterns. It delegates each topic to its own Tap, so
+// partition names and positions are the same as if the topic were read alone.
+type multiTopicTap struct {
+	lister   *Tap     // has no topic of its own; lists the topics of the cluster
+	names    []string // the explicitly named topics
+	patterns []*regexp.Regexp
+
+	mu   sync.Mutex
+	taps map[string]*Tap // by topic; created on demand
+	// initialTopics holds the topics that existed when the pipeline first started, or that the cluster's Raft log has
+	// recorded since. `from: latest` applies only to these and to named topics. It is empty until they are known.
+	initialTopics map[string]bool
+	// partitionCounts holds the number of partitions of each topic at the last listing. It is nil before the first.
+	partitionCounts map[string]int
+}
+
+func newMultiTopicTap(cfg TapConfig) (*multiTopicTap, error) {
+	lister, err := NewTap(cfg)
+	if err != nil {
+		return nil, err
+	}
+	lister.name += strings.Join(cfg.Topics, ", ")
+	names, patterns := cfg.namesAndPatterns()
+	t := &multiTopicTap{lister: lister, names: names, taps: make(map[string]*Tap), initialTopics: make(map[string]bool)}
+	for _, pattern := range patterns {
+		re, err := regexp.Compile(pattern)
+		if err != nil {
+			return nil, lister.configError(err)
+		}
+		t.patterns = append(t.patterns, re)
+	}
+	return t, nil
+}
+
+// matchesPattern reports whether any pattern matches a topic. Internal topics such as __consumer_offsets never match.
+func (t *multiTopicTap) matchesPattern(topic string) bool {
+	return !strings.HasPrefix(topic, "__") && slices.ContainsFunc(t.patterns, func(re *regexp.Regexp) bool { return re.MatchString(topic) })
+}
+
+// tapFor returns the tap for a topic name or a partition name. For a topic that is neither named nor matched, it
+// returns the lister, which has no partitions.
+func (t *multiTopicTap) tapFor(partition string) *Tap {
+	topic, _, _ := strings.Cut(partition, "/")
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	named := slices.Contains(t.names, topic)
+	if t.taps[topic] == nil && (named || t.matchesPattern(topic)) {
+		cfg := t.lister.cfg
+		cfg.Topic = topic
+		cfg.Latest = cfg.Latest && (named || len(t.initialTopics) == 0 || t.initialTopics[topic]) // A topic that appeared later has only new records.
+		t.taps[topic] = t.lister.cloneForTopic(cfg)
+	}
+	return cmp.Or(t.taps[topic], t.lister)
+}
+
+// activeTaps returns the taps of the topics that exist, sorted by topic name.
+func (t *multiTopicTap) activeTaps() (taps []*Tap) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, topic := range slices.Sorted(maps.Keys(t.taps)) {
+		if t.partitionCounts == nil || t.partitionCounts[topic] > 0 {
+			taps = append(taps, t.taps[topic])
+		}
+	}
+	return taps
+}
+
+// Conform receives the partitions that the Raft log has for the role, and records their topics as initial topics. It
+// ignores the flag for older nodes, because no older release can read several topics.
+func (t *multiTopicTap) Conform(knownPartitions []string, _ bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, partition := range knownPartitions {
+		topic, _, _ := strings.Cut(partition, "/")
+		t.initialTopics[topic] = true
+	}
+}
+
+// listTopics returns the topics to read, each with its partition count. The count is 0 if the topic's own tap has to
+// query it.
+func (t *multiTopicTap) listTopics(ctx context.Context) (map[string]int, error) {
+	topics := make(map[string]int)
+	for _, name := range t.names {
+		topics[name] = 0
+	}
+	if len(t.patterns) == 0 {
+		return topics, nil
+	}
+	err := t.lister.retryTransient(ctx, waitKeyListing, func() error {
+		meta, err := t.lister.probe(ctx)
+		if err != nil {
+			return err
+		}
+		for topic, partitions := range meta.partitionCounts {
+			if t.matchesPattern(topic) {
+				topics[topic] = partitions
+			}
+		}
+		return nil
+	})
+	return topics, err
+}
+
+// Partitions returns the partition names of all topics.
+func (t *multiTopicTap) Partitions(ctx context.Context) (names []string, _ error) {
+	topics, err := t.listTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if len(topics) > maxTopics {
+		err = t.lister.configError(fmt.Errorf("%d topics match, and a tap reads %d at most: divide them among several taps", len(topics), maxTopics))
+		t.lister.setWaitReason(waitKeyTooManyTopics, err) // A running tap continues, and its status shows why it adds no topics.
+		return nil, err
+	}
+	t.lister.setWaitReason(waitKeyTooManyTopics, nil)
+	t.mu.Lock()
+	previous := t.partitionCounts
+	if len(t.initialTopics) == 0 {
+		for topic := range topics {
+			t.initialTopics[topic] = true
+		}
+	}
+	t.mu.Unlock()
+	if len(topics) == 0 && previous == nil {
+		return nil, t.lister.configError(errors.New("no topic matches: write * for any text, or begin a regular expression with ^"))
+	}
+	if previous == nil {
+		if err := t.markTopicsAddedLater(ctx, topics); err != nil {
+			return nil, err
+		}
+	}
+	for _, topic := range slices.Sorted(maps.Keys(topics)) {
+		if topics[topic] == 0 || previous[topic] == 0 {
+			partitions, err := t.tapFor(topic).Partitions(ctx)
+			if err != nil {
+				return nil, err
+			}
+			topics[topic] = len(partitions)
+		}
+		for i := range topics[topic] {
+			names = append(names, fmt.Sprint(topic, "/", i))
+		}
+	}
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.partitionCounts = topics
+	t.evictAbsentTapsLocked()
+	return names, nil
+}
+
+// markTopicsAddedLater finds the matching topics that appeared while the tap was stopped, so that they are read
+// from their start despite `from: latest`. A topic counts as added later if the group has no offset in it, but has
+// one in another topic of this tap. The check must run before the tap reads, because a first run commits one topic
+// after another.
+func (t *multiTopicTap) markTopicsAddedLater(ctx context.Context, topics map[string]int) error {
+	if cfg := &t.lister.cfg; !cfg.Latest || cfg.Group == "" || len(t.patterns) == 0 {
+		return nil
+	}
+	var committed []string
+	err := t.lister.retryTransient(ctx, waitKeyListing, func() (err error) {
+		committed, err = t.lister.committedTopics(ctx)
+		return err
+	})
+	isNamed := func(topic string) bool { return slices.Contains(t.names, topic) }
+	if !slices.ContainsFunc(committed, isNamed) && !slices.ContainsFunc(committed, t.matchesPattern) {
+		return err
+	}
+	for topic := range topics {
+		if !isNamed(topic) && !slices.Contains(committed, topic) {
+			t.tapFor(topic).addedLater.Store(true)
+		}
+	}
+	return nil
+}
+
+// Shared implements stream.SharedTap.
+func (t *multiTopicTap) Shared() bool { return true }
+
+// Grows implements stream.GrowingTap. An unbounded tap also reads topics and partitions that are added while it runs.
+func (t *multiTopicTap) Grows() bool { return t.lister.Grows() }
+
+// Beside implements stream.GrowingTap. It forwards the position of an existing partition to the tap of its topic.
+// A position identifies its topic only by ID.
+func (t *multiTopicTap) Beside(position stream.Position) {
+	pos, _ := parsePosition(position)
+	t.mu.Lock()
+	taps := slices.Collect(maps.Values(t.taps))
+	t.mu.Unlock()
+	for _, tap := range taps {
+		if pos.topicID != 0 && pos.topicID == tap.topicID.Load() {
+			tap.Beside(position)
+		}
+	}
+}
+
+// Open implements stream.Tap.
+func (t *multiTopicTap) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	return t.tapFor(partition).Open(ctx, partition, after)
+}
+
+// Again implements stream.Comparer. It rereads a partition from the first of its current positions.
+func (t *multiTopicTap) Again(ctx context.Context, partition string, first stream.Position) (stream.Reader, error) {
+	return t.tapFor(partition).Again(ctx, partition, first)
+}
+
+// Beyond implements stream.RereadTap. It returns a tap that continues after the given read history.
+func (t *multiTopicTap) Beyond(history []byte) stream.Tap {
+	return multiTopicTapWithHistory{t, history}
+}
+
+// multiTopicTapWithHistory is a multiTopicTap that opens a partition without a position where its read history ends.
+type multiTopicTapWithHistory struct {
+	*multiTopicTap
+	history []byte
+}
+
+func (t multiTopicTapWithHistory) Open(ctx context.Context, partition string, after stream.Position) (stream.Reader, error) {
+	return t.tapFor(partition).Beyond(t.history).Open(ctx, partition, after)
+}
+
+// Ledger implements stream.RereadTap. It returns the partition's read history up to a position.
+func (t *multiTopicTap) Ledger(ctx context.Context, partition string, history []byte, position stream.Position) ([]byte, error) {
+	return t.tapFor(partition).Ledger(ctx, partition, history, position)
+}
+
+// Unread implements stream.RereadTap.
+func (t *multiTopicTap) Unread(ctx context.Context, partition string, history []byte) (bool, error) {
+	return t.tapFor(partition).Unread(ctx, partition, history)
+}
+
+// Input implements stream.RereadTap. For a topic of an earlier run that has been deleted it returns zero, which means
+// that the partition no longer belongs to this tap.
+func (t *multiTopicTap) Input(partition string) stream.Input {
+	tap := t.tapFor(partition)
+	t.mu.Lock()
+	deleted := t.partitionCounts != nil && t.initialTopics[tap.topic] && t.partitionCounts[tap.topic] == 0
+	t.mu.Unlock()
+	if deleted {
+		return stream.Input{}
+	}
+	return tap.Input(partition)
+}
+
+// Lag implements stream.LagTap.
+func (t *multiTopicTap) Lag(ctx context.Context, partition string, acked stream.Position) (stream.Lag, error) {
+	return t.tapFor(partition).Lag(ctx, partition, acked)
+}
+
+// Waits returns the first reason for which the lister or any topic is waiting for the brokers, or "" if none is.
+func (t *multiTopicTap) Waits() string {
+	reason := t.lister.Waits()
+	for _, tap := range t.activeTaps() {
+		reason = cmp.Or(reason, tap.Waits())
+	}
+	return reason
+}

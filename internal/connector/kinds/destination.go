@@ -1,0 +1,55 @@
+package kinds
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"weir/internal/base/fieldpath"
+)
+
+// DescribeDestination names the table or stream to which a sink writes, for use in a message.
+func DescribeDestination(s *Sink) string {
+	switch {
+	case s.SQLite != nil:
+		return "table " + s.SQLite.Table + " of " + s.SQLite.File
+	case s.Postgres != nil:
+		return "table " + s.Postgres.Table
+	case s.Redis != nil:
+		return "stream " + s.Redis.Stream
+	}
+	return "its destination"
+}
+
+// UpsertKeyFunc returns a function that appends the upsert key of the row that the sink would make of a line, formatted
+// as in user="ann". tableID identifies the table and its key columns, so it differs between sinks if either differs.
+func UpsertKeyFunc(s *Sink) (tableID string, appendKey func(dst, line []byte, header map[string]string) []byte) {
+	var columns map[string]string
+	var key []string
+	if s.SQLite != nil {
+		tableID, columns, key = s.SQLite.Table, s.SQLite.Columns, s.SQLite.Upsert
+	} else if s.Postgres != nil {
+		tableID, columns, key = s.Postgres.Table, s.Postgres.Columns, s.Postgres.Upsert
+	}
+	paths := make([]fieldpath.Path, len(key))
+	for i, name := range key {
+		paths[i] = fieldpath.Parse(strings.TrimPrefix(columns[name], "json:"))
+	}
+	return fmt.Sprint(tableID, key), func(dst, line []byte, header map[string]string) []byte {
+		for i, name := range key {
+			if i > 0 {
+				dst = append(dst, ' ')
+			}
+			dst = append(append(dst, name...), '=')
+			switch source, rest, _ := strings.Cut(columns[name], ":"); source {
+			case "json":
+				dst = fieldpath.AppendCanonicalKey(dst, paths[i].Find(line))
+			case "header":
+				dst = strconv.AppendQuote(dst, header[rest])
+			default:
+				dst = strconv.AppendQuote(dst, string(line))
+			}
+		}
+		return dst
+	}
+}

@@ -1,0 +1,197 @@
+package parquet
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"math/bits"
+
+	"github.com/parquet-go/parquet-go/format"
+)
+
+// maxPageEntries limits the entries of a page, because a few bytes of run-length encoding can claim any number of them.
+const maxPageEntries = 64 << 20
+
+// levels holds Parquet's definition and repetition levels, which say where in the nesting an entry of a column belongs.
+// def counts the optional and repeated fields on the entry's path that are present. rep is the depth of the list that
+// the entry continues, or 0 if the entry starts a row.
+type levels struct{ def, rep uint8 }
+
+// columnReader is a cursor over the entries of one leaf column of a Parquet file, which it decodes a page at a time.
+// Every entry has levels, but only those with the maximum definition level have a value. The others stand for a null or
+// an empty list somewhere on the column's path.
+type columnReader struct {
+	name      string
+	index     int // the column's position among the chunks of a row group
+	typ       format.Type
+	width     int // bytes per value; 0 for variable-length values
+	maxLevels levels
+	render    renderer
+
+	chunk            chunkReader
+	remainingEntries int64       // in the pages of the chunk after the current one
+	dictionary       valueBuffer // already rendered as JSON
+
+	defs, reps  []uint8 // the levels of each entry in the current page
+	nextEntry   int     // index into defs and reps
+	values      valueBuffer
+	dictIndexes []uint32 // the page's values as indexes into dictionary; empty if they are in values
+	nextValue   int      // index into values or dictIndexes
+}
+
+// startChunk moves the cursor to the start of a column chunk, reusing the buffers.
+func (c *columnReader) startChunk(in Input, chunkInfo *columnChunk) error {
+	m := &chunkInfo.MetaData
+	first := firstPageOffset(m)
+	switch {
+	case chunkInfo.CryptoMetadata.Value != nil:
+		return rejectionError(fmt.Sprintf("has the encrypted column %q: name the others in columns", c.name))
+	case chunkInfo.FilePath != "":
+		return rejectionError("has only the metadata of other Parquet files: leave it out of the pattern")
+	case m.Type != c.typ || first < 0 || m.TotalCompressedSize < 0 || m.TotalCompressedSize > in.Size-first:
+		return fmt.Errorf("the footer is wrong about the column %q", c.name)
+	}
+	c.chunk = chunkReader{file: in.File, codec: m.Codec, offset: first, unreadBytes: m.TotalCompressedSize, buf: c.chunk.buf[:0], decompressed: c.chunk.decompressed}
+	c.remainingEntries = m.NumValues
+	c.nextEntry = len(c.defs)
+	c.dictionary.offsets = c.dictionary.offsets[:0]
+	return nil
+}
+
+func (c *columnReader) atEnd() bool { return c.nextEntry == len(c.defs) && c.remainingEntries == 0 }
+
+// ensureEntry makes sure that the cursor is at an entry, reading further pages if necessary.
+func (c *columnReader) ensureEntry() error {
+	if c.nextEntry < len(c.defs) {
+		return nil
+	}
+	return c.advancePage()
+}
+
+// advancePage reads pages until it finds one that has entries.
+func (c *columnReader) advancePage() error {
+	for c.nextEntry == len(c.defs) {
+		if c.remainingEntries <= 0 {
+			return fmt.Errorf("the column %q has too few values", c.name)
+		}
+		if err := c.readPage(); err != nil {
+			return fmt.Errorf("column %q: %w", c.name, err)
+		}
+	}
+	return nil
+}
+
+// appendValue consumes the current entry, which must have a value, and appends that value as JSON.
+func (c *columnReader) appendValue(dst []byte) []byte {
+	i := c.nextValue
+	c.nextValue++
+	c.nextEntry++
+	if len(c.dictIndexes) > 0 {
+		return append(dst, c.dictionary.at(int(c.dictIndexes[i]))...)
+	}
+	return c.render(dst, c.values.at(i))
+}
+
+func (c *columnReader) readPage() error {
+	h, data, err := c.chunk.nextPage()
+	if err != nil {
+		return err
+	}
+	if h.Type == format.DataPageV2 {
+		return c.readDataPageV2(&h.DataPageHeaderV2.V, data, int(h.UncompressedPageSize))
+	}
+	data, err = c.chunk.decompress(data, int(h.UncompressedPageSize))
+	switch {
+	case err != nil:
+		return err
+	case h.Type == format.DictionaryPage:
+		return c.readDictionary(data, int(h.DictionaryPageHeader.V.NumValues))
+	case h.Type == format.DataPage:
+		return c.readDataPageV1(&h.DataPageHeader.V, data)
+	}
+	return nil
+}
+
+// readDictionary decodes a dictionary page with n values, and renders each value as JSON once.
+func (c *columnReader) readDictionary(data []byte, n int) error {
+	if n < 0 || n > maxPageEntries {
+		return errCorruptPage
+	}
+	if err := c.decodeValues(format.Plain, data, n); err != nil {
+		return err
+	}
+	d := &c.dictionary
+	d.data = d.data[:0]
+	d.offsets = append(d.offsets[:0], 0)
+	for i := range n {
+		d.data = c.render(d.data, c.values.at(i))
+		d.offsets = append(d.offsets, uint32(len(d.data)))
+		if len(d.data) > maxPageBytes {
+			return rejectionError(fmt.Sprintf("has a Parquet dictionary above %d MiB: write it with smaller row groups", maxPageBytes>>20))
+		}
+	}
+	return nil
+}
+
+// readDataPageV1 decodes a decompressed version 1 data page, in which each sequence of levels starts with its length.
+func (c *columnReader) readDataPageV1(h *format.DataPageHeader, data []byte) error {
+	if c.maxLevels.rep > 0 && h.RepetitionLevelEncoding != format.RLE || c.maxLevels.def > 0 && h.DefinitionLevelEncoding != format.RLE {
+		return unsupportedEncodingError(format.BitPacked)
+	}
+	var reps, defs []byte
+	if c.maxLevels.rep > 0 {
+		reps, data = cutLengthPrefixed(data)
+	}
+	if c.maxLevels.def > 0 {
+		defs, data = cutLengthPrefixed(data)
+	}
+	return c.readEntries(int(h.NumValues), reps, defs, h.Encoding, data)
+}
+
+// readDataPageV2 decodes a version 2 data page, in which only the values are compressed. size is the page's
+// uncompressed size.
+func (c *columnReader) readDataPageV2(h *format.DataPageHeaderV2, page []byte, size int) (err error) {
+	reps, defs := int(h.RepetitionLevelsByteLength), int(h.DefinitionLevelsByteLength)
+	if reps < 0 || defs < 0 || defs > len(page)-reps {
+		return errCorruptPage
+	}
+	data := page[reps+defs:]
+	if !h.IsCompressed.Valid || h.IsCompressed.V {
+		if data, err = c.chunk.decompress(data, size-reps-defs); err != nil {
+			return err
+		}
+	}
+	return c.readEntries(int(h.NumValues), page[:reps], page[reps:reps+defs], h.Encoding, data)
+}
+
+// readEntries decodes the levels and the values of a page with n entries, and moves the cursor to the first of them.
+func (c *columnReader) readEntries(n int, reps, defs []byte, encoding format.Encoding, data []byte) (err error) {
+	if n < 0 || int64(n) > min(c.remainingEntries, maxPageEntries) {
+		return errCorruptPage
+	}
+	var repErr, defErr error
+	c.reps, repErr = decodeRLE(c.reps, reps, bits.Len8(c.maxLevels.rep), n)
+	c.defs, defErr = decodeRLE(c.defs, defs, bits.Len8(c.maxLevels.def), n)
+	c.remainingEntries -= int64(n)
+	c.nextEntry = 0
+	c.nextValue = 0
+	c.dictIndexes = c.dictIndexes[:0]
+	present := bytes.Count(c.defs, []byte{c.maxLevels.def})
+	switch {
+	case repErr != nil || defErr != nil || present == 0:
+		return cmp.Or(repErr, defErr)
+		//lint:ignore SA1019 Writers still use this name for a dictionary.
+	case encoding != format.RLEDictionary && encoding != format.PlainDictionary:
+		return c.decodeValues(encoding, data, present)
+	case len(data) == 0:
+		return errCorruptPage
+	}
+	c.dictIndexes, err = decodeRLE(c.dictIndexes, data[1:], int(data[0]), present)
+	for _, i := range c.dictIndexes {
+		if i >= uint32(c.dictionary.count()) {
+			return errors.New("a value is not in the dictionary")
+		}
+	}
+	return err
+}

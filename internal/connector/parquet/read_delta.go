@@ -1,0 +1,113 @@
+package parquet
+
+// This file decodes Parquet's three delta encodings: DELTA_BINARY_PACKED, DELTA_LENGTH_BYTE_ARRAY and DELTA_BYTE_ARRAY.
+// Unlike the decoders of parquet-go, these never allocate memory merely because the input claims a size. The file does
+// no I/O.
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+
+	"github.com/parquet-go/parquet-go/format"
+)
+
+// decodeDeltas decodes the values of a page in one of the delta encodings into c.values.
+func (c *columnReader) decodeDeltas(e format.Encoding, data []byte) error {
+	ints, data, err := decodeDeltaInts(data, len(c.defs))
+	switch v := &c.values; {
+	case err != nil:
+		return err
+	case e == format.DeltaBinaryPacked && (c.typ == format.Int32 || c.typ == format.Int64):
+		for i, n := range ints {
+			v.data = binary.LittleEndian.AppendUint64(v.data, uint64(n))[:(i+1)*v.width]
+		}
+		return nil
+	case e == format.DeltaLengthByteArray && c.typ == format.ByteArray:
+		return v.appendPrefixCoded(make([]int64, len(ints)), ints, data)
+	case e == format.DeltaByteArray:
+		suffixes, data, err := decodeDeltaInts(data, len(ints))
+		if err != nil {
+			return err
+		}
+		return v.appendPrefixCoded(ints, suffixes, data)
+	}
+	return errCorruptPage
+}
+
+// appendPrefixCoded adds prefix-compressed values. Value i consists of the first prefixes[i] bytes of the previous
+// value, followed by the next suffixes[i] bytes of data. All lengths are validated before anything is allocated.
+func (v *valueBuffer) appendPrefixCoded(prefixes, suffixes []int64, data []byte) error {
+	total, prevLen, remaining := 0, 0, len(data)
+	for i := range suffixes {
+		prefix, suffix := int(int32(prefixes[i])), int(int32(suffixes[i]))
+		if prefix < 0 || prefix > prevLen || suffix < 0 || suffix > remaining || v.width > 0 && prefix+suffix != v.width {
+			return errCorruptPage
+		}
+		prevLen = prefix + suffix
+		remaining -= suffix
+		total += prevLen
+		if total > maxPageBytes {
+			return rejectionError(fmt.Sprintf("has a Parquet page with values above %d MiB: write it with smaller row groups", maxPageBytes>>20))
+		}
+	}
+	v.offsets = append(v.offsets, 0)
+	for i := range suffixes {
+		previous := v.data[v.offsets[max(0, i-1)]:]
+		v.data = append(append(v.data, previous[:int32(prefixes[i])]...), data[:int32(suffixes[i])]...)
+		data = data[int32(suffixes[i]):]
+		v.offsets = append(v.offsets, uint32(len(v.data)))
+	}
+	return nil
+}
+
+// decodeDeltaInts decodes a DELTA_BINARY_PACKED sequence of at most limit integers from the start of data, and returns
+// the remaining bytes too. For 32-bit integers, only the low 32 bits of each result are meaningful.
+func decodeDeltaInts(data []byte, limit int) (ints []int64, rest []byte, _ error) {
+	valid := true
+	readUvarint := func() uint64 {
+		n, size := binary.Uvarint(data)
+		valid = valid && size > 0
+		data = data[max(0, size):]
+		return n
+	}
+	readZigzag := func() int64 {
+		n := readUvarint()
+		return int64(n>>1) ^ -int64(n&1)
+	}
+	perBlock := readUvarint()
+	miniblocks := readUvarint()
+	count := readUvarint()
+	last := readZigzag()
+	if !valid || count > uint64(limit) || perBlock > math.MaxInt32 || miniblocks == 0 || miniblocks > perBlock || perBlock%(8*miniblocks) != 0 {
+		return nil, nil, errCorruptPage
+	}
+	perMiniblock := perBlock / miniblocks
+	for ints = append(ints, last); len(ints) < int(count); {
+		minDelta := readZigzag()
+		if !valid || int(miniblocks) > len(data) {
+			return nil, nil, errCorruptPage
+		}
+		widths := data[:miniblocks]
+		data = data[miniblocks:]
+		for i := 0; i < len(widths) && len(ints) < int(count); i++ {
+			width, n := uint64(widths[i]), min(perMiniblock, count-uint64(len(ints)))
+			if width > 64 || n*width > 8*uint64(len(data)) {
+				return nil, nil, errCorruptPage
+			}
+			for k := range n {
+				last += minDelta + int64(bitsAt(data, k*width, width))
+				ints = append(ints, last)
+			}
+			data = data[min(perMiniblock*width/8, uint64(len(data))):] // Some writers do not pad the last miniblock.
+		}
+	}
+	return ints[:count], data, nil
+}
+
+// bitsAt returns the little-endian number of width bits that starts at the given bit offset in data.
+func bitsAt(data []byte, bit, width uint64) uint64 {
+	var b [9]byte
+	copy(b[:], data[bit/8:])
+	return (binary.LittleEndian.Uint64(b[:])>>(bit%8) | uint64(b[8])<<(64-bit%8)) & (1<<width - 1)
+}

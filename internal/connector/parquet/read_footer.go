@@ -1,0 +1,31 @@
+package parquet
+
+import "github.com/parquet-go/parquet-go/format"
+
+// fileFooter is the subset of a Parquet footer (format.FileMetaData in parquet-go) that reading requires. The other
+// fields are skipped, because parquet-go rejects some valid content in them, such as a metadata key without a value.
+type fileFooter struct {
+	Schema    []format.SchemaElement `thrift:"2,required"`
+	NumRows   int64                  `thrift:"3,required"`
+	RowGroups []rowGroup             `thrift:"4,required"`
+}
+
+type rowGroup struct {
+	Columns []columnChunk `thrift:"1,required"`
+	NumRows int64         `thrift:"3,required"`
+}
+
+type columnChunk struct {
+	FilePath       string                      `thrift:"1,optional"`
+	MetaData       chunkMetadata               `thrift:"3,optional"`
+	CryptoMetadata format.ColumnCryptoMetaData `thrift:"8,optional"`
+}
+
+type chunkMetadata struct {
+	Type                 format.Type             `thrift:"1,required"`
+	Codec                format.CompressionCodec `thrift:"4,required"`
+	NumValues            int64                   `thrift:"5,required"`
+	TotalCompressedSize  int64                   `thrift:"7,required"`
+	DataPageOffset       int64                   `thrift:"9,required"`
+	DictionaryPageOffset int64                   `thrift:"11,optional"`
+}

@@ -1,0 +1,117 @@
+package parquet
+
+// This file renders the dates, times and intervals of a Parquet file as JSON, in the same format as DuckDB with its
+// time zone set to UTC. It does no I/O.
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+	"time"
+
+	"github.com/parquet-go/parquet-go/format"
+)
+
+const (
+	secondsPerDay = 24 * 60 * 60
+	// julianEpoch is the Julian day number of 1970-01-01.
+	julianEpoch = 2440588
+)
+
+// timeRenderer returns the renderer for a time or timestamp column, which formats each value with appendTime and adds
+// the quotes. It returns nil if the unit is unknown.
+func timeRenderer(unit format.TimeUnit, utc bool, appendTime func(dst []byte, n int64, unit time.Duration) []byte) renderer {
+	if unit.Value == nil {
+		return nil
+	}
+	suffix := `"`
+	if utc {
+		suffix = `+00"`
+	}
+	return func(dst, v []byte) []byte {
+		if literal := infinityLiteral(decodeInt(v), math.MaxInt64); literal != "" {
+			return append(dst, literal...)
+		}
+		return append(appendTime(append(dst, '"'), decodeInt(v), unit.Value.Duration()), suffix...)
+	}
+}
+
+// infinityLiteral returns the JSON for the values ±maxValue, which stand for infinite times, and "" for any other
+// value.
+func infinityLiteral(n, maxValue int64) string {
+	switch n {
+	case maxValue:
+		return `"infinity"`
+	case -maxValue:
+		return `"-infinity"`
+	}
+	return ""
+}
+
+func appendDate(dst, v []byte) []byte {
+	if literal := infinityLiteral(decodeInt(v), math.MaxInt32); literal != "" {
+		return append(dst, literal...)
+	}
+	return append(appendCalendarDate(append(dst, '"'), time.Unix(decodeInt(v)*secondsPerDay, 0)), '"')
+}
+
+// appendInt96 appends a legacy timestamp of Spark and Impala, which consists of the nanoseconds within the day and the
+// Julian day number.
+func appendInt96(dst, v []byte) []byte {
+	t := time.Unix((decodeInt(v[8:])-julianEpoch)*secondsPerDay, decodeInt(v[:8]))
+	return append(appendTimestamp(append(dst, '"'), t), '"')
+}
+
+func appendTimestamp(dst []byte, t time.Time) []byte {
+	seconds := (t.Unix()%secondsPerDay + secondsPerDay) % secondsPerDay
+	return appendTimeOfDay(append(appendCalendarDate(dst, t), ' '), time.Duration(seconds)*time.Second+time.Duration(t.Nanosecond()))
+}
+
+func appendCalendarDate(dst []byte, t time.Time) []byte {
+	year, month, day := t.UTC().Date()
+	if year < 1 {
+		return fmt.Appendf(dst, "%04d-%02d-%02d (BC)", 1-year, month, day)
+	}
+	dst = appendPadded(dst, int64(year), 1000)
+	dst = appendPadded(append(dst, '-'), int64(month), 10)
+	return appendPadded(append(dst, '-'), int64(day), 10)
+}
+
+func appendTimeOfDay(dst []byte, d time.Duration) []byte {
+	dst = appendPadded(dst, int64(d/time.Hour), 10)
+	dst = appendPadded(append(dst, ':'), int64(d/time.Minute%60), 10)
+	dst = appendPadded(append(dst, ':'), int64(d/time.Second%60), 10)
+	if d%time.Second == 0 {
+		return dst
+	}
+	return bytes.TrimRight(appendPadded(append(dst, '.'), int64(d%time.Second), 1e8), "0")
+}
+
+// appendPadded appends n with leading zeros, so that it has at least as many digits as power, which is a power of ten.
+func appendPadded(dst []byte, n, power int64) []byte {
+	for ; power > max(n, 1); power /= 10 {
+		dst = append(dst, '0')
+	}
+	return strconv.AppendInt(dst, n, 10)
+}
+
+// appendInterval appends an interval, which Parquet stores as months, days and milliseconds.
+func appendInterval(dst, v []byte) []byte {
+	months, days := decodeInt(v[:4]), decodeInt(v[4:8])
+	rest := time.Duration(binary.LittleEndian.Uint32(v[8:])) * time.Millisecond
+	units := [...]string{"year", "month", "day"}
+	dst = append(dst, '"')
+	for i, n := range [...]int64{months / 12, months % 12, days} {
+		if n == 1 {
+			dst = fmt.Appendf(dst, "1 %s ", units[i])
+		} else if n != 0 {
+			dst = fmt.Appendf(dst, "%d %ss ", n, units[i])
+		}
+	}
+	if rest > 0 || months == 0 && days == 0 {
+		dst = appendTimeOfDay(dst, rest)
+	}
+	return append(bytes.TrimRight(dst, " "), '"')
+}

@@ -1,0 +1,278 @@
+package parquet
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/base/hivepath"
+)
+
+// maxSchemaDepth limits the nesting of a schema, so that definition and repetition levels fit into a byte.
+const maxSchemaDepth = 200
+
+var (
+	errInvalidSchema      = errors.New("its schema is not valid")
+	errInconsistentLevels = errors.New("the columns disagree about its nesting")
+)
+
+// jsonForm is the kind of JSON value that a schemaNode produces.
+type jsonForm uint8
+
+const (
+	asValue jsonForm = iota
+	asObject
+	asList // The only child is the element.
+	asMap  // The only child is a group of key and value.
+)
+
+// schemaNode is a field in the schema of a Parquet file that is being read. Parquet stores nested data as flat leaf
+// columns, whose entries carry a definition level (how much of the path is present) and a repetition level (which list
+// an entry continues). A tree of schemaNodes reverses that: each node reassembles its JSON value from the columns below
+// it.
+type schemaNode struct {
+	name       string
+	jsonKey    []byte // the name as a JSON key, with its colon
+	form       jsonForm
+	defLevel   uint8 // below this level the field is null; at exactly this level a list is empty
+	repLevel   uint8 // an entry with this level continues the list
+	listDepth  uint8 // the number of enclosing lists
+	children   []*schemaNode
+	columns    []*columnReader // all leaf columns below the node
+	hasVariant bool            // the field is or contains a value of type VARIANT
+	isScalar   bool            // the field's JSON is never an object or an array
+
+	element  *format.SchemaElement
+	constant []byte // the JSON value of a field that has no columns; see addConstants
+}
+
+// schemaParser builds a tree of schemaNodes from the elements of a Parquet schema, which are listed depth first.
+type schemaParser struct {
+	remaining  []format.SchemaElement
+	numColumns int
+}
+
+func buildSchemaTree(schema []format.SchemaElement) (*schemaNode, error) {
+	if len(schema) < 2 {
+		return nil, rejectionError("is a Parquet file without columns: leave it out")
+	}
+	p := schemaParser{remaining: schema[1:]}
+	root := new(schemaNode)
+	return root, p.parseGroup(root, &schema[0], levels{}, 0)
+}
+
+// parseGroup makes n an object, and parses the children of the group element e into it. lv holds the levels of the
+// group.
+func (p *schemaParser) parseGroup(n *schemaNode, e *format.SchemaElement, lv levels, depth int) error {
+	if e.NumChildren.V <= 0 || depth > maxSchemaDepth {
+		return errInvalidSchema
+	}
+	n.form = asObject
+	_, n.hasVariant = e.LogicalType.Value.(*format.VariantType)
+	for range e.NumChildren.V {
+		child, err := p.parseField(lv, depth+1)
+		if err != nil {
+			return err
+		}
+		n.addChild(child)
+	}
+	return nil
+}
+
+// parseField parses the next element and its descendants. lv holds the levels of the parent. A repeated field becomes a
+// list.
+func (p *schemaParser) parseField(lv levels, depth int) (*schemaNode, error) {
+	if len(p.remaining) == 0 {
+		return nil, errInvalidSchema
+	}
+	e := &p.remaining[0]
+	p.remaining = p.remaining[1:]
+	if e.RepetitionType.V != format.Required {
+		lv.def++
+	}
+	if e.RepetitionType.V == format.Repeated {
+		lv.rep++
+	}
+	n := &schemaNode{element: e, name: e.Name, jsonKey: append(appendString(nil, []byte(e.Name)), ':'), defLevel: lv.def, listDepth: lv.rep}
+	if e.Type.Valid && e.NumChildren.V == 0 {
+		render, width := rendererOf(e)
+		if render == nil {
+			return nil, errInvalidSchema
+		}
+		n.columns = []*columnReader{{name: e.Name, index: p.numColumns, typ: e.Type.V, width: width, maxLevels: lv, render: render}}
+		p.numColumns++
+		_, isJSON := logicalType(e).(*format.JsonType)
+		n.isScalar = !isJSON
+	} else if err := p.parseGroup(n, e, lv, depth); err != nil {
+		return nil, err
+	} else if len(n.children) == 1 && n.children[0].form == asList && n.children[0].defLevel == n.defLevel {
+		n.unwrapListOrMap(e)
+	}
+	if e.RepetitionType.V != format.Repeated {
+		return n, nil
+	}
+	list := &schemaNode{name: n.name, jsonKey: n.jsonKey, form: asList, defLevel: lv.def - 1, repLevel: lv.rep, listDepth: lv.rep - 1}
+	list.addChild(n)
+	return list, nil
+}
+
+func (n *schemaNode) addChild(child *schemaNode) {
+	n.children = append(n.children, child)
+	n.columns = append(n.columns, child.columns...)
+	n.hasVariant = n.hasVariant || child.hasVariant
+}
+
+// unwrapListOrMap turns a group around a single repeated field into a list or a map, if the group is annotated as one.
+// Older writers omit the inner group around a list's element. As in Parquet's compatibility rules, the names reveal
+// that.
+func (n *schemaNode) unwrapListOrMap(e *format.SchemaElement) {
+	_, isList := e.LogicalType.Value.(*format.ListType)
+	_, isMap := e.LogicalType.Value.(*format.MapType)
+	isMap = isMap || hasConvertedType(e, deprecated.Map, deprecated.MapKeyValue)
+	if !isMap && !isList && !hasConvertedType(e, deprecated.List) {
+		return
+	}
+	repeated := n.children[0]
+	n.form = asList
+	n.repLevel = repeated.repLevel
+	n.children = repeated.children
+	switch entry := n.children[0]; {
+	case isMap && len(entry.children) == 2:
+		n.form = asMap
+	case entry.form == asObject && len(entry.children) == 1 && entry.name != "array" && entry.name != n.name+"_tuple":
+		n.children = entry.children
+	}
+}
+
+// addConstants adds to a root node the columns that come from key=value directories in the file's path, unless the file
+// has columns of those names.
+func (n *schemaNode) addConstants(columns []hivepath.Column) {
+	for _, c := range columns {
+		if !slices.ContainsFunc(n.children, func(child *schemaNode) bool { return child.name == c.Name }) {
+			n.addChild(&schemaNode{name: c.Name, jsonKey: append(slices.Clip(c.Key), ':'), isScalar: true, constant: c.Value})
+		}
+	}
+}
+
+// selectFields returns a root with only the named fields, in the given order, or n itself if there are no names. It
+// rejects unknown names, and selected fields that contain a VARIANT.
+func (n *schemaNode) selectFields(names []string) (*schemaNode, error) {
+	var available []string
+	for _, child := range n.children {
+		available = append(available, child.name)
+	}
+	root := n
+	if len(names) > 0 {
+		root = &schemaNode{form: asObject}
+	}
+	for _, name := range names {
+		i := slices.Index(available, name)
+		if i < 0 {
+			return nil, rejectionError(fmt.Sprintf("has no column %q: choose columns from %.300q", name, strings.Join(available, ", ")))
+		}
+		if !slices.Contains(root.children, n.children[i]) {
+			root.addChild(n.children[i])
+		}
+	}
+	for _, child := range root.children {
+		if child.hasVariant {
+			return nil, rejectionError(fmt.Sprintf("has the column %q of the type VARIANT, which weir does not read: name the others in columns", child.name))
+		}
+	}
+	return root, nil
+}
+
+// appendJSON consumes the node's next value from its columns, and appends it as JSON.
+func (n *schemaNode) appendJSON(dst []byte) ([]byte, error) {
+	if len(n.columns) == 0 {
+		return append(dst, n.constant...), nil
+	}
+	first := n.columns[0]
+	if err := first.ensureEntry(); err != nil {
+		return nil, err
+	}
+	switch def := first.defs[first.nextEntry]; {
+	case n.form == asValue && def == n.defLevel:
+		return first.appendValue(dst), nil
+	case def < n.defLevel:
+		return append(dst, "null"...), n.skipEmpty(def)
+	case n.form == asValue:
+		return nil, errInconsistentLevels
+	case n.form == asObject:
+		return n.appendObject(dst)
+	case def == n.defLevel && n.form == asList:
+		return append(dst, "[]"...), n.skipEmpty(def)
+	case def == n.defLevel:
+		return append(dst, "{}"...), n.skipEmpty(def)
+	case n.form == asList:
+		return n.appendElements(append(dst, '['), (*schemaNode).appendJSON, ']')
+	}
+	return n.appendElements(append(dst, '{'), (*schemaNode).appendMapEntry, '}')
+}
+
+// skipEmpty consumes the one entry that each column has for a null or an empty list. For a null fixed-length array,
+// DuckDB writes an entry for each element, so it consumes those too.
+func (n *schemaNode) skipEmpty(def uint8) error {
+	for _, c := range n.columns {
+		if err := c.ensureEntry(); err != nil {
+			return err
+		}
+		if c.defs[c.nextEntry] != def {
+			return errInconsistentLevels
+		}
+		for c.nextEntry++; c.maxLevels.rep > n.listDepth && !c.atEnd(); c.nextEntry++ {
+			if err := c.ensureEntry(); err != nil {
+				return err
+			}
+			if c.reps[c.nextEntry] <= n.listDepth || c.defs[c.nextEntry] != def {
+				break
+			}
+		}
+	}
+	return nil
+}
+
+func (n *schemaNode) appendObject(dst []byte) (_ []byte, err error) {
+	separator := byte('{')
+	for _, child := range n.children {
+		dst = append(append(dst, separator), child.jsonKey...)
+		if dst, err = child.appendJSON(dst); err != nil {
+			return nil, err
+		}
+		separator = ','
+	}
+	return append(dst, '}'), nil
+}
+
+// appendElements appends the elements of a non-empty list or map, followed by the closing bracket.
+func (n *schemaNode) appendElements(dst []byte, appendElement func(*schemaNode, []byte) ([]byte, error), closing byte) (_ []byte, err error) {
+	first := n.columns[0]
+	for len(dst) <= maxPageBytes {
+		dst, err = appendElement(n.children[0], dst)
+		if err == nil && !first.atEnd() {
+			err = first.ensureEntry()
+		}
+		if err != nil || first.atEnd() || first.reps[first.nextEntry] != n.repLevel {
+			return append(dst, closing), err
+		}
+		dst = append(dst, ',')
+	}
+	return nil, rejectionError(fmt.Sprintf("has a row above %d MiB, with the list %q: name the others in columns", maxPageBytes>>20, n.name))
+}
+
+// appendMapEntry appends one key and value of a map. A key that is not a string is converted into one.
+func (n *schemaNode) appendMapEntry(dst []byte) ([]byte, error) {
+	start := len(dst)
+	dst, err := n.children[0].appendJSON(dst)
+	if err != nil {
+		return nil, err
+	}
+	if dst[start] != '"' {
+		dst = appendString(dst[:start], slices.Clone(dst[start:]))
+	}
+	return n.children[1].appendJSON(append(dst, ':'))
+}

@@ -1,0 +1,124 @@
+package parquet
+
+import (
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"github.com/parquet-go/parquet-go/encoding/bytestreamsplit"
+	"github.com/parquet-go/parquet-go/format"
+)
+
+// valueBuffer holds the decoded values of one page of a Parquet column, back to back. Numbers are little-endian, and a
+// boolean takes one byte.
+type valueBuffer struct {
+	data    []byte
+	width   int      // bytes per value; 0 if the lengths vary and offsets has the boundaries
+	offsets []uint32 // has one more element than there are values
+}
+
+func (v *valueBuffer) count() int {
+	if v.width > 0 {
+		return len(v.data) / v.width
+	}
+	return max(0, len(v.offsets)-1)
+}
+
+func (v *valueBuffer) at(i int) []byte {
+	if v.width > 0 {
+		return v.data[i*v.width:][:v.width]
+	}
+	return v.data[v.offsets[i]:v.offsets[i+1]]
+}
+
+func unsupportedEncodingError(e format.Encoding) error {
+	return rejectionError(fmt.Sprintf("is Parquet with the encoding %v, which weir does not read: write it again with another", e))
+}
+
+// decodeValues decodes data, which is in encoding e, into c.values. It fails if there are fewer than n values.
+func (c *columnReader) decodeValues(e format.Encoding, data []byte, n int) (err error) {
+	defer recoverAsError(&err)
+	v := &c.values
+	*v = valueBuffer{data: v.data[:0], width: c.width, offsets: v.offsets[:0]}
+	switch {
+	case e == format.Plain && c.typ == format.Boolean:
+		v.data = unpackBits(v.data, data, 1, n)
+	case e == format.RLE && c.typ == format.Boolean:
+		runs, _ := cutLengthPrefixed(data)
+		v.data, err = decodeRLE(v.data, runs, 1, n)
+	case e == format.Plain && v.width > 0:
+		v.data = append(v.data, data...)
+	case e == format.Plain:
+		v.offsets = append(v.offsets, 0)
+		for value, rest := cutLengthPrefixed(data); value != nil; value, rest = cutLengthPrefixed(rest) {
+			v.data = append(v.data, value...)
+			v.offsets = append(v.offsets, uint32(len(v.data)))
+		}
+	case e == format.ByteStreamSplit && v.width > 0:
+		v.data, err = new(bytestreamsplit.Encoding).DecodeFixedLenByteArray(v.data, data, v.width)
+	case e == format.DeltaBinaryPacked, e == format.DeltaLengthByteArray, e == format.DeltaByteArray:
+		err = c.decodeDeltas(e, data)
+	default:
+		return unsupportedEncodingError(e)
+	}
+	if err == nil && v.count() < n {
+		return errCorruptPage
+	}
+	return err
+}
+
+// cutLengthPrefixed splits off a byte string that starts with its 4-byte length. It returns nil if data is too short.
+func cutLengthPrefixed(data []byte) (content, rest []byte) {
+	if len(data) < 4 || binary.LittleEndian.Uint32(data) > uint32(len(data)-4) {
+		return nil, nil
+	}
+	end := 4 + binary.LittleEndian.Uint32(data)
+	return data[4:end], data[end:]
+}
+
+// decodeRLE decodes n numbers of width bits from Parquet's hybrid of run-length encoding and bit packing, reusing dst.
+// Unlike the decoder of parquet-go, it stops after n numbers, whatever length a run claims.
+func decodeRLE[T uint8 | uint32](dst []T, data []byte, width, n int) ([]T, error) {
+	dst = slices.Grow(dst[:0], n)
+	if width == 0 {
+		clear(dst[:n])
+		return dst[:n], nil
+	}
+	for len(dst) < n {
+		header, size := binary.Uvarint(data)
+		if size <= 0 || width > 32 {
+			return nil, errCorruptPage
+		}
+		data = data[size:]
+		count := int(min(header>>1, uint64(n-len(dst))))
+		if header&1 == 1 { // A bit-packed run, whose count is in groups of eight numbers.
+			dst = unpackBits(dst, data, width, min(8*count, n-len(dst)))
+			data = data[min(int64(count)*int64(width), int64(len(data))):]
+			continue
+		}
+		var value [4]byte
+		size = (width + 7) / 8
+		if copy(value[:size], data) < size {
+			return nil, errCorruptPage
+		}
+		data = data[size:]
+		for range count {
+			dst = append(dst, T(binary.LittleEndian.Uint32(value[:])))
+		}
+	}
+	return dst, nil
+}
+
+// unpackBits appends n bit-packed numbers of width bits each, or as many as data holds.
+func unpackBits[T uint8 | uint32](dst []T, data []byte, width, n int) []T {
+	word, numBits := uint64(0), 0
+	for i := 0; i < len(data) && n > 0; i++ {
+		word |= uint64(data[i]) << numBits
+		for numBits += 8; numBits >= width && n > 0; numBits -= width {
+			dst = append(dst, T(word&(1<<width-1)))
+			word >>= width
+			n--
+		}
+	}
+	return dst
+}

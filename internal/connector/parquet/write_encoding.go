@@ -1,0 +1,162 @@
+package parquet
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+
+	"github.com/parquet-go/parquet-go/deprecated"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+	"weir/internal/connector"
+)
+
+// fileEncoding is the connector.FileEncoding with which a sink writes JSON lines as Parquet. It holds the sink's
+// columns, which the user declares or the sink infers from its first rows. Once the columns are known, it is immutable.
+type fileEncoding struct {
+	declared   bool                   // the user listed the columns, so other fields are dropped and strings are converted
+	root       *fieldSchema           // nil while the columns are not known
+	schemaJSON []byte                 // root as JSON, the form in which a sink stores it
+	schema     []format.SchemaElement // root as the schema of a Parquet footer
+	leaves     []leafColumn
+}
+
+// leafColumn describes a column of primitive values in the files that are written.
+type leafColumn struct {
+	levels // the column's maximum levels
+	typ    format.Type
+	path   []string
+}
+
+// NewEncoding returns an encoding for the given columns, whose types must have passed CheckType. If there are none, the
+// columns are inferred later.
+func NewEncoding(columns []connector.Column) connector.FileEncoding {
+	e := &fileEncoding{declared: len(columns) > 0}
+	root := &fieldSchema{Kind: kindStruct}
+	for _, c := range columns {
+		s, err := parseType(c.Type, 0)
+		if err != nil {
+			s = &fieldSchema{Kind: kindJSON} // JSON can hold any value.
+		}
+		root.addField(c.Name, s)
+	}
+	e.setSchema(root)
+	return e
+}
+
+func (e *fileEncoding) Schema() []byte { return e.schemaJSON }
+
+// InferSchema derives the columns from sample lines. Lines that are not JSON objects are ignored.
+func (e *fileEncoding) InferSchema(lines [][]byte) {
+	root := new(fieldSchema)
+	for _, line := range lines {
+		if line = jsonl.Trim(line); json.Valid(line) && line[0] == '{' {
+			root.observe(jsonl.FixUnicode(line), 0)
+		}
+	}
+	for _, f := range root.Fields {
+		f.finishInference()
+	}
+	e.setSchema(root)
+}
+
+func (e *fileEncoding) RestoreSchema(schema []byte) error {
+	root := new(fieldSchema)
+	if json.Unmarshal(schema, root) != nil || root.Kind != kindStruct || !root.isValid(0) {
+		return errors.New("the stored columns are not those of a Parquet sink")
+	}
+	e.setSchema(root)
+	return nil
+}
+
+func (e *fileEncoding) NewRowBuffer() connector.RowBuffer { return &rowBuffer{fileEncoding: e} }
+
+// setSchema makes the fields of root the columns, unless root has none.
+func (e *fileEncoding) setSchema(root *fieldSchema) {
+	if len(root.Fields) == 0 {
+		return
+	}
+	e.root = root
+	e.schemaJSON, _ = json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
+	e.addToSchema(root, []string{"schema"}, levels{})
+	e.schema[0].RepetitionType = thrift.New(format.Required)
+}
+
+// addToSchema appends a field and its descendants to e.schema and e.leaves, depth first, and fills in their derived
+// fields. lv holds the field's definition and repetition levels. A list gets Parquet's standard three-level structure.
+func (e *fileEncoding) addToSchema(s *fieldSchema, path []string, lv levels) {
+	element := s.schemaElement()
+	element.Name = path[len(path)-1]
+	s.jsonKey = string(appendString(nil, []byte(s.Name))) + ":"
+	s.id = len(e.schema)
+	s.levels = lv
+	s.firstColumn = len(e.leaves)
+	e.schema = append(e.schema, element)
+	switch s.Kind {
+	case kindStruct:
+		s.indexByName = make(map[string]int)
+		for i, f := range s.Fields {
+			s.indexByName[f.Name] = i
+			f.displayPath = s.displayPath + fieldpath.JQSelector(f.Name)
+			e.addToSchema(f, append(path, f.Name), levels{lv.def + 1, lv.rep})
+		}
+	case kindList:
+		e.schema = append(e.schema, format.SchemaElement{Name: "list", RepetitionType: thrift.New(format.Repeated), NumChildren: thrift.New[int32](1)})
+		s.Fields[0].displayPath = s.displayPath + "[]"
+		e.addToSchema(s.Fields[0], append(path, "list", "element"), levels{lv.def + 2, lv.rep + 1})
+	default:
+		e.leaves = append(e.leaves, leafColumn{lv, element.Type.V, slices.Clone(path[1:])})
+	}
+	s.endColumn = len(e.leaves)
+}
+
+// schemaElement returns the field's entry in a Parquet schema. Its Type is set only if the field is a valid primitive.
+func (s *fieldSchema) schemaElement() format.SchemaElement {
+	e := format.SchemaElement{RepetitionType: thrift.New(format.Optional)}
+	annotate := func(logical format.LogicalTypeValue, legacy deprecated.ConvertedType) {
+		e.LogicalType.Value = logical
+		e.ConvertedType = thrift.New(legacy)
+	}
+	switch s.Kind {
+	case kindStruct:
+		e.NumChildren = thrift.New(int32(len(s.Fields)))
+	case kindList:
+		e.NumChildren = thrift.New[int32](1)
+		annotate(new(format.ListType), deprecated.List)
+	case kindBoolean:
+		e.Type = thrift.New(format.Boolean)
+	case kindInteger:
+		e.Type = thrift.New(format.Int32)
+	case kindBigint:
+		e.Type = thrift.New(format.Int64)
+	case kindDouble:
+		e.Type = thrift.New(format.Double)
+	case kindText:
+		e.Type = thrift.New(format.ByteArray)
+		annotate(new(format.StringType), deprecated.UTF8)
+	case kindJSON:
+		e.Type = thrift.New(format.ByteArray)
+		annotate(new(format.JsonType), deprecated.Json)
+	case kindDate:
+		e.Type = thrift.New(format.Int32)
+		annotate(new(format.DateType), deprecated.Date)
+	case kindTimestamp, kindTimestampTZ:
+		e.Type = thrift.New(format.Int64)
+		micros := format.TimeUnit{Value: new(format.MicroSeconds)}
+		annotate(&format.TimestampType{IsAdjustedToUTC: s.Kind == kindTimestampTZ, Unit: micros}, deprecated.TimestampMicros)
+	case kindDecimal:
+		if s.Precision > int64Precision {
+			e.Type = thrift.New(format.FixedLenByteArray)
+			e.TypeLength = thrift.New[int32](16)
+		} else if s.Precision > 0 {
+			e.Type = thrift.New(format.Int64)
+		}
+		e.Precision = thrift.New(int32(s.Precision))
+		e.Scale = thrift.New(int32(s.Scale))
+		annotate(&format.DecimalType{Precision: e.Precision.V, Scale: e.Scale.V}, deprecated.Decimal)
+	}
+	return e
+}

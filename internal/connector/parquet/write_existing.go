@@ -1,0 +1,165 @@
+package parquet
+
+// This file deals with the columns of existing Parquet files. A sink without declared columns adopts those of an
+// existing file. A sink with declared columns converts an existing file to them before it adds rows.
+
+import (
+	"bufio"
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"io"
+	"iter"
+	"slices"
+
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector/text"
+)
+
+// convertedRowGroupBytes is the size of the row groups in a converted file, before compression.
+const convertedRowGroupBytes = 16 << 20
+
+// HasColumn implements connector.SeriesEncoding.
+func (e *fileEncoding) HasColumn(column string) bool {
+	return e.root != nil && slices.ContainsFunc(e.root.Fields, func(f *fieldSchema) bool { return f.Name == column })
+}
+
+// SchemaOf implements connector.SeriesEncoding.
+func (e *fileEncoding) SchemaOf(_ string, file *io.SectionReader) ([]byte, error) {
+	meta, _, err := readFooter[fileFooter](file, file.Size())
+	if err != nil || meta.NumRows == 0 {
+		return nil, err
+	}
+	root, err := schemaFromFile(meta.Schema)
+	if err != nil {
+		return nil, err
+	}
+	return json.Marshal(root)
+}
+
+// schemaFromFile translates the schema in a Parquet footer into a fieldSchema. It fails if weir cannot write one of the
+// types.
+func schemaFromFile(schema []format.SchemaElement) (*fieldSchema, error) {
+	tree, err := buildSchemaTree(schema)
+	if err != nil {
+		return nil, err
+	}
+	root := schemaFromNode(tree)
+	for _, f := range root.Fields {
+		if !f.isValid(1) {
+			return nil, fmt.Errorf("weir does not write the type of its column %.60q", f.Name)
+		}
+	}
+	return root, nil
+}
+
+// schemaFromNode translates a field of a file that was read. If weir cannot write its type, the result is not valid.
+func schemaFromNode(n *schemaNode) *fieldSchema {
+	s := new(fieldSchema)
+	switch {
+	case n.hasVariant:
+	case n.form == asObject:
+		s.Kind = kindStruct
+		for _, child := range n.children {
+			s.addField(child.name, schemaFromNode(child))
+		}
+	case n.form == asList:
+		s.Kind = kindList
+		s.addField("", schemaFromNode(n.children[0]))
+	case n.form == asValue:
+		*s = schemaFromLeaf(n.element)
+	}
+	return s
+}
+
+var kindByPhysicalType = map[format.Type]typeKind{format.Boolean: kindBoolean, format.Int32: kindInteger, format.Int64: kindBigint, format.Double: kindDouble}
+
+func schemaFromLeaf(e *format.SchemaElement) (s fieldSchema) {
+	switch t := logicalType(e).(type) {
+	case nil:
+		s.Kind = kindByPhysicalType[e.Type.V]
+	case *format.IntType:
+		if t.IsSigned && t.BitWidth >= 32 {
+			s.Kind = kindByPhysicalType[e.Type.V]
+		}
+	case *format.StringType:
+		s.Kind = kindText
+	case *format.JsonType:
+		s.Kind = kindJSON
+	case *format.DateType:
+		s.Kind = kindDate
+	case *format.DecimalType:
+		s = fieldSchema{Kind: kindDecimal, Precision: int(t.Precision), Scale: int(t.Scale)}
+	case *format.TimestampType:
+		_, micros := t.Unit.Value.(*format.MicroSeconds)
+		if micros && t.IsAdjustedToUTC {
+			s.Kind = kindTimestampTZ
+		} else if micros {
+			s.Kind = kindTimestamp
+		}
+	}
+	return s
+}
+
+// findMissingField returns the name of a field that old has and s lacks, at any depth, or "" if there is none.
+func (s *fieldSchema) findMissingField(old *fieldSchema) string {
+	if s.Kind != old.Kind { // Either s stores the entire value, or the conversion fails later.
+		return ""
+	}
+	for _, f := range old.Fields {
+		i := slices.IndexFunc(s.Fields, func(own *fieldSchema) bool { return own.Name == f.Name })
+		if i < 0 {
+			return f.Name
+		}
+		name := s.Fields[i].findMissingField(f)
+		if name != "" {
+			return name
+		}
+	}
+	return ""
+}
+
+// convertFile rewrites a file that has other columns with the declared ones, by way of JSON lines. It yields the result
+// as a sequence of files with one row group each. It fails rather than lose a value.
+func (e *fileEncoding) convertFile(file *io.SectionReader, schema []format.SchemaElement) iter.Seq2[*io.SectionReader, error] {
+	return func(yield func(*io.SectionReader, error) bool) {
+		old, err := schemaFromFile(schema)
+		if err == nil && e.root.findMissingField(old) != "" {
+			err = text.BadDataErrorf("the Parquet file has the column %.60q: add that to columns, or move the file away", e.root.findMissingField(old))
+		}
+		if err != nil {
+			yield(nil, err)
+			return
+		}
+		lines := bufio.NewReader(NewReader(Input{File: file, Name: "the file", Size: file.Size()}))
+		for more := true; more; {
+			var part []byte
+			part, more, err = e.convertNextRowGroup(lines)
+			if !yield(io.NewSectionReader(bytes.NewReader(part), 0, int64(len(part))), err) || err != nil {
+				return
+			}
+		}
+	}
+}
+
+// convertNextRowGroup encodes the next lines as a file with one row group, and reports whether more lines may follow.
+func (e *fileEncoding) convertNextRowGroup(lines *bufio.Reader) (file []byte, more bool, _ error) {
+	rows := e.NewRowBuffer()
+	for rows.Size() < convertedRowGroupBytes {
+		line, err := lines.ReadBytes('\n')
+		if err == io.EOF {
+			break
+		}
+		if err != nil {
+			return nil, false, err
+		}
+		err = rows.Add(line)
+		if err != nil {
+			return nil, false, text.BadDataErrorf("in a row that it has, %w", err)
+		}
+	}
+	more = rows.Size() >= convertedRowGroupBytes
+	file, err := rows.Finish()
+	return file, more, err
+}

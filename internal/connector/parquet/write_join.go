@@ -1,0 +1,184 @@
+package parquet
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"io"
+	"io/fs"
+	"iter"
+	"math"
+	"reflect"
+
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector/text"
+)
+
+const (
+	// minExtendBytes is the smallest file that is extended in place. Copying a smaller one costs about as much as
+	// reading its footer.
+	minExtendBytes = 256 << 10
+	// wasteDivisor limits the obsolete footers inside an extended file to 1/32 of its size, about 3%.
+	wasteDivisor = 32
+)
+
+// Join writes one Parquet file that has the rows of all files. A Parquet file ends with its metadata, so a sink cannot
+// simply append to it. To add rows, the sink either joins the old file with the new ones, or uses AppendableSuffix.
+//
+// Join copies the row groups without decoding them. It rejects files from other writers, because it would not preserve
+// all of their metadata. If the user declared the columns, it converts any file that has different ones.
+func (e *fileEncoding) Join(w io.Writer, files []*io.SectionReader) error {
+	if _, err := io.WriteString(w, magic); err != nil {
+		return err
+	}
+	return copyRowGroups(w, int64(len(magic)), &format.FileMetaData{Version: 1, Schema: e.schema, CreatedBy: createdBy}, e.withDeclaredColumns(files))
+}
+
+// withDeclaredColumns yields the files in order. A file whose columns differ from the declared ones is replaced with
+// one or more converted files.
+func (e *fileEncoding) withDeclaredColumns(files []*io.SectionReader) iter.Seq2[*io.SectionReader, error] {
+	return func(yield func(*io.SectionReader, error) bool) {
+		for _, f := range files {
+			meta, err := readOwnFooter(f)
+			if err != nil || !e.needsConversion(meta) {
+				if !yield(f, err) {
+					return
+				}
+				continue
+			}
+			for part, err := range e.convertFile(f, meta.Schema) {
+				if !yield(part, err) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// needsConversion reports whether a file has rows whose columns differ from the declared ones.
+func (e *fileEncoding) needsConversion(meta *format.FileMetaData) bool {
+	if !e.declared || meta.NumRows == 0 {
+		return false
+	}
+	root, err := schemaFromFile(meta.Schema)
+	schemaJSON, _ := json.Marshal(root) // Marshaling strings, numbers and lists cannot fail.
+	return err != nil || !bytes.Equal(schemaJSON, e.schemaJSON)
+}
+
+// AppendableSuffix returns the row groups of more and a new footer, to be appended to file. The old footer remains as a
+// gap between row groups, which readers never look at. The result is nil if Join is the better choice: if the file is
+// small, has too many such gaps, or needs conversion.
+func (e *fileEncoding) AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error) {
+	if file.Size() < minExtendBytes {
+		return nil, nil
+	}
+	meta, err := readOwnFooter(file)
+	if err != nil {
+		return nil, err
+	}
+	waste := file.Size()
+	for _, g := range meta.RowGroups {
+		waste -= rowGroupBytes(g)
+	}
+	if waste > file.Size()/wasteDivisor || e.needsConversion(meta) {
+		return nil, nil
+	}
+	var tail bytes.Buffer
+	err = copyRowGroups(&tail, file.Size(), meta, e.withDeclaredColumns(more))
+	return tail.Bytes(), err
+}
+
+func rowGroupBytes(g format.RowGroup) (size int64) {
+	for i := range g.Columns {
+		size += g.Columns[i].MetaData.TotalCompressedSize
+	}
+	return size
+}
+
+var errForeignFile = text.BadDataErrorf("weir adds rows only to a complete Parquet file of its own: move it away, or put {n} in the name")
+
+// readOwnFooter reads the footer of a file that weir wrote, and returns errForeignFile for any other file. It also
+// checks that the column chunks of each row group are contiguous, as Finish writes them.
+func readOwnFooter(f *io.SectionReader) (*format.FileMetaData, error) {
+	meta, end, err := readFooter[format.FileMetaData](f, f.Size())
+	if _, isIOErr := errors.AsType[*fs.PathError](err); isIOErr {
+		return nil, err
+	}
+	if err != nil || meta.CreatedBy != createdBy {
+		return nil, errForeignFile
+	}
+	offset := int64(len(magic))
+	for _, g := range meta.RowGroups {
+		if len(g.Columns) == 0 {
+			return nil, errForeignFile
+		}
+		offset = max(offset, g.Columns[0].MetaData.DataPageOffset)
+		for i := range g.Columns {
+			chunk := &g.Columns[i].MetaData
+			if chunk.DataPageOffset != offset || chunk.TotalCompressedSize < 0 || chunk.TotalCompressedSize > end-offset {
+				return nil, errForeignFile
+			}
+			offset += chunk.TotalCompressedSize
+		}
+	}
+	return meta, nil
+}
+
+// copyRowGroups writes the row groups of files to w, followed by a footer. The output continues a file that already has
+// offset bytes and the metadata merged, which copyRowGroups updates.
+func copyRowGroups(w io.Writer, offset int64, merged *format.FileMetaData, files iter.Seq2[*io.SectionReader, error]) error {
+	for f, err := range files {
+		if err != nil {
+			return err
+		}
+		meta, err := readOwnFooter(f)
+		if err != nil {
+			return err
+		}
+		if merged.NumRows > 0 && !reflect.DeepEqual(meta.Schema, merged.Schema) {
+			return text.BadDataErrorf("the Parquet file has other columns than the new rows: set columns to those of the file, or put {n} in the name")
+		}
+		merged.Schema = meta.Schema
+		merged.ColumnOrders = meta.ColumnOrders
+		merged.NumRows += meta.NumRows
+		var ranges []byteRange
+		for _, g := range meta.RowGroups {
+			start, size := g.Columns[0].MetaData.DataPageOffset, rowGroupBytes(g)
+			ranges = appendRange(ranges, byteRange{start, size})
+			for k := range g.Columns {
+				g.Columns[k].MetaData.DataPageOffset += offset - start
+			}
+			offset += size
+			g.Ordinal = int16(len(merged.RowGroups))
+			merged.RowGroups = append(merged.RowGroups, g)
+		}
+		for _, r := range ranges {
+			if _, err := io.CopyN(w, io.NewSectionReader(f, r.start, r.size), r.size); err != nil {
+				return err
+			}
+		}
+	}
+	footer, err := appendFooter(nil, merged)
+	if err != nil {
+		return err
+	}
+	if len(footer) > maxFooterBytes || len(merged.RowGroups) > math.MaxInt16 {
+		return text.BadDataErrorf("the Parquet file has no room for more row groups: put {n} in the name")
+	}
+	_, err = w.Write(footer)
+	return err
+}
+
+// byteRange is a range of bytes in a file.
+type byteRange struct{ start, size int64 }
+
+// appendRange appends r to ranges, merging it with an adjacent last range, so that many small row groups take only one
+// copy.
+func appendRange(ranges []byteRange, r byteRange) []byteRange {
+	if last := len(ranges) - 1; last >= 0 && ranges[last].start+ranges[last].size == r.start {
+		ranges[last].size += r.size
+		return ranges
+	}
+	return append(ranges, r)
+}

@@ -1,0 +1,69 @@
+package parquet
+
+// This file helps a Parquet sink infer a column type that preserves all digits of the JSON numbers in a field. It does
+// no I/O.
+
+import (
+	"bytes"
+	"math"
+	"strconv"
+)
+
+// minFullPrecisionDouble is roughly the magnitude below which doubles become subnormal and hold fewer digits.
+const minFullPrecisionDouble = 1e-300
+
+// losesDigits reports whether f, the double nearest to a JSON number, would be read back as a different number. A
+// fraction that is f printed with C's %.17g counts as exact, because it came from that very double.
+func losesDigits(number []byte, f float64) bool {
+	if len(number) <= doublePrecision && math.Abs(f) > minFullPrecisionDouble && !math.IsInf(f, 0) {
+		return false
+	}
+	var inputBuf, outputBuf, formatBuf [32]byte
+	digits := appendSignificantDigits(inputBuf[:0], number)
+	matchesAtPrecision := func(precision int) bool {
+		return bytes.Equal(digits, appendSignificantDigits(outputBuf[:0], strconv.AppendFloat(formatBuf[:0], f, 'e', precision, 64)))
+	}
+	return !matchesAtPrecision(-1) && !(f != math.Trunc(f) && matchesAtPrecision(16))
+}
+
+// appendSignificantDigits appends the digits of a number's mantissa, without leading and trailing zeros.
+func appendSignificantDigits(dst, number []byte) []byte {
+	for _, c := range number {
+		if c == 'e' || c == 'E' {
+			break
+		}
+		if c > '0' && c <= '9' || c == '0' && len(dst) > 0 {
+			dst = append(dst, c)
+		}
+	}
+	return bytes.TrimRight(dst, "0")
+}
+
+// numberStats summarizes the numbers that were observed in a field.
+type numberStats struct {
+	exceedsDouble  bool // a double would change at least one of them
+	integerDigits  int  // the most digits before the decimal point
+	fractionDigits int  // the most digits after the decimal point
+}
+
+func (n *numberStats) observe(number []byte) {
+	f, _ := strconv.ParseFloat(string(number), 64) // On overflow, f is infinite.
+	n.exceedsDouble = n.exceedsDouble || losesDigits(number, f)
+	exponent := int64(0)
+	if i := bytes.IndexAny(number, "eE"); i >= 0 {
+		exponent, _ = strconv.ParseInt(string(number[i+1:]), 10, 16) // On overflow, the result is clamped.
+		number = number[:i]
+	}
+	integer, fraction, _ := bytes.Cut(number, []byte("."))
+	n.integerDigits = max(n.integerDigits, len(bytes.TrimLeft(integer, "-0"))+int(exponent))
+	n.fractionDigits = max(n.fractionDigits, len(fraction)-int(exponent))
+}
+
+// losslessType returns the type for numbers that fit neither bigint nor double: a decimal if possible, and otherwise
+// JSON.
+func (n numberStats) losslessType() fieldSchema {
+	if n.integerDigits+n.fractionDigits > maxDecimalPrecision {
+		return fieldSchema{Kind: kindJSON}
+	}
+	return fieldSchema{Kind: kindDecimal, Precision: maxDecimalPrecision, Scale: n.fractionDigits}
+}

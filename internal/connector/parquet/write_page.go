@@ -1,0 +1,162 @@
+package parquet
+
+import (
+	"bytes"
+	"cmp"
+	"hash/crc32"
+	"math/bits"
+	"slices"
+	"sync"
+
+	"github.com/klauspost/compress/zstd"
+	"github.com/parquet-go/parquet-go/encoding/rle"
+	"github.com/parquet-go/parquet-go/encoding/thrift"
+	"github.com/parquet-go/parquet-go/format"
+
+	"weir/internal/connector"
+)
+
+// minEarlyPageBytes is how many bytes of values a column needs before EncodePending turns them into a page. Smaller
+// pages compress worse.
+const minEarlyPageBytes = 32 << 10
+
+// zstdEncoder is shared by all sinks, and compresses one page per core at a time. Thanks to that and its small window,
+// its memory does not grow with the number of files being written.
+var zstdEncoder = sync.OnceValue(func() *zstd.Encoder {
+	e, _ := zstd.NewWriter(nil, zstd.WithEncoderLevel(zstd.SpeedFastest), zstd.WithWindowSize(512<<10)) // The options are valid.
+	return e
+})
+
+// encodedPage is a compressed data page of one column of a Parquet file that is being written. It holds only complete
+// rows.
+type encodedPage struct {
+	bytes            []byte // includes the page header
+	uncompressedSize int    // in bytes, including the page header
+	numEntries       int
+	stats            format.Statistics
+	err              error // an encoding error, which Finish reports
+}
+
+// EncodePending compresses each column that has buffered enough for a page. Several cores can thus each compress their
+// own rowBuffer, which leaves less work for Finish.
+func (b *rowBuffer) EncodePending() {
+	for i := range b.columns {
+		if c := &b.columns[i]; len(c.data) >= minEarlyPageBytes {
+			b.writer.flushPage(b.leaves[i], c)
+		}
+	}
+}
+
+// MoveFrom implements connector.ChunkedRowBuffer. It appends the rows of chunk to b, and empties chunk. If a column of chunk
+// has pages, b first turns its own pending entries into a page, which keeps the rows in order.
+func (b *rowBuffer) MoveFrom(chunk connector.ChunkedRowBuffer) {
+	other := chunk.(*rowBuffer)
+	b.initColumns()
+	for i := range other.columns {
+		dst, src := &b.columns[i], &other.columns[i]
+		if len(src.pages) > 0 {
+			b.writer.flushPage(b.leaves[i], dst)
+			dst.pages = append(dst.pages, src.pages...)
+			src.pages = nil
+		}
+		dst.defs = append(dst.defs, src.defs...)
+		dst.reps = append(dst.reps, src.reps...)
+		dst.data = append(dst.data, src.data...)
+		dst.committedEntries = len(dst.defs)
+		dst.committedBytes = len(dst.data)
+		src.resetPending()
+	}
+	b.numRows += other.numRows
+	b.size += other.size
+	other.numRows = 0
+	other.size = 0
+}
+
+// resetPending drops the entries that are not in a page yet, and keeps their memory for reuse.
+func (c *columnBuffer) resetPending() {
+	*c = columnBuffer{defs: c.defs[:0], reps: c.reps[:0], data: c.data[:0], pages: c.pages}
+}
+
+// pageWriter encodes pages, and reuses its scratch buffers from one page to the next.
+type pageWriter struct {
+	uncompressed, compressed []byte
+}
+
+// flushPage encodes the pending entries of a column, if it has any, as a new page.
+func (w *pageWriter) flushPage(l leafColumn, c *columnBuffer) {
+	if len(c.defs) == 0 {
+		return
+	}
+	w.uncompressed = w.uncompressed[:0]
+	levelsErr := cmp.Or(w.appendLevels(c.reps, l.rep), w.appendLevels(c.defs, l.def))
+	if l.typ == format.Boolean {
+		w.uncompressed = packBits(w.uncompressed, c.data)
+	} else {
+		w.uncompressed = append(w.uncompressed, c.data...)
+	}
+	w.compressed = zstdEncoder().EncodeAll(w.uncompressed, slices.Grow(w.compressed[:0], 1<<10)) // Without a buffer, zstd allocates the size of its input.
+	stats := pageStatistics(l, c)
+	header, err := thrift.Marshal(new(thrift.CompactProtocol), &format.PageHeader{
+		Type:                 format.DataPage,
+		UncompressedPageSize: int32(len(w.uncompressed)),
+		CompressedPageSize:   int32(len(w.compressed)),
+		CRC:                  int32(crc32.ChecksumIEEE(w.compressed)),
+		DataPageHeader: thrift.New(format.DataPageHeader{
+			NumValues: int32(len(c.defs)), DefinitionLevelEncoding: format.RLE, RepetitionLevelEncoding: format.RLE, Statistics: stats,
+		}),
+	})
+	c.pages = append(c.pages, encodedPage{
+		bytes:            slices.Concat(header, w.compressed),
+		uncompressedSize: len(header) + len(w.uncompressed),
+		numEntries:       len(c.defs),
+		stats:            stats,
+		err:              cmp.Or(levelsErr, err),
+	})
+	c.resetPending()
+}
+
+// appendLevels appends definition or repetition levels in the RLE encoding. Parquet omits them if maxLevel is 0.
+func (w *pageWriter) appendLevels(levels []uint8, maxLevel uint8) error {
+	if maxLevel == 0 {
+		return nil
+	}
+	runs, err := (&rle.Encoding{BitWidth: bits.Len8(maxLevel)}).EncodeLevels(nil, levels)
+	w.uncompressed = appendLengthPrefixed(w.uncompressed, runs)
+	return err
+}
+
+func packBits(dst, booleans []byte) []byte {
+	for i, b := range booleans {
+		if i%8 == 0 {
+			dst = append(dst, 0)
+		}
+		dst[len(dst)-1] |= b << (i % 8)
+	}
+	return dst
+}
+
+// pageStatistics counts the nulls among a column's pending entries. For integers and times it also finds the minimum
+// and the maximum, which let queries skip row groups.
+func pageStatistics(l leafColumn, c *columnBuffer) format.Statistics {
+	present := bytes.Count(c.defs, []byte{l.def})
+	s := format.Statistics{NullCount: int64(len(c.defs) - present)}
+	if present == 0 || l.typ != format.Int32 && l.typ != format.Int64 {
+		return s
+	}
+	for v := range slices.Chunk(c.data, len(c.data)/present) {
+		extendBounds(&s, v)
+	}
+	s.MinValue = bytes.Clone(s.MinValue) // The column's buffer will be reused.
+	s.MaxValue = bytes.Clone(s.MaxValue)
+	return s
+}
+
+// extendBounds widens the minimum and maximum in s to include the little-endian integer v.
+func extendBounds(s *format.Statistics, v []byte) {
+	if s.MinValue == nil || decodeInt(v) < decodeInt(s.MinValue) {
+		s.MinValue = v
+	}
+	if s.MaxValue == nil || decodeInt(v) > decodeInt(s.MaxValue) {
+		s.MaxValue = v
+	}
+}

@@ -1,0 +1,261 @@
+package parquet
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/base/jsonl"
+	"weir/internal/connector"
+)
+
+var errNotRow = errors.New("the line is no JSON object with fields, which a row of Parquet must be: make one with parse or jq")
+
+// rowBuffer collects the rows of one Parquet file in memory. In a single pass over each JSON line, it parses the line,
+// checks it against the schema, and appends its values to their columns. If the line turns out not to fit, the partial
+// row is rolled back.
+//
+// Parquet stores nested data as flat leaf columns. Each entry of a column has a definition level (def: how much of its
+// path is present) and a repetition level (rep: which list it continues, or 0 at the start of a row).
+type rowBuffer struct {
+	*fileEncoding
+	columns []columnBuffer // indexed like leaves
+	numRows int64
+	size    int // uncompressed bytes of all rows
+	writer  pageWriter
+
+	unparsed          []byte  // the rest of the line that is being added
+	numObjects        int64   // JSON objects started so far; gives each one an ID
+	lastObjectByField []int64 // by fieldSchema.id: the ID of the last object that had the field
+}
+
+// columnBuffer holds the entries of one leaf column.
+type columnBuffer struct {
+	defs, reps []uint8 // levels of the pending entries; reps is empty unless the column is in a list
+	data       []byte  // their values in the PLAIN encoding, but with one byte per boolean
+
+	committedEntries, committedBytes int // how much of defs and data belongs to complete rows
+
+	pages []encodedPage // entries that are already encoded, and precede the pending ones
+}
+
+func (b *rowBuffer) Size() int { return b.size }
+
+func (b *rowBuffer) initColumns() {
+	if b.columns == nil {
+		b.columns = make([]columnBuffer, len(b.leaves))
+		b.lastObjectByField = make([]int64, len(b.schema))
+	}
+}
+
+// Add appends a JSON line as a row. If it returns an error, the buffer is unchanged.
+func (b *rowBuffer) Add(line []byte) error {
+	if b.root == nil {
+		return errNotRow
+	}
+	b.initColumns()
+	b.unparsed = jsonl.Trim(line)
+	err := errNotRow
+	if b.consume('{') {
+		err = b.parseObject(b.root, 0)
+	}
+	if err == nil && len(b.unparsed) > 0 {
+		err = errNotRow
+	}
+	b.unparsed = nil
+	if err != nil {
+		b.rollBackRow()
+		return err
+	}
+	b.numRows++
+	for i := range b.columns {
+		c := &b.columns[i]
+		b.size += len(c.defs) - c.committedEntries + max(len(c.reps)-c.committedEntries, 0) + len(c.data) - c.committedBytes
+		c.committedEntries = len(c.defs)
+		c.committedBytes = len(c.data)
+		if spare := cap(c.data) - len(c.data); spare < len(c.data)/16 { // Doubling leaves much less garbage than append does.
+			c.data = append(make([]byte, 0, 2*len(c.data)), c.data...)
+		}
+	}
+	return nil
+}
+
+// rollBackRow removes the entries that the current line has added so far.
+func (b *rowBuffer) rollBackRow() {
+	for i := range b.columns {
+		c := &b.columns[i]
+		c.defs = c.defs[:c.committedEntries]
+		c.reps = c.reps[:min(c.committedEntries, len(c.reps))]
+		c.data = c.data[:c.committedBytes]
+	}
+}
+
+// peek skips white space, and returns the next byte without consuming it, or 0 at the end of the line.
+func (b *rowBuffer) peek() byte {
+	for ; len(b.unparsed) > 0; b.unparsed = b.unparsed[1:] {
+		if c := b.unparsed[0]; c > ' ' || c != ' ' && c != '\t' && c != '\r' && c != '\n' {
+			return c
+		}
+	}
+	return 0
+}
+
+// consume reports whether the next byte after any white space is c, and consumes it if so.
+func (b *rowBuffer) consume(c byte) bool {
+	if b.peek() != c {
+		return false
+	}
+	b.unparsed = b.unparsed[1:]
+	return true
+}
+
+// scanValue consumes one JSON value, and returns nil if it is not valid. For a string, text is the unescaped content.
+// For anything else, text is the same as value.
+func (b *rowBuffer) scanValue() (value, text []byte) {
+	first := b.peek()
+	if n := fieldpath.ScalarLength(b.unparsed); n > 0 {
+		value = b.unparsed[:n]
+		b.unparsed = b.unparsed[n:]
+		if first == '"' {
+			return value, value[1 : n-1]
+		}
+		return value, value
+	}
+	value = fieldpath.FirstValue(b.unparsed)
+	b.unparsed = b.unparsed[len(value):]
+	if !json.Valid(value) {
+		return nil, nil
+	}
+	value = jsonl.FixUnicode(value)
+	return value, fieldpath.AppendUnquoted(nil, value)
+}
+
+// appendLevels adds an entry with the given levels to each leaf column of a field.
+func (b *rowBuffer) appendLevels(s *fieldSchema, def, rep uint8) {
+	for i := s.firstColumn; i < s.endColumn; i++ {
+		c := &b.columns[i]
+		c.defs = append(c.defs, def)
+		if b.leaves[i].rep > 0 {
+			c.reps = append(c.reps, rep)
+		}
+	}
+}
+
+// parseValue consumes the value of field s, and appends it to the field's columns. rep is the repetition level of its
+// first entry.
+func (b *rowBuffer) parseValue(s *fieldSchema, rep uint8) error {
+	switch {
+	case s.Kind == kindStruct && b.consume('{'):
+		return b.parseObject(s, rep)
+	case s.Kind == kindList && b.consume('['):
+		return b.parseList(s, rep)
+	}
+	value, text := b.scanValue()
+	switch {
+	case value == nil:
+		return errNotRow
+	case value[0] == 'n':
+		b.appendLevels(s, s.def-1, rep)
+		return nil
+	}
+	c := &b.columns[s.firstColumn]
+	data, fits := s.appendConverted(c.data, value, text, b.declared)
+	if !fits {
+		return b.typeMismatchError(s, value)
+	}
+	c.data = data
+	b.appendLevels(s, s.def, rep)
+	return nil
+}
+
+func (b *rowBuffer) typeMismatchError(s *fieldSchema, value []byte) error {
+	name := string(s.Kind)
+	if s.Kind == kindDecimal {
+		name = fmt.Sprintf("decimal(%d,%d)", s.Precision, s.Scale)
+	}
+	if b.declared {
+		return fmt.Errorf("%s is %.60s, which does not fit the type %s: convert it with jq, or change columns", s.displayPath, value, name)
+	}
+	return fmt.Errorf("%s is %.60s, but %s gave it the type %s: set the types by columns on the sink", s.displayPath, value, connector.InferredSchemaPhrase, name)
+}
+
+// parseList consumes a JSON array whose opening bracket has been read.
+func (b *rowBuffer) parseList(s *fieldSchema, rep uint8) error {
+	if b.consume(']') {
+		b.appendLevels(s, s.def, rep)
+		return nil
+	}
+	for {
+		if err := b.parseValue(s.Fields[0], rep); err != nil || b.consume(']') {
+			return err
+		}
+		if !b.consume(',') {
+			return errNotRow
+		}
+		rep = s.rep + 1
+	}
+}
+
+// parseObject consumes a JSON object whose opening brace has been read. Missing fields become null.
+func (b *rowBuffer) parseObject(s *fieldSchema, rep uint8) error {
+	b.numObjects++
+	objectID := b.numObjects
+	for n, next := 0, 0; !b.consume('}'); n++ {
+		if n > 0 && !b.consume(',') {
+			return errNotRow
+		}
+		i, err := b.parseMemberName(s, next)
+		if err != nil {
+			return err
+		}
+		if i < 0 {
+			continue
+		}
+		f := s.Fields[i]
+		if b.lastObjectByField[f.id] == objectID {
+			return fmt.Errorf("the line has %s twice, and a column holds one value", f.displayPath)
+		}
+		b.lastObjectByField[f.id] = objectID
+		if err := b.parseValue(f, rep); err != nil {
+			return err
+		}
+		next = i + 1
+	}
+	for _, f := range s.Fields {
+		if b.lastObjectByField[f.id] != objectID {
+			b.appendLevels(f, s.def, rep)
+		}
+	}
+	return nil
+}
+
+// parseMemberName consumes the name of an object member and its colon, and returns the index of that field in s. It
+// tries the expected index first, because members usually come in schema order. If the member is to be dropped, it
+// consumes the value too and returns -1.
+func (b *rowBuffer) parseMemberName(s *fieldSchema, expected int) (int, error) {
+	if b.peek() != '"' {
+		return 0, errNotRow
+	}
+	if expected < len(s.Fields) {
+		if key := s.Fields[expected].jsonKey; len(b.unparsed) > len(key) && string(b.unparsed[:len(key)]) == key {
+			b.unparsed = b.unparsed[len(key):]
+			return expected, nil
+		}
+	}
+	quoted, name := b.scanValue()
+	if quoted == nil || !b.consume(':') {
+		return 0, errNotRow
+	}
+	if i, known := s.indexByName[string(name)]; known {
+		return i, nil
+	}
+	switch value, _ := b.scanValue(); {
+	case value == nil:
+		return 0, errNotRow
+	case b.declared || value[0] == 'n':
+		return -1, nil
+	}
+	return 0, fmt.Errorf("%s%.100s is not among the columns of %s: name all by columns on the sink",
+		s.displayPath, fieldpath.JQSelector(string(name)), connector.InferredSchemaPhrase)
+}

@@ -1,0 +1,148 @@
+package postgres
+
+import (
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/table"
+	"weir/stream"
+)
+
+// maxPollInterval is the largest value of the key poll, which is the time between two checks for new rows.
+const maxPollInterval = 24 * time.Hour
+
+// urlConfigKey declares the key url of a pipeline file. edit states what a change of its value means for a run.
+func urlConfigKey(dst *connector.URL, edit configkey.EditEffect) configkey.Key {
+	return connector.URLType("postgres", "postgresql").Bind(dst, edit, "The database, as in postgres://USER:${PASSWORD}@HOST/DB.")
+}
+
+// TapSettings is the configuration of a postgres tap in a pipeline file. Exactly one of Table and Query is set.
+type TapSettings struct {
+	URL    connector.URL
+	Table  string        `json:",omitempty"` // NAME or SCHEMA.NAME
+	Cursor []string      `json:",omitempty"` // columns in whose order Table is read; nil means its primary key
+	Poll   time.Duration `json:",omitempty"` // interval between checks for new rows of Table; 0 means read it once
+	Query  string        `json:",omitempty"` // with its variables already substituted as SQL strings
+}
+
+func (s *TapSettings) configKeys() configkey.Set {
+	return configkey.Set{
+		"url":    urlConfigKey(&s.URL, configkey.ResetsPosition),
+		"table":  configkey.NewType(configkey.TextSchema, decodeTableName).Bind(&s.Table, configkey.ChangesLocation, "The table or view, as NAME or SCHEMA.NAME."),
+		"cursor": configkey.NewType(configkey.TextOrListSchema, decodeCursor).Bind(&s.Cursor, configkey.ResetsPosition, "The columns whose values grow with each new or changed row (default: the primary key)."),
+		"poll":   configkey.Duration(maxPollInterval).Bind(&s.Poll, configkey.TuningOnly, "How often to poll for new rows, as in 5s (default: the tap reads the table once and ends)."),
+		"query":  configkey.NewType(configkey.TextSchema, decodeQuery).Bind(&s.Query, configkey.ResetsPosition, "A SELECT that is read once, in place of a table."),
+	}
+}
+
+// TapKind defines the postgres tap, which reads a table or a query. It lacks the trait Rereadable, because there is
+// no way to tell whether rows have changed since they were read. The record IDs of a table's rows are stable as
+// long as the node keeps its data directory.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "postgres",
+	Doc:  "Reads rows of Postgres as JSON objects.",
+	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url"}, Check: validateTapSettings}.Type(),
+	Traits: func(s *TapSettings, _ connector.TapOptions) connector.TapTraits {
+		t := connector.TapTraits{Endless: s.Poll > 0, Resumes: true, StableIDs: true, Ordered: true, Remote: true}
+		if s.Query != "" {
+			t.Spent = "reads its query only once: make a view of it, and read that by table and cursor"
+		}
+		return t
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		cfg := Config{
+			URL: string(s.URL), Table: s.Table, Cursor: s.Cursor, Poll: s.Poll, Query: s.Query,
+			Block: env.Text.Block, BlockBytes: env.Text.BlockBytes, RecordMax: env.Text.RecordMax, Dir: env.DataDir, Log: env.Log,
+		}
+		if env.DataDir != "" {
+			cfg.JournalDir = filepath.Join(env.DataDir, "postgres", env.Pipeline, env.Role)
+		}
+		return NewTap(cfg)
+	},
+}
+
+// validateTapSettings rejects missing keys, and keys that cannot be combined.
+func validateTapSettings(d *configkey.Decoder, n configkey.Node, t *TapSettings) error {
+	switch present := configkey.KeyNodes(n); {
+	case t.URL == "" || t.Table == "" && t.Query == "":
+		return d.Errorf(n, "postgres needs url, and table or query, as in {url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: orders}")
+	case t.Table != "" && t.Query != "":
+		return d.Errorf(present["query"], "postgres has table and query: leave one out")
+	case t.Query != "" && t.Cursor != nil:
+		return d.Errorf(present["cursor"], "postgres has cursor, which goes with table: make a view of the query, and name that as the table")
+	case t.Query != "" && t.Poll > 0:
+		return d.Errorf(present["poll"], "postgres has poll, which goes with table: make a view of the query, and name that as the table")
+	}
+	return nil
+}
+
+// decodeTableName decodes NAME or SCHEMA.NAME. The tap never creates the table, so each part may contain any
+// character except a dot.
+func decodeTableName(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
+	s, err := d.Text(n, "table")
+	parts := strings.Split(s, ".")
+	if err == nil && (len(parts) > 2 || slices.ContainsFunc(parts, func(p string) bool { return p == "" || len(p) > table.MaxNameBytes })) {
+		err = d.Errorf(n, "table is %q: write it as NAME or SCHEMA.NAME, each of %d bytes at most", configkey.Truncate(s), table.MaxNameBytes)
+	}
+	return s, err
+}
+
+// decodeCursor decodes the key cursor, which is a column name or a list of distinct column names.
+func decodeCursor(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	if _, isScalar := configkey.Scalar(n); isScalar {
+		name, err := d.Text(n, "cursor")
+		return []string{name}, err
+	}
+	var previous []string
+	return configkey.DecodeList(d, n, "cursor", "[updated_at, id]", func(v configkey.Node) (string, error) {
+		name, err := d.Text(v, "a column of cursor")
+		if err == nil && slices.Contains(previous, name) {
+			err = d.Errorf(v, "cursor has %s twice", configkey.Truncate(name))
+		}
+		previous = append(previous, name)
+		return name, err
+	})
+}
+
+// SinkSettings is the configuration of a postgres sink in a pipeline file.
+type SinkSettings struct {
+	URL   connector.URL
+	Table string // TABLE or SCHEMA.TABLE
+
+	// Columns maps each column to its source, as written in the file: body, header:NAME or json:FIELD. If it is empty,
+	// there is a single column named body.
+	Columns map[string]string `json:",omitempty"`
+	// Upsert lists the Columns that form the table's unique key. A line then updates the row that has its key.
+	Upsert []string `json:",omitempty"`
+}
+
+func (s *SinkSettings) configKeys() configkey.Set {
+	return table.ConfigKeys(&s.Table, 2, &s.Columns).With(configkey.Set{"url": urlConfigKey(&s.URL, configkey.ChangesLocation)})
+}
+
+// SinkKind defines the postgres sink, which inserts each line as a row of a table.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name: "postgres",
+	Doc:  "Inserts each line as a row in Postgres.",
+	Type: configkey.Object[SinkSettings]{
+		Keys:    (*SinkSettings).configKeys,
+		Needs:   []string{"url", "table"},
+		Example: "{url: 'postgres://${USER}:${PASSWORD}@db.example/app', table: lines}",
+		Check: func(d *configkey.Decoder, n configkey.Node, s *SinkSettings) (err error) {
+			s.Upsert, err = table.DecodeUpsert(d, n, s.Columns)
+			return err
+		},
+	}.Type(),
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		return connector.SinkTraits{Repeats: connector.DuplicatesNever, Stores: connector.StoresRows, Upserts: len(s.Upsert) > 0}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		cfg := table.NewConfig(s.Table, s.Columns, s.Upsert, env)
+		sink, err := NewSink(string(s.URL), cfg)
+		return table.WarnOfNullColumns(sink, cfg.Columns, env.Log), err
+	},
+}

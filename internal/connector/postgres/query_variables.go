@@ -1,0 +1,102 @@
+package postgres
+
+// The query of a postgres tap may contain variables, written ${NAME}. This file substitutes their values as SQL
+// string constants, in a way that rules out SQL injection. It does no I/O.
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"weir/internal/configkey"
+)
+
+var (
+	// variablePattern matches ${NAME}, and also $${NAME}, which is the escape for a literal ${NAME}.
+	variablePattern = regexp.MustCompile(`\$?\$\{[A-Za-z_]\w*\}`)
+	// escapeOrVariablePattern also matches a backslash escape, so that the escaped character cannot start a variable.
+	escapeOrVariablePattern = regexp.MustCompile(`(?s)\\.|` + variablePattern.String())
+	// tokenPattern matches a string, a quoted identifier, a line comment, a variable, the tag of a dollar quote, a word,
+	// or else a single character (PostgreSQL manual, "Lexical Structure").
+	tokenPattern = regexp.MustCompile(`(?s)^(?:[eE]'(?:[^'\\]|\\.|'')*'|'(?:[^']|'')*'|"[^"]*"|--[^\r\n]*|\$\{\w+\}|\$(?:[\pL_][\pL\w]*)?\$|[\pL\w]+(?:\$+[\pL\w]+)*|.)`)
+)
+
+// decodeQuery decodes a query from a pipeline file. Each variable becomes a string constant, or a part of the string
+// constant that it is in.
+func decodeQuery(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	sql, err := d.Text(n, key)
+	if err != nil || !d.ShouldValidate() { // The hash of the program covers the query as written, before substitution.
+		return sql, err
+	}
+	expand := func(text string) string {
+		if text[0] == '\\' {
+			return text
+		}
+		text, _ = d.ExpandFunc(n, text, func(_, value, _ string) string { return escapeAllRunes(value) }) // The pattern only matches well-formed variables.
+		return text
+	}
+	var out strings.Builder
+	for sql != "" {
+		token, expandable := nextToken(sql)
+		sql = sql[len(token):]
+		switch {
+		case !variablePattern.MatchString(expandable):
+			out.WriteString(token)
+			continue
+		case token[0] == '\'':
+			token = "E" + strings.ReplaceAll(token, `\`, `\\`)
+		case strings.HasPrefix(token, "${"):
+			token = "E'" + token + "'"
+		case token[0] == '"', token[0] == '$':
+			return "", d.Errorf(n, "query has %[1]s in a quoted name or between dollar quotes, and a variable can only be a value: write '%[1]s'",
+				variablePattern.FindString(expandable))
+		}
+		out.WriteString(" " + escapeOrVariablePattern.ReplaceAllStringFunc(token, expand) + " ")
+	}
+	return out.String(), nil
+}
+
+// nextToken returns the first token of sql, which must not be empty, and the part of that token to search for
+// variables. That part is empty for a comment.
+func nextToken(sql string) (token, expandable string) {
+	switch token = tokenPattern.FindString(sql); {
+	case strings.HasPrefix(sql, "/*"):
+		return sql[:blockCommentLen(sql)], ""
+	case strings.HasPrefix(token, "--"):
+		return token, ""
+	case len(token) > 1 && token[0] == '$' && token[1] != '{':
+		quotedText, rest, _ := strings.Cut(sql[len(token):], token)
+		return sql[:len(sql)-len(rest)], quotedText
+	}
+	return token, token
+}
+
+// blockCommentLen returns the length of the block comment at the start of sql. Block comments nest in Postgres.
+func blockCommentLen(sql string) int {
+	depth := 0
+	for i := 0; i+1 < len(sql); i++ {
+		switch sql[i : i+2] {
+		case "/*":
+			depth++
+			i++
+		case "*/":
+			depth--
+			i++
+		}
+		if depth == 0 {
+			return i + 1
+		}
+	}
+	return len(sql)
+}
+
+// escapeAllRunes encodes value for use inside a string constant of the form E'...'. It escapes every character, so the
+// value cannot become SQL even if the server tokenizes the query differently from nextToken. A query parameter would
+// not work, because DATE '...' and INTERVAL '... days' do not accept one.
+func escapeAllRunes(value string) string {
+	var b strings.Builder
+	for _, c := range value {
+		fmt.Fprintf(&b, `\U%08x`, c)
+	}
+	return b.String()
+}

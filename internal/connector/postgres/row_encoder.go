@@ -1,0 +1,167 @@
+package postgres
+
+// This file encodes the rows of a Postgres result as lines of JSON, which the taps and the lookup emit. The output
+// equals that of the server's to_json function, but common types are converted here to take load off the server.
+
+import (
+	"bytes"
+	"context"
+	"slices"
+
+	"github.com/jackc/pgx/v5/pgtype"
+)
+
+// jsonFormat selects how the text that Postgres prints for a value is converted to JSON.
+type jsonFormat int
+
+const (
+	formatByServer jsonFormat = iota // the server converts it: the statement wraps the column in to_json
+	formatJSON
+	formatString
+	formatNumber
+	formatBool
+	formatTimestamp
+)
+
+func jsonFormatOf(oid uint32) jsonFormat {
+	switch oid {
+	case pgtype.JSONOID, pgtype.JSONBOID:
+		return formatJSON
+	case pgtype.TextOID, pgtype.VarcharOID, pgtype.BPCharOID, pgtype.NameOID, pgtype.UUIDOID, pgtype.DateOID, pgtype.ByteaOID:
+		return formatString
+	case pgtype.Int2OID, pgtype.Int4OID, pgtype.Int8OID, pgtype.Float4OID, pgtype.Float8OID, pgtype.NumericOID:
+		return formatNumber
+	case pgtype.BoolOID:
+		return formatBool
+	case pgtype.TimestampOID, pgtype.TimestamptzOID:
+		return formatTimestamp
+	}
+	return formatByServer
+}
+
+// resultColumn describes one column of a statement's result.
+type resultColumn struct {
+	name       string
+	typeOID    uint32
+	format     jsonFormat
+	jsonPrefix []byte // the JSON that precedes the value: a brace or comma, the quoted name and a colon
+}
+
+// selectExpr returns the column's entry in a select list over a relation with the alias r.
+func (c resultColumn) selectExpr() string {
+	if c.format == formatByServer {
+		return "to_json(r." + quoteIdent(c.name) + ")"
+	}
+	return "r." + quoteIdent(c.name)
+}
+
+// rowEncoder encodes a result row as a JSON object, with one member for each of its columns. A row may have
+// further values after those columns, which are ignored.
+type rowEncoder []resultColumn
+
+// newRowEncoder returns the encoder for the result of sql. It only prepares the statement, and does not run it.
+func (s *session) newRowEncoder(ctx context.Context, sql string) (e rowEncoder, err error) {
+	described, err := s.conn.Prepare(ctx, "", sql, nil)
+	if err != nil {
+		return nil, err
+	}
+	if len(described.ParamOIDs) > 0 {
+		return nil, configErrorf("it has a parameter such as $1, and nothing gives that a value")
+	}
+	if len(described.Fields) == 0 {
+		return nil, configErrorf("it returns no columns")
+	}
+	for _, f := range described.Fields {
+		if e.columnIndex(f.Name) >= 0 {
+			return nil, configErrorf("it has two columns named %s: rename one with AS", f.Name)
+		}
+		e = append(e, resultColumn{f.Name, f.DataTypeOID, jsonFormatOf(f.DataTypeOID), append(appendJSONString([]byte{','}, []byte(f.Name)), ':')})
+	}
+	e[0].jsonPrefix[0] = '{'
+	return e, nil
+}
+
+func (e rowEncoder) columnIndex(name string) int {
+	return slices.IndexFunc(e, func(c resultColumn) bool { return c.name == name })
+}
+
+// selectList returns the select list that produces the encoder's columns from a relation with the alias r.
+func (e rowEncoder) selectList() (list []string) {
+	for _, c := range e {
+		list = append(list, c.selectExpr())
+	}
+	return list
+}
+
+// appendRow appends a row to b as a JSON object. The values are in the text format of Postgres, and nil is NULL.
+func (e rowEncoder) appendRow(b []byte, values [][]byte) []byte {
+	for i := range e {
+		b = append(b, e[i].jsonPrefix...)
+		switch v, format := values[i], e[i].format; {
+		case v == nil:
+			b = append(b, "null"...)
+		case format == formatNumber && v[len(v)-1] <= '9': // NaN and Infinity are not JSON numbers, so they become strings
+			b = append(b, v...)
+		case format == formatBool && v[0] == 't':
+			b = append(b, "true"...)
+		case format == formatBool:
+			b = append(b, "false"...)
+		case format == formatTimestamp:
+			b = appendTimestamp(b, v)
+		case format == formatJSON, format == formatByServer:
+			b = appendSingleLineJSON(b, v)
+		default:
+			b = appendJSONString(b, v)
+		}
+	}
+	return append(b, '}')
+}
+
+// appendTimestamp converts 2026-03-01 12:00:00+00 to "2026-03-01T12:00:00+00:00" and appends it. A timestamp
+// without time zone has no offset.
+func appendTimestamp(b, v []byte) []byte {
+	b = append(b, '"')
+	if date := bytes.IndexByte(v, ' '); date >= 0 { // "infinity" contains no space
+		b, v = append(append(b, v[:date]...), 'T'), v[date+1:]
+	}
+	if zone := bytes.IndexByte(v, '+'); zone >= 0 {
+		b, v = append(append(b, v[:zone+3]...), ":00"...), v[zone+3:]
+	}
+	return append(append(b, v...), '"')
+}
+
+// appendSingleLineJSON appends the JSON text v with its line breaks replaced by spaces. That is safe because a
+// raw line break in JSON can only be white space.
+func appendSingleLineJSON(b, v []byte) []byte {
+	b = append(b, v...)
+	if v = b[len(b)-len(v):]; bytes.IndexByte(v, '\n') >= 0 || bytes.IndexByte(v, '\r') >= 0 {
+		for i, c := range v {
+			if c == '\n' || c == '\r' {
+				v[i] = ' '
+			}
+		}
+	}
+	return b
+}
+
+// appendJSONString appends v as a JSON string. The server has already checked that v is valid UTF-8.
+func appendJSONString(b, v []byte) []byte {
+	const hexDigits, shortEscapes = "0123456789abcdef", "btn.fr" // shortEscapes is indexed from '\b'
+	b = append(b, '"')
+	pendingFrom := 0
+	for i, c := range v {
+		if c >= ' ' && c != '"' && c != '\\' {
+			continue
+		}
+		b, pendingFrom = append(append(b, v[pendingFrom:i]...), '\\'), i+1
+		switch {
+		case c >= ' ':
+			b = append(b, c)
+		case c >= '\b' && c <= '\r' && c != '\v':
+			b = append(b, shortEscapes[c-'\b'])
+		default:
+			b = append(b, 'u', '0', '0', hexDigits[c>>4], hexDigits[c&15])
+		}
+	}
+	return append(append(b, v[pendingFrom:]...), '"')
+}

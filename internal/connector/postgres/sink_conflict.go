@@ -1,0 +1,161 @@
+package postgres
+
+// A record may be delivered to the sink more than once. Its rows then have the same record ID and line number, which
+// form a unique key of the table. This file determines how an INSERT skips such duplicates.
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"weir/internal/connector/store"
+	"weir/internal/connector/table"
+	"weir/stream"
+)
+
+// uniqueIndex describes a unique index or an exclusion constraint of a table, or of one of its partitions.
+type uniqueIndex struct {
+	Columns   []string // nil for a partial index, an index with expressions, or one that is not a valid unique index
+	Immediate bool     // the constraint is not deferrable
+}
+
+// covers reports whether the index includes all of the given columns.
+func (idx uniqueIndex) covers(columns []string) bool {
+	return !slices.ContainsFunc(columns, func(c string) bool { return !slices.Contains(idx.Columns, c) })
+}
+
+// indexColumnsSQL is an expression for the names of the key columns of the pg_index row with the alias i.
+const indexColumnsSQL = `ARRAY(SELECT attname::text FROM pg_attribute WHERE attrelid = i.indrelid AND attnum = ANY ((i.indkey::int2[])[:i.indnkeyatts - 1]))`
+
+// loadUniqueIndexes returns the unique indexes of the table and its partitions, those with the fewest columns first.
+func (s *sink) loadUniqueIndexes(ctx context.Context) ([]uniqueIndex, error) {
+	rows, err := s.conn.Query(ctx, `WITH RECURSIVE tree (oid) AS (SELECT $1::regclass::oid
+			UNION SELECT inhrelid FROM pg_inherits JOIN tree ON inhparent = tree.oid JOIN pg_class c ON c.oid = inhrelid WHERE relispartition)
+		SELECT CASE WHEN indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL THEN `+indexColumnsSQL+` END, indimmediate
+		FROM pg_index i JOIN tree ON indrelid = tree.oid WHERE indisunique OR indisexclusion ORDER BY indnkeyatts`, s.quotedTable)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowToStructByPos[uniqueIndex])
+}
+
+// conflictClause returns the clause that ends the sink's INSERT. It picks the first of these options that the server
+// accepts when it is appended to explainSQL:
+//
+//   - ON CONFLICT with the key columns. This needs the SELECT privilege on them.
+//   - ON CONFLICT without columns, but only if no other index could reject a row. Otherwise it would silently drop
+//     rows that are not duplicates.
+//   - No clause. A duplicate then causes an error, which isDuplicate recognizes.
+func (s *sink) conflictClause(ctx context.Context, schema table.Schema, explainSQL string) (string, error) {
+	indexes, err := s.loadUniqueIndexes(ctx)
+	if err != nil {
+		return "", err
+	}
+	var isTable, hasPolicies bool
+	err = s.conn.QueryRow(ctx, `SELECT relkind IN ('r', 'p'), row_security_active(oid) FROM pg_class WHERE oid = $1::regclass`, s.quotedTable).Scan(&isTable, &hasPolicies)
+	if err != nil {
+		return "", err
+	}
+	if schema.IsUpsert() {
+		if slices.ContainsFunc(indexes, func(idx uniqueIndex) bool {
+			return !idx.Immediate && len(idx.Columns) == len(schema.Upsert) && idx.covers(schema.Upsert)
+		}) {
+			return "", &stream.ConfigError{Err: fmt.Errorf("its unique key of %s is deferrable, and upsert needs one that is NOT DEFERRABLE", schema.DescribeKey())}
+		}
+		return schema.OnConflictSQL(), nil
+	}
+	id, line := schema.IDColumns()
+	key := []string{id, line}
+	keyIndex := slices.IndexFunc(indexes, func(idx uniqueIndex) bool { return idx.covers(key) })
+	if keyIndex < 0 && isTable {
+		return schema.OnConflictSQL(), nil // the INSERT will fail, and the server reports the missing key
+	}
+	if keyIndex >= 0 {
+		key = indexes[keyIndex].Columns // the key of a partitioned table also includes the partitioning columns
+		s.warnOfUnfilledKeyColumns(schema, key)
+	}
+	var clauses []string
+	if !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate && idx.covers(key) }) {
+		if !hasPolicies { // if the clause names columns, each row must also pass the row security policies for SELECT
+			clauses = append(clauses, " ON CONFLICT ("+quoteIdentList(key)+") DO NOTHING")
+		}
+		if isTable && !slices.ContainsFunc(indexes, func(idx uniqueIndex) bool { return !idx.Immediate || !idx.covers([]string{id, line}) }) {
+			clauses = append(clauses, " ON CONFLICT DO NOTHING")
+		}
+	}
+	for _, clause := range clauses {
+		_, err := s.conn.Exec(ctx, explainSQL+clause)
+		if pe, ok := errors.AsType[*pgconn.PgError](err); !ok || ClassifyError(pe) == store.Transient {
+			return clause, err
+		}
+	}
+	if !isTable {
+		s.log.Warn("the sink cannot see a unique key: after a crash, rows may be there twice", "sink", s.displayName,
+			"remedy", "give the table behind it a unique key of "+schema.DescribeKey())
+	}
+	return "", nil
+}
+
+// warnOfUnfilledKeyColumns warns about key columns that get their value from a default. That value may differ when a
+// row is delivered again, so the key would not catch the duplicate.
+func (s *sink) warnOfUnfilledKeyColumns(schema table.Schema, key []string) {
+	for _, name := range key {
+		if !schema.FillsColumn(name) {
+			s.log.Warn("the unique key has a column that the sink does not fill: after a crash, rows may be there twice", "sink", s.displayName,
+				"column", name, "remedy", "fill it from the line, with columns")
+		}
+	}
+}
+
+func quoteIdentList(names []string) string {
+	quoted := make([]string, len(names))
+	for i, name := range names {
+		quoted[i] = pgx.Identifier{name}.Sanitize()
+	}
+	return strings.Join(quoted, ", ")
+}
+
+// isDuplicate reports whether e is a violation of a unique index that includes the record ID and the line number.
+// That index may belong to a partition, or to the table that underlies a view.
+func (s *sink) isDuplicate(ctx context.Context, e *pgconn.PgError) (duplicate bool, err error) {
+	if e.Code != codeUniqueViolation || s.IsUpsert() || e.ConstraintName == "" {
+		return false, nil
+	}
+	id, line := s.IDColumns()
+	err = s.conn.QueryRow(ctx, `SELECT EXISTS (SELECT FROM pg_index i JOIN pg_class c ON c.oid = indexrelid JOIN pg_namespace n ON n.oid = relnamespace
+		JOIN pg_attribute a ON a.attrelid = indrelid AND a.attname = $3::text AND (a.atttypid = 'bytea'::regtype OR indrelid = $5::regclass)
+		WHERE nspname = $1 AND relname = $2 AND ARRAY[$3::text, $4::text] <@ `+indexColumnsSQL+`)`, e.SchemaName, e.ConstraintName, id, line, s.quotedTable).Scan(&duplicate)
+	return duplicate, err
+}
+
+// SQLSTATE codes.
+const (
+	codeNotNullViolation = "23502"
+	codeUniqueViolation  = "23505"
+)
+
+// Bits of pg_trigger.tgtype (PostgreSQL, catalog/pg_trigger.h).
+const (
+	triggerBefore  = 1 << 1
+	triggerInsert  = 1 << 2
+	triggerUpdate  = 1 << 4
+	triggerInstead = 1 << 6
+)
+
+// MayComeFromAfterTrigger implements table.Database. It searches the context of the error for the function of an
+// AFTER INSERT trigger. The search covers all triggers, since the one in question may be on a partition, or on the
+// table that underlies a view.
+func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (bool, error) {
+	mask := triggerBefore | triggerInsert | triggerInstead
+	if s.IsUpsert() {
+		mask |= triggerUpdate
+	}
+	name, err := tx.Query(fmt.Sprintf(`SELECT proname::text FROM pg_trigger JOIN pg_proc p ON p.oid = tgfoid WHERE tgtype & %d = %d
+		AND (strpos($1, proname || '(') > 0 OR strpos($1, proname || '"') > 0) LIMIT 1`, mask, triggerInsert), cause.Where)
+	return name != nil, err
+}

@@ -1,0 +1,232 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"weir/internal/connector/table"
+	"weir/stream"
+)
+
+// sinkStatements holds the SQL that the sink uses for its table. The sink sends every value as bytes and has the
+// server convert it to the column's type, so the statements depend on the table's definition. They are built again
+// after each connect.
+type sinkStatements struct {
+	insert           string       // takes one array parameter for each column
+	explain          string       // EXPLAIN of insert, without parameters
+	copy             string       // "" if the server rejects COPY, or if COPY might store other values than insert
+	columnTypes      []columnType // in the order of the configured columns
+	failsOnDuplicate bool         // insert has no ON CONFLICT clause
+}
+
+// buildStatements reads the table's columns from the catalog and builds the statements for them. It creates the
+// table if it does not exist.
+func (s *sink) buildStatements(ctx context.Context) (stmts sinkStatements, err error) {
+	types, err := s.ensureTable(ctx)
+	if err != nil {
+		return stmts, err
+	}
+	schema := resolveColumnCase(s.Schema, types)
+	var values, arrays, nulls []string
+	addArrayParam := func(elemType string) {
+		arrays = append(arrays, fmt.Sprintf("$%d::%s[]", len(arrays)+1, elemType))
+		nulls = append(nulls, "NULL::"+elemType+"[]")
+	}
+	if !s.IsUpsert() {
+		values = []string{s.KeySQL()}
+		stmts.copy = `COPY ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) FROM STDIN (ENCODING 'UTF8')`
+		addArrayParam("bytea")
+		addArrayParam("int4")
+	}
+	for i, c := range schema.Columns {
+		typ := types[c.Name]
+		if typ.name == "" {
+			return sinkStatements{}, &stream.ConfigError{Err: s.missingColumnError(c)}
+		}
+		value, err := typ.castExpr(c)
+		if err != nil {
+			return sinkStatements{}, &stream.ConfigError{Err: err}
+		}
+		values = append(values, value+" AS "+c.Quoted())
+		stmts.columnTypes = append(stmts.columnTypes, typ)
+		addArrayParam("bytea")
+		s.SetColumnType(i, typ.isJSON() && c.Header == "", typ.name == "bytea", typ.notNull)
+		if !typ.supportsCopy {
+			stmts.copy = ""
+		}
+	}
+	explain := "EXPLAIN " + s.insertSQL(schema, values, nulls)
+	clause, err := s.conflictClause(ctx, schema, explain)
+	if err != nil {
+		return sinkStatements{}, err
+	}
+	stmts.insert = s.insertSQL(schema, values, arrays) + clause
+	stmts.explain = explain + clause
+	stmts.failsOnDuplicate = clause == ""
+	return stmts, nil
+}
+
+// resolveColumnCase returns a copy of s with the column names that the table really has. Postgres folds unquoted
+// names to lower case, so a name is lower-cased if only that form exists.
+func resolveColumnCase(s table.Schema, types map[string]columnType) table.Schema {
+	resolve := func(name string) string {
+		if lower := strings.ToLower(name); types[name].name == "" && types[lower].name != "" {
+			return lower
+		}
+		return name
+	}
+	s.Columns = slices.Clone(s.Columns)
+	s.Upsert = slices.Clone(s.Upsert)
+	for i := range s.Columns {
+		s.Columns[i].Name = resolve(s.Columns[i].Name)
+	}
+	for i := range s.Upsert {
+		s.Upsert[i] = resolve(s.Upsert[i])
+	}
+	return s
+}
+
+// insertSQL returns an INSERT that unnests the array expressions arrays into rows, and selects values from them.
+func (s *sink) insertSQL(schema table.Schema, values, arrays []string) string {
+	from := fmt.Sprintf(`%s FROM unnest(%s) WITH ORDINALITY AS rows (%s, "row number")`, strings.Join(values, ", "), strings.Join(arrays, ", "), schema.ColumnListSQL())
+	if s.IsUpsert() { // a statement may update each row only once, so keep only the last line for each key
+		from = fmt.Sprintf(`DISTINCT ON (%[1]s) %[2]s FROM (SELECT "row number", %[3]s) AS typed ORDER BY %[1]s, "row number" DESC`, schema.KeySQL(), schema.ColumnListSQL(), from)
+	}
+	return `INSERT INTO ` + s.quotedTable + ` (` + schema.ColumnListSQL() + `) SELECT ` + from
+}
+
+// missingColumnError is the error of a table without a column.
+func (s *sink) missingColumnError(c table.Column) error {
+	if s.IsUpsert() {
+		return fmt.Errorf("it has no column %s", c.Name)
+	}
+	id, line := s.IDColumns()
+	return fmt.Errorf("it has no column %s: it needs %s bytea, %s integer, %s text", c.Name, id, line, c.Name)
+}
+
+// castExpr returns the SQL expression that converts the bytes sent for column c to this type.
+func (t columnType) castExpr(c table.Column) (string, error) {
+	text := "convert_from(" + c.Quoted() + ", 'UTF8')"
+	switch {
+	case t.name == "bytea":
+		return c.Quoted(), nil
+	case c.IsLine() && !t.isJSON() && t.name != "text" && t.name != "character varying":
+		return "", fmt.Errorf("its column %s is of type %s: it must be text, varchar, json, jsonb or bytea", c.Name, t.name)
+	case t.emptyIsNull:
+		text = "nullif(" + text + ", '')"
+	}
+	if t.name == "interval" { // for the type "interval day", an INSERT reads 1 as a day, but a cast reads it as a second
+		return fmt.Sprintf("interval_in(textout(%s), 0, %d)", text, t.modifier), nil
+	}
+	if t.container != "" {
+		return t.fromJSONExpr(text), nil
+	}
+	return text + "::" + t.name, nil
+}
+
+// fromJSONExpr returns the SQL expression that parses text as a value of a container type. It accepts the JSON that
+// to_json produces, and otherwise the type's own syntax, such as {1,2} or [0:1]={1,2}.
+func (t columnType) fromJSONExpr(text string) string {
+	isJSON := `%[1]s LIKE '[%%]'`
+	if t.container != "array" {
+		isJSON = `%[1]s LIKE '{%%}'`
+	}
+	value := `(SELECT v FROM json_to_record(json_build_object('v', %[1]s::json)) AS j (v %[2]s))`
+	switch {
+	case t.container == "hstore":
+		value = `(SELECT coalesce(%[2]s(array_agg(j.key), array_agg(j.value)), '') FROM json_each_text(%[1]s::json) j)`
+	case t.name == "json[]", t.name == "jsonb[]": // A nested JSON array is an element, not another dimension.
+		value = `ARRAY(SELECT nullif(j.value::text, 'null') FROM json_array_elements(%[1]s::json) j)::%[2]s`
+	}
+	return fmt.Sprintf("CASE WHEN "+isJSON+" THEN "+value+" ELSE %[1]s::%[2]s END", text, t.name)
+}
+
+// columnType describes the Postgres type of a column.
+type columnType struct {
+	// name is the type without its length, and for a domain its base type. A cast to the full type would silently
+	// truncate a text that is too long, whereas the INSERT rejects it.
+	name         string
+	modifier     int32  // the type's parameters, such as its length, as encoded in atttypmod
+	emptyIsNull  bool   // for numbers, dates, times and booleans, which have no empty value
+	notNull      bool   // the column or its domain is NOT NULL
+	supportsCopy bool   // COPY stores the same value as an INSERT with a cast
+	container    string // "array", "composite" or "hstore", which to_json does not print as strings; otherwise ""
+}
+
+func (t columnType) isJSON() bool { return t.name == "json" || t.name == "jsonb" }
+
+// ensureTable creates the table if it does not exist, and returns the types of its columns by name.
+func (s *sink) ensureTable(ctx context.Context) (map[string]columnType, error) {
+	if err := s.resolveTableName(ctx); err != nil {
+		return nil, err
+	}
+	types, err := s.loadColumnTypes(ctx)
+	if pe, ok := errors.AsType[*pgconn.PgError](err); ok && pe.Code == "42P01" { // undefined_table
+		_, createErr := s.conn.Exec(ctx, s.CreateTableSQL(s.quotedTable, "bytea", "TEXT"))
+		types, err = s.loadColumnTypes(ctx)
+		if err != nil && createErr != nil { // If the table exists now, another node has created it, and our error does not matter.
+			return nil, createErr
+		}
+	}
+	return types, err
+}
+
+// resolveTableName sets quotedTable. The schema and table names are used as written, unless only their lower-case
+// form exists.
+func (s *sink) resolveTableName(ctx context.Context) error {
+	parts := strings.Split(s.configuredTable, ".")
+	for i, written := range parts {
+		lower, lookupFunc := strings.ToLower(written), "to_regclass"
+		if lower == written {
+			continue
+		}
+		if i < len(parts)-1 {
+			lookupFunc = "to_regnamespace"
+		}
+		var exactExists, lowerExists bool
+		err := s.conn.QueryRow(ctx, "SELECT "+lookupFunc+"($1) IS NOT NULL, "+lookupFunc+"($2) IS NOT NULL",
+			pgx.Identifier(parts[:i+1]).Sanitize(), append(pgx.Identifier(slices.Clone(parts[:i])), lower).Sanitize()).Scan(&exactExists, &lowerExists)
+		switch {
+		case err != nil:
+			return err
+		case exactExists && lowerExists:
+			s.log.Warn("two names differ only in case: the sink uses the one that needs quotes", "sink", s.displayName, "uses", written, "other", lower)
+		case lowerExists:
+			parts[i] = lower
+		}
+	}
+	s.quotedTable = pgx.Identifier(parts).Sanitize()
+	return nil
+}
+
+// loadColumnTypes reads the types of the table's columns from the catalog, keyed by column name.
+func (s *sink) loadColumnTypes(ctx context.Context) (map[string]columnType, error) {
+	// The last output column is supportsCopy. COPY ignores rules and user-defined casts, and fails on views and with row
+	// security. It parses the elements of an interval array differently. It also stores the record ID in hex if that
+	// column is of type text, so the INSERT must do the same.
+	const query = `WITH RECURSIVE columns (name, type, modifier, required) AS (
+			SELECT attname::text, atttypid, atttypmod, attnotnull FROM pg_attribute WHERE attrelid = $1::regclass AND attnum > 0 AND NOT attisdropped
+			UNION ALL SELECT name, typbasetype, greatest(modifier, typtypmod), required OR typnotnull
+				FROM columns JOIN pg_type t ON t.oid = type WHERE typtype = 'd')
+		SELECT name, format_type(type, -1), modifier, required, typcategory IN ('B', 'D', 'N', 'T'),
+			CASE WHEN typcategory = 'A' THEN 'array' WHEN typtype = 'c' THEN 'composite' WHEN typname = 'hstore' THEN 'hstore' ELSE '' END,
+			relkind IN ('r', 'p') AND NOT relhasrules AND NOT relrowsecurity AND current_setting('bytea_output') = 'hex'
+			AND NOT (typelem = 'interval'::regtype AND modifier >= 0)
+			AND NOT EXISTS (SELECT FROM pg_cast c WHERE castsource = 'text'::regtype AND casttarget = type AND castmethod = 'f' AND c.oid >= 16384)
+		FROM columns JOIN pg_type t ON t.oid = type AND typtype <> 'd' JOIN pg_class r ON r.oid = $1::regclass`
+	rows, err := s.conn.Query(ctx, query, s.quotedTable)
+	if err != nil {
+		return nil, err
+	}
+	types := make(map[string]columnType)
+	var name string
+	var typ columnType
+	_, err = pgx.ForEachRow(rows, []any{&name, &typ.name, &typ.modifier, &typ.notNull, &typ.emptyIsNull, &typ.container, &typ.supportsCopy}, func() error { types[name] = typ; return nil })
+	return types, err
+}

@@ -1,0 +1,119 @@
+package postgres
+
+// This file builds the WHERE clauses with which the tap pages through a table. It does no I/O.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// rowFilter builds the FROM and WHERE clauses of a SELECT on the tap's table, which has the alias r. The tap reads
+// the table in the order of a sort key, in rounds that each end at a roundBound, and the methods select ranges of
+// that order. Values that came from the table are always passed as parameters.
+type rowFilter struct {
+	*tableInfo
+	snapshotXmax int64 // first transaction ID that the current snapshot does not see as finished
+	conditions   []string
+	args         [][]byte
+}
+
+// fromClause returns the part of the statement that follows the select list.
+func (f *rowFilter) fromClause() string {
+	return " FROM " + f.quotedName + " r WHERE " + strings.Join(append(f.conditions, "true"), " AND ")
+}
+
+// where adds a condition, and returns f for chaining.
+func (f *rowFilter) where(format string, args ...any) *rowFilter {
+	f.conditions = append(f.conditions, fmt.Sprintf(format, args...))
+	return f
+}
+
+// compareKey returns a condition that compares the leading sort key columns with the values of key, and adds those
+// values to the parameters.
+func (f *rowFilter) compareKey(operator string, key rowKey) string {
+	var params []string
+	for i, value := range key.values() {
+		f.args = append(f.args, []byte(value))
+		params = append(params, fmt.Sprintf("$%d::%s", len(f.args), f.sortKey[i].typeName))
+	}
+	return comparisonSQL(f.sortKey[:len(params)], operator, params)
+}
+
+// comparisonSQL returns a lexicographic comparison of columns with params. A row comparison makes the best use of an
+// index, but it has a single operator name for all columns. If the columns need different operators, the comparison
+// is expanded column by column.
+func comparisonSQL(columns []tableColumn, operator string, params []string) string {
+	firstOperator := columns[0].operatorFor(operator)
+	if !slices.ContainsFunc(columns, func(col tableColumn) bool { return col.operatorFor(operator) != firstOperator }) {
+		return fmt.Sprintf("(%s) %s (%s)", joinColumnNames(columns, qualifiedName), firstOperator, strings.Join(params, ", "))
+	}
+	strict := operator[:1]
+	return fmt.Sprintf("(%s AND (%s OR %s))", comparisonSQL(columns[:1], strict+"=", params[:1]),
+		comparisonSQL(columns[:1], strict, params[:1]), comparisonSQL(columns[1:], operator, params[1:]))
+}
+
+// btreeStrategies lists the comparisons of a B-tree operator class, in the order of their strategy numbers.
+var btreeStrategies = []string{"<", "<=", "=", ">=", ">"}
+
+// operatorFor returns the schema-qualified operator that implements one of btreeStrategies for the column.
+func (c tableColumn) operatorFor(strategy string) string {
+	if len(c.operators) != len(btreeStrategies) {
+		return "OPERATOR(pg_catalog." + strategy + ")"
+	}
+	return c.operators[slices.Index(btreeStrategies, strategy)]
+}
+
+// writtenSince returns a condition that holds for rows written by transaction xid or a later one. The arithmetic is
+// modulo 2^32, because the xmin of a row has only the low 32 bits of the transaction ID.
+func (f *rowFilter) writtenSince(xid int64) string {
+	switch count := f.snapshotXmax - xid; {
+	case count == 0:
+		return "false"
+	case count < 0: // xid is in the future, so this is a different server and any row may be new
+		return "true"
+	default:
+		return fmt.Sprintf("(r.xmin::text::int8 - %d) & 4294967295 < %d", xid, count)
+	}
+}
+
+// afterBound selects the rows after the bound b. If lastKey is not empty, the rows must also sort after that key.
+func (f *rowFilter) afterBound(b roundBound, lastKey rowKey) *rowFilter {
+	switch { // Use a single lower limit. Given two, the server might start its index scan at the wrong one.
+	case lastKey != "":
+		f.where("%s", f.compareKey(">", lastKey))
+	case b.key != "" && f.allowsLateTies:
+		f.where("%s", f.compareKey(">=", b.key))
+	case b.key != "":
+		f.where("%s", f.compareKey(">", b.key))
+	}
+	// A row that ties with the bound comes after it only if it was written later.
+	if b.key != "" && f.allowsLateTies {
+		f.where("(%s OR %s)", f.compareKey(">", b.key), f.writtenSince(b.xmax))
+	}
+	return f
+}
+
+// upToBound selects the rows up to and including the bound b.
+func (f *rowFilter) upToBound(b roundBound) *rowFilter {
+	if f.where("%s", f.compareKey("<=", b.key)); f.allowsLateTies && f.snapshotXmax != b.xmax {
+		f.where("(%s OR NOT %s)", f.compareKey("<", b.key), f.writtenSince(b.xmax))
+	}
+	return f
+}
+
+// alreadyPassed selects the rows that a reader resuming at pos would never see, even if they were new. pos must not
+// be at the start of the table.
+func (f *rowFilter) alreadyPassed(pos tablePosition) *rowFilter {
+	last := cmp.Or(pos.lastKey, pos.lower.key)
+	if f.allowsLateTies {
+		return f.where("%s", f.compareKey("<", newRowKey(last.values()[:1])))
+	}
+	return f.where("%s", f.compareKey("<=", last))
+}
+
+// restOfRound selects the rows of the current round that come after pos.
+func (f *rowFilter) restOfRound(pos tablePosition) *rowFilter {
+	return f.afterBound(pos.lower, pos.lastKey).upToBound(pos.upper)
+}

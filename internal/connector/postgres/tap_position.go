@@ -1,0 +1,84 @@
+package postgres
+
+// This file defines the position of a table tap and its stored encoding. It does no I/O.
+
+import (
+	"encoding/binary"
+	"strings"
+
+	"weir/internal/base/varint"
+)
+
+// maxKeyBytes limits the size of a rowKey. A position contains three keys, and must fit into 4 KiB.
+const maxKeyBytes = 1300
+
+// rowKey holds the values of a row's sort key columns, as the server prints them. Each value is terminated by a
+// zero byte, which Postgres text cannot contain.
+type rowKey string
+
+func newRowKey(values []string) rowKey { return rowKey(strings.Join(values, "\x00") + "\x00") }
+
+func (k rowKey) values() []string {
+	return strings.Split(strings.TrimSuffix(string(k), "\x00"), "\x00")
+}
+
+// roundBound is the upper limit of a round. The tap reads a table in rounds, and each round covers the rows up to
+// the greatest key that the table had when the round started. The zero value sorts before all rows.
+type roundBound struct {
+	// key is that greatest key. With tableInfo.allowsLateTies, it has only the first column.
+	key rowKey
+	// xmax is the xmax of the snapshot that saw the key: no transaction with this ID or a higher one had finished.
+	xmax int64
+}
+
+// tablePosition records which rows have been read: all rows up to the bound lower, and of the rows up to the bound
+// upper, those whose key is not greater than lastKey.
+type tablePosition struct {
+	keyHash      uint32     // tableInfo.keyHash of the sort key that the keys below belong to
+	filenodeHash int64      // hash of the table's data files, which changes when it is truncated or rewritten
+	lower, upper roundBound // bounds of the previous and the current round; upper is zero between rounds
+	lastKey      rowKey     // empty if no row of the current round has been read
+
+	// Release 0.3.0 ignores the following fields, and they are zero in the positions that it wrote.
+	identityHash int64 // hash of the table's OID and the sort key's collations
+	journalID    int64 // ID of the pageJournal that holds the next records, or 0 if there is none
+	nextRecord   int64 // number of the next record; the numbering restarts with each journal
+}
+
+// tablePositionTag is the first byte of an encoded tablePosition.
+const tablePositionTag = 't'
+
+func (p tablePosition) isAtStart() bool { return p.lower.key == "" && p.lastKey == "" }
+
+func (p tablePosition) appendTo(b []byte) []byte {
+	b = append(b, tablePositionTag)
+	for _, n := range [...]int64{int64(p.keyHash), p.filenodeHash, p.lower.xmax, p.upper.xmax} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	for _, k := range [...]rowKey{p.lower.key, p.upper.key, p.lastKey} {
+		b = varint.AppendBytes(b, k)
+	}
+	for _, n := range [...]int64{p.identityHash, p.journalID, p.nextRecord} {
+		b = binary.AppendUvarint(b, uint64(n))
+	}
+	return b
+}
+
+// parseTablePosition decodes a position. It returns the zero value if b is empty, truncated or of another kind.
+func parseTablePosition(b []byte) (p tablePosition) {
+	if len(b) == 0 || b[0] != tablePositionTag {
+		return tablePosition{}
+	}
+	r := varint.Reader{Rest: b[1:]}
+	p.keyHash, p.filenodeHash, p.lower.xmax, p.upper.xmax = uint32(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint()), int64(r.Uvarint())
+	p.lower.key, p.upper.key, p.lastKey = rowKey(r.Bytes()), rowKey(r.Bytes()), rowKey(r.Bytes())
+	if len(r.Rest) > 0 {
+		p.identityHash = int64(r.Uvarint())
+		p.journalID = int64(r.Uvarint())
+		p.nextRecord = int64(r.Uvarint())
+	}
+	if r.Short {
+		return tablePosition{}
+	}
+	return p
+}

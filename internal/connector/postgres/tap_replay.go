@@ -1,0 +1,92 @@
+package postgres
+
+// This file lets a table reader continue where an earlier reader stopped. The earlier reader wrote each page (the
+// rows of one SELECT) to a journal on disk. Replaying those pages yields the same records under the same numbers,
+// so sinks can drop the ones that they already have.
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"math"
+
+	"weir/stream"
+)
+
+// replayNextPage loads the next page of the journal into the spool. A page that was left by a reader that was
+// closed, as opposed to one that crashed, is also refreshed from the table.
+func (r *tableReader) replayNextPage(ctx context.Context) error {
+	first := r.pagesToReplay[0]
+	pos, lastInRound, err := r.journal.readPage(first, &r.recordFramer)
+	if stream.ExitCode(err) != 0 {
+		return err
+	}
+	if err != nil {
+		return fmt.Errorf("%w: read %s: %v", stream.ErrReset, r.journal.pagePath(first), err)
+	}
+	r.pagesToReplay = r.pagesToReplay[1:]
+	r.pos = pos
+	r.isLastPage = lastInRound
+	r.recordFramer.lastKey = append(r.recordFramer.lastKey[:0], pos.lastKey...)
+	if r.isEmpty() || first >= r.journal.staleBelow {
+		return nil
+	}
+	return r.runTxWithRetry(ctx, r.refreshPage)
+}
+
+// refreshPage makes the framer emit the current version of each row of the page. The previous run may have stopped
+// because of one of these rows, and the user may have corrected it since. Every row stays in the record that it was
+// in, so records without a change keep their IDs. Blocks that were already acked are not refreshed.
+func (r *tableReader) refreshPage(ctx context.Context) error {
+	pos := r.pos
+	restartReason, err := r.checkTable(ctx, &pos)
+	if err != nil {
+		return err
+	}
+	current := &currentRows{lineByKey: make(map[string]string), lineCounts: make(map[string]int)}
+	r.rewriteRow = func(key, line []byte) ([]byte, error) {
+		revised, err := current.currentLine(key, line)
+		switch {
+		case r.journal.acked.contains(r.pos.nextRecord):
+			return line, nil
+		case !bytes.Equal(revised, line):
+			r.journal.acked.record(r.pos.nextRecord, false)
+		}
+		return revised, err
+	}
+	if restartReason != "" { // The table was replaced, so reading restarts with the next page.
+		return nil
+	}
+	filter := r.newFilter().restOfRound(pos)
+	return r.fetchRows(ctx, filter.where("%s", filter.compareKey("<=", rowKey(r.lastLoadedKey))), math.MaxInt32, current.add)
+}
+
+// currentRows holds the rows of a journaled page as they are in the table at present.
+type currentRows struct {
+	lineByKey        map[string]string
+	lineCounts       map[string]int // number of rows that have each JSON line
+	hasDuplicateKeys bool           // some rows share a key, so a key does not identify a row
+}
+
+// add stores a row. An empty key means that the next row has the same key; see tableReader.fetchRows.
+func (c *currentRows) add(key, line []byte) error {
+	text := string(line)
+	c.lineByKey[string(key)] = text
+	c.lineCounts[text]++
+	c.hasDuplicateKeys = c.hasDuplicateKeys || len(key) == 0
+	return nil
+}
+
+// currentLine returns the current version of a journaled row. The result is empty if the row was deleted, or if its
+// cursor value has moved beyond the page.
+func (c *currentRows) currentLine(key, line []byte) ([]byte, error) {
+	c.hasDuplicateKeys = c.hasDuplicateKeys || len(key) == 0
+	switch {
+	case c.lineCounts[string(line)] > 0:
+		c.lineCounts[string(line)]--
+		return line, nil
+	case c.hasDuplicateKeys:
+		return nil, fmt.Errorf("%w: a row has changed, and no unique key tells which", stream.ErrReset)
+	}
+	return []byte(c.lineByKey[string(key)]), nil
+}

@@ -1,0 +1,202 @@
+package postgres
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"slices"
+
+	"weir/internal/base/spillbuffer"
+	"weir/internal/connector/text"
+	"weir/internal/exitcode"
+)
+
+const (
+	// spoolChunkBytes is how much of a rowSpool is held in memory, not counting its last row.
+	spoolChunkBytes = 4 << 20
+	// minBlockBytes and maxBlockBytes are the sizes of the first blocks and of the largest, as in the taps for files. In
+	// between, the size of a block is the number of bytes before it, divided by blockGrowthDivisor.
+	minBlockBytes      = 4 << 10
+	maxBlockBytes      = 512 << 10
+	blockGrowthDivisor = 16
+)
+
+// rowSpool buffers the rows of one result, so that a tap can finish its transaction without waiting for the
+// pipeline. Each row is a line of JSON with its sort key. A spool is filled, sealed, and then read once. If the rows
+// exceed one chunk of memory, they spill to an unlinked temporary file.
+type rowSpool struct {
+	rowCount      int64  // rows added since the last reset
+	lineBytes     int64  // total size of their lines
+	lastLoadedKey []byte // key of the last row that load read
+
+	chunk        []byte // for each row: the key length and line length (4 bytes each), the key, the line
+	readOffset   int    // start of the next row in chunk
+	file         spillbuffer.File
+	fileReader   io.Reader // reads file after seal
+	spilledSizes []int     // sizes of the chunks in file that have not been read yet
+}
+
+func (s *rowSpool) add(key, line []byte) error {
+	if len(s.chunk) >= spoolChunkBytes {
+		if err := s.spill(); err != nil {
+			return err
+		}
+	}
+	s.chunk = binary.LittleEndian.AppendUint32(s.chunk, uint32(len(key)))
+	s.chunk = binary.LittleEndian.AppendUint32(s.chunk, uint32(len(line)))
+	s.chunk = append(append(s.chunk, key...), line...)
+	s.rowCount, s.lineBytes = s.rowCount+1, s.lineBytes+int64(len(line))
+	return nil
+}
+
+// spill moves the chunk in memory to the file.
+func (s *rowSpool) spill() error {
+	if _, err := s.file.Write(s.chunk); err != nil {
+		return wrapDiskError(err)
+	}
+	s.spilledSizes = append(s.spilledSizes, len(s.chunk))
+	s.chunk = s.chunk[:0]
+	return nil
+}
+
+// seal finishes writing, and prepares the spool for reading.
+func (s *rowSpool) seal() error {
+	if s.file.Size() == 0 {
+		return nil
+	}
+	err := s.spill()
+	s.fileReader = s.file.Reader()
+	return err
+}
+
+// contents returns all rows in the format that load accepts. The spool must be sealed, and not read from yet.
+func (s *rowSpool) contents() io.Reader {
+	if s.file.Size() > 0 {
+		return s.file.Reader()
+	}
+	return bytes.NewReader(s.chunk)
+}
+
+// load replaces the contents of the spool with rowCount rows from r, and seals it.
+func (s *rowSpool) load(r io.Reader, rowCount int64) error {
+	s.reset()
+	var row bytes.Buffer // grows only with the bytes that r delivers, so a corrupt length allocates nothing
+	var lengths [8]byte
+	for range rowCount {
+		if _, err := io.ReadFull(r, lengths[:]); err != nil {
+			return err
+		}
+		keyLen := binary.LittleEndian.Uint32(lengths[:])
+		lineLen := binary.LittleEndian.Uint32(lengths[4:])
+		row.Reset()
+		if _, err := io.CopyN(&row, r, int64(keyLen)+int64(lineLen)); err != nil {
+			return err
+		}
+		s.lastLoadedKey = row.Next(int(keyLen))
+		if err := s.add(s.lastLoadedKey, row.Bytes()); err != nil {
+			return err
+		}
+	}
+	return s.seal()
+}
+
+func (s *rowSpool) isEmpty() bool { return s.readOffset == len(s.chunk) && len(s.spilledSizes) == 0 }
+
+// peek returns the next row without consuming it. The spool must not be empty. The slices are valid until the next
+// call.
+func (s *rowSpool) peek() (key, line []byte, err error) {
+	if s.readOffset == len(s.chunk) {
+		s.chunk, s.readOffset = slices.Grow(s.chunk[:0], s.spilledSizes[0])[:s.spilledSizes[0]], 0
+		s.spilledSizes = s.spilledSizes[1:]
+		if _, err := io.ReadFull(s.fileReader, s.chunk); err != nil {
+			return nil, nil, wrapDiskError(err)
+		}
+	}
+	row := s.chunk[s.readOffset:]
+	keyLen, lineLen := binary.LittleEndian.Uint32(row), binary.LittleEndian.Uint32(row[4:])
+	return row[8:][:keyLen], row[8+keyLen:][:lineLen], nil
+}
+
+// skipRow consumes the row that peek has returned.
+func (s *rowSpool) skipRow(key, line []byte) { s.readOffset += 8 + len(key) + len(line) }
+
+// reset empties the spool and frees its file.
+func (s *rowSpool) reset() {
+	s.file.Reset()
+	*s = rowSpool{file: s.file, chunk: s.chunk[:0]}
+}
+
+// diskError reports that rows could not be stored on the local disk.
+type diskError struct{ error }
+
+func (diskError) ExitCode() int { return exitcode.Disk }
+
+func wrapDiskError(err error) error {
+	return diskError{fmt.Errorf("keep the rows on disk: %w", err)}
+}
+
+// recordFramer groups the rows of a spool into records: either one row each, or blocks of newline-separated rows.
+// Framing is deterministic, so replaying the same rows yields the same records.
+type recordFramer struct {
+	rowSpool
+	rowsFramed   int64  // rows in all records so far
+	bytesFramed  int64  // bytes in all records so far
+	lastKey      []byte // latest non-empty key among those rows
+	lastRowIsTie bool   // the latest row has an empty key, because it shares its key with the next row
+	body         []byte // reused for the result of frameRecord
+
+	maxRows        int // row limit of the next record; 0 means none
+	maxRecordBytes int // size limit of a block that has more than one row
+	// rewriteRow, if not nil, returns the line to emit in place of a row, or an empty line to omit the row. Record
+	// boundaries still follow the sizes of the original rows.
+	rewriteRow func(key, line []byte) ([]byte, error)
+}
+
+func newRecordFramer(cfg *Config) recordFramer {
+	return recordFramer{rowSpool: rowSpool{file: spillbuffer.File{Dir: cfg.Dir}}, maxRecordBytes: cfg.RecordMax}
+}
+
+// frameRecord returns the body of the next record. The spool must not be empty. A row that exceeds maxRecordBytes is
+// returned as a record by itself.
+func (f *recordFramer) frameRecord(cfg *Config) ([]byte, error) {
+	targetBytes := 1
+	if cfg.Block {
+		targetBytes = cmp.Or(cfg.BlockBytes, int(min(max(f.bytesFramed/blockGrowthDivisor, minBlockBytes), maxBlockBytes)))
+	}
+	f.body = f.body[:0]
+	size := 0
+	for rows := 0; !f.isEmpty() && size < targetBytes && (f.maxRows == 0 || rows < f.maxRows); rows++ {
+		key, line, err := f.peek()
+		if err != nil {
+			return nil, err
+		}
+		if size > 0 && size+len(line) > f.maxRecordBytes {
+			break
+		}
+		output := line
+		if f.rewriteRow != nil { // On an error the row is not consumed, or else the spool might appear to be finished.
+			if output, err = f.rewriteRow(key, line); err != nil {
+				return nil, err
+			}
+		}
+		if len(key) > 0 {
+			f.lastKey = append(f.lastKey[:0], key...)
+		}
+		f.lastRowIsTie = len(key) == 0
+		f.skipRow(key, line)
+		f.rowsFramed++
+		size += len(line) + 1
+		if len(output) > 0 {
+			f.body = append(append(f.body, output...), '\n')
+		}
+	}
+	f.bytesFramed += int64(size)
+	return f.body[:max(len(f.body)-1, 0)], nil
+}
+
+// rowTooLargeError returns the error for a row that exceeds the maximum record size.
+func (s *dataSource) rowTooLargeError(row string, size int) error {
+	return s.wrapError(text.BadDataErrorf("%s has %d bytes as JSON, more than %d: raise record-max", row, size, s.RecordMax))
+}

@@ -1,0 +1,287 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/badinput"
+	"weir/internal/connector"
+	"weir/internal/linelimit"
+	"weir/stream"
+)
+
+// tableTap reads a table in the order of its cursor: the columns whose values grow with each new row.
+//
+// Sinks drop duplicates by record number, within one generation (one numbering of the tap's records). Rows change,
+// so a reader can reproduce the numbering of an earlier reader only from that reader's journal. A reader without the
+// journal must return a reset, which starts a new generation. Otherwise sinks would drop new rows as duplicates.
+//
+// A new generation starts after the read history, which is simply the last acked position of the earlier ones.
+type tableTap struct {
+	*dataSource
+	lag     *lagMeter
+	history []byte // read history: an encoded tablePosition, or nil
+}
+
+// errJournalMissing is the reset that a reader returns if this node lacks the journal of its generation.
+const errJournalMissing = connector.RoutineReset("the rows of a table may have changed since they were read")
+
+func (t tableTap) partitionName() string { return t.databaseURL + "/" + t.Table }
+
+// Partitions implements stream.Tap.
+func (t tableTap) Partitions(context.Context) ([]string, error) {
+	return []string{t.partitionName()}, nil
+}
+
+// Open implements stream.Tap. With a position it continues that generation. Without one it starts a new generation
+// after the read history. The reader does not connect until the first call of Next.
+func (t tableTap) Open(_ context.Context, _ string, resumeAt stream.Position) (stream.Reader, error) {
+	if len(resumeAt) > 0 {
+		pos := parseTablePosition(resumeAt)
+		return t.resume(pos.journalID, pos.nextRecord)
+	}
+	j, err := createJournal(t)
+	if err != nil {
+		return nil, t.wrapError(err)
+	}
+	r := t.newReader(j)
+	r.pos = parseTablePosition(t.history)
+	r.pos.journalID = j.id
+	r.pos.nextRecord = 0
+	r.hasHistory = !r.pos.isAtStart()
+	return r, nil
+}
+
+// Again implements stream.Comparer. It replays, from record 0, the generation that the given position belongs to.
+func (t tableTap) Again(_ context.Context, _ string, first stream.Position) (stream.Reader, error) {
+	return t.resume(parseTablePosition(first).journalID, 0)
+}
+
+// resume returns a reader that replays a journal, starting at record number next.
+func (t tableTap) resume(journalID, next int64) (stream.Reader, error) {
+	j := findJournal(t, journalID)
+	if j == nil {
+		return nil, errJournalMissing
+	}
+	j.removeAckedPages(next)
+	r := t.newReader(j)
+	r.pagesToReplay = slices.Clone(j.pageStarts)
+	r.nextToEmit = next
+	r.ackedBelow.Store(next)
+	return r, nil
+}
+
+func (t tableTap) newReader(j *pageJournal) *tableReader {
+	t.lag.setReaderOpen(true)
+	return &tableReader{tableSession: newTableSession(t.dataSource), recordFramer: newRecordFramer(&t.Config), lag: t.lag, journal: j, pageRowLimit: initialPageRows}
+}
+
+// Beyond implements stream.RereadTap. It returns a copy of the tap that skips the rows in a read history.
+func (t tableTap) Beyond(history []byte) stream.Tap {
+	t.history = history
+	return t
+}
+
+// Ledger implements stream.RereadTap. It returns the read history up to pos, which is pos itself.
+func (t tableTap) Ledger(_ context.Context, _ string, history []byte, pos stream.Position) ([]byte, error) {
+	if len(pos) > 0 {
+		return pos, nil
+	}
+	return history, nil
+}
+
+// Unread implements stream.RereadTap. It reports whether the table may have rows after a read history. On any error
+// it returns true and leaves the error to the reader, which knows whether to retry.
+func (t tableTap) Unread(ctx context.Context, _ string, history []byte) (bool, error) {
+	pos := parseTablePosition(history)
+	if t.Poll > 0 || pos.upper.key != "" {
+		return true, nil
+	}
+	ts := newTableSession(t.dataSource)
+	defer ts.close()
+	var bound roundBound
+	err := ts.runTxWithTimeout(ctx, func(ctx context.Context) (err error) {
+		if _, err = ts.checkTable(ctx, &pos); err == nil {
+			bound, err = ts.nextBound(ctx, pos)
+		}
+		return err
+	})
+	if err == nil && bound.key == "" {
+		ts.logCursorWarnings()
+	}
+	return err != nil || bound.key != "", nil
+}
+
+// Input implements stream.RereadTap. Setting Several keeps a node from reading while there is no leader, because its
+// copy of the cluster state may not show that the generation has already started.
+func (t tableTap) Input(partition string) stream.Input {
+	isOurs := partition == t.partitionName()
+	return stream.Input{Several: isOurs, Watched: isOurs && t.Poll > 0}
+}
+
+// Replaced implements connector.TapCapabilities.Replaced. It returns how often the tap went back to the start of the table,
+// so that an aggregate does not add the rows of a new table to those of the old one.
+func (t tableTap) Replaced(string) int { return int(t.restartCount.Load()) }
+
+// Lag implements stream.LagTap.
+func (t tableTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
+	if len(acked) == 0 {
+		acked = t.history
+	}
+	return t.lag.measure(ctx, parseTablePosition(acked))
+}
+
+// tableReader is the stream.Reader of a tableTap. It first replays the pages that an earlier reader left in the
+// journal, and then reads the table in rounds. A round covers the rows up to the greatest cursor value that the table
+// had when the round started. It is fetched in pages, and each page is spooled, journaled and framed into records.
+type tableReader struct {
+	*tableSession
+	recordFramer
+	lag *lagMeter
+
+	journal       *pageJournal
+	pagesToReplay []int64      // first record numbers of the journal pages that are still to be replayed
+	nextToEmit    int64        // number of the record that the next call of Next returns
+	ackedBelow    atomic.Int64 // all records below this number are acked
+
+	pos            tablePosition // position after the last framed record; lags nextToEmit while a replay skips records
+	pageRowLimit   int64         // LIMIT of the next page
+	isLastPage     bool          // the spool holds the last rows of the round
+	roundStartedAt time.Time     // zero if this reader has not started a round
+	warningsLogged bool          // the warnings about the table were logged
+	hasHistory     bool          // an earlier generation has read rows
+	posBuf         []byte        // reused for the position that Next returns
+}
+
+// Next implements stream.Reader.
+func (r *tableReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	body, err := r.readRecord(ctx)
+	if err == nil && len(body) > r.RecordMax {
+		err = r.handleOversizedRecord(ctx, body)
+		body = nil
+	}
+	if err != nil {
+		return stream.Out{}, nil, err
+	}
+	r.nextToEmit++
+	pos := r.pos
+	pos.nextRecord = r.nextToEmit
+	r.posBuf = pos.appendTo(r.posBuf[:0])
+	if len(body) == 0 {
+		return stream.Out{}, r.posBuf, stream.ErrGap
+	}
+	return stream.Out{Body: body}, r.posBuf, nil
+}
+
+// readRecord returns the body of record number nextToEmit, skipping any earlier records. The body is empty if the
+// record's rows were deleted, or if the record was acked and has been removed from the journal.
+func (r *tableReader) readRecord(ctx context.Context) (body []byte, err error) {
+	for r.pos.nextRecord <= r.nextToEmit {
+		if r.isEmpty() {
+			if err := r.advanceSpool(ctx); err != nil {
+				return nil, err
+			}
+			// Count a restart if reading begins at the top of the table although rows were read before.
+			if atTableStart := !r.isEmpty() && r.pos.isAtStart() && r.pos.nextRecord >= r.nextToEmit; atTableStart && (r.hasHistory || r.pos.nextRecord > 0) {
+				r.restartCount.Add(1)
+			}
+			body = nil
+			continue
+		}
+		r.maxRows = linelimit.LineCapAt(ctx, uint64(r.pos.nextRecord))
+		if body, err = r.frameRecord(&r.Config); err != nil {
+			return nil, r.wrapError(err)
+		}
+		r.pos.lastKey = rowKey(r.recordFramer.lastKey)
+		r.pos.nextRecord++
+	}
+	return body, nil
+}
+
+// advanceSpool takes one step toward refilling the empty spool: it replays a page, finishes the round, fetches a page
+// or starts a round. The spool may still be empty afterwards.
+func (r *tableReader) advanceSpool(ctx context.Context) error {
+	r.rewriteRow = nil
+	if len(r.pagesToReplay) > 0 {
+		return r.replayNextPage(ctx)
+	}
+	r.journal.removeAckedPages(r.ackedBelow.Load())
+	switch {
+	case r.pos.nextRecord < r.nextToEmit: // The data directory was restored from a copy that is older than the position.
+		return errJournalMissing
+	case r.isLastPage:
+		r.isLastPage = false
+		r.pos.lower = r.pos.upper
+		r.pos.upper = roundBound{}
+		r.pos.lastKey = ""
+		return nil
+	case r.pos.upper.key != "":
+		return r.fetchAndJournalPage(ctx)
+	case r.Poll == 0 && !r.roundStartedAt.IsZero():
+		return io.EOF
+	}
+	return r.startRound(ctx)
+}
+
+// handleOversizedRecord returns the error for a record that exceeds RecordMax. A tap that polls instead reports a
+// single oversized row as skipped input, and returns nil.
+func (r *tableReader) handleOversizedRecord(ctx context.Context, body []byte) error {
+	if stream.Lines(body) > 1 {
+		return fmt.Errorf("%w: a block has outgrown record-max", stream.ErrReset)
+	}
+	row := "a row"
+	if !r.lastRowIsTie {
+		columns := "the key"
+		if r.info != nil { // A replay may not have loaded the table's definition.
+			columns = joinColumnNames(r.info.sortKey, unquotedName)
+		}
+		row = fmt.Sprintf("the row with %s = %.80q", columns, r.pos.lastKey.values())
+	}
+	err := r.rowTooLargeError(row, len(body))
+	if r.Poll == 0 {
+		return err
+	}
+	badinput.Report(ctx, err)
+	return nil
+}
+
+// Acked implements stream.AckedReader.
+func (r *tableReader) Acked(pos stream.Position) {
+	r.ackedBelow.Store(parseTablePosition(pos).nextRecord)
+}
+
+// Done implements stream.Reader. It records the ack of a block, which may be far ahead of the checkpoint.
+func (r *tableReader) Done(pos stream.Position, err error) {
+	if err == nil && r.Block && r.journal.id != 0 {
+		r.journal.acked.record(parseTablePosition(pos).nextRecord-1, true)
+	}
+}
+
+// Close closes the connections. If all rows are acked, it replaces the journal's pages with an empty one, so that no
+// rows remain on disk. Otherwise it marks the pages as stale, and the next reader refreshes their rows.
+func (r *tableReader) Close() error {
+	finished := r.isEmpty() && len(r.pagesToReplay) == 0 && r.ackedBelow.Load() == r.pos.nextRecord
+	r.lag.setReaderOpen(false)
+	r.close()
+	r.reset()
+	defer r.journal.removeAckedPages(r.ackedBelow.Load())
+	switch {
+	case len(r.journal.pageStarts) == 0:
+		return nil
+	case finished:
+		return r.journal.writePage(r.pos, &r.recordFramer, r.isLastPage)
+	}
+	return r.journal.markStale()
+}
+
+// Ledger implements stream.LedgerReader. It returns the read history: pos, or the final position if done is set.
+func (r *tableReader) Ledger(_ context.Context, pos stream.Position, done bool) ([]byte, error) {
+	if done {
+		return r.pos.appendTo(nil), nil
+	}
+	return pos, nil
+}

@@ -1,0 +1,128 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"weir/internal/connector/text"
+)
+
+// tableSession is a database session for reading the tap's table. The table may be truncated, replaced or altered
+// between two transactions, so each transaction that reads rows starts with checkTable, which verifies that the
+// tap's position still applies.
+type tableSession struct {
+	session
+	info                 *tableInfo // nil until the table's definition has been loaded
+	filenodeHash         int64      // see tablePosition.filenodeHash; the value when info was loaded
+	snapshotXmax         int64      // xmax of the current transaction's snapshot
+	isStandby            bool
+	warnedOfFutureCursor bool
+}
+
+func newTableSession(src *dataSource) *tableSession {
+	return &tableSession{session: session{dataSource: src, setupSQL: "; SET LOCAL jit = off", txTimeout: responseTimeout}}
+}
+
+// newFilter returns a filter that matches all rows. It is valid for the current transaction.
+func (ts *tableSession) newFilter() *rowFilter {
+	return &rowFilter{tableInfo: ts.info, snapshotXmax: ts.snapshotXmax}
+}
+
+// checkTable reads the current state of the table, and reloads its definition if its data files have changed. If pos
+// no longer applies to the table, checkTable rewinds it to the start and returns the reason.
+func (ts *tableSession) checkTable(ctx context.Context, pos *tablePosition) (restartReason string, err error) {
+	wasLoaded := ts.info != nil
+	if !wasLoaded {
+		if ts.info, err = ts.loadTableInfo(ctx); err != nil {
+			return "", err
+		}
+	}
+	// The last subquery locks the table, so it cannot be altered during the transaction. enable_sort is turned off if
+	// there is an index, because without statistics the server would sort all rows for each page instead of using it.
+	state, err := ts.queryRow(ctx, partitionTreeCTE+`SELECT txid_snapshot_xmax(txid_current_snapshot()), pg_is_in_recovery(),
+		(SELECT sum(coalesce(pg_relation_filenode(oid), oid)::int8) FROM tree), set_config('enable_sort', $2, true),
+		(SELECT 1 FROM `+ts.info.quotedName+` LIMIT 0)`, []byte(ts.info.quotedName), fmt.Append(nil, ts.info.indexedColumns == 0))
+	if err != nil {
+		return "", err
+	}
+	if ts.snapshotXmax, ts.isStandby = parseInt(state[0]), state[1] == "t"; wasLoaded && parseInt(state[2]) != ts.filenodeHash {
+		ts.info = nil
+		return ts.checkTable(ctx, pos)
+	}
+	ts.filenodeHash = parseInt(state[2])
+	switch lastXmax := max(pos.lower.xmax, pos.upper.xmax); {
+	case lastXmax == 0:
+	case pos.keyHash != ts.info.keyHash():
+		restartReason = "its cursor or its unique key has other columns than before"
+	case pos.identityHash != 0 && pos.identityHash != ts.info.identityHash:
+		restartReason = "it was replaced, or its cursor has another collation"
+	case pos.filenodeHash != ts.filenodeHash && ts.info.isBaseTable:
+		if restartReason, err = ts.detectReplacedRows(ctx, *pos, lastXmax); err != nil {
+			return "", err
+		}
+	}
+	if restartReason != "" {
+		*pos = tablePosition{journalID: pos.journalID, nextRecord: pos.nextRecord}
+	}
+	pos.keyHash, pos.filenodeHash = ts.info.keyHash(), ts.filenodeHash
+	pos.identityHash = ts.info.identityHash
+	return restartReason, nil
+}
+
+// nextBound returns the bound of the next round: the greatest key among the rows after the previous round of pos.
+// The key is empty if there are no new rows.
+func (ts *tableSession) nextBound(ctx context.Context, pos tablePosition) (roundBound, error) {
+	if err := ts.rejectNullKeys(ctx, pos.lower); err != nil {
+		return roundBound{}, err
+	}
+	filter, columns := ts.newFilter().afterBound(pos.lower, ""), ts.info.boundColumns()
+	inFutureExpr := "false"
+	if columns[0].baseTypeName == "timestamp with time zone" {
+		inFutureExpr = qualifiedName(columns[0].name) + " > now() + '1 minute'"
+	}
+	order := joinColumnNames(columns, func(name string) string { return qualifiedName(name) + " DESC" })
+	rows, err := ts.queryRows(ctx, "SELECT "+inFutureExpr+", "+joinColumnNames(columns, qualifiedName)+filter.fromClause()+" ORDER BY "+order+" LIMIT 1", filter.args...)
+	if err != nil || len(rows) == 0 {
+		return roundBound{}, err
+	}
+	if rows[0][0] == "t" && !ts.warnedOfFutureCursor {
+		ts.warnedOfFutureCursor = true
+		ts.Log.Warn("a cursor value is in the future: rows that are written before that time will not be read", "tap", ts.displayName, "value", rows[0][1])
+	}
+	bound := roundBound{newRowKey(rows[0][1:]), ts.snapshotXmax}
+	return bound, ts.checkKeySize(len(bound.key))
+}
+
+func (ts *tableSession) checkKeySize(size int) error {
+	if size > maxKeyBytes {
+		return text.BadDataErrorf("a row has more than %d bytes in %s, which is too long for a cursor", maxKeyBytes, joinColumnNames(ts.info.sortKey, unquotedName))
+	}
+	return nil
+}
+
+// rejectNullKeys returns an error if a row that may be unread has NULL in a sort key column. No comparison matches
+// such a row, so the tap would silently skip it.
+func (ts *tableSession) rejectNullKeys(ctx context.Context, lower roundBound) error {
+	for i, col := range ts.info.sortKey {
+		if !col.nullable {
+			continue
+		}
+		filter := ts.newFilter().where("%s IS NULL", qualifiedName(col.name))
+		if first, _, _ := strings.Cut(string(lower.key), "\x00"); i > 0 && lower.key != "" {
+			filter.where("%s", filter.compareKey(">=", newRowKey([]string{first})))
+		}
+		found, err := ts.anyRowMatches(ctx, filter)
+		if err != nil {
+			return err
+		}
+		if found {
+			return nullCursorError(col)
+		}
+	}
+	return nil
+}
+
+func nullCursorError(col tableColumn) error {
+	return text.BadDataErrorf("a row has NULL in the cursor column %s, so it would never be read: give it a value, or choose another cursor", col.name)
+}

@@ -1,0 +1,82 @@
+package redis
+
+import (
+	"math"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/stream"
+)
+
+// maxStreamNameBytes limits the name of a stream. A longer name is almost certainly a mistake.
+const maxStreamNameBytes = 512
+
+const exampleSettings = "{url: 'redis://127.0.0.1:6379', stream: lines}"
+
+// commonConfigKeys declares the keys of a pipeline file that the tap and the sink share. urlEdit states what a change
+// of the URL means for a run.
+func commonConfigKeys(url *connector.URL, stream *string, urlEdit configkey.EditEffect) configkey.Set {
+	return configkey.Set{
+		"url":    connector.URLType("redis", "rediss").Bind(url, urlEdit, "The server, as in redis://HOST:6379/0."),
+		"stream": configkey.LimitedText(maxStreamNameBytes).Bind(stream, configkey.ChangesLocation, "The name of the stream."),
+	}
+}
+
+// TapSettings is the configuration of a redis tap in a pipeline file.
+type TapSettings struct {
+	URL    connector.URL
+	Stream string
+	// Field selects the field of each entry that becomes the record. If it is empty, the record is the entry's only field,
+	// or all of its fields as a JSON object.
+	Field string `json:",omitempty"`
+}
+
+func (s *TapSettings) configKeys() configkey.Set {
+	return commonConfigKeys(&s.URL, &s.Stream, configkey.ResetsPosition).With(configkey.Set{
+		"field": configkey.Text.Bind(&s.Field, configkey.ResetsPosition, "The field of each entry whose value becomes the record."),
+	})
+}
+
+// TapKind defines the redis tap, which reads the entries of a stream.
+var TapKind = connector.Tap[*TapSettings]{
+	Name: "redis",
+	Doc:  "Reads the entries of a Redis stream.",
+	Type: configkey.Object[TapSettings]{Keys: (*TapSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
+	Traits: func(*TapSettings, connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{Endless: true, Resumes: true, StableIDs: true, Ordered: true, Remote: true, Messages: true, Origin: true}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		return NewTap(Stream{URL: string(s.URL), Stream: s.Stream, Field: s.Field}, env.Text)
+	},
+}
+
+// SinkSettings is the configuration of a redis sink in a pipeline file.
+type SinkSettings struct {
+	URL    connector.URL
+	Stream string // {node} is replaced by the node's ID
+	MaxLen int    `json:",omitempty"` // approximate number of entries to trim the stream to; 0 means no trimming
+}
+
+func (s *SinkSettings) configKeys() configkey.Set {
+	return commonConfigKeys(&s.URL, &s.Stream, configkey.ChangesLocation).With(configkey.Set{
+		"maxlen": configkey.Count(math.MaxInt).Bind(&s.MaxLen, configkey.TuningOnly, "Trims the stream to about this many entries (default: no trimming)."),
+	})
+}
+
+// SinkKind defines the redis sink, which appends each line to a stream.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name: "redis",
+	Doc:  "Appends each line to a Redis stream.",
+	Type: configkey.Object[SinkSettings]{Keys: (*SinkSettings).configKeys, Needs: []string{"url", "stream"}, Example: exampleSettings}.Type(),
+	Traits: func(s *SinkSettings, _ connector.SinkOptions) connector.SinkTraits {
+		t := connector.SinkTraits{Repeats: connector.DuplicatesOnOtherNode}
+		if !strings.Contains(s.Stream, "{node}") {
+			t.Clash = "one stream: name it " + s.Stream + "-{node}"
+		}
+		return t
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		return NewSink(SinkConfig{URL: string(s.URL), Stream: env.ExpandNode(s.Stream), MaxLen: s.MaxLen, Log: env.Log})
+	},
+}

@@ -1,0 +1,80 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/redis/rueidis"
+
+	"weir/stream"
+)
+
+// Lag implements stream.LagTap. It returns how many entries of the stream come after the acked position. Each call uses
+// a connection of its own, so none stays open while nobody requests the lag.
+func (t *redisTap) Lag(ctx context.Context, _ string, acked stream.Position) (stream.Lag, error) {
+	type infoResult struct {
+		info map[string]rueidis.RedisMessage
+		err  error
+	}
+	resultCh := make(chan infoResult, 1) // buffered, since the result may arrive after Lag has returned
+	go func() {                          // exits with ctx, or after tapResponseTimeout while connecting, which takes no context
+		info, err := t.fetchStreamInfo(ctx)
+		resultCh <- infoResult{info, err}
+	}()
+	select {
+	case result := <-resultCh:
+		if result.err != nil {
+			return stream.Lag{}, fmt.Errorf("ask %s: %w", t.name, result.err)
+		}
+		pos, _ := parseEntryPosition(acked) // without a position, all entries count
+		return countEntriesAfter(pos, result.info), nil
+	case <-ctx.Done():
+		return stream.Lag{}, context.Cause(ctx)
+	}
+}
+
+// fetchStreamInfo returns the response to XINFO STREAM, or nil if the stream does not exist. It follows one redirect.
+func (t *redisTap) fetchStreamInfo(ctx context.Context) (map[string]rueidis.RedisMessage, error) {
+	conn := t.connTemplate
+	defer conn.Close()
+	for redirected := false; ; redirected = true {
+		client, _, err := conn.Client()
+		if err != nil {
+			return nil, err
+		}
+		info, err := client.Do(ctx, client.B().XinfoStream().Key(t.source.Stream).Build()).AsMap()
+		serverErr, isServerErr := rueidis.IsRedisErr(err)
+		if !isServerErr {
+			return info, err
+		}
+		if serverErr.Error() == "no such key" {
+			return nil, nil
+		}
+		if _, moved := serverErr.IsMoved(); !moved || redirected {
+			return nil, err
+		}
+		conn.HandleServerError(serverErr) // switches the connection to cluster mode
+	}
+}
+
+// countEntriesAfter computes the lag at pos from the response to XINFO STREAM. Redis before version 7 does not count
+// the entries that were ever added, so the lag is then known only if pos is at either end of the stream.
+func countEntriesAfter(pos entryPosition, info map[string]rueidis.RedisMessage) stream.Lag {
+	field := func(key string) *rueidis.RedisMessage { return new(info[key]) }
+	length, _ := field("length").AsInt64()
+	added, _ := field("entries-added").AsInt64()
+	lastGeneratedID, _ := field("last-generated-id").ToString()
+	first, _ := field("first-entry").AsXRangeEntry()
+	last, _ := field("last-entry").AsXRangeEntry()
+	lag := stream.Lag{Unit: stream.LagEntries}
+	switch {
+	case pos.entryID == "", entryIDLess(pos.entryID, first.ID), entryIDLess(lastGeneratedID, pos.entryID): // the last condition means that the stream was recreated
+		lag.Behind = length
+	case !entryIDLess(pos.entryID, last.ID):
+	case added == 0:
+		return stream.Lag{}
+	default:
+		lag.Behind = min(max(added-int64(pos.entriesRead), 1), length)
+	}
+	return lag
+}

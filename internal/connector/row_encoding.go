@@ -1,0 +1,70 @@
+package connector
+
+import "io"
+
+// An Encoding converts JSON lines to the rows of a file format with fixed columns, such as CSV or Parquet. File and
+// object sinks use it. All files of one sink have the same columns, which are declared, inferred from the first lines,
+// or restored after a restart.
+type Encoding interface {
+	// Schema returns the columns in serialized form, for RestoreSchema, or nil while they are unknown.
+	Schema() []byte
+	// InferSchema derives the columns from the first lines of a sink. It is called only while Schema returns nil, which
+	// remains the case if none of the lines is a valid row.
+	InferSchema(lines [][]byte)
+	// RestoreSchema adopts the columns that an earlier process inferred. It is called only while Schema returns nil.
+	RestoreSchema(schema []byte) error
+	// NewRowBuffer returns an empty buffer. A sink may have thousands, so a buffer must start small. While Schema
+	// returns nil, it rejects every line.
+	NewRowBuffer() RowBuffer
+}
+
+// A SeriesEncoding is an Encoding that can continue a series of files that an earlier run wrote.
+type SeriesEncoding interface {
+	Encoding
+	// SchemaOf returns the columns of an existing file in the form that Schema uses, or nil if the file does not
+	// declare any.
+	SchemaOf(name string, file *io.SectionReader) ([]byte, error)
+	// HasColumn reports whether the schema has a column with this name.
+	HasColumn(column string) bool
+}
+
+// InferredSchemaPhrase appears in the error message for every line that does not fit inferred columns. A run recognizes
+// such dead letters by this phrase.
+const InferredSchemaPhrase = "the first rows"
+
+// A RowBuffer collects the rows of one file in memory.
+type RowBuffer interface {
+	// Add copies a line, which must not be blank. If the line does not fit the columns, Add adds nothing and returns
+	// the reason for its dead letter. Different buffers of one Encoding may be created and filled concurrently.
+	Add(line []byte) error
+	// Size returns the approximate size of the rows in bytes. It is called for every line, so it must be cheap.
+	Size() int
+	// Finish returns the encoded rows. It is called once, possibly concurrently with Finish on other buffers.
+	Finish() ([]byte, error)
+}
+
+// A ChunkedRowBuffer is a RowBuffer that several cores can fill. Each core fills its own chunk, which is another buffer
+// of the same Encoding, and the chunks are then combined.
+type ChunkedRowBuffer interface {
+	RowBuffer
+	// EncodePending does as much of the work of Finish as is possible now. It does not change Size, and more rows may
+	// follow.
+	EncodePending()
+	// MoveFrom moves the rows of chunk to the end of this buffer. The chunk is then empty and can be filled again.
+	MoveFrom(chunk ChunkedRowBuffer)
+}
+
+// A FileEncoding is an Encoding whose buffers each finish as a self-contained file, so that their outputs cannot simply
+// be concatenated.
+type FileEncoding interface {
+	Encoding
+	// Join writes one file with the rows of all the given files. It fails if their columns differ and it cannot convert
+	// them.
+	Join(w io.Writer, files []*io.SectionReader) error
+	// AppendableSuffix returns bytes that, when appended to file, add the rows of more to it. The file is unreadable
+	// until all of these bytes are written. A nil result means that the caller should use Join instead.
+	AppendableSuffix(file *io.SectionReader, more []*io.SectionReader) ([]byte, error)
+}
+
+// A Column is the name and type of a declared Parquet column.
+type Column struct{ Name, Type string }

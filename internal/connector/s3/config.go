@@ -1,0 +1,177 @@
+package s3
+
+import (
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"weir/internal/base/glob"
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/file"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
+	"weir/internal/urltemplate"
+	"weir/stream"
+)
+
+// TapSettings is the configuration of an s3 tap in a pipeline file.
+type TapSettings struct {
+	Patterns []string // each is s3://BUCKET/ followed by a glob pattern
+}
+
+// TapKind defines the s3 tap, which reads objects the way the glob tap reads files.
+var TapKind = connector.Tap[*TapSettings]{
+	Name:    "s3",
+	Doc:     "The objects that match a pattern, as in s3://bucket/logs/*.gz.",
+	Type:    configkey.NewType(configkey.TextOrListSchema, decodePatterns),
+	Options: connector.TextOptions("watch", "columns", "hive"),
+	Traits: func(s *TapSettings, o connector.TapOptions) connector.TapTraits {
+		return connector.TapTraits{
+			Endless: o.Watch, Resumes: true, Rereadable: !o.Watch, StableIDs: true, Ordered: !o.Watch,
+			Sharable: true, Remote: true, Origin: true, WholeFiles: true,
+			Objects: s.Patterns,
+		}
+	},
+	Open: func(s *TapSettings, env connector.TapEnv) (stream.Tap, error) {
+		client, err := NewClient()
+		if err != nil {
+			return nil, err
+		}
+		cfg := env.Text
+		cfg.Shared = !env.Alone
+		cfg.Series = env.OwnObjects
+		if env.Divided {
+			return read.NewObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
+		}
+		return read.NewOrderedObjectsTap(NewStore(client, env.Log), s.Patterns, cfg)
+	},
+}
+
+// decodePatterns decodes a pattern or a list of patterns. A pattern that ends with the bucket name or with a slash
+// matches all objects below it.
+func decodePatterns(d *configkey.Decoder, n configkey.Node, _ string) (*TapSettings, error) {
+	patterns, err := configkey.DecodeList(d, configkey.AsList(n), "s3", "['s3://bucket/logs/*.gz']", func(v configkey.Node) (string, error) {
+		pattern, err := d.ExpandedText(v, "s3")
+		if err != nil || d.IsUnresolved(pattern) {
+			return pattern, err
+		}
+		addr, err := urltemplate.ParseS3(pattern)
+		if addr.Key == "" || strings.HasSuffix(addr.Key, "/") {
+			addr.Key += "**"
+		}
+		if err == nil {
+			err = glob.Validate(addr.Key)
+		}
+		if err != nil {
+			return "", d.Errorf(v, "s3: %v", err)
+		}
+		return addr.String(), nil
+	})
+	return &TapSettings{patterns}, err
+}
+
+// SinkSettings is the configuration of an s3 sink in a pipeline file.
+type SinkSettings struct {
+	// Address is s3://BUCKET/KEY, where KEY is a template. It contains either {n}, a running number, or the per-record
+	// placeholders of write.CheckFileName. It may also contain the placeholders of fileseries.CheckName, such as {date}.
+	Address string
+}
+
+// isNumbered reports whether the address contains {n}. The sink then puts many lines into each object. Otherwise each
+// record becomes an object.
+func (s *SinkSettings) isNumbered() bool { return fileseries.Series{Name: s.Address}.Numbered() }
+
+// SinkKind defines the s3 sink, which stores records in objects.
+var SinkKind = connector.Sink[*SinkSettings]{
+	Name:    "s3",
+	Doc:     "Objects in S3, as in 's3://bucket/out/{date}/part-{n}.gz'. With {name} or {id} instead of {n}, each record is an object.",
+	Type:    configkey.NewType(configkey.TextSchema, decodeAddress),
+	Options: []string{"header", "rotate", "time", "zone", "csv", "formulas", "columns", "hive"},
+	Check:   validateSinkOptions,
+	Traits: func(s *SinkSettings, o connector.SinkOptions) connector.SinkTraits {
+		if !s.isNumbered() {
+			return connector.SinkTraits{Repeats: connector.DuplicatesNever, Objects: s.Address, RecordName: s.Address, Shown: s.Address, Stored: s.listStoredObjects}
+		}
+		return connector.SinkTraits{
+			Repeats: connector.DuplicatesAfterCrash, Stores: connector.StoresText, HoldsAcks: true,
+			ByLine: o.ProcessesEachLine(s.Address), ReadsJSON: o.ReadsJSON(s.Address),
+			Objects: s.Address, Rotates: true, Shown: s.Address, Stored: s.listStoredObjects,
+		}
+	},
+	Open: func(s *SinkSettings, env connector.SinkEnv) (stream.Sink, error) {
+		if s.isNumbered() && env.ProcessesEachLine(s.Address) {
+			return openPartitionedSink(s.Address, env)
+		}
+		return NewSink(SinkConfig{
+			Address: env.ExpandNode(s.Address), Size: env.Rotate.Size, Every: env.Rotate.Every, Header: env.Header, Role: env.QualifiedRole(), Log: env.Log,
+			timeField: env.Time, zone: env.NameZone(), exclusive: strings.Contains(s.Address, "{node}"),
+		})
+	},
+}
+
+// decodeAddress decodes the address of a sink. If the address names a directory, the objects keep the names of their
+// source files, as in the sink for local directories.
+func decodeAddress(d *configkey.Decoder, n configkey.Node, _ string) (*SinkSettings, error) {
+	text, err := d.ExpandedText(n, "s3")
+	if err != nil || d.IsUnresolved(text) {
+		return &SinkSettings{text}, err
+	}
+	addr, err := urltemplate.ParseS3(text)
+	if err == nil && (addr.Key == "" || strings.HasSuffix(addr.Key, "/")) && !strings.Contains(addr.Key, "{n}") {
+		addr.Key += connector.DefaultNameTemplate
+	}
+	if err == nil {
+		err = validateKeyTemplate(addr.Key)
+	}
+	if err != nil {
+		return nil, d.Errorf(n, "s3: %v", err)
+	}
+	return &SinkSettings{addr.String()}, nil
+}
+
+// validateKeyTemplate returns an error if key is not a valid template for the keys of a sink's objects.
+func validateKeyTemplate(key string) error {
+	numbered := fileseries.Series{Name: key}.Numbered()
+	sample := strings.ReplaceAll(fileseries.SampleName(key, time.Time{}), "{node}", "n")
+	if len(sample) > urltemplate.MaxS3KeyBytes {
+		return fmt.Errorf("the key has %d bytes, and S3 takes at most %d", len(sample), urltemplate.MaxS3KeyBytes)
+	}
+	for part := range strings.SplitSeq(sample, "/") {
+		if part == "" || part == "." || part == ".." {
+			return errors.New("the key has a part that is empty, . or .., which not all stores take")
+		}
+	}
+	if !strings.Contains(sample, "{") {
+		if numbered {
+			return fileseries.CheckName(key)
+		}
+		return errors.New("an object cannot be appended to, so the key needs {n} to tell the objects apart, as in 's3://bucket/out/part-{n}.gz'")
+	}
+	if err := write.CheckFileName(sample); err != nil {
+		return fmt.Errorf("%w; the key can also have {json:PATH}, {date}, {year}, {month}, {day}, {hour}, {node} and {n}", err)
+	}
+	if numbered {
+		return errors.New("the key has {n}, which numbers objects of many records, and a placeholder of a single record: leave one out")
+	}
+	return nil
+}
+
+// validateSinkOptions rejects the sink options that do not work with the address or with S3.
+func validateSinkOptions(d *configkey.Decoder, n configkey.Node, s *SinkSettings, o *connector.SinkOptions) error {
+	present := configkey.KeyNodes(n)
+	for _, key := range []string{"header", "rotate", "csv", "formulas", "columns", "hive"} {
+		if present[key] != nil && !s.isNumbered() && !d.IsUnresolved(s.Address) {
+			return d.Errorf(present[key], "sink has %s, which needs {n} in the address: without it each record is an object", key)
+		}
+	}
+	if o.Rotate.Size > urltemplate.MaxS3PutBytes {
+		return d.Errorf(present["rotate"], "the size in rotate is above 5GiB, the most that S3 takes in one request")
+	}
+	if !s.isNumbered() {
+		return o.CheckTime(d, n, s.Address)
+	}
+	return file.CheckPartsOptions(d, n, s.Address, o)
+}

@@ -1,0 +1,62 @@
+package s3
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"strings"
+
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
+)
+
+// maxListedKeys limits how many keys listStoredObjects reads. That is 200 pages, which take a few seconds.
+const maxListedKeys = 200_000
+
+// listStoredObjects implements connector.SinkTraits.Stored. It finds the existing objects that match the sink's key
+// template, and returns a map from the address of each to a string that changes when the object is overwritten.
+func (s *SinkSettings) listStoredObjects(ctx context.Context) (map[string]string, error) {
+	bucket, key, err := openBucket(s.Address, false)
+	if err != nil {
+		return nil, err
+	}
+	defer bucket.Client.Close()
+	prefix, _, _ := strings.Cut(key, "{")
+	matches := newKeyMatcher(key)
+	versions := make(map[string]string)
+	listed := 0
+	err = bucket.listObjects(ctx, prefix, "", func(key string, o read.Object) bool {
+		if matches(key) {
+			versions[o.Path] = fmt.Sprint(o.Written.UnixMilli(), " ", o.Version)
+		}
+		listed++
+		return listed <= maxListedKeys
+	})
+	if listed > maxListedKeys {
+		return nil, fmt.Errorf("s3://%s/%s has more than %d objects", bucket.Name, prefix, maxListedKeys)
+	}
+	return versions, err
+}
+
+// newKeyMatcher returns a function that reports whether a sink with the given key template could have written a key.
+func newKeyMatcher(template string) func(key string) bool {
+	names := fileseries.Series{Name: template}
+	if names.Numbered() {
+		numberOf := names.Numbers()
+		return func(key string) bool { return numberOf(key) > 0 }
+	}
+	var pattern strings.Builder
+	writePlaceholder := func(name string) error {
+		if name == "dir" || name == "key" || strings.HasPrefix(name, "header:") {
+			pattern.WriteString(".*")
+		} else {
+			pattern.WriteString("[^/]*")
+		}
+		return nil
+	}
+	writeLiteral := func(text string) { pattern.WriteString(regexp.QuoteMeta(strings.ToValidUTF8(text, "\uFFFD"))) }
+	_ = write.WalkNameTemplate(template, writePlaceholder, writeLiteral) // validateKeyTemplate has checked that each brace is closed.
+	// A placeholder for a directory may be empty, and then the slash after it is omitted too.
+	return regexp.MustCompile("(?s)^" + strings.ReplaceAll(pattern.String(), ".*/", "(.*/)?") + "$").MatchString
+}

@@ -1,0 +1,151 @@
+package s3
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"sync"
+
+	"weir/internal/connector"
+	"weir/internal/connector/file"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/fileseries"
+	"weir/internal/urltemplate"
+	"weir/stream"
+)
+
+// openPartitionedSink returns the sink for numbered objects whose keys depend on the contents of each line, or that
+// have an encoding such as CSV or Parquet. The package write buffers and encodes the lines, and this file stores the
+// objects.
+func openPartitionedSink(address string, env connector.SinkEnv) (stream.Sink, error) {
+	bucket, key, err := openBucket(env.ExpandNode(address), strings.Contains(address, "{node}"))
+	if err != nil {
+		return nil, err
+	}
+	env.Rotate.Size = cmp.Or(env.Rotate.Size, defaultObjectBytes)
+	objects := &numberedObjectStore{bucket: bucket, keySeries: fileseries.Series{Name: key}, allNodesSeries: fileseries.Series{Name: address}, store: NewStore(bucket.Client, env.Log)}
+	return write.NewPartitionedObjectSink(file.NewPartsConfig(key, env), address, objects), nil
+}
+
+// numberedObjectStore implements write.ObjectStore for an S3 bucket. The key of each object contains a running number, the
+// placeholder {n}. Several nodes may pick the same number, so an object is only ever created under a free key.
+type numberedObjectStore struct {
+	bucket         Bucket
+	keySeries      fileseries.Series // template of this node's keys
+	allNodesSeries fileseries.Series // template of the full addresses, with {node} unexpanded so that it matches all nodes
+	store          *Store            // for downloads
+	listed         bool              // Last has listed the bucket
+
+	mu            sync.Mutex
+	highestNumber int64 // highest number that is known to be in use; protected by mu
+}
+
+// LastNumber implements write.ObjectStore. It returns the highest number in use, and lists the bucket on its first call.
+func (s *numberedObjectStore) LastNumber(ctx context.Context) (last int64, err error) {
+	if !s.listed {
+		numberOf := s.keySeries.Numbers()
+		err = s.bucket.ListKeys(ctx, s.keySeries.Prefix(), "", func(key string) bool {
+			last = max(last, numberOf(key))
+			return true
+		})
+		s.listed = err == nil
+	}
+	return s.recordUsedNumber(last), err
+}
+
+// InspectNewest implements write.ObjectStore. It lists the objects of all nodes, and calls inspect for the one with the highest
+// number.
+func (s *numberedObjectStore) InspectNewest(ctx context.Context, inspect write.InspectFunc) error {
+	prefix, _, _ := strings.Cut(s.allNodesSeries.Prefix(), "{node}")
+	addr, err := urltemplate.ParseS3(prefix)
+	if err != nil {
+		return err
+	}
+	var newest read.Object
+	numberOf, highest := s.allNodesSeries.Numbers(), int64(0)
+	err = s.bucket.listObjects(ctx, addr.Key, "", func(_ string, object read.Object) bool {
+		if n := numberOf(object.Path); n > highest {
+			newest = object
+			highest = n
+		}
+		return true
+	})
+	if err != nil || highest == 0 {
+		return err
+	}
+	body := &objectReaderAt{nextOffset: -1, open: func(offset int64) read.Download { return s.store.Open(newest, offset) }, ctx: ctx}
+	defer body.close()
+	return inspect(newest.Path, io.NewSectionReader(body, 0, newest.Size))
+}
+
+// objectReaderAt is an io.ReaderAt for an object, valid during one call of Newest. Sequential reads share a request.
+type objectReaderAt struct {
+	ctx        context.Context
+	open       func(offset int64) read.Download
+	download   read.Download
+	nextOffset int64 // current offset of download
+}
+
+func (o *objectReaderAt) ReadAt(p []byte, offset int64) (n int, err error) {
+	if offset != o.nextOffset {
+		o.close()
+		o.download = o.open(offset)
+	}
+	for n < len(p) && err == nil {
+		var chunkLen int
+		chunkLen, err = o.download.Read(o.ctx, p[n:])
+		n += chunkLen
+	}
+	o.nextOffset = offset + int64(n)
+	return n, err
+}
+
+func (o *objectReaderAt) close() {
+	if o.download != nil {
+		o.download.Close()
+	}
+}
+
+// recordUsedNumber records that the number n is in use, and returns the highest such number.
+func (s *numberedObjectStore) recordUsedNumber(n int64) int64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.highestNumber = max(s.highestNumber, n)
+	return s.highestNumber
+}
+
+// Create implements write.ObjectStore. It stores body under the first free number from number on, with token in its
+// metadata. It tries the numbers in order, so a retry finds the object of an earlier attempt, and recognizes it by
+// the token. It checks each key before uploading, because some stores ignore the condition of a conditional upload.
+func (s *numberedObjectStore) Create(ctx context.Context, name string, number int64, token string, body []byte) error {
+	for putConflicted := false; ; {
+		key := fileseries.WithNumber(name, number)
+		s.recordUsedNumber(number)
+		switch existing, err := s.bucket.GetMetadata(ctx, key); {
+		case err != nil || existing[tokenMetadataKey] == token:
+			return err
+		case existing != nil:
+			number++
+			putConflicted = false
+			continue
+		case putConflicted:
+			return stream.Retry(0, fmt.Errorf("the store says that s3://%s/%s exists, and does not have it", s.bucket.Name, key))
+		}
+		switch err := s.bucket.Put(ctx, Upload{Key: key, Body: [][]byte{body}, Meta: map[string]string{tokenMetadataKey: token}}); {
+		case errors.Is(err, ErrObjectRejected):
+			return &stream.ConfigError{Err: fmt.Errorf("%w: choose another address", err)}
+		case !errors.Is(err, ErrKeyExists):
+			return err
+		}
+		putConflicted = true
+	}
+}
+
+func (s *numberedObjectStore) Close() {
+	s.listed = false
+	s.bucket.Client.Close()
+}

@@ -1,0 +1,201 @@
+package sqlite
+
+import (
+	"bytes"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"math/bits"
+	"strconv"
+	"strings"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"modernc.org/sqlite"
+	sqlite3 "modernc.org/sqlite/lib"
+
+	"weir/internal/connector/store"
+	"weir/internal/connector/table"
+	"weir/internal/step/jq"
+	"weir/stream"
+)
+
+// Limits of one INSERT statement. A multi-row statement keeps its B-tree cursors in the table and its indexes from row
+// to row, which halves the cost of a row. But the driver scans all arguments for each one that it binds, so very large
+// statements are slow.
+const (
+	maxRowsPerStatement   = 64
+	maxValuesPerStatement = 256
+)
+
+// maxQueuedStatements is how many bound statements may wait for SQLite. That is a few milliseconds of work, enough
+// that SQLite does not sit idle until the producing goroutine is scheduled.
+const maxQueuedStatements = 16
+
+// insertShape holds everything that the text of an INSERT depends on. It is the key of the prepared statement cache.
+type insertShape struct {
+	rows int
+	// adjacent is true if the rows are consecutive lines of one record. The record ID and the first line number are then
+	// bound only once.
+	adjacent bool
+	// orFail selects INSERT OR FAIL, which saves SQLite from copying each page that the statement changes. It also
+	// overrides the conflict clauses of the table and its triggers, so a rejection is not conclusive.
+	orFail bool
+}
+
+// insertSQL returns the text of the INSERT with the given shape.
+func (s *sink) insertSQL(shape insertShape) string {
+	keyword, rows := "INSERT", make([]string, shape.rows)
+	if shape.orFail {
+		keyword = "INSERT OR FAIL"
+	}
+	for i := range rows {
+		key := "?, ?, "
+		if s.IsUpsert() {
+			key = ""
+		} else if shape.adjacent {
+			key = "?1, ?2 + " + strconv.Itoa(i) + ", "
+		}
+		rows[i] = "(" + key + "?" + strings.Repeat(", ?", len(s.Columns)-1) + ")"
+	}
+	return keyword + ` INTO ` + s.quotedTable + ` (` + s.ColumnListSQL() + `) VALUES ` + strings.Join(rows, ", ") + s.OnConflictSQL()
+}
+
+// txInserter inserts the rows of one transaction of the SQLite sink. It groups them into multi-row statements, and
+// prepares each shape of statement once.
+type txInserter struct {
+	*sink
+	tx            *sql.Tx
+	useSavepoints bool                      // see table.Database.Transact
+	prepared      map[insertShape]*sql.Stmt // closed automatically when tx ends
+	inserted      []table.Row               // rows inserted so far; tracked only with useSavepoints
+}
+
+// insert inserts rows. With useSavepoints, a rejection rolls back only these rows, and the transaction remains usable.
+func (ins *txInserter) insert(ctx context.Context, rows []table.Row) error {
+	if !ins.useSavepoints {
+		return ins.insertPipelined(ctx, rows)
+	}
+	if _, err := ins.tx.ExecContext(ctx, "SAVEPOINT weir"); err != nil {
+		return err
+	}
+	insertErr := ins.insertPipelined(ctx, rows)
+	if insertErr == nil {
+		ins.inserted = append(ins.inserted, rows...)
+		_, err := ins.tx.ExecContext(ctx, "RELEASE weir")
+		return err
+	}
+	if insertErr = ins.classifyError(insertErr); !store.MayBeBadRecord(insertErr) {
+		return insertErr
+	}
+	if _, err := ins.tx.ExecContext(ctx, "ROLLBACK TO weir; RELEASE weir"); err == nil {
+		return insertErr
+	}
+	// The savepoint is gone, because RAISE(ROLLBACK) and ON CONFLICT ROLLBACK abort the entire transaction. Start a new
+	// one, and insert the earlier rows again.
+	_, err := ins.tx.ExecContext(ctx, "BEGIN IMMEDIATE")
+	if err == nil {
+		err = ins.insertPipelined(ctx, ins.inserted)
+	}
+	if err != nil {
+		return stream.Retry(0, fmt.Errorf("%s: %v", ins.displayName, err))
+	}
+	return insertErr
+}
+
+// boundInsert is an INSERT with its arguments. If one of its rows does not fit the columns, only err is set.
+type boundInsert struct {
+	insertShape
+	args []any
+	err  error
+}
+
+// insertPipelined inserts rows with statements whose row counts are powers of two, so that there are few shapes to
+// prepare. A second goroutine extracts the values from the lines while SQLite executes the earlier statements.
+func (ins *txInserter) insertPipelined(ctx context.Context, rows []table.Row) error {
+	statements := make(chan boundInsert, maxQueuedStatements)
+	var stop atomic.Bool
+	go func() { // exits after the last row or when stop is set; the loop below drains the channel
+		defer close(statements)
+		maxRows := min(maxRowsPerStatement, max(1, maxValuesPerStatement/len(ins.Columns)))
+		for len(rows) > 0 && !stop.Load() {
+			n := 1 << (bits.Len(uint(min(len(rows), maxRows))) - 1)
+			statements <- ins.bindRows(ctx, rows[:n])
+			rows = rows[n:]
+		}
+	}()
+	var err error
+	for stmt := range statements {
+		if err == nil {
+			err = ins.execute(ctx, stmt)
+			stop.Store(err != nil)
+		}
+	}
+	return err
+}
+
+// bindRows returns the statement that inserts rows, with its arguments.
+func (ins *txInserter) bindRows(ctx context.Context, rows []table.Row) boundInsert {
+	shape := insertShape{rows: len(rows), adjacent: !ins.IsUpsert(), orFail: !ins.useSavepoints && len(rows) > 1}
+	for i := range rows {
+		shape.adjacent = shape.adjacent && rows[i].Line == rows[0].Line+int32(i) && bytes.Equal(rows[i].ID, rows[0].ID)
+	}
+	args := make([]any, 0, 2+len(rows)*len(ins.Columns))
+	for i := range rows {
+		values, err := ins.RowValues(ctx, &rows[i])
+		if err != nil {
+			return boundInsert{err: err}
+		}
+		if !ins.IsUpsert() && (i == 0 || !shape.adjacent) {
+			args = append(args, rows[i].ID, int64(rows[i].Line))
+		}
+		for _, v := range values {
+			args = append(args, driverValue(v))
+		}
+	}
+	return boundInsert{insertShape: shape, args: args}
+}
+
+func (ins *txInserter) execute(ctx context.Context, stmt boundInsert) (err error) {
+	if stmt.err != nil {
+		return stmt.err
+	}
+	prepared := ins.prepared[stmt.insertShape]
+	if prepared == nil {
+		if prepared, err = ins.tx.PrepareContext(ctx, ins.insertSQL(stmt.insertShape)); err != nil {
+			return err
+		}
+		ins.prepared[stmt.insertShape] = prepared
+	}
+	_, err = prepared.ExecContext(ctx, stmt.args...)
+	if se, ok := errors.AsType[*sqlite.Error](err); ok && se.Code() == sqlite3.SQLITE_ERROR && !strings.Contains(se.Error(), "no such ") {
+		// The statement itself is valid, so an SQL function has failed, for example on malformed JSON or an overflow. Either a
+		// row or the database may be at fault.
+		return store.UnclassifiedError{Err: fmt.Errorf("%s: %w", ins.displayName, err)}
+	}
+	return err
+}
+
+// driverValue converts a column value to the Go value to bind. Bytes that are not valid text become a BLOB.
+func driverValue(v table.Value) any {
+	switch v.Kind {
+	case jq.Null:
+		return nil
+	case jq.False, jq.True:
+		return v.Kind == jq.True
+	case jq.Number:
+		if bytes.ContainsAny(v.Text, ".eE") {
+			if n, err := strconv.ParseFloat(string(v.Text), 64); err == nil {
+				return n
+			}
+		} else if n, err := strconv.ParseInt(string(v.Text), 10, 64); err == nil {
+			return n
+		}
+		// SQLite would round this number, so it is stored as text.
+	}
+	if utf8.Valid(v.Text) && bytes.IndexByte(v.Text, 0) < 0 {
+		return string(v.Text)
+	}
+	return bytes.Clone(v.Text)
+}

@@ -1,0 +1,43 @@
+package sqlite
+
+import (
+	"encoding/json"
+	"regexp"
+	"strings"
+
+	"weir/internal/connector/store"
+	"weir/internal/connector/table"
+)
+
+var (
+	// triggerEventPattern extracts the timing and the event from a CREATE TRIGGER statement.
+	triggerEventPattern = regexp.MustCompile(`(?is)\b(AFTER\s+)?(INSERT|UPDATE|DELETE)\s+(?:ON|OF)\b`)
+	// raiseMessagePattern extracts the message of a RAISE from the error that it causes.
+	raiseMessagePattern = regexp.MustCompile(`(?s)constraint failed: (.+) \(\d+\)$`)
+)
+
+// MayComeFromAfterTrigger implements table.Database, whose caller needs to know whether an insert failed before or
+// after the unique keys were checked. SQLite's errors do not name the trigger. So the result is true if the table has
+// an AFTER INSERT trigger, and no other trigger that could have fired contains the message of the error.
+func (s *sink) MayComeFromAfterTrigger(tx table.Transaction, cause store.UnclassifiedError) (hasAfterTrigger bool, err error) {
+	triggersJSON, err := tx.Query(`SELECT json_group_array(sql) FROM sqlite_master WHERE type = 'trigger' AND '"' || tbl_name || '"' = ? COLLATE NOCASE`, s.quotedTable)
+	var triggers []string
+	if err == nil {
+		err = json.Unmarshal(triggersJSON, &triggers)
+	}
+	raised := raiseMessagePattern.FindStringSubmatch(cause.Error())
+	for _, triggerSQL := range triggers {
+		event := triggerEventPattern.FindStringSubmatch(triggerSQL)
+		if event == nil {
+			continue
+		}
+		onInsert := strings.EqualFold(event[2], "INSERT")
+		switch {
+		case onInsert && event[1] != "":
+			hasAfterTrigger = true
+		case raised != nil && (onInsert || s.IsUpsert()) && strings.Contains(triggerSQL, strings.ReplaceAll(raised[1], "'", "''")):
+			return false, nil
+		}
+	}
+	return hasAfterTrigger, err
+}

@@ -1,0 +1,153 @@
+package table
+
+import (
+	"encoding/json"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"weir/internal/connector/store"
+	"weir/stream"
+)
+
+// fullDedupRowBytes is the size at which a row of weir_seen is full, and the dedup set continues in another row. An
+// append rewrites the entire row, and the set can grow to megabytes while one slow record is unacked.
+const fullDedupRowBytes = 16 << 10
+
+// dedupStore persists a sink's dedup set (a stream.Seen: the records that it has already written) in the table
+// weir_seen, in the same transaction as the rows. A restarted sink needs the set for two reasons:
+//
+//   - A record that is processed again upstream may produce a different result. That has a different ID, so the
+//     table's unique key would not catch it.
+//   - With upsert, a redelivered record would overwrite the row of a later one.
+//
+// The set of each source is stored as a chain of rows, which ends with the first row that is not full.
+type dedupStore struct {
+	role    string // "pipeline/role"; the value of the column sink
+	enabled bool   // false if the sink lacks the privileges for weir_seen
+	// isUpsert enables saveRejectedLines. Without upsert it is not needed, because the unique key skips the stored rows
+	// of a partly rejected block that is delivered again.
+	isUpsert bool
+
+	// fullRows caches, for each source, how many rows of its chain were full at the last append.
+	fullRows map[uint64]int
+}
+
+// CreateDedupTableSQL returns the statement that creates weir_seen. bytesType is the database's type for binary data.
+func CreateDedupTableSQL(bytesType string) string {
+	return `CREATE TABLE IF NOT EXISTS weir_seen (sink TEXT NOT NULL, source TEXT NOT NULL, seen ` + bytesType + ` NOT NULL, PRIMARY KEY (sink, source))`
+}
+
+// dedupRowKey returns the value of the column source for one row of a source's chain. Rows are numbered from 0.
+func dedupRowKey(source uint64, row int) string {
+	if row == 0 {
+		return store.HexSource(source)
+	}
+	return fmt.Sprintf("%s+%d", store.HexSource(source), row)
+}
+
+// load returns the stored dedup set of a source, by concatenating the rows of its chain.
+func (d *dedupStore) load(tx Transaction, source uint64) (seen []byte, err error) {
+	for row := 0; d.enabled; row++ {
+		chunk, err := d.get(tx, dedupRowKey(source, row))
+		if seen = append(seen, chunk...); err != nil || len(chunk) < fullDedupRowBytes {
+			return seen, err
+		}
+	}
+	return nil, nil
+}
+
+// save appends seen to the chain of its source. If seen is a complete set, it replaces the chain instead.
+func (d *dedupStore) save(tx Transaction, seen stream.Seen) (err error) {
+	if !d.enabled || len(seen.Bytes) == 0 {
+		return nil
+	}
+	var lastRow []byte
+	if seen.Whole {
+		delete(d.fullRows, seen.Source)
+	} else if lastRow, err = d.readLastRow(tx, seen.Source); err != nil {
+		return err
+	}
+	row, value := d.fullRows[seen.Source], append(lastRow, seen.Bytes...)
+	if err := d.put(tx, dedupRowKey(seen.Source, row), value); err != nil || len(value) < fullDedupRowBytes {
+		return err
+	}
+	// This row is full, so the next one becomes part of the chain. Clear it, since it may be left from a longer chain.
+	_, err = tx.Query(`UPDATE weir_seen SET seen = '' WHERE sink = $1 AND source = $2`, d.role, dedupRowKey(seen.Source, row+1))
+	return err
+}
+
+// readLastRow returns the last row of a source's chain, and updates the count of the full rows before it.
+func (d *dedupStore) readLastRow(tx Transaction, source uint64) ([]byte, error) {
+	if err := d.validateFullRowCount(tx, source); err != nil {
+		return nil, err
+	}
+	for {
+		chunk, err := d.get(tx, dedupRowKey(source, d.fullRows[source]))
+		if err != nil || len(chunk) < fullDedupRowBytes {
+			return chunk, err
+		}
+		d.fullRows[source]++
+	}
+}
+
+// validateFullRowCount discards the cached count of a source unless that many rows are still full. Another node may
+// have restarted the chain in the meantime.
+func (d *dedupStore) validateFullRowCount(tx Transaction, source uint64) error {
+	keys := make([]string, d.fullRows[source])
+	if len(keys) == 0 {
+		return nil
+	}
+	for row := range keys {
+		keys[row] = "'" + dedupRowKey(source, row) + "'"
+	}
+	full, err := tx.Query(fmt.Sprintf(`SELECT CAST(count(*) AS TEXT) FROM weir_seen WHERE sink = $1 AND source IN (%s) AND length(seen) >= %d`,
+		strings.Join(keys, ", "), fullDedupRowBytes), d.role)
+	if string(full) != strconv.Itoa(len(keys)) {
+		delete(d.fullRows, source)
+	}
+	return err
+}
+
+func (d *dedupStore) get(tx Transaction, key string) ([]byte, error) {
+	return tx.Query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source = $2`, d.role, key)
+}
+
+func (d *dedupStore) put(tx Transaction, key string, value []byte) error {
+	_, err := tx.Query(`INSERT INTO weir_seen VALUES ($1, $2, $3) ON CONFLICT (sink, source) DO UPDATE SET seen = excluded.seen`, d.role, key, value)
+	return err
+}
+
+// saveRejectedLines records that a block (a record of several lines) was written except for some rejected lines. The
+// block cannot be added to the dedup set, because if it is delivered again, those lines must still become dead letters.
+func (d *dedupStore) saveRejectedLines(tx Transaction, block *stream.Record, rejected rejectedLines) error {
+	if !d.enabled || !d.isUpsert {
+		return nil
+	}
+	text, _ := json.Marshal(rejected) // strings and numbers always marshal
+	return d.put(tx, store.HexID(block.ID), text)
+}
+
+// loadRejectedLines returns what saveRejectedLines stored for one of the records, if there is such a record.
+func (d *dedupStore) loadRejectedLines(tx Transaction, records []stream.Record) (rejected rejectedLines, err error) {
+	if !d.enabled || !d.isUpsert {
+		return rejected, nil
+	}
+	var ids []string
+	for i := range records {
+		if isBlock(&records[i]) {
+			ids = append(ids, "'"+store.HexID(records[i].ID)+"'")
+		}
+	}
+	if len(ids) == 0 {
+		return rejected, nil
+	}
+	text, err := tx.Query(`SELECT seen FROM weir_seen WHERE sink = $1 AND source IN (`+strings.Join(ids, ", ")+`) LIMIT 1`, d.role)
+	if err != nil || text == nil {
+		return rejected, err
+	}
+	if err := json.Unmarshal(text, &rejected); err != nil {
+		return rejected, &stream.ConfigError{Err: fmt.Errorf("a row of the table weir_seen cannot be read: %w", err)}
+	}
+	return rejected, nil
+}

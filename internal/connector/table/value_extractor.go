@@ -1,0 +1,217 @@
+package table
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"math"
+	"slices"
+	"unicode/utf8"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/step/jq"
+	"weir/stream"
+)
+
+// maxRetainedBufferBytes is the largest buffer that is reused for the next row, so that a rare huge line does not pin
+// its memory.
+const maxRetainedBufferBytes = 4 << 20
+
+// Value is the content of one column of a row. The line itself and headers have the kind jq.String, although they may
+// contain any bytes. So does a JSON null that is to be stored as JSON, and not as SQL NULL.
+type Value struct {
+	Kind jq.Kind
+	Text []byte // a string without its quotes, or any other value as JSON
+}
+
+// valueExtractor computes the column values of a row for the Postgres and SQLite sinks. Each row comes from one line
+// of a record, and each column holds that line, a header of the record, or a field of the line parsed as JSON.
+//
+// The extractor scans each line once and does not allocate for it. It is not safe for concurrent use.
+type valueExtractor struct {
+	columns         []columnSource
+	machine         *jq.Machine // nil if no column holds a JSON field
+	firstJSONColumn string      // name of the first column that does, for error messages
+
+	values []Value // reused for the result of extractValues
+	buf    []byte  // backing storage for the Text of values
+}
+
+// columnSource is a column together with the information needed to extract its value.
+type columnSource struct {
+	Column
+	isUpsertKey  bool
+	isJSONType   bool // the column has a JSON type, so a string keeps its quotes
+	isBinaryType bool // the column accepts any bytes, so the line is stored unchanged
+	notNull      bool // the column is NOT NULL; if it has a JSON type, null is stored as a JSON value
+
+	path fieldpath.Path
+	// filterIndex selects the column's filter in the jq machine, if path is a plain member name. The scan that validates
+	// the line has then already located the member.
+	filterIndex int
+}
+
+func newValueExtractor(columns []Column, upsert []string) *valueExtractor {
+	e := &valueExtractor{values: make([]Value, len(columns))}
+	var filters []string
+	for _, c := range columns {
+		column := columnSource{Column: c, isUpsertKey: slices.Contains(upsert, c.Name), path: fieldpath.Parse(c.JSON), filterIndex: len(filters)}
+		if c.JSON != "" && c.Header == "" {
+			if column.path.IsPlainName() {
+				name, _ := json.Marshal(c.JSON) // marshaling a string cannot fail
+				filters = append(filters, ".["+string(name)+"]")
+			}
+			e.firstJSONColumn = cmp.Or(e.firstJSONColumn, c.Name)
+		}
+		e.columns = append(e.columns, column)
+	}
+	if e.firstJSONColumn != "" {
+		program, err := jq.Compile(filters...)
+		if err != nil {
+			panic(err) // cannot happen, since all names are quoted
+		}
+		e.machine = program.NewMachine(math.MaxInt32) // needs no size limit, since a field is no longer than its record
+	}
+	return e
+}
+
+// shouldSkip reports whether r is a blank line in input that is expected to be JSON. Such a line produces no row. In
+// plain text, a blank line is a row like any other.
+func (e *valueExtractor) shouldSkip(r Row) bool {
+	return fieldpath.IsBlank(r.Body) && slices.ContainsFunc(e.columns, func(c columnSource) bool { return c.JSON != "" || c.isJSONType && c.IsLine() })
+}
+
+// wrapTransaction returns a function that calls fn with an adjusted transaction: its validate hook is set, and its
+// Insert ignores the rows for which shouldSkip is true.
+func (e *valueExtractor) wrapTransaction(ctx context.Context, fn func(Transaction) error) func(Transaction) error {
+	return func(tx Transaction) error {
+		insert := tx.Insert
+		tx.validate = func(r *Row) error {
+			if e.shouldSkip(*r) {
+				return nil
+			}
+			_, err := e.extractValues(ctx, r)
+			return err
+		}
+		tx.Insert = func(rows []Row) error {
+			if slices.ContainsFunc(rows, e.shouldSkip) {
+				if rows = slices.DeleteFunc(slices.Clone(rows), e.shouldSkip); len(rows) == 0 {
+					return nil
+				}
+			}
+			return insert(rows)
+		}
+		return fn(tx)
+	}
+}
+
+// extractValues returns the column values of a row. They are valid until the next call. If the line does not fit the
+// columns, the error is a stream.Poison, which makes it a dead letter.
+func (e *valueExtractor) extractValues(ctx context.Context, r *Row) (_ []Value, err error) {
+	line := fieldpath.TrimLine(r.Body)
+	if err := e.scanLine(line); err != nil {
+		return nil, stream.Poison(err)
+	}
+	e.buf = e.buf[:0]
+	if cap(e.buf) > maxRetainedBufferBytes {
+		e.buf = nil
+	}
+	for i := range e.columns {
+		c := &e.columns[i]
+		v := Value{Kind: jq.String}
+		start := len(e.buf)
+		switch {
+		case c.IsLine():
+			v.Text = line
+			if len(line) < len(r.Body) && (c.isBinaryType || !c.isJSONType && !isTextLine(r)) {
+				v.Text = r.Body
+			}
+		case c.Header != "":
+			text, ok := r.header[c.Header]
+			e.buf = append(e.buf, text...)
+			if !ok {
+				v.Kind = jq.Null
+			}
+			v.Text = e.buf[start:]
+		default:
+			v.Kind, err = e.appendField(ctx, c, line)
+			if err != nil {
+				return nil, err
+			}
+			v.Text = e.buf[start:]
+		}
+		// In a unique key, NULL differs from every value, so each load of the same input would add this row again.
+		if c.isUpsertKey && (len(v.Text) == 0 || c.isJSONType && string(v.Text) == `""`) {
+			return nil, stream.Poison(fmt.Errorf("column %s is the key of upsert, and the line has no value for it", c.Name))
+		}
+		if c.isBinaryType && c.JSON != "" {
+			v.Text = e.decodeByteaHex(v.Text)
+		}
+		if v.Kind == jq.Null && c.isJSONType && c.notNull {
+			if null := c.path.FindRaw(line); len(null) > 0 {
+				v = Value{jq.String, null}
+			}
+		}
+		e.values[i] = v
+	}
+	return e.values, nil
+}
+
+// decodeByteaHex decodes a text such as \x00ff, which is how Postgres prints a bytea. Any other text is returned as is.
+func (e *valueExtractor) decodeByteaHex(text []byte) []byte {
+	digits, ok := bytes.CutPrefix(text, []byte(`\x`))
+	if !ok {
+		return text
+	}
+	start := len(e.buf)
+	buf, err := hex.AppendDecode(e.buf, digits)
+	if err != nil {
+		return text
+	}
+	e.buf = buf
+	return buf[start:]
+}
+
+// isTextLine reports whether a row is a line of text, as opposed to an entire file or binary data.
+func isTextLine(r *Row) bool {
+	return r.header[stream.HeaderRecord] != stream.RecordFile && utf8.Valid(r.Body) && bytes.IndexByte(r.Body, 0) < 0
+}
+
+// scanLine validates a line as a JSON object and loads it into the jq machine, if any column holds a JSON field.
+func (e *valueExtractor) scanLine(line []byte) error {
+	const notObjectFormat = "column %s needs a JSON object, and the line is none"
+	if e.machine == nil {
+		return nil
+	}
+	if !bytes.HasPrefix(bytes.TrimLeft(line, " \t\r\n"), []byte("{")) {
+		return fmt.Errorf(notObjectFormat, e.firstJSONColumn)
+	}
+	if err := e.machine.Load(line); err != nil {
+		return fmt.Errorf(notObjectFormat+" (%w)", e.firstJSONColumn, err)
+	}
+	return nil
+}
+
+// appendField appends the text of the column's JSON field to buf, and returns its kind. For a field that is missing or
+// null, it appends nothing.
+func (e *valueExtractor) appendField(ctx context.Context, c *columnSource, line []byte) (jq.Kind, error) {
+	var raw []byte
+	if c.path.IsPlainName() {
+		found, err := e.machine.Run(ctx, c.filterIndex) // selecting a member always yields exactly one output
+		if err != nil || found[0].Kind() == jq.Null {
+			return jq.Null, err
+		}
+		raw = found[0].RawJSON()
+	} else {
+		raw = c.path.Find(line)
+	}
+	if c.isJSONType {
+		e.buf = append(e.buf, raw...)
+	} else {
+		e.buf = fieldpath.AppendUnquoted(e.buf, raw)
+	}
+	return jq.KindOf(raw), nil
+}

@@ -1,0 +1,139 @@
+package text
+
+import (
+	"bytes"
+	"fmt"
+	"slices"
+
+	"weir/internal/base/jsonl"
+)
+
+// This file recognizes input that must not be split into lines, such as compressed data and archives, so that a tap
+// fails with a helpful message instead of emitting garbage.
+
+// A binaryFormat is a non-text file format that is recognized by its magic number.
+type binaryFormat struct {
+	name      string
+	magic     []string // the possible prefixes of a file; '?' matches any byte
+	tool      string   // a command that prints the text in such a file
+	supported bool     // File taps decompress this format themselves.
+}
+
+// maxMagicBytes is how many leading bytes are needed to identify a format.
+const maxMagicBytes = 10
+
+var binaryFormats = []binaryFormat{
+	{"gzip", []string{"\x1f\x8b\x08"}, "gzip -dc", true},
+	{"zstd", []string{"\x28\xb5\x2f\xfd", "P*M\x18"}, "zstd -dc", true}, // pzstd begins with a skippable frame.
+	{"xz", []string{"\xfd\x37zXZ\x00"}, "xz -dc", false},
+	{"lzma", []string{"]\x00\x00??\xff\xff\xff\xff"}, "xz -dc", false},
+	{"bzip2", []string{"BZh?1AY&SY", "BZh?\x17rE8P\x90"}, "bzip2 -dc", false},
+	{"zip", []string{"PK\x03\x04", "PK\x05\x06", "PK\x07\x08"}, "unzip -p", false},
+	{"lz4", []string{"\x04\x22M\x18", "\x02\x21L\x18"}, "lz4 -dc", false},
+	{"lzip", []string{"LZIP\x01"}, "lzip -dc", false},
+	{"7z", []string{"\x37z\xbc\xaf\x27\x1c"}, "7z x -so", false},
+	{"compress", []string{"\x1f\x9d\x90"}, "gzip -dc", false},
+	parquetFormat,
+}
+
+// detectBinaryFormat returns the format of data that starts with head, or nil if none of binaryFormats matches.
+func detectBinaryFormat(head []byte) *binaryFormat {
+	matches := func(magic string) bool {
+		n := 0
+		for n < min(len(magic), len(head)) && (magic[n] == '?' || magic[n] == head[n]) {
+			n++
+		}
+		return n == len(magic)
+	}
+	for i := range binaryFormats {
+		if slices.ContainsFunc(binaryFormats[i].magic, matches) {
+			return &binaryFormats[i]
+		}
+	}
+	return nil
+}
+
+// isPartialCompressionMagic reports whether head is a prefix of the magic number of gzip or zstd.
+func isPartialCompressionMagic(head []byte) bool {
+	isPrefixOf := func(magic string) bool { return len(head) <= len(magic) && magic[:len(head)] == string(head) }
+	return slices.ContainsFunc(binaryFormats, func(f binaryFormat) bool { return f.supported && slices.ContainsFunc(f.magic, isPrefixOf) })
+}
+
+// RejectUnsupportedFormat returns a *FormatError if f is in a binary format that taps cannot decompress. A pipe always
+// passes, because it does not support ReadAt.
+func RejectUnsupportedFormat(f InputFile) error {
+	var head [maxMagicBytes]byte
+	n, _ := f.ReadAt(head[:], 0) // The next read will hit and report any error.
+	if format := detectBinaryFormat(head[:n]); format != nil && !format.supported {
+		return &FormatError{f.Name(), format}
+	}
+	return nil
+}
+
+// checkIsText rejects a partition whose first bytes show that it is not line-oriented text. It covers inputs such as
+// pipes, which cannot be inspected before they are read.
+func (r *Reader) checkIsText(head []byte) error {
+	if len(head) == 0 {
+		return nil
+	}
+	name, _ := r.src.Location()
+	return rejectBinary(name, head, r.allowsBinary)
+}
+
+// rejectBinary returns an error if head starts with a UTF-16 byte order mark or, unless raw is set, with the magic
+// number of a binary format.
+func rejectBinary(name string, head []byte, raw bool) error {
+	if HasUTF16BOM(head) {
+		return &EncodingError{name}
+	}
+	if format := detectBinaryFormat(head); format != nil && !raw {
+		if format.name == parquetFormat.name {
+			return unseekableParquetError(name)
+		}
+		return BadDataErrorf("%s has %s data, not lines: decompress it first, as with %s", name, format.name, format.tool)
+	}
+	return nil
+}
+
+// FormatError reports a file in a format that the tap cannot decompress. Its exit code is 65.
+type FormatError struct {
+	file string
+	*binaryFormat
+}
+
+func (e *FormatError) Error() string {
+	if e.name == parquetFormat.name {
+		return unseekableParquetError(e.file).Error()
+	}
+	text := fmt.Sprintf("%s has %s data, and weir decompresses only gzip and zstd: read it by tap: {sh: '%s PATH'}, or set records: file",
+		e.file, e.name, e.tool)
+	if e.name == "zip" {
+		text += "; if it is a workbook, save the sheet as CSV"
+	}
+	return text
+}
+
+// ExitCode returns EX_DATAERR from sysexits.h.
+func (e *FormatError) ExitCode() int { return 65 }
+
+// checkIsJSONLines rejects a file that should be JSON Lines, does not start that way, and was not converted. Without
+// this check every line of the file would become a dead letter.
+func (r *Reader) checkIsJSONLines(pending []byte) error {
+	if !r.expectsJSON || len(pending) == 0 {
+		return nil
+	}
+	name, offset := r.src.Location()
+	if offset != 0 {
+		return nil
+	}
+	if _, canSkipFile := r.src.(FileSkipper); r.unbounded && !canSkipFile && r.bytesBefore > 0 {
+		return nil // A rotated file must not stop an unbounded tap. Its lines become dead letters.
+	}
+	if problem := jsonl.DiagnoseInput(pending); problem != "" {
+		return BadDataErrorf("%s %s", name, problem)
+	}
+	if limit := r.rule.RecordMax; len(pending) > limit && jsonl.IsArrayOfObjects(pending) && bytes.IndexByte(pending[:limit+1], '\n') < 0 {
+		return BadDataErrorf("%s is a JSON array of more than %d bytes, not JSON Lines: read its elements by json: '.[]' on the tap", name, limit)
+	}
+	return nil
+}

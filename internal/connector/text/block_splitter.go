@@ -1,0 +1,109 @@
+package text
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"io"
+	"os"
+)
+
+// ErrNoLines means that the remaining input of a Cutter cannot be split into lines.
+var ErrNoLines = errors.New("the input is binary, or has a line above record-max")
+
+// A Cutter splits a pipe or a file into blocks of complete lines, with the same sizes that a stdin tap would choose.
+// Unlike a tap, it neither adds nor drops anything: the blocks, followed by what Rest writes, reproduce the input byte
+// for byte. A Cutter is not safe for concurrent use.
+type Cutter struct {
+	// Binary makes the Cutter continue when the input contains NUL bytes.
+	Binary bool
+
+	reader Reader
+	src    *stdinSource
+	sawNUL bool // The input contains a NUL byte.
+}
+
+// NewCutter returns a Cutter that reads f and never closes it. Only the fields RecordMax, Workers, BlockMax and Spread
+// of cfg apply.
+func NewCutter(f *os.File, cfg Config) *Cutter {
+	cfg.Block = true
+	src := newStdinSource(f, cfg)
+	return &Cutter{reader: Reader{src: src, rule: NewFramingRule(cfg, FrameAvailableLines), spread: cfg.Spread}, src: src}
+}
+
+// Next returns the next block, which is valid until the next call. Only the last block may lack its final newline. Next
+// returns io.EOF at the end of the input, and ErrNoLines once it has read a NUL byte or reaches a line longer than
+// RecordMax.
+func (c *Cutter) Next(ctx context.Context) ([]byte, error) {
+	for r := &c.reader; ; {
+		pending := r.buf[r.head:]
+		switch n, ok := r.nextRecordLen(pending, r.atEOF); {
+		case !ok || c.sawNUL:
+			return nil, ErrNoLines
+		case n > 0:
+			r.head, r.bytesBefore = r.head+n, r.bytesBefore+int64(n)
+			c.src.Consume(pending[:n])
+			return pending[:n], nil
+		case r.atEOF:
+			return nil, io.EOF
+		}
+		if err := r.fill(ctx); err != nil {
+			return nil, err
+		}
+		c.sawNUL = !c.Binary && bytes.IndexByte(r.buf[r.head+len(pending):], 0) >= 0
+	}
+}
+
+// Read reads input that Next has not returned in a block. It returns at least one byte or an error, and stops waiting
+// when ctx is done.
+func (c *Cutter) Read(ctx context.Context, p []byte) (int, error) {
+	if n := copy(p, c.reader.buf[c.reader.head:]); n > 0 {
+		c.reader.head += n
+		return n, nil
+	}
+	return c.src.Read(ctx, p)
+}
+
+// Rest copies all remaining input to w, starting after the last block that Next returned.
+func (c *Cutter) Rest(ctx context.Context, w io.Writer) error {
+	for buf := make([]byte, MinReadBytes); ; {
+		n, err := c.Read(ctx, buf)
+		if err == nil {
+			_, err = w.Write(buf[:n])
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// An AdaptiveSplitter is a Cutter whose caller can request larger blocks, and owns the blocks that it receives.
+type AdaptiveSplitter struct {
+	cutter         *Cutter
+	requestedBytes int // bytes
+}
+
+// NewAdaptiveSplitter wraps a Cutter that was created with Config.Workers set.
+func NewAdaptiveSplitter(c *Cutter) *AdaptiveSplitter {
+	s := &AdaptiveSplitter{cutter: c}
+	basePlan := c.src.plannedBlockBytes
+	c.src.plannedBlockBytes = func() int { return max(basePlan(), s.requestedBytes) }
+	return s
+}
+
+// Next is like Cutter.Next, but blocks grow to size bytes if the input arrives fast enough. To avoid a copy, a block
+// larger than DefaultMaxBlockBytes takes the read buffer with it, and the Cutter continues with one from newBuffer.
+func (s *AdaptiveSplitter) Next(ctx context.Context, size int, newBuffer func() []byte) ([]byte, error) {
+	s.requestedBytes = size
+	r := &s.cutter.reader
+	r.rule.Block = max(r.rule.Block, size) // Apply the size to buffered input too.
+	block, err := s.cutter.Next(ctx)
+	if len(block) <= DefaultMaxBlockBytes || r.head != len(block) {
+		return bytes.Clone(block), err
+	}
+	r.buf = append(newBuffer()[:0], r.buf[r.head:]...)
+	r.head = 0
+	return block, nil
+}

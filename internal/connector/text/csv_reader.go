@@ -1,0 +1,429 @@
+package text
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/internal/base/hivepath"
+	"weir/internal/connector/csv"
+	"weir/internal/fieldprune"
+	"weir/stream"
+)
+
+// A CSVReader is the stream.Reader of a tap that reads CSV. It converts each row to a JSON object, and returns these as
+// lines or blocks.
+//
+// The format (encoding, separator and column names) is detected separately for each file. A position is an offset into
+// the CSV text, so a reader that resumes within a file reopens that file to detect the format again.
+type CSVReader struct {
+	Reader
+	files  FileSource // the source, or nil if the source is a single stream
+	cfg    Config
+	legacy bool // The generation was started under the CSV parsing of the first releases.
+	// polled is set if the reader belongs to a PolledReader. Such a source knows its current file only after it has
+	// read from it.
+	polled        bool
+	warningCounts map[string]int // how often each warning was logged
+
+	csvFileState
+
+	// The following fields describe the record under construction.
+	textBytes int
+	body      []byte // the JSON of its rows
+	rowCount  int
+	rowLines  []int // the line on which each row starts, if records are numbered
+	pruned    bool  // Further rows contain only the fields that later steps read.
+	// omittedBytes is how much JSON pruning has left out. It counts towards the target size, so that a pruned block
+	// ends where the unpruned one would.
+	omittedBytes int
+}
+
+// csvFileState is the part of a CSVReader that is reset for each file.
+type csvFileState struct {
+	path           string          // "" until the file is started
+	format         *csv.FileFormat // nil until it is detected
+	uncertainSince time.Time       // when a live source first gave too few rows to be sure of the format
+	// preambleBytes is the size of the unconsumed text before the first data row, such as titles and the header row. It
+	// is consumed together with the first record, so the first position in a file lies after both.
+	preambleBytes  int
+	line           int   // the line number of the next row, not counting the lines in uncountedBytes
+	uncountedBytes int64 // size of the file's prefix whose lines were not counted on resuming
+	hasRows        bool
+
+	hiveColumns []hivepath.Column // added to each row
+}
+
+// Dialect returns the CSV settings of c, with c.Encoding as the default encoding. Settings that c lacks are zero.
+func Dialect(c Config) csv.Dialect {
+	d := *cmp.Or(c.Dialect, new(csv.Dialect))
+	d.Encoding = cmp.Or(d.Encoding, c.Encoding)
+	return d
+}
+
+// FileSource is implemented by a Source that reads a sequence of files, each of which has its own CSV format.
+type FileSource interface {
+	// Exhausted reports whether no files remain.
+	Exhausted() bool
+	// MayBlock reports whether the current file is a pipe or a device, so that a read may block.
+	MayBlock() bool
+	// Reopen returns the text of a file from its start.
+	Reopen(path string) (io.ReadCloser, error)
+}
+
+// NewCSVReader is like NewReader for CSV. If legacy is set, it parses rows as the first releases of weir did.
+func NewCSVReader(c Config, src Source, r FramingRule, bytesBefore int64, legacy bool) *CSVReader {
+	files, _ := src.(FileSource)
+	return &CSVReader{Reader: *NewReader(c, src, r, bytesBefore), files: files, cfg: c, legacy: legacy, warningCounts: make(map[string]int)}
+}
+
+// Resume prepares to read a file from offset on. It reopens the file to detect the format from its start.
+func (r *CSVReader) Resume(path string, offset int64) error {
+	r.path = path
+	in, err := r.files.Reopen(path)
+	if err != nil {
+		return err
+	}
+	defer in.Close() // The file is only read.
+	f, err := csv.ReadFormat(in, Dialect(r.cfg), MaxRecordBytes(r.cfg), r.legacy)
+	if err != nil {
+		return r.withFileName(err)
+	}
+	r.setFormat(f)
+	if offset <= int64(f.Size) {
+		r.preambleBytes -= int(offset)
+		return nil
+	}
+	r.csvFileState = csvFileState{path: path, format: f, line: 1, uncountedBytes: offset, hasRows: true, hiveColumns: r.hiveColumns}
+	if r.numberer != nil {
+		return r.countSkippedLines()
+	}
+	return nil
+}
+
+// setFormat adopts the detected format of a file, and logs what is unusual or ambiguous about it.
+func (r *CSVReader) setFormat(f *csv.FileFormat) {
+	f.SetRequiredColumns(r.cfg.pruning.fields, fieldprune.ExcerptBytes)
+	r.format = f
+	r.hiveColumns = HiveColumns(r.cfg, r.path)
+	r.preambleBytes = f.Size
+	r.line = f.Line
+	if found := strings.Join(f.Notes, "; "); found != "" {
+		r.warn(1, "detected the form of a CSV file", "form", found)
+	}
+	for _, warning := range f.Doubts {
+		r.warn(1, "a CSV file may be misread", "why", warning)
+	}
+}
+
+// maxWarnings limits both how often a reader repeats a warning about a file or row, and how many distinct warnings it
+// logs.
+const maxWarnings = 20
+
+// warn logs a warning at most maxTimes times. If maxTimes is 1, the same text with different args counts as a different
+// warning.
+func (r *CSVReader) warn(maxTimes int, text string, args ...any) {
+	key := text
+	if maxTimes == 1 {
+		key += fmt.Sprint(args...)
+	}
+	if n := r.warningCounts[key]; n < maxTimes && (n > 0 || len(r.warningCounts) < maxWarnings) {
+		r.warningCounts[key]++
+		if n == maxWarnings-1 {
+			args = append(args, "further", "not logged")
+		}
+		Logger(r.cfg).Warn(text, append([]any{"file", r.path}, args...)...)
+	}
+}
+
+// Next returns the next row, or a block of rows. The body and the position are valid until the next call.
+func (r *CSVReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if r.files != nil && r.files.Exhausted() {
+		return stream.Out{}, nil, io.EOF
+	}
+	if r.skippingLine {
+		return r.skipLine(ctx, r.format.FirstLineLen)
+	}
+	for {
+		var err error
+		switch fileEnded := r.atEOF || r.atFileEnd; {
+		case r.path == "" && r.polled && r.head == len(r.buf):
+			r.atFileEnd = false
+			if err = io.EOF; !r.atEOF {
+				err = r.fill(ctx)
+			}
+		case r.path == "":
+			err = r.startFile()
+		case r.format == nil:
+			err = r.detectFormat(ctx)
+		case r.head+r.preambleBytes+r.textBytes > len(r.buf) && fileEnded: // Corruption has truncated the buffered text.
+			err = io.EOF
+		default:
+			var complete bool
+			complete, err = r.collectRows(r.buf[min(r.head+r.preambleBytes, len(r.buf)):], fileEnded, r.maxLines(ctx))
+			if rowErr, ok := err.(*csv.RowError); ok && r.unbounded {
+				return r.handleBadRow(ctx, rowErr)
+			}
+			if err != nil {
+				break
+			}
+			if !complete {
+				err = r.fillOrNextFile(ctx)
+			} else if out, position := r.finishRecord(); len(out.Body) > 0 { // Otherwise all rows were empty.
+				r.marker.markIfEntered(&out, position)
+				return out, position, nil
+			}
+		}
+		if err != nil {
+			// Corruption takes precedence over the error of a row that it has truncated.
+			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.withFileName(err)))
+		}
+	}
+}
+
+// formatDetectionTimeout is how long a pipe or a program has to deliver enough rows to be sure of the format. After
+// that, the format is detected from the rows that have arrived.
+const formatDetectionTimeout = time.Second
+
+// detectFormat sets the format of the current file if the buffered text suffices, and otherwise reads more.
+func (r *CSVReader) detectFormat(ctx context.Context) error {
+	live := r.files == nil || r.polled || r.files.MayBlock()
+	f, err := csv.Detect(r.buf[r.head:], Dialect(r.cfg), MaxRecordBytes(r.cfg), r.atEOF || r.atFileEnd, live, r.legacy)
+	switch {
+	case err != nil:
+		return err
+	case f == nil:
+		return r.fill(ctx)
+	case r.uncertainSince.IsZero():
+		r.uncertainSince = time.Now()
+	}
+	if !f.Sure && r.polled {
+		if err := r.fill(ctx); err != ErrWouldBlock { // If no more data is available, detect from what is there.
+			return err
+		}
+	}
+	if f.Sure || r.polled || time.Since(r.uncertainSince) >= formatDetectionTimeout {
+		if f.Unclear != "" {
+			return &csv.RowError{Why: f.Unclear}
+		}
+		r.setFormat(f)
+		return nil
+	}
+	readCtx, cancel := context.WithDeadline(ctx, r.uncertainSince.Add(formatDetectionTimeout))
+	defer cancel()
+	if err := r.fill(readCtx); ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded) {
+		return err
+	}
+	return nil
+}
+
+// fillOrNextFile reads more input, or moves on to the next file if the current one has ended.
+func (r *CSVReader) fillOrNextFile(ctx context.Context) error {
+	if !r.atEOF && !r.atFileEnd {
+		return r.fill(ctx)
+	}
+	if r.preambleBytes > 0 {
+		r.finishRecord()
+	}
+	if !r.hasRows && r.corruptionErr == nil {
+		r.warn(maxWarnings, "a CSV file has no rows of data", "names", r.format.NumColumns(), "remedy", "if its only row is data, set names")
+	}
+	if r.atEOF {
+		r.hasRows = true // A further call must not warn again.
+		return cmp.Or(r.firstSkipErr, io.EOF)
+	}
+	r.atFileEnd = false
+	r.csvFileState = csvFileState{}
+	return nil
+}
+
+// startFile starts the file at the source's current location. If that location is in the middle of the file, startFile
+// also detects the format.
+func (r *CSVReader) startFile() error {
+	path, offset := r.src.Location()
+	if r.files != nil && offset > 0 {
+		return r.Resume(path, offset)
+	}
+	r.path = path
+	return nil
+}
+
+// finishRecord consumes the preamble and the rows of the record under construction, and returns the record.
+func (r *CSVReader) finishRecord() (stream.Out, stream.Position) {
+	out := stream.Out{Body: r.body}
+	if r.hive != nil && len(r.body) > 0 {
+		r.warnIfHiveColumnMissing(r.body)
+	}
+	if path, offset := r.src.Location(); r.origin != nil {
+		out.Header = r.origin.newHeader(path, offset+int64(r.preambleBytes))
+	}
+	if len(r.rowLines) > 0 {
+		r.numberRows(&out)
+	}
+	text := r.buf[r.head:][:r.preambleBytes+r.textBytes]
+	r.head += len(text)
+	r.bytesBefore += int64(len(text))
+	r.hasRows = r.hasRows || len(r.body) > 0
+	r.preambleBytes = 0
+	r.textBytes = 0
+	r.rowCount = 0
+	r.pruned = false
+	r.omittedBytes = 0
+	r.body = r.body[:0]
+	r.rowLines = r.rowLines[:0]
+	return out, r.src.Consume(text)
+}
+
+// maxLineBitmapBits limits the bitmap that setLineNumbers writes. It takes 2 KiB in base64, out of the 4 KiB available
+// to all headers of a record.
+const maxLineBitmapBits = 2 << 10 * 6
+
+// numberRows adds the header stream.HeaderAt, which holds line numbers and the file name, to a record.
+func (r *CSVReader) numberRows(out *stream.Out) {
+	if ln := r.numberer; r.files != nil && ln.path != r.path {
+		ln.path, ln.displayName = r.path, ln.formatName(r.path)
+	}
+	r.setLineNumbers(out, r.rowLines)
+}
+
+// setLineNumbers sets the header stream.HeaderAt for rows that start on the given lines. For consecutive lines, the
+// first number is enough. Otherwise a bitmap follows it, in which a 1 is a row and a 0 advances to the next line. If
+// that bitmap might not fit, no header is set.
+func (r *Reader) setLineNumbers(out *stream.Out, numbers []int) {
+	ln := r.numberer
+	first := numbers[0]
+	count := len(numbers)
+	ln.buf = strconv.AppendInt(ln.buf[:0], int64(first), 10)
+	if span := numbers[count-1] - first; span != count-1 {
+		if span+count > maxLineBitmapBits || r.origin != nil {
+			return
+		}
+		bits := make([]byte, (span+count+7)/8)
+		for i, line := range numbers {
+			bit := line - first + i
+			bits[bit/8] |= 1 << (bit % 8)
+		}
+		ln.buf = base64.RawStdEncoding.AppendEncode(append(ln.buf, '+'), bits)
+	}
+	ln.setHeader(out)
+}
+
+// collectRows adds the rows in text to the record, and reports whether the record is complete. A record is complete
+// when its CSV or its JSON reaches the target size, or when the next row is invalid or would make it too large. maxRows
+// limits the rows in the record; 0 means no limit.
+func (r *CSVReader) collectRows(text []byte, atEOF bool, maxRows int) (complete bool, err error) {
+	limit, target := r.rule.RecordMax, r.rule.targetBytes(r.bytesBefore+int64(r.preambleBytes))
+	if r.spread != nil {
+		target = min(target, r.spread.targetBytes(r.bytesBefore+int64(r.preambleBytes), 0))
+	}
+	window, windowFull := text[:min(len(text), limit+1)], len(text) > limit
+	for len(r.body)+r.omittedBytes < target && r.textBytes < target && (maxRows == 0 || r.rowCount < maxRows) {
+		prevLen := len(r.body)
+		if prevLen > 0 {
+			r.body = append(r.body, '\n')
+		}
+		start, lines := len(r.body), 1
+		body, n, omitted := r.format.AppendPlain(r.body, window[r.textBytes:], r.pruned)
+		if n > 0 {
+			r.body = body
+		} else if r.textBytes < len(window) {
+			n, err = r.appendRow(window[r.textBytes:], atEOF && !windowFull, windowFull && r.textBytes == 0)
+			lines = r.format.CountLines(window[r.textBytes:][:n])
+		}
+		if r.hiveColumns != nil && err == nil {
+			r.body = hivepath.AddColumns(r.body, start, r.hiveColumns)
+		}
+		if err == nil && len(r.body) > start && len(r.body)+r.omittedBytes+omitted > limit {
+			err = r.rowError("is longer than %d bytes as JSON: raise record-max", limit)
+		}
+		if err != nil || len(r.body) == start {
+			r.body = r.body[:prevLen]
+		} else if r.numberer != nil {
+			r.rowLines = append(r.rowLines, r.line)
+		}
+		switch {
+		case err != nil && prevLen == 0:
+			return false, err
+		case err != nil:
+			return true, nil // This row starts the next record.
+		case n == 0 && windowFull && r.textBytes == 0:
+			return false, r.rowError("%s", csv.TooLongReason(limit))
+		case n == 0:
+			return r.textBytes > 0 && (windowFull || atEOF || r.rule.Cut == FrameAvailableLines), nil
+		}
+		r.textBytes, r.line = r.textBytes+n, r.line+lines
+		r.omittedBytes += omitted
+		if len(r.body) > prevLen {
+			r.rowCount++
+		}
+		if prevLen == 0 && len(r.body) > 0 && r.marker != nil && r.hiveColumns == nil {
+			r.pruned = fieldprune.HasAllFields(r.body, r.cfg.pruning.fields) && r.marker.tryEnterGate(r.bytesBefore)
+		}
+	}
+	return true, nil
+}
+
+// appendRow converts one row on the general path, and returns its size in text. It appends nothing for a row that is
+// skipped. See csv.FileFormat.Append.
+func (r *CSVReader) appendRow(text []byte, atEOF, windowFull bool) (n int, err error) {
+	line := r.line
+	if r.uncountedBytes > 0 {
+		line = 0
+	}
+	r.body, n, err = r.format.Append(r.body, text, line, atEOF, windowFull)
+	switch err {
+	case nil:
+	case csv.ErrNoValues, csv.ErrRepeatedHeader:
+		r.warn(1, err.Error())
+	case csv.ErrRagged:
+		err = r.countSkippedLines()
+		r.warn(maxWarnings, csv.ErrRagged.Error(), "line", r.line)
+		return n, err
+	default:
+		return n, r.rowError("%v", err)
+	}
+	return n, nil
+}
+
+// withFileName sets the file name in err if it is a *csv.RowError.
+func (r *CSVReader) withFileName(err error) error {
+	if rowErr, ok := errors.AsType[*csv.RowError](err); ok {
+		rowErr.File = r.path
+	}
+	return err
+}
+
+// rowError returns a *csv.RowError for the next row.
+func (r *CSVReader) rowError(format string, args ...any) error {
+	if err := r.countSkippedLines(); err != nil {
+		return err
+	}
+	return &csv.RowError{Line: r.line, Why: fmt.Sprintf(format, args...)}
+}
+
+// countSkippedLines counts the lines before the offset at which reading resumed, which makes r.line a line number in
+// the whole file.
+func (r *CSVReader) countSkippedLines() error {
+	if r.uncountedBytes == 0 {
+		return nil
+	}
+	in, err := r.files.Reopen(r.path)
+	if err != nil {
+		return err
+	}
+	defer in.Close()
+	for buf := make([]byte, MinReadBytes); r.uncountedBytes > 0; r.uncountedBytes -= int64(len(buf)) {
+		buf = buf[:min(r.uncountedBytes, MinReadBytes)]
+		if _, err := io.ReadFull(in, buf); err != nil {
+			return fmt.Errorf("count the lines of %s: %w", r.path, err)
+		}
+		r.line += r.format.CountLines(buf)
+	}
+	return nil
+}

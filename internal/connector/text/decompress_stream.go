@@ -1,0 +1,101 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"iter"
+)
+
+// A streamDecompressor decompresses a stream, such as standard input, if it starts with the magic number of gzip or
+// zstd. Any other stream is passed through unchanged.
+//
+// A read from a pipe may time out and be repeated, but the gzip and zstd decoders cannot continue after a failed read.
+// The decoder therefore runs as a coroutine (see iter.Pull). When a read is interrupted, the coroutine is suspended
+// inside that read, and the decoder never sees the error.
+type streamDecompressor struct {
+	name      string
+	readInput readFunc
+
+	formatKnown bool
+	out         bytes.Buffer // pending output; until the format is known, everything that was read
+	err         error        // returned once out is drained
+
+	resume func() (error, bool) // resumes the decoder coroutine; nil if there is none
+	stop   func()
+	ctx    context.Context // the context of the read that last resumed the coroutine
+}
+
+// read is a readFunc that returns the decompressed text. The format is detected again for each file.
+func (z *streamDecompressor) read(ctx context.Context, p []byte) (n int, err error) {
+	for !z.formatKnown {
+		n, err := z.readInput(ctx, p)
+		if isInterrupted(ctx, err) {
+			return 0, err
+		}
+		z.out.Write(p[:n])
+		z.err = err
+		z.formatKnown = err != nil || !isPartialCompressionMagic(z.out.Bytes())
+		if f := detectBinaryFormat(z.out.Bytes()); f != nil && f.supported {
+			head := z.out
+			z.out = bytes.Buffer{}
+			z.formatKnown = true
+			z.resume, z.stop = iter.Pull(func(yield func(error) bool) { z.runDecoder(f.name, &head, yield) })
+		}
+	}
+	if z.out.Len() == 0 && z.resume != nil {
+		z.ctx = ctx
+		if err, _ := z.resume(); err != nil {
+			return 0, err
+		}
+	}
+	switch {
+	case z.out.Len() > 0:
+		return z.out.Read(p)
+	case z.err != nil:
+		err = z.err
+	default:
+		n, err = z.readInput(ctx, p)
+	}
+	if errors.Is(err, ErrNextFile) {
+		*z = streamDecompressor{name: z.name, readInput: z.readInput}
+	}
+	return n, err
+}
+
+// runDecoder is the body of the coroutine. It appends to z.out until the stream ends or fails, and then sets z.err. It
+// yields nil when z.out is full, or has data and the next read might block. It yields the error of an interrupted read.
+func (z *streamDecompressor) runDecoder(kind string, head io.Reader, yield func(error) bool) {
+	var sourceErr error // a failure of the source, as opposed to corrupt data
+	input := readerFunc(func(p []byte) (int, error) {
+		for alive := sourceErr == nil && (z.out.Len() == 0 || yield(nil)); alive; {
+			n, err := z.readInput(z.ctx, p)
+			if !isInterrupted(z.ctx, err) {
+				if err != io.EOF {
+					sourceErr = err
+				}
+				return n, err
+			}
+			alive = yield(err)
+		}
+		sourceErr = cmp.Or(sourceErr, io.ErrClosedPipe)
+		return 0, sourceErr
+	})
+	dec := newFileDecoder(io.MultiReader(head, input), z.name, kind)
+	err := dec.initDecompressor()
+	defer dec.Free()
+	for buf := make([]byte, MinReadBytes); err == nil && (z.out.Len() < MaxReadBytes || yield(nil)); {
+		var n int
+		n, err = dec.decompressed.Read(buf)
+		z.out.Write(buf[:n])
+	}
+	z.err = cmp.Or(sourceErr, dec.wrapCorruption(err))
+}
+
+func (z *streamDecompressor) close() {
+	if z.stop != nil {
+		z.stop()
+	}
+}

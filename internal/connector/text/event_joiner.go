@@ -1,0 +1,303 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"regexp"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/stream"
+)
+
+// This file decides which log lines form an event. It does no I/O.
+
+const (
+	// scanWindowFactor limits how far after its start an event may end in the input, as a multiple of record-max. The
+	// distance includes the container log's wrapping and the lines of the other stream.
+	scanWindowFactor = 4
+	// minPartialLineTimeout is the least time that a partial line waits for its remainder. The remainder is certain to
+	// come, but the wait must be bounded because it also holds up the other stream.
+	minPartialLineTimeout = 10 * time.Second
+	// eventJSONSuffix closes the message string and the JSON object of an event.
+	eventJSONSuffix = `"}`
+)
+
+// An EventJoiner converts the text of a log into events. An event is one JSON object whose message consists of one or
+// more lines, such as a stack trace.
+//
+// A container log interleaves two streams, stdout and stderr, and an event has the lines of only one. Each call to Next
+// does the following:
+//
+//  1. It parses the first line, and skips it if an earlier event already contains it.
+//  2. It collects the following lines of the same stream for as long as the multiline pattern says that they continue
+//     the event.
+//  3. It tells the caller to advance to the end of the event, or only to the first line of the other stream that it
+//     passed. In the latter case, ConsumedAhead records which lines to skip later.
+//
+// Events are therefore emitted in the order of their first lines. The joiner keeps no state between calls, so one
+// goroutine may use it for many logs.
+type EventJoiner struct {
+	format              string         // "cri", "docker", or "" for unwrapped lines
+	pattern             *regexp.Regexp // nil if every line is an event
+	matchesContinuation bool           // pattern matches continuation lines instead of first lines.
+	timeout             time.Duration  // how long an event waits for its next line
+	maxRecordBytes      int
+
+	unquoted, joined, escaped []byte // scratch space
+}
+
+// NewEventJoiner returns a joiner for c, which must be valid and have Events.
+func NewEventJoiner(c Config) *EventJoiner {
+	e := c.Events
+	j := &EventJoiner{format: e.Format, matchesContinuation: e.Start == "", timeout: cmp.Or(e.Wait, defaultEventTimeout), maxRecordBytes: MaxRecordBytes(c)}
+	if pattern := cmp.Or(e.Start, e.Continue); pattern != "" {
+		j.pattern = regexp.MustCompile(pattern)
+	}
+	return j
+}
+
+// InputState tells EventJoiner.Next whether more input can follow the text that it is given.
+type InputState int
+
+const (
+	// InputGrowing means that more input may arrive.
+	InputGrowing InputState = iota
+	// InputIdle means that JoinResult.Wait has elapsed, so the first event ends with the complete lines that are
+	// present.
+	InputIdle
+	// InputEnded means that nothing follows.
+	InputEnded
+)
+
+// ConsumedAhead holds a byte count for stdout and one for stderr. Within that many bytes after an offset, the lines of
+// the stream are already part of earlier events. Both counts are zero unless events of the two streams overlap. An
+// offset and its ConsumedAhead are all that is needed to resume reading.
+type ConsumedAhead [2]int
+
+// Advance returns the ConsumedAhead for the offset n bytes later.
+func (a ConsumedAhead) Advance(n int) ConsumedAhead {
+	return ConsumedAhead{max(a[0]-n, 0), max(a[1]-n, 0)}
+}
+
+// An EventDefect describes what is wrong with an event. Zero means that nothing is.
+type EventDefect int
+
+const (
+	// DefectWrongFormat means that the line does not match the log format. The entire line becomes the message.
+	DefectWrongFormat EventDefect = iota + 1
+	// DefectSplit means that the event is too long. The result holds a part of it, and the next event of the same
+	// stream continues it.
+	DefectSplit
+	// DefectLineTooLong means that the first line is too long and yields no event. If JoinResult.Size is 0, the line
+	// does not end within MaxScanBytes.
+	DefectLineTooLong
+)
+
+// A JoinResult describes what one call to EventJoiner.Next did.
+type JoinResult struct {
+	// Size is how many bytes the caller must advance before the next call. It is 0 if more input is needed.
+	Size int
+	// Ahead is the argument for the next call.
+	Ahead ConsumedAhead
+	// Reach is the offset in the text at which the event's last line so far ends.
+	Reach int
+	// Wait is a timeout that applies when more input is needed. Once Reach has not moved for this long, the caller
+	// should pass InputIdle. Wait is 0 if the event has no line yet.
+	Wait time.Duration
+	// Flaw is the event's defect, if any.
+	Flaw EventDefect
+
+	attrsBytes int // bytes of the event's JSON that are Docker attrs
+}
+
+// MaxScanBytes returns how many bytes of its text Next examines at most. Given that many, Next never needs more input.
+func (j *EventJoiner) MaxScanBytes() int {
+	return scanWindowFactor * max(j.maxRecordBytes, stream.RecordBytesMax)
+}
+
+// Next appends the first event in text to dst as JSON, without a newline. It appends nothing if it needs more input, or
+// if it only skips a line.
+func (j *EventJoiner) Next(dst, text []byte, ahead ConsumedAhead, state InputState) ([]byte, JoinResult) {
+	windowFull := len(text) >= j.MaxScanBytes()
+	if windowFull {
+		text, state = text[:j.MaxScanBytes()], InputIdle
+	}
+	s := eventScanner{EventJoiner: j, text: text, state: state, firstOtherOffset: len(text)}
+	first, ok := s.nextEntry()
+	skip := JoinResult{Size: s.offset, Reach: s.offset, Ahead: ahead.Advance(s.offset)}
+	switch {
+	case !ok && windowFull:
+		skip.Flaw = DefectLineTooLong
+		return dst, skip
+	case !ok, first.stream == noStream && jsonl.IsBlank(first.text), first.stream != noStream && ahead[first.stream] > 0:
+		return dst, skip
+	}
+	s.stream = first.stream
+	out, e := s.appendEvent(dst, first)
+	switch {
+	case e.Flaw == DefectLineTooLong:
+		skip.Flaw = DefectLineTooLong
+		return dst, skip
+	case e.Wait > 0 && state == InputGrowing:
+		return dst, e
+	case e.Wait > 0 && windowFull && (s.lastLinePartial || s.ownStreamBytes > len(text)/2):
+		e.Flaw = DefectSplit
+	case first.stream == noStream:
+		skip.Flaw = DefectWrongFormat
+		return out, skip
+	}
+	e.Size = min(e.Reach, s.firstOtherOffset)
+	e.attrsBytes = len(first.attrs)
+	ahead[s.stream] = e.Reach
+	e.Ahead = ahead.Advance(e.Size)
+	return out, e
+}
+
+// DefectError returns an error that describes the defect of the event at an offset of a file. Its exit code is 65.
+func (j *EventJoiner) DefectError(f EventDefect, file string, offset int64) error {
+	switch f {
+	case DefectWrongFormat:
+		return BadDataErrorf("%s: the line at byte %d is not in the format %s: correct the key format", file, offset, j.format)
+	case DefectSplit:
+		remedy := "raise record-max"
+		if j.pattern != nil {
+			remedy = "correct the pattern of multiline, or " + remedy
+		}
+		return BadDataErrorf("%s: the event at byte %d does not end within %d bytes: %s", file, offset, j.maxRecordBytes, remedy)
+	}
+	return BadDataErrorf("%s: the line at byte %d is longer than %d bytes as JSON: raise record-max", file, offset, j.maxRecordBytes)
+}
+
+// An eventScanner collects the lines of one event during a call to Next.
+type eventScanner struct {
+	*EventJoiner
+	text   []byte
+	state  InputState
+	stream int // the stream to which the event belongs
+
+	offset           int  // where the next entry starts in text
+	firstOtherOffset int  // where the first entry of another stream starts
+	ownStreamBytes   int  // total size of this stream's entries after the first
+	lastLinePartial  bool // The event so far ends with a partial line.
+}
+
+// appendEvent appends the event whose first entry is next. The result has a nonzero Wait if more input could extend the
+// event.
+func (s *eventScanner) appendEvent(dst []byte, next logEntry) (_ []byte, e JoinResult) {
+	limit := len(dst) + s.maxRecordBytes - len(eventJSONSuffix)
+	dst = s.appendJSONPrefix(dst, next)
+	for capacity := limit - len(dst); ; {
+		l := s.joinPartialEntries(next, capacity)
+		prevLen := len(dst)
+		if e.Reach > 0 {
+			if s.pattern.Match(l.text) != s.matchesContinuation {
+				if l.incomplete { // The complete line may match differently.
+					e.Wait = s.timeout
+				}
+				break
+			}
+			dst = append(dst, `\n`...)
+		}
+		dst = jsonl.AppendEscaped(dst, l.text)
+		if len(dst) > limit && e.Reach == 0 {
+			return dst, JoinResult{Flaw: DefectLineTooLong}
+		}
+		if len(dst) > limit {
+			dst = dst[:prevLen]
+			e.Flaw = DefectSplit
+			if l.incomplete && s.state == InputGrowing {
+				e = JoinResult{Reach: e.Reach, Wait: s.timeout}
+			}
+			break
+		}
+		e.Reach = l.endOffset
+		s.lastLinePartial = l.incomplete
+		more := false
+		switch {
+		case l.truncated:
+			e.Flaw = DefectSplit
+		case l.incomplete:
+			e.Wait = max(s.timeout, minPartialLineTimeout)
+		case s.pattern != nil && s.stream != noStream:
+			if next, more = s.nextOwnEntry(); !more {
+				e.Wait = s.timeout
+			}
+		}
+		if !more {
+			break
+		}
+	}
+	return append(dst, eventJSONSuffix...), e
+}
+
+// appendJSONPrefix appends the JSON of an event up to and including the opening quote of its message.
+func (s *eventScanner) appendJSONPrefix(dst []byte, first logEntry) []byte {
+	if s.format == "" || first.stream == noStream {
+		return append(dst, `{"message":"`...)
+	}
+	dst = jsonl.AppendEscaped(append(dst, `{"time":"`...), first.time)
+	dst = append(dst, `","stream":"`...)
+	dst = append(dst, streamNames[first.stream]...)
+	dst = append(append(dst, '"'), first.attrs...)
+	return append(dst, `,"message":"`...)
+}
+
+// A logLine is a line as the program printed it, reassembled from one or more log entries.
+type logLine struct {
+	text       []byte
+	endOffset  int  // where its last entry ends in the scanned text
+	incomplete bool // The remainder of the line has not been read yet.
+	truncated  bool // The remainder of the line does not fit in the record.
+}
+
+// joinPartialEntries joins e, the entry that was read last, with the entries that continue it, for as long as their
+// escaped text fits in capacity bytes.
+func (s *eventScanner) joinPartialEntries(e logEntry, capacity int) logLine {
+	l := logLine{text: e.text, endOffset: s.offset}
+	if e.partial {
+		s.joined = append(s.joined[:0], e.text...)
+		capacity -= s.escapedLen(e.text)
+		for e.partial {
+			var ok bool
+			e, ok = s.nextOwnEntry()
+			capacity -= s.escapedLen(e.text)
+			if !ok || capacity < 0 {
+				return logLine{text: s.joined, endOffset: l.endOffset, incomplete: !ok, truncated: ok}
+			}
+			s.joined = append(s.joined, e.text...)
+			l = logLine{text: s.joined, endOffset: s.offset}
+		}
+	}
+	l.text = bytes.TrimSuffix(l.text, []byte("\r"))
+	return l
+}
+
+// escapedLen returns the length of text once it is escaped for a JSON string.
+func (j *EventJoiner) escapedLen(text []byte) int {
+	j.escaped = jsonl.AppendEscaped(j.escaped[:0], text)
+	return len(j.escaped)
+}
+
+// nextOwnEntry returns the next entry of the event's stream, skipping the entries of other streams.
+func (s *eventScanner) nextOwnEntry() (logEntry, bool) {
+	for {
+		start := s.offset
+		e, ok := s.nextEntry()
+		if !ok || e.stream == s.stream {
+			s.ownStreamBytes += s.offset - start
+			return e, ok
+		}
+		s.firstOtherOffset = min(s.firstOtherOffset, start)
+	}
+}
+
+// nextEntry parses the next complete line. It returns false if there is none.
+func (s *eventScanner) nextEntry() (logEntry, bool) {
+	line, rest, complete := bytes.Cut(s.text[s.offset:], newline)
+	if !complete && (s.state != InputEnded || len(line) == 0) {
+		return logEntry{}, false
+	}
+	s.offset = len(s.text) - len(rest)
+	return s.parseEntry(line), true
+}

@@ -1,0 +1,247 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"io"
+	"time"
+
+	"weir/stream"
+)
+
+// minReadTimeout is the shortest timeout for a read from a pipe. It leaves enough time to pick up data that is already
+// there.
+const minReadTimeout = 20 * time.Millisecond
+
+// An EventReader is the stream.Reader of a tap that reads log events. An event is one or more log lines, such as a
+// stack trace, converted to one line of JSON.
+//
+// An EventJoiner decides which lines form an event. The EventReader buffers the input for it, collects the events into
+// records, and ends an event whose next line does not arrive in time. An event never spans two files.
+type EventReader struct {
+	Reader
+	joiner         *EventJoiner
+	cfg            Config
+	mayBlock       bool                   // A read from the source may block.
+	lastWarnedFile map[EventDefect]string // for each defect, the file for which it was last logged
+	patternStats   multilineStats
+
+	// The following fields describe the record under construction.
+	body            []byte
+	textBytes       int           // input bytes that the record covers
+	textLines       int           // input lines that the record covers
+	attrsBytes      int           // bytes of body that are Docker attrs
+	eventStartLines []int         // the first line of each event, counted from 0
+	consumedAhead   ConsumedAhead // applies to the input that follows the record
+
+	pending pendingEvent
+}
+
+// A pendingEvent is the state of an incomplete event that is waiting for its next line.
+type pendingEvent struct {
+	endOffset int // JoinResult.Reach of the event so far
+	timeout   time.Duration
+	// waited is the time spent waiting for the source since the event's last line. Time under backpressure is not
+	// counted, because it says nothing about the source.
+	waited   time.Duration
+	timedOut bool // The event ends with the lines that it has.
+}
+
+// ConsumedAheadStore may be implemented by a Source that stores a ConsumedAhead with each offset, so that it can resume
+// where stdout and stderr events overlap.
+type ConsumedAheadStore interface {
+	// StoreConsumedAhead is called before each Consume, with the value that applies after the consumed bytes.
+	StoreConsumedAhead(ConsumedAhead)
+	// LoadConsumedAhead returns the value for the byte that Location names. It can be nonzero at the first call for a
+	// file, if an earlier run stopped within that file.
+	LoadConsumedAhead() ConsumedAhead
+}
+
+// NewEventReader is like NewReader for a Config with Events. ahead is the value for the offset at which src starts.
+func NewEventReader(c Config, src Source, r FramingRule, bytesBefore int64, ahead ConsumedAhead) *EventReader {
+	return &EventReader{Reader: *NewReader(c, src, r, bytesBefore), joiner: NewEventJoiner(c), cfg: WithSharedWarnings(c), lastWarnedFile: make(map[EventDefect]string), consumedAhead: ahead}
+}
+
+// Next returns the next event, or a block of events. The body and the position are valid until the next call.
+func (r *EventReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	if r.skippingLine {
+		return r.skipLine(ctx, plainLineLen)
+	}
+	for {
+		if r.bytesBefore == 0 {
+			if err := r.checkIsText(r.buf[r.head:]); err != nil {
+				return r.handleBadFile(ctx, err)
+			}
+		}
+		var err error
+		switch complete, bad := r.collectEvents(r.maxLines(ctx)); {
+		case complete:
+			if out, position, err := r.finishRecord(ctx); err != nil || len(out.Body) > 0 {
+				return out, position, err
+			}
+		case bad.Flaw != 0:
+			return r.rejectEvent(ctx, bad)
+		case r.atEOF:
+			r.checkPatternAtEOF()
+			return r.handleBadFile(ctx, cmp.Or(r.corruptionErr, r.firstSkipErr, io.EOF))
+		case r.atFileEnd:
+			r.atFileEnd = false
+			r.consumedAhead = ConsumedAhead{}
+			r.patternStats.sawEventStart = false
+			r.patternStats.linesBeforeStart = 0
+		default:
+			err = r.fillWithTimeout(ctx)
+		}
+		if err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+}
+
+// collectEvents adds events to the record and reports whether the record is complete. If it is not, either more input
+// is needed or bad describes a defect in the next event. maxEvents limits the events in the record; 0 means no limit.
+func (r *EventReader) collectEvents(maxEvents int) (complete bool, bad JoinResult) {
+	if src, ok := r.src.(ConsumedAheadStore); ok && r.textBytes == 0 && r.head < len(r.buf) {
+		r.consumedAhead = src.LoadConsumedAhead()
+	}
+	target := r.rule.targetBytes(r.bytesBefore)
+	if r.spread != nil {
+		target = min(target, r.spread.targetBytes(r.bytesBefore, 0))
+	}
+	// Docker attrs do not count towards the target. Release 0.4.0 omitted them, and a run that it started must keep its
+	// block boundaries.
+	for max(len(r.body)-r.attrsBytes, r.textBytes) < target && r.textLines+len(r.eventStartLines) < maxLineBitmapBits && (maxEvents == 0 || len(r.eventStartLines) < maxEvents) {
+		text := r.buf[r.head+r.textBytes:]
+		start := r.body
+		if len(start) > 0 {
+			start = append(start, '\n')
+		}
+		body, e := r.joiner.Next(start, text, r.consumedAhead, r.inputState())
+		switch {
+		case r.textBytes > 0 && (e.Flaw != 0 || e.Size > 0 && len(body) > r.rule.RecordMax):
+			return true, JoinResult{} // This event starts the next record.
+		case e.Flaw != 0 && !r.tolerateDefect(e.Flaw):
+			return false, e
+		case e.Size == 0:
+			if e.Reach != r.pending.endOffset {
+				r.pending = pendingEvent{endOffset: e.Reach, timeout: e.Wait}
+			}
+			if r.pending.timeout > 0 && r.pending.waited >= r.pending.timeout {
+				r.pending.timedOut = true
+				continue
+			}
+			return r.textBytes > 0 && (r.inputState() == InputEnded || r.rule.Cut == FrameAvailableLines), JoinResult{}
+		case len(body) > len(start):
+			r.checkEvent(text, body[len(start):], e)
+			r.body = body
+			r.attrsBytes += e.attrsBytes
+			r.eventStartLines = append(r.eventStartLines, r.textLines)
+		}
+		r.textBytes += e.Size
+		r.textLines += bytes.Count(text[:e.Size], newline)
+		r.consumedAhead = e.Ahead
+		r.pending = pendingEvent{}
+	}
+	return true, JoinResult{}
+}
+
+func (r *EventReader) inputState() InputState {
+	switch {
+	case r.atEOF, r.atFileEnd:
+		return InputEnded
+	case r.pending.timedOut:
+		return InputIdle
+	}
+	return InputGrowing
+}
+
+// tolerateDefect reports whether the next event is emitted despite a defect, and if so logs a warning once per file. A
+// bounded input normally fails instead, because it can be read again with better settings. The exception is a malformed
+// line in the middle of a log, such as one torn by a crash, which no setting can fix.
+func (r *EventReader) tolerateDefect(f EventDefect) bool {
+	name, offset := r.src.Location()
+	if f == DefectLineTooLong || !r.unbounded && (f == DefectSplit || offset == 0) {
+		return false
+	}
+	if r.lastWarnedFile[f] != name {
+		r.lastWarnedFile[f] = name
+		if cause := r.joiner.DefectError(f, name, offset); f == DefectSplit {
+			Logger(r.cfg).Warn("an event is passed on in pieces", "err", cause)
+		} else {
+			Logger(r.cfg).Warn("a line is passed on as the message of an event", "err", cause)
+		}
+	}
+	return true
+}
+
+// rejectEvent handles a defective event: it skips the line if the source is unbounded, and fails otherwise.
+func (r *EventReader) rejectEvent(ctx context.Context, bad JoinResult) (stream.Out, stream.Position, error) {
+	name, offset := r.src.Location()
+	r.pending = pendingEvent{}
+	r.consumedAhead = bad.Ahead
+	r.storeConsumedAhead()
+	return r.handleBadLine(ctx, r.joiner.DefectError(bad.Flaw, name, offset))
+}
+
+func (r *EventReader) storeConsumedAhead() {
+	if src, ok := r.src.(ConsumedAheadStore); ok {
+		src.StoreConsumedAhead(r.consumedAhead)
+	}
+}
+
+// fillWithTimeout reads more input, but blocks no longer than the pending event may still wait.
+func (r *EventReader) fillWithTimeout(ctx context.Context) error {
+	files, ok := r.src.(FileSource)
+	if mayBlock := r.mayBlock || ok && files.MayBlock(); !mayBlock || r.pending.timeout == 0 {
+		return r.fill(ctx)
+	}
+	startedAt := time.Now()
+	readCtx, cancel := context.WithTimeout(ctx, max(r.pending.timeout-r.pending.waited, minReadTimeout))
+	defer cancel()
+	err := r.fill(readCtx)
+	r.pending.waited += time.Since(startedAt)
+	if ctx.Err() == nil && isInterrupted(readCtx, err) {
+		return nil
+	}
+	return err
+}
+
+// finishRecord consumes the input of the record under construction and returns the record. The body is empty if all of
+// its lines were blank or belonged to earlier events.
+func (r *EventReader) finishRecord(ctx context.Context) (stream.Out, stream.Position, error) {
+	text := r.buf[r.head:][:r.textBytes]
+	out := stream.Out{Body: bytes.TrimSuffix(text, newline)}
+	if r.origin != nil {
+		out.Header = r.origin.newHeader(r.src.Location())
+	}
+	raw := r.decoder.rawBytesOf(text)
+	if r.numberer != nil {
+		if err := r.numberer.numberRecord(ctx, r.src, &out, len(raw)); err != nil {
+			return stream.Out{}, nil, err
+		}
+		r.setEventLineNumbers(&out)
+	}
+	out.Body = r.body
+	r.body = r.body[:0]
+	r.eventStartLines = r.eventStartLines[:0]
+	r.textBytes = 0
+	r.textLines = 0
+	r.attrsBytes = 0
+	r.storeConsumedAhead()
+	return out, r.advance(len(text), raw), nil
+}
+
+// setEventLineNumbers rewrites the stream.HeaderAt header, which holds the number of the first input line, so that it
+// gives the line on which each event starts.
+func (r *EventReader) setEventLineNumbers(out *stream.Out) {
+	if len(r.eventStartLines) == 0 || r.numberer.nextLine == 0 || out.Header[stream.HeaderAt] == "" {
+		return
+	}
+	first := int(r.numberer.nextLine) - int(stream.Lines(out.Body))
+	for i := range r.eventStartLines {
+		r.eventStartLines[i] += first
+	}
+	delete(out.Header, stream.HeaderAt)
+	r.setLineNumbers(out, r.eventStartLines)
+}

@@ -1,0 +1,116 @@
+package text
+
+import (
+	"bytes"
+	"sync"
+	"unicode/utf8"
+)
+
+// This file detects settings that silently distort a log's events: a wrong encoding, which replaces bytes, and a
+// multiline pattern that does not fit the log. A tap warns about each problem once.
+
+// WithSharedWarnings returns a Config whose readers share one record of logged warnings, so that each warning is logged
+// once for all of them. Otherwise each reader logs it once.
+func WithSharedWarnings(c Config) Config {
+	if c.warned == nil {
+		c.warned = new(sync.Map)
+	}
+	return c
+}
+
+// warnOnce logs a warning unless the same message was logged before. c must come from WithSharedWarnings.
+func (c Config) warnOnce(message string, args ...any) {
+	if _, alreadyWarned := c.warned.LoadOrStore(message, true); !alreadyWarned {
+		Logger(c).Warn(message, args...)
+	}
+}
+
+// These constants say how many lines must pass without the start of an event before the reader warns. The threshold is
+// higher after resuming in the middle of a file, because that may be in the middle of an event.
+const (
+	minLinesWithoutStart         = 2
+	minLinesWithoutStartOnResume = 10
+)
+
+// maxSingleLineEvents is the number of events, none with a second line, at which the continue pattern is suspected of
+// being wrong even though no event was indented.
+const maxSingleLineEvents = 20
+
+// multilineStats is what an EventReader has observed about how well the multiline pattern fits the log.
+type multilineStats struct {
+	// The first three fields describe the current file.
+	sawEventStart    bool
+	linesBeforeStart int  // lines seen before the first start of an event
+	resumedMidFile   bool // Reading did not begin at the first line of the file.
+
+	events            int // counted over all files
+	sawMultilineEvent bool
+	sawIndentedEvent  bool // An event began with a space or tab, as the lines of a stack trace do.
+}
+
+// checkEvent updates the statistics for an event that is being added to the record, and warns if needed. text is the
+// input from the event's first line on, and line is the event's JSON.
+func (r *EventReader) checkEvent(text, line []byte, e JoinResult) {
+	if bytes.Contains(line, replacementChar) && !utf8.Valid(text[:e.Reach]) {
+		name, _ := r.src.Location()
+		r.cfg.warnOnce("bytes that are not UTF-8 become U+FFFD", "file", name, "remedy", "set encoding on the tap, as in encoding: gbk")
+	}
+	j, stats := r.joiner, &r.patternStats
+	if j.pattern == nil || e.Flaw == DefectWrongFormat || stats.sawEventStart && (stats.sawMultilineEvent || !j.matchesContinuation) {
+		return
+	}
+	// Count the escaped newlines. An escaped backslash followed by the letter n is not one.
+	lines := 1 + bytes.Count(line, []byte(`\n`)) - bytes.Count(line, []byte(`\\n`))
+	stats.events++
+	stats.sawMultilineEvent = stats.sawMultilineEvent || lines > 1
+	stats.sawIndentedEvent = stats.sawIndentedEvent || stats.sawEventStart && bytes.IndexAny(j.firstLineText(text), " \t") == 0
+	if !stats.sawEventStart {
+		r.checkFirstEvent(text, lines, e)
+	} else if r.unbounded && !stats.sawMultilineEvent && stats.sawIndentedEvent { // An unbounded log never reaches checkPatternAtEOF.
+		r.warnContinueNeverMatches()
+	}
+}
+
+// checkFirstEvent warns if the lines of a file run together because none of them starts an event.
+func (r *EventReader) checkFirstEvent(text []byte, lines int, e JoinResult) {
+	j, stats := r.joiner, &r.patternStats
+	// An event without a Wait was ended by the first line of the next event, or is too long, which has its own message.
+	stats.sawEventStart = e.Wait == 0 || e.Flaw != 0 || j.pattern.Match(j.firstLineText(text)) != j.matchesContinuation
+	name, offset := r.src.Location()
+	if stats.linesBeforeStart == 0 {
+		stats.resumedMidFile = offset > 0
+	}
+	stats.linesBeforeStart += lines
+	switch {
+	case stats.sawEventStart, stats.linesBeforeStart < minLinesWithoutStart, stats.resumedMidFile && stats.linesBeforeStart < minLinesWithoutStartOnResume:
+	case j.matchesContinuation:
+		r.warnLinesRunTogether("multiline.continue matches every line, so the lines run together", name, text)
+	default:
+		r.warnLinesRunTogether("multiline.start matches no line, so the lines run together", name, text)
+	}
+}
+
+func (r *EventReader) warnLinesRunTogether(message, file string, text []byte) {
+	const shownBytes = 80
+	first := r.joiner.firstLineText(text)
+	r.cfg.warnOnce(message, "file", file, "pattern", r.joiner.pattern.String(), "line", string(first[:min(len(first), shownBytes)]))
+}
+
+// checkPatternAtEOF warns at the end of the input if the continue pattern never matched. A log may go without a stack
+// trace for a while, so a reader that resumed in the middle of a file does not warn.
+func (r *EventReader) checkPatternAtEOF() {
+	if j, stats := r.joiner, r.patternStats; j.pattern != nil && j.matchesContinuation && (stats.sawIndentedEvent || stats.events >= maxSingleLineEvents) && !stats.sawMultilineEvent && !stats.resumedMidFile {
+		r.warnContinueNeverMatches()
+	}
+}
+
+func (r *EventReader) warnContinueNeverMatches() {
+	name, _ := r.src.Location()
+	r.cfg.warnOnce("multiline.continue matches no line, so each line is an event", "file", name, "pattern", r.joiner.pattern.String())
+}
+
+// firstLineText returns the first line of text without the container log's wrapping.
+func (j *EventJoiner) firstLineText(text []byte) []byte {
+	line, _, _ := bytes.Cut(text, newline)
+	return bytes.TrimSuffix(j.parseEntry(line).text, []byte("\r"))
+}

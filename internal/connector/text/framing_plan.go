@@ -1,0 +1,76 @@
+package text
+
+import (
+	"math/bits"
+
+	"weir/stream"
+)
+
+// This file plans the block size for a tap of files.
+//
+// The size is chosen once per generation, from the size of the input and the number of workers. A reader that resumes
+// the generation must produce the same blocks, even on a machine with a different number of workers. The size is part
+// of the FramingRule and is thus hashed into every position. Only a few sizes are allowed, so the later reader recovers
+// the rule by trying them all.
+
+const (
+	// MaxPlannedBlockBytes is the upper limit for Config.BlockMax. Starting jq 1.6 takes a fifth of the time that it
+	// needs to process this much JSON.
+	MaxPlannedBlockBytes = 4 << 20
+	// minBlocksPerWorker is the least number of blocks that each worker should get. The last block then keeps the other
+	// workers idle for at most 1/16 of the run.
+	minBlocksPerWorker = 16
+)
+
+// plannedBlockLimit returns the largest block size that may be planned, in bytes.
+func (c Config) plannedBlockLimit() int {
+	if c.CSV || c.Events != nil || MaxRecordBytes(c) < stream.RecordBytesMax {
+		return DefaultMaxBlockBytes
+	}
+	return max(c.BlockMax, DefaultMaxBlockBytes)
+}
+
+// OversizedBlockLimit returns the maximum size of a block if blocks may exceed the record size limit, and 0 otherwise.
+// The result is not c.BlockMax, because the generation may have planned its blocks on another machine.
+func OversizedBlockLimit(c Config) int {
+	if c.BlockMax == 0 {
+		return 0
+	}
+	return MaxPlannedBlockBytes
+}
+
+// planBlockBytes returns the block size for an input of the given size. The result is at least MinBlockBytes, and is 2
+// or 3 times a power of two.
+func (c Config) planBlockBytes(inputBytes int64) int {
+	n := int(max(MinBlockBytes, min(inputBytes/int64(minBlocksPerWorker*c.Workers), int64(c.plannedBlockLimit()))))
+	lowBits := bits.Len(uint(n)) - 2
+	return n >> lowBits << lowBits
+}
+
+// FindByHash returns the rule with the given hash, provided that a tap configured with r may continue under that rule.
+// If r has the mode FramePlannedBlocks and no size, it stands for every rule with which a generation of files may have
+// started, including the rule of earlier releases.
+func (r FramingRule) FindByHash(hash uint32, settings ...any) (_ FramingRule, ok bool) {
+	if r.Hash(settings...) == hash {
+		return r, true
+	}
+	if r.Cut != FramePlannedBlocks {
+		return r, false
+	}
+	candidates := []FramingRule{{FrameGrowingBlocks, r.RecordMax, 0}, {FramePlannedPerFile, r.RecordMax, 0}}
+	for n := MinBlockBytes; n <= MaxPlannedBlockBytes; n += 1 << (bits.Len(uint(n)) - 2) {
+		candidates = append(candidates, FramingRule{FramePlannedBlocks, r.RecordMax, n}, FramingRule{FramePlannedPerFile, r.RecordMax, n})
+	}
+	for _, candidate := range candidates {
+		if candidate.Hash(settings...) == hash {
+			return candidate, true
+		}
+	}
+	return r, false
+}
+
+// PlanBlockBytes returns the block size for an input whose size is expensive to measure. countUnread returns the number
+// of unread bytes, and may stop counting once it has reached enough.
+func PlanBlockBytes(c Config, countUnread func(enough int64) int64) int {
+	return c.planBlockBytes(countUnread(int64(minBlocksPerWorker * c.Workers * c.plannedBlockLimit())))
+}

@@ -1,0 +1,111 @@
+package text
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"time"
+
+	"weir/internal/linelimit"
+	"weir/stream"
+)
+
+// ErrWouldBlock is returned by the source of a PolledReader when it has been read to its current end.
+var ErrWouldBlock = errors.New("there is no more text now")
+
+// A PolledReader frames the lines, log events or CSV rows of a non-blocking source.
+//
+// A tap that follows a glob polls thousands of files from one goroutine, and cannot afford a read buffer for each. Its
+// readers therefore take turns with one SharedBuffers: the caller brackets its calls to Next with AcquireBuffers and
+// ReleaseBuffers. In between, each reader retains only the text that is not yet part of a record.
+type PolledReader struct {
+	base      *Reader      // the line reader, or the Reader embedded in events or rows
+	events    *EventReader // nil unless the Config has Events
+	rows      *CSVReader   // nil unless the Config has CSV
+	idleSince time.Time    // when the incomplete event first met ErrWouldBlock
+}
+
+// SharedBuffers is the memory that PolledReaders use one at a time. The zero value is ready to use.
+type SharedBuffers struct {
+	text, body      []byte
+	eventStartLines []int
+	joiner          *EventJoiner
+}
+
+// NewPolledReader is like NewReader, NewEventReader or NewCSVReader, depending on c, for a non-blocking source. For
+// CSV, src must implement FileSource.
+func NewPolledReader(c Config, src Source, bytesBefore int64, ahead ConsumedAhead, b *SharedBuffers) *PolledReader {
+	if c.CSV {
+		rows := NewCSVReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore, false)
+		rows.polled = true
+		return &PolledReader{base: &rows.Reader, rows: rows}
+	}
+	if c.Events == nil {
+		return &PolledReader{base: NewReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore)}
+	}
+	events := NewEventReader(c, src, NewFramingRule(c, FrameAvailableLines), bytesBefore, ahead)
+	if b.joiner == nil {
+		b.joiner = events.joiner
+	}
+	events.joiner = b.joiner
+	return &PolledReader{base: &events.Reader, events: events}
+}
+
+// AcquireBuffers moves the reader's retained text into b, which the reader then uses until ReleaseBuffers.
+func (p *PolledReader) AcquireBuffers(b *SharedBuffers) {
+	p.base.buf = append(b.text[:0], p.base.buf...)
+	if e := p.events; e != nil {
+		e.body = append(b.body[:0], e.body...)
+		e.eventStartLines = append(b.eventStartLines[:0], e.eventStartLines...)
+	}
+}
+
+// ReleaseBuffers copies the unconsumed text out of b, and frees b for the next reader.
+func (p *PolledReader) ReleaseBuffers(b *SharedBuffers) {
+	r := p.base
+	b.text, r.buf = r.buf, bytes.Clone(r.buf[r.head:])
+	r.head = 0
+	if e := p.events; e != nil {
+		b.body, e.body = e.body, bytes.Clone(e.body)
+		b.eventStartLines, e.eventStartLines = e.eventStartLines, append([]int(nil), e.eventStartLines...)
+	}
+}
+
+// Next returns the next record, or the error of the source, after which it may be called again. An incomplete event can
+// time out only while the source returns ErrWouldBlock.
+func (p *PolledReader) Next(ctx context.Context) (stream.Out, error) {
+	ctx = linelimit.ReadAheadContext(ctx)
+	if p.rows != nil {
+		out, _, err := p.rows.Next(ctx)
+		return out, err
+	}
+	if p.events == nil {
+		out, _, err := p.base.Next(ctx)
+		return out, err
+	}
+	for pending := &p.events.pending; ; {
+		out, _, err := p.events.Next(ctx)
+		if err != ErrWouldBlock || pending.timeout == 0 || pending.timedOut {
+			return out, err
+		}
+		// The first ErrWouldBlock only starts the timer. A tap with "until: end" stops there, and thus leaves the
+		// incomplete event to the next run.
+		if pending.waited == 0 {
+			p.idleSince = time.Now()
+			pending.waited = time.Nanosecond
+			return out, err
+		}
+		pending.waited = max(time.Since(p.idleSince), time.Nanosecond)
+		if pending.waited < pending.timeout {
+			return out, err
+		}
+	}
+}
+
+// ConsumedAhead returns the value that a new reader needs in order to start after the bytes consumed so far.
+func (p *PolledReader) ConsumedAhead() ConsumedAhead {
+	if p.events == nil {
+		return ConsumedAhead{}
+	}
+	return p.events.consumedAhead
+}

@@ -1,0 +1,106 @@
+package text
+
+import (
+	"maps"
+	"sync"
+
+	"weir/internal/fieldprune"
+	"weir/stream"
+)
+
+// unprunedPrefixBytes is how much of the start of an input is never pruned. A small input has nothing to gain, and
+// steps take the samples for their warnings from the first lines.
+const unprunedPrefixBytes = 64 << 10
+
+// pruneConfig is the part of a Config that WithPruning sets.
+type pruneConfig struct {
+	gate   *fieldprune.Gate
+	fields []string
+}
+
+// WithPruning returns c configured to mark blocks as prunable while gate is open. In a marked block of CSV, rows need
+// to contain only the given fields.
+func WithPruning(c Config, gate *fieldprune.Gate, fields []string) Config {
+	c.pruning = pruneConfig{gate, fields}
+	return c
+}
+
+// A pruneMarker marks the blocks of one reader as prunable: the roles that process such a block may drop the fields
+// that no later step reads.
+//
+// The tap makes this choice, so that every attempt at a block yields the same records. A fieldprune.Gate counts the marked
+// blocks in flight, and closes when something needs complete lines. The marker enters the gate once for each marked
+// block, and leaves it when that block is acked or the reader is closed.
+//
+// A nil *pruneMarker marks nothing.
+type pruneMarker struct {
+	gate    *fieldprune.Gate
+	entered bool // The block under construction has entered the gate.
+
+	mu      sync.Mutex
+	unacked map[string]bool // the positions of marked blocks in flight; protected by mu
+}
+
+// newPruneMarker returns nil if pruning is off, if records are single lines, or if the input is a pipe, where a block
+// may wait a long time for its end.
+func newPruneMarker(c Config, r FramingRule) *pruneMarker {
+	if c.pruning.gate == nil || r.Cut == FrameLines || r.Cut == FrameAvailableLines {
+		return nil
+	}
+	return &pruneMarker{gate: c.pruning.gate, unacked: make(map[string]bool)}
+}
+
+// tryEnterGate reports whether the next block, which follows bytesBefore bytes of input, will be marked.
+func (m *pruneMarker) tryEnterGate(bytesBefore int64) bool {
+	if m == nil || bytesBefore < unprunedPrefixBytes {
+		return false
+	}
+	m.entered = m.entered || m.gate.Enter()
+	return m.entered
+}
+
+// markIfEntered marks the block at pos if tryEnterGate succeeded for it.
+func (m *pruneMarker) markIfEntered(out *stream.Out, pos stream.Position) {
+	if m == nil || !m.entered {
+		return
+	}
+	m.entered = false
+	setPruneHeader(out)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.unacked[string(pos)] = true
+}
+
+// setPruneHeader adds fieldprune.Header to out. It copies the header map, because other records share that map.
+func setPruneHeader(out *stream.Out) {
+	header := map[string]string{fieldprune.Header: "1"}
+	maps.Copy(header, out.Header)
+	out.Header = header
+}
+
+// onAck handles the ack of a block, whether or not it was marked.
+func (m *pruneMarker) onAck(pos stream.Position) {
+	if m == nil {
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.unacked[string(pos)] {
+		delete(m.unacked, string(pos))
+		m.gate.Leave()
+	}
+}
+
+// close leaves the gate for every marked block that has not been acked.
+func (m *pruneMarker) close() {
+	if m == nil {
+		return
+	}
+	m.markIfEntered(new(stream.Out), nil) // An unfinished block may have entered the gate.
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for range m.unacked {
+		m.gate.Leave()
+	}
+	clear(m.unacked)
+}

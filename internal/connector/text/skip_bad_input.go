@@ -1,0 +1,141 @@
+package text
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+
+	"weir/internal/badinput"
+	"weir/internal/connector/csv"
+	"weir/stream"
+)
+
+// This file handles bad input. A bounded tap fails, because its input can be corrected and read again. An unbounded tap
+// must keep running, so it skips the bad line, row or file. Each skipped item becomes a gap (stream.ErrGap), which has
+// a sequence number and a position like a record, but no content.
+
+// UnboundedSource may be implemented by a Source. If Endless reports true, the input may never end, so bad lines and
+// rows are skipped.
+type UnboundedSource interface{ Endless() bool }
+
+// FileSkipper may be implemented by an UnboundedSource, in which case bad files are skipped too.
+type FileSkipper interface {
+	// SkipFile abandons the rest of the file that Location names, and returns the position after it. The next Read
+	// starts the next file.
+	SkipFile() stream.Position
+}
+
+// maxLineEndBytes is the length of the longest line terminator, CR CR LF in UTF-16. That many bytes must stay buffered
+// for a terminator to be recognized.
+const maxLineEndBytes = 6
+
+// maxSkippedLineBytes is how much of one line is discarded before the reader concludes that a source without files has
+// no lines at all, like /dev/zero. It is four times the largest record-max.
+const maxSkippedLineBytes = 256 << 20
+
+// recordSkip reports a skipped item. A source without files, such as a program, may turn out to end after all. Its
+// input was then incomplete, so it ends with the first such error.
+func (r *Reader) recordSkip(ctx context.Context, cause error) {
+	badinput.Report(ctx, cause)
+	if _, readsFiles := r.src.(NumberedSource); !readsFiles {
+		r.firstSkipErr = cmp.Or(r.firstSkipErr, cause)
+	}
+}
+
+// discard consumes n pending bytes without making a record of them.
+func (r *Reader) discard(n int) stream.Position {
+	raw := r.decoder.rawBytesOf(r.buf[r.head:][:n])
+	if r.numberer != nil {
+		r.numberer.nextOffset += int64(len(raw))
+	}
+	return r.advance(n, raw)
+}
+
+// skipLine discards the rest of a line of any length, using bounded memory. firstLineLen returns the size of the first
+// line of its argument, or 0 if that line does not end there.
+func (r *Reader) skipLine(ctx context.Context, firstLineLen func([]byte) int) (stream.Out, stream.Position, error) {
+	_, readsFiles := r.src.(NumberedSource)
+	for start := r.bytesBefore; readsFiles || r.bytesBefore-start < maxSkippedLineBytes; {
+		pending := r.buf[r.head:]
+		if n := firstLineLen(pending); n > 0 || r.atEOF || r.atFileEnd {
+			r.skippingLine = false
+			return stream.Out{}, r.discard(cmp.Or(n, len(pending))), stream.ErrGap
+		}
+		if n := (len(pending) - maxLineEndBytes) &^ 1; n > 0 { // An even number keeps UTF-16 aligned.
+			r.discard(n)
+		}
+		if err := r.fill(ctx); err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+	return stream.Out{}, nil, r.firstSkipErr
+}
+
+func plainLineLen(text []byte) int { return bytes.IndexByte(text, '\n') + 1 }
+
+// handleLongLine handles a line longer than record-max at the start of the pending bytes.
+func (r *Reader) handleLongLine(ctx context.Context) (stream.Out, stream.Position, error) {
+	name, offset := r.src.Location()
+	return r.handleBadLine(ctx, &DataError{File: name, Offset: offset, RecordMax: r.rule.RecordMax})
+}
+
+// handleBadLine skips the next line if the source is unbounded. Otherwise it returns cause.
+func (r *Reader) handleBadLine(ctx context.Context, cause error) (stream.Out, stream.Position, error) {
+	if !r.unbounded {
+		return stream.Out{}, nil, cause
+	}
+	if r.numberer != nil { // Count the line, so that later lines get the right numbers.
+		if err := r.numberer.numberRecord(ctx, r.src, new(stream.Out), 0); err != nil {
+			return stream.Out{}, nil, err
+		}
+	}
+	r.recordSkip(ctx, cause)
+	r.skippingLine = true
+	return r.skipLine(ctx, plainLineLen)
+}
+
+// handleBadFile skips the rest of the current file if cause is a data error (exit code 65) and the source is an
+// unbounded FileSkipper. Otherwise it returns cause.
+func (r *Reader) handleBadFile(ctx context.Context, cause error) (stream.Out, stream.Position, error) {
+	files, canSkip := r.src.(FileSkipper)
+	if !canSkip || !r.unbounded || stream.ExitCode(cause) != 65 {
+		return stream.Out{}, nil, cause
+	}
+	r.recordSkip(ctx, cause)
+	r.buf = r.buf[:r.head]
+	r.atEOF = false
+	r.atFileEnd = false
+	r.corruptionErr = nil
+	r.decoder.resetFile()
+	return stream.Out{}, files.SkipFile(), stream.ErrGap
+}
+
+// handleBadFile is like Reader.handleBadFile, and also resets the CSV state of a skipped file.
+func (r *CSVReader) handleBadFile(ctx context.Context, cause error) (stream.Out, stream.Position, error) {
+	out, position, err := r.Reader.handleBadFile(ctx, cause)
+	if err == stream.ErrGap {
+		r.csvFileState = csvFileState{}
+		r.textBytes = 0
+	}
+	return out, position, err
+}
+
+// handleBadRow skips the next row. If the row has invalid quotes or is too long, its end is unknown, so only its first
+// line is skipped.
+func (r *CSVReader) handleBadRow(ctx context.Context, cause *csv.RowError) (stream.Out, stream.Position, error) {
+	r.finishRecord() // Consume the header row and any empty rows before the bad one.
+	pending := r.buf[r.head:]
+	n := r.format.FirstRowLen(pending[:min(len(pending), r.rule.RecordMax+1)])
+	if n == 0 && r.corruptionErr != nil {
+		return r.handleBadFile(ctx, r.corruptionErr)
+	}
+	r.recordSkip(ctx, r.withFileName(cause))
+	r.hasRows = true
+	if n > 0 {
+		r.line += r.format.CountLines(pending[:n])
+		return stream.Out{}, r.discard(n), stream.ErrGap
+	}
+	r.line++
+	r.skippingLine = true
+	return r.skipLine(ctx, r.format.FirstLineLen)
+}
