@@ -1,14 +1,16 @@
 package step
 
-// interpretedMax is how many interpreted parts a step names. They go into each report of its node, and into one sentence.
-const interpretedMax = 3
+// maxInterpretedParts limits the result of Interpreted. The parts are included in every status report of the node,
+// and are printed in a single sentence.
+const maxInterpretedParts = 3
 
-// Interpreted returns the first parts of the step's filters that are not compiled. Any goroutine may call it.
-func (s *step) Interpreted() []string {
-	filters, ok := s.cfg.fields.(interface{ Interpreted() []string })
+// Interpreted returns the first few parts of the step's jq filters that run in the interpreter because they could not
+// be compiled. It is safe for concurrent use.
+func (s *stepHandler) Interpreted() []string {
+	filters, ok := s.cfg.fieldCounter.(interface{ Interpreted() []string })
 	if !ok {
 		return nil
 	}
 	parts := filters.Interpreted()
-	return parts[:min(len(parts), interpretedMax)]
+	return parts[:min(len(parts), maxInterpretedParts)]
 }

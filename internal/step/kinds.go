@@ -14,35 +14,40 @@ import (
 	"weir/topology"
 )
 
-// Kinds is the table of steps, in the order in which messages list them. The function in a row finds the field of Settings that a
-// release has given the kind. A new kind passes nil, and needs no field.
+// Kinds is the registry of built-in steps, in the order in which messages list them. Everything that depends on the
+// kind of a step, from reading its YAML keys to compiling it, goes through this table.
+//
+// The function passed to newStatefulKind locates the field of Settings that an earlier release assigned to the kind.
+// A new kind passes nil and needs no field.
 var Kinds = []Kind{
 	parseKind,
 	jqKind,
 	routeKind,
 	lookupKind,
 	aggregateKind,
-	newRow(dedupe.Kind, func(s *Settings) **dedupe.Settings { return &s.Dedupe }),
+	newStatefulKind(dedupe.Kind, func(s *Settings) **dedupe.Settings { return &s.Dedupe }),
 	goKind,
 }
 
-// Settings says what a step does: exactly one field is set, but for Raw. Its JSON is part of the program hash.
+// Settings selects the kind of a step and holds its configuration. Exactly one field is set, not counting Raw. The
+// JSON encoding of Settings is part of the program hash.
 type Settings struct {
-	JQ        string           `json:",omitempty"` // a filter, whose outputs go on
-	Raw       bool             `json:",omitempty"` // of JQ: strings go on as text, as with jq -r
-	Routes    []Route          `json:",omitempty"` // the first that matches a line names its port
+	JQ        string           `json:",omitempty"` // a jq filter whose outputs are emitted
+	Raw       bool             `json:",omitempty"` // with JQ: emit strings without quotes, like jq -r
+	Routes    []Route          `json:",omitempty"` // the first route that matches a line selects its port
 	Lookup    *lookup.Spec     `json:",omitempty"`
 	Parse     *parse.Spec      `json:",omitempty"`
 	Aggregate *aggregate.Spec  `json:",omitempty"`
 	Dedupe    *dedupe.Settings `json:",omitempty"`
-	Go        string           `json:",omitempty"` // the name of Go code that the node's program has: see node.Funcs
-	Other     others           `json:",omitempty"` // a kind without a field; only a pipeline file sets it
+	Go        string           `json:",omitempty"` // the name of a Go function in the node's program; see node.Funcs
+	Other     settingsByKind   `json:",omitempty"` // a kind without a field of its own; set only from a pipeline file
 }
 
-// others holds the settings of a kind that has no field in Settings, under its name. The row of the kind knows their type.
-type others map[string]any
+// settingsByKind holds the settings of a kind that has no field in Settings, under the kind's name. Only the kind's
+// entry in Kinds knows their type.
+type settingsByKind map[string]any
 
-// These types are declared in the packages below.
+// Aliases for the types of package kind.
 type (
 	Traits       = kind.Traits
 	Table        = kind.Table
@@ -50,41 +55,51 @@ type (
 	RejectedKeys = kind.RejectedKeys
 )
 
-// A Kind is a row of Kinds. Its exported fields hold whatever the settings are, so they are known of a role in the cluster's log too.
+// A Kind is an entry of Kinds. Its exported fields do not depend on a step's settings, so they are also available for
+// a role that is known only from the cluster's Raft log.
 type Kind struct {
-	Name    string                   // the key of a role that selects it
-	Keys    func(*Settings) keys.Set // Name, and the keys that go beside it
-	Refuses []RejectedKeys           // These keys of a role make no sense with it.
+	Name    string                        // the YAML key that selects this kind in a role
+	Keys    func(*Settings) configkey.Set // returns the key Name and the keys that accompany it
+	Refuses []RejectedKeys                // role keys that are rejected for this kind, with the reason
 
-	UserCode bool   // It is compiled into the user's program, so it cannot travel to other nodes.
-	Stateful bool   // It always runs as an operator.
-	Keeps    string // This plural names its state in messages; "": it has none, so it may change while it runs.
+	UserCode bool // the step is compiled into the user's program, so it cannot be shipped to other nodes
+	Stateful bool // the step always runs as an operator.Operator
+	// Keeps is the plural noun by which messages refer to the step's state, such as "windows". It is empty if the step
+	// has no state, in which case its settings may change while it runs.
+	Keeps string
 
-	isSet   func(*Settings) bool
-	traits  func(*Settings) Traits
-	uses    func(*Settings) jq.Uses  // nil: its filters know nothing of where a line comes from
-	reads   func(*Settings) jq.Reads // nil: it needs all of each line
-	lasting func(Settings) Settings  // It leaves out what may change while the state stays. Each kind with operate has it.
-	compile func(*Config) (newTaker func() taker, err error)
-	operate func(*Config) (operator.Operator, error)
+	isSet  func(*Settings) bool
+	traits func(*Settings) Traits
+	// sourceUsage reports whether the filters use $meta or input_filename. It is nil if they cannot.
+	sourceUsage func(*Settings) jq.Uses
+	// fieldsRead reports which fields of a line the step reads. It is nil if the step needs the entire line.
+	fieldsRead func(*Settings) jq.Reads
+	// stateSettings returns only the settings that stored state depends on; the rest may change without invalidating
+	// the state. It is set whenever newOperator is.
+	stateSettings func(Settings) Settings
+	// compile prepares a stateless step, and returns a factory that creates one lineProcessor per worker.
+	compile func(*Config) (newProcessor func() lineProcessor, err error)
+	// newOperator compiles the stateful form of the step. It is nil if there is none.
+	newOperator func(*Config) (operator.Operator, error)
 }
 
-// newRow makes the row of a kind whose settings are in a field of Settings, or among its others if field is nil.
-func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind {
+// newStatefulKind adapts a kind.Kind to an entry of Kinds. field locates the kind's settings within Settings. If field
+// is nil, they are stored in Settings.Other.
+func newStatefulKind[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind {
 	get := func(s *Settings) *S { return *field(s) }
-	set := func(s *Settings, own *S) { *field(s) = own }
+	set := func(s *Settings, settings *S) { *field(s) = settings }
 	if field == nil {
 		get = func(s *Settings) *S {
-			own, _ := s.Other[k.Name].(*S)
-			return own
+			settings, _ := s.Other[k.Name].(*S)
+			return settings
 		}
-		set = func(s *Settings, own *S) { s.Other = others{k.Name: own} }
+		set = func(s *Settings, settings *S) { s.Other = settingsByKind{k.Name: settings} }
 	}
 	return Kind{
 		Name: k.Name,
-		Keys: func(s *Settings) keys.Set {
-			var own *S
-			return keys.Set{k.Name: k.Type.Bind(&own, keys.InvalidatesState, k.Doc).OnPresent(func() { set(s, own) })}
+		Keys: func(s *Settings) configkey.Set {
+			var settings *S
+			return configkey.Set{k.Name: k.Type.Bind(&settings, configkey.InvalidatesState, k.Doc).OnPresent(func() { set(s, settings) })}
 		},
 		Refuses:  k.Refuses,
 		Stateful: true,
@@ -97,26 +112,26 @@ func newRow[S, Found any](k kind.Kind[S, Found], field func(*Settings) **S) Kind
 			t.ReadsJSON = true
 			return t
 		},
-		uses: func(s *Settings) jq.Uses { return usesOf(k.Filters(get(s))...) },
-		lasting: func(s Settings) Settings {
+		sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(k.Filters(get(s))...) },
+		stateSettings: func(s Settings) Settings {
 			if k.Lasting != nil {
 				set(&s, new(k.Lasting(*get(&s))))
 			}
 			return s
 		},
-		operate: func(cfg *Config) (operator.Operator, error) {
-			own := get(&cfg.Settings)
-			p, err := cfg.compileFilters(k.Filters(own)...)
+		newOperator: func(cfg *Config) (operator.Operator, error) {
+			settings := get(&cfg.Settings)
+			p, err := cfg.compileFilters(k.Filters(settings)...)
 			if err != nil {
 				return nil, err
 			}
 			env := kind.Env{Endless: cfg.Endless, SpillDir: cfg.SpillDir, Log: cfg.Log.With("role", cfg.Role)}
-			return newOrdered(cfg, p, k.Open(own, env)), nil
+			return newOrderedOperator(cfg, p, k.Open(settings, env)), nil
 		},
 	}
 }
 
-// kindOf returns the kind of a step, which may be nil. It returns the zero Kind if none is set.
+// kindOf returns the kind that s selects. It returns the zero Kind if s is nil or selects none.
 func kindOf(s *Settings) Kind {
 	for i := 0; s != nil && i < len(Kinds); i++ {
 		if Kinds[i].isSet(s) {
@@ -126,7 +141,8 @@ func kindOf(s *Settings) Kind {
 	return Kind{}
 }
 
-// KindOfRole returns the kind of a role in the cluster's log. It returns the zero Kind if the role is no step.
+// KindOfRole returns the kind of a role as recorded in the cluster's Raft log. It returns the zero Kind if the role is
+// not a step.
 func KindOfRole(r topology.Role) Kind {
 	for _, k := range Kinds {
 		if r.Settings[k.Name] != "" {
@@ -136,7 +152,7 @@ func KindOfRole(r topology.Role) Kind {
 	return Kind{}
 }
 
-// TraitsOf returns the traits of a step. It returns none for nil.
+// TraitsOf returns the traits of a step. It returns the zero Traits if s is nil.
 func TraitsOf(s *Settings) (t Traits) {
 	if k := kindOf(s); k.traits != nil {
 		t = k.traits(s)
@@ -145,24 +161,25 @@ func TraitsOf(s *Settings) (t Traits) {
 	return t
 }
 
-// SourceUsage returns what the filters of a step, which may be nil, ask about where their lines come from.
+// SourceUsage reports whether the filters of a step use $meta or input_filename. s may be nil.
 func SourceUsage(s *Settings) jq.Uses {
-	if k := kindOf(s); k.uses != nil {
-		return k.uses(s)
+	if k := kindOf(s); k.sourceUsage != nil {
+		return k.sourceUsage(s)
 	}
 	return jq.Uses{}
 }
 
-// FieldsRead returns what a step needs of its lines.
+// FieldsRead reports which fields of its input lines a step reads.
 func FieldsRead(s *Settings) jq.Reads {
-	if k := kindOf(s); k.reads != nil {
-		return k.reads(s)
+	if k := kindOf(s); k.fieldsRead != nil {
+		return k.fieldsRead(s)
 	}
 	return jq.Reads{}
 }
 
-// StateFormat names the settings on which the state of a step depends that runs as an operator. State of another format is refused.
+// StateFormat returns a string that identifies the settings on which the stored state of a stateful step depends. The
+// store rejects state that was written under a different format.
 func StateFormat(s *Settings) string {
-	format, _ := json.Marshal(kindOf(s).lasting(*s)) // Settings can be encoded.
+	format, _ := json.Marshal(kindOf(s).stateSettings(*s)) // Settings always encodes successfully.
 	return string(format)
 }

@@ -11,145 +11,154 @@ import (
 	"weir/stream"
 )
 
-// headersMax and headerBytesMax are the limits of stream.Out.
-const headersMax, headerBytesMax = 32, 4 << 10
+// maxHeaders and maxHeaderBytes are the limits of stream.Out on the number and total size of a record's headers.
+const maxHeaders, maxHeaderBytes = 32, 4 << 10
 
-// tooLong is why a line fails whose output no record can hold.
-func tooLong(size, recordMax int) error {
+// outputTooLongError returns the error for a line whose output does not fit in a record.
+func outputTooLongError(size, recordMax int) error {
 	return fmt.Errorf("its output has %d bytes, and a record at most %d: raise record-max", size, recordMax)
 }
 
-// output is the lines for one port that have not left yet.
-type output struct {
+// portBuffer accumulates the output lines for one port, until the worker emits them as one or more records. A worker
+// has one buffer per port, and empties all of them at the end of each input record.
+type portBuffer struct {
 	port string
-	// same is how many bytes at the start of the record are the output, with a newline behind each line. They are copied only when a line
-	// follows that is not the record's next. If it is above 0, text is empty.
-	same    int
-	text    []byte   // lines, each with a newline: so an empty line differs from none
-	numbers []uint64 // in the input, one for each line; empty unless the worker is numbered
+	// sharedPrefixLen avoids copying lines that pass through unchanged. If it is positive, the output is the first
+	// sharedPrefixLen bytes of the input record, counting a newline after each line, and text is empty. The prefix is
+	// copied to text only when a line is added that is not the record's next line.
+	sharedPrefixLen int
+	text            []byte   // each line ends in a newline, so one empty line differs from no lines
+	lineNumbers     []uint64 // the input line number of each line; empty unless worker.tracksLineNumbers
 }
 
-// reset empties o. It lets go of a buffer that one line with many outputs has made large.
-func (o *output) reset(recordMax int) {
+// reset empties o. It releases a buffer that has grown very large because one line had many outputs.
+func (o *portBuffer) reset(recordMax int) {
 	if cap(o.text)/4 > recordMax {
-		o.text, o.numbers = nil, nil
+		o.text, o.lineNumbers = nil, nil
 	}
-	o.same, o.text, o.numbers = 0, o.text[:0], o.numbers[:0]
+	o.sharedPrefixLen, o.text, o.lineNumbers = 0, o.text[:0], o.lineNumbers[:0]
 }
 
-// add takes text for the output's: it has so many lines more, which came of the current line.
-func (w *worker) add(o *output, text []byte, lines int) {
+// commitOutput makes text the new content of o. text must be o.text followed by addedLines more lines, all produced by
+// the current input line.
+func (w *worker) commitOutput(o *portBuffer, text []byte, addedLines int) {
 	o.text = text
-	w.full = w.full || len(text)-1 > w.cfg.RecordMax
-	if w.numbered {
-		number := w.place.number(w.index)
-		for range lines {
-			o.numbers = append(o.numbers, number)
+	w.hasFullRecord = w.hasFullRecord || len(text)-1 > w.cfg.RecordMax
+	if w.tracksLineNumbers {
+		number := w.numbering.lineNumber(w.lineIndex)
+		for range addedLines {
+			o.lineNumbers = append(o.lineNumbers, number)
 		}
 	}
 }
 
-// pass adds the current line to an output as it is.
-func (w *worker) pass(o *output, line []byte) {
-	if len(o.text) == 0 && o.same == w.offset && w.exact {
-		o.same += len(line) + 1
-		w.add(o, o.text, 1)
+// passThrough adds the current line to o unchanged, without copying it if possible.
+func (w *worker) passThrough(o *portBuffer, line []byte) {
+	if len(o.text) == 0 && o.sharedPrefixLen == w.lineOffset && w.lineUnmodified {
+		o.sharedPrefixLen += len(line) + 1
+		w.commitOutput(o, o.text, 1)
 		return
 	}
-	w.addCopy(o, line, 1)
+	w.appendOutput(o, line, 1)
 }
 
-// addCopy adds so many lines to an output. The last one lacks its newline.
-func (w *worker) addCopy(o *output, text []byte, lines int) {
-	if o.same > 0 {
-		o.text, o.same = append(o.text, w.record.Body[:o.same]...), 0
+// appendOutput copies text to o. text holds the given number of lines, and the last one has no newline.
+func (w *worker) appendOutput(o *portBuffer, text []byte, lines int) {
+	if o.sharedPrefixLen > 0 {
+		o.text, o.sharedPrefixLen = append(o.text, w.record.Body[:o.sharedPrefixLen]...), 0
 	}
-	w.add(o, append(append(o.text, text...), '\n'), lines)
+	w.commitOutput(o, append(append(o.text, text...), '\n'), lines)
 }
 
-// endRun hands on the lines before the current one, if that has gone to another port.
-func (w *worker) endRun(ctx context.Context) error {
+// flushOnPortChange keeps the outputs in input order for Config.Interleaves. If the current line went to a different
+// port than the lines before it, those lines are emitted first.
+func (w *worker) flushOnPortChange(ctx context.Context) error {
 	for k := range w.outputs {
-		if o := &w.outputs[k]; o != w.run && (o.same > 0 || len(o.text) > 0) {
-			err := w.emit(ctx, w.run, true)
-			w.run.reset(w.cfg.RecordMax)
-			w.run = o
+		if o := &w.outputs[k]; o != w.lastOutput && (o.sharedPrefixLen > 0 || len(o.text) > 0) {
+			err := w.emitBuffer(ctx, w.lastOutput, true)
+			w.lastOutput.reset(w.cfg.RecordMax)
+			w.lastOutput = o
 			return err
 		}
 	}
 	return nil
 }
 
-// NumberedPorts returns the ports in the order in which a step emits at them unless it interleaves. Package stream numbers the outputs of
-// one that does in this order too. So their IDs are those that releases up to 0.4.0 gave, which a sink may have stored.
-func (s *step) NumberedPorts() []string {
+// NumberedPorts returns, for a step that interleaves its ports, the order in which it would otherwise emit them.
+// Package stream numbers the outputs in this order, so that their IDs equal those of releases up to 0.4.0, which a sink
+// may have stored. It returns nil if the step does not interleave.
+func (s *stepHandler) NumberedPorts() []string {
 	if !s.cfg.Interleaves {
 		return nil
 	}
 	return slices.Concat(s.cfg.traits.Ports, s.cfg.traits.Routes, []string{""})
 }
 
-// emitFull hands on the records that are full, so that a record whose outputs are many times its size needs no more memory than others.
-func (w *worker) emitFull(ctx context.Context) error {
-	w.full = false
+// emitFullRecords emits the records that are already full. This bounds the memory for an input record whose outputs
+// are many times its own size.
+func (w *worker) emitFullRecords(ctx context.Context) error {
+	w.hasFullRecord = false
 	for k := range w.outputs {
-		if err := w.emit(ctx, &w.outputs[k], false); err != nil {
+		if err := w.emitBuffer(ctx, &w.outputs[k], false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// emit hands on the lines of an output in records that are as large as may be. Unless all is set, it keeps those of the last record.
-func (w *worker) emit(ctx context.Context, o *output, all bool) error {
-	text, numbers := o.text, o.numbers
-	if o.same > 0 && all {
-		text = w.record.Body[:o.same-1]
+// emitBuffer emits the lines of o, packed into records that are as large as possible. Unless flushAll is set, the lines
+// of the last record stay in the buffer.
+func (w *worker) emitBuffer(ctx context.Context, o *portBuffer, flushAll bool) error {
+	text, numbers := o.text, o.lineNumbers
+	if o.sharedPrefixLen > 0 && flushAll {
+		text = w.record.Body[:o.sharedPrefixLen-1]
 	} else if len(text) > 0 {
 		text = text[:len(text)-1]
 	} else {
 		return nil
 	}
 	for {
-		end := w.cut(text)
-		if end == len(text) && !all {
-			o.text, o.numbers = append(append(o.text[:0], text...), '\n'), append(o.numbers[:0], numbers...)
+		end := w.firstRecordEnd(text)
+		if end == len(text) && !flushAll {
+			o.text, o.lineNumbers = append(append(o.text[:0], text...), '\n'), append(o.lineNumbers[:0], numbers...)
 			return nil
 		}
 		lines := len(numbers)
-		if w.numbered && end < len(text) {
+		if w.tracksLineNumbers && end < len(text) {
 			lines = int(stream.Lines(text[:end]))
 		}
 		out := stream.Out{Body: text[:end], Port: o.port}
-		if w.combiner == nil { // partial results are of many lines
-			out.Key, out.Header = w.record.Key, w.headerOf(numbers[:lines])
+		if w.combiner == nil { // partial results of an aggregate combine many lines, so they inherit no key or headers
+			out.Key, out.Header = w.record.Key, w.outputHeaders(numbers[:lines])
 		}
 		if out.Header[brokermsg.HeaderValue] != "" && bytes.Contains(out.Body, newline) && !bytes.Equal(out.Body, w.record.Body) {
 			out.Header = maps.Clone(out.Header)
-			delete(out.Header, brokermsg.HeaderValue) // Each output is a message of its own.
+			delete(out.Header, brokermsg.HeaderValue) // Each output line becomes a broker message of its own.
 		}
-		if err := w.to.emit(ctx, w.i, out); err != nil || end == len(text) {
+		if err := w.dest.emit(ctx, w.recordIndex, out); err != nil || end == len(text) {
 			return err
 		}
 		text, numbers = text[end+1:], numbers[lines:]
 	}
 }
 
-// passTombstone hands the record on by every port that takes tombstones, since earlier values of its key may have left by any.
-func (w *worker) passTombstone(ctx context.Context) error {
+// forwardTombstone forwards the current record on every port that accepts tombstones, because earlier values for its
+// key may have been sent to any of them.
+func (w *worker) forwardTombstone(ctx context.Context) error {
 	for _, port := range w.cfg.Tombstones {
-		if err := w.to.emit(ctx, w.i, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
+		if err := w.dest.emit(ctx, w.recordIndex, stream.Out{Key: w.record.Key, Header: w.record.Header, Port: port}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// cut returns where the first record of an output ends. No line of text is longer than a record.
-func (w *worker) cut(text []byte) int {
+// firstRecordEnd returns the offset in text at which the first output record ends. No line of text may be longer than
+// a record.
+func (w *worker) firstRecordEnd(text []byte) int {
 	end := -1
 	switch {
-	case w.file && w.cfg.traits.Passes: // a file that is passed on stays whole
+	case w.isWholeFile && w.cfg.traits.Passes: // a whole-file record that passes through is never split
 	case w.cfg.OneToOne && w.combiner == nil:
 		end = bytes.IndexByte(text, '\n')
 	case len(text) > w.cfg.RecordMax:
@@ -161,39 +170,54 @@ func (w *worker) cut(text []byte) int {
 	return end
 }
 
-// headerOf returns the headers of an output whose lines have these numbers in the input. They are lent until the next call.
-func (w *worker) headerOf(numbers []uint64) map[string]string {
-	if w.file && !w.cfg.traits.Passes { // what is made of a file is lines
-		clear(w.header)
-		maps.Copy(w.header, w.record.Header)
-		delete(w.header, stream.HeaderRecord)
-		return w.header
+// outputHeaders returns the headers for an output record whose lines have the given input line numbers. The map is
+// valid only until the next call.
+func (w *worker) outputHeaders(numbers []uint64) map[string]string {
+	if w.isWholeFile && !w.cfg.traits.Passes { // the output for a whole-file record is ordinary lines
+		clear(w.headerBuf)
+		maps.Copy(w.headerBuf, w.record.Header)
+		delete(w.headerBuf, stream.HeaderRecord)
+		return w.headerBuf
 	}
-	if !w.numbered {
+	if !w.tracksLineNumbers {
 		return w.record.Header
 	}
 	if w.messages.IsPerLine() {
-		clear(w.header)
-		maps.Copy(w.header, w.record.Header)
-		w.header[brokermsg.HeaderMessages] = w.messages.HeaderForLines(numbers)
-		return w.header
+		clear(w.headerBuf)
+		maps.Copy(w.headerBuf, w.record.Header)
+		w.headerBuf[brokermsg.HeaderMessages] = w.messages.HeaderForLines(numbers)
+		return w.headerBuf
 	}
-	at := w.place.header(numbers)
-	if at == "" || !w.hasRoom(1, len(stream.HeaderAt)+len(at)) {
+	position := w.numbering.encodeHeader(numbers)
+	if position == "" || !w.canAddHeaders(1, len(stream.HeaderAt)+len(position)) {
 		return w.record.Header
 	}
-	clear(w.header)
-	maps.Copy(w.header, w.record.Header)
-	w.header[stream.HeaderAt] = at
-	return w.header
+	clear(w.headerBuf)
+	maps.Copy(w.headerBuf, w.record.Header)
+	w.headerBuf[stream.HeaderAt] = position
+	return w.headerBuf
 }
 
-// hasRoom reports whether the record could have so many headers more, of this size together.
-func (w *worker) hasRoom(headers, size int) bool { return hasRoom(w.record.Header, headers, size) }
+// canAddHeaders reports whether the current record stays within the header limits if the given number of headers, with
+// the given total size, is added.
+func (w *worker) canAddHeaders(headers, size int) bool {
+	return headersFit(w.record.Header, headers, size)
+}
 
-func hasRoom(header map[string]string, headers, size int) bool {
+// headersFit is canAddHeaders for an arbitrary header map.
+func headersFit(header map[string]string, headers, size int) bool {
 	for name, value := range header {
 		size += len(name) + len(value)
 	}
-	return len(header)+headers <= headersMax && size <= headerBytesMax
+	return len(header)+headers <= maxHeaders && size <= maxHeaderBytes
+}
+
+// commitLine adds one line to the default output. text must be that output's buffer with the new line appended, without
+// a trailing newline.
+func (w *worker) commitLine(text []byte) error {
+	if size := len(text) - len(w.defaultOutput.text); size > w.cfg.RecordMax {
+		return outputTooLongError(size, w.cfg.RecordMax)
+	}
+	w.commitOutput(w.defaultOutput, append(text, '\n'), 1)
+	return nil
 }

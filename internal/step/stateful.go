@@ -1,6 +1,7 @@
 package step
 
-// This file lets a step with state read lines as all others do.
+// Stateful steps run as an operator.Operator, not as a stream.Handler. This file lets them use the same worker as
+// stateless steps to split records into lines, buffer outputs and create dead letters.
 
 import (
 	"cmp"
@@ -14,74 +15,77 @@ import (
 	"weir/stream"
 )
 
-// NewOperator compiles a step with state.
+// NewOperator compiles a stateful step.
 func NewOperator(cfg Config) (operator.Operator, error) {
 	cfg.setDefaults()
 	k := kindOf(&cfg.Settings)
-	if k.operate == nil {
+	if k.newOperator == nil {
 		return nil, fmt.Errorf("the step %s has no state", k.Name)
 	}
-	return k.operate(&cfg)
+	return k.newOperator(&cfg)
 }
 
-// destination takes what a worker makes of record i.
+// destination receives the outputs and dead letters that a worker produces. i is the index of the input record in its
+// batch.
 type destination interface {
+	// At returns the record's stream.HeaderAt, which gives its line numbers in the input.
 	At(i int) string
 	emit(ctx context.Context, i int, out stream.Out) error
 	PoisonLine(ctx context.Context, i int, l stream.FailedLine) error
 }
 
-// toBatch is the destination of a step without state.
-type toBatch struct{ *stream.Batch }
+// batchDestination is the destination of a stateless step.
+type batchDestination struct{ *stream.Batch }
 
-func (b toBatch) emit(ctx context.Context, i int, out stream.Out) error {
+func (b batchDestination) emit(ctx context.Context, i int, out stream.Out) error {
 	return b.To(i).Emit(ctx, out)
 }
 
-// toTx is the destination of a step with state. Only one worker at a time may use it.
-type toTx struct{ *operator.Tx }
+// txDestination is the destination of a stateful step. Only one worker may use it at a time.
+type txDestination struct{ *operator.Tx }
 
-func (t toTx) emit(_ context.Context, _ int, out stream.Out) error {
+func (t txDestination) emit(_ context.Context, _ int, out stream.Out) error {
 	t.Emit(out)
 	return nil
 }
 
-func (t toTx) PoisonLine(_ context.Context, i int, l stream.FailedLine) error {
+func (t txDestination) PoisonLine(_ context.Context, i int, l stream.FailedLine) error {
 	t.FailLine(i, l)
 	return nil
 }
 
-// crew is a worker for each core.
-type crew []*worker
+// workerGroup is a set of workers that process a batch in parallel, normally one per core.
+type workerGroup []*worker
 
-func newCrew(cfg *Config, newTaker func() taker) crew {
-	c := make(crew, platform.WorkerCount())
-	for i := range c {
-		c[i] = newWorker(cfg, newTaker())
+func newWorkerGroup(cfg *Config, newProcessor func() lineProcessor) workerGroup {
+	g := make(workerGroup, platform.WorkerCount())
+	for i := range g {
+		g[i] = newWorker(cfg, newProcessor())
 	}
-	return c
+	return g
 }
 
-// each calls work for the numbers below n, each with a worker that is free. A crew of one keeps their order.
-func (c crew) each(ctx context.Context, n int, work func(w *worker, i int) error) error {
+// forEach calls work for each index in [0, n), using whichever worker is free, and waits for all calls. A group with a
+// single worker processes the indexes in order.
+func (g workerGroup) forEach(ctx context.Context, n int, work func(w *worker, i int) error) error {
 	var next atomic.Int64
-	errs := make([]error, len(c))
+	errs := make([]error, len(g))
 	run := func(k int) {
-		c[k].watchdog.start(ctx)
-		defer c[k].watchdog.stop()
+		g[k].watchdog.start(ctx)
+		defer g[k].watchdog.stop()
 		for errs[k] == nil {
 			i := int(next.Add(1)) - 1
 			if i >= n {
 				return
 			}
-			errs[k] = work(c[k], i)
+			errs[k] = work(g[k], i)
 		}
 	}
-	var group sync.WaitGroup
-	for k := 1; k < min(len(c), n); k++ {
-		group.Go(func() { run(k) }) // ended by the last number, or ctx
+	var wg sync.WaitGroup
+	for k := 1; k < min(len(g), n); k++ {
+		wg.Go(func() { run(k) }) // exits after the last index, or when ctx is cancelled
 	}
 	run(0)
-	group.Wait()
+	wg.Wait()
 	return cmp.Or(errs...)
 }

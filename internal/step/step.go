@@ -1,13 +1,15 @@
-// Package step has the table of the built-in steps (kinds.go), and runs them. A step with state is a folder below it: see package kind.
-// Each other step has a file here, and so has a Go function over lines (function.go).
+// Package step defines and runs weir's built-in steps: parse, jq, route, lookup, aggregate, dedupe and go.
 //
-// A step works line by line within a record. A line that fails becomes a dead letter by itself, and the other lines go on. The outputs
-// follow from the record alone, so they have the same IDs at every attempt.
+// kinds.go has the table of all kinds of steps. Each kind is declared in a kind_*.go file, except for stateful steps
+// such as dedupe, which have a package of their own below this one (see package kind).
 //
-//	record → lines (worker.go) → the taker of its kind (kinds.go) → a block for each port (output.go)
+// A step processes a record line by line. A line that fails becomes a dead letter of its own, and the other lines
+// continue. The outputs depend on the record alone, so they get the same IDs on every delivery attempt.
 //
-// Only a step with state starts goroutines, within a call (stateful.go).
-// Each call of Handle has one timer, which ends endless filters (watchdog.go).
+//	record → lines (worker.go) → the kind's lineProcessor (kinds.go) → a block for each port (output.go)
+//
+// Only stateful steps start goroutines, and only for the duration of a call (stateful.go). Each call of Handle uses
+// one timer, which cancels filters that do not terminate (watchdog.go).
 package step
 
 import (
@@ -27,52 +29,64 @@ import (
 )
 
 const (
-	// DefaultDeadline is how long a line may take by default. Lines take microseconds, and an endless filter may fill memory meanwhile.
+	// DefaultDeadline is the default time limit for one line. Lines normally take microseconds, and a filter that never
+	// terminates may keep allocating memory until the limit is reached.
 	DefaultDeadline = 10 * time.Second
-	// lineOutputsMin is how many bytes the outputs of one line may have together, or one record's worth if that is more. They are all
-	// in memory at once, since a line that fails must leave none.
-	lineOutputsMin = 16 << 20
+	// minLineOutputLimit is the limit, in bytes, on all outputs of one line together, unless Config.RecordMax is larger.
+	// The outputs of a line are buffered in memory, because a line that fails must emit nothing.
+	minLineOutputLimit = 16 << 20
 )
 
-// Config says what a step does.
+// Config configures a step: its Settings from the pipeline file, plus what the plan and the node add to them.
 type Config struct {
 	Settings
 	Role string
-	Dir  string // where relative paths begin
-	Func Func   // the code that Settings.Go names
+	Dir  string // base directory for relative paths
+	Func Func   // the function that Settings.Go names
 
-	Attempts int            // of Func, for a line that it wants to retry; 0 = stream.AttemptsDefault
-	Backoff  stream.Backoff // between these
-	Log      *slog.Logger   // gets warnings, and the panics of Func; nil = discard
+	Attempts int            // attempts of Func for a line that it asks to retry; 0 = stream.AttemptsDefault
+	Backoff  stream.Backoff // delay between those attempts
+	Log      *slog.Logger   // receives warnings and the panics of Func; nil discards them
 
-	Deadline  time.Duration // for one line; 0 = DefaultDeadline, or none for Func. The role needs no Deadline of its own
-	RecordMax int           // bytes of an output; 0 = stream.RecordBytesMax
+	// Deadline is the time limit for one line. Zero means DefaultDeadline, or no limit for Func. The step enforces the
+	// limit itself, so its role needs no separate deadline.
+	Deadline time.Duration
+	// RecordMax is the maximum size of an output record, in bytes. Zero means stream.RecordBytesMax.
+	RecordMax int
 
-	// OneToOne makes a record of each output line, for roles downstream that take a record for one document: HTTP roles and sinks, roles
-	// with output: merge or requires, and merges of single lines. Otherwise the lines of a record's output stay together.
+	// OneToOne emits each output line as a record of its own. Set it when a downstream role treats a record as one
+	// document: HTTP roles and sinks, roles with "output: merge" or "requires", and merges of single lines. Otherwise
+	// the output lines of a record stay together.
 	OneToOne bool
-	// Interleaves makes the outputs leave in the order of their lines, and not port by port. A record then ends where the port changes.
+	// Interleaves emits outputs in the order of their input lines instead of port by port. An output record then ends
+	// wherever the port changes.
 	Interleaves bool
-	// Unnumbered leaves stream.HeaderAt out of the outputs. Set it where no built-in step is next: it saves a header for each record.
+	// Unnumbered omits stream.HeaderAt, the header with the input line numbers, from the outputs. Set it when no
+	// built-in step comes next, to save one header per record.
 	Unnumbered bool
-	// Tombstones lists the ports by which a tombstone leaves unchanged. If there is none, it counts as a blank line.
+	// Tombstones lists the ports on which a tombstone is forwarded unchanged. If the list is empty, a tombstone is
+	// treated as a blank line.
 	Tombstones []string
-	// Endless says that a tap upstream never ends.
+	// Endless is set if the input is unbounded, that is, some upstream tap never ends.
 	Endless bool
-	// Pruning says which fields the step may leave out.
+	// Pruning tells the step which fields it may omit from its output.
 	Pruning Pruning
 
-	// These are for steps with state.
-	Inputs  func() *window.Inputs                                  // The result says what leads to the role. A dedupe can do without.
-	Flow    func() *window.Flow                                    // The result says which lines are on their way to the role. It may be nil.
-	DeadRow func(ctx context.Context, row []byte, why error) error // stores a dead letter; nil: there is no place for it
+	// The fields from here to SpillDir apply only to stateful steps.
+	//
+	// Inputs describes the partitions that feed the role. It is optional for dedupe.
+	Inputs func() *window.Inputs
+	// Flow reports which records are in flight to the role. It may be nil.
+	Flow func() *window.Flow
+	// DeadRow stores an output row as a dead letter. It is nil if there is no dead letter store.
+	DeadRow func(ctx context.Context, row []byte, reason error) error
 	Hooks   *stream.Hooks
-	// SpillDir is the directory for temporary files. If it is empty, they are in os.TempDir.
+	// SpillDir is the directory for temporary files. Empty means os.TempDir.
 	SpillDir string
 
-	traits Traits
-	fields fieldpath.MissingCounter // set by a kind that looks for fields, when it is compiled
-	runner stream.HandlerRunner     // set by one that also has work between records
+	traits           Traits
+	fieldCounter     fieldpath.MissingCounter // set during compilation by kinds that count missing fields
+	backgroundRunner stream.HandlerRunner     // set during compilation by kinds that also do background work
 }
 
 func (c *Config) setDefaults() {
@@ -84,63 +98,64 @@ func (c *Config) setDefaults() {
 	c.RecordMax = cmp.Or(c.RecordMax, stream.RecordBytesMax)
 }
 
-// outputsMax is how many bytes the outputs of one line may have together.
-func (c *Config) outputsMax() int { return max(c.RecordMax, lineOutputsMin) }
+// maxLineOutputBytes returns the limit on the total size of the outputs of one line.
+func (c *Config) maxLineOutputBytes() int { return max(c.RecordMax, minLineOutputLimit) }
 
-// step is a stream.Handler. Only its pool and its flag change.
-type step struct {
+// stepHandler runs a stateless step as a stream.Handler. Each concurrent call of Handle takes a worker from the pool,
+// so calls share no buffers. cfg is read-only after New.
+type stepHandler struct {
 	cfg       Config
 	workers   sync.Pool
 	succeeded atomic.Bool
 }
 
-// New compiles a step. Its handler only computes, so the role needs one handler loop for each core.
+// New compiles a stateless step. The handler is CPU-bound, so its role needs one handler loop per core.
 func New(cfg Config) (stream.Handler, error) {
 	cfg.setDefaults()
-	set := slices.DeleteFunc(slices.Clone(Kinds), func(k Kind) bool { return !k.isSet(&cfg.Settings) })
-	if len(set) != 1 {
+	selected := slices.DeleteFunc(slices.Clone(Kinds), func(k Kind) bool { return !k.isSet(&cfg.Settings) })
+	if len(selected) != 1 {
 		return nil, errors.New("a step needs exactly one kind, such as jq or parse")
 	}
-	newTaker, err := set[0].compile(&cfg)
+	newProcessor, err := selected[0].compile(&cfg)
 	if err != nil {
-		return nil, fmt.Errorf("%s: %w", set[0].Name, err)
+		return nil, fmt.Errorf("%s: %w", selected[0].Name, err)
 	}
 	if cfg.Pruning.Prunes {
-		newTaker = cfg.withPruning(newTaker)
+		newProcessor = cfg.withPruning(newProcessor)
 	}
-	s := &step{cfg: cfg}
-	s.workers.New = func() any { return newWorker(&s.cfg, newTaker()) }
-	if cfg.runner != nil {
-		return running{counting{s, cfg.fields}, cfg.runner}, nil
+	s := &stepHandler{cfg: cfg}
+	s.workers.New = func() any { return newWorker(&s.cfg, newProcessor()) }
+	if cfg.backgroundRunner != nil {
+		return backgroundHandler{countingHandler{s, cfg.fieldCounter}, cfg.backgroundRunner}, nil
 	}
-	if cfg.fields != nil {
-		return counting{s, cfg.fields}, nil
+	if cfg.fieldCounter != nil {
+		return countingHandler{s, cfg.fieldCounter}, nil
 	}
 	return s, nil
 }
 
-// counting is a step that also counts the lines that lack its fields.
-type counting struct {
-	*step
+// countingHandler is a stepHandler that also counts the lines in which a field that it reads is missing.
+type countingHandler struct {
+	*stepHandler
 	fieldpath.MissingCounter
 }
 
-// running is a step that also has work between records.
-type running struct {
-	counting
+// backgroundHandler is a countingHandler that also does background work, such as refreshing a lookup table.
+type backgroundHandler struct {
+	countingHandler
 	stream.HandlerRunner
 }
 
 // Succeeded reports whether the step has processed a line without an error, even if it has emitted nothing for it.
-func (s *step) Succeeded() bool { return s.succeeded.Load() }
+func (s *stepHandler) Succeeded() bool { return s.succeeded.Load() }
 
-// Handle works on the records one after the other. Several goroutines may call it.
-func (s *step) Handle(ctx context.Context, b *stream.Batch) error {
+// Handle processes the records of a batch sequentially. It is safe for concurrent use.
+func (s *stepHandler) Handle(ctx context.Context, b *stream.Batch) error {
 	w := s.workers.Get().(*worker)
-	w.handle(ctx, b)
+	w.handleBatch(ctx, b)
 	if w.succeeded && !s.succeeded.Load() {
 		s.succeeded.Store(true)
 	}
-	s.workers.Put(w) // not after a panic, which may leave the worker in any state
+	s.workers.Put(w) // not deferred, because a panic may leave the worker in an invalid state
 	return context.Cause(ctx)
 }

@@ -9,51 +9,56 @@ import (
 )
 
 const (
-	// looks is how often within a deadline a watchdog looks at its worker, at least.
-	looks = 8
-	// lookMax is how long an endless filter goes on at most after the context of Handle has ended.
-	lookMax = 100 * time.Millisecond
+	// checksPerDeadline is the minimum number of progress checks within one deadline.
+	checksPerDeadline = 8
+	// maxCheckInterval bounds how long a non-terminating filter keeps running after the context of Handle is cancelled.
+	maxCheckInterval = 100 * time.Millisecond
 )
 
-// watchdog ends a filter that takes too long, at the price of one atomic addition for each line. A timer looks whether the worker is
-// still at the same line, and then cancels the context that all lines share.
+// watchdog cancels a jq filter that takes too long on one line. A timeout context per line would be too expensive, so
+// all lines share one context, and each line costs only an atomic increment. A timer periodically checks whether the
+// worker is still on the same line, and cancels the shared context if it has been for too long.
 //
-// A good line must not fail because the machine stood still. So time is counted in looks, and a look that is late counts as one. And a
-// line has two tries: the first is ended early and proves nothing, since the context may have been cancelled for the line before, or while
-// the worker waited for credit. Only the second try has the whole deadline, and fails the line.
+// A valid line must not fail just because the machine was paused. Two rules ensure that:
+//
+//  1. Time is counted in checks, and a check that fires late still counts as one interval.
+//  2. A line gets two attempts. The first has a short timeout and proves nothing, because the context may have been
+//     cancelled for the previous line, or while the worker was waiting for credit. Only the second attempt gets the
+//     full deadline and can fail the line.
 type watchdog struct {
-	deadline time.Duration
-	lines    atomic.Uint64   // that were begun
-	ctx      context.Context // of the filters; only the worker uses it
-	parent   context.Context // of ctx; it never ends
+	deadline     time.Duration
+	linesStarted atomic.Uint64
+	ctx          context.Context // passed to the filters; used only by the worker's goroutine
+	parent       context.Context // parent of ctx; never cancelled
 
-	mu       sync.Mutex
-	timer    *time.Timer
-	cancel   context.CancelFunc // of ctx
-	ended    <-chan struct{}    // of the context of Handle
-	running  bool
-	seen     uint64        // lines, at the last look
-	idle     time.Duration // since lines has changed
-	patience time.Duration // for this try
+	// mu protects the fields below.
+	mu               sync.Mutex
+	timer            *time.Timer
+	cancel           context.CancelFunc // cancels ctx
+	handleDone       <-chan struct{}    // closed when the context of Handle is cancelled
+	running          bool
+	linesAtLastCheck uint64
+	stalledFor       time.Duration // time since linesStarted last changed
+	attemptTimeout   time.Duration // limit on stalledFor for the current attempt
 }
 
-func (d *watchdog) every() time.Duration {
-	return min(max(d.deadline/looks, time.Millisecond), lookMax)
+func (d *watchdog) checkInterval() time.Duration {
+	return min(max(d.deadline/checksPerDeadline, time.Millisecond), maxCheckInterval)
 }
 
-// start begins to watch a call of Handle.
+// start arms the watchdog for one call of Handle.
 func (d *watchdog) start(ctx context.Context) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.ended, d.running = ctx.Done(), true
+	d.handleDone, d.running = ctx.Done(), true
 	if d.timer == nil {
 		d.parent = context.WithoutCancel(ctx)
 		d.ctx, d.cancel = context.WithCancel(d.parent)
-		d.timer = time.AfterFunc(d.every(), d.look) // it does not wait for anything
+		d.timer = time.AfterFunc(d.checkInterval(), d.check) // check never blocks
 	} else {
-		d.timer.Reset(d.every())
+		d.timer.Reset(d.checkInterval())
 	}
-	d.beginTry(d.deadline / looks)
+	d.startAttempt(d.deadline / checksPerDeadline)
 }
 
 func (d *watchdog) stop() {
@@ -63,54 +68,56 @@ func (d *watchdog) stop() {
 	d.timer.Stop()
 }
 
-// next notes that a line begins, and returns the context for its first try.
-func (d *watchdog) next() context.Context {
-	d.lines.Add(1)
+// startLine records that the worker starts a line, and returns the context for processing it.
+func (d *watchdog) startLine() context.Context {
+	d.linesStarted.Add(1)
 	return d.ctx
 }
 
-// fired reports whether the context of the last try has ended.
-func (d *watchdog) fired() bool { return d.ctx.Err() != nil }
+// hasFired reports whether the context of the last attempt has been cancelled.
+func (d *watchdog) hasFired() bool { return d.ctx.Err() != nil }
 
-// again is the second try of a line.
-func (d *watchdog) again(try func(context.Context) error) error {
+// retry runs the second attempt for a line, with the full deadline.
+func (d *watchdog) retry(attempt func(context.Context) error) error {
 	d.mu.Lock()
-	d.beginTry(d.deadline)
+	d.startAttempt(d.deadline)
 	d.mu.Unlock()
-	err := try(d.next())
-	if err != nil && d.fired() {
+	err := attempt(d.startLine())
+	if err != nil && d.hasFired() {
 		err = fmt.Errorf("the filter has not ended after %v: raise deadline if it is only slow", d.deadline)
 	}
 	d.mu.Lock()
-	d.beginTry(d.deadline / looks)
+	d.startAttempt(d.deadline / checksPerDeadline)
 	d.mu.Unlock()
 	return err
 }
 
-// beginTry gives the next lines a live context, and so much time each; under mu.
-func (d *watchdog) beginTry(patience time.Duration) {
-	if d.fired() {
+// startAttempt replaces ctx if it has been cancelled, and sets the timeout for each of the following lines. d.mu must
+// be held.
+func (d *watchdog) startAttempt(timeout time.Duration) {
+	if d.hasFired() {
 		d.ctx, d.cancel = context.WithCancel(d.parent)
 	}
-	d.idle, d.patience = 0, patience
+	d.stalledFor, d.attemptTimeout = 0, timeout
 }
 
-func (d *watchdog) look() {
+// check is the timer callback. It cancels ctx if the current line has timed out or Handle has been cancelled.
+func (d *watchdog) check() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if !d.running {
 		return
 	}
-	if d.idle += d.every(); d.lines.Load() != d.seen {
-		d.seen, d.idle = d.lines.Load(), 0
+	if d.stalledFor += d.checkInterval(); d.linesStarted.Load() != d.linesAtLastCheck {
+		d.linesAtLastCheck, d.stalledFor = d.linesStarted.Load(), 0
 	}
 	select {
-	case <-d.ended:
+	case <-d.handleDone:
 		d.cancel()
 	default:
-		if d.idle > 0 && d.idle >= d.patience {
+		if d.stalledFor > 0 && d.stalledFor >= d.attemptTimeout {
 			d.cancel()
 		}
 	}
-	d.timer.Reset(d.every())
+	d.timer.Reset(d.checkInterval())
 }

@@ -19,159 +19,165 @@ import (
 
 var newline = []byte{'\n'}
 
-// excerptBytes is how much of a line a reason quotes where the line's number is not known.
-const excerptBytes = fieldprune.ExcerptBytes
+// maxExcerptBytes is how much of a failed line its error message quotes when the line number is unknown.
+const maxExcerptBytes = fieldprune.ExcerptBytes
 
-// taker is what a step does with a line. It belongs to one worker.
-type taker interface {
-	// take adds what comes of a line to the worker's outputs. After an error it has added nothing. ctx ends an endless filter.
-	take(ctx context.Context, w *worker, line []byte) error
+// lineProcessor is the per-line logic of one kind of step, such as jq or parse. Each worker has its own.
+type lineProcessor interface {
+	// processLine adds the outputs for a line to the worker's buffers. If it returns an error, it must have added
+	// nothing. Cancelling ctx stops a filter that does not terminate.
+	processLine(ctx context.Context, w *worker, line []byte) error
 }
 
-// worker has what one call of Handle needs. It keeps its machine and its buffers from call to call.
+// worker is the part of a step that all kinds share. It splits a record into lines, passes each line to the kind's
+// lineProcessor, turns failed lines into dead letters, and packs the outputs into records.
+//
+// One goroutine uses a worker at a time. Workers are reused across calls of Handle, along with their jq machine and
+// buffers.
 type worker struct {
-	cfg      *Config
-	taker    taker
-	combiner *combiner // the taker, if it is one
-	watchdog watchdog
-	outputs  []output          // one for each named port, and the plain one
-	plain    *output           // the last of outputs
-	header   map[string]string // of an output with stream.HeaderAt
+	cfg           *Config
+	processor     lineProcessor
+	combiner      *combineProcessor // the processor, if this is an aggregate; otherwise nil
+	watchdog      watchdog
+	outputs       []portBuffer      // one for each named port, followed by the default (unnamed) port
+	defaultOutput *portBuffer       // the last element of outputs
+	headerBuf     map[string]string // reused for outputs whose headers differ from the input's
 
-	succeeded bool // Some line was taken without an error.
+	succeeded bool // at least one line was processed without an error
 
-	// Of the batch.
-	to       destination
-	batch    *stream.Batch // nil in a step with state
-	previews bool          // The taker only looks at the lines, and gets them again.
+	// State of the current batch.
+	dest       destination
+	batch      *stream.Batch // nil in a stateful step
+	previewing bool          // the processor only inspects the lines, and will get them again
 
-	// Of the record.
-	i        int // in the batch
-	record   *stream.Record
-	file     bool // it is one document, whatever newlines it has
-	place    place
-	messages brokermsg.LineIndex
-	numbered bool    // its outputs say where their lines come from
-	failed   []int   // the indices of its lines that a combiner has given up, in order
-	run      *output // It has the newest lines, if the step interleaves.
-	skip     []int   // those of failed that a second pass has yet to pass over
+	// State of the current record.
+	recordIndex       int // within the batch
+	record            *stream.Record
+	isWholeFile       bool          // the record is one document, even if it contains newlines
+	numbering         lineNumbering // the input line numbers of the record's lines
+	messages          brokermsg.LineIndex
+	tracksLineNumbers bool        // outputs carry the input line numbers of their lines
+	failedLines       []int       // indexes of the lines that an aggregate has dead-lettered, ascending
+	lastOutput        *portBuffer // the buffer with the most recent lines; used for Config.Interleaves
+	linesToSkip       []int       // the failedLines that an aggregate's second pass has yet to skip
 
-	// Of the line.
-	index  int  // among the lines of the record, from 0
-	offset int  // of its first byte in the record
-	exact  bool // the taker gets the bytes that the record has
-	full   bool // an output has enough for a record
+	// State of the current line.
+	lineIndex      int  // within the record, from 0
+	lineOffset     int  // of the line's first byte within the record
+	lineUnmodified bool // the processor sees exactly the bytes that are in the record
+	hasFullRecord  bool // some output buffer holds enough for a full record
 }
 
-func newWorker(cfg *Config, k taker) *worker {
-	w := &worker{cfg: cfg, taker: k, header: make(map[string]string)}
-	w.combiner, _ = k.(*combiner)
-	if filters, ok := k.(interface{ SetSource(jq.Source) }); ok {
+func newWorker(cfg *Config, processor lineProcessor) *worker {
+	w := &worker{cfg: cfg, processor: processor, headerBuf: make(map[string]string)}
+	w.combiner, _ = processor.(*combineProcessor)
+	if filters, ok := processor.(interface{ SetSource(jq.Source) }); ok {
 		filters.SetSource(w)
 	}
 	for _, port := range slices.Concat(cfg.traits.Ports, cfg.traits.Routes) {
-		w.outputs = append(w.outputs, output{port: port})
+		w.outputs = append(w.outputs, portBuffer{port: port})
 	}
-	w.outputs = append(w.outputs, output{})
-	w.plain = &w.outputs[len(w.outputs)-1]
+	w.outputs = append(w.outputs, portBuffer{})
+	w.defaultOutput = &w.outputs[len(w.outputs)-1]
 	w.watchdog.deadline = cfg.Deadline
 	return w
 }
 
-// handle works on a batch until ctx is done.
-func (w *worker) handle(ctx context.Context, b *stream.Batch) {
+// handleBatch processes the records of a batch, and stops early if ctx is cancelled.
+func (w *worker) handleBatch(ctx context.Context, b *stream.Batch) {
 	w.batch = b
-	w.to = toBatch{b}
+	w.dest = batchDestination{b}
 	if w.cfg.Func == nil {
 		w.watchdog.start(ctx)
 		defer w.watchdog.stop()
 	}
-	var unfetched error
-	if j, ok := w.taker.(*joiner); ok {
-		unfetched = j.fetch(ctx, w)
+	var fetchErr error
+	if p, ok := w.processor.(*lookupProcessor); ok {
+		fetchErr = p.prefetchRows(ctx, w)
 	}
 	for i := 0; i < len(b.Records) && ctx.Err() == nil; i++ {
-		if unfetched != nil {
-			b.Nack(i, unfetched)
-		} else if err := w.apply(ctx, w.to, b.Records, i); err != nil {
+		if fetchErr != nil {
+			b.Nack(i, fetchErr)
+		} else if err := w.processRecord(ctx, w.dest, b.Records, i); err != nil {
 			b.Nack(i, err)
 		}
 	}
-	w.to = nil
+	w.dest = nil
 	w.batch, w.record = nil, nil
 }
 
-// preview shows all lines of the batch to the taker. No line fails here.
-func (w *worker) preview(ctx context.Context) error {
-	w.previews = true
-	defer func() { w.previews = false }()
-	for w.i = range w.batch.Records {
-		w.record = &w.batch.Records[w.i]
-		w.file = w.record.IsFile()
-		w.locate()
-		if err := w.lines(ctx); err != nil {
+// previewBatch passes all lines of the batch to the processor in preview mode, in which no line is dead-lettered.
+func (w *worker) previewBatch(ctx context.Context) error {
+	w.previewing = true
+	defer func() { w.previewing = false }()
+	for w.recordIndex = range w.batch.Records {
+		w.record = &w.batch.Records[w.recordIndex]
+		w.isWholeFile = w.record.IsFile()
+		w.loadLineSource()
+		if err := w.processLines(ctx); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// apply makes the outputs and the dead letters of record i. Its error is about no line: they could not be handed on.
-func (w *worker) apply(ctx context.Context, to destination, rs []stream.Record, i int) (err error) {
-	w.to = to
-	w.i = i
+// processRecord emits the outputs and dead letters of rs[i] to dest. A failed line does not cause an error. An error
+// means that the results could not be delivered.
+func (w *worker) processRecord(ctx context.Context, dest destination, rs []stream.Record, i int) (err error) {
+	w.dest = dest
+	w.recordIndex = i
 	w.record = &rs[i]
-	w.failed = w.failed[:0]
-	w.run = w.plain
+	w.failedLines = w.failedLines[:0]
+	w.lastOutput = w.defaultOutput
 	if len(w.cfg.Tombstones) > 0 && brokermsg.IsTombstone(w.record.Body, w.record.Header) {
 		w.succeeded = true
-		return w.passTombstone(ctx)
+		return w.forwardTombstone(ctx)
 	}
-	w.file = w.record.IsFile()
-	w.locate()
-	w.beginPruning()
+	w.isWholeFile = w.record.IsFile()
+	w.loadLineSource()
+	w.preparePruning()
 	if w.combiner != nil {
-		err = w.combiner.combine(ctx, w)
+		err = w.combiner.combineRecord(ctx, w)
 	} else {
-		err = w.lines(ctx)
+		err = w.processLines(ctx)
 	}
 	for k := range w.outputs {
 		if err == nil {
-			err = w.emit(ctx, &w.outputs[k], true)
+			err = w.emitBuffer(ctx, &w.outputs[k], true)
 		}
 		w.outputs[k].reset(w.cfg.RecordMax)
 	}
 	return err
 }
 
-// lines gives each line of the record to the taker.
-func (w *worker) lines(ctx context.Context) error {
+// processLines passes each line of the current record to the processor.
+func (w *worker) processLines(ctx context.Context) error {
 	body := w.record.Body
-	if docs := w.documents(); docs != nil {
-		return w.eachDocument(ctx, docs)
+	if docs := w.splitDocuments(); docs != nil {
+		return w.processDocuments(ctx, docs)
 	}
 	if w.record.Header[brokermsg.HeaderValue] != "" && w.cfg.traits.ReadsJSON {
 		body = brokermsg.FlattenDocuments(body)
 	}
-	exact := bytes.Equal(body, w.record.Body) // This costs nothing for the same slice.
-	for w.index, w.offset = 0, 0; w.offset <= len(body); w.index++ {
-		line := body[w.offset:]
-		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.file {
+	unmodified := bytes.Equal(body, w.record.Body) // constant time if both are the same slice
+	for w.lineIndex, w.lineOffset = 0, 0; w.lineOffset <= len(body); w.lineIndex++ {
+		line := body[w.lineOffset:]
+		if end := bytes.IndexByte(line, '\n'); end >= 0 && !w.isWholeFile {
 			line = line[:end]
 		}
-		w.exact = exact
-		if err := w.line(ctx, line); err != nil {
+		w.lineUnmodified = unmodified
+		if err := w.handleLine(ctx, line); err != nil {
 			return err
 		}
-		w.offset += len(line) + 1
+		w.lineOffset += len(line) + 1
 	}
 	return nil
 }
 
-// documents returns the documents of a record that begins with one of several lines, as a request or the output of a program may.
-// nil: the record is read line by line.
-func (w *worker) documents() [][]byte {
-	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.file || w.cfg.Func != nil && w.place.first > 0 {
+// splitDocuments returns the JSON documents of a record that starts with a multi-line document, as an HTTP request or
+// the output of a program may. It returns nil if the record should be read line by line.
+func (w *worker) splitDocuments() [][]byte {
+	if w.cfg.traits.MakesJSON && !w.cfg.traits.ReadsJSON || w.isWholeFile || w.cfg.Func != nil && w.numbering.first > 0 {
 		return nil
 	}
 	first, _, more := bytes.Cut(jsonl.Trim(w.record.Body), newline)
@@ -182,74 +188,77 @@ func (w *worker) documents() [][]byte {
 	return docs
 }
 
-// eachDocument gives each document to the taker as one line, which has the number of its first one.
-func (w *worker) eachDocument(ctx context.Context, docs [][]byte) error {
+// processDocuments passes each document to the processor as a single line, numbered like the document's first line.
+func (w *worker) processDocuments(ctx context.Context, docs [][]byte) error {
 	body := w.record.Body
-	w.index, w.offset = 0, 0
+	w.lineIndex, w.lineOffset = 0, 0
 	for _, doc := range docs {
-		start := cap(body) - cap(doc) // doc is a part of body
-		w.index += bytes.Count(body[w.offset:start], newline)
-		w.offset, w.exact = start, false
-		if err := w.line(ctx, jsonl.ToSingleLine(doc)); err != nil {
+		start := cap(body) - cap(doc) // doc is a subslice of body
+		w.lineIndex += bytes.Count(body[w.lineOffset:start], newline)
+		w.lineOffset, w.lineUnmodified = start, false
+		if err := w.handleLine(ctx, jsonl.ToSingleLine(doc)); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// line gives a line to the taker, and makes a dead letter of it if it fails. Any line may begin with a byte order mark, so that the
-// result does not depend on where a tap has cut its input.
-func (w *worker) line(ctx context.Context, line []byte) error {
-	if len(w.skip) > 0 && w.skip[0] == w.index {
-		w.skip = w.skip[1:]
+// handleLine passes a line to the processor, and dead-letters it if that fails. A byte order mark is stripped from
+// every line, not only the first, so that the result does not depend on where a tap split its input into blocks.
+func (w *worker) handleLine(ctx context.Context, line []byte) error {
+	if len(w.linesToSkip) > 0 && w.linesToSkip[0] == w.lineIndex {
+		w.linesToSkip = w.linesToSkip[1:]
 		return nil
 	}
 	text := fieldpath.TrimLine(line)
-	for size := len(line); len(text) < size; { // an empty file leaves its mark before that of the next one
+	// There can be several marks in a row: an empty file leaves its mark in front of that of the next file.
+	for size := len(line); len(text) < size; {
 		size, text = len(text), fieldpath.TrimLine(text)
 	}
-	if w.blank(text) {
+	if w.isBlank(text) {
 		return nil
 	}
-	w.exact = w.exact && len(text) == len(line)
-	switch err := w.take(ctx, text); {
+	w.lineUnmodified = w.lineUnmodified && len(text) == len(line)
+	switch err := w.runProcessor(ctx, text); {
 	case err != nil && ctx.Err() != nil:
 		return context.Cause(ctx)
-	case w.previews:
+	case w.previewing:
 		return nil
-	case err != nil && w.cfg.traits.ReadsJSON && !w.file && !utf8.Valid(text):
-		return w.fail(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.ErrorHint(text)))
+	case err != nil && w.cfg.traits.ReadsJSON && !w.isWholeFile && !utf8.Valid(text):
+		return w.deadLetterLine(ctx, line, fmt.Errorf("%w%s, or set encoding on the tap and read the input again", err, jsonl.ErrorHint(text)))
 	case err != nil && w.cfg.traits.ReadsJSON:
-		return w.fail(ctx, line, fmt.Errorf("%w%s", err, jsonl.ErrorHint(text)))
+		return w.deadLetterLine(ctx, line, fmt.Errorf("%w%s", err, jsonl.ErrorHint(text)))
 	case err != nil:
-		return w.fail(ctx, line, err)
+		return w.deadLetterLine(ctx, line, err)
 	}
 	w.succeeded = true
 	if w.cfg.Interleaves {
-		if err := w.endRun(ctx); err != nil {
+		if err := w.flushOnPortChange(ctx); err != nil {
 			return err
 		}
 	}
-	if w.full {
-		return w.emitFull(ctx)
+	if w.hasFullRecord {
+		return w.emitFullRecords(ctx)
 	}
 	return nil
 }
 
-// take has the taker work on a line. All kinds but a function do so under the watchdog.
-func (w *worker) take(ctx context.Context, line []byte) error {
+// runProcessor calls the processor for one line. All kinds except Go functions run under the watchdog, and get a
+// second attempt if it fires.
+func (w *worker) runProcessor(ctx context.Context, line []byte) error {
 	if w.cfg.Func != nil {
-		return w.taker.take(ctx, w, line)
+		return w.processor.processLine(ctx, w, line)
 	}
-	err := w.taker.take(w.watchdog.next(), w, line)
-	if err != nil && w.watchdog.fired() && ctx.Err() == nil {
-		err = w.watchdog.again(func(ctx context.Context) error { return w.taker.take(ctx, w, line) })
+	err := w.processor.processLine(w.watchdog.startLine(), w, line)
+	if err != nil && w.watchdog.hasFired() && ctx.Err() == nil {
+		err = w.watchdog.retry(func(ctx context.Context) error { return w.processor.processLine(ctx, w, line) })
 	}
 	return err
 }
 
-// blank reports whether a line is only white space, and is to be skipped. Tabs between empty fields are not, and a function gets all lines.
-func (w *worker) blank(line []byte) bool {
+// isBlank reports whether a line is only white space and should be skipped. A line of separators between empty fields,
+// such as tabs, is not blank. A Go function receives all lines.
+func (w *worker) isBlank(line []byte) bool {
 	if w.cfg.Func != nil || !jsonl.IsBlank(line) {
 		return false
 	}
@@ -257,30 +266,32 @@ func (w *worker) blank(line []byte) bool {
 	return p == nil || p.From != "" || p.Sep == "" || !bytes.Contains(line, []byte(p.Sep))
 }
 
-// fail makes a dead letter of the current line. Its reason names the line by its number in the input, or else by how it begins.
-func (w *worker) fail(ctx context.Context, line []byte, why error) error {
-	if w.combiner != nil && !w.combiner.apart {
-		w.failed = append(w.failed, w.index)
+// deadLetterLine turns the current line into a dead letter. The error identifies the line by its number in the input
+// or, if that is unknown, by an excerpt.
+func (w *worker) deadLetterLine(ctx context.Context, line []byte, reason error) error {
+	if w.combiner != nil && !w.combiner.flushEachLine {
+		w.failedLines = append(w.failedLines, w.lineIndex)
 	}
-	l := stream.FailedLine{Index: w.index, Body: line}
-	number := w.place.number(w.index)
+	l := stream.FailedLine{Index: w.lineIndex, Body: line}
+	number := w.numbering.lineNumber(w.lineIndex)
 	if w.messages.IsPerLine() {
-		number = 0 // It counts only within the record.
-		l.Header = map[string]string{brokermsg.HeaderMessages: w.messages.HeaderForLine(w.index)}
+		number = 0 // The number is relative to the record, not to the input.
+		l.Header = map[string]string{brokermsg.HeaderMessages: w.messages.HeaderForLine(w.lineIndex)}
 	}
 	switch path := w.record.Header["path"]; {
-	case w.file && path != "":
-		l.Err = fmt.Errorf("file %s: %w", path, why)
-	case !w.file && number > 0:
-		l.Err = fmt.Errorf("line %d of %s: %w", number, cmp.Or(w.place.file, "the input"), why)
-		text, at := strconv.FormatUint(number, 10), w.place.header([]uint64{number})
-		if w.hasRoom(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(at)) {
-			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: at} // a replay that fails again names the same line
+	case w.isWholeFile && path != "":
+		l.Err = fmt.Errorf("file %s: %w", path, reason)
+	case !w.isWholeFile && number > 0:
+		l.Err = fmt.Errorf("line %d of %s: %w", number, cmp.Or(w.numbering.file, "the input"), reason)
+		text, position := strconv.FormatUint(number, 10), w.numbering.encodeHeader([]uint64{number})
+		if w.canAddHeaders(2, len(stream.HeaderLine)+len(text)+len(stream.HeaderAt)+len(position)) {
+			// Store the position, so that a replay that fails again reports the same line.
+			l.Header = map[string]string{stream.HeaderLine: text, stream.HeaderAt: position}
 		}
-	case len(line) > excerptBytes:
-		l.Err = fmt.Errorf("the line that begins %q: %w", bytes.ToValidUTF8(line[:excerptBytes], nil), why)
+	case len(line) > maxExcerptBytes:
+		l.Err = fmt.Errorf("the line that begins %q: %w", bytes.ToValidUTF8(line[:maxExcerptBytes], nil), reason)
 	default:
-		l.Err = fmt.Errorf("the line %q: %w", line, why)
+		l.Err = fmt.Errorf("the line %q: %w", line, reason)
 	}
-	return w.to.PoisonLine(ctx, w.i, l)
+	return w.dest.PoisonLine(ctx, w.recordIndex, l)
 }

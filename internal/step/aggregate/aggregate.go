@@ -1,13 +1,17 @@
-// Package aggregate groups lines of JSON, and computes functions of each group, such as counts, sums and quantiles.
+// Package aggregate groups JSON lines and computes functions of each group, such as counts, sums and quantiles. It
+// works like MapReduce with a combiner:
 //
 //	lines -> Combiner -> partials -> (shuffle by key) -> Reduce -> rows
 //
-// The rows are the same bytes however the lines were divided among Combiners, and in whatever order the partials come.
-// So arithmetic is exact until a mean is printed, each number has one spelling, and merging two states never fails.
+// The rows are byte-identical no matter how the lines were divided among Combiners, or in what order the partials
+// arrive. To guarantee that, arithmetic is exact until a mean is printed, every number has one canonical form, and
+// merging two states never fails.
 //
-// A partial is one line: the key, a tab, the state of each field of Into, and a checksum (partial.go).
-// Windows over an endless input keep their state as entries instead (entry.go).
-// The only goroutine merges spilled runs while Reduce prints their rows (ahead.go). DESIGN.md has the reasons.
+// A partial (partial result) is one line: the group key, a tab, the state of each field of Spec.Into, and a checksum
+// (partial.go). Windows over unbounded input store their state as key-value entries instead (entry.go).
+//
+// The package's only goroutine merges spilled runs while Reduce writes their rows (reduce_prefetch.go). DESIGN.md
+// explains the design.
 package aggregate
 
 import (
@@ -24,20 +28,21 @@ import (
 	"weir/internal/step/jq"
 )
 
-// Field is a member of the result. In By, Expr is a jq filter. In Into, it is count, or a function of jq filters, such as
-// sum(.bytes).
+// Field is one member of an output row. In Spec.By, Expr is a jq filter. In Spec.Into, Expr is "count" or a function of
+// jq filters, such as sum(.bytes).
 type Field struct{ Name, Expr string }
 
-// Spec says what makes a group, and what is computed for it. The members of a row are By and then Into, in this order.
+// Spec defines an aggregate: By has the grouping keys, and Into has the values computed for each group. A row has the
+// members of By followed by those of Into.
 type Spec struct {
 	By, Into []Field
-	Window   *Window `json:",omitempty"` // With it, a row begins with window_start and window_end.
+	Window   *Window `json:",omitempty"` // if set, a row starts with window_start and window_end
 }
 
-// FieldError is a mistake in a Spec.
+// FieldError reports an error in a Spec.
 type FieldError struct {
-	Name   string // of the field; "" if the mistake is in none
-	Offset int    // in bytes from the start of its Expr
+	Name   string // of the offending field; empty if the error is not specific to one
+	Offset int    // in bytes, from the start of the field's Expr
 	Text   string // one sentence
 }
 
@@ -51,93 +56,96 @@ func (e *FieldError) Error() string {
 // column is a compiled Field.
 type column struct {
 	Field
-	prefix   string // what stands before its value in a row: {"name": or ,"name":
-	function function
-	filter   int     // its index in the program, noFilter or lineTime. The filter of a pair's value is the next one.
-	source   string  // the text of that filter
-	keeps    int     // how many pairs top, min_by or max_by keeps
-	share    decimal // of a quantile
-	repeats  bool    // It reads the numbers of the column before it, as max(.ms) does after mean(.ms).
+	jsonPrefix string // the text before the column's value in a row: {"name": or ,"name":
+	function   aggregateFunc
+	// filterIndex is the index of the column's filter in the jq program, or noFilter or eventTimeFilter. For top, min_by
+	// and max_by it is the filter of the key, and the filter of the value is the next one.
+	filterIndex      int
+	filterText       string  // the source text of that filter
+	maxPairs         int     // how many key-value pairs top, min_by or max_by retains
+	quantileFraction decimal // the first argument of quantile, from 0 to 1
+	reusesPrevious   bool    // the column reads the same numbers as the previous one, like max(.ms) after mean(.ms)
 }
 
+// Special values of column.filterIndex.
 const (
-	noFilter = -1 // of a plain count
-	lineTime = -2 // of the first two columns of sessions, which have the least and the greatest time
+	noFilter        = -1 // a count without an argument
+	eventTimeFilter = -2 // the two hidden first columns of a session, which track its earliest and latest time
 )
 
-// fieldsMax is the most fields of a row. An item names its column in two bytes.
-const fieldsMax = 65_000
+// maxFields limits the fields of a row, because Entry.Item stores a column index in two bytes.
+const maxFields = 65_000
 
 // Aggregate is a compiled Spec. It is safe for concurrent use.
 type Aggregate struct {
-	program   *jq.Program
-	by, into  []column
-	grid      *Grid  // nil without a window
-	time      column // of the window
-	lists     bool   // Some function keeps a list or items.
-	shape     uint32 // seeds the checksum of a partial, so that one with other keys or functions is refused
-	recordMax int    // the longest row in bytes; 0 = any
+	program            *jq.Program
+	by, into           []column
+	grid               *Grid  // nil without a window
+	timeColumn         column // extracts the event time for the window
+	hasMultiValueState bool   // some function stores more than one value per group
+	checksumSeed       uint32 // derived from the Spec, so that a partial made for other keys or functions is rejected
+	maxRowBytes        int    // 0 means no limit
 
-	mu    sync.Mutex
-	nulls []fieldpath.Count // of the lines that Combiners have flushed, by filter
+	mu         sync.Mutex
+	nullCounts []fieldpath.Count // by filter index, over all lines that Combiners have flushed; protected by mu
 }
 
-// Compile checks a Spec. Its error is a *FieldError.
+// Compile validates and compiles a Spec. Any error is a *FieldError.
 func Compile(s Spec) (*Aggregate, error) {
 	fields := slices.Concat(s.By, s.Into)
 	if err := checkNames(fields, s.Window != nil); err != nil {
 		return nil, err
 	}
 	var (
-		a       Aggregate
-		columns []column
-		filters filterList
-		shape   = fmt.Append(nil, len(s.By))
-		err     error
+		a           Aggregate
+		columns     []column
+		filters     filterList
+		fingerprint = fmt.Append(nil, len(s.By))
+		err         error
 	)
 	for i, f := range fields {
-		name, _ := json.Marshal(f.Name) // a string cannot fail
-		c := column{Field: f, prefix: "," + string(name) + ":", filter: noFilter}
+		name, _ := json.Marshal(f.Name) // a string always encodes successfully
+		c := column{Field: f, jsonPrefix: "," + string(name) + ":", filterIndex: noFilter}
 		arguments := []argument{{text: f.Expr}}
 		if i >= len(s.By) {
 			if arguments, err = c.parseCall(); err != nil {
 				return nil, err
 			}
-			shape = append(shape, byte(c.function))
-			if c.function == top {
-				shape = fmt.Append(shape, c.keeps)
+			fingerprint = append(fingerprint, byte(c.function))
+			if c.function == funcTop {
+				fingerprint = fmt.Append(fingerprint, c.maxPairs)
 			}
-			a.lists = a.lists || c.function.hasElements()
+			a.hasMultiValueState = a.hasMultiValueState || c.function.hasElements()
 		}
 		filters.add(&c, arguments...)
 		if i > len(s.By) {
-			before := &columns[i-1]
-			c.repeats = c.source == before.source && c.function.takesNumbers() && before.function.takesNumbers()
+			previous := &columns[i-1]
+			c.reusesPrevious = c.filterText == previous.filterText && c.function.hasNumericState() && previous.function.hasNumericState()
 		}
 		columns = append(columns, c)
 	}
 	a.by, a.into = columns[:len(s.By)], columns[len(s.By):]
 	if w := s.Window; w == nil {
-		columns[0].prefix = "{" + columns[0].prefix[1:]
+		columns[0].jsonPrefix = "{" + columns[0].jsonPrefix[1:]
 	} else {
 		if a.grid, err = newGrid(w); err != nil {
 			return nil, err
 		}
-		a.time.Field = Field{TimeField, w.Time}
-		filters.add(&a.time, argument{text: w.Time})
-		shape = fmt.Append(shape, "window", a.grid.step, a.grid.gap, w.Zone)
+		a.timeColumn.Field = Field{TimeField, w.Time}
+		filters.add(&a.timeColumn, argument{text: w.Time})
+		fingerprint = fmt.Append(fingerprint, "window", a.grid.step, a.grid.gap, w.Zone)
 		if w.Weeks || w.Months > 0 {
-			shape = fmt.Append(shape, "calendar", a.grid.months)
+			fingerprint = fmt.Append(fingerprint, "calendar", a.grid.months)
 		}
 		if w.Gap > 0 {
-			a.into = append([]column{{function: minimum, filter: lineTime}, {function: maximum, filter: lineTime}}, a.into...)
+			a.into = append([]column{{function: funcMin, filterIndex: eventTimeFilter}, {function: funcMax, filterIndex: eventTimeFilter}}, a.into...)
 		}
 	}
 	if a.program, err = filters.compile(); err != nil {
 		return nil, err
 	}
-	a.shape = crc32.ChecksumIEEE(shape)
-	a.nulls = make([]fieldpath.Count, len(filters.texts))
+	a.checksumSeed = crc32.ChecksumIEEE(fingerprint)
+	a.nullCounts = make([]fieldpath.Count, len(filters.texts))
 	return &a, nil
 }
 
@@ -145,8 +153,8 @@ func checkNames(fields []Field, windowed bool) error {
 	if len(fields) == 0 {
 		return &FieldError{Text: "an aggregate needs by, into or both"}
 	}
-	if len(fields) > fieldsMax {
-		return &FieldError{Text: fmt.Sprintf("an aggregate can have at most %d fields", fieldsMax)}
+	if len(fields) > maxFields {
+		return &FieldError{Text: fmt.Sprintf("an aggregate can have at most %d fields", maxFields)}
 	}
 	for i, f := range fields {
 		switch {
@@ -161,47 +169,47 @@ func checkNames(fields []Field, windowed bool) error {
 	return nil
 }
 
-// filterList has the jq filters of all columns.
+// filterList collects the jq filters of all columns, so that they can be compiled into one program.
 type filterList struct {
-	texts  []string
-	places []FieldError // where each begins
+	texts     []string
+	positions []FieldError // the field and offset at which each filter starts, for error messages
 }
 
 func (l *filterList) add(c *column, filters ...argument) {
 	if len(filters) > 0 {
-		c.filter, c.source = len(l.texts), filters[0].text
+		c.filterIndex, c.filterText = len(l.texts), filters[0].text
 	}
 	for _, f := range filters {
 		l.texts = append(l.texts, f.text)
-		l.places = append(l.places, FieldError{Name: c.Name, Offset: f.offset})
+		l.positions = append(l.positions, FieldError{Name: c.Name, Offset: f.offset})
 	}
 }
 
 func (l *filterList) compile() (*jq.Program, error) {
 	for i, text := range l.texts {
 		if strings.TrimSpace(text) == "" {
-			return nil, &FieldError{l.places[i].Name, l.places[i].Offset, "a jq filter is missing, such as .bytes"}
+			return nil, &FieldError{l.positions[i].Name, l.positions[i].Offset, "a jq filter is missing, such as .bytes"}
 		}
 	}
 	program, err := jq.Compile(l.texts...)
 	if e, ok := errors.AsType[*jq.SyntaxError](err); ok {
-		return nil, &FieldError{l.places[e.Filter].Name, l.places[e.Filter].Offset + e.Offset, e.Text}
+		return nil, &FieldError{l.positions[e.Filter].Name, l.positions[e.Filter].Offset + e.Offset, e.Text}
 	} else if err != nil {
 		return nil, &FieldError{Text: err.Error()}
 	}
 	return program, nil
 }
 
-// Grid returns the panes of the window, or nil if there is no window.
+// Grid returns the division of time into panes, or nil if the aggregate has no window.
 func (a *Aggregate) Grid() *Grid { return a.grid }
 
-// Uses returns what the filters ask about where their lines come from.
+// Uses reports whether the filters use $meta or input_filename.
 func (a *Aggregate) Uses() jq.Uses { return a.program.Uses() }
 
-// Interpreted returns the parts of the expressions that are not compiled.
+// Interpreted returns the parts of the filters that run in the jq interpreter because they could not be compiled.
 func (a *Aggregate) Interpreted() []string { return a.program.Interpreted() }
 
-// Reads returns what the filters need of a line. One that gives the line itself needs all of it.
+// Reads reports which fields of a line the filters read. A filter that outputs the line itself needs all of it.
 func (a *Aggregate) Reads() jq.Reads {
 	if reads := a.program.Reads(); !reads.Passes {
 		return reads
@@ -209,25 +217,26 @@ func (a *Aggregate) Reads() jq.Reads {
 	return jq.Reads{}
 }
 
-// WarnTo names the log for warnings of text that looks like a number. Call it before Combiner.
+// WarnTo sets the logger for warnings about strings that look like numbers. Call it before creating a Combiner.
 func (a *Aggregate) WarnTo(log *slog.Logger) { a.program.WarnTo(log) }
 
-// SetMaxRowBytes makes a row of more than recordMax bytes a *LimitError. Call it before any row is made.
-func (a *Aggregate) SetMaxRowBytes(recordMax int) { a.recordMax = recordMax }
+// SetMaxRowBytes makes rows longer than limit fail with a *LimitError. Call it before any row is built.
+func (a *Aggregate) SetMaxRowBytes(limit int) { a.maxRowBytes = limit }
 
-// Missing says in how many lines each field was null. It leaves out counts, whose purpose is to pass over nulls.
+// Missing reports, for each field, in how many lines it was null. It omits count fields, whose purpose is to skip
+// nulls.
 func (a *Aggregate) Missing() (counts []fieldpath.Count) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for i, c := range slices.Concat(a.by, a.into) {
-		if i < len(a.by) || c.function != count && c.filter != lineTime {
-			n := a.nulls[c.filter]
-			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.inLine())
+		if i < len(a.by) || c.function != funcCount && c.filterIndex != eventTimeFilter {
+			n := a.nullCounts[c.filterIndex]
+			n.What = fmt.Sprintf("the field %s (%s)", c.Name, c.displayExpr())
 			counts = append(counts, n)
 		}
 	}
 	return counts
 }
 
-// inLine returns the expression of a column for a message.
-func (c *column) inLine() string { return strings.Join(strings.Fields(c.Expr), " ") }
+// displayExpr returns the column's expression on a single line, for use in messages.
+func (c *column) displayExpr() string { return strings.Join(strings.Fields(c.Expr), " ") }

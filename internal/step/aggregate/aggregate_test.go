@@ -14,8 +14,8 @@ import (
 	"testing/iotest"
 )
 
-// fields reads "name=expr;name=expr". A part without a name is a further argument.
-func fields(text string) (all []Field) {
+// parseFields parses "name=expr;name=expr". A part without a name is another argument of the previous expression.
+func parseFields(text string) (all []Field) {
 	for field := range strings.SplitSeq(text, ";") {
 		if name, expr, ok := strings.Cut(field, "="); ok {
 			all = append(all, Field{name, expr})
@@ -26,16 +26,16 @@ func fields(text string) (all []Field) {
 	return all
 }
 
-func compile(t testing.TB, by, into string) *Aggregate {
+func mustCompile(t testing.TB, by, into string) *Aggregate {
 	t.Helper()
-	a, err := Compile(Spec{By: fields(by), Into: fields(into)})
+	a, err := Compile(Spec{By: parseFields(by), Into: parseFields(into)})
 	if err != nil {
 		t.Fatal(err)
 	}
 	return a
 }
 
-func combine(t testing.TB, c *Combiner, lines ...string) []byte {
+func combineLines(t testing.TB, c *Combiner, lines ...string) []byte {
 	t.Helper()
 	for _, line := range lines {
 		if err := c.Add(t.Context(), []byte(line)); err != nil {
@@ -45,12 +45,12 @@ func combine(t testing.TB, c *Combiner, lines ...string) []byte {
 	return c.Flush(nil)
 }
 
-// spilling returns a reducer that spills after each partial.
-func spilling(a *Aggregate, dir string) *reducer {
-	return a.reducer(0, dir, 3)
+// newSpillingReducer returns a reducer that spills after each partial.
+func newSpillingReducer(a *Aggregate, dir string) *reducer {
+	return a.newReducer(0, dir, 3)
 }
 
-func TestRows(t *testing.T) {
+func TestReduceProducesExpectedRows(t *testing.T) {
 	for _, c := range []struct{ name, by, into, lines, want string }{
 		{"nulls are passed over", "k=.k", "n=count;c=count(.v);s=sum(.v);lo=min(.v);m=mean(.v)",
 			`{"k":"a","v":1} {"k":"a","v":2} {"k":"a"} {"v":null} {"k":null}`,
@@ -72,17 +72,17 @@ func TestRows(t *testing.T) {
 		{"no lines, no by", "", "n=count;s=sum(.)", "", `{"n":0,"s":null}`},
 		{"no lines", "k=.", "n=count", "", ""},
 	} {
-		a := compile(t, c.by, c.into)
-		partials := combine(t, a.NewCombiner(), strings.Fields(c.lines)...)
+		a := mustCompile(t, c.by, c.into)
+		partials := combineLines(t, a.NewCombiner(), strings.Fields(c.lines)...)
 		var got, spilled strings.Builder
-		err := errors.Join(a.Reduce(t.Context(), bytes.NewReader(partials), &got, ""), spilling(a, "").reduce(t.Context(), bytes.NewReader(partials), &spilled))
+		err := errors.Join(a.Reduce(t.Context(), bytes.NewReader(partials), &got, ""), newSpillingReducer(a, "").reduce(t.Context(), bytes.NewReader(partials), &spilled))
 		if want := strings.ReplaceAll(strings.TrimLeft(c.want+" ", " "), " ", "\n"); err != nil || got.String() != want || spilled.String() != want {
 			t.Errorf("%s: got %v\n%safter spilling\n%swant\n%s", c.name, err, &got, &spilled, want)
 		}
 	}
 }
 
-func TestBadSpecs(t *testing.T) {
+func TestCompileRejectsBadSpecs(t *testing.T) {
 	for _, c := range []struct {
 		by, into string
 		want     FieldError
@@ -97,17 +97,17 @@ func TestBadSpecs(t *testing.T) {
 		{"", "a=sum(.a)+sum(.b)", FieldError{"a", 7, "as in sum(.a + .b)"}},
 		{"k=.k", "n=count;a=mean(.x | ])", FieldError{"a", 10, "]"}},
 	} {
-		_, err := Compile(Spec{By: fields(c.by), Into: fields(c.into)})
+		_, err := Compile(Spec{By: parseFields(c.by), Into: parseFields(c.into)})
 		if e, ok := errors.AsType[*FieldError](err); !ok || e.Name != c.want.Name || e.Offset != c.want.Offset || !strings.Contains(e.Text, c.want.Text) {
 			t.Errorf("%s %s: got %#v, want %#v", c.by, c.into, err, c.want)
 		}
 	}
 }
 
-func TestALineThatFailsChangesNothing(t *testing.T) {
-	c := compile(t, "k=.k[];j=.k[]", "n=count;lo=min(.lo);bytes=sum(.v[]?)").NewCombiner()
+func TestFailedLineChangesNothing(t *testing.T) {
+	c := mustCompile(t, "k=.k[];j=.k[]", "n=count;lo=min(.lo);bytes=sum(.v[]?)").NewCombiner()
 	const good = `{"k":[1],"lo":5,"v":[1]}`
-	long, many := strings.Repeat("x", valueBytesMax), strings.Repeat("1,", 500)
+	long, many := strings.Repeat("x", maxValueBytes), strings.Repeat("1,", 500)
 	for line, want := range map[string]string{
 		`{"k":[1,2],"lo":1,"v":[1,"12"]}`:        `bytes: sum(.v[]?) got the string "12", but needs a number`,
 		`{"k":[1],"lo":[]}`:                      "lo: min(.lo) got the array [], but needs a number or a string",
@@ -122,23 +122,23 @@ func TestALineThatFailsChangesNothing(t *testing.T) {
 		`{"k":[` + many + many + `1]}`:           "more than 262144 groups",
 		`{"k":[` + many + `1]}`:                  "more than 262144 values",
 	} {
-		before := combine(t, c, good, good)
+		before := combineLines(t, c, good, good)
 		err := errors.Join(c.Add(t.Context(), []byte(good)), c.Add(t.Context(), []byte(line)))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.50s: got %v, want %s", line, err, want)
 		}
-		if after := combine(t, c, good); !bytes.Equal(before, after) {
+		if after := combineLines(t, c, good); !bytes.Equal(before, after) {
 			t.Errorf("%.50s: the partials are %q, not %q", line, after, before)
 		}
 	}
 }
 
-func TestDamagedPartialsAreRefused(t *testing.T) {
-	a := compile(t, "k=.k", "n=count;m=mean(.v)")
-	good := combine(t, a.NewCombiner(), `{"k":"a","v":12.5}`)
+func TestCorruptPartialsAreRejected(t *testing.T) {
+	a := mustCompile(t, "k=.k", "n=count;m=mean(.v)")
+	good := combineLines(t, a.NewCombiner(), `{"k":"a","v":12.5}`)
 	damaged := [][]byte{
-		combine(t, compile(t, "k=.k", "n=sum(.v);m=mean(.v)").NewCombiner(), `{"k":"a","v":12}`),
-		bytes.Repeat([]byte("x"), a.partialBytesMax()+1),
+		combineLines(t, mustCompile(t, "k=.k", "n=sum(.v);m=mean(.v)").NewCombiner(), `{"k":"a","v":12}`),
+		bytes.Repeat([]byte("x"), a.maxPartialBytes()+1),
 	}
 	for i := range len(good) - 1 {
 		flipped := bytes.Clone(good)
@@ -147,22 +147,22 @@ func TestDamagedPartialsAreRefused(t *testing.T) {
 	}
 	for _, partial := range damaged {
 		var got bytes.Buffer
-		if err := a.Reduce(t.Context(), io.MultiReader(bytes.NewReader(good), bytes.NewReader(partial)), &got, ""); !errors.Is(err, errDamaged) || got.Len() > 0 {
+		if err := a.Reduce(t.Context(), io.MultiReader(bytes.NewReader(good), bytes.NewReader(partial)), &got, ""); !errors.Is(err, errCorruptState) || got.Len() > 0 {
 			t.Errorf("%.50q: got %q, %v", partial, &got, err)
 		}
 	}
 }
 
-// A run that release 0.3.0 began has such partials on disk, and its nodes read those of newer ones.
-func TestPartialsKeepTheirBytes(t *testing.T) {
-	a := compile(t, "k=.k", "n=count;s=sum(.v);lo=min(.k);hi=max(.x);m=mean(.v)")
+// A run started by release 0.3.0 has partials in this encoding on disk, and 0.3.0 nodes read partials from newer ones.
+func TestPartialEncodingIsStable(t *testing.T) {
+	a := mustCompile(t, "k=.k", "n=count;s=sum(.v);lo=min(.k);hi=max(.x);m=mean(.v)")
 	const want = "\"a\"\t1\x1f1.5\x1f\"a\"\x1f\x1f1.5/1\x1f9a07d0ce\n"
-	if got := combine(t, a.NewCombiner(), `{"k":"a","v":1.5}`); string(got) != want {
+	if got := combineLines(t, a.NewCombiner(), `{"k":"a","v":1.5}`); string(got) != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// readerFunc lets a test act between two partials.
+// readerFunc is an empty reader that calls a function. In an io.MultiReader, it lets a test act between two partials.
 type readerFunc func()
 
 func (f readerFunc) Read([]byte) (int, error) { f(); return 0, io.EOF }
@@ -171,23 +171,23 @@ type fullDisk struct{}
 
 func (fullDisk) Write([]byte) (int, error) { return 0, syscall.ENOSPC }
 
-func TestFaultsAreErrors(t *testing.T) {
-	a, dir := compile(t, "k=.", "n=count"), t.TempDir()
-	partials := combine(t, a.NewCombiner(), "1", "2")
+func TestReduceReportsIOErrorsAndCancellation(t *testing.T) {
+	a, dir := mustCompile(t, "k=.", "n=count"), t.TempDir()
+	partials := combineLines(t, a.NewCombiner(), "1", "2")
 	// reduce calls fault when both partials are on disk.
 	reduce := func(ctx context.Context, dir string, result io.Writer, fault func(*reducer)) error {
-		r := spilling(a, dir)
+		r := newSpillingReducer(a, dir)
 		return r.reduce(ctx, io.MultiReader(bytes.NewReader(partials), readerFunc(func() { fault(r) })), result)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	_, spillErr := writeFrames(ctx, fullDisk{}, func(_ context.Context, y yield) error { return y(nil, nil) })
+	_, spillErr := writeFrames(ctx, fullDisk{}, func(_ context.Context, y yieldFunc) error { return y(nil, nil) })
 	for name, c := range map[string]struct{ got, want error }{
 		"no directory":   {reduce(t.Context(), filepath.Join(dir, "none"), io.Discard, func(*reducer) {}), os.ErrNotExist},
 		"no room to run": {spillErr, syscall.ENOSPC},
 		"no room at end": {reduce(t.Context(), dir, fullDisk{}, func(*reducer) {}), syscall.ENOSPC},
-		"short run":      {reduce(t.Context(), dir, io.Discard, func(r *reducer) { r.spill.runs[1].file.Truncate(0) }), errSpillDamaged},
-		"changed run":    {reduce(t.Context(), dir, io.Discard, func(r *reducer) { r.spill.runs[0].file.WriteAt([]byte("7"), 12) }), errSpillDamaged},
+		"short run":      {reduce(t.Context(), dir, io.Discard, func(r *reducer) { r.spill.runs[1].file.Truncate(0) }), errSpillCorrupt},
+		"changed run":    {reduce(t.Context(), dir, io.Discard, func(r *reducer) { r.spill.runs[0].file.WriteAt([]byte("7"), 12) }), errSpillCorrupt},
 		"ended":          {reduce(ctx, dir, io.Discard, func(*reducer) { cancel() }), context.Canceled},
 		"broken input":   {a.Reduce(t.Context(), io.MultiReader(bytes.NewReader(partials[:5]), iotest.ErrReader(syscall.EIO)), io.Discard, dir), syscall.EIO},
 	} {
@@ -200,8 +200,8 @@ func TestFaultsAreErrors(t *testing.T) {
 	}
 }
 
-// block returns 3,000 lines of 1,000 groups.
-func block() (lines []string) {
+// benchmarkBlock returns 3,000 lines in 1,000 groups.
+func benchmarkBlock() (lines []string) {
 	for i := range 3000 {
 		lines = append(lines, fmt.Sprintf(`{"url":"/api/v1/items/%d","bytes":%d,"ms":%d.%02d}`, i*7919%1000, i*31, i%700, i%100))
 	}
@@ -210,9 +210,9 @@ func block() (lines []string) {
 
 const benchInto = "hits=count;bytes=sum(.bytes);slowest=max(.ms)"
 
-// BenchmarkAdd includes Flush. BenchmarkFilters is the part of it that jq takes.
+// BenchmarkAdd includes the cost of Flush. BenchmarkFilters measures the share of it that is spent in jq.
 func BenchmarkAdd(b *testing.B) {
-	c, lines := compile(b, "url=.url", benchInto).NewCombiner(), bytes.Fields([]byte(strings.Join(block(), " ")))
+	c, lines := mustCompile(b, "url=.url", benchInto).NewCombiner(), bytes.Fields([]byte(strings.Join(benchmarkBlock(), " ")))
 	var partials []byte
 	b.ReportAllocs()
 	for i, ctx := 0, b.Context(); b.Loop(); i++ {
@@ -226,7 +226,7 @@ func BenchmarkAdd(b *testing.B) {
 }
 
 func BenchmarkFilters(b *testing.B) {
-	m, lines := compile(b, "url=.url", benchInto).NewCombiner().machine, bytes.Fields([]byte(strings.Join(block(), " ")))
+	m, lines := mustCompile(b, "url=.url", benchInto).NewCombiner().machine, bytes.Fields([]byte(strings.Join(benchmarkBlock(), " ")))
 	for i, ctx := 0, b.Context(); b.Loop(); i++ {
 		err := m.Load(lines[i%len(lines)])
 		for filter := 0; filter < 3 && err == nil; filter++ {
@@ -238,10 +238,10 @@ func BenchmarkFilters(b *testing.B) {
 	}
 }
 
-// BenchmarkReduce takes the time of one partial, among 1,000 groups.
+// BenchmarkReduce measures the time per partial, with 1,000 groups.
 func BenchmarkReduce(b *testing.B) {
-	a := compile(b, "url=.url", benchInto)
-	partials := combine(b, a.NewCombiner(), block()...)
+	a := mustCompile(b, "url=.url", benchInto)
+	partials := combineLines(b, a.NewCombiner(), benchmarkBlock()...)
 	var readers []io.Reader
 	for range b.N/1000 + 1 {
 		readers = append(readers, bytes.NewReader(partials))
@@ -253,34 +253,34 @@ func BenchmarkReduce(b *testing.B) {
 	}
 }
 
-// BenchmarkSpill reduces b.N groups, as with -benchtime 10000000x. Its time includes making their partials.
+// BenchmarkSpill reduces b.N groups; run it with, say, -benchtime 10000000x. The time includes generating the partials.
 func BenchmarkSpill(b *testing.B) {
-	a := compile(b, "url=.url", "hits=count;bytes=sum(.bytes)")
+	a := mustCompile(b, "url=.url", "hits=count;bytes=sum(.bytes)")
 	t, next := newTable(a.into), 0
 	var partials bytes.Buffer
 	more := func() {
 		var key []byte
-		for t.reset(); next < b.N && t.groups() < 1000; next++ {
-			key = append(decimal{small: int64(uint32(next) * 2654435761)}.append(append(key[:0], `"/api/v1/items/`...)), '"')
-			row := t.find(key)
-			row[0], row[1] = cell{count: 1}, cell{count: 1, value: int64(next)}
+		for t.reset(); next < b.N && t.numGroups() < 1000; next++ {
+			key = append(decimal{small: int64(uint32(next) * 2654435761)}.appendCanonical(append(key[:0], `"/api/v1/items/`...)), '"')
+			row := t.findOrAdd(key)
+			row[0], row[1] = stateCell{count: 1}, stateCell{count: 1, value: int64(next)}
 		}
 		partials.Write(a.appendPartials(partials.AvailableBuffer(), t))
 	}
-	if err := a.Reduce(b.Context(), refilled{&partials, more}, io.Discard, b.TempDir()); err != nil {
+	if err := a.Reduce(b.Context(), refillingReader{&partials, more}, io.Discard, b.TempDir()); err != nil {
 		b.Fatal(err)
 	}
 }
 
-// refilled calls more whenever its buffer is empty.
-type refilled struct {
+// refillingReader calls refill whenever its buffer is empty.
+type refillingReader struct {
 	buffer *bytes.Buffer
-	more   func()
+	refill func()
 }
 
-func (r refilled) Read(p []byte) (int, error) {
+func (r refillingReader) Read(p []byte) (int, error) {
 	if r.buffer.Len() == 0 {
-		r.more()
+		r.refill()
 	}
 	return r.buffer.Read(p)
 }

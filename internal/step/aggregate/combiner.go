@@ -11,62 +11,71 @@ import (
 )
 
 const (
-	// lineBytesMax is the most that one filter may give for a line, and the most that all keys of a line may take, in bytes.
-	lineBytesMax = 16 << 20
-	// lineValuesMax is the most values of a line, times the groups that it is in. Several outputs multiply.
-	lineValuesMax = 1 << 18
-	// combinerBytesMax is the most memory of the groups between two calls of Flush, in bytes. A block comes near it only if
-	// its filters make hundreds of groups of each line.
-	combinerBytesMax = 256 << 20
-	// keptBytesMax is the largest table whose memory a Combiner keeps after Flush, in bytes. That of a usual block is smaller.
-	keptBytesMax = 8 << 20
-	// shownBytesMax is how much of a value an error quotes: enough to recognise it.
-	shownBytesMax = 40
+	// maxLineBytes limits both the output of one filter for a line and the total size of a line's group keys.
+	maxLineBytes = 16 << 20
+	// maxValuesPerLine limits the number of values in a line times the number of groups that the line is in. Filters
+	// with several outputs multiply these numbers.
+	maxValuesPerLine = 1 << 18
+	// maxCombinerBytes limits the memory used by groups between two calls of Flush. A block approaches the limit only
+	// if its filters put each line into hundreds of groups.
+	maxCombinerBytes = 256 << 20
+	// maxRetainedTableBytes is the size of the largest table whose memory is reused after Flush. The table for a
+	// typical block is smaller.
+	maxRetainedTableBytes = 8 << 20
+	// maxExcerptBytes is how much of a value an error message quotes: enough to recognize it.
+	maxExcerptBytes = 40
 )
 
-// Combiner turns lines into partials, one for each group. It is for one goroutine.
+// Combiner is the first phase of an aggregate. It accumulates lines in a hash table of groups, and Flush emits one
+// partial (partial result) per group, which is usually far less data than the lines. It is not safe for concurrent use.
+//
+// A line is added in two stages. First its group keys and column updates are computed, which may fail. Only then are
+// they applied to the table, so a line that fails changes nothing.
 type Combiner struct {
 	aggregate *Aggregate
 	machine   *jq.Machine
-	table     *table
-	line      []byte            // the current one
-	lines     uint64            // since the last Flush
-	collected int               // the bytes that these lines gave to collect; the table has a repeated value once, and partials do not
-	nulls     []fieldpath.Count // of these lines, by filter
+	table     *groupTable
+	line      []byte // the current line
+	lines     uint64 // lines loaded since the last Flush
+	// collectedBytes is the size of the values that those lines passed to collect. It is tracked separately because the
+	// table stores a repeated value once, whereas a partial repeats it.
+	collectedBytes int
+	nullCounts     []fieldpath.Count // for those lines, by filter index
 
-	// With a window, these are the time of the current line, and the pane of the last one that was added.
-	time               int64
+	// The next fields are used only with a window: the time of the current line, and a cache of the pane (time slice)
+	// of the last line that was added.
+	eventTime          int64
 	paneStart, paneEnd int64
-	paneKey            []byte // the pane's number, and then room for a key
+	paneKey            []byte // the encoded pane number, followed by space for a group key
 
-	// What the current line adds is gathered first, so that a line that fails changes nothing.
-	keys, spare keyList
-	updates     []update
-	texts       []byte
-	pairKeys    []jq.Value
-	json        []byte
+	// The staged keys and updates of the current line, and scratch space for computing them.
+	keys, spareKeys keyList
+	updates         []columnUpdate
+	updateTexts     []byte
+	pairKeys        []jq.Value
+	jsonBuf         []byte
 }
 
-// keyList has keys one after the other.
+// keyList stores group keys back to back. ends has the end offset of each.
 type keyList struct {
 	bytes []byte
 	ends  []int
 }
 
-// update is a value for a column of Into.
-type update struct {
+// columnUpdate is one value to be merged into a column of Spec.Into.
+type columnUpdate struct {
 	column int
-	state
+	funcState
 }
 
 // NewCombiner returns an empty Combiner.
 func (a *Aggregate) NewCombiner() *Combiner {
-	return &Combiner{aggregate: a, machine: a.program.NewMachine(lineBytesMax), table: newTable(a.into), nulls: make([]fieldpath.Count, len(a.nulls))}
+	return &Combiner{aggregate: a, machine: a.program.NewMachine(maxLineBytes), table: newTable(a.into), nullCounts: make([]fieldpath.Count, len(a.nullCounts))}
 }
 
-// Add adds a line of JSON. The line is in one group for each combination of the outputs of the filters of By, and so in
-// none if one of them has no output. Each output of a filter of Into counts, unless it is null. A line that fails changes
-// nothing.
+// Add adds a JSON line. The line belongs to one group for each combination of the outputs of the By filters, and so to
+// no group if one of them has no output. Every non-null output of an Into filter is aggregated. A line that fails
+// changes nothing.
 func (c *Combiner) Add(ctx context.Context, line []byte) error {
 	if _, err := c.Load(ctx, line); err != nil {
 		return err
@@ -74,7 +83,8 @@ func (c *Combiner) Add(ctx context.Context, line []byte) error {
 	return c.AddLoaded(ctx)
 }
 
-// Load is the first half of Add. It reads a line, and returns its time as ParseEventTime does, or 0 without a window.
+// Load is the first half of Add. It loads a line and returns its event time in microseconds (see ParseEventTime), or 0
+// if the aggregate has no window. The caller can then decide whether to call AddLoaded.
 func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	if err := c.machine.Load(line); err != nil {
 		return 0, err
@@ -85,43 +95,43 @@ func (c *Combiner) Load(ctx context.Context, line []byte) (int64, error) {
 	if a.grid == nil {
 		return 0, nil
 	}
-	values, err := c.machine.Run(ctx, a.time.filter)
+	values, err := c.machine.Run(ctx, a.timeColumn.filterIndex)
 	if err != nil {
 		return 0, fmt.Errorf("time: %w", err)
 	}
 	if len(values) != 1 {
-		return 0, fmt.Errorf("time: %s got %d values, but needs exactly one", a.time.inLine(), len(values))
+		return 0, fmt.Errorf("time: %s got %d values, but needs exactly one", a.timeColumn.displayExpr(), len(values))
 	}
-	if c.time, err = ParseEventTime(values[0], a.grid.zone); err != nil {
-		return 0, fmt.Errorf("time: %s %w", a.time.inLine(), err)
+	if c.eventTime, err = ParseEventTime(values[0], a.grid.zone); err != nil {
+		return 0, fmt.Errorf("time: %s %w", a.timeColumn.displayExpr(), err)
 	}
-	return c.time, nil
+	return c.eventTime, nil
 }
 
-// AddLoaded is the second half of Add. It adds the line that was loaded.
+// AddLoaded is the second half of Add. It adds the line from the last call of Load.
 func (c *Combiner) AddLoaded(ctx context.Context) error {
-	if err := c.gatherKeys(ctx); err != nil || len(c.keys.ends) == 0 {
+	if err := c.stageKeys(ctx); err != nil || len(c.keys.ends) == 0 {
 		return err
 	}
-	if err := c.gatherUpdates(ctx); err != nil {
+	if err := c.stageUpdates(ctx); err != nil {
 		return err
 	}
-	if int64(c.table.bytes()+c.collected)+c.addedBytesMax() > combinerBytesMax {
-		return fmt.Errorf("the groups of one block take more than %d MiB", combinerBytesMax>>20)
+	if int64(c.table.sizeBytes()+c.collectedBytes)+c.estimateAddedBytes() > maxCombinerBytes {
+		return fmt.Errorf("the groups of one block take more than %d MiB", maxCombinerBytes>>20)
 	}
 	start := 0
 	for _, end := range c.keys.ends {
 		key := c.keys.bytes[start:end]
 		if c.aggregate.grid != nil {
-			key = c.inPane(key)
+			key = c.prependPane(key)
 		}
-		row := c.table.find(key)
+		row := c.table.findOrAdd(key)
 		for i := range c.updates {
 			u := &c.updates[i]
-			of := &c.aggregate.into[u.column]
-			c.table.merge(&row[u.column], of, &u.state)
-			if of.function == collect {
-				c.collected += len(u.text)
+			col := &c.aggregate.into[u.column]
+			c.table.merge(&row[u.column], col, &u.funcState)
+			if col.function == funcCollect {
+				c.collectedBytes += len(u.text)
 			}
 		}
 		start = end
@@ -129,10 +139,10 @@ func (c *Combiner) AddLoaded(ctx context.Context) error {
 	return nil
 }
 
-// inPane returns a key with the pane of the current line before it.
-func (c *Combiner) inPane(key []byte) []byte {
-	if g := c.aggregate.grid; c.time < c.paneStart || c.time >= c.paneEnd {
-		pane := g.PaneOf(c.time)
+// prependPane returns key prefixed with the pane of the current line.
+func (c *Combiner) prependPane(key []byte) []byte {
+	if g := c.aggregate.grid; c.eventTime < c.paneStart || c.eventTime >= c.paneEnd {
+		pane := g.PaneOf(c.eventTime)
 		c.paneStart, c.paneEnd = g.PaneStart(pane), g.PaneStart(pane+1)
 		c.paneKey = appendPane(c.paneKey[:0], pane)
 	}
@@ -140,20 +150,21 @@ func (c *Combiner) inPane(key []byte) []byte {
 	return c.paneKey
 }
 
-// Flush appends the partials of the lines that were added since the last Flush, and forgets these lines. A partial is a
-// line whose key is all before its only tab. The same lines in the same order give the same bytes.
+// Flush appends the partials for the lines added since the last Flush to dst, and resets the Combiner. A partial is a
+// line whose group key is everything before its only tab. The same lines in the same order produce the same bytes.
 func (c *Combiner) Flush(dst []byte) []byte {
-	defer c.forget()
+	defer c.reset()
 	return c.aggregate.appendPartials(dst, c.table)
 }
 
-// FlushEntries is Flush with entries in place of partials. Each head comes before its items. yield must not keep their slices.
+// FlushEntries is like Flush, but yields entries instead of partials. A group's head entry comes before its item
+// entries. yield must not retain the slices of an Entry.
 func (c *Combiner) FlushEntries(yield func(Entry) error) error {
-	defer c.forget()
+	defer c.reset()
 	var sortKey []byte
-	for group := range c.table.groups() {
+	for group := range c.table.numGroups() {
 		pane, key := c.aggregate.cutPane(c.table.key(group))
-		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are whole.
+		sortKey, _ = appendSortKey(sortKey[:0], key, len(c.aggregate.by)) // The Combiner's own keys are well-formed.
 		err := c.table.yieldGroup(sortKey, c.table.row(group), true, func(key, state []byte) error {
 			return yield(Entry{Pane: pane, Group: sortKey, Item: key[len(sortKey):], State: state, Fixed: isItem(state) && len(state) == 1})
 		})
@@ -164,48 +175,49 @@ func (c *Combiner) FlushEntries(yield func(Entry) error) error {
 	return nil
 }
 
-// forget empties the Combiner, and hands its counts of nulls to the Aggregate.
-func (c *Combiner) forget() {
-	if c.table.bytes() > keptBytesMax {
+// reset empties the Combiner, and adds its null counts to those of the Aggregate.
+func (c *Combiner) reset() {
+	if c.table.sizeBytes() > maxRetainedTableBytes {
 		c.table = newTable(c.aggregate.into)
 	} else {
 		c.table.reset()
 	}
 	c.aggregate.mu.Lock()
 	defer c.aggregate.mu.Unlock()
-	for i := range c.nulls {
-		c.nulls[i].Lines = c.lines
-		c.aggregate.nulls[i].Add(c.nulls[i])
-		c.nulls[i].Missing = 0
+	for i := range c.nullCounts {
+		c.nullCounts[i].Lines = c.lines
+		c.aggregate.nullCounts[i].Add(c.nullCounts[i])
+		c.nullCounts[i].Missing = 0
 	}
 	c.line, c.lines = nil, 0
-	c.collected = 0
+	c.collectedBytes = 0
 }
 
-// noteNull counts the current line as one in which a column is null.
-func (c *Combiner) noteNull(of *column) {
-	n := &c.nulls[of.filter]
+// countNull records that col is null in the current line.
+func (c *Combiner) countNull(col *column) {
+	n := &c.nullCounts[col.filterIndex]
 	if n.Missing++; n.WantsSample() {
-		n.Near = fieldpath.SuggestPath(of.source, c.line)
+		n.Near = fieldpath.SuggestPath(col.filterText, c.line)
 	}
 }
 
 func isNull(values []jq.Value) bool { return len(values) == 1 && values[0].Kind() == jq.Null }
 
-// addedBytesMax is about the most that the gathered line adds to the table.
-func (c *Combiner) addedBytesMax() int64 {
-	return int64(len(c.keys.bytes)) + int64(len(c.keys.ends))*int64(len(c.texts)+len(c.aggregate.into)*cellBytes)
+// estimateAddedBytes returns an approximate upper bound on how much the staged line will grow the table.
+func (c *Combiner) estimateAddedBytes() int64 {
+	return int64(len(c.keys.bytes)) + int64(len(c.keys.ends))*int64(len(c.updateTexts)+len(c.aggregate.into)*cellBytes)
 }
 
-func (c *Combiner) gatherKeys(ctx context.Context) error {
+// stageKeys runs the By filters, and stores the keys of all groups of the current line in c.keys.
+func (c *Combiner) stageKeys(ctx context.Context) error {
 	c.keys.bytes, c.keys.ends = c.keys.bytes[:0], append(c.keys.ends[:0], 0)
 	if len(c.aggregate.by) == 0 {
 		c.keys.bytes, c.keys.ends[0] = append(c.keys.bytes, noKey...), len(noKey)
 	}
 	for i := range c.aggregate.by {
-		values, err := c.machine.Run(ctx, c.aggregate.by[i].filter)
+		values, err := c.machine.Run(ctx, c.aggregate.by[i].filterIndex)
 		if isNull(values) {
-			c.noteNull(&c.aggregate.by[i])
+			c.countNull(&c.aggregate.by[i])
 		}
 		if err == nil {
 			err = c.extendKeys(values, i > 0)
@@ -217,95 +229,98 @@ func (c *Combiner) gatherKeys(ctx context.Context) error {
 	return nil
 }
 
-var errLongKey = fmt.Errorf("the key of the group is longer than %d KiB", valueBytesMax>>10)
+var errKeyTooLong = fmt.Errorf("the key of the group is longer than %d KiB", maxValueBytes>>10)
 
-// extendKeys replaces each key by one for each value.
-func (c *Combiner) extendKeys(values []jq.Value, separate bool) error {
+// extendKeys replaces c.keys with its Cartesian product with values.
+func (c *Combiner) extendKeys(values []jq.Value, needsSeparator bool) error {
 	if k := &c.keys; len(values) == 1 && len(k.ends) == 1 {
-		if separate {
-			k.bytes = append(k.bytes, separator)
+		if needsSeparator {
+			k.bytes = append(k.bytes, fieldSeparator)
 		}
 		k.bytes = values[0].AppendKey(k.bytes)
-		if k.ends[0] = len(k.bytes); len(k.bytes) > valueBytesMax {
-			return errLongKey
+		if k.ends[0] = len(k.bytes); len(k.bytes) > maxValueBytes {
+			return errKeyTooLong
 		}
 		return nil
 	}
-	next, start := keyList{c.spare.bytes[:0], c.spare.ends[:0]}, 0
+	next, start := keyList{c.spareKeys.bytes[:0], c.spareKeys.ends[:0]}, 0
 	for _, end := range c.keys.ends {
 		for _, v := range values {
-			before := len(next.bytes)
-			if next.bytes = append(next.bytes, c.keys.bytes[start:end]...); separate {
-				next.bytes = append(next.bytes, separator)
+			keyStart := len(next.bytes)
+			if next.bytes = append(next.bytes, c.keys.bytes[start:end]...); needsSeparator {
+				next.bytes = append(next.bytes, fieldSeparator)
 			}
 			next.bytes = v.AppendKey(next.bytes)
 			next.ends = append(next.ends, len(next.bytes))
-			if len(next.bytes)-before > valueBytesMax {
-				return errLongKey
+			if len(next.bytes)-keyStart > maxValueBytes {
+				return errKeyTooLong
 			}
-			if len(next.ends) > lineValuesMax || len(next.bytes) > lineBytesMax {
-				return fmt.Errorf("the line is in more than %d groups, or their keys exceed %d MiB", lineValuesMax, lineBytesMax>>20)
+			if len(next.ends) > maxValuesPerLine || len(next.bytes) > maxLineBytes {
+				return fmt.Errorf("the line is in more than %d groups, or their keys exceed %d MiB", maxValuesPerLine, maxLineBytes>>20)
 			}
 		}
 		start = end
 	}
-	c.keys, c.spare = next, c.keys
+	c.keys, c.spareKeys = next, c.keys
 	return nil
 }
 
-func (c *Combiner) gatherUpdates(ctx context.Context) error {
-	c.updates, c.texts = c.updates[:0], c.texts[:0]
-	oneNumber := false // is what the last filter gave
+// stageUpdates runs the Into filters, and stores their values in c.updates.
+func (c *Combiner) stageUpdates(ctx context.Context) error {
+	c.updates, c.updateTexts = c.updates[:0], c.updateTexts[:0]
+	oneNumber := false // the last filter produced exactly one number
 	for i := range c.aggregate.into {
 		column := &c.aggregate.into[i]
-		if column.filter < 0 { // A plain count ignores the time.
+		if column.filterIndex < 0 { // no filter to run: a session column takes the event time, and a plain count ignores it
 			s := c.newUpdate(i)
-			s.count, s.number.small = 1, c.time
+			s.count, s.number.small = 1, c.eventTime
 			continue
 		}
-		if n := len(c.updates); column.repeats && oneNumber && (n+1)*len(c.keys.ends) <= lineValuesMax {
+		if n := len(c.updates); column.reusesPrevious && oneNumber && (n+1)*len(c.keys.ends) <= maxValuesPerLine {
 			s := c.newUpdate(i)
 			s.count, s.number = 1, c.updates[n-1].number
 			continue
 		}
-		values, err := c.machine.Run(ctx, column.filter)
+		values, err := c.machine.Run(ctx, column.filterIndex)
 		if err != nil {
 			return fmt.Errorf("%s: %w", column.Name, err)
 		}
 		oneNumber = len(values) == 1 && values[0].Kind() == jq.Number
 		if isNull(values) {
-			c.noteNull(column)
+			c.countNull(column)
 		}
 		if column.function.hasPairs() {
-			if err := c.gatherPairs(ctx, i, values); err != nil {
+			if err := c.stagePairs(ctx, i, values); err != nil {
 				return fmt.Errorf("%s: %w", column.Name, err)
 			}
 			continue
 		}
-		if (len(c.updates)+len(values))*len(c.keys.ends) > lineValuesMax {
-			return fmt.Errorf("%s: the line adds more than %d values to its groups", column.Name, lineValuesMax)
+		if (len(c.updates)+len(values))*len(c.keys.ends) > maxValuesPerLine {
+			return fmt.Errorf("%s: the line adds more than %d values to its groups", column.Name, maxValuesPerLine)
 		}
 		for _, v := range values {
-			if problem := c.read(c.newUpdate(i), column.function, v); problem != "" {
-				return fmt.Errorf("%s: %s got the %s %s, %s", column.Name, column.inLine(), v.Kind(), shown(v), problem)
+			if problem := c.initState(c.newUpdate(i), column.function, v); problem != "" {
+				return fmt.Errorf("%s: %s got the %s %s, %s", column.Name, column.displayExpr(), v.Kind(), excerpt(v), problem)
 			}
 		}
 	}
 	return nil
 }
 
-// newUpdate adds an update of a column, and returns its empty state. To fill that in place is much cheaper than to copy one.
-func (c *Combiner) newUpdate(column int) *state {
+// newUpdate appends an update for a column, and returns its empty state. Filling that in place is much cheaper than
+// copying a state.
+func (c *Combiner) newUpdate(column int) *funcState {
 	n := len(c.updates)
 	c.updates = slices.Grow(c.updates, 1)[:n+1]
 	u := &c.updates[n]
-	*u = update{}
+	*u = columnUpdate{}
 	u.column = column
-	return &u.state
+	return &u.funcState
 }
 
-// gatherPairs pairs each key of column i that is not null with each of its values.
-func (c *Combiner) gatherPairs(ctx context.Context, i int, keys []jq.Value) error {
+// stagePairs stages the updates of column i, which is top, min_by or max_by. It pairs each non-null key with each
+// output of the column's value filter.
+func (c *Combiner) stagePairs(ctx context.Context, i int, keys []jq.Value) error {
 	c.pairKeys = c.pairKeys[:0]
 	for _, key := range keys {
 		if key.Kind() != jq.Null {
@@ -316,80 +331,81 @@ func (c *Combiner) gatherPairs(ctx context.Context, i int, keys []jq.Value) erro
 		return nil
 	}
 	column := &c.aggregate.into[i]
-	values, err := c.machine.Run(ctx, column.filter+1)
+	values, err := c.machine.Run(ctx, column.filterIndex+1)
 	if err != nil {
 		return err
 	}
-	pairBytesMax := min(valueBytesMax, arrayBytesMax/column.keeps-1)
+	maxPairBytes := min(maxValueBytes, maxArrayBytes/column.maxPairs-1)
 	for _, key := range c.pairKeys {
 		if key.Kind() == jq.String {
 			c.machine.WarnIfNumeric(key)
 		}
-		c.json = key.AppendCompact(c.json[:0])
-		keyBytes := len(c.json)
+		c.jsonBuf = key.AppendCompact(c.jsonBuf[:0])
+		keyBytes := len(c.jsonBuf)
 		for _, v := range values {
-			c.json = v.AppendCompact(c.json[:keyBytes])
-			if len(c.json) > pairBytesMax {
-				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.inLine(), len(c.json), pairBytesMax)
+			c.jsonBuf = v.AppendCompact(c.jsonBuf[:keyBytes])
+			if len(c.jsonBuf) > maxPairBytes {
+				return fmt.Errorf("%s got a key and a value of %d bytes, and can keep at most %d", column.displayExpr(), len(c.jsonBuf), maxPairBytes)
 			}
-			start := len(c.texts)
-			c.texts = append(c.table.appendRank(c.texts, c.json[:keyBytes]), pairSeparator)
-			c.texts = append(c.texts, c.json[keyBytes:]...)
+			start := len(c.updateTexts)
+			c.updateTexts = append(c.table.appendCollationKey(c.updateTexts, c.jsonBuf[:keyBytes]), pairSeparator)
+			c.updateTexts = append(c.updateTexts, c.jsonBuf[keyBytes:]...)
 			s := c.newUpdate(i)
-			s.count, s.text = 1, c.texts[start:]
-			if len(c.updates)*len(c.keys.ends) > lineValuesMax || len(c.texts) > combinerBytesMax {
-				return fmt.Errorf("the line adds more than %d values or %d MiB to its groups", lineValuesMax, combinerBytesMax>>20)
+			s.count, s.text = 1, c.updateTexts[start:]
+			if len(c.updates)*len(c.keys.ends) > maxValuesPerLine || len(c.updateTexts) > maxCombinerBytes {
+				return fmt.Errorf("the line adds more than %d values or %d MiB to its groups", maxValuesPerLine, maxCombinerBytes>>20)
 			}
 		}
 	}
 	return nil
 }
 
-// readItem is read for distinct and collect. Values that are equal in jq are one item of distinct.
-func (c *Combiner) readItem(s *state, f function, v jq.Value) (problem string) {
-	start := len(c.texts)
-	if f == distinct && v.Kind() < jq.Array {
-		c.texts = v.AppendKey(c.texts)
+// initItemState is initState for distinct and collect. For distinct, values that are equal in jq get the same text.
+func (c *Combiner) initItemState(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
+	start := len(c.updateTexts)
+	if f == funcDistinct && v.Kind() < jq.Array {
+		c.updateTexts = v.AppendKey(c.updateTexts)
 	} else {
-		c.texts = v.AppendCompact(c.texts)
+		c.updateTexts = v.AppendCompact(c.updateTexts)
 	}
-	if len(c.texts)-start > valueBytesMax {
-		return fmt.Sprintf("which is longer than %d KiB", valueBytesMax>>10)
+	if len(c.updateTexts)-start > maxValueBytes {
+		return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
 	}
-	if f == distinct && v.Kind() >= jq.Array { // A rank is much cheaper than their canonical JSON.
-		c.json = append(c.json[:0], c.texts[start:]...)
-		c.texts = c.table.appendRank(c.texts[:start], c.json)
+	if f == funcDistinct && v.Kind() >= jq.Array { // A collation key is much cheaper than canonical JSON.
+		c.jsonBuf = append(c.jsonBuf[:0], c.updateTexts[start:]...)
+		c.updateTexts = c.table.appendCollationKey(c.updateTexts[:start], c.jsonBuf)
 	}
-	s.count, s.text = 1, c.texts[start:]
+	s.count, s.text = 1, c.updateTexts[start:]
 	return ""
 }
 
-// read makes the empty state s that of one value, or says what is wrong with the value.
-func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
-	start, ordered := len(c.texts), f == minimum || f == maximum
+// initState sets the empty state s to represent the single value v. If f cannot accept v, it returns a phrase that
+// describes the problem.
+func (c *Combiner) initState(s *funcState, f aggregateFunc, v jq.Value) (problem string) {
+	start, ordered := len(c.updateTexts), f == funcMin || f == funcMax
 	switch kind := v.Kind(); {
 	case kind == jq.Null:
 		return ""
-	case f == count:
+	case f == funcCount:
 	case f.hasItems():
-		return c.readItem(s, f, v)
+		return c.initItemState(s, f, v)
 	case kind == jq.Number:
 		var ok bool
-		if s.number, ok = parseDecimal(v.RawJSON(), digitsMax); !ok {
-			return fmt.Sprintf("which has more than %d digits before or after its point", digitsMax)
+		if s.number, ok = parseDecimal(v.RawJSON(), maxDigits); !ok {
+			return fmt.Sprintf("which has more than %d digits before or after its point", maxDigits)
 		}
-		if f == quantile {
+		if f == funcQuantile {
 			bucket, ok := bucketOf(s.number)
 			if !ok {
-				return fmt.Sprintf("but needs 0, or a magnitude from %g to %g", 1/magnitudeMax, magnitudeMax)
+				return fmt.Sprintf("but needs 0, or a magnitude from %g to %g", 1/maxMagnitude, maxMagnitude)
 			}
 			s.number = decimal{small: bucket}
 		}
 	case kind == jq.String && ordered:
 		c.machine.WarnIfNumeric(v)
-		c.texts = v.AppendKey(c.texts)
-		if s.text = c.texts[start:]; len(s.text) > valueBytesMax {
-			return fmt.Sprintf("which is longer than %d KiB", valueBytesMax>>10)
+		c.updateTexts = v.AppendKey(c.updateTexts)
+		if s.text = c.updateTexts[start:]; len(s.text) > maxValueBytes {
+			return fmt.Sprintf("which is longer than %d KiB", maxValueBytes>>10)
 		}
 	case ordered:
 		return "but needs a number or a string"
@@ -400,14 +416,14 @@ func (c *Combiner) read(s *state, f function, v jq.Value) (problem string) {
 	return ""
 }
 
-// shown returns the start of a value for an error.
-func shown(v jq.Value) string {
+// excerpt returns the start of a value's JSON, for an error message.
+func excerpt(v jq.Value) string {
 	text := v.AppendJSON(nil)
-	if len(text) > shownBytesMax {
-		text = append(text[:shownBytesMax], "…"...)
+	if len(text) > maxExcerptBytes {
+		text = append(text[:maxExcerptBytes], "…"...)
 	}
 	return strings.ToValidUTF8(string(text), "")
 }
 
-// SetSource tells the filters where their lines come from.
+// SetSource sets the provider of $meta and input_filename for the filters.
 func (c *Combiner) SetSource(s jq.Source) { c.machine.SetSource(s) }

@@ -6,26 +6,31 @@ import (
 	"strconv"
 )
 
-// Entry is a piece of the state of a group in a pane. Its size does not grow with the input, so it suits a sorted file or store.
+// Entry is the key-value form of aggregate state, used in spill files and in the store of a live window. An entry holds
+// part of the state of one group in one pane (time slice). Its size does not grow with the input.
 //
-// A group has one head, whose State is that of a partial without the values of distinct and collect. Each of these values is an item.
-// Its Item is its column's index in two bytes, and the value. Its State is itemMark, followed for collect by how often it came.
+// There are two kinds of entries:
+//
+//   - Each group has one head entry. Its State has the same encoding as the states in a partial result (partial.go),
+//     but omits the values of distinct and collect.
+//   - Each value of distinct or collect has an item entry. Its Item is the column index in two bytes, followed by the
+//     value. Its State is itemMarker, followed for collect by the number of occurrences.
 type Entry struct {
 	Pane  int64
-	Group []byte // the sort key; none is a prefix of another
-	Item  []byte // empty for the head
+	Group []byte // the group's sort key; no sort key is a prefix of another
+	Item  []byte // empty in a head entry
 	State []byte
-	Fixed bool // The item always has this State, so it needs no merging.
+	Fixed bool // this item always has the same State, so it can be overwritten instead of merged
 }
 
 const (
-	itemMark    = '#' // No head begins with it.
-	columnBytes = 2
+	itemMarker       = '#' // never the first byte of a head entry's State
+	columnIndexBytes = 2
 )
 
-func isItem(state []byte) bool { return len(state) > 0 && state[0] == itemMark }
+func isItem(state []byte) bool { return len(state) > 0 && state[0] == itemMarker }
 
-// itemCount returns how often an item counts.
+// itemCount returns the number of occurrences stored in the State of an item entry.
 func itemCount(state []byte) (n int64, ok bool) {
 	if len(state) <= 1 {
 		return 1, isItem(state)
@@ -34,21 +39,22 @@ func itemCount(state []byte) (n int64, ok bool) {
 	return n, ok && n > 0 && isItem(state)
 }
 
-// readItem checks the Item and the State of an item.
-func (a *Aggregate) readItem(item, itemState []byte) (column int, s state, err error) {
+// decodeItem validates and decodes the Item and the State of an item entry.
+func (a *Aggregate) decodeItem(item, itemState []byte) (column int, s funcState, err error) {
 	n, ok := itemCount(itemState)
-	if !ok || len(item) <= columnBytes {
-		return 0, s, errDamaged
+	if !ok || len(item) <= columnIndexBytes {
+		return 0, s, errCorruptState
 	}
 	column = int(binary.BigEndian.Uint16(item))
 	if column >= len(a.into) || !a.into[column].function.hasItems() {
-		return 0, s, errDamaged
+		return 0, s, errCorruptState
 	}
-	return column, state{count: n, text: item[columnBytes:]}, nil
+	return column, funcState{count: n, text: item[columnIndexBytes:]}, nil
 }
 
-// yieldGroup yields the head of a row under key, and then each item under key and its Item. It is the last use of the row.
-func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) error {
+// yieldGroup yields the head entry of a row under key, and then each item entry under key followed by its Item. If
+// sorted is set, the items of a column come in byte order. The row must not be used afterwards.
+func (t *groupTable) yieldGroup(key []byte, row []stateCell, sorted bool, yield yieldFunc) error {
 	t.states = t.appendStates(t.states[:0], row, false)
 	if err := yield(key, t.states); err != nil {
 		return err
@@ -64,9 +70,9 @@ func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) err
 		}
 		t.itemKey = binary.BigEndian.AppendUint16(append(t.itemKey[:0], key...), uint16(i))
 		for _, item := range items {
-			t.itemKey = append(t.itemKey[:len(key)+columnBytes], t.item(item)...)
-			t.states = append(t.states[:0], itemMark)
-			if f == collect {
+			t.itemKey = append(t.itemKey[:len(key)+columnIndexBytes], t.itemText(item)...)
+			t.states = append(t.states[:0], itemMarker)
+			if f == funcCollect {
 				t.states = strconv.AppendInt(t.states, item.size, 10)
 			}
 			if err := yield(t.itemKey, t.states); err != nil {
@@ -77,7 +83,7 @@ func (t *table) yieldGroup(key []byte, row []cell, sorted bool, yield yield) err
 	return nil
 }
 
-// GroupKeyLen returns the length of the Group with which key begins.
+// GroupKeyLen returns the length of the Entry.Group at the start of key.
 func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 	for range 2 * len(a.by) {
 		n += bytes.IndexByte(key[n:], 0) + 1
@@ -85,52 +91,53 @@ func (a *Aggregate) GroupKeyLen(key []byte) (n int) {
 	return n
 }
 
-// SessionBounds returns the first and the last time of the lines in the State of a head. Only sessions have these.
+// SessionBounds returns the earliest and the latest event time in the State of a head entry. It is valid only for
+// session windows.
 func (a *Aggregate) SessionBounds(head []byte) (first, last int64) {
-	text, head, _ := bytes.Cut(head, []byte{separator})
+	text, head, _ := bytes.Cut(head, []byte{fieldSeparator})
 	first, _ = parseInteger(text)
-	text, _, _ = bytes.Cut(head, []byte{separator})
+	text, _, _ = bytes.Cut(head, []byte{fieldSeparator})
 	last, _ = parseInteger(text)
 	return first, last
 }
 
-// Merger merges the States of entries. It is for one goroutine.
+// Merger merges the States of entries. It is not safe for concurrent use.
 type Merger struct {
-	table *table
-	row   []cell
+	table *groupTable
+	row   []stateCell
 }
 
 // NewMerger returns a new Merger.
 func (a *Aggregate) NewMerger() *Merger { return newMerger(a.into) }
 
 func newMerger(columns []column) *Merger {
-	return &Merger{table: newTable(columns), row: make([]cell, len(columns))}
+	return &Merger{table: newTable(columns), row: make([]stateCell, len(columns))}
 }
 
-// Merge appends the sum of two States of the same Group and Item. dst may be x[:0].
+// Merge merges two States that have the same Group and Item, and appends the result to dst. dst may be x[:0].
 func (m *Merger) Merge(dst, x, y []byte) ([]byte, error) {
 	if isItem(x) {
 		nx, okx := itemCount(x)
 		ny, oky := itemCount(y)
 		switch {
 		case !okx || !oky:
-			return nil, errDamaged
+			return nil, errCorruptState
 		case len(x) == 1:
-			return append(dst, itemMark), nil
+			return append(dst, itemMarker), nil
 		}
-		return strconv.AppendInt(append(dst, itemMark), nx+ny, 10), nil
+		return strconv.AppendInt(append(dst, itemMarker), nx+ny, 10), nil
 	}
 	m.reset()
-	if m.add(x) != nil || m.add(y) != nil {
-		return nil, errDamaged
+	if m.addHead(x) != nil || m.addHead(y) != nil {
+		return nil, errCorruptState
 	}
 	return m.table.appendStates(dst, m.row, false), nil
 }
 
-func (m *Merger) add(head []byte) error { return m.table.mergeStates(m.row, head) }
+func (m *Merger) addHead(head []byte) error { return m.table.mergeStates(m.row, head) }
 
-// sum returns the sum of the heads that were added. It is valid until the next call.
-func (m *Merger) sum() []byte {
+// mergedHead returns the merged State of the heads added since the last reset. It is valid until the next call.
+func (m *Merger) mergedHead() []byte {
 	t := m.table
 	t.states = t.appendStates(t.states[:0], m.row, false)
 	return t.states

@@ -9,76 +9,80 @@ import (
 	"weir/internal/step/jq"
 )
 
-// function is what a field of Into computes. Its number is part of the checksum of a partial.
-type function uint8
+// aggregateFunc identifies the function that a field of Spec.Into computes, such as sum in "sum(.bytes)". The numeric
+// values are part of the checksum of partial results, so they must not change.
+type aggregateFunc uint8
 
 const (
-	count function = iota
-	sum
-	minimum
-	maximum
-	mean
-	distinct
-	collect
-	quantile
-	top
-	minBy
-	maxBy
+	funcCount aggregateFunc = iota
+	funcSum
+	funcMin
+	funcMax
+	funcMean
+	funcDistinct
+	funcCollect
+	funcQuantile
+	funcTop
+	funcMinBy
+	funcMaxBy
 )
 
-// hasElements reports whether the state of f is a list or items.
-func (f function) hasElements() bool { return f > mean }
+// hasElements reports whether the state of f is a collection, as opposed to a single value.
+func (f aggregateFunc) hasElements() bool { return f > funcMean }
 
-// takesNumbers reports whether the state of one number is that number.
-func (f function) takesNumbers() bool { return sum <= f && f <= mean }
+// hasNumericState reports whether the state of f for a single number is that number itself.
+func (f aggregateFunc) hasNumericState() bool { return funcSum <= f && f <= funcMean }
 
-func (f function) hasItems() bool { return f == distinct || f == collect }
+// hasItems reports whether f stores every different value, so that its state is unbounded.
+func (f aggregateFunc) hasItems() bool { return f == funcDistinct || f == funcCollect }
 
-func (f function) hasPairs() bool { return f == top || f == minBy || f == maxBy }
+// hasPairs reports whether f stores the best key-value pairs, ordered by key.
+func (f aggregateFunc) hasPairs() bool { return f == funcTop || f == funcMinBy || f == funcMaxBy }
 
-// signature says how a function is called. The example has as many arguments as each call.
+// signature describes how a function is called, for error messages. The example also defines the number of arguments.
 type signature struct{ name, needs, example string }
 
 var signatures = []signature{
-	count:    {"count", "a filter", ".bytes"},
-	sum:      {"sum", "a filter", ".bytes"},
-	minimum:  {"min", "a filter", ".bytes"},
-	maximum:  {"max", "a filter", ".bytes"},
-	mean:     {"mean", "a filter", ".bytes"},
-	distinct: {"distinct", "a filter", ".user"},
-	collect:  {"collect", "a filter", ".id"},
-	quantile: {"quantile", "a number from 0 to 1 and a filter", "0.95; .ms"},
-	top:      {"top", "a whole number from 1 to 10000, a key and a value", "3; .ms; .url"},
-	minBy:    {"min_by", "a key and a value", ".ms; .url"},
-	maxBy:    {"max_by", "a key and a value", ".ms; .url"},
+	funcCount:    {"count", "a filter", ".bytes"},
+	funcSum:      {"sum", "a filter", ".bytes"},
+	funcMin:      {"min", "a filter", ".bytes"},
+	funcMax:      {"max", "a filter", ".bytes"},
+	funcMean:     {"mean", "a filter", ".bytes"},
+	funcDistinct: {"distinct", "a filter", ".user"},
+	funcCollect:  {"collect", "a filter", ".id"},
+	funcQuantile: {"quantile", "a number from 0 to 1 and a filter", "0.95; .ms"},
+	funcTop:      {"top", "a whole number from 1 to 10000, a key and a value", "3; .ms; .url"},
+	funcMinBy:    {"min_by", "a key and a value", ".ms; .url"},
+	funcMaxBy:    {"max_by", "a key and a value", ".ms; .url"},
 }
 
-// topMax is the most values that top keeps. Adding one may move all others.
-const topMax = 10_000
+// maxTopValues limits the first argument of top. Inserting one value may shift all the others.
+const maxTopValues = 10_000
 
-// argument is a part of an expression.
+// argument is one argument of a function call, with its byte offset in the field's expression.
 type argument struct {
 	text   string
 	offset int
 }
 
-// parseCall reads a field of Into, and returns its filters.
+// parseCall parses the expression of a field of Spec.Into. It sets the column's function and constant argument, and
+// returns the arguments that are jq filters.
 func (c *column) parseCall() ([]argument, error) {
 	expr := strings.TrimRightFunc(c.Expr, unicode.IsSpace)
-	name, _, called := strings.Cut(expr, "(")
-	end := len(name) + closing(expr[len(name):])
+	name, _, hasParen := strings.Cut(expr, "(")
+	end := len(name) + findClosingParen(expr[len(name):])
 	i := slices.IndexFunc(signatures, func(s signature) bool { return s.name == strings.TrimSpace(name) })
 	if i < 0 {
 		return nil, &FieldError{c.Name, 0,
 			"expected count, sum, min, max, mean, distinct, quantile, top, min_by, max_by or collect, as in sum(.bytes)"}
 	}
-	c.function = function(i)
+	c.function = aggregateFunc(i)
 	s := signatures[i]
 	usage := fmt.Sprintf("%s needs %s, such as %[1]s(%[3]s)", s.name, s.needs, s.example)
 	switch {
-	case c.function == count && (!called || expr[len(name):] == "(*)"):
+	case c.function == funcCount && (!hasParen || expr[len(name):] == "(*)"):
 		return nil, nil
-	case !called:
+	case !hasParen:
 		return nil, &FieldError{c.Name, len(expr), usage}
 	case end < len(expr)-1:
 		return nil, &FieldError{c.Name, len(expr) - len(strings.TrimSpace(expr[end+1:])), fmt.Sprintf(
@@ -90,16 +94,16 @@ func (c *column) parseCall() ([]argument, error) {
 	var arguments []argument
 	rest := argument{expr[len(name)+1 : len(expr)-1], len(name) + 1}
 	for range strings.Count(s.example, ";") {
-		at := semicolon(rest.text)
-		if at < 0 {
+		argEnd := findArgumentEnd(rest.text)
+		if argEnd < 0 {
 			return nil, &FieldError{c.Name, len(expr) - 1, usage}
 		}
-		arguments = append(arguments, argument{rest.text[:at], rest.offset})
-		rest = argument{rest.text[at+1:], rest.offset + at + 1}
+		arguments = append(arguments, argument{rest.text[:argEnd], rest.offset})
+		rest = argument{rest.text[argEnd+1:], rest.offset + argEnd + 1}
 	}
 	arguments = append(arguments, rest)
-	if c.function != quantile && c.function != top {
-		c.keeps = 1
+	if c.function != funcQuantile && c.function != funcTop {
+		c.maxPairs = 1
 		return arguments, nil
 	}
 	if !c.parseConstant(arguments[0].text) {
@@ -108,36 +112,39 @@ func (c *column) parseCall() ([]argument, error) {
 	return arguments[1:], nil
 }
 
-// parseConstant reads the first argument of top or quantile. The value of a variable comes in parentheses.
+// parseConstant parses the first argument of top or quantile. It allows parentheses, because a ${VAR} reference expands
+// to a number in parentheses.
 func (c *column) parseConstant(text string) bool {
-	d, ok := parseDecimal([]byte(strings.Trim(text, "() \t\r\n")), digitsMax)
-	if c.function == top {
-		c.keeps = int(d.small)
-		return ok && d.scale == 0 && 1 <= d.small && d.small <= topMax
+	d, ok := parseDecimal([]byte(strings.Trim(text, "() \t\r\n")), maxDigits)
+	if c.function == funcTop {
+		c.maxPairs = int(d.small)
+		return ok && d.scale == 0 && 1 <= d.small && d.small <= maxTopValues
 	}
-	c.share = d
-	return ok && d.large == nil && d.scale < len(powers) && 0 <= d.small && d.small <= powers[d.scale]
+	c.quantileFraction = d
+	return ok && d.large == nil && d.scale < len(powersOfTen) && 0 <= d.small && d.small <= powersOfTen[d.scale]
 }
 
-// semicolon returns the offset of the semicolon after the first filter of text, or -1. Strings, comments, calls and definitions have
-// semicolons too, so it asks jq. If jq accepts no filter it returns the first semicolon, and compiling shows the mistake.
-func semicolon(text string) int {
-	const triesMax = 100 // Each costs a pass over the text.
-	for i, tries := 0, 0; i < len(text) && tries < triesMax; i++ {
+// findArgumentEnd returns the offset of the semicolon that ends the first filter in text, or -1 if there is none.
+//
+// Semicolons also occur in strings, comments, calls and definitions, so it tries to compile each candidate prefix. If
+// none compiles, it returns the first semicolon, and the later compilation reports the error.
+func findArgumentEnd(text string) int {
+	const maxAttempts = 100 // Each attempt scans the text again.
+	for i, attempts := 0, 0; i < len(text) && attempts < maxAttempts; i++ {
 		if text[i] != ';' {
 			continue
 		}
 		if _, err := jq.Compile("(" + text[:i] + ")"); err == nil {
 			return i
 		}
-		tries++
+		attempts++
 	}
 	return strings.IndexByte(text, ';')
 }
 
-// closing returns the offset of the parenthesis that closes the one at the start of text, or the length of text. It also gives up at
-// a comment and at a filter within a string, which only jq can read.
-func closing(text string) int {
+// findClosingParen returns the offset of the parenthesis that closes the one at the start of text, or len(text) if
+// there is none. It also returns len(text) at a comment or a string interpolation, which only jq can parse.
+func findClosingParen(text string) int {
 	depth, quoted := 0, false
 	for i := 0; i < len(text); i++ {
 		switch c := text[i]; {

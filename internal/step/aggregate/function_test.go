@@ -15,17 +15,17 @@ import (
 	"weir/internal/step/jq"
 )
 
-// rowsOf aggregates lines in one block.
-func rowsOf(t *testing.T, a *Aggregate, lines ...string) string {
+// aggregateLines aggregates lines as a single block, and returns the rows.
+func aggregateLines(t *testing.T, a *Aggregate, lines ...string) string {
 	t.Helper()
 	var rows strings.Builder
-	if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.NewCombiner(), lines...)), &rows, ""); err != nil {
+	if err := a.Reduce(t.Context(), bytes.NewReader(combineLines(t, a.NewCombiner(), lines...)), &rows, ""); err != nil {
 		t.Fatal(err)
 	}
 	return rows.String()
 }
 
-// runJQ returns the outputs of a filter, a line each.
+// runJQ returns the outputs of a filter, one per line.
 func runJQ(t *testing.T, filter, input string) string {
 	t.Helper()
 	program, err := jq.Compile(filter)
@@ -61,13 +61,13 @@ func TestFunctions(t *testing.T) {
 		{"round quantiles", "a=quantile(0;.);b=quantile(0.4;.);c=quantile(0.41;.);d=quantile(0.8;.);e=quantile(1;.)", "250 -0.5 0 97 1e300",
 			`{"a":-0.5,"b":0,"c":97,"d":250,"e":1e+300}`},
 	} {
-		if got := rowsOf(t, compile(t, "", c.into), strings.Split(c.lines, " ")...); got != c.want+"\n" {
+		if got := aggregateLines(t, mustCompile(t, "", c.into), strings.Split(c.lines, " ")...); got != c.want+"\n" {
 			t.Errorf("%s: got %swant %s", c.name, got, c.want)
 		}
 	}
 }
 
-func TestBadCalls(t *testing.T) {
+func TestCompileRejectsBadCalls(t *testing.T) {
 	for expr, want := range map[string]FieldError{
 		"top(3; .a)":         {Offset: 9, Text: "such as top(3; .ms; .url)"},
 		"top(0; .a; .b)":     {Offset: 4, Text: "from 1 to 10000"},
@@ -86,7 +86,7 @@ func TestBadCalls(t *testing.T) {
 	}
 }
 
-func TestBadValues(t *testing.T) {
+func TestAddRejectsBadValues(t *testing.T) {
 	for call, want := range map[string]string{
 		`quantile(0.5; "1")`:             "needs a number",
 		`quantile(0.5; 1e301)`:           "a magnitude from 1e-300 to 1e+300",
@@ -96,7 +96,7 @@ func TestBadValues(t *testing.T) {
 		`top(10000; 1; "x" * 2000)`:      "at most 1676",
 		`top(1; range(600); range(600))`: "more than 262144 values",
 	} {
-		c := compile(t, "", "n=count;a="+call).NewCombiner()
+		c := mustCompile(t, "", "n=count;a="+call).NewCombiner()
 		if err := c.Add(t.Context(), []byte("0")); err == nil || !strings.Contains(err.Error(), want) || len(c.Flush(nil)) > 0 {
 			t.Errorf("%s: got %v, want %s and no partial", call, err, want)
 		}
@@ -124,15 +124,16 @@ func randomJSON(r *rand.Rand, depth int) string {
 	return "{" + strings.Join(parts, ",") + "}"
 }
 
-// everyFunction is of lines {k, v, n}. Its model in jq is of an array of them.
+// allFunctions aggregates lines of the form {k, v, n}. allFunctionsInJQ computes the same row from an array of them.
 const (
-	everyFunction = "n=count;d=distinct(.v);c=collect(.v);e=distinct(.k);t=top(5;.k;.v);lo=min_by(.k;.v);hi=max_by(.k;.v);q=quantile(0.5;.n)"
-	everyModel    = `(map(select(.k != null) | [.k, .v]) | sort | map(.[1])) as $ranked | {
+	allFunctions     = "n=count;d=distinct(.v);c=collect(.v);e=distinct(.k);t=top(5;.k;.v);lo=min_by(.k;.v);hi=max_by(.k;.v);q=quantile(0.5;.n)"
+	allFunctionsInJQ = `(map(select(.k != null) | [.k, .v]) | sort | map(.[1])) as $ranked | {
 		n: length, d: (map(.v | values) | unique | length), c: (map(.v | values) | sort), e: (map(.k | values) | unique | length),
 		t: ($ranked | reverse | .[:5]), lo: $ranked[0], hi: $ranked[-1], q: (map(.n) | sort | .[(length / 2 | ceil) - 1])}`
 )
 
-// checkModel checks that random lines give the rows of a model in jq, and the same bytes however they are divided.
+// checkModel checks that random lines produce the same rows as a reference implementation in jq, and identical bytes
+// however they are divided into blocks.
 func checkModel(t *testing.T, a *Aggregate, model string, seed uint64) (lines []string, rows string) {
 	t.Helper()
 	r := rand.New(rand.NewPCG(seed, 0))
@@ -140,12 +141,12 @@ func checkModel(t *testing.T, a *Aggregate, model string, seed uint64) (lines []
 		lines = append(lines, fmt.Sprintf(`{"g":%d,"time":%d,"k":%s,"v":%s,"n":%d}`,
 			r.IntN(3), r.IntN(200)-100, randomJSON(r, int(seed%3)), randomJSON(r, 2), r.IntN(40)-20))
 	}
-	rows = rowsOf(t, a, lines...)
+	rows = aggregateLines(t, a, lines...)
 	got := runJQ(t, ".[]", "["+strings.ReplaceAll(strings.TrimSpace(rows), "\n", ",")+"]")
 	if want := runJQ(t, model, "["+strings.Join(lines, ",")+"]"); got != want {
 		t.Fatalf("seed %d: got\n%.2000s\nwant\n%.2000s", seed, got, want)
 	}
-	if got := divided(t, r, a, lines); got != rows {
+	if got := aggregateInRandomBlocks(t, r, a, lines); got != rows {
 		t.Fatalf("seed %d: divided:\n%.2000s\nin one block:\n%.2000s", seed, got, rows)
 	}
 	return lines, rows
@@ -153,7 +154,7 @@ func checkModel(t *testing.T, a *Aggregate, model string, seed uint64) (lines []
 
 func TestFunctionsAgreeWithJQ(t *testing.T) {
 	for seed := range uint64(20) {
-		checkModel(t, compile(t, "g=.g", everyFunction), "group_by(.g)[] | {g: .[0].g} + ("+everyModel+")", seed)
+		checkModel(t, mustCompile(t, "g=.g", allFunctions), "group_by(.g)[] | {g: .[0].g} + ("+allFunctionsInJQ+")", seed)
 	}
 }
 
@@ -161,24 +162,24 @@ func TestQuantilesAreWithinOnePercent(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 0))
 	for range 20_000 {
 		want := (r.Float64() - 0.5) * math.Pow(10, float64(r.IntN(580)-290)/float64(1+r.IntN(50)))
-		d, _ := parseDecimal(fmt.Append(nil, want), digitsMax)
+		d, _ := parseDecimal(fmt.Append(nil, want), maxDigits)
 		bucket, ok := bucketOf(d)
-		got, err := strconv.ParseFloat(string(appendBucket(nil, bucket)), 64)
+		got, err := strconv.ParseFloat(string(appendBucketValue(nil, bucket)), 64)
 		if !ok || err != nil || math.Abs(got/want-1) >= 0.01 {
 			t.Fatalf("%v became %v: %v", want, got, err)
 		}
 	}
 }
 
-func TestALargeGroupHasSmallPartialsAndSpills(t *testing.T) {
-	a := compile(t, "", "n=count;d=distinct(range(.; . + 30000));t=top(10000; range(30000; 0; -1); 1);s=sum(.)")
-	partials := slices.Concat(combine(t, a.NewCombiner(), "0"), combine(t, a.NewCombiner(), "20000"))
+func TestLargeGroupIsChunkedAndSpilled(t *testing.T) {
+	a := mustCompile(t, "", "n=count;d=distinct(range(.; . + 30000));t=top(10000; range(30000; 0; -1); 1);s=sum(.)")
+	partials := slices.Concat(combineLines(t, a.NewCombiner(), "0"), combineLines(t, a.NewCombiner(), "20000"))
 	for line := range bytes.Lines(partials) {
-		if len(line) > pieceBytes+100 {
+		if len(line) > partialChunkBytes+100 {
 			t.Fatalf("a partial has %d bytes", len(line))
 		}
 	}
-	r := a.reducer(1<<19, t.TempDir(), fanInMax)
+	r := a.newReducer(1<<19, t.TempDir(), maxFanIn)
 	var rows strings.Builder
 	runs := 0
 	err := r.reduce(t.Context(), io.MultiReader(bytes.NewReader(partials), readerFunc(func() { runs = len(r.spill.runs) })), &rows)
@@ -187,10 +188,10 @@ func TestALargeGroupHasSmallPartialsAndSpills(t *testing.T) {
 	}
 }
 
-func TestCollectHasALimit(t *testing.T) {
-	a := compile(t, "k=.", `all=collect("x" * 60000)`)
-	partial := combine(t, a.NewCombiner(), "7")
-	fit := arrayBytesMax / 60003
+func TestCollectEnforcesSizeLimit(t *testing.T) {
+	a := mustCompile(t, "k=.", `all=collect("x" * 60000)`)
+	partial := combineLines(t, a.NewCombiner(), "7")
+	fit := maxArrayBytes / 60003
 	if err := a.Reduce(t.Context(), bytes.NewReader(bytes.Repeat(partial, fit)), io.Discard, ""); err != nil {
 		t.Error(err)
 	}
@@ -200,15 +201,15 @@ func TestCollectHasALimit(t *testing.T) {
 	}
 }
 
-// FuzzStates checks that any states with a right checksum are either printed or refused.
+// FuzzStates checks that arbitrary states with a valid checksum are either printed or rejected as corrupt.
 func FuzzStates(f *testing.F) {
-	a := compile(f, "", everyFunction)
-	partial := combine(f, a.NewCombiner(), `{"k":1,"v":{"a":["b\n"]},"n":3}`, `{"k":1,"v":-2,"n":0}`)
+	a := mustCompile(f, "", allFunctions)
+	partial := combineLines(f, a.NewCombiner(), `{"k":1,"v":{"a":["b\n"]},"n":3}`, `{"k":1,"v":-2,"n":0}`)
 	f.Add(partial[len("*\t") : len(partial)-checksumBytes-1])
 	f.Fuzz(func(t *testing.T, states []byte) {
 		line := append([]byte("*\t"), states...)
 		line = append(a.appendChecksum(line, line), '\n')
-		if err := a.Reduce(t.Context(), bytes.NewReader(bytes.Repeat(line, 2)), io.Discard, ""); err != nil && !errors.Is(err, errDamaged) {
+		if err := a.Reduce(t.Context(), bytes.NewReader(bytes.Repeat(line, 2)), io.Discard, ""); err != nil && !errors.Is(err, errCorruptState) {
 			t.Fatal(err)
 		}
 	})

@@ -15,7 +15,7 @@ import (
 	"weir/internal/tier"
 )
 
-// In the model a value is nil, a *big.Rat or a string.
+// modelValue parses JSON into a value of the reference model: nil, a *big.Rat or a string.
 func modelValue(t *testing.T, text string) any {
 	if r, ok := new(big.Rat).SetString(text); ok {
 		return r
@@ -42,8 +42,9 @@ func compareValues(a, b any) int {
 	return cmp.Or(rankA-rankB, numberA.Cmp(numberB), strings.Compare(textA, textB))
 }
 
-// model returns the rows of documents [key, key, number, value]: both keys, count, sum, mean, min and max.
-func model(documents [][]any) (rows [][]any) {
+// modelRows is the reference implementation. For documents of the form [key, key, number, value], it returns rows with
+// both keys, the count, the sum and mean of the numbers, and the min and max of the values.
+func modelRows(documents [][]any) (rows [][]any) {
 	byKey := func(a, b []any) int { return slices.CompareFunc(a[:2], b[:2], compareValues) }
 	slices.SortFunc(documents, byKey)
 	for len(documents) > 0 {
@@ -97,8 +98,8 @@ func randomString(r *rand.Rand) string {
 	return text + `"`
 }
 
-func TestRowsAreThoseOfTheModelHoweverLinesAreDivided(t *testing.T) {
-	a := compile(t, "a=.[0];b=.[1]", "c=count;d=sum(.[2]);e=mean(.[2]);f=min(.[3]);g=max(.[3])")
+func TestRowsMatchModelForAnyBlockSplit(t *testing.T) {
+	a := mustCompile(t, "a=.[0];b=.[1]", "c=count;d=sum(.[2]);e=mean(.[2]);f=min(.[3]);g=max(.[3])")
 	for _, seed := range append([]uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}, tier.FreshSeeds(t, 200)...) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			r := rand.New(rand.NewPCG(seed, 0))
@@ -116,14 +117,14 @@ func TestRowsAreThoseOfTheModelHoweverLinesAreDivided(t *testing.T) {
 				lines = append(lines, "["+strings.Join(texts, ",")+"]")
 				documents = append(documents, []any{modelValue(t, texts[0]), modelValue(t, texts[1]), modelValue(t, texts[2]), modelValue(t, texts[3])})
 			}
-			var whole strings.Builder
-			if err := a.Reduce(t.Context(), bytes.NewReader(combine(t, a.NewCombiner(), lines...)), &whole, ""); err != nil {
+			var singleBlock strings.Builder
+			if err := a.Reduce(t.Context(), bytes.NewReader(combineLines(t, a.NewCombiner(), lines...)), &singleBlock, ""); err != nil {
 				t.Fatal(err)
 			}
-			checkRows(t, whole.String(), model(documents))
+			checkRows(t, singleBlock.String(), modelRows(documents))
 			for range 3 {
-				if got := divided(t, r, a, lines); got != whole.String() {
-					t.Fatalf("divided:\n%s\nin one block:\n%s", got, &whole)
+				if got := aggregateInRandomBlocks(t, r, a, lines); got != singleBlock.String() {
+					t.Fatalf("divided:\n%s\nin one block:\n%s", got, &singleBlock)
 				}
 			}
 		})
@@ -148,17 +149,17 @@ func checkRows(t *testing.T, got string, want [][]any) {
 	}
 }
 
-// divided aggregates the lines in random blocks, with the partials in random order and a tiny table.
-func divided(t *testing.T, r *rand.Rand, a *Aggregate, lines []string) string {
+// aggregateInRandomBlocks aggregates lines in random blocks, shuffles the partials, and reduces them with a tiny table.
+func aggregateInRandomBlocks(t *testing.T, r *rand.Rand, a *Aggregate, lines []string) string {
 	r.Shuffle(len(lines), func(i, j int) { lines[i], lines[j] = lines[j], lines[i] })
 	c := a.NewCombiner()
 	var partials [][]byte
 	for block := range slices.Chunk(lines, 1+r.IntN(50)) {
-		partials = slices.AppendSeq(partials, bytes.Lines(combine(t, c, block...)))
+		partials = slices.AppendSeq(partials, bytes.Lines(combineLines(t, c, block...)))
 	}
 	r.Shuffle(len(partials), func(i, j int) { partials[i], partials[j] = partials[j], partials[i] })
-	reducer := spilling(a, t.TempDir())
-	reducer.tableBytesMax, reducer.spill.fanIn = 1000+r.IntN(5000), 2+r.IntN(5)
+	reducer := newSpillingReducer(a, t.TempDir())
+	reducer.spillThreshold, reducer.spill.fanIn = 1000+r.IntN(5000), 2+r.IntN(5)
 	reducer.sampleGroups = 1 + r.IntN(30)
 	var rows strings.Builder
 	if err := reducer.reduce(t.Context(), bytes.NewReader(bytes.Join(partials, nil)), &rows); err != nil {

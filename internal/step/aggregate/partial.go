@@ -11,58 +11,67 @@ import (
 	"strconv"
 )
 
-// A partial is the line KEY \t STATES CHECKSUM.
+// A partial (partial result) carries the state of one group from a Combiner to Reduce. It is a single line:
 //
-// KEY is the canonical JSON of each field of By with a separator between them, or noKey. STATES has, for each field of
-// Into, its state and a separator. A state is empty if it has seen no value. Otherwise it is a count, a number, a JSON
-// string, or SUM/COUNT for a mean. CHECKSUM is the CRC-32C of all before it, in hexadecimal.
+//	KEY \t STATES CHECKSUM
 //
-// The state of the other functions is a sequence of elements. An element is BUCKET/COUNT for quantile, JSON for collect, and a rank
-// with JSON for top, min_by and max_by. For distinct it is canonical JSON, or the rank of an array or object.
+// KEY is the canonical JSON of each field of Spec.By, joined by fieldSeparator, or noKey if there are no such fields.
+// STATES has the state of each field of Spec.Into, each followed by fieldSeparator. CHECKSUM is the CRC-32C of
+// everything before it, in hexadecimal.
 //
-// With a window, the number of the pane and a separator stand before STATES. So all panes of a group go to the same node.
+// A state is empty if it has seen no value. For count, sum, min and max it is a number or a JSON string, and for mean
+// it is SUM/COUNT. The other functions have a sequence of elements, joined by elementSeparator:
+//
+//	quantile              BUCKET/COUNT
+//	collect               JSON
+//	distinct              canonical JSON, or the collation key (collation.go) of an array or object
+//	top, min_by, max_by   a collation key, pairSeparator, and JSON
+//
+// With a window, STATES is preceded by the number of the pane (time slice) and a fieldSeparator. The pane is not part
+// of KEY, so all panes of a group are shuffled to the same node.
 const (
-	separator        = 0x1f // JSON has no such byte
+	fieldSeparator   = 0x1f // never occurs in JSON
 	elementSeparator = 0x1e
 	pairSeparator    = 0x1d
-	noKey            = "*" // an empty key might be taken for a missing one
+	noKey            = "*" // an empty key could be mistaken for a missing one
 	checksumBytes    = 8
 )
 
-// valueBytesMax is the longest key, and the longest value that a function keeps, as JSON. It bounds the memory of a merge,
-// which has one group of each run at hand.
-const valueBytesMax = 64 << 10
+// maxValueBytes limits the JSON size of a group key, and of each value that a function stores. It bounds the memory of
+// a merge, which holds one group from each spilled run.
+const maxValueBytes = 64 << 10
 
-// pieceBytes is the length of states beyond which a group gets several partials, so that each fits in a record.
-const pieceBytes = 32 << 10
+// partialChunkBytes is the size of STATES above which a group is split into several partials, so that each fits in a
+// record.
+const partialChunkBytes = 32 << 10
 
-// elementBytesMax is more than the length of any element. A rank has at most four bytes for each byte of its JSON.
-const elementBytesMax = 5 * valueBytesMax
+// maxElementBytes is an upper bound on the size of an element. A collation key has at most four bytes per byte of JSON.
+const maxElementBytes = 5 * maxValueBytes
 
-var errDamaged = errors.New("it is damaged, or was made for another aggregate")
+var errCorruptState = errors.New("it is damaged, or was made for another aggregate")
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-func (a *Aggregate) appendChecksum(dst, of []byte) []byte {
+func (a *Aggregate) appendChecksum(dst, data []byte) []byte {
 	var sum [4]byte
-	binary.BigEndian.PutUint32(sum[:], crc32.Update(a.shape, castagnoli, of))
+	binary.BigEndian.PutUint32(sum[:], crc32.Update(a.checksumSeed, castagnoli, data))
 	return hex.AppendEncode(dst, sum[:])
 }
 
 // appendPartials appends a partial for each group of t.
-func (a *Aggregate) appendPartials(dst []byte, t *table) []byte {
-	for group := range t.groups() {
+func (a *Aggregate) appendPartials(dst []byte, t *groupTable) []byte {
+	for group := range t.numGroups() {
 		start := len(dst)
 		pane, key := a.cutPane(t.key(group))
 		dst = append(append(dst, key...), '\t')
 		if a.grid != nil {
-			dst = append(strconv.AppendInt(dst, pane, 10), separator)
+			dst = append(strconv.AppendInt(dst, pane, 10), fieldSeparator)
 		}
 		prefix := len(dst) - start
 		dst = t.appendStates(dst, t.row(group), true)
-		if a.lists && len(dst)-start-prefix > pieceBytes {
+		if a.hasMultiValueState && len(dst)-start-prefix > partialChunkBytes {
 			t.states = append(t.states[:0], dst[start:]...)
-			dst = a.appendPieces(dst[:start], t.states[:prefix], t.states[prefix:])
+			dst = a.appendChunkedPartials(dst[:start], t.states[:prefix], t.states[prefix:])
 		} else {
 			dst = append(a.appendChecksum(dst, dst[start:]), '\n')
 		}
@@ -70,12 +79,13 @@ func (a *Aggregate) appendPartials(dst []byte, t *table) []byte {
 	return dst
 }
 
-// appendPieces divides states among partials. Each begins with prefix, and has a part of one state.
-func (a *Aggregate) appendPieces(dst, prefix, states []byte) []byte {
-	separators := bytes.Repeat([]byte{separator}, len(a.into))
-	for i, rest := range bytes.Split(states, []byte{separator}) {
+// appendChunkedPartials splits states over several partials. Each starts with prefix and holds a chunk of one column's
+// state. Its other states are empty, which is the identity for merging.
+func (a *Aggregate) appendChunkedPartials(dst, prefix, states []byte) []byte {
+	separators := bytes.Repeat([]byte{fieldSeparator}, len(a.into))
+	for i, rest := range bytes.Split(states, []byte{fieldSeparator}) {
 		for len(rest) > 0 {
-			end := min(pieceBytes, len(rest))
+			end := min(partialChunkBytes, len(rest))
 			for end < len(rest) && rest[end] != elementSeparator {
 				end++
 			}
@@ -89,125 +99,127 @@ func (a *Aggregate) appendPieces(dst, prefix, states []byte) []byte {
 	return dst
 }
 
-// splitPartial checks a partial, which has no newline.
+// splitPartial verifies the checksum of a partial, given without its newline, and returns its KEY and the rest.
 func (a *Aggregate) splitPartial(line []byte) (key, states []byte, err error) {
 	end, tab := len(line)-checksumBytes, bytes.IndexByte(line, '\t')
 	if tab < 0 || tab >= end || !bytes.Equal(a.appendChecksum(make([]byte, 0, checksumBytes), line[:end]), line[end:]) {
-		return nil, nil, errDamaged
+		return nil, nil, errCorruptState
 	}
 	return line[:tab], line[tab+1 : end], nil
 }
 
-func (t *table) appendStates(dst []byte, row []cell, withItems bool) []byte {
+// appendStates appends the STATES of a row. Unless withItems is set, the states of distinct and collect are left empty.
+func (t *groupTable) appendStates(dst []byte, row []stateCell, withItems bool) []byte {
 	for i := range row {
 		switch c, f := &row[i], t.columns[i].function; {
 		case c.count == 0, f.hasItems() && !withItems:
 		case f.hasElements():
 			dst = t.appendElements(dst, c, f)
-		case f == count:
+		case f == funcCount:
 			dst = strconv.AppendInt(dst, c.count, 10)
-		case f == mean:
-			dst = strconv.AppendInt(append(t.number(c).append(dst), '/'), c.count, 10)
+		case f == funcMean:
+			dst = strconv.AppendInt(append(t.number(c).appendCanonical(dst), '/'), c.count, 10)
 		case c.kind == textCell:
 			dst = append(dst, t.text(c)...)
 		default:
-			dst = t.number(c).append(dst)
+			dst = t.number(c).appendCanonical(dst)
 		}
-		dst = append(dst, separator)
+		dst = append(dst, fieldSeparator)
 	}
 	return dst
 }
 
-// appendElements appends the list or the items of a cell that is not empty.
-func (t *table) appendElements(dst []byte, c *cell, f function) []byte {
+// appendElements appends the elements of a non-empty cell.
+func (t *groupTable) appendElements(dst []byte, c *stateCell, f aggregateFunc) []byte {
 	switch {
 	case f.hasItems():
-		for _, item := range slices.Backward(t.itemsOf(c)) { // All releases make the same partials of a record.
-			text, n := t.item(item), item.size
-			if f == distinct {
+		// The order is fixed for compatibility: all releases must produce the same partials for a record.
+		for _, item := range slices.Backward(t.itemsOf(c)) {
+			text, n := t.itemText(item), item.size
+			if f == funcDistinct {
 				n = 1
 			}
 			for range n {
 				dst = append(append(dst, text...), elementSeparator)
 			}
 		}
-	case f == quantile:
+	case f == funcQuantile:
 		for _, e := range t.list(c) {
-			dst = append(strconv.AppendInt(dst, e.at, 10), '/')
+			dst = append(strconv.AppendInt(dst, e.ref, 10), '/')
 			dst = append(strconv.AppendInt(dst, e.size, 10), elementSeparator)
 		}
 	default:
 		for _, e := range t.list(c) {
-			dst = append(append(dst, t.pair(e)...), elementSeparator)
+			dst = append(append(dst, t.pairText(e)...), elementSeparator)
 		}
 	}
 	return dst[:len(dst)-1]
 }
 
-// mergeStates adds what appendStates wrote to a row.
-func (t *table) mergeStates(row []cell, states []byte) error {
+// mergeStates decodes the output of appendStates, and merges it into row.
+func (t *groupTable) mergeStates(row []stateCell, states []byte) error {
 	for i := range row {
-		of := &t.columns[i]
+		col := &t.columns[i]
 		for more := true; more; {
-			end := stateEnd(states)
+			end := indexSeparator(states)
 			if end == len(states) {
-				return errDamaged
+				return errCorruptState
 			}
 			more = states[end] == elementSeparator
 			if end > 0 || more {
-				var s state
-				if more && !of.function.hasElements() || !s.parse(of.function, states[:end]) {
-					return errDamaged
+				var s funcState
+				if more && !col.function.hasElements() || !s.parse(col.function, states[:end]) {
+					return errCorruptState
 				}
-				t.merge(&row[i], of, &s)
+				t.merge(&row[i], col, &s)
 			}
 			states = states[end+1:]
 		}
 	}
 	if len(states) > 0 {
-		return errDamaged
+		return errCorruptState
 	}
 	return nil
 }
 
-// stateEnd returns the offset of the first separator or elementSeparator, or the length of states. The two differ only in their lowest
-// bit, so it looks at eight bytes at once.
-func stateEnd(states []byte) int {
+// indexSeparator returns the offset of the first fieldSeparator or elementSeparator, or len(states) if there is none.
+// The two differ only in their lowest bit, which allows searching eight bytes at a time.
+func indexSeparator(states []byte) int {
 	const ones = 0x0101010101010101
 	i := 0
 	for ; i+wordBytes <= len(states); i += wordBytes {
-		word := (binary.LittleEndian.Uint64(states[i:]) | ones) ^ (separator * ones)
+		word := (binary.LittleEndian.Uint64(states[i:]) | ones) ^ (fieldSeparator * ones)
 		if zeros := (word - ones) &^ word & (0x80 * ones); zeros != 0 {
 			return i + bits.TrailingZeros64(zeros)/8
 		}
 	}
-	for i < len(states) && states[i]|1 != separator {
+	for i < len(states) && states[i]|1 != fieldSeparator {
 		i++
 	}
 	return i
 }
 
-// parse reads an element, or a state that has none and is not empty.
-func (s *state) parse(f function, text []byte) (ok bool) {
+// parse decodes into s either one element or, for a function without elements, a non-empty state.
+func (s *funcState) parse(f aggregateFunc, text []byte) (ok bool) {
 	s.count = 1
 	if f.hasItems() || f.hasPairs() {
 		s.text = text
 		return len(text) > 0 && (f.hasItems() || bytes.IndexByte(text, pairSeparator) > 0)
 	}
-	if f == count || f == mean || f == quantile {
+	if f == funcCount || f == funcMean || f == funcQuantile {
 		slash := bytes.LastIndexByte(text, '/')
-		n, ok := parseDecimal(text[slash+1:], sumDigitsMax)
-		if s.count = n.small; !ok || n.scale > 0 || n.small <= 0 || (slash < 0) != (f == count) {
+		n, ok := parseDecimal(text[slash+1:], maxSumDigits)
+		if s.count = n.small; !ok || n.scale > 0 || n.small <= 0 || (slash < 0) != (f == funcCount) {
 			return false
 		}
-		if f == count {
+		if f == funcCount {
 			return true
 		}
 		text = text[:slash]
-	} else if f != sum && isString(text) {
+	} else if f != funcSum && isString(text) {
 		s.text = text
 		return true
 	}
-	s.number, ok = parseDecimal(text, sumDigitsMax)
+	s.number, ok = parseDecimal(text, maxSumDigits)
 	return ok
 }

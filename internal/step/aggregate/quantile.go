@@ -8,71 +8,72 @@ import (
 	"github.com/DataDog/sketches-go/ddsketch/mapping"
 )
 
-// The state of a quantile is a DDSketch (Masson, Rim and Lee, 2019): a count for each bucket of a logarithmic scale. Buckets are never
-// collapsed. Their numbers have the order of their values, and 0 has the bucket 0.
+// The state of a quantile is a DDSketch (Masson, Rim and Lee, 2019): a histogram with logarithmically sized buckets.
+// Buckets are never collapsed. Bucket numbers are ordered like the values in them, and the value 0 has bucket 0.
 const (
-	// bucketAccuracy is half the relative width of a bucket, so any two numbers in one are less than 1 % apart.
+	// bucketAccuracy is half the relative width of a bucket, so two numbers in one bucket differ by less than 1%.
 	bucketAccuracy = 0.0049
-	// magnitudeMax and its inverse bound the size of the values.
-	magnitudeMax = 1e300
-	// bucketOfOne leaves room for the buckets down to 1 / magnitudeMax.
+	// maxMagnitude and its reciprocal bound the absolute value of non-zero inputs.
+	maxMagnitude = 1e300
+	// bucketOfOne is the bucket of the value 1. It is large enough that the bucket of 1 / maxMagnitude is positive.
 	bucketOfOne = 71_000
 )
 
-var buckets, _ = mapping.NewLogarithmicMapping(bucketAccuracy) // It accepts any accuracy between 0 and 1.
+var bucketMapping, _ = mapping.NewLogarithmicMapping(bucketAccuracy) // cannot fail for an accuracy between 0 and 1
 
-// bucketOf returns the bucket of a number, and whether it has one.
+// bucketOf returns the bucket of a number. It reports false if the magnitude is out of range.
 func bucketOf(d decimal) (int64, bool) {
 	var f float64
 	switch {
 	case d.large == nil && d.small == 0:
 		return 0, true
-	case d.large == nil && d.scale < len(powers):
-		f = float64(d.small) / float64(powers[d.scale])
+	case d.large == nil && d.scale < len(powersOfTen):
+		f = float64(d.small) / float64(powersOfTen[d.scale])
 	default:
-		f, _ = strconv.ParseFloat(string(d.append(nil)), 64) // Out of range, it is 0 or infinite.
+		f, _ = strconv.ParseFloat(string(d.appendCanonical(nil)), 64) // yields 0 or infinity if out of range
 	}
-	size := math.Abs(f)
-	if size < 1/magnitudeMax || size > magnitudeMax {
+	magnitude := math.Abs(f)
+	if magnitude < 1/maxMagnitude || magnitude > maxMagnitude {
 		return 0, false
 	}
-	bucket := int64(buckets.Index(size) + bucketOfOne)
+	bucket := int64(bucketMapping.Index(magnitude) + bucketOfOne)
 	if f < 0 {
 		return -bucket, true
 	}
 	return bucket, true
 }
 
-// appendQuantile appends the least value that a share q of the n values does not exceed, as percentile_disc does in SQL.
-func appendQuantile(dst []byte, sketch []element, n int64, q decimal) []byte {
+// appendQuantile appends the smallest value that is greater than or equal to a fraction q of the n values in the
+// sketch, like percentile_disc in SQL.
+func appendQuantile(dst []byte, sketch []listElement, n int64, q decimal) []byte {
 	high, low := bits.Mul64(uint64(n), uint64(q.small))
-	place, remainder := bits.Div64(high, low, uint64(powers[q.scale]))
+	rank, remainder := bits.Div64(high, low, uint64(powersOfTen[q.scale]))
 	if remainder > 0 {
-		place++
+		rank++
 	}
-	for len(sketch) > 1 && place > uint64(sketch[0].size) {
-		place -= uint64(sketch[0].size)
+	for len(sketch) > 1 && rank > uint64(sketch[0].size) {
+		rank -= uint64(sketch[0].size)
 		sketch = sketch[1:]
 	}
-	return appendBucket(dst, sketch[0].at)
+	return appendBucketValue(dst, sketch[0].ref)
 }
 
-// appendBucket appends the number with the fewest digits in a bucket. So round values come out as they went in, and the last bits of
-// math.Exp, which differ between processors, do not show.
-func appendBucket(dst []byte, bucket int64) []byte {
+// appendBucketValue appends the number with the fewest digits in a bucket. Round inputs are therefore reproduced
+// exactly, and the low bits of math.Exp, which differ between processors, do not affect the output.
+func appendBucketValue(dst []byte, bucket int64) []byte {
 	if bucket == 0 {
 		return append(dst, '0')
 	}
 	if bucket < 0 {
 		dst, bucket = append(dst, '-'), -bucket
 	}
-	const digitsEnough = 4
+	const maxSignificantDigits = 4
 	index := int(bucket - bucketOfOne)
-	middle := buckets.Value(index)
+	middle := bucketMapping.Value(index)
 	var buffer [16]byte
-	for digits := 2; ; digits++ { // A bucket has at most one number of two digits, or fewer.
+	for digits := 2; ; digits++ { // A bucket contains at most one number with two digits or fewer.
 		f, _ := strconv.ParseFloat(string(strconv.AppendFloat(buffer[:0], middle, 'e', digits-1, 64)), 64)
-		if digits == digitsEnough || buckets.Index(f) == index {
+		if digits == maxSignificantDigits || bucketMapping.Index(f) == index {
 			return appendFloat(dst, f)
 		}
 	}

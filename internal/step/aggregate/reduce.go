@@ -10,60 +10,72 @@ import (
 )
 
 const (
-	// tableBytesMax is the size at which Reduce spills its table, in bytes. The garbage collector lets a heap grow to twice
-	// what is live, and a whole process is to stay below 150 MiB.
-	tableBytesMax = 24 << 20
-	// fanInMax is the most runs that are merged at once. With it, some 10 million groups are written to disk only once.
-	fanInMax = 128
-	// sampleGroups is the size at which the first table shows whether keys repeat. It is several times the lines of a block, since the
-	// partials of one block never do.
-	sampleGroups = 1 << 15
-	// bufferBytes is the buffer of each file and stream.
-	bufferBytes = 64 << 10
-	// stepsPerCheck is how many partials or groups pass between two looks at the context.
-	stepsPerCheck = 1024
+	// maxTableBytes is the size at which Reduce spills its hash table to disk. The garbage collector lets the heap grow
+	// to twice the live data, and the entire process should stay below 150 MiB.
+	maxTableBytes = 24 << 20
+	// maxFanIn is the most sorted runs that are merged in one pass. With this value, up to about 10 million groups are
+	// written to disk only once.
+	maxFanIn = 128
+	// defaultSampleGroups is the number of groups at which the first table is checked for whether keys repeat. It is
+	// several times the number of lines in a block, because keys never repeat among the partials of one block.
+	defaultSampleGroups = 1 << 15
+	// ioBufferBytes is the buffer size for each file and stream.
+	ioBufferBytes = 64 << 10
+	// cancelCheckInterval is the number of partials or groups processed between two checks for cancellation.
+	cancelCheckInterval = 1024
 )
 
-// yield takes groups in the order of their sort keys, each followed by its items (entry.go). It keeps neither slice.
-type yield func(sortKey, states []byte) error
+// yieldFunc receives groups in sort key order: each group's head entry, followed by its item entries (see Entry). It
+// must not retain either slice.
+type yieldFunc func(sortKey, states []byte) error
 
-// Reduce merges partials, and writes a line of JSON for each group, sorted by window and then by key. Without By and
-// Window it writes one row even if there are no partials, as SQL does, so such an aggregate must have only one Reduce.
-// Groups that do not fit in memory go to unlinked files in spillDir; "" is the temporary directory. After an error, what
-// it has written is incomplete. It ends when ctx does, but cannot interrupt a Read or Write that blocks.
+// Reduce is the second phase of an aggregate. It merges partials, the partial results produced by Combiners, and writes
+// one JSON line per group, sorted by window and then by key.
+//
+// Without By and Window, it writes one row even if there are no partials, as SQL does. Such an aggregate must therefore
+// have only one Reduce.
+//
+// Groups that do not fit in memory are spilled to unlinked files in spillDir, or in the default temporary directory if
+// that is empty. After an error, the output is incomplete. Reduce stops when ctx is cancelled, but cannot interrupt a
+// blocked Read or Write.
 func (a *Aggregate) Reduce(ctx context.Context, partials io.Reader, result io.Writer, spillDir string) error {
-	return a.reducer(tableBytesMax, spillDir, fanInMax).reduce(ctx, partials, result)
+	return a.newReducer(maxTableBytes, spillDir, maxFanIn).reduce(ctx, partials, result)
 }
 
-// WindowObserver is told the window of each row: the number of a fixed one and the next number, or the group and the times of a session.
+// WindowObserver is called with the window of each row. For a fixed window, start is the window's number and end is
+// start+1. For a session, it receives the group's key and the session's start and end times.
 type WindowObserver func(group []byte, start, end int64)
 
-// ReduceWindows is Reduce for an aggregate with a window.
-func (a *Aggregate) ReduceWindows(ctx context.Context, partials io.Reader, result io.Writer, spillDir string, seen WindowObserver) error {
-	r := a.reducer(tableBytesMax, spillDir, fanInMax)
-	r.seen = seen
+// ReduceWindows is Reduce for a windowed aggregate. It calls observe for each row.
+func (a *Aggregate) ReduceWindows(ctx context.Context, partials io.Reader, result io.Writer, spillDir string, observe WindowObserver) error {
+	r := a.newReducer(maxTableBytes, spillDir, maxFanIn)
+	r.observeWindow = observe
 	return r.reduce(ctx, partials, result)
 }
 
-// reducer merges groups, and sorts them.
+// reducer merges and sorts groups with bounded memory, by an external merge sort:
+//
+//  1. Partials are merged in memory, in a hash table or, if few keys repeat, in a sortBuffer.
+//  2. Whenever that is full, its groups are written to disk as a sorted run.
+//  3. At the end of the input, the runs are merged, and each group becomes a row.
 type reducer struct {
-	aggregate     *Aggregate
-	tableBytesMax int
-	sampleGroups  int
-	spill         spill
-	seen          WindowObserver // may be nil
+	aggregate      *Aggregate
+	spillThreshold int // in bytes
+	sampleGroups   int
+	spill          spillStore
+	observeWindow  WindowObserver // may be nil
 
-	table  *table // by sort key
-	pile   *pile  // takes the place of the table while few keys repeat; else nil
-	heads  int    // that were added since the last spill
-	sorter sorter
-	key    []byte
+	table           *groupTable // keyed by sort key
+	sortBuffer      *sortBuffer // replaces the table while few keys repeat; otherwise nil
+	addedSinceSpill int         // number of calls of addHead since the last spill
+	sorter          radixSorter
+	keyBuf          []byte
 }
 
-func (a *Aggregate) reducer(tableBytesMax int, spillDir string, fanIn int) *reducer {
+func (a *Aggregate) newReducer(spillThreshold int, spillDir string, fanIn int) *reducer {
 	return &reducer{
-		aggregate: a, tableBytesMax: tableBytesMax, sampleGroups: sampleGroups, table: newTable(a.into),
-		spill: spill{dir: spillDir, fanIn: fanIn, columns: a.into},
+		aggregate: a, spillThreshold: spillThreshold, sampleGroups: defaultSampleGroups, table: newTable(a.into),
+		spill: spillStore{dir: spillDir, fanIn: fanIn, columns: a.into},
 	}
 }
 
@@ -71,14 +83,14 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 	defer r.spill.close()
 	a := r.aggregate
 	if len(a.by) == 0 && a.grid == nil {
-		r.table.find(nil)
+		r.table.findOrAdd(nil)
 	}
-	if err := r.read(ctx, partials); err != nil {
+	if err := r.readPartials(ctx, partials); err != nil {
 		return err
 	}
 	if g := a.grid; g != nil && (g.Panes > 1 || g.gap > 0) {
-		windows := a.reducer(r.tableBytesMax, r.spill.dir, r.spill.fanIn)
-		windows.seen = r.seen
+		windows := a.newReducer(r.spillThreshold, r.spill.dir, r.spill.fanIn)
+		windows.observeWindow = r.observeWindow
 		defer windows.spill.close()
 		add := windows.addOverlapping
 		if g.gap > 0 {
@@ -87,27 +99,27 @@ func (r *reducer) reduce(ctx context.Context, partials io.Reader, result io.Writ
 		if err := add(ctx, r); err != nil {
 			return err
 		}
-		return windows.print(ctx, result)
+		return windows.writeRows(ctx, result)
 	}
-	return r.print(ctx, result)
+	return r.writeRows(ctx, result)
 }
 
-// read merges all partials into the table, and spills it whenever it is full.
-func (r *reducer) read(ctx context.Context, partials io.Reader) error {
+// readPartials merges all partials into memory, and spills whenever that is full.
+func (r *reducer) readPartials(ctx context.Context, partials io.Reader) error {
 	lines := bufio.NewScanner(partials)
-	lines.Buffer(make([]byte, bufferBytes), r.aggregate.partialBytesMax())
+	lines.Buffer(make([]byte, ioBufferBytes), r.aggregate.maxPartialBytes())
 	var sortKey []byte
 	n := 1
 	for ; lines.Scan(); n++ {
-		if n%stepsPerCheck == 0 && ctx.Err() != nil {
+		if n%cancelCheckInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if len(lines.Bytes()) == 0 {
 			continue
 		}
 		var err error
-		if sortKey, err = r.merge(sortKey[:0], lines.Bytes()); err != nil {
-			if lines.Err() != nil { // which has cut the line short
+		if sortKey, err = r.mergePartial(sortKey[:0], lines.Bytes()); err != nil {
+			if lines.Err() != nil { // a read error has truncated the line; report that instead
 				break
 			}
 			return fmt.Errorf("read partial result %d: %w", n, err)
@@ -118,7 +130,7 @@ func (r *reducer) read(ctx context.Context, partials io.Reader) error {
 	}
 	err := lines.Err()
 	if errors.Is(err, bufio.ErrTooLong) {
-		err = errDamaged
+		err = errCorruptState
 	}
 	if err != nil {
 		return fmt.Errorf("read partial result %d: %w", n, err)
@@ -126,8 +138,8 @@ func (r *reducer) read(ctx context.Context, partials io.Reader) error {
 	return context.Cause(ctx)
 }
 
-// merge merges a partial into the table. It builds the sort key in buffer, and returns it for reuse.
-func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
+// mergePartial merges one partial into memory. It builds the sort key in buffer, and returns that for reuse.
+func (r *reducer) mergePartial(buffer, partial []byte) ([]byte, error) {
 	key, states, err := r.aggregate.splitPartial(partial)
 	if err != nil {
 		return nil, err
@@ -135,10 +147,10 @@ func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
 	g := r.aggregate.grid
 	var pane int64
 	if g != nil {
-		text, rest, _ := cutByte(states, separator)
+		text, rest, _ := cutByte(states, fieldSeparator)
 		number, ok := parseInteger(text)
 		if !ok {
-			return nil, errDamaged
+			return nil, errCorruptState
 		}
 		pane, states = number, rest
 	}
@@ -147,62 +159,66 @@ func (r *reducer) merge(buffer, partial []byte) ([]byte, error) {
 	}
 	sortKey, ok := appendSortKey(buffer, key, len(r.aggregate.by))
 	if !ok {
-		return nil, errDamaged
+		return nil, errCorruptState
 	}
-	if g != nil && g.gap > 0 { // Sessions are found in the adjacent panes of one group.
+	if g != nil && g.gap > 0 { // The pane goes last, because a session consists of adjacent panes of one group.
 		sortKey = appendPane(sortKey, pane)
 	}
 	return sortKey, r.addHead(sortKey, states)
 }
 
+// addHead merges the encoded states of a group into the table, or appends them to the sort buffer.
 func (r *reducer) addHead(sortKey, states []byte) error {
-	r.heads++
-	if r.pile != nil {
-		r.pile.add(sortKey, states)
+	r.addedSinceSpill++
+	if r.sortBuffer != nil {
+		r.sortBuffer.add(sortKey, states)
 		return nil
 	}
-	return r.table.mergeStates(r.table.find(sortKey), states)
+	return r.table.mergeStates(r.table.findOrAdd(sortKey), states)
 }
 
+// spillIfFull writes a sorted run if memory is full. It also writes one early if the first table shows that few keys
+// repeat, in order to switch to a sortBuffer.
 func (r *reducer) spillIfFull(ctx context.Context) error {
 	switch {
-	case r.pile != nil && r.pile.bytes() > min(pileBytesMax, r.tableBytesMax):
-	case r.table.bytes() > r.tableBytesMax:
-	case r.table.groups() == r.sampleGroups && len(r.spill.runs) == 0 && r.suitsPile(r.sampleGroups):
+	case r.sortBuffer != nil && r.sortBuffer.sizeBytes() > min(maxSortBufferBytes, r.spillThreshold):
+	case r.table.sizeBytes() > r.spillThreshold:
+	case r.table.numGroups() == r.sampleGroups && len(r.spill.runs) == 0 && r.shouldUseSortBuffer(r.sampleGroups):
 	default:
 		return nil
 	}
-	return r.spill.add(ctx, r.drainRun)
+	return r.spill.addRun(ctx, r.drainRun)
 }
 
-// suitsPile reports whether a pile is better than a table for heads like those since the last spill, which made that many groups.
-// Items must be spilled one by one, and a pile cannot do that.
-func (r *reducer) suitsPile(groups int) bool {
-	return 2*r.heads < 3*groups && !slices.ContainsFunc(r.aggregate.into, func(c column) bool { return c.function.hasItems() })
+// shouldUseSortBuffer reports whether a sortBuffer would be cheaper than a hash table, given that the input since the
+// last spill had the given number of distinct groups. A sortBuffer is never used with distinct or collect, whose values
+// must be spilled one by one.
+func (r *reducer) shouldUseSortBuffer(groups int) bool {
+	return 2*r.addedSinceSpill < 3*groups && !slices.ContainsFunc(r.aggregate.into, func(c column) bool { return c.function.hasItems() })
 }
 
-// drainRun yields what is in memory as a run, and chooses between a table and a pile for the next one.
-func (r *reducer) drainRun(ctx context.Context, yield yield) (err error) {
-	groups := r.table.groups()
-	if r.pile != nil {
-		groups, err = r.pile.drain(ctx, &r.sorter, r.aggregate.NewMerger(), yield)
+// drainRun yields the groups in memory as a sorted run, and chooses between a table and a sortBuffer for the next run.
+func (r *reducer) drainRun(ctx context.Context, yield yieldFunc) (err error) {
+	groups := r.table.numGroups()
+	if r.sortBuffer != nil {
+		groups, err = r.sortBuffer.drain(ctx, &r.sorter, r.aggregate.NewMerger(), yield)
 	} else {
-		err = r.drain(ctx, true, yield)
+		err = r.drainTable(ctx, true, yield)
 	}
-	if !r.suitsPile(groups) {
-		r.pile = nil
-	} else if r.pile == nil {
-		r.pile, r.table = new(pile), newTable(r.aggregate.into)
+	if !r.shouldUseSortBuffer(groups) {
+		r.sortBuffer = nil
+	} else if r.sortBuffer == nil {
+		r.sortBuffer, r.table = new(sortBuffer), newTable(r.aggregate.into)
 	}
-	r.heads = 0
+	r.addedSinceSpill = 0
 	return err
 }
 
-// drain yields the groups of the table, and empties it.
-func (r *reducer) drain(ctx context.Context, sortItems bool, yield yield) error {
+// drainTable yields the groups of the table in key order, and empties it.
+func (r *reducer) drainTable(ctx context.Context, sortItems bool, yield yieldFunc) error {
 	t := r.table
-	for i, e := range r.sorter.sort(t.groups(), t.key) {
-		if i%stepsPerCheck == 0 && ctx.Err() != nil {
+	for i, e := range r.sorter.sort(t.numGroups(), t.key) {
+		if i%cancelCheckInterval == 0 && ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		if err := t.yieldGroup(t.key(e.index), t.row(e.index), sortItems, yield); err != nil {
@@ -213,8 +229,9 @@ func (r *reducer) drain(ctx context.Context, sortItems bool, yield yield) error 
 	return nil
 }
 
-// finish yields the head of each group in the order of their keys, each followed by its items. It is the reducer's last use.
-func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte) error) error {
+// drainAll yields all groups, from memory and from disk, in key order: each head entry followed by its item entries.
+// The reducer must not be used afterwards.
+func (r *reducer) drainAll(ctx context.Context, yield func(key, item, state []byte) error) error {
 	keyBytes := 0
 	split := func(key, state []byte) error {
 		if !isItem(state) {
@@ -223,52 +240,52 @@ func (r *reducer) finish(ctx context.Context, yield func(key, item, state []byte
 		return yield(key[:keyBytes], key[keyBytes:], state)
 	}
 	if len(r.spill.runs) == 0 {
-		defer r.release()
-		return r.drain(ctx, false, split)
+		defer r.releaseMemory()
+		return r.drainTable(ctx, false, split)
 	}
 	defer r.spill.close()
-	if err := r.spill.add(ctx, r.drainRun); err != nil {
+	if err := r.spill.addRun(ctx, r.drainRun); err != nil {
 		return err
 	}
-	r.release()
-	return runAhead(ctx, r.spill.drain, split)
+	r.releaseMemory()
+	return prefetchGroups(ctx, r.spill.drain, split)
 }
 
-// release leaves the memory of the table to what comes next.
-func (r *reducer) release() {
-	r.table, r.pile = nil, nil
-	r.sorter = sorter{}
+// releaseMemory drops the in-memory structures, so that the next stage can use their memory.
+func (r *reducer) releaseMemory() {
+	r.table, r.sortBuffer = nil, nil
+	r.sorter = radixSorter{}
 }
 
-// print writes the row of each group.
-func (r *reducer) print(ctx context.Context, result io.Writer) error {
-	w := bufio.NewWriterSize(result, bufferBytes)
+// writeRows writes the row of each group to result.
+func (r *reducer) writeRows(ctx context.Context, result io.Writer) error {
+	w := bufio.NewWriterSize(result, ioBufferBytes)
 	row := r.aggregate.NewRowBuilder()
 	var current, line []byte
-	begun := false
+	rowStarted := false
 	endRow := func() (err error) {
-		if !begun {
+		if !rowStarted {
 			return nil
 		}
 		window, group := r.aggregate.cutPane(current)
 		switch g := r.aggregate.grid; {
-		case r.seen == nil:
+		case r.observeWindow == nil:
 		case g.gap > 0:
-			r.seen(group, row.heads.row[0].value, row.heads.row[1].value+g.gap)
+			r.observeWindow(group, row.headMerger.row[0].value, row.headMerger.row[1].value+g.gap)
 		default:
-			r.seen(nil, window, window+1)
+			r.observeWindow(nil, window, window+1)
 		}
 		if line, err = row.Append(line[:0], group, window); err == nil {
 			_, err = w.Write(line)
 		}
 		return err
 	}
-	err := r.finish(ctx, func(key, item, state []byte) error {
+	err := r.drainAll(ctx, func(key, item, state []byte) error {
 		if len(item) == 0 {
 			if err := endRow(); err != nil {
 				return err
 			}
-			current, begun = append(current[:0], key...), true
+			current, rowStarted = append(current[:0], key...), true
 		}
 		return row.Add(item, state)
 	})
@@ -281,7 +298,7 @@ func (r *reducer) print(ctx context.Context, result io.Writer) error {
 	return w.Flush()
 }
 
-// partialBytesMax is more than the length of any partial.
-func (a *Aggregate) partialBytesMax() int {
-	return (2+len(a.into))*(valueBytesMax+1) + elementBytesMax
+// maxPartialBytes returns an upper bound on the length of a partial.
+func (a *Aggregate) maxPartialBytes() int {
+	return (2+len(a.into))*(maxValueBytes+1) + maxElementBytes
 }

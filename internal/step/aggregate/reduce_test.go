@@ -15,7 +15,7 @@ import (
 func TestSorterOrdersByBytes(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	pieces := []string{"a", "b", "\x00\x01", "\xff", "\x80", "a long common part"}
-	var s sorter
+	var s radixSorter
 	for range 100 {
 		keys := make([][]byte, r.IntN(1<<r.IntN(12)))
 		for i := range keys {
@@ -34,10 +34,10 @@ func TestSorterOrdersByBytes(t *testing.T) {
 	}
 }
 
-// A record that is delivered again may reach a node of another release, which must make the same partials of it.
+// A redelivered record may reach a node of another release, which must produce the same partials for it.
 func TestItemsKeepTheirOrderInPartials(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
-	c := compile(t, "", "d=distinct(.);c=collect(.)").NewCombiner()
+	c := mustCompile(t, "", "d=distinct(.);c=collect(.)").NewCombiner()
 	for range 50 {
 		var lines, firsts, all []string
 		counts, values := make(map[string]int), 1+r.IntN(1<<r.IntN(10))
@@ -55,17 +55,17 @@ func TestItemsKeepTheirOrderInPartials(t *testing.T) {
 			all = append(all, slices.Repeat([]string{line}, counts[line])...)
 		}
 		want := "*\t" + strings.Join(firsts, "\x1e") + "\x1f" + strings.Join(all, "\x1e") + "\x1f"
-		if got := combine(t, c, lines...); !bytes.HasPrefix(got, []byte(want)) {
+		if got := combineLines(t, c, lines...); !bytes.HasPrefix(got, []byte(want)) {
 			t.Fatalf("got %q\nwant %q", got, want)
 		}
 	}
 }
 
-// Among so many long values, some twenty pairs have the same tag.
-func TestItemsWithOneTagAreToldApart(t *testing.T) {
+// With this many long values, about twenty pairs have the same tag.
+func TestItemsWithCollidingTagsStayDistinct(t *testing.T) {
 	const values = 300_000
 	table := newTable(nil)
-	var c cell
+	var c stateCell
 	for i := range values {
 		table.addItem(&c, fmt.Appendf(nil, `"value %d"`, i), 1)
 	}
@@ -74,39 +74,39 @@ func TestItemsWithOneTagAreToldApart(t *testing.T) {
 	}
 }
 
-func TestReducerPilesOnlyWhileKeysAreRare(t *testing.T) {
-	a := compile(t, "k=.", "n=count;m=mean(.)")
+func TestReducerUsesSortBufferOnlyWhileKeysRarelyRepeat(t *testing.T) {
+	a := mustCompile(t, "k=.", "n=count;m=mean(.)")
 	var lines []string
 	var got, want strings.Builder
 	for i := range 20_000 {
 		lines = append(lines, fmt.Sprint(i+1))
 		fmt.Fprintf(&want, `{"k":%d,"n":2,"m":%[1]d}`+"\n", i+1)
 	}
-	rare := combine(t, a.NewCombiner(), lines...)
-	repeated := bytes.Repeat(combine(t, a.NewCombiner(), "0"), 10_000)
-	r := a.reducer(200_000, t.TempDir(), 4)
+	rare := combineLines(t, a.NewCombiner(), lines...)
+	repeated := bytes.Repeat(combineLines(t, a.NewCombiner(), "0"), 10_000)
+	r := a.newReducer(200_000, t.TempDir(), 4)
 	r.sampleGroups = 100
-	var piled []bool
-	look := readerFunc(func() { piled = append(piled, r.pile != nil) })
-	partials := io.MultiReader(bytes.NewReader(rare), look, bytes.NewReader(repeated), look, bytes.NewReader(rare), look)
+	var usedSortBuffer []bool
+	probe := readerFunc(func() { usedSortBuffer = append(usedSortBuffer, r.sortBuffer != nil) })
+	partials := io.MultiReader(bytes.NewReader(rare), probe, bytes.NewReader(repeated), probe, bytes.NewReader(rare), probe)
 	if err := r.reduce(t.Context(), partials, &got); err != nil || got.String() != `{"k":0,"n":10000,"m":0}`+"\n"+want.String() {
 		t.Errorf("got %.200s, %v", &got, err)
 	}
-	if !slices.Equal(piled, []bool{true, false, true}) {
-		t.Errorf("it had a pile: %v", piled)
+	if !slices.Equal(usedSortBuffer, []bool{true, false, true}) {
+		t.Errorf("it had a pile: %v", usedSortBuffer)
 	}
 }
 
-func TestRunAheadEndsItsSourceAfterAnError(t *testing.T) {
+func TestPrefetchStopsProducerAfterError(t *testing.T) {
 	ended := false
-	endless := func(_ context.Context, y yield) (err error) {
+	endless := func(_ context.Context, y yieldFunc) (err error) {
 		for err == nil {
 			err = y([]byte("key"), []byte("states"))
 		}
 		ended = true
 		return err
 	}
-	err := runAhead(t.Context(), endless, func(_, _ []byte) error { return io.ErrShortWrite })
+	err := prefetchGroups(t.Context(), endless, func(_, _ []byte) error { return io.ErrShortWrite })
 	if !errors.Is(err, io.ErrShortWrite) || !ended {
 		t.Errorf("got %v, and the source has ended: %v", err, ended)
 	}

@@ -9,132 +9,138 @@ import (
 	"weir/internal/exitcode"
 )
 
-// arrayBytesMax is the longest array of collect or top, as JSON. A row is in memory as a whole.
-const arrayBytesMax = 16 << 20
+// maxArrayBytes limits the JSON size of the array that collect or top produces, because a row is built in memory.
+const maxArrayBytes = 16 << 20
 
-// LimitError says that a group has too much for a row. Other groups are not affected.
+// LimitError reports that the row of a group exceeds a size limit. Other groups are not affected.
 type LimitError struct {
 	group  string // the start of the row, as JSON
-	excess string
+	excess string // describes the limit that was exceeded
 }
 
 func (e *LimitError) Error() string { return fmt.Sprintf("the group %.200s has %s", e.group, e.excess) }
 
-// ExitCode says that the input is at fault.
+// ExitCode returns the exit status for bad input data.
 func (e *LimitError) ExitCode() int { return exitcode.Data }
 
-// RowBuilder makes the row of one group after the other. It is for one goroutine.
+// RowBuilder turns the entries of a group into its output row, a JSON line. Call Add for each entry of the group and
+// then Append, and repeat for the next group. A group has one head entry per pane (time slice), with the state of most
+// functions, and an item entry for each value of distinct and collect.
+//
+// A RowBuilder is not safe for concurrent use.
 type RowBuilder struct {
-	aggregate *Aggregate
-	heads     *Merger
-	bags      []bag  // by column
-	last      []byte // the last Item of a distinct
+	aggregate        *Aggregate
+	headMerger       *Merger
+	items            []columnItems // indexed by column
+	lastDistinctItem []byte        // the previous Item of a distinct column, to skip duplicates
 
-	// The states of count, sum, min and max are their results. A row that has only these, and one head, is printed without parsing.
-	literal bool
-	sole    []byte // that head
-	added   int    // heads
+	// statesAreResults is set if all functions are count, sum, min or max, whose encoded state is also their result. If
+	// such a row has only one head entry, it is printed without parsing.
+	statesAreResults bool
+	firstHead        []byte // the state of that head entry
+	numHeads         int    // head entries added for the current row
 
-	window int64
-	bounds []byte // of that window, as a row begins
-	ranks  []byte
+	window        int64
+	bounds        []byte // the cached JSON for the bounds of window, with which a row starts
+	collationKeys []byte
 }
 
-// bag has the items of one column.
-type bag struct {
-	size   int64 // for distinct the number of values, and for collect their bytes with a comma each
+// columnItems accumulates the item entries of one column.
+type columnItems struct {
+	size   int64 // for distinct, the number of values; for collect, their total bytes, including a comma each
 	texts  []byte
-	values []collected
+	values []collectedValue
 }
 
-// collected is a value of collect.
-type collected struct {
-	from, to         int32 // in bag.texts
-	rankFrom, rankTo int32 // in RowBuilder.ranks
-	count            int32
+// collectedValue is one value of collect, with its number of occurrences.
+type collectedValue struct {
+	from, to       int32 // offsets in columnItems.texts
+	keyFrom, keyTo int32 // offsets in RowBuilder.collationKeys
+	count          int32
 }
 
-// NewRowBuilder returns an empty Row.
+// NewRowBuilder returns an empty RowBuilder.
 func (a *Aggregate) NewRowBuilder() *RowBuilder {
-	computed := slices.ContainsFunc(a.into, func(c column) bool { return c.function > maximum || c.filter == lineTime })
-	return &RowBuilder{aggregate: a, literal: !computed, heads: a.NewMerger(), bags: make([]bag, len(a.into))}
+	computed := slices.ContainsFunc(a.into, func(c column) bool { return c.function > funcMax || c.filterIndex == eventTimeFilter })
+	return &RowBuilder{aggregate: a, statesAreResults: !computed, headMerger: a.NewMerger(), items: make([]columnItems, len(a.into))}
 }
 
-// Add adds an entry of the group, from any pane of the window. Equal items must follow each other.
+// Add adds an entry of the current group, from any pane of the window. Equal items must be added consecutively.
 func (r *RowBuilder) Add(item, state []byte) error {
 	if len(item) == 0 {
 		return r.addHead(state)
 	}
-	column, s, err := r.aggregate.readItem(item, state)
+	column, s, err := r.aggregate.decodeItem(item, state)
 	if err != nil {
 		return err
 	}
-	b := &r.bags[column]
-	if r.aggregate.into[column].function == distinct {
-		if !bytes.Equal(item, r.last) {
-			r.last = append(r.last[:0], item...)
+	b := &r.items[column]
+	if r.aggregate.into[column].function == funcDistinct {
+		if !bytes.Equal(item, r.lastDistinctItem) {
+			r.lastDistinctItem = append(r.lastDistinctItem[:0], item...)
 			b.size++
 		}
 		return nil
 	}
-	b.size += min(s.count, arrayBytesMax) * int64(len(s.text)+1)
-	if b.size < arrayBytesMax {
+	b.size += min(s.count, maxArrayBytes) * int64(len(s.text)+1)
+	if b.size < maxArrayBytes {
 		from := len(b.texts)
 		b.texts = append(b.texts, s.text...)
-		b.values = append(b.values, collected{from: int32(from), to: int32(len(b.texts)), count: int32(s.count)})
+		b.values = append(b.values, collectedValue{from: int32(from), to: int32(len(b.texts)), count: int32(s.count)})
 	}
 	return nil
 }
 
 func (r *RowBuilder) addHead(state []byte) error {
-	r.added++
-	if r.literal && r.added == 1 {
-		r.sole = append(r.sole[:0], state...)
+	r.numHeads++
+	if r.statesAreResults && r.numHeads == 1 {
+		r.firstHead = append(r.firstHead[:0], state...)
 		return nil
 	}
-	if r.literal && r.added == 2 {
-		if err := r.heads.add(r.sole); err != nil {
+	if r.statesAreResults && r.numHeads == 2 {
+		if err := r.headMerger.addHead(r.firstHead); err != nil {
 			return err
 		}
 	}
-	return r.heads.add(state)
+	return r.headMerger.addHead(state)
 }
 
-// Append appends the row as a line of JSON, and empties r. Sessions need no number of a window. The only error is a *LimitError, with
-// which the row has just its window and its group.
+// Append appends the row to dst as a JSON line, and resets r. window is the window's number, which is ignored for
+// sessions. The only possible error is a *LimitError, in which case the line has only the window and the group key.
 func (r *RowBuilder) Append(dst, group []byte, window int64) ([]byte, error) {
 	defer r.reset()
 	a, start := r.aggregate, len(dst)
 	dst = r.appendBounds(dst, window)
 	for i := range a.by {
-		dst, group = cutSortKey(append(dst, a.by[i].prefix...), group)
+		dst, group = decodeSortKeyValue(append(dst, a.by[i].jsonPrefix...), group)
 	}
-	groupEnd, sole := len(dst), r.sole
+	groupEnd, firstHead := len(dst), r.firstHead
 	for i := range a.into {
 		c := &a.into[i]
-		if c.function == collect && r.bags[i].size >= arrayBytesMax {
-			return refuse(dst[:groupEnd], start, fmt.Sprintf(
-				"more than %d MiB in %s, which is the limit of collect: add a field to by, or use top", arrayBytesMax>>20, c.Name))
+		if c.function == funcCollect && r.items[i].size >= maxArrayBytes {
+			return truncateRow(dst[:groupEnd], start, fmt.Sprintf(
+				"more than %d MiB in %s, which is the limit of collect: add a field to by, or use top", maxArrayBytes>>20, c.Name))
 		}
 		var text []byte
-		if r.literal && r.added == 1 {
-			text, sole, _ = cutByte(sole, separator)
+		if r.statesAreResults && r.numHeads == 1 {
+			text, firstHead, _ = cutByte(firstHead, fieldSeparator)
 		}
 		if len(text) > 0 {
-			dst = append(append(dst, c.prefix...), text...)
-		} else if c.filter != lineTime {
-			dst = r.appendResult(append(dst, c.prefix...), i)
+			dst = append(append(dst, c.jsonPrefix...), text...)
+		} else if c.filterIndex != eventTimeFilter {
+			dst = r.appendResult(append(dst, c.jsonPrefix...), i)
 		}
 	}
 	dst = append(dst, '}')
-	if size := len(dst) - start; a.recordMax > 0 && size > a.recordMax {
-		return refuse(dst[:groupEnd], start, fmt.Sprintf("a row of %d bytes, and a record has at most %d: raise record-max", size, a.recordMax))
+	if size := len(dst) - start; a.maxRowBytes > 0 && size > a.maxRowBytes {
+		return truncateRow(dst[:groupEnd], start, fmt.Sprintf("a row of %d bytes, and a record has at most %d: raise record-max", size, a.maxRowBytes))
 	}
 	return append(dst, '\n'), nil
 }
 
-// refuse ends the row that begins at start after its group.
-func refuse(dst []byte, start int, excess string) ([]byte, error) {
+// truncateRow closes a row that exceeds a limit, and returns its *LimitError. The row starts at dst[start], and dst
+// must end after its group key.
+func truncateRow(dst []byte, start int, excess string) ([]byte, error) {
 	if len(dst) == start {
 		dst = append(dst, '{')
 	}
@@ -143,14 +149,14 @@ func refuse(dst []byte, start int, excess string) ([]byte, error) {
 }
 
 func (r *RowBuilder) reset() {
-	if !r.literal || r.added > 1 {
-		r.heads.reset()
+	if !r.statesAreResults || r.numHeads > 1 {
+		r.headMerger.reset()
 	}
-	r.added = 0
-	r.last = r.last[:0]
-	for i := range r.bags {
-		if b := &r.bags[i]; b.size > 0 {
-			*b = bag{texts: b.texts[:0], values: b.values[:0]}
+	r.numHeads = 0
+	r.lastDistinctItem = r.lastDistinctItem[:0]
+	for i := range r.items {
+		if b := &r.items[i]; b.size > 0 {
+			*b = columnItems{texts: b.texts[:0], values: b.values[:0]}
 		}
 	}
 }
@@ -159,7 +165,7 @@ func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
 	switch g := r.aggregate.grid; {
 	case g == nil:
 	case g.gap > 0:
-		return g.appendBounds(dst, r.heads.row[0].value, r.heads.row[1].value+g.gap)
+		return g.appendBounds(dst, r.headMerger.row[0].value, r.headMerger.row[1].value+g.gap)
 	case r.bounds == nil || window != r.window:
 		r.window = window
 		r.bounds = g.appendBounds(r.bounds[:0], g.PaneStart(window), g.PaneStart(window+g.Panes))
@@ -169,48 +175,49 @@ func (r *RowBuilder) appendBounds(dst []byte, window int64) []byte {
 
 // appendResult appends the value of column i.
 func (r *RowBuilder) appendResult(dst []byte, i int) []byte {
-	t, c := r.heads.table, &r.heads.row[i]
+	t, c := r.headMerger.table, &r.headMerger.row[i]
 	switch f := t.columns[i].function; {
-	case f == count:
+	case f == funcCount:
 		return strconv.AppendInt(dst, c.count, 10)
-	case f == distinct:
-		return strconv.AppendInt(dst, r.bags[i].size, 10)
-	case f == collect:
-		return r.appendCollected(dst, &r.bags[i])
-	case f == top:
+	case f == funcDistinct:
+		return strconv.AppendInt(dst, r.items[i].size, 10)
+	case f == funcCollect:
+		return r.appendCollected(dst, &r.items[i])
+	case f == funcTop:
 		dst = append(dst, '[')
 		for _, e := range t.list(c) {
-			_, value := cutPair(t.pair(e))
+			_, value := splitPair(t.pairText(e))
 			dst = append(append(dst, value...), ',')
 		}
 		return closeArray(dst)
 	case c.count == 0:
 		return append(dst, "null"...)
-	case f == minBy || f == maxBy:
-		_, value := cutPair(t.pair(t.list(c)[0]))
+	case f == funcMinBy || f == funcMaxBy:
+		_, value := splitPair(t.pairText(t.list(c)[0]))
 		return append(dst, value...)
-	case f == quantile:
-		return appendQuantile(dst, t.list(c), c.count, t.columns[i].share)
-	case f == mean:
+	case f == funcQuantile:
+		return appendQuantile(dst, t.list(c), c.count, t.columns[i].quantileFraction)
+	case f == funcMean:
 		return t.appendMean(dst, t.number(c), c.count)
 	case c.kind == textCell:
 		return append(dst, t.text(c)...)
 	}
-	return t.number(c).append(dst)
+	return t.number(c).appendCanonical(dst)
 }
 
-// appendCollected appends the values as jq sorts them. Equal ones are in the order of their spellings.
-func (r *RowBuilder) appendCollected(dst []byte, b *bag) []byte {
+// appendCollected appends the values of collect as an array, in jq's sort order. Equal values, such as 1 and 1.0, are
+// ordered by their text.
+func (r *RowBuilder) appendCollected(dst []byte, b *columnItems) []byte {
 	if len(b.values) > 1 {
-		r.ranks = r.ranks[:0]
+		r.collationKeys = r.collationKeys[:0]
 		for i := range b.values {
 			v := &b.values[i]
-			v.rankFrom = int32(len(r.ranks))
-			r.ranks = r.heads.table.appendRank(r.ranks, b.texts[v.from:v.to])
-			v.rankTo = int32(len(r.ranks))
+			v.keyFrom = int32(len(r.collationKeys))
+			r.collationKeys = r.headMerger.table.appendCollationKey(r.collationKeys, b.texts[v.from:v.to])
+			v.keyTo = int32(len(r.collationKeys))
 		}
-		slices.SortFunc(b.values, func(x, y collected) int {
-			if order := bytes.Compare(r.ranks[x.rankFrom:x.rankTo], r.ranks[y.rankFrom:y.rankTo]); order != 0 {
+		slices.SortFunc(b.values, func(x, y collectedValue) int {
+			if order := bytes.Compare(r.collationKeys[x.keyFrom:x.keyTo], r.collationKeys[y.keyFrom:y.keyTo]); order != 0 {
 				return order
 			}
 			return bytes.Compare(b.texts[x.from:x.to], b.texts[y.from:y.to])
@@ -225,5 +232,5 @@ func (r *RowBuilder) appendCollected(dst []byte, b *bag) []byte {
 	return closeArray(dst)
 }
 
-// closeArray ends an array that has a comma after each value.
+// closeArray closes a JSON array in which every value is followed by a comma.
 func closeArray(dst []byte) []byte { return append(bytes.TrimSuffix(dst, []byte(",")), ']') }

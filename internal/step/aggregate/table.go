@@ -8,87 +8,98 @@ import (
 	"reflect"
 )
 
-// state is what a function has seen of some values. A single value is a state with the count 1.
-type state struct {
-	count  int64   // 0 if it has seen none; exact only for count, mean, quantile and collect
-	number decimal // the sum, the minimum, the maximum, or the bucket of a quantile
-	text   []byte  // in place of number: an item, a pair, or a minimum or maximum that is a string, as canonical JSON
+// funcState is the state of an aggregate function over some values, in the form in which it is merged into a table. A
+// single value is a state with count 1.
+type funcState struct {
+	count  int64   // 0 if there are no values; exact only for count, mean, quantile and collect
+	number decimal // the sum, the minimum, the maximum, or the histogram bucket of a quantile
+	// text replaces number for a value of distinct or collect, for a key-value pair of top, min_by or max_by, and for a
+	// minimum or maximum that is a string, which is canonical JSON.
+	text []byte
 }
 
-// cell is a state in a table. It has no pointer, so the garbage collector does not read tables. See list.go for the
-// value and the size of a list, and of items.
-type cell struct {
+// stateCell stores the state of one column of one group. It contains no pointers, so the garbage collector does not
+// have to scan tables. For a list, value is its offset in groupTable.elements and size is its length (table_lists.go).
+type stateCell struct {
 	count int64
-	value int64 // the coefficient; of a large number, its index in larges; of a text, its offset in texts
+	value int64 // depends on kind
 	size  int32 // the scale of a number, or the length of a text
 	kind  cellKind
 }
 
+// cellKind tells how to interpret stateCell.value.
 type cellKind uint8
 
 const (
-	smallCell cellKind = iota
-	largeCell
-	textCell
-	setCell // Its value is an index in sets.
+	smallCell cellKind = iota // the coefficient of a decimal
+	largeCell                 // an index into groupTable.bigInts
+	textCell                  // an offset into groupTable.texts
+	setCell                   // an index into groupTable.sets
 )
 
-// These are the sizes by which a table estimates its memory, in bytes.
+// Sizes in bytes, from which a table estimates its memory use.
 const (
-	cellBytes  = 24
-	groupBytes = 4 + 2*16 // its end in keys, and its two entries in a sorter
-	slotBytes  = 8
-	largeBytes = 80 // a big.Int, a pointer to it and its spare words, without its digits
+	cellBytes   = 24
+	groupBytes  = 4 + 2*16 // a group's entry in groupTable.ends, and its two entries in a radixSorter
+	slotBytes   = 8
+	bigIntBytes = 80 // a big.Int, a pointer to it and its spare capacity, excluding its digits
 )
 
-// slotsMin is the size of an empty hash table. It is a power of two.
-const slotsMin = 64
+// minSlots is the size of an empty hash table. It must be a power of two.
+const minSlots = 64
 
-// table has a row of cells for each key. Groups are numbered in the order in which they came.
-type table struct {
+// groupTable is the hash table in which both phases of an aggregate accumulate their groups. It maps a group key to a
+// row of cells, one per column. Groups are numbered in insertion order.
+//
+// Keys, cells and variable-sized values are stored in a few large slices, so adding a group rarely allocates, and reset
+// can reuse the memory.
+type groupTable struct {
 	columns []column
 	seed    maphash.Seed
-	salt    uint64   // is the seed of the sets
-	slots   []uint64 // open addressing, at most half full: 32 bits of the hash, then the group's number + 1
+	salt    uint64   // the hash seed of the itemSets
+	slots   []uint64 // open addressing, at most half full; each slot is 32 bits of the hash and the group's number + 1
 	keys    []byte
-	ends    []uint32 // group g has keys[ends[g]:ends[g+1]]
-	cells   []cell
+	ends    []uint32 // the key of group g is keys[ends[g]:ends[g+1]]
+	cells   []stateCell
 
-	texts       []byte
-	larges      []*big.Int
-	largesBytes int
-	elements    []element
-	sets        []itemSet
-	setsBytes   int
-	largestSet  int // the most items that one set has room for
+	// Storage that cells refer to.
+	texts        []byte
+	bigInts      []*big.Int
+	bigIntsBytes int
+	elements     []listElement
+	sets         []itemSet
+	setsBytes    int
+	largestSet   int // the capacity of the largest set, in items
 
-	// These only spare allocations.
+	// Scratch space, to avoid allocations.
 	itemKey, states []byte
-	word            [wordBytes]byte
-	unsorted        []element
-	itemSorter      sorter
+	inlineItemBuf   [wordBytes]byte
+	unsorted        []listElement
+	itemSorter      radixSorter
 	calculator
-	ranker
+	collator
 }
 
-func newTable(columns []column) *table {
-	return &table{columns: columns, seed: maphash.MakeSeed(), salt: rand.Uint64(), slots: make([]uint64, slotsMin), ends: []uint32{0}}
+func newTable(columns []column) *groupTable {
+	return &groupTable{columns: columns, seed: maphash.MakeSeed(), salt: rand.Uint64(), slots: make([]uint64, minSlots), ends: []uint32{0}}
 }
 
-func (t *table) groups() int { return len(t.ends) - 1 }
+func (t *groupTable) numGroups() int { return len(t.ends) - 1 }
 
-func (t *table) key(group int) []byte { return t.keys[t.ends[group]:t.ends[group+1]] }
+func (t *groupTable) key(group int) []byte { return t.keys[t.ends[group]:t.ends[group+1]] }
 
-func (t *table) row(group int) []cell { return t.cells[group*len(t.columns):][:len(t.columns)] }
-
-// bytes estimates the memory in use. A group has two to four slots.
-func (t *table) bytes() int {
-	groups := len(t.keys) + t.groups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
-	return groups + len(t.texts) + t.largesBytes + len(t.elements)*elementBytes + t.setsBytes + t.largestSet*sortedItemBytes
+func (t *groupTable) row(group int) []stateCell {
+	return t.cells[group*len(t.columns):][:len(t.columns)]
 }
 
-// reset empties the table, and keeps its memory.
-func (t *table) reset() {
+// sizeBytes estimates the memory in use. A group has two to four slots, so it assumes three.
+func (t *groupTable) sizeBytes() int {
+	groups := len(t.keys) + t.numGroups()*(groupBytes+3*slotBytes) + len(t.cells)*cellBytes
+	return groups + len(t.texts) + t.bigIntsBytes + len(t.elements)*elementBytes + t.setsBytes + t.largestSet*sortedItemBytes
+}
+
+// reset empties the table but retains its memory.
+func (t *groupTable) reset() {
 	clear(t.slots)
 	t.keys = t.keys[:0]
 	t.ends = t.ends[:1]
@@ -96,18 +107,18 @@ func (t *table) reset() {
 	t.resetValues()
 }
 
-// resetValues forgets all that cells refer to.
-func (t *table) resetValues() {
-	clear(t.larges)
-	t.larges = t.larges[:0]
-	t.largesBytes = 0
+// resetValues discards the storage that cells refer to.
+func (t *groupTable) resetValues() {
+	clear(t.bigInts)
+	t.bigInts = t.bigInts[:0]
+	t.bigIntsBytes = 0
 	t.texts = t.texts[:0]
 	t.elements = t.elements[:0]
 	t.resetSets()
 }
 
-// find returns the row of a key, which it adds if it is new. The row is valid until the next find.
-func (t *table) find(key []byte) []cell {
+// findOrAdd returns the row for key, and adds an empty row if the key is new. The row is valid until the next call.
+func (t *groupTable) findOrAdd(key []byte) []stateCell {
 	hash, mask := maphash.Bytes(t.seed, key)>>32, uint64(len(t.slots)-1)
 	i := hash & mask
 	for ; t.slots[i] != 0; i = (i + 1) & mask {
@@ -115,20 +126,20 @@ func (t *table) find(key []byte) []cell {
 			return t.row(group)
 		}
 	}
-	t.keys = append(withRoom(t.keys, len(key)), key...)
-	t.ends = append(withRoom(t.ends, 1), uint32(len(t.keys)))
-	t.cells = withRoom(t.cells, len(t.columns))
+	t.keys = append(ensureCapacity(t.keys, len(key)), key...)
+	t.ends = append(ensureCapacity(t.ends, 1), uint32(len(t.keys)))
+	t.cells = ensureCapacity(t.cells, len(t.columns))
 	for range t.columns {
-		t.cells = append(t.cells, cell{})
+		t.cells = append(t.cells, stateCell{})
 	}
-	t.slots[i] = hash<<32 | uint64(t.groups())
-	if 2*t.groups() > len(t.slots) {
+	t.slots[i] = hash<<32 | uint64(t.numGroups())
+	if 2*t.numGroups() > len(t.slots) {
 		t.grow()
 	}
-	return t.row(t.groups() - 1)
+	return t.row(t.numGroups() - 1)
 }
 
-func (t *table) grow() {
+func (t *groupTable) grow() {
 	slots := make([]uint64, 2*len(t.slots))
 	mask := uint64(len(slots) - 1)
 	for _, slot := range t.slots {
@@ -143,43 +154,45 @@ func (t *table) grow() {
 	t.slots = slots
 }
 
-// withRoom returns s with room for n more. append would grow a large slice by a quarter, and so copy it five times over.
-func withRoom[T any](s []T, n int) []T {
+// ensureCapacity returns s with capacity for n more elements. It avoids append's growth policy, which enlarges a big
+// slice by only a quarter, and so copies its contents about five times in total.
+func ensureCapacity[T any](s []T, n int) []T {
 	if len(s)+n > cap(s) {
-		return doubled(s, n)
+		return growSlice(s, n)
 	}
 	return s
 }
 
-// doubled returns a copy of s with room for as much again and n more. It does not go far beyond the size of a full table.
-func doubled[T any](s []T, n int) []T {
-	full := tableBytesMax / int(reflect.TypeFor[T]().Size())
-	room := max(min(len(s), full-len(s)), len(s)/4)
-	return append(make([]T, 0, len(s)+room+n), s...)
+// growSlice returns a copy of s with about twice the capacity, plus n. It grows more slowly near maxTableBytes, so that
+// it does not allocate much more than a full table needs.
+func growSlice[T any](s []T, n int) []T {
+	maxLen := maxTableBytes / int(reflect.TypeFor[T]().Size())
+	extra := max(min(len(s), maxLen-len(s)), len(s)/4)
+	return append(make([]T, 0, len(s)+extra+n), s...)
 }
 
-// merge adds s to a cell of a column, and keeps no memory of s. It is commutative and associative.
-func (t *table) merge(c *cell, of *column, s *state) {
-	f := of.function
-	// Most values are small numbers with the scale of their cell.
-	alike := c.kind == smallCell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
+// merge merges s into a cell of column col. It does not retain s. The operation is commutative and associative.
+func (t *groupTable) merge(c *stateCell, col *column, s *funcState) {
+	f := col.function
+	// Fast path: most values fit in an int64 and have the same scale as their cell.
+	sameScale := c.kind == smallCell && s.text == nil && s.number.large == nil && s.number.scale == int(c.size)
 	switch x, y := c.value, s.number.small; {
-	case f == count || s.count == 0:
-	case alike && (f == sum || f == mean) && (x+y > x) == (y > 0):
+	case f == funcCount || s.count == 0:
+	case sameScale && (f == funcSum || f == funcMean) && (x+y > x) == (y > 0):
 		c.value = x + y
-	case alike && f == minimum && c.count > 0:
+	case sameScale && f == funcMin && c.count > 0:
 		c.value = min(x, y)
-	case alike && f == maximum && c.count > 0:
+	case sameScale && f == funcMax && c.count > 0:
 		c.value = max(x, y)
-	case f == sum || f == mean:
+	case f == funcSum || f == funcMean:
 		t.setNumber(c, t.add(t.number(c), s.number))
-	case f == quantile:
+	case f == funcQuantile:
 		t.addToBucket(c, y, s.count)
 	case f.hasItems():
 		t.addItem(c, s.text, s.count)
 	case f.hasPairs():
-		t.addPair(c, of, s.text)
-	case c.count > 0 && (t.order(s, c) < 0) != (f == minimum):
+		t.addPair(c, col, s.text)
+	case c.count > 0 && (t.compareToCell(s, c) < 0) != (f == funcMin):
 	case s.text != nil:
 		t.setText(c, s.text)
 	default:
@@ -188,8 +201,8 @@ func (t *table) merge(c *cell, of *column, s *state) {
 	c.count += s.count
 }
 
-// order compares the value of s with that of c. As in jq, all numbers come before all strings.
-func (t *table) order(s *state, c *cell) int {
+// compareToCell compares the value of s with that of c. As in jq, all numbers sort before all strings.
+func (t *groupTable) compareToCell(s *funcState, c *stateCell) int {
 	switch {
 	case s.text != nil && c.kind == textCell:
 		return compareStrings(s.text, t.text(c))
@@ -201,14 +214,14 @@ func (t *table) order(s *state, c *cell) int {
 	return t.compare(s.number, t.number(c))
 }
 
-func (t *table) number(c *cell) decimal {
+func (t *groupTable) number(c *stateCell) decimal {
 	if c.kind == largeCell {
-		return decimal{large: t.larges[c.value], scale: int(c.size)}
+		return decimal{large: t.bigInts[c.value], scale: int(c.size)}
 	}
 	return decimal{small: c.value, scale: int(c.size)}
 }
 
-func (t *table) setNumber(c *cell, d decimal) {
+func (t *groupTable) setNumber(c *stateCell, d decimal) {
 	c.size = int32(d.scale)
 	if d.large == nil && c.kind != largeCell {
 		c.kind, c.value = smallCell, d.small
@@ -217,31 +230,32 @@ func (t *table) setNumber(c *cell, d decimal) {
 	}
 }
 
-func (t *table) setLarge(c *cell, d decimal) {
+func (t *groupTable) setLarge(c *stateCell, d decimal) {
 	if c.kind != largeCell {
-		c.kind, c.value = largeCell, int64(len(t.larges))
-		t.larges = append(t.larges, new(big.Int))
-		t.largesBytes += largeBytes
+		c.kind, c.value = largeCell, int64(len(t.bigInts))
+		t.bigInts = append(t.bigInts, new(big.Int))
+		t.bigIntsBytes += bigIntBytes
 	}
-	n := t.larges[c.value]
+	n := t.bigInts[c.value]
 	before := cap(n.Bits())
 	if d.large != nil {
 		n.Set(d.large)
 	} else {
 		n.SetInt64(d.small)
 	}
-	t.largesBytes += 8 * (cap(n.Bits()) - before)
+	t.bigIntsBytes += 8 * (cap(n.Bits()) - before)
 }
 
-func (t *table) text(c *cell) []byte { return t.texts[c.value:][:c.size] }
+func (t *groupTable) text(c *stateCell) []byte { return t.texts[c.value:][:c.size] }
 
-// setText overwrites the cell's text if the new one fits. Otherwise the old one is waste until the next reset.
-func (t *table) setText(c *cell, text []byte) {
+// setText overwrites the cell's text in place if the new text fits. Otherwise the old space is wasted until the next
+// reset.
+func (t *groupTable) setText(c *stateCell, text []byte) {
 	if c.kind == textCell && len(text) <= int(c.size) {
 		copy(t.texts[c.value:], text)
 	} else {
 		c.kind, c.value = textCell, int64(len(t.texts))
-		t.texts = append(withRoom(t.texts, len(text)), text...)
+		t.texts = append(ensureCapacity(t.texts, len(text)), text...)
 	}
 	c.size = int32(len(text))
 }

@@ -8,46 +8,51 @@ import (
 	"time"
 )
 
-// Window divides the groups of an aggregate by the times of their lines. It needs Time, and one of Size, Months and Gap.
+// Window makes an aggregate group its lines by event time as well as by key. It describes tumbling windows (Size or
+// Months), overlapping windows (with Step or StepMonths), or sessions (Gap). Time and one of Size, Months and Gap are
+// required.
 type Window struct {
 	Size time.Duration `json:",omitempty"`
-	Step time.Duration `json:",omitempty"` // between the starts of two windows; 0 = Size
-	Gap  time.Duration `json:",omitempty"` // A session ends when its group has had no line for so long.
-	Time string        // a jq filter
-	Zone string        `json:",omitempty"` // by whose clocks windows begin; "" = UTC
+	Step time.Duration `json:",omitempty"` // between the starts of consecutive windows; 0 means Size
+	Gap  time.Duration `json:",omitempty"` // a session ends when its group has had no line for this long
+	Time string        // the jq filter that extracts the event time
+	Zone string        `json:",omitempty"` // the time zone to which windows are aligned; empty means UTC
 
 	// Weeks aligns the windows to Mondays. Otherwise they are aligned to 1970-01-01, which was a Thursday.
 	Weeks bool `json:",omitempty"`
-	// Months takes the place of Size, and StepMonths that of Step, for months of the calendar. They are aligned to January 1970.
+	// Months and StepMonths replace Size and Step for calendar months. They are aligned to January 1970.
 	Months     int `json:",omitempty"`
 	StepMonths int `json:",omitempty"`
 
-	// These matter only if the input does not end.
-	Late    time.Duration `json:",omitempty"` // how far a line may be behind the earlier ones of its partition
-	HasLate bool          `json:",omitempty"` // Late was given, perhaps as 0s.
-	Idle    time.Duration `json:",omitempty"` // after which a silent partition holds no window open; 0 = never
+	// The remaining fields apply only to unbounded input.
+	Late    time.Duration `json:",omitempty"` // allowed lateness, relative to earlier lines of the same partition
+	HasLate bool          `json:",omitempty"` // Late was set explicitly, possibly to 0s
+	Idle    time.Duration `json:",omitempty"` // a partition silent for this long stops holding windows open; 0 means never
 }
 
-// TimeField is the Name of a FieldError in Window.Time.
+// TimeField is the FieldError.Name for an error in Window.Time.
 const TimeField = "window time"
 
-// The row of a window begins with these members.
+// The names of the first two members of a window's row.
 const startField, endField = "window_start", "window_end"
 
-// panesMax is the most windows that a line may be in. Each costs a merge. A day in steps of ten seconds fits.
-const panesMax = 10_000
+// maxPanesPerWindow limits Size / Step, which is also the number of windows that contain a given line. Each of them
+// costs a merge. The limit allows one day in steps of ten seconds.
+const maxPanesPerWindow = 10_000
 
-// monthMax is the length of the longest month, apart from daylight saving time.
-const monthMax = 31 * 24 * time.Hour
+// maxMonthLength is the length of the longest month, ignoring daylight saving time.
+const maxMonthLength = 31 * 24 * time.Hour
 
-// MaxMonths is the most months of a window. Ten years are far from an overflow.
+// MaxMonths limits the size of a window in months. Ten years is far from causing an overflow.
 const MaxMonths = 120
 
-// Length returns about how long a fixed window is at most, or the gap of sessions.
-func (w *Window) Length() time.Duration { return w.Size + w.Gap + time.Duration(w.Months)*monthMax }
+// Length returns the approximate maximum length of a fixed window, or the gap for sessions.
+func (w *Window) Length() time.Duration {
+	return w.Size + w.Gap + time.Duration(w.Months)*maxMonthLength
+}
 
-// check returns what is wrong with w, or "".
-func (w *Window) check() string {
+// validate returns a description of what is wrong with w, or "" if it is valid.
+func (w *Window) validate() string {
 	for _, d := range []time.Duration{w.Size, w.Step, w.Gap, w.Late, w.Idle} {
 		if d < 0 || d%time.Millisecond != 0 {
 			return fmt.Sprintf("the durations of a window are whole milliseconds, and %v is not", d)
@@ -68,89 +73,91 @@ func (w *Window) check() string {
 		return fmt.Sprintf("the step %dmo of the window does not divide its size %dmo: make size a multiple of step", w.StepMonths, w.Months)
 	case w.Step > 0 && w.Size%w.Step != 0:
 		return fmt.Sprintf("the step %v of the window does not divide its size %v: make size a multiple of step", w.Step, w.Size)
-	case w.Step > 0 && w.Size/w.Step > panesMax:
-		return fmt.Sprintf("each line would be in %d windows, and can be in at most %d: raise step", w.Size/w.Step, panesMax)
+	case w.Step > 0 && w.Size/w.Step > maxPanesPerWindow:
+		return fmt.Sprintf("each line would be in %d windows, and can be in at most %d: raise step", w.Size/w.Step, maxPanesPerWindow)
 	}
 	return ""
 }
 
-// Grid divides time into numbered panes. A line is added to its pane alone, and a window merges adjacent panes. A window has the
-// number of its first pane. Times are microseconds since 1970.
+// Grid divides time into numbered, non-overlapping slices called panes. A line updates only the pane that contains it,
+// and a window is computed by merging adjacent panes. A window has the number of its first pane. Times are microseconds
+// since the Unix epoch.
 //
-// The panes of sessions are as long as the gap, so the lines that a group has in one pane are all in one session.
+// For sessions, a pane is as long as the gap, so all lines of a group within one pane belong to the same session.
 type Grid struct {
-	Panes int64 // in a window; 1 for sessions
+	Panes int64 // per window; 1 for sessions
 
-	step   int64 // the length of a pane; of months, the greatest
-	months int64 // in a pane; 0 unless the panes are months
-	shift  int64 // how long before 1970-01-01 pane 0 begins
-	gap    int64 // 0 unless the windows are sessions
-	zone   *time.Location
-	east   int64 // the offset of the zone, for panes of a fixed length
-	local  bool  // Panes follow the zone's clocks when these change, so a day may have 23 hours.
+	step             int64 // the length of a pane; for months, the maximum length
+	months           int64 // per pane; 0 unless the panes are calendar months
+	epochShift       int64 // how long before 1970-01-01 pane 0 starts
+	gap              int64 // 0 unless the windows are sessions
+	zone             *time.Location
+	utcOffset        int64 // of the zone; used for panes of a fixed length
+	followsLocalTime bool  // panes follow daylight saving changes, so a day may have 23 hours
 }
 
 func newGrid(w *Window) (*Grid, error) {
-	if problem := w.check(); problem != "" {
+	if problem := w.validate(); problem != "" {
 		return nil, &FieldError{Text: problem}
 	}
 	zone, err := time.LoadLocation(w.Zone)
-	if err != nil || w.Zone == "Local" { // Nodes would disagree on Local.
+	if err != nil || w.Zone == "Local" { // Nodes could disagree on what Local means.
 		return nil, &FieldError{Text: fmt.Sprintf("zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", w.Zone)}
 	}
-	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*monthMax, w.Length())
+	step := cmp.Or(w.Step, time.Duration(w.StepMonths)*maxMonthLength, w.Length())
 	g := &Grid{Panes: int64(w.Length() / step), step: step.Microseconds(), gap: w.Gap.Microseconds(), zone: zone}
 	g.months = int64(cmp.Or(w.StepMonths, w.Months))
 	if w.Weeks {
-		g.shift = 3 * day // from Monday to Thursday
+		g.epochShift = 3 * microsPerDay // from Monday to Thursday
 	}
-	// Clocks change by an hour, so shorter panes stay aligned, and the repeated hour gets panes of its own.
-	g.local = g.gap == 0 && g.step > hour && zone != time.UTC
-	_, east := time.Date(2025, time.January, 1, 0, 0, 0, 0, zone).Zone()
-	g.east = int64(east) * second
+	// Daylight saving shifts clocks by an hour. Panes of up to an hour therefore stay aligned without special handling,
+	// and the repeated hour gets panes of its own.
+	g.followsLocalTime = g.gap == 0 && g.step > microsPerHour && zone != time.UTC
+	_, offsetSeconds := time.Date(2025, time.January, 1, 0, 0, 0, 0, zone).Zone()
+	g.utcOffset = int64(offsetSeconds) * microsPerSecond
 	return g, nil
 }
 
-// PaneOf returns the number of the pane that has the time t.
+// PaneOf returns the number of the pane that contains time t.
 func (g *Grid) PaneOf(t int64) int64 {
-	pane := floorDiv(t+g.east+g.shift, g.step)
+	pane := floorDiv(t+g.utcOffset+g.epochShift, g.step)
 	if g.months > 0 {
-		year, month, _ := time.UnixMicro(t + g.east).UTC().Date()
+		year, month, _ := time.UnixMicro(t + g.utcOffset).UTC().Date()
 		pane = floorDiv(12*int64(year-1970)+int64(month-time.January), g.months)
 	}
-	for g.local && g.PaneStart(pane) > t {
+	for g.followsLocalTime && g.PaneStart(pane) > t {
 		pane--
 	}
-	for g.local && g.PaneStart(pane+1) <= t {
+	for g.followsLocalTime && g.PaneStart(pane+1) <= t {
 		pane++
 	}
 	return pane
 }
 
-// PaneStart returns the first time of a pane.
+// PaneStart returns the time at which a pane starts.
 func (g *Grid) PaneStart(pane int64) int64 {
-	clock := pane*g.step - g.shift
+	wallTime := pane*g.step - g.epochShift
 	if g.months > 0 {
-		clock = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
+		wallTime = time.Date(1970, time.January+time.Month(pane*g.months), 1, 0, 0, 0, 0, time.UTC).UnixMicro()
 	}
-	if !g.local {
-		return clock - g.east
+	if !g.followsLocalTime {
+		return wallTime - g.utcOffset
 	}
-	// This finds the first moment at which the clocks show that time or a later one. time.Date does not say what it does with a time
-	// that is skipped or repeated.
-	for from := clock - day; ; {
-		at := time.UnixMicro(from).In(g.zone)
-		_, east := at.Zone()
-		_, change := at.ZoneBounds()
-		start := max(from, clock-int64(east)*second)
-		if change.IsZero() || !change.After(at) || start < change.UnixMicro() {
+	// Find the first instant at which the local clock shows wallTime or later. time.Date cannot be used, because its
+	// result is unspecified for a time that is skipped or repeated.
+	for from := wallTime - microsPerDay; ; {
+		local := time.UnixMicro(from).In(g.zone)
+		_, offsetSeconds := local.Zone()
+		_, nextTransition := local.ZoneBounds()
+		start := max(from, wallTime-int64(offsetSeconds)*microsPerSecond)
+		if nextTransition.IsZero() || !nextTransition.After(local) || start < nextTransition.UnixMicro() {
 			return start
 		}
-		from = change.UnixMicro()
+		from = nextTransition.UnixMicro()
 	}
 }
 
-// appendBounds appends the first two members of a row.
+// appendBounds appends the opening brace of a row and its first two members, window_start and window_end.
 func (g *Grid) appendBounds(dst []byte, start, end int64) []byte {
 	dst = g.appendTime(append(dst, `{"`+startField+`":"`...), start)
 	dst = g.appendTime(append(dst, `","`+endField+`":"`...), end)
@@ -158,21 +165,22 @@ func (g *Grid) appendBounds(dst []byte, start, end int64) []byte {
 }
 
 func (g *Grid) appendTime(dst []byte, t int64) []byte {
-	at := time.UnixMicro(t).In(g.zone)
-	if _, east := at.Zone(); east%60 != 0 { // RFC 3339 cannot spell such an offset, which some zones had until 1972.
-		at = at.UTC()
+	local := time.UnixMicro(t).In(g.zone)
+	// RFC 3339 cannot represent an offset with seconds, which some zones had until 1972.
+	if _, offsetSeconds := local.Zone(); offsetSeconds%60 != 0 {
+		local = local.UTC()
 	}
-	return at.AppendFormat(dst, time.RFC3339Nano)
+	return local.AppendFormat(dst, time.RFC3339Nano)
 }
 
-// paneBytes is the length of a pane's number within a key. Its bytes compare as the numbers do.
+// paneBytes is the size of a pane number within a key. The encoding sorts in numeric order.
 const paneBytes = 8
 
 func appendPane(dst []byte, pane int64) []byte {
 	return binary.BigEndian.AppendUint64(dst, uint64(pane)^1<<63)
 }
 
-// cutPane splits a key that begins with its pane. Without a window, keys have none.
+// cutPane splits a key into its leading pane number and its group key. Without a window, keys have no pane number.
 func (a *Aggregate) cutPane(key []byte) (pane int64, group []byte) {
 	if a.grid == nil {
 		return 0, key

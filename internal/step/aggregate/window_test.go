@@ -14,7 +14,7 @@ import (
 
 func compileWindow(t testing.TB, by, into string, w Window) *Aggregate {
 	t.Helper()
-	a, err := Compile(Spec{By: fields(by), Into: fields(into), Window: &w})
+	a, err := Compile(Spec{By: parseFields(by), Into: parseFields(into), Window: &w})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -23,7 +23,7 @@ func compileWindow(t testing.TB, by, into string, w Window) *Aggregate {
 
 func TestWindowsAgreeWithJQ(t *testing.T) {
 	tier.Slow(t)
-	const row = ` | {window_start: (.[0].from | todate), window_end: (.[-1].to | todate), g: .[0].g} + (` + everyModel + ")"
+	const row = ` | {window_start: (.[0].from | todate), window_end: (.[-1].to | todate), g: .[0].g} + (` + allFunctionsInJQ + ")"
 	for model, w := range map[string]Window{
 		`map(.from = (.time / 20 | floor) * 20 | .to = .from + 20) | group_by([.from, .g])[]`: {Size: 20 * time.Second},
 		`map(.from = ((.time / 10 | floor) - range(3)) * 10 | .to = .from + 30) | group_by([.from, .g])[]`: {
@@ -35,17 +35,17 @@ func TestWindowsAgreeWithJQ(t *testing.T) {
 	} {
 		w.Time = ".time"
 		for seed := range uint64(4) {
-			a := compileWindow(t, "g=.g", everyFunction, w)
+			a := compileWindow(t, "g=.g", allFunctions, w)
 			lines, rows := checkModel(t, a, model+row, seed)
-			if w.Gap+w.Step == 0 && stored(t, a, lines) != rows {
+			if w.Gap+w.Step == 0 && aggregateViaEntries(t, a, lines) != rows {
 				t.Errorf("seed %d: entries give other rows than partials", seed)
 			}
 		}
 	}
 }
 
-// stored makes the rows of fixed windows by way of entries in a sorted store.
-func stored(t *testing.T, a *Aggregate, lines []string) string {
+// aggregateViaEntries computes the rows of fixed windows from entries in a sorted store, instead of from partials.
+func aggregateViaEntries(t *testing.T, a *Aggregate, lines []string) string {
 	must := func(err error) {
 		if err != nil {
 			t.Fatal(err)
@@ -80,7 +80,7 @@ func stored(t *testing.T, a *Aggregate, lines []string) string {
 	return string(rows)
 }
 
-func TestARowMergesTheHeadsOfItsPanes(t *testing.T) {
+func TestRowBuilderMergesPanes(t *testing.T) {
 	a := compileWindow(t, "", "n=count;s=sum(.);none=max(null)", Window{Size: 3 * time.Second, Step: time.Second, Time: "."})
 	c, row := a.NewCombiner(), a.NewRowBuilder()
 	for lines, want := range map[string]string{"2": `"n":1,"s":2`, "1 2": `"n":2,"s":3`, "0.5 1 2": `"n":3,"s":3.5`} {
@@ -95,7 +95,7 @@ func TestARowMergesTheHeadsOfItsPanes(t *testing.T) {
 	}
 }
 
-func TestBoundsOfWindows(t *testing.T) {
+func TestWindowBounds(t *testing.T) {
 	const berlin = "Europe/Berlin"
 	for _, c := range []struct{ size, zone, time, start, end string }{
 		{"100ms", "", `1.3`, "1970-01-01T00:00:01.3Z", "1970-01-01T00:00:01.4Z"},
@@ -108,11 +108,11 @@ func TestBoundsOfWindows(t *testing.T) {
 		{"1h", berlin, `"2026-10-25T00:30:00Z"`, "2026-10-25T02:00:00+02:00", "2026-10-25T02:00:00+01:00"},
 		{"2h", berlin, `"2026-10-25T01:30:00Z"`, "2026-10-25T02:00:00+02:00", "2026-10-25T04:00:00+01:00"},
 		{"1h", "Asia/Kolkata", `"2028-02-29T00:00:00Z"`, "2028-02-29T05:00:00+05:30", "2028-02-29T06:00:00+05:30"},
-		{"24h", "America/Sao_Paulo", `"2018-11-04T02:30:00Z"`, "2018-11-03T00:00:00-03:00", "2018-11-04T01:00:00-02:00"}, // no midnight
-		{"24h", "Pacific/Apia", `"2011-12-30T10:00:00Z"`, "2011-12-31T00:00:00+14:00", "2012-01-01T00:00:00+14:00"},      // no 30th
+		{"24h", "America/Sao_Paulo", `"2018-11-04T02:30:00Z"`, "2018-11-03T00:00:00-03:00", "2018-11-04T01:00:00-02:00"}, // midnight was skipped
+		{"24h", "Pacific/Apia", `"2011-12-30T10:00:00Z"`, "2011-12-31T00:00:00+14:00", "2012-01-01T00:00:00+14:00"},      // the 30th was skipped
 	} {
 		size, _ := time.ParseDuration(c.size)
-		got := rowsOf(t, compileWindow(t, "", "n=count", Window{Size: size, Zone: c.zone, Time: "."}), c.time)
+		got := aggregateLines(t, compileWindow(t, "", "n=count", Window{Size: size, Zone: c.zone, Time: "."}), c.time)
 		if got != fmt.Sprintf(`{"window_start":%q,"window_end":%q,"n":1}`+"\n", c.start, c.end) {
 			t.Errorf("%v: got %s", c, got)
 		}
@@ -142,13 +142,13 @@ func TestWeeksAndMonths(t *testing.T) {
 		for pair := range slices.Chunk(strings.Fields(c.bounds), 2) {
 			want += fmt.Sprintf(`{"window_start":%q,"window_end":%q,"n":1}`+"\n", pair[0], pair[1])
 		}
-		if got := rowsOf(t, compileWindow(t, "", "n=count", c.window), `"`+c.time+`"`); got != want {
+		if got := aggregateLines(t, compileWindow(t, "", "n=count", c.window), `"`+c.time+`"`); got != want {
 			t.Errorf("%+v: got %s", c, got)
 		}
 	}
 }
 
-func TestALineWithoutATimeMakesNoWindow(t *testing.T) {
+func TestLineWithoutValidTimeIsRejected(t *testing.T) {
 	a := compileWindow(t, "", "n=count", Window{Gap: time.Minute, Time: ".[]"})
 	for line, want := range map[string]string{
 		`[null]`:                   "time: .[] got null, but needs a time such as",
@@ -165,15 +165,15 @@ func TestALineWithoutATimeMakesNoWindow(t *testing.T) {
 			t.Errorf("%s: got %v, want %s and no partial", line, err, want)
 		}
 	}
-	if rows := rowsOf(t, a); rows != "" {
+	if rows := aggregateLines(t, a); rows != "" {
 		t.Errorf("no lines give %s", rows)
 	}
 }
 
-func TestUsualTimesOfAllYears(t *testing.T) {
-	for want := timeMin + day; want < timeEnd-day; want += 97*day + 3_723_000_457 {
+func TestParseRFC3339FastAcrossAllYears(t *testing.T) {
+	for want := minTime + microsPerDay; want < endOfTime-microsPerDay; want += 97*microsPerDay + 3_723_000_457 {
 		text := time.UnixMicro(want).In(time.FixedZone("", int(want%25)*1800)).Format(`"` + time.RFC3339Nano + `"`)
-		if got, ok := readUsualTime([]byte(text)); (!ok || got != want) && !strings.Contains(text, "02-29") {
+		if got, ok := parseRFC3339Fast([]byte(text)); (!ok || got != want) && !strings.Contains(text, "02-29") {
 			t.Fatalf("%s: got %d, want %d", text, got, want)
 		}
 	}
@@ -184,7 +184,7 @@ func FuzzUsualTime(f *testing.F) {
 	f.Add("1900-03-01T23:59:59.1234567-05:30")
 	f.Fuzz(func(t *testing.T, text string) {
 		want, err := time.Parse(time.RFC3339, text)
-		if got, ok := readUsualTime([]byte(`"` + text + `"`)); ok && (err != nil || got != want.UnixMicro()) {
+		if got, ok := parseRFC3339Fast([]byte(`"` + text + `"`)); ok && (err != nil || got != want.UnixMicro()) {
 			t.Fatalf("got %d, want %d, %v", got, want.UnixMicro(), err)
 		}
 	})

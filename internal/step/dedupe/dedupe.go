@@ -1,8 +1,10 @@
-// Package dedupe is the step dedupe (step.go), which remembers the keys that have passed. It starts no goroutine.
+// Package dedupe implements the dedupe step (step.go), which passes only the first line with each key. It starts no
+// goroutines.
 //
-// With a time limit, a line is a duplicate if an earlier line with its key has passed, and their times are less than the limit apart.
-// Time is divided into buckets as long as the limit. So a key passes at most once in each, a line is compared with three, and a bucket
-// is freed as a whole (expiry.go). internal/state/operator/DESIGN.md has the stored format.
+// With a time limit (the within setting), a line is a duplicate if an earlier line with the same key has passed, and
+// their event times are less than the limit apart. Time is divided into buckets as long as the limit. A key therefore
+// passes at most once per bucket, a line needs to be checked against only three buckets, and expired keys are deleted
+// an entire bucket at a time (expiry.go). internal/state/operator/DESIGN.md describes the stored format.
 package dedupe
 
 import (
@@ -16,25 +18,26 @@ import (
 	"weir/internal/state/operator"
 )
 
-// The first bytes of the keys in the store.
+// The first byte of a store key identifies what its value holds.
 const (
-	keyBucket = 'b'
-	keyClock  = 'c'
-	keyPassed = 'k'
+	prefixBucket = 'b' // the time at which the last key of a bucket expires
+	prefixClock  = 'c' // the event-time clock of a partition
+	prefixSeen   = 'k' // a key that has passed
 )
 
-// bucketBytes is the size of what precedes a Key in the store.
-const bucketBytes = 1 + 8
+// bucketPrefixBytes is the size of the prefix byte and the bucket number, which precede a Key in the store.
+const bucketPrefixBytes = 1 + 8
 
 const (
-	// keysMax is how many keys a Set keeps in memory between two transactions. They fill three quarters of a table of 32 MiB, which
-	// leaves room for the next transaction. With times, half as many do.
-	keysMax = 3 << 19
-	// recentMax takes its place once there were more. The cache of the store then needs the memory.
-	recentMax = keysMax / 4
+	// maxCachedKeys is the most keys that a Set caches in memory between transactions. That many fill three quarters of
+	// a 32 MiB table, which leaves space for the next transaction. With a time limit, half as many fill it.
+	maxCachedKeys = 3 << 19
+	// maxCachedKeysAfterEviction replaces maxCachedKeys once the cache has overflowed. From then on the store is read
+	// too, and its own cache needs the memory.
+	maxCachedKeysAfterEviction = maxCachedKeys / 4
 )
 
-// Tx is the part of an operator.Tx that a Set uses.
+// Tx is the subset of operator.Tx that a Set uses.
 type Tx interface {
 	Get(key []byte) (value []byte, found bool, err error)
 	Scan(from, to []byte, yield func(key, value []byte) bool) error
@@ -43,11 +46,11 @@ type Tx interface {
 	DeleteRange(from, to []byte)
 }
 
-// Key stands for the key of a line. A short one is its length and its text, so that rising IDs are neighbours in the store. A longer one
-// is a mark and 184 bits of its SHA-256.
+// Key is the fixed-size form of a line's key. A short key is stored as its length and its text, so that increasing IDs
+// are adjacent in the store. A longer key is stored as a marker byte and 184 bits of its SHA-256.
 type Key [24]byte
 
-// KeyOf returns the Key for a text.
+// KeyOf returns the Key for the text of a key.
 func KeyOf(text []byte) (k Key) {
 	k[0] = byte(min(len(text), len(k)))
 	if len(text) < len(k) {
@@ -62,182 +65,197 @@ func KeyOf(text []byte) (k Key) {
 // bytes returns the Key without its padding.
 func (k *Key) bytes() []byte { return k[:min(int(k[0])+1, len(k))] }
 
-// place is where a line that has passed is remembered.
-type place struct {
+// bucketKey identifies a stored key within its time bucket. Without a time limit, the bucket is 0.
+type bucketKey struct {
 	bucket int64
 	key    Key
 }
 
-// passed is what is remembered of that line. Times are in microseconds since 1970.
-type passed struct{ time, expires int64 }
+// seenTimes holds the event time of a line that passed, and the time at which its key expires. Both are microseconds
+// since the Unix epoch.
+type seenTimes struct{ time, expiresAt int64 }
 
-// entry is a line that has passed.
-type entry struct {
-	place
-	passed
+// seenEntry records a line that passed.
+type seenEntry struct {
+	bucketKey
+	seenTimes
 }
 
-// Set is the keys that have passed. One goroutine calls Tidy, and then for each transaction either Tidy, or Add and Flush.
+// Set is the durable set of keys that have passed. The store is the source of truth, and three layers avoid most reads
+// from it:
+//
+//  1. An in-memory cache has the hashes of recently added or read keys.
+//  2. A Bloom filter (prefilter) identifies most new keys.
+//  3. A temporary file (diskCache) has hashes that were evicted from memory.
+//
+// One goroutine uses a Set. It calls Maintain first. After that, each transaction consists either of a call of
+// Maintain, or of calls of Add followed by Flush.
 type Set struct {
-	within int64 // in microseconds; 0: lines have no time
-	expiry expiry
-	sieve  sieve
-	spill  spill // It caches the sums that were evicted from keys.
+	within    int64 // the time limit in microseconds; 0 if there is none
+	expiry    expiryTracker
+	prefilter keyPrefilter
+	diskCache diskHashCache // hashes evicted from keyCache
 
-	// One of these has what was added or found in the store since it was last emptied, depending on the time limit.
-	keys  table[struct{}]
-	times table[passed]
-	// complete says that it has all that the store has. Then neither the sieve nor the store is asked.
-	complete bool
-	most     int  // Between two transactions it has at most so many keys, or half as many times.
-	opened   bool // Tidy has been called.
+	// The in-memory cache holds the keys that were added, or found in the store, since the last eviction. keyCache is
+	// used without a time limit, and timedCache with one.
+	keyCache   hashTable[struct{}]
+	timedCache hashTable[seenTimes]
+	// cacheComplete is set while the cache has every key in the store. Neither prefilter nor the store is read then.
+	cacheComplete bool
+	cacheLimit    int  // the most entries in keyCache between transactions; timedCache gets half
+	initialized   bool // Maintain has been called
 
-	fresh []entry // It has passed since the last Flush, so the store does not show it yet.
+	unflushed []seenEntry // lines that passed since the last Flush, and are not visible in the store yet
 
-	key, value []byte // used again
+	keyBuf, valueBuf []byte // reused across calls
 }
 
-// NewSet returns a Set whose time limit is within, or that has none. Unless its input is endless, keys expire only at the end of that.
-func NewSet(within time.Duration, endless bool) *Set {
-	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), most: keysMax}
-	s.expiry = expiry{within: s.within, endless: endless}
-	s.sieve.shrinks = within > 0
+// NewSet returns a Set with the time limit within, or without a limit if that is 0. Unless the input is unbounded, keys
+// expire only when the input ends.
+func NewSet(within time.Duration, unbounded bool) *Set {
+	s := &Set{within: (within + time.Microsecond - 1).Microseconds(), cacheLimit: maxCachedKeys}
+	s.expiry = expiryTracker{within: s.within, unbounded: unbounded}
+	s.prefilter.keysExpire = within > 0
 	return s
 }
 
-// IsKnownDuplicate reports whether it is known without the store that any further line with a key is a duplicate. Many goroutines may call it at
-// once, while no other method runs.
+// IsKnownDuplicate reports whether the caches alone prove that a line with this key is a duplicate. It always returns
+// false with a time limit. It may be called concurrently, but not while any other method runs.
 func (s *Set) IsKnownDuplicate(key Key) bool {
 	if s.within > 0 {
 		return false
 	}
-	h := sumOf(key.bytes())
-	_, found := s.keys.get(h)
-	return found || s.sieve.mayHave(h.hi) && s.spill.has(h)
+	h := hashKey(key.bytes())
+	_, found := s.keyCache.get(h)
+	return found || s.prefilter.mayContain(h.hi) && s.diskCache.contains(h)
 }
 
-// Add reports whether a line of a source is the first with its key. t is its time in microseconds, or 0 without a time limit.
+// Add records a line from the partition source, and reports whether it is the first with its key. t is the line's event
+// time in microseconds, or 0 without a time limit.
 func (s *Set) Add(tx Tx, source uint64, key Key, t int64) (first bool, err error) {
-	e, h := entry{place: place{key: key}}, sumOf(key.bytes())
-	var repeats bool
+	e, h := seenEntry{bucketKey: bucketKey{key: key}}, hashKey(key.bytes())
+	var duplicate bool
 	if s.within == 0 {
-		repeats, err = s.hasKey(tx, &e.place, h)
+		duplicate, err = s.hasKey(tx, &e.bucketKey, h)
 	} else {
-		now := s.expiry.tick(source, t)
-		e.bucket, e.passed = floorDiv(t, s.within), passed{t, s.expiry.of(t, now)}
-		repeats, err = s.hasNear(tx, &e, h, now)
+		now := s.expiry.observe(source, t)
+		e.bucket, e.seenTimes = floorDiv(t, s.within), seenTimes{t, s.expiry.expiryTime(t, now)}
+		duplicate, err = s.hasKeyWithinLimit(tx, &e, h, now)
 	}
-	if repeats || err != nil {
+	if duplicate || err != nil {
 		return false, err
 	}
 	if s.within == 0 {
-		s.keys.put(h, struct{}{})
+		s.keyCache.put(h, struct{}{})
 	} else {
-		s.times.put(h.in(e.bucket), e.passed)
+		s.timedCache.put(h.inBucket(e.bucket), e.seenTimes)
 	}
-	s.sieve.add(h.hi)
-	s.fresh = append(s.fresh, e)
+	s.prefilter.add(h.hi)
+	s.unflushed = append(s.unflushed, e)
 	return true, nil
 }
 
-// hasKey reports whether a line with a key has passed.
-func (s *Set) hasKey(tx Tx, at *place, h sum) (found bool, err error) {
-	if _, found = s.keys.get(h); found || s.complete || !s.sieve.mayHave(h.hi) {
+// hasKey reports whether a line with the key has passed. It is used without a time limit.
+func (s *Set) hasKey(tx Tx, bk *bucketKey, h keyHash) (found bool, err error) {
+	if _, found = s.keyCache.get(h); found || s.cacheComplete || !s.prefilter.mayContain(h.hi) {
 		return found, nil
 	}
-	if _, found, err = tx.Get(s.keyOf(at)); found {
-		s.keys.put(h, struct{}{})
+	if _, found, err = tx.Get(s.storeKey(bk)); found {
+		s.keyCache.put(h, struct{}{})
 	}
 	return found, err
 }
 
-// hasNear reports whether a line with the key of e has passed close to its time, and has not expired by now.
-func (s *Set) hasNear(tx Tx, e *entry, h sum, now int64) (bool, error) {
-	near := func(p passed) bool { return p.expires > now && max(e.time-p.time, p.time-e.time) < s.within }
+// hasKeyWithinLimit reports whether a line with the key of e has passed within the time limit of e, and has not expired
+// at event time now.
+func (s *Set) hasKeyWithinLimit(tx Tx, e *seenEntry, h keyHash, now int64) (bool, error) {
+	near := func(p seenTimes) bool { return p.expiresAt > now && max(e.time-p.time, p.time-e.time) < s.within }
 	unknown := make([]int64, 0, 3)
 	for _, bucket := range [...]int64{e.bucket, e.bucket - 1, e.bucket + 1} {
-		switch p, found := s.times.get(h.in(bucket)); {
+		switch p, found := s.timedCache.get(h.inBucket(bucket)); {
 		case !found:
 			unknown = append(unknown, bucket)
 		case near(p):
 			return true, nil
 		}
 	}
-	if s.complete || !s.sieve.mayHave(h.hi) {
+	if s.cacheComplete || !s.prefilter.mayContain(h.hi) {
 		return false, nil
 	}
 	for _, bucket := range unknown {
-		p, found, err := s.read(tx, &place{bucket, e.key})
+		p, found, err := s.loadSeenTimes(tx, &bucketKey{bucket, e.key})
 		if err != nil {
 			return false, err
 		}
 		if found && near(p) {
-			s.times.put(h.in(bucket), p)
+			s.timedCache.put(h.inBucket(bucket), p)
 			return true, nil
 		}
 	}
 	return false, nil
 }
 
-// read returns what the store has of a line with a time.
-func (s *Set) read(tx Tx, at *place) (p passed, found bool, err error) {
-	value, found, err := tx.Get(s.keyOf(at))
+// loadSeenTimes reads the times that are stored for a key in a bucket.
+func (s *Set) loadSeenTimes(tx Tx, bk *bucketKey) (p seenTimes, found bool, err error) {
+	value, found, err := tx.Get(s.storeKey(bk))
 	if !found {
 		return p, false, err
 	}
-	numbers, ok := readNumbers(make([]int64, 0, 2), value)
+	numbers, ok := readVarints(make([]int64, 0, 2), value)
 	if !ok || len(numbers) != 2 {
 		return p, false, operator.ErrDamaged
 	}
-	t := at.bucket*s.within + numbers[0]
-	return passed{t, t + numbers[1]}, true, nil
+	t := bk.bucket*s.within + numbers[0]
+	return seenTimes{t, t + numbers[1]}, true, nil
 }
 
-// Flush writes what was added.
+// Flush writes the added keys to tx, and evicts the in-memory cache if it is over its limit.
 func (s *Set) Flush(tx Tx) error {
-	slices.SortFunc(s.fresh, func(a, b entry) int { // The store takes sorted keys much faster. Of two in one place, the later expires later.
+	// The store writes sorted keys much faster. If a key occurs twice in a bucket, the later expiry is written last.
+	slices.SortFunc(s.unflushed, func(a, b seenEntry) int {
 		if a.bucket != b.bucket {
 			return cmp.Compare(a.bucket, b.bucket)
 		}
 		if order := bytes.Compare(a.key[:], b.key[:]); order != 0 {
 			return order
 		}
-		return cmp.Compare(a.expires, b.expires)
+		return cmp.Compare(a.expiresAt, b.expiresAt)
 	})
-	expires := int64(never) // of the bucket
-	for i := range s.fresh {
-		e := &s.fresh[i]
+	bucketExpiresAt := int64(negInfinity)
+	for i := range s.unflushed {
+		e := &s.unflushed[i]
 		if s.within == 0 {
-			tx.Set(s.keyOf(&e.place), nil)
+			tx.Set(s.storeKey(&e.bucketKey), nil)
 			continue
 		}
-		s.value = appendNumbers(s.value[:0], e.time-e.bucket*s.within, e.expires-e.time)
-		tx.Set(s.keyOf(&e.place), s.value)
-		expires = max(expires, e.expires)
-		if i+1 == len(s.fresh) || s.fresh[i+1].bucket != e.bucket {
-			if err := keepBucket(tx, e.bucket, expires); err != nil {
+		s.valueBuf = appendVarints(s.valueBuf[:0], e.time-e.bucket*s.within, e.expiresAt-e.time)
+		tx.Set(s.storeKey(&e.bucketKey), s.valueBuf)
+		bucketExpiresAt = max(bucketExpiresAt, e.expiresAt)
+		if i+1 == len(s.unflushed) || s.unflushed[i+1].bucket != e.bucket {
+			if err := extendBucketExpiry(tx, e.bucket, bucketExpiresAt); err != nil {
 				return err
 			}
-			expires = never
+			bucketExpiresAt = negInfinity
 		}
 	}
-	s.fresh = s.fresh[:0]
-	keys := s.keys.trim(s.most)
-	times := s.times.trim(s.most / 2)
-	s.spill.add(keys)
-	if len(keys)+len(times) > 0 {
-		s.complete, s.most = false, min(s.most, recentMax)
+	s.unflushed = s.unflushed[:0]
+	evictedKeys := s.keyCache.evictIfOver(s.cacheLimit)
+	evictedTimes := s.timedCache.evictIfOver(s.cacheLimit / 2)
+	s.diskCache.add(evictedKeys)
+	if len(evictedKeys)+len(evictedTimes) > 0 {
+		s.cacheComplete, s.cacheLimit = false, min(s.cacheLimit, maxCachedKeysAfterEviction)
 	}
 	s.expiry.save(tx)
 	return nil
 }
 
-// Maintain frees the keys that have expired, and does a piece of the work that spares Add reads. ended says that all input is there.
-func (s *Set) Maintain(tx Tx, ended bool) error {
-	if !s.opened {
-		s.opened, s.complete = true, true
-		err := tx.Scan([]byte{keyPassed}, []byte{keyPassed + 1}, func(_, _ []byte) bool {
-			s.complete = false
+// Maintain deletes expired keys, and does a bounded amount of work on building the Bloom filter. inputEnded reports that
+// all input has arrived.
+func (s *Set) Maintain(tx Tx, inputEnded bool) error {
+	if !s.initialized {
+		s.initialized, s.cacheComplete = true, true
+		err := tx.Scan([]byte{prefixSeen}, []byte{prefixSeen + 1}, func(_, _ []byte) bool {
+			s.cacheComplete = false
 			return false
 		})
 		if err != nil {
@@ -245,26 +263,26 @@ func (s *Set) Maintain(tx Tx, ended bool) error {
 		}
 	}
 	if s.within > 0 {
-		if err := s.expiry.tidy(tx, ended); err != nil {
+		if err := s.expiry.sweepIfDue(tx, inputEnded); err != nil {
 			return err
 		}
 	}
-	if s.complete {
-		s.sieve.added = 0
+	if s.cacheComplete {
+		s.prefilter.added = 0
 		return nil
 	}
-	return s.sieve.build(tx)
+	return s.prefilter.buildStep(tx)
 }
 
-// keyOf returns the key of a place in the store. It is lent until the next call.
-func (s *Set) keyOf(at *place) []byte {
-	s.key = append(appendBucket(s.key[:0], keyPassed, at.bucket), at.key.bytes()...)
-	return s.key
+// storeKey returns the store key for bk. It is valid until the next call.
+func (s *Set) storeKey(bk *bucketKey) []byte {
+	s.keyBuf = append(appendBucketPrefix(s.keyBuf[:0], prefixSeen, bk.bucket), bk.key.bytes()...)
+	return s.keyBuf
 }
 
-// appendBucket appends the start of a key, which sorts by the bucket.
-func appendBucket(dst []byte, kind byte, bucket int64) []byte {
-	return binary.BigEndian.AppendUint64(append(dst, kind), uint64(bucket)^1<<63)
+// appendBucketPrefix appends a prefix byte and a bucket number, encoded so that keys sort by bucket.
+func appendBucketPrefix(dst []byte, prefix byte, bucket int64) []byte {
+	return binary.BigEndian.AppendUint64(append(dst, prefix), uint64(bucket)^1<<63)
 }
 
 func floorDiv(a, b int64) int64 {
@@ -274,15 +292,15 @@ func floorDiv(a, b int64) int64 {
 	return a / b
 }
 
-func appendNumbers(dst []byte, numbers ...int64) []byte {
+func appendVarints(dst []byte, numbers ...int64) []byte {
 	for _, n := range numbers {
 		dst = binary.AppendVarint(dst, n)
 	}
 	return dst
 }
 
-// readNumbers appends to dst the numbers that appendNumbers has written.
-func readNumbers(dst []int64, value []byte) (numbers []int64, ok bool) {
+// readVarints decodes the output of appendVarints, and appends the numbers to dst.
+func readVarints(dst []int64, value []byte) (numbers []int64, ok bool) {
 	for len(value) > 0 {
 		n, size := binary.Varint(value)
 		if size <= 0 {

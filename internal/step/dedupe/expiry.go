@@ -12,114 +12,126 @@ import (
 )
 
 const (
-	// never is before all times.
-	never = math.MinInt64
-	// keyVote is the first byte of the key of a partition's eventclock.SkewFilter in the store.
-	keyVote = 'v'
-	// roundLines is how many lines move a clock, by their median. So a few wrong times expire nothing, even if they are in the past.
-	roundLines = eventclock.SampleSize
-	// disorderMin is the least time by which a duplicate may be behind the other lines of its partition, and still be found.
-	disorderMin = 10 * time.Minute
-	// dormantLines is after how many lines of other partitions one that has finished no round stops holding back the freeing. It is far
-	// more than a tap reads ahead, and bounds what a partition that is gone costs on disk.
-	dormantLines = 1 << 24
-	// sweepLines is how many lines there are between two sweeps, since each deleted range slows the store's reads for a while.
-	sweepLines = 1024
+	// negInfinity is earlier than all times.
+	negInfinity = math.MinInt64
+	// prefixSkewFilter is the first byte of the store key of a partition's eventclock.SkewFilter.
+	prefixSkewFilter = 'v'
+	// linesPerSample is the number of lines whose median time advances a clock. Because of the median, a few wrong
+	// timestamps expire nothing, even if they are not in the future and so pass the skew filter.
+	linesPerSample = eventclock.SampleSize
+	// minOutOfOrderTolerance is how far, at least, a duplicate may lag behind the other lines of its partition and
+	// still be detected.
+	minOutOfOrderTolerance = 10 * time.Minute
+	// dormantAfterLines is the number of lines from other partitions after which a partition that has not completed a
+	// sample stops holding back deletion. It is far more than a tap reads ahead, and it bounds the disk space that a
+	// removed partition can pin.
+	dormantAfterLines = 1 << 24
+	// linesBetweenSweeps limits how often expired keys are deleted, because each range deletion slows down the store's
+	// reads for a while.
+	linesBetweenSweeps = 1024
 )
 
-// timeline is the clock of one partition. It follows from the lines of that partition alone.
-type timeline struct {
-	reached int64                 // the greatest median of a round
-	now     int64                 // by which keys expire: reached, or its value at the last end of an input that ends
-	line    int64                 // expiry.lines when the last round ended
-	round   []int64               // the times of the present round
-	vote    eventclock.SkewFilter // says which times a round takes
-	changed bool                  // since it was saved
+// partitionClock tracks the event time of one partition. It depends only on the lines of that partition.
+type partitionClock struct {
+	maxMedian      int64                 // the greatest median of any complete sample
+	now            int64                 // the time by which keys expire: maxMedian or, for bounded input, its value when the input last ended
+	lastSampleLine int64                 // the value of expiryTracker.lines when the last sample was completed
+	sample         []int64               // the times in the current, incomplete sample
+	skewFilter     eventclock.SkewFilter // keeps implausible future times out of the sample
+	dirty          bool                  // modified since it was last saved
 }
 
-// expiry decides when keys are forgotten. For a line, a key has expired if it has by the clock of the line's own partition. It is
-// deleted only when it has by all clocks. So neither the pace of the partitions nor the time of a sweep changes a result.
-type expiry struct {
-	within  int64
-	endless bool
-	clocks  map[uint64]*timeline // by source; nil: they are not loaded
-	lines   int64                // of all partitions
-	present int64                // as of the last tidy: a later time is ahead of the wall clock
-	swept   int64                // lines at the last sweep
+// expiryTracker expires the keys of a dedupe step with a time limit. It uses event time, with one clock per partition.
+//
+// When a line is checked, a key counts as expired if it has expired by the clock of that line's own partition. The key
+// is deleted from the store only when it has expired by all clocks. Results therefore depend neither on the relative
+// speed of the partitions, nor on when deletion runs.
+type expiryTracker struct {
+	within           int64 // the time limit, in microseconds
+	unbounded        bool
+	clocks           map[uint64]*partitionClock // by source; nil until loaded
+	lines            int64                      // lines seen, over all partitions
+	futureCutoff     int64                      // later times are in the future; updated by sweepIfDue
+	linesAtLastSweep int64
 }
 
-// of returns when a key expires that passes with the time t. A line from the past is remembered as long as any other.
-func (e *expiry) of(t, now int64) int64 {
-	return max(t, now) + e.within + max(e.within, disorderMin.Microseconds())
+// expiryTime returns when a key expires that passes with event time t while its partition's clock shows now. The key of
+// an old line is retained for as long as any other.
+func (e *expiryTracker) expiryTime(t, now int64) int64 {
+	return max(t, now) + e.within + max(e.within, minOutOfOrderTolerance.Microseconds())
 }
 
-// tick returns the time of a partition before a line, and counts that line.
-func (e *expiry) tick(source uint64, t int64) (now int64) {
+// observe records the time of a line in its partition's clock, and returns the clock's time before that line.
+func (e *expiryTracker) observe(source uint64, t int64) (now int64) {
 	c := e.clocks[source]
 	if c == nil {
-		c = &timeline{reached: never, now: never, line: e.lines}
+		c = &partitionClock{maxMedian: negInfinity, now: negInfinity, lastSampleLine: e.lines}
 		e.clocks[source] = c
 	}
 	now = c.now
 	e.lines++
-	c.changed = true
-	if c.vote.Accept(t, e.present) {
-		c.round = append(c.round, t)
+	c.dirty = true
+	if c.skewFilter.Accept(t, e.futureCutoff) {
+		c.sample = append(c.sample, t)
 	}
-	if len(c.round) >= roundLines {
-		slices.Sort(c.round)
-		c.reached = max(c.reached, c.round[roundLines/2])
-		c.round = c.round[:0]
-		c.line = e.lines
+	if len(c.sample) >= linesPerSample {
+		slices.Sort(c.sample)
+		c.maxMedian = max(c.maxMedian, c.sample[linesPerSample/2])
+		c.sample = c.sample[:0]
+		c.lastSampleLine = e.lines
 	}
-	if e.endless {
-		c.now = c.reached
+	if e.unbounded {
+		c.now = c.maxMedian
 	}
 	return now
 }
 
-func clockKey(source uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyClock}, source) }
+func clockKey(source uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixClock}, source)
+}
 
-func voteKey(source uint64) []byte { return binary.BigEndian.AppendUint64([]byte{keyVote}, source) }
+func skewFilterKey(source uint64) []byte {
+	return binary.BigEndian.AppendUint64([]byte{prefixSkewFilter}, source)
+}
 
-func (e *expiry) save(tx Tx) {
+func (e *expiryTracker) save(tx Tx) {
 	for source, c := range e.clocks {
-		if c.changed {
-			tx.Set(clockKey(source), appendNumbers(appendNumbers(nil, c.reached, c.now, c.line), c.round...))
-			tx.Set(voteKey(source), c.vote.Append(nil))
-			c.changed = false
+		if c.dirty {
+			tx.Set(clockKey(source), appendVarints(appendVarints(nil, c.maxMedian, c.now, c.lastSampleLine), c.sample...))
+			tx.Set(skewFilterKey(source), c.skewFilter.Append(nil))
+			c.dirty = false
 		}
 	}
 }
 
-func (e *expiry) load(tx Tx) error {
-	e.clocks = make(map[uint64]*timeline)
-	var damaged error
-	err := tx.Scan([]byte{keyClock}, []byte{keyClock + 1}, func(key, value []byte) bool {
-		n, ok := readNumbers(nil, value)
+func (e *expiryTracker) load(tx Tx) error {
+	e.clocks = make(map[uint64]*partitionClock)
+	var decodeErr error
+	err := tx.Scan([]byte{prefixClock}, []byte{prefixClock + 1}, func(key, value []byte) bool {
+		n, ok := readVarints(nil, value)
 		if !ok || len(n) < 3 || len(key) != 1+8 {
-			damaged = operator.ErrDamaged
+			decodeErr = operator.ErrDamaged
 			return false
 		}
-		e.clocks[binary.BigEndian.Uint64(key[1:])] = &timeline{reached: n[0], now: n[1], line: n[2], round: n[3:]}
+		e.clocks[binary.BigEndian.Uint64(key[1:])] = &partitionClock{maxMedian: n[0], now: n[1], lastSampleLine: n[2], sample: n[3:]}
 		e.lines = max(e.lines, n[2])
 		return true
 	})
-	if err != nil || damaged != nil {
-		return cmp.Or(err, damaged)
+	if err != nil || decodeErr != nil {
+		return cmp.Or(err, decodeErr)
 	}
-	return e.loadVotes(tx)
+	return e.loadSkewFilters(tx)
 }
 
-// loadVotes reads the vote of each clock. Release 0.4.0 stored none.
-func (e *expiry) loadVotes(tx Tx) error {
+// loadSkewFilters loads the skew filter of each clock. Release 0.4.0 did not store them, so they may be absent.
+func (e *expiryTracker) loadSkewFilters(tx Tx) error {
 	for source, c := range e.clocks {
-		value, _, err := tx.Get(voteKey(source))
+		value, _, err := tx.Get(skewFilterKey(source))
 		if err != nil {
 			return err
 		}
 		var ok bool
-		c.vote, ok = eventclock.DecodeSkewFilter(value)
+		c.skewFilter, ok = eventclock.DecodeSkewFilter(value)
 		if !ok {
 			return operator.ErrDamaged
 		}
@@ -127,54 +139,56 @@ func (e *expiry) loadVotes(tx Tx) error {
 	return nil
 }
 
-// tidy frees what has expired, if a sweep is due.
-func (e *expiry) tidy(tx Tx, ended bool) error {
-	e.present = eventclock.FutureCutoff(time.Now())
+// sweepIfDue deletes expired keys if enough lines have been processed since the last sweep or, for bounded input, if
+// the input has ended. It also loads the clocks on its first call.
+func (e *expiryTracker) sweepIfDue(tx Tx, inputEnded bool) error {
+	e.futureCutoff = eventclock.FutureCutoff(time.Now())
 	if e.clocks == nil {
 		if err := e.load(tx); err != nil {
 			return err
 		}
 	}
-	due := e.endless && e.lines-e.swept >= sweepLines || ended && e.lines > e.swept
+	due := e.unbounded && e.lines-e.linesAtLastSweep >= linesBetweenSweeps || inputEnded && e.lines > e.linesAtLastSweep
 	if !due {
 		return nil
 	}
-	e.swept = e.lines
+	e.linesAtLastSweep = e.lines
 	var times []int64
 	for source, c := range e.clocks {
-		if e.lines-c.line > dormantLines {
+		if e.lines-c.lastSampleLine > dormantAfterLines {
 			tx.Delete(clockKey(source))
-			tx.Delete(voteKey(source))
+			tx.Delete(skewFilterKey(source))
 			delete(e.clocks, source)
 			continue
 		}
-		c.changed = c.now != c.reached
-		c.now = c.reached
+		c.dirty = c.now != c.maxMedian
+		c.now = c.maxMedian
 		times = append(times, c.now)
 	}
 	e.save(tx)
 	if len(times) == 0 {
 		return nil
 	}
-	return e.sweep(tx, slices.Min(times))
+	return e.deleteExpiredBuckets(tx, slices.Min(times))
 }
 
-// sweep deletes the buckets whose keys have all expired by now. Neighbours go in one range.
-func (e *expiry) sweep(tx Tx, now int64) error {
-	var from, to int64 // the buckets to delete
-	remove := func() {
+// deleteExpiredBuckets deletes the buckets whose keys have all expired at time now. Adjacent buckets are deleted as one
+// range.
+func (e *expiryTracker) deleteExpiredBuckets(tx Tx, now int64) error {
+	var from, to int64 // the pending range of buckets to delete
+	deleteRange := func() {
 		if from < to {
-			tx.DeleteRange(appendBucket(nil, keyPassed, from), appendBucket(nil, keyPassed, to))
-			tx.DeleteRange(appendBucket(nil, keyBucket, from), appendBucket(nil, keyBucket, to))
+			tx.DeleteRange(appendBucketPrefix(nil, prefixSeen, from), appendBucketPrefix(nil, prefixSeen, to))
+			tx.DeleteRange(appendBucketPrefix(nil, prefixBucket, from), appendBucketPrefix(nil, prefixBucket, to))
 		}
 		from = to
 	}
-	defer remove()
-	// No later bucket can have expired.
-	end := floorDiv(max(now, never/2)-e.of(0, 0), e.within) + 1
-	return tx.Scan([]byte{keyBucket}, appendBucket(nil, keyBucket, end), func(key, value []byte) bool {
-		if expires, _ := binary.Varint(value); expires > now || len(key) != bucketBytes {
-			remove()
+	defer deleteRange()
+	// Buckets from end on cannot have expired.
+	end := floorDiv(max(now, negInfinity/2)-e.expiryTime(0, 0), e.within) + 1
+	return tx.Scan([]byte{prefixBucket}, appendBucketPrefix(nil, prefixBucket, end), func(key, value []byte) bool {
+		if expires, _ := binary.Varint(value); expires > now || len(key) != bucketPrefixBytes {
+			deleteRange()
 			return true
 		}
 		bucket := int64(binary.BigEndian.Uint64(key[1:]) ^ 1<<63)
@@ -186,12 +200,12 @@ func (e *expiry) sweep(tx Tx, now int64) error {
 	})
 }
 
-// keepBucket notes that a bucket has a key that expires at some time.
-func keepBucket(tx Tx, bucket, expires int64) error {
-	key := appendBucket(nil, keyBucket, bucket)
+// extendBucketExpiry raises the stored expiry time of a bucket to at least expiresAt.
+func extendBucketExpiry(tx Tx, bucket, expiresAt int64) error {
+	key := appendBucketPrefix(nil, prefixBucket, bucket)
 	value, found, err := tx.Get(key)
-	if before, _ := binary.Varint(value); !found || before < expires {
-		tx.Set(key, appendNumbers(nil, expires))
+	if previous, _ := binary.Varint(value); !found || previous < expiresAt {
+		tx.Set(key, appendVarints(nil, expiresAt))
 	}
 	return err
 }

@@ -7,16 +7,17 @@ import (
 	"time"
 )
 
-// A device whose clock is two hours ahead writes in bursts, which are most of some rounds. The keys of the others stay, until all are ahead.
-func TestTimesAheadOfThePresent(t *testing.T) {
+// A device whose clock is two hours fast writes in bursts, which make up the majority of some samples. The keys of the
+// other devices must not expire until all lines are in the future.
+func TestFutureTimesExpireKeysOnlyIfAllLinesAgree(t *testing.T) {
 	now := time.Duration(time.Now().UnixNano())
-	first := line{1, "first", now}
+	first := testLine{1, "first", now}
 	rng := rand.New(rand.NewPCG(7, 8))
-	r := newRig(t, time.Minute, true)
+	r := newTestHarness(t, time.Minute, true)
 	r.add(first)
 	write := func(n int, at time.Duration) {
 		for range n {
-			r.add(line{1, fmt.Sprint(rng.Uint64()), at})
+			r.add(testLine{1, fmt.Sprint(rng.Uint64()), at})
 			if rng.IntN(10) == 0 {
 				r.restart()
 			}
@@ -29,7 +30,7 @@ func TestTimesAheadOfThePresent(t *testing.T) {
 	if r.add(first)[0] {
 		t.Fatal("one wrong device has expired a key")
 	}
-	write(3*roundLines, now+2*time.Hour)
+	write(3*linesPerSample, now+2*time.Hour)
 	if !r.add(first)[0] {
 		t.Error("a time on which all recent lines agree has expired nothing")
 	}

@@ -14,21 +14,21 @@ import (
 	"weir/internal/step/kind"
 )
 
-// portDuplicate is the port of the lines that dedupe does not pass.
+// portDuplicate is the port to which duplicate lines are sent.
 const portDuplicate = "duplicate"
 
-// Settings says which lines are duplicates of each other.
+// Settings defines which lines are duplicates of each other.
 type Settings struct {
-	Key    string        // a filter
-	Within time.Duration `json:",omitempty"` // 0: the whole input
-	Time   string        `json:",omitempty"` // a filter; it is set if Within is
+	Key    string        // the jq filter that extracts the key
+	Within time.Duration `json:",omitempty"` // the time limit; 0 means the entire input
+	Time   string        `json:",omitempty"` // the jq filter that extracts the event time; set if and only if Within is
 }
 
-// Kind declares the step dedupe.
-var Kind = kind.Kind[Settings, found]{
+// Kind declares the dedupe step, which passes the first line with each key and sends the others to portDuplicate.
+var Kind = kind.Kind[Settings, lineKey]{
 	Name:    "dedupe",
 	Doc:     "Passes the first line of each key.",
-	Type:    configkey.NewType(keysOf(new(Settings)).Schema(), readSettings),
+	Type:    configkey.NewType(settingsKeys(new(Settings)).Schema(), readSettings),
 	Refuses: []kind.RejectedKeys{{Keys: []string{"rate"}, Why: "give the rate to the role downstream that needs it"}},
 	Traits: func(s *Settings) kind.Traits {
 		return kind.Traits{Passes: true, Ports: []string{portDuplicate}, DropsRepeats: true, Forgets: s.Within > 0}
@@ -40,20 +40,20 @@ var Kind = kind.Kind[Settings, found]{
 		return []string{s.Key, s.Time}
 	},
 	Lasting: func(s Settings) Settings {
-		s.Time = "" // Times compare whichever filter gives them.
+		s.Time = "" // Stored times stay comparable if the filter that extracts them changes.
 		return s
 	},
-	Open: func(s *Settings, env kind.Env) kind.Step[found] {
-		gctune.LimitHeapGrowth() // Its sieve and the cache of the store will be most of the heap.
+	Open: func(s *Settings, env kind.Env) kind.Step[lineKey] {
+		gctune.LimitHeapGrowth() // The Bloom filter and the store's cache will be most of the heap.
 		set := NewSet(s.Within, env.Endless)
-		set.spill = spill{dir: env.SpillDir, onFail: func(err error) {
+		set.diskCache = diskHashCache{dir: env.SpillDir, onError: func(err error) {
 			env.Log.Warn("dedupe cannot write its temporary file, so repeats of old keys take longer", "err", err)
 		}}
-		return &step{set: set, timed: s.Time != "", wholeLine: strings.TrimSpace(s.Key) == "."}
+		return &dedupeStep{set: set, hasTimeLimit: s.Time != "", keyIsEntireLine: strings.TrimSpace(s.Key) == "."}
 	},
 }
 
-func keysOf(s *Settings) configkey.Set {
+func settingsKeys(s *Settings) configkey.Set {
 	return configkey.Set{
 		"key":    kind.Filter.Bind(&s.Key, configkey.InvalidatesState, "The jq filter that gives a line's key, as in .id."),
 		"within": kind.SpanType(time.Millisecond).Bind(&s.Within, configkey.InvalidatesState, "How close in time a duplicate is to the first line, as in 1h (default: the whole input)."),
@@ -66,7 +66,7 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 		return nil, d.Errorf(n, "dedupe must name its key, as in {key: .id}, not %s", configkey.DescribeNode(n))
 	}
 	var s Settings
-	if err := d.DecodeMapping(n, key, keysOf(&s)); err != nil {
+	if err := d.DecodeMapping(n, key, settingsKeys(&s)); err != nil {
 		return nil, err
 	}
 	switch seen := configkey.KeyNodes(n); {
@@ -80,46 +80,47 @@ func readSettings(d *configkey.Decoder, n configkey.Node, key string) (*Settings
 	return &s, nil
 }
 
-// step passes the lines that its Set has not seen.
-type step struct {
-	set       *Set
-	timed     bool
-	wholeLine bool // The key is the line itself, so an empty one lacks nothing.
+// dedupeStep implements kind.Step. It passes the lines whose keys are not yet in its Set.
+type dedupeStep struct {
+	set             *Set
+	hasTimeLimit    bool
+	keyIsEntireLine bool // the key filter is ".", so an empty key does not indicate a missing field
 }
 
-// found is the key and the time of a line.
-type found struct {
-	key     Key
-	time    int64
-	repeats bool // An earlier batch had the key, and no time matters.
+// lineKey is what Read extracts from a line for Take.
+type lineKey struct {
+	key            Key
+	time           int64 // event time in microseconds; 0 without a time limit
+	knownDuplicate bool  // an earlier batch had the key; never set with a time limit
 }
 
-func (s *step) Read(ctx context.Context, doc *kind.Document) (f found, err error) {
+func (s *dedupeStep) Read(ctx context.Context, doc *kind.Document) (lk lineKey, err error) {
 	key, err := doc.One(ctx, 0)
 	if err != nil {
-		return f, fmt.Errorf("key: %w", err)
+		return lk, fmt.Errorf("key: %w", err)
 	}
 	text := doc.Key(key)
-	if !kind.IsValidKey(text) && !s.wholeLine { // A misspelt or missing field must not make different lines vanish.
-		return f, noKey(text)
+	// Reject empty keys: otherwise a misspelled or missing field would make different lines look like duplicates.
+	if !kind.IsValidKey(text) && !s.keyIsEntireLine {
+		return lk, missingKeyError(text)
 	}
-	f.key = KeyOf(text)
-	if !s.timed {
-		f.repeats = s.set.IsKnownDuplicate(f.key)
-		return f, nil
+	lk.key = KeyOf(text)
+	if !s.hasTimeLimit {
+		lk.knownDuplicate = s.set.IsKnownDuplicate(lk.key)
+		return lk, nil
 	}
 	t, err := doc.One(ctx, 1)
 	if err != nil {
-		return f, fmt.Errorf("time: %w", err)
+		return lk, fmt.Errorf("time: %w", err)
 	}
-	if f.time, err = aggregate.ParseEventTime(t, nil); err != nil {
-		return f, fmt.Errorf("time %w", err)
+	if lk.time, err = aggregate.ParseEventTime(t, nil); err != nil {
+		return lk, fmt.Errorf("time %w", err)
 	}
-	return f, nil
+	return lk, nil
 }
 
-// noKey is the error of a line whose filter gives this JSON.
-func noKey(text []byte) error {
+// missingKeyError returns the error for a line whose key filter produced text, a null or empty JSON value.
+func missingKeyError(text []byte) error {
 	what := "null"
 	if jq.KindOf(text) != jq.Null {
 		what = configkey.Truncate(string(text)) + ", which is wholly null or empty"
@@ -127,12 +128,12 @@ func noKey(text []byte) error {
 	return fmt.Errorf("its key is %s: correct the filter of key, or add a constant, as in [.id, 0], if such lines repeat each other", what)
 }
 
-func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {
-	if f.repeats {
+func (s *dedupeStep) Take(tx *operator.Tx, line *kind.Line, lk lineKey) error {
+	if lk.knownDuplicate {
 		line.Pass(portDuplicate)
 		return nil
 	}
-	first, err := s.set.Add(tx, line.Origin, f.key, f.time)
+	first, err := s.set.Add(tx, line.Origin, lk.key, lk.time)
 	if first {
 		line.Pass("")
 	} else {
@@ -141,8 +142,8 @@ func (s *step) Take(tx *operator.Tx, line *kind.Line, f found) error {
 	return err
 }
 
-func (s *step) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
+func (s *dedupeStep) Flush(tx *operator.Tx) error { return s.set.Flush(tx) }
 
-func (s *step) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
+func (s *dedupeStep) Advance(_ context.Context, tx *operator.Tx) (bool, error) {
 	return false, s.set.Maintain(tx, tx.InputEnded())
 }

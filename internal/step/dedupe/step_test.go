@@ -8,11 +8,11 @@ import (
 	"weir/internal/step/kind"
 )
 
-// The texts of keys are stored, so they must never change.
-func TestKeysOfLines(t *testing.T) {
+// The text of a key is stored, so it must never change.
+func TestKeyTextIsStable(t *testing.T) {
 	for _, c := range []struct {
 		filter, line string
-		want         string // "": the line has no key
+		want         string // empty if the line has no key
 	}{
 		{".a", `{"a":1.0}`, `1`},
 		{".a", `{"a":"1"}`, `"1"`},

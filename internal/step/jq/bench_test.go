@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// requests returns lines of about 175 bytes whose numbers differ in length, as branch prediction would otherwise flatter.
-func requests(extra string) (lines [][]byte) {
+// requestLines returns request logs of about 175 bytes each, with extra inserted among their members. The numbers
+// vary in length, because branch prediction would otherwise make the results look too good.
+func requestLines(extra string) (lines [][]byte) {
 	r := rand.New(rand.NewPCG(1, 1))
 	for i := range 4096 {
 		user := r.IntN(100000)
@@ -21,35 +22,35 @@ func requests(extra string) (lines [][]byte) {
 
 func BenchmarkLine(b *testing.B) {
 	const reshape = `select(.status >= 500) | {url, status, country: .user.country}`
-	spaced := requests("")
+	spaced := requestLines("")
 	for i, line := range spaced {
 		spaced[i] = []byte(strings.NewReplacer(`":`, `": `, `,"`, `, "`).Replace(string(line)))
 	}
-	items := requests(`"items":[` + strings.Repeat(`{"sku":"abc-123","price":12.5,"tags":["x","y"]},`, 9) + `{"sku":"z","price":1}],`)
+	items := requestLines(`"items":[` + strings.Repeat(`{"sku":"abc-123","price":12.5,"tags":["x","y"]},`, 9) + `{"sku":"z","price":1}],`)
 	for _, c := range []struct {
 		name    string
 		lines   [][]byte
 		filters []string
 	}{
-		{"reshape", requests(""), []string{reshape}},
-		{"two paths", requests(""), []string{".url", ".bytes"}},
+		{"reshape", requestLines(""), []string{reshape}},
+		{"two paths", requestLines(""), []string{".url", ".bytes"}},
 		{"blanks", spaced, []string{reshape}},
-		{"long text", requests(`"text":"` + strings.Repeat("some plain words. ", 100) + `",`), []string{reshape}},
-		{"escapes", requests(`"text":"` + strings.Repeat(`größer \"als\" \u00e9 日本語\n`, 50) + `",`), []string{`{text}`}},
-		{"many members", requests(strings.Repeat(`"other":true,"more":"x",`, 50)), []string{reshape}},
+		{"long text", requestLines(`"text":"` + strings.Repeat("some plain words. ", 100) + `",`), []string{reshape}},
+		{"escapes", requestLines(`"text":"` + strings.Repeat(`größer \"als\" \u00e9 日本語\n`, 50) + `",`), []string{`{text}`}},
+		{"many members", requestLines(strings.Repeat(`"other":true,"more":"x",`, 50)), []string{reshape}},
 		{"nested arrays", items, []string{`{id, total: (.items | map(.price) | add)}`}},
-		{"strings", requests(""), []string{`select(.url | test("items/1")) | "\(.method | ascii_downcase) \(.ms / 1000)"`}},
-		{"change", requests(""), []string{`del(.user) | .kb = .bytes / 1024`}},
-		{"part in gojq", requests(""), []string{`{url, at: (.ts | fromdate)}`}},
+		{"strings", requestLines(""), []string{`select(.url | test("items/1")) | "\(.method | ascii_downcase) \(.ms / 1000)"`}},
+		{"change", requestLines(""), []string{`del(.user) | .kb = .bytes / 1024`}},
+		{"part in gojq", requestLines(""), []string{`{url, at: (.ts | fromdate)}`}},
 		{"sort_by", items, []string{`.items | sort_by(.price) | map(.sku)`}},
 		{"reduce", items, []string{`reduce .items[] as $i ({}; .[$i.sku] += $i.price)`}},
-		{"walk", requests(""), []string{`walk(if type == "string" then ascii_downcase else . end)`}},
+		{"walk", requestLines(""), []string{`walk(if type == "string" then ascii_downcase else . end)`}},
 		{"caught", items, []string{`try (.id | ascii_downcase) catch 0`}},
-		{"entries", requests(""), []string{`with_entries(select(.value != 200))`}},
-		{"all in gojq", requests(""), []string{inGojq + reshape}},
+		{"entries", requestLines(""), []string{`with_entries(select(.value != 200))`}},
+		{"all in gojq", requestLines(""), []string{forceGojq + reshape}},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			m, ctx := machine(b, c.filters...), b.Context()
+			m, ctx := newTestMachine(b, c.filters...), b.Context()
 			var out []byte
 			b.SetBytes(int64(len(c.lines[0])))
 			b.ReportAllocs()

@@ -11,93 +11,98 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// The compiled builtins cover the usual types, and give up on the others.
+// These tables list the jq builtins that are implemented directly on JSON text, which is much faster than the gojq
+// interpreter. An implementation handles only the common types. For anything else, including every error, it calls
+// Machine.fallBack, and gojq reruns the filter. Results are built in the Machine's scratch buffer.
 var (
-	unaries = map[string]unary{
+	// noArgBuiltins are called with their input.
+	noArgBuiltins = map[string]unaryFunc{
 		"empty":          func(*Machine, Value) Value { return Value{} },
-		"not":            func(_ *Machine, v Value) Value { return boolean(!v.Truthy()) },
-		"type":           func(m *Machine, v Value) Value { return m.quote([]byte(v.Kind().String())) },
+		"not":            func(_ *Machine, v Value) Value { return boolValue(!v.Truthy()) },
+		"type":           func(m *Machine, v Value) Value { return m.newString([]byte(v.Kind().String())) },
 		"input_filename": inputFilename,
-		metaName:         meta,
-		"length":         length,
+		metaFuncName:     metaBuiltin,
+		"length":         lengthBuiltin,
 		"tostring":       toString,
 		"tojson":         toJSON,
 		"fromjson":       onString(fromJSON),
 		"tonumber":       toNumber,
-		"ascii_downcase": changeCase('A'),
-		"ascii_upcase":   changeCase('a'),
-		"keys":           keys((*Machine).sorted),
-		"keys_unsorted":  keys((*Machine).listed),
+		"ascii_downcase": flipASCIICase('A'),
+		"ascii_upcase":   flipASCIICase('a'),
+		"keys":           keysBuiltin((*Machine).sortedMembers),
+		"keys_unsorted":  keysBuiltin((*Machine).listMembers),
 		"to_entries":     toEntries,
-		"from_entries":   overItems(fromEntries),
-		"floor":          mathematical(math.Floor),
-		"ceil":           mathematical(math.Ceil),
-		"round":          mathematical(math.Round),
-		"sqrt":           mathematical(math.Sqrt),
-		"fabs":           mathematical(math.Abs),
-		"add":            overItems(sum),
-		"min":            overItems(extreme(true)),
-		"max":            overItems(extreme(false)),
+		"from_entries":   onArrayItems(fromEntries),
+		"floor":          mathBuiltin(math.Floor),
+		"ceil":           mathBuiltin(math.Ceil),
+		"round":          mathBuiltin(math.Round),
+		"sqrt":           mathBuiltin(math.Sqrt),
+		"fabs":           mathBuiltin(math.Abs),
+		"add":            onArrayItems(addItems),
+		"min":            onArrayItems(minOrMax(true)),
+		"max":            onArrayItems(minOrMax(false)),
 
-		"trunc":      mathematical(math.Trunc),
-		"cbrt":       mathematical(math.Cbrt),
-		"log":        mathematical(math.Log),
-		"log2":       mathematical(math.Log2),
-		"log10":      mathematical(math.Log10),
-		"exp":        mathematical(math.Exp),
-		"sin":        mathematical(math.Sin),
-		"cos":        mathematical(math.Cos),
-		"tan":        mathematical(math.Tan),
-		"asin":       mathematical(math.Asin),
-		"acos":       mathematical(math.Acos),
-		"atan":       mathematical(math.Atan),
-		"exp10":      mathematical(func(f float64) float64 { return math.Pow(10, f) }),
-		"isnan":      neverIfFinite,
-		"isinfinite": neverIfFinite,
+		"trunc":      mathBuiltin(math.Trunc),
+		"cbrt":       mathBuiltin(math.Cbrt),
+		"log":        mathBuiltin(math.Log),
+		"log2":       mathBuiltin(math.Log2),
+		"log10":      mathBuiltin(math.Log10),
+		"exp":        mathBuiltin(math.Exp),
+		"sin":        mathBuiltin(math.Sin),
+		"cos":        mathBuiltin(math.Cos),
+		"tan":        mathBuiltin(math.Tan),
+		"asin":       mathBuiltin(math.Asin),
+		"acos":       mathBuiltin(math.Acos),
+		"atan":       mathBuiltin(math.Atan),
+		"exp10":      mathBuiltin(func(f float64) float64 { return math.Pow(10, f) }),
+		"isnan":      falseIfFinite,
+		"isinfinite": falseIfFinite,
 
-		"trim":           trimming(bytes.TrimFunc),
-		"ltrim":          trimming(bytes.TrimLeftFunc),
-		"rtrim":          trimming(bytes.TrimRightFunc),
+		"trim":           trimBuiltin(bytes.TrimFunc),
+		"ltrim":          trimBuiltin(bytes.TrimLeftFunc),
+		"rtrim":          trimBuiltin(bytes.TrimRightFunc),
 		"explode":        onString(explode),
-		"implode":        overItems(implode),
+		"implode":        onArrayItems(implode),
 		"toboolean":      toBoolean,
-		"utf8bytelength": onString(func(m *Machine, s []byte) Value { return m.integer(int64(len(s)), 0) }),
+		"utf8bytelength": onString(func(m *Machine, s []byte) Value { return m.newInteger(int64(len(s)), 0) }),
 
-		"fromdate": onString(readDate),
+		"fromdate": onString(fromDate),
 		"todate":   toDate,
 		"gmtime":   gmtime,
 		"mktime":   mktime,
-		"now":      func(m *Machine, _ Value) Value { return m.float(epoch(time.Now())) },
+		"now":      func(m *Machine, _ Value) Value { return m.newFloat(toEpochSeconds(time.Now())) },
 	}
-	dyads = map[string]dyad{
-		"has":        has,
-		"join":       join,
-		"split":      onStrings(split),
-		"startswith": onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasPrefix(s, t)) }),
-		"endswith":   onStrings(func(_ *Machine, s, t []byte) Value { return boolean(bytes.HasSuffix(s, t)) }),
-		"ltrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimPrefix(s, t)) }),
-		"rtrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(s, t)) }),
-		"trimstr":    onStrings(func(m *Machine, s, t []byte) Value { return m.quote(bytes.TrimSuffix(bytes.TrimPrefix(s, t), t)) }),
-		"index":      onStrings(occurrence(bytes.Index)),
-		"rindex":     onStrings(occurrence(bytes.LastIndex)),
-		"indices":    onStrings(indices),
+	// oneArgBuiltins are called with their input and their argument.
+	oneArgBuiltins = map[string]binaryFunc{
+		"has":        hasBuiltin,
+		"join":       joinBuiltin,
+		"split":      onStrings(splitString),
+		"startswith": onStrings(func(_ *Machine, s, t []byte) Value { return boolValue(bytes.HasPrefix(s, t)) }),
+		"endswith":   onStrings(func(_ *Machine, s, t []byte) Value { return boolValue(bytes.HasSuffix(s, t)) }),
+		"ltrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.newString(bytes.TrimPrefix(s, t)) }),
+		"rtrimstr":   onStrings(func(m *Machine, s, t []byte) Value { return m.newString(bytes.TrimSuffix(s, t)) }),
+		"trimstr":    onStrings(func(m *Machine, s, t []byte) Value { return m.newString(bytes.TrimSuffix(bytes.TrimPrefix(s, t), t)) }),
+		"index":      onStrings(stringIndexBuiltin(bytes.Index)),
+		"rindex":     onStrings(stringIndexBuiltin(bytes.LastIndex)),
+		"indices":    onStrings(stringIndices),
 		"strftime":   strftime,
-		"strptime":   onStrings(readTime),
+		"strptime":   onStrings(strptime),
 	}
-	// binaries take two arguments, and ignore their input.
-	binaries = map[string]dyad{
+	// twoArgBuiltins are called with their two arguments, and ignore their input.
+	twoArgBuiltins = map[string]binaryFunc{
 		"pow": onNumbers(math.Pow), "atan2": onNumbers(math.Atan2), "fmod": onNumbers(math.Mod), "hypot": onNumbers(math.Hypot),
 	}
-	// formats has all those of gojq, which reports another one only when a line reaches it. So inspect refuses any other.
-	formats = map[string]unary{
+	// formatBuiltins must list every format of gojq. gojq reports an unknown format only when a line reaches it, so
+	// checkFilter uses this table to reject one in advance.
+	formatBuiltins = map[string]unaryFunc{
 		"": toString, "@text": toString, "@json": toJSON, "@sh": toShell,
-		"@base64": onText(toBase64), "@base64d": onString(fromBase64), "@uri": escaping(uriEscapes()), "@urid": onString(fromURI),
-		"@html": escaping(&[256]string{'<': "&lt;", '>': "&gt;", '&': "&amp;", '\'': "&apos;", '"': "&quot;"}),
-		"@csv":  row(',', `"`, "", &[256]string{'"': `""`, 0: `\0`}),
-		"@tsv":  row('\t', "", "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
+		"@base64": onStringified(toBase64), "@base64d": onString(fromBase64), "@uri": escapeFormat(uriEscapes()), "@urid": onString(fromURI),
+		"@html": escapeFormat(&[256]string{'<': "&lt;", '>': "&gt;", '&': "&amp;", '\'': "&apos;", '"': "&quot;"}),
+		"@csv":  rowFormat(',', `"`, "", &[256]string{'"': `""`, 0: `\0`}),
+		"@tsv":  rowFormat('\t', "", "", &[256]string{'\t': `\t`, '\r': `\r`, '\n': `\n`, '\\': `\\`, 0: `\0`}),
 	}
-	// synonyms are builtins without arguments that are compiled from their definitions.
-	synonyms = map[string]string{
+	// builtinAliases maps builtins without arguments to jq expressions that are compiled in their place.
+	builtinAliases = map[string]string{
 		"first": ".[0]", "last": ".[-1]", "any": "any(.)", "all": "all(.)", "abs": "if . < 0 then -. else . end",
 		"values": "select(. != null)", "nulls": "select(. == null)", "scalars": "select(. < [])",
 		"booleans": `select(type == "boolean")`, "numbers": `select(type == "number")`, "strings": `select(type == "string")`,
@@ -106,89 +111,95 @@ var (
 	}
 )
 
-func (c *compiler) call(f *gojq.Func, at *place) *expr {
+// compileTableBuiltin compiles a reference to a variable, or a call of a builtin from the tables above or of a few
+// others. It returns nil if the builtin is not supported. inputPath is the constant path of the input within the
+// line, or nil if that is not known.
+func (c *compiler) compileTableBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
 	switch args := f.Args; {
 	case f.Name[0] == '$':
-		return c.variable(f.Name)
-	case len(args) == 0 && unaries[f.Name] != nil:
-		return &expr{one: unaries[f.Name]}
-	case len(args) == 0 && synonyms[f.Name] != "":
-		q, _ := gojq.Parse(synonyms[f.Name])
-		return c.native(q, at)
-	case len(args) == 1 && dyads[f.Name] != nil:
-		return c.operation(identity(at), c.query(args[0], at), dyads[f.Name])
-	case len(args) == 2 && binaries[f.Name] != nil:
-		return c.operation(c.query(args[0], at), c.query(args[1], at), binaries[f.Name])
+		return c.compileVariable(f.Name)
+	case len(args) == 0 && noArgBuiltins[f.Name] != nil:
+		return &expr{evalOne: noArgBuiltins[f.Name]}
+	case len(args) == 0 && builtinAliases[f.Name] != "":
+		q, _ := gojq.Parse(builtinAliases[f.Name])
+		return c.compileNative(q, inputPath)
+	case len(args) == 1 && oneArgBuiltins[f.Name] != nil:
+		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(args[0], inputPath), oneArgBuiltins[f.Name])
+	case len(args) == 2 && twoArgBuiltins[f.Name] != nil:
+		return c.binaryExpr(c.compileQuery(args[0], inputPath), c.compileQuery(args[1], inputPath), twoArgBuiltins[f.Name])
 	}
-	switch signature(f) {
-	case eachName + "/0":
-		return &expr{many: iterate}
-	case eachOrNoneName + "/0":
-		return &expr{many: func(m *Machine, in Value) {
+	switch nameAndArity(f) {
+	case iterateFuncName + "/0":
+		return &expr{evalMany: pushElements}
+	case tryIterateFuncName + "/0":
+		return &expr{evalMany: func(m *Machine, in Value) {
 			if in.Kind() >= Array {
-				iterate(m, in)
+				pushElements(m, in)
 			}
 		}}
 	case "select/1":
-		return selection(c.query(f.Args[0], at), at)
+		return selectExpr(c.compileQuery(f.Args[0], inputPath), inputPath)
 	case "map/1":
-		return gather(pipe(&expr{many: iterate}, c.query(f.Args[0], nil)), array)
+		return collectOutputs(pipeExpr(&expr{evalMany: pushElements}, c.compileQuery(f.Args[0], nil)), newArray)
 	case "with_entries/1":
-		entries := pipe(&expr{one: toEntries}, &expr{many: iterate})
-		return gather(pipe(entries, c.query(f.Args[0], nil)), fromEntries)
+		entries := pipeExpr(&expr{evalOne: toEntries}, &expr{evalMany: pushElements})
+		return collectOutputs(pipeExpr(entries, c.compileQuery(f.Args[0], nil)), fromEntries)
 	case "del/1":
-		return c.editing(f.Args[0], func(*Machine, Value) (Value, bool) { return Value{}, true })
+		return c.compileEdit(f.Args[0], func(*Machine, Value) (Value, bool) { return Value{}, true })
 	case "test/1", "test/2", "match/1", "match/2", "capture/1", "capture/2", "scan/1", "scan/2",
 		"splits/1", "splits/2", "split/2", "sub/2", "sub/3", "gsub/2", "gsub/3":
-		return c.regex(f, at)
+		return c.compileRegexBuiltin(f, inputPath)
 	}
 	return nil
 }
 
-func signature(f *gojq.Func) string { return f.Name + "/" + strconv.Itoa(len(f.Args)) }
+// nameAndArity returns jq's notation for the function that f calls, such as "map/1".
+func nameAndArity(f *gojq.Func) string { return f.Name + "/" + strconv.Itoa(len(f.Args)) }
 
-// floatOf returns the value of a finite number. It refuses -0, whose sign only gojq knows.
-func floatOf(v Value) (f float64, ok bool) {
+// finiteFloat returns the value of a finite number. It rejects -0, because only gojq knows whether that has a sign.
+func finiteFloat(v Value) (f float64, ok bool) {
 	if v.Kind() != Number || string(v.text) == "-0" {
 		return 0, false
 	}
 	n := parseNumber(v.text)
-	return n.f, !n.huge
+	return n.f, !n.outOfRange
 }
 
-func neverIfFinite(m *Machine, v Value) Value {
-	if _, ok := floatOf(v); !ok {
-		return m.giveUp()
+// falseIfFinite implements isnan and isinfinite.
+func falseIfFinite(m *Machine, v Value) Value {
+	if _, ok := finiteFloat(v); !ok {
+		return m.fallBack()
 	}
-	return no
+	return falseValue
 }
 
-func onNumbers(f func(x, y float64) float64) dyad {
+// onNumbers adapts a function of two floats to a builtin.
+func onNumbers(f func(x, y float64) float64) binaryFunc {
 	return func(m *Machine, l, r Value) Value {
-		x, leftOK := floatOf(l)
-		y, rightOK := floatOf(r)
+		x, leftOK := finiteFloat(l)
+		y, rightOK := finiteFloat(r)
 		if !leftOK || !rightOK {
-			return m.giveUp()
+			return m.fallBack()
 		}
-		return m.float(f(x, y))
+		return m.newFloat(f(x, y))
 	}
 }
 
-func length(m *Machine, v Value) Value {
-	m.search(v)
+func lengthBuiltin(m *Machine, v Value) Value {
+	m.chargeScan(v)
 	switch v.Kind() {
 	case Null:
-		return m.integer(0, 0)
+		return m.newInteger(0, 0)
 	case Number:
-		return v.part(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text))
+		return v.subValue(len(v.text)-len(bytes.TrimPrefix(v.text, []byte("-"))), len(v.text))
 	case String:
-		return m.integer(int64(utf8.RuneCount(m.content(v))), 0)
+		return m.newInteger(int64(utf8.RuneCount(m.stringContent(v))), 0)
 	case Array:
-		return m.integer(int64(count(v)), 0)
+		return m.newInteger(int64(countItems(v)), 0)
 	case Object:
-		return m.integer(int64(len(m.listed(v))), 0)
+		return m.newInteger(int64(len(m.listMembers(v))), 0)
 	}
-	return m.giveUp()
+	return m.fallBack()
 }
 
 func toString(m *Machine, v Value) Value {
@@ -200,80 +211,83 @@ func toString(m *Machine, v Value) Value {
 
 func toJSON(m *Machine, v Value) Value {
 	start := len(m.scratch)
-	m.write(v)
-	return m.quote(m.scratch[start:])
+	m.writeValue(v)
+	return m.newString(m.scratch[start:])
 }
 
 func fromJSON(m *Machine, text []byte) Value {
-	if m.embedded == nil {
-		m.embedded = new(scanner)
+	if m.fromJSONScanner == nil {
+		m.fromJSONScanner = new(scanner)
 	}
-	v, err := m.embedded.scan(text, nil)
+	v, err := m.fromJSONScanner.scan(text, nil)
 	if err != nil {
-		return m.giveUp()
+		return m.fallBack()
 	}
-	return Value{bytes.TrimSpace(text), v.flags &^ verbatim}
+	return Value{bytes.TrimSpace(text), v.flags &^ flagVerbatim}
 }
 
-// changeCase flips the case of the 26 letters from first on.
-func changeCase(first byte) unary {
+// flipASCIICase returns a builtin that flips the case of the 26 letters that start at first, which is 'A' or 'a'.
+func flipASCIICase(first byte) unaryFunc {
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != String {
-			return m.giveUp()
+			return m.fallBack()
 		}
-		content, start := m.content(v), len(m.scratch)
+		content, start := m.stringContent(v), len(m.scratch)
 		for _, c := range content {
 			if c-first < 26 {
 				c ^= 'a' - 'A'
 			}
 			m.scratch = append(m.scratch, c)
 		}
-		return m.quote(m.scratch[start:])
+		return m.newString(m.scratch[start:])
 	}
 }
 
-func keys(members func(*Machine, Value) []member) unary {
+// keysBuiltin returns keys or keys_unsorted, depending on the order in which members lists an object.
+func keysBuiltin(members func(*Machine, Value) []member) unaryFunc {
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != Object {
-			return m.giveUp()
+			return m.fallBack()
 		}
 		base := len(m.stack)
 		for _, member := range members(m, v) {
 			m.push(member.name)
 		}
-		v, m.stack = array(m, m.stack[base:]), m.stack[:base]
+		v, m.stack = newArray(m, m.stack[base:]), m.stack[:base]
 		return v
 	}
 }
 
-func has(m *Machine, v, name Value) Value {
+func hasBuiltin(m *Machine, v, name Value) Value {
 	switch {
 	case v.Kind() == Null:
-		return no
+		return falseValue
 	case v.Kind() == Object && name.Kind() == String:
-		return boolean(!m.lookup(v, m.content(name)).none())
+		return boolValue(!m.lookupMember(v, m.stringContent(name)).isAbsent())
 	}
-	return m.giveUp()
+	return m.fallBack()
 }
 
-func onStrings(f func(m *Machine, s, t []byte) Value) dyad {
+// onStrings adapts f, which takes the unescaped content of two strings, to a builtin.
+func onStrings(f func(m *Machine, s, t []byte) Value) binaryFunc {
 	return func(m *Machine, l, r Value) Value {
 		if l.Kind() != String || r.Kind() != String {
-			return m.giveUp()
+			return m.fallBack()
 		}
-		return f(m, m.content(l), m.content(r))
+		return f(m, m.stringContent(l), m.stringContent(r))
 	}
 }
 
-func split(m *Machine, s, separator []byte) Value {
-	if len(separator) == 0 && !m.fits(s, len(`"\u0000",`)) {
-		return m.giveUp()
+// splitString implements split with one argument. An empty separator splits s into characters.
+func splitString(m *Machine, s, separator []byte) Value {
+	if len(separator) == 0 && !m.hasScratchCapacity(s, len(`"\u0000",`)) {
+		return m.fallBack()
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '[')
 	quote := appendQuoted[[]byte]
-	if isPlain(s) {
-		quote = appendPlain
+	if isPlainASCII(s) {
+		quote = appendQuotedPlain
 	}
 	for more := len(s) > 0; more; {
 		var part []byte
@@ -285,41 +299,42 @@ func split(m *Machine, s, separator []byte) Value {
 		}
 		m.scratch = append(quote(m.scratch, part), ',')
 	}
-	m.scratch = closed(m.scratch, ']')
-	return m.made(start, 0)
+	m.scratch = closeContainer(m.scratch, ']')
+	return m.finishValue(start, 0)
 }
 
-func join(m *Machine, v, separator Value) Value {
+func joinBuiltin(m *Machine, v, separator Value) Value {
 	if v.Kind() != Array || separator.Kind() != String {
-		return m.giveUp()
+		return m.fallBack()
 	}
 	start := len(m.scratch)
 	m.scratch = append(m.scratch, '"')
-	for item, i := v.next(1); !item.none(); {
+	for item, i := v.nextElement(1); !item.isAbsent(); {
 		switch item.Kind() {
 		case Array, Object:
-			return m.giveUp()
+			return m.fallBack()
 		case String:
-			m.extend(item)
+			m.writeInner(item)
 		case False, True, Number:
-			m.write(item)
+			m.writeValue(item)
 		}
-		if item, i = v.next(i); !item.none() {
-			m.extend(separator)
+		if item, i = v.nextElement(i); !item.isAbsent() {
+			m.writeInner(separator)
 		}
 	}
 	m.scratch = append(m.scratch, '"')
-	return m.made(start, 0)
+	return m.finishValue(start, 0)
 }
 
-// row makes @csv, @tsv and @sh.
-func row(separator byte, quote, forNull string, escapes *[256]string) unary {
-	return overItems(func(m *Machine, items []Value) Value {
-		for i, item := range items { // first, since normal may write to scratch
+// rowFormat returns one of the formats @csv, @tsv and @sh. escapes maps a byte to its replacement, if it has one.
+func rowFormat(separator byte, quote, nullText string, escapes *[256]string) unaryFunc {
+	return onArrayItems(func(m *Machine, items []Value) Value {
+		// Normalize all strings first: that may write to scratch, where the row must be contiguous.
+		for i, item := range items {
 			if item.Kind() >= Array {
-				return m.giveUp()
+				return m.fallBack()
 			} else if item.Kind() == String {
-				items[i] = m.normal(item)
+				items[i] = m.normalizeString(item)
 			}
 		}
 		start := len(m.scratch)
@@ -328,19 +343,20 @@ func row(separator byte, quote, forNull string, escapes *[256]string) unary {
 				m.scratch = append(m.scratch, separator)
 			}
 			if kind := item.Kind(); kind == String {
-				m.scratch = append(appendField(append(m.scratch, quote...), item.inner(), escapes), quote...)
+				m.scratch = append(appendReescaped(append(m.scratch, quote...), item.innerText(), escapes), quote...)
 			} else if kind == Null {
-				m.scratch = append(m.scratch, forNull...)
+				m.scratch = append(m.scratch, nullText...)
 			} else {
-				m.write(item)
+				m.writeValue(item)
 			}
 		}
-		return m.quote(m.scratch[start:])
+		return m.newString(m.scratch[start:])
 	})
 }
 
-// appendField appends the inside of a string in normal form, with other escapes than those of JSON.
-func appendField(dst, s []byte, escapes *[256]string) []byte {
+// appendReescaped appends s, replacing JSON's escapes with the given ones. s is the text between the quotes of a
+// string in normal form, as jq -c prints it.
+func appendReescaped(dst, s []byte, escapes *[256]string) []byte {
 	for i := 0; i < len(s); i++ {
 		c := s[i]
 		if c == '\\' {
@@ -356,34 +372,35 @@ func appendField(dst, s []byte, escapes *[256]string) []byte {
 	return dst
 }
 
-// overItems makes a builtin on arrays.
-func overItems(f func(m *Machine, items []Value) Value) unary {
-	all := gather(&expr{many: iterate}, f).one
+// onArrayItems adapts f, which takes the items of an array, to a builtin.
+func onArrayItems(f func(m *Machine, items []Value) Value) unaryFunc {
+	apply := collectOutputs(&expr{evalMany: pushElements}, f).evalOne
 	return func(m *Machine, v Value) Value {
 		if v.Kind() != Array {
-			return m.giveUp()
+			return m.fallBack()
 		}
-		return all(m, v)
+		return apply(m, v)
 	}
 }
 
-func sum(m *Machine, items []Value) Value {
+// addItems implements add. It merges objects in one pass, rather than one pair at a time.
+func addItems(m *Machine, items []Value) Value {
 	if len(items) > 1 && !slices.ContainsFunc(items, func(v Value) bool { return v.Kind() != Object }) {
-		return m.assemble(m.spread(items...))
+		return m.popObject(m.pushMembers(items...))
 	}
-	total := null
-	for i := 0; i < len(items) && m.going(); i++ {
-		total = plus(m, total, items[i])
+	total := nullValue
+	for i := 0; i < len(items) && m.canContinue(); i++ {
+		total = addValues(m, total, items[i])
 	}
 	return total
 }
 
-// extreme finds the first of the least items, or the last of the greatest.
-func extreme(least bool) func(*Machine, []Value) Value {
+// minOrMax returns min or max. Among equal items, min picks the first and max the last.
+func minOrMax(wantMin bool) func(*Machine, []Value) Value {
 	return func(m *Machine, items []Value) Value {
-		best := null
+		best := nullValue
 		for i, item := range items {
-			if i == 0 || m.going() && m.order(best, item) > 0 == least {
+			if i == 0 || m.canContinue() && m.compareForOrder(best, item) > 0 == wantMin {
 				best = item
 			}
 		}

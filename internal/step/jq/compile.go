@@ -9,214 +9,228 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// scriptsMax bounds the parts that are compiled for gojq. They may contain each other, so the work grows with the square.
-const scriptsMax = 100
+// maxGojqScripts limits the subexpressions of one filter that are compiled for gojq. They may contain each other,
+// so the work is quadratic in their number.
+const maxGojqScripts = 100
 
-// A compiler turns the syntax tree of one filter into exprs. Its methods take the place of their input, if it is
-// known, and return nil for what they do not compile.
+// A compiler translates the syntax tree of one jq filter into exprs: closures that work directly on JSON text, and
+// are much faster than the gojq interpreter. Subexpressions that it does not support are delegated to gojq.
+//
+// Most methods take inputPath, the constant path (such as .user.id) at which their input lies in the line, or nil
+// if that is not known. A known path lets member accesses use offsets that the scanner has already recorded. Except
+// for compileQuery, the methods return nil for a construct that they do not support.
 type compiler struct {
-	program *Program
-	hints   *hints
-	scope   *scope
-	inlined int           // the bytes of the bodies that were compiled in the place of calls
-	scripts int           // how many parts were compiled for gojq so far
-	parts   []*gojq.Query // those that gojq runs whenever they are reached
-	endless int           // how many parts so far may have any number of outputs, whatever the size of the line
-	captive bool          // a part cannot run alone, mostly since it uses a parameter: gojq must run the call, or all
+	program          *Program
+	hints            *orderHints   // for ordering the members of objects that gojq builds
+	scope            *scope        // the variables and functions that are currently visible
+	inlinedBytes     int           // the total length of the function bodies inlined so far
+	numScripts       int           // the subexpressions compiled for gojq so far
+	interpretedParts []*gojq.Query // the subexpressions that always run in gojq
+	// numUnbounded counts the subexpressions so far whose number of outputs is not bounded by the size of the line.
+	numUnbounded int
+	// needsEnclosingInGojq is set when a subexpression can neither be compiled nor run in gojq on its own, usually
+	// because it uses a function parameter. The enclosing call, or else the entire filter, must then run in gojq.
+	needsEnclosingInGojq bool
 }
 
-// query compiles q, or leaves it to gojq. It never returns nil.
-func (c *compiler) query(q *gojq.Query, at *place) *expr {
-	parts := len(c.parts)
-	if e := c.native(q, at); e != nil {
+// compileQuery compiles q, or delegates it to gojq if it is not supported. It never returns nil.
+func (c *compiler) compileQuery(q *gojq.Query, inputPath *pathNode) *expr {
+	numParts := len(c.interpretedParts)
+	if e := c.compileNative(q, inputPath); e != nil {
 		return e
 	}
-	c.parts = append(c.parts[:parts], q)
-	c.endless++
-	if e := c.interpret(q); e != nil {
+	c.interpretedParts = append(c.interpretedParts[:numParts], q)
+	c.numUnbounded++
+	if e := c.compileForGojq(q); e != nil {
 		return e
 	}
-	c.captive = true
-	return constant(Value{})
+	c.needsEnclosingInGojq = true
+	return constantExpr(Value{})
 }
 
-func (c *compiler) interpret(q *gojq.Query) *expr {
-	if c.scripts >= scriptsMax {
+// compileForGojq returns an expression that runs q in gojq, or nil if q cannot run on its own. If q fails at run
+// time, the expression requests that gojq rerun the entire filter.
+func (c *compiler) compileForGojq(q *gojq.Query) *expr {
+	if c.numScripts >= maxGojqScripts {
 		return nil
 	}
-	if q = c.scope.enclosed(q); q == nil {
+	if q = c.scope.selfContained(q); q == nil {
 		return nil
 	}
-	s, err := newScript(q, c.hints)
+	s, err := newGojqScript(q, c.hints)
 	if err != nil {
 		return nil
 	}
-	c.scripts++
-	return &expr{interpreted: true, many: func(m *Machine, in Value) {
-		if m.search(in); m.odd || s.run(m, in, true) != nil {
-			m.odd = true
+	c.numScripts++
+	return &expr{interpreted: true, evalMany: func(m *Machine, in Value) {
+		if m.chargeScan(in); m.needsFallback || s.run(m, in, true) != nil {
+			m.needsFallback = true
 		}
 	}}
 }
 
-// native compiles the top of q.
-func (c *compiler) native(q *gojq.Query, at *place) *expr {
+// compileNative compiles the outermost construct of q to a closure. Its subexpressions may still run in gojq.
+func (c *compiler) compileNative(q *gojq.Query, inputPath *pathNode) *expr {
 	switch {
 	case len(q.FuncDefs) > 0:
-		return c.defining(q, at)
+		return c.compileDefinitions(q, inputPath)
 	case q.Term != nil:
-		return c.term(q.Term, at)
+		return c.compileTerm(q.Term, inputPath)
 	case len(q.Patterns) > 0:
-		return c.destructure(c.query(q.Left, at), q.Patterns, func() *expr { return c.query(q.Right, at) })
+		return c.compileDestructuring(c.compileQuery(q.Left, inputPath), q.Patterns, func() *expr { return c.compileQuery(q.Right, inputPath) })
 	}
 	switch q.Op {
 	case gojq.OpPipe:
-		left := c.query(q.Left, at)
-		right := c.query(q.Right, left.at)
-		if left.interpreted && right.interpreted { // as one part they save printing and reading what is between them
+		left := c.compileQuery(q.Left, inputPath)
+		right := c.compileQuery(q.Right, left.outputPath)
+		// Let gojq run both sides together, which avoids encoding and decoding the values between them.
+		if left.interpreted && right.interpreted {
 			return nil
 		}
-		return pipe(left, right)
+		return pipeExpr(left, right)
 	case gojq.OpComma:
-		return comma(c.query(q.Left, at), c.query(q.Right, at))
+		return commaExpr(c.compileQuery(q.Left, inputPath), c.compileQuery(q.Right, inputPath))
 	case gojq.OpAlt:
-		return alternative(c.query(q.Left, at), c.query(q.Right, at))
+		return alternativeExpr(c.compileQuery(q.Left, inputPath), c.compileQuery(q.Right, inputPath))
 	case gojq.OpAnd:
-		return branch(c.query(q.Left, at), truth(c.query(q.Right, at)), constant(no))
+		return ifExpr(c.compileQuery(q.Left, inputPath), truthinessExpr(c.compileQuery(q.Right, inputPath)), constantExpr(falseValue))
 	case gojq.OpOr:
-		return branch(c.query(q.Left, at), constant(yes), truth(c.query(q.Right, at)))
+		return ifExpr(c.compileQuery(q.Left, inputPath), constantExpr(trueValue), truthinessExpr(c.compileQuery(q.Right, inputPath)))
 	}
-	if f := operator(q.Op); f != nil {
-		return c.operation(c.query(q.Left, at), c.query(q.Right, at), f)
+	if f := operatorFunc(q.Op); f != nil {
+		return c.binaryExpr(c.compileQuery(q.Left, inputPath), c.compileQuery(q.Right, inputPath), f)
 	}
-	return c.assignment(q, at)
+	return c.compileAssignment(q, inputPath)
 }
 
-func operator(op gojq.Operator) dyad {
+// operatorFunc returns the implementation of a comparison or arithmetic operator, or nil for any other operator.
+func operatorFunc(op gojq.Operator) binaryFunc {
 	switch op {
 	case gojq.OpEq:
-		return func(m *Machine, l, r Value) Value { return boolean(m.equal(l, r)) }
+		return func(m *Machine, l, r Value) Value { return boolValue(m.equal(l, r)) }
 	case gojq.OpNe:
-		return func(m *Machine, l, r Value) Value { return boolean(!m.equal(l, r)) }
+		return func(m *Machine, l, r Value) Value { return boolValue(!m.equal(l, r)) }
 	case gojq.OpLt:
-		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) < 0) }
+		return func(m *Machine, l, r Value) Value { return boolValue(m.compareForOrder(l, r) < 0) }
 	case gojq.OpLe:
-		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) <= 0) }
+		return func(m *Machine, l, r Value) Value { return boolValue(m.compareForOrder(l, r) <= 0) }
 	case gojq.OpGt:
-		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) > 0) }
+		return func(m *Machine, l, r Value) Value { return boolValue(m.compareForOrder(l, r) > 0) }
 	case gojq.OpGe:
-		return func(m *Machine, l, r Value) Value { return boolean(m.order(l, r) >= 0) }
+		return func(m *Machine, l, r Value) Value { return boolValue(m.compareForOrder(l, r) >= 0) }
 	case gojq.OpAdd:
-		return plus
+		return addValues
 	case gojq.OpSub, gojq.OpMul, gojq.OpDiv, gojq.OpMod:
-		return func(m *Machine, l, r Value) Value { return m.arithmetic(op, l, r) }
+		return func(m *Machine, l, r Value) Value { return m.applyArithmetic(op, l, r) }
 	}
 	return nil
 }
 
-func (c *compiler) term(t *gojq.Term, at *place) *expr {
+func (c *compiler) compileTerm(t *gojq.Term, inputPath *pathNode) *expr {
 	if len(t.SuffixList) > 0 {
-		return c.suffix(t, at)
+		return c.compileSuffix(t, inputPath)
 	}
 	switch t.Type {
 	case gojq.TermTypeIdentity:
-		return identity(at)
+		return identityExpr(inputPath)
 	case gojq.TermTypeNull:
-		return constant(null)
+		return constantExpr(nullValue)
 	case gojq.TermTypeTrue:
-		return constant(yes)
+		return constantExpr(trueValue)
 	case gojq.TermTypeFalse:
-		return constant(no)
+		return constantExpr(falseValue)
 	case gojq.TermTypeNumber:
-		return numeral(t.Number)
+		return numberLiteral(t.Number)
 	case gojq.TermTypeString:
-		return c.text(t.Str, at)
+		return c.compileString(t.Str, inputPath)
 	case gojq.TermTypeFormat:
-		return &expr{one: formats[t.Format]}
+		return &expr{evalOne: formatBuiltins[t.Format]}
 	case gojq.TermTypeIndex:
-		return c.index(nil, t.Index, at)
+		return c.compileIndex(nil, t.Index, inputPath)
 	case gojq.TermTypeFunc:
-		return c.invoke(t.Func, at)
+		return c.compileCall(t.Func, inputPath)
 	case gojq.TermTypeRecurse:
-		return &expr{many: descendants}
+		return &expr{evalMany: pushDescendants}
 	case gojq.TermTypeReduce:
 		r := t.Reduce
-		return c.fold(gojq.Foreach{Query: r.Query, Patterns: r.Patterns, Start: r.Start, Update: r.Update}, at)
+		return c.compileFold(gojq.Foreach{Query: r.Query, Patterns: r.Patterns, Start: r.Start, Update: r.Update}, inputPath)
 	case gojq.TermTypeForeach:
 		f := *t.Foreach
 		if f.Extract == nil {
 			f.Extract = &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
 		}
-		return c.fold(f, at)
+		return c.compileFold(f, inputPath)
 	case gojq.TermTypeObject:
-		return c.object(t.Object, at)
+		return c.compileObject(t.Object, inputPath)
 	case gojq.TermTypeArray:
 		if t.Array.Query == nil {
-			return constant(Value{text: []byte("[]")})
+			return constantExpr(Value{text: []byte("[]")})
 		}
-		return gather(c.query(t.Array.Query, at), array)
+		return collectOutputs(c.compileQuery(t.Array.Query, inputPath), newArray)
 	case gojq.TermTypeUnary:
 		if t.Unary.Op == gojq.OpSub {
-			return pipe(c.query(&gojq.Query{Term: t.Unary.Term}, at), &expr{one: negate})
+			return pipeExpr(c.compileQuery(&gojq.Query{Term: t.Unary.Term}, inputPath), &expr{evalOne: negate})
 		}
 	case gojq.TermTypeIf:
-		return c.conditional(t.If, at)
+		return c.compileIf(t.If, inputPath)
 	case gojq.TermTypeTry:
-		return c.try(t, at)
+		return c.compileTry(t, inputPath)
 	case gojq.TermTypeQuery:
-		return c.native(t.Query, at)
+		return c.compileNative(t.Query, inputPath)
 	}
 	return nil
 }
 
-// numeral prints a literal as gojq would: 1.0 is 1.
-func numeral(text string) *expr {
+// numberLiteral compiles a number as gojq would print it, so 1.0 becomes 1. It returns nil if no JSON text would
+// behave exactly as the literal does in gojq.
+func numberLiteral(text string) *expr {
 	if isInteger([]byte(text)) {
 		if json.Valid([]byte(text)) {
-			return constant(Value{text: []byte(text)})
+			return constantExpr(Value{text: []byte(text)})
 		}
-	} else if f, err := strconv.ParseFloat(text, 64); err == nil && survives(f) {
-		return constant(Value{appendFloat(nil, f), floating})
+	} else if f, err := strconv.ParseFloat(text, 64); err == nil && roundTrips(f) {
+		return constantExpr(Value{appendFloat(nil, f), flagMaybeFloat})
 	}
 	return nil
 }
 
-func literal(s string) *expr { return constant(Value{text: appendQuoted(nil, s)}) }
+func stringLiteral(s string) *expr { return constantExpr(Value{text: appendQuoted(nil, s)}) }
 
-// text compiles a string, which may have interpolations.
-func (c *compiler) text(s *gojq.String, at *place) *expr {
+// compileString compiles a string literal, which may contain interpolations.
+func (c *compiler) compileString(s *gojq.String, inputPath *pathNode) *expr {
 	if s.Queries == nil {
 		if !utf8.ValidString(s.Str) {
 			return nil
 		}
-		return literal(s.Str)
+		return stringLiteral(s.Str)
 	}
 	var parts []*expr
-	for _, q := range slices.Backward(s.Queries) { // the last changes most slowly
-		part := c.query(q, at)
+	// The parts are listed in reverse, because in jq the last interpolation varies most slowly.
+	for _, q := range slices.Backward(s.Queries) {
+		part := c.compileQuery(q, inputPath)
 		if q.Term.Str == nil {
-			part = pipe(part, &expr{one: formats[s.Format]})
+			part = pipeExpr(part, &expr{evalOne: formatBuiltins[s.Format]})
 		}
 		parts = append(parts, part)
 	}
-	return c.product(parts, func(m *Machine, _ Value, parts []Value) Value {
+	return c.cartesianProduct(parts, func(m *Machine, _ Value, parts []Value) Value {
 		start := len(m.scratch)
 		m.scratch = append(m.scratch, '"')
 		for _, part := range slices.Backward(parts) {
-			m.extend(part)
+			m.writeInner(part)
 		}
 		m.scratch = append(m.scratch, '"')
-		return m.made(start, 0)
+		return m.finishValue(start, 0)
 	})
 }
 
-func (c *compiler) conditional(e *gojq.If, at *place) *expr {
-	otherwise := identity(at)
+func (c *compiler) compileIf(e *gojq.If, inputPath *pathNode) *expr {
+	otherwise := identityExpr(inputPath)
 	if e.Else != nil {
-		otherwise = c.query(e.Else, at)
+		otherwise = c.compileQuery(e.Else, inputPath)
 	}
 	for _, elif := range slices.Backward(e.Elif) {
-		otherwise = branch(c.query(elif.Cond, at), c.query(elif.Then, at), otherwise)
+		otherwise = ifExpr(c.compileQuery(elif.Cond, inputPath), c.compileQuery(elif.Then, inputPath), otherwise)
 	}
-	return branch(c.query(e.Cond, at), c.query(e.Then, at), otherwise)
+	return ifExpr(c.compileQuery(e.Cond, inputPath), c.compileQuery(e.Then, inputPath), otherwise)
 }

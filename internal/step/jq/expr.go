@@ -5,68 +5,79 @@ import (
 	"slices"
 )
 
-// An expr is a compiled expression. It has one of two forms: most expressions have at most one output and return it,
-// and the others push theirs on the Machine's stack. All outputs of a part are made before the next part runs.
+// An expr is a jq expression compiled to a closure. The compiler builds a filter from the combinators in this file.
+//
+// A jq expression can have any number of outputs, so an expr has one of two forms. Most expressions have at most
+// one output, and return it from evalOne. The others set evalMany, which pushes the outputs on the Machine's stack.
+// Evaluation is eager: an expression produces all its outputs before the next one runs.
 type expr struct {
-	one  unary // returns no value if there is no output
-	many func(m *Machine, in Value)
-	some func(m *Machine, in Value, n int) // is many, but may stop after n outputs; or nil
+	evalOne    unaryFunc                         // returns the absent (zero) Value if there is no output
+	evalMany   func(m *Machine, in Value)        // set if evalOne is nil
+	evalFirstN func(m *Machine, in Value, n int) // like evalMany, but may stop after n outputs; optional
 
-	at          *place // the place of every output in the document, or nil if it is not known
-	interpreted bool   // gojq runs it
+	// outputPath is the constant path, such as .user.id, at which every output lies in the input line. It is nil if
+	// there is no such path or it is not known.
+	outputPath *pathNode
+	// interpreted is set if the expression could not be compiled, and calls the gojq interpreter.
+	interpreted bool
 }
 
+// unaryFunc and binaryFunc compute at most one output from one value and from two values.
 type (
-	unary func(m *Machine, v Value) Value
-	dyad  func(m *Machine, l, r Value) Value
+	unaryFunc  func(m *Machine, v Value) Value
+	binaryFunc func(m *Machine, l, r Value) Value
 )
 
-func (e *expr) push(m *Machine, in Value) {
-	if e.one != nil {
-		m.push(e.one(m, in))
+// pushOutputs evaluates e, in either form, and pushes its outputs on the Machine's stack.
+func (e *expr) pushOutputs(m *Machine, in Value) {
+	if e.evalOne != nil {
+		m.push(e.evalOne(m, in))
 	} else {
-		e.many(m, in)
+		e.evalMany(m, in)
 	}
 }
 
-// pushFirst pushes at most n outputs.
-func (e *expr) pushFirst(m *Machine, in Value, n int) {
+// pushFirstN is like pushOutputs, but pushes only the first n outputs.
+func (e *expr) pushFirstN(m *Machine, in Value, n int) {
 	base := len(m.stack)
-	if e.some != nil {
-		e.some(m, in, n)
+	if e.evalFirstN != nil {
+		e.evalFirstN(m, in, n)
 	} else {
-		e.push(m, in)
+		e.pushOutputs(m, in)
 	}
 	m.stack = m.stack[:min(len(m.stack), base+n)]
 }
 
-func constant(v Value) *expr {
-	return &expr{one: func(*Machine, Value) Value { return v }}
+func constantExpr(v Value) *expr {
+	return &expr{evalOne: func(*Machine, Value) Value { return v }}
 }
 
-func identity(at *place) *expr {
-	return &expr{at: at, one: func(_ *Machine, in Value) Value { return in }}
+func identityExpr(inputPath *pathNode) *expr {
+	return &expr{outputPath: inputPath, evalOne: func(_ *Machine, in Value) Value { return in }}
 }
 
-// each calls body, which pushes outputs, for every output of source.
-func each(source *expr, body func(m *Machine, in, v Value)) *expr {
-	some := func(m *Machine, in Value, n int) {
+// forEachOutput returns an expression that calls body for every output v of source. The outputs of the expression
+// are the values that body pushes.
+func forEachOutput(source *expr, body func(m *Machine, in, v Value)) *expr {
+	evalFirstN := func(m *Machine, in Value, n int) {
 		base := len(m.stack)
-		source.push(m, in)
+		source.pushOutputs(m, in)
 		top := len(m.stack)
-		for i := base; i < top && len(m.stack)-top < n && m.going(); i++ {
+		for i := base; i < top && len(m.stack)-top < n && m.canContinue(); i++ {
 			body(m, in, m.stack[i])
 		}
+		// Drop the outputs of source, and move those of body down in their place.
 		m.stack = append(m.stack[:base], m.stack[top:]...)
 	}
-	return &expr{some: some, many: func(m *Machine, in Value) { some(m, in, math.MaxInt) }}
+	return &expr{evalFirstN: evalFirstN, evalMany: func(m *Machine, in Value) { evalFirstN(m, in, math.MaxInt) }}
 }
 
-// gather turns all outputs of source into at most one value.
-func gather(source *expr, f func(m *Machine, outputs []Value) Value) *expr {
-	return &expr{one: func(m *Machine, in Value) (v Value) {
+// collectOutputs returns an expression that passes all outputs of source to f, which reduces them to at most one
+// value.
+func collectOutputs(source *expr, f func(m *Machine, outputs []Value) Value) *expr {
+	return &expr{evalOne: func(m *Machine, in Value) (v Value) {
 		base := len(m.stack)
-		if source.push(m, in); !m.odd {
+		if source.pushOutputs(m, in); !m.needsFallback {
 			v = f(m, m.stack[base:])
 		}
 		m.stack = m.stack[:base]
@@ -74,77 +85,82 @@ func gather(source *expr, f func(m *Machine, outputs []Value) Value) *expr {
 	}}
 }
 
-func pipe(left, right *expr) *expr {
-	first, second := left.one, right.one
+// pipeExpr implements left | right.
+func pipeExpr(left, right *expr) *expr {
+	first, second := left.evalOne, right.evalOne
 	if first == nil || second == nil {
-		e := each(left, func(m *Machine, _, v Value) { right.push(m, v) })
-		e.at = right.at
+		e := forEachOutput(left, func(m *Machine, _, v Value) { right.pushOutputs(m, v) })
+		e.outputPath = right.outputPath
 		return e
 	}
-	return &expr{at: right.at, one: func(m *Machine, in Value) Value {
-		if in = first(m, in); in.none() {
+	return &expr{outputPath: right.outputPath, evalOne: func(m *Machine, in Value) Value {
+		if in = first(m, in); in.isAbsent() {
 			return in
 		}
 		return second(m, in)
 	}}
 }
 
-func comma(left, right *expr) *expr {
-	return &expr{many: func(m *Machine, in Value) {
-		left.push(m, in)
-		right.push(m, in)
+// commaExpr implements left, right.
+func commaExpr(left, right *expr) *expr {
+	return &expr{evalMany: func(m *Machine, in Value) {
+		left.pushOutputs(m, in)
+		right.pushOutputs(m, in)
 	}}
 }
 
-// bind runs body with each output of source in a slot. Compiled code has no recursion, so one slot is enough.
-func bind(source *expr, slot int, body *expr) *expr {
-	if source.one == nil || body.one == nil {
-		e := each(source, func(m *Machine, in, v Value) {
+// bindSlot returns an expression that stores each output of source in Machine.slots[slot] and then runs body.
+// Compiled code is never recursive, so one slot for each variable is enough.
+func bindSlot(source *expr, slot int, body *expr) *expr {
+	if source.evalOne == nil || body.evalOne == nil {
+		e := forEachOutput(source, func(m *Machine, in, v Value) {
 			m.slots[slot] = v
-			body.push(m, in)
+			body.pushOutputs(m, in)
 		})
-		e.at = body.at
+		e.outputPath = body.outputPath
 		return e
 	}
-	return &expr{at: body.at, one: func(m *Machine, in Value) Value {
-		v := source.one(m, in)
-		if v.none() {
+	return &expr{outputPath: body.outputPath, evalOne: func(m *Machine, in Value) Value {
+		v := source.evalOne(m, in)
+		if v.isAbsent() {
 			return v
 		}
 		m.slots[slot] = v
-		return body.one(m, in)
+		return body.evalOne(m, in)
 	}}
 }
 
-func branch(condition, then, otherwise *expr) *expr {
-	if condition.one == nil || then.one == nil || otherwise.one == nil {
-		return each(condition, func(m *Machine, in, v Value) {
+// ifExpr implements if condition then ... else ... end.
+func ifExpr(condition, then, otherwise *expr) *expr {
+	if condition.evalOne == nil || then.evalOne == nil || otherwise.evalOne == nil {
+		return forEachOutput(condition, func(m *Machine, in, v Value) {
 			if v.Truthy() {
-				then.push(m, in)
+				then.pushOutputs(m, in)
 			} else {
-				otherwise.push(m, in)
+				otherwise.pushOutputs(m, in)
 			}
 		})
 	}
-	return &expr{one: func(m *Machine, in Value) Value {
-		switch v := condition.one(m, in); {
-		case v.none():
+	return &expr{evalOne: func(m *Machine, in Value) Value {
+		switch v := condition.evalOne(m, in); {
+		case v.isAbsent():
 			return v
 		case v.Truthy():
-			return then.one(m, in)
+			return then.evalOne(m, in)
 		}
-		return otherwise.one(m, in)
+		return otherwise.evalOne(m, in)
 	}}
 }
 
-func selection(condition *expr, at *place) *expr {
-	test := condition.one
+// selectExpr implements select(condition).
+func selectExpr(condition *expr, inputPath *pathNode) *expr {
+	test := condition.evalOne
 	if test == nil {
-		e := branch(condition, identity(at), constant(Value{}))
-		e.at = at
+		e := ifExpr(condition, identityExpr(inputPath), constantExpr(Value{}))
+		e.outputPath = inputPath
 		return e
 	}
-	return &expr{at: at, one: func(m *Machine, in Value) Value {
+	return &expr{outputPath: inputPath, evalOne: func(m *Machine, in Value) Value {
 		if test(m, in).Truthy() {
 			return in
 		}
@@ -152,64 +168,66 @@ func selection(condition *expr, at *place) *expr {
 	}}
 }
 
-func truth(e *expr) *expr {
-	return pipe(e, &expr{one: func(_ *Machine, v Value) Value { return boolean(v.Truthy()) }})
+// truthinessExpr converts each output of e to a boolean.
+func truthinessExpr(e *expr) *expr {
+	return pipeExpr(e, &expr{evalOne: func(_ *Machine, v Value) Value { return boolValue(v.Truthy()) }})
 }
 
-// alternative is left // right.
-func alternative(left, right *expr) *expr {
-	if left.one != nil && right.one != nil {
-		return &expr{one: func(m *Machine, in Value) Value {
-			if v := left.one(m, in); v.Truthy() {
+// alternativeExpr implements left // right: the truthy outputs of left or, if there are none, the outputs of right.
+func alternativeExpr(left, right *expr) *expr {
+	if left.evalOne != nil && right.evalOne != nil {
+		return &expr{evalOne: func(m *Machine, in Value) Value {
+			if v := left.evalOne(m, in); v.Truthy() {
 				return v
 			}
-			return right.one(m, in)
+			return right.evalOne(m, in)
 		}}
 	}
-	truthy := pipe(left, selection(identity(nil), nil))
-	return &expr{many: func(m *Machine, in Value) {
+	truthy := pipeExpr(left, selectExpr(identityExpr(nil), nil))
+	return &expr{evalMany: func(m *Machine, in Value) {
 		base := len(m.stack)
-		if truthy.push(m, in); len(m.stack) == base {
-			right.push(m, in)
+		if truthy.pushOutputs(m, in); len(m.stack) == base {
+			right.pushOutputs(m, in)
 		}
 	}}
 }
 
-// product calls f for every combination of the operands' outputs. The first operand changes most slowly.
-func (c *compiler) product(operands []*expr, f func(m *Machine, in Value, operands []Value) Value) *expr {
-	first := c.program.slots
+// cartesianProduct returns an expression that calls f for every combination of the operands' outputs. The first
+// operand varies most slowly.
+func (c *compiler) cartesianProduct(operands []*expr, f func(m *Machine, in Value, operands []Value) Value) *expr {
+	first := c.program.numSlots
 	end := first + len(operands)
-	c.program.slots = end
-	if !slices.ContainsFunc(operands, func(e *expr) bool { return e.one == nil }) {
-		return &expr{one: func(m *Machine, in Value) Value {
+	c.program.numSlots = end
+	if !slices.ContainsFunc(operands, func(e *expr) bool { return e.evalOne == nil }) {
+		return &expr{evalOne: func(m *Machine, in Value) Value {
 			values := m.slots[first:end]
 			for i, operand := range operands {
-				if values[i] = operand.one(m, in); values[i].none() {
+				if values[i] = operand.evalOne(m, in); values[i].isAbsent() {
 					return Value{}
 				}
 			}
 			return f(m, in, values)
 		}}
 	}
-	e := &expr{one: func(m *Machine, in Value) Value { return f(m, in, m.slots[first:end]) }}
+	e := &expr{evalOne: func(m *Machine, in Value) Value { return f(m, in, m.slots[first:end]) }}
 	for i := len(operands) - 1; i >= 0; i-- {
-		e = bind(operands[i], first+i, e)
+		e = bindSlot(operands[i], first+i, e)
 	}
 	return e
 }
 
-// operation is the product of two operands, of which the right one runs first, as in jq.
-func (c *compiler) operation(left, right *expr, f dyad) *expr {
-	if left.one == nil || right.one == nil {
-		return c.product([]*expr{right, left}, func(m *Machine, _ Value, v []Value) Value { return f(m, v[1], v[0]) })
+// binaryExpr is cartesianProduct for two operands. As in jq, the right operand is evaluated first.
+func (c *compiler) binaryExpr(left, right *expr, f binaryFunc) *expr {
+	if left.evalOne == nil || right.evalOne == nil {
+		return c.cartesianProduct([]*expr{right, left}, func(m *Machine, _ Value, v []Value) Value { return f(m, v[1], v[0]) })
 	}
-	return &expr{one: func(m *Machine, in Value) Value {
-		r := right.one(m, in)
-		if r.none() {
+	return &expr{evalOne: func(m *Machine, in Value) Value {
+		r := right.evalOne(m, in)
+		if r.isAbsent() {
 			return r
 		}
-		l := left.one(m, in)
-		if l.none() {
+		l := left.evalOne(m, in)
+		if l.isAbsent() {
 			return l
 		}
 		return f(m, l, r)

@@ -14,10 +14,11 @@ import (
 	"weir/internal/tier"
 )
 
-// inGojq hides a builtin, which takes the filter behind it to gojq.
-const inGojq = "def halt: 0; "
+// forceGojq is a prefix that makes a filter run entirely in the gojq interpreter. It shadows a builtin, which the
+// compiler does not support.
+const forceGojq = "def halt: 0; "
 
-func machine(t testing.TB, filters ...string) *Machine {
+func newTestMachine(t testing.TB, filters ...string) *Machine {
 	t.Helper()
 	p, err := Compile(filters...)
 	if err != nil {
@@ -26,7 +27,7 @@ func machine(t testing.TB, filters ...string) *Machine {
 	return p.NewMachine(1 << 20)
 }
 
-func run(t testing.TB, m *Machine, line string) []Value {
+func mustRun(t testing.TB, m *Machine, line string) []Value {
 	t.Helper()
 	if err := m.Load([]byte(line)); err != nil {
 		t.Fatalf("%s: %v", line, err)
@@ -38,7 +39,7 @@ func run(t testing.TB, m *Machine, line string) []Value {
 	return outputs
 }
 
-func printed(outputs []Value) string {
+func formatOutputs(outputs []Value) string {
 	var lines []string
 	for _, v := range outputs {
 		lines = append(lines, string(v.AppendJSON(nil)))
@@ -46,12 +47,13 @@ func printed(outputs []Value) string {
 	return strings.Join(lines, " ")
 }
 
-const request = `{"url": "/a\/\u00e9", "status": 503, "user": {"name": "Ann", "id": 7, "country": "ES"}, "id": 1, ` +
+const sampleRequest = `{"url": "/a\/\u00e9", "status": 503, "user": {"name": "Ann", "id": 7, "country": "ES"}, "id": 1, ` +
 	`"items": [{"sku": "b", "n": 2}, {"sku": "a", "n": 1.5}], "ts": "2026-10-01T12:00:00Z"}`
 
-// likeJQ has what jq -c prints for request. A fast filter needs neither gojq nor an allocation.
-var likeJQ = []struct {
-	fast         bool
+// filterCases lists filters with what jq -c prints for sampleRequest. An allocFree filter must run without
+// allocating, and thus without gojq.
+var filterCases = []struct {
+	allocFree    bool
 	filter, want string
 }{
 	{true, `select(.status >= 500) | {url, status, country: .user.country}`, `{"url":"/a/é","status":503,"country":"ES"}`},
@@ -82,11 +84,11 @@ var likeJQ = []struct {
 		`{"status":503,"user":{"name":"Ann","id":7,"country":"ES","z":1,"b":2},"id":1,"items":[{"sku":"a","n":2.5}]}`},
 	{true, `.user | with_entries(.key |= ascii_upcase)`, `{"NAME":"Ann","ID":7,"COUNTRY":"ES"}`},
 	{true, `.user | to_entries | reverse | from_entries`, `{"country":"ES","id":7,"name":"Ann"}`},
-	{false, inGojq + `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
+	{false, forceGojq + `def f: .user; f | with_entries(select(.key != "id")), (to_entries | map(.key))`, `{"name":"Ann","country":"ES"} ["name","id","country"]`},
 	{true, `reduce .user as $u (0; $u | tojson)`, `"{\"name\":\"Ann\",\"id\":7,\"country\":\"ES\"}"`},
 	{false, `.ts | capture("(?<year>\\d+)-(?<month>\\d+)-(?<day>\\d+)")`, `{"year":"2026","month":"10","day":"01"}`},
 	{false, `try (.url | tonumber) catch "none", first(range(1e9)), [limit(2; repeat(1))]`, `"none" 0 [1,1]`},
-	{false, inGojq + `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
+	{false, forceGojq + `def f: .user; f | [.[]], map(.), first(.[]?), join("-"), flatten, (del(.id) | add)`, `["Ann",7,"ES"] ["Ann",7,"ES"] "Ann" "Ann-7-ES" ["Ann",7,"ES"] "AnnES"`},
 	{true, `[.. | numbers], (.user | [paths], [paths(strings)])`, `[503,7,1,2,1.5] [["name"],["id"],["country"]] [["name"],["country"]]`},
 	{false, `{z: [[]], a: 1} | tostream`, `[["z",0],[]] [["z",0]] [["a"],1] [["a"]]`},
 	{false, `.items[0] | (@base64 | @base64d), @uri, @html`, `"{\"sku\":\"b\",\"n\":2}" "%7B%22sku%22%3A%22b%22%2C%22n%22%3A2%7D" "{&quot;sku&quot;:&quot;b&quot;,&quot;n&quot;:2}"`},
@@ -94,34 +96,35 @@ var likeJQ = []struct {
 	{true, `.user | walk(if type == "object" then with_entries(.key |= "x" + .) else . end)`, `{"xname":"Ann","xid":7,"xcountry":"ES"}`},
 }
 
-// raced reports whether the race detector is on. Pools then drop items at random, so allocations cannot be counted.
-func raced() bool {
+// raceEnabled reports whether the race detector is on. sync.Pool then drops items at random, so allocations cannot
+// be counted.
+func raceEnabled() bool {
 	info, ok := debug.ReadBuildInfo()
 	return ok && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-func TestFilters(t *testing.T) {
-	for _, c := range likeJQ {
-		m := machine(t, c.filter)
-		if got := printed(run(t, m, request)); got != c.want {
+func TestFilterOutputsAndAllocations(t *testing.T) {
+	for _, c := range filterCases {
+		m := newTestMachine(t, c.filter)
+		if got := formatOutputs(mustRun(t, m, sampleRequest)); got != c.want {
 			t.Errorf("%s\ngot  %s\nwant %s", c.filter, got, c.want)
 		}
-		if !c.fast || raced() {
+		if !c.allocFree || raceEnabled() {
 			continue
 		}
-		line, ctx := []byte(request), t.Context()
+		line, ctx := []byte(sampleRequest), t.Context()
 		if n := testing.AllocsPerRun(10, func() { _ = m.Load(line); _, _ = m.Run(ctx, 0) }); n > 0 {
 			t.Errorf("%s allocates %v times a line", c.filter, n)
 		}
 	}
 }
 
-func TestInstalledJQPrintsTheSame(t *testing.T) {
+func TestFilterCasesMatchInstalledJQ(t *testing.T) {
 	tier.In(t, tier.E2E)
 	tier.Need(t, "jq")
-	for _, c := range likeJQ {
+	for _, c := range filterCases {
 		cmd := exec.CommandContext(t.Context(), "jq", "-c", c.filter)
-		cmd.Stdin = strings.NewReader(request)
+		cmd.Stdin = strings.NewReader(sampleRequest)
 		out, err := cmd.CombinedOutput()
 		if got := strings.ReplaceAll(strings.TrimSpace(string(out)), "\n", " "); err != nil || got != c.want {
 			t.Errorf("%s: %v\njq   %s\nwant %s", c.filter, err, got, c.want)
@@ -129,18 +132,19 @@ func TestInstalledJQPrintsTheSame(t *testing.T) {
 	}
 }
 
-// TestDocuments runs each filter compiled, and as a whole in gojq.
-func TestDocuments(t *testing.T) {
-	const odd = `{ "b" : 1.50, "a":"\u0041\/", "b":1e3 }`
-	deepest := strings.Repeat("[", depthMax) + strings.Repeat("]", depthMax)
+// TestUnusualInputsInBothEngines runs each filter both compiled and entirely in gojq. A case is {filter, line,
+// want}.
+func TestUnusualInputsInBothEngines(t *testing.T) {
+	const unnormalized = `{ "b" : 1.50, "a":"\u0041\/", "b":1e3 }`
+	deepest := strings.Repeat("[", maxNestingDepth) + strings.Repeat("]", maxNestingDepth)
 	for _, c := range [][3]string{
-		{`select(.a == "A/")`, odd, odd},
-		{`select(.a | ascii_downcase | explode[0] == 97)`, " " + odd + " \r", odd},
+		{`select(.a == "A/")`, unnormalized, unnormalized},
+		{`select(.a | ascii_downcase | explode[0] == 97)`, " " + unnormalized + " \r", unnormalized},
 		{`.`, `"\u0041"`, `"\u0041"`},
 		{`.`, "[1,\n2]", `[1,2]`},
 		{`.`, deepest, deepest},
-		{`del(.z)`, odd, odd},
-		{`.b, length, .c = 1`, odd, `1e3 2 {"b":1e3,"a":"A/","c":1}`},
+		{`del(.z)`, unnormalized, unnormalized},
+		{`.b, length, .c = 1`, unnormalized, `1e3 2 {"b":1e3,"a":"A/","c":1}`},
 		{`.u.c, .u.d`, `{"u":{"c":1},"u":{"d":2}}`, `null 2`},
 		{`.a, .["é"], .l[0].a`, `{"\u0061":1,"\u00e9":2,"l":[{"\u0061":3}]}`, `1 2 3`},
 		{`{n}, .n == 9007199254740992, .n - 1`, `{"n":9007199254740993}`, `{"n":9007199254740993} false 9007199254740992`},
@@ -149,10 +153,10 @@ func TestDocuments(t *testing.T) {
 		{`.s`, `{"s":"\ud83d\ude00\ud800\u0000"}`, `"😀�\u0000"`},
 		{`[nan, infinite], (nan | type), ("/w==" | @base64d)`, `1`, `[null,1.7976931348623157e+308] "number" "�"`},
 		{`[range(300000)] | length`, `1`, `300000`},
-		{strings.Repeat("transpose | ", 2*scriptsMax+1) + ".[1]", `[[1,2]]`, `[2]`},
+		{strings.Repeat("transpose | ", 2*maxGojqScripts+1) + ".[1]", `[[1,2]]`, `[2]`},
 	} {
-		for _, filter := range []string{c[0], inGojq + c[0]} {
-			if got := printed(run(t, machine(t, filter), c[1])); got != c[2] {
+		for _, filter := range []string{c[0], forceGojq + c[0]} {
+			if got := formatOutputs(mustRun(t, newTestMachine(t, filter), c[1])); got != c[2] {
 				t.Errorf("%s on %s\ngot  %s\nwant %s", filter, c[1], got, c[2])
 			}
 		}
@@ -160,7 +164,7 @@ func TestDocuments(t *testing.T) {
 }
 
 func TestValuesOutliveTheNextRun(t *testing.T) {
-	m := machine(t, `.s + "\n"`, `[.s, range(1000)]`)
+	m := newTestMachine(t, `.s + "\n"`, `[.s, range(1000)]`)
 	line := []byte(`{"s":"\u00e9"}`)
 	if err := m.Load(line); err != nil {
 		t.Fatal(err)
@@ -176,8 +180,8 @@ func TestValuesOutliveTheNextRun(t *testing.T) {
 	}
 }
 
-func TestInvalidLines(t *testing.T) {
-	m := machine(t, ".a")
+func TestLoadRejectsInvalidJSON(t *testing.T) {
+	m := newTestMachine(t, ".a")
 	for line, want := range map[string]string{
 		`{"é": x}`:                       `no JSON: unexpected "x" at column 7`,
 		`{"a":1} {}`:                     `no JSON: unexpected "{" at column 9`,
@@ -201,8 +205,8 @@ func TestInvalidLines(t *testing.T) {
 	}
 }
 
-func TestMistakes(t *testing.T) {
-	for marked, want := range map[string]string{ // ‸ is the offset
+func TestCompileReportsErrorOffsets(t *testing.T) {
+	for marked, want := range map[string]string{ // ‸ marks the expected offset
 		`.a | ‸| .b`:                           `unexpected token "|"`,
 		`select(.a‸`:                           `the filter ends too early`,
 		`‸`:                                    `the filter is empty; "." passes every line`,
@@ -230,12 +234,12 @@ func TestMistakes(t *testing.T) {
 		}
 	}
 	t.Setenv("SECRET", "x")
-	if got := printed(run(t, machine(t, `(def env: 1; env), env`), "0")); got != "1 {}" {
+	if got := formatOutputs(mustRun(t, newTestMachine(t, `(def env: 1; env), env`), "0")); got != "1 {}" {
 		t.Errorf("env outside the scope of a definition gives %s", got)
 	}
 }
 
-func TestFailures(t *testing.T) {
+func TestRunReportsErrors(t *testing.T) {
 	doubled := strings.Repeat("[., .] | ", 40)
 	for filter, want := range map[string]string{
 		`1, .a.b`:                    `expected an object but got: number (1)`,
@@ -249,7 +253,7 @@ func TestFailures(t *testing.T) {
 		`reduce range(1001) as $i (0; [[[[[[[[[[.]]]]]]]]]])`: `JSON nested more than 10000 deep`,
 		`reduce range(20000) as $i (0; [.])`:                  `JSON nested more than 10000 deep`,
 	} {
-		m := machine(t, filter)
+		m := newTestMachine(t, filter)
 		if err := m.Load([]byte(`{"a":1}`)); err != nil {
 			t.Fatal(err)
 		}
@@ -261,74 +265,75 @@ func TestFailures(t *testing.T) {
 
 func TestMemoryIsBounded(t *testing.T) {
 	for _, filter := range []string{`"x" | try until(false; . + .)`, `{a: [repeat(1)]}`, `def f: 1 + f; f`} {
-		m := machine(t, filter)
-		m.guard.growthMax = 4 << 20
-		runtime.GC() // the garbage of earlier tests would add to the allowance
+		m := newTestMachine(t, filter)
+		m.guard.maxGrowthBytes = 4 << 20
+		runtime.GC() // Garbage from earlier tests would raise the baseline.
 		if _, err := m.Run(t.Context(), 0); err == nil || err.Error() != "the filter takes more than 4 MiB of memory" {
 			t.Errorf("%s: %v", filter, err)
 		}
 	}
 }
 
-func TestPatternsFromTheDataAreForgotten(t *testing.T) {
+func TestScriptWithDynamicRegexIsRecompiled(t *testing.T) {
 	for filter, want := range map[string]bool{`.p as $p | .s | test($p)`: true, `.p as $p | .s | split($p; null) | length > 1`: true, `.s | sub("a"; "") == "b"`: false} {
-		m := machine(t, inGojq+filter)
-		code := &m.program.filters[0].whole.code
+		m := newTestMachine(t, forceGojq+filter)
+		code := &m.program.filters[0].fallback.code
 		first := code.Load()
 		for i := range 300 {
-			if got := printed(run(t, m, fmt.Sprintf(`{"s":"ab","p":"a|%d","more":"%1000s"}`, i, ""))); got != "true" {
+			if got := formatOutputs(mustRun(t, m, fmt.Sprintf(`{"s":"ab","p":"a|%d","more":"%1000s"}`, i, ""))); got != "true" {
 				t.Fatalf("%s: %s", filter, got)
 			}
 		}
-		if renewed := code.Load() != first; renewed != want {
-			t.Errorf("%s: compiled anew: %v", filter, renewed)
+		if recompiled := code.Load() != first; recompiled != want {
+			t.Errorf("%s: compiled anew: %v", filter, recompiled)
 		}
 	}
 }
 
-// Compiled code finds an item by reading those before it, so a loop of searches in a long line belongs to gojq.
-func TestManySearchesAreLeftToGojq(t *testing.T) {
+// TestRepeatedScansFallBackToGojq checks the scan budget. Compiled code finds an item by reading those before it,
+// so a loop of lookups in a long line must fall back to gojq.
+func TestRepeatedScansFallBackToGojq(t *testing.T) {
 	var members []string
 	for i := range 3000 {
 		members = append(members, fmt.Sprintf(`"%d":1`, i))
 	}
 	line := `{"o":{` + strings.Join(members, ",") + `},"l":[` + strings.Repeat("1,", 2999) + `1]}`
 	for _, search := range []string{`.l[-$i]`, `.o["2999"]`, `.l[2999:][0]`, `(.l | length) / 3000`} {
-		m := machine(t, `[.][0] | [.l[] as $i | `+search+`] | add`)
-		if got := printed(run(t, m, line)); got != "3000" || !m.odd || m.searchLeft < -int64(4*len(line)) {
-			t.Errorf("%s: got %s; left to gojq: %v, with %d bytes left to search", search, got, m.odd, m.searchLeft)
+		m := newTestMachine(t, `[.][0] | [.l[] as $i | `+search+`] | add`)
+		if got := formatOutputs(mustRun(t, m, line)); got != "3000" || !m.needsFallback || m.scanBudget < -int64(4*len(line)) {
+			t.Errorf("%s: got %s; left to gojq: %v, with %d bytes left to search", search, got, m.needsFallback, m.scanBudget)
 		}
 	}
 }
 
-// A fuse is a context that ends when it has been asked often enough.
-type fuse struct {
+// A countdownContext expires after Err has been called a given number of times.
+type countdownContext struct {
 	context.Context
-	left *int
+	callsLeft *int
 }
 
-func (f fuse) Err() error {
-	if *f.left--; *f.left < 0 {
+func (f countdownContext) Err() error {
+	if *f.callsLeft--; *f.callsLeft < 0 {
 		return context.DeadlineExceeded
 	}
 	return nil
 }
 
-func TestContextEndsEndlessFilters(t *testing.T) {
+func TestContextStopsInfiniteFilters(t *testing.T) {
 	list := "[" + strings.Repeat("0,", 999) + "0]"
 	for _, filter := range []string{
 		`until(false; .)`, `def f: 1 + f; f`, `{a: (try until(false; .) catch 1)}`, `.[] | repeat(empty)`,
 		`.[] as $a | .[] as $b | .[] as $c | .[] as $d | empty`,
 	} {
-		m := machine(t, filter, "length")
+		m := newTestMachine(t, filter, "length")
 		if err := m.Load([]byte(list)); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := m.Run(fuse{t.Context(), new(1000)}, 0); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err := m.Run(countdownContext{t.Context(), new(1000)}, 0); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("%s: %v", filter, err)
 		}
-		if outputs, err := m.Run(t.Context(), 1); err != nil || printed(outputs) != "1000" {
-			t.Errorf("after %s: %s, %v", filter, printed(outputs), err)
+		if outputs, err := m.Run(t.Context(), 1); err != nil || formatOutputs(outputs) != "1000" {
+			t.Errorf("after %s: %s, %v", filter, formatOutputs(outputs), err)
 		}
 	}
 }

@@ -19,16 +19,17 @@ import (
 )
 
 var (
-	drawn = flag.Int("filters", 1500, "how many random filters each seed draws")
-	seed  = flag.Uint64("seed", 1, "the seed of the random filters and documents")
+	numFilters = flag.Int("filters", 1500, "how many random filters each seed draws")
+	seed       = flag.Uint64("seed", 1, "the seed of the random filters and documents")
 )
 
-// A generator draws documents and filters over the same few names, so that paths often hit.
-type generator struct{ *rand.Rand }
+// An inputGenerator generates random JSON documents and jq filters. Both use the same few member names, so that the
+// paths in a filter often exist in a document.
+type inputGenerator struct{ *rand.Rand }
 
-func (g generator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
+func (g inputGenerator) pick(choices ...string) string { return choices[g.IntN(len(choices))] }
 
-func (g generator) number() string {
+func (g inputGenerator) number() string {
 	if g.IntN(5) > 0 {
 		return g.pick("0", "1", "2", "3", "-1", "-2", "7", "500", "1.5", "0.1", "2.50", "1.0", "-0.25", "229.56")
 	}
@@ -36,13 +37,14 @@ func (g generator) number() string {
 		"9223372036854775807", "-9223372036854775808", "1759320000123456789", "123456789012345678901234567890", "1e999", "0.30000000000000004")
 }
 
-func (g generator) text() string {
+func (g inputGenerator) stringLiteral() string {
 	return g.pick(`""`, `"a"`, `"b"`, `"ab"`, `"\u0061"`, `"A,b"`, `"é"`, `"\u00e9"`, `"a\"b\\"`, `"\t\n\u0000"`, `"\/x"`, `"12"`, `"-1.50"`, `"007"`,
 		`"\ud83d\ude00"`, `"😀 and more than eight bytes"`, `"\ud800"`, `"]}"`, `"a,b,,C"`)
 }
 
-// value draws JSON. Its kind mostly follows from the name of its member: n is a number, s a string, l a list, o an object.
-func (g generator) value(name string, depth int, blank string) string {
+// value generates a JSON value for the member with the given name. The name usually determines the type: n is a
+// number, s a string, l a list and o an object.
+func (g inputGenerator) value(name string, depth int, whitespace string) string {
 	if g.IntN(8) == 0 || !strings.Contains("nslo", name) {
 		name = g.pick("n", "n", "s", "s", "l", "o", "")
 	}
@@ -51,29 +53,33 @@ func (g generator) value(name string, depth int, blank string) string {
 	case name == "n":
 		return g.number()
 	case name == "s":
-		return g.text()
+		return g.stringLiteral()
 	case name == "l" && depth > 0:
 		kind := g.pick("n", "s", "o", "a")
 		for range g.IntN(4) {
-			parts = append(parts, g.value(kind, depth-1, blank))
+			parts = append(parts, g.value(kind, depth-1, whitespace))
 		}
-		return "[" + blank + strings.Join(parts, blank+","+blank) + blank + "]"
+		return "[" + whitespace + strings.Join(parts, whitespace+","+whitespace) + whitespace + "]"
 	case name == "o" && depth > 0:
 		for range g.IntN(4 * depth) {
 			name := g.pick("n", "s", "l", "o", "n", "s", "l", "o", "a", "b", "é", `\u006e`, `\u006f`, `a\"b\\`)
-			parts = append(parts, `"`+name+`"`+blank+":"+blank+g.value(name, depth-1, blank))
+			parts = append(parts, `"`+name+`"`+whitespace+":"+whitespace+g.value(name, depth-1, whitespace))
 		}
-		return "{" + blank + strings.Join(parts, blank+","+blank) + blank + "}"
+		return "{" + whitespace + strings.Join(parts, whitespace+","+whitespace) + whitespace + "}"
 	}
 	return g.pick("null", "true", "false")
 }
 
-func (g generator) document() string { return g.value("o", 3, g.pick("", "", " ", "\t\r")) }
+func (g inputGenerator) document() string { return g.value("o", 3, g.pick("", "", " ", "\t\r")) }
 
-// grammar has the forms of filters. A capital letter after % stands for a filter that mostly gives: X anything,
-// N a number, S a string, L a list, O an object, B a boolean; P is a path, and I iterates in gojq. The first line of each
-// has no such parts.
-// A calls a builtin on arrays, K is a key for any value, C is control, and E edits the paths U.
+// grammar holds the productions for random filters, separated by ~. Each nonterminal has two lists: simple forms,
+// which end the recursion, and compound forms. In a production, %# is a number, %$ a string, and % with a capital
+// letter a nonterminal:
+//
+//   - X usually yields anything, N a number, S a string, L a list, O an object, and B a boolean.
+//   - P is a path, and I iterates over nested values.
+//   - A calls an array builtin, K is a key that works for any value, and C is control flow.
+//   - E edits the paths U.
 var grammar = map[byte][2]string{
 	'P': {`.n ~ .s ~ .l ~ .o ~ .a ~ .o.n ~ .o.o.s ~ .["é"] ~ ."a\"b\\" ~ .o["a"] ~ .z ~ .z.y`, `%P`},
 	'N': {`.n ~ .n ~ .o.n ~ %# ~ %#`, `(%N + %N) ~ (%N - %N) ~ (%N * %N) ~ (%N / %N) ~ (%N %% %N) ~ (-%N) ~ (%X | length) ~ (%N | floor) ~
@@ -116,7 +122,7 @@ var grammar = map[byte][2]string{
 		(%S | fromjson) ~ ([%N, %S] | tojson | fromjson) ~ (%L)[][%N]? ~ %I ~ (def length: 7; %X | length) ~ (select(%B) | %X)`},
 }
 
-func (g generator) filter(kind byte, depth int) string {
+func (g inputGenerator) filter(kind byte, depth int) string {
 	forms := grammar[kind][0]
 	if depth > 0 && g.IntN(5) > 0 {
 		forms = grammar[kind][1]
@@ -134,7 +140,7 @@ func (g generator) filter(kind byte, depth int) string {
 		case '#':
 			b.WriteString(g.number())
 		case '$':
-			b.WriteString(g.text())
+			b.WriteString(g.stringLiteral())
 		default:
 			b.WriteString(g.filter(form[i], depth-1))
 		}
@@ -142,8 +148,8 @@ func (g generator) filter(kind byte, depth int) string {
 	return b.String()
 }
 
-// reread gives the values that encoding/json reads.
-func reread(t testing.TB, text []byte) (v any) {
+// mustDecodeJSON decodes text with encoding/json, and fails the test if it is invalid.
+func mustDecodeJSON(t testing.TB, text []byte) (v any) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
 	if err := d.Decode(&v); err != nil || !json.Valid(text) || !utf8.Valid(text) {
@@ -157,9 +163,10 @@ func marshal(v any) string {
 	return string(text)
 }
 
-// byGojq runs a filter with none of this package's code. The members of its outputs are sorted.
-func byGojq(t testing.TB, code *gojq.Code, line string, variables ...any) (outputs []string) {
-	for iter := code.Run(reread(t, []byte(line)), variables...); ; {
+// runPlainGojq runs code directly in the gojq interpreter, without this package's scanner, codec or compiled
+// closures. The members of its outputs are sorted.
+func runPlainGojq(t testing.TB, code *gojq.Code, line string, variables ...any) (outputs []string) {
+	for iter := code.Run(mustDecodeJSON(t, []byte(line)), variables...); ; {
 		v, more := iter.Next()
 		if !more {
 			return outputs
@@ -167,18 +174,20 @@ func byGojq(t testing.TB, code *gojq.Code, line string, variables ...any) (outpu
 		if err, failed := v.(error); failed {
 			return []string{"fails: " + oneLine(err.Error())}
 		}
-		outputs = append(outputs, marshal(reread(t, []byte(marshal(v)))))
+		outputs = append(outputs, marshal(mustDecodeJSON(t, []byte(marshal(v)))))
 	}
 }
 
+// TestCompiledCodeAgreesWithGojq runs random filters on random documents, and compares the results with those of
+// unmodified gojq. It also checks that enough runs stay in compiled code for the comparison to be meaningful.
 func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 	tier.Slow(t)
 	for _, seed := range append(tier.FreshSeeds(t, 20), *seed) {
-		g := generator{rand.New(rand.NewPCG(seed, 0))}
-		var succeeded, fast, compiled, ordered int
-		for range *drawn {
+		g := inputGenerator{rand.New(rand.NewPCG(seed, 0))}
+		var succeeded, withoutGojq, compiled, orderDiffs int
+		for range *numFilters {
 			text := g.filter('X', 1+g.IntN(4))
-			p, err := Compile(".o.o.n, .l", text) // the first adds places of its own
+			p, err := Compile(".o.o.n, .l", text) // The first filter adds unrelated paths for the scanner.
 			if err != nil {
 				t.Fatalf("seed %d: %s: %v", seed, text, err)
 			}
@@ -194,28 +203,29 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 					t.Fatalf("seed %d: %s: %v", seed, line, err)
 				}
 				outputs, err := m.Run(t.Context(), 1)
-				if m.guard.err != nil && strings.Contains(text, "*") { // Plain gojq would repeat a string without a limit.
+				if m.guard.err != nil && strings.Contains(text, "*") { // Plain gojq would repeat a string without any limit.
 					continue
 				}
 				got := []string{fmt.Sprint("fails: ", err)}
 				if err == nil {
 					got = got[:0]
-					if succeeded++; m.codec.source == nil { // gojq has read nothing
-						fast++
+					if succeeded++; m.codec.source == nil { // The codec has decoded nothing, so gojq did not run.
+						withoutGojq++
 					}
 				}
 				for _, v := range outputs {
-					got = append(got, marshal(reread(t, v.AppendJSON(nil))))
-					if text := v.AppendJSON(nil); v.flags&verbatim == 0 && !bytes.Equal(text, appendNormal(nil, text)) {
+					got = append(got, marshal(mustDecodeJSON(t, v.AppendJSON(nil))))
+					if text := v.AppendJSON(nil); v.flags&flagVerbatim == 0 && !bytes.Equal(text, appendNormal(nil, text)) {
 						t.Fatalf("seed %d: %s on %s: %s is not in normal form", seed, q, line, text)
 					}
 				}
-				want := byGojq(t, code, line)
+				want := runPlainGojq(t, code, line)
 				if !slices.Equal(got, want) {
-					// A codec that has read nothing sorts members as gojq does. If it had to, the order explains the difference.
-					sorter := &codec{hints: &hints{}, shapes: map[uintptr]shape{}}
-					if sorted := byGojq(t, p.filters[1].whole.code.Load(), line, sorter, m); sorter.ranks != nil && slices.Equal(sorted, want) {
-						ordered++
+					// An empty codec sorts members alphabetically, as plain gojq does. If the filter needs that sorting and then gives
+					// the expected result, only the member order differed.
+					sorter := &gojqCodec{hints: &orderHints{}, knownOrders: map[uintptr]orderedObject{}}
+					if sorted := runPlainGojq(t, p.filters[1].fallback.code.Load(), line, sorter, m); sorter.nameRanks != nil && slices.Equal(sorted, want) {
+						orderDiffs++
 						continue
 					}
 					t.Errorf("seed %d: %s\non   %s\ngot  %s\nwant %s", seed, text, line, got, want)
@@ -224,40 +234,40 @@ func TestCompiledCodeAgreesWithGojq(t *testing.T) {
 			}
 		}
 		t.Logf("seed %d: %d of %d filters compiled; %d of %d runs succeeded, %d of them without gojq; %d differ by the order of members",
-			seed, compiled, *drawn, succeeded, *drawn*8, fast, ordered)
-		if compiled < *drawn*8/10 || succeeded < *drawn*8/2 || fast < succeeded*3/4 || ordered > *drawn*8/10 {
+			seed, compiled, *numFilters, succeeded, *numFilters*8, withoutGojq, orderDiffs)
+		if compiled < *numFilters*8/10 || succeeded < *numFilters*8/2 || withoutGojq < succeeded*3/4 || orderDiffs > *numFilters*8/10 {
 			t.Errorf("seed %d: too few runs took the compiled code for this test to say much", seed)
 		}
 	}
 }
 
 func TestKeysAreEqualWhenValuesAre(t *testing.T) {
-	g := generator{rand.New(rand.NewPCG(*seed, 1))}
-	m := machine(t, ".[]")
+	g := inputGenerator{rand.New(rand.NewPCG(*seed, 1))}
+	m := newTestMachine(t, ".[]")
 	equal := 0
-	for range *drawn * 10 {
+	for range *numFilters * 10 {
 		kind := g.pick("n", "n", "s", "l", "o")
 		line := "[" + g.value(kind, 1, "") + "," + g.value(kind, 1, " ") + "]"
-		pair := run(t, m, line)
-		values := reread(t, []byte(line)).([]any)
+		pair := mustRun(t, m, line)
+		values := mustDecodeJSON(t, []byte(line)).([]any)
 		a, b := pair[0].AppendKey(nil), pair[1].AppendKey(nil)
 		want := gojq.Compare(values[0], values[1]) == 0
-		if bytes.Equal(a, b) != want || gojq.Compare(reread(t, a), values[0]) != 0 || bytes.ContainsAny(b, "\t\n") {
+		if bytes.Equal(a, b) != want || gojq.Compare(mustDecodeJSON(t, a), values[0]) != 0 || bytes.ContainsAny(b, "\t\n") {
 			t.Fatalf("%s has the keys %s and %s", line, a, b)
 		}
 		if want {
 			equal++
 		}
 	}
-	if equal < *drawn/10 {
+	if equal < *numFilters/10 {
 		t.Errorf("only %d pairs were equal", equal)
 	}
 }
 
-// checkLoad holds the scanner against encoding/json, and reports whether the line is valid.
+// checkLoad checks that the scanner and encoding/json agree on whether line is valid, and reports whether it is.
 func checkLoad(t testing.TB, m *Machine, line []byte) bool {
 	err := m.Load(line)
-	if want := json.Valid(line) && utf8.Valid(line); (err == nil) != want && err != errDeep {
+	if want := json.Valid(line) && utf8.Valid(line); (err == nil) != want && err != errTooDeep {
 		t.Fatalf("%q: %v, but valid is %v", line, err, want)
 	}
 	return err == nil
@@ -265,13 +275,13 @@ func checkLoad(t testing.TB, m *Machine, line []byte) bool {
 
 func TestScannerAgreesWithEncodingJSON(t *testing.T) {
 	tier.Slow(t)
-	g := generator{rand.New(rand.NewPCG(*seed, 2))}
-	m := machine(t, ".o.n, .s")
-	const likely = "{}[]\",:\\ 019.eE+-u\x00\x1f\x7f\x80\xc3\xff"
-	valid, total := 0, *drawn*25
+	g := inputGenerator{rand.New(rand.NewPCG(*seed, 2))}
+	m := newTestMachine(t, ".o.n, .s")
+	const specialBytes = "{}[]\",:\\ 019.eE+-u\x00\x1f\x7f\x80\xc3\xff"
+	valid, total := 0, *numFilters*25
 	for range total {
 		line := []byte(g.document())
-		i, c := g.IntN(len(line)), likely[g.IntN(len(likely))]
+		i, c := g.IntN(len(line)), specialBytes[g.IntN(len(specialBytes))]
 		switch g.IntN(5) {
 		case 0:
 			line[i] = c
@@ -293,9 +303,9 @@ func TestScannerAgreesWithEncodingJSON(t *testing.T) {
 	}
 }
 
-// FuzzRun holds the scanner against encoding/json, and compiled code against the whole filter in gojq.
+// FuzzRun compares the scanner with encoding/json, and compiled code with the same filter run entirely in gojq.
 func FuzzRun(f *testing.F) {
-	g := generator{rand.New(rand.NewPCG(1, 3))}
+	g := inputGenerator{rand.New(rand.NewPCG(1, 3))}
 	for range 50 {
 		f.Add(g.filter('X', 2), []byte(g.document()))
 	}
@@ -320,16 +330,16 @@ func FuzzRun(f *testing.F) {
 				return
 			}
 			for _, v := range outputs {
-				reread(t, v.AppendJSON(nil))
+				mustDecodeJSON(t, v.AppendJSON(nil))
 				results[i] += string(v.AppendKey(nil)) + "\n"
 			}
 			p.filters[0].compiled = nil
 		}
-		// These show the order of members, of which gojq has only an estimate, or the time.
-		unsteady := slices.ContainsFunc([]string{"tojson", "tostring", `\(`, "@", "_entries", "keys_unsorted", "now",
+		// These constructs expose the current time or the order of members, which is only estimated in gojq.
+		mayDiffer := slices.ContainsFunc([]string{"tojson", "tostring", `\(`, "@", "_entries", "keys_unsorted", "now",
 			"[]", "..", "map", "add", "join", "paths", "recurse", "flatten", "tostream"},
 			func(s string) bool { return strings.Contains(text, s) })
-		if results[0] != results[1] && !unsteady {
+		if results[0] != results[1] && !mayDiffer {
 			t.Fatalf("compiled: %sgojq: %s", results[0], results[1])
 		}
 	})

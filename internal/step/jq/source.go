@@ -1,6 +1,8 @@
 package jq
 
-// What a filter knows of a line beside its text: input_filename and $meta.
+// This file gives jq filters access to the origin of a line: the builtin input_filename and the variable $meta.
+// Each has one implementation for compiled filters, which returns a Value, and is also available to the gojq
+// interpreter.
 
 import (
 	"strings"
@@ -8,32 +10,32 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// metaName is the function whose output a filter has as $meta.
-const metaName = "_meta_"
+// metaFuncName is the internal function whose output is bound to $meta.
+const metaFuncName = "_meta_"
 
-// A Source says where the line comes from that a Machine has loaded.
+// A Source describes the origin of the line that a Machine has loaded.
 type Source interface {
-	// Filename returns the name of the line's file, or "".
+	// Filename returns the name of the file that the line came from, or "".
 	Filename() string
-	// AppendMeta appends a JSON object.
+	// AppendMeta appends the value of $meta, a JSON object.
 	AppendMeta(dst []byte) []byte
 }
 
-// Uses says what filters ask of their Source.
+// Uses reports whether filters use input_filename and $meta.
 type Uses struct{ Filename, Meta bool }
 
-// Uses returns what the filters of p ask of their Source.
+// Uses reports which information the filters of p need from their Source.
 func (p *Program) Uses() (u Uses) {
 	for _, f := range p.filters {
 		defined := false
 		called := false
-		walk(f.whole.query, func(node any) {
+		walkSyntax(f.fallback.query, func(node any) {
 			switch node := node.(type) {
 			case *gojq.FuncDef:
 				defined = defined || node.Name == "input_filename"
 			case *gojq.Func:
 				called = called || node.Name == "input_filename"
-				u.Meta = u.Meta || node.Name == metaName
+				u.Meta = u.Meta || node.Name == metaFuncName
 			}
 		})
 		u.Filename = u.Filename || called && !defined
@@ -41,36 +43,38 @@ func (p *Program) Uses() (u Uses) {
 	return u
 }
 
-// SetSource gives m its Source. Without one, input_filename and $meta are null.
+// SetSource sets the Source of m. Without one, input_filename and $meta are null.
 func (m *Machine) SetSource(s Source) { m.source = s }
 
-// resolve checks that all names of a filter are defined. If the filter uses $meta without binding it, resolve adds the binding.
-func resolve(q *gojq.Query) (*gojq.Query, error) {
-	known := func(name string) gojq.CompilerOption {
+// resolveNames checks that all names in a filter are defined. If the filter uses $meta without binding it,
+// resolveNames returns the filter with the binding added.
+func resolveNames(q *gojq.Query) (*gojq.Query, error) {
+	declareStub := func(name string) gojq.CompilerOption {
 		return gojq.WithFunction(name, 0, 0, func(v any, _ []any) any { return v })
 	}
-	options := []gojq.CompilerOption{known("keys_unsorted"), known("input_filename")}
+	options := []gojq.CompilerOption{declareStub("keys_unsorted"), declareStub("input_filename")}
 	if _, err := gojq.Compile(q, options...); err == nil {
 		return q, nil
 	}
 	if _, err := gojq.Compile(q, append(options, gojq.WithVariables([]string{"$meta"}))...); err != nil {
 		return nil, err
 	}
-	bound := infix(calling(metaName), gojq.OpPipe, parenthesized(q))
+	bound := binaryQuery(callQuery(metaFuncName), gojq.OpPipe, parenQuery(q))
 	bound.Patterns = []*gojq.Pattern{{Name: "$meta"}}
 	return bound, nil
 }
 
+// inputFilename implements input_filename for compiled filters.
 func inputFilename(m *Machine, _ Value) Value {
 	if name, ok := m.filename().(string); ok {
 		start := len(m.scratch)
 		m.scratch = appendQuoted(m.scratch, name)
-		return m.made(start, 0)
+		return m.finishValue(start, 0)
 	}
-	return null
+	return nullValue
 }
 
-// filename is input_filename for gojq.
+// filename implements input_filename for gojq. It returns a string or nil.
 func (m *Machine) filename() any {
 	if m.source != nil {
 		if name := m.source.Filename(); name != "" {
@@ -80,14 +84,15 @@ func (m *Machine) filename() any {
 	return nil
 }
 
-// meta runs at the start of a filter, so its text needs no limit beside that of headers.
-func meta(m *Machine, _ Value) Value {
+// metaBuiltin returns the value of $meta. It ignores the limit of the scratch buffer: it runs at the start of a
+// filter, and the size limit of record headers already bounds its text.
+func metaBuiltin(m *Machine, _ Value) Value {
 	start := len(m.scratch)
 	if m.source != nil {
 		m.scratch = m.source.AppendMeta(m.scratch)
 	}
 	if !isJSON(m.scratch[start:]) {
-		return null
+		return nullValue
 	}
-	return Value{m.scratch[start:], spaced | escaped}
+	return Value{m.scratch[start:], flagWhitespace | flagExtraEscapes}
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/itchyny/gojq"
 )
 
-// filterBytesMax is the length of the longest filter. It bounds the depth of the syntax tree and the time to compile it.
-const filterBytesMax = 64 << 10
+// maxFilterBytes limits the length of a filter, and with it the depth of the syntax tree and the time to compile
+// it.
+const maxFilterBytes = 64 << 10
 
-// A SyntaxError is a mistake in a filter.
+// A SyntaxError reports an invalid filter.
 type SyntaxError struct {
 	Filter int    // the index of the filter among the arguments of Compile
-	Offset int    // in bytes from the start of that filter
-	Text   string // one sentence without a full stop
+	Offset int    // the position of the error, in bytes from the start of that filter
+	Text   string // the message: one sentence without a final period
 }
 
 func (e *SyntaxError) Error() string { return e.Text }
 
-// refused is the builtins of jq that reach outside the line, with the reason.
-var refused = func() map[string]string {
+// unavailableBuiltins maps each jq builtin that reaches beyond the current line to the reason why it is rejected.
+var unavailableBuiltins = func() map[string]string {
 	reasons := map[string]string{}
 	for reason, names := range map[string]string{
 		"a filter does not read the environment":              "env $ENV $__prog_args $ARGS",
@@ -44,28 +45,30 @@ var refused = func() map[string]string {
 
 // takesPattern reports whether the first argument of a builtin is a regular expression.
 func takesPattern(f *gojq.Func) bool {
-	return signature(f) == "split/2" ||
+	return nameAndArity(f) == "split/2" ||
 		len(f.Args) > 0 && slices.Contains([]string{"test", "match", "capture", "scan", "splits", "sub", "gsub"}, f.Name)
 }
 
-// parse returns the syntax tree of a filter that gojq can compile and that stays within its line.
-func parse(text string) (*gojq.Query, *SyntaxError) {
-	if len(text) > filterBytesMax {
-		return nil, &SyntaxError{Offset: filterBytesMax, Text: fmt.Sprintf("the filter is longer than %d bytes", filterBytesMax)}
+// parseFilter parses a jq filter with the gojq library and validates it, so that users learn of errors before any
+// line is processed. It returns a syntax tree only if gojq can compile the filter, and if the filter uses nothing
+// beyond its input line, such as files or the environment.
+func parseFilter(text string) (*gojq.Query, *SyntaxError) {
+	if len(text) > maxFilterBytes {
+		return nil, &SyntaxError{Offset: maxFilterBytes, Text: fmt.Sprintf("the filter is longer than %d bytes", maxFilterBytes)}
 	}
 	if !utf8.ValidString(text) {
-		return nil, &SyntaxError{Offset: firstInvalid([]byte(text), 0), Text: "the filter is not UTF-8"}
+		return nil, &SyntaxError{Offset: firstInvalidUTF8([]byte(text), 0), Text: "the filter is not UTF-8"}
 	}
-	if i := strings.IndexByte(text, 0); i >= 0 { // gojq would take it for the end
+	if i := strings.IndexByte(text, 0); i >= 0 { // gojq would treat a zero byte as the end of the filter.
 		return nil, &SyntaxError{Offset: i, Text: "the filter has a zero byte"}
 	}
 	q, err := gojq.Parse(text)
 	if err != nil {
-		mistake := &SyntaxError{Offset: len(text), Text: "the filter ends too early"}
+		syntaxErr := &SyntaxError{Offset: len(text), Text: "the filter ends too early"}
 		if e, ok := errors.AsType[*gojq.ParseError](err); ok && e.Error() != "unexpected EOF" {
-			mistake.Offset, mistake.Text = min(max(e.Offset-len(e.Token), 0), len(text)), oneLine(e.Error())
+			syntaxErr.Offset, syntaxErr.Text = min(max(e.Offset-len(e.Token), 0), len(text)), oneLine(e.Error())
 		}
-		return nil, mistake
+		return nil, syntaxErr
 	}
 	if len(q.Imports) > 0 {
 		offset := regexp.MustCompile(`(import|include)\s*"|$`).FindStringIndex(text)[0]
@@ -74,98 +77,103 @@ func parse(text string) (*gojq.Query, *SyntaxError) {
 	if q.Term == nil && q.Left == nil {
 		return nil, &SyntaxError{Offset: len(text), Text: `the filter is empty; "." passes every line`}
 	}
-	if mistake := inspect(text, q); mistake != nil {
-		return nil, mistake
+	if syntaxErr := checkFilter(text, q); syntaxErr != nil {
+		return nil, syntaxErr
 	}
-	if q, err = resolve(q); err != nil {
-		// The messages end in a name: "function not defined: f/1", "variable not defined: $x", "label not defined: $x".
+	if q, err = resolveNames(q); err != nil {
+		// gojq's messages end with the name: "function not defined: f/1", "variable not defined: $x", "label not defined:
+		// $x".
 		name := err.Error()[strings.LastIndexByte(err.Error(), ' ')+1:]
-		return nil, &SyntaxError{Offset: locate(text, name, nil), Text: oneLine(err.Error())}
+		return nil, &SyntaxError{Offset: findOffset(text, name, nil), Text: oneLine(err.Error())}
 	}
 	return q, nil
 }
 
-// inspect finds the mistakes that gojq lets pass until a line reaches them, or for ever.
-func inspect(text string, q *gojq.Query) (mistake *SyntaxError) {
-	own := map[string]bool{} // names that the filter defines. Outside their scope the builtins are harmless.
-	walk(q, func(node any) {
+// checkFilter returns the first error that gojq would report only at run time, or not at all: an unavailable
+// builtin, an unknown format, or an invalid constant regex or flag.
+func checkFilter(text string, q *gojq.Query) (syntaxErr *SyntaxError) {
+	// Names that the filter defines are exempt, without regard to scope. Outside that scope the name refers to the
+	// builtin, which is harmless because gojq is given no environment, inputs or files.
+	userDefined := map[string]bool{}
+	walkSyntax(q, func(node any) {
 		switch node := node.(type) {
 		case *gojq.FuncDef:
 			for _, name := range append([]string{node.Name}, node.Args...) {
-				own[name], own[strings.TrimPrefix(name, "$")] = true, true
+				userDefined[name], userDefined[strings.TrimPrefix(name, "$")] = true, true
 			}
 		case *gojq.Pattern:
-			own[node.Name] = true
+			userDefined[node.Name] = true
 		case *gojq.PatternObject:
-			own[node.Key] = own[node.Key] || strings.HasPrefix(node.Key, "$")
+			userDefined[node.Key] = userDefined[node.Key] || strings.HasPrefix(node.Key, "$")
 		}
 	})
-	walk(q, func(node any) {
-		f := use(node)
-		if mistake != nil || f == nil || own[f.Name] {
+	walkSyntax(q, func(node any) {
+		f := referencedName(node)
+		if syntaxErr != nil || f == nil || userDefined[f.Name] {
 			return
 		}
-		var sentence string
-		if reason := refused[f.Name]; reason != "" {
-			sentence = f.Name + " is not available: " + reason
-		} else if f.Name[0] == '@' && formats[f.Name] == nil {
-			sentence = "format not defined: " + f.Name
+		var message string
+		if reason := unavailableBuiltins[f.Name]; reason != "" {
+			message = f.Name + " is not available: " + reason
+		} else if f.Name[0] == '@' && formatBuiltins[f.Name] == nil {
+			message = "format not defined: " + f.Name
 		} else if takesPattern(f) {
 			pattern, _ := constantString(f.Args[0])
 			if _, err := regexp.Compile(pattern); err != nil {
-				sentence = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
+				message = "the pattern of " + f.Name + " is wrong: " + strings.TrimPrefix(err.Error(), "error parsing regexp: ")
 			} else if flag := unknownFlag(f); flag != "" {
-				sentence = fmt.Sprintf("%s has no flag %q: there are g, i and m", f.Name, flag)
+				message = fmt.Sprintf("%s has no flag %q: there are g, i and m", f.Name, flag)
 			}
 		}
-		if sentence != "" {
-			mistake = &SyntaxError{Offset: locate(text, f.Name, f), Text: oneLine(sentence)}
+		if message != "" {
+			syntaxErr = &SyntaxError{Offset: findOffset(text, f.Name, f), Text: oneLine(message)}
 		}
 	})
-	return mistake
+	return syntaxErr
 }
 
-// AssignsInCondition reports whether a filter has = where == is meant, as in select(.a = 1). isCondition says that the whole filter is one.
+// AssignsInCondition reports whether a filter has = where == was probably meant, as in select(.a = 1). isCondition
+// is set if the entire filter is used as a condition.
 func AssignsInCondition(filter string, isCondition bool) bool {
-	if len(filter) > filterBytesMax {
+	if len(filter) > maxFilterBytes {
 		return false
 	}
 	q, err := gojq.Parse(filter)
 	if err != nil {
 		return false
 	}
-	found := isCondition && assigns(q)
-	walk(q, func(node any) {
+	found := isCondition && testsAssignment(q)
+	walkSyntax(q, func(node any) {
 		switch node := node.(type) {
 		case *gojq.Func:
 			if len(node.Args) > 0 && slices.Contains([]string{"select", "any", "all"}, node.Name) {
-				found = found || assigns(node.Args[len(node.Args)-1])
+				found = found || testsAssignment(node.Args[len(node.Args)-1])
 			}
 		case *gojq.If:
-			found = found || assigns(node.Cond)
+			found = found || testsAssignment(node.Cond)
 		case *gojq.IfElif:
-			found = found || assigns(node.Cond)
+			found = found || testsAssignment(node.Cond)
 		}
 	})
 	return found
 }
 
-// assigns reports whether the truth of a condition is that of an assignment.
-func assigns(q *gojq.Query) bool {
-	if t := bare(q, gojq.TermTypeQuery); t != nil {
-		return assigns(t.Query)
+// testsAssignment reports whether the condition q tests the result of an assignment.
+func testsAssignment(q *gojq.Query) bool {
+	if t := bareTerm(q, gojq.TermTypeQuery); t != nil {
+		return testsAssignment(t.Query)
 	}
 	switch q.Op {
 	case gojq.OpAnd, gojq.OpOr, gojq.OpComma:
-		return assigns(q.Left) || assigns(q.Right)
+		return testsAssignment(q.Left) || testsAssignment(q.Right)
 	case gojq.OpPipe:
-		t := bare(q.Right, gojq.TermTypeFunc)
-		return assigns(q.Right) || t != nil && t.Func.Name == "not" && assigns(q.Left)
+		t := bareTerm(q.Right, gojq.TermTypeFunc)
+		return testsAssignment(q.Right) || t != nil && t.Func.Name == "not" && testsAssignment(q.Left)
 	}
 	return q.Op == gojq.OpAssign
 }
 
-// unknownFlag returns the first constant flag of a regular expression that gojq lacks, or "".
+// unknownFlag returns the first constant flag of a regex builtin that gojq does not support, or "".
 func unknownFlag(f *gojq.Func) string {
 	i := 1
 	if strings.HasSuffix(f.Name, "sub") {
@@ -182,8 +190,9 @@ func unknownFlag(f *gojq.Func) string {
 	return ""
 }
 
-// use returns the function, variable, label or format that a node of the syntax tree names, or nil.
-func use(node any) *gojq.Func {
+// referencedName returns the function, variable, label or format to which a syntax node refers, in the form of a
+// call. It returns nil for other nodes.
+func referencedName(node any) *gojq.Func {
 	var name string
 	switch node := node.(type) {
 	case *gojq.Func:
@@ -203,22 +212,25 @@ func use(node any) *gojq.Func {
 	return &gojq.Func{Name: name}
 }
 
-// locate returns the offset of the first use of a name, which may end in /arity; if like is given, of a use with its
-// arguments. The syntax tree has no offsets, so locate changes each occurrence in turn and looks for the change in the tree.
-func locate(text, name string, like *gojq.Func) int {
-	const mark, triesMax = "_located_", 200
+// findOffset returns the byte offset in text of the first reference to name, which may end in /arity. If call is
+// not nil, the reference must have the same arguments.
+//
+// The syntax tree has no offsets, and the name may also occur in a string or as a field. findOffset therefore
+// appends a marker to each occurrence in turn, parses the text again, and looks for the marked name in the tree.
+func findOffset(text, name string, call *gojq.Func) int {
+	const marker, maxTries = "_located_", 200
 	name, arity, _ := strings.Cut(name, "/")
-	for end, try := 0, 0; try < triesMax; try++ {
+	for end, try := 0, 0; try < maxTries; try++ {
 		i := strings.Index(text[end:], name)
 		if i < 0 {
 			break
 		}
 		end += i + len(name)
 		found := false
-		q, _ := gojq.Parse(text[:end] + mark + text[end:])
-		walk(q, func(node any) {
-			if f := use(node); f != nil && f.Name == name+mark && (arity == "" || signature(f) == f.Name+"/"+arity) {
-				found = found || like == nil || reflect.DeepEqual(f.Args, like.Args)
+		q, _ := gojq.Parse(text[:end] + marker + text[end:])
+		walkSyntax(q, func(node any) {
+			if f := referencedName(node); f != nil && f.Name == name+marker && (arity == "" || nameAndArity(f) == f.Name+"/"+arity) {
+				found = found || call == nil || reflect.DeepEqual(f.Args, call.Args)
 			}
 		})
 		if found {
@@ -228,8 +240,8 @@ func locate(text, name string, like *gojq.Func) int {
 	return max(strings.Index(text, name), 0)
 }
 
-// walk visits every node of a syntax tree, parents first.
-func walk(q *gojq.Query, visit func(node any)) {
+// walkSyntax visits every node of a syntax tree, parents first.
+func walkSyntax(q *gojq.Query, visit func(node any)) {
 	var descend func(reflect.Value)
 	descend = func(v reflect.Value) {
 		switch {

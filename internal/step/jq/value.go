@@ -8,7 +8,7 @@ import (
 	"slices"
 )
 
-// A Kind is the type of a Value. Kinds are in the order in which jq sorts them.
+// A Kind is the type of a Value. Kinds are declared in the order in which jq sorts them.
 type Kind uint8
 
 // The kinds of values.
@@ -22,103 +22,114 @@ const (
 	Object
 )
 
-// String returns the name that jq's function type gives.
+// String returns the name that jq's type builtin returns for the kind.
 func (k Kind) String() string {
 	return [...]string{"null", "boolean", "boolean", "number", "string", "array", "object"}[k]
 }
 
-// kinds gives the kind of a value by its first byte.
-var kinds = [256]Kind{
+// kindByFirstByte maps the first byte of a JSON value to its kind.
+var kindByFirstByte = [256]Kind{
 	'f': False, 't': True, '"': String, '[': Array, '{': Object, '-': Number,
 	'0': Number, '1': Number, '2': Number, '3': Number, '4': Number, '5': Number, '6': Number, '7': Number, '8': Number, '9': Number,
 }
 
-// A Value is an output of a filter. It points into the memory of its Machine. The zero Value reads as null.
+// A Value is a JSON value that a filter outputs or passes between its expressions. It is held as text and never
+// decoded, so that compiled filters do not allocate. The text points into the memory of the Machine that produced
+// it: the loaded line, or the scratch buffer for computed values.
+//
+// Within this package the zero Value is called absent and means "no output". Callers see it as null.
 type Value struct {
-	text  []byte // valid JSON without blanks around it; nil stands for "no output" within the package
-	flags flags
+	text  []byte // valid JSON without surrounding whitespace; nil if the Value is absent
+	flags valueFlags
 }
 
-type flags uint8
+// valueFlags records what is known about the text of a Value. Text with neither flagWhitespace nor flagExtraEscapes
+// is in normal form, which is how jq -c prints it: without whitespace, and with only the escapes that JSON
+// requires.
+type valueFlags uint8
 
 const (
-	// spaced text may have blanks between its values.
-	spaced flags = 1 << iota
-	// escaped text may have needless escapes. Text that is neither is in normal form, as jq -c prints it.
-	escaped
-	// verbatim marks the document itself, which is printed as it came.
-	verbatim
-	// floating marks text in which a whole number may stand for a float64 of gojq, which rounds above 2^53.
-	floating
-	// tidy marks an object in normal form whose names are distinct. It says nothing of the names within its values.
-	tidy
+	// flagWhitespace marks text that may have whitespace between its tokens.
+	flagWhitespace valueFlags = 1 << iota
+	// flagExtraEscapes marks text that may have escapes that JSON does not require, such as \u0041.
+	flagExtraEscapes
+	// flagVerbatim marks the unchanged input line, which is printed exactly as it was received.
+	flagVerbatim
+	// flagMaybeFloat marks text in which an integer may stand for what the gojq interpreter would hold as a float64.
+	// The difference matters above 2^53, where floats round.
+	flagMaybeFloat
+	// flagUniqueKeys marks an object in normal form without duplicate names. It does not cover nested objects.
+	flagUniqueKeys
 )
 
-// abnormal gives, by the first byte of a value, the flags that keep it from being copied as it is.
-var abnormal = [256]flags{'"': escaped, '[': spaced | escaped, '{': spaced | escaped}
+// flagsToNormalize maps the first byte of a value to the flags that require normalizing it rather than copying it.
+var flagsToNormalize = [256]valueFlags{'"': flagExtraEscapes, '[': flagWhitespace | flagExtraEscapes, '{': flagWhitespace | flagExtraEscapes}
 
 var (
-	null = Value{text: []byte("null")}
-	yes  = Value{text: []byte("true")}
-	no   = Value{text: []byte("false")}
+	nullValue  = Value{text: []byte("null")}
+	trueValue  = Value{text: []byte("true")}
+	falseValue = Value{text: []byte("false")}
 )
 
-func boolean(b bool) Value {
+func boolValue(b bool) Value {
 	if b {
-		return yes
+		return trueValue
 	}
-	return no
+	return falseValue
 }
 
 // Kind returns the type of v.
 func (v Value) Kind() Kind { return KindOf(v.text) }
 
-// KindOf returns the type of valid JSON without blanks before it. No text is null.
+// KindOf returns the type of valid JSON text that has no leading whitespace. Empty text is Null.
 func KindOf(text []byte) Kind {
 	if len(text) == 0 {
 		return Null
 	}
-	return kinds[text[0]]
+	return kindByFirstByte[text[0]]
 }
 
 // Truthy reports whether v is neither null nor false.
 func (v Value) Truthy() bool { return v.Kind() > False }
 
-// AppendJSON appends v as one line of JSON. A number has the digits that the document has, and the unchanged
-// document has its bytes, without the blanks around it.
+// AppendJSON appends v as one line of JSON. Numbers keep the digits that they have in the input. The unchanged
+// input line keeps all its bytes, except for surrounding whitespace.
 func (v Value) AppendJSON(dst []byte) []byte {
 	switch {
-	case v.none():
-		return append(dst, null.text...)
-	case v.flags&verbatim != 0:
+	case v.isAbsent():
+		return append(dst, nullValue.text...)
+	case v.flags&flagVerbatim != 0:
 		return append(dst, v.text...)
 	}
 	return v.appendNormal(dst)
 }
 
-// AppendCompact is AppendJSON, except that the unchanged document loses its blanks and needless escapes too.
+// AppendCompact is like AppendJSON, but also strips whitespace and unnecessary escapes from the unchanged input
+// line.
 func (v Value) AppendCompact(dst []byte) []byte {
-	v.flags &^= verbatim
+	v.flags &^= flagVerbatim
 	return v.AppendJSON(dst)
 }
 
-// RawJSON returns v with the blanks and escapes that the document has. The caller must not change it.
+// RawJSON returns the text of v with the whitespace and escapes that it has in the input. The caller must not
+// modify it.
 func (v Value) RawJSON() []byte { return v.text }
 
-// AppendText appends v as jq -r prints it: a string without quotes and escapes, all else as JSON.
+// AppendText appends v as jq -r prints it: a string without quotes and escapes, and any other value as JSON.
 func (v Value) AppendText(dst []byte) []byte {
 	if v.Kind() == String {
-		return appendUnescaped(dst, v.inner())
+		return appendUnescaped(dst, v.innerText())
 	}
 	return v.AppendJSON(dst)
 }
 
-// AppendKey appends canonical JSON without tabs or newlines: two values have the same bytes if and only if they are ==.
-// Only a float above 2^53 differs: it has the key of the integer that it is written for, which may not be its exact value.
+// AppendKey appends v as canonical JSON without tabs or newlines: two values have the same key if and only if they
+// are equal under jq's ==. The one exception is a float above 2^53. It gets the key of the integer that its digits
+// spell, which may differ from its exact value.
 func (v Value) AppendKey(dst []byte) []byte {
 	switch v.Kind() {
 	case Null:
-		return append(dst, null.text...)
+		return append(dst, nullValue.text...)
 	case Number:
 		return appendNumberKey(dst, v.text)
 	case Array, Object:
@@ -127,6 +138,7 @@ func (v Value) AppendKey(dst []byte) []byte {
 	return v.appendNormal(dst)
 }
 
+// appendKey is AppendKey for a decoded value. It sorts the members of objects by name.
 func appendKey(dst []byte, v any) []byte {
 	switch v := v.(type) {
 	case json.Number:
@@ -138,69 +150,71 @@ func appendKey(dst []byte, v any) []byte {
 		for _, item := range v {
 			dst = append(appendKey(dst, item), ',')
 		}
-		return closed(dst, ']')
+		return closeContainer(dst, ']')
 	case map[string]any:
 		dst = append(dst, '{')
 		for _, name := range slices.Sorted(maps.Keys(v)) {
 			dst = append(appendKey(append(appendQuoted(dst, name), ':'), v[name]), ',')
 		}
-		return closed(dst, '}')
+		return closeContainer(dst, '}')
 	case bool:
-		return append(dst, boolean(v).text...)
+		return append(dst, boolValue(v).text...)
 	}
-	return append(dst, null.text...)
+	return append(dst, nullValue.text...)
 }
 
-func (v Value) none() bool { return v.text == nil }
+func (v Value) isAbsent() bool { return v.text == nil }
 
-// inner returns what stands between the quotes or brackets.
-func (v Value) inner() []byte { return v.text[1 : len(v.text)-1] }
+// innerText returns the text between the quotes or brackets of v.
+func (v Value) innerText() []byte { return v.text[1 : len(v.text)-1] }
 
-// part returns a value within v.
-func (v Value) part(start, end int) Value {
-	return Value{v.text[start:end], v.flags &^ (verbatim | tidy)}
+// subValue returns the value at v.text[start:end], with those flags of v that also hold for nested values.
+func (v Value) subValue(start, end int) Value {
+	return Value{v.text[start:end], v.flags &^ (flagVerbatim | flagUniqueKeys)}
 }
 
-// hollow reports whether an array or object is empty.
-func (v Value) hollow() bool { return skipBlanks(v.text, 1) == len(v.text)-1 }
+// isEmpty reports whether v, which must be an array or an object, has no elements.
+func (v Value) isEmpty() bool { return skipWhitespace(v.text, 1) == len(v.text)-1 }
 
+// appendNormal appends v in normal form.
 func (v Value) appendNormal(dst []byte) []byte {
-	if v.flags&abnormal[v.text[0]] != 0 {
+	if v.flags&flagsToNormalize[v.text[0]] != 0 {
 		return appendNormal(dst, v.text)
 	}
 	return append(dst, v.text...)
 }
 
-// content returns the characters of a string.
-func (m *Machine) content(v Value) []byte {
+// stringContent returns the unescaped characters of the string v. If v has escapes, the result is written to the
+// scratch buffer. If that is full, stringContent returns nil and requests a fallback to the gojq interpreter.
+func (m *Machine) stringContent(v Value) []byte {
 	if bytes.IndexByte(v.text, '\\') < 0 {
-		return v.inner()
+		return v.innerText()
 	}
-	if len(m.scratch) > m.scratchMax {
-		m.odd = true
+	if len(m.scratch) > m.maxScratchLen {
+		m.needsFallback = true
 		return nil
 	}
 	start := len(m.scratch)
-	m.scratch = appendUnescaped(m.scratch, v.inner())
+	m.scratch = appendUnescaped(m.scratch, v.innerText())
 	return m.scratch[start:]
 }
 
-// quote makes a string of characters.
-func (m *Machine) quote(content []byte) Value {
+// newString returns a JSON string with the given content, which must be valid UTF-8.
+func (m *Machine) newString(content []byte) Value {
 	start := len(m.scratch)
-	m.scratch = appendString(m.scratch, content)
-	return m.made(start, 0)
+	m.scratch = appendQuotedBytes(m.scratch, content)
+	return m.finishValue(start, 0)
 }
 
-// equal is l == r. Strings in normal form are equal only if their bytes are.
+// equal implements l == r. Strings in normal form are equal exactly if their bytes are, which gives a fast path.
 func (m *Machine) equal(l, r Value) bool {
-	if l.Kind() == String && r.Kind() == String && (l.flags|r.flags)&escaped == 0 {
+	if l.Kind() == String && r.Kind() == String && (l.flags|r.flags)&flagExtraEscapes == 0 {
 		return bytes.Equal(l.text, r.text)
 	}
 	return m.compare(l, r) == 0
 }
 
-// compare orders two values as jq does.
+// compare orders two values as jq does. It may warn when a number is compared with a string that looks like one.
 func (m *Machine) compare(l, r Value) int {
 	kind := l.Kind()
 	switch {
@@ -211,21 +225,21 @@ func (m *Machine) compare(l, r Value) int {
 			m.WarnIfNumeric(r)
 		}
 		return cmp.Compare(kind, r.Kind())
-	case kind == Number && len(l.text)+len(r.text) > digitsMax:
-		m.odd = true
+	case kind == Number && len(l.text)+len(r.text) > maxNumberDigits:
+		m.needsFallback = true
 		return 0
 	case kind == Number:
 		return compareNumbers(l.text, r.text)
 	case kind == String:
-		return bytes.Compare(m.content(l), m.content(r))
-	case l.hollow() && r.hollow():
+		return bytes.Compare(m.stringContent(l), m.stringContent(r))
+	case l.isEmpty() && r.isEmpty():
 		return 0
-	case l.hollow():
+	case l.isEmpty():
 		return -1
-	case r.hollow():
+	case r.isEmpty():
 		return 1
 	case kind == Array:
-		return m.compareItems(l, r, (*Machine).collate)
+		return m.compareArrays(l, r, (*Machine).compareSilently)
 	}
-	return m.compareMembers(l, r)
+	return m.compareObjects(l, r)
 }

@@ -1,6 +1,8 @@
 package kind
 
-// Expressions in the jq language, and the variables in them. Pure but for variables of the environment.
+// This file reads jq expressions from a pipeline file. It substitutes ${VAR} references so that a value is always data
+// and cannot inject code, and it maps error positions back to the text as written. Its only external input is the
+// environment.
 
 import (
 	"encoding/json"
@@ -14,133 +16,138 @@ import (
 	"weir/internal/step/jq"
 )
 
-// Filter is the value of a key that has a jq filter.
+// Filter decodes a YAML value that is a jq filter.
 var Filter = configkey.NewType(configkey.TextSchema, readFilter)
 
-// readFilter reads a jq filter and compiles it.
-func readFilter(d *configkey.Decoder, n configkey.Node, what string) (string, error) {
-	e, err := ReadExpression(d, n, what)
+// readFilter decodes a jq filter, and compiles it to check for errors.
+func readFilter(d *configkey.Decoder, n configkey.Node, label string) (string, error) {
+	e, err := ReadExpression(d, n, label)
 	if err != nil || !d.ShouldValidate() {
 		return e.Text, err
 	}
 	_, err = jq.Compile(e.Text)
-	if bad, ok := errors.AsType[*jq.SyntaxError](err); ok {
-		return "", e.ErrorAt(d, bad.Offset, bad.Text)
+	if syntaxErr, ok := errors.AsType[*jq.SyntaxError](err); ok {
+		return "", e.ErrorAt(d, syntaxErr.Offset, syntaxErr.Text)
 	}
-	e.WarnOfAssignment(d, strings.HasPrefix(what, "route "))
+	e.WarnOfAssignment(d, strings.HasPrefix(label, "route "))
 	return e.Text, err
 }
 
-// An Expression is the text of a filter, with the values of its variables.
+// An Expression is a jq filter from a pipeline file. Text is the filter after variable substitution.
 type Expression struct {
 	Text string
 
-	node    configkey.Node
-	what    string // names it in errors
-	written string
-	values  []substitution
+	node          configkey.Node
+	label         string // names the expression in errors
+	original      string // the text before substitution
+	substitutions []substitution
 }
 
-// substitution is where the value of a variable is in the text of an expression, and where the variable is as written, in bytes.
-type substitution struct{ from, to, writtenFrom, writtenTo int }
+// substitution records the byte range of a variable's value in Expression.Text, and that of its reference in
+// Expression.original.
+type substitution struct{ from, to, originalFrom, originalTo int }
 
-// ReadExpression reads an expression. A variable without a value counts as the empty string, so that the rest can be checked.
-func ReadExpression(d *configkey.Decoder, n configkey.Node, what string) (e Expression, err error) {
-	e = Expression{node: n, what: what}
+// ReadExpression decodes an expression and substitutes its variables. An unset variable is treated as the empty string,
+// so that the rest of the expression can still be checked.
+func ReadExpression(d *configkey.Decoder, n configkey.Node, label string) (e Expression, err error) {
+	e = Expression{node: n, label: label}
 	switch {
 	case configkey.IsMapping(n), configkey.IsList(n):
-		return e, d.Errorf(n, "YAML reads the filter of %s as %s: put it in single quotes", what, configkey.DescribeNode(n))
+		return e, d.Errorf(n, "YAML reads the filter of %s as %s: put it in single quotes", label, configkey.DescribeNode(n))
 	case configkey.IsNull(n):
-		return e, d.Errorf(n, "%s has no filter%s", what, CommaHint(n))
+		return e, d.Errorf(n, "%s has no filter%s", label, CommaHint(n))
 	}
-	if e.written, err = d.Text(n, what); err != nil {
+	if e.original, err = d.Text(n, label); err != nil {
 		return e, err
 	}
-	if _, err := d.Expand(n, e.written); err != nil { // it notes the variables without a value
+	if _, err := d.Expand(n, e.original); err != nil { // also records the variables that are unset
 		return e, err
 	}
 	lenient, scanner := *d, jqScanner{}
 	lenient.Lookup = func(name string) (string, bool) { value, _ := d.Lookup(name); return value, true }
-	e.Text, err = lenient.ExpandFunc(n, e.written, func(before, value, after string) string {
-		value, end := jqValue(scanner.contextOf(before), value), len(e.written)-len(after)
-		e.values = append(e.values, substitution{len(before), len(before) + len(value), strings.LastIndex(e.written[:end], "${"), end})
+	e.Text, err = lenient.ExpandFunc(n, e.original, func(before, value, after string) string {
+		value, end := escapeForJQ(scanner.contextAtEnd(before), value), len(e.original)-len(after)
+		e.substitutions = append(e.substitutions, substitution{len(before), len(before) + len(value), strings.LastIndex(e.original[:end], "${"), end})
 		return value
 	})
 	return e, err
 }
 
-// ErrorAt makes an error of a place in the text of an expression, in bytes.
+// ErrorAt returns an error whose position in the pipeline file corresponds to the given byte offset in e.Text.
 func (e Expression) ErrorAt(d *configkey.Decoder, offset int, text string) error {
-	at := offset
-	for _, v := range e.values {
+	originalOffset := offset
+	for _, v := range e.substitutions {
 		if offset >= v.to {
-			at = v.writtenTo + offset - v.to
+			originalOffset = v.originalTo + offset - v.to
 		} else if offset >= v.from {
-			at = v.writtenFrom
+			originalOffset = v.originalFrom
 		}
 	}
-	before := e.written[:min(max(at, 0), len(strings.TrimRight(e.written, "\n")))]
+	before := e.original[:min(max(originalOffset, 0), len(strings.TrimRight(e.original, "\n")))]
 	line, col := 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
-	return &configkey.Error{Pos: d.PosInScalar(e.node, line, col), Text: configkey.Truncate(fmt.Sprintf("%s: %s", e.what, text))}
+	return &configkey.Error{Pos: d.PosInScalar(e.node, line, col), Text: configkey.Truncate(fmt.Sprintf("%s: %s", e.label, text))}
 }
 
-// WarnOfAssignment warns of = in a condition. isCondition says that the whole expression is one.
+// WarnOfAssignment warns if a condition uses = where == was probably meant. isCondition is set if the entire expression
+// is a condition.
 func (e Expression) WarnOfAssignment(d *configkey.Decoder, isCondition bool) {
 	if d.ShouldValidate() && jq.AssignsInCondition(e.Text, isCondition) {
-		text := e.what + ": = assigns, so the condition is the same for every line: write == to compare"
+		text := e.label + ": = assigns, so the condition is the same for every line: write == to compare"
 		d.Warnings = append(d.Warnings, configkey.Error{Pos: d.Pos(e.node), Text: text})
 	}
 }
 
-// jqLiteral matches the values that stand for themselves outside a string: the numbers and constants of JSON.
+// jqLiteral matches the values that are inserted without quotes outside a string: JSON numbers, true, false and null.
 var jqLiteral = regexp.MustCompile(`^(-?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][-+]?[0-9]+)?|true|false|null)$`)
 
-// jqValue writes the value of a variable so that it is data, never code, in its context.
-func jqValue(context jqContext, value string) string {
-	quoted, _ := json.Marshal(value) // a text can be encoded
+// escapeForJQ encodes the value of a variable so that jq treats it as data, never as code, in the given context.
+func escapeForJQ(context jqContext, value string) string {
+	quoted, _ := json.Marshal(value) // a string always encodes successfully
 	switch context {
 	case inString:
 		return string(quoted[1 : len(quoted)-1])
 	case inEscape:
-		return "?" // no escape has it, so the filter is refused: a value could complete the backslash to \(
+		// After a backslash, the value could complete the interpolation \(. Produce an invalid escape instead, so that the
+		// filter is rejected.
+		return "?"
 	case inComment:
 		return ""
 	}
 	if jqLiteral.MatchString(value) {
-		return "(" + value + ")" // it must not join the token before it
+		return "(" + value + ")" // the parentheses keep it from merging with the previous token
 	}
 	return string(quoted)
 }
 
-// jqContext is what a place of a filter is in.
+// jqContext is the lexical context of a position in a filter.
 type jqContext int
 
 const (
 	inCode jqContext = iota
 	inString
-	inEscape // behind a backslash of a string
+	inEscape // after a backslash in a string
 	inComment
 )
 
-// jqScanner goes through the text of a filter once, while that grows.
+// jqScanner tracks the lexical context of a filter incrementally, so that the growing text is scanned only once.
 type jqScanner struct {
-	at      int // bytes that it has seen
+	offset  int // number of bytes scanned so far
 	context jqContext
-	open    []jqContext // what goes on behind each open parenthesis
+	stack   []jqContext // for each open parenthesis, the context to return to when it closes
 }
 
-// contextOf returns what the end of a text is in. The text begins with that of the last call.
-func (s *jqScanner) contextOf(text string) jqContext {
-	i, context, open := s.at, s.context, s.open
+// contextAtEnd returns the context at the end of text. The text of the previous call must be a prefix of it.
+func (s *jqScanner) contextAtEnd(text string) jqContext {
+	i, context, stack := s.offset, s.context, s.stack
 	for ; i < len(text); i++ {
 		switch c := text[i]; {
 		case context == inEscape && c == '(':
-			context, open = inCode, append(open, inString)
+			context, stack = inCode, append(stack, inString)
 		case context == inEscape, context == inCode && c == '"':
 			context = inString
 		case context == inString && c == '\\':
 			context = inEscape
-		case context == inComment && c == '\\': // a comment goes on behind a backslash at the end of its line
+		case context == inComment && c == '\\': // a backslash at the end of a line continues a comment
 			i++
 		case context == inString && c == '"', context == inComment && (c == '\n' || c == '\r'):
 			context = inCode
@@ -148,16 +155,17 @@ func (s *jqScanner) contextOf(text string) jqContext {
 		case c == '#':
 			context = inComment
 		case c == '(':
-			open = append(open, inCode)
-		case c == ')' && len(open) > 0:
-			context, open = open[len(open)-1], open[:len(open)-1]
+			stack = append(stack, inCode)
+		case c == ')' && len(stack) > 0:
+			context, stack = stack[len(stack)-1], stack[:len(stack)-1]
 		}
 	}
-	*s = jqScanner{i, context, open}
+	*s = jqScanner{i, context, stack}
 	return context
 }
 
-// CommaHint is configkey.QuoteHint for a key without a value: within braces YAML takes what follows a comma for the next key.
+// CommaHint returns configkey.QuoteHint if value is null, and "" otherwise. A null value often results from an unquoted
+// filter with a comma: within braces, YAML treats the text after a comma as the next key.
 func CommaHint(value configkey.Node) string {
 	if configkey.IsNull(value) {
 		return configkey.QuoteHint

@@ -5,8 +5,9 @@ import (
 	"weir/internal/step/jq"
 )
 
-// IsValidKey reports whether a value, as JSON, can be the key of a line or a row. null and the empty string cannot, and neither can an array
-// or an object in which no item can. They are what a filter gives for missing fields, so they say nothing of which lines belong together.
+// IsValidKey reports whether a JSON value can serve as the key of a line or a row, as in the dedupe and lookup steps.
+// null and the empty string cannot, and neither can an array or object that contains no valid key. Filters produce such
+// values for missing fields, so they do not indicate which lines belong together.
 func IsValidKey(value []byte) bool {
 	switch jq.KindOf(value) {
 	case jq.Null:

@@ -1,9 +1,10 @@
-// Package kind is all that the folder of a step with state needs: it declares a Kind, and implements a Step. Package step has the table
-// of all kinds, and does the rest: it cuts records into lines, runs the filters on all cores, and makes records and dead letters.
+// Package kind is the interface for implementing a stateful step. The step's package declares a Kind and implements a
+// Step. Package step has the table of all kinds and does the rest: it splits records into lines, runs the filters on
+// all cores, and creates output records and dead letters.
 //
-//	lines ──> Read, on all cores ──> Take, in their order ──> Flush ──> one commit: IDs, state and output
+//	lines ──> Read, on all cores ──> Take, in input order ──> Flush ──> one commit: IDs, state and output
 //
-// Code outside the steps asks for the Traits of a step, and never for its kind. docs/design.md says how to add one.
+// Code outside the steps depends only on a step's Traits, never on its kind. docs/design.md explains how to add a step.
 package kind
 
 import (
@@ -19,57 +20,64 @@ import (
 	"weir/internal/step/jq"
 )
 
-// A Kind is a kind of step that takes JSON lines in their order, and keeps state. Found is what it needs to know of a line.
+// A Kind declares a kind of step that processes JSON lines in order and keeps state. Settings is its configuration, and
+// Found is the data that it extracts from each line.
 type Kind[Settings, Found any] struct {
-	Name    string               // the key of a role that selects it
-	Doc     string               // describes that key to users
-	Type    keys.Type[*Settings] // reads the value of that key. Its JSON is part of the program hash.
-	Refuses []RejectedKeys       // These keys of a role make no sense with it.
+	Name    string                    // the YAML key that selects this kind in a role
+	Doc     string                    // describes that key to users
+	Type    configkey.Type[*Settings] // decodes the value of that key; the JSON of the result is part of the program hash
+	Refuses []RejectedKeys            // role keys that are rejected for this kind
 
-	// Traits does no I/O and compiles nothing, since it is called often. It may be nil.
+	// Traits describes the step to the rest of weir. It is called often, so it must not do I/O or compile filters. It
+	// may be nil.
 	Traits func(*Settings) Traits
-	// Filters returns the jq filters that Read runs. Document knows them by their places in this list.
+	// Filters returns the jq filters that Read runs. Document identifies a filter by its index in this list.
 	Filters func(*Settings) []string
-	// Lasting returns the settings without those that may change while the state stays. If it is nil, none may change.
+	// Lasting returns only the settings that stored state depends on; the others may change without invalidating the
+	// state. If Lasting is nil, no setting may change.
 	Lasting func(Settings) Settings
-	// Open makes the step whenever a node becomes the owner of its state.
+	// Open creates the step. It is called whenever a node becomes the owner of the step's state.
 	Open func(*Settings, Env) Step[Found]
 }
 
-// Env is what a step knows of its pipeline and its node.
+// Env describes the pipeline and the node on which a step runs.
 type Env struct {
-	Endless  bool   // A tap upstream never ends.
-	SpillDir string // Temporary files go there, or to os.TempDir if it is empty.
+	Endless  bool   // the input is unbounded: some upstream tap never ends
+	SpillDir string // the directory for temporary files; empty means os.TempDir
 	Log      *slog.Logger
 }
 
-// RejectedKeys says why a step cannot have some keys, where a list of the roles that can would not help.
+// RejectedKeys lists role keys that a kind of step does not allow, with an explanation for the user. It is used where
+// the default error, which lists the roles that do allow the key, would not help.
 type RejectedKeys struct {
 	Keys []string
 	Why  string
 }
 
-// A Step gets its lines in batches, and all that it does with one batch is committed together. So each line has its effect once,
-// whichever node dies. An error of any method but Read ends the step, so what it keeps in memory may be ahead of the store.
+// A Step processes lines in batches. All state changes and outputs of a batch are committed atomically, so each line
+// takes effect exactly once, even if a node fails. An error from any method but Read stops the step for good, so it is
+// safe for in-memory state to be ahead of the store.
 type Step[Found any] interface {
-	// Read finds what Take needs of a line. An error makes the line a dead letter. Read must change nothing and keep nothing of doc,
-	// since it runs on all cores at once, and may get a line twice. No other method runs meanwhile.
+	// Read extracts the data that Take needs from a line. An error makes the line a dead letter. Read runs concurrently
+	// on all cores and may see a line twice, so it must not modify anything or retain doc. No other method runs at the
+	// same time.
 	Read(ctx context.Context, doc *Document) (Found, error)
-	// Take gets each line that Read has accepted, in order. tx shows only what earlier batches have stored.
+	// Take applies a line to the state, and emits its outputs. It is called in input order, for each line that Read
+	// accepted. Reads from tx see only what earlier batches have written.
 	Take(tx *operator.Tx, line *Line, found Found) error
-	// Flush ends a batch. It puts into tx what the step has kept in memory meanwhile.
+	// Flush ends a batch. It writes the changes that the step has buffered in memory to tx.
 	Flush(tx *operator.Tx) error
-	// Advance does work between batches, such as dropping old keys: see [operator.Operator].
+	// Advance does work between batches, such as deleting expired keys. See [operator.Operator].
 	Advance(ctx context.Context, tx *operator.Tx) (more bool, err error)
 }
 
-// A Document is a line that is loaded as JSON.
+// A Document is a line that has been loaded as JSON.
 type Document struct {
 	Machine *jq.Machine
 	key     []byte
 }
 
-// One returns the output of a filter, which must have exactly one.
+// One runs the filter with the given index, and returns its output. It fails unless there is exactly one output.
 func (d *Document) One(ctx context.Context, filter int) (jq.Value, error) {
 	values, err := d.Machine.Run(ctx, filter)
 	if err != nil {
@@ -81,33 +89,36 @@ func (d *Document) One(ctx context.Context, filter int) (jq.Value, error) {
 	return values[0], nil
 }
 
-// Key returns a text that is the same for equal values, such as 1 and 1.0. It is lent until the next call.
+// Key returns a canonical encoding of v, which is identical for equal values such as 1 and 1.0. The result is valid
+// until the next call.
 func (d *Document) Key(v jq.Value) []byte {
 	d.key = v.AppendKey(d.key[:0])
 	return d.key
 }
 
-// A Line is lent to one call of Take.
+// A Line is the input to Step.Take, together with its Output. It is valid only during that call.
 type Line struct {
-	Text   []byte // It has no newline at its end.
-	Origin uint64 // It is the same for all lines of one partition.
+	Text   []byte // without the trailing newline
+	Origin uint64 // identifies the partition that the line comes from
 	Output
 }
 
-// Output takes what comes of a line. A port is "" for the plain one, or one of Traits.Ports, which drops its lines if it has no edge.
+// Output receives the results for a line. A port is either "", the default port, or one of Traits.Ports. Lines sent to
+// a named port without an edge are dropped.
 type Output interface {
-	// Pass hands the line on as it is.
+	// Pass forwards the line unchanged.
 	Pass(port string)
-	// Emit hands on a copy of text as a new line. If no record can hold that, the line fails instead.
+	// Emit emits a copy of text as a new line. If text does not fit in a record, the input line fails instead.
 	Emit(port string, text []byte)
-	// Fail makes a dead letter of the line. It takes back neither outputs nor changes of the state.
-	Fail(why error)
+	// Fail makes the line a dead letter. It does not undo outputs or state changes.
+	Fail(reason error)
 }
 
-// SpanType is a duration between the times of lines. It may be whole days, as in 7d.
-func SpanType(least time.Duration) keys.Type[time.Duration] {
-	const day, daysMax = 24 * time.Hour, 3660 // Ten years are far from an overflow, also if several are added.
-	return keys.NewType(keys.TextSchema, func(d *keys.Decoder, n keys.Node, key string) (time.Duration, error) {
+// SpanType returns the decoder for a span of event time of at least minSpan. In addition to Go durations, it accepts a
+// number of days, such as "7d".
+func SpanType(minSpan time.Duration) configkey.Type[time.Duration] {
+	const day, maxDays = 24 * time.Hour, 3660 // Ten years cannot overflow, even if several spans are added.
+	return configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (time.Duration, error) {
 		text, err := d.Text(n, key)
 		if err != nil {
 			return 0, err
@@ -116,13 +127,13 @@ func SpanType(least time.Duration) keys.Type[time.Duration] {
 		if number, ok := strings.CutSuffix(text, "d"); ok {
 			var days uint64
 			days, err = strconv.ParseUint(number, 10, 64)
-			span = time.Duration(min(days, daysMax+1)) * day
+			span = time.Duration(min(days, maxDays+1)) * day
 		}
 		switch {
 		case err != nil:
 			return 0, d.Errorf(n, "%s must be a time as 30s, 2m or 1d, not %q", key, text)
-		case span < least || span > daysMax*day:
-			return 0, d.Errorf(n, "%s is %s, it can be %v to %dd", key, text, least, daysMax)
+		case span < minSpan || span > maxDays*day:
+			return 0, d.Errorf(n, "%s is %s, it can be %v to %dd", key, text, minSpan, maxDays)
 		}
 		return span, nil
 	})

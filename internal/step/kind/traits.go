@@ -2,60 +2,62 @@ package kind
 
 import "time"
 
-// Traits is all that the rest of weir knows of a step. It follows from the step's settings alone.
+// Traits describes the behavior of a step to the rest of weir, such as the planner and lint, which never check for a
+// particular kind of step. Traits depend only on the step's settings.
 type Traits struct {
-	// Name is the key of a role that selects the step. The table of steps fills it in.
+	// Name is the YAML key that selects the step in a role. Package step fills it in.
 	Name string
-	// ReadsJSON says that the step takes each line for a JSON document.
+	// ReadsJSON is set if the step parses each line as a JSON document.
 	ReadsJSON bool
-	// MakesJSON says that the step makes a JSON object of each whole line of text.
+	// MakesJSON is set if the step converts each entire line of text to a JSON object.
 	MakesJSON bool
-	// Passes says that each line of its output is one of its input, unchanged.
+	// Passes is set if every output line is an unchanged input line.
 	Passes bool
-	// Filters has the text of the jq filters that may compare fields of its input.
+	// Filters is the source text of the jq filters that may compare fields of the input.
 	Filters string
-	// Func names the Go code that the step runs. That is compiled into the user's program, so it cannot travel to other nodes.
+	// Func is the name of the Go function that the step runs. The function is compiled into the user's program, so it
+	// cannot be shipped to other nodes.
 	Func string
 
-	// Ports are those by which lines may leave. They need no edge.
+	// Ports lists the step's optional output ports, which do not need an edge.
 	Ports []string
-	// Routes are the ports that the settings name. Each needs an edge.
+	// Routes lists the ports that the settings define. Each needs an edge.
 	Routes []string
-	// RoutesAll says that no line leaves by the plain port.
+	// RoutesAll is set if every line matches a route, so that none is emitted on the default (unnamed) port.
 	RoutesAll bool
 
-	// Table describes the table in which the step looks up rows; nil: it has none.
+	// Table describes the table in which the step looks up rows. It is nil if there is none.
 	Table *Table
 
-	// Stateful says that the step always runs as an operator, over a store and in the order of its input. The table fills it in.
-	// Its output follows its input line by line, with the keys and headers of those lines.
+	// Stateful is set if the step always runs as an operator, which has a store and processes its input in order. Its
+	// output follows the input line by line, and keeps the keys and headers of those lines. Package step fills it in.
 	Stateful bool
-	// Sums says that the step runs in two halves: one makes partial sums, and the other adds them up.
+	// Sums is set if the step runs in two phases: one computes partial results, and the other reduces them to rows.
 	Sums bool
-	// OneGroup says that these sums make a single row.
+	// OneGroup is set if those partial results reduce to a single row.
 	OneGroup bool
-	// Window is set if the step groups lines by their time. It runs as an operator if its input does not end.
+	// Window is set if the step groups lines by event time. Such a step runs as an operator if its input is unbounded.
 	Window *Window
-	// DropsRepeats says that the step passes on the very lines that it gets, except those that it has seen.
+	// DropsRepeats is set if the step forwards its input lines unchanged, except that it drops duplicates.
 	DropsRepeats bool
-	// Forgets says that it remembers a line only for a span of event time.
+	// Forgets is set if the step detects duplicates only within a span of event time, after which keys expire.
 	Forgets bool
 }
 
-// Table is where a step looks up rows.
+// Table describes the table of a lookup step.
 type Table struct {
-	// Path is that of its file, as the settings have it; "": a server has the table.
+	// Path is the table's file, as written in the settings. It is empty if the table is on a database server.
 	Path string
-	// Database says that the file is one of SQLite, whose newest rows may be in a log beside it.
+	// Database is set if the file is a SQLite database, whose newest rows may be in a write-ahead log next to it.
 	Database bool
 }
 
-// Window is how a step groups lines by their time.
+// Window describes how a step groups lines by event time.
 type Window struct {
-	// Live says that the settings are meant for input that does not end.
+	// Live is set if the settings are meant for unbounded input.
 	Live bool
-	// Idle is how long a silent partition holds a window open; 0: for ever.
+	// Idle is how long a silent partition holds a window open. Zero means forever.
 	Idle time.Duration
-	// Sessions says that a further line may join two rows into one.
+	// Sessions is set for session windows, where a later line may merge two rows into one.
 	Sessions bool
 }

@@ -16,23 +16,23 @@ import (
 	"weir/stream"
 )
 
-// equality is a column with one value, in SQL, and the keys that equal it and that do not.
-type equality struct {
-	column, value string
-	equal, other  []string
+// equalityCase is a SQL column with a single value, together with keys that must match it and keys that must not.
+type equalityCase struct {
+	column, value  string
+	equal, unequal []string
 }
 
-func (e equality) create(table string) string {
+func (e equalityCase) createSQL(table string) string {
 	return fmt.Sprintf("CREATE TABLE %[1]s (id %s); INSERT INTO %[1]s VALUES (%[3]s)", table, e.column, e.value)
 }
 
-// check asks for all keys in one query.
-func (e equality) check(t *testing.T, s *Spec) {
+// check looks up all keys in one query, and verifies that exactly the equal ones match.
+func (e equalityCase) check(t *testing.T, s *Spec) {
 	t.Helper()
-	table, err := Open(s, "", 0, quiet)
+	table, err := Open(s, "", 0, discardLogger)
 	must(t, err)
-	defer table.(*cache).source.Close()
-	rows, err := table.Find(t.Context(), slices.Sorted(slices.Values(slices.Concat(e.equal, e.other))))
+	defer table.(*cachedTable).db.Close()
+	rows, err := table.Find(t.Context(), slices.Sorted(slices.Values(slices.Concat(e.equal, e.unequal))))
 	got := slices.Sorted(maps.Keys(rows.byKey))
 	if err != nil || !slices.Equal(got, slices.Sorted(slices.Values(e.equal))) {
 		t.Errorf("%s of %q equals %q (%v), want %q", e.value, e.column, got, err, e.equal)
@@ -44,7 +44,7 @@ func TestSQLiteDecidesWhatIsEqual(t *testing.T) {
 	db, err := sql.Open("sqlite", path)
 	must(t, err)
 	defer db.Close()
-	for i, e := range []equality{
+	for i, e := range []equalityCase{
 		{"text COLLATE NOCASE", "'Ann'", []string{"Ann", "ann", "ANN"}, []string{"ann "}},
 		{"text COLLATE NOCASE PRIMARY KEY", "'Ann'", []string{"Ann", "ann"}, []string{"bob"}},
 		{"text COLLATE RTRIM", "'ab  '", []string{"ab", "ab "}, []string{"AB"}},
@@ -57,13 +57,13 @@ func TestSQLiteDecidesWhatIsEqual(t *testing.T) {
 		{"blob", "x'10'", []string{"10"}, []string{"16"}},
 	} {
 		table := fmt.Sprint("t", i)
-		_, err := db.Exec(e.create(table))
+		_, err := db.Exec(e.createSQL(table))
 		must(t, err)
 		e.check(t, &Spec{Key: ".id", SQLite: &sqlite.LookupSettings{File: path, Table: table}})
 	}
 }
 
-// checkPostgresTypes is a part of TestRowsOfPostgres, since a server takes a second to start.
+// checkPostgresTypes runs as part of TestRowsOfPostgres, because a server takes a second to start.
 func checkPostgresTypes(t *testing.T, url string) {
 	conn, err := pgx.Connect(t.Context(), url)
 	must(t, err)
@@ -77,7 +77,7 @@ func checkPostgresTypes(t *testing.T, url string) {
 		return &Spec{Key: ".id", Postgres: &postgres.LookupSettings{URL: connector.URL(url), Table: table}}
 	}
 	const uuid = "a0eebc99-9c0b-4ef8-bb6d-6bb9bd380a11"
-	for i, e := range []equality{
+	for i, e := range []equalityCase{
 		{"citext PRIMARY KEY", "'Ann'", []string{"Ann", "ann", "ANN"}, []string{"bob"}},
 		{"email", "'Ann@x'", []string{"ann@X"}, []string{"ann"}},
 		{"text COLLATE loose", "'José'", []string{"jose", "José"}, []string{"josh"}},
@@ -96,13 +96,13 @@ func checkPostgresTypes(t *testing.T, url string) {
 		{"int[]", "'{1,2}'", []string{"[1,2]"}, []string{"1"}},
 	} {
 		table := fmt.Sprint("t", i)
-		_, err := conn.Exec(t.Context(), e.create(table))
+		_, err := conn.Exec(t.Context(), e.createSQL(table))
 		must(t, err)
 		e.check(t, spec(table))
 	}
-	broken, err := Open(spec("broken"), "", 0, quiet)
+	broken, err := Open(spec("broken"), "", 0, discardLogger)
 	must(t, err)
-	if _, err := rowOf(t, broken, "7"); stream.ExitCode(err) != 65 {
+	if _, err := lookUpRow(t, broken, "7"); stream.ExitCode(err) != 65 {
 		t.Errorf("a view that divides by zero gives %v, want exit code 65", err)
 	}
 }

@@ -24,42 +24,45 @@ import (
 )
 
 const (
-	// settleTime is how long any file must have stayed the same before it is read.
-	settleTime = 200 * time.Millisecond
-	// quietTime is that time for a file that is known to be written in place, since its writer may close it between two rows. A tap
-	// with watch waits as long.
-	quietTime = 2 * time.Second
-	// staleAfter is how long a refresh waits for a writer before it warns.
-	staleAfter = 30 * time.Second
-	// loadTimeMax ends a key whose filter never does.
-	loadTimeMax = 10 * time.Minute
+	// settleDelay is how long any file must be unmodified before it is read.
+	settleDelay = 200 * time.Millisecond
+	// inPlaceSettleDelay replaces settleDelay for a file that is known to be written in place, because its writer may
+	// close it between two rows. A tap that watches files waits for the same time.
+	inPlaceSettleDelay = 2 * time.Second
+	// writerWaitTimeout is how long a refresh waits for a writer to finish before it logs a warning.
+	writerWaitTimeout = 30 * time.Second
+	// loadTimeout stops a load whose key filter does not terminate.
+	loadTimeout = 10 * time.Minute
 )
 
-// errBeingWritten says that a file may be incomplete.
+// errBeingWritten reports that a file may be incomplete.
 var errBeingWritten = errors.New("is being written, and is read when it is closed and stays the same")
 
-// file is a Table in any format that the file tap reads.
-type file struct {
+// fileTable is the Table of a lookup step that reads a file, in any format that the file tap supports.
+//
+// The entire file is loaded into memory. A refresh loads a new snapshot and swaps it in atomically. A file that is
+// still being written is never used, so lines are not matched against half a table.
+type fileTable struct {
 	spec      *Spec
-	key       *jq.Program
+	keyFilter *jq.Program
 	path      string
 	recordMax int
 	log       *slog.Logger
 
-	first   os.FileInfo             // the file at the start
-	loaded  atomic.Pointer[version] // nil: the file has been written since the start
-	loading sync.Mutex              // Find holds it for the first version, so that only one worker reads the file.
+	initialInfo os.FileInfo                  // the file as it was at start-up
+	loaded      atomic.Pointer[fileSnapshot] // nil until the first load succeeds, if the file was being written at start-up
+	firstLoadMu sync.Mutex                   // held by Find, so that only one worker loads the first snapshot
 }
 
-// version is the content of a file at one time.
-type version struct {
+// fileSnapshot is the content of the file at one point in time.
+type fileSnapshot struct {
 	info os.FileInfo
 	rows Rows
 }
 
-// open loads the file, unless it is being written.
-func (f *file) open() error {
-	f.first, _ = os.Stat(f.path) // load reports the error.
+// open loads the file. If the file is being written, it leaves the loading to Find.
+func (f *fileTable) open() error {
+	f.initialInfo, _ = os.Stat(f.path) // load reports the error.
 	err := f.load(context.Background(), nil)
 	if errors.Is(err, errBeingWritten) {
 		return nil
@@ -67,13 +70,13 @@ func (f *file) open() error {
 	return err
 }
 
-func (f *file) Find(ctx context.Context, _ []string) (Rows, error) {
-	f.loading.Lock()
-	defer f.loading.Unlock()
+func (f *fileTable) Find(ctx context.Context, _ []string) (Rows, error) {
+	f.firstLoadMu.Lock()
+	defer f.firstLoadMu.Unlock()
 	if f.loaded.Load() == nil {
-		err := f.load(ctx, f.first)
+		err := f.load(ctx, f.initialInfo)
 		if errors.Is(err, errBeingWritten) {
-			err = stream.Retry(settleTime, err)
+			err = stream.Retry(settleDelay, err)
 		}
 		if err != nil {
 			return Rows{}, err
@@ -82,91 +85,94 @@ func (f *file) Find(ctx context.Context, _ []string) (Rows, error) {
 	return f.loaded.Load().rows, nil
 }
 
-// Run reads the file again when it has changed. Until that succeeds, the earlier rows stay.
-func (f *file) Run(ctx context.Context) error {
+// Run reloads the file periodically if it has changed. Until a reload succeeds, the previous rows stay in use.
+func (f *fileTable) Run(ctx context.Context) error {
 	if f.spec.Refresh == 0 {
 		<-ctx.Done()
 		return nil
 	}
-	var warned string
+	var lastWarning string
 	for wait.Sleep(ctx, f.spec.Refresh) == nil {
 		err := f.refresh(ctx)
-		for began := time.Now(); errors.Is(err, errBeingWritten) && time.Since(began) < staleAfter; {
+		for startedAt := time.Now(); errors.Is(err, errBeingWritten) && time.Since(startedAt) < writerWaitTimeout; {
 			err = f.refresh(ctx)
 		}
 		switch {
 		case err == nil || ctx.Err() != nil:
-			warned = ""
-		case err.Error() != warned:
-			warned = err.Error()
+			lastWarning = ""
+		case err.Error() != lastWarning:
+			lastWarning = err.Error()
 			f.log.Warn("the file of a lookup cannot be read again, so its earlier rows stay", "err", err)
 		}
 	}
 	return nil
 }
 
-// refresh loads the file if it has changed. That takes at least settleTime.
-func (f *file) refresh(ctx context.Context) error {
+// refresh reloads the file if it has changed, which takes at least settleDelay.
+func (f *fileTable) refresh(ctx context.Context) error {
 	last := f.loaded.Load()
-	if last == nil || f.unchanged(last.info) {
+	if last == nil || f.isUnchanged(last.info) {
 		return nil
 	}
 	info, err := os.Stat(f.path)
 	if err != nil {
 		return err
 	}
-	// The time of a file on another machine may be wrong, so it is also watched.
-	if err := wait.Sleep(ctx, settleTime); err != nil {
+	// The modification time of a file on another machine may be wrong, so also check that the file stays unchanged.
+	if err := wait.Sleep(ctx, settleDelay); err != nil {
 		return err
 	}
-	if !f.unchanged(info) {
-		return f.beingWritten()
+	if !f.isUnchanged(info) {
+		return f.beingWrittenError()
 	}
 	return f.load(ctx, last.info)
 }
 
-func (f *file) beingWritten() error { return fmt.Errorf("%s %w", f.path, errBeingWritten) }
+func (f *fileTable) beingWrittenError() error { return fmt.Errorf("%s %w", f.path, errBeingWritten) }
 
-func (f *file) unchanged(was os.FileInfo) bool {
-	now, err := os.Stat(f.path)
-	return err == nil && os.SameFile(was, now) && was.Size() == now.Size() && was.ModTime().Equal(now.ModTime())
+func (f *fileTable) isUnchanged(previous os.FileInfo) bool {
+	current, err := os.Stat(f.path)
+	return err == nil && os.SameFile(previous, current) && previous.Size() == current.Size() && previous.ModTime().Equal(current.ModTime())
 }
 
-// load replaces the rows by those that the file has now, unless it is being written. earlier is the file that had this name before,
-// or nil. If it still has the name, it is written in place, whereas a file that was renamed to it is complete.
-func (f *file) load(ctx context.Context, earlier os.FileInfo) error {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeMax)
+// load replaces the snapshot with the file's current content, or returns errBeingWritten.
+//
+// previous describes the file that last had this path, and may be nil. If the path still refers to the same file, it is
+// being written in place and gets a longer delay. A file that was renamed to the path is assumed to be complete.
+func (f *fileTable) load(ctx context.Context, previous os.FileInfo) error {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
 	defer cancel()
 	info, err := os.Stat(f.path)
 	if err != nil {
-		_, why := f.read(ctx) // The tap words the error of a missing file.
-		return cmp.Or(why, err)
+		_, readErr := f.readRows(ctx) // Prefer the file tap's message for a missing file.
+		return cmp.Or(readErr, err)
 	}
 	if !info.Mode().IsRegular() {
 		return &stream.ConfigError{Err: fmt.Errorf("%s is not a regular file", f.path)}
 	}
 	age := time.Since(info.ModTime()).Abs()
-	if age < quietTime && os.SameFile(info, earlier) {
-		return f.beingWritten()
+	if age < inPlaceSettleDelay && os.SameFile(info, previous) {
+		return f.beingWrittenError()
 	}
-	if err := wait.Sleep(ctx, settleTime-age); err != nil {
+	if err := wait.Sleep(ctx, settleDelay-age); err != nil {
 		return err
 	}
-	if platform.IsOpenForWriting(f.path) || !f.unchanged(info) {
-		return f.beingWritten()
+	if platform.IsOpenForWriting(f.path) || !f.isUnchanged(info) {
+		return f.beingWrittenError()
 	}
-	rows, err := f.read(ctx)
-	if !f.unchanged(info) { // Then an error may be that of half a row.
-		return f.beingWritten()
+	rows, err := f.readRows(ctx)
+	if !f.isUnchanged(info) { // In this case err may be due to a partly written row.
+		return f.beingWrittenError()
 	}
 	if err != nil {
 		return err
 	}
-	f.loaded.Store(&version{info, rows})
+	f.loaded.Store(&fileSnapshot{info, rows})
 	return nil
 }
 
-func (f *file) read(ctx context.Context) (Rows, error) {
+// readRows reads the file with the file tap, and indexes its rows by key.
+func (f *fileTable) readRows(ctx context.Context) (Rows, error) {
 	cfg := text.Config{Block: true, CSV: f.spec.CSV, Dialect: f.spec.Dialect, JSON: !f.spec.CSV, RecordMax: f.recordMax, Log: f.log}
 	tap, err := read.NewFileTap(f.path, cfg)
 	if err != nil {
@@ -176,9 +182,9 @@ func (f *file) read(ctx context.Context) (Rows, error) {
 	if err != nil {
 		return Rows{}, err
 	}
-	defer reader.Close() // It is only read.
-	x, count := newIndex(f.spec, f.key), 0
-	var first []byte
+	defer reader.Close() // The file is only read, so the error does not matter.
+	builder, count := newIndexBuilder(f.spec, f.keyFilter), 0
+	var firstRow []byte
 	for {
 		block, _, err := reader.Next(ctx)
 		if errors.Is(err, io.EOF) {
@@ -194,25 +200,25 @@ func (f *file) read(ctx context.Context) (Rows, error) {
 			}
 			count++
 			if count == 1 {
-				first = bytes.Clone(row)
+				firstRow = bytes.Clone(row)
 			}
-			if err := x.add(ctx, row); err != nil {
-				return Rows{}, fmt.Errorf("row %d of %s: %w%s", count, f.path, err, formatHint(first))
+			if err := builder.add(ctx, row); err != nil {
+				return Rows{}, fmt.Errorf("row %d of %s: %w%s", count, f.path, err, formatHint(firstRow))
 			}
 		}
 	}
 	if count == 0 {
 		f.log.Warn("the file of a lookup has no rows, so no line matches", "file", f.path)
 	}
-	if count > 0 && len(x.rows.byKey) == 0 {
-		return Rows{}, badTable("no row of %s has the key %s: the first is %.120s", f.path, f.spec.Key, first)
+	if count > 0 && len(builder.rows.byKey) == 0 {
+		return Rows{}, newTableError("no row of %s has the key %s: the first is %.120s", f.path, f.spec.Key, firstRow)
 	}
-	return x.rows, nil
+	return builder.rows, nil
 }
 
-// formatHint gives the remedy for a file whose first row is no JSON object.
-func formatHint(first []byte) string {
-	switch first[0] {
+// formatHint suggests a fix if the first row of a file is not a JSON object.
+func formatHint(firstRow []byte) string {
+	switch firstRow[0] {
 	case '{':
 		return ""
 	case '[':

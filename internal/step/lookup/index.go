@@ -10,37 +10,38 @@ import (
 )
 
 const (
-	// indexBytesMax is the most memory of a file's rows, or of one answer of a database.
-	indexBytesMax = 1 << 30
-	// entryBytes is about what a map needs for a row, beside its key and its text.
-	entryBytes = 64
-	// keyBytesMax is the most that the filter of the key may give for one row.
-	keyBytesMax = 1 << 20
+	// maxIndexBytes limits the memory for the rows of a file, or for the result of one database query.
+	maxIndexBytes = 1 << 30
+	// entryOverheadBytes is the approximate memory of a map entry, excluding its key and its row.
+	entryOverheadBytes = 64
+	// maxKeyBytes limits the output of the key filter for one row.
+	maxKeyBytes = 1 << 20
 )
 
-// index collects the rows of a file under their keys.
-type index struct {
-	spec    *Spec
-	machine *jq.Machine
-	rows    Rows
-	bytes   int
+// indexBuilder builds the in-memory index of a lookup file. It runs the key filter on each row, and rejects duplicate
+// keys and files that are too large.
+type indexBuilder struct {
+	spec      *Spec
+	machine   *jq.Machine
+	rows      Rows
+	sizeBytes int
 }
 
-func newIndex(s *Spec, key *jq.Program) *index {
-	return &index{spec: s, machine: key.NewMachine(keyBytesMax), rows: Rows{byKey: make(map[string]string)}}
+func newIndexBuilder(s *Spec, key *jq.Program) *indexBuilder {
+	return &indexBuilder{spec: s, machine: key.NewMachine(maxKeyBytes), rows: Rows{byKey: make(map[string]string)}}
 }
 
-// add adds a row, unless it has no key.
-func (x *index) add(ctx context.Context, row []byte) error {
-	if err := x.machine.Load(row); err != nil {
-		return badTable("%w", err)
+// add indexes a row. A row without a key is skipped.
+func (b *indexBuilder) add(ctx context.Context, row []byte) error {
+	if err := b.machine.Load(row); err != nil {
+		return newTableError("%w", err)
 	}
-	values, err := x.machine.Run(ctx, 0)
+	values, err := b.machine.Run(ctx, 0)
 	switch {
 	case err != nil:
-		return badTable("key %s: %w", x.spec.Key, err)
+		return newTableError("key %s: %w", b.spec.Key, err)
 	case len(values) > 1:
-		return badTable("key %s has %d values: put several fields in an array, as in [.country, .zip]", x.spec.Key, len(values))
+		return newTableError("key %s has %d values: put several fields in an array, as in [.country, .zip]", b.spec.Key, len(values))
 	case len(values) == 0:
 		return nil
 	}
@@ -49,36 +50,36 @@ func (x *index) add(ctx context.Context, row []byte) error {
 		return nil
 	}
 	key := string(text)
-	if _, repeated := x.rows.byKey[key]; repeated {
-		return repeatedKey(string(values[0].AppendJSON(nil)))
+	if _, repeated := b.rows.byKey[key]; repeated {
+		return duplicateKeyError(string(values[0].AppendJSON(nil)))
 	}
-	x.rows.byKey[key] = string(row)
-	x.bytes += len(key) + len(row) + entryBytes
-	if x.spec.CSV {
-		x.bytes += x.rows.notePadding(key)
+	b.rows.byKey[key] = string(row)
+	b.sizeBytes += len(key) + len(row) + entryOverheadBytes
+	if b.spec.CSV {
+		b.sizeBytes += b.rows.indexPaddedKey(key)
 	}
-	return checkSize(x.bytes)
+	return checkSize(b.sizeBytes)
 }
 
-func repeatedKey(key string) error {
-	return badTable("two rows have the key %s: remove one, or choose a key that is unique", configkey.Truncate(key))
+func duplicateKeyError(key string) error {
+	return newTableError("two rows have the key %s: remove one, or choose a key that is unique", configkey.Truncate(key))
 }
 
 func checkSize(bytes int) error {
-	if bytes > indexBytesMax {
-		return badTable("its rows take more than %d MiB of memory: use a database, or fewer columns", indexBytesMax>>20)
+	if bytes > maxIndexBytes {
+		return newTableError("its rows take more than %d MiB of memory: use a database, or fewer columns", maxIndexBytes>>20)
 	}
 	return nil
 }
 
-// tableError stops the run as a stream.ConfigError does, since no line is to blame.
+// tableError reports an invalid table. It stops the run, like a stream.ConfigError, because no input line caused it.
 type tableError struct{ error }
 
 func (e tableError) Unwrap() error { return e.error }
 
-// ExitCode is EX_DATAERR of sysexits.h.
+// ExitCode returns EX_DATAERR from sysexits.h.
 func (tableError) ExitCode() int { return 65 }
 
-func badTable(format string, args ...any) error {
+func newTableError(format string, args ...any) error {
 	return tableError{&stream.ConfigError{Err: fmt.Errorf(format, args...)}}
 }

@@ -1,6 +1,7 @@
 package lookup
 
-// This file says which values match. It is pure.
+// This file defines when the value from a line matches the key of a row in a lookup file. Values are matched by their
+// text, because CSV has no types. A key that is an array or object is flattened into a sequence of parts.
 
 import (
 	"regexp"
@@ -13,16 +14,17 @@ import (
 	"weir/internal/step/kind"
 )
 
-// No text in UTF-8 has these bytes.
+// Delimiters within keys. These bytes never occur in UTF-8.
 const (
-	// itemEnd follows each item in the key of an array or an object.
-	itemEnd = "\xff"
-	// shapeMark begins an item that stands for a bracket or a name.
-	shapeMark = "\xfe"
+	// partTerminator follows each part in the key of an array or object.
+	partTerminator = "\xff"
+	// structureMarker starts a part that represents a bracket or a member name.
+	structureMarker = "\xfe"
 )
 
-// AppendKey appends the text by which a value is matched, so the string "7" has the key of the number 7. An array or an object is
-// matched item by item. It reports false for a value that is no key, and for one with null in it: these match nothing, as in SQL.
+// AppendKey appends the text by which a value is matched. The string "7" and the number 7 have the same key. Arrays and
+// objects are matched element by element. AppendKey reports false for a value that is not a valid key or that contains
+// null. As in SQL, such a value matches nothing.
 func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	switch v.Kind() {
 	case jq.String:
@@ -30,68 +32,73 @@ func AppendKey(dst []byte, v jq.Value) ([]byte, bool) {
 	case jq.Array, jq.Object:
 		value := v.AppendKey(nil)
 		ok := kind.IsValidKey(value)
-		for _, it := range appendItems(make([]item, 0, 8), value) {
-			dst = append(append(dst, it.text...), itemEnd...)
-			ok = ok && it.kind != jq.Null
+		for _, part := range appendKeyParts(make([]keyPart, 0, 8), value) {
+			dst = append(append(dst, part.text...), partTerminator...)
+			ok = ok && part.kind != jq.Null
 		}
 		return dst, ok
 	}
 	return v.AppendKey(dst), kind.IsValidKey(v.RawJSON())
 }
 
-// item is a part of a key.
-type item struct {
+// keyPart is one scalar, bracket or member name in a flattened key.
+type keyPart struct {
 	text string
 	kind jq.Kind
 }
 
-// appendItems appends the items of canonical JSON.
-func appendItems(items []item, value []byte) []item {
+// appendKeyParts flattens canonical JSON, and appends its parts.
+func appendKeyParts(parts []keyPart, value []byte) []keyPart {
 	k := jq.KindOf(value)
 	if k != jq.Array && k != jq.Object {
-		return append(items, item{string(fieldpath.AppendUnquoted(nil, value)), k})
+		return append(parts, keyPart{string(fieldpath.AppendUnquoted(nil, value)), k})
 	}
-	items = append(items, item{shapeMark + "[", k})
+	parts = append(parts, keyPart{structureMarker + "[", k})
 	for name, member := range fieldpath.Members(value) {
 		if k == jq.Object {
-			items = append(items, item{shapeMark + ":" + string(name), k})
+			parts = append(parts, keyPart{structureMarker + ":" + string(name), k})
 		}
-		items = appendItems(items, member)
+		parts = appendKeyParts(parts, member)
 	}
-	return append(items, item{shapeMark + "]", k})
+	return append(parts, keyPart{structureMarker + "]", k})
 }
 
-// cellsOf returns the texts of the items of a key.
-func cellsOf(key string) []string { return strings.Split(strings.TrimSuffix(key, itemEnd), itemEnd) }
+// splitKey returns the text of each part of a key.
+func splitKey(key string) []string {
+	return strings.Split(strings.TrimSuffix(key, partTerminator), partTerminator)
+}
 
-// paddedNumber matches a fraction that ends in zeros, as spreadsheets write 7.0 or 1.50, or that begins with so many that its
-// number is printed with an exponent.
+// paddedNumber matches a decimal fraction whose text differs from that of the equal JSON number. It either has trailing
+// zeros, as in the 7.0 or 1.50 that spreadsheets write, or so many leading zeros that JSON would use an exponent.
 var paddedNumber = regexp.MustCompile(`^-?(\d+\.\d*0|0\.0000\d+)$`)
 
-// unpadded returns a cell without the zeros at the end of its fraction, and whether it is a padded number.
-func unpadded(cell string) (string, bool) {
+// trimPadding removes the trailing zeros from the fraction in a CSV cell, and reports whether the cell matches
+// paddedNumber.
+func trimPadding(cell string) (string, bool) {
 	if !paddedNumber.MatchString(cell) {
 		return cell, false
 	}
 	return strings.TrimSuffix(strings.TrimRight(cell, "0"), "."), true
 }
 
-// Rows has the JSON of rows by their keys.
+// Rows maps keys to the JSON text of their rows.
 type Rows struct {
 	byKey map[string]string
-	// padded has the keys in which a cell of CSV is a padded number, under the unpadded texts of their items.
+	// padded is a secondary index for keys in which a CSV cell matches paddedNumber. It maps the key with the padding
+	// trimmed to the original keys.
 	padded map[string][]string
 }
 
-// notePadding lets numbers match the padded cells in the key of a row. It returns how many bytes that takes.
-func (r *Rows) notePadding(key string) int {
+// indexPaddedKey adds a row's key to r.padded if it has a padded cell, so that a number can match it. It returns the
+// number of bytes that this takes.
+func (r *Rows) indexPaddedKey(key string) int {
 	if !strings.Contains(key, ".") {
 		return 0
 	}
-	cells := cellsOf(key)
+	cells := splitKey(key)
 	isPadded := false
 	for i, cell := range cells {
-		text, ok := unpadded(cell)
+		text, ok := trimPadding(cell)
 		cells[i] = text
 		isPadded = isPadded || ok
 	}
@@ -101,30 +108,30 @@ func (r *Rows) notePadding(key string) int {
 	if r.padded == nil {
 		r.padded = make(map[string][]string)
 	}
-	plain := strings.Join(cells, itemEnd)
-	r.padded[plain] = append(r.padded[plain], key)
-	return len(plain) + entryBytes
+	trimmed := strings.Join(cells, partTerminator)
+	r.padded[trimmed] = append(r.padded[trimmed], key)
+	return len(trimmed) + entryOverheadBytes
 }
 
-// Match returns the row for a value and its key, or "". Only a number matches a padded cell, since the texts 1.1 and 1.10 may be two
-// versions.
+// Match returns the row for the value v, whose key is the result of AppendKey, or "" if there is none. Only numbers
+// match a padded cell by value, because the strings 1.1 and 1.10 may be two different version numbers.
 func (r Rows) Match(v jq.Value, key []byte) string {
 	row, found := r.byKey[string(key)]
 	if found || r.padded == nil || v.Kind() == jq.String {
 		return row
 	}
-	items := appendItems(nil, v.AppendKey(nil))
-	cells := make([]string, len(items))
-	for i, it := range items {
-		cells[i], _ = unpadded(it.text)
-		if it.kind == jq.Number && strings.Contains(it.text, "e-") { // A small fraction has an exponent, and its cell may have none.
-			f, _ := strconv.ParseFloat(it.text, 64) // It was printed from a float.
+	parts := appendKeyParts(nil, v.AppendKey(nil))
+	cells := make([]string, len(parts))
+	for i, part := range parts {
+		cells[i], _ = trimPadding(part.text)
+		if part.kind == jq.Number && strings.Contains(part.text, "e-") { // A small number has an exponent, but its cell may not.
+			f, _ := strconv.ParseFloat(part.text, 64) // cannot fail: the text was formatted from a float
 			cells[i] = strconv.FormatFloat(f, 'f', -1, 64)
 		}
 	}
-	fits := func(it item, cell string) bool { return it.kind == jq.Number || it.text == cell }
-	for _, candidate := range slices.Backward(r.padded[strings.Join(cells, itemEnd)]) {
-		if slices.EqualFunc(items, cellsOf(candidate), fits) {
+	matches := func(part keyPart, cell string) bool { return part.kind == jq.Number || part.text == cell }
+	for _, candidate := range slices.Backward(r.padded[strings.Join(cells, partTerminator)]) {
+		if slices.EqualFunc(parts, splitKey(candidate), matches) {
 			return r.byKey[candidate]
 		}
 	}

@@ -1,5 +1,8 @@
-// Package lookup finds the rows of a table by their keys. A file is held in memory (file.go). A database is asked for the keys of many
-// lines at once, and its rows are cached (database.go). key.go says which values match the rows of a file. A database decides that itself.
+// Package lookup finds the rows of a table by key, for the lookup step.
+//
+// A file is held entirely in memory (file.go). A database is queried for the keys of many lines at a time, and its rows
+// are cached (database.go). key.go defines which values match the rows of a file, whereas a database applies its own
+// equality.
 package lookup
 
 import (
@@ -15,7 +18,8 @@ import (
 	"weir/internal/step/jq"
 )
 
-// Spec has the settings of a lookup. One of File, Postgres and SQLite is set. Paths are as written, since each node has its own directory.
+// Spec holds the settings of a lookup step. Exactly one of File, Postgres and SQLite is set. Paths are stored as
+// written, because each node resolves them against its own directory.
 type Spec struct {
 	File     string                   `json:",omitempty"`
 	CSV      bool                     `json:",omitempty"`
@@ -23,13 +27,14 @@ type Spec struct {
 	Postgres *postgres.LookupSettings `json:",omitempty"`
 	SQLite   *sqlite.LookupSettings   `json:",omitempty"`
 
-	Key     string        // a jq filter over a row
-	Match   string        // a jq filter over a line
-	Into    string        // the field that gets the row
+	Key     string        // the jq filter that extracts the key of a row
+	Match   string        // the jq filter that extracts the key to look up from a line
+	Into    string        // the field of the line that receives the row
 	Refresh time.Duration `json:",omitempty"`
 }
 
-// Path returns the local file that has the table, if relative paths begin in dir. It is "" for a server.
+// Path returns the local file that holds the table, resolving a relative path against dir. It returns "" if the table
+// is on a database server.
 func (s *Spec) Path(dir string) string {
 	path := s.File
 	if s.SQLite != nil {
@@ -43,7 +48,7 @@ func (s *Spec) Path(dir string) string {
 
 var columnFilter = regexp.MustCompile(`^\s*\.(?:(\w+)|"([^"\\]+)"|\["([^"\\]+)"\])\s*$`)
 
-// Column returns the column that Key names, or "" if Key computes something.
+// Column returns the name of the column that Key selects, or "" if Key is a more complex filter.
 func (s *Spec) Column() string {
 	m := columnFilter.FindStringSubmatch(s.Key)
 	if m == nil {
@@ -52,17 +57,18 @@ func (s *Spec) Column() string {
 	return m[1] + m[2] + m[3]
 }
 
-// A Table is safe for concurrent use.
+// A Table is a source of rows. It is safe for concurrent use.
 type Table interface {
-	// Find returns at least those rows that match one of the keys, which AppendKey makes. The caller must not change them. A file
-	// needs no keys. If the table is not available yet, the error is a stream.Retry.
+	// Find returns a superset of the rows that match any of the keys, which come from AppendKey. The caller must not
+	// modify the result. A file table ignores keys and returns all rows. If the table is not available yet, the error
+	// is a stream.Retry.
 	Find(ctx context.Context, keys []string) (Rows, error)
-	// Run maintains the table until ctx ends, and then closes its connections.
+	// Run maintains the table until ctx is cancelled, and then closes its connections.
 	Run(ctx context.Context) error
 }
 
-// Open reads a file at once, so that a bad one stops a run before it begins. A file that is being written is left to Find. A database
-// is connected at its first use.
+// Open opens the table that s describes. A file is loaded immediately, so that an invalid one stops the run before it
+// starts; if it is still being written, Find loads it later. A database is connected on first use.
 func Open(s *Spec, dir string, recordMax int, log *slog.Logger) (Table, error) {
 	key, err := jq.Compile(s.Key)
 	if err != nil {
@@ -75,8 +81,8 @@ func Open(s *Spec, dir string, recordMax int, log *slog.Logger) (Table, error) {
 	case s.SQLite != nil:
 		source, err = sqlite.NewLookup(s.Path(dir), s.SQLite.Table, s.Column())
 	default:
-		f := &file{spec: s, key: key, path: s.Path(dir), recordMax: recordMax, log: log}
+		f := &fileTable{spec: s, keyFilter: key, path: s.Path(dir), recordMax: recordMax, log: log}
 		return f, f.open()
 	}
-	return &cache{spec: s, source: source}, err
+	return &cachedTable{spec: s, db: source}, err
 }

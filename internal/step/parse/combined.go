@@ -7,38 +7,43 @@ import (
 	"fmt"
 )
 
-// combined is the access log of Apache and nginx. Its last two fields are missing in the common format:
+// combinedFormat parses the "combined" access log format of Apache and nginx. It also accepts the "common" format,
+// which lacks the last two fields:
 //
 //	ip ident user [10/Oct/2000:13:55:36 -0700] "GET /url HTTP/1.0" 200 2326 "referer" "agent"
-type combined struct {
-	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest member
+//
+// Any further fields are output together as the member "rest". This file has the general parser. Typical lines take
+// the faster appendFast instead.
+type combinedFormat struct {
+	ip, ident, user, time, method, url, protocol, request, status, bytes, referer, agent, rest outputMember
 
-	usual bool // appendUsual may be tried: Numbers names none of the members that it writes as strings
+	// useFastPath is set unless Spec.Numbers lists a member that appendFast always writes as a string.
+	useFastPath bool
 }
 
-func newCombined(s Spec) (*combined, error) {
+func newCombinedFormat(s Spec) (*combinedFormat, error) {
 	m, err := newMembers([]string{
 		"ip", "ident", "remote_user", "time", "method", "url", "protocol", "request", "status", "bytes", "referer", "agent", "rest",
 	}, s.Numbers)
 	if err != nil {
 		return nil, err
 	}
-	c := &combined{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12], true}
+	c := &combinedFormat{m[0], m[1], m[2], m[3], m[4], m[5], m[6], m[7], m[8], m[9], m[10], m[11], m[12], true}
 	for _, name := range s.Numbers {
 		switch name {
 		case "time":
 			return nil, fmt.Errorf("numbers names %q, which is never a number in an access log", name)
 		case "status", "bytes", "rest":
 		default:
-			c.usual = false
+			c.useFastPath = false
 		}
 	}
 	return c, nil
 }
 
-func (c *combined) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
-	if c.usual {
-		if out, rest := c.appendUsual(dst, line); out != nil {
+func (c *combinedFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
+	if c.useFastPath {
+		if out, rest := c.appendFast(dst, line); out != nil {
 			return c.appendRest(out, rest)
 		}
 	}
@@ -46,71 +51,74 @@ func (c *combined) appendMembers(_ context.Context, dst, line []byte) ([]byte, e
 	if err != nil {
 		return nil, err
 	}
-	dst, ok := appendTime(append(dst, c.time.prefix...), (*[timeBytes]byte)(s))
+	dst, ok := appendTime(append(dst, c.time.prefix...), (*[accessTimeLen]byte)(s))
 	if !ok {
-		return nil, expected("a time such as 10/Oct/2000:13:55:36 -0700", s)
+		return nil, accessLogError("a time such as 10/Oct/2000:13:55:36 -0700", s)
 	}
-	s = s[timeBytes+len("] "):]
+	s = s[accessTimeLen+len("] "):]
 	request, rest := cutQuoted(s)
 	if rest == nil {
-		return nil, expected("a request in quotes", s)
+		return nil, accessLogError("a request in quotes", s)
 	}
 	if dst, err = c.appendRequest(dst, request); err != nil {
 		return nil, err
 	}
-	if dst, s = appendCount(dst, &c.status, rest, "null"); s == nil {
-		return nil, expected("a status", rest)
+	if dst, s = appendInteger(dst, &c.status, rest, "null"); s == nil {
+		return nil, accessLogError("a status", rest)
 	}
-	if dst, rest = appendCount(dst, &c.bytes, s, "0"); rest == nil {
-		return nil, expected("a number of bytes", s)
+	if dst, rest = appendInteger(dst, &c.bytes, s, "0"); rest == nil {
+		return nil, accessLogError("a number of bytes", s)
 	}
-	return c.appendTail(dst, skipBlanks(rest))
+	return c.appendTrailingFields(dst, skipBlanks(rest))
 }
 
-// appendClient appends the fields before the time. rest begins with timeBytes bytes and "] ".
-func (c *combined) appendClient(dst, line []byte) (out, rest []byte, err error) {
+// appendClient appends the fields before the timestamp. rest starts with the accessTimeLen bytes of the timestamp,
+// followed by "] ".
+func (c *combinedFormat) appendClient(dst, line []byte) (out, rest []byte, err error) {
 	ip, s := cutWord(line)
 	ident, s := cutWord(skipBlanks(s))
 	s = s[min(1, len(s)):]
-	// A user's name may have spaces and brackets, but the servers escape a quote in it.
+	// Find the timestamp by its delimiters, including the request's opening quote. A user name may contain spaces and
+	// brackets, but the servers escape any quote in it.
 	const end = ` [` + `] "`
 	n := 0
-	for n+timeBytes+len(end) <= len(s) && (string(s[n:n+2]) != end[:2] || string(s[n+2+timeBytes:][:3]) != end[2:]) {
+	for n+accessTimeLen+len(end) <= len(s) && (string(s[n:n+2]) != end[:2] || string(s[n+2+accessTimeLen:][:3]) != end[2:]) {
 		n++
 	}
-	// With an ident, spaces in the user rather mean that further fields stand before the address.
+	// If there is an ident, a user name with spaces is rejected below. It more likely means that the line has extra
+	// fields before the address.
 	user := skipBlanks(s[:n])
-	if len(user) == 0 { // A client may send a name of blanks.
+	if len(user) == 0 { // A client may send a name that consists of spaces.
 		user = s[:n]
 	}
-	if len(ip) == 0 || n+timeBytes+len(end) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
-		return nil, nil, expected(`ADDRESS IDENT USER [TIME] "REQUEST"`, line)
+	if len(ip) == 0 || n+accessTimeLen+len(end) > len(s) || !isDash(ident) && bytes.IndexByte(user, ' ') >= 0 {
+		return nil, nil, accessLogError(`ADDRESS IDENT USER [TIME] "REQUEST"`, line)
 	}
-	if dst, err = appendField(dst, &c.ip, ip); err != nil {
+	if dst, err = appendValueOrNull(dst, &c.ip, ip); err != nil {
 		return nil, nil, err
 	}
 	if !isDash(ident) {
-		if dst, err = c.ident.append(dst, ident); err != nil {
+		if dst, err = c.ident.appendValue(dst, ident); err != nil {
 			return nil, nil, err
 		}
 	}
-	if string(user) == `""` { // Apache's empty name
+	if string(user) == `""` { // Apache writes an empty name this way.
 		user = nil
 	} else if !isDash(user) && bytes.IndexByte(user, '\\') >= 0 {
 		user = unescape(user)
 	}
-	dst, err = appendField(dst, &c.user, user)
+	dst, err = appendValueOrNull(dst, &c.user, user)
 	return dst, s[n+2:], err
 }
 
-// timeBytes is the length of the time of an access log, between its brackets.
-const timeBytes = len("10/Oct/2000:13:55:36 -0700")
+// accessTimeLen is the length of an access log's timestamp, without its brackets.
+const accessTimeLen = len("10/Oct/2000:13:55:36 -0700")
 
-// appendTime appends the time as a string in RFC 3339, which sorts, and which databases read. It checks the form of the
-// time, not the calendar.
-func appendTime(dst []byte, t *[timeBytes]byte) ([]byte, bool) {
+// appendTime appends the timestamp as a JSON string in RFC 3339, which is sortable and which databases can read. It
+// validates the syntax, but not whether the date exists.
+func appendTime(dst []byte, t *[accessTimeLen]byte) ([]byte, bool) {
 	const months = "JanFebMarAprMayJunJulAugSepOctNovDec"
-	// Of the twelve names, no two have the same sum of their last two letters modulo 32.
+	// monthBySum is a perfect hash table: the sum of the last two letters, modulo 32, differs for each month.
 	const monthBySum = "\x00\x07\x04\x06\x00\x0b\x00\x02\x0c\x00\x00\x00\x00\x00\x00\x01\x00\x00\x00\x03\x00\x09\x00\x0a\x00\x00\x05\x00\x08\x00\x00\x00"
 	month := monthBySum[(t[4]+t[5])%32]
 	if month == 0 || string(t[3:6]) != months[3*month-3:][:3] ||
@@ -130,35 +138,37 @@ func appendTime(dst []byte, t *[timeBytes]byte) ([]byte, bool) {
 	return append(dst, t[21], t[22], t[23], ':', t[24], t[25], '"'), true
 }
 
-// allDigits reports whether the eight bytes of w are decimal digits.
+// allDigits reports whether all eight bytes of w are decimal digits.
 func allDigits(w uint64) bool {
-	w ^= ones * '0'
-	return (w|(w+ones*(0x80-10)))&highs == 0
+	w ^= lowBits * '0'
+	return (w|(w+lowBits*(0x80-10)))&highBits == 0
 }
 
-// appendRequest appends the three parts of a request. If it does not have them, they are null, and the request is kept whole.
-func (c *combined) appendRequest(dst, request []byte) (out []byte, err error) {
+// appendRequest appends the method, URL and protocol of an HTTP request line. If the line is malformed, these are
+// null, and the original text is output as the member "request".
+func (c *combinedFormat) appendRequest(dst, request []byte) (out []byte, err error) {
 	method, url, protocol := splitRequest(request)
 	if method == nil {
 		dst = c.protocol.appendNull(c.url.appendNull(c.method.appendNull(dst)))
 		if isDash(request) {
 			return dst, nil
 		}
-		return c.request.append(dst, request)
+		return c.request.appendValue(dst, request)
 	}
-	if dst, err = appendField(dst, &c.method, method); err != nil {
+	if dst, err = appendValueOrNull(dst, &c.method, method); err != nil {
 		return nil, err
 	}
-	if dst, err = appendField(dst, &c.url, url); err != nil {
+	if dst, err = appendValueOrNull(dst, &c.url, url); err != nil {
 		return nil, err
 	}
 	if protocol == nil {
 		return c.protocol.appendNull(dst), nil
 	}
-	return appendField(dst, &c.protocol, protocol)
+	return appendValueOrNull(dst, &c.protocol, protocol)
 }
 
-// splitRequest returns a nil method for what is not HTTP, and a nil protocol for HTTP/0.9. A URL may have spaces.
+// splitRequest splits an HTTP request line. method is nil if s is not one, and protocol is nil for HTTP/0.9. The
+// URL may contain spaces.
 func splitRequest(s []byte) (method, url, protocol []byte) {
 	i := 0
 	for i < len(s) && (isLetter(s[i]) || s[i] == '-' || s[i] == '_') {
@@ -177,17 +187,18 @@ func splitRequest(s []byte) (method, url, protocol []byte) {
 	return nil, nil, nil
 }
 
-// appendTail appends what follows the bytes: the referer and the agent if they are there, and all further fields as one.
-func (c *combined) appendTail(dst, s []byte) (out []byte, err error) {
+// appendTrailingFields appends what follows the byte count: the referer and the agent, which are null if absent,
+// and all further fields as one member.
+func (c *combinedFormat) appendTrailingFields(dst, s []byte) (out []byte, err error) {
 	if len(s) == 0 || s[0] != '"' {
 		dst = c.agent.appendNull(c.referer.appendNull(dst))
 	} else {
-		for _, m := range [...]*member{&c.referer, &c.agent} {
+		for _, m := range [...]*outputMember{&c.referer, &c.agent} {
 			text, rest := cutQuoted(s)
 			if rest == nil || len(rest) > 0 && !isBlank(rest[0]) {
-				return nil, expected("the "+m.name+" in quotes", s)
+				return nil, accessLogError("the "+m.name+" in quotes", s)
 			}
-			if dst, err = appendField(dst, m, text); err != nil {
+			if dst, err = appendValueOrNull(dst, m, text); err != nil {
 				return nil, err
 			}
 			s = skipBlanks(rest)
@@ -196,37 +207,38 @@ func (c *combined) appendTail(dst, s []byte) (out []byte, err error) {
 	return c.appendRest(dst, s)
 }
 
-func (c *combined) appendRest(dst, s []byte) ([]byte, error) {
+func (c *combinedFormat) appendRest(dst, s []byte) ([]byte, error) {
 	if s = skipBlanks(s); len(s) == 0 {
 		return dst, nil
 	}
-	return c.rest.append(dst, s)
+	return c.rest.appendValue(dst, s)
 }
 
-// appendField appends a member, as null if the server had no value.
-func appendField(dst []byte, m *member, text []byte) ([]byte, error) {
+// appendValueOrNull appends a member. The text "-", which servers log for a missing value, becomes null.
+func appendValueOrNull(dst []byte, m *outputMember, text []byte) ([]byte, error) {
 	if isDash(text) {
 		return m.appendNull(dst), nil
 	}
-	return m.append(dst, text)
+	return m.appendValue(dst, text)
 }
 
-// appendCount appends the whole number that follows a space, or dash in place of "-". rest is nil if there is neither.
-func appendCount(dst []byte, m *member, s []byte, dash string) (out, rest []byte) {
+// appendInteger appends the member m with the integer that follows the leading space of s. For "-" it writes
+// dashValue instead. rest is nil if s has neither.
+func appendInteger(dst []byte, m *outputMember, s []byte, dashValue string) (out, rest []byte) {
 	if len(s) < 2 || s[0] != ' ' {
 		return nil, nil
 	}
 	dst = append(dst, m.prefix...)
 	digits, rest := cutDigits(s[1:])
 	if s[1] == '-' {
-		dst, rest = append(dst, dash...), s[2:]
+		dst, rest = append(dst, dashValue...), s[2:]
 	} else if len(digits) == 0 {
 		return nil, nil
 	}
 	if len(rest) > 0 && !isBlank(rest[0]) {
 		return nil, nil
 	}
-	for len(digits) > 1 && digits[0] == '0' { // nginx has the status 000
+	for len(digits) > 1 && digits[0] == '0' { // JSON forbids leading zeros, and nginx can log the status 000.
 		digits = digits[1:]
 	}
 	return append(dst, digits...), rest
@@ -236,9 +248,9 @@ func isLetter(c byte) bool { return (c|0x20)-'a' < 26 }
 
 func isDash(s []byte) bool { return len(s) == 1 && s[0] == '-' }
 
-func expected(what string, at []byte) error {
-	if at = skipBlanks(at); len(at) == 0 {
+func accessLogError(what string, remaining []byte) error {
+	if remaining = skipBlanks(remaining); len(remaining) == 0 {
 		return fmt.Errorf("not a line of an access log: it ends before %s", what)
 	}
-	return fmt.Errorf("not a line of an access log: expected %s at %s", what, shown(at))
+	return fmt.Errorf("not a line of an access log: expected %s at %s", what, quoteExcerpt(remaining))
 }

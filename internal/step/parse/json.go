@@ -8,10 +8,11 @@ import (
 	"unicode/utf8"
 )
 
-// object is a JSON object.
-type object struct{}
+// jsonFormat parses a line that already is a JSON object. It validates and compacts the object, and replaces
+// invalid UTF-8 with U+FFFD.
+type jsonFormat struct{}
 
-func (object) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
+func (jsonFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
 	if !utf8.Valid(line) {
 		line = bytes.ToValidUTF8(line, []byte("\uFFFD"))
 	}
@@ -20,7 +21,9 @@ func (object) appendMembers(_ context.Context, dst, line []byte) ([]byte, error)
 		return nil, fmt.Errorf("not JSON: %w", err)
 	}
 	if out.Bytes()[len(dst)] != '{' {
-		return nil, fmt.Errorf("not a JSON object: %s", shown(line))
+		return nil, fmt.Errorf("not a JSON object: %s", quoteExcerpt(line))
 	}
-	return out.Bytes()[:out.Len()-1], nil // The opening brace has the place of the first comma.
+	// Drop the closing brace, which Parser.Append adds. The opening brace stands in for the comma that other formats
+	// write before the first member.
+	return out.Bytes()[:out.Len()-1], nil
 }

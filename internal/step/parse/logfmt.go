@@ -9,39 +9,41 @@ import (
 	"unicode/utf8"
 )
 
-// pairsMax is the most keys of a line of logfmt. It bounds the search for duplicates, which is quadratic.
-const pairsMax = 1000
+// maxPairs limits the keys in a logfmt line, and the names in an element of syslog's structured data. It bounds the
+// search for duplicates, which is quadratic.
+const maxPairs = 1000
 
-// logfmt is pairs such as level=info msg="it works". A key without a value is true. The last of equal keys counts.
-type logfmt struct {
-	numbers []string
-	narrow  bool // only numbers and the keys in read are written
-	read    []string
+// logfmtFormat converts key-value pairs such as level=info msg="it works" to JSON members. A key without a value
+// becomes true. If a key is repeated, its last value wins.
+type logfmtFormat struct {
+	numericKeys  []string
+	selectedOnly bool // write only numericKeys and selectedKeys
+	selectedKeys []string
 }
 
-type pair struct {
+type logfmtPair struct {
 	key, value []byte
-	bare       bool // the key has no "="
+	isBare     bool // the key has no "="
 }
 
-func (f logfmt) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
-	pairs, err := splitPairs(make([]pair, 0, 24), line)
+func (f logfmtFormat) appendMembers(_ context.Context, dst, line []byte) ([]byte, error) {
+	pairs, err := splitPairs(make([]logfmtPair, 0, 24), line)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range pairs {
 		isKey := func(name string) bool { return name == string(p.key) }
-		number := slices.IndexFunc(f.numbers, isKey)
-		if f.narrow && number < 0 && !slices.ContainsFunc(f.read, isKey) {
+		number := slices.IndexFunc(f.numericKeys, isKey)
+		if f.selectedOnly && number < 0 && !slices.ContainsFunc(f.selectedKeys, isKey) {
 			continue
 		}
 		dst = append(appendString(append(dst, ','), p.key), ':')
 		switch {
 		case number >= 0:
-			if dst, err = AppendNumber(dst, p.value, f.numbers[number]); err != nil {
+			if dst, err = AppendNumber(dst, p.value, f.numericKeys[number]); err != nil {
 				return nil, err
 			}
-		case p.bare:
+		case p.isBare:
 			dst = append(dst, "true"...)
 		default:
 			dst = appendString(dst, p.value)
@@ -50,32 +52,32 @@ func (f logfmt) appendMembers(_ context.Context, dst, line []byte) ([]byte, erro
 	return dst, nil
 }
 
-// splitPairs appends the pairs of a line, one for each key.
-func splitPairs(pairs []pair, line []byte) ([]pair, error) {
-	valued := false
+// splitPairs appends the pairs of line to pairs, with one entry for each distinct key.
+func splitPairs(pairs []logfmtPair, line []byte) ([]logfmtPair, error) {
+	sawValue := false
 	for s, n := skipBlanks(line), 0; len(s) > 0; s, n = skipBlanks(s), n+1 {
-		if n == pairsMax {
-			return nil, fmt.Errorf("the line has more than %d keys", pairsMax)
+		if n == maxPairs {
+			return nil, fmt.Errorf("the line has more than %d keys", maxPairs)
 		}
 		p, rest, err := cutPair(s)
 		if err != nil {
 			return nil, err
 		}
-		if i := slices.IndexFunc(pairs, func(q pair) bool { return bytes.Equal(q.key, p.key) }); i >= 0 {
+		if i := slices.IndexFunc(pairs, func(q logfmtPair) bool { return bytes.Equal(q.key, p.key) }); i >= 0 {
 			pairs[i] = p
 		} else {
 			pairs = append(pairs, p)
 		}
-		s, valued = rest, valued || !p.bare
+		s, sawValue = rest, sawValue || !p.isBare
 	}
-	if !valued { // any sentence would otherwise pass as a row of bare keys
+	if !sawValue { // Otherwise any sentence would parse as a list of bare keys.
 		return nil, errors.New("not logfmt: the line has no key=value")
 	}
 	return pairs, nil
 }
 
-// skipTime passes over the leading words that begin with a digit and have no value.
-func skipTime(s []byte) []byte {
+// skipLeadingTimestamp skips the leading words that start with a digit and contain no "=".
+func skipLeadingTimestamp(s []byte) []byte {
 	for len(s) > 0 && s[0]-'0' <= 9 {
 		word, rest := cutWord(s)
 		if bytes.ContainsAny(word, "=\n") {
@@ -86,30 +88,31 @@ func skipTime(s []byte) []byte {
 	return s
 }
 
-func cutPair(s []byte) (p pair, rest []byte, err error) {
+// cutPair parses the pair at the start of s, and returns the text after it.
+func cutPair(s []byte) (p logfmtPair, rest []byte, err error) {
 	i := 0
 	for i < len(s) && s[i] > ' ' && s[i] != '=' && s[i] != '"' {
 		i++
 	}
 	p.key, rest = s[:i], s[i:]
-	if i == 0 { // Go's log/slog quotes a key that is empty, or has a space or the like.
-		if key, after := cutQuoted(s); begins(after, "=") {
+	if i == 0 { // Go's log/slog quotes a key that is empty or has a space or another special character.
+		if key, after := cutQuoted(s); hasPrefix(after, "=") {
 			p.key, rest = bytes.ToValidUTF8(key, []byte("\uFFFD")), after
 		}
 	}
 	switch {
 	case len(rest) > 0 && !isBlank(rest[0]) && rest[0] != '=', len(rest) == len(s), !utf8.Valid(p.key):
-		return p, nil, fmt.Errorf("not logfmt: expected a key at %s", shown(s))
+		return p, nil, fmt.Errorf("not logfmt: expected a key at %s", quoteExcerpt(s))
 	case len(rest) == 0 || rest[0] != '=':
-		p.bare = true
+		p.isBare = true
 	case len(rest) == 1 || rest[1] != '"':
 		p.value, rest = cutWord(rest[1:])
 	default:
 		if p.value, rest = cutQuoted(rest[1:]); rest == nil {
-			return p, nil, fmt.Errorf("not logfmt: the value of %s has no closing quote", shown(p.key))
+			return p, nil, fmt.Errorf("not logfmt: the value of %s has no closing quote", quoteExcerpt(p.key))
 		}
 		if len(rest) > 0 && !isBlank(rest[0]) {
-			return p, nil, fmt.Errorf("not logfmt: the value of %s goes on after its closing quote", shown(p.key))
+			return p, nil, fmt.Errorf("not logfmt: the value of %s goes on after its closing quote", quoteExcerpt(p.key))
 		}
 	}
 	return p, rest, nil

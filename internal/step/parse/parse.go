@@ -1,8 +1,8 @@
-// Package parse turns a line of text into a JSON object: a line of an access log, of logfmt, syslog or JSON, of separated fields,
-// or one that a regular expression describes.
+// Package parse converts a line of text to a JSON object, for weir's parse step. It supports access logs, logfmt,
+// syslog, JSON, delimited fields, and lines that a regular expression describes.
 //
-// The object is always valid JSON in UTF-8. A line that does not fit its format is an error, never a partial object.
-// The package has no goroutines and does no I/O.
+// The object is always valid JSON in UTF-8. A line that does not match its format yields an error, never a partial
+// object. The package starts no goroutines and does no I/O.
 package parse
 
 import (
@@ -14,55 +14,57 @@ import (
 	"strings"
 )
 
-// Spec says how lines are parsed. Exactly one of Format, Regex and Fields is set.
+// Spec describes how lines are parsed. Exactly one of Format, Regex and Fields must be set.
 type Spec struct {
 	Format  string   // "combined", "logfmt", "syslog" or "json"
 	Regex   string   // in the syntax of package regexp; each named group becomes a member
-	Fields  []string // the names of the separated fields of a line
-	Sep     string   // what separates Fields; "" is any run of spaces and tabs
-	Numbers []string // the members that are numbers instead of strings
+	Fields  []string // the names of the delimited fields of a line
+	Sep     string   // the delimiter between Fields; "" means any run of spaces and tabs
+	Numbers []string // the members to output as numbers instead of strings
 
-	From string `json:",omitempty"` // the jq path of the field that a step parses; "" is the whole line
-	Zone string `json:",omitempty"` // of the times of syslog that have none; "" is UTC
+	From string `json:",omitempty"` // the jq path of the field that a step parses; "" means the entire line
+	Zone string `json:",omitempty"` // the time zone of syslog timestamps that have none; "" means UTC
 }
 
 // Parser parses lines of one format. It is safe for concurrent use.
 type Parser struct {
-	format format
+	format lineFormat
 }
 
-// format appends the members of a line, each with a comma before it.
-type format interface {
+// A lineFormat parses lines of one format.
+type lineFormat interface {
+	// appendMembers appends the members of line as JSON, each preceded by a comma, without the enclosing braces.
 	appendMembers(ctx context.Context, dst, line []byte) ([]byte, error)
-	only(names []string) format
+	// selectMembers returns a format that may omit the members that are not in names. See Parser.Only.
+	selectMembers(names []string) lineFormat
 }
 
-// Compile checks a Spec. Its error is one sentence for the user.
+// Compile validates s and returns its Parser. Any error is a single sentence meant for the user.
 func Compile(s Spec) (*Parser, error) {
-	var f format
+	var f lineFormat
 	var err error
-	switch named, regex, fields := s.Format != "", s.Regex != "", len(s.Fields) > 0; {
-	case named && regex, named && fields, regex && fields:
+	switch hasFormat, hasRegex, hasFields := s.Format != "", s.Regex != "", len(s.Fields) > 0; {
+	case hasFormat && hasRegex, hasFormat && hasFields, hasRegex && hasFields:
 		err = errors.New("give only one of a format, regex and fields")
-	case s.Sep != "" && !fields:
+	case s.Sep != "" && !hasFields:
 		err = errors.New("sep needs fields, the names of what it separates")
 	case s.Zone != "" && s.Format != "syslog":
 		err = errors.New("zone goes with the format syslog: no other has times without a zone")
 	case len(s.Numbers) > 0 && s.Format == "json":
 		err = errors.New("numbers does not go with json, whose values have types: use tonumber in a jq step")
-	case regex:
-		f, err = newRegex(s)
-	case fields:
-		f, err = newFields(s)
+	case hasRegex:
+		f, err = newRegexFormat(s)
+	case hasFields:
+		f, err = newDelimitedFormat(s)
 	case s.Format == "combined":
-		f, err = newCombined(s)
+		f, err = newCombinedFormat(s)
 	case s.Format == "logfmt":
-		f = logfmt{numbers: slices.Clone(s.Numbers)}
+		f = logfmtFormat{numericKeys: slices.Clone(s.Numbers)}
 	case s.Format == "syslog":
-		f, err = newSyslog(s)
+		f, err = newSyslogFormat(s)
 	case s.Format == "json":
-		f = object{}
-	case named:
+		f = jsonFormat{}
+	case hasFormat:
 		err = fmt.Errorf("there is no format %q: use combined, logfmt, syslog, json, regex or fields", s.Format)
 	default:
 		err = errors.New("say how to parse a line: combined, logfmt, syslog, json, regex or fields")
@@ -73,12 +75,12 @@ func Compile(s Spec) (*Parser, error) {
 	return &Parser{f}, nil
 }
 
-// Append appends the JSON object of a line, without a newline. The line's ending (LF or CRLF) and a byte order mark are
-// ignored. After an error dst comes back as it was. ctx ends a long search for a regex.
+// Append parses line and appends its JSON object, without a newline. It ignores a byte order mark and the line
+// ending (LF or CRLF). On an error it returns dst unchanged. ctx cancels a long regex search.
 func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
-	const mark = "\ufeff"
-	if begins(line, mark) {
-		line = line[len(mark):]
+	const byteOrderMark = "\ufeff"
+	if hasPrefix(line, byteOrderMark) {
+		line = line[len(byteOrderMark):]
 	}
 	if n := len(line) - 1; n >= 0 && line[n] == '\n' {
 		line = line[:n]
@@ -93,79 +95,81 @@ func (p *Parser) Append(ctx context.Context, dst, line []byte) ([]byte, error) {
 	if len(out) == len(dst) {
 		return append(out, "{}"...), nil
 	}
-	out[len(dst)] = '{' // in place of the first comma
+	out[len(dst)] = '{' // Replace the comma before the first member.
 	return append(out, '}'), nil
 }
 
-// AppendEvent is Append for the message of an event, where a stack trace may follow the first line. Formats without a place for that
-// read only the first line. logfmt also skips a leading date and time, which would be other keys in each event.
+// AppendEvent is like Append for the message of a log event, which may have several lines, such as a stack trace.
+// The regex, syslog and JSON formats parse the entire text, and the others only its first line. For logfmt,
+// AppendEvent also skips a leading date and time, which would otherwise become different keys in every event.
 func (p *Parser) AppendEvent(ctx context.Context, dst, text []byte) ([]byte, error) {
 	switch p.format.(type) {
-	case *regex, *syslog, object:
+	case *regexFormat, *syslogFormat, jsonFormat:
 		return p.Append(ctx, dst, text)
-	case logfmt:
-		text = skipTime(text)
+	case logfmtFormat:
+		text = skipLeadingTimestamp(text)
 	}
 	first, _, more := bytes.Cut(text, []byte("\n"))
 	out, err := p.Append(ctx, dst, first)
-	if _, pairs := p.format.(logfmt); err != nil && more && pairs && bytes.Contains(first, []byte(`="`)) { // A value in quotes may continue.
+	if _, isLogfmt := p.format.(logfmtFormat); err != nil && more && isLogfmt && bytes.Contains(first, []byte(`="`)) { // A quoted value may continue on the next line.
 		return p.Append(ctx, dst, text)
 	}
 	return out, err
 }
 
-// HasCRLineEndings reports whether a line is in fact several that end in CR alone: the texts before and after its first CR both fit the format.
+// HasCRLineEndings reports whether line appears to be several lines that each end in a lone CR. That is the case if
+// the texts before and after its first CR both match the format.
 func (p *Parser) HasCRLineEndings(ctx context.Context, line []byte) bool {
 	i := bytes.IndexByte(line, '\r')
 	if i < 0 {
 		return false
 	}
-	fits := func(text []byte) bool {
+	parses := func(text []byte) bool {
 		_, err := p.Append(ctx, nil, text)
 		return err == nil
 	}
 	second, _, _ := bytes.Cut(bytes.TrimLeft(line[i:], "\r"), []byte("\r"))
-	return fits(line[:i]) && fits(second) && !fits(nil) // A format that takes anything proves nothing.
+	return parses(line[:i]) && parses(second) && !parses(nil) // A format that accepts even an empty line proves nothing.
 }
 
-// member is a member of the object whose name is known before any line is read.
-type member struct {
-	name   string
-	prefix string // ,"name":
-	number bool
-	unread bool // no later step reads it, so it is only checked
+// An outputMember is a member of the output object whose name is known before any line is read.
+type outputMember struct {
+	name     string
+	prefix   string // the encoded `,"name":`
+	isNumber bool
+	omitted  bool // no later step reads the member, so its value is validated but not written
 }
 
-// newMembers returns a member for each name. Each of numbers must be one of names.
-func newMembers(names, numbers []string) ([]member, error) {
+// newMembers returns an outputMember for each name. numbers lists the numeric ones, and must be a subset of names.
+func newMembers(names, numbers []string) ([]outputMember, error) {
 	for _, name := range numbers {
 		if !slices.Contains(names, name) {
 			return nil, fmt.Errorf("numbers names %q, which is none of the fields %s", name, strings.Join(names, ", "))
 		}
 	}
-	members := make([]member, len(names))
+	members := make([]outputMember, len(names))
 	for i, name := range names {
-		members[i] = member{name: name, prefix: "," + string(appendString(nil, []byte(name))) + ":", number: slices.Contains(numbers, name)}
+		members[i] = outputMember{name: name, prefix: "," + string(appendString(nil, []byte(name))) + ":", isNumber: slices.Contains(numbers, name)}
 	}
 	return members, nil
 }
 
-// append appends the member with text as its value.
-func (m *member) append(dst, text []byte) ([]byte, error) {
+// appendValue appends the member with text as its value.
+func (m *outputMember) appendValue(dst, text []byte) ([]byte, error) {
 	switch {
-	case m.number && m.unread:
+	case m.isNumber && m.omitted:
 		_, err := AppendNumber(dst, text, m.name)
 		return dst, err
-	case m.number:
+	case m.isNumber:
 		return AppendNumber(append(dst, m.prefix...), text, m.name)
-	case m.unread:
+	case m.omitted:
 		return dst, nil
 	}
 	return appendString(append(dst, m.prefix...), text), nil
 }
 
-func (m *member) appendNull(dst []byte) []byte {
-	if m.unread {
+func (m *outputMember) appendNull(dst []byte) []byte {
+	if m.omitted {
 		return dst
 	}
 	return append(append(dst, m.prefix...), "null"...)

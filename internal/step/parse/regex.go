@@ -11,21 +11,22 @@ import (
 	"weir/internal/step/pattern"
 )
 
-// regex makes a member of each named group of the first match.
-type regex struct {
-	matchers *sync.Pool // of *pattern.Matcher
-	members  []member
-	groups   [][]int // of each member; alternatives may use the same name
+// regexFormat parses a line with a user's regular expression. Each named group of the first match becomes a JSON
+// member, which is null if the group did not participate in the match.
+type regexFormat struct {
+	matchers *sync.Pool // holds *pattern.Matcher, which is not safe for concurrent use
+	members  []outputMember
+	groups   [][]int // for each member, its group numbers; alternatives may share a name
 }
 
-func newRegex(s Spec) (*regex, error) {
+func newRegexFormat(s Spec) (*regexFormat, error) {
 	re, err := pattern.Compile(s.Regex)
-	if bad, ok := errors.AsType[*syntax.Error](err); ok {
-		return nil, fmt.Errorf("the regex has a mistake at %s: %s", shown([]byte(bad.Expr)), bad.Code)
+	if syntaxErr, ok := errors.AsType[*syntax.Error](err); ok {
+		return nil, fmt.Errorf("the regex has a mistake at %s: %s", quoteExcerpt([]byte(syntaxErr.Expr)), syntaxErr.Code)
 	} else if err != nil {
 		return nil, err
 	}
-	r := &regex{matchers: &sync.Pool{New: func() any { return re.NewMatcher() }}}
+	r := &regexFormat{matchers: &sync.Pool{New: func() any { return re.NewMatcher() }}}
 	var names []string
 	for group, name := range re.SubexpNames() {
 		if i := slices.Index(names, name); i >= 0 {
@@ -41,24 +42,24 @@ func newRegex(s Spec) (*regex, error) {
 	return r, err
 }
 
-func (r *regex) appendMembers(ctx context.Context, dst, line []byte) (out []byte, err error) {
+func (r *regexFormat) appendMembers(ctx context.Context, dst, line []byte) (out []byte, err error) {
 	matcher := r.matchers.Get().(*pattern.Matcher)
 	defer r.matchers.Put(matcher)
-	at, err := matcher.Find(ctx, line)
+	offsets, err := matcher.Find(ctx, line)
 	if err != nil {
 		return nil, err
 	}
-	if at == nil {
+	if offsets == nil {
 		return nil, errors.New("the line does not match the regex")
 	}
 	for i, groups := range r.groups {
-		if m := &r.members[i]; m.unread && !m.number {
+		if m := &r.members[i]; m.omitted && !m.isNumber {
 			continue
 		}
-		n := slices.IndexFunc(groups, func(group int) bool { return at[2*group] >= 0 })
+		n := slices.IndexFunc(groups, func(group int) bool { return offsets[2*group] >= 0 })
 		if n < 0 {
 			dst = r.members[i].appendNull(dst)
-		} else if dst, err = r.members[i].append(dst, line[at[2*groups[n]]:at[2*groups[n]+1]]); err != nil {
+		} else if dst, err = r.members[i].appendValue(dst, line[offsets[2*groups[n]]:offsets[2*groups[n]+1]]); err != nil {
 			return nil, err
 		}
 	}

@@ -11,32 +11,35 @@ import (
 	"unicode/utf8"
 )
 
-// shownBytesMax is how much of a line an error quotes: enough to recognise it.
-const shownBytesMax = 40
+// maxExcerptBytes is how much of a line an error message quotes: enough to recognize the line.
+const maxExcerptBytes = 40
 
-// ones and highs have the lowest and the highest bit of each byte of a word.
-const ones, highs = 0x0101010101010101, 0x8080808080808080
+// lowBits and highBits have the lowest and the highest bit set in each byte of a 64-bit word.
+const lowBits, highBits = 0x0101010101010101, 0x8080808080808080
 
-// appendPlain appends the leading bytes of s that JSON takes as they are: ASCII from least up, but no quote or backslash.
-// It may write to the capacity of dst beyond them.
-func appendPlain(dst, s []byte, least byte) (out, rest []byte) {
-	floor := ones * uint64(least)
+// appendPlain copies the leading bytes of s that need no escaping in a JSON string: ASCII from minByte up, except
+// for quotes and backslashes. It returns the remainder of s in rest.
+//
+// All line formats write their strings through appendPlain, so it copies eight bytes at a time. It may therefore
+// overwrite spare capacity of dst beyond the result.
+func appendPlain(dst, s []byte, minByte byte) (out, rest []byte) {
+	floor := lowBits * uint64(minByte)
 	for ; len(s) > 8; s = s[8:] {
-		// A subtraction sets the high bit of a byte that is too small. Its borrow only disturbs later bytes.
+		// Each subtraction sets the high bit of a byte that is too small. The borrow affects only later bytes.
 		w := binary.LittleEndian.Uint64(s)
 		dst = binary.LittleEndian.AppendUint64(dst, w)
-		if found := (w | (w - floor) | ((w ^ ones*'"') - ones) | ((w ^ ones*'\\') - ones)) & highs; found != 0 {
+		if found := (w | (w - floor) | ((w ^ lowBits*'"') - lowBits) | ((w ^ lowBits*'\\') - lowBits)) & highBits; found != 0 {
 			n := bits.TrailingZeros64(found) / 8
 			return dst[:len(dst)-8+n], s[n:]
 		}
 	}
-	for len(s) > 0 && s[0] >= least && s[0] < utf8.RuneSelf && s[0] != '"' && s[0] != '\\' {
+	for len(s) > 0 && s[0] >= minByte && s[0] < utf8.RuneSelf && s[0] != '"' && s[0] != '\\' {
 		dst, s = append(dst, s[0]), s[1:]
 	}
 	return dst, s
 }
 
-// appendString appends s as a JSON string. A byte that is not UTF-8 becomes U+FFFD, as in jq.
+// appendString appends s as a JSON string. Each byte that is not valid UTF-8 becomes U+FFFD, as in jq.
 func appendString(dst, s []byte) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')
@@ -56,7 +59,8 @@ func appendString(dst, s []byte) []byte {
 	}
 }
 
-// AppendNumber appends a decimal number in JSON's syntax, with all its digits. An empty text is null. The error names the field.
+// AppendNumber appends the decimal number in text as a JSON number, and preserves all its digits. Empty text
+// becomes null. name is the name of the field, for the error message.
 func AppendNumber(dst, text []byte, name string) ([]byte, error) {
 	s := bytes.Trim(text, " \t")
 	if len(s) == 0 {
@@ -65,7 +69,7 @@ func AppendNumber(dst, text []byte, name string) ([]byte, error) {
 	if s[0] == '-' {
 		dst = append(dst, '-')
 	}
-	whole, s := cutDigits(skipSign(s))
+	intPart, s := cutDigits(skipSign(s))
 	var fraction []byte
 	if len(s) > 0 && s[0] == '.' {
 		fraction, s = cutDigits(s[1:])
@@ -76,13 +80,13 @@ func AppendNumber(dst, text []byte, name string) ([]byte, error) {
 			s = rest
 		}
 	}
-	if len(s) > 0 || len(whole)+len(fraction) == 0 {
-		return nil, fmt.Errorf("the field %s is %s, which is not a number", name, shown(text))
+	if len(s) > 0 || len(intPart)+len(fraction) == 0 {
+		return nil, fmt.Errorf("the field %s is %s, which is not a number", name, quoteExcerpt(text))
 	}
-	if whole = bytes.TrimLeft(whole, "0"); len(whole) == 0 {
+	if intPart = bytes.TrimLeft(intPart, "0"); len(intPart) == 0 {
 		dst = append(dst, '0')
 	}
-	dst = append(dst, whole...)
+	dst = append(dst, intPart...)
 	if len(fraction) > 0 {
 		dst = append(append(dst, '.'), fraction...)
 	}
@@ -113,7 +117,7 @@ func skipBlanks(s []byte) []byte {
 	return s
 }
 
-// cutWord cuts s before its first blank.
+// cutWord splits s before its first space or tab.
 func cutWord(s []byte) (word, rest []byte) {
 	i := 0
 	for i < len(s) && !isBlank(s[i]) {
@@ -122,8 +126,8 @@ func cutWord(s []byte) (word, rest []byte) {
 	return s[:i], s[i:]
 }
 
-// cutQuoted cuts a text in double quotes from the start of s, and resolves its escapes. It allocates only if there are
-// any. rest is nil if s does not begin with a whole quoted text.
+// cutQuoted splits a double-quoted string off the start of s, and returns its unescaped content. It allocates only
+// if there are escapes. rest is nil if s does not start with a complete quoted string.
 func cutQuoted(s []byte) (text, rest []byte) {
 	if len(s) == 0 || s[0] != '"' {
 		return nil, nil
@@ -141,7 +145,7 @@ func cutQuoted(s []byte) (text, rest []byte) {
 	return nil, nil
 }
 
-// unescape resolves the escapes that Apache, nginx, Go and JSON write. Any other backslash stays.
+// unescape decodes the escape sequences that Apache, nginx, Go and JSON write. Any other backslash is literal.
 func unescape(s []byte) []byte {
 	out := make([]byte, 0, len(s))
 	for len(s) > 0 {
@@ -169,7 +173,8 @@ func unescape(s []byte) []byte {
 	return out
 }
 
-// hexEscape reads a backslash, the letter and that many hexadecimal digits from the start of s.
+// hexEscape decodes an escape sequence at the start of s that consists of a backslash, letter, and the given number
+// of hexadecimal digits.
 func hexEscape(s []byte, letter byte, digits int) (rune, bool) {
 	if len(s) < 2+digits || s[0] != '\\' || s[1] != letter {
 		return 0, false
@@ -178,15 +183,15 @@ func hexEscape(s []byte, letter byte, digits int) (rune, bool) {
 	return rune(n), err == nil
 }
 
-// shown quotes the start of a text for an error.
-func shown(text []byte) string {
-	if len(text) > shownBytesMax {
-		return strconv.Quote(string(text[:shownBytesMax])) + "…"
+// quoteExcerpt quotes the start of text for an error message.
+func quoteExcerpt(text []byte) string {
+	if len(text) > maxExcerptBytes {
+		return strconv.Quote(string(text[:maxExcerptBytes])) + "…"
 	}
 	return strconv.Quote(string(text))
 }
 
-// begins is bytes.HasPrefix in a form that compiles to a few instructions for a constant prefix.
-func begins(s []byte, prefix string) bool {
+// hasPrefix is bytes.HasPrefix in a form that compiles to a few instructions when prefix is a constant.
+func hasPrefix(s []byte, prefix string) bool {
 	return len(s) >= len(prefix) && string(s[:len(prefix)]) == prefix
 }

@@ -5,154 +5,164 @@ import (
 	"unicode/utf8"
 )
 
-// choicesMax bounds the memory of a search, at 24 bytes for each choice.
-const choicesMax = 1 << 12
+// maxChoicePoints limits the backtracking stack, and so the memory of a search. Each entry takes 24 bytes.
+const maxChoicePoints = 1 << 12
 
-// A choice is a place to which a search returns after a failure.
-type choice struct {
-	node *node
-	at   int // where the search left the node, or for opSave the old value of the slot
-	from int // the least position to which a run can give back
+// A choicePoint is an entry on the backtracking stack: a state to which the search returns after a mismatch.
+type choicePoint struct {
+	inst   *instruction
+	pos    int // the text position after inst; for opSave, the capture's previous value
+	minPos int // for a greedy repetition, the earliest position at which it may end
 }
 
-// attempt returns the end of the match that begins at text[at]. It returns -1 if there is none, or if the steps are used up.
-func (m *Matcher) attempt(text []byte, at int) int {
-	m.choices = m.choices[:0]
+// matchAt is the backtracking regex engine. It returns the end of the match that starts exactly at text[pos], or -1
+// if there is none or the step budget runs out. In the latter case m.stepsLeft is negative.
+//
+// matchAt follows the program's instructions, and pushes a choicePoint wherever an alternative remains. A
+// repetition of a single character class consumes its entire run of characters in one instruction, and needs only
+// one choicePoint. Each instruction knows with which bytes a match from it can start, so alternatives that cannot
+// match are skipped.
+func (m *Matcher) matchAt(text []byte, pos int) int {
+	m.choicePoints = m.choicePoints[:0]
 	for n := m.program.start; n != nil; {
-		from, ok := at, true
+		startPos, ok := pos, true
 		switch n.op {
 		case opMatch:
-			return at
+			return pos
 		case opLiteral:
-			at += len(n.literal)
-			ok = at <= len(text) && text[from] == n.literal[0] && (at == from+1 || string(text[from:at]) == n.literal)
+			pos += len(n.literal)
+			ok = pos <= len(text) && text[startPos] == n.literal[0] && (pos == startPos+1 || string(text[startPos:pos]) == n.literal)
 		case opCount:
 			var count int
-			at, count = n.class.take(text, at, n.count)
+			pos, count = n.class.matchUpTo(text, pos, n.count)
 			ok = count == n.count
 		case opUpTo:
-			at, _ = n.class.take(text, at, n.count)
-			m.ran(n, from, at)
+			pos, _ = n.class.matchUpTo(text, pos, n.count)
+			m.pushGreedyChoice(n, startPos, pos)
 		case opStar:
-			at = n.class.span(text, at)
-			m.ran(n, from, at)
+			pos = n.class.matchRun(text, pos)
+			m.pushGreedyChoice(n, startPos, pos)
 		case opPlus:
-			at = n.class.span(text, at)
-			ok = at > from
-			m.ran(n, from+1, at)
+			pos = n.class.matchRun(text, pos)
+			ok = pos > startPos
+			m.pushGreedyChoice(n, startPos+1, pos)
 		case opLazy:
-			m.push(choice{node: n, at: at})
+			m.pushChoice(choicePoint{inst: n, pos: pos})
 		case opSplit:
-			if !n.next.first.admits(text, at) {
-				n = n.other
-				m.steps--
+			if !n.next.firstBytes.containsByteAt(text, pos) {
+				n = n.alt
+				m.stepsLeft--
 				continue
 			}
-			if n.other.first.admits(text, at) {
-				m.push(choice{node: n, at: at})
+			if n.alt.firstBytes.containsByteAt(text, pos) {
+				m.pushChoice(choicePoint{inst: n, pos: pos})
 			}
 		case opSave:
-			if n.undo {
-				m.push(choice{node: n, at: m.slots[n.slot]})
+			if n.needsChoicePoint {
+				m.pushChoice(choicePoint{inst: n, pos: m.captures[n.captureIndex]})
 			}
-			m.slots[n.slot] = at
+			m.captures[n.captureIndex] = pos
 		case opAssert:
-			ok = holds(n.assertion, text, at)
+			ok = assertionHolds(n.assertion, text, pos)
 		}
-		m.steps -= int64(1 + at - from)
+		m.stepsLeft -= int64(1 + pos - startPos)
 		switch {
-		case m.steps < 0:
+		case m.stepsLeft < 0:
 			return -1
 		case ok:
 			n = n.next
 		default:
-			n, at = m.backtrack(text)
+			n, pos = m.backtrack(text)
 		}
 	}
 	return -1
 }
 
-// ran notes that a run has reached at, and could have ended as early as from.
-func (m *Matcher) ran(n *node, from, at int) {
-	if n.undo && at > from {
-		m.push(choice{node: n, at: at, from: from})
+// pushGreedyChoice records that a greedy repetition has reached pos, and could end as early as minPos instead.
+func (m *Matcher) pushGreedyChoice(n *instruction, minPos, pos int) {
+	if n.needsChoicePoint && pos > minPos {
+		m.pushChoice(choicePoint{inst: n, pos: pos, minPos: minPos})
 	}
 }
 
-func (m *Matcher) push(c choice) {
-	if len(m.choices) == choicesMax {
-		m.steps = -1
+// pushChoice pushes c on the backtracking stack. If the stack is full, it abandons the search by exhausting the
+// budget.
+func (m *Matcher) pushChoice(c choicePoint) {
+	if len(m.choicePoints) == maxChoicePoints {
+		m.stepsLeft = -1
 		return
 	}
-	m.choices = append(m.choices, c)
+	m.choicePoints = append(m.choicePoints, c)
 }
 
-// backtrack returns where the search goes on after a failure. The node is nil if all choices have failed.
-func (m *Matcher) backtrack(text []byte) (*node, int) {
-	for ; len(m.choices) > 0; m.choices = m.choices[:len(m.choices)-1] {
-		c := &m.choices[len(m.choices)-1]
-		before, moved := c.at, false
-		switch c.node.op {
+// backtrack returns the instruction and position at which the search resumes after a mismatch. The instruction is
+// nil if no alternatives remain.
+func (m *Matcher) backtrack(text []byte) (*instruction, int) {
+	for ; len(m.choicePoints) > 0; m.choicePoints = m.choicePoints[:len(m.choicePoints)-1] {
+		c := &m.choicePoints[len(m.choicePoints)-1]
+		before, moved := c.pos, false
+		switch c.inst.op {
 		case opSave:
-			m.slots[c.node.slot] = c.at
+			m.captures[c.inst.captureIndex] = c.pos
 		case opSplit:
-			m.choices = m.choices[:len(m.choices)-1]
-			return c.node.other, c.at
+			m.choicePoints = m.choicePoints[:len(m.choicePoints)-1]
+			return c.inst.alt, c.pos
 		case opLazy:
-			c.at, moved = c.takeMore(text)
-			m.steps -= int64(c.at - before)
+			c.pos, moved = c.extendLazy(text)
+			m.stepsLeft -= int64(c.pos - before)
 		default:
-			c.at, moved = c.giveBack(text) // The run has paid for these bytes.
+			c.pos, moved = c.shrinkGreedy(text) // These bytes were charged when they were consumed.
 		}
 		if moved {
-			return c.node.next, c.at
+			return c.inst.next, c.pos
 		}
 	}
 	return nil, 0
 }
 
-// takeMore extends a lazy run to the next position at which the rest could match.
-func (c *choice) takeMore(text []byte) (at int, ok bool) {
-	class, rest := c.node.class, c.node.next.first
-	for at = c.at; at < len(text); {
-		if b := text[at]; b < utf8.RuneSelf && class.sure[b] {
-			at++
-		} else if size := class.width(text, at); size > 0 {
-			at += size
+// extendLazy extends a lazy repetition to the next position at which the rest of the pattern could match.
+func (c *choicePoint) extendLazy(text []byte) (pos int, ok bool) {
+	class, nextBytes := c.inst.class, c.inst.next.firstBytes
+	for pos = c.pos; pos < len(text); {
+		if b := text[pos]; b < utf8.RuneSelf && class.alwaysMatches[b] {
+			pos++
+		} else if size := class.matchOne(text, pos); size > 0 {
+			pos += size
 		} else {
 			break
 		}
-		if rest.admits(text, at) {
-			return at, true
+		if nextBytes.containsByteAt(text, pos) {
+			return pos, true
 		}
 	}
-	return at, false
+	return pos, false
 }
 
-// giveBack shortens a greedy run to the next position at which the rest could match.
-func (c *choice) giveBack(text []byte) (at int, ok bool) {
-	rest := c.node.next.first
-	for at = c.at; at > c.from; {
+// shrinkGreedy shortens a greedy repetition to the next position at which the rest of the pattern could match.
+func (c *choicePoint) shrinkGreedy(text []byte) (pos int, ok bool) {
+	nextBytes := c.inst.next.firstBytes
+	for pos = c.pos; pos > c.minPos; {
 		size := 1
-		if text[at-1] >= utf8.RuneSelf {
-			_, size = utf8.DecodeLastRune(text[:at])
+		if text[pos-1] >= utf8.RuneSelf {
+			_, size = utf8.DecodeLastRune(text[:pos])
 		}
-		at -= size
-		if rest[text[at]] {
-			return at, at >= c.from
+		pos -= size
+		if nextBytes[text[pos]] {
+			return pos, pos >= c.minPos
 		}
 	}
-	return at, false
+	return pos, false
 }
 
-// holds needs to decode nothing, since only ASCII ends a line or is part of a word.
-func holds(assertion syntax.EmptyOp, text []byte, at int) bool {
+// assertionHolds evaluates a zero-width assertion such as ^ or \b at pos. It need not decode UTF-8, because
+// newlines and word characters are all ASCII.
+func assertionHolds(assertion syntax.EmptyOp, text []byte, pos int) bool {
 	before, after := rune(-1), rune(-1)
-	if at > 0 {
-		before = rune(text[at-1])
+	if pos > 0 {
+		before = rune(text[pos-1])
 	}
-	if at < len(text) {
-		after = rune(text[at])
+	if pos < len(text) {
+		after = rune(text[pos])
 	}
 	return syntax.EmptyOpContext(before, after)&assertion != 0
 }

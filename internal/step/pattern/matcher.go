@@ -7,131 +7,139 @@ import (
 	"unicode/utf8"
 )
 
-// byteSteps is what a search may spend on each byte, however small its pattern or long its text. Most need one or two steps.
-const byteSteps = 8
+// baseStepsPerByte is the budget that a search has for each byte, however small the pattern or long the text. Most
+// searches need one or two steps for each byte.
+const baseStepsPerByte = 8
 
-// A Matcher searches for one pattern, with the results of package regexp. It is for one goroutine, and each search overwrites the result
-// of the last.
+// A Matcher searches for one pattern, and gives the same results as package regexp. It is not safe for concurrent
+// use, and each search overwrites the result of the previous one.
 //
-// It backtracks, which is many times faster on everyday patterns and exponential on a few. So each search has a budget that is linear in
-// the text, and package regexp repeats a search that exceeds it.
+// A Matcher uses backtracking, which is many times faster than package regexp for common patterns, but takes
+// exponential time for a few. Each search therefore has a budget of steps that is linear in the length of the text.
+// If the budget runs out, package regexp repeats the search.
 type Matcher struct {
 	pattern *Pattern
-	program *program // If it is nil, package regexp does all searches.
+	program *program // nil if package regexp performs all searches
 
-	steps   int64 // left of the budget; negative once the search has given up
-	choices []choice
-	slots   []int // the start and the end of the match and of each group
-	all     []int
+	stepsLeft    int64         // the remaining budget; negative once the search is abandoned
+	choicePoints []choicePoint // the backtracking stack
+	captures     []int         // the start and end offsets of the match and of each group
+	allMatches   []int         // the reused result of TryFindAll
 }
 
-// NewMatcher returns a new Matcher.
+// NewMatcher returns a Matcher for p.
 func (p *Pattern) NewMatcher() *Matcher {
-	return &Matcher{pattern: p, program: p.program(), slots: make([]int, 2*(p.NumSubexp()+1))}
+	return &Matcher{pattern: p, program: p.getProgram(), captures: make([]int, 2*(p.NumSubexp()+1))}
 }
 
-// Find is FindSubmatchIndex, and ends with the error of ctx.
+// Find is like FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.
 func (m *Matcher) Find(ctx context.Context, text []byte) ([]int, error) {
 	if !m.pattern.IsCheap(int64(len(text))) && ctx.Err() != nil {
 		return nil, ctx.Err()
 	}
-	m.setBudget(text)
+	m.resetBudget(text)
 	switch {
-	case m.search(text, 0):
-		return m.slots, nil
-	case m.steps < 0:
+	case m.searchFrom(text, 0):
+		return m.captures, nil
+	case m.stepsLeft < 0:
 		return m.pattern.Search(ctx, text)
 	}
 	return nil, nil
 }
 
-// SupportsFindAll reports whether TryFindAll can succeed at all.
-func (p *Pattern) SupportsFindAll() bool { return p.program() != nil }
+// SupportsFindAll reports whether p has a backtracking program. Without one, Matcher.TryFindAll always fails.
+func (p *Pattern) SupportsFindAll() bool { return p.getProgram() != nil }
 
-// TryFindAll is FindAllSubmatchIndex with the matches in one slice, 2*(NumSubexp()+1) indexes each. As in Perl and jq, an empty match
-// also counts right after one that is not empty. All searches share one budget, so their time is linear in the text. ok is false if that
-// does not suffice, or beyond indexesMax.
-func (m *Matcher) TryFindAll(text []byte, indexesMax int) (all []int, ok bool) {
-	m.all = m.all[:0]
-	m.setBudget(text)
-	for at, lastEnd := 0, -1; at <= len(text) && m.search(text, at); {
-		end := m.slots[1]
-		if end != lastEnd { // The same empty match counts once.
-			m.all = append(m.all, m.slots...)
+// TryFindAll is like FindAllSubmatchIndex, but returns all matches in one slice, with 2*(NumSubexp()+1) indexes for
+// each. As in Perl and jq, and unlike in package regexp, an empty match directly after a non-empty one is included.
+//
+// All searches share one budget, so the total time is linear in the length of the text. ok is false if the budget
+// runs out, or if the result would have more than maxIndexes entries.
+func (m *Matcher) TryFindAll(text []byte, maxIndexes int) (matches []int, ok bool) {
+	m.allMatches = m.allMatches[:0]
+	m.resetBudget(text)
+	for pos, lastEnd := 0, -1; pos <= len(text) && m.searchFrom(text, pos); {
+		end := m.captures[1]
+		if end != lastEnd { // Do not report the same empty match twice.
+			m.allMatches = append(m.allMatches, m.captures...)
 		}
-		if len(m.all) > indexesMax {
+		if len(m.allMatches) > maxIndexes {
 			return nil, false
 		}
-		if m.slots[0] == end {
+		if m.captures[0] == end {
 			lastEnd = end
 		}
-		at = max(end, after(text, at))
+		pos = max(end, nextRuneStart(text, pos))
 	}
-	if m.steps < 0 || len(m.all) == 0 {
-		return nil, m.steps >= 0
+	if m.stepsLeft < 0 || len(m.allMatches) == 0 {
+		return nil, m.stepsLeft >= 0
 	}
-	return m.all, true
+	return m.allMatches, true
 }
 
-// setBudget allows about as many steps as package regexp could need, but not so many that a context would be ignored for long.
-func (m *Matcher) setBudget(text []byte) {
-	m.steps = -1
+// resetBudget allows about as many steps as package regexp could need, but not so many that cancellation would go
+// unnoticed for long.
+func (m *Matcher) resetBudget(text []byte) {
+	m.stepsLeft = -1
 	if m.program != nil {
 		positions := int64(len(text)) + 1
-		m.steps = positions*byteSteps + min(positions*int64(len(m.program.nodes)), stepsMax)
+		m.stepsLeft = positions*baseStepsPerByte + min(positions*int64(len(m.program.instructions)), maxUncheckedSteps)
 	}
 }
 
-// search reports whether it has found a match from text[at] on, which is then in the slots.
-func (m *Matcher) search(text []byte, at int) bool {
-	if m.steps < 0 {
+// searchFrom looks for the first match at or after pos, and reports whether it found one. The match is in
+// m.captures.
+func (m *Matcher) searchFrom(text []byte, pos int) bool {
+	if m.stepsLeft < 0 {
 		return false
 	}
 	p := m.program
 	anchored := p.head.assertion == syntax.EmptyBeginText
-	if !anchored && len(p.required) > len(p.prefix) && !bytes.Contains(text[at:], p.required) {
+	if !anchored && len(p.requiredLiteral) > len(p.prefix) && !bytes.Contains(text[pos:], p.requiredLiteral) {
 		return false
 	}
-	m.steps -= int64(len(m.slots)) // This also bounds the result of TryFindAll.
-	for i := range m.slots {
-		m.slots[i] = -1
+	m.stepsLeft -= int64(len(m.captures)) // This charge also bounds the size of TryFindAll's result.
+	for i := range m.captures {
+		m.captures[i] = -1
 	}
-	for ; at <= len(text) && m.steps >= 0; at = after(text, at) {
+	for ; pos <= len(text) && m.stepsLeft >= 0; pos = nextRuneStart(text, pos) {
 		if !anchored {
-			at = p.candidate(text, at)
+			pos = p.nextCandidate(text, pos)
 		}
-		if end := m.attempt(text, at); end >= 0 {
-			m.slots[0], m.slots[1] = at, end
+		if end := m.matchAt(text, pos); end >= 0 {
+			m.captures[0], m.captures[1] = pos, end
 			return true
 		}
 		if anchored {
 			break
 		}
 		if op := p.head.op; op == opStar || op == opPlus || op == opLazy {
-			at = p.head.class.span(text, at) // A later start within this run could only try the same ends again.
+			// The pattern starts with a repetition such as \w+. A later start within the same run of characters could only
+			// retry the end positions that have just failed.
+			pos = p.head.class.matchRun(text, pos)
 		}
 	}
 	return false
 }
 
-// candidate skips the positions at which no match can begin, at most to the end of the text.
-func (p *program) candidate(text []byte, at int) int {
+// nextCandidate returns the first position at or after pos where a match could start, or len(text).
+func (p *program) nextCandidate(text []byte, pos int) int {
 	if len(p.prefix) > 0 {
-		if n := bytes.Index(text[at:], p.prefix); n >= 0 {
-			return at + n
+		if n := bytes.Index(text[pos:], p.prefix); n >= 0 {
+			return pos + n
 		}
 		return len(text)
 	}
-	// This never stops within a character: a set that has a continuation byte has all leading bytes too.
-	first := p.start.first
-	for at < len(text) && !first[text[at]] {
-		at++
+	// This loop never stops inside a character: a set that has a UTF-8 continuation byte also has all leading bytes.
+	first := p.start.firstBytes
+	for pos < len(text) && !first[text[pos]] {
+		pos++
 	}
-	return at
+	return pos
 }
 
-// after returns the position after the character at text[at], or after the end.
-func after(text []byte, at int) int {
-	_, size := utf8.DecodeRune(text[at:])
-	return at + max(size, 1)
+// nextRuneStart returns the position after the character at text[pos]. At the end of the text it returns pos+1.
+func nextRuneStart(text []byte, pos int) int {
+	_, size := utf8.DecodeRune(text[pos:])
+	return pos + max(size, 1)
 }

@@ -1,5 +1,9 @@
-// Package pattern has regular expressions whose search ends with a context. A search costs the size of the pattern times that of the
-// text, which can be minutes. Package regexp can only be stopped through a reader, which is slower, so only costly searches use one.
+// Package pattern provides regular expressions whose searches can be canceled through a context. weir's jq and
+// parse steps use it to run patterns that users supply.
+//
+// The cost of a search is the size of the pattern times the length of the text, which can amount to minutes.
+// Package regexp can be interrupted only through an io.RuneReader, which is slower, so only costly searches use
+// one.
 //
 // A Matcher is the fast way to search.
 package pattern
@@ -14,44 +18,45 @@ import (
 )
 
 const (
-	// stepsMax is the most that a search may cost without a look at its context: about a tenth of a second.
-	stepsMax = 1 << 23
-	// weightMax bounds the memory of a pattern and of its search, which is some 200 bytes for each unit of weight.
-	weightMax = 1 << 19
+	// maxUncheckedSteps is the most work that a search may do without checking its context: about a tenth of a second.
+	maxUncheckedSteps = 1 << 23
+	// maxWeight limits the memory of a pattern and its search, which is about 200 bytes for each unit of
+	// Pattern.weight.
+	maxWeight = 1 << 19
 )
 
-// ErrLarge says that a pattern would take too much memory.
+// ErrLarge reports a pattern that would take too much memory.
 var ErrLarge = errors.New("the regex is too large: use fewer groups or smaller counts")
 
-// A Pattern is safe for concurrent use.
+// A Pattern is a compiled regular expression with an estimate of its cost. It is safe for concurrent use.
 type Pattern struct {
 	*regexp.Regexp
-	weight  int64           // the most steps for a byte of text
-	program func() *program // compiles at the first call
+	weight     int64           // the worst-case number of steps for each byte of text
+	getProgram func() *program // returns a Matcher's backtracking program, compiled on first use, or nil
 }
 
-// Compile returns ErrLarge or a *syntax.Error for a bad pattern.
+// Compile compiles a pattern in the syntax of package regexp. Any error is ErrLarge or a *syntax.Error.
 func Compile(text string) (*Pattern, error) {
 	tree, err := syntax.Parse(text, syntax.Perl)
 	if err != nil {
 		return nil, err
 	}
-	weight := size(tree) * int64(1+tree.MaxCap()/16) // Each thread of a search copies all groups.
-	if weight > weightMax {
+	weight := estimateSize(tree) * int64(1+tree.MaxCap()/16) // Each NFA thread of package regexp copies all groups.
+	if weight > maxWeight {
 		return nil, ErrLarge
 	}
 	re, err := regexp.Compile(text)
 	return &Pattern{re, weight, sync.OnceValue(func() *program { return newProgram(tree) })}, err
 }
 
-// size is about the number of instructions of a pattern.
-func size(tree *syntax.Regexp) int64 {
+// estimateSize returns the approximate number of instructions in a pattern.
+func estimateSize(tree *syntax.Regexp) int64 {
 	if tree.Op == syntax.OpLiteral {
 		return int64(len(tree.Rune))
 	}
 	n := int64(1)
 	for _, sub := range tree.Sub {
-		n += size(sub)
+		n += estimateSize(sub)
 	}
 	if tree.Op == syntax.OpRepeat {
 		n *= int64(max(tree.Min, tree.Max, 1))
@@ -59,28 +64,28 @@ func size(tree *syntax.Regexp) int64 {
 	return n
 }
 
-// IsCheap reports whether a search of so many bytes ends soon, whatever they are.
+// IsCheap reports whether searching any text of the given length in bytes is fast enough not to need cancellation.
 func (p *Pattern) IsCheap(length int64) bool {
-	return length <= stepsMax && length*p.weight <= stepsMax
+	return length <= maxUncheckedSteps && length*p.weight <= maxUncheckedSteps
 }
 
-// Search is FindSubmatchIndex, and ends with the error of ctx.
+// Search is like FindSubmatchIndex, but a costly search stops and returns ctx.Err() when ctx ends.
 func (p *Pattern) Search(ctx context.Context, text []byte) ([]int, error) {
 	if p.IsCheap(int64(len(text))) {
 		return p.FindSubmatchIndex(text), nil
 	}
-	at := p.FindReaderSubmatchIndex(reader{bytes.NewReader(text), ctx.Err})
-	return at, ctx.Err()
+	match := p.FindReaderSubmatchIndex(cancelableReader{bytes.NewReader(text), ctx.Err})
+	return match, ctx.Err()
 }
 
-// reader gives characters until ended returns an error.
-type reader struct {
-	text  *bytes.Reader
-	ended func() error
+// A cancelableReader is an io.RuneReader that fails as soon as ctxErr returns an error.
+type cancelableReader struct {
+	text   *bytes.Reader
+	ctxErr func() error
 }
 
-func (r reader) ReadRune() (rune, int, error) {
-	if err := r.ended(); err != nil {
+func (r cancelableReader) ReadRune() (rune, int, error) {
+	if err := r.ctxErr(); err != nil {
 		return 0, 0, err
 	}
 	return r.text.ReadRune()

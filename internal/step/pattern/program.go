@@ -1,6 +1,7 @@
 package pattern
 
-// This file is pure: it compiles a pattern for the backtracking search.
+// This file compiles the syntax tree of a regular expression to a program for the backtracking engine in Matcher.
+// The code is pure.
 
 import (
 	"regexp/syntax"
@@ -9,64 +10,68 @@ import (
 	"unicode/utf8"
 )
 
-// sizeMax is the largest pattern that gets a program, which takes some 700 bytes for each unit of size.
-const sizeMax = 2000
+// maxProgramSize is the size of the largest pattern that is compiled to a program, as measured by estimateSize. A
+// program takes about 700 bytes for each unit.
+const maxProgramSize = 2000
 
-type operation uint8
+type opcode uint8
 
 const (
-	opMatch   operation = iota // The match is complete.
-	opLiteral                  // takes literal
-	opCount                    // takes exactly count characters of class
-	opUpTo                     // takes up to count characters of class, as many as possible
-	opStar                     // takes any number of characters of class, as many as possible
-	opPlus                     // is opStar, but takes at least one
-	opLazy                     // is opStar, but takes as few as possible
-	opSplit                    // tries next, and then other
-	opSave                     // notes the position in slot
-	opAssert                   // needs a position that has the property assertion
+	opMatch   opcode = iota // the match is complete
+	opLiteral               // match literal
+	opCount                 // match exactly count characters of class
+	opUpTo                  // match up to count characters of class, greedily
+	opStar                  // match any number of characters of class, greedily
+	opPlus                  // like opStar, but match at least one
+	opLazy                  // like opStar, but match as few as possible
+	opSplit                 // try next, and on failure alt
+	opSave                  // store the current position in the capture at captureIndex
+	opAssert                // require that assertion holds at the current position
 )
 
-// A node is an instruction of a program.
-type node struct {
-	op        operation
+// An instruction is a node in the graph of a program. The opcode determines which of its operands are used.
+type instruction struct {
+	op        opcode
 	assertion syntax.EmptyOp
-	// undo says that a failure must come back here. A run then gives back a character, and a group forgets its position.
-	undo        bool
-	next, other *node
-	first       *byteSet
-	class       *class
-	literal     string
-	count, slot int
+	// needsChoicePoint is set if backtracking must return to this instruction: to shorten a greedy repetition, or to
+	// restore the previous value of a capture.
+	needsChoicePoint    bool
+	next, alt           *instruction
+	firstBytes          *byteSet // the bytes with which a match from here can start
+	class               *charClass
+	literal             string
+	count, captureIndex int
 }
 
-// A program is a pattern as a graph of nodes. Each cycle in it takes at least one character.
+// A program is a pattern compiled to a graph of instructions. Every cycle in it consumes at least one character.
 type program struct {
-	start *node
-	head  *node // the first node that is no opSave
-	nodes []*node
+	start        *instruction
+	head         *instruction // the first instruction that is not opSave
+	instructions []*instruction
 
-	prefix   []byte // Each match begins with it.
-	required []byte // Each match contains it.
+	prefix          []byte // every match starts with this text
+	requiredLiteral []byte // every match contains this text
 
-	// emptyLoop says that the pattern repeats what can be empty, as (a*)* does. Only package regexp knows which match it prefers then.
-	emptyLoop bool
+	// hasEmptyLoop is set if the pattern repeats something that can be empty, as (a*)* does. Such patterns are left to
+	// package regexp, because this engine cannot reproduce which match regexp prefers.
+	hasEmptyLoop bool
 }
 
-// newProgram returns nil for a pattern that is left to package regexp.
+// newProgram compiles a pattern. It returns nil for one that is left to package regexp.
 func newProgram(tree *syntax.Regexp) *program {
-	if size(tree) > sizeMax {
+	if estimateSize(tree) > maxProgramSize {
 		return nil
 	}
 	p := new(program)
-	p.start = p.compile(tree, p.add(node{op: opMatch}), false)
-	if p.emptyLoop {
+	p.start = p.compile(tree, p.add(instruction{op: opMatch}), false)
+	if p.hasEmptyLoop {
 		return nil
 	}
-	for _, n := range p.nodes {
-		n.findFirst()
+	for _, n := range p.instructions {
+		n.computeFirstBytes()
 		if n.op == opUpTo || n.op == opStar || n.op == opPlus {
-			n.undo = n.class.first().meets(n.next.findFirst())
+			// Shortening a repetition can help only if what follows can start with one of the repeated characters.
+			n.needsChoicePoint = n.class.firstBytes().intersects(n.next.computeFirstBytes())
 		}
 	}
 	p.head = p.start
@@ -77,8 +82,8 @@ func newProgram(tree *syntax.Regexp) *program {
 	return p
 }
 
-func (p *program) add(n node) *node {
-	p.nodes = append(p.nodes, &n)
+func (p *program) add(n instruction) *instruction {
+	p.instructions = append(p.instructions, &n)
 	return &n
 }
 
@@ -88,20 +93,21 @@ var assertions = map[syntax.Op]syntax.EmptyOp{
 	syntax.OpWordBoundary: syntax.EmptyWordBoundary, syntax.OpNoWordBoundary: syntax.EmptyNoWordBoundary,
 }
 
-// compile returns a node that matches tree and goes on with next. Unless tree is optional, each match passes it exactly once.
-func (p *program) compile(tree *syntax.Regexp, next *node, optional bool) *node {
+// compile returns an instruction that matches tree and then continues with next. If optional is false, every match
+// of the pattern passes through tree exactly once.
+func (p *program) compile(tree *syntax.Regexp, next *instruction, optional bool) *instruction {
 	switch tree.Op {
 	case syntax.OpEmptyMatch:
 		return next
 	case syntax.OpNoMatch:
-		return p.add(node{op: opCount, class: newClass(nil), count: 1, next: next})
+		return p.add(instruction{op: opCount, class: newCharClass(nil), count: 1, next: next})
 	case syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
-		return p.add(node{op: opCount, class: classOf(tree), count: 1, next: next})
+		return p.add(instruction{op: opCount, class: singleCharClass(tree), count: 1, next: next})
 	case syntax.OpLiteral:
-		return p.literal(tree, next, optional)
+		return p.compileLiteral(tree, next, optional)
 	case syntax.OpCapture:
-		end := p.add(node{op: opSave, slot: 2*tree.Cap + 1, undo: optional, next: next})
-		return p.add(node{op: opSave, slot: 2 * tree.Cap, undo: optional, next: p.compile(tree.Sub[0], end, optional)})
+		end := p.add(instruction{op: opSave, captureIndex: 2*tree.Cap + 1, needsChoicePoint: optional, next: next})
+		return p.add(instruction{op: opSave, captureIndex: 2 * tree.Cap, needsChoicePoint: optional, next: p.compile(tree.Sub[0], end, optional)})
 	case syntax.OpConcat:
 		for _, sub := range slices.Backward(tree.Sub) {
 			next = p.compile(sub, next, optional)
@@ -111,78 +117,79 @@ func (p *program) compile(tree *syntax.Regexp, next *node, optional bool) *node 
 		last := len(tree.Sub) - 1
 		n := p.compile(tree.Sub[last], next, true)
 		for _, sub := range slices.Backward(tree.Sub[:last]) {
-			n = p.add(node{op: opSplit, next: p.compile(sub, next, true), other: n})
+			n = p.add(instruction{op: opSplit, next: p.compile(sub, next, true), alt: n})
 		}
 		return n
 	case syntax.OpStar, syntax.OpPlus, syntax.OpQuest, syntax.OpRepeat:
-		if n := p.run(tree, next); n != nil {
+		if n := p.compileCharRepeat(tree, next); n != nil {
 			return n
 		}
-		return p.repeat(tree, next)
+		return p.compileRepeat(tree, next)
 	}
-	return p.add(node{op: opAssert, assertion: assertions[tree.Op], next: next})
+	return p.add(instruction{op: opAssert, assertion: assertions[tree.Op], next: next})
 }
 
-func (p *program) literal(tree *syntax.Regexp, next *node, optional bool) *node {
+func (p *program) compileLiteral(tree *syntax.Regexp, next *instruction, optional bool) *instruction {
 	text := string(tree.Rune)
-	if tree.Flags&syntax.FoldCase != 0 || strings.ContainsRune(text, utf8.RuneError) { // Other bytes match too.
+	if tree.Flags&syntax.FoldCase != 0 || strings.ContainsRune(text, utf8.RuneError) { // More than one byte sequence matches such a literal.
 		for _, r := range slices.Backward(tree.Rune) {
-			next = p.add(node{op: opCount, class: classOfRune(r, tree.Flags), count: 1, next: next})
+			next = p.add(instruction{op: opCount, class: classOfRune(r, tree.Flags), count: 1, next: next})
 		}
 		return next
 	}
-	if !optional && len(text) > len(p.required) {
-		p.required = []byte(text)
+	if !optional && len(text) > len(p.requiredLiteral) {
+		p.requiredLiteral = []byte(text)
 	}
-	return p.add(node{op: opLiteral, literal: text, next: next})
+	return p.add(instruction{op: opLiteral, literal: text, next: next})
 }
 
-// run compiles the repetition of a single character. It returns nil if no operation does that.
-func (p *program) run(tree *syntax.Regexp, next *node) *node {
-	least, most := tree.Min, tree.Max
+// compileCharRepeat compiles the repetition of a single character or class, which has opcodes of its own. It
+// returns nil if none of them applies.
+func (p *program) compileCharRepeat(tree *syntax.Regexp, next *instruction) *instruction {
+	minCount, maxCount := tree.Min, tree.Max
 	switch tree.Op {
 	case syntax.OpStar:
-		least, most = 0, -1
+		minCount, maxCount = 0, -1
 	case syntax.OpPlus:
-		least, most = 1, -1
+		minCount, maxCount = 1, -1
 	case syntax.OpQuest:
-		least, most = 0, 1
+		minCount, maxCount = 0, 1
 	}
-	c := classOf(tree.Sub[0])
+	c := singleCharClass(tree.Sub[0])
 	lazy := tree.Flags&syntax.NonGreedy != 0
 	switch {
-	case c == nil, lazy && most >= 0:
+	case c == nil, lazy && maxCount >= 0:
 		return nil
 	case lazy:
-		next = p.add(node{op: opLazy, class: c, next: next})
-	case most < 0 && least == 1:
-		return p.add(node{op: opPlus, class: c, next: next})
-	case most < 0:
-		next = p.add(node{op: opStar, class: c, next: next})
-	case most > least:
-		next = p.add(node{op: opUpTo, class: c, count: most - least, next: next})
+		next = p.add(instruction{op: opLazy, class: c, next: next})
+	case maxCount < 0 && minCount == 1:
+		return p.add(instruction{op: opPlus, class: c, next: next})
+	case maxCount < 0:
+		next = p.add(instruction{op: opStar, class: c, next: next})
+	case maxCount > minCount:
+		next = p.add(instruction{op: opUpTo, class: c, count: maxCount - minCount, next: next})
 	}
-	if least == 0 {
+	if minCount == 0 {
 		return next
 	}
-	return p.add(node{op: opCount, class: c, count: least, next: next})
+	return p.add(instruction{op: opCount, class: c, count: minCount, next: next})
 }
 
-// repeat compiles any repetition.
-func (p *program) repeat(tree *syntax.Regexp, next *node) *node {
+// compileRepeat compiles any repetition, using opSplit.
+func (p *program) compileRepeat(tree *syntax.Regexp, next *instruction) *instruction {
 	if tree.Op == syntax.OpRepeat {
 		return p.compile(tree.Simplify(), next, true)
 	}
-	split := p.add(node{op: opSplit})
+	split := p.add(instruction{op: opSplit})
 	after := next
 	if tree.Op != syntax.OpQuest {
 		after = split
-		p.emptyLoop = p.emptyLoop || !takesText(tree.Sub[0])
+		p.hasEmptyLoop = p.hasEmptyLoop || !consumesText(tree.Sub[0])
 	}
 	body := p.compile(tree.Sub[0], after, true)
-	split.next, split.other = body, next
+	split.next, split.alt = body, next
 	if tree.Flags&syntax.NonGreedy != 0 {
-		split.next, split.other = next, body
+		split.next, split.alt = next, body
 	}
 	if tree.Op == syntax.OpPlus {
 		return body
@@ -190,45 +197,45 @@ func (p *program) repeat(tree *syntax.Regexp, next *node) *node {
 	return split
 }
 
-// takesText reports whether each match of tree has at least one character.
-func takesText(tree *syntax.Regexp) bool {
+// consumesText reports whether every match of tree has at least one character.
+func consumesText(tree *syntax.Regexp) bool {
 	switch tree.Op {
 	case syntax.OpLiteral, syntax.OpCharClass, syntax.OpAnyChar, syntax.OpAnyCharNotNL:
 		return true
 	case syntax.OpCapture, syntax.OpPlus, syntax.OpConcat:
-		return slices.ContainsFunc(tree.Sub, takesText)
+		return slices.ContainsFunc(tree.Sub, consumesText)
 	case syntax.OpRepeat:
-		return tree.Min > 0 && takesText(tree.Sub[0])
+		return tree.Min > 0 && consumesText(tree.Sub[0])
 	case syntax.OpAlternate:
-		return !slices.ContainsFunc(tree.Sub, func(sub *syntax.Regexp) bool { return !takesText(sub) })
+		return !slices.ContainsFunc(tree.Sub, func(sub *syntax.Regexp) bool { return !consumesText(sub) })
 	}
 	return false
 }
 
-// findFirst sets n.first, and returns it.
-func (n *node) findFirst() *byteSet {
-	if n.first != nil {
-		return n.first
+// computeFirstBytes sets n.firstBytes if necessary, and returns it.
+func (n *instruction) computeFirstBytes() *byteSet {
+	if n.firstBytes != nil {
+		return n.firstBytes
 	}
 	switch n.op {
 	case opMatch:
-		n.first = (*byteSet)(slices.Repeat([]bool{true}, len(byteSet{})))
+		n.firstBytes = (*byteSet)(slices.Repeat([]bool{true}, len(byteSet{})))
 	case opLiteral:
-		n.first = new(byteSet)
-		n.first[n.literal[0]] = true
+		n.firstBytes = new(byteSet)
+		n.firstBytes[n.literal[0]] = true
 	case opCount, opPlus:
-		n.first = n.class.first()
+		n.firstBytes = n.class.firstBytes()
 	case opUpTo, opStar, opLazy:
-		n.first = n.class.first()
-		n.first.add(n.next.findFirst())
+		n.firstBytes = n.class.firstBytes()
+		n.firstBytes.addAll(n.next.computeFirstBytes())
 	case opSplit:
-		n.first = new(*n.next.findFirst())
-		n.first.add(n.other.findFirst())
+		n.firstBytes = new(*n.next.computeFirstBytes())
+		n.firstBytes.addAll(n.alt.computeFirstBytes())
 	case opSave, opAssert:
-		n.first = n.next.findFirst()
+		n.firstBytes = n.next.computeFirstBytes()
 		if n.assertion == syntax.EmptyEndText {
-			n.first = &byteSet{endOfText: true}
+			n.firstBytes = &byteSet{endOfText: true}
 		}
 	}
-	return n.first
+	return n.firstBytes
 }

@@ -6,172 +6,185 @@ import (
 	"weir/internal/step/aggregate"
 )
 
-// A piece of output ends after so many bytes of rows, or entries of the store. Either takes some 50 ms, after which its rows leave.
+// One call of Advance stops after this many bytes of rows, or this many store entries. Either takes about 50 ms, after
+// which the rows can be sent downstream.
 const (
-	pieceBytes   = 1 << 20
-	pieceEntries = 1 << 16
+	maxChunkBytes   = 1 << 20
+	maxChunkEntries = 1 << 16
 )
 
-// Output takes what Advance emits.
+// Output receives what Advance emits.
 type Output interface {
-	// EmitRow is lent a line with its newline. header is its brokermsg.HeaderWindow, or "" if no window is downstream.
-	// If tooLarge is set, the line only names the window and the group.
+	// EmitRow receives a row, including its newline. line is valid only during the call. header is the row's
+	// brokermsg.HeaderWindow, or "" if there is no window downstream. If tooLarge is non-nil, the line has only the window
+	// and the group key.
 	EmitRow(line []byte, header string, tooLarge error) error
-	// Annotate has the positions after the rows so far carry a note, for AdvanceInput.Stamps of the windows downstream.
-	Annotate(note []byte)
+	// Annotate attaches an annotation to all output positions after the rows emitted so far. Downstream windows receive
+	// it in AdvanceInput.Stamps.
+	Annotate(annotation []byte)
 }
 
-// AdvanceInput is what has happened since the last Advance.
+// AdvanceInput describes what has happened since the last call of Advance.
 type AdvanceInput struct {
 	Now    time.Time
-	Ended  bool              // All input is there.
-	Stamps map[uint64][]byte // of the newest low-water marks, by source
-	Flow   *Flow             // the newest; nil: no lines are known to be on their way
+	Ended  bool              // all input has arrived
+	Stamps map[uint64][]byte // the annotation in the newest low-water mark of each source; see Output.Annotate
+	Flow   *Flow             // the newest report of records in flight; nil if there is none
 }
 
-// Status says how far the windows are closed, and why not further.
+// Status reports the watermark, and what is holding it back.
 type Status struct {
-	Watermark time.Time // zero: there is none yet
-	HeldBy    string    // "": all input has ended or is idle
-	Silent    bool      // No line has come from there.
-	Late      uint64    // lines
-	Open      bool      // Some window has lines, and no row yet.
+	Watermark time.Time // zero if there is none yet
+	HeldBy    string    // the slowest partition or file; empty if all input has ended or is idle
+	Silent    bool      // no line has arrived from HeldBy yet
+	Late      uint64    // the number of late lines
+	Open      bool      // some window has lines but has not been emitted yet
 }
 
-// Status may be called by any goroutine.
+// Status returns the status as of the last Advance. It is safe for concurrent use.
 func (w *Windows) Status() Status { return *w.status.Load() }
 
-// Advance moves the watermark, and emits a piece of the rows that are due. While it has more, no line may be added.
-func (w *Windows) Advance(st Store, e AdvanceInput, to Output) (more bool, err error) {
+// Advance moves the watermark and emits the rows of closed windows. It runs between batches of input, in these steps:
+//
+//  1. Scan the origins (partitions and followed files) to find the slowest one that is not idle.
+//  2. Move the watermark up to that origin's event time, minus the allowed lateness.
+//  3. Emit a bounded chunk of the rows whose windows end at or before the watermark.
+//  4. If none remain, pass the watermark on to downstream windows.
+//
+// As long as Advance returns more, the caller must call it again before adding any line.
+func (w *Windows) Advance(st Store, e AdvanceInput, output Output) (more bool, err error) {
 	in := w.cfg.Inputs()
-	var awake time.Duration // since the last call
-	if w.looked.IsZero() {
+	var activeTime time.Duration // how long the role was able to accept records since the last call
+	if w.lastAdvanceAt.IsZero() {
 		if err := w.load(st); err != nil {
 			return false, err
 		}
-	} else if !in.Paused && !w.behind {
-		awake = min(e.Now.Sub(w.looked), stallMax)
+	} else if !in.Paused && !w.backlogged {
+		activeTime = min(e.Now.Sub(w.lastAdvanceAt), maxIdleStep)
 	}
-	w.origins.awake += awake
-	w.looked = e.Now
+	w.origins.activeTime += activeTime
+	w.lastAdvanceAt = e.Now
 	w.SetNow(e.Now)
 	if e.Flow != nil {
-		w.origins.flights.note(e.Flow, in)
+		w.origins.inFlight.update(e.Flow, in)
 	}
-	w.origins.takeStamps(e.Stamps, in)
-	s := w.origins.survey(in, e.Now, awake)
-	if e.Ended || !in.inRuns() { // At the start of a run, the log still describes the last one.
-		w.state.Closed = max(w.state.Closed, w.watermark(&s, e.Now.UnixMicro()))
+	w.origins.applyWatermarkUpdates(e.Stamps, in)
+	s := w.origins.scan(in, e.Now, activeTime)
+	// If the input comes in runs, the watermark moves only at the end of one. At the start of a run, the Raft log still
+	// describes the previous run.
+	if e.Ended || !in.comesInRuns() {
+		w.state.Closed = max(w.state.Closed, w.computeWatermark(&s, e.Now.UnixMicro()))
 	}
 	limit := w.state.Closed
 	ended := e.Ended && !in.Suspends
 	if ended {
-		limit = always
-		s = survey{}
+		limit = posInfinity
+		s = originScan{}
 	}
-	out := piece{to: to, headed: in.FeedsWindow}
+	out := outputChunk{output: output, withHeaders: in.FeedsWindow}
 	if w.gap > 0 {
 		err = w.closeSessions(st, limit, &out)
 	} else {
-		err = w.closeFixed(st, limit, &out)
+		err = w.closeFixedWindows(st, limit, &out)
 	}
-	w.behind = out.full()
-	if err == nil && !w.behind && in.FeedsWindow {
-		err = w.tell(st, to, s.passed == always)
+	w.backlogged = out.isFull()
+	if err == nil && !w.backlogged && in.FeedsWindow {
+		err = w.propagateWatermark(st, output, s.minTime == posInfinity)
 	}
 	w.save(st)
-	w.show(&s, ended)
-	freed := w.gap > 0 && out.entries > 0 // Only the next transaction sees which session is the oldest now.
-	return w.behind || freed && in.FeedsWindow, err
+	w.publishStatus(&s, ended)
+	freed := w.gap > 0 && out.entries > 0 // Only the next transaction can see which session is now the oldest.
+	return w.backlogged || freed && in.FeedsWindow, err
 }
 
-// watermark returns the time that all origins have passed, less late.
+// computeWatermark returns the event time that all origins have reached, minus the allowed lateness.
 //
-// If all are idle, nothing holds the open windows. But a log of the present may resume within its window, so they close only as the
-// wall clock passes them, or as the silence adds up. The same holds if the only origins that are not idle are ahead of the present,
-// and most lines do not agree.
-func (w *Windows) watermark(s *survey, now int64) int64 {
+// If all origins are idle, nothing holds the windows open. However, a live log may resume within its current window.
+// Windows then close only when the wall clock passes their end, or when the newest event time plus the duration of the
+// silence does. The same applies if the only active origins have future timestamps that most lines disagree with.
+func (w *Windows) computeWatermark(s *originScan, now int64) int64 {
 	switch {
 	case w.cfg.Hooks.Has(BugWatermarkAhead):
 		return s.latest
-	case s.passed <= s.credible:
-		return s.passed - s.late
-	case s.idlers == 0:
-		return never
+	case s.minTime <= s.maxPlausible:
+		return s.minTime - s.allowedLateness
+	case s.numIdle == 0:
+		return negInfinity
 	}
-	now -= s.lag.Microseconds()
-	closed := never
-	if newest := s.newest(now); newest != never {
-		closed = min(w.lastEnd(newest), max(now, newest+s.silence.Microseconds())-s.late)
+	now -= s.maxIdleLag.Microseconds()
+	closed := negInfinity
+	if newest := s.newestPlausibleTime(now); newest != negInfinity {
+		closed = min(w.lastWindowEnd(newest), max(now, newest+s.minSilence.Microseconds())-s.allowedLateness)
 	}
-	if pending := s.agreement.Pending; pending != never && pending <= now { // It is no longer ahead.
-		closed = max(closed, min(w.lastEnd(pending), now-s.late))
+	if pending := s.globalFilter.Pending; pending != negInfinity && pending <= now { // The wall clock has caught up with a time that was rejected as future.
+		closed = max(closed, min(w.lastWindowEnd(pending), now-s.allowedLateness))
 	}
-	return min(closed, s.passed-s.late)
+	return min(closed, s.minTime-s.allowedLateness)
 }
 
-// lastEnd returns when the last window of a time ends, if no further line comes.
-func (w *Windows) lastEnd(t int64) int64 {
+// lastWindowEnd returns the end of the last window that contains time t, assuming that no more lines arrive.
+func (w *Windows) lastWindowEnd(t int64) int64 {
 	if w.gap > 0 {
 		return t + w.gap
 	}
 	return w.grid.PaneStart(w.grid.PaneOf(t) + w.grid.Panes)
 }
 
-// tell passes the watermark on. All rows that are due have been emitted.
-func (w *Windows) tell(st Store, to Output, idle bool) (err error) {
+// propagateWatermark sends the watermark to downstream windows, if it has changed. All rows that are due must have been
+// emitted.
+func (w *Windows) propagateWatermark(st Store, output Output, idle bool) (err error) {
 	closed := w.state.Closed
-	p := promise{Start: closed, End: closed, Idle: idle}
+	p := watermarkUpdate{Start: closed, End: closed, Idle: idle}
 	switch {
-	case closed == never:
+	case closed == negInfinity:
 	case w.gap > 0:
-		w.oldest, err = firstPane(st, w.oldest, always)
-		if w.oldest != always {
-			p.Start = min(closed, w.grid.PaneStart(w.oldest))
+		w.oldestPane, err = firstPane(st, w.oldestPane, posInfinity)
+		if w.oldestPane != posInfinity {
+			p.Start = min(closed, w.grid.PaneStart(w.oldestPane))
 		}
 	default:
-		beyond := w.grid.PaneOf(closed) + 1
-		p.Start = w.grid.PaneStart(beyond - w.grid.Panes)
-		p.End = w.grid.PaneStart(beyond)
+		nextPane := w.grid.PaneOf(closed) + 1
+		p.Start = w.grid.PaneStart(nextPane - w.grid.Panes)
+		p.End = w.grid.PaneStart(nextPane)
 	}
 	if p != w.state.Told {
 		w.state.Told = p
-		to.Annotate(p.stamp())
+		output.Annotate(p.encode())
 	}
 	return err
 }
 
-func (w *Windows) show(s *survey, ended bool) {
-	status := Status{HeldBy: s.heldBy(), Silent: s.silent, Late: w.state.Late}
-	status.Open = !ended && w.state.Newest != never && w.lastEnd(w.state.Newest) > w.state.Closed
-	if w.state.Closed != never {
+func (w *Windows) publishStatus(s *originScan, ended bool) {
+	status := Status{HeldBy: s.describeSlowest(), Silent: s.slowestIsSilent, Late: w.state.Late}
+	status.Open = !ended && w.state.Newest != negInfinity && w.lastWindowEnd(w.state.Newest) > w.state.Closed
+	if w.state.Closed != negInfinity {
 		status.Watermark = time.UnixMicro(w.state.Closed).UTC()
 	}
 	w.status.Store(&status)
 }
 
-// piece is the output of one Advance.
-type piece struct {
-	to             Output
-	headed         bool
+// outputChunk tracks the rows that one call of Advance emits, in order to bound its work.
+type outputChunk struct {
+	output         Output
+	withHeaders    bool // a window is downstream, so rows need brokermsg.HeaderWindow
 	bytes, entries int
 
 	line       []byte
 	start, end int64
-	header     string // of that window
+	header     string // the cached header for the window from start to end
 }
 
-func (p *piece) full() bool { return p.bytes >= pieceBytes || p.entries >= pieceEntries }
+func (c *outputChunk) isFull() bool { return c.bytes >= maxChunkBytes || c.entries >= maxChunkEntries }
 
-// add emits a row, and empties it.
-func (p *piece) add(row *aggregate.RowBuilder, group []byte, window, start, end int64) error {
-	if p.headed && (start != p.start || end != p.end) {
-		p.start = start
-		p.end = end
-		p.header = formatPair(start, end)
+// emitRow emits the row that has been accumulated in row, and resets the builder.
+func (c *outputChunk) emitRow(row *aggregate.RowBuilder, group []byte, window, start, end int64) error {
+	if c.withHeaders && (start != c.start || end != c.end) {
+		c.start = start
+		c.end = end
+		c.header = formatPair(start, end)
 	}
 	var tooLarge error
-	p.line, tooLarge = row.Append(p.line[:0], group, window)
-	p.bytes += len(p.line)
-	return p.to.EmitRow(p.line, p.header, tooLarge)
+	c.line, tooLarge = row.Append(c.line[:0], group, window)
+	c.bytes += len(c.line)
+	return c.output.EmitRow(c.line, c.header, tooLarge)
 }

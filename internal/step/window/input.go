@@ -12,43 +12,45 @@ import (
 	"weir/stream"
 )
 
-// Kind says how time advances in a partition.
+// Kind describes how event time advances in a partition.
 type Kind int
 
 // The kinds of partitions.
 const (
-	KindStream     Kind = iota // It is one endless sequence of lines.
-	KindBounded                // It ends. None of its lines is late, so it holds all windows until then.
-	KindFollowed               // Its files grow side by side, and each is a Stream.
-	KindWatched                // Its files come complete. Those of one generation may overlap in time.
-	KindWindowRows             // It has the rows of other windows, whose watermark it passes on.
+	KindStream     Kind = iota // one unbounded sequence of lines
+	KindBounded                // finite input; no line is late, so it holds all windows open until it ends
+	KindFollowed               // files that grow concurrently, each of which is like a KindStream
+	KindWatched                // files that arrive complete; those of one generation may overlap in time
+	KindWindowRows             // the rows of an upstream window, which passes on its watermark
 )
 
-// Feed is what the pipeline file says about a tap, or a role with state, that leads to the windows. Its JSON is in the cluster's log.
+// Feed describes a tap or a stateful role that is upstream of the windows, as derived from the pipeline file. Its JSON
+// is stored in the cluster's Raft log.
 type Feed struct {
 	Kind      Kind `json:",omitempty"`
-	Unclaimed bool `json:",omitempty"` // The log never has its partitions.
-	Dedupes   bool `json:",omitempty"` // Its lines keep the origins that they had upstream.
-	Suspends  bool `json:",omitempty"` // It is a tap with until: end, or downstream of one. So its end is only a pause.
-	MayRunOn  bool `json:"-"`          // Only one of the node's file and the log says that it Suspends.
+	Unclaimed bool `json:",omitempty"` // its partitions never appear in the Raft log
+	Dedupes   bool `json:",omitempty"` // it is a dedupe step, whose lines keep their upstream partition
+	Suspends  bool `json:",omitempty"` // it is a tap with "until: end", or downstream of one, so its end is only a pause
+	MayRunOn  bool `json:"-"`          // this node's file and the Raft log disagree about Suspends
 }
 
-// Inputs is what the cluster's log says about the input of a role.
+// Inputs describes the input of a windowed role, according to the cluster's Raft log. The watermark can pass a time only
+// when all partitions have, so the role must know about every partition, including those that have sent nothing yet.
 type Inputs struct {
 	Partitions []Partition
-	Unclaimed  []string // names the taps whose partitions the log never has, such as stdin
-	Paused     bool     // Silence does not count towards idle.
-	Ends       bool     // All input is Bounded after all, since stdin is a file.
-	Suspends   bool     // The end of the input is only a pause, after which a later run reads on.
-	MayRunOn   bool     // That pause may never come.
+	Unclaimed  []string // names of the taps whose partitions never appear in the log, such as stdin
+	Paused     bool     // the input is paused, so silence does not count towards the idle timeout
+	Ends       bool     // all input turned out to be bounded, because stdin is a file
+	Suspends   bool     // the end of the input is only a pause, and a later run continues from there
+	MayRunOn   bool     // that pause may never come
 
-	UnclaimedLegs []Leg // of the lines of those taps
+	UnclaimedLegs []Leg // the paths that the lines of the Unclaimed taps take
 
-	FeedsWindow bool // Other windows may be downstream.
+	FeedsWindow bool // there may be other windows downstream
 }
 
-// inRuns reports whether the input comes in runs, each of which is sure to end.
-func (in *Inputs) inRuns() bool { return in.Suspends && !in.MayRunOn }
+// comesInRuns reports whether the input arrives in separate runs, each of which is certain to end.
+func (in *Inputs) comesInRuns() bool { return in.Suspends && !in.MayRunOn }
 
 func (in *Inputs) kindOf(source uint64) (_ Kind, known bool) {
 	for i := range in.Partitions {
@@ -59,36 +61,39 @@ func (in *Inputs) kindOf(source uint64) (_ Kind, known bool) {
 	return KindStream, false
 }
 
-// Partition is a partition of a tap, or of a role with state, that leads to the windows.
+// Partition is a partition of a tap, or of a stateful role, that is upstream of the windows.
 type Partition struct {
-	Source  uint64 // of its records; see Through
-	Name    string // for the user
+	Source  uint64 // the source ID of its records; see SourceViaDedupe
+	Name    string // for display
 	Kind    Kind
 	Gen     uint64
-	Done    bool // All its records are acked, and no later run has more.
-	Awaited bool // It stands for partitions that the log does not have yet.
-	Retired bool // It is Awaited because all partitions of its tap are retired.
+	Done    bool // all its records are acked, and no later run will have more
+	Awaited bool // it is a placeholder for partitions that are not in the log yet
+	Retired bool // it is a placeholder because all partitions of its tap are retired
 
-	Formers []uint64 // These sources had its files before a move or an edit, so it continues their time.
+	// Formers lists the previous sources that read the same files, before the tap was moved or edited. The partition
+	// continues from their event time.
+	Formers []uint64
 
-	Legs []Leg // by which its lines come
+	Legs []Leg // the path that its lines take
 
-	Stamp []byte // Of Rows: that of its last position in the log.
+	Stamp []byte // for KindWindowRows: the encoded watermarkUpdate at its last position in the log
 
-	Files       []string // of Followed
-	FileVersion uint64   // of that list; 0: there is none
+	Files       []string // for KindFollowed: the files being followed
+	FileVersion uint64   // the version of Files; 0 if there is no list
 }
 
-// SourceViaDedupe returns the Source of a partition whose records pass a dedupe with the given source.
+// SourceViaDedupe returns the Partition.Source for the records of source after they have passed through the dedupe step
+// whose own source ID is dedupe.
 func SourceViaDedupe(dedupe, source uint64) uint64 { return bits.RotateLeft64(dedupe, 1) ^ source }
 
-// SourceHeader returns brokermsg.HeaderSource for what a dedupe makes of a record.
+// SourceHeader returns the brokermsg.HeaderSource that a dedupe step sets on its outputs for r.
 func SourceHeader(r *stream.Record) string {
 	source, gen := sourceOf(r)
 	return formatPair(int64(source), int64(gen))
 }
 
-// OriginID returns a number for the partition of a record, and for its file if it names one.
+// OriginID returns a number that identifies the partition of a record, and also its file if the record names one.
 func OriginID(r *stream.Record) uint64 {
 	source, _ := sourceOf(r)
 	name := fnv.New64a()
@@ -116,18 +121,19 @@ func parsePair(header string) (a, b int64, ok bool) {
 	return a, b, errA == nil && errB == nil
 }
 
-// promise is what a role tells the windows downstream, in the stamp of its positions.
-type promise struct {
-	Start, End int64 // No later row has an earlier window_start, or window_end.
-	Idle       bool  // All its input is idle.
+// watermarkUpdate is the watermark that a windowed role sends to downstream windows. It travels as an annotation of the
+// role's output positions.
+type watermarkUpdate struct {
+	Start, End int64 // lower bounds for the window_start and window_end of all later rows
+	Idle       bool  // all input of the role is idle
 }
 
-func (p promise) stamp() []byte {
-	stamp, _ := binary.Append(nil, binary.BigEndian, p) // Its size is fixed.
-	return stamp
+func (u watermarkUpdate) encode() []byte {
+	encoded, _ := binary.Append(nil, binary.BigEndian, u) // cannot fail: the struct has a fixed size
+	return encoded
 }
 
-func parsePromise(stamp []byte) (p promise, ok bool) {
-	n, err := binary.Decode(stamp, binary.BigEndian, &p)
-	return p, err == nil && n == len(stamp)
+func decodeWatermarkUpdate(encoded []byte) (u watermarkUpdate, ok bool) {
+	n, err := binary.Decode(encoded, binary.BigEndian, &u)
+	return u, err == nil && n == len(encoded)
 }

@@ -8,92 +8,96 @@ import (
 	"weir/internal/state/store"
 )
 
-// mergeBytes is how much the cursors of a merge read ahead together. Each reads at least one entry.
-const mergeBytes = 256 << 10
+// mergeReadAheadBytes is the total read-ahead of all cursors of a merge. Each cursor reads at least one entry.
+const mergeReadAheadBytes = 256 << 10
 
-// merge yields the entries below several prefixes, sorted by the rest of their keys, from that rest on. The slices are lent.
-func merge(st Store, prefixes [][]byte, from []byte, yield func(prefix, rest, value []byte) bool) error {
+// mergeScan does a k-way merge of the store entries under several key prefixes. A window is stored as several time
+// slices (panes), each under its own prefix, and the merge brings the entries of each group together.
+//
+// Entries are yielded in the order of their key suffix, starting at the suffix from, until yield returns false. The
+// slices are valid only during the call of yield.
+func mergeScan(st Store, prefixes [][]byte, from []byte, yield func(prefix, suffix, value []byte) bool) error {
 	if len(prefixes) == 1 {
 		prefix := prefixes[0]
 		return st.Scan(slices.Concat(prefix, from), store.PrefixEnd(prefix), func(key, value []byte) bool {
 			return yield(prefix, key[len(prefix):], value)
 		})
 	}
-	var all cursors
+	var active cursorHeap
 	for _, prefix := range prefixes {
-		c := &cursor{prefix: prefix, next: slices.Concat(prefix, from), bytesMax: mergeBytes / len(prefixes)}
-		if err := c.fill(st); err != nil {
+		c := &prefixCursor{prefix: prefix, resumeKey: slices.Concat(prefix, from), maxBufferBytes: mergeReadAheadBytes / len(prefixes)}
+		if err := c.refill(st); err != nil {
 			return err
 		}
 		if len(c.entries) > 0 {
-			all = append(all, c)
+			active = append(active, c)
 		}
 	}
-	heap.Init(&all)
-	for len(all) > 0 && yield(all[0].prefix, all[0].entries[0].rest, all[0].entries[0].value) {
-		c := all[0]
+	heap.Init(&active)
+	for len(active) > 0 && yield(active[0].prefix, active[0].entries[0].suffix, active[0].entries[0].value) {
+		c := active[0]
 		c.entries = c.entries[1:]
-		if err := c.fill(st); err != nil {
+		if err := c.refill(st); err != nil {
 			return err
 		}
 		if len(c.entries) == 0 {
-			heap.Pop(&all)
+			heap.Pop(&active)
 		} else {
-			heap.Fix(&all, 0)
+			heap.Fix(&active, 0)
 		}
 	}
 	return nil
 }
 
-// cursor reads the entries below a prefix in pieces, so that a merge keeps no scan open.
-type cursor struct {
-	prefix   []byte
-	next     []byte // the key after entries; nil: there is none
-	entries  []entry
-	buffer   arena
-	bytesMax int
+// prefixCursor reads the entries under one prefix in batches, so that a merge does not keep any scan open.
+type prefixCursor struct {
+	prefix         []byte
+	resumeKey      []byte // the first key after entries; nil if there is none
+	entries        []cursorEntry
+	buffer         arena
+	maxBufferBytes int
 }
 
-type entry struct{ rest, value []byte }
+type cursorEntry struct{ suffix, value []byte }
 
-// fill reads the next piece, if the last one is used up.
-func (c *cursor) fill(st Store) error {
-	if len(c.entries) > 0 || c.next == nil {
+// refill reads the next batch if the current one is exhausted.
+func (c *prefixCursor) refill(st Store) error {
+	if len(c.entries) > 0 || c.resumeKey == nil {
 		return nil
 	}
-	from := c.next
-	c.next = nil
+	from := c.resumeKey
+	c.resumeKey = nil
 	c.buffer = c.buffer[:0]
 	return st.Scan(from, store.PrefixEnd(c.prefix), func(key, value []byte) bool {
-		if len(c.buffer) > c.bytesMax {
-			c.next = bytes.Clone(key)
+		if len(c.buffer) > c.maxBufferBytes {
+			c.resumeKey = bytes.Clone(key)
 			return false
 		}
-		c.entries = append(c.entries, entry{c.buffer.keep(key[len(c.prefix):]), c.buffer.keep(value)})
+		c.entries = append(c.entries, cursorEntry{c.buffer.copyOf(key[len(c.prefix):]), c.buffer.copyOf(value)})
 		return true
 	})
 }
 
-// arena has copies of lent slices.
+// arena stores copies of short-lived slices in one buffer.
 type arena []byte
 
-func (a *arena) keep(b []byte) []byte {
+func (a *arena) copyOf(b []byte) []byte {
 	*a = append(*a, b...)
 	return (*a)[len(*a)-len(b):]
 }
 
-// cursors is a heap by their next entries.
-type cursors []*cursor
+// cursorHeap implements heap.Interface. It orders cursors by the key suffix of their next entry.
+type cursorHeap []*prefixCursor
 
-func (cs cursors) Len() int      { return len(cs) }
-func (cs cursors) Swap(i, j int) { cs[i], cs[j] = cs[j], cs[i] }
-func (cs *cursors) Push(c any)   { *cs = append(*cs, c.(*cursor)) }
+func (cs cursorHeap) Len() int      { return len(cs) }
+func (cs cursorHeap) Swap(i, j int) { cs[i], cs[j] = cs[j], cs[i] }
+func (cs *cursorHeap) Push(c any)   { *cs = append(*cs, c.(*prefixCursor)) }
 
-func (cs cursors) Less(i, j int) bool {
-	return bytes.Compare(cs[i].entries[0].rest, cs[j].entries[0].rest) < 0
+func (cs cursorHeap) Less(i, j int) bool {
+	return bytes.Compare(cs[i].entries[0].suffix, cs[j].entries[0].suffix) < 0
 }
 
-func (cs *cursors) Pop() any {
+func (cs *cursorHeap) Pop() any {
 	last := (*cs)[len(*cs)-1]
 	*cs = (*cs)[:len(*cs)-1]
 	return last

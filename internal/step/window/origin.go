@@ -13,99 +13,101 @@ import (
 	"weir/stream"
 )
 
-// originID names a partition, or a file of a Followed one.
+// originID identifies an origin: a partition, or one file of a KindFollowed partition.
 type originID struct {
 	source uint64
 	file   string
 }
 
 func (id originID) key() []byte {
-	return append(binary.BigEndian.AppendUint64([]byte{keyOrigin}, id.source), id.file...)
+	return append(binary.BigEndian.AppendUint64([]byte{prefixOrigin}, id.source), id.file...)
 }
 
-// origin is a sequence of lines with a watermark of its own.
+// origin is a sequence of lines that has its own watermark. A line is late if it lags too far behind the earlier lines
+// of its own origin, so the decision does not depend on how fast other origins are read.
 type origin struct {
-	progress
-	vote  eventclock.SkewFilter // It is stored too.
-	heard time.Duration         // origins.awake at its last record
-	fresh bool                  // A record has come since the role started.
-	rests bool                  // Of Rows: all input of that role is idle.
-	round uint64                // the last survey that knew it
+	originProgress
+	skewFilter   eventclock.SkewFilter // rejects implausible future times; stored along with originProgress
+	lastSeen     time.Duration         // the value of originTracker.activeTime at its last record
+	seenThisRun  bool                  // a record has arrived since the role started
+	upstreamIdle bool                  // for KindWindowRows: all input of the upstream window is idle
+	lastScan     uint64                // the last scan that found it in Inputs
 }
 
-// progress is what is stored of an origin.
-type progress struct {
-	Clock  timeline
-	Passed int64 // Of Rows and Watched: the time that the origin has passed.
+// originProgress is the fixed-size, stored state of an origin.
+type originProgress struct {
+	Clock  originClock
+	Passed int64 // for KindWindowRows and KindWatched: the event time that the origin has reached
 
-	FileVersion uint64 // Of Followed: the newest that a record had.
+	FileVersion uint64 // for KindFollowed: the version of the file list in the latest record
 
-	// These are of Watched.
-	Gen, GenBefore uint64
-	File           uint32 // a checksum of the present file's name
-	InFile         timeline
+	// The remaining fields are for KindWatched.
+	Gen, GenBefore uint64      // the current and the previous generation
+	File           uint32      // a checksum of the current file's name
+	InFile         originClock // the event time within the current file
 }
 
-// origins has all origins of a role.
-type origins struct {
-	leap, late int64
-	idle       time.Duration // 0: no origin is ever idle
-	byEnd      bool          // The time of an upstream window's row is its end.
+// originTracker tracks the event time and the idleness of all origins of a role.
+type originTracker struct {
+	jumpThreshold, allowedLateness int64         // in microseconds
+	idleTimeout                    time.Duration // 0 means that origins never become idle
+	usesWindowEnd                  bool          // the event time of an upstream window's row is its end, not its start
 
-	all      map[originID]*origin
-	changed  map[originID]bool  // since the last save
-	promises map[uint64]promise // of sources whose claims this node does not know yet
-	awake    time.Duration      // how long the role has been able to take records
-	round    uint64             // counts the surveys
+	byID           map[originID]*origin
+	dirty          map[originID]bool          // origins modified since the last save
+	pendingUpdates map[uint64]watermarkUpdate // from sources that are not in this node's Raft log yet
+	activeTime     time.Duration              // total time during which the role was able to accept records
+	scanCount      uint64
 
-	agreement agreement
-	flights   flights
+	globalFilter globalSkewFilter
+	inFlight     inFlightTracker
 }
 
-func (os *origins) get(id originID) *origin {
-	o := os.all[id]
+func (tr *originTracker) getOrCreate(id originID) *origin {
+	o := tr.byID[id]
 	if o == nil {
-		o = &origin{progress: progress{Clock: newTimeline(), InFile: newTimeline(), Passed: never}, heard: os.awake}
-		os.all[id] = o
+		o = &origin{originProgress: originProgress{Clock: newOriginClock(), InFile: newOriginClock(), Passed: negInfinity}, lastSeen: tr.activeTime}
+		tr.byID[id] = o
 	}
 	return o
 }
 
-// hear returns an origin from which something has come.
-func (os *origins) hear(id originID) *origin {
-	o := os.get(id)
-	o.heard = os.awake
-	o.fresh = true
-	os.changed[id] = true
+// markSeen records activity from an origin, and returns that origin.
+func (tr *originTracker) markSeen(id originID) *origin {
+	o := tr.getOrCreate(id)
+	o.lastSeen = tr.activeTime
+	o.seenThisRun = true
+	tr.dirty[id] = true
 	return o
 }
 
-// judge decides for the lines of one record which time their origin has passed.
-type judge struct {
-	clock  *timeline              // of the earlier lines; nil: they do not matter
-	also   *timeline              // It only notes the times; it may be nil.
-	vote   *eventclock.SkewFilter // says whether the two may note a time; nil: they may
-	passed int64                  // It applies if there is no clock.
+// latenessCheck determines, for the lines of one record, the event time that their origin has reached, and which clocks
+// the lines advance.
+type latenessCheck struct {
+	clock          *originClock           // tracks the earlier lines; nil if those cannot make a line late
+	secondaryClock *originClock           // is advanced, but not used for the check; may be nil
+	skewFilter     *eventclock.SkewFilter // decides whether a time may advance the two clocks; nil accepts all
+	fixedTime      int64                  // the origin's event time if clock is nil
 }
 
-// judgeOf notes that a record has come, and returns the judge of its lines.
-func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
+// beginRecord records the arrival of r, and returns the latenessCheck for its lines.
+func (tr *originTracker) beginRecord(r *stream.Record, kind Kind) latenessCheck {
 	source, gen := sourceOf(r)
-	o := os.hear(originID{source: source})
+	o := tr.markSeen(originID{source: source})
 	switch kind {
 	case KindBounded:
-		return judge{also: &o.Clock, vote: &o.vote, passed: never}
+		return latenessCheck{secondaryClock: &o.Clock, skewFilter: &o.skewFilter, fixedTime: negInfinity}
 	case KindWindowRows:
-		o.rests = false
-		j := judge{also: &o.Clock, passed: never}
+		o.upstreamIdle = false
+		check := latenessCheck{secondaryClock: &o.Clock, fixedTime: negInfinity}
 		if start, end, ok := parsePair(r.Header[brokermsg.HeaderWindow]); ok {
-			j.passed = os.timeOf(promise{Start: start, End: end})
+			check.fixedTime = tr.minRowTime(watermarkUpdate{Start: start, End: end})
 		}
-		return j
+		return check
 	case KindFollowed:
 		if version, err := strconv.ParseUint(r.Header[brokermsg.HeaderFiles], 10, 64); err == nil {
 			o.FileVersion = version
-			o = os.hear(originID{source, strings.Clone(r.Header[brokermsg.HeaderFile])}) // The header is lent.
+			o = tr.markSeen(originID{source, strings.Clone(r.Header[brokermsg.HeaderFile])}) // The header is valid only during this call.
 		}
 	case KindWatched:
 		if gen != o.Gen {
@@ -115,86 +117,87 @@ func (os *origins) judgeOf(r *stream.Record, kind Kind) judge {
 		}
 		if file := crc32.ChecksumIEEE([]byte(r.Header[brokermsg.HeaderFile])); file != o.File {
 			o.File = file
-			o.InFile = newTimeline()
+			o.InFile = newOriginClock()
 		}
-		return judge{clock: &o.InFile, also: &o.Clock, vote: &o.vote}
+		return latenessCheck{clock: &o.InFile, secondaryClock: &o.Clock, skewFilter: &o.skewFilter}
 	}
-	return judge{clock: &o.Clock, vote: &o.vote}
+	return latenessCheck{clock: &o.Clock, skewFilter: &o.skewFilter}
 }
 
-// note takes the time of a line that has been judged.
-func (os *origins) note(j *judge, t, present int64) {
+// observe advances the clocks of check with the event time of a line, after the line has been checked for lateness.
+func (tr *originTracker) observe(check *latenessCheck, t, futureCutoff int64) {
 	switch {
-	case j.vote != nil:
-		os.agreement.note(t, present, os.leap)
-		if !j.vote.Accept(t, present) {
+	case check.skewFilter != nil:
+		tr.globalFilter.observe(t, futureCutoff, tr.jumpThreshold)
+		if !check.skewFilter.Accept(t, futureCutoff) {
 			return
 		}
-	case j.also != nil: // It is a row, and the window upstream has had its own vote.
-		os.agreement.note(t, always, os.leap)
+	case check.secondaryClock != nil: // The line is a row of an upstream window, which has already filtered future times.
+		tr.globalFilter.observe(t, posInfinity, tr.jumpThreshold)
 	}
-	for _, c := range [...]*timeline{j.clock, j.also} {
+	for _, c := range [...]*originClock{check.clock, check.secondaryClock} {
 		if c != nil {
-			c.note(t, os.leap)
+			c.observe(t, tr.jumpThreshold)
 		}
 	}
 }
 
-// timeOf returns the least time that rows can have under a promise.
-func (os *origins) timeOf(p promise) int64 {
-	if os.byEnd {
-		return p.End
+// minRowTime returns the earliest event time that an upstream window's rows can have after update.
+func (tr *originTracker) minRowTime(update watermarkUpdate) int64 {
+	if tr.usesWindowEnd {
+		return update.End
 	}
-	return p.Start
+	return update.Start
 }
 
-// takeStamps takes the promises of other windows. They come with low-water marks, so all rows before them are stored here.
-func (os *origins) takeStamps(stamps map[uint64][]byte, in *Inputs) {
-	for source, stamp := range stamps {
-		if p, ok := parsePromise(stamp); ok {
-			os.promises[source] = p
+// applyWatermarkUpdates applies the watermarks of upstream windows. They arrive as annotations of low-water marks, so
+// all rows that were emitted before them are already stored here.
+func (tr *originTracker) applyWatermarkUpdates(annotations map[uint64][]byte, in *Inputs) {
+	for source, annotation := range annotations {
+		if p, ok := decodeWatermarkUpdate(annotation); ok {
+			tr.pendingUpdates[source] = p
 		}
 	}
-	for i := range in.Partitions { // The last mark of a run may come after its end.
-		if p, ok := parsePromise(in.Partitions[i].Stamp); ok {
-			o := os.get(originID{source: in.Partitions[i].Source})
-			o.Passed = max(o.Passed, os.timeOf(p))
+	for i := range in.Partitions { // Also use the Raft log: the last low-water mark of a run may arrive after the run ends.
+		if p, ok := decodeWatermarkUpdate(in.Partitions[i].Stamp); ok {
+			o := tr.getOrCreate(originID{source: in.Partitions[i].Source})
+			o.Passed = max(o.Passed, tr.minRowTime(p))
 		}
 	}
-	for source, p := range os.promises {
+	for source, p := range tr.pendingUpdates {
 		kind, known := in.kindOf(source)
 		if kind == KindWindowRows {
-			o := os.hear(originID{source: source})
-			o.Passed = max(o.Passed, os.timeOf(p))
-			o.rests = p.Idle
+			o := tr.markSeen(originID{source: source})
+			o.Passed = max(o.Passed, tr.minRowTime(p))
+			o.upstreamIdle = p.Idle
 		}
 		if known {
-			delete(os.promises, source)
+			delete(tr.pendingUpdates, source)
 		}
 	}
 }
 
-func (os *origins) load(st Store) error {
-	var damaged error
-	err := st.Scan([]byte{keyOrigin}, []byte{keyOrigin + 1}, func(key, value []byte) bool {
-		o := os.get(originID{binary.BigEndian.Uint64(key[1:]), string(key[prefixBytes:])})
-		o.vote, damaged = decodeWithVote(value, &o.progress)
-		return damaged == nil
+func (tr *originTracker) load(st Store) error {
+	var decodeErr error
+	err := st.Scan([]byte{prefixOrigin}, []byte{prefixOrigin + 1}, func(key, value []byte) bool {
+		o := tr.getOrCreate(originID{binary.BigEndian.Uint64(key[1:]), string(key[prefixBytes:])})
+		o.skewFilter, decodeErr = decodeWithSkewFilter(value, &o.originProgress)
+		return decodeErr == nil
 	})
-	if damaged != nil {
-		return fmt.Errorf("read the watermark of a partition: %w", damaged)
+	if decodeErr != nil {
+		return fmt.Errorf("read the watermark of a partition: %w", decodeErr)
 	}
 	return err
 }
 
-func (os *origins) save(st Store) {
-	for id := range os.changed {
-		if o := os.all[id]; o != nil {
-			st.Set(id.key(), encodeWithVote(o.progress, &o.vote))
+func (tr *originTracker) save(st Store) {
+	for id := range tr.dirty {
+		if o := tr.byID[id]; o != nil {
+			st.Set(id.key(), encodeWithSkewFilter(o.originProgress, &o.skewFilter))
 		} else {
 			st.Delete(id.key())
 		}
 	}
-	clear(os.changed)
-	os.agreement.save(st)
+	clear(tr.dirty)
+	tr.globalFilter.save(st)
 }

@@ -9,37 +9,41 @@ import (
 	"weir/internal/step/aggregate"
 )
 
-// The first byte of a key. DESIGN.md has the formats.
+// The first byte of a store key identifies what its value holds. DESIGN.md describes the formats.
 const (
-	keyOrigin = 'o'
-	keyPane   = 'p'
-	keyState  = 's'
-	keyTimer  = 't'
-	keyVote   = 'v'
+	prefixOrigin     = 'o'
+	prefixPane       = 'p'
+	prefixState      = 's'
+	prefixTimer      = 't'
+	prefixSkewFilter = 'v'
 
-	// prefixBytes is the size of that byte with the number that follows it.
+	// prefixBytes is the size of that first byte plus the number that follows it.
 	prefixBytes = 1 + 8
 )
 
-// appendPrefix appends the start of a key. Keys sort by the number, also if it is negative.
-func appendPrefix(dst []byte, kind byte, number int64) []byte {
-	return binary.BigEndian.AppendUint64(append(dst, kind), uint64(number)^(1<<63))
+// appendPrefix appends a prefix byte and a number, encoded so that keys sort numerically, including negative numbers.
+func appendPrefix(dst []byte, prefix byte, number int64) []byte {
+	return binary.BigEndian.AppendUint64(append(dst, prefix), uint64(number)^(1<<63))
 }
 
-func numberOf(key []byte) int64 { return int64(binary.BigEndian.Uint64(key[1:]) ^ (1 << 63)) }
+// keyNumber decodes the number that appendPrefix wrote.
+func keyNumber(key []byte) int64 { return int64(binary.BigEndian.Uint64(key[1:]) ^ (1 << 63)) }
 
+// paneKey returns the store key of a group in a pane. A pane is a non-overlapping slice of time. Each line is stored in
+// exactly one pane, and a window is computed by merging adjacent panes when it closes.
 func paneKey(pane int64, group []byte) []byte {
-	return append(appendPrefix(nil, keyPane, pane), group...)
+	return append(appendPrefix(nil, prefixPane, pane), group...)
 }
 
-// putAll empties the combiner into the store, which reads and writes sorted keys several times faster.
-func (w *Windows) putAll(st Store) error {
+// storeCombined moves the combiner's entries into the store. It sorts them first, because the store reads and writes
+// sorted keys several times faster.
+func (w *Windows) storeCombined(st Store) error {
 	w.entries = w.entries[:0]
 	w.texts = w.texts[:0]
 	err := w.combiner.FlushEntries(func(e aggregate.Entry) error {
-		e.Group = w.texts.keep(e.Group)
-		e.Item = w.texts.keep(e.Item)
-		e.State = w.texts.keep(e.State)
+		e.Group = w.texts.copyOf(e.Group)
+		e.Item = w.texts.copyOf(e.Item)
+		e.State = w.texts.copyOf(e.State)
 		w.entries = append(w.entries, e)
 		return nil
 	})
@@ -50,30 +54,30 @@ func (w *Windows) putAll(st Store) error {
 		return bytes.Compare(a.Item, b.Item)
 	})
 	for i := 0; i < len(w.entries) && err == nil; i++ {
-		err = w.put(st, w.entries[i])
+		err = w.storeEntry(st, w.entries[i])
 	}
 	return err
 }
 
-// put merges an entry into the store.
-func (w *Windows) put(st Store, e aggregate.Entry) error {
-	w.key = append(append(appendPrefix(w.key[:0], keyPane, e.Pane), e.Group...), e.Item...)
-	w.oldest = min(w.oldest, e.Pane)
+// storeEntry merges an entry with the stored one. For sessions, it also moves the timer of the entry's group and pane.
+func (w *Windows) storeEntry(st Store, e aggregate.Entry) error {
+	w.keyBuf = append(append(appendPrefix(w.keyBuf[:0], prefixPane, e.Pane), e.Group...), e.Item...)
+	w.oldestPane = min(w.oldestPane, e.Pane)
 	w.state.Items = w.state.Items || len(e.Item) > 0
 	if e.Fixed {
-		st.Set(w.key, e.State)
+		st.Set(w.keyBuf, e.State)
 		return nil
 	}
 	state := e.State
-	old, found, err := st.Get(w.key)
+	old, found, err := st.Get(w.keyBuf)
 	if found {
-		w.merged, err = w.merger.Merge(w.merged[:0], old, e.State)
-		state = w.merged
+		w.mergeBuf, err = w.merger.Merge(w.mergeBuf[:0], old, e.State)
+		state = w.mergeBuf
 	}
 	if err != nil {
 		return err
 	}
-	st.Set(w.key, state)
+	st.Set(w.keyBuf, state)
 	if w.gap > 0 && len(e.Item) == 0 {
 		if found {
 			st.Delete(w.timerKey(e.Group, old))
@@ -83,24 +87,25 @@ func (w *Windows) put(st Store, e aggregate.Entry) error {
 	return nil
 }
 
-// firstPane returns the first pane in [from, to) that has lines, or else to.
+// firstPane returns the first pane in [from, to) that has lines, or to if there is none.
 func firstPane(st Store, from, to int64) (pane int64, err error) {
 	pane = to
 	if from < to {
 		err = st.Scan(paneKey(from, nil), paneKey(to, nil), func(key, _ []byte) bool {
-			pane = numberOf(key)
+			pane = keyNumber(key)
 			return false
 		})
 	}
 	return pane, err
 }
 
-// closeFixed emits a piece of the windows that end by the limit, and frees the panes that no other window needs.
-func (w *Windows) closeFixed(st Store, limit int64, out *piece) (err error) {
-	began := w.state.Next
-	for !out.full() && w.due(limit) {
-		w.oldest, err = firstPane(st, max(w.oldest, w.state.Next), always)
-		if err != nil || !w.due(limit) {
+// closeFixedWindows emits the windows that end at or before limit, until out is full. It deletes the panes that no
+// later window needs.
+func (w *Windows) closeFixedWindows(st Store, limit int64, out *outputChunk) (err error) {
+	firstWindow := w.state.Next
+	for !out.isFull() && w.isNextWindowDue(limit) {
+		w.oldestPane, err = firstPane(st, max(w.oldestPane, w.state.Next), posInfinity)
+		if err != nil || !w.isNextWindowDue(limit) {
 			break
 		}
 		w.state.Next = w.nextWindow()
@@ -108,59 +113,61 @@ func (w *Windows) closeFixed(st Store, limit int64, out *piece) (err error) {
 			return err
 		}
 	}
-	if w.state.Next > began {
-		st.DeleteRange(paneKey(began, nil), paneKey(w.state.Next, nil))
+	if w.state.Next > firstWindow {
+		st.DeleteRange(paneKey(firstWindow, nil), paneKey(w.state.Next, nil))
 	}
 	return err
 }
 
-func (w *Windows) nextWindow() int64 { return max(w.state.Next, w.oldest-w.grid.Panes+1) }
+// nextWindow returns the number of the first unemitted window that may have lines.
+func (w *Windows) nextWindow() int64 { return max(w.state.Next, w.oldestPane-w.grid.Panes+1) }
 
-// due reports whether the next window that may have lines ends by the limit.
-func (w *Windows) due(limit int64) bool {
-	return w.oldest != always && w.grid.PaneStart(w.nextWindow()+w.grid.Panes) <= limit
+// isNextWindowDue reports whether the next window that may have lines ends at or before limit.
+func (w *Windows) isNextWindowDue(limit int64) bool {
+	return w.oldestPane != posInfinity && w.grid.PaneStart(w.nextWindow()+w.grid.Panes) <= limit
 }
 
-// emitWindow emits rows of the next window until the piece is full. If they were the last ones, it moves to the window after.
-func (w *Windows) emitWindow(st Store, out *piece) error {
-	window, beyond := w.state.Next, w.state.Next+w.grid.Panes
+// emitWindow emits the rows of window state.Next until out is full. If it finishes the window, it increments
+// state.Next. Otherwise it sets resumeKey to the first group that remains.
+func (w *Windows) emitWindow(st Store, out *outputChunk) error {
+	window, endPane := w.state.Next, w.state.Next+w.grid.Panes
 	var prefixes [][]byte
-	for pane := w.oldest; pane < beyond; {
+	for pane := w.oldestPane; pane < endPane; {
 		prefixes = append(prefixes, paneKey(pane, nil))
 		var err error
-		if pane, err = firstPane(st, pane+1, beyond); err != nil {
+		if pane, err = firstPane(st, pane+1, endPane); err != nil {
 			return err
 		}
 	}
-	start, end := w.grid.PaneStart(window), w.grid.PaneStart(beyond)
+	start, end := w.grid.PaneStart(window), w.grid.PaneStart(endPane)
 	w.state.Closed = max(w.state.Closed, end)
-	from := w.resume
-	w.resume = nil
+	from := w.resumeKey
+	w.resumeKey = nil
 	var (
-		group  []byte
-		open   bool // The row has entries of group.
-		failed error
+		group      []byte
+		rowStarted bool // w.row has entries of group
+		rowErr     error
 	)
-	err := merge(st, prefixes, from, func(_, rest, state []byte) bool {
-		if open && !bytes.HasPrefix(rest, group) {
-			open = false
-			failed = out.add(w.row, group, window, start, end)
-			if failed != nil || out.full() {
-				w.resume = bytes.Clone(rest)
+	err := mergeScan(st, prefixes, from, func(_, rest, state []byte) bool {
+		if rowStarted && !bytes.HasPrefix(rest, group) {
+			rowStarted = false
+			rowErr = out.emitRow(w.row, group, window, start, end)
+			if rowErr != nil || out.isFull() {
+				w.resumeKey = bytes.Clone(rest)
 				return false
 			}
 		}
-		if !open {
-			open = true
+		if !rowStarted {
+			rowStarted = true
 			group = append(group[:0], rest[:w.cfg.Aggregate.GroupKeyLen(rest)]...)
 		}
 		out.entries++
-		failed = w.row.Add(rest[len(group):], state)
-		return failed == nil
+		rowErr = w.row.Add(rest[len(group):], state)
+		return rowErr == nil
 	})
-	if err = cmp.Or(err, failed); err != nil || w.resume != nil {
+	if err = cmp.Or(err, rowErr); err != nil || w.resumeKey != nil {
 		return err
 	}
 	w.state.Next++
-	return out.add(w.row, group, window, start, end)
+	return out.emitRow(w.row, group, window, start, end)
 }

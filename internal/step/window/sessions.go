@@ -7,64 +7,69 @@ import (
 	"weir/internal/state/store"
 )
 
-// A pane of sessions is as long as the gap, so the lines that a group has in it are in one session. Each such fragment has a timer for
-// the time at which the session would end with it.
+// This file closes session windows. A session ends when its group has had no line for the duration of the gap.
+//
+// State is stored per pane, a slice of time as long as the gap, so all lines of a group within one pane belong to the
+// same session. They are called a fragment. Each fragment has a timer, a store key for the time at which the session
+// would end if the fragment were its last. When the watermark passes a timer and the next pane does not continue the
+// session, the session's fragments are merged into a row and deleted.
 
-// deletesMax is how many keys of a session are deleted one by one. Ranges cost later reads more, but take no memory.
-const deletesMax = 4096
+// maxPointDeletes is the most keys of a session that are deleted individually. Beyond that, range deletions are used,
+// which slow down later reads but need no memory.
+const maxPointDeletes = 4096
 
 func (w *Windows) timerKey(group, head []byte) []byte {
 	_, last := w.cfg.Aggregate.SessionBounds(head)
-	return append(appendPrefix(nil, keyTimer, last+w.gap), group...)
+	return append(appendPrefix(nil, prefixTimer, last+w.gap), group...)
 }
 
-// closeSessions emits and frees a piece of the sessions that end by the limit, in the order of their ends.
-func (w *Windows) closeSessions(st Store, limit int64, out *piece) error {
-	to := appendPrefix(nil, keyTimer, limit+1)
-	if bytes.Compare(w.fired, to) >= 0 {
+// closeSessions emits and deletes the sessions that end at or before limit, in order of their end, until out is full.
+func (w *Windows) closeSessions(st Store, limit int64, out *outputChunk) error {
+	to := appendPrefix(nil, prefixTimer, limit+1)
+	if bytes.Compare(w.timerScanStart, to) >= 0 {
 		return nil
 	}
-	var failed error
-	err := st.Scan(w.fired, to, func(key, _ []byte) bool {
+	var fireErr error
+	err := st.Scan(w.timerScanStart, to, func(key, _ []byte) bool {
 		st.Delete(key)
-		w.fired = bytes.Clone(key)
-		w.state.Closed = max(w.state.Closed, numberOf(key))
+		w.timerScanStart = bytes.Clone(key)
+		w.state.Closed = max(w.state.Closed, keyNumber(key))
 		out.entries++
-		failed = w.fire(st, key[prefixBytes:], numberOf(key), out)
-		return failed == nil && !out.full()
+		fireErr = w.fireTimer(st, key[prefixBytes:], keyNumber(key), out)
+		return fireErr == nil && !out.isFull()
 	})
-	if !out.full() {
-		w.fired = appendPrefix(nil, keyTimer, w.state.Closed+1)
+	if !out.isFull() {
+		w.timerScanStart = appendPrefix(nil, prefixTimer, w.state.Closed+1)
 	}
-	return cmp.Or(err, failed)
+	return cmp.Or(err, fireErr)
 }
 
-// fragment is the head of a group in a pane.
-type fragment struct {
+// sessionFragment is the head entry (see aggregate.Entry) of one group in one pane.
+type sessionFragment struct {
 	key, head   []byte
-	first, last int64 // always and never if the group has no lines there
+	first, last int64 // earliest and latest event time; posInfinity and negInfinity if the group has no lines in the pane
 }
 
-func (w *Windows) fragment(st Store, pane int64, group []byte) (fragment, error) {
+func (w *Windows) loadFragment(st Store, pane int64, group []byte) (sessionFragment, error) {
 	key := paneKey(pane, group)
 	head, found, err := st.Get(key)
 	if !found {
-		return fragment{first: always, last: never}, err
+		return sessionFragment{first: posInfinity, last: negInfinity}, err
 	}
 	first, last := w.cfg.Aggregate.SessionBounds(head)
-	return fragment{key, head, first, last}, err
+	return sessionFragment{key, head, first, last}, err
 }
 
-// fire emits and frees the session of a timer, unless the next pane continues it.
-func (w *Windows) fire(st Store, group []byte, end int64, out *piece) error {
+// fireTimer emits and deletes the session of group that ends at end, unless the next pane continues it.
+func (w *Windows) fireTimer(st Store, group []byte, end int64, out *outputChunk) error {
 	pane := w.grid.PaneOf(end - w.gap)
-	if next, err := w.fragment(st, pane+1, group); err != nil || next.first < end {
+	if next, err := w.loadFragment(st, pane+1, group); err != nil || next.first < end {
 		return err
 	}
-	var heads [][]byte
+	var headKeys [][]byte
 	start := end - w.gap
 	for ; ; pane-- {
-		f, err := w.fragment(st, pane, group)
+		f, err := w.loadFragment(st, pane, group)
 		if err != nil {
 			return err
 		}
@@ -76,34 +81,35 @@ func (w *Windows) fire(st Store, group []byte, end int64, out *piece) error {
 		}
 		st.Delete(f.key)
 		start = f.first
-		heads = append(heads, f.key)
+		headKeys = append(headKeys, f.key)
 	}
 	if w.state.Items {
-		if err := w.takeItems(st, heads, out); err != nil {
+		if err := w.moveItemsToRow(st, headKeys, out); err != nil {
 			return err
 		}
 	}
-	return out.add(w.row, group, pane+1, start, end)
+	return out.emitRow(w.row, group, pane+1, start, end)
 }
 
-// takeItems moves the items that follow the keys of heads from the store into the row.
-func (w *Windows) takeItems(st Store, heads [][]byte, out *piece) error {
-	var failed error
+// moveItemsToRow adds the item entries (the values of distinct and collect) stored under headKeys to the current row,
+// and deletes them from the store.
+func (w *Windows) moveItemsToRow(st Store, headKeys [][]byte, out *outputChunk) error {
+	var rowErr error
 	items := 0
-	err := merge(st, heads, []byte{0}, func(head, item, state []byte) bool {
+	err := mergeScan(st, headKeys, []byte{0}, func(head, item, state []byte) bool {
 		items++
-		if items <= deletesMax {
-			w.key = append(append(w.key[:0], head...), item...)
-			st.Delete(w.key)
+		if items <= maxPointDeletes {
+			w.keyBuf = append(append(w.keyBuf[:0], head...), item...)
+			st.Delete(w.keyBuf)
 		}
-		failed = w.row.Add(item, state)
-		return failed == nil
+		rowErr = w.row.Add(item, state)
+		return rowErr == nil
 	})
-	if items > deletesMax {
-		for _, head := range heads {
+	if items > maxPointDeletes {
+		for _, head := range headKeys {
 			st.DeleteRange(head, store.PrefixEnd(head))
 		}
 	}
 	out.entries += items
-	return cmp.Or(err, failed)
+	return cmp.Or(err, rowErr)
 }

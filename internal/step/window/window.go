@@ -1,10 +1,13 @@
-// Package window closes the windows of an aggregate whose input does not end.
+// Package window maintains and closes the event-time windows of an aggregate over unbounded input.
 //
 //	lines ──> late? (origin.go) ──> panes in the store ──> rows (panes.go, sessions.go)
-//	                   └──> the watermark (survey.go) ────────┘
+//	  └──> the watermark (origin_scan.go) ───────┘
 //
-// Lateness follows from a line's own origin, and a window closes only when no origin can add to it. So timing decides when a row comes,
-// but not what it says. DESIGN.md has the exceptions and the stored format. The package starts no goroutine.
+// An origin is a sequence of lines with its own watermark: a partition, or one file of a followed glob. Whether a line
+// is late depends on its own origin, and a window closes only when no origin can still add to it. Timing therefore
+// affects when a row is emitted, but not its content. DESIGN.md lists the exceptions and the stored format.
+//
+// The package starts no goroutines.
 package window
 
 import (
@@ -24,21 +27,25 @@ import (
 	"weir/stream"
 )
 
-// BugWatermarkAhead is a bug for the simulator to find: the origin that is furthest ahead sets the watermark, without regard to late.
+// BugWatermarkAhead is a deliberate bug that the simulator must detect. With it, the origin that is furthest ahead sets
+// the watermark, ignoring the allowed lateness.
 const BugWatermarkAhead stream.Bug = "watermark runs ahead"
 
 const (
-	// A time needs confirmation if it is more than leapMin and more than leapWindows windows ahead.
-	leapMin     = 24 * time.Hour
-	leapWindows = 4
-	// stallMax is the most that the time between two calls of Advance counts towards idle. Beyond that, the role itself stood still.
-	stallMax = 250 * time.Millisecond
-	// claimWait is how long the first record of a source waits for this node to learn of its claim, and claimLook how often it looks.
-	claimWait = 2 * time.Second
-	claimLook = 10 * time.Millisecond
+	// A forward jump in event time needs confirmation by another line if it exceeds both minJumpThreshold and
+	// jumpThresholdWindows window lengths.
+	minJumpThreshold     = 24 * time.Hour
+	jumpThresholdWindows = 4
+	// maxIdleStep caps how much of the time between two calls of Advance counts towards the idle timeout. A longer gap
+	// means that the role itself was stalled.
+	maxIdleStep = 250 * time.Millisecond
+	// claimTimeout is how long the first record of a source waits for its partition to appear in this node's copy of
+	// the Raft log. claimPollInterval is how often it checks.
+	claimTimeout      = 2 * time.Second
+	claimPollInterval = 10 * time.Millisecond
 )
 
-// Store is a transaction. Reads see only what earlier ones have written.
+// Store is a transaction on the role's key-value store. Reads see only what earlier transactions have written.
 type Store interface {
 	Get(key []byte) (value []byte, found bool, err error)
 	Scan(from, to []byte, yield func(key, value []byte) bool) error
@@ -51,88 +58,94 @@ type Store interface {
 type Config struct {
 	Aggregate *aggregate.Aggregate
 	Window    aggregate.Window
-	Inputs    func() *Inputs // It is called often, and its result is only read.
+	Inputs    func() *Inputs // called often; the result is never modified
 	Hooks     *stream.Hooks
 }
 
-// Windows is the open windows of a role. One goroutine calls Advance first. After that, each transaction has either Advance, or Begin
-// and Add for some records, and then Flush.
+// Windows holds the open windows of one role. The state is stored per pane, a non-overlapping slice of time, and a
+// window's row is computed by merging its panes once the watermark passes its end.
+//
+// One goroutine uses a Windows. It calls Advance first, which loads the state. After that, each transaction consists
+// either of a call of Advance, or of BeginRecord and Add for some records, followed by Flush.
 type Windows struct {
 	cfg      Config
 	grid     *aggregate.Grid
-	gap      int64 // 0 unless the windows are sessions
+	gap      int64 // the session gap in microseconds; 0 unless the windows are sessions
 	combiner *aggregate.Combiner
 	merger   *aggregate.Merger
 	row      *aggregate.RowBuilder
 	status   atomic.Pointer[Status]
 
-	origins origins
-	judge   judge     // of the present record
-	looked  time.Time // by the last Advance; zero: nothing is loaded
-	present int64     // A later time is ahead of the wall clock.
-	behind  bool      // That call had more rows, so the role has taken no records since.
+	origins       originTracker
+	lateness      latenessCheck // for the lines of the current record
+	lastAdvanceAt time.Time     // zero until the state is loaded
+	futureCutoff  int64         // later event times are in the future of the wall clock
+	backlogged    bool          // the last Advance left rows to emit, so the role has accepted no records since
 
-	state, saved state
-	resume       []byte // the next group of the window state.Next; nil: that is not begun
-	oldest       int64  // No earlier pane has lines; always: none has.
-	fired        []byte // No earlier timer is left.
+	// state is the current state, and saved is its value at the last write.
+	state, saved   windowState
+	resumeKey      []byte // the next group to emit in window state.Next; nil if that window is not partly emitted
+	oldestPane     int64  // no earlier pane has lines; posInfinity if no pane has any
+	timerScanStart []byte // no session timer with a smaller key remains
 
-	// These are used again.
-	entries     []aggregate.Entry
-	texts       arena
-	key, merged []byte
+	// Scratch space, reused across calls.
+	entries          []aggregate.Entry
+	texts            arena
+	keyBuf, mergeBuf []byte
 }
 
-// state is what is stored beside panes and origins.
-type state struct {
-	Closed int64 // the watermark: a window that ends by then takes no more lines
-	Next   int64 // All earlier fixed windows are emitted.
-	Newest int64 // the greatest time of a line
-	Late   uint64
-	Told   promise
-	Items  bool // Groups may have more entries than their heads.
+// windowState is the stored state other than panes and origins. It is encoded with encoding/binary.
+type windowState struct {
+	Closed int64           // the watermark: a window that ends at or before it accepts no more lines
+	Next   int64           // all fixed windows with a smaller number have been emitted
+	Newest int64           // the greatest event time of any line
+	Late   uint64          // the number of late lines
+	Told   watermarkUpdate // the last update sent to downstream windows
+	Items  bool            // the store may hold item entries, for the values of distinct or collect
 }
 
-// New returns Windows that have yet to load their state.
+// New returns a Windows whose state is loaded by the first call of Advance.
 func New(cfg Config) *Windows {
 	a, spec := cfg.Aggregate, cfg.Window
-	empty := state{Closed: never, Next: never, Newest: never, Told: promise{Start: never, End: never}}
+	empty := windowState{Closed: negInfinity, Next: negInfinity, Newest: negInfinity, Told: watermarkUpdate{Start: negInfinity, End: negInfinity}}
 	w := &Windows{
 		cfg: cfg, grid: a.Grid(), gap: spec.Gap.Microseconds(), combiner: a.NewCombiner(), merger: a.NewMerger(), row: a.NewRowBuilder(),
-		state: empty, saved: empty, fired: []byte{keyTimer},
-		origins: origins{
-			leap: max(leapMin, leapWindows*spec.Length()).Microseconds(), late: spec.Late.Microseconds(), idle: spec.Idle,
-			byEnd: strings.TrimSpace(spec.Time) == ".window_end",
-			all:   make(map[originID]*origin), changed: make(map[originID]bool), promises: make(map[uint64]promise),
+		state: empty, saved: empty, timerScanStart: []byte{prefixTimer},
+		origins: originTracker{
+			jumpThreshold: max(minJumpThreshold, jumpThresholdWindows*spec.Length()).Microseconds(), allowedLateness: spec.Late.Microseconds(), idleTimeout: spec.Idle,
+			usesWindowEnd: strings.TrimSpace(spec.Time) == ".window_end",
+			byID:          make(map[originID]*origin), dirty: make(map[originID]bool), pendingUpdates: make(map[uint64]watermarkUpdate),
 		},
 	}
 	w.status.Store(new(Status))
 	return w
 }
 
-// SetSource tells the filters where their lines come from.
+// SetSource sets the provider of $meta and input_filename for the filters.
 func (w *Windows) SetSource(s jq.Source) { w.combiner.SetSource(s) }
 
-// SetNow says when the next lines come. Advance does that too.
-func (w *Windows) SetNow(now time.Time) { w.present = eventclock.FutureCutoff(now) }
+// SetNow sets the wall-clock time at which the following lines arrive. Advance also sets it.
+func (w *Windows) SetNow(now time.Time) { w.futureCutoff = eventclock.FutureCutoff(now) }
 
-// BeginRecord says of which record the next lines are. A replayed dead letter has no origin: it counts if its windows are open.
+// BeginRecord announces the record that the following lines belong to. A replayed dead letter has no origin, so it is
+// counted as long as its windows are still open.
 func (w *Windows) BeginRecord(ctx context.Context, r *stream.Record) {
 	if r.Header[brokermsg.HeaderDeadLetterID] != "" {
-		w.judge = judge{passed: never}
+		w.lateness = latenessCheck{fixedTime: negInfinity}
 		return
 	}
-	w.judge = w.origins.judgeOf(r, w.kindOf(ctx, r))
+	w.lateness = w.origins.beginRecord(r, w.partitionKind(ctx, r))
 }
 
-// kindOf returns the Kind of a record's partition.
-func (w *Windows) kindOf(ctx context.Context, r *stream.Record) Kind {
+// partitionKind returns the kind of the record's partition. A record can arrive before this node's Raft log shows its
+// partition. If the kind could then matter, partitionKind waits up to claimTimeout, and falls back to KindStream.
+func (w *Windows) partitionKind(ctx context.Context, r *stream.Record) Kind {
 	if r.Header[brokermsg.HeaderFiles] != "" {
 		return KindFollowed
 	}
 	source, _ := sourceOf(r)
-	matters := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
-	for waited := time.Duration(0); ; waited += claimLook {
+	worthWaitingFor := func(p Partition) bool { return p.Awaited && p.Kind != KindStream && p.Kind != KindFollowed }
+	for waited := time.Duration(0); ; waited += claimPollInterval {
 		in := w.cfg.Inputs()
 		if in.Ends {
 			return KindBounded
@@ -140,44 +153,45 @@ func (w *Windows) kindOf(ctx context.Context, r *stream.Record) Kind {
 		if kind, known := in.kindOf(source); known {
 			return kind
 		}
-		heard := w.origins.all[originID{source: source}] != nil
-		if heard || waited >= claimWait || !slices.ContainsFunc(in.Partitions, matters) || wait.Sleep(ctx, claimLook) != nil {
+		seenBefore := w.origins.byID[originID{source: source}] != nil
+		if seenBefore || waited >= claimTimeout || !slices.ContainsFunc(in.Partitions, worthWaitingFor) || wait.Sleep(ctx, claimPollInterval) != nil {
 			return KindStream
 		}
 	}
 }
 
-// LateError says that a line has come too late to be counted.
+// LateError reports that a line arrived too late to be counted.
 type LateError struct {
-	time   int64
-	passed int64 // by its origin; never: that would have allowed it
+	time       int64
+	originTime int64 // the event time that its origin had reached; negInfinity if only the role's watermark rejected it
 }
 
 func (e *LateError) Error() string {
 	const remedy = "give the port late an edge"
-	at := func(t int64) string { return time.UnixMicro(t).UTC().Format(time.RFC3339Nano) }
-	if e.passed == never {
-		return fmt.Sprintf("it is late: the window of its time %s has closed: %s", at(e.time), remedy)
+	format := func(t int64) string { return time.UnixMicro(t).UTC().Format(time.RFC3339Nano) }
+	if e.originTime == negInfinity {
+		return fmt.Sprintf("it is late: the window of its time %s has closed: %s", format(e.time), remedy)
 	}
-	return fmt.Sprintf("it is late: its time is %s, and its input had reached %s: raise the window's late, or %s", at(e.time), at(e.passed), remedy)
+	return fmt.Sprintf("it is late: its time is %s, and its input had reached %s: raise the window's late, or %s", format(e.time), format(e.originTime), remedy)
 }
 
-// Add counts a line in its windows. After a *LateError it is in none of them. Any other error changes nothing at all.
+// Add adds a line to its windows. After a *LateError, the line is in none of them. After any other error, nothing has
+// changed at all.
 func (w *Windows) Add(ctx context.Context, line []byte) error {
 	t, err := w.combiner.Load(ctx, line)
 	if err != nil {
 		return err
 	}
-	j := &w.judge
-	passed := j.passed
-	if j.clock != nil {
-		passed = j.clock.before(t, w.origins.leap)
+	check := &w.lateness
+	originTime := check.fixedTime
+	if check.clock != nil {
+		originTime = check.clock.referenceTime(t, w.origins.jumpThreshold)
 	}
 	switch {
-	case w.isLate(t, passed-w.origins.late):
-		err = &LateError{t, passed}
+	case w.isLate(t, originTime-w.origins.allowedLateness):
+		err = &LateError{t, originTime}
 	case w.isLate(t, w.state.Closed):
-		err = &LateError{t, never}
+		err = &LateError{t, negInfinity}
 	}
 	if err != nil {
 		w.state.Late++
@@ -185,40 +199,40 @@ func (w *Windows) Add(ctx context.Context, line []byte) error {
 		return err
 	}
 	w.state.Newest = max(w.state.Newest, t)
-	w.origins.note(j, t, w.present)
+	w.origins.observe(check, t, w.futureCutoff)
 	return err
 }
 
-// isLate reports whether a line could belong to a window that has ended by the watermark.
+// isLate reports whether a line with time t could belong to a window that ends at or before the watermark.
 func (w *Windows) isLate(t, watermark int64) bool {
 	return t < watermark && (w.gap > 0 || w.grid.PaneStart(w.grid.PaneOf(t)+1) <= watermark)
 }
 
-// Flush stores the lines that were added.
+// Flush writes the added lines to the store.
 func (w *Windows) Flush(st Store) error {
-	err := w.putAll(st)
+	err := w.storeCombined(st)
 	w.save(st)
 	return err
 }
 
 func (w *Windows) load(st Store) error {
-	value, found, err := st.Get([]byte{keyState})
+	value, found, err := st.Get([]byte{prefixState})
 	if found {
 		var n int
 		n, err = binary.Decode(value, binary.BigEndian, &w.state)
 		w.saved = w.state
 		if n < len(value) {
-			w.resume = value[n:]
+			w.resumeKey = value[n:]
 		}
 	}
 	if err != nil {
 		return fmt.Errorf("read the watermark: %w", err)
 	}
-	w.oldest, err = firstPane(st, w.state.Next, always)
+	w.oldestPane, err = firstPane(st, w.state.Next, posInfinity)
 	if err != nil {
 		return err
 	}
-	if err := w.origins.agreement.load(st, w.state.Newest); err != nil {
+	if err := w.origins.globalFilter.load(st, w.state.Newest); err != nil {
 		return err
 	}
 	return w.origins.load(st)
@@ -226,9 +240,9 @@ func (w *Windows) load(st Store) error {
 
 func (w *Windows) save(st Store) {
 	w.origins.save(st)
-	if w.state != w.saved || w.resume != nil {
-		value, _ := binary.Append(nil, binary.BigEndian, w.state) // Its size is fixed.
-		st.Set([]byte{keyState}, append(value, w.resume...))
+	if w.state != w.saved || w.resumeKey != nil {
+		value, _ := binary.Append(nil, binary.BigEndian, w.state) // cannot fail: the struct has a fixed size
+		st.Set([]byte{prefixState}, append(value, w.resumeKey...))
 		w.saved = w.state
 	}
 }

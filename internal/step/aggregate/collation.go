@@ -1,0 +1,162 @@
+package aggregate
+
+import (
+	"bytes"
+	"slices"
+
+	"weir/internal/step/jq"
+)
+
+// A collation key is an encoding of a JSON value whose bytes compare the way jq compares values. top, min_by, max_by,
+// distinct and collect use collation keys to compare values without parsing them again.
+//
+// Equal values have the same key, and no key is a prefix of another. A key contains no control characters, so it can be
+// embedded in a partial result. It starts with a capital letter for the type, followed by:
+//
+//	number   the position of the decimal point in two bytes, the digits, and a terminator; all inverted if negative
+//	string   its bytes, with the lowest byte values escaped, and a terminator
+//	array    the keys of its elements, and a terminator
+//	object   the keys of its sorted member names, a terminator, and the keys of their values
+const (
+	collationTerminator = ' '
+	collationEscape     = '!'
+	collationMaxByte    = '~'
+)
+
+// collator builds collation keys. It holds reusable buffers.
+type collator struct {
+	members   []memberOffsets // a stack with the members of all objects that are being encoded
+	objectBuf []byte
+	x, y      []byte
+}
+
+// memberOffsets locates the encoded name and the encoded value of an object member in the output buffer.
+type memberOffsets struct{ name, value, end int }
+
+// appendCollationKey appends the collation key of compact JSON, which has no white space between tokens.
+func (c *collator) appendCollationKey(dst, text []byte) []byte {
+	dst, _ = c.encodeValue(dst, text)
+	return dst
+}
+
+// encodeValue appends the collation key of the first value in text, and returns the text after that value.
+func (c *collator) encodeValue(dst, text []byte) (out, rest []byte) {
+	kind := jq.KindOf(text)
+	dst = append(dst, 'A'+byte(kind))
+	switch kind {
+	case jq.String:
+		return encodeString(dst, text)
+	case jq.Object:
+		return c.encodeObject(dst, text)
+	case jq.Array:
+		if bytes.HasPrefix(text, []byte("[]")) {
+			text = text[1:]
+		}
+		for len(text) > 0 && text[0] != ']' {
+			dst, text = c.encodeValue(dst, text[1:])
+		}
+		return append(dst, collationTerminator), skipByte(text)
+	}
+	end := 0
+	for end < len(text) && text[end] != ',' && text[end] != ']' && text[end] != '}' {
+		end++
+	}
+	if kind == jq.Number {
+		dst = appendNumberCollationKey(dst, text[:end])
+	}
+	return dst, text[end:]
+}
+
+func skipByte(text []byte) []byte { return text[min(1, len(text)):] }
+
+func encodeString(dst, text []byte) (out, rest []byte) {
+	end, plain := 1, true
+	for ; end < len(text) && text[end] != '"'; end++ {
+		plain = plain && text[end] > collationEscape && text[end] != '\\'
+		if text[end] == '\\' {
+			end++
+		}
+	}
+	if end >= len(text) {
+		return dst, nil
+	}
+	if plain {
+		return append(append(dst, text[1:end]...), collationTerminator), text[end+1:]
+	}
+	for _, c := range unquote(text[:end+1]) {
+		if c <= collationEscape {
+			dst, c = append(dst, collationEscape), c+'A'
+		}
+		dst = append(dst, c)
+	}
+	return append(dst, collationTerminator), text[end+1:]
+}
+
+func (c *collator) encodeObject(dst, text []byte) (out, rest []byte) {
+	start, outer := len(dst), len(c.members)
+	if bytes.HasPrefix(text, []byte("{}")) {
+		text = text[1:]
+	}
+	for len(text) > 0 && text[0] != '}' {
+		m := memberOffsets{name: len(dst)}
+		dst, text = c.encodeValue(dst, text[1:])
+		m.value = len(dst)
+		dst, text = c.encodeValue(dst, skipByte(text))
+		m.end = len(dst)
+		c.members = append(c.members, m)
+	}
+	byName := func(a, b memberOffsets) int { return bytes.Compare(dst[a.name:a.value], dst[b.name:b.value]) }
+	members := c.members[outer:]
+	slices.Reverse(members) // If a name occurs more than once, the last member wins.
+	slices.SortStableFunc(members, byName)
+	members = slices.CompactFunc(members, func(a, b memberOffsets) bool { return byName(a, b) == 0 })
+	c.objectBuf = c.objectBuf[:0]
+	for _, m := range members {
+		c.objectBuf = append(c.objectBuf, dst[m.name:m.value]...)
+	}
+	c.objectBuf = append(c.objectBuf, collationTerminator)
+	for _, m := range members {
+		c.objectBuf = append(c.objectBuf, dst[m.value:m.end]...)
+	}
+	c.members = c.members[:outer]
+	return append(dst[:start], c.objectBuf...), skipByte(text)
+}
+
+// appendNumberCollationKey appends the part of a number's key that follows the type letter. Numbers beyond 1e±4000 are
+// ordered deterministically, but not by value.
+func appendNumberCollationKey(dst, text []byte) []byte {
+	const maxPoint, base = 4000, collationMaxByte - collationTerminator
+	digits, point, negative, _ := splitNumber(make([]byte, 0, 32), text)
+	if len(digits) == 0 {
+		return append(dst, '=')
+	}
+	point = min(max(point, -maxPoint), maxPoint) + maxPoint
+	start := len(dst)
+	dst = append(dst, '>', collationTerminator+byte(point/base), collationTerminator+byte(point%base))
+	dst = append(append(dst, digits...), collationTerminator)
+	if negative {
+		for i := start; i < len(dst); i++ {
+			dst[i] = collationMaxByte - (dst[i] - collationTerminator)
+		}
+		dst[start] = '<'
+	}
+	return dst
+}
+
+// splitPair splits a pair stored by top, min_by or max_by into the collation key that orders it and its JSON value.
+func splitPair(pair []byte) (collationKey, value []byte) {
+	i := bytes.IndexByte(pair, pairSeparator)
+	return pair[:i], pair[i+1:]
+}
+
+// comparePairs orders pairs by key, then by value, and then by the value's text. It returns 0 only for identical bytes.
+func (c *collator) comparePairs(a, b []byte) int {
+	keyA, a := splitPair(a)
+	keyB, b := splitPair(b)
+	if order := bytes.Compare(keyA, keyB); order != 0 || bytes.Equal(a, b) {
+		return order
+	}
+	c.x = append(c.appendCollationKey(c.x[:0], a), a...)
+	c.y = append(c.appendCollationKey(c.y[:0], b), b...)
+	return bytes.Compare(c.x, c.y)
+}

@@ -1,0 +1,119 @@
+package aggregate
+
+import (
+	"encoding/binary"
+	"math/bits"
+	"slices"
+)
+
+const (
+	wordBytes = 8
+	// maxInsertionSortLen is the largest number of entries for which insertion sort beats a pass over 256 buckets.
+	maxInsertionSortLen = 20
+)
+
+// sortEntry holds the index of a key and eight of its bytes, so that most of the sort does not have to access the keys.
+type sortEntry struct {
+	word  uint64
+	index int
+}
+
+// radixSorter sorts byte strings, such as the group keys of a run that is about to be spilled, with a
+// most-significant-digit radix sort. It holds reusable buffers.
+type radixSorter struct{ entries, scratch []sortEntry }
+
+// sort returns the indexes in [0, n) in the order of their keys. The result is valid until the next call.
+//
+// Keys are compared as if padded with zero bytes, so no key may equal another key followed by zeros. The slice that key
+// returns needs to stay valid only until key is called again.
+func (s *radixSorter) sort(n int, key func(index int) []byte) []sortEntry {
+	s.entries = slices.Grow(s.entries[:0], n)[:n]
+	s.scratch = slices.Grow(s.scratch[:0], n)[:n]
+	for i := range s.entries {
+		s.entries[i].index = i
+	}
+	s.sortFrom(s.entries, 0, key)
+	return s.entries
+}
+
+// sortFrom sorts entries whose keys are equal in their first depth bytes.
+func (s *radixSorter) sortFrom(entries []sortEntry, depth int, key func(int) []byte) {
+	longest := 0
+	for i := range entries {
+		k := key(entries[i].index)
+		longest = max(longest, len(k))
+		entries[i].word = firstWord(k[min(depth, len(k)):])
+	}
+	s.sortWords(entries)
+	for longest > depth+wordBytes && len(entries) > 1 {
+		n := 1
+		for n < len(entries) && entries[n].word == entries[0].word {
+			n++
+		}
+		if n > 1 {
+			s.sortFrom(entries[:n], depth+wordBytes, key)
+		}
+		entries = entries[n:]
+	}
+}
+
+// sortWords distributes the entries into buckets by the first byte in which their words differ, and then sorts each
+// bucket recursively.
+func (s *radixSorter) sortWords(entries []sortEntry) {
+	if len(entries) <= maxInsertionSortLen {
+		for i, e := range entries {
+			for ; i > 0 && entries[i-1].word > e.word; i-- {
+				entries[i] = entries[i-1]
+			}
+			entries[i] = e
+		}
+		return
+	}
+	orBits, andBits := uint64(0), ^uint64(0)
+	for _, e := range entries {
+		orBits |= e.word
+		andBits &= e.word
+	}
+	if orBits == andBits {
+		return
+	}
+	shift := (bits.Len64(orBits^andBits) - 1) & 56
+	var next [256]int32
+	for _, e := range entries {
+		next[byte(e.word>>shift)]++
+	}
+	used := next[byte(andBits>>shift) : int(byte(orBits>>shift))+1]
+	start := int32(0)
+	for i, size := range used {
+		used[i] = start
+		start += size
+	}
+	scratch := s.scratch[:copy(s.scratch, entries)]
+	for _, e := range scratch {
+		pos := &next[byte(e.word>>shift)]
+		entries[*pos] = e
+		*pos++
+	}
+	start = 0
+	for _, end := range used {
+		if end-start > 1 {
+			s.sortWords(entries[start:end])
+		}
+		start = end
+	}
+}
+
+// firstWord returns the first eight bytes of text, padded with zeros, as a big-endian number. The numbers compare as
+// the bytes do.
+func firstWord(text []byte) (word uint64) {
+	switch n := uint(len(text)); {
+	case n >= wordBytes:
+		return binary.BigEndian.Uint64(text)
+	case n >= 4: // two 4-byte loads, which overlap
+		return uint64(binary.BigEndian.Uint32(text))<<32 | uint64(binary.BigEndian.Uint32(text[n-4:]))<<(64-8*n)
+	}
+	for i, c := range text {
+		word |= uint64(c) << (56 - 8*i)
+	}
+	return word
+}

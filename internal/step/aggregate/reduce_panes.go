@@ -1,0 +1,61 @@
+package aggregate
+
+// This file reduces overlapping windows and sessions. Time is divided into panes, which are non-overlapping slices, and
+// such a window consists of several of them. Two reducers are therefore chained: the first merges the partial results
+// of each pane, and the second, whose methods are here, merges the panes of each window.
+
+import (
+	"bytes"
+	"context"
+)
+
+// addEntry merges an entry into the window whose number is e.Pane.
+func (r *reducer) addEntry(ctx context.Context, e Entry) error {
+	r.keyBuf = append(appendPane(r.keyBuf[:0], e.Pane), e.Group...)
+	if len(e.Item) == 0 {
+		if err := r.addHead(r.keyBuf, e.State); err != nil {
+			return err
+		}
+		return r.spillIfFull(ctx)
+	}
+	column, s, err := r.aggregate.decodeItem(e.Item, e.State)
+	if err != nil {
+		return err
+	}
+	r.table.merge(&r.table.findOrAdd(r.keyBuf)[column], &r.aggregate.into[column], &s)
+	return r.spillIfFull(ctx)
+}
+
+// addOverlapping adds each pane of the first reducer to all windows that contain it. That reducer's keys are the pane
+// number followed by the group key.
+func (r *reducer) addOverlapping(ctx context.Context, panes *reducer) error {
+	a := panes.aggregate
+	return panes.drainAll(ctx, func(key, item, state []byte) error {
+		pane, group := a.cutPane(key)
+		for offset := range a.grid.Panes {
+			if err := r.addEntry(ctx, Entry{Pane: pane - offset, Group: group, Item: item, State: state}); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+}
+
+// addSessions adds each pane of the first reducer to its session. A session is numbered by its earliest event time.
+// That reducer's keys are the group key followed by the pane number, so the panes of a group arrive in time order.
+func (r *reducer) addSessions(ctx context.Context, panes *reducer) error {
+	a := panes.aggregate
+	var session Entry
+	sessionEnd := 2 * minTime // starts out earlier than any line
+	return panes.drainAll(ctx, func(key, item, state []byte) error {
+		if len(item) == 0 {
+			first, last := a.SessionBounds(state)
+			if group := key[:len(key)-paneBytes]; first >= sessionEnd || !bytes.Equal(group, session.Group) {
+				session = Entry{Pane: first, Group: append(session.Group[:0], group...)}
+			}
+			sessionEnd = last + a.grid.gap
+		}
+		session.Item, session.State = item, state
+		return r.addEntry(ctx, session)
+	})
+}

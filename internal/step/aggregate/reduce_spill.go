@@ -1,0 +1,297 @@
+package aggregate
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"os"
+	"slices"
+)
+
+var errSpillCorrupt = errors.New("a temporary file of the aggregate is damaged")
+
+// spillStore holds the groups that do not fit in a reducer's memory, as sorted runs on disk.
+//
+// It uses tiered compaction: as soon as fanIn runs have the same level, they are merged into one run of the next level.
+// The number of open files, and the number of times that a group is written, therefore grow logarithmically with the
+// input.
+type spillStore struct {
+	dir     string
+	fanIn   int
+	columns []column
+	runs    []sortedRun // higher levels first
+}
+
+// sortedRun is an unlinked temporary file with a sequence of frames.
+//
+// A frame is a 4-byte length, a 4-byte CRC-32C, and one or more complete groups. A group is a sort key and its encoded
+// states, each prefixed with its length as a varint. A frame's checksum is verified before any of its groups is used.
+type sortedRun struct {
+	file   *os.File
+	frames int
+	level  int
+}
+
+const frameHeaderBytes = 8
+
+// groupSource yields groups in sort key order, each key once.
+type groupSource func(context.Context, yieldFunc) error
+
+// addRun writes groups as a new run, and compacts the levels that are full.
+func (s *spillStore) addRun(ctx context.Context, groups groupSource) error {
+	r, err := s.writeRun(ctx, groups)
+	if err != nil {
+		return err
+	}
+	s.runs = append(s.runs, r)
+	for n := len(s.runs); n >= s.fanIn && s.runs[n-s.fanIn].level == s.runs[n-1].level; n = len(s.runs) {
+		if err := s.compact(ctx, s.fanIn); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// drain yields the merged groups of all runs, in key order.
+func (s *spillStore) drain(ctx context.Context, yield yieldFunc) error {
+	for len(s.runs) > s.fanIn {
+		if err := s.compact(ctx, min(s.fanIn, len(s.runs)-s.fanIn+1)); err != nil {
+			return err
+		}
+	}
+	return s.mergeRuns(ctx, s.runs, yield)
+}
+
+func (s *spillStore) close() { s.closeFrom(0) }
+
+func (s *spillStore) closeFrom(first int) {
+	for _, r := range s.runs[first:] {
+		r.file.Close() // the contents are no longer needed, so errors do not matter
+	}
+	s.runs = s.runs[:first]
+}
+
+// compact merges the last n runs into one.
+func (s *spillStore) compact(ctx context.Context, n int) error {
+	first := len(s.runs) - n
+	r, err := s.writeRun(ctx, func(ctx context.Context, yield yieldFunc) error { return s.mergeRuns(ctx, s.runs[first:], yield) })
+	if err != nil {
+		return err
+	}
+	r.level = s.runs[first].level + 1
+	s.closeFrom(first)
+	s.runs = append(s.runs, r)
+	return nil
+}
+
+func (s *spillStore) writeRun(ctx context.Context, groups groupSource) (r sortedRun, err error) {
+	if r.file, err = os.CreateTemp(s.dir, "weir-aggregate-"); err == nil {
+		if err = os.Remove(r.file.Name()); err == nil {
+			r.frames, err = writeFrames(ctx, r.file, groups)
+		}
+		if err != nil {
+			r.file.Close()
+		}
+	}
+	if err != nil {
+		return sortedRun{}, fmt.Errorf("spill groups to disk: %w", err)
+	}
+	return r, nil
+}
+
+func writeFrames(ctx context.Context, w io.Writer, groups groupSource) (frames int, err error) {
+	frame := make([]byte, frameHeaderBytes, ioBufferBytes)
+	flush := func() error {
+		binary.LittleEndian.PutUint32(frame, uint32(len(frame)-frameHeaderBytes))
+		binary.LittleEndian.PutUint32(frame[4:], crc32.Checksum(frame[frameHeaderBytes:], castagnoli))
+		_, err := w.Write(frame)
+		frame, frames = frame[:frameHeaderBytes], frames+1
+		return err
+	}
+	err = groups(ctx, func(sortKey, states []byte) error {
+		if len(frame) > frameHeaderBytes && len(frame)+len(sortKey)+len(states)+2*binary.MaxVarintLen32 > ioBufferBytes {
+			if err := flush(); err != nil {
+				return err
+			}
+		}
+		frame = appendGroup(frame, sortKey, states)
+		return nil
+	})
+	if err == nil && len(frame) > frameHeaderBytes {
+		err = flush()
+	}
+	return frames, err
+}
+
+func appendGroup(frame, sortKey, states []byte) []byte {
+	frame = append(binary.AppendUvarint(frame, uint64(len(sortKey))), sortKey...)
+	return append(binary.AppendUvarint(frame, uint64(len(states))), states...)
+}
+
+// cutLengthPrefixed splits off the first sort key or states from the contents of a frame.
+func cutLengthPrefixed(frame []byte) (text, rest []byte) {
+	size, n := uint64(frame[0]), 1
+	if size >= 0x80 {
+		size, n = binary.Uvarint(frame)
+	}
+	return frame[n:][:size], frame[n:][size:]
+}
+
+// runCursor iterates over the groups of a run.
+type runCursor struct {
+	sortedRun
+	offset          int64
+	frame, unread   []byte
+	sortKey, states []byte // of the current group
+}
+
+// next advances to the next group, and reports whether there is one.
+func (c *runCursor) next(maxFrameBytes int) (bool, error) {
+	if len(c.unread) == 0 {
+		if c.frames == 0 {
+			return false, nil
+		}
+		if err := c.readFrame(maxFrameBytes); err != nil {
+			return false, fmt.Errorf("read spilled groups: %w", err)
+		}
+	}
+	c.sortKey, c.unread = cutLengthPrefixed(c.unread)
+	c.states, c.unread = cutLengthPrefixed(c.unread)
+	return true, nil
+}
+
+func (c *runCursor) readFrame(maxFrameBytes int) error {
+	var header [frameHeaderBytes]byte
+	if err := c.read(header[:]); err != nil {
+		return err
+	}
+	size := int(binary.LittleEndian.Uint32(header[:]))
+	if size <= 0 || size > maxFrameBytes {
+		return errSpillCorrupt
+	}
+	c.frame = slices.Grow(c.frame[:0], size)[:size]
+	if err := c.read(c.frame); err != nil {
+		return err
+	}
+	if crc32.Checksum(c.frame, castagnoli) != binary.LittleEndian.Uint32(header[4:]) {
+		return errSpillCorrupt
+	}
+	c.unread, c.frames = c.frame, c.frames-1
+	return nil
+}
+
+func (c *runCursor) read(p []byte) error {
+	_, err := c.file.ReadAt(p, c.offset)
+	if c.offset += int64(len(p)); err == io.EOF {
+		return errSpillCorrupt
+	}
+	return err
+}
+
+// cursorHeap is a binary min-heap of cursors, ordered by their current sort key.
+type cursorHeap []*runCursor
+
+// advance moves the top cursor to its next group, or removes it at the end of its run, and restores the heap order.
+func (h *cursorHeap) advance(maxFrameBytes int) error {
+	more, err := (*h)[0].next(maxFrameBytes)
+	if err != nil {
+		return err
+	}
+	heap := *h
+	if !more {
+		heap[0], heap = heap[len(heap)-1], heap[:len(heap)-1]
+		*h = heap
+	}
+	for parent, child := 0, 1; child < len(heap); parent, child = child, 2*child+1 {
+		if child+1 < len(heap) && bytes.Compare(heap[child+1].sortKey, heap[child].sortKey) < 0 {
+			child++
+		}
+		if bytes.Compare(heap[parent].sortKey, heap[child].sortKey) <= 0 {
+			break
+		}
+		heap[parent], heap[child] = heap[child], heap[parent]
+	}
+	return nil
+}
+
+// hasDuplicateMin reports whether another cursor has the same sort key as the top one.
+func (h cursorHeap) hasDuplicateMin() bool {
+	return len(h) > 1 && bytes.Equal(h[1].sortKey, h[0].sortKey) || len(h) > 2 && bytes.Equal(h[2].sortKey, h[0].sortKey)
+}
+
+// mergeMin advances all cursors that are at sortKey, the smallest key, and returns their merged states. It builds the
+// result in buffer, which must be empty.
+func (h *cursorHeap) mergeMin(buffer, sortKey []byte, m *Merger, maxFrameBytes int) (_ []byte, err error) {
+	isItemEntry := isItem((*h)[0].states)
+	m.reset()
+	for len(*h) > 0 && bytes.Equal((*h)[0].sortKey, sortKey) {
+		switch states := (*h)[0].states; {
+		case !isItemEntry:
+			err = m.addHead(states)
+		case len(buffer) == 0:
+			buffer = append(buffer, states...)
+		default:
+			buffer, err = m.Merge(buffer[:0], buffer, states)
+		}
+		if err != nil {
+			return nil, errSpillCorrupt
+		}
+		if err := h.advance(maxFrameBytes); err != nil {
+			return nil, err
+		}
+	}
+	if !isItemEntry {
+		buffer = append(buffer, m.mergedHead()...)
+	}
+	return buffer, nil
+}
+
+// mergeRuns yields the groups of runs in key order, merging groups with equal keys.
+func (s *spillStore) mergeRuns(ctx context.Context, runs []sortedRun, yield yieldFunc) error {
+	// A sort key has at most seven bytes for each byte of its group key.
+	maxFrameBytes := (8 + len(s.columns)) * (maxValueBytes + 1)
+	for _, c := range s.columns {
+		if c.function.hasElements() {
+			maxFrameBytes = min(maxFrameBytes+5*maxArrayBytes, 1<<30) // The state of top has collation keys in addition to its values.
+		}
+	}
+	var heap cursorHeap
+	for _, r := range runs {
+		c := &runCursor{sortedRun: r}
+		if more, err := c.next(maxFrameBytes); err != nil {
+			return err
+		} else if more {
+			heap = append(heap, c)
+		}
+	}
+	slices.SortFunc(heap, func(a, b *runCursor) int { return bytes.Compare(a.sortKey, b.sortKey) })
+	merger := newMerger(s.columns)
+	var sortKey, states []byte
+	for i := 0; len(heap) > 0; i++ {
+		if i%cancelCheckInterval == 0 && ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if first := heap[0]; !heap.hasDuplicateMin() {
+			if err := yield(first.sortKey, first.states); err != nil {
+				return err
+			}
+			if err := heap.advance(maxFrameBytes); err != nil {
+				return err
+			}
+			continue
+		}
+		sortKey = append(sortKey[:0], heap[0].sortKey...)
+		var err error
+		if states, err = heap.mergeMin(states[:0], sortKey, merger, maxFrameBytes); err != nil {
+			return err
+		}
+		if err := yield(sortKey, states); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,127 @@
+package dedupe
+
+import (
+	"bytes"
+)
+
+const (
+	// minFilterWords and maxFilterWords bound the size of a filter to between 32 KiB and 16 MiB. With 20 million keys,
+	// the largest filter has a false positive rate of about 6%.
+	minFilterWords = 1 << 12
+	maxFilterWords = 1 << 21
+	// filterGrowthFactor is the ratio between successive filter sizes.
+	filterGrowthFactor = 8
+	// maxKeysPerWord is the load at which a filter is replaced.
+	maxKeysPerWord = 6
+	// keysPerBuildStep is how many stored keys one call of buildStep scans, which takes a few milliseconds. The call
+	// scans more in proportion to the keys added meanwhile, so that the build outpaces the input.
+	keysPerBuildStep = 1 << 15
+)
+
+// bloomFilter is a blocked Bloom filter. All bits of a key are in one word, so a key costs a single cache miss.
+type bloomFilter struct {
+	words []uint64 // the length is a power of two
+	keys  int64    // the number of added keys that set at least one new bit
+}
+
+func (f *bloomFilter) locate(hash uint64) (word *uint64, bits uint64) {
+	for shift := 0; shift < 30; shift += 6 {
+		bits |= 1 << (hash >> shift & 63)
+	}
+	return &f.words[hash>>32&uint64(len(f.words)-1)], bits
+}
+
+func (f *bloomFilter) add(hash uint64) {
+	if word, bits := f.locate(hash); *word&bits != bits {
+		*word |= bits
+		f.keys++
+	}
+}
+
+func (f *bloomFilter) capacity() int64 { return maxKeysPerWord * int64(len(f.words)) }
+
+// keyPrefilter lets the dedupe step recognize most new keys without reading the store. It is a Bloom filter over all
+// stored keys.
+//
+// The filter is not persisted. It is built by scanning the store in small steps between transactions, so that a node
+// that takes over the role can start working immediately. A full filter is rebuilt the same way, which also drops
+// expired keys from it.
+type keyPrefilter struct {
+	keysExpire bool // keys may be deleted from the store
+
+	active           *bloomFilter // contains all keys; nil until the first build completes
+	keysAtActivation int64        // active.keys when that filter was completed
+	building         *bloomFilter // contains the keys before resumeKey and those added during the build; nil if no build is running
+	resumeKey        []byte       // the store key at which the scan continues
+	added            int          // keys added since the last buildStep
+}
+
+func (p *keyPrefilter) mayContain(hash uint64) bool {
+	if p.active == nil {
+		return true
+	}
+	word, bits := p.active.locate(hash)
+	return *word&bits == bits
+}
+
+func (p *keyPrefilter) add(hash uint64) {
+	p.added++
+	if p.active != nil {
+		p.active.add(hash)
+	}
+	if p.building != nil {
+		p.building.add(hash)
+	}
+}
+
+// buildStep continues the current build, or starts a new one if that is due. All added keys must have been committed.
+func (p *keyPrefilter) buildStep(tx Tx) error {
+	remaining := keysPerBuildStep + 4*p.added
+	p.added = 0
+	if p.building == nil {
+		words := p.nextFilterWords()
+		if words == 0 {
+			return nil
+		}
+		p.startBuild(words)
+	}
+	err := tx.Scan(p.resumeKey, []byte{prefixSeen + 1}, func(key, _ []byte) bool {
+		p.building.add(hashKey(key[min(len(key), bucketPrefixBytes):]).hi)
+		remaining--
+		if remaining == 0 {
+			p.resumeKey = bytes.Clone(key)
+		}
+		return remaining > 0
+	})
+	switch words := len(p.building.words); {
+	case err != nil:
+		return err
+	case p.building.keys > p.building.capacity()/2 && words < maxFilterWords:
+		p.startBuild(words * filterGrowthFactor)
+	case remaining > 0:
+		p.active = p.building
+		p.keysAtActivation = p.building.keys
+		p.building = nil
+	}
+	return nil
+}
+
+// nextFilterWords returns the size of the filter that should be built, or 0 if no build is due.
+func (p *keyPrefilter) nextFilterWords() int {
+	switch f := p.active; {
+	case f == nil:
+		return minFilterWords
+	case f.keys < max(f.capacity(), 2*p.keysAtActivation):
+		return 0
+	case p.keysExpire:
+		return len(f.words)
+	case len(f.words) < maxFilterWords:
+		return len(f.words) * filterGrowthFactor
+	}
+	return 0
+}
+
+func (p *keyPrefilter) startBuild(words int) {
+	p.building = &bloomFilter{words: make([]uint64, words)}
+	p.resumeKey = []byte{prefixSeen}
+}

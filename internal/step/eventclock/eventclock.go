@@ -1,0 +1,133 @@
+// Package eventclock decides whether the timestamp of a line may advance event time: the watermark of a window, or the
+// clock by which the keys of a dedupe step expire. It does no I/O.
+//
+// A timestamp up to the present is always accepted. A future timestamp may come from a device with a wrong clock, and
+// accepting it would make the lines of all other devices late. It is therefore accepted only if most recent lines are
+// about as far in the future, which is what happens when this machine's own clock is slow.
+//
+// Times are microseconds since the Unix epoch.
+package eventclock
+
+import (
+	"encoding/binary"
+	"math"
+	"slices"
+	"time"
+)
+
+const (
+	// SampleSize is the number of recent lines that a SkewFilter considers.
+	SampleSize = 63
+	// requiredRatio is how many future lines it takes to outweigh one line that is not in the future. Rejecting a time
+	// costs nothing while correct lines keep arriving, whereas a watermark can never move back. With a simple majority,
+	// a wrong third of the lines would eventually win by chance.
+	requiredRatio = 3
+	// maxClockSkew is how much the clocks of healthy machines may differ, including rounding to seconds.
+	maxClockSkew = 2 * time.Second
+	// minValidYear is a year before this program was written. A wall clock that shows an earlier year was never set, or
+	// is simulated.
+	minValidYear = 2025
+)
+
+// FutureCutoff returns the latest time that does not count as being in the future. If the wall clock is not set, no
+// time is in the future.
+func FutureCutoff(now time.Time) int64 {
+	if now.UTC().Year() < minValidYear {
+		return math.MaxInt64
+	}
+	return now.Add(maxClockSkew).UnixMicro()
+}
+
+// SkewFilter accepts or rejects the timestamps of one sequence of lines. It tracks the lead of each recent line, that
+// is, how far its timestamp was in the future when it arrived. The zero value is ready to use.
+type SkewFilter struct {
+	lines        int64   // total number of lines seen
+	leads        []int64 // ring buffer of recent leads, 0 for lines not in the future; nil until the first future line
+	futureLines  int64   // number of non-zero leads
+	acceptedLead int64   // cached result of outlierThreshold; reset whenever the ring buffer wraps
+}
+
+// Accept records the timestamp of the next line, and reports whether it may advance event time. cutoff is the result of
+// FutureCutoff.
+func (f *SkewFilter) Accept(t, cutoff int64) bool {
+	if t <= cutoff && f.futureLines == 0 {
+		f.lines++
+		return true
+	}
+	return f.acceptSlow(t, cutoff)
+}
+
+// acceptSlow is the part of Accept that runs if this line or a recent one is in the future.
+func (f *SkewFilter) acceptSlow(t, cutoff int64) bool {
+	lead := t - min(t, cutoff)
+	f.push(lead)
+	samples := min(f.lines, SampleSize)
+	switch {
+	case lead == 0:
+		return true
+	case f.futureLines < requiredRatio*(samples-f.futureLines+1):
+		return false
+	case lead > f.acceptedLead:
+		f.acceptedLead = outlierThreshold(f.leads, samples)
+	}
+	return lead <= f.acceptedLead
+}
+
+// push adds a lead to the ring buffer, replacing the oldest.
+func (f *SkewFilter) push(lead int64) {
+	if f.leads == nil {
+		f.leads = make([]int64, SampleSize)
+	}
+	slot := f.lines % SampleSize
+	if slot == 0 {
+		f.acceptedLead = 0
+	}
+	f.futureLines += min(lead, 1) - min(f.leads[slot], 1)
+	f.leads[slot] = lead
+	f.lines++
+}
+
+// outlierThreshold returns the largest lead that is consistent with the recent ones.
+//
+// In a backlog whose timestamps rise evenly, the newest line is twice as far above the median as the lower quartile is
+// below it. The threshold allows twice that distance, plus an eighth of the median for jitter.
+func outlierThreshold(leads []int64, samples int64) int64 {
+	sorted := slices.Sorted(slices.Values(leads))[SampleSize-samples:]
+	quartile, median := sorted[samples/4], sorted[samples/2]
+	return median + 4*(median-quartile) + median/8
+}
+
+// Append appends the stored form of f, as varints: the number of lines, acceptedLead and, if any lead is non-zero, the
+// ring buffer.
+func (f *SkewFilter) Append(dst []byte) []byte {
+	dst = binary.AppendVarint(dst, f.lines)
+	dst = binary.AppendVarint(dst, f.acceptedLead)
+	if f.futureLines > 0 {
+		for _, lead := range f.leads {
+			dst = binary.AppendVarint(dst, lead)
+		}
+	}
+	return dst
+}
+
+// DecodeSkewFilter decodes the output of Append. Empty input yields the zero SkewFilter.
+func DecodeSkewFilter(stored []byte) (f SkewFilter, ok bool) {
+	var numbers []int64
+	for len(stored) > 0 {
+		n, size := binary.Varint(stored)
+		if size <= 0 || n < 0 || n > math.MaxInt64/2 {
+			return SkewFilter{}, false
+		}
+		numbers = append(numbers, n)
+		stored = stored[size:]
+	}
+	if len(numbers) != 2 && len(numbers) != 2+SampleSize {
+		return SkewFilter{}, len(numbers) == 0
+	}
+	f = SkewFilter{lines: numbers[0], acceptedLead: numbers[1]}
+	for _, lead := range numbers[2:] {
+		f.leads = append(f.leads, lead)
+		f.futureLines += min(lead, 1)
+	}
+	return f, true
+}

@@ -1,0 +1,261 @@
+package jq
+
+// This file compiles the jq builtins that generate, truncate and reduce sequences of outputs, such as range, limit
+// and reduce, and those that traverse nested values.
+//
+// The compile functions return nil for a form that they do not support, and the gojq interpreter then runs that
+// subexpression. At run time, an unusual case sets Machine.needsFallback, and gojq reruns the entire filter.
+
+import (
+	"bytes"
+	"math"
+	"slices"
+
+	"github.com/itchyny/gojq"
+)
+
+// matchPickers maps each search builtin to the function that computes its result from the positions of all matches.
+var matchPickers = map[string]func(*Machine, []Value) Value{"index": firstOutput, "rindex": lastOutput, "indices": newArray}
+
+// compileBuiltin compiles a call of a builtin. It passes those that it does not list on to compileTableBuiltin.
+// inputPath is the constant path of the input within the line, or nil if that is not known.
+func (c *compiler) compileBuiltin(f *gojq.Func, inputPath *pathNode) *expr {
+	name := nameAndArity(f)
+	withArgument := func(apply binaryFunc) *expr {
+		return c.binaryExpr(identityExpr(inputPath), c.compileQuery(f.Args[0], inputPath), apply)
+	}
+	if apply := keyedArrayBuiltins[name]; apply != nil {
+		if len(f.Args) == 0 {
+			return keyedArrayExpr(identityExpr(nil), apply)
+		}
+		return keyedArrayExpr(c.compileQuery(f.Args[0], nil), apply)
+	}
+	switch name {
+	case "flatten/0":
+		return c.binaryExpr(identityExpr(inputPath), numberLiteral("999999999"), flatten)
+	case "flatten/1":
+		return withArgument(flatten)
+	case "index/1", "rindex/1", "indices/1":
+		return withArgument(indexBuiltin(oneArgBuiltins[f.Name], matchPickers[f.Name]))
+	case "contains/1":
+		return withArgument(containsBuiltin)
+	case "getpath/1":
+		return withArgument(getPath)
+	case "setpath/2":
+		operands := []*expr{c.compileQuery(f.Args[1], inputPath), c.compileQuery(f.Args[0], inputPath)}
+		return c.cartesianProduct(operands, func(m *Machine, in Value, v []Value) Value { return m.setPath(in, v[1], 1, v[0]) })
+	case "pick/1":
+		return c.compilePick(f.Args[0], inputPath)
+	case "range/3":
+		return c.compileRange(f.Args, inputPath)
+	case "limit/2":
+		return c.compileLimit(f.Args[0], f.Args[1], inputPath)
+	case "first/1":
+		if e := c.compileBounded(f.Args[0], inputPath); e != nil {
+			return firstExpr(e)
+		}
+		return nil
+	case "last/1":
+		return collectOutputs(c.compileQuery(f.Args[0], inputPath), lastOutput)
+	case "recurse/0":
+		return &expr{evalMany: pushDescendants}
+	case "paths/1":
+		return pathsExpr(c.compileQuery(f.Args[0], nil))
+	case "walk/1":
+		return walkExpr(c.compileBounded(f.Args[0], nil))
+	}
+	return c.compileTableBuiltin(f, inputPath)
+}
+
+// compileBounded compiles an expression of which only the first outputs are needed. Compiled code evaluates
+// eagerly, so compileBounded returns nil if the expression may have an unbounded number of outputs.
+func (c *compiler) compileBounded(q *gojq.Query, inputPath *pathNode) *expr {
+	before := c.numUnbounded
+	if e := c.compileQuery(q, inputPath); c.numUnbounded == before || e.evalOne != nil {
+		return e
+	}
+	return nil
+}
+
+// firstExpr implements first(e).
+func firstExpr(e *expr) *expr {
+	if e.evalOne != nil {
+		return e
+	}
+	return collectOutputs(&expr{evalMany: func(m *Machine, in Value) { e.pushFirstN(m, in, 1) }}, firstOutput)
+}
+
+// firstOutput returns outputs[0], or the absent (zero) Value, which means "no output".
+func firstOutput(_ *Machine, outputs []Value) Value {
+	if len(outputs) == 0 {
+		return Value{}
+	}
+	return outputs[0]
+}
+
+func lastOutput(m *Machine, outputs []Value) Value {
+	return firstOutput(m, outputs[max(len(outputs)-1, 0):])
+}
+
+func (c *compiler) compileLimit(count, source *gojq.Query, inputPath *pathNode) *expr {
+	e := c.compileBounded(source, inputPath)
+	if e == nil {
+		return nil
+	}
+	return forEachOutput(c.compileQuery(count, inputPath), func(m *Machine, in, v Value) {
+		if n, ok := parseCount(v); !ok {
+			m.needsFallback = true
+		} else if n > 0 {
+			e.pushFirstN(m, in, n)
+		}
+	})
+}
+
+// compileRange compiles range(from; to; step).
+func (c *compiler) compileRange(args []*gojq.Query, inputPath *pathNode) *expr {
+	c.numUnbounded++
+	first := c.program.numSlots
+	c.program.numSlots += len(args)
+	e := &expr{evalMany: func(m *Machine, _ Value) {
+		bounds := m.slots[first : first+3]
+		if slices.ContainsFunc(bounds, func(v Value) bool { return v.Kind() != Number || !parseNumber(v.text).fitsFloatExactly() }) {
+			m.needsFallback = true
+			return
+		}
+		v, to, step := bounds[0], parseNumber(bounds[1].text).f, parseNumber(bounds[2].text).f
+		m.needsFallback = m.needsFallback || step == 0 || (to-parseNumber(v.text).f)/step > maxStackValues
+		for m.canContinue() && (to-parseNumber(v.text).f)*math.Copysign(1, step) > 0 {
+			m.push(v)
+			v = m.applyArithmetic(gojq.OpAdd, v, bounds[2])
+		}
+	}}
+	for i, arg := range slices.Backward(args) {
+		e = bindSlot(c.compileQuery(arg, inputPath), first+i, e)
+	}
+	return e
+}
+
+func getPath(m *Machine, v, path Value) Value {
+	if path.Kind() != Array {
+		return m.fallBack()
+	}
+	for step, i := path.nextElement(1); !step.isAbsent() && m.canContinue(); step, i = path.nextElement(i) {
+		v = indexValue(m, v, step)
+	}
+	return v
+}
+
+// forEachChild calls visit for each member of an object or each item of an array. For an item, name is absent.
+func (m *Machine) forEachChild(v Value, visit func(name, child Value)) {
+	switch v.Kind() {
+	case Array:
+		m.chargeScan(v)
+		for item, i := v.nextElement(1); !item.isAbsent() && m.canContinue(); item, i = v.nextElement(i) {
+			visit(Value{}, item)
+		}
+	case Object:
+		m.chargeScan(v)
+		base := m.pushMembers(v)
+		for i := base; i < len(m.members) && m.canContinue(); i++ {
+			visit(m.members[i].name, m.members[i].value)
+		}
+		m.members = m.members[:base]
+	}
+}
+
+// pushDescendants implements "..": it outputs v and everything nested in it, parents first.
+func pushDescendants(m *Machine, v Value) {
+	m.push(v)
+	m.forEachChild(v, func(_, child Value) { pushDescendants(m, child) })
+}
+
+// pathsExpr implements paths(condition). It returns nil if condition may have several outputs.
+func pathsExpr(condition *expr) *expr {
+	if condition.evalOne == nil {
+		return nil
+	}
+	var descend func(m *Machine, v, path Value)
+	descend = func(m *Machine, v, path Value) {
+		var n int64
+		m.forEachChild(v, func(name, child Value) {
+			if name.isAbsent() {
+				name = m.newInteger(n, 0)
+				n++
+			}
+			childPath := addValues(m, path, newArray(m, []Value{name}))
+			if condition.evalOne(m, child).Truthy() {
+				m.push(childPath)
+			}
+			descend(m, child, childPath)
+		})
+	}
+	root := Value{text: []byte("[]")}
+	return &expr{evalMany: func(m *Machine, in Value) { descend(m, in, root) }}
+}
+
+// walkExpr implements walk(f), which applies f to every nested value, children first. It returns nil if f is nil.
+func walkExpr(f *expr) *expr {
+	if f == nil {
+		return nil
+	}
+	apply := atMostOneOutput(f)
+	var visit editFunc
+	visit = func(m *Machine, v Value) (Value, bool) {
+		if v.Kind() >= Array {
+			v, _ = m.editChildren(v, visit)
+		}
+		if m.needsFallback {
+			return Value{}, true
+		}
+		return apply(m, v), true
+	}
+	return &expr{evalOne: func(m *Machine, in Value) Value {
+		out, _ := visit(m, in)
+		return out
+	}}
+}
+
+// atMostOneOutput adapts an expression that rarely has several outputs. If it does have several, gojq reruns the
+// filter.
+func atMostOneOutput(e *expr) unaryFunc {
+	if e.evalOne != nil {
+		return e.evalOne
+	}
+	return collectOutputs(e, func(m *Machine, outputs []Value) Value {
+		if len(outputs) > 1 {
+			return m.fallBack()
+		}
+		return firstOutput(m, outputs)
+	}).evalOne
+}
+
+// compileFold compiles foreach, or reduce if f.Extract is nil. The last output of the update becomes the next
+// state.
+func (c *compiler) compileFold(f gojq.Foreach, inputPath *pathNode) *expr {
+	stateSlot := c.newSlot()
+	current := slotExpr(stateSlot, nil)
+	start := c.compileQuery(f.Start, inputPath)
+	loop := c.compileDestructuring(c.compileQuery(f.Query, inputPath), f.Patterns, func() *expr {
+		extract := constantExpr(Value{})
+		if f.Extract != nil {
+			extract = pipeExpr(current, c.compileQuery(f.Extract, nil))
+		}
+		return bindSlot(pipeExpr(pipeExpr(current, c.compileQuery(f.Update, nil)), &expr{evalOne: checkStateDepth}), stateSlot, extract)
+	})
+	if loop == nil {
+		return nil
+	}
+	if f.Extract == nil {
+		loop = collectOutputs(loop, func(m *Machine, _ []Value) Value { return m.slots[stateSlot] })
+	}
+	return bindSlot(start, stateSlot, loop)
+}
+
+// checkStateDepth returns the state v of a loop. If v may be nested too deeply, it falls back to gojq, which
+// reports the error.
+func checkStateDepth(m *Machine, v Value) Value {
+	if len(v.text) > 2*maxNestingDepth && bytes.Count(v.text, []byte("["))+bytes.Count(v.text, []byte("{")) > maxNestingDepth {
+		return m.fallBack()
+	}
+	return v
+}

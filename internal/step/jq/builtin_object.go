@@ -1,0 +1,303 @@
+package jq
+
+import (
+	"bytes"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+
+	"github.com/itchyny/gojq"
+)
+
+// maxObjectMembers is the size of the largest object that is split into members. Detecting duplicate names is
+// quadratic in the worst case.
+const maxObjectMembers = 2048
+
+// A member is a name and a value of a JSON object that is being changed.
+//
+// Compiled jq filters hold objects as text. To change one, they split it onto the stack Machine.members
+// (pushMembers), edit it there (setMember), and print it to the Machine's scratch buffer (popObject). On an error
+// or an unusual case they set Machine.needsFallback, and the gojq interpreter reruns the filter.
+//
+// The name is in normal form, as jq -c prints it, so equal names have equal bytes.
+type member struct{ name, value Value }
+
+func newArray(m *Machine, items []Value) Value {
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, '[')
+	for _, item := range items {
+		m.writeValue(item)
+		m.scratch = append(m.scratch, ',')
+	}
+	m.scratch = closeContainer(m.scratch, ']')
+	return m.finishValue(start, flagMaybeFloat)
+}
+
+// compileObject compiles the object constructor {...}, or returns nil if its form is not supported. If all names
+// are constant and distinct, they are encoded in advance.
+func (c *compiler) compileObject(o *gojq.Object, inputPath *pathNode) *expr {
+	var operands, values []*expr
+	var keyPrefixes [][]byte // `"name":` for each distinct constant name
+	for _, kv := range o.KeyVals {
+		var name, value *expr
+		key, isConstant := constantKey(kv)
+		switch {
+		case isConstant:
+			name = stringLiteral(key)
+			prefix := append(appendQuoted(nil, key), ':')
+			if !slices.ContainsFunc(keyPrefixes, func(l []byte) bool { return bytes.Equal(l, prefix) }) {
+				keyPrefixes = append(keyPrefixes, prefix)
+			}
+		case kv.Val == nil:
+			return nil
+		case kv.KeyString != nil:
+			name = c.compileQuery(stringQuery(kv.KeyString), inputPath)
+		case kv.KeyQuery != nil:
+			name = c.compileQuery(kv.KeyQuery, inputPath)
+		default:
+			name = c.compileVariable(kv.Key)
+		}
+		switch {
+		case kv.Val != nil:
+			value = c.compileQuery(kv.Val, inputPath)
+		case kv.Key == "$"+key:
+			value = c.compileVariable(kv.Key)
+		default:
+			value = c.compileMember(key, inputPath, false)
+		}
+		operands, values = append(operands, name, value), append(values, value)
+	}
+	if len(keyPrefixes) < len(values) {
+		return c.cartesianProduct(operands, objectFromOperands)
+	}
+	return c.cartesianProduct(values, func(m *Machine, _ Value, values []Value) Value {
+		start := len(m.scratch)
+		b := append(m.scratch, '{')
+		for i, prefix := range keyPrefixes {
+			if b = append(values[i].appendNormal(append(b, prefix...)), ','); len(b) > m.maxScratchLen {
+				break
+			}
+		}
+		m.scratch = closeContainer(b, '}')
+		return m.finishValue(start, flagMaybeFloat|flagUniqueKeys)
+	})
+}
+
+// constantKey returns the name a in {a}, {"a"}, {$a}, {a: ...} and {"a": ...}. It returns false for a computed
+// name.
+func constantKey(kv *gojq.ObjectKeyVal) (string, bool) {
+	switch {
+	case kv.KeyString != nil:
+		return kv.KeyString.Str, kv.KeyString.Queries == nil
+	case kv.Key == "":
+		return "", false
+	case kv.Key[0] == '$':
+		return kv.Key[1:], kv.Val == nil
+	}
+	return kv.Key, true
+}
+
+// objectFromOperands builds an object from alternating names and values.
+func objectFromOperands(m *Machine, _ Value, operands []Value) Value {
+	base := len(m.members)
+	for i := 0; i < len(operands); i += 2 {
+		if operands[i].Kind() != String {
+			m.needsFallback = true
+			break
+		}
+		m.setMember(base, m.normalizeString(operands[i]), operands[i+1])
+	}
+	return m.popObject(base)
+}
+
+// normalizeString returns a JSON string in normal form, without unnecessary escapes.
+func (m *Machine) normalizeString(name Value) Value {
+	if name.flags&flagExtraEscapes == 0 || bytes.IndexByte(name.text, '\\') < 0 {
+		return Value{text: name.text}
+	}
+	start := len(m.scratch)
+	m.writeValue(name)
+	return m.finishValue(start, 0)
+}
+
+// findMember returns the index of name in m.members, searching from base, or -1.
+func (m *Machine) findMember(base int, name Value) int {
+	for i := base; i < len(m.members); i++ {
+		if bytes.Equal(m.members[i].name.text, name.text) {
+			return i
+		}
+	}
+	return -1
+}
+
+// setMember sets a member of the object that starts at m.members[base]. A new member is added at the end.
+func (m *Machine) setMember(base int, name, value Value) {
+	if i := m.findMember(base, name); i >= 0 {
+		m.members[i].value = value
+	} else {
+		m.members = append(m.members, member{name, value})
+	}
+}
+
+// pushMembers appends the members of all objects to m.members, and returns the index of the first. A duplicate name
+// keeps the position of its first occurrence and the value of its last.
+func (m *Machine) pushMembers(objects ...Value) (base int) {
+	base = len(m.members)
+	var seen [64]uint64 // a Bloom filter that avoids the search for most names
+	for _, object := range objects {
+		b := object.text
+		for i := skipSeparator(b, 1); b[i] == '"' && !m.needsFallback; i = skipSeparator(b, i) {
+			end := skipString(b, i)
+			name, start := object.subValue(i, end), skipSeparator(b, end)
+			i = skipValue(b, start)
+			value := object.subValue(start, i)
+			if name.flags&flagExtraEscapes != 0 {
+				name = m.normalizeString(name)
+			}
+			var hash uint
+			for _, c := range name.text {
+				hash = hash*31 + uint(c)
+			}
+			if bucket, bit := &seen[hash/64%64], uint64(1)<<(hash%64); *bucket&bit == 0 {
+				*bucket |= bit
+				m.members = append(m.members, member{name, value})
+			} else {
+				m.setMember(base, name, value)
+			}
+			m.needsFallback = m.needsFallback || len(m.members)-base > maxObjectMembers
+		}
+	}
+	return base
+}
+
+// listMembers returns the members of an object. The slice is valid until the next use of m.members.
+func (m *Machine) listMembers(object Value) []member {
+	base := m.pushMembers(object)
+	members := m.members[base:]
+	if m.members = m.members[:base]; m.needsFallback {
+		return nil
+	}
+	return members
+}
+
+// sortedMembers is like listMembers, but sorts by name.
+func (m *Machine) sortedMembers(object Value) []member {
+	members := m.listMembers(object)
+	slices.SortFunc(members, func(a, b member) int { return m.compare(a.name, b.name) })
+	return members
+}
+
+// popObject removes m.members[base:] and returns an object with those members.
+func (m *Machine) popObject(base int) Value {
+	members := m.members[base:]
+	if m.members = m.members[:base]; m.needsFallback {
+		return Value{}
+	}
+	start := len(m.scratch)
+	b := append(m.scratch, '{')
+	for i := 0; i < len(members) && len(b) <= m.maxScratchLen; i++ {
+		b = append(members[i].value.appendNormal(append(append(b, members[i].name.text...), ':')), ',')
+	}
+	m.scratch = closeContainer(b, '}')
+	return m.finishValue(start, flagMaybeFloat|flagUniqueKeys)
+}
+
+func toEntries(m *Machine, v Value) Value {
+	if v.Kind() == Array {
+		return arrayToEntries(m, v)
+	}
+	if v.Kind() != Object {
+		return m.fallBack()
+	}
+	members, start := m.listMembers(v), len(m.scratch)
+	b := append(m.scratch, '[')
+	for _, member := range members {
+		b = append(append(append(b, `{"key":`...), member.name.text...), `,"value":`...)
+		b = append(member.value.appendNormal(b), "},"...)
+	}
+	m.scratch = closeContainer(b, ']')
+	return m.finishValue(start, v.flags&flagMaybeFloat)
+}
+
+// arrayToEntries implements to_entries for an array.
+func arrayToEntries(m *Machine, v Value) Value {
+	start := len(m.scratch)
+	b := append(m.scratch, '[')
+	var index int64
+	for item, i := v.nextElement(1); !item.isAbsent() && len(b) <= m.maxScratchLen; item, i = v.nextElement(i) {
+		b = append(strconv.AppendInt(append(b, `{"key":`...), index, 10), `,"value":`...)
+		b = append(item.appendNormal(b), "},"...)
+		index++
+	}
+	m.scratch = closeContainer(b, ']')
+	return m.finishValue(start, v.flags&flagMaybeFloat)
+}
+
+// fromEntries implements from_entries for entries that have a string "key" and a "value". It leaves other forms to
+// gojq.
+func fromEntries(m *Machine, entries []Value) Value {
+	base := len(m.members)
+	for _, entry := range entries {
+		var key, value Value
+		if entry.Kind() == Object {
+			key, value = m.lookupMember(entry, []byte("key")), m.lookupMember(entry, []byte("value"))
+		}
+		if key.Kind() != String || value.isAbsent() || len(entries) > maxObjectMembers {
+			m.needsFallback = true
+			break
+		}
+		m.setMember(base, m.normalizeString(key), value)
+	}
+	return m.popObject(base)
+}
+
+// AppendMerged appends the loaded line with the members of object added, as the filter ". + object" would. object
+// must be a valid, compact JSON object.
+func (m *Machine) AppendMerged(dst, object []byte) ([]byte, error) {
+	if kind := m.document.Kind(); kind != Object {
+		return dst, fmt.Errorf("the line is a JSON %s, not an object", kind)
+	}
+	m.needsFallback = false
+	m.maxScratchLen = math.MaxInt // No limit is needed: the result is no longer than the two inputs.
+	merged := m.popObject(m.pushMembers(m.document, Value{object, flagExtraEscapes}))
+	if m.needsFallback {
+		return dst, fmt.Errorf("the result has more than %d members", maxObjectMembers)
+	}
+	return append(dst, merged.text...), nil
+}
+
+// addValues implements l + r for all types.
+func addValues(m *Machine, l, r Value) Value {
+	kind := l.Kind()
+	switch {
+	case kind == Null:
+		return m.canonicalNumber(r)
+	case r.Kind() == Null:
+		return m.canonicalNumber(l)
+	case kind != r.Kind() || kind <= Number:
+		return m.applyArithmetic(gojq.OpAdd, l, r)
+	case kind != String && r.isEmpty():
+		return l
+	case kind != String && l.isEmpty():
+		return r
+	case kind == Object:
+		return m.popObject(m.pushMembers(l, r))
+	}
+	start := len(m.scratch)
+	m.scratch = append(m.scratch, l.text[0])
+	if m.writeInner(l); kind == Array {
+		m.scratch = append(m.scratch, ',')
+	}
+	m.writeInner(r)
+	m.scratch = append(m.scratch, l.text[len(l.text)-1])
+	return m.finishValue(start, flagMaybeFloat)
+}
+
+// writeInner writes a string or an array to scratch in normal form, without its quotes or brackets.
+func (m *Machine) writeInner(v Value) {
+	start := len(m.scratch)
+	if m.writeValue(v); len(m.scratch) <= m.maxScratchLen {
+		m.scratch = append(m.scratch[:start], m.scratch[start+1:len(m.scratch)-1]...)
+	}
+}

@@ -1,0 +1,268 @@
+package jq
+
+// This file compiles jq variables and function definitions. A variable is assigned a slot, which is an index into
+// Machine.slots. A call is inlined: the function's body is compiled at each call site. What cannot be compiled this
+// way, such as a recursive function, runs in the gojq interpreter; the compile methods return nil for it.
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/itchyny/gojq"
+)
+
+// maxInlinedBytes limits the total text of the function bodies that are inlined for one filter. That total can
+// double with each definition.
+const maxInlinedBytes = 2 * maxFilterBytes
+
+// A scope is an entry in an immutable linked list of visible names, innermost first. Each entry declares one
+// variable or one function.
+type scope struct {
+	name  string // the name and arity, such as f/1 or $x/0
+	outer *scope
+
+	// These fields are set for a variable.
+	slot      int
+	valuePath *pathNode // the constant path of its value in the input line, or nil
+
+	// These fields are set for a function.
+	def           *gojq.FuncDef
+	definingScope *scope // the names that are visible in its body
+	isParameter   bool   // the function is a filter parameter, and its body is the caller's argument
+}
+
+// lookup returns the innermost entry with the given name and arity, or nil.
+func (s *scope) lookup(name string) *scope {
+	for s != nil && s.name != name {
+		s = s.outer
+	}
+	return s
+}
+
+func (s *scope) withFunction(def *gojq.FuncDef) *scope {
+	return &scope{name: fmt.Sprint(def.Name, "/", len(def.Args)), outer: s, def: def, definingScope: s}
+}
+
+// inlinedBuiltins returns a scope with the builtins that are defined in jq, and are inlined like user functions. In
+// these definitions, _each_ stands for .[].
+var inlinedBuiltins = sync.OnceValue(func() (s *scope) {
+	q, err := gojq.Parse(`
+		def range(to): range(0; to; 1);
+		def range(from; to): range(from; to; 1);
+		def any(g; f): first(g | select(f) | true) // false;
+		def all(g; f): any(g; f | not) | not;
+		def any(f): any(_each_; f);
+		def all(f): all(_each_; f);
+		def IN(s): any(s == .; .);
+		def IN(s; t): any(s == t; .);
+		def isempty(g): any(g; true) | not;
+		def in(all): . as $key | all | has($key);
+		def inside(all): . as $part | all | contains($part);
+		def add(f): [f] | add;
+		def nth($n): .[$n];
+		def iterables: select(. >= []);
+		def paths: paths(true);
+		def map_values(f): _each_ |= f;
+		def INDEX(g; f): reduce g as $row ({}; .[$row | f | tostring] = $row);
+		def INDEX(f): INDEX(_each_; f);
+		.`)
+	if err != nil {
+		panic(err)
+	}
+	for _, def := range q.FuncDefs {
+		s = s.withFunction(def)
+	}
+	return s
+})
+
+// builtinNames returns the name and arity of each builtin that does not start with an underscore.
+var builtinNames = sync.OnceValue(func() map[string]bool {
+	names := map[string]bool{"keys_unsorted/0": true, "input_filename/0": true}
+	list, _ := callQuery("builtins").Run(nil).Next()
+	for _, name := range list.([]any) {
+		names[name.(string)] = true
+	}
+	return names
+})
+
+func isBuiltin(name string) bool { return strings.HasPrefix(name, "_") || builtinNames()[name] }
+
+// compileInScope calls compile with s as the current scope.
+func (c *compiler) compileInScope(s *scope, compile func() *expr) *expr {
+	outer := c.scope
+	c.scope = s
+	e := compile()
+	c.scope = outer
+	return e
+}
+
+// compileDefinitions compiles a query that starts with function definitions. It returns nil if a function or a
+// parameter shadows a builtin, so the rest of the compiler can rely on the names of builtins.
+func (c *compiler) compileDefinitions(q *gojq.Query, inputPath *pathNode) *expr {
+	s := c.scope
+	for _, def := range q.FuncDefs {
+		s = s.withFunction(def)
+		if isBuiltin(s.name) || slices.ContainsFunc(def.Args, func(arg string) bool { return isBuiltin(arg + "/0") }) {
+			return nil
+		}
+	}
+	rest := *q
+	rest.FuncDefs = nil
+	return c.compileInScope(s, func() *expr { return c.compileQuery(&rest, inputPath) })
+}
+
+// compileCall compiles a call of a user function or a builtin.
+func (c *compiler) compileCall(f *gojq.Func, inputPath *pathNode) *expr {
+	if s := c.scope.lookup(nameAndArity(f)); s != nil && s.def != nil {
+		return c.inlineCall(s, f.Args, inputPath)
+	}
+	if s := inlinedBuiltins().lookup(nameAndArity(f)); s != nil {
+		return c.inlineCall(s, f.Args, inputPath)
+	}
+	return c.compileBuiltin(f, inputPath)
+}
+
+// inlineCall compiles the body of f with its parameters bound to args. It returns nil if f is recursive, if the
+// inlining budget is exhausted, or if gojq must run the call as a whole.
+func (c *compiler) inlineCall(f *scope, args []*gojq.Query, inputPath *pathNode) *expr {
+	if c.inlinedBytes > maxInlinedBytes {
+		return nil
+	}
+	c.inlinedBytes += len(f.def.Body.String())
+	if recursive := !f.isParameter && addReferences(map[string]bool{}, f.def.Body)[f.name]; recursive {
+		return nil
+	}
+	s := f.definingScope
+	var bindings []slotBinding
+	for i, name := range f.def.Args {
+		if name[0] == '$' {
+			value := slotBinding{c.compileQuery(args[i], inputPath), c.newSlot()}
+			bindings = append(bindings, value)
+			s = value.declare(name, s)
+		} else {
+			s = &scope{name: name + "/0", outer: s, def: &gojq.FuncDef{Body: args[i]}, definingScope: c.scope, isParameter: true}
+		}
+	}
+	savedFlag := c.needsEnclosingInGojq
+	c.needsEnclosingInGojq = false
+	body := c.compileInScope(s, func() *expr { return c.compileQuery(f.def.Body, inputPath) })
+	needsGojq := c.needsEnclosingInGojq
+	c.needsEnclosingInGojq = savedFlag
+	if needsGojq {
+		return nil
+	}
+	return bindAll(bindings, body)
+}
+
+// addReferences adds the name and arity of every function and variable that q refers to, and returns used.
+func addReferences(used map[string]bool, q *gojq.Query) map[string]bool {
+	walkSyntax(q, func(node any) {
+		if f := referencedName(node); f != nil {
+			used[nameAndArity(f)] = true
+		}
+	})
+	return used
+}
+
+// selfContained wraps q in the variables and definitions that it needs, so that gojq can run it on its own. It
+// returns nil if q needs a filter parameter, which cannot be passed to gojq.
+func (s *scope) selfContained(q *gojq.Query) *gojq.Query {
+	for used := addReferences(map[string]bool{}, q); s != nil; s = s.outer {
+		switch {
+		case !used[s.name]:
+		case s.isParameter:
+			return nil
+		case s.def != nil:
+			addReferences(used, s.def.Body)
+			q = parenQuery(q)
+			q.FuncDefs = []*gojq.FuncDef{s.def}
+		default:
+			slot := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: strconv.Itoa(s.slot)}}
+			q = binaryQuery(internalCall("_slot", slot), gojq.OpPipe, parenQuery(q))
+			q.Patterns = []*gojq.Pattern{{Name: strings.TrimSuffix(s.name, "/0")}}
+		}
+		delete(used, s.name)
+	}
+	return q
+}
+
+// decodeSlot implements the gojq function _slot, which decodes a variable of compiled code. Once too much has been
+// decoded in one Run, it requests that gojq rerun the entire filter.
+func decodeSlot(m *Machine, _ any, args []any) any {
+	v := m.slots[args[0].(int)]
+	m.variableBudget -= len(v.text)
+	m.needsFallback = m.needsFallback || m.variableBudget < 0
+	return m.codec.fromJSON(string(v.text))
+}
+
+func (c *compiler) newSlot() int {
+	c.program.numSlots++
+	return c.program.numSlots - 1
+}
+
+// slotExpr returns an expression that outputs the value in a slot.
+func slotExpr(slot int, valuePath *pathNode) *expr {
+	return &expr{outputPath: valuePath, evalOne: func(m *Machine, _ Value) Value { return m.slots[slot] }}
+}
+
+func (c *compiler) compileVariable(name string) *expr {
+	if s := c.scope.lookup(name + "/0"); s != nil {
+		return slotExpr(s.slot, s.valuePath)
+	}
+	return nil
+}
+
+// A slotBinding stores each output of source in a slot.
+type slotBinding struct {
+	source *expr
+	slot   int
+}
+
+// declare returns outer extended by a variable that refers to b's slot.
+func (b slotBinding) declare(name string, outer *scope) *scope {
+	return &scope{name: name + "/0", outer: outer, slot: b.slot, valuePath: b.source.outputPath}
+}
+
+// bindAll wraps body in the bindings, with the first one outermost.
+func bindAll(bindings []slotBinding, body *expr) *expr {
+	for _, b := range slices.Backward(bindings) {
+		body = bindSlot(b.source, b.slot, body)
+	}
+	return body
+}
+
+// compileDestructuring compiles "source as pattern | body". It does not support the ?// operator or computed names.
+func (c *compiler) compileDestructuring(source *expr, patterns []*gojq.Pattern, body func() *expr) *expr {
+	var bindings []slotBinding
+	s, supported := c.scope, len(patterns) == 1
+	var match func(source *expr, p *gojq.Pattern)
+	match = func(source *expr, p *gojq.Pattern) {
+		b := slotBinding{source, c.newSlot()}
+		bindings = append(bindings, b)
+		subject := slotExpr(b.slot, source.outputPath)
+		if p.Name != "" {
+			s = b.declare(p.Name, s)
+		}
+		for i, item := range p.Array {
+			match(c.binaryExpr(subject, numberLiteral(strconv.Itoa(i)), indexValue), item)
+		}
+		for _, kv := range p.Object {
+			name, isConstant := constantKey(&gojq.ObjectKeyVal{Key: kv.Key, KeyString: kv.KeyString})
+			supported = supported && isConstant
+			value := pipeExpr(subject, c.compileMember(name, subject.outputPath, false))
+			if strings.HasPrefix(kv.Key, "$") {
+				match(value, &gojq.Pattern{Name: kv.Key})
+			}
+			if kv.Val != nil {
+				match(value, kv.Val)
+			}
+		}
+	}
+	if match(source, patterns[0]); !supported {
+		return nil
+	}
+	return bindAll(bindings, c.compileInScope(s, body))
+}

@@ -1,0 +1,226 @@
+package jq
+
+// This file determines which top-level fields of a line a jq filter depends on, so that the others need not be
+// read, decoded or sent. The analysis is conservative: any construct that it does not recognize counts as reading
+// the entire line.
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+
+	"github.com/itchyny/gojq"
+)
+
+// Reads describes which fields filters need from a line that is a JSON object.
+type Reads struct {
+	// Known reports that the outputs and errors depend only on Fields. If it is false, ignore the other fields of
+	// Reads.
+	Known  bool
+	Fields []string
+	// Passes reports that the line is passed through: the output is the line itself, at most once, as with select.
+	Passes bool
+	// Merges reports that objects within Fields may be merged. The order of the result's members then depends on the
+	// entire line.
+	Merges bool
+}
+
+// analyzableBuiltins lists the builtins that read only their input and arguments, and that build no objects.
+// Building an object is a hidden dependency: unless it is a literal, gojqCodec.memberOrder orders its members by
+// the names in the entire line.
+const analyzableBuiltins = `select empty error not length utf8bytelength type tostring tonumber tojson values nulls numbers strings
+	ascii_downcase ascii_upcase startswith endswith ltrimstr rtrimstr trim ltrim rtrim contains inside index rindex split splits join
+	test sub gsub scan explode implode floor ceil round sqrt pow log log2 log10 exp fabs abs has keys IN any all map first last limit
+	range min max min_by max_by sort sort_by unique unique_by group_by reverse flatten
+	fromdate todate fromdateiso8601 todateiso8601 strftime strptime mktime gmtime now _each_ _each_or_none_`
+
+// Reads returns which fields the filters of p need from a line.
+func (p *Program) Reads() Reads {
+	r := readAnalyzer{Reads{Known: true}}
+	for _, f := range p.filters {
+		q, err := gojq.Parse(f.text) // Parse again, because Compile has rewritten its own tree.
+		if err != nil {
+			return Reads{}
+		}
+		r.checkConstructs(q)
+		if r.visitQuery(q) {
+			r.Passes = true
+			r.require(f.compiled != nil && f.compiled.evalOne != nil)
+		}
+	}
+	return r.Reads
+}
+
+// A readAnalyzer tracks where the input line flows within a filter. Each visit method takes an expression whose
+// input is the line. Those with a result report whether the output is also the line.
+type readAnalyzer struct{ Reads }
+
+// require marks the result as unknown unless cond is true.
+func (r *readAnalyzer) require(cond bool) { r.Known = r.Known && cond }
+
+// checkConstructs marks the result as unknown if any construct in q, at any depth, may depend on the entire line.
+func (r *readAnalyzer) checkConstructs(q *gojq.Query) {
+	builtins := strings.Fields(analyzableBuiltins)
+	literals := 0
+	walkSyntax(q, func(node any) {
+		switch node := node.(type) {
+		case *gojq.FuncDef, *gojq.PatternObject:
+			r.require(false)
+		case *gojq.Func:
+			r.require(isVariable(node.Name) || slices.Contains(builtins, node.Name))
+		case *gojq.Object:
+			literals++
+			var names []string
+			for _, kv := range node.KeyVals {
+				name, isConstant := constantKey(kv)
+				r.require(isConstant && kv.Key != metaFuncName && !slices.Contains(names, name))
+				names = append(names, name)
+			}
+		case *gojq.Query:
+			r.checkOperator(node)
+		}
+	})
+	r.require(!r.Merges || literals <= 1)
+}
+
+func isVariable(name string) bool { return strings.HasPrefix(name, "$") && name != metaFuncName }
+
+// checkOperator records whether an operator may merge objects, and rejects assignments.
+func (r *readAnalyzer) checkOperator(q *gojq.Query) {
+	scalar := func(q *gojq.Query) bool {
+		return bareTerm(q, gojq.TermTypeNumber) != nil || bareTerm(q, gojq.TermTypeString) != nil
+	}
+	switch q.Op {
+	case gojq.OpAdd, gojq.OpMul:
+		r.Merges = r.Merges || !scalar(q.Left) && !scalar(q.Right)
+	case gojq.OpPipe, gojq.OpComma, gojq.OpSub, gojq.OpDiv, gojq.OpMod, gojq.OpAnd, gojq.OpOr, gojq.OpAlt,
+		gojq.OpEq, gojq.OpNe, gojq.OpGt, gojq.OpLt, gojq.OpGe, gojq.OpLe:
+	default:
+		r.require(q.Term != nil)
+	}
+}
+
+// visitOperands visits expressions whose outputs may be used in any way, so none of them may output the line
+// itself. It skips nil expressions.
+func (r *readAnalyzer) visitOperands(queries ...*gojq.Query) {
+	for _, q := range queries {
+		r.require(q == nil || !r.visitQuery(q))
+	}
+}
+
+func (r *readAnalyzer) visitQuery(q *gojq.Query) (isLine bool) {
+	switch {
+	case q.Term != nil:
+		isLine = r.visitTerm(q.Term)
+		for _, s := range q.Term.SuffixList {
+			r.require(!isLine || !s.Iter)
+			if s.Index != nil {
+				r.visitIndex(s.Index, isLine)
+				isLine = false
+			}
+		}
+		return isLine
+	case q.Op != gojq.OpPipe:
+		r.visitOperands(q.Left, q.Right)
+		return false
+	case len(q.Patterns) > 0:
+		r.visitOperands(q.Left)
+		return r.visitQuery(q.Right)
+	}
+	// If the left side of a pipe outputs something other than the line, the right side never sees the line.
+	return r.visitQuery(q.Left) && r.visitQuery(q.Right)
+}
+
+func (r *readAnalyzer) visitTerm(t *gojq.Term) (isLine bool) {
+	switch t.Type {
+	case gojq.TermTypeNull, gojq.TermTypeTrue, gojq.TermTypeFalse, gojq.TermTypeNumber:
+	case gojq.TermTypeIdentity:
+		return true
+	case gojq.TermTypeQuery:
+		return r.visitQuery(t.Query)
+	case gojq.TermTypeIndex:
+		r.visitIndex(t.Index, true)
+	case gojq.TermTypeArray:
+		r.visitOperands(t.Array.Query)
+	case gojq.TermTypeString:
+		r.visitOperands(t.Str.Queries...)
+	case gojq.TermTypeUnary:
+		r.visitOperands(&gojq.Query{Term: t.Unary.Term})
+	case gojq.TermTypeTry:
+		r.visitOperands(t.Try.Body)
+	case gojq.TermTypeObject:
+		for _, kv := range t.Object.KeyVals {
+			if name, _ := constantKey(kv); kv.Val == nil && !isVariable(kv.Key) {
+				r.addField(name)
+			}
+			r.visitOperands(kv.Val)
+		}
+	case gojq.TermTypeIf:
+		r.require(t.If.Else != nil)
+		r.visitOperands(t.If.Cond, t.If.Then, t.If.Else)
+		for _, branch := range t.If.Elif {
+			r.visitOperands(branch.Cond, branch.Then)
+		}
+	case gojq.TermTypeFunc:
+		isLine = t.Func.Name == "select"
+		r.require(isLine || t.Func.Name == "empty" || isVariable(t.Func.Name))
+		r.visitOperands(t.Func.Args...)
+	default:
+		r.require(false)
+	}
+	return isLine
+}
+
+// visitIndex visits an index, which applies to the line if ofLine is set, and to another value otherwise.
+func (r *readAnalyzer) visitIndex(x *gojq.Index, ofLine bool) {
+	if ofLine {
+		name, isConstant := constantName(x)
+		r.require(isConstant)
+		r.addField(name)
+	}
+	r.visitOperands(x.Start, x.End)
+	if x.Str != nil {
+		r.visitOperands(x.Str.Queries...)
+	}
+}
+
+func (r *readAnalyzer) addField(name string) {
+	if !slices.Contains(r.Fields, name) {
+		r.Fields = append(r.Fields, name)
+	}
+}
+
+// A Projection copies selected members out of a loaded line, using the offsets that the scanner has recorded.
+type Projection []projectedMember
+
+type projectedMember struct {
+	key       []byte // the name as a JSON string, followed by a colon
+	spanIndex int    // the index into scanner.spans
+}
+
+// Project registers the named top-level members with the scanner, and returns their Projection. Call it before
+// NewMachine.
+func (p *Program) Project(names []string) (projection Projection) {
+	for _, name := range names {
+		key, _ := json.Marshal(name) // Marshaling a string cannot fail.
+		projection = append(projection, projectedMember{append(key, ':'), p.childPath(&p.rootPath, name).index})
+	}
+	return projection
+}
+
+// Append appends an object with those of p's members that the line loaded into m has. The line must be an object.
+func (p Projection) Append(dst []byte, m *Machine) []byte {
+	dst = append(dst, '{')
+	start := len(dst)
+	for _, member := range p {
+		s := m.scanner.spans[member.spanIndex]
+		if s.end == 0 {
+			continue
+		}
+		if len(dst) > start {
+			dst = append(dst, ',')
+		}
+		dst = append(append(dst, member.key...), m.scanner.line[s.start:s.end]...)
+	}
+	return append(dst, '}')
+}

@@ -1,0 +1,296 @@
+package jq
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+)
+
+// A gojqCodec converts between JSON text and the Go values on which the gojq interpreter works. A Machine uses it
+// whenever a filter, or a part of one, runs in gojq.
+//
+// gojq holds objects as Go maps, which lose the order of their members, whereas jq preserves it. The codec
+// therefore records the order of each object that it decodes, and restores or estimates it when it encodes (see
+// memberOrder).
+type gojqCodec struct {
+	source    []byte // the text from which root was decoded
+	root      any    // the current input of gojq
+	isPartial bool   // root has only some of the members of source
+	hints     *orderHints
+
+	knownOrders map[uintptr]orderedObject // the objects whose member order is known, by map address
+	inputNames  []string                  // the names of all decoded members, in input order
+	nameRanks   map[string]int            // the first index of each name in inputNames[:numRanked]; built lazily
+	numRanked   int
+
+	maxEncodedLen int  // the length of dst beyond which encode returns errTooLong
+	lossy         bool // encode met a value that does not round-trip, such as NaN
+}
+
+// An orderedObject holds the member names of an object, in order.
+type orderedObject struct {
+	object map[string]any // retained so that its address cannot be reused
+	names  []string
+}
+
+var errTooLong = errors.New("the text is too long")
+
+// reset discards the decoded input. It must be called before the memory of that input is reused.
+func (c *gojqCodec) reset() {
+	if c.source == nil {
+		return
+	}
+	if len(c.inputNames)+len(c.knownOrders) > 1024 { // Clearing a map takes time proportional to its peak size.
+		c.knownOrders, c.inputNames = nil, nil
+	}
+	clear(c.knownOrders)
+	c.source, c.root, c.inputNames, c.nameRanks, c.numRanked = nil, nil, c.inputNames[:0], nil, 0
+}
+
+// load decodes v into c.root. Several subexpressions often have the same input, which is then decoded only once. If
+// v is an object and fields is not nil, only those members are decoded.
+func (c *gojqCodec) load(v Value, h *orderHints, fields []string) {
+	if c.hints = h; !c.isPartial && len(c.source) == len(v.text) && &c.source[0] == &v.text[0] {
+		return
+	}
+	if c.reset(); c.knownOrders == nil {
+		c.knownOrders = map[uintptr]orderedObject{}
+	}
+	d := decoder{b: v.text, s: string(v.text), codec: c}
+	c.source = nullValue.text // If the decoder panics, reset must still clean up.
+	if c.isPartial = fields != nil && v.Kind() == Object; c.isPartial {
+		c.root = d.decodeObject(fields)
+	} else {
+		c.root = d.decodeValue()
+	}
+	c.source = v.text
+}
+
+// decode converts v to gojq's representation without recording the order of members.
+func decode(v Value) any {
+	d := decoder{b: v.text, s: string(v.text)}
+	return d.decodeValue()
+}
+
+// A decoder converts JSON that is known to be valid to gojq's representation.
+type decoder struct {
+	b     []byte
+	s     string     // a copy of b, which all strings and numbers share
+	i     int        // the current offset in b
+	codec *gojqCodec // records the order of members; may be nil
+}
+
+func (d *decoder) decodeValue() any {
+	switch start := d.i; d.b[start] {
+	case '"':
+		return d.decodeString()
+	case '{':
+		return d.decodeObject(nil)
+	case '[':
+		items := []any{}
+		for d.i++; d.advance(); {
+			items = append(items, d.decodeValue())
+		}
+		return slices.Clip(items)
+	default:
+		d.i = skipValue(d.b, start)
+		if kind := kindByFirstByte[d.b[start]]; kind == Null {
+			return nil
+		} else if kind != Number {
+			return kind == True
+		}
+		abortIf(d.i-start > maxNumberDigits && d.codec != nil, errTooManyDigits)
+		return json.Number(d.s[start:d.i])
+	}
+}
+
+// advance moves to the next value and returns true, or moves past the closing bracket and returns false.
+func (d *decoder) advance() bool {
+	if d.i = skipSeparator(d.b, d.i); d.b[d.i] == ']' || d.b[d.i] == '}' {
+		d.i++
+		return false
+	}
+	return true
+}
+
+func (d *decoder) decodeString() string {
+	start := d.i + 1
+	d.i = skipString(d.b, d.i)
+	if inner := d.b[start : d.i-1]; bytes.IndexByte(inner, '\\') >= 0 {
+		return string(appendUnescaped(nil, inner))
+	}
+	return d.s[start : d.i-1]
+}
+
+// decodeObject decodes the members listed in only, or all members if only is nil.
+func (d *decoder) decodeObject(only []string) map[string]any {
+	names, values := make([]string, 0, 16), make([]any, 0, 16) // collected on the stack, so that the map can be presized
+	for d.i++; d.advance(); {
+		name := d.decodeString()
+		if d.advance(); only != nil && !slices.Contains(only, name) {
+			d.i = skipValue(d.b, d.i)
+			continue
+		}
+		if d.codec != nil {
+			d.codec.inputNames = append(d.codec.inputNames, name)
+		}
+		names, values = append(names, name), append(values, d.decodeValue())
+	}
+	object, distinct := make(map[string]any, len(names)), make([]string, 0, len(names))
+	for i, name := range names {
+		if object[name] = values[i]; len(object) > len(distinct) {
+			distinct = append(distinct, name)
+		}
+	}
+	if d.codec != nil {
+		d.codec.knownOrders[mapAddress(object)] = orderedObject{object, distinct}
+	}
+	return object
+}
+
+func mapAddress(object map[string]any) uintptr { return reflect.ValueOf(object).Pointer() }
+
+// isSameValue reports whether an output of gojq is its unchanged input. Comparing addresses is enough, because gojq
+// copies whatever it changes.
+func isSameValue(out, in any) bool {
+	switch in := in.(type) {
+	case map[string]any:
+		object, ok := out.(map[string]any)
+		return ok && mapAddress(object) == mapAddress(in)
+	case []any:
+		items, ok := out.([]any)
+		return ok && len(items) == len(in) && (len(in) == 0 || &items[0] == &in[0])
+	}
+	return out == in
+}
+
+// encode appends v as compact JSON. template is the value at the same path in the input, which suggests an order
+// for the members of objects.
+func (c *gojqCodec) encode(dst []byte, v, template any, depth int) ([]byte, error) {
+	if len(dst) > c.maxEncodedLen {
+		return dst, errTooLong
+	}
+	switch v := v.(type) {
+	case nil:
+		return append(dst, nullValue.text...), nil
+	case bool:
+		return strconv.AppendBool(dst, v), nil
+	case int:
+		return strconv.AppendInt(dst, int64(v), 10), nil
+	case *big.Int:
+		return v.Append(dst, 10), nil
+	case json.Number:
+		return append(dst, v...), nil
+	case float64:
+		c.lossy = c.lossy || !roundTrips(v)
+		return appendFloat(dst, v), nil
+	case string:
+		return c.encodeString(dst, v)
+	case []any:
+		return c.encodeArray(dst, v, template, depth+1)
+	case map[string]any:
+		return c.encodeObject(dst, v, template, depth+1)
+	}
+	return dst, fmt.Errorf("gojq made a value of type %T", v)
+}
+
+func (c *gojqCodec) encodeString(dst []byte, s string) (_ []byte, err error) {
+	if remaining := max(c.maxEncodedLen-len(dst), 0); len(s) > remaining {
+		s, err = s[:remaining], errTooLong
+	}
+	if !utf8.ValidString(s) { // @base64d and @urid can produce invalid UTF-8.
+		s, c.lossy = string([]rune(s)), true
+	}
+	return appendQuoted(dst, s), err
+}
+
+func (c *gojqCodec) encodeArray(dst []byte, items []any, template any, depth int) (_ []byte, err error) {
+	if depth > maxNestingDepth {
+		return dst, errTooDeep
+	}
+	templateItems, _ := template.([]any)
+	dst = append(dst, '[')
+	for i, item := range items {
+		if len(templateItems) > 0 {
+			template = templateItems[min(i, len(templateItems)-1)]
+		}
+		if dst, err = c.encode(dst, item, template, depth); err != nil {
+			return dst, err
+		}
+		dst = append(dst, ',')
+	}
+	return closeContainer(dst, ']'), nil
+}
+
+func (c *gojqCodec) encodeObject(dst []byte, object map[string]any, template any, depth int) (_ []byte, err error) {
+	if depth > maxNestingDepth {
+		return dst, errTooDeep
+	}
+	templateMembers, _ := template.(map[string]any)
+	dst = append(dst, '{')
+	for _, name := range c.memberOrder(object, templateMembers) {
+		if dst, err = c.encodeString(dst, name); err != nil {
+			return dst, err
+		}
+		if dst, err = c.encode(append(dst, ':'), object[name], templateMembers[name], depth); err != nil {
+			return dst, err
+		}
+		dst = append(dst, ',')
+	}
+	return closeContainer(dst, '}'), nil
+}
+
+// toJSON implements the builtin tojson for gojq.
+func (c *gojqCodec) toJSON(v any) any {
+	c.maxEncodedLen = defaultMaxOutputBytes + len(c.source)
+	text, err := c.encode(nil, v, c.root, 0)
+	if err != nil {
+		return fmt.Errorf("tojson: %w", err)
+	}
+	return string(text)
+}
+
+// isJSON reports whether text is valid JSON in UTF-8, as Machine.Load requires.
+func isJSON(text []byte) bool { return json.Valid(text) && utf8.Valid(text) }
+
+// fromJSON implements the builtin fromjson for gojq. v must be a string that holds valid JSON.
+func (c *gojqCodec) fromJSON(v any) any {
+	text := strings.TrimSpace(v.(string))
+	d := decoder{b: []byte(text), s: text, codec: c}
+	return d.decodeValue()
+}
+
+// recordEntryOrder records that v, an object built by from_entries, has the order of its entries. It does so only
+// if the entries' "key" members account for all names. It returns v.
+func (c *gojqCodec) recordEntryOrder(v, entries any) any {
+	object := v.(map[string]any)
+	list, _ := entries.([]any)
+	names, seen := make([]string, 0, len(object)), make(map[string]bool, len(object))
+	for _, entry := range list {
+		members, _ := entry.(map[string]any)
+		if name, ok := members["key"].(string); ok && !seen[name] {
+			names, seen[name] = append(names, name), true
+		}
+	}
+	if len(names) == len(object) {
+		c.knownOrders[mapAddress(object)] = orderedObject{object, names}
+	}
+	return object
+}
+
+// keysUnsorted implements the builtin keys_unsorted for gojq. v must be an object.
+func (c *gojqCodec) keysUnsorted(v any) any {
+	template, _ := c.root.(map[string]any)
+	names := []any{}
+	for _, name := range c.memberOrder(v.(map[string]any), template) {
+		names = append(names, name)
+	}
+	return names
+}

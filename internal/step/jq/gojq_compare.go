@@ -1,0 +1,183 @@
+package jq
+
+// This file reimplements the jq builtins that compare or sort values, for filters that run in the gojq interpreter.
+// gojq's own versions cannot be interrupted and can run for a very long time. These versions report each step to
+// the Machine's resourceGuard, which aborts them when the context ends or a limit is exceeded.
+//
+// The functions work on gojq's decoded values. Those that replace a builtin return its result wrapped in a slice,
+// or nil to let gojq's own builtin handle the call.
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/itchyny/gojq"
+)
+
+// compareDecoded is an interruptible gojq.Compare. depth is the current nesting depth.
+func (m *Machine) compareDecoded(l, r any, depth int) int {
+	m.guard.stepAtDepth(depth)
+	switch l := l.(type) {
+	case []any:
+		if r, ok := r.([]any); ok {
+			return slices.CompareFunc(l, r, func(l, r any) int { return m.compareDecoded(l, r, depth+1) })
+		}
+	case map[string]any:
+		if r, ok := r.(map[string]any); ok {
+			names := slices.Sorted(maps.Keys(l))
+			order := slices.Compare(names, slices.Sorted(maps.Keys(r)))
+			for i := 0; order == 0 && i < len(names); i++ {
+				order = m.compareDecoded(l[names[i]], r[names[i]], depth+1)
+			}
+			return order
+		}
+	}
+	return gojq.Compare(l, r)
+}
+
+// compareAndWarn is like compareDecoded, but also warns about strings that look like numbers. needsOrder is set if
+// the caller uses the order, and not just equality.
+func (m *Machine) compareAndWarn(l, r any, needsOrder bool) int {
+	s, leftIsString := l.(string)
+	t, rightIsString := r.(string)
+	if needsOrder && (gojq.TypeOf(l) == "number") != (gojq.TypeOf(r) == "number") {
+		m.orderedMixedTypes = true
+	}
+	switch {
+	case leftIsString && rightIsString:
+		if needsOrder && textOrderDiffers(s, t) {
+			warnIfNumeric(m, s)
+		}
+	case leftIsString && gojq.TypeOf(r) == "number", rightIsString && gojq.TypeOf(l) == "number":
+		warnIfNumeric(m, cmp.Or(s, t))
+	}
+	return m.compareDecoded(l, r, 0)
+}
+
+// compareDecodedKeys orders two sort keys. A key is either the item itself or, for sort_by(f) and similar builtins,
+// the array of f's outputs for the item.
+func (m *Machine) compareDecodedKeys(l, r any) int {
+	left, _ := l.([]any)
+	right, _ := r.([]any)
+	if len(left) == 0 || len(right) == 0 {
+		return m.compareAndWarn(l, r, true)
+	}
+	return slices.CompareFunc(left, right, func(l, r any) int { return m.compareAndWarn(l, r, true) })
+}
+
+// gojqSubtractArrays returns v - args[0] for two arrays, and nil for other types. It replaces an operator rather
+// than a builtin, so the result is not wrapped.
+func gojqSubtractArrays(m *Machine, v any, args []any) any {
+	l, leftIsArray := v.([]any)
+	r, rightIsArray := args[0].([]any)
+	if !leftIsArray || !rightIsArray {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(l), func(item any) bool {
+		return slices.ContainsFunc(r, func(other any) bool { return m.compareDecoded(item, other, 0) == 0 })
+	})
+}
+
+// gojqContains replaces the builtin contains.
+func gojqContains(m *Machine, v any, args []any) any {
+	if kind := gojq.TypeOf(v); kind == "boolean" || kind != gojq.TypeOf(args[0]) {
+		return nil
+	}
+	return []any{m.containsDecoded(v, args[0], 0)}
+}
+
+func (m *Machine) containsDecoded(container, part any, depth int) bool {
+	m.guard.stepAtDepth(depth)
+	switch part := part.(type) {
+	case string:
+		s, ok := container.(string)
+		return ok && strings.Contains(s, part)
+	case []any:
+		items, ok := container.([]any)
+		for _, wanted := range part {
+			ok = ok && slices.ContainsFunc(items, func(item any) bool { return m.containsDecoded(item, wanted, depth+1) })
+		}
+		return ok
+	case map[string]any:
+		object, ok := container.(map[string]any)
+		for name, wanted := range part {
+			value, has := object[name]
+			ok = ok && has && m.containsDecoded(value, wanted, depth+1)
+		}
+		return ok
+	}
+	return gojq.Compare(container, part) == 0
+}
+
+// A keyedItem is an item of an array, together with the key by which it is compared.
+type keyedItem struct{ key, item any }
+
+// gojqKeyedBuiltin adapts f to replace a builtin such as sort or _sort_by. The builtin's argument, if it has one,
+// is an array with the key of each item. Otherwise each item is its own key.
+func gojqKeyedBuiltin(f func(*Machine, []keyedItem) any) gojqFunc {
+	return func(m *Machine, v any, args []any) any {
+		items, _ := v.([]any)
+		keys := items
+		if len(args) > 0 {
+			keys, _ = args[0].([]any)
+		}
+		if len(items) == 0 || len(keys) != len(items) {
+			return nil
+		}
+		keyed := make([]keyedItem, len(items))
+		for i := range keyed {
+			keyed[i] = keyedItem{keys[i], items[i]}
+		}
+		return []any{f(m, keyed)}
+	}
+}
+
+// gojqMinOrMax returns min or max. Among equal keys, min picks the first item and max the last.
+func gojqMinOrMax(wantMin bool) func(*Machine, []keyedItem) any {
+	return func(m *Machine, items []keyedItem) any {
+		best := items[0]
+		for _, next := range items[1:] {
+			if m.compareDecodedKeys(best.key, next.key) > 0 == wantMin {
+				best = next
+			}
+		}
+		return best.item
+	}
+}
+
+func gojqSort(m *Machine, items []keyedItem) any {
+	slices.SortStableFunc(items, func(l, r keyedItem) int { return m.compareDecodedKeys(l.key, r.key) })
+	return stripKeys(items)
+}
+
+func gojqGroup(m *Machine, items []keyedItem) any {
+	return m.mapDecodedGroups(items, func(group []keyedItem) any { return stripKeys(group) })
+}
+
+func gojqUnique(m *Machine, items []keyedItem) any {
+	return m.mapDecodedGroups(items, func(group []keyedItem) any { return group[0].item })
+}
+
+// mapDecodedGroups sorts items, and returns the result of f for each group with equal keys.
+func (m *Machine) mapDecodedGroups(items []keyedItem, f func([]keyedItem) any) (results []any) {
+	slices.SortStableFunc(items, func(l, r keyedItem) int { return m.compareDecoded(l.key, r.key, 0) })
+	for len(items) > 0 {
+		n := 1
+		for n < len(items) && m.compareDecoded(items[0].key, items[n].key, 0) == 0 {
+			n++
+		}
+		results = append(results, f(items[:n]))
+		items = items[n:]
+	}
+	return results
+}
+
+func stripKeys(keyed []keyedItem) []any {
+	items := make([]any, len(keyed))
+	for i := range keyed {
+		items[i] = keyed[i].item
+	}
+	return items
+}

@@ -1,0 +1,240 @@
+package jq
+
+// The gojq interpreter cannot be interrupted inside a builtin or an operator. This file rewrites the syntax tree of
+// a filter so that a resource check runs before each costly one:
+//
+//   - A builtin is shadowed by a jq definition that first calls its check from builtinLimits.
+//   - An operator is replaced with a call of one of internalFuncs.
+//
+// The checks receive the running Machine through the variable $_machine.
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/itchyny/gojq"
+)
+
+// derivedDefinitions redefines builtins in terms of others that have limits. gojq's own definitions would bypass
+// the limits, because they do not see the shadowing definitions. Each entry must follow those that it calls. _raw_
+// is an alias that keeps gojq's original builtin accessible.
+var derivedDefinitions = []string{
+	`def input_filename: _filename($_machine);`,
+	`def _meta_: _meta($_machine);`,
+	`def add(f): [f] | add;`,
+	`def del(f): delpaths([path(f)]);`,
+	`def inside($all): . as $part | $all | contains($part);`,
+	`def min_by(f): _min_by(map([f]));`,
+	`def max_by(f): _max_by(map([f]));`,
+	`def sort_by(f): _sort_by(map([f]));`,
+	`def group_by(f): _group_by(map([f]));`,
+	`def unique_by(f): _unique_by(map([f]));`,
+	`def IN(s): any(_compare(s; .; $_machine) == 0; .);`,
+	`def IN(s; t): any(_compare(s; t; $_machine) == 0; .);`,
+	`def _raw_(f): INDEX(f); def INDEX(f): _items_ | _raw_(f | _sized($_machine));`,
+	`def _raw_(s; f): INDEX(s; f); def INDEX(s; f): _raw_(s; f | _sized($_machine));`,
+	`def _raw_(f): pick(f); def pick(f): (path(f) | _written($_machine) | empty), _raw_(f);`,
+	`def _raw_(f): fromstream(f); def fromstream(f): _raw_(f | (.[0]? | _written($_machine) | empty), .);`,
+	// Each replacement string is copied, so that the memory limit notices its size before gojq joins the strings.
+	`def _raw_(r; s; f): sub(r; s; f); def sub($r; s; $f): _search($r; $f; $_machine) | _raw_($r; s | _copied($_machine); $f);`,
+	`def sub($r; s): sub($r; s; null);`,
+	`def gsub($r; s): sub($r; s; "g");`,
+	`def gsub($r; s; $f): sub($r; s; $f + "g");`,
+	`def _check_paths_(f): path(f)? | _written($_machine) | empty;`,
+}
+
+// limitedDefinitions returns one query for each shadowed builtin, whose last definition replaces that builtin. It
+// also returns the options that register the Go functions which these definitions call.
+var limitedDefinitions = sync.OnceValues(func() (defs []*gojq.Query, options []gojq.CompilerOption) {
+	register := func(name string, f gojqFunc) {
+		options = append(options, gojq.WithFunction(name, 1, 3, func(v any, args []any) any {
+			return f(args[len(args)-1].(*Machine), v, args[:len(args)-1])
+		}))
+	}
+	for name, f := range internalFuncs {
+		register(name, f)
+	}
+	var texts []string
+	for i, l := range builtinLimits {
+		register(fmt.Sprint("_limit", i), l.check)
+		for builtin := range strings.FieldsSeq(l.builtins) {
+			name, arity, _ := strings.Cut(builtin, "/")
+			params := map[string]string{"1": "($a)", "2": "($a; $b)"}[arity]
+			args := map[string]string{"1": "$a; ", "2": "$a; $b; "}[arity]
+			head := params + ":"
+			if name == "setpath" { // Evaluate the last argument first, as gojq does for functions written in Go.
+				head = "(a; b): b as $b | a as $a |"
+			}
+			texts = append(texts, fmt.Sprintf(
+				"def _raw_%[1]s: %[2]s%[1]s; def %[2]s%[3]s _limit%[4]d(%[5]s$_machine) as $own | if $own then $own[0] else _raw_%[6]s end;",
+				strings.ReplaceAll(params, "$", ""), name, head, i, args, params))
+		}
+	}
+	for _, text := range append(texts, derivedDefinitions...) {
+		q, err := gojq.Parse(text + ".")
+		if err != nil {
+			panic(err)
+		}
+		defs = append(defs, q)
+	}
+	return defs, options
+})
+
+// rewriteWithLimits returns a copy of q that enforces the limits, and the options for compiling it. Only the
+// definitions that q needs, directly or indirectly, are added.
+func rewriteWithLimits(q *gojq.Query) (*gojq.Query, []gojq.CompilerOption) {
+	q = parenQuery(copyWithLimits(reflect.ValueOf(q)).Interface().(*gojq.Query))
+	used := map[string]bool{}
+	markUsed := func(node any) {
+		if f := referencedName(node); f != nil && constantRegexCheck(f) == nil {
+			used[strings.Replace(nameAndArity(f), "@", "_to", 1)] = true // gojq calls _tocsv for @csv.
+		}
+	}
+	walkSyntax(q, markUsed)
+	defs, options := limitedDefinitions()
+	for _, r := range slices.Backward(defs) {
+		if last := r.FuncDefs[len(r.FuncDefs)-1]; used[fmt.Sprint(last.Name, "/", len(last.Args))] {
+			walkSyntax(r, markUsed)
+			q.FuncDefs = slices.Concat(r.FuncDefs, q.FuncDefs)
+		}
+	}
+	return q, slices.Clip(options)
+}
+
+// copyWithLimits deep-copies a syntax tree, and adds checks to its operators, constant regex searches and computed
+// indexes. It rewrites children before their parents.
+func copyWithLimits(v reflect.Value) reflect.Value {
+	if v.Kind() != reflect.Slice && v.Kind() != reflect.Pointer || v.IsNil() {
+		return v
+	}
+	if v.Kind() == reflect.Slice {
+		items := reflect.MakeSlice(v.Type(), v.Len(), v.Len())
+		for i := range v.Len() {
+			items.Index(i).Set(copyWithLimits(v.Index(i)))
+		}
+		return items
+	}
+	node := reflect.New(v.Type().Elem())
+	for i := range v.Elem().NumField() {
+		node.Elem().Field(i).Set(copyWithLimits(v.Elem().Field(i)))
+	}
+	switch node := node.Interface().(type) {
+	case *gojq.Query:
+		defs := node.FuncDefs
+		node.FuncDefs = nil
+		*node = *limitOperator(*node)
+		node.FuncDefs = defs
+	case *gojq.Term:
+		if check := constantRegexCheck(node.Func); check != nil {
+			checked := binaryQuery(check, gojq.OpPipe, callQuery(node.Func.Name, node.Func.Args...))
+			*node = gojq.Term{Type: gojq.TermTypeQuery, Query: checked, SuffixList: node.SuffixList}
+		}
+	case *gojq.Index:
+		if indexNeedsCheck(node) {
+			node.Start = binaryQuery(node.Start, gojq.OpPipe, internalCall("_subscript"))
+		}
+	}
+	return node
+}
+
+// constantRegexCheck returns the check for a call of a regex builtin whose arguments are all constant, and nil for
+// any other call. Running that check before the call is faster than shadowing the builtin.
+func constantRegexCheck(f *gojq.Func) *gojq.Query {
+	if f == nil || !takesPattern(f) {
+		return nil
+	}
+	flags := ""
+	for i, arg := range f.Args {
+		text, isConstant := constantString(arg)
+		if !isConstant || i > 0 && len(text) > bytesPerMatchGroup {
+			return nil
+		}
+		if i == 2 || i == 1 && !strings.HasSuffix(f.Name, "sub") {
+			flags = text
+		}
+	}
+	if slices.Contains([]string{"gsub", "scan", "split", "splits"}, f.Name) {
+		flags += "g"
+	}
+	return internalCall("_search", f.Args[0], stringQuery(&gojq.String{Str: flags}))
+}
+
+// indexNeedsCheck reports whether an index may be an array or a large number.
+func indexNeedsCheck(x *gojq.Index) bool {
+	if x == nil || x.IsSlice || x.Start == nil || bareTerm(x.Start, gojq.TermTypeString) != nil {
+		return false
+	}
+	t := bareTerm(x.Start, gojq.TermTypeNumber)
+	return t == nil || len(t.Number) > 2
+}
+
+// limitOperator returns q with its outermost operator replaced by a checked version, if it needs one.
+func limitOperator(q gojq.Query) *gojq.Query {
+	zero := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeNumber, Number: "0"}}
+	switch q.Op {
+	case gojq.OpEq, gojq.OpNe:
+		if bareTerm(q.Right, gojq.TermTypeNull) == nil {
+			return binaryQuery(internalCall("_compare", q.Left, q.Right), q.Op, zero)
+		}
+	case gojq.OpLt, gojq.OpLe, gojq.OpGt, gojq.OpGe:
+		return binaryQuery(internalCall("_order", q.Left, q.Right), q.Op, zero)
+	case gojq.OpMul:
+		return internalCall("_times", q.Left, q.Right)
+	case gojq.OpSub:
+		if bareTerm(q.Right, gojq.TermTypeNumber) == nil {
+			return internalCall("_minus", q.Left, q.Right)
+		}
+	case gojq.OpDiv:
+		if bareTerm(q.Right, gojq.TermTypeNumber) == nil {
+			return internalCall("_over", q.Left, q.Right)
+		}
+	case gojq.OpUpdateSub, gojq.OpUpdateMul, gojq.OpUpdateDiv:
+		old := &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeIdentity}}
+		update := limitOperator(*binaryQuery(old, compoundOperators[q.Op], callQuery("$_operand")))
+		bound := binaryQuery(q.Right, gojq.OpPipe, limitAssignment(binaryQuery(q.Left, gojq.OpModify, update)))
+		bound.Patterns = []*gojq.Pattern{{Name: "$_operand"}}
+		return parenQuery(bound)
+	case gojq.OpAssign, gojq.OpModify, gojq.OpUpdateAdd, gojq.OpUpdateMod, gojq.OpUpdateAlt:
+		return limitAssignment(&q)
+	}
+	return &q
+}
+
+// limitAssignment adds a check of the paths that an assignment writes. It omits the check if the syntax shows that
+// the paths are short and have small indexes.
+func limitAssignment(q *gojq.Query) *gojq.Query {
+	if t := bareTerm(q.Left, gojq.TermTypeIndex); t != nil && indexNeedsCheck(t.Index) { // The common .[$key] is checked as the index is evaluated.
+		t.Index.Start = binaryQuery(t.Index.Start, gojq.OpPipe, internalCall("_written"))
+		return q
+	}
+	isSimple := true
+	walkSyntax(q.Left, func(node any) {
+		if f, ok := node.(*gojq.Func); ok && f.Name[0] != '$' {
+			isSimple = isSimple && slices.Contains([]string{iterateFuncName, tryIterateFuncName, "select", "_compare", "_order"}, f.Name)
+		}
+	})
+	if isSimple {
+		return q
+	}
+	return binaryQuery(callQuery("_check_paths_", q.Left), gojq.OpComma, q)
+}
+
+func binaryQuery(left *gojq.Query, op gojq.Operator, right *gojq.Query) *gojq.Query {
+	return &gojq.Query{Left: left, Op: op, Right: right}
+}
+
+func parenQuery(q *gojq.Query) *gojq.Query {
+	return &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeQuery, Query: q}}
+}
+
+func callQuery(name string, args ...*gojq.Query) *gojq.Query {
+	return &gojq.Query{Term: &gojq.Term{Type: gojq.TermTypeFunc, Func: &gojq.Func{Name: name, Args: args}}}
+}
+
+// internalCall returns a call of one of internalFuncs, with $_machine as the last argument.
+func internalCall(name string, args ...*gojq.Query) *gojq.Query {
+	return callQuery(name, append(args, callQuery("$_machine"))...)
+}

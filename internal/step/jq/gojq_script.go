@@ -1,0 +1,157 @@
+package jq
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"sync/atomic"
+	"unicode"
+
+	"github.com/itchyny/gojq"
+)
+
+const (
+	// maxMessageBytes is the length at which error messages are truncated. Otherwise error(.) would quote the entire
+	// line.
+	maxMessageBytes = 300
+	// maxWorkPerCompile is the work, in steps plus input bytes, after which a script with dynamic regexes is
+	// recompiled. That much work creates at most a few thousand patterns of a few KiB each, and takes twenty times as
+	// long as the recompilation.
+	maxWorkPerCompile = 1 << 18
+)
+
+// A gojqScript is a jq filter, or a subexpression of one, that runs in the gojq interpreter. Filters normally run
+// as compiled closures. A script handles the subexpressions that could not be compiled, and reruns the entire
+// filter when the closures meet an error or an unusual case. All Machines of a Program share its scripts.
+type gojqScript struct {
+	query           *gojq.Query
+	hints           *orderHints
+	inputFields     []string // the only members that it reads from an input object; nil if unknown
+	hasDynamicRegex bool     // it computes a regular expression at run time
+
+	code             atomic.Pointer[gojq.Code]
+	workSinceCompile atomic.Int64 // counted only if hasDynamicRegex is set
+}
+
+func newGojqScript(q *gojq.Query, h *orderHints) (*gojqScript, error) {
+	code, err := compileWithPrelude(q)
+	s := &gojqScript{query: q, hints: h, inputFields: fieldsRead(q)}
+	s.code.Store(code)
+	walkSyntax(q, func(node any) {
+		if f, ok := node.(*gojq.Func); ok && takesPattern(f) {
+			_, isConstant := constantString(f.Args[0])
+			s.hasDynamicRegex = s.hasDynamicRegex || !isConstant
+		}
+	})
+	return s, err
+}
+
+// fieldsRead returns the members of an input object on which q depends, or nil if it may depend on all of them.
+func fieldsRead(q *gojq.Query) []string {
+	r := readAnalyzer{Reads{Known: true, Fields: []string{}}}
+	r.checkConstructs(q)
+	if r.visitQuery(q); !r.Known || r.Merges {
+		return nil
+	}
+	return r.Fields
+}
+
+// recordWork adds to the work done by the current code, and recompiles the script at maxWorkPerCompile. gojq's code
+// caches every regex that it has seen, so recompiling is the way to free them.
+func (s *gojqScript) recordWork(work int) {
+	if s.workSinceCompile.Add(int64(work)) > maxWorkPerCompile {
+		s.workSinceCompile.Store(0)
+		code, _ := compileWithPrelude(s.query) // The same query has compiled before.
+		s.code.Store(code)
+	}
+}
+
+// errLossyOutput stops a subexpression whose output, such as NaN, cannot be passed to compiled code as JSON text.
+var errLossyOutput = errors.New("the whole filter must run in gojq")
+
+// run evaluates the script on one input, and pushes the outputs on m's stack. isSubexpr is set if compiled code
+// will process them further, in which case they count against the limits of compiled code. A panic, whether from a
+// resource limit or a bug in gojq, is returned as an error.
+func (s *gojqScript) run(m *Machine, in Value, isSubexpr bool) (err error) {
+	steps := m.guard.steps
+	defer func() {
+		if s.hasDynamicRegex {
+			s.recordWork(int(m.guard.steps-steps) + len(in.text))
+		}
+		switch cause := recover().(type) {
+		case nil:
+		case abortPanic:
+			err = cause.error
+			m.guard.err = err
+		default:
+			err = fmt.Errorf("the filter broke gojq: %s", oneLine(fmt.Sprint(cause)))
+		}
+	}()
+	c := &m.codec
+	remaining := m.maxOutputBytes + 1 // Each output is counted with a newline, which the last does not need.
+	if isSubexpr {
+		remaining = m.maxScratchLen - len(m.scratch)
+	}
+	c.load(in, s.hints, s.inputFields)
+	for outputs := s.code.Load().RunWithContext(&m.guard, c.root, c, m); ; {
+		v, more := outputs.Next()
+		if !more {
+			return nil
+		}
+		if err, failed := v.(error); failed {
+			return m.convertGojqError(err)
+		}
+		out := in
+		if !isSameValue(v, c.root) {
+			start := len(m.scratch)
+			c.maxEncodedLen, c.lossy = start+min(remaining, math.MaxInt-start), false
+			if m.scratch, err = c.encode(m.scratch, v, c.root, 0); errors.Is(err, errTooLong) {
+				return m.outputLimitError()
+			} else if err != nil {
+				return err
+			} else if isSubexpr && c.lossy {
+				return errLossyOutput
+			}
+			out = Value{m.scratch[start:], flagMaybeFloat}
+		}
+		if remaining -= len(out.text) + 1; remaining < 0 || isSubexpr && len(m.stack) >= maxStackValues {
+			return m.outputLimitError()
+		}
+		if len(m.stack) >= maxOutputs {
+			return fmt.Errorf("the filter has more than %d outputs", maxOutputs)
+		}
+		m.stack = append(m.stack, out)
+	}
+}
+
+// convertGojqError converts an error from gojq to one with a short, single-line message.
+func (m *Machine) convertGojqError(err error) error {
+	if m.guard.err != nil {
+		return m.guard.err
+	}
+	raised, ok := err.(gojq.ValueError)
+	if !ok {
+		return errors.New(oneLine(err.Error()))
+	}
+	text, ok := raised.Value().(string)
+	if !ok { // Encode only a prefix: gojq would print the entire value, however large.
+		m.codec.maxEncodedLen = maxMessageBytes
+		prefix, _ := m.codec.encode(nil, raised.Value(), m.codec.root, 0)
+		text = string(prefix)
+	}
+	return errors.New(oneLine("error: " + text))
+}
+
+// oneLine truncates s to maxMessageBytes, and replaces control characters with spaces.
+func oneLine(s string) string {
+	if len(s) > maxMessageBytes {
+		s = strings.ToValidUTF8(s[:maxMessageBytes], "") + " ..."
+	}
+	return strings.Map(func(r rune) rune {
+		if unicode.IsControl(r) {
+			return ' '
+		}
+		return r
+	}, s)
+}

@@ -1,0 +1,387 @@
+package jq
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/bits"
+	"unicode/utf8"
+)
+
+// maxNestingDepth limits how deeply arrays and objects may nest, both in a line and in values that the gojq
+// interpreter builds. It bounds the Go stack, and equals the limit of encoding/json.
+const maxNestingDepth = 10_000
+
+var errTooDeep = fmt.Errorf("JSON nested more than %d deep", maxNestingDepth)
+
+// A pathNode is a node in the trie of constant paths, such as .user.country, that the filters of a Program read.
+type pathNode struct {
+	name             string // the last name of the path
+	index            int    // the index into scanner.spans
+	childNameLengths uint64 // bit n%64 is set if a child's name has n bytes; rules out most names quickly
+	children         []*pathNode
+}
+
+func (p *pathNode) findChild(name []byte) *pathNode {
+	for _, child := range p.children {
+		if child.name == string(name) {
+			return child
+		}
+	}
+	return nil
+}
+
+// A span is the byte range of the last value that the line has at a path. A span that starts before its parent's
+// span is invalid: the path was not found, or only within an earlier duplicate of the parent.
+type span struct{ start, end int }
+
+// A scanner validates a line of JSON according to RFC 8259 in one pass. On the way it records the span of each path
+// that the jq filters read, so that they can access those values without decoding or searching the line.
+//
+// The scan functions take the line and an offset. They return the offset after what they have read or, on an error,
+// the bitwise complement of the error's offset, which is negative. The line is followed by zero bytes, which
+// terminate every loop and make it safe to load a word of eight bytes at any offset.
+type scanner struct {
+	line    []byte     // a copy of the line, followed by paddingBytes zero bytes
+	spans   []span     // by pathNode.index
+	nameBuf []byte     // the unescaped form of the latest member name that had escapes
+	flags   valueFlags // whether the line has whitespace or unnecessary escapes
+	tooDeep bool       // the error is that maxNestingDepth was exceeded
+
+	predictions [numPredictions]keyPrediction
+}
+
+// A keyPrediction caches the text before a member's value, such as `"status":`, from the same position in an
+// earlier line. Most lines have the same names as the previous one. Two word comparisons then replace validating
+// the name and looking it up in the trie.
+type keyPrediction struct {
+	words, masks [2]uint64 // the text, and masks that select its bytes
+	size         int       // the length of the text; 0 if there is no prediction
+	flags        valueFlags
+	parent, node *pathNode // the paths of the object and of the member; nil if not in the trie
+}
+
+const (
+	numPredictions = 512
+	paddingBytes   = 32 // the most that is read in one step
+
+	// lowBits and highBits have the lowest and the highest bit set in each byte of a word.
+	lowBits  = 0x0101010101010101
+	highBits = 0x8080808080808080
+)
+
+// scan copies and validates line, and records the spans of the paths below root, which may be nil. The result
+// points into the copy.
+func (s *scanner) scan(line []byte, root *pathNode) (Value, error) {
+	if cap(s.line) > maxRetainedBufferBytes && len(line) < maxRetainedBufferBytes/4 {
+		s.line = nil
+	}
+	s.line = append(append(s.line[:0], line...), make([]byte, paddingBytes)...)
+	b := s.line
+	clear(s.spans)
+	start := s.scanWhitespace(b, 0)
+	s.flags, s.tooDeep = 0, false
+	end := s.scanValue(b, start, root, 0, 0)
+	if end < 0 {
+		return nullValue, s.syntaxError(line, ^end)
+	}
+	document := Value{b[start:end], s.flags | flagVerbatim}
+	if i := s.scanWhitespace(b, end); i < len(line) {
+		return nullValue, s.syntaxError(line, i)
+	}
+	if document.flags&flagWhitespace != 0 && bytes.IndexByte(document.text, '\n') >= 0 {
+		document.flags &^= flagVerbatim // An output must be a single line.
+	}
+	return document, nil
+}
+
+// syntaxError describes the error at offset i of line.
+func (s *scanner) syntaxError(line []byte, i int) error {
+	switch {
+	case s.tooDeep:
+		return errTooDeep
+	case skipWhitespace(line, 0) == len(line):
+		return errors.New("no JSON: the line is empty")
+	case i >= len(line):
+		return fmt.Errorf("no JSON: the line ends too early, after column %d", utf8.RuneCount(line))
+	}
+	column := utf8.RuneCount(line[:i]) + 1
+	r, size := utf8.DecodeRune(line[i:])
+	if r == utf8.RuneError && size == 1 {
+		return fmt.Errorf("no JSON: byte 0x%02x at column %d is not UTF-8", line[i], column)
+	}
+	return fmt.Errorf("no JSON: unexpected %q at column %d", string(r), column)
+}
+
+func (s *scanner) scanWhitespace(b []byte, i int) int {
+	for b[i] <= ' ' && isWhitespace(b[i]) {
+		s.flags |= flagWhitespace
+		i++
+	}
+	return i
+}
+
+// scanValue reads any value. path is its node in the trie, or nil. The members of an object use the predictions
+// from predIndex on.
+func (s *scanner) scanValue(b []byte, i int, path *pathNode, depth int, predIndex uint) int {
+	switch b[i] {
+	case '"':
+		return s.scanString(b, i+1)
+	case '{':
+		return s.scanObject(b, i+1, path, depth+1, predIndex)
+	case '[':
+		return s.scanArray(b, i+1, depth+1, predIndex)
+	case 't':
+		return scanKeyword(b, i, "true")
+	case 'f':
+		return scanKeyword(b, i, "false")
+	case 'n':
+		return scanKeyword(b, i, "null")
+	}
+	return scanNumber(b, i)
+}
+
+// scanObject reads an object, starting after its opening brace. It is the hot loop, so it reads predicted names,
+// short plain strings and integers without function calls.
+func (s *scanner) scanObject(b []byte, i int, path *pathNode, depth int, predIndex uint) int {
+	if depth > maxNestingDepth {
+		s.tooDeep = true
+		return ^i
+	}
+	if i = s.scanWhitespace(b, i); b[i] == '}' {
+		return i + 1
+	}
+	for ; ; predIndex++ {
+		pred, next := &s.predictions[predIndex%numPredictions], b[i:i+16]
+		if (loadWord(next)^pred.words[0])&pred.masks[0]|(loadWord(next[8:])^pred.words[1])&pred.masks[1] == 0 && pred.parent == path && pred.size > 0 {
+			i += pred.size
+			s.flags |= pred.flags
+		} else if i = s.scanKey(b, i, path, pred); i < 0 {
+			return i
+		}
+		start, child := i, pred.node
+		switch c := b[i]; {
+		case c == '"':
+			if i = plainTextEnd(b, i+1); b[i] == '"' {
+				i++
+			} else {
+				i = s.scanString(b, i)
+			}
+		case c-'1' < 9:
+			if i = digitsEnd(b, i+1); b[i] != ',' {
+				i = scanFraction(b, i)
+			}
+		default:
+			start = s.scanWhitespace(b, i)
+			i = s.scanValue(b, start, child, depth, predIndex*29+131) // an arbitrary index, unlikely to collide with others
+		}
+		if i < 0 {
+			return i
+		}
+		if child != nil {
+			s.spans[child.index] = span{start, i}
+		}
+		if b[i] != ',' {
+			if i = s.scanWhitespace(b, i); b[i] == '}' {
+				return i + 1
+			} else if b[i] != ',' {
+				return ^i
+			}
+		}
+		i++
+	}
+}
+
+// scanKey reads a member up to its value, and stores the member's path in pred. If the text has at most 16 bytes,
+// it becomes the new prediction.
+func (s *scanner) scanKey(b []byte, start int, path *pathNode, pred *keyPrediction) int {
+	savedFlags := s.flags
+	s.flags = 0
+	open := s.scanWhitespace(b, start)
+	if b[open] != '"' {
+		return ^open
+	}
+	i := plainTextEnd(b, open+1)
+	name := b[open+1 : i]
+	if b[i] == '"' {
+		i++
+	} else if i = s.scanString(b, i); i < 0 {
+		return i
+	} else if path != nil {
+		s.nameBuf = appendUnescaped(s.nameBuf[:0], b[open+1:i-1])
+		name = s.nameBuf
+	}
+	if i = s.scanWhitespace(b, i); b[i] != ':' {
+		return ^i
+	}
+	i = s.scanWhitespace(b, i+1)
+	pred.size, pred.flags, pred.parent, pred.node = 0, s.flags, path, nil
+	if path != nil && path.childNameLengths>>(uint(len(name))%64)&1 != 0 {
+		pred.node = path.findChild(name)
+	}
+	if size := uint(i - start); size <= 16 {
+		pred.size = int(size)
+		pred.words[0], pred.masks[0] = loadWord(b[start:]), 1<<(8*size)-1
+		pred.words[1], pred.masks[1] = loadWord(b[start+8:]), 1<<(8*(max(size, 8)-8))-1
+	}
+	s.flags |= savedFlags
+	return i
+}
+
+func (s *scanner) scanArray(b []byte, i, depth int, predIndex uint) int {
+	if depth > maxNestingDepth {
+		s.tooDeep = true
+		return ^i
+	}
+	if i = s.scanWhitespace(b, i); b[i] == ']' {
+		return i + 1
+	}
+	for {
+		if i = s.scanValue(b, i, nil, depth, predIndex); i < 0 {
+			return i
+		}
+		if i = s.scanWhitespace(b, i); b[i] == ']' {
+			return i + 1
+		} else if b[i] != ',' {
+			return ^i
+		}
+		i = s.scanWhitespace(b, i+1)
+	}
+}
+
+func loadWord(b []byte) uint64 { return binary.LittleEndian.Uint64(b) }
+
+// specialByteMask sets the high bit of the first byte in w that is a quote, a backslash, a control character or not
+// ASCII. Flipping bit 1 maps the quote to 0x20, next to the control characters, so one subtraction finds both.
+func specialByteMask(w uint64) uint64 {
+	return (((w ^ 2*lowBits) - 0x21*lowBits) | ((w ^ '\\'*lowBits) - lowBits)) & highBits
+}
+
+// plainTextEnd returns the offset of the first byte that specialByteMask flags, but examines at most 32 bytes.
+func plainTextEnd(b []byte, i int) int {
+	for end := i + 32; i < end; i += 8 {
+		if found := specialByteMask(binary.LittleEndian.Uint64(b[i : i+8])); found != 0 {
+			return i + bits.TrailingZeros64(found)>>3
+		}
+	}
+	return i
+}
+
+// scanString reads the remainder of a string, including its closing quote.
+func (s *scanner) scanString(b []byte, i int) int {
+	var seen uint64 // the OR of all words, which shows whether UTF-8 must be validated
+	for start, plainWords := i, 0; ; {
+		w := loadWord(b[i : i+8])
+		seen |= w
+		found := specialByteMask(w) &^ w
+		if found == 0 {
+			i += 8
+			for plainWords++; plainWords > 3; i += 32 { // In a long run of plain text, read four words at a time.
+				next := b[i : i+32]
+				w0, w1, w2, w3 := loadWord(next), loadWord(next[8:]), loadWord(next[16:]), loadWord(next[24:])
+				if seen |= w0 | w1 | w2 | w3; specialByteMask(w0)&^w0|specialByteMask(w1)&^w1|specialByteMask(w2)&^w2|specialByteMask(w3)&^w3 != 0 {
+					plainWords = 0
+					break
+				}
+			}
+			continue
+		}
+		switch i += bits.TrailingZeros64(found) >> 3; b[i] {
+		case '"':
+			if seen&highBits != 0 && !utf8.Valid(b[start:i]) {
+				return ^firstInvalidUTF8(b, start)
+			}
+			return i + 1
+		case '\\':
+			if i, plainWords = s.scanEscape(b, i+1), 0; i < 0 {
+				return i
+			}
+		default:
+			return ^i
+		}
+	}
+}
+
+// scanEscape reads an escape sequence, starting after its backslash.
+func (s *scanner) scanEscape(b []byte, i int) int {
+	switch b[i] {
+	case '"', '\\', 'b', 'f', 'n', 'r', 't':
+		return i + 1
+	case '/':
+		s.flags |= flagExtraEscapes
+		return i + 1
+	case 'u':
+		s.flags |= flagExtraEscapes
+		for j := i + 1; j < i+5; j++ {
+			if b[j]-'0' > 9 && (b[j]|0x20)-'a' > 5 {
+				return ^j
+			}
+		}
+		return i + 5
+	}
+	return ^i
+}
+
+func firstInvalidUTF8(b []byte, i int) int {
+	for {
+		r, size := utf8.DecodeRune(b[i:])
+		if r == utf8.RuneError && size <= 1 {
+			return i
+		}
+		i += size
+	}
+}
+
+func scanKeyword(b []byte, i int, want string) int {
+	for j := range len(want) {
+		if b[i+j] != want[j] {
+			return ^(i + j)
+		}
+	}
+	return i + len(want)
+}
+
+func scanNumber(b []byte, i int) int {
+	if b[i] == '-' {
+		i++
+	}
+	switch {
+	case b[i] == '0':
+		return scanFraction(b, i+1)
+	case b[i]-'1' < 9:
+		return scanFraction(b, digitsEnd(b, i+1))
+	}
+	return ^i
+}
+
+// scanFraction reads the optional fraction and exponent of a number.
+func scanFraction(b []byte, i int) int {
+	if b[i] == '.' {
+		if i++; b[i]-'0' > 9 {
+			return ^i
+		}
+		i = digitsEnd(b, i)
+	}
+	if b[i]|0x20 == 'e' {
+		if i++; b[i] == '+' || b[i] == '-' {
+			i++
+		}
+		if b[i]-'0' > 9 {
+			return ^i
+		}
+		i = digitsEnd(b, i)
+	}
+	return i
+}
+
+// digitsEnd returns the offset of the first byte that is not a digit. It tests eight bytes at a time, so no branch
+// depends on the length of a short number.
+func digitsEnd(b []byte, i int) int {
+	for ; ; i += 8 {
+		w := loadWord(b[i : i+8])
+		if found := (((w ^ '0'*lowBits) + 0x76*lowBits) | w) & highBits; found != 0 {
+			return i + bits.TrailingZeros64(found)>>3
+		}
+	}
+}

@@ -1,0 +1,160 @@
+package jq
+
+import (
+	"bytes"
+	"slices"
+)
+
+// An editFunc returns a changed copy of v, and reports whether it changed anything. Assignments, del and setpath
+// are implemented as nested editFuncs, one for each step of a path. Each writes the new JSON text of its object or
+// array to the Machine's scratch buffer.
+//
+// An absent (zero) result means that v is deleted, unless Machine.needsFallback is set. That flag means that the
+// edit met an error or an unusual case, and that the gojq interpreter will rerun the filter.
+type editFunc func(m *Machine, v Value) (out Value, changed bool)
+
+// setPath implements setpath for the steps that follow byte offset i in the array path.
+func (m *Machine) setPath(v, path Value, i int, value Value) Value {
+	if path.Kind() != Array || len(path.text) > maxNestingDepth {
+		return m.fallBack()
+	}
+	step, end := path.nextElement(i)
+	if step.isAbsent() {
+		return value
+	}
+	out, _ := m.editElement(v, step, func(m *Machine, old Value) (Value, bool) { return m.setPath(old, path, end, value), true })
+	return out
+}
+
+// deepMerge implements l * r for two objects. If either is not an object, it returns r.
+func deepMerge(m *Machine, l, r Value) Value {
+	if l.Kind() != Object || r.Kind() != Object {
+		return r
+	}
+	m.forEachChild(r, func(name, value Value) {
+		l, _ = m.editMember(l, name, func(m *Machine, old Value) (Value, bool) { return deepMerge(m, old, value), true })
+	})
+	l.flags &^= flagVerbatim
+	return l
+}
+
+// editElement applies change to v[key], where key is a member name or an array index.
+func (m *Machine) editElement(v, key Value, change editFunc) (Value, bool) {
+	if key.Kind() == String {
+		return m.editMember(v, m.normalizeString(key), change)
+	}
+	return m.editItem(v, key, change)
+}
+
+// editMember applies change to the named member of the object v. name must be in normal form, as jq -c prints it. A
+// missing member is passed to change as null, and is added at the end.
+func (m *Machine) editMember(v, name Value, change editFunc) (Value, bool) {
+	m.chargeScan(v)
+	object := m.normalizeObject(v)
+	if m.needsFallback {
+		return Value{}, true
+	}
+	b := object.text
+	// Find the member. b[start:end] is its name and value, and is empty if the member is missing.
+	start, end, old := len(b)-1, len(b)-1, nullValue
+	for i := 1; i < len(b)-1; i++ {
+		if bytes.HasPrefix(b[i:], name.text) {
+			start, end = i, skipValue(b, i+len(name.text)+1)
+			old = object.subValue(i+len(name.text)+1, end)
+			break
+		}
+		i = skipValue(b, skipString(b, i)+1)
+	}
+	value, changed := change(m, old)
+	if !changed || value.isAbsent() && start == end {
+		return v, false
+	}
+	scratchStart := len(m.scratch)
+	out := append(m.scratch, b[:start]...)
+	if start == end && start > 1 {
+		out = append(out, ',')
+	}
+	if !value.isAbsent() {
+		out = append(append(out, name.text...), ':')
+		out = append(value.appendNormal(out), ',')
+	}
+	if end < len(b)-1 {
+		out = append(out, b[end+1:len(b)-1]...)
+	}
+	m.scratch = closeContainer(out, '}')
+	return m.finishValue(scratchStart, flagMaybeFloat|flagUniqueKeys), true
+}
+
+// normalizeObject returns the object v in normal form and without duplicate names, marked with flagUniqueKeys. It
+// treats null as an empty object.
+func (m *Machine) normalizeObject(v Value) Value {
+	switch {
+	case v.flags&flagUniqueKeys != 0:
+		return v
+	case v.Kind() == Null:
+		return m.popObject(len(m.members))
+	case v.Kind() != Object:
+		return m.fallBack()
+	}
+	base := m.pushMembers(v)
+	size := 1
+	for i := base; i < len(m.members); i++ {
+		size += len(m.members[i].name.text) + len(m.members[i].value.text) + len(":,")
+	}
+	// The text needs no rewriting if its distinct members account for all of its bytes.
+	if size == len(v.text) && v.flags&(flagWhitespace|flagExtraEscapes) == 0 {
+		m.members = m.members[:base]
+	} else {
+		v.text = m.popObject(base).text
+	}
+	return Value{v.text, v.flags&flagMaybeFloat | flagUniqueKeys}
+}
+
+// editItem applies change to an item of the array v. An edit that would extend the array is left to gojq.
+func (m *Machine) editItem(v, index Value, change editFunc) (Value, bool) {
+	if v.Kind() != Array {
+		return m.fallBack(), true
+	}
+	m.chargeScan(v)
+	base := len(m.stack)
+	pushElements(m, v)
+	n := len(m.stack) - base
+	i, ok := resolveIndex(index, n)
+	var item Value
+	changed := false
+	if !ok || i < 0 || i == n {
+		item, wouldExtend := change(m, nullValue)
+		m.needsFallback = m.needsFallback || !ok || wouldExtend && !item.isAbsent()
+	} else if item, changed = change(m, m.stack[base+i]); changed {
+		m.stack[base+i] = item
+		v = newArray(m, slices.DeleteFunc(m.stack[base:], Value.isAbsent))
+	}
+	m.stack = m.stack[:base]
+	return v, changed
+}
+
+// editChildren applies change to every item of an array, or to every value of an object.
+func (m *Machine) editChildren(v Value, change editFunc) (_ Value, changed bool) {
+	base := len(m.stack)
+	m.forEachChild(v, func(name, child Value) {
+		child, ok := change(m, child)
+		changed = changed || ok
+		if !child.isAbsent() {
+			m.push(name)
+			m.push(child)
+		}
+	})
+	parts := m.stack[base:]
+	m.stack = m.stack[:base]
+	switch {
+	case !changed || m.needsFallback:
+		return v, false
+	case v.Kind() == Array:
+		return newArray(m, parts), true
+	}
+	first := len(m.members)
+	for i := 0; i < len(parts); i += 2 {
+		m.members = append(m.members, member{parts[i], parts[i+1]})
+	}
+	return m.popObject(first), true
+}

@@ -1,0 +1,208 @@
+package jq
+
+// In jq, a misspelled field is silently null. This file detects fields that filters read but that no line has, so
+// that weir can warn about them.
+//
+// WatchFields collects the constant paths, such as .user.id, from the filters' syntax trees. After each Run, a
+// Machine checks which of them the line had. Once it has seen a field it stops checking it, so the field costs
+// nothing more.
+
+import (
+	"slices"
+	"sync"
+
+	"github.com/itchyny/gojq"
+
+	"weir/internal/base/fieldpath"
+)
+
+// fieldUsage describes how an expression depends on the fields that it reads.
+type fieldUsage struct {
+	optional    bool // the expression allows for a missing field, as .a // 0 does
+	conditional bool // the expression runs only for some lines
+}
+
+// A watchedField is a field that a filter reads. All Machines of a Program share it.
+type watchedField struct {
+	fieldUsage
+	node        *pathNode // identifies the field to the scanner
+	parent      *watchedField
+	path        string // in jq syntax; "" for the line itself
+	firstFilter int    // the index of the first filter that reads the field
+
+	mu    sync.Mutex
+	count fieldpath.Count // the lines that lacked the field when it was read; protected by mu
+}
+
+// WatchFields enables the tracking of missing fields, which Missing reports. Call it before NewMachine.
+func (p *Program) WatchFields() {
+	root := &watchedField{node: &p.rootPath}
+	for i, f := range p.filters {
+		fieldFinder{program: p, filter: i}.visitQuery(f.fallback.query, root)
+	}
+	p.watchedFields = slices.DeleteFunc(p.watchedFields, func(w *watchedField) bool { return w.optional })
+}
+
+// Missing returns, for each watched field, how many lines lacked it. It implements fieldpath.MissingCounter.
+func (p *Program) Missing() (counts []fieldpath.Count) {
+	for _, w := range p.watchedFields {
+		w.mu.Lock()
+		counts = append(counts, w.count)
+		w.mu.Unlock()
+	}
+	return counts
+}
+
+// updateFieldCount updates the count of w after a Run. It reports whether this or an earlier line had the field.
+func (m *Machine) updateFieldCount(w *watchedField) bool {
+	spans := m.scanner.spans
+	found := spans[w.node.index].end > 0
+	wasRead := w.firstFilter == m.currentFilter && (!w.conditional || m.pathMissed[w.node.index])
+	m.pathMissed[w.node.index] = false
+	// Count only the first missing step of a path: if .a is missing, .a.b is not counted.
+	if !found && (!wasRead || w.parent.path != "" && spans[w.parent.node.index].end == 0) {
+		return false
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if found || w.count.Found {
+		w.count = fieldpath.Count{What: w.count.What, Found: true}
+		return true
+	}
+	w.count.Lines++
+	w.count.Missing++
+	if w.count.WantsSample() {
+		w.count.Near = fieldpath.SuggestPath(w.path, m.document.text)
+	}
+	return false
+}
+
+// A fieldFinder walks the syntax tree of a filter and registers the constant paths that it reads. Each visit method
+// takes the field that is the expression's input, and returns the field that is its output. nil stands for any
+// value that is not a field of the line.
+type fieldFinder struct {
+	fieldUsage
+	program *Program
+	filter  int
+}
+
+func (f fieldFinder) optionalIf(cond bool) fieldFinder {
+	f.optional = f.optional || cond
+	return f
+}
+
+func (f fieldFinder) conditionalIf(cond bool) fieldFinder {
+	f.conditional = f.conditional || cond
+	return f
+}
+
+// markOptional records that the filter tests for the presence of w, so neither w nor its parents are reported.
+func markOptional(w *watchedField) {
+	for ; w != nil; w = w.parent {
+		w.optional = true
+	}
+}
+
+func (f fieldFinder) visitQuery(q *gojq.Query, in *watchedField) *watchedField {
+	if q == nil || in == nil {
+		return nil
+	}
+	if q.Term != nil {
+		return f.visitPath(q.Term, in)
+	}
+	switch q.Op {
+	case gojq.OpPipe:
+		out := f.visitQuery(q.Left, in)
+		if len(q.Patterns) > 0 {
+			markOptional(out) // Uses of a variable are not tracked.
+			out = in
+		}
+		return f.conditionalIf(constantPath(q.Left) == nil).visitQuery(q.Right, out)
+	case gojq.OpAlt:
+		markOptional(f.optionalIf(true).visitQuery(q.Left, in))
+	case gojq.OpAnd, gojq.OpOr:
+		markOptional(f.visitQuery(q.Left, in))
+		markOptional(f.conditionalIf(true).visitQuery(q.Right, in))
+	case gojq.OpAssign, gojq.OpUpdateAdd, gojq.OpUpdateAlt:
+		f.visitQuery(q.Right, in)
+	case gojq.OpModify:
+	default:
+		left, right := f.visitQuery(q.Left, in), f.visitQuery(q.Right, in)
+		if bareTerm(q.Left, gojq.TermTypeNull) != nil || bareTerm(q.Right, gojq.TermTypeNull) != nil {
+			markOptional(left)
+			markOptional(right)
+		}
+	}
+	return nil
+}
+
+// visitPath visits a term and its suffixes.
+func (f fieldFinder) visitPath(t *gojq.Term, in *watchedField) *watchedField {
+	f = f.optionalIf(slices.ContainsFunc(t.SuffixList, func(s *gojq.Suffix) bool { return s.Optional }))
+	out := f.visitTerm(t, in)
+	for _, s := range t.SuffixList {
+		out = f.visitIndex(s.Index, out)
+	}
+	return out
+}
+
+func (f fieldFinder) visitTerm(t *gojq.Term, in *watchedField) *watchedField {
+	switch t.Type {
+	case gojq.TermTypeIdentity:
+		return in
+	case gojq.TermTypeIndex:
+		return f.visitIndex(t.Index, in)
+	case gojq.TermTypeQuery:
+		return f.visitQuery(t.Query, in)
+	case gojq.TermTypeArray:
+		f.visitQuery(t.Array.Query, in)
+	case gojq.TermTypeString:
+		for _, q := range t.Str.Queries {
+			f.visitQuery(q, in)
+		}
+	case gojq.TermTypeObject:
+		for _, kv := range t.Object.KeyVals {
+			if kv.Val == nil && kv.Key != "" && kv.Key[0] != '$' {
+				f.visitIndex(&gojq.Index{Name: kv.Key}, in)
+			}
+			f.visitQuery(kv.Val, in)
+		}
+	case gojq.TermTypeIf:
+		markOptional(f.visitQuery(t.If.Cond, in))
+		f.conditionalIf(true).visitQuery(t.If.Then, in)
+		f.conditionalIf(true).visitQuery(t.If.Else, in)
+	case gojq.TermTypeFunc:
+		switch nameAndArity(t.Func) {
+		case "select/1":
+			markOptional(f.visitQuery(t.Func.Args[0], in))
+			return in
+		case "not/0", "type/0", "values/0", "nulls/0", "numbers/0", "strings/0", "arrays/0", "objects/0", tryIterateFuncName + "/0":
+			markOptional(in)
+		}
+	}
+	return nil
+}
+
+// visitIndex returns the member that x selects from in, and registers it if it is new. It returns nil unless x is a
+// constant name.
+func (f fieldFinder) visitIndex(x *gojq.Index, in *watchedField) *watchedField {
+	if x == nil || in == nil {
+		return nil
+	}
+	name, ok := constantName(x)
+	if !ok {
+		return nil
+	}
+	p := f.program
+	node := p.childPath(in.node, name)
+	i := slices.IndexFunc(p.watchedFields, func(w *watchedField) bool { return w.node == node })
+	if i < 0 {
+		i = len(p.watchedFields)
+		path := in.path + fieldpath.JQSelector(name)
+		p.watchedFields = append(p.watchedFields, &watchedField{fieldUsage: f.fieldUsage, node: node, parent: in, path: path, firstFilter: f.filter, count: fieldpath.Count{What: "the field " + path}})
+	}
+	if f.optional {
+		markOptional(p.watchedFields[i])
+	}
+	return p.watchedFields[i]
+}

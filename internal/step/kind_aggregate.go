@@ -1,0 +1,201 @@
+package step
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"weir/internal/base/gctune"
+	"weir/internal/configkey"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
+)
+
+// aggregateKind declares the aggregate step, which groups lines and computes one row per group.
+//
+// The step normally runs in two phases: combineProcessor turns each record into partial results, and a Total reduces
+// those to rows. With a window over unbounded input, it runs as a windowOperator instead.
+var aggregateKind = Kind{
+	Name: "aggregate",
+	Keys: func(s *Settings) configkey.Set {
+		return configkey.Set{"aggregate": aggregateType.Bind(&s.Aggregate, configkey.InvalidatesState, "Groups lines and gives a row for each group.")}
+	},
+	Refuses: []RejectedKeys{{Keys: []string{"order"}, Why: "the result of an aggregate does not depend on the order of its lines"}},
+	Keeps:   "windows",
+	isSet:   func(s *Settings) bool { return s.Aggregate != nil },
+	traits:  aggregateTraits,
+	sourceUsage: func(s *Settings) jq.Uses {
+		if mayUseSource(fmt.Sprint(s.Aggregate, s.Aggregate.Window)) {
+			if a, err := aggregate.Compile(*s.Aggregate); err == nil {
+				return a.Uses()
+			}
+		}
+		return jq.Uses{}
+	},
+	fieldsRead: func(s *Settings) jq.Reads {
+		if a, err := aggregate.Compile(*s.Aggregate); err == nil {
+			return a.Reads()
+		}
+		return jq.Reads{}
+	},
+	stateSettings: func(s Settings) Settings { // A window's late and idle settings may change between runs.
+		a, w := *s.Aggregate, *s.Aggregate.Window
+		w.Late = 0
+		w.HasLate = false
+		w.Idle = 0
+		a.Window = &w
+		return Settings{Aggregate: &a}
+	},
+	newOperator: newWindowOperator,
+	compile: func(cfg *Config) (func() lineProcessor, error) {
+		a, err := aggregate.Compile(*cfg.Aggregate)
+		if err != nil {
+			return nil, err
+		}
+		a.WarnTo(cfg.Log.With("role", cfg.Role))
+		cfg.fieldCounter = a
+		gctune.LimitHeapGrowth() // This node also reduces the partial results, whose hash table may be most of the heap.
+		return func() lineProcessor { return &combineProcessor{Combiner: a.NewCombiner()} }, nil
+	},
+}
+
+// portLate is the port on which a windowed aggregate emits late lines. With bounded input, no line is late.
+const portLate = "late"
+
+func aggregateTraits(s *Settings) Traits {
+	t := Traits{ReadsJSON: true, Sums: true, OneGroup: len(s.Aggregate.By) == 0}
+	if w := s.Aggregate.Window; w != nil {
+		t.Ports = []string{portLate}
+		t.Window = &Window{Live: w.HasLate || w.Late+w.Idle > 0, Idle: w.Idle, Sessions: w.Gap > 0}
+	}
+	return t
+}
+
+var aggregateType = configkey.NewType(aggregateKeys(new(aggregate.Spec), nil).Schema(), readAggregate)
+
+// aggregateKeys returns the YAML keys of an aggregate. Decoding preserves the order of the fields in the file, and
+// records each field's expression in expressions, by field name, so that a compile error can point to its position.
+func aggregateKeys(a *aggregate.Spec, expressions map[string]kind.Expression) configkey.Set {
+	fields := func(example string) configkey.Type[[]aggregate.Field] {
+		return configkey.NewType(configkey.MapOf(configkey.TextSchema), func(d *configkey.Decoder, n configkey.Node, key string) (all []aggregate.Field, err error) {
+			if !configkey.IsMapping(n) {
+				return nil, d.Errorf(n, "%s must give each field a name, as in %s, not %s", key, example, configkey.DescribeNode(n))
+			}
+			err = d.ForEachPair(n, key, func(name string, nameNode, v configkey.Node) error {
+				if _, duplicate := expressions[name]; duplicate {
+					return d.Errorf(nameNode, "%s is in by and in into, and a row can have it only once: rename one", name)
+				}
+				e, err := kind.ReadExpression(d, v, key+" "+name)
+				expressions[name] = e
+				e.WarnOfAssignment(d, false)
+				all = append(all, aggregate.Field{Name: name, Expr: e.Text})
+				return err
+			})
+			return all, err
+		})
+	}
+	return configkey.Set{
+		"by":     fields("{url: .url}").Bind(&a.By, configkey.InvalidatesState, "The fields of a group and their jq filters, as in {url: .url}."),
+		"into":   fields("{hits: count}").Bind(&a.Into, configkey.InvalidatesState, "The fields that are computed for each group, as in {hits: count}."),
+		"window": windowType(expressions).Bind(&a.Window, configkey.InvalidatesState, "Divides the groups by the time of their lines, as in {size: 1m, time: .time}."),
+	}
+}
+
+// windowType returns the decoder for the window key. It records the time expression in expressions.
+func windowType(expressions map[string]kind.Expression) configkey.Type[*aggregate.Window] {
+	filter := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
+		e, err := kind.ReadExpression(d, n, aggregate.TimeField)
+		expressions[aggregate.TimeField] = e
+		return e.Text, err
+	})
+	windowKeys := func(w *aggregate.Window) configkey.Set {
+		length := kind.SpanType(time.Millisecond)
+		return configkey.Set{
+			"time": filter.Bind(&w.Time, configkey.InvalidatesState, "A jq filter that gives the time of a line: RFC 3339, or seconds since 1970."),
+			"size": calendarSpanType(w, &w.Months).Bind(&w.Size, configkey.InvalidatesState, "The length of a window, as in 1m, 1d, 1w (from Monday) or 1mo (a calendar month)."),
+			"step": calendarSpanType(w, &w.StepMonths).Bind(&w.Step, configkey.InvalidatesState, "The time between the starts of overlapping windows. It must divide size (default: size)."),
+			"gap":  length.Bind(&w.Gap, configkey.InvalidatesState, "In place of size: a session ends when its group has had no line for so long."),
+			"zone": configkey.Text.Bind(&w.Zone, configkey.InvalidatesState, "The time zone by whose clock windows begin (default: UTC)."),
+			"late": kind.SpanType(0).Bind(&w.Late, configkey.ChangesResults, "How far a line of an endless input may be behind the earlier ones of its partition (default: 0s)."),
+			"idle": length.Bind(&w.Idle, configkey.ChangesResults, "A partition that is silent for so long holds no window open (default: it does)."),
+		}
+	}
+	return configkey.NewType(windowKeys(new(aggregate.Window)).Schema(), func(d *configkey.Decoder, n configkey.Node, key string) (*aggregate.Window, error) {
+		if !configkey.IsMapping(n) {
+			return nil, d.Errorf(n, "%s needs a size and a time, as in {size: 1m, time: .time}, not %s", key, configkey.DescribeNode(n))
+		}
+		w := aggregate.Window{HasLate: configkey.KeyNodes(n)["late"] != nil}
+		err := d.DecodeMapping(n, key, windowKeys(&w))
+		if err == nil {
+			warnIfWeeksStartOnThursday(d, n, &w)
+		}
+		return &w, err
+	})
+}
+
+// readAggregate decodes an aggregate, and compiles it to check for errors.
+func readAggregate(d *configkey.Decoder, n configkey.Node, key string) (*aggregate.Spec, error) {
+	var a aggregate.Spec
+	expressions := make(map[string]kind.Expression)
+	if err := d.DecodeMapping(n, key, aggregateKeys(&a, expressions)); err != nil || !d.ShouldValidate() {
+		return &a, err
+	}
+	_, err := aggregate.Compile(a)
+	if fieldErr, ok := errors.AsType[*aggregate.FieldError](err); ok {
+		if e, known := expressions[fieldErr.Name]; known {
+			return nil, e.ErrorAt(d, fieldErr.Offset, fieldErr.Text)
+		}
+	}
+	if err != nil {
+		return nil, d.Errorf(n, "aggregate: %v", err)
+	}
+	return &a, nil
+}
+
+// combineProcessor is the first phase of the aggregate step. It emits one partial result for each group that occurs in
+// a record.
+type combineProcessor struct {
+	*aggregate.Combiner
+	flushEachLine bool // every line gets partial results of its own; see combineRecord
+}
+
+func (c *combineProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	err := c.Add(ctx, line)
+	if err != nil || !c.flushEachLine {
+		return err
+	}
+	text := c.Flush(w.defaultOutput.text)
+	if size := longestLineLen(text[len(w.defaultOutput.text):]); size > w.cfg.RecordMax {
+		return outputTooLongError(size, w.cfg.RecordMax)
+	}
+	w.commitOutput(w.defaultOutput, text, 0) // partial results have no line numbers
+	return nil
+}
+
+// combineRecord adds the partial results of the worker's current record to its output.
+//
+// If a partial result is too large for a record, it is not known which line caused that. The lines are then processed
+// a second time, with a flush after each, so that only the offending line becomes a dead letter.
+func (c *combineProcessor) combineRecord(ctx context.Context, w *worker) error {
+	err := w.processLines(ctx)
+	text := c.Flush(w.defaultOutput.text) // flush even after an error, so that the next record starts empty
+	if err != nil || len(text) <= w.cfg.RecordMax || longestLineLen(text) <= w.cfg.RecordMax {
+		w.defaultOutput.text = text
+		return err
+	}
+	c.flushEachLine, w.linesToSkip = true, w.failedLines
+	err = w.processLines(ctx)
+	c.flushEachLine, w.linesToSkip = false, nil
+	return err
+}
+
+// longestLineLen returns the length of the longest line in text, excluding its newline.
+func longestLineLen(text []byte) (longest int) {
+	for line := range bytes.SplitSeq(text, newline) {
+		longest = max(longest, len(line))
+	}
+	return longest
+}

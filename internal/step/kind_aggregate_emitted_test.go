@@ -1,0 +1,34 @@
+package step
+
+import "testing"
+
+func TestEmittedWindowsDetectsRepeats(t *testing.T) {
+	first := ParseEmittedWindows(nil)
+	first.add(windowSpan{1, 10, 20})
+	for _, c := range []struct {
+		next windowSpan
+		want int
+	}{
+		{windowSpan{1, 19, 30}, 1},
+		{windowSpan{1, 0, 11}, 1},
+		{windowSpan{1, 20, 30}, 0},
+		{windowSpan{2, 10, 20}, 0},
+	} {
+		second := ParseEmittedWindows(first.Bytes())
+		second.add(c.next)
+		if second.NumRepeated() != c.want {
+			t.Errorf("%+v continues %d windows, want %d", c.next, second.NumRepeated(), c.want)
+		}
+	}
+}
+
+func FuzzParseEmitted(f *testing.F) {
+	f.Add(make([]byte, spanBytes+1))
+	f.Fuzz(func(t *testing.T, stored []byte) {
+		e := ParseEmittedWindows(stored)
+		e.add(windowSpan{1, 2, 3})
+		if got := len(e.Bytes()); got > maxSpans*spanBytes {
+			t.Errorf("it stores %d bytes", got)
+		}
+	})
+}

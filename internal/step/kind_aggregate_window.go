@@ -1,0 +1,184 @@
+package step
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"weir/internal/base/fieldpath"
+	"weir/internal/brokermsg"
+	"weir/internal/state"
+	"weir/internal/state/operator"
+	"weir/internal/step/aggregate"
+	"weir/internal/step/window"
+	"weir/stream"
+)
+
+// maxRowBlockBytes limits the size of a block of rows, so that downstream steps can process the rows of one window in
+// parallel.
+const maxRowBlockBytes = 64 << 10
+
+// windowOperator runs a windowed aggregate over unbounded input. It connects window.Windows, which holds the open
+// windows and the watermark, to the operator runtime: Apply feeds it lines, and Advance turns the rows of closed
+// windows into records. It is also the lineProcessor of its single worker.
+type windowOperator struct {
+	*window.Windows
+	fieldpath.MissingCounter
+	cfg         *Config
+	worker      *worker
+	lateHasEdge bool // an edge is connected to portLate
+}
+
+func newWindowOperator(cfg *Config) (operator.Operator, error) {
+	a, err := aggregate.Compile(*cfg.Aggregate)
+	if err != nil {
+		return nil, err
+	}
+	a.WarnTo(cfg.Log.With("role", cfg.Role))
+	windows := window.New(window.Config{Aggregate: a, Window: *cfg.Aggregate.Window, Inputs: cfg.Inputs, Hooks: cfg.Hooks})
+	op := &windowOperator{Windows: windows, MissingCounter: a, cfg: cfg}
+	op.worker = newWorker(cfg, op)
+	return op, nil
+}
+
+// Apply implements operator.Operator. It adds the lines of the records to their windows.
+func (op *windowOperator) Apply(ctx context.Context, tx *operator.Tx, rs []stream.Record) error {
+	op.lateHasEdge = tx.HasEdge(portLate)
+	op.SetNow(time.Now())
+	err := workerGroup{op.worker}.forEach(ctx, len(rs), func(w *worker, i int) error {
+		op.BeginRecord(ctx, &rs[i])
+		return w.processRecord(ctx, lateDestination{txDestination{tx}}, rs, i)
+	})
+	if err != nil {
+		return err
+	}
+	return op.Flush(tx)
+}
+
+// processLine adds a line to its windows. A late line goes to portLate if that has an edge, and fails otherwise.
+func (op *windowOperator) processLine(ctx context.Context, w *worker, line []byte) error {
+	err := op.Add(ctx, line)
+	if _, late := errors.AsType[*window.LateError](err); late && op.lateHasEdge {
+		w.passThrough(&w.outputs[0], line)
+		return nil
+	}
+	return err
+}
+
+// Advance implements operator.Operator. It moves the watermark, and emits some of the rows of closed windows.
+func (op *windowOperator) Advance(ctx context.Context, tx *operator.Tx) (more bool, err error) {
+	e := window.AdvanceInput{Now: time.Now(), Ended: tx.InputEnded(), Stamps: make(map[uint64][]byte)}
+	for _, m := range tx.LowWaterMarks() {
+		e.Stamps[m.Source] = operator.StampOf(m.Position)
+	}
+	if op.cfg.Flow != nil && op.cfg.Aggregate.Window.Idle > 0 {
+		e.Flow = op.cfg.Flow()
+	}
+	rows := rowBatcher{cfg: op.cfg, tx: tx}
+	rows.onTooLarge = func(row []byte, reason error) error { return op.deadLetterRow(ctx, tx, row, reason) }
+	more, err = op.Windows.Advance(tx, e, &rows)
+	rows.flush()
+	return more, err
+}
+
+// Watermark implements operator.Windowed, together with the method below.
+func (op *windowOperator) Watermark() *state.Watermark {
+	st := op.Status()
+	return &state.Watermark{Time: st.Watermark, HeldBy: st.HeldBy, Silent: st.Silent, Late: st.Late}
+}
+
+func (op *windowOperator) WarnOfLoss() {
+	if op.Status().Open {
+		op.cfg.Log.Warn("open windows have no rows yet, and end with this process: --data-dir keeps them", "role", op.cfg.Role)
+	}
+}
+
+// deadLetterRow dead-letters a row that is too large, so that other groups and later windows are not affected.
+func (op *windowOperator) deadLetterRow(ctx context.Context, tx *operator.Tx, row []byte, reason error) error {
+	switch {
+	case tx.HasEdge(stream.PortDead):
+		header := map[string]string{stream.HeaderRole: op.cfg.Role, stream.HeaderAttempts: "1", stream.HeaderReason: fmt.Sprintf("%.500v", reason)}
+		tx.Emit(stream.Out{Body: row[:min(len(row), op.cfg.RecordMax)], Header: header, Port: stream.PortDead})
+		return nil
+	case op.cfg.DeadRow == nil:
+		return stream.Poison(reason)
+	}
+	return op.cfg.DeadRow(ctx, row, reason)
+}
+
+// rowBatcher implements window.Output by packing rows into records. All rows of a record have the same window header.
+type rowBatcher struct {
+	cfg        *Config
+	tx         *operator.Tx
+	onTooLarge func(row []byte, reason error) error
+	text       []byte // pending rows, each with its newline
+	header     string // the brokermsg.HeaderWindow of the pending rows
+}
+
+func (b *rowBatcher) EmitRow(line []byte, header string, tooLarge error) error {
+	row := bytes.TrimSuffix(line, newline)
+	if tooLarge == nil && len(row) > b.cfg.RecordMax {
+		tooLarge = fmt.Errorf("the row that begins %.120s has %d bytes, and a record at most %d: raise record-max", row, len(row), b.cfg.RecordMax)
+	}
+	if tooLarge != nil {
+		return b.onTooLarge(row, tooLarge)
+	}
+	if b.cfg.OneToOne || header != b.header || len(b.text)+len(row) > min(b.cfg.RecordMax, maxRowBlockBytes) {
+		b.flush()
+	}
+	b.header = header
+	b.text = append(b.text, line...)
+	return nil
+}
+
+func (b *rowBatcher) Annotate(annotation []byte) {
+	b.flush()
+	b.tx.Stamp(annotation)
+}
+
+func (b *rowBatcher) flush() {
+	if len(b.text) == 0 {
+		return
+	}
+	out := stream.Out{Body: b.text[:len(b.text)-1]}
+	if b.header != "" {
+		out.Header = map[string]string{brokermsg.HeaderWindow: b.header}
+	}
+	b.tx.Emit(out)
+	b.text = b.text[:0]
+}
+
+// lateDestination is the destination of late lines. It strips the headers that identify their upstream partition,
+// because a downstream window must treat this role as their source.
+type lateDestination struct{ txDestination }
+
+func (d lateDestination) emit(ctx context.Context, i int, out stream.Out) error {
+	out.Header = maps.Clone(out.Header)
+	maps.DeleteFunc(out.Header, func(name, _ string) bool { return brokermsg.IsOriginHeader(name) && name != brokermsg.HeaderFile })
+	return d.txDestination.emit(ctx, i, out)
+}
+
+// windowFeedDestination is the destination of a stateful step that is upstream of a window. The window must know the
+// original partition of each line, so every output gets brokermsg.HeaderSource. If the headers would exceed their limits,
+// the line numbers are dropped first.
+type windowFeedDestination struct {
+	txDestination
+	records []stream.Record
+	header  map[string]string // reused across calls
+}
+
+func (d *windowFeedDestination) emit(ctx context.Context, i int, out stream.Out) error {
+	clear(d.header)
+	maps.Copy(d.header, out.Header)
+	d.header[brokermsg.HeaderSource] = window.SourceHeader(&d.records[i])
+	if !headersFit(d.header, 0, 0) {
+		delete(d.header, stream.HeaderAt)
+	}
+	if headersFit(d.header, 0, 0) {
+		out.Header = d.header
+	}
+	return d.txDestination.emit(ctx, i, out)
+}

@@ -1,0 +1,172 @@
+package step
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/configkey"
+	"weir/internal/connector/csv"
+	"weir/internal/connector/postgres"
+	"weir/internal/connector/sqlite"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
+	"weir/internal/step/lookup"
+)
+
+// portMissing receives the lines that match no row, if an edge is connected to it.
+const portMissing = "missing"
+
+// maxRefreshInterval is the largest allowed value of the refresh setting.
+const maxRefreshInterval = 7 * 24 * time.Hour
+
+// lookupKind declares the lookup step, which joins each line with the matching row of a file or a database table.
+var lookupKind = Kind{
+	Name: "lookup",
+	Keys: func(s *Settings) configkey.Set {
+		return configkey.Set{"lookup": lookupType.Bind(&s.Lookup, configkey.ChangesResults, "Adds the matching row of a file or a table to each line.")}
+	},
+	Refuses: []RejectedKeys{{Keys: []string{"output", "under"}, Why: "a lookup adds its row under the field that into names"}},
+	isSet:   func(s *Settings) bool { return s.Lookup != nil },
+	traits: func(s *Settings) Traits {
+		return Traits{ReadsJSON: true, Ports: []string{portMissing}, Table: &Table{Path: s.Lookup.Path(""), Database: s.Lookup.SQLite != nil}}
+	},
+	sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(s.Lookup.Match) },
+	compile: func(cfg *Config) (func() lineProcessor, error) {
+		match, err := cfg.compileFilters(cfg.Lookup.Match)
+		if err != nil {
+			return nil, err
+		}
+		table, err := lookup.Open(cfg.Lookup, cfg.Dir, cfg.RecordMax, cfg.Log.With("role", cfg.Role))
+		cfg.backgroundRunner = table
+		name, _ := json.Marshal(cfg.Lookup.Into) // A string always encodes successfully.
+		return func() lineProcessor {
+			return &lookupProcessor{table: table, machine: match.NewMachine(cfg.maxLineOutputBytes()), objectPrefix: "{" + string(name) + ":"}
+		}, err
+	},
+}
+
+var lookupType = configkey.Object[lookup.Spec]{
+	Keys: func(s *lookup.Spec) configkey.Set {
+		return configkey.Set{
+			"file":     configkey.ExpandedText.Bind(&s.File, configkey.ChangesResults, "A file of JSON Lines, Parquet or CSV."),
+			"csv":      csv.DialectType.Bind(&s.Dialect, configkey.ChangesResults, "Reads the file as CSV.").OnPresent(func() { s.CSV = true }),
+			"postgres": postgres.LookupType.Bind(&s.Postgres, configkey.ChangesResults, "A table of Postgres."),
+			"sqlite":   sqlite.LookupType.Bind(&s.SQLite, configkey.ChangesResults, "A table of SQLite."),
+			"key":      kind.Filter.Bind(&s.Key, configkey.ChangesResults, "A jq filter that gives the key of a row, as in .id."),
+			"match":    kind.Filter.Bind(&s.Match, configkey.ChangesResults, "A jq filter that gives the key that a line asks for (default: the same as key)."),
+			"into":     configkey.Text.Bind(&s.Into, configkey.ChangesResults, "The field of the line that gets the row."),
+			"refresh":  configkey.Duration(maxRefreshInterval).Bind(&s.Refresh, configkey.TuningOnly, "How often a changed file is read again, or cached rows are dropped (default: never)."),
+		}
+	},
+	Needs:   []string{"key", "into"},
+	Example: "{file: users.csv, csv: true, key: .id, match: .user, into: account}",
+	Check:   checkLookup,
+}.Type()
+
+func checkLookup(d *configkey.Decoder, n configkey.Node, s *lookup.Spec) error {
+	s.Match = cmp.Or(s.Match, s.Key)
+	seen := configkey.KeyNodes(n)
+	sources := slices.DeleteFunc([]string{"file", "postgres", "sqlite"}, func(key string) bool { return seen[key] == nil })
+	switch {
+	case len(sources) != 1:
+		return d.Errorf(n, "lookup needs exactly one of file, postgres and sqlite")
+	case strings.Contains(s.File, "://"):
+		return d.Errorf(seen["file"], "the file of a lookup must be local: download it first")
+	case s.CSV && s.File == "":
+		return d.Errorf(seen["csv"], "lookup has csv, which goes with file")
+	case s.File == "" && d.ShouldValidate() && s.Column() == "":
+		return d.Errorf(seen["key"], "the key of a table must be one column, as in .id: compute others in a view")
+	case strings.HasPrefix(s.Into, "."):
+		return d.Errorf(seen["into"], "into is the name of a field, not a filter: leave out the dot")
+	}
+	return nil
+}
+
+// lookupProcessor is the lineProcessor of the lookup step. For a database it makes two passes over a batch: a preview
+// pass collects the keys of all lines for a single query, and the second pass adds the rows to the lines.
+type lookupProcessor struct {
+	table        lookup.Table
+	machine      *jq.Machine
+	objectPrefix string // `{"name":`, where name is the field that receives the row
+
+	// State of the current batch.
+	batchKeys      map[string]bool // the keys found by the preview pass; nil if the table is a file
+	rows           lookup.Rows
+	missingHasEdge bool // lines without a row go to portMissing
+
+	keyBuf, objectBuf []byte // reused across lines
+}
+
+func (p *lookupProcessor) SetSource(s jq.Source) { p.machine.SetSource(s) }
+
+// prefetchRows fetches the rows for the worker's entire batch. A database is therefore queried only once, and all
+// lines of a block see the same version of a file.
+func (p *lookupProcessor) prefetchRows(ctx context.Context, w *worker) (err error) {
+	p.missingHasEdge = w.batch.HasEdge(portMissing)
+	if w.cfg.Lookup.File == "" {
+		p.batchKeys = make(map[string]bool)
+		if err := w.previewBatch(ctx); err != nil {
+			return err
+		}
+	}
+	p.rows, err = p.table.Find(ctx, slices.Sorted(maps.Keys(p.batchKeys)))
+	return err
+}
+
+func (p *lookupProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if err := p.machine.Load(line); err != nil {
+		return err
+	}
+	row, err := p.findRow(ctx, w.previewing)
+	switch {
+	case err != nil:
+		return fmt.Errorf("match %s: %w", w.cfg.Lookup.Match, err)
+	case w.previewing:
+		return nil
+	case row == "" && p.missingHasEdge && w.isWholeFile:
+		w.commitOutput(&w.outputs[0], append(append(w.outputs[0].text, jsonl.ToSingleLine(line)...), '\n'), 1)
+		return nil
+	case row == "" && p.missingHasEdge:
+		w.passThrough(&w.outputs[0], line)
+		return nil
+	}
+	p.objectBuf = append(p.objectBuf[:0], p.objectPrefix...)
+	p.objectBuf = append(append(p.objectBuf, cmp.Or(row, "null")...), '}')
+	text, err := p.machine.AppendMerged(w.defaultOutput.text, p.objectBuf)
+	if err != nil {
+		return err
+	}
+	return w.commitLine(text)
+}
+
+// findRow returns the row that matches the loaded line, or "" if there is none. In the preview pass it only records
+// the line's key.
+func (p *lookupProcessor) findRow(ctx context.Context, previewing bool) (string, error) {
+	values, err := p.machine.Run(ctx, 0)
+	if err != nil || len(values) == 0 {
+		return "", err
+	}
+	if len(values) > 1 {
+		return "", fmt.Errorf("it has %d values, and a line can match one row", len(values))
+	}
+	key, ok := lookup.AppendKey(p.keyBuf[:0], values[0])
+	p.keyBuf = key
+	switch {
+	case !ok:
+		return "", nil
+	case p.batchKeys == nil || p.batchKeys[string(key)]:
+		return p.rows.Match(values[0], key), nil
+	case previewing:
+		p.batchKeys[string(key)] = true
+		return "", nil
+	}
+	return "", errors.New("it gives another value each time")
+}

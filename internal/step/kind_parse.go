@@ -1,0 +1,167 @@
+package step
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"unicode/utf8"
+
+	"weir/internal/base/jsonl"
+	"weir/internal/configkey"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
+	"weir/internal/step/parse"
+)
+
+// parseKind declares the parse step, which converts a line of text, such as a log line, to a JSON object.
+var parseKind = Kind{
+	Name: "parse",
+	Keys: func(s *Settings) configkey.Set {
+		return configkey.Set{"parse": formatType.Bind(&s.Parse, configkey.ChangesResults, "How a line of text becomes a JSON object.")}
+	},
+	isSet: func(s *Settings) bool { return s.Parse != nil },
+	traits: func(s *Settings) Traits {
+		return Traits{ReadsJSON: s.Parse.From != "" || s.Parse.Format == "json", MakesJSON: s.Parse.From == ""}
+	},
+	compile: func(cfg *Config) (func() lineProcessor, error) {
+		p, err := parse.Compile(*cfg.Parse)
+		shared := parseProcessor{p, new(atomic.Bool)}
+		if err != nil || cfg.Parse.From == "" {
+			return func() lineProcessor { return shared }, err
+		}
+		from, err := jq.Compile(cfg.Parse.From)
+		return func() lineProcessor {
+			return &fieldParseProcessor{lineParser: shared, machine: from.NewMachine(cfg.maxLineOutputBytes())}
+		}, err
+	},
+}
+
+var formatType = configkey.Object[parse.Spec]{
+	Keys: func(f *parse.Spec) configkey.Set {
+		return configkey.Set{
+			"format":  configkey.Text.Bind(&f.Format, configkey.ChangesResults, "combined, logfmt, syslog or json."),
+			"from":    configkey.NewType(configkey.TextSchema, readFrom).Bind(&f.From, configkey.ChangesResults, "The field of a JSON line that has the text, as in .message. What is found is added to the line."),
+			"zone":    configkey.ExpandedText.Bind(&f.Zone, configkey.ChangesResults, "The time zone of syslog's times that have none, as in Europe/Berlin (default: UTC)."),
+			"regex":   configkey.NewType(configkey.TextSchema, readRegex).Bind(&f.Regex, configkey.ChangesResults, "A regular expression whose named groups become fields."),
+			"fields":  configkey.FieldNames.Bind(&f.Fields, configkey.ChangesResults, "The names of the fields of a line, in order."),
+			"sep":     configkey.Separator.Bind(&f.Sep, configkey.ChangesResults, "The text between two fields."),
+			"numbers": configkey.FieldNames.Bind(&f.Numbers, configkey.ChangesResults, "The fields that become numbers."),
+		}
+	},
+	Short: "format",
+}.Type().WithCheck(checkFormat)
+
+// readFrom decodes the from key, which is the jq path of a field.
+func readFrom(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	if text, _ := configkey.Scalar(n); !strings.HasPrefix(text, ".") {
+		return "", d.Errorf(n, "from must be the path of a field, as in .message")
+	}
+	return kind.Filter.Read(d, n, key)
+}
+
+// readRegex decodes a regular expression. The values of ${VAR} references in it are escaped, so they match literally.
+func readRegex(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+	text, err := d.Text(n, key)
+	if err != nil {
+		return "", err
+	}
+	return d.ExpandFunc(n, text, func(_, value, _ string) string { return regexp.QuoteMeta(value) })
+}
+
+func checkFormat(d *configkey.Decoder, n configkey.Node, f *parse.Spec) error {
+	if !d.ShouldValidate() || d.IsUnresolved(f.Regex) || d.IsUnresolved(f.Zone) {
+		return nil
+	}
+	if _, err := parse.Compile(*f); err != nil {
+		return d.Errorf(cmp.Or(configkey.ValueOf(n, "regex"), n), "parse: %v", err)
+	}
+	return nil
+}
+
+// parseProcessor is the lineProcessor of a parse step that parses entire lines. All workers share one.
+type parseProcessor struct {
+	*parse.Parser
+	warned *atomic.Bool // the warning about invalid UTF-8 has been logged
+}
+
+func (p parseProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if !w.isWholeFile && p.HasCRLineEndings(ctx, line) {
+		return errors.New(`it is several lines that end in CR alone: convert the input first, as with tr '\r' '\n'`)
+	}
+	text, err := p.Append(ctx, w.defaultOutput.text, line)
+	if err != nil {
+		return err
+	}
+	p.warnOfInvalidUTF8(w, text[len(w.defaultOutput.text):], line)
+	return w.commitLine(text)
+}
+
+// warnOfInvalidUTF8 logs a one-time warning if parsing text into object replaced invalid bytes with U+FFFD.
+func (p parseProcessor) warnOfInvalidUTF8(w *worker, object, text []byte) {
+	replacement := []byte("\ufffd")
+	if bytes.IndexByte(object, replacement[0]) < 0 || p.warned.Load() || !bytes.Contains(object, replacement) {
+		return
+	}
+	remedy := "set encoding on the tap, as in encoding: gbk"
+	if utf8.Valid(text) {
+		if bytes.Contains(text, replacement) || !bytes.Contains(text, []byte(`\x`)) {
+			return
+		}
+		remedy = `the line has them as escapes such as \xe4, which the encoding of a tap does not decode: parse it by regex to keep these`
+	}
+	if !p.warned.Swap(true) {
+		w.cfg.Log.Warn("bytes that are not UTF-8 become U+FFFD", "role", w.cfg.Role, "remedy", remedy)
+	}
+}
+
+// fieldParseProcessor is the lineProcessor of a parse step with the from key. It parses one field of a JSON line, and
+// adds the resulting members to that line.
+type fieldParseProcessor struct {
+	lineParser parseProcessor
+	machine    *jq.Machine
+
+	text, parsed []byte // reused across lines
+}
+
+func (p *fieldParseProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if err := p.machine.Load(line); err != nil {
+		return err
+	}
+	if err := p.parseField(ctx, w); err != nil {
+		return fmt.Errorf("from %s: %w", w.cfg.Parse.From, err)
+	}
+	text, err := p.machine.AppendMerged(w.defaultOutput.text, p.parsed)
+	if err != nil {
+		return err
+	}
+	return w.commitLine(text)
+}
+
+// parseField parses the selected field of the loaded line into p.parsed. Like a blank line, a blank field is not an
+// error; it yields an empty object.
+func (p *fieldParseProcessor) parseField(ctx context.Context, w *worker) error {
+	values, err := p.machine.Run(ctx, 0)
+	switch {
+	case err != nil:
+		return err
+	case len(values) > 1:
+		return fmt.Errorf("it has %d values: name one field", len(values))
+	case len(values) == 0 || values[0].Kind() == jq.Null:
+		return errors.New("the line has no such field")
+	case values[0].Kind() != jq.String && w.cfg.Parse.Format != "json":
+		return fmt.Errorf("it is a JSON %s, not a string", values[0].Kind())
+	}
+	p.text = values[0].AppendText(p.text[:0])
+	if jsonl.IsBlank(p.text) {
+		p.parsed = append(p.parsed[:0], "{}"...)
+		return nil
+	}
+	p.parsed, err = p.lineParser.AppendEvent(ctx, p.parsed[:0], p.text)
+	p.lineParser.warnOfInvalidUTF8(w, p.parsed, p.text)
+	return err
+}

@@ -1,0 +1,97 @@
+package step
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/step/jq"
+	"weir/internal/step/kind"
+	"weir/topology"
+)
+
+// Route pairs a port with the jq filter that selects the lines for it.
+type Route struct{ Port, Filter string }
+
+// routeKind declares the route step, which sends each line, unchanged, to the port of the first matching Route. Lines
+// that match no route go to the default (unnamed) port.
+var routeKind = Kind{
+	Name: "route",
+	Keys: func(s *Settings) configkey.Set {
+		routes := configkey.NewType(configkey.MapOf(configkey.TextSchema), readRoutes)
+		return configkey.Set{"route": routes.Bind(&s.Routes, configkey.ChangesResults, "Ports and their jq filters. A line leaves by the first port whose filter holds.")}
+	},
+	isSet: func(s *Settings) bool { return len(s.Routes) > 0 },
+	traits: func(s *Settings) Traits {
+		t := Traits{ReadsJSON: true, Passes: true}
+		for _, r := range s.Routes {
+			t.Filters += "," + r.Filter
+			t.Routes = append(t.Routes, r.Port)
+			t.RoutesAll = t.RoutesAll || strings.TrimSpace(r.Filter) == "true"
+		}
+		return t
+	},
+	sourceUsage: func(s *Settings) jq.Uses { return sourceUsageOf(filtersOf(s.Routes)...) },
+	compile: func(cfg *Config) (func() lineProcessor, error) {
+		p, err := cfg.compileFilters(filtersOf(cfg.Routes)...)
+		return func() lineProcessor { return routeProcessor{p.NewMachine(cfg.maxLineOutputBytes()), cfg.Routes} }, err
+	},
+}
+
+func filtersOf(routes []Route) (filters []string) {
+	for _, r := range routes {
+		filters = append(filters, r.Filter)
+	}
+	return filters
+}
+
+// readRoutes decodes a mapping of ports to filters, preserving the order of the file.
+func readRoutes(d *configkey.Decoder, n configkey.Node, _ string) (routes []Route, err error) {
+	if !configkey.IsMapping(n) {
+		return nil, d.Errorf(n, "route must name ports and their filters, as in {errors: '.status >= 500'}, not %s", configkey.DescribeNode(n))
+	}
+	err = d.ForEachPair(n, "route", func(port string, portNode, v configkey.Node) error {
+		if port == topology.PortDead || port == topology.PortErr {
+			return d.Errorf(portNode, "a route cannot be named %s, since that port has a meaning of its own: choose another name", port)
+		}
+		if err := topology.CheckName(port); err != nil {
+			return d.Errorf(portNode, "a route: %v%s", err, kind.CommaHint(v))
+		}
+		filter, err := kind.Filter.Read(d, v, "route "+port)
+		routes = append(routes, Route{port, filter})
+		return err
+	})
+	if err == nil && len(routes) == 0 {
+		err = d.Errorf(n, "route is empty: name a port and its filter, as in {errors: '.status >= 500'}")
+	}
+	return routes, err
+}
+
+// routeProcessor is the lineProcessor of the route step.
+type routeProcessor struct {
+	machine *jq.Machine
+	routes  []Route
+}
+
+func (r routeProcessor) SetSource(s jq.Source) { r.machine.SetSource(s) }
+
+func (r routeProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if err := r.machine.Load(line); err != nil {
+		return err
+	}
+	for i := range r.routes {
+		values, err := r.machine.Run(ctx, i)
+		if err != nil {
+			return fmt.Errorf("route %s: %w", r.routes[i].Port, err)
+		}
+		for _, v := range values { // as in jq's select, any truthy output is a match
+			if v.Truthy() {
+				w.passThrough(&w.outputs[i], line)
+				return nil
+			}
+		}
+	}
+	w.passThrough(w.defaultOutput, line)
+	return nil
+}

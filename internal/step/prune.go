@@ -1,0 +1,123 @@
+package step
+
+// This file implements the steps' part of field pruning, an optimization that omits fields that no downstream step
+// reads. The tap marks each block that may be pruned with fieldprune.Header. Package fieldprune describes the
+// overall design.
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"strings"
+
+	"weir/internal/fieldprune"
+	"weir/internal/step/jq"
+	"weir/stream"
+)
+
+// Pruning configures how a step handles records that are marked for pruning. With the zero value, they are handled
+// like any other record.
+type Pruning struct {
+	// Prunes makes the step write only Fields. The step must be a parse without the from key, or a jq filter that
+	// outputs its input lines unchanged.
+	Prunes bool
+	Fields []string
+	Ends   bool // the step's outputs are complete, so it removes the mark
+}
+
+const (
+	// maxJSONExpansion bounds the bytes of JSON that one input byte can produce. The worst case is a logfmt key that
+	// consists of one control character.
+	maxJSONExpansion = 8
+	// maxFormatNamesBytes bounds the total size of the field names that any parse format adds to a line.
+	maxFormatNamesBytes = 256
+)
+
+// A pruningProcessor chooses, for each line, between the full and the pruning variant of a step's lineProcessor.
+//
+// Lines are processed in full until the record has its first output. The rest are pruned only if that output has all
+// the wanted fields, because the warning about a misspelled field needs the other fields to suggest a similar name.
+type pruningProcessor struct {
+	full, pruned lineProcessor
+	maxLineBytes int // longer lines are not pruned, because they must fail if their full output exceeds record-max
+
+	// State of the current record.
+	probing bool // waiting for the first output, which decides whether to prune
+	pruning bool
+}
+
+// withPruning wraps a compiled step's factory so that it creates pruningProcessors.
+func (c *Config) withPruning(newProcessor func() lineProcessor) func() lineProcessor {
+	var projection jq.Projection
+	if c.JQ != "" {
+		projection = c.fieldCounter.(*jq.Program).Project(c.Pruning.Fields)
+	}
+	maxLineBytes := c.RecordMax / maxJSONExpansion
+	if p := c.Parse; p != nil {
+		copies := 1 + strings.Count(p.Regex, "(") // Capture groups may nest, so each can repeat the entire line.
+		maxLineBytes = maxLineBytes/copies - len(fmt.Sprint(p.Regex, p.Fields)) - maxFormatNamesBytes
+	}
+	return func() lineProcessor {
+		p := &pruningProcessor{full: newProcessor(), maxLineBytes: maxLineBytes}
+		switch full := p.full.(type) {
+		case parseProcessor:
+			p.pruned = parseProcessor{full.Only(c.Pruning.Fields), full.warned}
+		case jqProcessor:
+			p.pruned = projectingProcessor{full, projection}
+		}
+		return p
+	}
+}
+
+// preparePruning checks whether the current record is marked for pruning, and removes the mark if pruning ends here.
+func (w *worker) preparePruning() {
+	marked := w.record.Header[fieldprune.Header] != ""
+	if p, ok := w.processor.(*pruningProcessor); ok {
+		p.pruning = false
+		// Pruned lines must keep their line numbers, because an error in the next step quotes a line that has none. The
+		// header can hold the numbers of only a limited number of lines.
+		p.probing = marked && w.tracksLineNumbers && stream.Lines(w.record.Body) <= fieldprune.MaxNumberedLines
+	}
+	if marked && w.cfg.Pruning.Ends {
+		w.record = new(*w.record) // The original record belongs to the caller.
+		w.record.Header = maps.Clone(w.record.Header)
+		delete(w.record.Header, fieldprune.Header)
+		if len(w.record.Header) == 0 {
+			w.record.Header = nil
+		}
+	}
+}
+
+func (p *pruningProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if p.pruning && len(line) <= p.maxLineBytes {
+		return p.pruned.processLine(ctx, w, line)
+	}
+	err := p.full.processLine(ctx, w, line)
+	if p.probing && len(w.defaultOutput.text) > 0 {
+		p.probing = false
+		p.pruning = fieldprune.HasAllFields(w.defaultOutput.text, w.cfg.Pruning.Fields)
+	}
+	return err
+}
+
+// A projectingProcessor runs a filter that selects lines, and emits only the wanted members of each selected line. The
+// next step then does not have to scan the other members again.
+type projectingProcessor struct {
+	full       jqProcessor
+	projection jq.Projection
+}
+
+func (p projectingProcessor) processLine(ctx context.Context, w *worker, line []byte) error {
+	if line[0] != '{' {
+		return p.full.processLine(ctx, w, line)
+	}
+	m := p.full.machine
+	if err := m.Load(line); err != nil {
+		return err
+	}
+	values, err := m.Run(ctx, 0)
+	if err != nil || len(values) == 0 {
+		return err
+	}
+	return w.commitLine(p.projection.Append(w.defaultOutput.text, m))
+}

@@ -1,0 +1,120 @@
+package window
+
+// This file tracks lines that are in flight between a tap and the windows. A partition that is silent for the idle
+// timeout stops holding back the watermark, but it must not count as idle if its lines are only delayed by a slow step.
+// The code does no I/O.
+
+import (
+	"time"
+
+	contract "weir/internal/state"
+)
+
+// Flow is a snapshot of how far each upstream source has read, and how many of its records have arrived.
+type Flow = contract.Flow
+
+// A Leg is one segment of the path that records take: from a role that reads them to the next stateful role. The lines
+// of a partition travel one leg, plus one more after each dedupe step.
+type Leg struct {
+	From, To string
+	Source   uint64 // the source ID of the records; 0 means all sources of From
+}
+
+// transitDelay describes how long the lines of a partition take to reach the windows.
+type transitDelay struct {
+	lag     time.Duration // all lines that were read at least this long ago have arrived
+	stuck   bool          // some lines have been in flight since an earlier Flow
+	blocked bool          // the tap is under backpressure, so it may have more lines than it has read
+}
+
+func (d transitDelay) add(other transitDelay) transitDelay {
+	return transitDelay{d.lag + other.lag, d.stuck || other.stuck, d.blocked || other.blocked}
+}
+
+// readCheckpoint records how far a source had read at one time. The next checkpoint is taken when all those records have
+// arrived. A file with no new lines therefore still becomes idle, even if a slow step always has some lines in flight.
+type readCheckpoint struct {
+	gen, next uint64
+	takenAt   time.Time
+}
+
+// inFlightTracker derives the delay of each leg by comparing successive Flows.
+type inFlightTracker struct {
+	polledAt    time.Time // when the last Flow was requested; zero if there was none
+	checkpoints map[Leg]readCheckpoint
+	delays      map[Leg]transitDelay // as of polledAt
+}
+
+// update recomputes the delays from a Flow, unless it has already seen that Flow.
+func (t *inFlightTracker) update(flow *Flow, in *Inputs) {
+	if flow.Asked.Equal(t.polledAt) {
+		return
+	}
+	arrived := make(map[contract.Cursor]uint64) // Next is zero in the keys
+	for _, c := range flow.Cursors {
+		arrived[contract.Cursor{Role: c.Role, Source: c.Source, Gen: c.Gen}] = c.Next
+	}
+	next := inFlightTracker{polledAt: flow.Asked, checkpoints: make(map[Leg]readCheckpoint), delays: make(map[Leg]transitDelay)}
+	for roleLeg := range in.legsByRole() {
+		for _, h := range flow.Heads {
+			if h.Role != roleLeg.From {
+				continue
+			}
+			leg := Leg{roleLeg.From, roleLeg.To, h.Source}
+			arrivedBelow := max(h.Acked, arrived[contract.Cursor{Role: leg.To, Source: h.Source, Gen: h.Gen}])
+			d := next.updateLeg(t, leg, h, arrivedBelow)
+			next.delays[leg] = d
+			others := next.delays[roleLeg]
+			next.delays[roleLeg] = transitDelay{max(d.lag, others.lag), d.stuck || others.stuck, d.blocked || others.blocked}
+		}
+	}
+	*t = next
+}
+
+// updateLeg sets the checkpoint of a leg and returns its delay. All records with a sequence number below arrived have
+// reached the end of the leg.
+func (t *inFlightTracker) updateLeg(previous *inFlightTracker, leg Leg, h contract.Head, arrived uint64) transitDelay {
+	d := transitDelay{blocked: h.Blocked}
+	old, pending := previous.checkpoints[leg]
+	if arrived >= h.Next {
+		return d
+	}
+	if pending && old.gen == h.Gen && arrived < old.next {
+		t.checkpoints[leg] = old
+		d.stuck = true
+		return d
+	}
+	t.checkpoints[leg] = readCheckpoint{h.Gen, h.Next, t.polledAt}
+	if pending {
+		d.lag = t.polledAt.Sub(old.takenAt)
+	} else if !previous.polledAt.IsZero() {
+		d.lag = t.polledAt.Sub(previous.polledAt)
+	}
+	return d
+}
+
+// totalDelay returns the combined delay of lines that travel the given legs.
+func (t *inFlightTracker) totalDelay(legs []Leg, now time.Time) (d transitDelay) {
+	if !t.polledAt.IsZero() {
+		d.lag = max(now.Sub(t.polledAt), 0)
+	}
+	for _, leg := range legs {
+		d = d.add(t.delays[leg])
+	}
+	return d
+}
+
+// legsByRole returns the set of the legs of all inputs, with Source cleared.
+func (in *Inputs) legsByRole() map[Leg]bool {
+	all := make(map[Leg]bool)
+	add := func(legs []Leg) {
+		for _, leg := range legs {
+			all[Leg{From: leg.From, To: leg.To}] = true
+		}
+	}
+	add(in.UnclaimedLegs)
+	for i := range in.Partitions {
+		add(in.Partitions[i].Legs)
+	}
+	return all
+}

@@ -1,0 +1,218 @@
+package window
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// maxUnclaimedOrigins limits how many origins are retained that do not appear in the Raft log. Each node, and each
+// concurrent "weir put", creates one.
+const maxUnclaimedOrigins = 1024
+
+// boundedSuffix follows the name of a bounded partition in Status.HeldBy.
+const boundedSuffix = ", until it is read to its end"
+
+// originScan is one pass over all origins of a role. An origin is a partition or a followed file, and has its own event
+// time. The scan finds the slowest origin that is not idle, which determines the role's watermark. Advance does one
+// scan per call.
+type originScan struct {
+	*originTracker
+	latest, secondLatest int64 // the two greatest time estimates among all origins
+	comesInRuns          bool  // the run stops at the current end of its input, so the wall clock is irrelevant
+	latestThisRun        int64 // the greatest time reached by an origin that has had lines in this run
+	maxPlausible         int64 // the greatest time accepted by the global skew filter, or reported by an upstream window
+
+	now     time.Time
+	elapsed time.Duration // the growth of originTracker.activeTime since the last scan
+	delay   transitDelay  // of the partition that is currently being scanned
+
+	// The results of the scan follow. minTime is the event time of the slowest origin, or posInfinity if all origins
+	// have ended or are idle.
+	minTime          int64
+	slowestPartition string        // the name of that origin's partition
+	slowestFile      string        // the name of its file, if the origin is a file
+	slowestIsSilent  bool          // no line has arrived from it
+	numIdle          int           // the number of idle origins
+	minSilence       time.Duration // the shortest silence among the idle origins
+	maxIdleLag       time.Duration // the longest transit delay among them
+}
+
+// scan examines all origins, and deletes those that no longer exist.
+func (tr *originTracker) scan(in *Inputs, now time.Time, elapsed time.Duration) originScan {
+	tr.scanCount++
+	s := originScan{
+		originTracker: tr, latest: negInfinity, secondLatest: negInfinity, minTime: posInfinity, minSilence: tr.activeTime, comesInRuns: in.comesInRuns(), latestThisRun: negInfinity,
+		maxPlausible: tr.globalFilter.Latest, now: now, elapsed: elapsed,
+	}
+	for _, o := range tr.byID {
+		estimate := o.Clock.estimate()
+		s.secondLatest = max(s.secondLatest, min(s.latest, estimate))
+		s.latest = max(s.latest, estimate)
+		if o.seenThisRun {
+			s.latestThisRun = max(s.latestThisRun, o.Clock.Latest)
+		}
+	}
+	if in.Ends {
+		s.holdWatermark(negInfinity, "stdin"+boundedSuffix, "", false)
+	}
+	listed := make(map[uint64]bool) // the sources whose file lists are up to date
+	for i := range in.Partitions {
+		p := &in.Partitions[i]
+		s.delay = tr.inFlight.totalDelay(p.Legs, now)
+		o := s.resolveOrigin(p, "")
+		if p.Kind == KindWindowRows {
+			s.maxPlausible = max(s.maxPlausible, o.Passed)
+		}
+		switch {
+		case p.Done:
+		case p.Kind == KindBounded:
+			s.holdWatermark(negInfinity, p.Name+boundedSuffix, "", false)
+		case p.Kind == KindWindowRows && !o.upstreamIdle:
+			s.holdWatermark(o.Passed, p.Name, "", false)
+		case p.Kind == KindWatched && p.Gen != o.Gen && p.Gen != o.GenBefore:
+			s.holdUnlessIdle(o, o.Clock.Latest, p.Name, "")
+		case p.Kind == KindWindowRows, p.Kind == KindWatched:
+			s.holdUnlessIdle(o, o.Passed, p.Name, "")
+		case p.Kind == KindFollowed && len(p.Files) > 0 && p.FileVersion >= o.FileVersion:
+			listed[p.Source] = true
+			for _, name := range p.Files {
+				file := s.resolveOrigin(p, name)
+				s.holdUnlessIdle(file, s.reachedTime(file.Clock), p.Name, name)
+			}
+		case p.Kind == KindFollowed && p.FileVersion < o.FileVersion:
+			s.holdWatermark(negInfinity, p.Name+", until its new list of files has come", "", false)
+		default:
+			s.holdUnlessIdle(o, s.reachedTime(o.Clock), p.Name, "")
+		}
+	}
+	s.delay = tr.inFlight.totalDelay(in.UnclaimedLegs, now)
+	s.scanUnclaimed(in.Unclaimed, listed)
+	return s
+}
+
+// resolveOrigin returns the origin of a partition, or of one of its files. If a previous source of the partition had
+// reached a later time, it returns a copy with that time.
+func (s *originScan) resolveOrigin(p *Partition, file string) *origin {
+	o := s.getOrCreate(originID{p.Source, file})
+	o.lastScan = s.scanCount
+	s.discountBlockedTime(o)
+	for _, source := range p.Formers {
+		previous := s.byID[originID{source, file}]
+		if previous == nil {
+			continue
+		}
+		previous.lastScan = s.scanCount
+		merged := *o
+		merged.lastSeen = max(o.lastSeen, previous.lastSeen)
+		merged.seenThisRun = o.seenThisRun || previous.seenThisRun
+		merged.Passed = max(o.Passed, previous.Clock.Latest)
+		if s.reachedTime(previous.Clock) > s.reachedTime(o.Clock) {
+			merged.Clock = previous.Clock
+		}
+		o = &merged
+	}
+	return o
+}
+
+// discountBlockedTime shortens the silence of an origin by the time during which its tap was under backpressure.
+func (s *originScan) discountBlockedTime(o *origin) {
+	if s.delay.blocked {
+		o.lastSeen = min(o.lastSeen+s.elapsed, s.activeTime)
+	}
+}
+
+// reachedTime returns the event time that a clock has reached. An unconfirmed first time counts if another origin is
+// within the jump threshold of it, or ahead of it.
+func (s *originScan) reachedTime(c originClock) int64 {
+	if c.estimate() <= s.secondLatest+s.jumpThreshold {
+		return c.estimate()
+	}
+	return c.Latest
+}
+
+// holdUnlessIdle lets an origin hold back the watermark at the time reached, unless the origin is idle.
+//
+// An origin is normally idle when it has been silent for the idle timeout and has no lines in flight. If the input comes
+// in separate runs, it is idle when it has had no line in this run and another origin is more than the idle timeout
+// ahead of it in event time.
+func (s *originScan) holdUnlessIdle(o *origin, reached int64, partition, file string) {
+	silence := s.activeTime - o.lastSeen - s.delay.lag
+	switch {
+	case s.idleTimeout > 0 && s.comesInRuns && !o.seenThisRun && reached+s.idleTimeout.Microseconds() < s.latestThisRun:
+	case s.idleTimeout > 0 && !s.comesInRuns && silence >= s.idleTimeout && !s.delay.stuck && !s.delay.blocked:
+		s.numIdle++
+		s.minSilence = min(s.minSilence, silence)
+		s.maxIdleLag = max(s.maxIdleLag, s.delay.lag)
+	default:
+		s.holdWatermark(reached, partition, file, o.Clock.estimate() == negInfinity)
+	}
+}
+
+// holdWatermark records an origin as the slowest, if it is slower than all origins scanned so far.
+func (s *originScan) holdWatermark(reached int64, partition, file string, silent bool) {
+	if reached < s.minTime {
+		s.minTime = reached
+		s.slowestPartition = partition
+		s.slowestFile = file
+		s.slowestIsSilent = silent
+	}
+}
+
+// scanUnclaimed handles the origins that do not appear in the Raft log. A tap without claims may have had many origins
+// over time, of which only one is still live. For n such taps, the n origins that are furthest ahead are therefore
+// used. scanUnclaimed also deletes the origins of files that are missing from an up-to-date file list.
+func (s *originScan) scanUnclaimed(taps []string, listed map[uint64]bool) {
+	var unclaimed []originID
+	for id, o := range s.byID {
+		switch {
+		case o.lastScan == s.scanCount:
+		case id.file == "" && o.Clock.estimate() != negInfinity:
+			unclaimed = append(unclaimed, id)
+		case listed[id.source]:
+			s.deleteOrigin(id)
+		}
+	}
+	slices.SortFunc(unclaimed, func(a, b originID) int {
+		return cmp.Or(cmp.Compare(s.reachedTime(s.byID[b].Clock), s.reachedTime(s.byID[a].Clock)), cmp.Compare(a.source, b.source))
+	})
+	for i := range taps {
+		o := &origin{originProgress: originProgress{Clock: newOriginClock()}}
+		if i < len(unclaimed) {
+			o = s.byID[unclaimed[i]]
+			s.discountBlockedTime(o)
+		}
+		s.holdUnlessIdle(o, s.reachedTime(o.Clock), strings.Join(taps, " or "), "")
+	}
+	for _, id := range unclaimed[min(len(unclaimed), maxUnclaimedOrigins):] {
+		s.deleteOrigin(id)
+	}
+}
+
+func (s *originScan) deleteOrigin(id originID) {
+	delete(s.byID, id)
+	s.dirty[id] = true
+}
+
+// newestPlausibleTime returns the greatest event time of any line, ignoring times that may be errors. Here the wall
+// clock can also confirm a time.
+func (s *originScan) newestPlausibleTime(now int64) int64 {
+	newest := negInfinity
+	for _, o := range s.byID {
+		c := o.Clock
+		newest = max(newest, c.Latest)
+		if c.Ahead <= now+s.jumpThreshold && (c.Latest == negInfinity || c.Ahead >= now-s.jumpThreshold) {
+			newest = max(newest, c.Ahead)
+		}
+	}
+	return min(newest, s.maxPlausible)
+}
+
+// describeSlowest returns the name of the slowest origin, for Status.HeldBy.
+func (s *originScan) describeSlowest() string {
+	if s.slowestFile != "" {
+		return "file " + s.slowestFile + " of " + s.slowestPartition
+	}
+	return s.slowestPartition
+}
