@@ -1,8 +1,10 @@
 // Package bisect finds the items that make a batch fail.
 package bisect
 
-// Search calls try for the items from lo to below hi. If try asks for a split, Search does the same for each half, in order, down to single
-// items. An error ends the search. One bad item among n costs 2 log2 n tries, and no search costs more than 2n.
+// Search isolates the bad items in the range [lo, hi) by repeated halving. It calls try for the range. If try returns
+// split, Search recurses into each half in order, down to single items. An error ends the search.
+//
+// One bad item among n costs 2*log2(n) calls of try, and no search costs more than 2n.
 func Search(lo, hi int, try func(lo, hi int) (split bool, err error)) error {
 	split, err := try(lo, hi)
 	if err != nil || !split || hi-lo <= 1 {

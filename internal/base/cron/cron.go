@@ -1,7 +1,7 @@
-// Package cron says when a cron line is due in a time zone. It is pure.
+// Package cron computes when a cron expression fires in a given time zone. It reads no clock.
 //
-// When clocks change, it does what Vixie cron does. The times that are skipped are due once, at the change. A time that is repeated is
-// due the first time only, unless the line names every hour.
+// Daylight saving changes are handled as in Vixie cron. Times that the clocks skip fire once, at the moment of the
+// change. A time that occurs twice fires only the first time, unless the expression matches every hour.
 package cron
 
 import (
@@ -16,74 +16,81 @@ import (
 )
 
 const (
-	// lineBytesMax is enough to list each value of each field.
-	lineBytesMax = 512
+	// maxExprBytes limits the length of an expression. It is enough to list every value of every field.
+	maxExprBytes = 512
 	day          = 24 * time.Hour
-	allHours     = 1<<24 - 1
+	allHoursMask = 1<<24 - 1 // one bit for each hour of the day
 )
 
-// Schedule are the due times of a line.
+// Schedule is a parsed cron expression together with its time zone.
 type Schedule struct {
-	fields *robfig.SpecSchedule // It gets wall-clock times as if they were UTC, since it would drop skipped times.
-	every  time.Duration        // It is set in place of fields.
-	zone   *time.Location
+	// spec holds the five fields. It is given wall-clock times disguised as UTC, because in a real zone the library
+	// would drop the times that the clocks skip.
+	spec *robfig.SpecSchedule
+	// interval is set instead of spec for an @every expression.
+	interval time.Duration
+	zone     *time.Location
 }
 
-// Parse reads five fields, a word such as @daily, or @every with a duration. The zone "" is UTC.
-func Parse(line, zone string) (Schedule, error) {
+// Parse parses an expression: five fields, a shorthand such as @daily, or @every followed by a duration. An empty zone
+// means UTC.
+func Parse(expr, zone string) (Schedule, error) {
 	location, err := LoadZone(zone)
 	if err != nil {
 		return Schedule{}, err
 	}
-	if len(line) > lineBytesMax {
-		return Schedule{}, fmt.Errorf("schedule has %d bytes, it can have %d", len(line), lineBytesMax)
+	if len(expr) > maxExprBytes {
+		return Schedule{}, fmt.Errorf("schedule has %d bytes, it can have %d", len(expr), maxExprBytes)
 	}
-	t := Schedule{zone: location}
-	if err := t.read(strings.Fields(line)); err != nil {
-		return Schedule{}, fmt.Errorf("schedule %q %w", line, err)
+	s := Schedule{zone: location}
+	if err := s.parseWords(strings.Fields(expr)); err != nil {
+		return Schedule{}, fmt.Errorf("schedule %q %w", expr, err)
 	}
-	return t, nil
+	return s, nil
 }
 
-// LoadZone returns a zone of the IANA database. It refuses names that only some machines have, such as localtime and right/UTC.
+// LoadZone returns a time zone from the IANA database. It rejects names that exist only on some machines, such as
+// localtime and right/UTC.
 func LoadZone(name string) (*time.Location, error) {
 	zone, err := time.LoadLocation(name)
-	named, _ := regexp.MatchString(`^([A-Z][\w+-]*(/[A-Z][\w+-]*)*)?$`, name) // The pattern is valid.
-	if err != nil || !named || name == "Local" {
+	isPortableName, _ := regexp.MatchString(`^([A-Z][\w+-]*(/[A-Z][\w+-]*)*)?$`, name) // The pattern is valid, so there is no error.
+	if err != nil || !isPortableName || name == "Local" {
 		return nil, fmt.Errorf("zone %.64q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
 	}
 	return zone, nil
 }
 
-func (t *Schedule) read(words []string) error {
+// parseWords sets spec or interval from the words of an expression. Its errors complete a sentence that begins with the
+// expression.
+func (s *Schedule) parseWords(words []string) error {
 	switch {
 	case len(words) > 0 && strings.Contains(words[0], "TZ="):
 		return errors.New("names a time zone: give that in the key zone")
 	case len(words) > 0 && words[0] == "@every":
-		t.every, _ = time.ParseDuration(strings.Join(words[1:], " ")) // An error gives 0.
-		if t.every <= 0 || t.every > day || t.every%time.Second != 0 {
+		s.interval, _ = time.ParseDuration(strings.Join(words[1:], " ")) // On error the result is 0, which is rejected below.
+		if s.interval <= 0 || s.interval > day || s.interval%time.Second != 0 {
 			return errors.New("needs whole seconds from 1s to 24h, as in @every 90s")
 		}
 		return nil
 	case len(words) == 5:
-		words[4] = withSundayZero(words[4])
+		words[4] = normalizeSunday(words[4])
 	case len(words) != 1 || words[0][0] != '@':
 		return errors.New("needs five fields: minute, hour, day, month and weekday, as in '0 3 * * *'")
 	}
 	parsed, err := robfig.ParseStandard(strings.Join(words, " "))
 	if err != nil {
-		why, _, _ := strings.Cut(err.Error(), ": strconv.")
-		return fmt.Errorf("is no cron line: %s", why)
+		reason, _, _ := strings.Cut(err.Error(), ": strconv.")
+		return fmt.Errorf("is no cron line: %s", reason)
 	}
-	t.fields = parsed.(*robfig.SpecSchedule) // Only @every gives another type.
-	if t.fields.Minute == 0 || t.fields.Hour == 0 || t.nextWall(time.Unix(0, 0).UTC()).IsZero() {
+	s.spec = parsed.(*robfig.SpecSchedule) // Only @every gives another type.
+	if s.spec.Minute == 0 || s.spec.Hour == 0 || s.nextWallTime(time.Unix(0, 0).UTC()).IsZero() {
 		return errors.New("never fires: the calendar has no such time")
 	}
 	return nil
 }
 
-// withSundayZero rewrites the weekday 7, which crontabs have and the parser lacks.
-func withSundayZero(weekdays string) string {
+// normalizeSunday rewrites weekday 7 as 0. crontab accepts both for Sunday, but the library accepts only 0.
+func normalizeSunday(weekdays string) string {
 	parts := strings.Split(weekdays, ",")
 	for i, part := range parts {
 		if from, ok := strings.CutSuffix(part, "-7"); ok {
@@ -95,31 +102,32 @@ func withSundayZero(weekdays string) string {
 	return strings.Join(parts, ",")
 }
 
-// Next returns the first due time after a time.
-func (t Schedule) Next(after time.Time) (next time.Time) {
-	if t.every > 0 {
-		return after.Truncate(t.every).Add(t.every)
+// Next returns the first firing time that is later than after.
+func (s Schedule) Next(after time.Time) (next time.Time) {
+	if s.interval > 0 {
+		return after.Truncate(s.interval).Add(s.interval)
 	}
-	// Around a change, a later wall-clock time may be an earlier instant.
-	wall := after.UTC().Add(min(t.offset(after), t.offset(after.Add(day))))
+	// Around a clock change, a later wall-clock time can be an earlier instant, so start from the smaller offset.
+	wall := after.UTC().Add(min(s.utcOffset(after), s.utcOffset(after.Add(day))))
 	for {
-		wall = t.nextWall(wall)
-		first, last := t.instants(wall)
+		wall = s.nextWallTime(wall)
+		first, last := s.resolveWallTime(wall)
 		switch {
 		case first.After(after) && (next.IsZero() || first.Before(next)):
 			return first
 		case first.After(after):
 			return next
-		case last.After(after) && next.IsZero() && t.fields.Hour&allHours == allHours:
+		case last.After(after) && next.IsZero() && s.spec.Hour&allHoursMask == allHoursMask:
 			next = last
 		}
 	}
 }
 
-// Latest returns the last due time up to now. due is one that has passed.
-func (t Schedule) Latest(due, now time.Time) time.Time {
+// Latest returns the last firing time that is not after now. due must be a firing time that has already passed. Latest
+// bisects the interval, so it does not visit every firing time in between.
+func (s Schedule) Latest(due, now time.Time) time.Time {
 	for step := now.Sub(due); step >= time.Second/2; {
-		if later := t.Next(due.Add(step)); later.After(now) {
+		if later := s.Next(due.Add(step)); later.After(now) {
 			step /= 2
 		} else {
 			due = later
@@ -128,31 +136,32 @@ func (t Schedule) Latest(due, now time.Time) time.Time {
 	return due
 }
 
-// nextWall returns the next wall-clock time that fits the fields, or zero.
-func (t Schedule) nextWall(wall time.Time) time.Time {
-	if next := t.fields.Next(wall); !next.IsZero() {
+// nextWallTime returns the next wall-clock time that matches spec, or the zero time if there is none.
+func (s Schedule) nextWallTime(wall time.Time) time.Time {
+	if next := s.spec.Next(wall); !next.IsZero() {
 		return next
 	}
-	return t.fields.Next(wall.AddDate(4, 0, 0)) // The parser looks five years ahead, and leap days can be eight apart.
+	return s.spec.Next(wall.AddDate(4, 0, 0)) // The library searches five years ahead, but leap days can be eight apart.
 }
 
-// instants returns when the clocks show a time first and last. If they skip it, both are the moment of the change.
-func (t Schedule) instants(wall time.Time) (first, last time.Time) {
-	before, after := t.offset(wall.Add(-day)), t.offset(wall.Add(day))
+// resolveWallTime returns the first and the last instant at which the zone's clocks show wall. These differ only if the
+// clocks are set back. If the clocks skip wall, both results are the moment of the change.
+func (s Schedule) resolveWallTime(wall time.Time) (first, last time.Time) {
+	before, after := s.utcOffset(wall.Add(-day)), s.utcOffset(wall.Add(day))
 	first, last = wall.Add(-before), wall.Add(-after)
-	switch early, late := t.offset(first) == before, t.offset(last) == after; {
-	case early && late:
+	switch validBefore, validAfter := s.utcOffset(first) == before, s.utcOffset(last) == after; {
+	case validBefore && validAfter:
 		return first, last
-	case early:
+	case validBefore:
 		return first, first
-	case late:
+	case validAfter:
 		return last, last
 	}
-	change, _ := first.In(t.zone).ZoneBounds()
+	change, _ := first.In(s.zone).ZoneBounds()
 	return change.UTC(), change.UTC()
 }
 
-func (t Schedule) offset(at time.Time) time.Duration {
-	_, seconds := at.In(t.zone).Zone()
+func (s Schedule) utcOffset(instant time.Time) time.Duration {
+	_, seconds := instant.In(s.zone).Zone()
 	return time.Duration(seconds) * time.Second
 }

@@ -9,7 +9,7 @@ import (
 
 func TestNext(t *testing.T) {
 	const layout = "2006-01-02T15:04Z07:00"
-	for name, tt := range map[string]struct{ line, zone, times string }{ // Each time is the next after the one before it.
+	for name, tt := range map[string]struct{ line, zone, times string }{ // times lists consecutive firing times.
 		"skipped":         {"30 2 * * *", "Europe/Berlin", "2026-03-28T02:30+01:00 2026-03-29T03:00+02:00 2026-03-30T02:30+02:00"},
 		"several skipped": {"*/20 2,3 * * *", "Europe/Berlin", "2026-03-29T01:59+01:00 2026-03-29T03:00+02:00 2026-03-29T03:20+02:00"},
 		"repeated":        {"30 2 * * *", "Europe/Berlin", "2026-10-24T02:30+02:00 2026-10-25T02:30+02:00 2026-10-26T02:30+01:00"},
@@ -38,7 +38,7 @@ func TestNext(t *testing.T) {
 	}
 }
 
-func TestLatestIsTheLastOfNext(t *testing.T) {
+func TestLatestAgreesWithRepeatedNext(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for _, line := range []string{"*/7 * * * *", "0-3 2 * * *", "@hourly", "@every 1s"} {
 		times, _ := Parse(line, "Europe/Berlin")
@@ -55,7 +55,7 @@ func TestLatestIsTheLastOfNext(t *testing.T) {
 	}
 }
 
-func TestDoubts(t *testing.T) {
+func TestWarnings(t *testing.T) {
 	for line, want := range map[string]string{
 		"*/90 * * * *":       "the step of */90 is beyond its range of minutes, so that means only 0: for a period, write one such as @every 90m",
 		"0 */36 * * *":       "*/36 is beyond its range of hours, so that means only 0",
@@ -92,7 +92,7 @@ func TestDoubts(t *testing.T) {
 	}
 }
 
-func TestZoneDoubt(t *testing.T) {
+func TestZoneWarning(t *testing.T) {
 	for _, c := range []struct {
 		line, zone string
 		warns      bool

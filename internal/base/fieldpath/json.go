@@ -1,6 +1,8 @@
 package fieldpath
 
-// How JSON text is read. Nothing here validates it: text that is no JSON ends the reading.
+// This file scans JSON text in place, so that a field of a record can be found without decoding the record. Nothing
+// here validates its input: scanning simply stops at text that is not JSON. The file also defines the canonical form
+// in which values are used as keys.
 
 import (
 	"bytes"
@@ -12,42 +14,44 @@ import (
 	"unicode/utf8"
 )
 
-// keyDepthMax is how deep a key is made canonical. It bounds the stack, and the passes over the text.
-const keyDepthMax = 16
+// maxCanonicalDepth is the nesting depth down to which a key is canonicalized. It bounds the stack, and the number of
+// passes over the text.
+const maxCanonicalDepth = 16
 
-// members reads the members of an object, or the elements of an array.
-type members struct {
+// memberScanner iterates over the members of an object, or the elements of an array.
+type memberScanner struct {
 	text        []byte
-	at          int    // behind the last value
-	name, value []byte // the name is without quotes and escapes
+	offset      int    // position in text just after the current value
+	name, value []byte // the current member; name is unquoted and unescaped
 }
 
-func membersOf(value []byte) members {
+func newMemberScanner(value []byte) memberScanner {
 	if len(value) == 0 || value[0] != '{' && value[0] != '[' {
-		return members{}
+		return memberScanner{}
 	}
-	return members{text: value}
+	return memberScanner{text: value}
 }
 
-// Members yields the name and the JSON text of each member of an object, or each element of an array without a name.
+// Members yields the name and the JSON text of each member of an object. For an array, it yields each element with a
+// nil name.
 func Members(object []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
-		for m := membersOf(object); m.next() && yield(m.name, m.value); {
+		for m := newMemberScanner(object); m.next() && yield(m.name, m.value); {
 		}
 	}
 }
 
-// FirstValue returns the value with which a text begins. It may be empty, or no valid JSON.
+// FirstValue returns the value at the start of text. The result may be empty or invalid JSON.
 func FirstValue(text []byte) []byte { return text[:max(0, valueEnd(text, 0))] }
 
-// next goes to the next member, and reports whether there is one.
-func (m *members) next() bool {
+// next advances to the next member, and reports whether there is one.
+func (m *memberScanner) next() bool {
 	b := m.text
-	i := skipBlanks(b, m.at)
+	i := skipWhitespace(b, m.offset)
 	if i >= len(b) || i > 0 && b[i] != ',' {
 		return false
 	}
-	if i = skipBlanks(b, i+1); b[0] == '{' {
+	if i = skipWhitespace(b, i+1); b[0] == '{' {
 		if i == len(b) || b[i] != '"' {
 			return false
 		}
@@ -62,27 +66,27 @@ func (m *members) next() bool {
 		} else {
 			m.name = AppendUnquoted(nil, b[i:end])
 		}
-		if i = skipBlanks(b, end); i == len(b) || b[i] != ':' {
+		if i = skipWhitespace(b, end); i == len(b) || b[i] != ':' {
 			return false
 		}
-		i = skipBlanks(b, i+1)
+		i = skipWhitespace(b, i+1)
 	}
 	end := valueEnd(b, i)
 	if end <= i {
 		return false
 	}
-	m.value, m.at = b[i:end], end
+	m.value, m.offset = b[i:end], end
 	return true
 }
 
-func skipBlanks(b []byte, i int) int {
+func skipWhitespace(b []byte, i int) int {
 	for i < len(b) && b[i] <= ' ' && (b[i] == ' ' || b[i] == '\t' || b[i] == '\r' || b[i] == '\n') {
 		i++
 	}
 	return i
 }
 
-// stringEnd returns the offset behind the string that begins at i; -1: it has no end.
+// stringEnd returns the offset just after the string that begins at i, or -1 if the string is unterminated.
 func stringEnd(b []byte, i int) int {
 	for {
 		n := bytes.IndexByte(b[i+1:], '"')
@@ -94,13 +98,15 @@ func stringEnd(b []byte, i int) int {
 		for b[before] == '\\' {
 			before--
 		}
+		// The quote ends the string if an even number of backslashes precedes it.
 		if (i-before)%2 == 1 {
 			return i + 1
 		}
 	}
 }
 
-// valueEnd returns the offset behind the value that begins at i. That of an object or array without an end is the end of b.
+// valueEnd returns the offset just after the value that begins at i. It returns len(b) for an unterminated object or
+// array, and -1 for an unterminated string.
 func valueEnd(b []byte, i int) int {
 	switch {
 	case i == len(b):
@@ -130,8 +136,8 @@ func valueEnd(b []byte, i int) int {
 	return i
 }
 
-// AppendUnquoted appends a value that Find has returned: a string without its quotes and escapes, all else as it is written.
-// Half of a surrogate pair becomes U+FFFD.
+// AppendUnquoted appends a JSON value, such as a result of Path.Find, as plain text. A string loses its quotes and
+// escapes, and an unpaired surrogate in it becomes U+FFFD. Any other value is appended as written.
 func AppendUnquoted(dst, value []byte) []byte {
 	if len(value) < 2 || value[0] != '"' {
 		return append(dst, value...)
@@ -143,9 +149,9 @@ func AppendUnquoted(dst, value []byte) []byte {
 		}
 		dst, s = append(dst, s[:i]...), s[i:]
 		r, size := rune(s[1]), 2
-		if code, ok := codeOf(s); ok {
+		if code, ok := parseUnicodeEscape(s); ok {
 			r, size = code, 6
-			if low, _ := codeOf(s[6:]); utf16.DecodeRune(r, low) != utf8.RuneError {
+			if low, _ := parseUnicodeEscape(s[6:]); utf16.DecodeRune(r, low) != utf8.RuneError {
 				r, size = utf16.DecodeRune(r, low), 12
 			}
 		} else if n := bytes.IndexByte([]byte("bfnrt"), s[1]); n >= 0 {
@@ -155,8 +161,8 @@ func AppendUnquoted(dst, value []byte) []byte {
 	}
 }
 
-// codeOf reads the \uXXXX at the start of s.
-func codeOf(s []byte) (rune, bool) {
+// parseUnicodeEscape parses the \uXXXX escape at the start of s.
+func parseUnicodeEscape(s []byte) (rune, bool) {
 	if len(s) < 6 || s[0] != '\\' || s[1] != 'u' {
 		return 0, false
 	}
@@ -164,15 +170,18 @@ func codeOf(s []byte) (rune, bool) {
 	return rune(n), err == nil
 }
 
-// AppendCanonicalKey appends a value that Find has returned, in a form that is the same for equal values: "A" and "\u0041", 1 and 1.0,
-// and objects with their members in any order. Nodes of all versions hash these bytes, so they must not change.
+// AppendCanonicalKey appends a JSON value, such as a result of Path.Find, in a form that is identical for equal values:
+// "A" and "\u0041", 1 and 1.0, or objects whose members differ only in order. Nodes of all versions hash these bytes,
+// so the form must never change.
 func AppendCanonicalKey(dst, value []byte) []byte {
 	if len(value) == 0 || value[0] == '"' {
 		return AppendUnquoted(dst, value)
 	}
-	return appendCanonical(dst, value, keyDepthMax)
+	return appendCanonical(dst, value, maxCanonicalDepth)
 }
 
+// appendCanonical appends value as compact JSON with sorted members. Objects and arrays that are nested more than
+// depth levels deep are appended as written.
 func appendCanonical(dst, value []byte, depth int) []byte {
 	switch c := value[0]; {
 	case c == '"':
@@ -183,13 +192,13 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 		return append(dst, value...)
 	case c == '[':
 		dst = append(dst, '[')
-		for m := membersOf(value); m.next(); {
+		for m := newMemberScanner(value); m.next(); {
 			dst = append(appendCanonical(dst, m.value, depth-1), ',')
 		}
 		return append(bytes.TrimSuffix(dst, []byte(",")), ']')
 	}
 	byName := make(map[string][]byte)
-	for m := membersOf(value); m.next(); {
+	for m := newMemberScanner(value); m.next(); {
 		byName[string(m.name)] = m.value
 	}
 	dst = append(dst, '{')
@@ -199,7 +208,7 @@ func appendCanonical(dst, value []byte, depth int) []byte {
 	return append(bytes.TrimSuffix(dst, []byte(",")), '}')
 }
 
-// appendNumber keeps all digits of an integer, and writes any other number as its float64, without an exponent.
+// appendNumber appends an integer with all its digits, and any other number as its float64 value without an exponent.
 func appendNumber(dst, text []byte) []byte {
 	i := 1
 	for i < len(text) && text[i]-'0' <= 9 {
@@ -208,14 +217,14 @@ func appendNumber(dst, text []byte) []byte {
 	if i == len(text) && string(text) != "-0" {
 		return append(dst, text...)
 	}
-	f, _ := strconv.ParseFloat(string(text), 64) // out of range it is infinite, and what is no number is 0
+	f, _ := strconv.ParseFloat(string(text), 64) // On error, f is infinite (out of range) or 0 (not a number).
 	if f == 0 {
 		return append(dst, '0')
 	}
 	return strconv.AppendFloat(dst, f, 'f', -1, 64)
 }
 
-// appendQuoted appends s as a string of JSON, with no more escapes than it needs.
+// appendQuoted appends s as a JSON string, using only the escapes that JSON requires.
 func appendQuoted(dst []byte, s string) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(dst, '"')

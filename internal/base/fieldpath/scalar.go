@@ -2,68 +2,71 @@ package fieldpath
 
 import "unicode/utf8"
 
-// ScalarLength returns the length of the valid number, boolean, null or string without escapes with which a text begins, or 0.
+// ScalarLength returns the length of the JSON scalar at the start of text: a valid number, boolean, null, or string
+// without escapes. It returns 0 for anything else. Callers use it to accept simple values without a full JSON parser.
 func ScalarLength(text []byte) int {
 	if len(text) == 0 {
 		return 0
 	}
-	var word string
+	var literal string
 	switch text[0] {
 	case '"':
-		return plainStringLength(text)
+		return unescapedStringLength(text)
 	case 't':
-		word = "true"
+		literal = "true"
 	case 'f':
-		word = "false"
+		literal = "false"
 	case 'n':
-		word = "null"
+		literal = "null"
 	default:
 		return NumberLength(text)
 	}
-	if len(text) < len(word) || string(text[:len(word)]) != word {
+	if len(text) < len(literal) || string(text[:len(literal)]) != literal {
 		return 0
 	}
-	return len(word)
+	return len(literal)
 }
 
-func plainStringLength(s []byte) int {
-	n, all := 1, byte(0)
+// unescapedStringLength returns the length, including both quotes, of the string at the start of s. It returns 0 if the
+// string is unterminated, or contains an escape, a control character or invalid UTF-8.
+func unescapedStringLength(s []byte) int {
+	n, seenBits := 1, byte(0)
 	for n < len(s) && s[n] >= ' ' && s[n] != '"' && s[n] != '\\' {
-		all |= s[n]
+		seenBits |= s[n]
 		n++
 	}
-	if n == len(s) || s[n] != '"' || all >= utf8.RuneSelf && !utf8.Valid(s[:n]) {
+	if n == len(s) || s[n] != '"' || seenBits >= utf8.RuneSelf && !utf8.Valid(s[:n]) {
 		return 0
 	}
 	return n + 1
 }
 
-// NumberLength returns the length of the number of JSON with which a text begins, or 0.
+// NumberLength returns the length of the JSON number at the start of text, or 0 if there is none.
 func NumberLength(text []byte) int {
 	i := 0
-	takes := func(c byte) bool {
+	accept := func(c byte) bool {
 		if i == len(text) || text[i] != c {
 			return false
 		}
 		i++
 		return true
 	}
-	digits := func() bool {
+	acceptDigits := func() bool {
 		start := i
 		for i < len(text) && text[i]-'0' <= 9 {
 			i++
 		}
 		return i > start
 	}
-	takes('-')
-	if !takes('0') && !digits() || takes('.') && !digits() {
+	accept('-')
+	if !accept('0') && !acceptDigits() || accept('.') && !acceptDigits() {
 		return 0
 	}
-	if takes('e') || takes('E') {
-		if !takes('+') {
-			takes('-')
+	if accept('e') || accept('E') {
+		if !accept('+') {
+			accept('-')
 		}
-		if !digits() {
+		if !acceptDigits() {
 			return 0
 		}
 	}

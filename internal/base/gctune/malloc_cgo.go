@@ -2,8 +2,9 @@
 
 package gctune
 
-// With cgo, the store takes its cache from malloc. glibc gives each thread an arena, and goroutines wander between threads, so each
-// arena would grow to hold much of the cache. The limit must be set before Go starts its threads.
+// This file limits glibc's malloc to a single arena. In a cgo build, the state store allocates its cache with malloc.
+// glibc gives each thread its own arena, and goroutines migrate between threads, so every arena would grow to hold much
+// of the cache. The limit is set in a C constructor, because it must take effect before Go starts its threads.
 
 /*
 #include <malloc.h>

@@ -1,6 +1,7 @@
 package glob
 
-// This file is pure: the expansion of braces, as in bash.
+// This file implements brace expansion as in bash, the first step in resolving a glob pattern. It turns a pattern into
+// "words": patterns without alternatives, which may still contain wildcards. It does no I/O.
 
 import (
 	"fmt"
@@ -11,42 +12,45 @@ import (
 )
 
 const (
-	// wordsMax is how many words the braces of a pattern may make: {0000..9999} fits. Each word may list directories.
-	wordsMax = 10000
-	// bracesMax is how many braces a pattern may open. It bounds the time that finding their ends takes.
-	bracesMax = 64
+	// maxWords is the most words that one pattern may expand to; {0000..9999} just fits. The limit exists because each
+	// word may cause directories to be listed.
+	maxWords = 10000
+	// maxBraces is the most opening braces in a pattern. It bounds the time spent searching for the closing ones.
+	maxBraces = 64
 )
 
-// ExpandBraces expands the braces of a pattern, from left to right. Braces without a comma or a range are text, as in {node}.
+// ExpandBraces expands the braces of a pattern from left to right, so a{1,2}* gives the words a1* and a2*. Braces
+// that contain neither a comma nor a range, as in {node}, are literal text.
 func ExpandBraces(pattern string) (words []string, err error) {
-	if strings.Count(pattern, "{") > bracesMax {
-		return nil, fmt.Errorf("it has more than %d braces: use a wildcard, or a list of patterns", bracesMax)
+	if strings.Count(pattern, "{") > maxBraces {
+		return nil, fmt.Errorf("it has more than %d braces: use a wildcard, or a list of patterns", maxBraces)
 	}
-	for todo := []string{pattern}; len(todo) > 0; {
-		word := todo[len(todo)-1]
-		todo = todo[:len(todo)-1]
-		before, after, choices := firstBraces(word)
+	for stack := []string{pattern}; len(stack) > 0; {
+		word := stack[len(stack)-1]
+		stack = stack[:len(stack)-1]
+		before, after, choices := splitAtFirstBraces(word)
 		if choices == nil {
 			words = append(words, word)
 		}
-		if len(words)+len(todo)+len(choices) > wordsMax {
-			return nil, fmt.Errorf("its braces make more than %d words: use a wildcard", wordsMax)
+		if len(words)+len(stack)+len(choices) > maxWords {
+			return nil, fmt.Errorf("its braces make more than %d words: use a wildcard", maxWords)
 		}
 		for _, choice := range slices.Backward(choices) {
-			todo = append(todo, before+choice+after)
+			stack = append(stack, before+choice+after)
 		}
 	}
 	return words, nil
 }
 
-// firstBraces cuts a word at the first braces that expand. Without any, choices is nil.
-func firstBraces(word string) (before, after string, choices []string) {
+// splitAtFirstBraces finds the first pair of braces that expands, and returns its alternatives and the text on either
+// side. choices is nil if the word has no such braces.
+func splitAtFirstBraces(word string) (before, after string, choices []string) {
 	for i := 0; i < len(word); i++ {
 		switch word[i] {
 		case '\\':
 			i++
 		case '{':
-			if choices, after = alternatives(word[i+1:]); choices != nil {
+			if choices, after = parseAlternatives(word[i+1:]); choices != nil {
 				return word[:i], after, choices
 			}
 		}
@@ -54,8 +58,9 @@ func firstBraces(word string) (before, after string, choices []string) {
 	return "", "", nil
 }
 
-// alternatives reads the text behind an opening brace.
-func alternatives(text string) (choices []string, after string) {
+// parseAlternatives parses the text that follows an opening brace. It returns the alternatives and the text after the
+// closing brace. choices is nil if the brace is not closed or does not expand.
+func parseAlternatives(text string) (choices []string, after string) {
 	for i, from, depth := 0, 0, 0; i < len(text); i++ {
 		switch c := text[i]; {
 		case c == '\\':
@@ -67,7 +72,7 @@ func alternatives(text string) (choices []string, after string) {
 		case c == ',' && depth == 0:
 			choices, from = append(choices, text[from:i]), i+1
 		case c == '}' && choices == nil:
-			return sequence(text[:i]), text[i+1:]
+			return expandRange(text[:i]), text[i+1:]
 		case c == '}':
 			return append(choices, text[from:i]), text[i+1:]
 		}
@@ -75,27 +80,28 @@ func alternatives(text string) (choices []string, after string) {
 	return nil, ""
 }
 
-// span matches a range of numbers or of letters, with an optional step.
-var span = regexp.MustCompile(`^(?:(\d{1,18})\.\.(\d{1,18})|([a-z]\.\.[a-z]|[A-Z]\.\.[A-Z]))(?:\.\.(\d{1,9}))?$`)
+// rangeSyntax matches a range of numbers or of letters, with an optional step.
+var rangeSyntax = regexp.MustCompile(`^(?:(\d{1,18})\.\.(\d{1,18})|([a-z]\.\.[a-z]|[A-Z]\.\.[A-Z]))(?:\.\.(\d{1,9}))?$`)
 
-// sequence returns the members of a range such as 01..12 or a..f; nil: the text is none. It stops at one more than wordsMax.
-func sequence(text string) (members []string) {
-	m := span.FindStringSubmatch(text)
+// expandRange returns the members of a range such as 01..12 or a..f, or nil if text is not a range. It stops after
+// maxWords+1 members, which is enough for the caller to reject the pattern.
+func expandRange(text string) (members []string) {
+	m := rangeSyntax.FindStringSubmatch(text)
 	if m == nil {
 		return nil
 	}
-	number := func(s string) int64 { n, _ := strconv.ParseInt(s, 10, 64); return n } // the text is digits, or empty
-	from, to, step, format := number(m[1]), number(m[2]), max(number(m[4]), 1), "%d"
-	switch padded := func(s string) bool { return len(s) > 1 && s[0] == '0' }; {
+	parseInt := func(s string) int64 { n, _ := strconv.ParseInt(s, 10, 64); return n } // s is digits, or empty
+	from, to, step, format := parseInt(m[1]), parseInt(m[2]), max(parseInt(m[4]), 1), "%d"
+	switch isZeroPadded := func(s string) bool { return len(s) > 1 && s[0] == '0' }; {
 	case m[3] != "":
 		from, to, format = int64(m[3][0]), int64(m[3][3]), "%c"
-	case padded(m[1]) || padded(m[2]):
+	case isZeroPadded(m[1]) || isZeroPadded(m[2]):
 		format = fmt.Sprintf("%%0%dd", max(len(m[1]), len(m[2])))
 	}
 	if from > to {
 		step = -step
 	}
-	for n := from; min(from, to) <= n && n <= max(from, to) && len(members) <= wordsMax; n += step {
+	for n := from; min(from, to) <= n && n <= max(from, to) && len(members) <= maxWords; n += step {
 		members = append(members, fmt.Sprintf(format, n))
 	}
 	return members

@@ -13,23 +13,26 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// pathsMax is the most paths that a word may match: a list of them is about 100 MB, and a pattern that names more is a mistake, such
-// as /**.
-const pathsMax = 1 << 20
+// maxPaths is the most paths that one word may match. A list of that many takes about 100 MB, and a pattern that
+// matches more, such as /**, is a mistake.
+const maxPaths = 1 << 20
 
-// Word is what one word of a pattern matches.
+// Word holds the matches of one word, that is, one of the patterns that brace expansion produces.
 type Word struct {
 	Text     string
-	Paths    []string        // sorted; also directories, and links that lead nowhere
-	Unlisted []*fs.PathError // directories that may have more
+	Paths    []string        // sorted; includes directories and dangling symbolic links
+	Unlisted []*fs.PathError // directories that could not be listed, and may hold further matches
 }
 
-// Find returns the matches of each word of a pattern. A shell leaves a pattern that matches nothing as it is. So in that case
-// a file or directory that is itself called a[1] matches.
+// Find searches the file system for a shell pattern, such as the path of a file tap, and returns the matches of each
+// word of the pattern.
+//
+// A shell leaves a pattern that matches nothing unchanged. Find imitates that by retrying such a pattern literally, so
+// a[1] matches a file or directory that is really named "a[1]".
 func Find(pattern string) ([]Word, error) { return FindFunc(pattern, nil) }
 
-// FindFunc is Find. It calls visit, unless that is nil, before it looks into a directory, which may be missing. It skips the directory
-// if visit returns false.
+// FindFunc is like Find, but calls visit, if it is not nil, before it reads a directory. The directory need not exist.
+// If visit returns false, the directory is skipped.
 func FindFunc(pattern string, visit func(dir string) bool) ([]Word, error) {
 	texts, err := ExpandBraces(pattern)
 	if err != nil {
@@ -37,40 +40,43 @@ func FindFunc(pattern string, visit func(dir string) bool) ([]Word, error) {
 	}
 	var words []Word
 	for _, text := range texts {
-		w, err := find(text, false, visit)
-		if err == nil && w.empty() && strings.ContainsAny(text, `[\`) {
-			w, err = find(text, true, visit)
+		w, err := findWord(text, false, visit)
+		if err == nil && w.isEmpty() && strings.ContainsAny(text, `[\`) {
+			w, err = findWord(text, true, visit)
 		}
 		if err != nil {
 			return nil, err
 		}
 		words = append(words, w)
 	}
-	if texts[0] != pattern && !slices.ContainsFunc(words, func(w Word) bool { return !w.empty() }) {
-		if w, err := find(pattern, true, visit); err == nil && !w.empty() {
+	// If no expanded word matched, the braces may be part of a file name.
+	if texts[0] != pattern && !slices.ContainsFunc(words, func(w Word) bool { return !w.isEmpty() }) {
+		if w, err := findWord(pattern, true, visit); err == nil && !w.isEmpty() {
 			return []Word{w}, nil
 		}
 	}
 	return words, nil
 }
 
-// FindIn returns the sorted paths below a directory that match a pattern of the program's own. The directory's name is no pattern.
+// FindIn returns the sorted paths under dir that match pattern. dir is taken literally. Errors are ignored, so the
+// pattern should come from weir's own code and not from a user.
 func FindIn(dir, pattern string) []string {
-	w, _ := find(join(Quote(dir), pattern), false, nil)
+	w, _ := findWord(joinPath(Quote(dir), pattern), false, nil)
 	return slices.DeleteFunc(w.Paths, func(path string) bool { _, err := os.Lstat(path); return err != nil })
 }
 
-func (w Word) empty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
+func (w Word) isEmpty() bool { return len(w.Paths)+len(w.Unlisted) == 0 }
 
-// walker collects the matches of a word.
+// walker walks the directory tree and collects the matches of one word.
 type walker struct {
 	Word
-	asWritten bool // a name that equals its pattern matches, and no other beside it
-	visit     func(dir string) bool
+	// preferLiteral makes a path segment match only the file of exactly that name, if there is one.
+	preferLiteral bool
+	visit         func(dir string) bool
 }
 
-func find(word string, asWritten bool, visit func(dir string) bool) (Word, error) {
-	w, dir := walker{Word{Text: word}, asWritten, visit}, ""
+func findWord(word string, preferLiteral bool, visit func(dir string) bool) (Word, error) {
+	w, dir := walker{Word{Text: word}, preferLiteral, visit}, ""
 	if strings.HasPrefix(word, "/") {
 		dir = "/"
 	}
@@ -82,56 +88,56 @@ func find(word string, asWritten bool, visit func(dir string) bool) (Word, error
 	return w.Word, nil
 }
 
-// walk adds what the segments name below dir; "" is the working directory.
+// walk adds the paths under dir that match the remaining path segments. An empty dir is the working directory.
 func (w *walker) walk(dir string, segs []string) error {
 	if len(segs) == 0 {
-		return w.add(dir)
+		return w.addMatch(dir)
 	}
 	seg, rest := segs[0], segs[1:]
-	name, plain := LiteralPrefix(seg)
-	if plain && len(rest) == 0 && !w.enter(dir) {
+	name, isLiteral := LiteralPrefix(seg)
+	if isLiteral && len(rest) == 0 && !w.shouldEnter(dir) {
 		return nil
 	}
 	switch {
-	case seg == "" && len(rest) > 0: // two slashes are one
+	case seg == "" && len(rest) > 0: // Repeated slashes count as one.
 		return w.walk(dir, rest)
-	case seg == "**" && len(rest) > 0 && rest[0] == "**": // so are two of these, and each would walk the tree for each directory
+	case seg == "**" && len(rest) > 0 && rest[0] == "**": // Collapse **/**, which would walk the tree once per directory.
 		return w.walk(dir, rest)
 	case seg == "**":
-		return w.walkAll(dir, rest)
-	case w.asWritten && exists(join(dir, seg)):
-		return w.walk(join(dir, seg), rest)
-	case plain && len(rest) == 0 && !exists(join(dir, name)): // no listing has shown it
+		return w.walkRecursive(dir, rest)
+	case w.preferLiteral && mayExist(joinPath(dir, seg)):
+		return w.walk(joinPath(dir, seg), rest)
+	case isLiteral && len(rest) == 0 && !mayExist(joinPath(dir, name)): // A literal name did not come from a listing, so check it.
 		return nil
-	case plain:
-		return w.walk(join(dir, name), rest)
+	case isLiteral:
+		return w.walk(joinPath(dir, name), rest)
 	}
-	pattern, err := compile(seg)
+	pattern, err := compileSegment(seg)
 	if err != nil {
 		return err
 	}
-	for _, e := range w.list(dir) {
-		if hidden(e.Name()) && !hidden(name) || !doublestar.MatchUnvalidated(pattern, runes(e.Name())) {
+	for _, e := range w.readDir(dir) {
+		if isHidden(e.Name()) && !isHidden(name) || !doublestar.MatchUnvalidated(pattern, mapInvalidBytes(e.Name())) {
 			continue
 		}
-		if err := w.walk(join(dir, e.Name()), rest); err != nil {
+		if err := w.walk(joinPath(dir, e.Name()), rest); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// walkAll is walk for ** and then rest: in dir and in every directory below it.
-func (w *walker) walkAll(dir string, rest []string) error {
+// walkRecursive handles a ** segment: it matches rest in dir and in every directory below it that is not hidden.
+func (w *walker) walkRecursive(dir string, rest []string) error {
 	if len(rest) == 0 {
 		rest = []string{"*"}
 	}
 	if err := w.walk(dir, rest); err != nil {
 		return err
 	}
-	for _, e := range w.list(dir) {
-		if e.IsDir() && !hidden(e.Name()) {
-			if err := w.walkAll(join(dir, e.Name()), rest); err != nil {
+	for _, e := range w.readDir(dir) {
+		if e.IsDir() && !isHidden(e.Name()) {
+			if err := w.walkRecursive(joinPath(dir, e.Name()), rest); err != nil {
 				return err
 			}
 		}
@@ -139,40 +145,42 @@ func (w *walker) walkAll(dir string, rest []string) error {
 	return nil
 }
 
-func (w *walker) add(path string) error {
-	if w.Paths = append(w.Paths, path); len(w.Paths) > pathsMax {
-		return fmt.Errorf("matches more than %d files", pathsMax)
+func (w *walker) addMatch(path string) error {
+	if w.Paths = append(w.Paths, path); len(w.Paths) > maxPaths {
+		return fmt.Errorf("matches more than %d files", maxPaths)
 	}
 	return nil
 }
 
-func (w *walker) enter(dir string) bool { return w.visit == nil || w.visit(cmp.Or(dir, ".")) }
+func (w *walker) shouldEnter(dir string) bool { return w.visit == nil || w.visit(cmp.Or(dir, ".")) }
 
-// list returns the entries of a directory. One that is not there, or is a file, has none.
-func (w *walker) list(dir string) []fs.DirEntry {
-	if !w.enter(dir) {
+// readDir returns the entries of a directory. A path that is missing or is a file has none. Any other error is
+// recorded in Unlisted.
+func (w *walker) readDir(dir string) []fs.DirEntry {
+	if !w.shouldEnter(dir) {
 		return nil
 	}
 	entries, err := os.ReadDir(cmp.Or(dir, "."))
-	if failed, ok := errors.AsType[*fs.PathError](err); ok && !missing(err) {
-		w.Unlisted = append(w.Unlisted, failed)
+	if pathErr, ok := errors.AsType[*fs.PathError](err); ok && !isNotExist(err) {
+		w.Unlisted = append(w.Unlisted, pathErr)
 	}
 	return entries
 }
 
-// exists is also true where that cannot be told: opening the path says why.
-func exists(path string) bool {
+// mayExist reports whether path exists. It also returns true if that cannot be determined, so that the caller opens
+// the path and reports the real error.
+func mayExist(path string) bool {
 	_, err := os.Lstat(path)
-	return !missing(err)
+	return !isNotExist(err)
 }
 
-func missing(err error) bool {
+func isNotExist(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
-func hidden(name string) bool { return strings.HasPrefix(name, ".") }
+func isHidden(name string) bool { return strings.HasPrefix(name, ".") }
 
-func join(dir, name string) string {
+func joinPath(dir, name string) string {
 	if dir == "" || strings.HasSuffix(dir, "/") {
 		return dir + name
 	}

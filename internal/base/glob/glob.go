@@ -1,12 +1,13 @@
-// Package glob finds files by the patterns of a shell:
+// Package glob finds files by shell patterns:
 //
-//   - ?  [a-z]  [!_]  [^_]  [[:digit:]]   within one name
-//     **                                     any number of directories, also none
-//     {a,b}  {01..12}                        one word for each alternative
-//     \*                                     the character itself
+//	[a-z] [!_] [^_] [[:digit:]] ? *   match within one file name
+//	**                                matches zero or more directories
+//	{a,b} {01..12}                    expand to one "word" (a pattern of its own) per alternative
+//	\*                                matches the character itself
 //
-// A name that begins with a dot matches only a pattern that does, and ** follows no symbolic links. Patterns and names are bytes, and
-// need not be UTF-8. The package never writes, and has no goroutines.
+// A name that begins with a dot is hidden: it only matches a pattern that also begins with a dot. ** does not follow
+// symbolic links. Patterns and names are byte strings, and need not be UTF-8. The package never writes to the file
+// system, and starts no goroutines.
 package glob
 
 import (
@@ -19,18 +20,19 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-var quoter = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
+var wildcardEscaper = strings.NewReplacer(`\`, `\\`, `*`, `\*`, `?`, `\?`, `[`, `\[`)
 
-// Quote returns a pattern that matches only this path. Braces that do not expand stay as they are, since patterns name partitions.
+// Quote returns a pattern that matches only the given path. Braces that would not expand are left unescaped, because
+// a tap's partitions are named after their patterns, and escaping would rename them.
 func Quote(path string) string {
-	quoted := quoter.Replace(path)
-	if _, _, choices := firstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
+	quoted := wildcardEscaper.Replace(path)
+	if _, _, choices := splitAtFirstBraces(quoted); choices != nil || strings.Count(path, "{") != strings.Count(path, "}") {
 		return strings.ReplaceAll(quoted, "{", `\{`)
 	}
 	return quoted
 }
 
-// Validate returns what is wrong with a pattern, on any machine.
+// Validate checks the syntax of a pattern. It does not access the file system, so the result holds on any machine.
 func Validate(pattern string) error {
 	if pattern == "" {
 		return errors.New("the pattern is empty")
@@ -38,7 +40,7 @@ func Validate(pattern string) error {
 	words, err := ExpandBraces(pattern)
 	for _, word := range words {
 		for seg := range strings.SplitSeq(word, "/") {
-			if _, err := compile(seg); err != nil {
+			if _, err := compileSegment(seg); err != nil {
 				return err
 			}
 		}
@@ -46,8 +48,9 @@ func Validate(pattern string) error {
 	return err
 }
 
-// LiteralPrefix returns the text of a word before its first wildcard, and whether that is all of it. A word is one of Words.
-func LiteralPrefix(word string) (text string, all bool) {
+// LiteralPrefix returns the unescaped text before the first wildcard of a word, and whether the word has no wildcard
+// at all. The word must come from ExpandBraces.
+func LiteralPrefix(word string) (text string, isLiteral bool) {
 	var b []byte
 	for i := 0; i < len(word); i++ {
 		if strings.IndexByte("*?[", word[i]) >= 0 {
@@ -61,28 +64,29 @@ func LiteralPrefix(word string) (text string, all bool) {
 	return string(b), true
 }
 
-// Match reports whether a word matches a path, hidden or not. It looks at no file.
+// Match reports whether a word matches a path. Hidden names get no special treatment, and no file is accessed.
 func Match(word, path string) bool {
 	segs := strings.Split(word, "/")
 	for i, seg := range segs {
 		var err error
-		if segs[i], err = compile(seg); err != nil {
+		if segs[i], err = compileSegment(seg); err != nil {
 			return false
 		}
 	}
-	return doublestar.MatchUnvalidated(strings.Join(segs, "/"), runes(path))
+	return doublestar.MatchUnvalidated(strings.Join(segs, "/"), mapInvalidBytes(path))
 }
 
-// classes are the character classes of the POSIX locale.
-var classes = map[string]string{
+// posixClasses lists the members of the character classes in the POSIX locale.
+var posixClasses = map[string]string{
 	"alnum": "0-9A-Za-z", "alpha": "A-Za-z", "blank": " \t", "cntrl": "\x01-\x1f\x7f", "digit": "0-9", "graph": `\!-~`, "lower": "a-z",
 	"print": " -~", "punct": "\\!-.:-@\\[-`\\{-~", "space": " \t-\r", "upper": "A-Z", "xdigit": "0-9A-Fa-f",
 }
 
-// compile returns the pattern of one name as doublestar needs it. That knows no classes, and takes all braces for alternatives.
-func compile(seg string) (string, error) {
+// compileSegment translates the pattern for one path segment into the syntax of the doublestar library. That library
+// lacks character classes and treats all braces as alternatives, so classes are spelled out and braces are escaped.
+func compileSegment(seg string) (string, error) {
 	var b strings.Builder
-	first := -1 // the index of the first member of the open bracket; -1: none is open
+	bracketStart := -1 // index of the first member of the open bracket expression, or -1 outside one
 	for i := 0; i < len(seg); i++ {
 		switch c, rest := seg[i], seg[i+1:]; {
 		case c == '\\' && rest != "":
@@ -90,23 +94,23 @@ func compile(seg string) (string, error) {
 			i++
 		case c == '{', c == '}':
 			b.WriteByte('\\')
-		case first < 0 && c == '*' && strings.HasPrefix(rest, "*") && seg != "**":
+		case bracketStart < 0 && c == '*' && strings.HasPrefix(rest, "*") && seg != "**":
 			return "", fmt.Errorf("%q: ** stands alone between slashes", seg)
-		case first < 0 && c == '[':
-			if first = i + 1; strings.HasPrefix(rest, "!") || strings.HasPrefix(rest, "^") {
-				first++
+		case bracketStart < 0 && c == '[':
+			if bracketStart = i + 1; strings.HasPrefix(rest, "!") || strings.HasPrefix(rest, "^") {
+				bracketStart++
 			}
-		case c == ']' && i > first:
-			first = -1
+		case c == ']' && i > bracketStart:
+			bracketStart = -1
 		case c == '[' && len(rest) > 1 && slices.Contains([]byte(":=."), rest[0]):
 			name, _, closed := strings.Cut(rest[1:], rest[:1]+"]")
 			if !closed {
 				break
 			}
-			if rest[0] != ':' || classes[name] == "" {
+			if rest[0] != ':' || posixClasses[name] == "" {
 				return "", fmt.Errorf("there is no class %s: list its characters, as in [a-z]", seg[i:i+len(name)+4])
 			}
-			b.WriteString(classes[name])
+			b.WriteString(posixClasses[name])
 			i += len(name) + 3
 			continue
 		}
@@ -115,21 +119,22 @@ func compile(seg string) (string, error) {
 	if !doublestar.ValidatePattern(b.String()) {
 		return "", errors.New("a bracket is not closed, or a backslash is last")
 	}
-	return runes(b.String()), nil
+	return mapInvalidBytes(b.String()), nil
 }
 
-// runes gives each byte that is no UTF-8 a character of its own, from the end of the private use planes. To doublestar all such bytes
-// are the same character.
-func runes(text string) string {
+// mapInvalidBytes maps each byte that is not valid UTF-8 to a distinct rune at the end of the private use planes.
+// Without this, doublestar would treat all such bytes as the same character.
+func mapInvalidBytes(text string) string {
 	return replaceInvalid(text, func(c byte) string { return string(0x10ff00 + rune(c)) })
 }
 
-// EscapeInvalidUTF8 returns a path as valid UTF-8, which JSON keeps: other bytes are written as \xe9. A valid path stays as it is.
+// EscapeInvalidUTF8 returns a path as valid UTF-8, so that it survives JSON encoding. Invalid bytes are written in the
+// form \xe9. A valid path is returned unchanged.
 func EscapeInvalidUTF8(path string) string {
 	return replaceInvalid(path, func(c byte) string { return fmt.Sprintf(`\x%02x`, c) })
 }
 
-func replaceInvalid(text string, by func(byte) string) string {
+func replaceInvalid(text string, replacement func(byte) string) string {
 	if utf8.ValidString(text) {
 		return text
 	}
@@ -137,7 +142,7 @@ func replaceInvalid(text string, by func(byte) string) string {
 	for text != "" {
 		r, n := utf8.DecodeRuneInString(text)
 		if r == utf8.RuneError && n == 1 {
-			b.WriteString(by(text[0]))
+			b.WriteString(replacement(text[0]))
 		} else {
 			b.WriteString(text[:n])
 		}

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func tree(t *testing.T, names string) {
+func createFiles(t *testing.T, names string) {
 	t.Chdir(t.TempDir())
 	for name := range strings.FieldsSeq(names) {
 		if err := errors.Join(os.MkdirAll(filepath.Dir(name), 0o700), os.WriteFile(name, nil, 0o600)); err != nil {
@@ -17,7 +17,7 @@ func tree(t *testing.T, names string) {
 	}
 }
 
-func found(t *testing.T, pattern string) string {
+func findPaths(t *testing.T, pattern string) string {
 	words, err := Find(pattern)
 	if err = errors.Join(err, Validate(pattern)); err != nil {
 		t.Errorf("%s: %v", pattern, err)
@@ -30,7 +30,7 @@ func found(t *testing.T, pattern string) string {
 }
 
 func TestFind(t *testing.T) {
-	tree(t, "a.t b.t _c.t .d.t 7.t ].t s/a.t s/.h/a.t s/u/a.t n08 n09 n10 a[1] b[1] b1 {x}.log {p,q} r[1]/f")
+	createFiles(t, "a.t b.t _c.t .d.t 7.t ].t s/a.t s/.h/a.t s/u/a.t n08 n09 n10 a[1] b[1] b1 {x}.log {p,q} r[1]/f")
 	for pattern, want := range map[string]string{
 		"[!_]*.t": "7.t ].t a.t b.t", "[^_a-b]*.t": "7.t ].t", "[]a].t": "].t a.t", "[!]a].t": "7.t b.t", ".*": ".d.t",
 		"[[:digit:]].t": "7.t", "[![:alpha:][:digit:]].t": "].t", "[[:punct:]]*.t": "].t _c.t",
@@ -38,16 +38,16 @@ func TestFind(t *testing.T) {
 		"n{08..10..2}": "n08 n10", "**/a.t": "a.t s/a.t s/u/a.t", "s/**": "s/a.t s/u s/u/a.t", "s/.h/*": "s/.h/a.t",
 		"a[1]": "a[1]", "b[1]": "b1", `b\[1]`: "b[1]", "{x}.log": "{x}.log", "{x}*": "{x}.log", "{p,q}": "{p,q}", "r[1]/*": "r[1]/f", "none": "",
 	} {
-		if got := found(t, pattern); got != want {
+		if got := findPaths(t, pattern); got != want {
 			t.Errorf("%s matches %q, want %q", pattern, got, want)
 		}
 	}
 }
 
-func TestInvalidBytesDiffer(t *testing.T) {
-	tree(t, "\xe8a \xe9a \ufffda")
+func TestInvalidUTF8BytesAreDistinct(t *testing.T) {
+	createFiles(t, "\xe8a \xe9a \ufffda")
 	for pattern, want := range map[string]string{"\xe9*": "\xe9a", "[!\xe9]a": "\xe8a \ufffda", "?a": "\xe8a \xe9a \ufffda"} {
-		if got := found(t, pattern); got != want {
+		if got := findPaths(t, pattern); got != want {
 			t.Errorf("%q matches %q, want %q", pattern, got, want)
 		}
 	}
@@ -56,11 +56,11 @@ func TestInvalidBytesDiffer(t *testing.T) {
 	}
 }
 
-func TestQuote(t *testing.T) {
+func TestQuotedPathMatchesOnlyItself(t *testing.T) {
 	const dirs = `r[1] r1 r* r? r\1 {r1,x} {1..2} 1 r{ r} r[ {node}`
-	tree(t, strings.ReplaceAll(dirs+" ", " ", "/f "))
+	createFiles(t, strings.ReplaceAll(dirs+" ", " ", "/f "))
 	for dir := range strings.FieldsSeq(dirs) {
-		if got := found(t, Quote(dir)+"/{f,g}*"); got != dir+"/f" || !Match(Quote(dir)+"/**", got) || len(FindIn(dir, "*")) != 1 {
+		if got := findPaths(t, Quote(dir)+"/{f,g}*"); got != dir+"/f" || !Match(Quote(dir)+"/**", got) || len(FindIn(dir, "*")) != 1 {
 			t.Errorf("%s has %q", dir, got)
 		}
 	}
@@ -69,7 +69,7 @@ func TestQuote(t *testing.T) {
 	}
 }
 
-func TestCheck(t *testing.T) {
+func TestValidateRejectsBadPatterns(t *testing.T) {
 	for pattern, want := range map[string]string{
 		"": "empty", "a[": "not closed", `a\`: "backslash", "{a,b**}": "stands alone", "[[:number:]]": "no class [:number:]",
 		"[[=a=]]":                   "no class",

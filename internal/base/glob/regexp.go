@@ -7,45 +7,47 @@ import (
 	"sync"
 )
 
-// Regexp returns a regular expression for the files that a word matches, hidden or not. The word has passed Check.
+// Regexp translates a glob into a regular expression that matches the same paths, including hidden ones. word is one
+// result of ExpandBraces, and must have passed Validate.
 func Regexp(word string) string {
 	expr := "(?s)^"
-	for seg := range strings.SplitAfterSeq(string([]rune(word)), "/") { // As runes, it is UTF-8.
+	for seg := range strings.SplitAfterSeq(string([]rune(word)), "/") { // Converting to runes makes the word valid UTF-8.
 		switch seg {
 		case "**/":
 			expr += "(?:.*/)?"
 		case "**":
 			expr += ".*"
 		default:
-			pattern, _ := compile(seg)
-			expr += wildcard().ReplaceAllStringFunc(pattern, translate)
+			pattern, _ := compileSegment(seg)
+			expr += patternToken().ReplaceAllStringFunc(pattern, translateToken)
 		}
 	}
 	return expr + "$"
 }
 
-// wildcard matches a bracket or one character of a compiled pattern.
-var wildcard = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?s)\[(?:\\.|[^]])+]|\\?.`) })
+// patternToken matches one bracket expression, or one possibly escaped character, of a compiled pattern.
+var patternToken = sync.OnceValue(func() *regexp.Regexp { return regexp.MustCompile(`(?s)\[(?:\\.|[^]])+]|\\?.`) })
 
-// translate returns the expression of what wildcard has matched.
-func translate(part string) string {
-	switch part[0] {
+// translateToken returns the regular expression for one match of patternToken.
+func translateToken(token string) string {
+	switch token[0] {
 	case '*':
 		return "[^/]*"
 	case '?':
 		return "[^/]"
 	case '[':
-		return translateBracket([]rune(strings.TrimSuffix(part[1:], "]")))
+		return translateBracket([]rune(strings.TrimSuffix(token[1:], "]")))
 	}
-	return regexp.QuoteMeta(strings.TrimPrefix(part, `\`))
+	return regexp.QuoteMeta(strings.TrimPrefix(token, `\`))
 }
 
+// translateBracket returns the character class for the contents of a bracket expression.
 func translateBracket(members []rune) string {
 	expr := "["
 	for i := 0; i < len(members); i++ {
 		switch c := members[i]; {
 		case i == 0 && (c == '!' || c == '^'):
-			expr += "^/-/" // As a range, the slash cannot begin another.
+			expr += "^/-/" // Exclude the slash. It is written as a range so that it cannot become the start of another one.
 		case c == '-':
 			expr += "-"
 		case c == '\\' && i+1 < len(members):

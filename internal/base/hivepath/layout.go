@@ -10,20 +10,23 @@ import (
 	"weir/internal/base/jsonl"
 )
 
-// exactBytes is the length up to which a number keeps its digits as a key.
-const exactBytes = 15
+// maxExactNumberLength is the length up to which a number keeps all its digits when it is converted to a canonical key.
+// Longer numbers are compared as written.
+const maxExactNumberLength = 15
 
-// A Layout is the directories of a sink's files. Any goroutine may use it.
+// A Layout describes the Hive-style key=value directories into which a sink writes its files. Such a directory stores a
+// column's value for all rows below it. A Layout is safe for concurrent use.
 type Layout struct {
-	Keys  []string // the names of their columns
-	above string   // what precedes each name
-	parts []string // of the names, between slashes, with a * for each placeholder
+	Keys         []string // the names of the columns that the directories store
+	prefix       string   // the fixed part of the path that precedes each file name
+	patternParts []string // the name pattern split at slashes, with a * for each placeholder
 }
 
-// NewLayout returns the layout of names that follow above. Their pattern has a * for each placeholder.
-func NewLayout(above, pattern string) Layout {
-	l := Layout{above: above, parts: strings.Split(pattern, "/")}
-	for key := range directories(above + pattern) {
+// NewLayout returns the layout of the files whose paths consist of prefix and a name that matches pattern. The pattern
+// has a * for each placeholder.
+func NewLayout(prefix, pattern string) Layout {
+	l := Layout{prefix: prefix, patternParts: strings.Split(pattern, "/")}
+	for key := range partitionDirs(prefix + pattern) {
 		if !strings.Contains(key, "*") {
 			l.Keys = append(l.Keys, key)
 		}
@@ -31,24 +34,26 @@ func NewLayout(above, pattern string) Layout {
 	return l
 }
 
-// EscapeForReaders escapes the first letter of each value in a name that readers would get wrong. pyarrow and Spark skip what begins with an
-// underscore, and DuckDB takes key=null for no value.
+// EscapeForReaders percent-encodes the first character of each value in a file name that other tools would misread.
+// pyarrow and Spark skip names that begin with an underscore, and DuckDB reads key=null as a missing value.
 func (l Layout) EscapeForReaders(name string) string {
 	parts := strings.Split(name, "/")
-	for i, part := range parts[:min(len(parts), len(l.parts))] {
-		at := strings.IndexByte(l.parts[i], '*')
-		if at < 0 || at >= len(part) {
+	for i, part := range parts[:min(len(parts), len(l.patternParts))] {
+		valueStart := strings.IndexByte(l.patternParts[i], '*')
+		if valueStart < 0 || valueStart >= len(part) {
 			continue
 		}
-		hidden := at == 0 && part[0] == '_'
-		if hidden || strings.HasSuffix(part[:at], "=") && strings.EqualFold(part[at:], "null") {
-			parts[i] = fmt.Sprintf("%s%%%02X%s", part[:at], part[at], part[at+1:])
+		wouldBeSkipped := valueStart == 0 && part[0] == '_'
+		if wouldBeSkipped || strings.HasSuffix(part[:valueStart], "=") && strings.EqualFold(part[valueStart:], "null") {
+			parts[i] = fmt.Sprintf("%s%%%02X%s", part[:valueStart], part[valueStart], part[valueStart+1:])
 		}
 	}
 	return strings.Join(parts, "/")
 }
 
-// OmitColumns returns a copy of a line without the fields that the directories of its file hold. It fails if that would lose a value.
+// OmitColumns returns a copy of a line without the fields that the directories in its file name already store. It fails
+// if a field differs from its directory, because that value would be lost. A line that is not an object is returned as
+// is.
 func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	if !IsObject(line) {
 		return line, nil
@@ -58,10 +63,10 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	end := 1
 	for key, value := range fieldpath.Members(line) {
 		start := end
-		end = cap(line) - cap(value) + len(value) // A value is a part of its line.
+		end = cap(line) - cap(value) + len(value) // value is a subslice of line, so the capacities give its offset.
 		member := line[start:end]
 		switch omitted := slices.Contains(l.Keys, string(key)); {
-		case omitted && !l.holds(name, string(key), value):
+		case omitted && !l.pathHasValue(name, string(key), value):
 			return nil, fmt.Errorf("%s is %.60s, which hive would lose, since the line goes to %.200s: rename the field or the directory",
 				fieldpath.JQSelector(string(key)), value, name)
 		case omitted:
@@ -74,14 +79,15 @@ func (l Layout) OmitColumns(name, line []byte) ([]byte, error) {
 	return append(row, line[end:]...), nil
 }
 
-// holds reports whether a directory of a name has this value for the key.
-func (l Layout) holds(name []byte, key string, value []byte) bool {
+// pathHasValue reports whether value can be recovered from the directory for key in a file name. It also returns
+// true for null, since there is then no value to lose.
+func (l Layout) pathHasValue(name []byte, key string, value []byte) bool {
 	text := string(fieldpath.AppendCanonicalKey(nil, value))
-	if len(value) > exactBytes && fieldpath.NumberLength(value) > 0 {
+	if len(value) > maxExactNumberLength && fieldpath.NumberLength(value) > 0 {
 		text = string(value)
 	}
-	for k, v := range directories(l.above + string(name)) {
-		if k == key && (v == text || v == "0"+text && slices.Contains(clockKeys, key)) {
+	for k, v := range partitionDirs(l.prefix + string(name)) {
+		if k == key && (v == text || v == "0"+text && slices.Contains(zeroPaddedKeys, key)) {
 			return true
 		}
 	}

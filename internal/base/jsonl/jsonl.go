@@ -1,5 +1,6 @@
-// Package jsonl reads JSON as programs print it and editors save it: with byte order marks, CRLF, blank lines, and documents over
-// several lines. It also says why a text is no JSON Lines, and what helps. It is pure.
+// Package jsonl reads JSON in the forms that programs print and editors save: with byte order marks, CRLF line endings,
+// blank lines, and documents that span several lines. It also explains why a text is not valid JSON Lines, and how to
+// fix that. It does no I/O.
 package jsonl
 
 import (
@@ -14,21 +15,21 @@ import (
 )
 
 const (
-	mark = "\ufeff"
-	// space is the white space of JSON (RFC 8259 section 2).
-	space = " \t\r\n"
-	// endOfFile is the Ctrl-Z that the copy command of Windows appends to the files that it joins.
-	endOfFile = 0x1a
+	byteOrderMark = "\ufeff"
+	// whitespace lists the white space characters of JSON (RFC 8259, section 2).
+	whitespace = " \t\r\n"
+	// ctrlZ is the end-of-file marker that the Windows copy command appends when it concatenates files.
+	ctrlZ = 0x1a
 )
 
-// skip returns a text from its first byte of data on.
-func skip(text []byte) []byte {
+// skipFiller removes leading white space, byte order marks and Ctrl-Z characters. It returns nil if nothing remains.
+func skipFiller(text []byte) []byte {
 	for len(text) > 0 {
 		switch c := text[0]; {
-		case c == ' ', c == '\t', c == '\r', c == '\n', c == endOfFile:
+		case c == ' ', c == '\t', c == '\r', c == '\n', c == ctrlZ:
 			text = text[1:]
-		case c == mark[0] && bytes.HasPrefix(text, []byte(mark)):
-			text = text[len(mark):]
+		case c == byteOrderMark[0] && bytes.HasPrefix(text, []byte(byteOrderMark)):
+			text = text[len(byteOrderMark):]
 		default:
 			return text
 		}
@@ -36,22 +37,22 @@ func skip(text []byte) []byte {
 	return nil
 }
 
-// IsBlank reports whether a text has only white space and byte order marks.
-func IsBlank(text []byte) bool { return len(skip(text)) == 0 }
+// IsBlank reports whether text contains only white space, byte order marks and Ctrl-Z characters.
+func IsBlank(text []byte) bool { return len(skipFiller(text)) == 0 }
 
-// Trim returns a text without the byte order marks before it and the white space around it.
-func Trim(text []byte) []byte { return bytes.TrimRight(skip(text), space) }
+// Trim removes leading byte order marks and surrounding white space from text.
+func Trim(text []byte) []byte { return bytes.TrimRight(skipFiller(text), whitespace) }
 
-// Values returns the JSON values of a text, as parts of it. A value may have several lines, but no two share a line: "3 14" is text.
-// Not ok: something else is in the text, or it is not UTF-8.
+// Values splits text into its JSON values, which are subslices of text. A value may span several lines, but two values
+// may not share a line, so "3 14" is not JSON. ok is false if text contains anything else, or is not UTF-8.
 func Values(text []byte) (values [][]byte, ok bool) {
-	if whole := Trim(text); Valid(whole) {
-		return [][]byte{whole}, true
+	if trimmed := Trim(text); Valid(trimmed) {
+		return [][]byte{trimmed}, true
 	}
 	if !utf8.Valid(text) {
 		return nil, false
 	}
-	for text = skip(text); len(text) > 0; text = skip(text) {
+	for text = skipFiller(text); len(text) > 0; text = skipFiller(text) {
 		end, err := valueEnd(text)
 		if err != nil {
 			return nil, false
@@ -64,61 +65,64 @@ func Values(text []byte) (values [][]byte, ok bool) {
 	return values, true
 }
 
-// Valid reports whether a text is one JSON value in UTF-8. gjson takes a third of the time of package json, but has no limit for its stack.
+// Valid reports whether text is a single JSON value in UTF-8. It prefers gjson, which takes a third of the time of
+// encoding/json. However, gjson does not limit its recursion, so text that may be deeply nested goes to encoding/json.
 func Valid(text []byte) bool {
 	if !utf8.Valid(text) {
 		return false
 	}
-	if len(text) > depthMax && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > depthMax {
+	if len(text) > maxDepth && bytes.Count(text, []byte("["))+bytes.Count(text, []byte("{")) > maxDepth {
 		return json.Valid(text)
 	}
 	return gjson.ValidBytes(text)
 }
 
-// valueEnd returns the length of the JSON value that a text begins with.
+// valueEnd returns the offset just after the JSON value at the start of text.
 func valueEnd(text []byte) (int, error) {
 	d := json.NewDecoder(bytes.NewReader(text))
 	err := d.Decode(new(json.RawMessage))
 	return int(d.InputOffset()), err
 }
 
-// IsDocumentStart reports whether a line can only be the start of a document, judging by its ends.
+// IsDocumentStart reports whether a line can only be the first of a multi-line document: it begins with a bracket or
+// brace, and does not end with the matching one.
 func IsDocumentStart(line []byte) bool {
 	line = Trim(line)
 	if len(line) == 0 || line[0] != '{' && line[0] != '[' {
 		return false
 	}
-	return line[len(line)-1] != line[0]+2 // the closing bracket, in ASCII
+	return line[len(line)-1] != line[0]+2 // In ASCII, ] and } are two positions after [ and {.
 }
 
-// ToSingleLine returns valid JSON as one line.
+// ToSingleLine returns text, which must be valid JSON, as a single line.
 func ToSingleLine(text []byte) []byte {
 	if bytes.IndexByte(text, '\n') < 0 && bytes.IndexByte(text, '\r') < 0 {
 		return text
 	}
 	var line bytes.Buffer
-	_ = json.Compact(&line, text) // it is valid
+	_ = json.Compact(&line, text) // Cannot fail, because text is valid.
 	return line.Bytes()
 }
 
-// FixUnicode returns JSON that package json takes as JSON that every parser takes (RFC 7493 section 2.1). Bytes that are not UTF-8 and
-// halves of surrogate pairs become U+FFFD. All else stays as it is written. It does not write to text.
+// FixUnicode turns JSON that encoding/json accepts into JSON that every parser accepts (RFC 7493, section 2.1). It
+// replaces invalid UTF-8 and unpaired surrogates with U+FFFD, and leaves everything else as written. It does not modify
+// text.
 func FixUnicode(text []byte) []byte {
 	if !utf8.Valid(text) {
 		text = bytes.ToValidUTF8(text, []byte("\ufffd"))
 	}
-	const size = len(`\ufffd`)
+	const escapeLen = len(`\ufffd`)
 	for i, copied := 0, false; i < len(text); {
 		n := bytes.IndexByte(text[i:], '\\')
 		if n < 0 {
 			break
 		}
 		i += n
-		switch first := unit(text[i:]); {
+		switch first := escapedCodeUnit(text[i:]); {
 		case !utf16.IsSurrogate(first):
 			i += 2
-		case utf16.DecodeRune(first, unit(text[i+size:])) != utf8.RuneError:
-			i += 2 * size
+		case utf16.DecodeRune(first, escapedCodeUnit(text[i+escapeLen:])) != utf8.RuneError:
+			i += 2 * escapeLen
 		default:
 			if !copied {
 				text, copied = bytes.Clone(text), true
@@ -129,8 +133,8 @@ func FixUnicode(text []byte) []byte {
 	return text
 }
 
-// unit returns the code unit of the \u escape that a text begins with; 0: it begins otherwise.
-func unit(text []byte) rune {
+// escapedCodeUnit returns the UTF-16 code unit of the \u escape at the start of text, or 0 if there is no such escape.
+func escapedCodeUnit(text []byte) rune {
 	if len(text) < 6 || text[0] != '\\' || text[1] != 'u' {
 		return 0
 	}
@@ -138,7 +142,7 @@ func unit(text []byte) rune {
 	return rune(n)
 }
 
-// AppendEscaped appends a text as it stands between the quotes of a JSON string. A byte that is not UTF-8 becomes U+FFFD.
+// AppendEscaped appends text as the contents of a JSON string, without the quotes. Invalid UTF-8 becomes U+FFFD.
 func AppendEscaped(dst, text []byte) []byte {
 	const hex = "0123456789abcdef"
 	for {

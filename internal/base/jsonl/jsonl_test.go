@@ -30,7 +30,7 @@ func TestValues(t *testing.T) {
 	}
 }
 
-func TestStrict(t *testing.T) {
+func TestFixUnicode(t *testing.T) {
 	for text, want := range map[string]string{
 		`["\ud83d\uDE00\\ud83d\u00e9",1234567890123456789]`: `["\ud83d\uDE00\\ud83d\u00e9",1234567890123456789]`,
 		`"\ud83d"`:                   `"\ufffd"`,
@@ -44,10 +44,10 @@ func TestStrict(t *testing.T) {
 	}
 }
 
-func TestCauses(t *testing.T) {
+func TestDiagnosisNamesCause(t *testing.T) {
 	for _, tc := range []struct {
-		why        func([]byte) string
-		text, want string // "" = no cause
+		diagnose   func([]byte) string
+		text, want string // want is empty if no cause should be reported.
 	}{
 		{DiagnoseInput, "\ufeff\r\n{\"a\":1}\r\r\n{}", ""},
 		{DiagnoseInput, "[1]\n[2]\n", ""},
@@ -67,7 +67,7 @@ func TestCauses(t *testing.T) {
 		{ErrorHint, "\"\xe9\"", "iconv"},
 		{ErrorHint, "\x00{\x00}", "UTF-16"},
 	} {
-		if got := tc.why([]byte(tc.text)); !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
+		if got := tc.diagnose([]byte(tc.text)); !strings.Contains(got, tc.want) || tc.want == "" && got != "" {
 			t.Errorf("%.40q: %q; want %q", tc.text, got, tc.want)
 		}
 	}

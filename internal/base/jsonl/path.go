@@ -7,49 +7,51 @@ import (
 	"strings"
 )
 
-// MaxPathBytes is the length of the longest Path.
+// MaxPathBytes is the maximum length of a Path's text.
 const MaxPathBytes = 1 << 10
 
-// A Path selects values of a document, as .Records[] does in jq. The empty one selects the document.
-type Path []step
+// A Path selects values within a JSON document, as .Records[] does in jq. A Splitter uses it to turn a large document
+// into one line per selected value. The empty Path selects the document itself.
+type Path []pathStep
 
-type step struct {
-	key      string
-	all      bool   // It selects each element or member, and has no key.
-	optional bool   // A document may lack it.
-	written  string // the path up to and with this step
+// pathStep is one component of a Path.
+type pathStep struct {
+	key        string
+	isWildcard bool   // The step is [], which selects every element or member. key is unused.
+	optional   bool   // The step ends in "?", so a document may lack it.
+	pathPrefix string // the text of the path up to and including this step, for error messages
 }
 
 var stepSyntax = regexp.MustCompile(`^(?:\.?\[\]|\.([\pL_][\pL\d_]*)|\.("(?:[^"\\]|\\.)*")|\.?\[("(?:[^"\\]|\\.)*")\])(\?)?`)
 
-// ParsePath reads a path in the syntax of jq: names, names in quotes and [], each perhaps with a question mark.
+// ParsePath parses a path in jq syntax. It supports names, quoted names and [], each with an optional question mark.
 func ParsePath(text string) (Path, error) {
-	wrong := errors.New(`write a path of names and [], such as '.', '.[]' or '.Records[]', and leave the rest to a jq step`)
+	errSyntax := errors.New(`write a path of names and [], such as '.', '.[]' or '.Records[]', and leave the rest to a jq step`)
 	if text == "." {
 		return nil, nil
 	}
 	if !strings.HasPrefix(text, ".") || len(text) > MaxPathBytes {
-		return nil, wrong
+		return nil, errSyntax
 	}
 	var path Path
-	for at := 0; at < len(text); {
-		m := stepSyntax.FindStringSubmatch(text[at:])
+	for offset := 0; offset < len(text); {
+		m := stepSyntax.FindStringSubmatch(text[offset:])
 		if m == nil {
-			return nil, wrong
+			return nil, errSyntax
 		}
-		at += len(m[0])
+		offset += len(m[0])
 		quoted := m[2] + m[3]
-		s := step{key: m[1], all: m[1]+quoted == "", optional: m[4] != "", written: text[:at]}
+		s := pathStep{key: m[1], isWildcard: m[1]+quoted == "", optional: m[4] != "", pathPrefix: text[:offset]}
 		if quoted != "" && json.Unmarshal([]byte(quoted), &s.key) != nil {
-			return nil, wrong
+			return nil, errSyntax
 		}
 		path = append(path, s)
 	}
 	return path, nil
 }
 
-// selects reports whether the step names a key, which is given with its quotes.
-func (s step) selects(quoted []byte) bool {
+// matchesKey reports whether the step selects an object key, which is given as a JSON string with its quotes.
+func (s pathStep) matchesKey(quoted []byte) bool {
 	var key string
 	return json.Unmarshal(quoted, &key) == nil && key == s.key
 }

@@ -13,14 +13,16 @@ import (
 	"sync/atomic"
 )
 
-// AvailableCPUs is how many AvailableCPUs this process may keep busy: those that it may run on, or its container's quota, rounded up.
-// runtime.GOMAXPROCS follows the quota too, but never goes below 2, and users set it for other reasons.
+// AvailableCPUs returns how many CPUs this process can keep busy: the number that it may run on, or its container's
+// CPU quota rounded up, whichever is lower. runtime.GOMAXPROCS also follows the quota, but is no substitute, because it
+// never drops below 2 and users set it for other reasons.
 var AvailableCPUs = sync.OnceValue(func() int { return int(min(float64(runtime.NumCPU()), math.Ceil(cpuQuota(os.DirFS("/"))))) })
 
-// cpuQuota returns the lowest quota of the process's cgroup and those above it, in AvailableCPUs. It is infinite where there is none.
+// cpuQuota returns the lowest CPU quota of this process's cgroup and its ancestors, in CPUs. It returns +Inf if there
+// is no quota.
 func cpuQuota(root fs.FS) float64 {
 	read := func(names ...string) string {
-		b, _ := fs.ReadFile(root, path.Join(names...)) // a missing file sets no quota
+		b, _ := fs.ReadFile(root, path.Join(names...)) // A missing file means no quota.
 		return string(b)
 	}
 	quota := math.Inf(1)
@@ -31,11 +33,11 @@ func cpuQuota(root fs.FS) float64 {
 		}
 		for group, last := path.Join("/", parts[2]), ""; group != last; group, last = path.Dir(group), group {
 			dir := path.Join("sys/fs/cgroup", parts[1], group)
-			// Version 2 has both numbers in one file, and version 1 a file for each.
+			// cgroup v2 has the quota and the period in one file, and v1 has a file for each.
 			if f := strings.Fields(read(dir, "cpu.max") + read(dir, "cpu.cfs_quota_us") + read(dir, "cpu.cfs_period_us")); len(f) == 2 {
-				runs, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
-				if period, _ := strconv.ParseFloat(f[1], 64); runs > 0 && period > 0 {
-					quota = min(quota, runs/period)
+				runTime, _ := strconv.ParseFloat(f[0], 64) // "max" and -1 mean no quota
+				if period, _ := strconv.ParseFloat(f[1], 64); runTime > 0 && period > 0 {
+					quota = min(quota, runTime/period)
 				}
 			}
 		}
@@ -43,19 +45,21 @@ func cpuQuota(root fs.FS) float64 {
 	return quota
 }
 
-// spareProcs covers the two syncs that a file sink makes at once.
+// spareProcs is how much AddSpareProcs adds to GOMAXPROCS. It covers the two concurrent fsyncs of a file sink.
 const spareProcs = 2
 
-var spare atomic.Int32
+// addedProcs is how much AddSpareProcs has actually added: 0 or spareProcs.
+var addedProcs atomic.Int32
 
-// WorkerCount is how many goroutines should compute at once.
-func WorkerCount() int { return max(runtime.GOMAXPROCS(0)-int(spare.Load()), 1) }
+// WorkerCount returns how many CPU-bound goroutines should run in parallel.
+func WorkerCount() int { return max(runtime.GOMAXPROCS(0)-int(addedProcs.Load()), 1) }
 
-// AddSpareProcs raises GOMAXPROCS but not Workers, unless the user has set it. A goroutine keeps its processor for the first part
-// of a blocking system call, so on a small machine each fsync would leave the cores idle.
+// AddSpareProcs raises GOMAXPROCS, unless the user has set it, without changing WorkerCount. A goroutine keeps its
+// scheduler processor (P) for the first part of a blocking system call, so without spare ones each fsync would leave
+// the cores of a small machine idle.
 var AddSpareProcs = sync.OnceFunc(func() {
 	if os.Getenv("GOMAXPROCS") == "" {
-		spare.Store(spareProcs)
+		addedProcs.Store(spareProcs)
 		runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + spareProcs)
 	}
 })

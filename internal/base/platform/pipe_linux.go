@@ -10,14 +10,18 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// GrowPipe asks that a pipe hold so many bytes, and reports whether it does. The kernel may refuse (pipe-user-pages-soft).
+// GrowPipe tries to set the capacity of a pipe, and reports whether it succeeded. The kernel may reject the request if
+// the user's pipes exceed pipe-user-pages-soft.
 func GrowPipe(fd uintptr, bytes int) bool {
 	_, err := unix.FcntlInt(fd, unix.F_SETPIPE_SZ, bytes)
 	return err == nil
 }
 
-// TryAcquireSlot takes one of n slots that all processes of this user share, and returns what gives it back; nil: none is free.
-// A slot is the name of an abstract socket, so it leaves no file behind, and the kernel frees it when its process dies.
+// TryAcquireSlot acquires a slot of a named semaphore with n slots, which all processes of this user share. weir uses
+// it to ration large pipes. It returns a function that releases the slot, or nil if no slot is free.
+//
+// A slot is held by binding an abstract Unix socket. That leaves no file behind, and the kernel releases the slot if
+// the process dies.
 func TryAcquireSlot(name string, n int) (release func()) {
 	fd, err := unix.Socket(unix.AF_UNIX, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -33,17 +37,18 @@ func TryAcquireSlot(name string, n int) (release func()) {
 	return nil
 }
 
-// NewWakeupFD returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
-func NewWakeupFD() (fd uintptr, ring, free func(), err error) {
+// NewWakeupFD returns a descriptor that becomes readable when wake is called, which lets another goroutine interrupt
+// AwaitReadable. closeFD closes the descriptor.
+func NewWakeupFD() (fd uintptr, wake, closeFD func(), err error) {
 	event, err := unix.Eventfd(0, unix.EFD_CLOEXEC)
 	if err != nil {
 		return 0, nil, nil, fmt.Errorf("eventfd: %w", err)
 	}
-	ring = func() { _, _ = unix.Write(event, binary.NativeEndian.AppendUint64(nil, 1)) } // an eventfd takes it
-	return uintptr(event), ring, func() { _ = unix.Close(event) }, nil
+	wake = func() { _, _ = unix.Write(event, binary.NativeEndian.AppendUint64(nil, 1)) } // An eventfd always accepts this write.
+	return uintptr(event), wake, func() { _ = unix.Close(event) }, nil
 }
 
-// AwaitReadable returns when one of two descriptors has something to read or has ended, or with EINTR.
+// AwaitReadable blocks until one of two descriptors is readable or at end of file. It may also return EINTR.
 func AwaitReadable(a, b uintptr) error {
 	_, err := unix.Poll([]unix.PollFd{{Fd: int32(a), Events: unix.POLLIN}, {Fd: int32(b), Events: unix.POLLIN}}, -1)
 	return err

@@ -11,11 +11,13 @@ import (
 // GrowPipe does nothing: only Linux lets a process choose the size of a pipe.
 func GrowPipe(uintptr, int) bool { return false }
 
-// TryAcquireSlot finds no slot free. Slots only ration large pipes, which only Linux has.
+// TryAcquireSlot returns nil, which means that no slot is free. Slots exist only to ration large pipes, which only
+// Linux has.
 func TryAcquireSlot(string, int) (release func()) { return nil }
 
-// NewWakeupFD returns a descriptor that ring makes readable, for AwaitReadable. free closes it.
-func NewWakeupFD() (fd uintptr, ring, free func(), err error) {
+// NewWakeupFD returns a descriptor that becomes readable when wake is called, which lets another goroutine interrupt
+// AwaitReadable. closeFD closes the descriptor.
+func NewWakeupFD() (fd uintptr, wake, closeFD func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return 0, nil, nil, err
@@ -23,8 +25,8 @@ func NewWakeupFD() (fd uintptr, ring, free func(), err error) {
 	return r.Fd(), func() { _, _ = w.Write([]byte{0}) }, func() { r.Close(); w.Close() }, nil
 }
 
-// AwaitReadable returns when one of two descriptors has something to read or has ended, or with EINTR. It prefers select(2), since
-// the poll(2) of macOS does not wait for devices, as a terminal.
+// AwaitReadable blocks until one of two descriptors is readable or at end of file. It may also return EINTR. It uses
+// select(2) where it can, because poll(2) on macOS does not wait for devices such as terminals.
 func AwaitReadable(a, b uintptr) error {
 	if max(a, b) >= unix.FD_SETSIZE {
 		_, err := unix.Poll([]unix.PollFd{{Fd: int32(a), Events: unix.POLLIN}, {Fd: int32(b), Events: unix.POLLIN}}, -1)

@@ -1,11 +1,12 @@
-// Package platform holds what weir asks of the operating system where systems differ. It has two kinds of files:
+// Package platform wraps the operating system features that differ between the systems weir runs on. Its files come in
+// two kinds of pairs:
 //
-//   - NAME_linux.go uses what only Linux has, and NAME_portable.go does the same job with POSIX calls, sh and ps. The build tag
-//     portable selects the second on Linux too, so that it can be tested there.
-//   - system_linux.go and system_darwin.go hold what both systems have, each under a name of its own.
+//   - NAME_linux.go uses features that only Linux has, and NAME_portable.go does the same job with POSIX calls, sh and
+//     ps. The build tag "portable" selects the portable files on Linux too, so that they can be tested there.
+//   - system_linux.go and system_darwin.go wrap features that both systems have, but under different names.
 //
-// The package starts no goroutines, but shells that clean up when this process has died.
-// All functions may be called concurrently.
+// The package starts no goroutines. It does start helper shells, which clean up child processes after this process has
+// died. All functions may be called concurrently.
 package platform
 
 import (
@@ -15,35 +16,36 @@ import (
 	"time"
 )
 
-// starting is read-locked while Start starts a process.
-var starting sync.RWMutex
+// startMu is read-locked while Start starts a process. BlockFurtherStarts write-locks it and never unlocks it.
+var startMu sync.RWMutex
 
-// Start starts cmd, whose process gets sig when this one dies. Wait for it with Wait.
+// Start starts cmd, and arranges for the child to receive sig when this process dies. The caller must wait for the
+// child with Wait.
 func Start(cmd *exec.Cmd, sig syscall.Signal) error {
-	starting.RLock()
-	defer starting.RUnlock()
-	return start(cmd, sig)
+	startMu.RLock()
+	defer startMu.RUnlock()
+	return startWithDeathSignal(cmd, sig)
 }
 
-// Wait is cmd.Wait for a process of Start.
+// Wait replaces cmd.Wait for a process that was started by Start.
 func Wait(cmd *exec.Cmd) error {
-	defer forget(cmd)
+	defer cancelDeathSignal(cmd)
 	return cmd.Wait()
 }
 
-// BlockFurtherStarts makes every later Start block for good. It is for a process that is about to exit.
-func BlockFurtherStarts() { starting.Lock() }
+// BlockFurtherStarts makes every later call of Start block forever. Call it when this process is about to exit.
+func BlockFurtherStarts() { startMu.Lock() }
 
-// PeakResidentBytes is the most memory that this process has had resident.
-func PeakResidentBytes() int64 { return int64(usage().Maxrss) * maxrssBytes }
+// PeakResidentBytes returns the peak resident set size of this process.
+func PeakResidentBytes() int64 { return int64(resourceUsage().Maxrss) * maxrssUnitBytes }
 
-// CPUTime is the user and system time that this process has used.
+// CPUTime returns the user and system CPU time that this process has used.
 func CPUTime() time.Duration {
-	used := usage()
+	used := resourceUsage()
 	return time.Duration(used.Utime.Nano() + used.Stime.Nano())
 }
 
-func usage() (used syscall.Rusage) {
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // It fails only for a wrong argument.
+func resourceUsage() (used syscall.Rusage) {
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &used) // Fails only for an invalid argument.
 	return used
 }

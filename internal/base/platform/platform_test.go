@@ -18,18 +18,19 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func await(state func() bool) {
-	for !state() {
-		time.Sleep(time.Millisecond) // nothing announces the state of another process
+func pollUntil(condition func() bool) {
+	for !condition() {
+		time.Sleep(time.Millisecond) // There is no event for a state change of another process.
 	}
 }
 
-// beParent starts three children, waits for the second, and stays. The others say which signal ends them.
-func beParent(t *testing.T) {
-	// Linux sends the signal again for each thread of the parent that a child is handed on to.
-	const stays = `trap 'trap "" USR1; [ -z "$said" ] && said=1 && echo signalled; kill $!; exit' USR1; sleep 60 >/dev/null & echo ready; wait; echo forgotten`
+// runParentProcess starts three children, waits for the second to exit, and then blocks until it is killed. The other
+// two children print a line when they receive their parent-death signal.
+func runParentProcess(t *testing.T) {
+	// Linux repeats the signal each time the child is reparented to another thread of the parent, so print only once.
+	const waitForSignalScript = `trap 'trap "" USR1; [ -z "$said" ] && said=1 && echo signalled; kill $!; exit' USR1; sleep 60 >/dev/null & echo ready; wait; echo forgotten`
 	var all []*exec.Cmd
-	for _, script := range []string{stays, "exit", stays} {
+	for _, script := range []string{waitForSignalScript, "exit", waitForSignalScript} {
 		cmd := exec.Command("sh", "-c", script)
 		cmd.Stdout = os.Stdout
 		must(t, Start(cmd, syscall.SIGUSR1))
@@ -40,9 +41,9 @@ func beParent(t *testing.T) {
 	_, _ = io.Copy(io.Discard, os.Stdin)
 }
 
-func TestChildrenOfAKilledProcessGetTheirSignal(t *testing.T) {
+func TestChildrenAreSignalledWhenParentIsKilled(t *testing.T) {
 	if os.Getenv("PLATFORM_PARENT") != "" {
-		beParent(t)
+		runParentProcess(t)
 		return
 	}
 	parent := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$")
@@ -65,7 +66,7 @@ func TestChildrenOfAKilledProcessGetTheirSignal(t *testing.T) {
 	}
 }
 
-func TestAProcessIsSeenUntilItEnds(t *testing.T) {
+func TestProcessIsVisibleUntilItExits(t *testing.T) {
 	cmd := exec.Command("sh", "-c", "read line; while :; do :; done")
 	in, err := cmd.StdinPipe()
 	must(t, err)
@@ -73,37 +74,37 @@ func TestAProcessIsSeenUntilItEnds(t *testing.T) {
 	defer Wait(cmd)
 	defer cmd.Process.Kill()
 	pid := cmd.Process.Pid
-	ended, stop, err := WatchProcess(pid)
+	hasExited, stop, err := WatchProcess(pid)
 	must(t, err)
 	defer stop()
-	await(func() bool { return IsSleeping(pid) })
-	if parent := ParentPIDs()[pid]; parent != os.Getpid() || ended() {
-		t.Errorf("a living child has the parent %d, and ended is %t", parent, ended())
+	pollUntil(func() bool { return IsSleeping(pid) })
+	if parent := ParentPIDs()[pid]; parent != os.Getpid() || hasExited() {
+		t.Errorf("a living child has the parent %d, and ended is %t", parent, hasExited())
 	}
 	in.Close()
-	await(func() bool { return !IsSleeping(pid) })
+	pollUntil(func() bool { return !IsSleeping(pid) })
 	must(t, cmd.Process.Kill())
 	AwaitExit(pid)
-	if _, listed := ParentPIDs()[pid]; listed || !ended() {
-		t.Errorf("of a zombie, listed is %t and ended is %t", listed, ended())
+	if _, listed := ParentPIDs()[pid]; listed || !hasExited() {
+		t.Errorf("of a zombie, listed is %t and ended is %t", listed, hasExited())
 	}
 }
 
-func TestPipes(t *testing.T) {
+func TestAwaitReadableAndUnreadPipeBytes(t *testing.T) {
 	r, w, err := os.Pipe()
 	must(t, err)
 	defer r.Close()
 	defer w.Close()
-	for _, text := range []string{"", "abc"} { // the alarm ends the first wait, the text the second
-		alarm, ring, free, err := NewWakeupFD()
+	for _, text := range []string{"", "abc"} { // The wakeup ends the first wait, and the text ends the second.
+		wakeupFD, wake, closeFD, err := NewWakeupFD()
 		must(t, err)
-		defer free()
+		defer closeFD()
 		if _, err = w.WriteString(text); text == "" {
-			ring()
+			wake()
 		}
 		must(t, err)
 		for err = syscall.EINTR; err == syscall.EINTR; {
-			err = AwaitReadable(r.Fd(), alarm)
+			err = AwaitReadable(r.Fd(), wakeupFD)
 		}
 		must(t, err)
 		if a, b := UnreadPipeBytes(r.Fd()), UnreadPipeBytes(w.Fd()); a != len(text) || b != len(text) {

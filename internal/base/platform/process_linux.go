@@ -13,21 +13,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ParentPIDs maps each living process of this machine to its parent.
+// ParentPIDs maps the PID of each live process on this machine to the PID of its parent.
 func ParentPIDs() map[int]int {
 	all := make(map[int]int)
-	processes, _ := procfs.AllProcs() // without /proc nothing is known
+	processes, _ := procfs.AllProcs() // Without /proc, the map stays empty.
 	for _, p := range processes {
-		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // a zombie has no children, and may be ours to wait for
+		if stat, err := p.Stat(); err == nil && stat.State != "Z" { // Skip zombies: they have no children, and may be ours to reap.
 			all[stat.PID] = stat.PPID
 		}
 	}
 	return all
 }
 
-// ChildPIDs lists the processes that one thread of a process has started. The first thread has the number of its process.
+// ChildPIDs lists the processes that one thread of a process has started. The main thread's ID equals the PID.
 func ChildPIDs(pid, thread int) (pids []int) {
-	for field := range strings.FieldsSeq(readProc(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread))) {
+	for field := range strings.FieldsSeq(readProcFile(fmt.Sprintf("/proc/%d/task/%d/children", pid, thread))) {
 		if child, err := strconv.Atoi(field); err == nil {
 			pids = append(pids, child)
 		}
@@ -35,45 +35,47 @@ func ChildPIDs(pid, thread int) (pids []int) {
 	return pids
 }
 
-// IsSleeping reports whether a process and its children wait for something; true also where nobody knows.
+// IsSleeping reports whether a process and its children are all waiting for some event. It also returns true if their
+// state is unknown.
 func IsSleeping(pid int) bool {
-	return !running(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), running)
+	return !isRunning(pid) && !slices.ContainsFunc(ChildPIDs(pid, pid), isRunning)
 }
 
-// IsIdleOnStdin reports whether a process certainly does nothing until its standard input has more: it has one thread, which waits in
-// read(2), and no child.
+// IsIdleOnStdin reports whether a process will certainly do nothing until more input arrives: it has no children, and
+// its only thread is blocked in read(2) on stdin.
 func IsIdleOnStdin(pid int) bool {
-	return threadReadsInput(pid, strconv.Itoa(pid)) && statOf(pid).NumThreads == 1 && len(ChildPIDs(pid, pid)) == 0
+	return isThreadReadingStdin(pid, strconv.Itoa(pid)) && procStat(pid).NumThreads == 1 && len(ChildPIDs(pid, pid)) == 0
 }
 
-// IsReadingStdin reports whether some thread of a process waits in a read of its standard input, or else each of its children does.
+// IsReadingStdin reports whether some thread of a process is blocked reading stdin, or the process has children and the
+// same is true of each of them.
 func IsReadingStdin(pid int) bool {
-	if threadReadsInput(pid, strconv.Itoa(pid)) {
+	if isThreadReadingStdin(pid, strconv.Itoa(pid)) {
 		return true
 	}
-	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // It may have ended.
-	if slices.ContainsFunc(threads, func(t os.DirEntry) bool { return threadReadsInput(pid, t.Name()) }) {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid)) // The process may have exited.
+	if slices.ContainsFunc(threads, func(t os.DirEntry) bool { return isThreadReadingStdin(pid, t.Name()) }) {
 		return true
 	}
 	children := ChildPIDs(pid, pid)
 	return len(children) > 0 && !slices.ContainsFunc(children, func(child int) bool { return !IsReadingStdin(child) })
 }
 
-func threadReadsInput(pid int, thread string) bool {
-	call, args, _ := strings.Cut(readProc(fmt.Sprintf("/proc/%d/task/%s/syscall", pid, thread)), " ")
+func isThreadReadingStdin(pid int, thread string) bool {
+	call, args, _ := strings.Cut(readProcFile(fmt.Sprintf("/proc/%d/task/%s/syscall", pid, thread)), " ")
 	return (call == strconv.Itoa(unix.SYS_READ) || call == strconv.Itoa(unix.SYS_READV)) && strings.HasPrefix(args, "0x0 ")
 }
 
-// running reports whether a process works, or would if it had a core or its disk were faster (proc_pid_stat(5)).
-func running(pid int) bool {
-	stat := readProc(fmt.Sprintf("/proc/%d/stat", pid))
-	state := stat[strings.LastIndexByte(stat, ')')+1:] // The name before it may have any characters.
+// isRunning reports whether a process is running, runnable or waiting for disk I/O (see proc_pid_stat(5)).
+func isRunning(pid int) bool {
+	stat := readProcFile(fmt.Sprintf("/proc/%d/stat", pid))
+	state := stat[strings.LastIndexByte(stat, ')')+1:] // The command name before the state may contain any character.
 	return strings.HasPrefix(state, " R") || strings.HasPrefix(state, " D")
 }
 
-// readProc returns a file of /proc, or "" if its process has ended or hides it. It takes a third of the time of os.ReadFile, which
-// counts where it follows each answer of a program.
-func readProc(path string) string {
+// readProcFile returns the contents of a file in /proc, or "" if the process has exited or denies access. It takes a
+// third of the time of os.ReadFile, which matters to callers that inspect a program after each of its responses.
+func readProcFile(path string) string {
 	fd, err := unix.Open(path, unix.O_RDONLY|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return ""
@@ -90,10 +92,10 @@ func readProc(path string) string {
 	}
 }
 
-// AllStopped reports whether each of the processes has stopped or ended, with all its threads.
+// AllStopped reports whether every thread of the given processes has been stopped or has exited.
 func AllStopped(pids []int) bool {
 	for _, pid := range pids {
-		threads, _ := procfs.AllThreads(pid) // it has ended
+		threads, _ := procfs.AllThreads(pid) // An error means that the process has exited.
 		for _, thread := range threads {
 			if stat, err := thread.Stat(); err == nil && !strings.Contains("TtZX", stat.State) {
 				return false
@@ -103,16 +105,17 @@ func AllStopped(pids []int) bool {
 	return true
 }
 
-// statOf is the zero value for a process that has ended.
-func statOf(pid int) (stat procfs.ProcStat) {
+// procStat returns the contents of /proc/PID/stat, or the zero value if the process has exited.
+func procStat(pid int) (stat procfs.ProcStat) {
 	if p, err := procfs.NewProc(pid); err == nil {
 		stat, _ = p.Stat()
 	}
 	return stat
 }
 
-// WatchProcess begins to watch a process, which need not be a child. ended reports whether it has ended, and stop ends the watch.
-func WatchProcess(pid int) (ended func() bool, stop func(), err error) {
+// WatchProcess starts to watch a process, which need not be a child. hasExited reports, without blocking, whether the
+// process has exited. stop releases the watch.
+func WatchProcess(pid int) (hasExited func() bool, stop func(), err error) {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if err != nil {
 		return nil, nil, fmt.Errorf("watch process %d: %w", pid, err)
@@ -123,5 +126,5 @@ func WatchProcess(pid int) (ended func() bool, stop func(), err error) {
 	}, func() { _ = unix.Close(fd) }, nil
 }
 
-// ResidentBytes is the resident memory of this process; 0: unknown.
-func ResidentBytes() int64 { return int64(statOf(os.Getpid()).RSS) * int64(os.Getpagesize()) }
+// ResidentBytes returns the resident set size of this process, or 0 if it is unknown.
+func ResidentBytes() int64 { return int64(procStat(os.Getpid()).RSS) * int64(os.Getpagesize()) }

@@ -28,7 +28,7 @@ func TestThisProcessIsFound(t *testing.T) {
 	}
 }
 
-func TestAwaitsInput(t *testing.T) {
+func TestIsIdleOnStdin(t *testing.T) {
 	start := func(script string) int {
 		cmd := exec.Command("sh", "-c", script)
 		in, err := cmd.StdinPipe()
@@ -36,7 +36,7 @@ func TestAwaitsInput(t *testing.T) {
 		out, err := cmd.StdoutPipe()
 		must(t, err)
 		must(t, cmd.Start())
-		t.Cleanup(func() { _ = errors.Join(in.Close(), cmd.Wait()) }) // Its exit code does not matter.
+		t.Cleanup(func() { _ = errors.Join(in.Close(), cmd.Wait()) }) // The exit code does not matter.
 		_, err = out.Read(make([]byte, 1))
 		must(t, err)
 		for !IsSleeping(cmd.Process.Pid) {
@@ -45,7 +45,7 @@ func TestAwaitsInput(t *testing.T) {
 		return cmd.Process.Pid
 	}
 	reader := start("echo; read line")
-	if readProc(fmt.Sprintf("/proc/%d/syscall", reader)) == "" {
+	if readProcFile(fmt.Sprintf("/proc/%d/syscall", reader)) == "" {
 		t.Skip("this kernel does not show the system call of a process")
 	}
 	for !IsIdleOnStdin(reader) {

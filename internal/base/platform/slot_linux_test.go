@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestSlots(t *testing.T) {
+func TestTryAcquireSlot(t *testing.T) {
 	name := rand.Text()
 	first, second := TryAcquireSlot(name, 2), TryAcquireSlot(name, 2)
 	if first == nil || second == nil || TryAcquireSlot(name, 2) != nil {
@@ -16,7 +16,7 @@ func TestSlots(t *testing.T) {
 	}
 	defer second()
 	first()
-	for first = nil; first == nil; runtime.Gosched() { // a process that another test starts holds the socket until its exec
+	for first = nil; first == nil; runtime.Gosched() { // A child forked by another test holds the socket until it calls exec.
 		first = TryAcquireSlot(name, 2)
 	}
 	first()

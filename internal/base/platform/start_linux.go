@@ -9,13 +9,15 @@ import (
 	"syscall"
 )
 
-// oomScore has the kernel kill a program before its node when memory runs out (oom_score_adj, proc(5)). Then the
-// record has failed once.
-const oomScore = "500"
+// childOOMScoreAdj makes the kernel kill a user's program rather than the weir node when memory runs out (see
+// oom_score_adj in proc(5)). That only costs the program's current record one failed attempt.
+const childOOMScoreAdj = "500"
 
-// start leaves the signal to the kernel, which sends it when the thread that forked ends, not the process (prctl(2)). A thread of Go
-// ends only with a goroutine that locked itself to it and returned so.
-func start(cmd *exec.Cmd, sig syscall.Signal) error {
+// startWithDeathSignal starts cmd, and has the kernel send it sig when this process dies.
+//
+// Strictly, the kernel sends the signal when the forking thread exits, not the process (see prctl(2)). That is good
+// enough, because Go ends a thread only if a goroutine returns while it is locked to that thread.
+func startWithDeathSignal(cmd *exec.Cmd, sig syscall.Signal) error {
 	if cmd.SysProcAttr == nil {
 		cmd.SysProcAttr = new(syscall.SysProcAttr)
 	}
@@ -23,9 +25,11 @@ func start(cmd *exec.Cmd, sig syscall.Signal) error {
 	return cmd.Start()
 }
 
-func forget(*exec.Cmd) {}
+// cancelDeathSignal does nothing on Linux, where the kernel keeps track of the signal.
+func cancelDeathSignal(*exec.Cmd) {}
 
-// RaiseOOMScore has the kernel kill a process before this one when memory runs out. A refusal leaves the choice to the kernel.
+// RaiseOOMScore asks the kernel to kill the given process before this one when memory runs out. If the request is
+// denied, the kernel makes its usual choice.
 func RaiseOOMScore(pid int) {
-	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte(oomScore), 0)
+	_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", pid), []byte(childOOMScoreAdj), 0)
 }

@@ -10,9 +10,11 @@ import (
 	"syscall"
 )
 
-// wardenScript keeps a list of SIGNAL:PID, to which the line "+ ENTRY" adds and from which "- ENTRY" removes. Its input ends when the
-// process that writes it has died, in whatever way. Then it sends the signals.
-const wardenScript = `trap '' HUP INT QUIT TERM
+// watchdogScript emulates Linux's parent-death signal, so that children do not outlive weir on other systems.
+//
+// The script keeps a list of SIGNAL:PID entries. The input line "+ ENTRY" adds one, and "- ENTRY" removes it. The
+// script's stdin reaches end of file when this process dies, however it dies. The script then sends the signals.
+const watchdogScript = `trap '' HUP INT QUIT TERM
 all=' '
 while read -r op p; do
 	case $op in
@@ -22,54 +24,58 @@ while read -r op p; do
 done
 for p in $all; do kill -"${p%:*}" "${p#*:}"; done`
 
-// warden is the one shell that runs wardenScript for this process, from the first Start on.
-var warden struct {
-	mu sync.Mutex
+// watchdog is the single shell that runs watchdogScript for this process. The first call of Start launches it.
+var watchdog struct {
+	mu sync.Mutex // protects the fields below
 
 	shell   *exec.Cmd
-	in      io.Writer // nil: there is no shell
-	entries map[*exec.Cmd]string
+	stdin   io.Writer            // nil if no shell is running
+	entries map[*exec.Cmd]string // the SIGNAL:PID entry of each child that has not been waited for
 }
 
-func start(cmd *exec.Cmd, sig syscall.Signal) error {
-	warden.mu.Lock()
-	err := tell("") // first, so that the process is unknown to the shell for one write only
-	warden.mu.Unlock()
+// startWithDeathSignal starts cmd, and has the watchdog send it sig when this process dies.
+func startWithDeathSignal(cmd *exec.Cmd, sig syscall.Signal) error {
+	watchdog.mu.Lock()
+	// Make sure that the watchdog runs before the child starts, so that the child is unprotected for only one write.
+	err := sendToWatchdog("")
+	watchdog.mu.Unlock()
 	if err != nil {
-		return fmt.Errorf("start the shell that ends it with this process: %v", err) // not %w: the program is not at fault
+		return fmt.Errorf("start the shell that ends it with this process: %v", err) // Not %w: the program is not at fault.
 	}
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	entry := fmt.Sprintf("%d:%d", sig, cmd.Process.Pid)
-	warden.mu.Lock()
-	defer warden.mu.Unlock()
-	_ = tell("+ " + entry) // the next shell learns it from entries
-	warden.entries[cmd] = entry
+	watchdog.mu.Lock()
+	defer watchdog.mu.Unlock()
+	_ = sendToWatchdog("+ " + entry) // If this fails, the next shell gets the entry from watchdog.entries.
+	watchdog.entries[cmd] = entry
 	return nil
 }
 
-func forget(cmd *exec.Cmd) {
-	warden.mu.Lock()
-	defer warden.mu.Unlock()
-	if entry, ok := warden.entries[cmd]; ok {
-		_ = tell("- " + entry) // the next shell does not learn it
-		delete(warden.entries, cmd)
+// cancelDeathSignal removes a child that has exited from the watchdog's list.
+func cancelDeathSignal(cmd *exec.Cmd) {
+	watchdog.mu.Lock()
+	defer watchdog.mu.Unlock()
+	if entry, ok := watchdog.entries[cmd]; ok {
+		_ = sendToWatchdog("- " + entry) // If this fails, the next shell simply never gets the entry.
+		delete(watchdog.entries, cmd)
 	}
 }
 
-// tell writes a line to the shell. It starts one where there is none, or where it was killed. The caller has warden.mu.
-func tell(line string) error {
-	if warden.in != nil {
-		if _, err := fmt.Fprintln(warden.in, line); err == nil {
+// sendToWatchdog writes a line to the watchdog shell. If there is no shell, or it has been killed, sendToWatchdog first
+// starts a new one and sends it all entries. The caller holds watchdog.mu.
+func sendToWatchdog(line string) error {
+	if watchdog.stdin != nil {
+		if _, err := fmt.Fprintln(watchdog.stdin, line); err == nil {
 			return nil
 		}
-		_ = warden.shell.Wait() // it was killed
-		warden.in = nil
+		_ = watchdog.shell.Wait() // The shell was killed; reap it.
+		watchdog.stdin = nil
 	}
 	shell := &exec.Cmd{
-		Path: "/bin/sh", Args: []string{"sh", "-c", wardenScript, "weir-warden"}, Dir: "/", Env: []string{},
-		SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, // it outlives a kill of our group
+		Path: "/bin/sh", Args: []string{"sh", "-c", watchdogScript, "weir-warden"}, Dir: "/", Env: []string{},
+		SysProcAttr: &syscall.SysProcAttr{Setpgid: true}, // The shell must survive a kill of our process group.
 	}
 	in, err := shell.StdinPipe()
 	if err == nil {
@@ -78,16 +84,16 @@ func tell(line string) error {
 	if err != nil {
 		return err
 	}
-	if warden.entries == nil {
-		warden.entries = make(map[*exec.Cmd]string)
+	if watchdog.entries == nil {
+		watchdog.entries = make(map[*exec.Cmd]string)
 	}
-	warden.shell, warden.in = shell, in
-	for _, entry := range warden.entries {
-		fmt.Fprintln(in, "+", entry) // the last write reports the error
+	watchdog.shell, watchdog.stdin = shell, in
+	for _, entry := range watchdog.entries {
+		fmt.Fprintln(in, "+", entry) // The final write below reports any error.
 	}
 	_, err = fmt.Fprintln(in, line)
 	return err
 }
 
-// RaiseOOMScore does nothing: only Linux lets a process say whom to kill when memory runs out.
+// RaiseOOMScore does nothing, because only Linux lets a process influence what is killed when memory runs out.
 func RaiseOOMScore(int) {}

@@ -9,14 +9,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// SyncFileSystem makes all that was written to the file system of a directory survive a power cut. It returns errors.ErrUnsupported
-// unless syncfs(2) is known to do that there.
+// SyncFileSystem makes all writes to the file system that contains dir durable against power loss. It returns
+// errors.ErrUnsupported unless syncfs(2) is known to guarantee that on this type of file system.
 func SyncFileSystem(dir string) error {
 	f, err := os.Open(dir)
 	if err != nil {
 		return err
 	}
-	defer f.Close() // Nothing is written.
+	defer f.Close() // The directory is only read, so a close error does not matter.
 	var fs unix.Statfs_t
 	if err := unix.Fstatfs(int(f.Fd()), &fs); err != nil {
 		return err

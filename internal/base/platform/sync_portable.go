@@ -4,5 +4,5 @@ package platform
 
 import "errors"
 
-// SyncFileSystem returns errors.ErrUnsupported: only Linux can wait for one file system.
+// SyncFileSystem returns errors.ErrUnsupported, because only Linux can sync a single file system and wait for it.
 func SyncFileSystem(string) error { return errors.ErrUnsupported }

@@ -7,19 +7,20 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The requests of ioctl(2) that read and write the settings of a terminal.
+// GetTermios and SetTermios are the ioctl(2) requests that read and write the settings of a terminal.
 const (
 	GetTermios = unix.TIOCGETA
 	SetTermios = unix.TIOCSETA
 )
 
-// maxrssBytes is the unit of Rusage.Maxrss (getrusage(2)).
-const maxrssBytes = 1
+// maxrssUnitBytes is the unit of Rusage.Maxrss (see getrusage(2)).
+const maxrssUnitBytes = 1
 
-// ChangeTime is when a file was last written, renamed or otherwise changed, in ns since 1970.
+// ChangeTime returns a file's ctime in Unix nanoseconds: when it was last written, renamed or otherwise changed.
 func ChangeTime(info os.FileInfo) int64 { return info.Sys().(*syscall.Stat_t).Ctimespec.Nano() }
 
-// BirthTime is when a file was made, in ns since 1970; 0: its file system does not tell. It differs between files that had the same inode.
+// BirthTime returns when a file was created, in Unix nanoseconds, or 0 if the file system does not record that. It
+// distinguishes files that have reused the same inode number.
 func BirthTime(path string) int64 {
 	var s syscall.Stat_t
 	if syscall.Stat(path, &s) != nil {
@@ -28,7 +29,8 @@ func BirthTime(path string) int64 {
 	return max(s.Birthtimespec.Nano(), 0)
 }
 
-// UnreadPipeBytes is how many bytes a pipe holds, of which fd is either end; 0: unknown. FIONREAD would tell of the reading end only.
+// UnreadPipeBytes returns how many bytes are buffered in a pipe, or 0 if that is unknown. fd may be either end of the
+// pipe, which rules out FIONREAD: on macOS that works only on the reading end.
 func UnreadPipeBytes(fd uintptr) int {
 	var stat unix.Stat_t
 	if unix.Fstat(int(fd), &stat) != nil || stat.Mode&unix.S_IFMT != unix.S_IFIFO {
@@ -37,27 +39,27 @@ func UnreadPipeBytes(fd uintptr) int {
 	return int(stat.Size)
 }
 
-// PeerPID is the process at the other end of a Unix socket.
+// PeerPID returns the PID of the process at the other end of a Unix socket.
 func PeerPID(fd uintptr) (int, error) {
 	return unix.GetsockoptInt(int(fd), unix.SOL_LOCAL, unix.LOCAL_PEERPID)
 }
 
-// BootID names this life of the machine; "": unknown.
+// BootID returns an identifier that changes each time the machine boots, or "" if it is unknown.
 func BootID() string {
 	id, _ := unix.Sysctl("kern.bootsessionuuid")
 	return id
 }
 
-// AwaitExit returns when a child has ended. It does not reap the child, so that no other process gets its number.
+// AwaitExit blocks until a child process has exited. It does not reap the child, so the PID cannot be reused yet.
 func AwaitExit(pid int) {
 	queue, err := unix.Kqueue()
-	if err != nil { // out of descriptors
+	if err != nil { // The process is out of file descriptors.
 		return
 	}
 	defer unix.Close(queue)
-	// Of a child that has ended already, the event is an error, and comes at once.
-	exit := []unix.Kevent_t{{Ident: uint64(pid), Filter: unix.EVFILT_PROC, Flags: unix.EV_ADD, Fflags: unix.NOTE_EXIT}}
+	// If the child has already exited, kevent immediately returns an error event.
+	exitEvent := []unix.Kevent_t{{Ident: uint64(pid), Filter: unix.EVFILT_PROC, Flags: unix.EV_ADD, Fflags: unix.NOTE_EXIT}}
 	for err = unix.EINTR; err == unix.EINTR; {
-		_, err = unix.Kevent(queue, exit, make([]unix.Kevent_t, 1), nil)
+		_, err = unix.Kevent(queue, exitEvent, make([]unix.Kevent_t, 1), nil)
 	}
 }

@@ -12,20 +12,21 @@ import (
 	"github.com/prometheus/procfs"
 )
 
-// EnableICMPErrors has a socket report unreachable addresses as errors (IP_RECVERR, ip(7)).
+// EnableICMPErrors makes a UDP socket report unreachable destinations as errors (see IP_RECVERR in ip(7)). It has the
+// signature of net.Dialer.Control.
 func EnableICMPErrors(network, _ string, raw syscall.RawConn) error {
 	level, option := syscall.IPPROTO_IP, syscall.IP_RECVERR
 	if network == "udp6" {
 		level, option = syscall.IPPROTO_IPV6, syscall.IPV6_RECVERR
 	}
-	var refused error
-	err := raw.Control(func(fd uintptr) { refused = syscall.SetsockoptInt(int(fd), level, option, 1) })
-	return errors.Join(err, refused)
+	var sockoptErr error
+	err := raw.Control(func(fd uintptr) { sockoptErr = syscall.SetsockoptInt(int(fd), level, option, 1) })
+	return errors.Join(err, sockoptErr)
 }
 
-// PathMTU is the size of the longest packet that the kernel expects to reach an address, in bytes; 0: unknown.
+// PathMTU returns the size in bytes of the largest packet that the kernel expects to reach addr, or 0 if it is unknown.
 func PathMTU(addr string) int {
-	conn, err := net.Dial("udp", addr) // sends nothing
+	conn, err := net.Dial("udp", addr) // Connecting a UDP socket sends nothing.
 	if err != nil {
 		return 0
 	}
@@ -44,13 +45,14 @@ func PathMTU(addr string) int {
 	return size
 }
 
-// DescribePortOwner names the process that has a UDP port, as " by pid 42 (name)"; "" if this user may not know.
+// DescribePortOwner identifies the process that has bound a UDP port, as a phrase for an error message:
+// " by pid 42 (name)". It returns "" if the process is not visible to this user.
 func DescribePortOwner(port int) string {
 	fs, err := procfs.NewDefaultFS()
 	if err != nil {
 		return ""
 	}
-	v4, _ := fs.NetUDP() // what cannot be read names nobody
+	v4, _ := fs.NetUDP() // A table that cannot be read simply yields no match.
 	v6, _ := fs.NetUDP6()
 	processes, _ := fs.AllProcs()
 	for _, socket := range append(v4, v6...) {

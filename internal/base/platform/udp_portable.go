@@ -4,11 +4,12 @@ package platform
 
 import "syscall"
 
-// EnableICMPErrors does nothing. A connected socket reports a closed port without it, but not an unreachable host.
+// EnableICMPErrors does nothing on this system. A connected UDP socket still reports a closed port, but not an
+// unreachable host.
 func EnableICMPErrors(_, _ string, _ syscall.RawConn) error { return nil }
 
-// PathMTU is 0, for unknown: only Linux tells the MTU of a path.
+// PathMTU returns 0 for unknown, because only Linux reports the MTU of a path.
 func PathMTU(string) int { return 0 }
 
-// DescribePortOwner is "", for unknown: POSIX does not tell which process has a port.
+// DescribePortOwner returns "" for unknown, because POSIX cannot identify the process that has bound a port.
 func DescribePortOwner(int) string { return "" }

@@ -1,6 +1,8 @@
 package shellcmd
 
-// Simple commands: their words, and the program behind wrappers such as env.
+// This file classifies a simple command: one program with its arguments. It removes the shell's quoting, skips wrappers
+// such as env, and consults the table of known tools to find the command's Scope, that is, whether it may run on blocks
+// of lines in parallel (PerLine) or must see all input in one run (WholeInput).
 
 import (
 	"path"
@@ -11,29 +13,31 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Command is one program of a command line, and what the table says of it. Its Stage has no Text.
+// Command is one program of a command line, with its classification. The Text of its Stage is empty.
 type Command struct {
 	Stage
-	Words []string // All words without their quotes, those before the program's name too.
-	// Across says that it is Whole for what it does with the lines of its input, and not because it ignores them.
+	// Words holds all words without their quotes, including those before the program's name.
+	Words []string
+	// Across means "works across lines": the scope is WholeInput because of how the command processes its input lines,
+	// and not because it ignores them.
 	Across bool
-	// Doubt says that it is Whole only because the table cannot tell.
+	// Doubt means "uncertain": the scope is WholeInput only because the table of known tools cannot prove otherwise.
 	Doubt bool
-	// Always says that no flag or script makes it Each.
+	// Always means that the tool is WholeInput regardless of its flags and script.
 	Always bool
 
-	args   []string // The words behind the name.
-	script string   // The text of sh -c.
+	args   []string // the words after the program's name
+	script string   // the script, if the command is sh -c
 }
 
-// word is a word of a command without its quotes.
-type word struct {
-	text    string
-	expands bool // The shell may make something else of it.
+// shellWord is one word of a command, without its quotes.
+type shellWord struct {
+	text      string
+	mayExpand bool // The shell may expand the word to something else.
 }
 
-func literals(argv []string) []word {
-	words := make([]word, len(argv))
+func literalWords(argv []string) []shellWord {
+	words := make([]shellWord, len(argv))
 	for i, arg := range argv {
 		words[i].text = arg
 	}
@@ -41,36 +45,36 @@ func literals(argv []string) []word {
 }
 
 var (
-	escaped       = regexp.MustCompile(`(?s)\\(.)`)
-	escapedQuoted = regexp.MustCompile("\\\\([$`\"\\\\])")
-	// expanding finds patterns of file names, a home directory, and the braces and $'…' of bash.
-	expanding  = regexp.MustCompile(`[*?]|\[.|^~|\{.*(,|\.\.)|\$$`)
-	assignment = regexp.MustCompile(`^[A-Za-z_]\w*=`)
+	unquotedEscape     = regexp.MustCompile(`(?s)\\(.)`)
+	doubleQuotedEscape = regexp.MustCompile("\\\\([$`\"\\\\])")
+	// expansionSyntax matches file name patterns, a leading tilde, and the braces and $'…' of bash.
+	expansionSyntax  = regexp.MustCompile(`[*?]|\[.|^~|\{.*(,|\.\.)|\$$`)
+	assignmentSyntax = regexp.MustCompile(`^[A-Za-z_]\w*=`)
 )
 
-// wordOf removes the quotes of a word. An expansion leaves a $ in the text.
-func wordOf(w *syntax.Word) (out word) {
+// unquoteWord removes the quotes and escapes from a word. Each parameter or command substitution becomes a "$".
+func unquoteWord(w *syntax.Word) (out shellWord) {
 	var add func(parts []syntax.WordPart, quoted bool)
 	add = func(parts []syntax.WordPart, quoted bool) {
 		for i, part := range parts {
 			switch part := part.(type) {
 			case *syntax.Lit:
 				if quoted {
-					out.text += escapedQuoted.ReplaceAllString(part.Value, "$1")
+					out.text += doubleQuotedEscape.ReplaceAllString(part.Value, "$1")
 					continue
 				}
-				bare := escaped.ReplaceAllString(part.Value, "_")
+				unescaped := unquotedEscape.ReplaceAllString(part.Value, "_")
 				if i == len(parts)-1 {
-					bare = strings.TrimSuffix(bare, "$")
+					unescaped = strings.TrimSuffix(unescaped, "$")
 				}
-				out.text += escaped.ReplaceAllString(part.Value, "$1")
-				out.expands = out.expands || expanding.MatchString(bare)
+				out.text += unquotedEscape.ReplaceAllString(part.Value, "$1")
+				out.mayExpand = out.mayExpand || expansionSyntax.MatchString(unescaped)
 			case *syntax.SglQuoted:
 				out.text += part.Value
 			case *syntax.DblQuoted:
 				add(part.Parts, true)
 			default:
-				out.text, out.expands = out.text+"$", true
+				out.text, out.mayExpand = out.text+"$", true
 			}
 		}
 	}
@@ -78,160 +82,167 @@ func wordOf(w *syntax.Word) (out word) {
 	return out
 }
 
-func ofCall(call *syntax.CallExpr) Command {
-	words := make([]word, len(call.Args))
+// classifyCall classifies a parsed simple command.
+func classifyCall(call *syntax.CallExpr) Command {
+	words := make([]shellWord, len(call.Args))
 	for i, arg := range call.Args {
-		words[i] = wordOf(arg)
+		words[i] = unquoteWord(arg)
 	}
-	return ofWords(words)
+	return classifyWords(words)
 }
 
-// wrapper is a program that runs the command behind its own words.
-type wrapper struct {
-	valued   string // Its flags that take the next word.
-	plain    string // Its other flags.
-	operands int    // The words between its flags and the command.
+// wrapperSpec describes a program, such as env or nice, that runs the command which follows its own arguments.
+type wrapperSpec struct {
+	valueFlags   string // space-separated flags that take a value
+	boolFlags    string // space-separated flags that take none
+	operandCount int    // number of words between the flags and the command
 }
 
-var wrappers = map[string]wrapper{
-	"env":  {valued: "-u --unset -C --chdir", plain: "-i --ignore-environment"},
-	"nice": {valued: "-n --adjustment"}, "ionice": {valued: "-c -n --class --classdata"},
-	"stdbuf": {valued: "-i -o -e --input --output --error"}, "taskset": {plain: "-c --cpu-list", operands: 1},
-	"timeout": {valued: "-s -k --signal --kill-after", plain: "--foreground --preserve-status", operands: 1},
-	"time":    {valued: "-f -o --format --output"}, "sudo": {valued: "-u -g --user --group", plain: "-n -E -H"},
+var wrappers = map[string]wrapperSpec{
+	"env":  {valueFlags: "-u --unset -C --chdir", boolFlags: "-i --ignore-environment"},
+	"nice": {valueFlags: "-n --adjustment"}, "ionice": {valueFlags: "-c -n --class --classdata"},
+	"stdbuf": {valueFlags: "-i -o -e --input --output --error"}, "taskset": {boolFlags: "-c --cpu-list", operandCount: 1},
+	"timeout": {valueFlags: "-s -k --signal --kill-after", boolFlags: "--foreground --preserve-status", operandCount: 1},
+	"time":    {valueFlags: "-f -o --format --output"}, "sudo": {valueFlags: "-u -g --user --group", boolFlags: "-n -E -H"},
 	"command": {}, "exec": {}, "nohup": {}, "setsid": {}, "busybox": {}, "toybox": {},
 }
 
-// unwrap returns the words from the name of the program that does the work. sure says that the table knows all flags before it.
-func unwrap(words []word) (_ []word, sure bool) {
-	sure = true
+// skipWrappers returns the words starting at the name of the program that does the real work. allFlagsKnown is false if
+// a wrapper had a flag that its wrapperSpec does not list.
+func skipWrappers(words []shellWord) (_ []shellWord, allFlagsKnown bool) {
+	allFlagsKnown = true
 	for len(words) > 0 {
-		w, wraps := wrappers[path.Base(words[0].text)]
-		if !wraps {
+		w, isWrapper := wrappers[path.Base(words[0].text)]
+		if !isWrapper {
 			break
 		}
 		i := 1
-		for ; i < len(words) && (strings.HasPrefix(words[i].text, "-") || assignment.MatchString(words[i].text)); i++ {
+		for ; i < len(words) && (strings.HasPrefix(words[i].text, "-") || assignmentSyntax.MatchString(words[i].text)); i++ {
 			arg := words[i].text
-			if listed(w.valued, arg) {
+			if inList(w.valueFlags, arg) {
 				i++
 			}
-			_, known := flags{plain: w.plain, valued: w.valued}.read(&Command{args: []string{arg}})
-			sure = sure && known && arg != "-"
+			_, known := flagSpec{boolFlags: w.boolFlags, valueFlags: w.valueFlags}.parseArgs(&Command{args: []string{arg}})
+			allFlagsKnown = allFlagsKnown && known && arg != "-"
 		}
-		words = words[min(i+w.operands, len(words)):]
+		words = words[min(i+w.operandCount, len(words)):]
 	}
-	return words, sure
+	return words, allFlagsKnown
 }
 
-// ofWords looks a command up in the table.
-func ofWords(all []word) Command {
+// classifyWords classifies a command by looking up its program in the table of known tools.
+func classifyWords(all []shellWord) Command {
 	var c Command
 	for _, w := range all {
 		c.Words = append(c.Words, w.text)
 	}
-	words, sure := unwrap(all)
+	words, allFlagsKnown := skipWrappers(all)
 	if len(words) == 0 {
-		c.Stage = once("", "the command runs no program on its input")
+		c.Stage = wholeInputStage("", "the command runs no program on its input")
 		return c
 	}
 	c.Name, c.args = path.Base(words[0].text), c.Words[len(all)-len(words)+1:]
-	expands := slices.ContainsFunc(words[1:], func(w word) bool { return w.expands })
+	mayExpand := slices.ContainsFunc(words[1:], func(w shellWord) bool { return w.mayExpand })
 	c.Why = "the table does not know " + c.Name
-	judge := toolNamed(c.Name)
-	switch i := slices.IndexFunc(c.args, shellFlagC.MatchString); {
-	case listed(shells, c.Name) && i >= 0 && i+1 < len(c.args):
-		c = c.ofScript(c.args[:i+1], c.args[i+1])
-		if c.Scope == Unknown && words[i+2].expands {
-			c.apart("is in a text that the shell expands")
+	classify := classifierFor(c.Name)
+	switch i := slices.IndexFunc(c.args, shellCommandFlag.MatchString); {
+	case inList(shellNames, c.Name) && i >= 0 && i+1 < len(c.args):
+		c = c.classifyShellScript(c.args[:i+1], c.args[i+1])
+		if c.Scope == Unknown && words[i+2].mayExpand {
+			c.markNonFilter("is in a text that the shell expands")
 		}
-	case judge != nil && (installed(words[0].text) || language(c.Name) != ""):
-		judge(&c)
-	case words[0].expands && strings.ContainsAny(c.Name, "$*?[{"):
-		c.apart("is a program that the shell chooses")
-	case installed(words[0].text):
-		c.launcher()
+	case classify != nil && (isSystemProgram(words[0].text) || interpreterName(c.Name) != ""):
+		classify(&c)
+	case words[0].mayExpand && strings.ContainsAny(c.Name, "$*?[{"):
+		c.markNonFilter("is a program that the shell chooses")
+	case isSystemProgram(words[0].text):
+		c.classifyLauncher()
 	}
-	if !sure && (c.Scope != WholeInput || c.squeezes) {
-		c.doubt("follows a flag that the table does not know")
-		c.squeezes = false
+	if !allFlagsKnown && (c.Scope != WholeInput || c.squeezesNewlines) {
+		c.markUncertain("follows a flag that the table does not know")
+		c.squeezesNewlines = false
 	}
-	if (c.Scope == PerLine || c.squeezes) && expands {
-		c.doubt("has a word that the shell expands")
-		c.squeezes = false
+	if (c.Scope == PerLine || c.squeezesNewlines) && mayExpand {
+		c.markUncertain("has a word that the shell expands")
+		c.squeezesNewlines = false
 	}
 	return c
 }
 
-// installed reports whether a path names a tool of the system. A user's own ./sort may do anything.
-func installed(program string) bool {
+// isSystemProgram reports whether a path probably names a standard tool. A user's own ./sort could do anything.
+func isSystemProgram(program string) bool {
 	return !strings.Contains(program, "/") || path.IsAbs(program) && strings.HasSuffix(path.Dir(program), "bin")
 }
 
-var shellFlagC = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
+var shellCommandFlag = regexp.MustCompile(`^-[a-z]*c[a-z]*$`)
 
-// plainShellFlags matches flags of a shell that change nothing about one pipeline.
-var plainShellFlags = regexp.MustCompile(`^(-[eux]+ )*-[eux]*c[eux]*$`)
+// harmlessShellFlags matches the flags of sh -c that do not affect how a single pipeline behaves.
+var harmlessShellFlags = regexp.MustCompile(`^(-[eux]+ )*-[eux]*c[eux]*$`)
 
-// ofScript judges sh -c by its flags and its text.
-func (c Command) ofScript(options []string, text string) Command {
-	file, _, err := parse(text)
+// classifyShellScript classifies sh -c by its flags and its script.
+func (c Command) classifyShellScript(options []string, text string) Command {
+	file, _, err := parseShell(text)
 	if err != nil {
-		c.doubt("has a text that cannot be read")
+		c.markUncertain("has a text that cannot be read")
 		return c
 	}
-	c.Stage = ofList(file.Stmts)
+	c.Stage = classifyList(file.Stmts)
 	c.script = text
-	if !plainShellFlags.MatchString(strings.Join(options, " ")) || strings.IndexAny(text, "-+") == 0 {
-		c.doubt("has a flag that the table does not know")
-		c.squeezes = false
+	if !harmlessShellFlags.MatchString(strings.Join(options, " ")) || strings.IndexAny(text, "-+") == 0 {
+		c.markUncertain("has a flag that the table does not know")
+		c.squeezesNewlines = false
 	}
 	return c
 }
 
-// launcher judges an unknown program that may run a known tool, as in flock lock sort, or ssh host 'sort -n'.
-func (c *Command) launcher() {
+// classifyLauncher checks whether an unknown program may run a known tool that needs all its input, as in
+// "flock lock sort" or "ssh host 'sort -n'". If so, it sets the scope to WholeInput.
+func (c *Command) classifyLauncher() {
 	for i, arg := range c.args {
-		if strings.ContainsAny(arg, " \t\n|;&") { // It may be a text for a shell.
+		if strings.ContainsAny(arg, " \t\n|;&") { // The argument may be a shell command line.
 			for _, inner := range Commands(nil, arg) {
 				if inner.Across || inner.Concat {
-					c.apart("may run " + inner.Name)
+					c.markNonFilter("may run " + inner.Name)
 					return
 				}
 			}
 		}
 		words := append(strings.Fields(arg), c.args[i+1:]...)
-		if len(words) == 0 || toolNamed(path.Base(words[0])) == nil {
+		if len(words) == 0 || classifierFor(path.Base(words[0])) == nil {
 			continue
 		}
-		inner := ofWords(literals(words))
+		inner := classifyWords(literalWords(words))
 		if inner.Always && !inner.Across {
-			continue // A word such as test or date is more likely a value.
+			continue // A word such as "test" or "date" is more likely a value than a program.
 		}
 		if inner.Scope == WholeInput || inner.Concat {
-			c.apart("may run " + inner.Name)
+			c.markNonFilter("may run " + inner.Name)
 		}
 		return
 	}
 }
 
-// each, whole, apart and doubt are the verdicts of the table. The phrase follows the program's name.
-func (c *Command) each() { c.Scope, c.Why = PerLine, c.Name+" treats each line alone" }
+// markPerLine classifies c as treating each line independently.
+func (c *Command) markPerLine() { c.Scope, c.Why = PerLine, c.Name+" treats each line alone" }
 
-func (c *Command) whole(phrase string) {
-	c.apart(phrase)
+// markCrossLine classifies c as WholeInput because its output for one line depends on other lines. phrase gives the
+// reason, as the rest of a sentence that begins with the program's name.
+func (c *Command) markCrossLine(phrase string) {
+	c.markNonFilter(phrase)
 	c.Across = true
 }
 
-// apart is for a command that does not work on the lines of its input.
-func (c *Command) apart(phrase string) {
+// markNonFilter classifies c as WholeInput because it does not act as a filter on its input lines. phrase is as for
+// markCrossLine.
+func (c *Command) markNonFilter(phrase string) {
 	c.Scope, c.Why, c.Concat, c.JSON = WholeInput, c.Name+" "+phrase, false, false
 }
 
-func (c *Command) doubt(phrase string) {
-	c.whole(phrase)
+// markUncertain is markCrossLine for a command that cannot be proved to treat each line independently.
+func (c *Command) markUncertain(phrase string) {
+	c.markCrossLine(phrase)
 	c.Doubt = true
 }
 
-// listed reports whether a list with spaces between its words has the word.
-func listed(list, word string) bool { return slices.Contains(strings.Fields(list), word) }
+// inList reports whether a space-separated list contains word.
+func inList(list, word string) bool { return slices.Contains(strings.Fields(list), word) }

@@ -5,46 +5,50 @@ import (
 	"strings"
 )
 
-// flags is what a tool may be given. Each list has spaces between its flags.
-type flags struct {
-	plain  string // These leave each line alone.
-	valued string // These do so too, and take a value.
-	across string // These are known not to. Any other flag is a doubt.
+// flagSpec lists the flags of a known tool by their effect on its Scope, that is, on whether the tool treats each line
+// independently and so may run on blocks of lines in parallel. Each list is space-separated. A flag that is in no list
+// is assumed to be unsafe.
+type flagSpec struct {
+	boolFlags      string // safe flags without a value
+	valueFlags     string // safe flags that take a value
+	crossLineFlags string // flags that are known to make the tool work across lines
 
-	leading bool // The first operand ends the flags, since the rest belongs to another program.
+	stopAtOperand bool // Parsing stops at the first operand, because the remaining arguments belong to another program.
 }
 
-// given is the arguments of a command as getopt reads them.
-type given struct {
-	flags    []flag
+// parsedArgs holds the arguments of a command, parsed as getopt would.
+type parsedArgs struct {
+	flags    []parsedFlag
 	operands []string
 }
 
-type flag struct{ name, value string }
+type parsedFlag struct{ name, value string }
 
-// values returns the values of the flags with these names, and an empty one for a flag that takes none.
-func (g given) values(names string) (values []string) {
-	for _, f := range g.flags {
-		if listed(names, f.name) {
+// values returns the value of each occurrence of the flags in names, a space-separated list. A flag without a value
+// yields an empty string.
+func (p parsedArgs) values(names string) (values []string) {
+	for _, f := range p.flags {
+		if inList(names, f.name) {
 			values = append(values, f.value)
 		}
 	}
 	return values
 }
 
-func (g given) has(names string) bool { return len(g.values(names)) > 0 }
+func (p parsedArgs) has(names string) bool { return len(p.values(names)) > 0 }
 
-// read sorts the arguments of c. At a flag that is not allowed it makes c Whole and returns false.
-func (f flags) read(c *Command) (g given, ok bool) {
+// parseArgs separates the arguments of c into flags and operands. At the first unsafe flag, it classifies c as
+// WholeInput and returns false.
+func (f flagSpec) parseArgs(c *Command) (parsed parsedArgs, ok bool) {
 	for args := c.args; len(args) > 0; {
 		arg := args[0]
 		if args = args[1:]; arg == "--" {
-			g.operands = append(g.operands, args...)
+			parsed.operands = append(parsed.operands, args...)
 			break
 		}
 		if len(arg) < 2 || arg[0] != '-' {
-			g.operands = append(g.operands, arg)
-			if f.leading {
+			parsed.operands = append(parsed.operands, arg)
+			if f.stopAtOperand {
 				break
 			}
 			continue
@@ -56,36 +60,37 @@ func (f flags) read(c *Command) (g given, ok bool) {
 				arg = "-"
 			}
 			switch {
-			case listed(f.valued, name):
+			case inList(f.valueFlags, name):
 				if arg = "-"; !attached && len(args) > 0 {
 					value, args = args[0], args[1:]
 				}
-			case listed(f.across, name):
-				c.whole(name + " works across lines")
-				return g, false
-			case !listed(f.plain, name) || strings.HasPrefix(arg, "--"):
-				c.doubt("has the flag " + name)
-				return g, false
+			case inList(f.crossLineFlags, name):
+				c.markCrossLine(name + " works across lines")
+				return parsed, false
+			case !inList(f.boolFlags, name) || strings.HasPrefix(arg, "--"):
+				c.markUncertain("has the flag " + name)
+				return parsed, false
 			}
-			g.flags = append(g.flags, flag{name, value})
+			parsed.flags = append(parsed.flags, parsedFlag{name, value})
 		}
 	}
-	return g, true
+	return parsed, true
 }
 
-// reads makes c Each if the files that it names are just its input, and reports whether they are.
-func (c *Command) reads(files []string) bool {
+// markPerLineIfStdin classifies c as PerLine if its file operands make it read only stdin, and as WholeInput otherwise.
+// It reports whether c is PerLine.
+func (c *Command) markPerLineIfStdin(files []string) bool {
 	if len(files) > 0 && !slices.Equal(files, []string{"-"}) {
-		c.apart("reads files")
+		c.markNonFilter("reads files")
 		return false
 	}
-	c.each()
+	c.markPerLine()
 	return true
 }
 
-// filter judges a tool whose operands are files.
-func (f flags) filter(c *Command) {
-	if g, ok := f.read(c); ok {
-		c.reads(g.operands)
+// classifyFilter classifies a tool whose operands are all input files.
+func (f flagSpec) classifyFilter(c *Command) {
+	if parsed, ok := f.parseArgs(c); ok {
+		c.markPerLineIfStdin(parsed.operands)
 	}
 }

@@ -1,6 +1,6 @@
 package shellcmd
 
-// What a check of a pipeline file asks about a command line.
+// This file provides the queries that the checks of a pipeline file use to warn about a role's command line.
 
 import (
 	"regexp"
@@ -10,34 +10,35 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// Commands returns the programs of an argument list, or else of a text for sh, in the order in which they are written. It
-// looks into sh -c, but not into $(…). A text that cannot be parsed has none.
+// Commands returns the programs of a command in the order in which they are written. The command is the argument list
+// argv or, if that is empty, the shell text. Commands descends into sh -c, but not into $(…). It returns nil for a text
+// that cannot be parsed.
 func Commands(argv []string, text string) []Command {
 	if len(argv) > 0 {
-		return ofWords(literals(argv)).opened()
+		return classifyWords(literalWords(argv)).flatten()
 	}
-	file, _, err := parse(text)
+	file, _, err := parseShell(text)
 	if err != nil {
 		return nil
 	}
 	var cs []Command
-	var fed []syntax.Node // The input of these is not that of the text.
-	exact := make(map[syntax.Command]bool)
+	var redirected []syntax.Node               // statements and loops whose commands do not read the command line's own stdin
+	isPerLine := make(map[syntax.Command]bool) // commands that treat each line independently, given the rest of their pipeline
 	syntax.Walk(file, func(node syntax.Node) bool {
 		switch node := node.(type) {
 		case *syntax.Stmt:
-			parts := piped(node)
-			for i, s := range ofPipeline(parts) {
-				exact[parts[i].Cmd] = exact[parts[i].Cmd] || s.Scope == PerLine
+			parts := pipelineParts(node)
+			for i, s := range classifyPipeline(parts) {
+				isPerLine[parts[i].Cmd] = isPerLine[parts[i].Cmd] || s.Scope == PerLine
 			}
 			if slices.ContainsFunc(node.Redirs, func(r *syntax.Redirect) bool { return strings.HasPrefix(r.Op.String(), "<") }) {
-				fed = append(fed, node)
+				redirected = append(redirected, node)
 			}
 		case *syntax.WhileClause:
-			fed = append(fed, node)
+			redirected = append(redirected, node)
 		case *syntax.CallExpr:
-			for _, c := range ofCall(node).opened() {
-				c.Across = c.Across && !exact[node] && !slices.ContainsFunc(fed, func(n syntax.Node) bool { return n.End().After(node.Pos()) })
+			for _, c := range classifyCall(node).flatten() {
+				c.Across = c.Across && !isPerLine[node] && !slices.ContainsFunc(redirected, func(n syntax.Node) bool { return n.End().After(node.Pos()) })
 				cs = append(cs, c)
 			}
 			return false
@@ -47,8 +48,8 @@ func Commands(argv []string, text string) []Command {
 	return cs
 }
 
-// opened is the commands within sh -c, or c alone, or none for a mere assignment.
-func (c Command) opened() []Command {
+// flatten returns the commands of the script if c is sh -c, nothing if c is only an assignment, and otherwise c itself.
+func (c Command) flatten() []Command {
 	switch {
 	case c.script != "":
 		return Commands(nil, c.script)
@@ -58,40 +59,43 @@ func (c Command) opened() []Command {
 	return []Command{c}
 }
 
-// HasUnclosedQuote reports whether a text ends within quotes.
+// HasUnclosedQuote reports whether a shell text ends inside quotes.
 func HasUnclosedQuote(text string) bool {
-	_, _, err := parse(text)
+	_, _, err := parseShell(text)
 	return err != nil && strings.Contains(err.Error(), "without closing quote")
 }
 
-// OverwrittenFile returns a file that each run of a command replaces, or "". A name with an expansion may differ from run to
-// run, and does not count. Nor does a file that the command names again, as it does with a temporary one.
+// OverwrittenFile returns a file that each run of a command overwrites, or "". With one run per block of lines, only
+// the last block would survive in that file.
+//
+// A name that contains an expansion does not count, because it may differ between runs. Neither does a file that the
+// command mentions twice, which is probably a temporary file.
 func OverwrittenFile(argv []string, text string) string {
 	var files, words []string
 	for _, c := range Commands(argv, text) {
-		files, words = append(files, c.overwritten()...), append(words, c.Words...)
+		files, words = append(files, c.outputFiles()...), append(words, c.Words...)
 	}
 	if len(argv) > 0 {
-		text = ofWords(literals(argv)).script
+		text = classifyWords(literalWords(argv)).script
 	}
 	for _, r := range redirections(text) {
-		words = append(words, wordOf(r.Word).text)
+		words = append(words, unquoteWord(r.Word).text)
 		if (r.Op == syntax.RdrOut || r.Op == syntax.RdrClob || r.Op == syntax.RdrAll) && (r.N == nil || r.N.Value == "1") {
-			files = append(files, wordOf(r.Word).text)
+			files = append(files, unquoteWord(r.Word).text)
 		}
 	}
 	for _, file := range files {
-		named := slices.DeleteFunc(slices.Clone(words), func(w string) bool { return w != file })
-		if isFile(file) && !strings.Contains(file, "$") && len(named) <= 1 {
+		mentions := slices.DeleteFunc(slices.Clone(words), func(w string) bool { return w != file })
+		if isStoredFile(file) && !strings.Contains(file, "$") && len(mentions) <= 1 {
 			return file
 		}
 	}
 	return ""
 }
 
-// redirections returns those of a text, and of each sh -c in it.
+// redirections returns all redirections in a shell text, including those in nested sh -c scripts.
 func redirections(text string) (all []*syntax.Redirect) {
-	file, _, err := parse(text)
+	file, _, err := parseShell(text)
 	if err != nil {
 		return nil
 	}
@@ -100,16 +104,16 @@ func redirections(text string) (all []*syntax.Redirect) {
 		case *syntax.Redirect:
 			all = append(all, node)
 		case *syntax.CallExpr:
-			all = append(all, redirections(ofCall(node).script)...)
+			all = append(all, redirections(classifyCall(node).script)...)
 		}
 	}
 	return all
 }
 
-// overwritten returns the files that a tool replaces by its own arguments.
-func (c Command) overwritten() (files []string) {
-	has := func(words string) bool {
-		return slices.ContainsFunc(c.args, func(a string) bool { return listed(words, a) })
+// outputFiles returns the files that a known tool overwrites because its arguments name them, as in sort -o FILE.
+func (c Command) outputFiles() (files []string) {
+	hasArg := func(words string) bool {
+		return slices.ContainsFunc(c.args, func(a string) bool { return inList(words, a) })
 	}
 	for i, arg := range c.args {
 		value, _ := strings.CutPrefix(arg, "--output=")
@@ -125,20 +129,20 @@ func (c Command) overwritten() (files []string) {
 			if all := strings.Join(c.args, " "); !strings.Contains(all, "append") || !strings.Contains(all, "notrunc") {
 				files = append(files, arg[len("of="):])
 			}
-		case listed("cp install", c.Name) && has("/dev/stdin /dev/fd/0") || c.Name == "sponge" && !has("-a"):
+		case inList("cp install", c.Name) && hasArg("/dev/stdin /dev/fd/0") || c.Name == "sponge" && !hasArg("-a"):
 			files = []string{arg}
-		case listed("sort shuf iconv zstd", c.Name):
-			if i > 0 && (c.args[i-1] == "--output" || outputFlag.MatchString(c.args[i-1])) || value != arg {
+		case inList("sort shuf iconv zstd", c.Name):
+			if i > 0 && (c.args[i-1] == "--output" || outputFlagSyntax.MatchString(c.args[i-1])) || value != arg {
 				files = append(files, value)
 			} else if len(arg) > 2 && strings.HasPrefix(arg, "-o") {
 				files = append(files, arg[2:])
 			}
-		case listed("awk gawk mawk nawk", c.Name):
-			if m := awkOutput.FindStringSubmatch(arg); m != nil {
+		case inList("awk gawk mawk nawk", c.Name):
+			if m := awkOutputFile.FindStringSubmatch(arg); m != nil {
 				files = append(files, m[1])
 			}
 		case c.Name == "sed":
-			if m := sedOutput.FindStringSubmatch(arg); m != nil {
+			if m := sedOutputFile.FindStringSubmatch(arg); m != nil {
 				files = append(files, m[1])
 			}
 		}
@@ -147,7 +151,7 @@ func (c Command) overwritten() (files []string) {
 }
 
 var (
-	outputFlag = regexp.MustCompile(`^-[a-zA-Z]*o$`)
-	awkOutput  = regexp.MustCompile(`print[^;{}>]*>\s*"([^"]+)"\s*(?:[;}\n]|$)`)
-	sedOutput  = regexp.MustCompile(`(?:^|[;/])w ([\w./-]*[\w.])$`)
+	outputFlagSyntax = regexp.MustCompile(`^-[a-zA-Z]*o$`)
+	awkOutputFile    = regexp.MustCompile(`print[^;{}>]*>\s*"([^"]+)"\s*(?:[;}\n]|$)`)
+	sedOutputFile    = regexp.MustCompile(`(?:^|[;/])w ([\w./-]*[\w.])$`)
 )

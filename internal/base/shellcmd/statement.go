@@ -1,6 +1,8 @@
 package shellcmd
 
-// The scope of the shell's own constructs: pipelines, lists, loops and redirections.
+// This file classifies the shell's own constructs: pipelines, lists, loops and redirections. Each function returns a
+// Stage whose Scope is PerLine if the construct may run on blocks of lines in parallel, WholeInput if it must see all
+// input in one run, and Unknown if that depends on a program of the user's.
 
 import (
 	"regexp"
@@ -10,12 +12,12 @@ import (
 	"mvdan.cc/sh/v3/syntax"
 )
 
-// ofPipeline returns a Stage for each command of a pipeline.
-func ofPipeline(parts []*syntax.Stmt) []Stage {
+// classifyPipeline returns a Stage for each command of a pipeline.
+func classifyPipeline(parts []*syntax.Stmt) []Stage {
 	stages := make([]Stage, len(parts))
 	for i, part := range parts {
-		stages[i] = ofStatement(part)
-		if i > 0 && stages[i-1].squeezes && stages[i].Scope == PerLine && stages[i].dropsEmpty {
+		stages[i] = classifyStatement(part)
+		if i > 0 && stages[i-1].squeezesNewlines && stages[i].Scope == PerLine && stages[i].dropsEmptyLines {
 			stages[i-1].Scope, stages[i-1].Why = PerLine, "tr treats each line alone once the empty lines are dropped"
 		}
 	}
@@ -23,37 +25,38 @@ func ofPipeline(parts []*syntax.Stmt) []Stage {
 	return stages
 }
 
-// ofList is the Stage of statements that run one after another. One that works, behind some that only prepare, as in
-// cd x; grep y, gives its scope to all.
-func ofList(list []*syntax.Stmt) Stage {
+// classifyList classifies statements that run in sequence. If all but the last only do setup, as in "cd x; grep y", the
+// last one determines the scope.
+func classifyList(list []*syntax.Stmt) Stage {
 	if len(list) == 0 {
-		return once("", "there is no command")
+		return wholeInputStage("", "there is no command")
 	}
 	last := len(list) - 1
-	if slices.ContainsFunc(list[:last], func(s *syntax.Stmt) bool { return !prepares(s) }) {
-		return ofCompound(list...)
+	if slices.ContainsFunc(list[:last], func(s *syntax.Stmt) bool { return !isSetupStatement(s) }) {
+		return classifyCompound(list...)
 	}
-	return ofStatement(list[last]).after(list[:last]...)
+	return classifyStatement(list[last]).adjustForSetup(list[:last]...)
 }
 
-// plainVariable matches the variables that give no tool further flags, as GZIP or PERL5OPT would.
-var plainVariable = regexp.MustCompile(`^(LC_\w+|LANG|LANGUAGE|TZ)(=|$)`)
+// harmlessVariable matches the environment variables that cannot pass extra flags to a tool, as GZIP or PERL5OPT can.
+var harmlessVariable = regexp.MustCompile(`^(LC_\w+|LANG|LANGUAGE|TZ)(=|$)`)
 
-// after returns s where the shell has first evaluated the words of these statements.
-func (s Stage) after(list ...*syntax.Stmt) Stage {
+// adjustForSetup returns s, changed to WholeInput if evaluating the words of the given statements could affect it. That
+// is the case for a command substitution, which may consume input, and for most variable assignments.
+func (s Stage) adjustForSetup(list ...*syntax.Stmt) Stage {
 	var variables []string
 	for _, stmt := range list {
 		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
 			case *syntax.CmdSubst, *syntax.ProcSubst:
-				if (s.Scope != WholeInput || s.squeezes) && !prepares(stmt) {
-					return s.asWhole("a substitution runs a command, which may read the input")
+				if (s.Scope != WholeInput || s.squeezesNewlines) && !isSetupStatement(stmt) {
+					return s.asWholeInput("a substitution runs a command, which may read the input")
 				}
 			case *syntax.CallExpr:
 				for _, a := range node.Assigns {
 					variables = append(variables, a.Name.Value+"=")
 				}
-				c := ofCall(node)
+				c := classifyCall(node)
 				if c.Name == "export" {
 					c.args = nil
 				}
@@ -62,151 +65,154 @@ func (s Stage) after(list ...*syntax.Stmt) Stage {
 		}
 	}
 	for _, v := range variables {
-		if (s.Scope == PerLine || s.squeezes) && assignment.MatchString(v) && !plainVariable.MatchString(v) {
-			return s.asWhole(assignment.FindString(v) + " may change what " + s.Name + " does")
+		if (s.Scope == PerLine || s.squeezesNewlines) && assignmentSyntax.MatchString(v) && !harmlessVariable.MatchString(v) {
+			return s.asWholeInput(assignmentSyntax.FindString(v) + " may change what " + s.Name + " does")
 		}
 	}
 	return s
 }
 
-// asWhole returns s as a stage that runs once, with the same exit codes.
-func (s Stage) asWhole(why string) Stage {
-	whole := once(s.Name, why)
+// asWholeInput returns s as a stage that runs once over all input, with the same accepted exit codes.
+func (s Stage) asWholeInput(reason string) Stage {
+	whole := wholeInputStage(s.Name, reason)
 	whole.OK = s.OK
 	return whole
 }
 
-// prepares reports whether a statement neither reads nor prints, and leaves exit codes as they are.
-func prepares(s *syntax.Stmt) bool {
+// isSetupStatement reports whether a statement, such as cd, neither reads input nor prints, and does not affect the
+// exit code of what follows.
+func isSetupStatement(s *syntax.Stmt) bool {
 	if b, ok := s.Cmd.(*syntax.BinaryCmd); ok && b.Op == syntax.AndStmt {
-		return prepares(b.X) && prepares(b.Y)
+		return isSetupStatement(b.X) && isSetupStatement(b.Y)
 	}
 	call, ok := s.Cmd.(*syntax.CallExpr)
 	if !ok || len(s.Redirs) > 0 || s.Background {
 		return false
 	}
-	c := ofCall(call)
+	c := classifyCall(call)
 	if c.Name == "sleep" {
 		return true
 	}
 	for node := range syntax.Preorder(call) {
-		if _, runs := node.(*syntax.CmdSubst); runs {
+		if _, isSubstitution := node.(*syntax.CmdSubst); isSubstitution {
 			return false
 		}
 	}
-	if listed("cd export ulimit umask", c.Name) { // Without an operand, these may print.
+	if inList("cd export ulimit umask", c.Name) { // Without an operand, these may print.
 		return len(c.args) > 0 && !strings.HasPrefix(c.args[len(c.args)-1], "-")
 	}
-	return len(call.Args) == 0 || listed("unset true :", c.Name) ||
+	return len(call.Args) == 0 || inList("unset true :", c.Name) ||
 		c.Name == "set" && len(c.Words) == 2 && strings.Trim(c.Words[1], "eu") == "-"
 }
 
-// ofStatement is the Stage of one statement with its redirections.
-func ofStatement(stmt *syntax.Stmt) Stage {
+// classifyStatement classifies one statement, including its redirections.
+func classifyStatement(stmt *syntax.Stmt) Stage {
 	var s Stage
 	switch cmd := stmt.Cmd.(type) {
 	case *syntax.CallExpr:
-		s = ofCall(cmd).Stage.after(stmt)
+		s = classifyCall(cmd).Stage.adjustForSetup(stmt)
 	case *syntax.Subshell:
-		s = ofList(cmd.Stmts)
+		s = classifyList(cmd.Stmts)
 	case *syntax.Block:
-		s = ofList(cmd.Stmts)
+		s = classifyList(cmd.Stmts)
 	case *syntax.BinaryCmd:
-		s = ofBinary(stmt, cmd)
+		s = classifyBinary(stmt, cmd)
 	default:
-		s = ofCompound(stmt)
+		s = classifyCompound(stmt)
 	}
 	if s.Scope != WholeInput && (stmt.Negated || stmt.Background) {
-		return once(s.Name, "! and & change the exit code")
+		return wholeInputStage(s.Name, "! and & change the exit code")
 	}
 	for _, r := range stmt.Redirs {
-		s.squeezes = false
+		s.squeezesNewlines = false
 		if s.Scope != WholeInput && (opensFile(r) || s.Scope == PerLine && r.Op == syntax.DplOut) {
-			return once(s.Name, "the command has the redirection "+r.Op.String())
+			return wholeInputStage(s.Name, "the command has the redirection "+r.Op.String())
 		}
 	}
 	return s
 }
 
-// ofBinary is the Stage of a | b, a && b or a || b as one.
-func ofBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
+// classifyBinary classifies a | b, a && b or a || b as a single Stage.
+func classifyBinary(stmt *syntax.Stmt, cmd *syntax.BinaryCmd) Stage {
 	switch {
-	case cmd.Op == syntax.AndStmt && prepares(cmd.X):
-		return ofStatement(cmd.Y).after(cmd.X)
-	case cmd.Op == syntax.OrStmt && isTrue(cmd.Y):
-		s := ofStatement(cmd.X)
-		if s.OK = nil; s.Scope == PerLine && s.stops {
-			return once(s.Name, "|| hides a failure of "+s.Name)
+	case cmd.Op == syntax.AndStmt && isSetupStatement(cmd.X):
+		return classifyStatement(cmd.Y).adjustForSetup(cmd.X)
+	case cmd.Op == syntax.OrStmt && isTrueCommand(cmd.Y):
+		s := classifyStatement(cmd.X)
+		if s.OK = nil; s.Scope == PerLine && s.failsOnBadInput {
+			return wholeInputStage(s.Name, "|| hides a failure of "+s.Name)
 		}
 		return s
 	case cmd.Op != syntax.Pipe:
-		return ofCompound(stmt)
+		return classifyCompound(stmt)
 	}
-	stages := ofPipeline(append(piped(cmd.X), piped(cmd.Y)...))
-	all := stages[0]
+	stages := classifyPipeline(append(pipelineParts(cmd.X), pipelineParts(cmd.Y)...))
+	merged := stages[0]
 	for _, s := range stages[1:] {
 		switch {
-		case all.Scope == WholeInput:
+		case merged.Scope == WholeInput:
 		case s.Scope == WholeInput:
-			all = once(all.Name, s.Why)
-		case all.stops:
-			all = once(all.Name, "| hides a failure within the pipeline")
-		case all.Scope == Unknown:
-			all.OK, all.spreads = s.OK, s.spreads
+			merged = wholeInputStage(merged.Name, s.Why)
+		case merged.failsOnBadInput:
+			merged = wholeInputStage(merged.Name, "| hides a failure within the pipeline")
+		case merged.Scope == Unknown:
+			merged.OK, merged.printsMultilineJSON = s.OK, s.printsMultilineJSON
 		default:
-			all = join(all, s)
+			merged = mergeStages(merged, s)
 		}
 	}
-	return all
+	return merged
 }
 
-func isTrue(s *syntax.Stmt) bool {
+func isTrueCommand(s *syntax.Stmt) bool {
 	call, ok := s.Cmd.(*syntax.CallExpr)
-	return ok && len(s.Redirs) == 0 && listed("true :", ofCall(call).Name)
+	return ok && len(s.Redirs) == 0 && inList("true :", classifyCall(call).Name)
 }
 
-// ofCompound is the Stage of lists, loops and conditions. The only one that need not run once is a loop that reads one line at a time,
-// gives it to unknown programs, and keeps no state.
-func ofCompound(list ...*syntax.Stmt) Stage {
+// classifyCompound classifies lists, loops and conditionals. All of them are WholeInput, with one exception: a while
+// loop that reads one line at a time, passes it to unknown programs, and keeps no state. The scope of that loop is
+// Unknown.
+func classifyCompound(list ...*syntax.Stmt) Stage {
 	loop, ok := list[0].Cmd.(*syntax.WhileClause)
 	if !ok || len(list) > 1 {
-		return once("sh", "the commands of a list share one input")
+		return wholeInputStage("sh", "the commands of a list share one input")
 	}
 	var s Stage
-	state := loop.Until || len(loop.Cond) != 1 || !readsOneLine(loop.Cond[0])
+	mayKeepState := loop.Until || len(loop.Cond) != 1 || !readsOneLine(loop.Cond[0])
 	for _, stmt := range loop.Do {
 		for node := range syntax.Preorder(stmt) {
 			switch node := node.(type) {
 			case *syntax.ArithmExp, *syntax.ArithmCmd, *syntax.LetClause, *syntax.FuncDecl, *syntax.DeclClause, *syntax.ForClause:
-				state = true
+				mayKeepState = true
 			case *syntax.ParamExp:
-				state = state || node.Exp != nil && strings.HasSuffix(node.Exp.Op.String(), "=")
+				mayKeepState = mayKeepState || node.Exp != nil && strings.HasSuffix(node.Exp.Op.String(), "=")
 			case *syntax.Redirect:
-				state = state || opensFile(node)
+				mayKeepState = mayKeepState || opensFile(node)
 			case *syntax.CallExpr:
-				if c := ofCall(node); c.Scope == Unknown {
+				if c := classifyCall(node); c.Scope == Unknown {
 					s = c.Stage
-				} else if !listed("echo printf test [ true : sleep continue", c.Name) || c.Name == "printf" && slices.Contains(c.args, "-v") {
-					state = true
+				} else if !inList("echo printf test [ true : sleep continue", c.Name) || c.Name == "printf" && slices.Contains(c.args, "-v") {
+					mayKeepState = true
 				}
 			}
 		}
 	}
-	if s.Why == "" || state {
-		return once("sh", "a loop of the shell may keep state across lines")
+	if s.Why == "" || mayKeepState {
+		return wholeInputStage("sh", "a loop of the shell may keep state across lines")
 	}
 	return s
 }
 
-// plainRead matches a read that takes exactly one line. Without -r, a backslash joins two.
-var plainRead = regexp.MustCompile(`^read -r( \w+)*$`)
+// singleLineRead matches a read command that consumes exactly one line. Without -r, a backslash would join two lines.
+var singleLineRead = regexp.MustCompile(`^read -r( \w+)*$`)
 
 func readsOneLine(s *syntax.Stmt) bool {
 	call, ok := s.Cmd.(*syntax.CallExpr)
-	return ok && !s.Negated && len(s.Redirs) == 0 && plainRead.MatchString(strings.Join(ofCall(call).Words, " "))
+	return ok && !s.Negated && len(s.Redirs) == 0 && singleLineRead.MatchString(strings.Join(classifyCall(call).Words, " "))
 }
 
-// opensFile reports whether a redirection takes the input from elsewhere, or writes where runs would disturb each other.
+// opensFile reports whether a redirection takes the input from elsewhere, or writes to a file in which parallel runs
+// would interfere with each other.
 func opensFile(r *syntax.Redirect) bool {
 	switch {
 	case r.Op == syntax.DplOut:
@@ -214,7 +220,7 @@ func opensFile(r *syntax.Redirect) bool {
 	case r.Op == syntax.AppOut && r.N != nil && r.N.Value == "2":
 		return false
 	case r.Op == syntax.RdrOut || r.Op == syntax.AppOut:
-		return wordOf(r.Word).text != "/dev/null"
+		return unquoteWord(r.Word).text != "/dev/null"
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package shellcmd
 
-// The table of known tools.
+// This file is the table of known Unix tools. Each tool has a classifier, which inspects a command's arguments and sets
+// its Scope: PerLine if it may run on blocks of lines in parallel, or WholeInput if it must see all input in one run.
 
 import (
 	"regexp"
@@ -8,213 +9,217 @@ import (
 	"strings"
 )
 
-// toolNamed returns the function that judges a tool, or nil for a program that the table does not know.
-func toolNamed(name string) func(*Command) {
-	if language(name) == "perl" {
-		return perl
-	} else if language(name) != "" {
-		return interpreter
+// classifierFor returns the classifier of a known tool, or nil for any other program.
+func classifierFor(name string) func(*Command) {
+	if interpreterName(name) == "perl" {
+		return classifyPerl
+	} else if interpreterName(name) != "" {
+		return classifyInterpreter
 	}
-	if listed("ggrep gsed gtr gcut gsort guniq ghead gtail gwc gtac gcat gshuf gpaste gnl gfmt gjoin gcomm gsplit gbase64 gxargs", name) {
-		name = name[1:] // These are the GNU tools on macOS and BSD.
+	if inList("ggrep gsed gtr gcut gsort guniq ghead gtail gwc gtac gcat gshuf gpaste gnl gfmt gjoin gcomm gsplit gbase64 gxargs", name) {
+		name = name[1:] // On macOS and BSD, the GNU tools have the prefix g.
 	}
 	switch name {
 	case "grep", "egrep", "fgrep":
-		return grep
+		return classifyGrep
 	case "rg":
-		return ripgrep
+		return classifyRipgrep
 	case "zgrep", "zegrep", "zfgrep", "bzgrep", "xzgrep", "zstdgrep":
-		return func(c *Command) { c.OK = []int{1}; c.doubt("may read compressed input") }
+		return func(c *Command) { c.OK = []int{1}; c.markUncertain("may read compressed input") }
 	case "sed":
-		return sed
+		return classifySed
 	case "awk", "gawk", "mawk", "nawk", "goawk":
-		return awk
+		return classifyAwk
 	case "tr":
-		return tr
+		return classifyTr
 	case "jq", "gojq", "jaq":
-		return jq
+		return classifyJQ
 	case "xargs":
-		return xargs
+		return classifyXargs
 	case "gzip", "pigz", "zstd", "xz", "bzip2", "pbzip2", "lbzip2":
-		return compressor
+		return classifyCompressor
 	case "cat":
-		return flags{
-			plain:  "-u -v -T -t -A -E -e --show-tabs --show-nonprinting --show-all --show-ends",
-			across: "-n -b -s --number --number-nonblank --squeeze-blank",
-		}.filter
+		return flagSpec{
+			boolFlags:      "-u -v -T -t -A -E -e --show-tabs --show-nonprinting --show-all --show-ends",
+			crossLineFlags: "-n -b -s --number --number-nonblank --squeeze-blank",
+		}.classifyFilter
 	case "cut":
-		return cut
+		return classifyCut
 	case "expand":
-		return flags{plain: "-i --initial", valued: "-t --tabs"}.filter
+		return flagSpec{boolFlags: "-i --initial", valueFlags: "-t --tabs"}.classifyFilter
 	case "unexpand":
-		return flags{plain: "-a --all --first-only", valued: "-t --tabs"}.filter
+		return flagSpec{boolFlags: "-a --all --first-only", valueFlags: "-t --tabs"}.classifyFilter
 	case "fold":
-		return flags{plain: "-b -s --bytes --spaces", valued: "-w --width"}.filter
-	case "rev", "factor": // They fail at what is no character, or no number.
-		return func(c *Command) { flags{}.filter(c); c.stops = true }
+		return flagSpec{boolFlags: "-b -s --bytes --spaces", valueFlags: "-w --width"}.classifyFilter
+	case "rev", "factor": // These fail on an invalid character or number.
+		return func(c *Command) { flagSpec{}.classifyFilter(c); c.failsOnBadInput = true }
 	case "numfmt":
-		return numfmt
+		return classifyNumfmt
 	case "iconv":
-		return iconv
+		return classifyIconv
 	case "tee":
-		return tee
+		return classifyTee
 	}
-	for _, group := range wholeTools {
-		if listed(group.names, name) {
-			return func(c *Command) { group.verdict(c, group.phrase); c.Always = true }
+	for _, group := range wholeInputTools {
+		if inList(group.names, name) {
+			return func(c *Command) { group.mark(c, group.phrase); c.Always = true }
 		}
 	}
 	return nil
 }
 
-// wholeTools never treat each line alone, whatever their flags.
-var wholeTools = []struct {
-	verdict       func(*Command, string)
+// wholeInputTools lists the tools that are WholeInput regardless of their flags, grouped by the reason.
+var wholeInputTools = []struct {
+	mark          func(*Command, string)
 	phrase, names string
 }{
-	{(*Command).whole, "needs all lines", "sort tsort tac shuf wc column ptx sponge datamash"},
-	{(*Command).whole, "counts lines", "head tail nl pr split csplit"},
-	{(*Command).whole, "compares or joins lines", "uniq comm join paste fmt diff diff3 sdiff cmp patch"},
-	{(*Command).whole, "sums all bytes", "sum cksum md5 md5sum b2sum b3sum shasum sha1sum sha224sum sha256sum sha384sum sha512sum xxhsum"},
-	{(*Command).whole, "works on bytes, not lines", "base32 base64 basenc od xxd hexdump hd dd strings uuencode uudecode openssl gpg tar cpio zip"},
-	{(*Command).whole, "reads one compressed stream", "gunzip zcat gzcat unpigz unzstd zstdcat unxz xzcat bunzip2 bzcat unlz4 lz4cat lzcat funzip"},
-	{(*Command).whole, "writes one compressed stream", "lz4 lzma lzip lzop brotli compress"},
-	{(*Command).doubt, "may keep state across lines", "col colrm colcrt ul look more less pv bc dc m4 ed dos2unix unix2dos recode " +
+	{(*Command).markCrossLine, "needs all lines", "sort tsort tac shuf wc column ptx sponge datamash"},
+	{(*Command).markCrossLine, "counts lines", "head tail nl pr split csplit"},
+	{(*Command).markCrossLine, "compares or joins lines", "uniq comm join paste fmt diff diff3 sdiff cmp patch"},
+	{(*Command).markCrossLine, "sums all bytes", "sum cksum md5 md5sum b2sum b3sum shasum sha1sum sha224sum sha256sum sha384sum sha512sum xxhsum"},
+	{(*Command).markCrossLine, "works on bytes, not lines", "base32 base64 basenc od xxd hexdump hd dd strings uuencode uudecode openssl gpg tar cpio zip"},
+	{(*Command).markCrossLine, "reads one compressed stream", "gunzip zcat gzcat unpigz unzstd zstdcat unxz xzcat bunzip2 bzcat unlz4 lz4cat lzcat funzip"},
+	{(*Command).markCrossLine, "writes one compressed stream", "lz4 lzma lzip lzop brotli compress"},
+	{(*Command).markUncertain, "may keep state across lines", "col colrm colcrt ul look more less pv bc dc m4 ed dos2unix unix2dos recode " +
 		"mlr yq xmllint csvcut csvgrep csvsort csvstat csvlook csvjson csvformat csvjoin csvsql in2csv csvtk xsv qsv " +
 		"sqlite3 duckdb gron dasel xmlstarlet xsltproc pandoc groff nroff deroff"},
-	{(*Command).apart, "does not filter lines", "echo printf seq yes true false : test [ read exit return break continue eval set cd " +
+	{(*Command).markNonFilter, "does not filter lines", "echo printf seq yes true false : test [ read exit return break continue eval set cd " +
 		"export unset ulimit umask trap wait shift sleep date expr ls dir vdir find du df stat pwd printenv id whoami groups logname " +
 		"who users uname arch hostname hostid nproc tty stty basename dirname realpath readlink pathchk dircolors mktemp mkdir " +
 		"mkfifo mknod rmdir rm mv cp ln link unlink install touch truncate shred sync chmod chown chgrp kill"},
 }
 
-func grep(c *Command) {
-	c.search(flags{
-		plain: "-E -F -G -P -i -y -v -w -x -o -a -s -h -H -U --extended-regexp --fixed-strings --basic-regexp --perl-regexp " +
+func classifyGrep(c *Command) {
+	c.classifySearch(flagSpec{
+		boolFlags: "-E -F -G -P -i -y -v -w -x -o -a -s -h -H -U --extended-regexp --fixed-strings --basic-regexp --perl-regexp " +
 			"--ignore-case --no-ignore-case --invert-match --word-regexp --line-regexp --only-matching --text --no-messages " +
 			"--no-filename --with-filename --line-buffered --color --colour",
-		valued: "-e -f --regexp --file --label",
-		across: searchAcross + " -L -z --null-data --silent -0 -1 -2 -3 -4 -5 -6 -7 -8 -9",
+		valueFlags:     "-e -f --regexp --file --label",
+		crossLineFlags: searchCrossLineFlags + " -L -z --null-data --silent -0 -1 -2 -3 -4 -5 -6 -7 -8 -9",
 	})
 }
 
-func ripgrep(c *Command) {
-	c.search(flags{
-		plain: "-F -P -i -s -S -v -w -x -o -a -N -I --fixed-strings --pcre2 --ignore-case --case-sensitive --smart-case " +
+func classifyRipgrep(c *Command) {
+	c.classifySearch(flagSpec{
+		boolFlags: "-F -P -i -s -S -v -w -x -o -a -N -I --fixed-strings --pcre2 --ignore-case --case-sensitive --smart-case " +
 			"--invert-match --word-regexp --line-regexp --only-matching --text --no-line-number --no-filename --line-buffered --no-config",
-		valued: "-e -f -r --regexp --file --replace",
-		across: searchAcross + " -U --multiline --count-matches --json --stats",
+		valueFlags:     "-e -f -r --regexp --file --replace",
+		crossLineFlags: searchCrossLineFlags + " -U --multiline --count-matches --json --stats",
 	})
 }
 
-const searchAcross = "-c -m -n -b -q -l -A -B -C --count --max-count --line-number --byte-offset --quiet --files-with-matches " +
+// searchCrossLineFlags lists the flags that make both grep and rg work across lines.
+const searchCrossLineFlags = "-c -m -n -b -q -l -A -B -C --count --max-count --line-number --byte-offset --quiet --files-with-matches " +
 	"--files-without-match --after-context --before-context --context"
 
-// search judges grep and rg, whose first operand is the pattern unless a flag gives one.
-func (c *Command) search(f flags) {
+// classifySearch classifies grep and rg. Their first operand is the pattern, unless a flag supplies one.
+func (c *Command) classifySearch(f flagSpec) {
 	c.OK = []int{1}
-	g, ok := f.read(c)
+	parsed, ok := f.parseArgs(c)
 	switch {
 	case !ok:
-	case slices.ContainsFunc(g.values("-f --file"), func(file string) bool { return file == "-" || strings.HasPrefix(file, "/dev/") }):
-		c.whole("reads its patterns from a stream")
-	case g.has("-e -f --regexp --file"):
-		c.reads(g.operands)
-	case len(g.operands) == 0:
-		c.apart("has no pattern")
+	case slices.ContainsFunc(parsed.values("-f --file"), func(file string) bool { return file == "-" || strings.HasPrefix(file, "/dev/") }):
+		c.markCrossLine("reads its patterns from a stream")
+	case parsed.has("-e -f --regexp --file"):
+		c.markPerLineIfStdin(parsed.operands)
+	case len(parsed.operands) == 0:
+		c.markNonFilter("has no pattern")
 	default:
-		c.dropsEmpty = c.reads(g.operands[1:]) && (slices.Equal(c.args, []string{"."}) || slices.Equal(c.args, []string{"-v", "^$"}))
+		c.dropsEmptyLines = c.markPerLineIfStdin(parsed.operands[1:]) && (slices.Equal(c.args, []string{"."}) || slices.Equal(c.args, []string{"-v", "^$"}))
 	}
 }
 
-func cut(c *Command) {
-	g, ok := flags{
-		plain:  "-s -n --only-delimited --complement",
-		valued: "-b -c -f -d --bytes --characters --fields --delimiter --output-delimiter",
-		across: "-z --zero-terminated",
-	}.read(c)
-	if ok && c.reads(g.operands) && slices.Contains(g.values("-d --delimiter"), "\n") {
-		c.whole("takes lines as fields")
+func classifyCut(c *Command) {
+	parsed, ok := flagSpec{
+		boolFlags:      "-s -n --only-delimited --complement",
+		valueFlags:     "-b -c -f -d --bytes --characters --fields --delimiter --output-delimiter",
+		crossLineFlags: "-z --zero-terminated",
+	}.parseArgs(c)
+	if ok && c.markPerLineIfStdin(parsed.operands) && slices.Contains(parsed.values("-d --delimiter"), "\n") {
+		c.markCrossLine("takes lines as fields")
 	}
 }
 
-func numfmt(c *Command) {
-	flags{
-		plain:  "--grouping",
-		valued: "-d --delimiter --field --format --from --from-unit --to --to-unit --padding --round --suffix --invalid",
-		across: "-z --zero-terminated --header",
-	}.filter(c)
-	c.stops = true
+func classifyNumfmt(c *Command) {
+	flagSpec{
+		boolFlags:      "--grouping",
+		valueFlags:     "-d --delimiter --field --format --from --from-unit --to --to-unit --padding --round --suffix --invalid",
+		crossLineFlags: "-z --zero-terminated --header",
+	}.classifyFilter(c)
+	c.failsOnBadInput = true
 }
 
-// stateless matches the encodings that have no byte order mark and no shift states, and whose newline is that of ASCII.
-var stateless = regexp.MustCompile(`(?i)^(utf-?8|(us-)?ascii|latin-?\d|iso-?8859-\d+|(cp|windows-)125[0-467]|koi8-[ru])(//translit)?$`)
+// statelessEncoding matches the encodings that have neither a byte order mark nor shift states, and that encode a
+// newline as ASCII does.
+var statelessEncoding = regexp.MustCompile(`(?i)^(utf-?8|(us-)?ascii|latin-?\d|iso-?8859-\d+|(cp|windows-)125[0-467]|koi8-[ru])(//translit)?$`)
 
-func iconv(c *Command) {
-	g, ok := flags{valued: "-f -t --from-code --to-code"}.read(c)
-	if c.stops = true; !ok || !c.reads(g.operands) {
+func classifyIconv(c *Command) {
+	parsed, ok := flagSpec{valueFlags: "-f -t --from-code --to-code"}.parseArgs(c)
+	if c.failsOnBadInput = true; !ok || !c.markPerLineIfStdin(parsed.operands) {
 		return
 	}
-	for _, f := range g.flags {
-		if !stateless.MatchString(f.value) {
-			c.doubt("may keep state in " + f.value)
+	for _, f := range parsed.flags {
+		if !statelessEncoding.MatchString(f.value) {
+			c.markUncertain("may keep state in " + f.value)
 		}
 	}
 }
 
-func tee(c *Command) {
-	if g, ok := (flags{plain: "-a -i --append"}).read(c); ok && len(g.operands) > 0 {
-		c.apart("writes files")
-		c.Across = !g.has("-a --append") && slices.ContainsFunc(g.operands, isFile)
+func classifyTee(c *Command) {
+	if parsed, ok := (flagSpec{boolFlags: "-a -i --append"}).parseArgs(c); ok && len(parsed.operands) > 0 {
+		c.markNonFilter("writes files")
+		c.Across = !parsed.has("-a --append") && slices.ContainsFunc(parsed.operands, isStoredFile)
 	} else if ok {
-		c.each()
+		c.markPerLine()
 	}
 }
 
-// isFile reports whether a path names a file that keeps what is written.
-func isFile(path string) bool {
+// isStoredFile reports whether a path names a file that retains what is written to it, as opposed to "-" or a device.
+func isStoredFile(path string) bool {
 	return path != "-" && (!strings.HasPrefix(path, "/dev/") || strings.HasPrefix(path, "/dev/shm/"))
 }
 
-// compressor judges the tools whose formats allow one stream to follow another.
-func compressor(c *Command) {
-	f := flags{
-		plain:  "-c -q -f -0 -1 -2 -3 -4 -5 -6 -7 -8 -9 --stdout --quiet --force --fast --best",
-		across: "-d -t -l --decompress --uncompress --test --list",
+// classifyCompressor classifies the compressors whose formats allow streams to be concatenated, so that each block can
+// be compressed separately.
+func classifyCompressor(c *Command) {
+	f := flagSpec{
+		boolFlags:      "-c -q -f -0 -1 -2 -3 -4 -5 -6 -7 -8 -9 --stdout --quiet --force --fast --best",
+		crossLineFlags: "-d -t -l --decompress --uncompress --test --list",
 	}
-	if listed("gzip pigz", c.Name) {
-		f.plain += " -n --no-name"
+	if inList("gzip pigz", c.Name) {
+		f.boolFlags += " -n --no-name"
 	} else {
-		f.plain += " -z --compress" // To pigz, -z is another format.
+		f.boolFlags += " -z --compress" // For pigz, -z selects a different format.
 	}
-	if listed("zstd xz", c.Name) {
-		f.valued = "-T --threads"
+	if inList("zstd xz", c.Name) {
+		f.valueFlags = "-T --threads"
 	}
-	if g, ok := f.read(c); ok && c.reads(g.operands) {
+	if parsed, ok := f.parseArgs(c); ok && c.markPerLineIfStdin(parsed.operands) {
 		c.Concat, c.Why = true, c.Name+" compresses each block alone"
 	}
 }
 
-// xargs leaves the scope unknown where it runs an unknown program once for each line or word, and never for none.
-func xargs(c *Command) {
-	own := *c
+// classifyXargs leaves the scope Unknown if xargs runs an unknown program once per line or word, and not at all for
+// empty input. Any other use is WholeInput.
+func classifyXargs(c *Command) {
+	xargsOnly := *c
 	end := 0
 	for ; end < len(c.args) && strings.HasPrefix(c.args[end], "-"); end++ {
-		if listed("-I -n -d -P -L -a -s -E", c.args[end]) {
+		if inList("-I -n -d -P -L -a -s -E", c.args[end]) {
 			end++
 		}
 	}
 	end = min(end, len(c.args))
-	own.args = c.args[:end]
-	g, ok := flags{plain: "-r --no-run-if-empty", valued: "-I -n -P --max-args --max-procs"}.read(&own)
-	single := slices.Equal(g.values("-n --max-args"), []string{"1"})
+	xargsOnly.args = c.args[:end]
+	parsed, ok := flagSpec{boolFlags: "-r --no-run-if-empty", valueFlags: "-I -n -P --max-args --max-procs"}.parseArgs(&xargsOnly)
+	oneArgPerRun := slices.Equal(parsed.values("-n --max-args"), []string{"1"})
 	switch {
-	case !ok || !single && (!g.has("-I") || g.has("-n --max-args")):
-		c.doubt("gathers the words of many lines")
-	case single && !g.has("-r --no-run-if-empty"):
-		c.apart("without -r runs its command for an empty block too")
-	case ofWords(literals(c.args[end:])).Scope != Unknown:
-		c.apart("runs a command whose output need not be lines")
+	case !ok || !oneArgPerRun && (!parsed.has("-I") || parsed.has("-n --max-args")):
+		c.markUncertain("gathers the words of many lines")
+	case oneArgPerRun && !parsed.has("-r --no-run-if-empty"):
+		c.markNonFilter("without -r runs its command for an empty block too")
+	case classifyWords(literalWords(c.args[end:])).Scope != Unknown:
+		c.markNonFilter("runs a command whose output need not be lines")
 	default:
 		c.Why = "xargs runs an unknown program for each line"
 	}

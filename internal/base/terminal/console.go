@@ -8,14 +8,14 @@ import (
 	"sync"
 )
 
-// Console is stderr of a run: log lines, and below them, on a terminal only, lines of progress
-// that are rewritten in place. Its methods may be called concurrently.
+// Console manages the stderr of a running command. It prints log lines and, on a terminal only, keeps progress lines
+// below them that are redrawn in place. Its methods may be called concurrently.
 type Console struct {
 	Out  io.Writer
-	Live bool // progress is shown; set it before the first call
+	Live bool // whether progress is shown; must be set before the first method call
 
 	mu       sync.Mutex
-	progress string
+	progress string // the progress lines that are on the screen; protected by mu
 }
 
 // NewConsole returns a console that shows progress if w is a terminal.
@@ -23,78 +23,81 @@ func NewConsole(w io.Writer) *Console {
 	return &Console{Out: w, Live: IsInteractive(w)}
 }
 
-// Write writes a line of the log of a node in this process.
+// Write prints one log line, so that a node that runs in this process can log to the console.
 func (c *Console) Write(line []byte) (int, error) {
 	c.PrintLine(strings.TrimSuffix(string(line), "\n"))
 	return len(line), nil
 }
 
-// Columns is the width of the terminal.
+// Columns returns the width of the terminal.
 func (c *Console) Columns() int {
 	columns, _ := Size(c.Out)
 	return columns
 }
 
-// PrintLine writes a line of our own.
+// PrintLine prints a line above the progress lines.
 func (c *Console) PrintLine(text string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wipe()
+	c.eraseProgress()
 	fmt.Fprintln(c.Out, text)
-	c.draw()
+	c.drawProgress()
 }
 
-// SetProgress replaces the lines of progress; "" takes them away.
+// SetProgress replaces the progress lines with text. An empty text removes them.
 func (c *Console) SetProgress(text string) {
 	if !c.Live {
 		return
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.wipe()
-	columns, rows := Size(c.Out) // what wraps or scrolls away cannot be wiped
+	c.eraseProgress()
+	columns, rows := Size(c.Out) // Truncate to fit, because text that wraps or scrolls away cannot be erased.
 	lines := strings.Split(FirstLines(text, rows/2), "\n")
 	for i, line := range lines {
 		lines[i] = Truncate(line, columns-1)
 	}
 	c.progress = strings.Join(lines, "\n")
-	c.draw()
+	c.drawProgress()
 }
 
-func (c *Console) wipe() {
+// eraseProgress clears the progress lines and moves the cursor to the start of the first one. The caller holds mu.
+func (c *Console) eraseProgress() {
 	if c.progress != "" {
 		fmt.Fprint(Unwrap(c.Out), "\r\x1b[K"+strings.Repeat("\x1b[A\x1b[K", strings.Count(c.progress, "\n")))
 	}
 }
 
-func (c *Console) draw() {
+// drawProgress prints the progress lines. The caller holds mu.
+func (c *Console) drawProgress() {
 	if c.progress != "" {
 		fmt.Fprint(c.Out, c.progress)
 	}
 }
 
-// LineWriter is a writer that splits a log into lines. One goroutine uses it.
+// LineWriter is an io.Writer that splits a log into lines and passes them to a callback. It is not safe for concurrent
+// use.
 type LineWriter struct {
-	BytesMax int          // The rest of a longer line is dropped.
-	Each     func(string) // It gets each line without its newline.
-	open     []byte
+	BytesMax int          // maximum line length; the rest of a longer line is dropped
+	Each     func(string) // called with each line, without its newline
+	partial  []byte       // the current line, whose newline has not arrived yet
 }
 
 func (l *LineWriter) Write(b []byte) (int, error) {
 	for part := range bytes.Lines(b) {
-		text, whole := bytes.CutSuffix(part, []byte{'\n'})
-		l.open = append(l.open, text[:min(len(text), l.BytesMax-len(l.open))]...)
-		if whole {
-			l.Each(string(l.open))
-			l.open = l.open[:0]
+		text, isComplete := bytes.CutSuffix(part, []byte{'\n'})
+		l.partial = append(l.partial, text[:min(len(text), l.BytesMax-len(l.partial))]...)
+		if isComplete {
+			l.Each(string(l.partial))
+			l.partial = l.partial[:0]
 		}
 	}
 	return len(b), nil
 }
 
-// Close hands on a last line that has no newline.
+// Close passes on the last line if it did not end in a newline.
 func (l *LineWriter) Close() {
-	if len(l.open) > 0 {
-		l.Each(string(l.open))
+	if len(l.partial) > 0 {
+		l.Each(string(l.partial))
 	}
 }

@@ -5,27 +5,28 @@ import (
 	"unicode/utf8"
 )
 
-// Table is rows of cells under a head. A column whose head begins with > is set to the right.
+// Table formats rows of text in aligned columns under a header. A column whose header begins with ">" is
+// right-aligned.
 type Table struct {
-	rows [][]string
+	rows [][]string // rows[0] is the header
 }
 
-// NewTable returns a table with a head and no rows.
-func NewTable(head ...string) *Table { return &Table{rows: [][]string{head}} }
+// NewTable returns a table with the given header and no rows.
+func NewTable(header ...string) *Table { return &Table{rows: [][]string{header}} }
 
-// IsEmpty reports whether the table has only its head.
+// IsEmpty reports whether the table has no rows besides its header.
 func (t *Table) IsEmpty() bool { return len(t.rows) == 1 }
 
-// AddRow adds a row.
+// AddRow appends a row.
 func (t *Table) AddRow(cells ...string) { t.rows = append(t.rows, cells) }
 
-// Render sets the table with two spaces between columns, each line behind indent.
+// Render writes the table to b, with two spaces between columns and indent at the start of each line.
 func (t *Table) Render(b *strings.Builder, indent string) {
-	head := t.rows[0]
-	right := make([]bool, len(head))
-	width := make([]int, len(head))
-	for i, h := range head {
-		head[i], right[i] = strings.CutPrefix(h, ">")
+	header := t.rows[0]
+	alignRight := make([]bool, len(header))
+	width := make([]int, len(header))
+	for i, h := range header {
+		header[i], alignRight[i] = strings.CutPrefix(h, ">")
 	}
 	for _, row := range t.rows {
 		for i, cell := range row {
@@ -36,7 +37,7 @@ func (t *Table) Render(b *strings.Builder, indent string) {
 		line := indent
 		for i, cell := range row {
 			pad := strings.Repeat(" ", width[i]-utf8.RuneCountInString(cell))
-			if right[i] {
+			if alignRight[i] {
 				line += pad + cell + "  "
 			} else {
 				line += cell + pad + "  "

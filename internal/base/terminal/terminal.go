@@ -1,5 +1,5 @@
-// Package terminal writes for people: tables, progress lines that are redrawn in place, and a full-screen view. It keeps control
-// characters in foreign text away from the terminal, and knows nothing of pipelines.
+// Package terminal formats output for people: tables, progress lines that are redrawn in place, and a full-screen view.
+// It also keeps control characters in untrusted text away from the terminal. It knows nothing about pipelines.
 package terminal
 
 import (
@@ -14,24 +14,26 @@ import (
 	"weir/internal/base/platform"
 )
 
-// enterScreen switches a terminal to its other screen, without a cursor and without wrapping lines. leaveScreen switches back.
-const enterScreen, leaveScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
+// enterAltScreen switches to the terminal's alternate screen, hides the cursor and turns off line wrapping.
+// leaveAltScreen undoes all three.
+const enterAltScreen, leaveAltScreen = "\x1b[?1049h\x1b[?25l\x1b[?7l", "\x1b[?7h\x1b[?25h\x1b[?1049l"
 
-// SafeWriter is a terminal that only shows text. Control characters in a record, in a program's output or in a name must not reach the
-// terminal. Our own go to the file itself (Bare).
-type SafeWriter struct{ file io.Writer }
+// SafeWriter writes to a terminal, replacing control characters. Records, program output and names may contain escape
+// sequences, which the terminal must not interpret. weir sends its own escape sequences to the writer that Unwrap
+// returns.
+type SafeWriter struct{ out io.Writer }
 
-// Write writes text, printable.
+// Write writes text after passing it through Sanitize.
 func (s SafeWriter) Write(text []byte) (int, error) {
-	if _, err := io.WriteString(s.file, Sanitize(string(text))); err != nil {
+	if _, err := io.WriteString(s.out, Sanitize(string(text))); err != nil {
 		return 0, err
 	}
 	return len(text), nil
 }
 
-// WrapIfTerminal is w, or where that is a terminal a screen.
+// WrapIfTerminal returns a SafeWriter for w if w is a terminal, and otherwise w itself.
 func WrapIfTerminal(w io.Writer) io.Writer {
-	f, ok := fileOf(w)
+	f, ok := underlyingFile(w)
 	if !ok {
 		return w
 	}
@@ -41,8 +43,8 @@ func WrapIfTerminal(w io.Writer) io.Writer {
 	return SafeWriter{w}
 }
 
-// fileOf returns the file that w is, or that it is the queue of.
-func fileOf(w io.Writer) (*os.File, bool) {
+// underlyingFile returns the file that w writes to, if w is a file or a LogQueue in front of one.
+func underlyingFile(w io.Writer) (*os.File, bool) {
 	if q, ok := w.(*LogQueue); ok {
 		w = q.Out
 	}
@@ -50,23 +52,23 @@ func fileOf(w io.Writer) (*os.File, bool) {
 	return f, ok
 }
 
-// Unwrap is w, or of a screen its file.
+// Unwrap returns the writer inside w if w is a SafeWriter, and otherwise w itself.
 func Unwrap(w io.Writer) io.Writer {
 	if s, ok := w.(SafeWriter); ok {
-		return s.file
+		return s.out
 	}
 	return w
 }
 
-// IsInteractive reports whether w is a terminal that moves its cursor when told to.
+// IsInteractive reports whether w, a result of WrapIfTerminal, is a terminal that supports cursor movement.
 func IsInteractive(w io.Writer) bool {
 	_, ok := w.(SafeWriter)
 	return ok && os.Getenv("TERM") != "dumb"
 }
 
-// Size is the size of a terminal, 80 by 24 where it does not say.
+// Size returns the dimensions of the terminal that w writes to, or 80 by 24 if they are unknown.
 func Size(w io.Writer) (columns, rows int) {
-	if f, ok := fileOf(Unwrap(w)); ok {
+	if f, ok := underlyingFile(Unwrap(w)); ok {
 		if ws, err := unix.IoctlGetWinsize(int(f.Fd()), unix.TIOCGWINSZ); err == nil && ws.Col > 0 && ws.Row > 0 {
 			return int(ws.Col), int(ws.Row)
 		}
@@ -74,18 +76,20 @@ func Size(w io.Writer) (columns, rows int) {
 	return 80, 24
 }
 
-// EnterFullScreen switches to the terminal's other screen, and calls quit when q is typed. The function that it returns undoes all that.
+// EnterFullScreen switches to the terminal's alternate screen, and calls quit when the user types q or stdin ends. The
+// returned function restores the screen and the terminal settings.
 func EnterFullScreen(w io.Writer, quit func()) (leave func()) {
-	before, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTermios)
-	if err != nil { // there is no keyboard
+	saved, err := unix.IoctlGetTermios(unix.Stdin, platform.GetTermios)
+	if err != nil { // stdin is not a terminal.
 		return func() {}
 	}
-	keys := *before
-	keys.Lflag &^= unix.ICANON | unix.ECHO
-	keys.Cc[unix.VMIN], keys.Cc[unix.VSUSP], keys.Cc[unix.VQUIT] = 1, 0, 0 // the last two would leave the shell on this screen
-	_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, &keys)       // else q needs Enter
-	fmt.Fprint(w, enterScreen)
-	go func() { // ended by q, or with the process: nothing can interrupt the read
+	settings := *saved
+	settings.Lflag &^= unix.ICANON | unix.ECHO
+	// Disable Ctrl-Z and Ctrl-\, which would leave the shell on the alternate screen.
+	settings.Cc[unix.VMIN], settings.Cc[unix.VSUSP], settings.Cc[unix.VQUIT] = 1, 0, 0
+	_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, &settings) // If this fails, q has to be followed by Enter.
+	fmt.Fprint(w, enterAltScreen)
+	go func() { // Ends at q, or with the process: the read cannot be interrupted.
 		for key := make([]byte, 1); key[0] != 'q'; {
 			if _, err := os.Stdin.Read(key); err != nil {
 				break
@@ -94,13 +98,13 @@ func EnterFullScreen(w io.Writer, quit func()) (leave func()) {
 		quit()
 	}()
 	return func() {
-		fmt.Fprint(w, leaveScreen)
-		_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, before) // the terminal has gone
+		fmt.Fprint(w, leaveAltScreen)
+		_ = unix.IoctlSetTermios(unix.Stdin, platform.SetTermios, saved) // Fails only if the terminal has been closed.
 	}
 }
 
-// Sanitize is text with all but tabs and ends of lines that cannot be printed replaced: what a program or an
-// endpoint said must not tell a terminal what to do.
+// Sanitize replaces every unprintable character of text, except tabs and newlines, with a question mark. Output from a
+// program or an endpoint must not be able to control the terminal.
 func Sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsGraphic(r) || r == '\t' || r == '\n' {
@@ -110,7 +114,7 @@ func Sanitize(text string) string {
 	}, text)
 }
 
-// Truncate is the first n characters of text.
+// Truncate returns at most the first n characters of text.
 func Truncate(text string, n int) string {
 	if r := []rune(text); len(r) > n {
 		return string(r[:n])
@@ -118,24 +122,25 @@ func Truncate(text string, n int) string {
 	return text
 }
 
-// WordWrap breaks the lines of a text between words, so that they fit so many columns.
+// WordWrap breaks the lines of text between words, so that they fit the given number of columns. Continuation lines
+// are indented by two spaces.
 func WordWrap(text string, columns int) string {
 	b := new(strings.Builder)
 	for line := range strings.Lines(text) {
-		at := 0
+		column := 0
 		for word := range strings.SplitAfterSeq(line, " ") {
-			if at > 0 && at+len(word) > columns {
+			if column > 0 && column+len(word) > columns {
 				b.WriteString("\n  ")
-				at = 2
+				column = 2
 			}
 			b.WriteString(word)
-			at += len(word)
+			column += len(word)
 		}
 	}
 	return b.String()
 }
 
-// FirstLines returns at most n lines of a text.
+// FirstLines returns at most the first n lines of text. An n below 1 counts as 1.
 func FirstLines(text string, n int) string {
 	lines := strings.SplitAfter(text, "\n")
 	return strings.Join(lines[:min(len(lines), max(n, 1))], "")

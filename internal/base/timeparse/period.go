@@ -2,24 +2,25 @@ package timeparse
 
 import "time"
 
-// PeriodEnd returns when the period ends that t is in. Periods begin where the clocks of the zone show a multiple of every, counted from
-// a Monday's midnight. When those clocks are set forward or back, a period of more than an hour is that much shorter or longer.
-func PeriodEnd(t time.Time, every time.Duration, zone *time.Location) time.Time {
+// PeriodEnd returns the end of the period that contains t. Periods begin when the zone's wall clock shows a multiple of
+// period, counted from midnight on a Monday. When the clocks are set forward or back, a period of more than an hour
+// becomes that much shorter or longer.
+func PeriodEnd(t time.Time, period time.Duration, zone *time.Location) time.Time {
 	t = t.In(zone)
-	shown := t.Add(offset(t)).Truncate(every).Add(every) // by the clocks, at the end
+	wallEnd := t.Add(utcOffset(t)).Truncate(period).Add(period) // the wall-clock time at which the period ends
 	for {
-		end := shown.Add(-offset(t))
+		end := wallEnd.Add(-utcOffset(t))
 		_, change := t.ZoneBounds()
-		if every <= time.Hour || !change.After(t) || end.Before(change) {
+		if period <= time.Hour || !change.After(t) || end.Before(change) {
 			return end
 		}
-		if t = change; !t.Add(offset(t)).Before(shown) { // the clocks skip the end
+		if t = change; !t.Add(utcOffset(t)).Before(wallEnd) { // The clocks jump past the end, so the period ends at the jump.
 			return t
 		}
 	}
 }
 
-func offset(t time.Time) time.Duration {
+func utcOffset(t time.Time) time.Duration {
 	_, seconds := t.Zone()
 	return time.Duration(seconds) * time.Second
 }

@@ -16,7 +16,7 @@ func TestPeriodEnd(t *testing.T) {
 		{"Europe/Berlin", day, "2026-03-29T00:00:00+01:00", "2026-03-30T00:00:00+02:00"}, // 23 hours
 		{"Europe/Berlin", day, "2026-10-25T00:00:00+02:00", "2026-10-26T00:00:00+01:00"}, // 25 hours
 		{"Europe/Berlin", 7 * day, "2026-10-21T12:00:00+02:00", "2026-10-26T00:00:00+01:00"},
-		{"Europe/Berlin", time.Hour, "2026-10-25T02:30:00+02:00", "2026-10-25T02:00:00+01:00"}, // the hour that comes twice is two
+		{"Europe/Berlin", time.Hour, "2026-10-25T02:30:00+02:00", "2026-10-25T02:00:00+01:00"}, // The repeated hour is two periods.
 		{"Europe/Berlin", 2 * time.Hour, "2026-03-29T01:00:00+01:00", "2026-03-29T03:00:00+02:00"},
 		{"Asia/Kathmandu", time.Hour, "2026-01-01T10:10:00+05:45", "2026-01-01T11:00:00+05:45"},
 		{"America/Santiago", day, "2024-09-07T12:00:00-04:00", "2024-09-08T01:00:00-03:00"}, // no midnight

@@ -1,15 +1,16 @@
-// Package varint reads and writes sequences of uvarints, and of texts that follow their lengths.
+// Package varint encodes and decodes sequences of uvarints and length-prefixed byte strings.
 package varint
 
 import "encoding/binary"
 
-// Reader reads from the start of Rest. Past the end it returns zeros, so a caller may check Short once, after its last read.
+// Reader decodes values from the start of Rest. After a failure it returns zero values, so a caller only needs to check
+// Short once, after its last read.
 type Reader struct {
-	Rest  []byte // These bytes are not read yet. There are none once Short is set.
-	Short bool   // The input has ended early, or has a number of more than 64 bits.
+	Rest  []byte // the unread input; empty once Short is set
+	Short bool   // The input was truncated, or has a number of more than 64 bits.
 }
 
-// Uvarint reads a uvarint.
+// Uvarint reads an unsigned varint.
 func (r *Reader) Uvarint() uint64 {
 	v, n := binary.Uvarint(r.Rest)
 	if n <= 0 {
@@ -20,7 +21,7 @@ func (r *Reader) Uvarint() uint64 {
 	return v
 }
 
-// Bytes reads what AppendBytes wrote. The result is a part of the input.
+// Bytes reads a byte string that AppendBytes wrote. The result is a subslice of the input.
 func (r *Reader) Bytes() []byte {
 	n := r.Uvarint()
 	if n > uint64(len(r.Rest)) {
@@ -32,7 +33,7 @@ func (r *Reader) Bytes() []byte {
 	return text
 }
 
-// AppendBytes appends the length of a text, and the text.
+// AppendBytes appends the length of text as a uvarint, followed by text itself.
 func AppendBytes[T ~string | ~[]byte](b []byte, text T) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(text))), text...)
 }

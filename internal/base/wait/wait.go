@@ -1,4 +1,4 @@
-// Package wait has the ways in which goroutines wait for each other, and between the tries of an operation.
+// Package wait provides helpers for goroutines that wait for each other, and exponential backoff for retries.
 package wait
 
 import (
@@ -6,15 +6,16 @@ import (
 	"time"
 )
 
-// Notify sets a flag, which is a channel of length 1, for a goroutine that waits for it now or later.
-func Notify(flag chan<- struct{}) {
+// Notify signals c, a channel with capacity 1, without blocking. The signal stays pending until a goroutine receives
+// it, and further signals are coalesced with it.
+func Notify(c chan<- struct{}) {
 	select {
-	case flag <- struct{}{}:
+	case c <- struct{}{}:
 	default:
 	}
 }
 
-// Poll reports whether c is closed, or is a flag that was set. It clears such a flag, and never blocks.
+// Poll reports, without blocking, whether c is closed or has a pending signal. It consumes the signal.
 func Poll(c <-chan struct{}) bool {
 	select {
 	case <-c:
@@ -24,7 +25,7 @@ func Poll(c <-chan struct{}) bool {
 	}
 }
 
-// For waits until it receives from c, or c is closed. If ctx ends first, it returns the cause.
+// For blocks until it receives from c, or c is closed. If ctx is done first, it returns the context's cause.
 func For[T any](ctx context.Context, c <-chan T) error {
 	select {
 	case <-c:
@@ -34,7 +35,8 @@ func For[T any](ctx context.Context, c <-chan T) error {
 	}
 }
 
-// Acquire takes a place in a semaphore, which the caller frees by receiving from it. If ctx ends first, it returns the cause.
+// Acquire acquires a slot of a semaphore by sending to it. The caller releases the slot by receiving. If ctx is done
+// first, Acquire returns the context's cause.
 func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	select {
 	case semaphore <- struct{}{}:
@@ -44,7 +46,7 @@ func Acquire(ctx context.Context, semaphore chan<- struct{}) error {
 	}
 }
 
-// Sleep waits for d. If ctx ends first, it returns the cause.
+// Sleep waits for d. If ctx is done first, it returns the context's cause.
 func Sleep(ctx context.Context, d time.Duration) error {
 	if d <= 0 {
 		return context.Cause(ctx)
@@ -52,8 +54,11 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	return For(ctx, time.After(d))
 }
 
-// Until calls done at once, and again after each change, until it reports true. If ctx ends first, Until returns the cause. changed
-// returns a channel that the next change closes; Until calls it before done, so it misses no change.
+// Until blocks until done returns true. It calls done immediately, and again after each change. If ctx is done first,
+// Until returns the context's cause.
+//
+// changed must return a channel that is closed at the next change. Until calls changed before done, so it cannot miss
+// a change.
 func Until(ctx context.Context, changed func() <-chan struct{}, done func() bool) error {
 	for next := changed(); !done(); next = changed() {
 		if err := For(ctx, next); err != nil {
@@ -63,20 +68,21 @@ func Until(ctx context.Context, changed func() <-chan struct{}, done func() bool
 	return nil
 }
 
-// Backoff gives the pauses between tries: Min, and then twice the one before, up to Max. It has no jitter and reads no clock.
+// Backoff computes the delays between retries. The first is Min, and each later one is twice the previous, up to Max.
+// It adds no jitter and reads no clock.
 type Backoff struct {
 	Min, Max time.Duration
 	last     time.Duration
 }
 
-// Next returns the next pause.
+// Next returns the next delay, and advances the backoff.
 func (b *Backoff) Next() time.Duration {
 	b.last = b.Peek()
 	return b.last
 }
 
-// Peek returns what Next will.
+// Peek returns the next delay without advancing the backoff.
 func (b *Backoff) Peek() time.Duration { return min(max(2*b.last, b.Min), b.Max) }
 
-// Reset begins with Min again.
+// Reset makes the next delay Min again.
 func (b *Backoff) Reset() { b.last = 0 }

@@ -1,0 +1,80 @@
+// Package gctune adjusts the GOGC percentage of Go's garbage collector at run time, in two phases:
+//
+//  1. At startup, it skips the first few collections, which would slow down a short run.
+//  2. Later, it keeps a large heap from doubling between collections. weir's heap is mostly records, caches and
+//     filters. These contain no pointers, so collecting more often costs little.
+package gctune
+
+import (
+	"os"
+	"runtime"
+	"runtime/debug"
+	"runtime/metrics"
+	"sync"
+)
+
+const (
+	// defaultGCPercent is Go's default for GOGC.
+	defaultGCPercent = 100
+	// minHeadroomBytes is how much a heap that is larger than this may always grow between two collections. It matches
+	// the heap of a busy node without state.
+	minHeadroomBytes = 24 << 20
+	// minGCPercent bounds how often a very large heap is collected.
+	minGCPercent = 20
+	// startupGCPercent makes the next collection start at minHeadroomBytes, because Go scales its minimum heap size of
+	// 4 MiB by the percentage.
+	startupGCPercent = defaultGCPercent * minHeadroomBytes / (4 << 20)
+)
+
+var adaptOnce sync.Once
+
+// DelayFirstCycle lets the heap grow to minHeadroomBytes before the next collection, unless GOGC or the program has
+// chosen a percentage. The three collections that this skips would take a tenth of a short run. After the next
+// collection, it calls LimitHeapGrowth.
+func DelayFirstCycle() {
+	if os.Getenv("GOGC") != "" {
+		return
+	}
+	compareAndSetGCPercent(defaultGCPercent, startupGCPercent)
+	runtime.AddCleanup(new(*byte), func(struct{}) { LimitHeapGrowth() }, struct{}{})
+}
+
+// compareAndSetGCPercent sets the GC percentage to next if it is currently old.
+func compareAndSetGCPercent(old, next uint64) {
+	setting := []metrics.Sample{{Name: "/gc/gogc:percent"}}
+	metrics.Read(setting)
+	if setting[0].Value.Uint64() == old {
+		debug.SetGCPercent(int(next))
+	}
+}
+
+// LimitHeapGrowth recomputes the GC percentage after every collection, for the rest of the process's life. It does
+// nothing if GOGC or the program has chosen another percentage.
+func LimitHeapGrowth() {
+	adaptOnce.Do(func() {
+		compareAndSetGCPercent(startupGCPercent, defaultGCPercent)
+		adjustAfterCycle(defaultGCPercent)
+	})
+}
+
+// adjustAfterCycle recomputes the GC percentage, and schedules itself to run again after the next collection. It stops
+// for good if the percentage is not the expected one, because something else has then changed it.
+func adjustAfterCycle(expected uint64) {
+	samples := []metrics.Sample{{Name: "/gc/gogc:percent"}, {Name: "/gc/heap/live:bytes"}, {Name: "/gc/scan/total:bytes"}}
+	metrics.Read(samples)
+	if samples[0].Value.Uint64() != expected {
+		return
+	}
+	next := targetGCPercent(samples[1].Value.Uint64(), samples[2].Value.Uint64())
+	if next != expected {
+		debug.SetGCPercent(int(next))
+	}
+	// The object is unreachable from the start, so its cleanup runs after the next collection.
+	runtime.AddCleanup(new(*byte), adjustAfterCycle, next)
+}
+
+// targetGCPercent returns the percentage that lets the heap grow by as many bytes as a collection has to scan, and by
+// at least minHeadroomBytes. The result is clamped between minGCPercent and defaultGCPercent.
+func targetGCPercent(liveBytes, scannableBytes uint64) uint64 {
+	return min(max(100*max(scannableBytes, minHeadroomBytes)/max(liveBytes, 1), minGCPercent), defaultGCPercent)
+}

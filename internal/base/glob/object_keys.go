@@ -1,0 +1,54 @@
+package glob
+
+import (
+	"strings"
+
+	"github.com/bmatcuk/doublestar/v4"
+)
+
+// KeyMatcher applies a glob to an object store, which has a flat list of keys instead of directories. word is one
+// result of ExpandBraces, and must have passed Validate.
+//
+// match reports whether Find would match a key if the key were a path. isRecursive reports whether a matching key can
+// have a slash after the word's LiteralPrefix, in which case listing one level of the store is not enough.
+func KeyMatcher(word string) (match func(key string) bool, isRecursive bool) {
+	var segs []segmentPattern
+	for text := range strings.SplitSeq(word, "/") {
+		name, _ := LiteralPrefix(text)
+		pattern, _ := compileSegment(text)
+		if n := len(segs); text != "**" || n == 0 || segs[n-1].pattern != "**" {
+			segs = append(segs, segmentPattern{pattern, isHidden(name)})
+		}
+	}
+	if segs[len(segs)-1].pattern == "**" {
+		segs = append(segs, segmentPattern{pattern: "*"})
+	}
+	prefix, _ := LiteralPrefix(word)
+	return func(key string) bool { return matchSegments(segs, strings.Split(key, "/")) }, len(segs) > strings.Count(prefix, "/")+1
+}
+
+// segmentPattern is the compiled pattern for one slash-separated name of a key.
+type segmentPattern struct {
+	pattern       string
+	matchesHidden bool // The pattern begins with a dot, so it may match names that do.
+}
+
+// matchSegments reports whether the segment patterns match all the names of a key, in order. It uses dynamic
+// programming, because ** can match any number of names.
+func matchSegments(segs []segmentPattern, names []string) bool {
+	matched := make([]bool, len(names)+1) // matched[i]: the segments processed so far match names[:i]
+	matched[0] = true
+	for _, seg := range segs {
+		if seg.pattern == "**" {
+			for i, name := range names {
+				matched[i+1] = matched[i+1] || matched[i] && !isHidden(name)
+			}
+			continue
+		}
+		for i := len(names) - 1; i >= 0; i-- {
+			matched[i+1] = matched[i] && (seg.matchesHidden || !isHidden(names[i])) && doublestar.MatchUnvalidated(seg.pattern, names[i])
+		}
+		matched[0] = false
+	}
+	return matched[len(names)]
+}

@@ -1,0 +1,139 @@
+//go:build linux && !portable
+
+package platform
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/prometheus/procfs"
+	"golang.org/x/sys/unix"
+)
+
+// listMarkedScript prints the PIDs of the processes that belong to this process's ProcessTrees. These are recognized by
+// an inherited marker that contains $token, which is ownerToken. The script ignores a process that merely has the
+// marker's text in the value of another variable. A grep that lacks -z, such as that of BusyBox, ends lines at zero
+// bytes anyway.
+const listMarkedScript = `{
+	echo | grep -qz '' && z=-z
+	grep -ls "^Max file locks  *$token[0-9]\{9\} " /proc/[0-9]*/limits
+	grep -ls $z "^WEIR_FAMILY_$token=" /proc/[0-9]*/environ
+} | while IFS=/ read -r root proc pid file; do echo "$pid"; done`
+
+// setRlimitMarker gives the program a second marker, which identifies descendants that clear or overwrite their
+// environment. The marker is stored as the soft limit on file locks, which children inherit but the kernel does not
+// enforce (see getrlimit(2)). Processes that the program started before this call have only the environment marker.
+func (t *ProcessTree) setRlimitMarker() {
+	// If this fails, the environment marker remains.
+	_ = unix.Prlimit(t.pid, unix.RLIMIT_LOCKS, &unix.Rlimit{Cur: ownerToken*1e9 + t.id, Max: unix.RLIM_INFINITY}, nil)
+}
+
+// canListProcesses reports whether /proc is mounted and belongs to this process's PID namespace (see
+// pid_namespaces(7)).
+var canListProcesses = sync.OnceValue(func() bool {
+	self, _ := os.Readlink("/proc/self")
+	return self == strconv.Itoa(os.Getpid())
+})
+
+// PIDs cannot have wrapped around during the life of a tree that is younger than maxRangeScanAge, because there are at
+// least 32,768 of them. For such a tree it is enough to inspect the PIDs that were allocated since it started. If
+// there are maxRangeScanPIDs or more of those, listing all processes is cheaper.
+const (
+	maxRangeScanAge  = 250 * time.Millisecond
+	maxRangeScanPIDs = 1024
+)
+
+// candidates lists the processes that may belong to the tree. After each scan it also inspects the processes that
+// started during the scan, because a daemon's parent may have forked and exited before the scan reached it.
+func (t *ProcessTree) candidates() (all []candidateProcess) {
+	if !canListProcesses() {
+		return nil
+	}
+	next := t.pid
+	if time.Since(t.startedAt) > maxRangeScanAge {
+		next = 0
+	}
+	for round := range maxScanRounds {
+		last := lastPID()
+		var pids []int
+		switch {
+		case next > 0 && next <= last+1 && last-next < maxRangeScanPIDs:
+			for pid := next; pid <= last; pid++ {
+				pids = append(pids, pid)
+			}
+		case round < 2:
+			procs, _ := procfs.AllProcs() // Without /proc, the list is empty.
+			for _, p := range procs {
+				pids = append(pids, p.PID)
+			}
+		}
+		if len(pids) == 0 {
+			break
+		}
+		for _, pid := range pids {
+			if p, ok := t.inspectProcess(pid); ok {
+				all = append(all, p)
+			}
+		}
+		if next = last + 1; last == 0 {
+			next = 0
+		}
+	}
+	return all
+}
+
+// lastPID returns the PID that the kernel allocated most recently, or 0 if it is unknown.
+func lastPID() int {
+	text, _ := os.ReadFile("/proc/sys/kernel/ns_last_pid")
+	pid, _ := strconv.Atoi(string(bytes.TrimSpace(text)))
+	return pid
+}
+
+// inspectProcess reads the parent, group and marker of a process. ok is false if the process does not exist, is only a
+// thread, or cannot belong to the tree.
+func (t *ProcessTree) inspectProcess(pid int) (p candidateProcess, ok bool) {
+	var limit unix.Rlimit
+	if unix.Prlimit(pid, unix.RLIMIT_LOCKS, nil, &limit) == unix.ESRCH {
+		return p, false
+	}
+	if p.hasMarker = limit.Cur/1e9 == ownerToken; p.hasMarker && t.id != 0 && limit.Cur%1e9 != t.id {
+		return p, false
+	}
+	// Indexes of the fields after the command name, where 0 is the third field in proc_pid_stat(5).
+	const state, parent, group, threads, started, exitSignal = 0, 1, 2, 17, 19, 35
+	stat, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
+	intField := func(i int) int64 { n, _ := strconv.ParseInt(string(fields[i]), 10, 64); return n }
+	if len(fields) <= exitSignal || intField(exitSignal) < 0 || fields[state][0] == 'Z' && intField(threads) <= 1 {
+		return p, false
+	}
+	p.pid, p.parent, p.group = pid, int(intField(parent)), int(intField(group))
+	if p.hasMarker {
+		return p, true
+	}
+	if t.id != 0 && time.Duration(intField(started))*clockTick < uptime()-time.Since(t.startedAt)-time.Second {
+		return p, false // The process is older than the tree.
+	}
+	environ, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
+	for entry := range bytes.SplitSeq(environ, []byte{0}) {
+		if value, found := bytes.CutPrefix(entry, []byte(markerEnvVar+"=")); found {
+			p.hasMarker = t.matchesMarker(string(value))
+		}
+	}
+	return p, true
+}
+
+// clockTick is the unit of times in /proc (USER_HZ).
+const clockTick = 10 * time.Millisecond
+
+// uptime reads the clock that /proc uses for process start times, except that it leaves out time spent suspended. The
+// difference can only make a process seem younger than it is, never older.
+func uptime() time.Duration {
+	var now unix.Timespec
+	_ = unix.ClockGettime(unix.CLOCK_MONOTONIC, &now) // Fails only for an invalid argument.
+	return time.Duration(now.Nano())
+}

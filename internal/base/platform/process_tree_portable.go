@@ -1,0 +1,43 @@
+//go:build !linux || portable
+
+package platform
+
+import (
+	"fmt"
+	"os/exec"
+	"strings"
+	"syscall"
+)
+
+// listMarkedScript prints the PIDs of the processes whose environment has a ProcessTree marker for $token, which is
+// ownerToken. The brackets keep grep from matching its own command line.
+const listMarkedScript = `ps axeww -o pid= -o command= | grep " WEIR_FAMILY_$token[=]" | while read -r pid rest; do echo "$pid"; done`
+
+// setRlimitMarker does nothing, because only Linux lets a process set the resource limits of another.
+func (*ProcessTree) setRlimitMarker() {}
+
+func canListProcesses() bool { return true }
+
+// candidates lists all live processes on this machine, and flags those that carry the tree's marker. It returns nil if
+// ps fails. The option e makes ps print the environment after the command.
+func (t *ProcessTree) candidates() (all []candidateProcess) {
+	ps := &exec.Cmd{Path: "/bin/ps", Args: []string{"ps", "axeww"}, Env: []string{"LC_ALL=C"}}
+	ps.SysProcAttr = &syscall.SysProcAttr{Setpgid: true} // In its own process group, ps is not killed by Ctrl-C.
+	for _, column := range []string{"pid", "ppid", "pgid", "state", "command"} {
+		ps.Args = append(ps.Args, "-o", column+"=")
+	}
+	out, _ := ps.Output()
+	for line := range strings.Lines(string(out)) {
+		var p candidateProcess
+		var state, value string
+		if _, err := fmt.Sscan(line, &p.pid, &p.parent, &p.group, &state); err != nil || state[0] == 'Z' {
+			continue
+		}
+		if _, rest, found := strings.Cut(line, " "+markerEnvVar+"="); found {
+			_, _ = fmt.Sscan(rest, &value) // On failure value stays empty, which is not a tree ID.
+			p.hasMarker = t.matchesMarker(value)
+		}
+		all = append(all, p)
+	}
+	return all
+}

@@ -1,0 +1,161 @@
+// Package shellcmd analyzes shell command lines to decide whether they may run in parallel on blocks of input lines. It
+// runs nothing and opens no files.
+//
+// A command is PerLine if it meets two conditions. First, its outputs for the blocks of an input, concatenated in
+// order, equal its output for the entire input. Second, complete input lines produce complete output lines.
+//
+// The table in tools.go describes when each well-known tool is PerLine. It is an allowlist: any other use of a known
+// tool is classified as WholeInput and runs once, which is always correct. For example:
+//
+//	grep x | cut -f 2 | sort | ./mine
+//
+//	PerLine:    grep x | cut -f 2
+//	WholeInput: sort
+//	Unknown:    ./mine
+package shellcmd
+
+import (
+	"fmt"
+	"strings"
+
+	"mvdan.cc/sh/v3/syntax"
+)
+
+// Scope describes how much of its input a command must see in one run.
+type Scope int
+
+const (
+	Unknown    Scope = iota // The program is not in the table of known tools.
+	PerLine                 // The command treats each line independently.
+	WholeInput              // The command must see the entire stream once, in order.
+)
+
+// Stage is a sequence of adjacent commands of a shell pipeline that have the same scope.
+//
+// A PerLine stage prints nothing for empty input, unless Concat is set, and its output ends in a newline if its input
+// does. The output of any other stage may lack a final newline, and must reach the next stage that way.
+type Stage struct {
+	Text  string // the command line, to be run with sh -c
+	Name  string // the base name of the first program; may be empty
+	Scope Scope
+	Why   string // the reason for the scope, such as "sort needs all lines"
+
+	// Concat marks a PerLine stage whose output is not lines, such as gzip. The outputs for the blocks must be
+	// concatenated in order, without splitting them or adding to them. The stage must run once even for empty input.
+	Concat bool
+	// OK lists the exit codes besides 0 that do not mean failure for a block, such as 1 for grep. A single run over all
+	// lines would exit with such a code only if every block does, or if there is no input.
+	OK []int
+	// Piped means that a | follows in the same command line, so the shell would ignore the stage's exit code.
+	Piped bool
+	// JSON marks a PerLine stage that reads JSON values, such as jq. Running it on blocks is only correct if no value
+	// spans lines. A block that ends inside a value fails. A single run over that block and all later ones then gives
+	// the same result as the shell.
+	JSON bool
+
+	failsOnBadInput     bool // Bad input aborts the stage, so a following | must not hide its exit code.
+	printsMultilineJSON bool // The stage prints JSON values that span several lines.
+
+	squeezesNewlines bool // The stage would be PerLine, except that it may print an empty line at the start of a block.
+	dropsEmptyLines  bool // The stage drops empty lines, and does nothing else.
+}
+
+// SplitStages parses and classifies a command line. A plain pipeline a | b | c gives one Stage for each sequence of
+// commands with the same scope. Anything else, such as a list, a loop or a subshell, is a single Stage. SplitStages
+// returns an error if sh could not parse the text.
+func SplitStages(command string) ([]Stage, error) {
+	file, isPOSIX, err := parseShell(command)
+	if err != nil {
+		return nil, fmt.Errorf("the shell cannot read it: %w", err)
+	}
+	if !isPOSIX || len(file.Stmts) != 1 || hasHereDocument(file) || len(pipelineParts(file.Stmts[0])) == 1 {
+		s := classifyList(file.Stmts)
+		if !isPOSIX && s.Scope == PerLine {
+			s = wholeInputStage(s.Name, "the text is not that of a POSIX shell")
+		}
+		s.Text = command
+		return []Stage{s}, nil
+	}
+	parts := pipelineParts(file.Stmts[0])
+	var stages []Stage
+	var stageStart uint
+	for i, s := range classifyPipeline(parts) {
+		if last := len(stages) - 1; last >= 0 && canMerge(stages[last], s) {
+			stages[last] = mergeStages(stages[last], s)
+		} else {
+			stages, stageStart = append(stages, s), parts[i].Pos().Offset()
+		}
+		last := &stages[len(stages)-1]
+		last.Text, last.Piped = command[stageStart:], i < len(parts)-1
+		if last.Piped {
+			last.Text = command[stageStart:parts[i].End().Offset()]
+		}
+	}
+	return stages, nil
+}
+
+// ApplyPipelineRules changes to WholeInput, in place, the stages that are PerLine on their own but not next to the
+// other stages of this pipeline. SplitStages already does so within one command line. Call ApplyPipelineRules for a
+// pipeline that is assembled from several command lines.
+func ApplyPipelineRules(stages []Stage) {
+	multilineUpstream := false
+	for i := range stages {
+		s := &stages[i]
+		switch {
+		case s.Concat && i < len(stages)-1:
+			s.Scope, s.Concat, s.Why = WholeInput, false, "another command reads the bytes that are compressed"
+		case s.JSON && multilineUpstream:
+			s.Scope, s.JSON, s.Why = WholeInput, false, "jq reads values that span lines, since an earlier jq has no -c"
+		}
+		multilineUpstream = multilineUpstream || s.printsMultilineJSON
+	}
+}
+
+// canMerge reports whether a and the following stage b can run as one stage, in one shell.
+func canMerge(a, b Stage) bool {
+	return a.Scope == b.Scope && (a.Scope != PerLine || !a.failsOnBadInput && !b.JSON)
+}
+
+// mergeStages returns the Stage for a | b.
+func mergeStages(a, b Stage) Stage {
+	b.Name, b.printsMultilineJSON = a.Name, a.printsMultilineJSON || b.printsMultilineJSON
+	b.squeezesNewlines, b.dropsEmptyLines = false, false
+	if !strings.Contains(a.Why, b.Why) {
+		a.Why += "; " + b.Why
+	}
+	b.Why = a.Why
+	return b
+}
+
+func wholeInputStage(name, reason string) Stage {
+	return Stage{Name: name, Scope: WholeInput, Why: reason}
+}
+
+// parseShell parses text as a POSIX shell would. If that fails, it tries bash syntax, because sh is bash on some
+// systems.
+func parseShell(text string) (file *syntax.File, isPOSIX bool, err error) {
+	if file, err = syntax.NewParser(syntax.Variant(syntax.LangPOSIX)).Parse(strings.NewReader(text), ""); err == nil {
+		return file, true, nil
+	}
+	file, err = syntax.NewParser(syntax.Variant(syntax.LangBash)).Parse(strings.NewReader(text), "")
+	return file, false, err
+}
+
+// pipelineParts returns the commands of a plain pipeline. For any other statement, it returns just that statement.
+func pipelineParts(s *syntax.Stmt) []*syntax.Stmt {
+	if b, ok := s.Cmd.(*syntax.BinaryCmd); ok && b.Op == syntax.Pipe && !s.Negated && !s.Background && len(s.Redirs) == 0 {
+		return append(pipelineParts(b.X), pipelineParts(b.Y)...)
+	}
+	return []*syntax.Stmt{s}
+}
+
+// hasHereDocument reports whether a command line has a here-document. Its body follows the pipeline, so the text cannot
+// be split into stages.
+func hasHereDocument(file *syntax.File) bool {
+	for node := range syntax.Preorder(file) {
+		if r, ok := node.(*syntax.Redirect); ok && (r.Op == syntax.Hdoc || r.Op == syntax.DashHdoc) {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,43 @@
+package shellcmd
+
+import (
+	"regexp"
+	"slices"
+	"strings"
+)
+
+// jqCrossLineNames matches everything that lets a jq filter read or abort more than the current value. The language has
+// no other state. A field, a variable or an entire string with such a name does not match.
+var jqCrossLineNames = regexp.MustCompile(`(?:^|[^.$\w"])(inputs?|input_line_number|halt|halt_error|import|include)\b`)
+
+// jqObjectKey matches a key in an object literal.
+var jqObjectKey = regexp.MustCompile(`[{,]\s*\w+\s*:`)
+
+// classifyJQ decides whether a jq command treats each input value independently (scope PerLine), so that weir may run
+// it on blocks of lines in parallel.
+func classifyJQ(c *Command) {
+	edited := *c
+	edited.args = slices.Clone(c.args)
+	// These flags take a name and a value. Drop the name, because flagSpec handles only one value per flag.
+	for i := 0; i+2 < len(edited.args); i++ {
+		if inList("--arg --argjson", edited.args[i]) {
+			edited.args = slices.Delete(edited.args, i+1, i+2)
+		}
+	}
+	parsed, ok := flagSpec{
+		boolFlags: "-c -r -R -a -S -M -C --compact-output --raw-output --raw-input --ascii-output --sort-keys --monochrome-output " +
+			"--color-output --tab --unbuffered",
+		valueFlags:     "--arg --argjson --indent",
+		crossLineFlags: "-s -n -j -e --slurp --null-input --join-output --exit-status --raw-output0",
+	}.parseArgs(&edited)
+	edited.args = c.args
+	*c = edited
+	c.printsMultilineJSON = !parsed.has("-c --compact-output") || parsed.has("-r --raw-output --tab --indent")
+	if !ok || !c.markPerLineIfStdin(parsed.operands[min(1, len(parsed.operands)):]) {
+		return
+	}
+	c.JSON, c.failsOnBadInput = !parsed.has("-R --raw-input"), true
+	if m := jqCrossLineNames.FindStringSubmatch(jqObjectKey.ReplaceAllString(strings.Join(parsed.operands, " "), " ")); m != nil {
+		c.markCrossLine("has " + m[1] + ", which works across lines")
+	}
+}

@@ -1,0 +1,65 @@
+package shellcmd
+
+import (
+	"regexp"
+	"strings"
+)
+
+var (
+	perlSafeFlags = regexp.MustCompile(`^-[wlanp]*[eE]?$`)
+	// perlSafeStatement matches the start of the allowed statements: s///, "print if //" and "print unless //".
+	perlSafeStatement = regexp.MustCompile(`^(?:s([/|,#!])|print\s+(?:if|unless)\s+!?(/))`)
+	// perlEmbeddedCode matches variables and code in a pattern or a replacement, but not $1, $& or a $ used as an
+	// anchor.
+	perlEmbeddedCode = regexp.MustCompile(`\$[^1-9&)|]|@[\w{$:]|\(\?\??\{|\\G`)
+	// perlMayMatchNewline matches the parts of a pattern that could match a newline.
+	perlMayMatchNewline = regexp.MustCompile(`\\[^dwbSt[:punct:]]|\\t-|\[\^|\[:|\(\?[^:]|[\x00-\x1f]`)
+)
+
+// classifyPerl decides whether a perl command treats each line independently (scope PerLine), so that weir may run it
+// on blocks of lines in parallel. That is the case for -n or -p with an inline script of substitutions and matches
+// only.
+func classifyPerl(c *Command) {
+	if classifyInterpreter(c); c.Scope == Unknown || len(c.args) == 0 {
+		return
+	}
+	last := len(c.args) - 1
+	options := strings.Join(c.args[:last], "")
+	for i, arg := range c.args[:last] {
+		if !perlSafeFlags.MatchString(arg) || strings.ContainsAny(arg, "eE") != (i == last-1) {
+			return
+		}
+	}
+	if strings.ContainsAny(options, "np") && isPerLinePerlScript(c.args[last], strings.Contains(options, "l")) {
+		c.Across, c.Doubt = false, false
+		c.markPerLine()
+	}
+}
+
+// isPerLinePerlScript reports whether an inline script consists only of allowed statements. stripsNewline means that
+// perl runs with -l. Without it the newline is part of the line, so no substitution may be able to touch it.
+func isPerLinePerlScript(script string, stripsNewline bool) bool {
+	for script = strings.TrimSpace(script); script != ""; script = strings.TrimLeft(script, "; \t\n") {
+		m := perlSafeStatement.FindStringSubmatch(script)
+		if m == nil {
+			return false
+		}
+		var pattern, replacement string
+		delim := (m[1] + m[2])[0]
+		if pattern, script = splitAtDelimiter(script[len(m[0]):], delim, false); m[1] != "" {
+			replacement, script = splitAtDelimiter(script, delim, false)
+		}
+		script = strings.TrimLeft(script, "gi ")
+		if pattern == "" || perlEmbeddedCode.MatchString(pattern) || perlEmbeddedCode.MatchString(replacement) || script != "" && script[0] != ';' {
+			return false
+		}
+		if m[1] == "" || stripsNewline {
+			continue
+		}
+		// A pattern that matches the empty string also matches after the newline.
+		if re, err := regexp.Compile(pattern); err != nil || perlMayMatchNewline.MatchString(pattern) || pattern != "^" && re.MatchString("") {
+			return false
+		}
+	}
+	return true
+}
