@@ -12,44 +12,47 @@ import (
 	"weir/topology"
 )
 
-// BuildAdoptingRole is Role for a role that behaves as the cluster's pipeline says, whatever p says: see plan.Plan.Adopt. The node may
-// assemble such a role again, so changes that the caller makes to the Role do not last. It does so for each run of a schedule.
+// BuildAdoptingRole is like BuildRole, but the role adopts the settings of the pipeline in the cluster's Raft log
+// wherever they differ from p; see plan.Plan.Adopt. This is how weir apply takes effect on a running node.
+//
+// The node may rebuild such a role, and does so for each run of a schedule. Changes that the caller makes to the
+// returned Role are then lost.
 func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
-	name := nameIn(p, role)
+	name := nameInPlan(p, role)
 	if err := cmp.Or(p.CheckScheduledRole(name), p.CheckStatePersists(name), p.CheckResponseCache(name)); err != nil {
 		return runner.Role{}, &stream.ConfigError{Err: err}
 	}
-	own, err := BuildRole(p, role, env)
+	local, err := BuildRole(p, role, env)
 	if err != nil {
 		return runner.Role{}, err
 	}
-	own.Digests = digests(p.File(), name)
-	own.Premises = StartupDependencies(p, name)
+	local.Digests = fileDigestsFunc(p.File(), name)
+	local.Premises = StartupDependencies(p, name)
 	log := cmp.Or(env.Log, slog.New(slog.DiscardHandler))
 	_, inFile := p.File().Pipeline.Role(name)
-	made := own
-	made.With = nil
-	for _, with := range own.With {
-		if with, err = BuildAdoptingRole(p, with.Name, env); err != nil {
+	result := local
+	result.With = nil
+	for _, companion := range local.With {
+		if companion, err = BuildAdoptingRole(p, companion.Name, env); err != nil {
 			return runner.Role{}, err
 		}
-		made.With = append(made.With, with)
+		result.With = append(result.With, companion)
 	}
-	made.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
+	result.Adopt = func(logged topology.Pipeline, r topology.Role) (runner.Role, error) {
 		if err := p.CheckLocalFile(logged, r.Name); err != nil {
-			return own, err
+			return local, err
 		}
 		adopted, err := p.Adopt(logged, r.Name)
-		changed := adopted != p
+		settingsChanged := adopted != p
 		if err == nil {
 			adopted = adopted.WithLoggedOperators(logged, r.Name)
 			err = adopted.CheckResponseCache(r.Name)
 		}
 		switch {
-		case adopted == p && logged.Schedule.Reads(): // Each run lists its files and loads its tables anew.
+		case adopted == p && logged.Schedule.Reads(): // Rebuild, so that each scheduled run lists its files and loads its tables again.
 		case err != nil || adopted == p:
-			return own, err
-		case !changed:
+			return local, err
+		case !settingsChanged:
 		case inFile:
 			log.Warn("role has other settings in the cluster than in this node's file, and uses the cluster's: weir plan shows them",
 				"pipeline", logged.Name, "role", r.Name)
@@ -57,40 +60,44 @@ func BuildAdoptingRole(p *plan.Plan, role string, env Env) (runner.Role, error) 
 			log.Warn("the cluster knows only the mode of this role: if its file has output or other settings, weir apply that file",
 				"pipeline", logged.Name, "role", r.Name)
 		}
-		again, err := reassemble(adopted, r.Name, own, env)
-		again.Premises = own.Premises
-		if !changed {
-			again.Program = own.Program
+		rebuilt, err := rebuildRole(adopted, r.Name, local, env)
+		rebuilt.Premises = local.Premises
+		if !settingsChanged {
+			rebuilt.Program = local.Program
 		}
-		return again, err
+		return rebuilt, err
 	}
-	return made, nil
+	return result, nil
 }
 
-// StartupDependencies returns the Premises of a role that the node assembles again at each of its starts.
+// StartupDependencies returns the hook runner.Role.Premises for a role that the node rebuilds at each start. The hook
+// encodes what the role reads from the Raft log only at startup, and the node restarts the role when that changes.
 func StartupDependencies(p *plan.Plan, name string) func(topology.Pipeline) string {
 	return func(logged topology.Pipeline) string { return p.StartupDependencies(logged, name) }
 }
 
-// digests returns the Digests of a role. A program that stays has read its files when it began. Any other reads them for each run.
-func digests(f *pipefile.File, name string) func() map[string]string {
+// fileDigestsFunc returns the hook runner.Role.Digests, which hashes the files of a role's program. A long-running
+// program reads its files once at startup, so its hashes are computed once. Any other program reads them on each
+// invocation.
+func fileDigestsFunc(f *pipefile.File, name string) func() map[string]string {
 	if mode := f.Roles[name].Mode; mode == topology.KindLine || mode == topology.KindFrame {
-		began := f.FileDigests(name)
-		return func() map[string]string { return began }
+		atStart := f.FileDigests(name)
+		return func() map[string]string { return atStart }
 	}
 	return func() map[string]string { return f.FileDigests(name) }
 }
 
-// reassemble makes the role own anew from a plan with other settings. A sink of files stays, since it holds their locks.
-func reassemble(p *plan.Plan, name string, own runner.Role, env Env) (runner.Role, error) {
-	locks := kinds.SinkTraits(p.File().Roles[name].Sink).Locks
-	if locks {
+// rebuildRole builds the role current again from a plan with different settings. A sink that writes files is reused,
+// because it holds the locks on them.
+func rebuildRole(p *plan.Plan, name string, current runner.Role, env Env) (runner.Role, error) {
+	holdsLocks := kinds.SinkTraits(p.File().Roles[name].Sink).Locks
+	if holdsLocks {
 		p = p.WithDiscardSink(name)
 	}
-	made, err := BuildRole(p, name, env)
-	made.Name = own.Name
-	if locks {
-		made.Sink, made.Program = own.Sink, own.Program
+	rebuilt, err := BuildRole(p, name, env)
+	rebuilt.Name = current.Name
+	if holdsLocks {
+		rebuilt.Sink, rebuilt.Program = current.Sink, current.Program
 	}
-	return made, err
+	return rebuilt, err
 }

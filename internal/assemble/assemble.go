@@ -1,5 +1,6 @@
-// Package assemble makes the roles of a node from a plan. It decides nothing: it adds what only a node has, such as its name, its
-// data directory and its log, and opens what the plan describes.
+// Package assemble builds the runnable roles of a node from a plan. Package plan decides how each role is configured.
+// This package adds what only a node has, such as its name, its data directory and its logger, and opens the taps,
+// sinks and handlers that the plan describes.
 package assemble
 
 import (
@@ -21,125 +22,129 @@ import (
 	"weir/topology"
 )
 
-// Env is what a node adds to a plan.
+// Env holds what a node adds to a plan.
 type Env struct {
-	Node    topology.NodeID           // stands for {node} in the names of files
-	DataDir string                    // must be set exactly if the plan's way has data directories
-	Stdin   io.Reader                 // of a stdin tap; nil = os.Stdin
-	Stdout  io.Writer                 // of a stdout sink; nil = os.Stdout
-	Log     *slog.Logger              // nil = discard
-	Funcs   map[string]stream.Handler // the code of roles with the key go
+	Node    topology.NodeID           // replaces {node} in file names
+	DataDir string                    // must be set if and only if the plan's run mode has data directories
+	Stdin   io.Reader                 // input of a stdin tap; nil means os.Stdin
+	Stdout  io.Writer                 // output of a stdout sink; nil means os.Stdout
+	Log     *slog.Logger              // nil discards log output
+	Funcs   map[string]stream.Handler // implementations of the roles with the key go
 
-	// RunDir is the data directory of weir run, of which DataDir is a part; "": the node is of no such run.
+	// RunDir is the data directory of weir run, which contains DataDir. It is "" if the node is not part of such a run.
 	RunDir string
-	// Spread fits the blocks of a tap to the workers of a cluster; nil: nothing does.
+	// Spread, if not nil, sizes the blocks (records of many lines) of a tap for the workers of a cluster.
 	Spread *tap.Spread
-	// Whole lets the simulator change the settings of a whole role, such as its disk; nil: nothing does.
+	// Whole, if not nil, lets the simulator modify the configuration of a role in mode: whole, such as its disk.
 	Whole interface{ Adapt(*whole.Config) }
-	// WholeRun runs the program of a whole role; nil: that of the plan.
+	// WholeRun, if not nil, replaces the program of a role in mode: whole.
 	WholeRun whole.Run
 }
 
-// ThisMachine returns the size of this machine, for a plan.RunMode.
+// ThisMachine returns the size of this machine, for use in a plan.RunMode.
 func ThisMachine() plan.Machine {
 	return plan.Machine{CPUs: platform.AvailableCPUs(), Threads: platform.WorkerCount()}
 }
 
-// usageError says that a node was given a role which it cannot have.
+// A usageError reports that a node was told to serve a role that it cannot serve.
 type usageError string
 
 func (e usageError) Error() string { return string(e) }
 
-// ExitCode is what stream.ExitCode finds.
+// ExitCode returns the exit code for usage errors. stream.ExitCode finds this method in an error chain.
 func (usageError) ExitCode() int { return exitcode.Usage }
 
-// builder makes one role.
-type builder struct {
+// A roleBuilder builds one role.
+type roleBuilder struct {
 	Env
-	plan *plan.Plan
-	name string // of the role, without its pipeline
-	made runner.Role
+	plan   *plan.Plan
+	name   string // the role's name, without the pipeline prefix
+	result runner.Role
 }
 
-// BuildRole makes a role of a plan, named "role" or "pipeline/role". Its error is a *stream.ConfigError where a program cannot be run.
-// When Role returns, the file of a sink is open, locked and unchanged. The node that runs the role closes it.
-// The role of an aggregate has its total in With.
+// BuildRole builds one role of a plan. role has the form "role" or "pipeline/role". If a program cannot be run, the
+// error is a *stream.ConfigError.
+//
+// When BuildRole returns, the file of a sink is open and locked, but unmodified. The node that runs the role closes it.
+// For an aggregate, the result's With field holds the second role, which adds up the partial sums.
 func BuildRole(p *plan.Plan, role string, env Env) (runner.Role, error) {
-	f, name := p.File(), nameIn(p, role)
+	f, name := p.File(), nameInPlan(p, role)
 	r, ok := f.Roles[name]
 	if !ok {
-		have := strings.Join(p.DeclaredRoles(), ", ")
-		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, have))
+		available := strings.Join(p.DeclaredRoles(), ", ")
+		return runner.Role{}, usageError(fmt.Sprintf("pipeline %s has no role %s: it has %s", f.Pipeline.Name, name, available))
 	}
-	if err := cmp.Or(f.CheckVariables(name), readsOutput(f, r)); err != nil {
+	if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
 		return runner.Role{}, err
 	}
-	load := p.LoadLimits(name)
-	b := &builder{Env: env, plan: p, name: name, made: runner.Role{
+	limits := p.LoadLimits(name)
+	b := &roleBuilder{Env: env, plan: p, name: name, result: runner.Role{
 		Name: role, Dir: f.Dir, Program: f.ProgramHash(name), Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
-		Capacity: load.Capacity, HandlerLoops: load.HandlerLoops, Procs: load.Procs,
-		Patience: load.Patience, Pauses: load.Pauses, Rate: load.Rate, Gather: load.Gather, Sharing: load.Sharing,
-		Linger: load.Linger, Remembers: p.CachesResponses(name),
+		Capacity: limits.Capacity, HandlerLoops: limits.HandlerLoops, Procs: limits.Procs,
+		Patience: limits.Patience, Pauses: limits.Pauses, Rate: limits.Rate, Gather: limits.Gather, Sharing: limits.Sharing,
+		Linger: limits.Linger, Remembers: p.CachesResponses(name),
 	}}
-	b.made.Version = version(p, name)
+	b.result.Version = versionFunc(p, name)
 	if err := b.build(); err != nil {
 		return runner.Role{}, fmt.Errorf("role %s: %w", name, err)
 	}
-	return b.made, nil
+	return b.result, nil
 }
 
-// nameIn returns the name that a role of a node has in the plan.
-func nameIn(p *plan.Plan, role string) string {
+// nameInPlan strips the "pipeline/" prefix from the name of a node's role.
+func nameInPlan(p *plan.Plan, role string) string {
 	return strings.TrimPrefix(role, p.File().Pipeline.Name+"/")
 }
 
-// build gives the role what does its work.
-func (b *builder) build() (err error) {
+// build creates the role's tap, sink or handler, depending on its kind.
+func (b *roleBuilder) build() (err error) {
 	switch p := b.plan; p.Kind(b.name) {
 	case plan.KindTap:
-		return b.tap()
+		return b.buildTap()
 	case plan.KindSink:
-		b.made.Sink, err = b.sink()
+		b.result.Sink, err = b.openSink()
 	case plan.KindEndpoint:
-		b.made.Handler, err = worker.HTTP(p.EndpointConfig(b.name))
+		b.result.Handler, err = worker.HTTP(p.EndpointConfig(b.name))
 	case plan.KindMerge:
-		b.made.Handler = worker.Merge(p.MergeConfig(b.name))
+		b.result.Handler = worker.Merge(p.MergeConfig(b.name))
 	case plan.KindProgram:
-		b.made.Handler, err = worker.New(b.program())
+		b.result.Handler, err = worker.New(b.programConfig())
 	case plan.KindStep:
-		return b.step()
+		return b.buildStep()
 	case plan.KindOperator:
-		b.made.Shard = b.openOperator
+		b.result.Shard = b.openOperator
 	case plan.KindTotal, plan.KindWhole:
-		return b.whole()
+		return b.buildWholeInputRole()
 	}
 	return err
 }
 
-func (b *builder) program() worker.Config {
+// programConfig returns the plan's configuration of the role's program, completed with the node's name and logger.
+func (b *roleBuilder) programConfig() worker.Config {
 	cfg := b.plan.ProgramConfig(b.name)
 	cfg.Node = string(b.Node)
 	cfg.Log = b.Log
 	return cfg
 }
 
-// cuts gives a tap or a whole role what open makes for the plan's cut, and a Cut by which the cluster's log can ask for the other one.
-// Cut keeps what it has made last, since a tap knows whether it was opened before.
-func (b *builder) cuts(open func(records string) (stream.Tap, stream.Sink, error)) error {
+// openWithFraming opens a tap or a role in mode: whole with the plan's framing (lines, blocks or files). The cluster's
+// Raft log may later require the other one of lines and blocks, so it also installs the role's Cut hook, which reopens
+// the role. That hook caches its last result, because a tap tracks whether it was opened before.
+func (b *roleBuilder) openWithFraming(open func(framing string) (stream.Tap, stream.Sink, error)) error {
 	r := b.plan.File().Roles[b.name]
 	current := r.Records
 	tap, sink, err := open(current)
-	b.made.Tap, b.made.Sink = tap, sink
+	b.result.Tap, b.result.Sink = tap, sink
 	if err != nil || tap == nil || current == plan.Files {
 		return err
 	}
-	b.made.Cut = func(records string) (stream.Tap, stream.Sink, error) {
-		if r.Records == plan.Lines && !r.AnyRecords && records == plan.Blocks {
+	b.result.Cut = func(framing string) (stream.Tap, stream.Sink, error) {
+		if r.Records == plan.Lines && !r.AnyRecords && framing == plan.Blocks {
 			return nil, nil, errors.New("it has begun with records: block, and this file needs lines: write records: block there, or start over with --from-start")
 		}
-		if records != current {
-			current = records
-			tap, sink, err = open(records)
+		if framing != current {
+			current = framing
+			tap, sink, err = open(framing)
 		}
 		return tap, sink, err
 	}

@@ -19,26 +19,27 @@ import (
 	"weir/topology"
 )
 
-// openOperator runs a step with state over the store of its shard. The graph may have changed since the node read its file, so what
-// depends on that comes from the cluster's log.
-func (b *builder) openOperator(st store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
+// openOperator opens a stateful step, such as a dedupe or a window over unbounded input, on the state store of its
+// shard. The graph may have changed since the node read its file, so everything that depends on the graph comes from
+// the Raft log.
+func (b *roleBuilder) openOperator(stateStore store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
 	r := b.plan.File().Roles[b.name]
-	inputs := newWindowInputs(shard, b.plan, b.plan.EndsWithStdin() && isRegular(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
+	tracker := newWindowInputTracker(shard, b.plan, b.plan.EndsWithStdin() && isRegularFile(cmp.Or[io.Reader](b.Stdin, os.Stdin)))
 	logged, _ := shard.State().Pipeline(shard.Pipeline)
 	cfg := b.plan.StepConfig(b.name)
 	cfg.Log = b.Log
 	cfg.OneToOne = shard.Records == plan.Lines
-	cfg.Endless = b.plan.LoggedKeysExpire(logged.Whole(), b.name) && !inputs.ends
-	cfg.Inputs = inputs.get
+	cfg.Endless = b.plan.LoggedKeysExpire(logged.Whole(), b.name) && !tracker.stdinIsFile
+	cfg.Inputs = tracker.currentInputs
 	cfg.Flow = shard.Flow
-	cfg.DeadRow = deadRow(shard)
+	cfg.DeadRow = deadRowHandler(shard)
 	cfg.Hooks = shard.Hooks
 	cfg.SpillDir = b.DataDir
 	op, err := step.NewOperator(cfg)
 	if err != nil {
 		return nil, nil, &stream.ConfigError{Err: err}
 	}
-	oc := operator.Config{
+	opConfig := operator.Config{
 		Role: b.name, Format: step.StateFormat(r.Step), Kept: shard.Kept,
 		HoldAcks: b.plan.LoggedHoldsAcks(logged.Whole(), b.name),
 		HasEdge: func(port string) bool {
@@ -46,14 +47,14 @@ func (b *builder) openOperator(st store.Store, shard shardhost.Shard) (stream.Sp
 			return known && slices.ContainsFunc(p.Graph.Edges, func(e topology.Edge) bool { return e.From == b.name && e.Port == port })
 		},
 	}
-	if plan.ReceivesJobsIn(logged.Whole(), b.name) { // An ack may end the job, and later roles drop the records of a job that has ended.
-		oc.UntilAck = jobs.HeaderJob
+	if plan.ReceivesJobsIn(logged.Whole(), b.name) { // An ack may finish the job, and downstream roles drop the records of a finished job.
+		opConfig.UntilAck = jobs.HeaderJob
 	}
-	return operator.New(st, op, oc)
+	return operator.New(stateStore, op, opConfig)
 }
 
-// isRegular reports whether r is a regular file.
-func isRegular(r io.Reader) bool {
+// isRegularFile reports whether r reads from a regular file, as opposed to a pipe or a terminal.
+func isRegularFile(r io.Reader) bool {
 	f, ok := r.(*os.File)
 	if !ok {
 		return false
@@ -62,15 +63,16 @@ func isRegular(r io.Reader) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// deadRow returns step.Config.DeadRow. The ID follows from the row, so a repeated attempt makes the same letter.
-func deadRow(shard shardhost.Shard) func(context.Context, []byte, error) error {
+// deadRowHandler returns the hook step.Config.DeadRow, which stores a failed result row as a dead letter. The ID is
+// derived from the row's content, so a retry produces the same dead letter.
+func deadRowHandler(shard shardhost.Shard) func(context.Context, []byte, error) error {
 	if shard.Dead == nil {
 		return nil
 	}
-	return func(ctx context.Context, row []byte, why error) error {
+	return func(ctx context.Context, row []byte, cause error) error {
 		sum := xxh3.Hash(row)
 		id := stream.ID{Source: stream.SourceID(shard.Pipeline, shard.Role, ""), Path: sum, Sum: sum}
 		record := stream.Record{ID: id, From: shard.Role, Attempt: 1, Out: stream.Out{Body: row}}
-		return shard.Dead(ctx, stream.Letter{Pipeline: shard.Pipeline, Role: shard.Role, Record: record, Reason: why.Error()})
+		return shard.Dead(ctx, stream.Letter{Pipeline: shard.Pipeline, Role: shard.Role, Record: record, Reason: cause.Error()})
 	}
 }

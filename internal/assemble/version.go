@@ -9,27 +9,30 @@ import (
 	"weir/internal/plan"
 )
 
-// version returns the Version of a role, or nil if its calls cannot be costly.
-func version(p *plan.Plan, name string) func() [16]byte {
+// versionFunc returns the hook runner.Role.Version, which hashes everything that determines a role's outputs. A role
+// with that hook journals its outputs to avoid repeating expensive calls, and the hash identifies the code that
+// produced them. The result is nil for roles whose calls are never expensive: all but programs, endpoints and Go
+// functions.
+func versionFunc(p *plan.Plan, name string) func() [16]byte {
 	kind := p.Kind(name)
-	inGo := kind == plan.KindStep && p.StepTraits(name).Func != ""
-	if kind != plan.KindProgram && kind != plan.KindEndpoint && !inGo {
+	isGoFunc := kind == plan.KindStep && p.StepTraits(name).Func != ""
+	if kind != plan.KindProgram && kind != plan.KindEndpoint && !isGoFunc {
 		return nil
 	}
 	return func() [16]byte {
 		r, sum := p.File().Roles[name], sha256.New()
-		document, _ := json.Marshal(r.Document) // It can be encoded.
+		document, _ := json.Marshal(r.Document) // cannot fail for these settings
 		fmt.Fprintln(sum, p.File().RoleFingerprint(name).Digest, string(document), r.OK)
-		if inGo {
-			fmt.Fprintln(sum, p.StepTraits(name).Func, thisBuild())
+		if isGoFunc {
+			fmt.Fprintln(sum, p.StepTraits(name).Func, executableVersion())
 		}
 		return [16]byte(sum.Sum(nil))
 	}
 }
 
-// thisBuild returns a text that changes when the running program is built anew.
-func thisBuild() string {
-	path, _ := os.Executable() // Then Stat fails.
+// executableVersion returns a string that changes when the running executable is rebuilt.
+func executableVersion() string {
+	path, _ := os.Executable() // On error, Stat fails below.
 	info, err := os.Stat(path)
 	if err != nil {
 		return ""

@@ -7,25 +7,29 @@ import (
 	"strings"
 )
 
-// MaxFileBytes is the most a pipeline file may hold, in bytes: 1000 roles of 256 bytes.
+// MaxFileBytes is the size limit of a pipeline file. It allows 1000 roles of 256 bytes each.
 const MaxFileBytes = 256 << 10
 
-// A Decoder reads the values of one file.
+// A Decoder converts the YAML nodes of one pipeline file to Go values. It expands ${NAME} variables, resolves relative
+// paths, and gives each error its position in the file.
 type Decoder struct {
-	Name   string // of the file, in errors
-	Dir    string // where relative paths begin
-	Source string // the text of the file, with LF line ends
+	Name   string // file name, used in errors
+	Dir    string // directory against which relative paths are resolved
+	Source string // text of the file, with LF line endings
 	Lookup func(variable string) (value string, ok bool)
 
-	Unset    []error  // has an error for each variable without a value
-	Used     []string // has the names of all variables
-	Warnings []Error  // name what YAML reads in another way than it looks
+	Unset    []error  // an error for each variable that has no value
+	Used     []string // names of all variables encountered
+	Warnings []Error  // text that YAML interprets differently from how it looks, and similar hazards
 
-	readOtherwise bool // see sourceDiffers and scalarDiffers
+	lenientMayDiffer bool // see lenientSourceDiffers and lenientScalarDiffers
 }
 
-// Parse parses a file, and returns what read makes of its document. It may call read a second time, with another Decoder and the
-// document of the lenient parser.
+// Parse parses text as YAML, and returns the result of calling read on its document.
+//
+// For compatibility with release 0.1.0, Parse falls back to that release's lenient parser if the strict attempt fails,
+// or if the two parsers may disagree about the text. It then calls read a second time with a fresh Decoder, and prefers
+// that result.
 func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error)) (*T, error) {
 	dir, err := filepath.Abs(filepath.Dir(name))
 	if err != nil {
@@ -41,62 +45,66 @@ func Parse[T any](name string, text []byte, read func(*Decoder, Node) (*T, error
 	if err == nil {
 		result, err = read(&strict, doc)
 	}
-	if err == nil && !strict.readOtherwise {
+	if err == nil && !strict.lenientMayDiffer {
 		return result, nil
 	}
 	doc, lenientErr := lenient.lenientDocument()
 	if lenientErr == nil {
-		var asBefore *T
-		if asBefore, lenientErr = read(&lenient, doc); lenientErr == nil {
-			return asBefore, nil
+		var lenientResult *T
+		if lenientResult, lenientErr = read(&lenient, doc); lenientErr == nil {
+			return lenientResult, nil
 		}
 	}
 	if err == nil {
 		return result, nil
 	}
-	if _, syntax := errors.AsType[notYAML](err); syntax && !errors.Is(lenientErr, errNotLenient) {
-		err = lenientErr // The syntax would do, so the fault is another.
+	if _, isSyntaxErr := errors.AsType[syntaxError](err); isSyntaxErr && !errors.Is(lenientErr, errLenientParseFailed) {
+		err = lenientErr // The lenient parser accepts the syntax, so its error is the relevant one.
 	}
-	return nil, d.blameLookalike(err)
+	return nil, d.addLookalikeHint(err)
 }
 
-func (d *Decoder) warn(at Pos, text string) { d.Warnings = append(d.Warnings, Error{at, text}) }
+func (d *Decoder) warn(pos Pos, text string) { d.Warnings = append(d.Warnings, Error{pos, text}) }
 
-// Placeholder stands for values that differ between machines: no file can contain it.
+// Placeholder stands in for values that differ between machines. No valid file can contain this character.
 const Placeholder = "\x01"
 
-// WithPlaceholders returns a copy of d that puts marks in place of the file's directory and of the values of variables.
+// WithPlaceholders returns a copy of d that substitutes placeholders for the file's directory and for the values of
+// variables. Decoding with it yields the file "as written", which is identical on all machines.
 func (d *Decoder) WithPlaceholders() *Decoder {
-	m := *d
-	m.Dir = Placeholder
-	m.Lookup = func(name string) (string, bool) { return Placeholder + name, true }
-	return &m
+	clone := *d
+	clone.Dir = Placeholder
+	clone.Lookup = func(name string) (string, bool) { return Placeholder + name, true }
+	return &clone
 }
 
-// IsUnresolved reports whether a text has a mark or a variable without a value in it. Such a text cannot be checked yet.
+// IsUnresolved reports whether text contains a placeholder or a variable without a value. Such a text cannot be
+// validated yet.
 func (d *Decoder) IsUnresolved(text string) bool {
 	return d.Dir == Placeholder && strings.Contains(text, Placeholder) || len(d.Unset) > 0 && strings.Contains(text, "${")
 }
 
-// ShouldValidate reports whether expressions are compiled. The reading of a file as written would only do that a second time.
+// ShouldValidate reports whether expensive checks, such as compiling expressions, should run. It is false for a Decoder
+// from WithPlaceholders, which would only repeat them.
 func (d *Decoder) ShouldValidate() bool { return d.Dir != Placeholder }
 
-// ExpandedText reads a text with variables in it.
-func (d *Decoder) ExpandedText(n Node, what string) (string, error) {
-	written, err := d.Text(n, what)
+// ExpandedText reads a string and expands its variables. The result must not be empty. subject names the value in
+// errors.
+func (d *Decoder) ExpandedText(n Node, subject string) (string, error) {
+	raw, err := d.Text(n, subject)
 	if err != nil {
 		return "", err
 	}
-	s, err := d.Expand(n, written)
+	s, err := d.Expand(n, raw)
 	if err == nil && s == "" {
-		err = d.Errorf(n, "%s has no value: %s is empty", what, written)
+		err = d.Errorf(n, "%s has no value: %s is empty", subject, raw)
 	}
 	return s, err
 }
 
-// Path reads a path: variables are replaced, and it is joined to the file's directory.
-func (d *Decoder) Path(n Node, what string) (string, error) {
-	s, err := d.ExpandedText(n, what)
+// Path reads a path, expands its variables, and resolves it against the file's directory.
+func (d *Decoder) Path(n Node, subject string) (string, error) {
+	s, err := d.ExpandedText(n, subject)
 	if err != nil {
 		return "", err
 	}
@@ -106,7 +114,7 @@ func (d *Decoder) Path(n Node, what string) (string, error) {
 	return d.ResolvePath(s), nil
 }
 
-// ResolvePath makes a relative path begin in the file's directory.
+// ResolvePath resolves a relative path against the file's directory. It returns an absolute path unchanged.
 func (d *Decoder) ResolvePath(path string) string {
 	if filepath.IsAbs(path) {
 		return path
@@ -114,13 +122,15 @@ func (d *Decoder) ResolvePath(path string) string {
 	return filepath.Join(d.Dir, path)
 }
 
-// Expand replaces ${NAME}; $${ stands for ${. A variable without a value stays as written, and d.Unset says so.
+// Expand replaces each ${NAME} in s with the variable's value, and each $${ with ${. A variable without a value is left
+// as written, and recorded in d.Unset. Errors point at n.
 func (d *Decoder) Expand(n Node, s string) (string, error) {
 	return d.ExpandFunc(n, s, func(_, value, _ string) string { return value })
 }
 
-// ExpandFunc is expand with a function that writes each value: put gets the value and the text before and after it.
-func (d *Decoder) ExpandFunc(n Node, s string, put func(before, value, after string) string) (string, error) {
+// ExpandFunc is like Expand, but inserts the result of format for each variable, which allows the caller to escape
+// values. format receives the value, and the text before and after it.
+func (d *Decoder) ExpandFunc(n Node, s string, format func(before, value, after string) string) (string, error) {
 	var out strings.Builder
 	for {
 		before, after, ok := strings.Cut(s, "${")
@@ -141,7 +151,7 @@ func (d *Decoder) ExpandFunc(n Node, s string, put func(before, value, after str
 		d.Used = append(d.Used, name)
 		value, ok := d.Lookup(name)
 		if ok {
-			value = put(out.String(), value, rest)
+			value = format(out.String(), value, rest)
 		} else {
 			value = "${" + name + "}"
 			d.Unset = append(d.Unset, d.Errorf(n, "the variable %s is not set: use --set %s=VALUE or the environment", name, name))
@@ -151,7 +161,7 @@ func (d *Decoder) ExpandFunc(n Node, s string, put func(before, value, after str
 	}
 }
 
-// IsVariableName reports whether s is a name that the environment can have.
+// IsVariableName reports whether s is a valid name for an environment variable.
 func IsVariableName(s string) bool {
 	for i, c := range s {
 		if c != '_' && (c < 'a' || c > 'z') && (c < 'A' || c > 'Z') && (i == 0 || c < '0' || c > '9') {

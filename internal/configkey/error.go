@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// Pos is a place in a pipeline file. Line and Col count from 1, Col in characters; Line 0 is the
-// file as a whole.
+// Pos is a position in a pipeline file. Line and Col count from 1, and Col counts characters. Line 0 refers to the
+// entire file.
 type Pos struct {
 	File      string
 	Line, Col int
@@ -19,7 +19,7 @@ func (p Pos) String() string {
 	return fmt.Sprintf("%s:%d:%d", p.File, p.Line, p.Col)
 }
 
-// Error says what is wrong with a pipeline file, in a sentence.
+// An Error describes a problem at a position in a pipeline file. Text is one sentence.
 type Error struct {
 	Pos
 	Text string
@@ -27,26 +27,26 @@ type Error struct {
 
 func (e *Error) Error() string { return e.Pos.String() + ": " + e.Text }
 
-// NotYetError says that a pipeline file asks for what this version does not have.
+// A NotYetError reports that a pipeline file uses a feature that is planned, but not implemented in this version.
 type NotYetError struct {
 	Pos
-	What string // as written: merge, mode: line
+	What string // the feature as the file spells it, such as "merge" or "mode: line"
 }
 
 func (e *NotYetError) Error() string { return fmt.Sprintf("%s: %q is not there yet", e.Pos, e.What) }
 
-// sentenceBytesMax is how many bytes of an error are shown: it may quote a long text of the file.
-const sentenceBytesMax = 500
+// maxMessageBytes limits the length of an error message, which may quote a long text from the file.
+const maxMessageBytes = 500
 
-// Truncate shortens an error that repeats too much of the file.
+// Truncate shortens s to at most maxMessageBytes of valid UTF-8, and appends an ellipsis if it removed anything.
 func Truncate(s string) string {
-	if len(s) <= sentenceBytesMax {
+	if len(s) <= maxMessageBytes {
 		return s
 	}
-	return strings.ToValidUTF8(s[:sentenceBytesMax], "") + "…"
+	return strings.ToValidUTF8(s[:maxMessageBytes], "") + "…"
 }
 
-// JoinOr names the candidates, as in "copy or split".
+// JoinOr formats alternatives for a message, as in "a, b or c". words must not be empty.
 func JoinOr(words []string) string {
 	n := len(words)
 	if n == 1 {

@@ -2,18 +2,19 @@ package configkey
 
 import "maps"
 
-// A Schema is a JSON Schema of draft 7, which all editors know. It has the shape of a value, and not which keys go together.
+// A Schema is a JSON Schema in draft 7, which all common editors support. It describes the shape of a value, but not
+// which keys may be combined.
 type Schema map[string]any
 
-// TextSchema is any scalar, since a number keeps its spelling.
+// TextSchema accepts any scalar, because a number or a boolean is read as the string that spells it.
 var TextSchema = Schema{"type": []string{"string", "number", "boolean"}}
 
-// Schema describes a mapping with these keys.
+// Schema returns the schema of a mapping that may contain the keys of s, and must contain those in required.
 func (s Set) Schema(required ...string) Schema {
 	properties := make(map[string]Schema, len(s))
 	for name, key := range s {
 		properties[name] = maps.Clone(key.Schema)
-		properties[name]["description"] = description{key.Doc, key.Edit}
+		properties[name]["description"] = keyDescription{key.Doc, key.Edit}
 	}
 	schema := Schema{"type": "object", "properties": properties, "additionalProperties": false}
 	if len(required) > 0 {
@@ -22,19 +23,20 @@ func (s Set) Schema(required ...string) Schema {
 	return schema
 }
 
-// MapOf describes a mapping with any keys.
+// MapOf returns the schema of a mapping with arbitrary keys.
 func MapOf(value Schema) Schema { return Schema{"type": "object", "additionalProperties": value} }
 
-// ListOf describes a list that is not empty.
+// ListOf returns the schema of a non-empty list.
 func ListOf(item Schema) Schema { return Schema{"type": "array", "items": item, "minItems": 1} }
 
-// AnyOf describes a value that has several forms.
+// AnyOf returns the schema of a value that may take any of several forms.
 func AnyOf(forms ...Schema) Schema { return Schema{"anyOf": forms} }
 
-// TextOrListSchema describes a text, or a list of texts.
+// TextOrListSchema accepts a string or a list of strings.
 var TextOrListSchema = AnyOf(TextSchema, ListOf(TextSchema))
 
-// IntegerSchema describes a whole number. To most editors 1_000 is a string.
-func IntegerSchema(low int) Schema {
-	return Schema{"type": []string{"integer", "string"}, "minimum": low, "pattern": "^[0-9_]+$"}
+// IntegerSchema returns the schema of an integer that is at least minimum. It also accepts strings of digits, because
+// most editors parse 1_000 as a string.
+func IntegerSchema(minimum int) Schema {
+	return Schema{"type": []string{"integer", "string"}, "minimum": minimum, "pattern": "^[0-9_]+$"}
 }

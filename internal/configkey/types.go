@@ -7,33 +7,33 @@ import (
 	"weir/internal/base/cron"
 )
 
-// The usual types of values.
+// Common types of values. A key of the pipeline file is declared by calling Bind on one of them.
 var (
-	// Text is a text that is not empty. It takes no variables.
+	// Text is a non-empty string. Variables are not expanded.
 	Text = NewType(TextSchema, (*Decoder).Text)
-	// ExpandedText is a Text in which ${NAME} stands for the value of a variable.
+	// ExpandedText is a non-empty string in which ${NAME} is replaced with the value of a variable.
 	ExpandedText = NewType(TextSchema, (*Decoder).ExpandedText)
-	// Path is an Expanded that is joined to the directory of the file.
+	// Path is an ExpandedText that is resolved against the directory of the pipeline file.
 	Path = NewType(TextSchema, (*Decoder).Path)
 	// Bool is true or false.
 	Bool = NewType(Schema{"type": "boolean"}, EnumBool("true", "true", "false").Read)
-	// Flag is the value of a key that is either true or left out.
+	// Flag is the type of a key that is either true or omitted.
 	Flag = NewType(Schema{"const": true}, EnumBool("true", "true").Read)
-	// SecretText is an Expanded that is never printed.
+	// SecretText is an ExpandedText that is never printed.
 	SecretText = NewType(TextSchema, func(d *Decoder, n Node, key string) (Secret, error) {
 		text, err := d.ExpandedText(n, key)
 		return Secret(text), err
 	})
-	// FieldNames is a list of names of fields.
+	// FieldNames is a non-empty list of field names.
 	FieldNames = NewType(ListOf(TextSchema), func(d *Decoder, n Node, key string) ([]string, error) {
 		return DecodeList(d, n, key, "[status, bytes]", func(v Node) (string, error) { return d.Text(v, "a name of "+key) })
 	})
-	// Separator is the text between two fields.
+	// Separator is the delimiter between two fields.
 	Separator = NewType(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
 		switch text, _ := Scalar(n); text {
 		case "":
 			return "", d.Errorf(n, "%s must be the text between two fields, as in ','", key)
-		case `\t`: // YAML has no escapes in single quotes.
+		case `\t`: // YAML has no escape sequences in single quotes.
 			return "\t", nil
 		default:
 			return text, nil
@@ -41,21 +41,22 @@ var (
 	})
 )
 
-// Cron is a cron line that fires.
+// Cron is a valid cron expression that fires at least once.
 var Cron = Text.WithCheck(func(d *Decoder, n Node, line string) error {
 	if _, err := cron.Parse(line, ""); err != nil {
 		return d.Errorf(n, "%v", err)
 	}
-	for _, doubt := range cron.Warnings(line) {
-		d.warn(d.Pos(n), doubt)
+	for _, warning := range cron.Warnings(line) {
+		d.warn(d.Pos(n), warning)
 	}
 	return nil
 })
 
-// WarnIfZoneUnused warns of a Zone that has no effect on its Cron. n is the mapping that has both.
+// WarnIfZoneUnused adds a warning if zone has no effect on the cron expression line. n is the mapping that contains
+// both.
 func (d *Decoder) WarnIfZoneUnused(n Node, line, zone string) {
-	if doubt := cron.ZoneWarning(line, zone); doubt != "" {
-		d.warn(d.Pos(ValueOf(n, "zone")), doubt)
+	if warning := cron.ZoneWarning(line, zone); warning != "" {
+		d.warn(d.Pos(ValueOf(n, "zone")), warning)
 	}
 }
 
@@ -67,25 +68,25 @@ var Zone = Text.WithCheck(func(d *Decoder, n Node, name string) error {
 	return nil
 })
 
-// Count is a whole number from 1 to high.
-func Count(high int) Type[int] {
-	return NewType(IntegerSchema(1), func(d *Decoder, n Node, key string) (int, error) { return d.Int(n, key, 1, high) })
+// Count returns the type of an integer from 1 to limit.
+func Count(limit int) Type[int] {
+	return NewType(IntegerSchema(1), func(d *Decoder, n Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
 }
 
-// Size is a number of bytes from 1 to high, as in 4KiB.
-func Size[T int | int64](high T) Type[T] {
+// Size returns the type of a size from 1 to limit bytes, such as 4KiB.
+func Size[T int | int64](limit T) Type[T] {
 	return NewType(TextSchema, func(d *Decoder, n Node, key string) (T, error) {
-		bytes, err := d.Size(n, key, int(min(high, math.MaxInt)))
+		bytes, err := d.Size(n, key, int(min(limit, math.MaxInt)))
 		return T(bytes), err
 	})
 }
 
-// Duration is a time from 1 ms to high, as in 30s.
-func Duration(high time.Duration) Type[time.Duration] {
-	return NewType(TextSchema, func(d *Decoder, n Node, key string) (time.Duration, error) { return d.Duration(n, key, high) })
+// Duration returns the type of a duration from 1 ms to limit, such as 30s.
+func Duration(limit time.Duration) Type[time.Duration] {
+	return NewType(TextSchema, func(d *Decoder, n Node, key string) (time.Duration, error) { return d.Duration(n, key, limit) })
 }
 
-// OneOf is one of the words.
+// OneOf returns the type of a string that must be one of words.
 func OneOf[T ~string](words ...T) Type[T] {
 	var texts []string
 	for _, word := range words {
@@ -97,37 +98,39 @@ func OneOf[T ~string](words ...T) Type[T] {
 	})
 }
 
-// EnumBool is one of the words. Its value is whether that is the word yes.
-func EnumBool(yes string, words ...string) Type[bool] {
+// EnumBool returns the type of a string that must be one of words, and is parsed to true if it equals trueWord.
+func EnumBool(trueWord string, words ...string) Type[bool] {
 	return NewType(Schema{"enum": words}, func(d *Decoder, n Node, key string) (bool, error) {
 		word, err := d.Enum(n, key, words)
-		return word == yes, err
+		return word == trueWord, err
 	})
 }
 
-// LimitedText is an Expanded of at most so many bytes.
-func LimitedText(bytesMax int) Type[string] {
+// LimitedText returns the type of an ExpandedText of at most maxBytes bytes.
+func LimitedText(maxBytes int) Type[string] {
 	return NewType(TextSchema, func(d *Decoder, n Node, key string) (string, error) {
 		text, err := d.ExpandedText(n, key)
-		if err == nil && len(text) > bytesMax && !d.IsUnresolved(text) {
-			err = d.Errorf(n, "%s has %d bytes, it can have %d", key, len(text), bytesMax)
+		if err == nil && len(text) > maxBytes && !d.IsUnresolved(text) {
+			err = d.Errorf(n, "%s has %d bytes, it can have %d", key, len(text), maxBytes)
 		}
 		return text, err
 	})
 }
 
-// Deferred is a value that the caller reads when it has the other keys of the mapping.
+// Deferred returns a type that yields the unparsed node, so that the caller can parse it after the other keys of the
+// mapping.
 func Deferred(s Schema) Type[Node] {
 	return NewType(s, func(_ *Decoder, n Node, _ string) (Node, error) { return n, nil })
 }
 
-// Secret is a text that is never printed. Only string(s) shows it.
+// A Secret is a string that is redacted whenever it is formatted or marshaled. Only the conversion string(s) reveals
+// it.
 type Secret string
 
 func (Secret) String() string { return "***" }
 
-// GoString is for %#v.
+// GoString redacts the secret for %#v.
 func (s Secret) GoString() string { return s.String() }
 
-// MarshalText is for JSON.
+// MarshalText redacts the secret in JSON.
 func (s Secret) MarshalText() ([]byte, error) { return []byte(s.String()), nil }

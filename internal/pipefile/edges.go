@@ -1,6 +1,7 @@
 package pipefile
 
-// The section edges: which node gets a record, whether records may be dropped, and how they are compressed. Pure.
+// This file parses the section edges of a pipeline file, which configures which node receives a record, whether records
+// may be dropped, and how they are compressed.
 
 import (
 	"cmp"
@@ -15,16 +16,17 @@ import (
 
 // edgeSettings is one entry of the section edges.
 type edgeSettings struct {
-	key      topology.Key // the zero key: any node may get a record
+	key      topology.Key // routing key; if it is zero, any node may receive a record
 	lossy    topology.Lossy
-	compress topology.Compression // "" = the entry does not say
-	by       string
+	compress topology.Compression // "" if the entry does not set it
+	by       string               // "any", "record", "key", or "" if the entry does not set it
 }
 
-var compressions = configkey.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
+var compressionType = configkey.OneOf(topology.CompressAuto, topology.CompressOff, topology.CompressS2, topology.CompressZstd)
 
-func (s *edgeSettings) keys() configkey.Set {
-	compression := configkey.NewType(configkey.AnyOf(compressions.Schema, configkey.Schema{"const": false}), readCompression)
+// keySet declares the keys of an entry.
+func (s *edgeSettings) keySet() configkey.Set {
+	compression := configkey.NewType(configkey.AnyOf(compressionType.Schema, configkey.Schema{"const": false}), readCompression)
 	return configkey.Set{
 		"by":       configkey.OneOf("any", "record", "key").Bind(&s.by, configkey.ChangesRecordIDs, "Which node downstream gets a record (default: any)."),
 		"key":      connector.RecordKey(&s.key, configkey.ChangesRecordIDs),
@@ -33,32 +35,32 @@ func (s *edgeSettings) keys() configkey.Set {
 	}
 }
 
-// readEdges reads the section edges, whose keys are edges of the graph.
+// readEdges parses the section edges into p. The name of each entry uses the graph syntax, and may cover several edges.
 func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) error {
-	graph, before := p.Index(), make(map[topology.Edge]edgeSettings)
-	err := d.ForEachPair(n, "edges", func(name string, at, v configkey.Node) error {
+	graph, previous := p.Index(), make(map[topology.Edge]edgeSettings)
+	err := d.ForEachPair(n, "edges", func(name string, nameNode, value configkey.Node) error {
 		named, err := topology.Parse(name)
 		if p := (*topology.ParseError)(nil); errors.As(err, &p) {
-			return d.Errorf(at, "%q is no edge: %v", name, p.Err)
+			return d.Errorf(nameNode, "%q is no edge: %v", name, p.Err)
 		}
-		s, err := readEdge(d, name, at, v)
+		s, err := readEdge(d, name, nameNode, value)
 		if err != nil {
 			return err
 		}
-		routes := s.by != "" || s.lossy != ""
+		setsRouting := s.by != "" || s.lossy != ""
 		for _, e := range named.Edges {
-			had := before[e]
+			existing := previous[e]
 			switch {
 			case !graph.Has(e):
-				return d.Errorf(at, "the graph has no edge %s", e)
-			case routes && had.key != topology.Key{}:
-				return d.Errorf(at, "the edge %s has a key already", e)
-			case routes && had.lossy != "":
-				return d.Errorf(at, "the edge %s is lossy already", e)
-			case s.compress != "" && had.compress != "":
-				return d.Errorf(at, "the edge %s has compress already", e)
+				return d.Errorf(nameNode, "the graph has no edge %s", e)
+			case setsRouting && existing.key != topology.Key{}:
+				return d.Errorf(nameNode, "the edge %s has a key already", e)
+			case setsRouting && existing.lossy != "":
+				return d.Errorf(nameNode, "the edge %s is lossy already", e)
+			case s.compress != "" && existing.compress != "":
+				return d.Errorf(nameNode, "the edge %s has compress already", e)
 			}
-			before[e] = edgeSettings{key: cmp.Or(had.key, s.key), lossy: cmp.Or(had.lossy, s.lossy), compress: cmp.Or(had.compress, s.compress)}
+			previous[e] = edgeSettings{key: cmp.Or(existing.key, s.key), lossy: cmp.Or(existing.lossy, s.lossy), compress: cmp.Or(existing.compress, s.compress)}
 			s.addTo(p, e)
 		}
 		return nil
@@ -67,7 +69,8 @@ func readEdges(d *configkey.Decoder, n configkey.Node, p *topology.Pipeline) err
 	return err
 }
 
-// addTo gives an edge the settings. Defaults are left out, so that a file which spells them out is the same pipeline.
+// addTo applies the settings to the edge e of p. Default values are omitted, so that a file which spells them out
+// yields the same pipeline.
 func (s edgeSettings) addTo(p *topology.Pipeline, e topology.Edge) {
 	if s.key != (topology.Key{}) {
 		p.Keys = append(p.Keys, topology.EdgeKey{Edge: e, Key: s.key})
@@ -80,32 +83,33 @@ func (s edgeSettings) addTo(p *topology.Pipeline, e topology.Edge) {
 	}
 }
 
-// SortEdgeSettings sorts the settings of the edges.
+// SortEdgeSettings sorts the per-edge settings of p into a canonical order.
 func SortEdgeSettings(p *topology.Pipeline) {
 	slices.SortFunc(p.Keys, func(a, b topology.EdgeKey) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 	slices.SortFunc(p.Lossy, func(a, b topology.EdgeLossy) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 	slices.SortFunc(p.Compress, func(a, b topology.EdgeCompress) int { return cmp.Compare(a.Edge.String(), b.Edge.String()) })
 }
 
-// readEdge reads one entry.
-func readEdge(d *configkey.Decoder, name string, at, n configkey.Node) (s edgeSettings, err error) {
-	err = d.DecodeMapping(n, "the edge "+name, s.keys())
-	switch keyAt := configkey.KeyNodes(n)["key"]; {
+// readEdge parses one entry of the section edges.
+func readEdge(d *configkey.Decoder, name string, nameNode, n configkey.Node) (s edgeSettings, err error) {
+	err = d.DecodeMapping(n, "the edge "+name, s.keySet())
+	switch keyNode := configkey.KeyNodes(n)["key"]; {
 	case err != nil:
-	case s.by == "key" && keyAt == nil:
-		err = d.Errorf(at, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
-	case s.by != "key" && keyAt != nil:
-		err = d.Errorf(keyAt, "the edge %s has a key, which goes with by: key", name)
+	case s.by == "key" && keyNode == nil:
+		err = d.Errorf(nameNode, "the edge %s has by: key and no key: write {by: key, key: field:2}, for example", name)
+	case s.by != "key" && keyNode != nil:
+		err = d.Errorf(keyNode, "the edge %s has a key, which goes with by: key", name)
 	case s.by == "record":
 		s.key.Kind = topology.KeyRecord
 	}
 	return s, err
 }
 
-// readCompression reads the value of compress. A tool that follows YAML 1.1 reads off as false, and writes it back so.
+// readCompression parses the value of compress. It accepts false for off, because a tool that follows YAML 1.1 reads
+// off as a boolean and writes it back as false.
 func readCompression(d *configkey.Decoder, n configkey.Node, _ string) (topology.Compression, error) {
 	if text, _ := configkey.Scalar(n); strings.EqualFold(text, "false") {
 		return topology.CompressOff, nil
 	}
-	return compressions.Read(d, n, "compress")
+	return compressionType.Read(d, n, "compress")
 }

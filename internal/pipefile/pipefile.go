@@ -1,12 +1,14 @@
-// Package pipefile reads a pipeline file, and checks each role by itself. What the roles mean to each other is for package plan.
-//
-// It never runs or opens anything the file names. Load reads the one file and variables of the environment, and Needs lists
-// files. It starts no goroutine and keeps no state.
+// Package pipefile parses a pipeline file and validates each role in isolation. Package plan handles everything that
+// depends on how the roles are connected.
 //
 //	enrich.yaml ── Load ──> File ── plan.New ──> Plan ── assemble.BuildRole ──> the roles of a node
 //
-// It refuses with a *configkey.Error, which has file, line and column. Package node/spec exports File and Role to Go programs, so their
-// fields and the methods of Role stay for good.
+// Parsing reads only the pipeline file and environment variables. The package never runs a program that the file names,
+// starts no goroutine and has no mutable global state. Only File.RequiredFiles, File.FileDigests and
+// File.RoleFingerprint access other files, in order to list or hash the files that a program uses.
+//
+// An invalid file is rejected with a *configkey.Error, which has the file name, line and column. Package node/spec
+// exports File and Role to Go programs, so their exported fields and the methods of Role are a stable API.
 package pipefile
 
 import (
@@ -32,101 +34,103 @@ import (
 	"weir/topology"
 )
 
-// File is a pipeline file that was read, with all defaults filled in.
+// A File is a parsed pipeline file with all defaults filled in. Go programs may also build one directly, in which case
+// it has no source text.
 type File struct {
 	Pipeline topology.Pipeline
 	Roles    map[string]Role
-	Dir      string // absolute: where programs run, and what relative paths in the file were joined to
+	Dir      string // absolute directory in which programs run, and against which relative paths were resolved
 
-	Files []string // patterns, relative to Dir, of files that all programs need: see Needs
+	Files []string // patterns, relative to Dir, of files that all programs need; see RequiredFiles
 
-	sections map[string]section // by role; nil for a File made in Go
-	received *shipped           // what Shipped has made the File of; nil for any other
+	sources     map[string]roleSource // the YAML of each role; nil for a File built in Go
+	shippedFrom *shippedSpec          // the spec from which FromShippedRole built the File; otherwise nil
 
-	undivided []string // These taps are Shared only because any node can read them.
+	implicitlyShared []string // taps that are Shared only because any node can read their input
 
-	places  map[string]keys.Pos // of the names of the roles; nil for a File made in Go
-	written map[string]Role     // before variables and Dir were put in; nil for a File made in Go
-	unset   map[string][]error
-	odd     []keys.Error      // what YAML reads in another way than it looks
-	set     map[string]string // the values of variables that come before those of the environment
+	positions      map[string]configkey.Pos // where each role's name appears; nil for a File built in Go
+	asWritten      map[string]Role          // the roles before variables and Dir were substituted; nil for a File built in Go
+	unsetVarErrors map[string][]error       // for each role, an error for each variable that has no value
+	warnings       []configkey.Error        // text that YAML interprets differently from how it looks
+	overrides      map[string]string        // variable values from --set, which take precedence over the environment
 }
 
-// Role is what a role does: exactly one of Exec, Sh, HTTP, Step, Tap, Sink and Merge is set. A program may have a Merge too.
+// A Role is the configuration of one vertex of the pipeline's graph. Exactly one of Exec, Sh, HTTP, Step, Tap, Sink and
+// Merge is set, except that a role with a program may also have a Merge.
 type Role struct {
-	Exec []string // a program and its arguments; with a slash in it the program's path is joined to Dir
-	Sh   string   // the text of sh -c
+	Exec []string // program and arguments; a program path that contains a slash is resolved against Dir
+	Sh   string   // command for sh -c
 	HTTP *http.Endpoint
 	Step *step.Settings
 	Tap  *kinds.Tap
 	Sink *kinds.Sink
 
-	Env map[string]keys.Secret `json:",omitempty"` // variables that its program gets, or that of its tap or sink
+	Env map[string]configkey.Secret `json:",omitempty"` // environment of the role's program, or of the program of its tap or sink
 
-	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that its program needs
+	Files []string `json:",omitempty"` // patterns, relative to Dir, of files that the program needs
 
-	Document *worker.Document // nil: records are any text
+	Document *worker.Document // how JSON documents are handled; nil if records are arbitrary text
 
 	Merge *Merge
-	Order bool // records come in the order in which their tap read them
+	Order bool // records must arrive in the order in which their tap read them
 
-	Mode     topology.Kind // how a program is run: KindEach, KindLine, KindFrame, KindWhole; "" for all others
-	Nodes    int           // nodes that serve the role where one command starts them all; at least 1
-	Capacity int           // records worked on at once; 0 = what Procs can, for a program, else the node's default
-	Procs    int           // processes at once; 0 = one a CPU
-	OK       []int         // exit codes that ack, sorted, 0 among them; nil but for KindEach
-	Every    time.Duration // of KindWhole: the program runs over the lines of each such period; 0 = once, over all
-	Zone     string        // of Every: by whose clocks the periods begin; "" = UTC
-	Deadline time.Duration // of a program: how long without a sign of progress; 0 = the worker's default
-	Attempts int           // how often a record may be blamed; 0 = 3
-	Backoff  Backoff       // between two attempts
-	Rate     float64       // how much all nodes of the role take a second: requests of HTTP, else lines; 0 = no bound
+	Mode     topology.Kind // how a program is run: KindEach, KindLine, KindFrame or KindWhole; steps with state use KindWhole
+	Nodes    int           // number of nodes to start where one command starts them all; at least 1
+	Capacity int           // records in flight; 0 means what Procs can handle for a program, and otherwise the node's default
+	Procs    int           // concurrent processes; 0 means one per CPU
+	OK       []int         // exit codes that ack a record, sorted and including 0; only for KindEach and KindWhole
+	Every    time.Duration // for KindWhole, the period whose lines each invocation gets; 0 means once, over all lines
+	Zone     string        // time zone that aligns the periods of Every; "" means UTC
+	Deadline time.Duration // how long a program may show no progress; 0 means the worker's default
+	Attempts int           // how many failures may be attributed to a record; 0 means 3
+	Backoff  Backoff       // delay between attempts
+	Rate     float64       // limit per second across all nodes, in requests for HTTP and otherwise in lines; 0 means no limit
 	Needs    []string      // tags that a node must have to serve the role, sorted
-	Records  string        // of a tap, a whole role or a step: line, block or file; "" for other roles
-	Block    int           // of a tap that cuts blocks: bytes of each; 0 = they grow with the input. No file sets it
-	Send     topology.Send // "" = copy
-	Origin   bool          // of a tap: records have headers that say where they come from
-	Shared   bool          // of a tap: all nodes of the role see the same
-	Takeover time.Duration // of a shared tap: see topology.Role
+	Records  string        // output framing of a tap, a step or a role in mode: whole: line, block or file; otherwise ""
+	Block    int           // fixed size of a tap's blocks in bytes; 0 lets them grow with the input; not settable in YAML
+	Send     topology.Send // "" means copy
+	Origin   bool          // a tap adds headers that identify where each record came from
+	Shared   bool          // all nodes of a tap see the same input
+	Takeover time.Duration // failover delay of a shared tap; see topology.Role
 
-	Batch *worker.Batch `json:",omitempty"` // nil: a program or an endpoint gets records as they come
+	Batch *worker.Batch `json:",omitempty"` // nil if a program or an endpoint gets records as they arrive
 
-	Remember *Remember `json:",omitempty"` // nil: the answers of a program or an endpoint are not stored
+	Remember *Remember `json:",omitempty"` // response cache of a program or an endpoint; nil if there is none
 
-	Speculate bool `json:",omitempty"` // an idle node may repeat what a slow one has begun
+	Speculate bool `json:",omitempty"` // an idle node may repeat work that a slow node has started
 
-	Copies  int  `json:",omitempty"` // how many nodes have the role's state; 0 = two, if several nodes serve it
-	Local   bool `json:"-"`          // all its nodes are in one process, so a copy would protect nothing. No file sets it
-	Expires bool `json:",omitempty"` // of dedupe: Resolve has found an endless tap upstream, so keys expire while lines come
+	Copies  int  `json:",omitempty"` // number of nodes that hold the role's state; 0 means two if several nodes serve it
+	Local   bool `json:"-"`          // all nodes are in one process, so a replica would protect nothing; not settable in YAML
+	Expires bool `json:",omitempty"` // set by plan.Resolve for a dedupe with unbounded input, whose keys expire while lines arrive
 
-	Feeds map[string]window.Feed `json:",omitempty"` // of a step with state: what Resolve has found upstream, by role
+	Feeds map[string]window.Feed `json:",omitempty"` // set by plan.Resolve for a stateful step: how event time advances in each upstream role
 
-	AnyRecords bool // Resolve has chosen Records, and the other of line and block would do too
+	AnyRecords bool // plan.Resolve chose Records, and the other one of line and block would work too
 }
 
-// Load reads the file at path as Parse does.
-func Load(path string, set map[string]string, resolve Resolver) (*File, error) {
+// Load reads the file at path and parses it like Parse.
+func Load(path string, overrides map[string]string, resolve Resolver) (*File, error) {
 	f, err := os.Open(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, &keys.Error{Pos: keys.Pos{File: path}, Text: "there is no such file"}
+		return nil, &configkey.Error{Pos: configkey.Pos{File: path}, Text: "there is no such file"}
 	case errors.Is(err, fs.ErrPermission):
-		return nil, &keys.Error{Pos: keys.Pos{File: path}, Text: "the file may not be read by this user"}
+		return nil, &configkey.Error{Pos: configkey.Pos{File: path}, Text: "the file may not be read by this user"}
 	case err != nil:
 		return nil, fmt.Errorf("open pipeline file: %w", err)
 	}
 	defer f.Close()
 	if info, err := f.Stat(); err == nil && info.IsDir() {
-		return nil, &keys.Error{Pos: keys.Pos{File: path}, Text: "this is a directory: name the pipeline file in it"}
+		return nil, &configkey.Error{Pos: configkey.Pos{File: path}, Text: "this is a directory: name the pipeline file in it"}
 	}
-	text, err := io.ReadAll(io.LimitReader(f, keys.MaxFileBytes+1))
+	text, err := io.ReadAll(io.LimitReader(f, configkey.MaxFileBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("read pipeline file: %w", err)
 	}
-	return Parse(path, text, set, resolve)
+	return Parse(path, text, overrides, resolve)
 }
 
-// Clone returns a copy whose roles, and whose pipeline's roles and keys, can be changed apart from those of f.
+// Clone returns a copy of f whose Roles, Pipeline.Roles and Pipeline.Keys can be modified independently.
 func (f *File) Clone() *File {
 	c := *f
 	c.Roles = maps.Clone(f.Roles)
@@ -135,62 +139,66 @@ func (f *File) Clone() *File {
 	return &c
 }
 
-// WithRole returns a copy in which r stands in for a role. r needs none of the file's variables.
+// WithRole returns a copy of f in which r replaces the named role. The copy has no as-written roles and reports no
+// unset variables, because r needs none of the file's variables.
 func (f *File) WithRole(name string, r Role) *File {
 	c := f.Clone()
 	c.Roles[name] = r
-	c.written = nil
-	c.unset = nil
+	c.asWritten = nil
+	c.unsetVarErrors = nil
 	return c
 }
 
-// FillDefaults gives each role the defaults that do not depend on the graph.
+// FillDefaults fills in each role's defaults that do not depend on the graph.
 func (f *File) FillDefaults() {
 	for name, r := range f.Roles {
 		r.Nodes = max(r.Nodes, 1)
-		r.setMode()
-		r.Order = r.Order || r.sink().Upserts
-		if r.tap().Remote && !r.Shared {
+		r.fillModeDefaults()
+		r.Order = r.Order || r.sinkTraits().Upserts
+		if r.tapTraits().Remote && !r.Shared {
 			r.Shared = true
-			f.undivided = append(f.undivided, name)
+			f.implicitlyShared = append(f.implicitlyShared, name)
 		}
 		f.Roles[name] = r
 	}
 }
 
-// DeclaredRoles returns the roles that the user has written, in the order of the graph.
+// DeclaredRoles returns the roles that the user declared, in graph order. It omits the generated second role of each
+// aggregate.
 func (f *File) DeclaredRoles() []string {
 	return slices.DeleteFunc(f.Pipeline.Graph.Roles(), func(name string) bool { return f.DeclaredName(name) != name })
 }
 
-// AsWritten returns a role without its defaults and the values of variables. A File made in Go has only the zero Role.
-func (f *File) AsWritten(role string) Role { return f.written[role] }
+// AsWritten returns a role without defaults, and with placeholders for the values of variables. For a File built in Go
+// it returns the zero Role.
+func (f *File) AsWritten(role string) Role { return f.asWritten[role] }
 
-// Position is where the file names a role; the zero value where there is no text.
-func (f *File) Position(role string) keys.Pos { return f.places[role] }
+// Position returns where the file declares a role, or the zero value if there is no source text.
+func (f *File) Position(role string) configkey.Pos { return f.positions[role] }
 
-// Warnings returns what YAML reads in another way than it looks.
-func (f *File) Warnings() []keys.Error { return f.odd }
+// Warnings returns the parser's warnings, such as for text that YAML interprets differently from how it looks.
+func (f *File) Warnings() []configkey.Error { return f.warnings }
 
-// CheckVariables returns an error for each variable without a value in the named roles, or in all if none is named. Such a role
-// cannot run here, but its pipeline can be drawn, and other nodes can serve the role.
+// CheckVariables returns an error for each variable without a value in the named roles, or in all roles if none is
+// named. Such a role cannot run on this node, but its pipeline can still be planned, and other nodes can serve the
+// role.
 func (f *File) CheckVariables(roles ...string) error {
 	if len(roles) == 0 {
 		roles = f.DeclaredRoles()
 	}
 	var errs []error
 	for _, role := range roles {
-		errs = append(errs, f.unset[role]...)
+		errs = append(errs, f.unsetVarErrors[role]...)
 	}
 	return errors.Join(errs...)
 }
 
-// setMode fills in how a program is run.
-func (r *Role) setMode() {
-	if r.step().Stateful {
+// fillModeDefaults fills in the defaults of Mode and OK.
+func (r *Role) fillModeDefaults() {
+	if r.stepTraits().Stateful {
 		r.makeStateful()
 	}
-	if r.program() && r.Mode == "" {
+	if r.runsProgram() && r.Mode == "" {
 		r.Mode = topology.KindEach
 	}
 	if (r.Mode == topology.KindEach || r.Mode == topology.KindWhole) && r.OK == nil {
@@ -198,20 +206,20 @@ func (r *Role) setMode() {
 	}
 }
 
-// ProgramHash is a hash of what the log does not hold of a role: its program, step, tap or sink, and how a program is run. It is
-// 16 hex digits, or "" where the file has no such role.
+// ProgramHash returns a hash of the parts of a role that the cluster's Raft log does not contain: its program, step,
+// tap or sink, and how a program is run. The result has 16 hex digits, or is "" if the file has no such role.
 //
-// It is made of the file as written, without the values of variables and the file's directory. So machines that keep
-// their files in other places have the same hash.
+// The hash is computed from the file as written, without the values of variables and without the file's directory.
+// Machines that store their files in different locations therefore compute the same hash.
 func (f *File) ProgramHash(role string) string {
-	r, ok := f.written[role]
+	r, ok := f.asWritten[role]
 	if !ok {
 		if r, ok = f.Roles[role]; !ok {
 			return ""
 		}
 	}
-	r.setMode()
-	text, _ := json.Marshal(struct { // these can be encoded
+	r.fillModeDefaults()
+	text, _ := json.Marshal(struct { // cannot fail for these field types
 		Exec   []string         `json:",omitempty"`
 		Sh     string           `json:",omitempty"`
 		Docs   *worker.Document `json:",omitempty"`
@@ -229,11 +237,11 @@ func (f *File) ProgramHash(role string) string {
 		Env    []string         `json:",omitempty"`
 	}{r.Exec, r.Sh, r.Document, r.HTTP, r.Tap, r.Sink, r.Merge, r.Mode, r.Every, r.Zone, r.OK, r.Rate, r.Origin, r.Step, r.Environ()})
 	h := fnv.New64a()
-	_, _ = h.Write(text) // it takes all
+	_, _ = h.Write(text) // Writing to a hash cannot fail.
 	return hex.EncodeToString(h.Sum(nil))
 }
 
-// Kind is the role's kind, as the log knows it.
+// Kind returns the role's kind as the cluster's Raft log represents it.
 func (r Role) Kind() topology.Kind {
 	switch {
 	case r.Tap != nil:
@@ -243,12 +251,12 @@ func (r Role) Kind() topology.Kind {
 	case r.HTTP != nil:
 		return topology.KindHTTP
 	case r.Step != nil && r.Mode != topology.KindWhole:
-		return topology.KindGo // which every release knows
-	case r.Merge != nil && !r.program():
+		return topology.KindGo // Every release knows this kind.
+	case r.Merge != nil && !r.runsProgram():
 		return topology.KindMerge
 	}
 	return r.Mode
 }
 
-// program reports whether the role runs one.
-func (r Role) program() bool { return len(r.Exec) > 0 || r.Sh != "" }
+// runsProgram reports whether the role has the key exec or sh.
+func (r Role) runsProgram() bool { return len(r.Exec) > 0 || r.Sh != "" }

@@ -1,6 +1,7 @@
 package pipefile
 
-// The section of one role. Pure but for variables of the environment.
+// This file parses the entry of one role in a pipeline file, and checks that its keys are consistent with each other.
+// In the check functions, subject names the role in errors, and keyNodes has the YAML node of each key that is present.
 
 import (
 	"cmp"
@@ -17,142 +18,144 @@ import (
 
 // Limits of a role.
 const (
-	// nodesMax is the most nodes of a role: as many as a cluster can have.
-	nodesMax = 4096
-	// MaxCapacity is the most records a role works on at once: the most credit it gives.
+	// maxNodes is the largest number of nodes of a role, which equals the largest size of a cluster.
+	maxNodes = 4096
+	// MaxCapacity is the largest number of records that a role processes concurrently on one node, and so the most
+	// credit that it grants.
 	MaxCapacity = 4096
-	// deadlineMax is the longest deadline: a day for one record.
-	deadlineMax = 24 * time.Hour
-	// everyMax is the longest period of a whole role: nobody wants to wait for more than a week.
-	everyMax = 7 * 24 * time.Hour
-	// attemptsMax is the most attempts of a record: more would hold up the records behind it for ever.
-	attemptsMax = 100
-	// takeoverMax is the longest takeover: who wants to wait for more than an hour writes never.
-	takeoverMax = time.Hour
-	// MaxProcs is the most processes of a role on a node: as many as its records.
+	// maxDeadline is the longest time that one record may take without progress.
+	maxDeadline = 24 * time.Hour
+	// maxPeriod is the longest value of the key every. Nobody wants to wait more than a week for a result.
+	maxPeriod = 7 * 24 * time.Hour
+	// maxAttempts is the largest number of attempts for a record. More would block the records after it indefinitely.
+	maxAttempts = 100
+	// maxTakeoverDelay is the longest finite value of the key takeover. Users who want longer can write never.
+	maxTakeoverDelay = time.Hour
+	// MaxProcs is the largest number of processes of a role on one node: one for each record in flight.
 	MaxProcs = MaxCapacity
 )
 
-// laterRoleKeys are keys of a role that are planned, and refused as not there yet.
-var laterRoleKeys = []string{
+// unimplementedRoleKeys are keys that are planned. They are rejected with a *configkey.NotYetError.
+var unimplementedRoleKeys = []string{
 	"key", "sink-grace", "append", "header",
 }
 
-// keys declares the keys of a role.
-func (r *Role) keys() keys.Set {
-	text := keys.TextSchema
-	modes := keys.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
-	return keys.Set{
-		"tap":   kinds.TapType().Bind(&r.Tap, keys.GroupsKeys, "Where records come from."),
-		"sink":  kinds.SinkType().Bind(&r.Sink, keys.GroupsKeys, "Where records end."),
-		"exec":  program.ArgvType.Bind(&r.Exec, keys.ChangesResults, "A program and its arguments, run without a shell."),
-		"sh":    keys.Text.Bind(&r.Sh, keys.ChangesResults, "A command for sh -c."),
-		"env":   keys.NewType(keys.MapOf(text), readEnv).Bind(&r.Env, keys.ChangesResults, "Environment variables for the role's program. A value may use ${NAME}."),
-		"files": keys.NewType(keys.TextOrListSchema, readFiles).Bind(&r.Files, keys.TuningOnly, "Files that travel to other nodes with the role's program."),
-		"http":  http.EndpointType.Bind(&r.HTTP, keys.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
+// keySet declares all keys of a role, and binds them to the fields of r.
+func (r *Role) keySet() configkey.Set {
+	text := configkey.TextSchema
+	modes := configkey.OneOf(topology.KindEach, topology.KindLine, topology.KindFrame, topology.KindWhole)
+	return configkey.Set{
+		"tap":   kinds.TapType().Bind(&r.Tap, configkey.GroupsKeys, "Where records come from."),
+		"sink":  kinds.SinkType().Bind(&r.Sink, configkey.GroupsKeys, "Where records end."),
+		"exec":  program.ArgvType.Bind(&r.Exec, configkey.ChangesResults, "A program and its arguments, run without a shell."),
+		"sh":    configkey.Text.Bind(&r.Sh, configkey.ChangesResults, "A command for sh -c."),
+		"env":   configkey.NewType(configkey.MapOf(text), readEnv).Bind(&r.Env, configkey.ChangesResults, "Environment variables for the role's program. A value may use ${NAME}."),
+		"files": configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&r.Files, configkey.TuningOnly, "Files that travel to other nodes with the role's program."),
+		"http":  http.EndpointType.Bind(&r.HTTP, configkey.ChangesResults, "Sends each record to an HTTP endpoint, and its response downstream."),
 
-		"mode":     modes.Bind(&r.Mode, keys.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
-		"every":    keys.Duration(everyMax).Bind(&r.Every, keys.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
-		"zone":     keys.NewType(text, readZone).Bind(&r.Zone, keys.ChangesResults, "The time zone by whose clock the periods of every begin (default: UTC)."),
-		"procs":    keys.Count(MaxProcs).Bind(&r.Procs, keys.TuningOnly, "How many processes a node runs at once (default: one for each CPU)."),
-		"ok":       keys.NewType(keys.ListOf(keys.IntegerSchema(0)), readCodes).Bind(&r.OK, keys.ChangesResults, "The exit codes that ack a record. 0 always does."),
-		"deadline": keys.Duration(deadlineMax).Bind(&r.Deadline, keys.TuningOnly, "How long a program may show no sign of progress, as in 1m."),
-		"rate":     keys.NewType(text, readRate).Bind(&r.Rate, keys.TuningOnly, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
-		"batch":    batchType.Bind(&r.Batch, keys.TuningOnly, "How many lines a program that stays, or an endpoint, gets at once."),
+		"mode":     modes.Bind(&r.Mode, configkey.ChangesResults, "How the program runs: for each record, staying for lines or frames, or once over all."),
+		"every":    configkey.Duration(maxPeriod).Bind(&r.Every, configkey.ChangesResults, "The period of mode: whole or of an aggregate, as in 1m."),
+		"zone":     configkey.NewType(text, readZone).Bind(&r.Zone, configkey.ChangesResults, "The time zone by whose clock the periods of every begin (default: UTC)."),
+		"procs":    configkey.Count(MaxProcs).Bind(&r.Procs, configkey.TuningOnly, "How many processes a node runs at once (default: one for each CPU)."),
+		"ok":       configkey.NewType(configkey.ListOf(configkey.IntegerSchema(0)), readExitCodes).Bind(&r.OK, configkey.ChangesResults, "The exit codes that ack a record. 0 always does."),
+		"deadline": configkey.Duration(maxDeadline).Bind(&r.Deadline, configkey.TuningOnly, "How long a program may show no sign of progress, as in 1m."),
+		"rate":     configkey.NewType(text, readRate).Bind(&r.Rate, configkey.TuningOnly, "The most that all nodes of the role take together, as in 200/s, 10/m or 1000/h."),
+		"batch":    batchType.Bind(&r.Batch, configkey.TuningOnly, "How many lines a program that stays, or an endpoint, gets at once."),
 
-		"remember":  keys.NewType(text, readRemember).Bind(&r.Remember, keys.TuningOnly, "Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
-		"speculate": keys.Flag.Bind(&r.Speculate, keys.TuningOnly, "An idle node may repeat work that a slow one has begun. The first result counts."),
+		"remember":  configkey.NewType(text, readRemember).Bind(&r.Remember, configkey.TuningOnly, "Stores each answer, and asks once for each line: true, or when answers expire, as in 24h."),
+		"speculate": configkey.Flag.Bind(&r.Speculate, configkey.TuningOnly, "An idle node may repeat work that a slow one has begun. The first result counts."),
 
-		"nodes":    keys.Count(nodesMax).Bind(&r.Nodes, keys.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
-		"copies":   keys.Count(MaxCopies).Bind(&r.Copies, keys.TuningOnly, "How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
-		"needs":    keys.NewType(keys.TextOrListSchema, readTags).Bind(&r.Needs, keys.TuningOnly, "The tags that a node must have to serve the role."),
-		"capacity": keys.Count(MaxCapacity).Bind(&r.Capacity, keys.TuningOnly, "How many records a node works on at once."),
-		"attempts": keys.Count(attemptsMax).Bind(&r.Attempts, keys.TuningOnly, "How often a record may fail before it is a dead letter (default: 3)."),
-		"backoff":  keys.NewType(text, readBackoff).Bind(&r.Backoff, keys.TuningOnly, "The first pause between two attempts and the longest, as in 1s..10m."),
-		"send":     keys.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, keys.ChangesRecordIDs, "Whether a record goes to all roles downstream or to one of them (default: copy)."),
+		"nodes":    configkey.Count(maxNodes).Bind(&r.Nodes, configkey.TuningOnly, "How many nodes weir up starts for the role (default: 1)."),
+		"copies":   configkey.Count(MaxCopies).Bind(&r.Copies, configkey.TuningOnly, "How many nodes have the role's state: 1 or 2 (default: 2 with several nodes)."),
+		"needs":    configkey.NewType(configkey.TextOrListSchema, readTags).Bind(&r.Needs, configkey.TuningOnly, "The tags that a node must have to serve the role."),
+		"capacity": configkey.Count(MaxCapacity).Bind(&r.Capacity, configkey.TuningOnly, "How many records a node works on at once."),
+		"attempts": configkey.Count(maxAttempts).Bind(&r.Attempts, configkey.TuningOnly, "How often a record may fail before it is a dead letter (default: 3)."),
+		"backoff":  configkey.NewType(text, readBackoff).Bind(&r.Backoff, configkey.TuningOnly, "The first pause between two attempts and the longest, as in 1s..10m."),
+		"send":     configkey.OneOf(topology.SendCopy, topology.SendSplit).Bind(&r.Send, configkey.ChangesRecordIDs, "Whether a record goes to all roles downstream or to one of them (default: copy)."),
 
-		"records":  keys.OneOf("line", "block", "file").Bind(&r.Records, keys.ChangesRecordIDs, "What one record is: a line, many lines or a whole file."),
-		"origin":   keys.Flag.Bind(&r.Origin, keys.ChangesResults, "Each record of the tap has headers that say where it comes from."),
-		"shared":   keys.Flag.Bind(&r.Shared, keys.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
-		"takeover": keys.NewType(text, readTakeover).Bind(&r.Takeover, keys.TuningOnly, "How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
-	}.With(r.stepKeys()).With(r.gatherKeys()).With(r.documentKeys())
+		"records":  configkey.OneOf("line", "block", "file").Bind(&r.Records, configkey.ChangesRecordIDs, "What one record is: a line, many lines or a whole file."),
+		"origin":   configkey.Flag.Bind(&r.Origin, configkey.ChangesResults, "Each record of the tap has headers that say where it comes from."),
+		"shared":   configkey.Flag.Bind(&r.Shared, configkey.ChangesRecordIDs, "All nodes of the tap see the same files, and divide them."),
+		"takeover": configkey.NewType(text, readTakeover).Bind(&r.Takeover, configkey.TuningOnly, "How long the nodes of a shared tap wait for one that does not answer (default: 10s), or never."),
+	}.With(r.stepKeys()).With(r.assemblyKeys()).With(r.documentKeys())
 }
 
-// readRole reads the role name; at is the place of the name.
-func readRole(d *keys.Decoder, name string, at, n keys.Node) (Role, error) {
+// readRole parses and validates the role called name from the mapping n. Errors about the entire role point at
+// nameNode.
+func readRole(d *configkey.Decoder, name string, nameNode, n configkey.Node) (Role, error) {
 	var r Role
 	if err := topology.CheckName(name); err != nil {
-		return r, d.Errorf(at, "%v", err)
+		return r, d.Errorf(nameNode, "%v", err)
 	}
-	what := "role " + name
-	if err := d.DecodeMapping(n, what, r.keys(), laterRoleKeys...); err != nil {
+	subject := "role " + name
+	if err := d.DecodeMapping(n, subject, r.keySet(), unimplementedRoleKeys...); err != nil {
 		return r, err
 	}
-	seen := keys.KeyNodes(n)
-	return r, cmp.Or(fits(d, what, at, seen), fitsGather(d, what, r, seen), fitsDocument(d, what, r, seen), fitsEnv(d, what, r, seen),
-		fitsKind(d, what, r, seen), fitsRemember(d, what, r, seen))
+	keyNodes := configkey.KeyNodes(n)
+	return r, cmp.Or(checkKeyCombination(d, subject, nameNode, keyNodes), checkAssemblyKeys(d, subject, r, keyNodes), checkDocumentKeys(d, subject, r, keyNodes), checkEnvKey(d, subject, r, keyNodes),
+		checkKindSpecificKeys(d, subject, r, keyNodes), checkRememberKey(d, subject, r, keyNodes))
 }
 
-// fitsKind checks the keys that go only with some taps, sinks or modes.
-func fitsKind(d *keys.Decoder, what string, r Role, seen map[string]keys.Node) error {
-	if n := seen["copies"]; n != nil && r.Mode != topology.KindWhole && !r.step().Sums && !r.step().Stateful {
-		return d.Errorf(n, "%s has copies, which goes with aggregate, dedupe or mode: whole: other roles keep no state", what)
+// checkKindSpecificKeys validates the keys that are allowed only with certain taps, sinks, steps or modes.
+func checkKindSpecificKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	if n := keyNodes["copies"]; n != nil && r.Mode != topology.KindWhole && !r.stepTraits().Sums && !r.stepTraits().Stateful {
+		return d.Errorf(n, "%s has copies, which goes with aggregate, dedupe or mode: whole: other roles keep no state", subject)
 	}
 	if r.Tap != nil {
-		return fitsTap(d, what, r, seen)
+		return checkTapKeys(d, subject, r, keyNodes)
 	}
-	if r.step().Window != nil {
-		if n := seen["every"]; n != nil {
-			return d.Errorf(n, "%s has a window, whose rows come when it closes: remove every", what)
+	if r.stepTraits().Window != nil {
+		if n := keyNodes["every"]; n != nil {
+			return d.Errorf(n, "%s has a window, whose rows come when it closes: remove every", subject)
 		}
-		if n := seen["zone"]; n != nil {
-			return d.Errorf(n, "%s has a window: write zone within that, as in window: {size: 1d, time: .time, zone: Europe/Berlin}", what)
+		if n := keyNodes["zone"]; n != nil {
+			return d.Errorf(n, "%s has a window: write zone within that, as in window: {size: 1d, time: .time, zone: Europe/Berlin}", subject)
 		}
 	}
-	if r.step().Sums {
-		r.Mode = topology.KindWhole // as its total
+	if r.stepTraits().Sums {
+		r.Mode = topology.KindWhole // Validate an aggregate like its second role, which runs in that mode.
 	}
-	if n := seen["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
-		return d.Errorf(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", what)
+	if n := keyNodes["records"]; n != nil && (r.Mode != topology.KindWhole && r.Step == nil || r.Records == "file") {
+		return d.Errorf(n, "%s has records, which goes with tap, or as line or block with mode: whole or a built-in step", subject)
 	}
-	if n := seen["deadline"]; n != nil && r.Sink != nil && !r.sink().Program.IsSet() {
-		return d.Errorf(n, "%s has deadline, which goes with exec or sh: its sink runs no program", what)
+	if n := keyNodes["deadline"]; n != nil && r.Sink != nil && !r.sinkTraits().Program.IsSet() {
+		return d.Errorf(n, "%s has deadline, which goes with exec or sh: its sink runs no program", subject)
 	}
-	return fitsMode(d, what, r.Mode, seen)
+	return checkModeKeys(d, subject, r.Mode, keyNodes)
 }
 
-// fitsMode checks that the keys of a program go with its mode.
-func fitsMode(d *keys.Decoder, what string, mode topology.Kind, seen map[string]keys.Node) error {
-	if (mode == topology.KindLine || mode == topology.KindFrame) && seen["ok"] != nil {
-		return d.Errorf(seen["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", what, mode)
+// checkModeKeys verifies that the keys of a program are allowed in its mode.
+func checkModeKeys(d *configkey.Decoder, subject string, mode topology.Kind, keyNodes map[string]configkey.Node) error {
+	if (mode == topology.KindLine || mode == topology.KindFrame) && keyNodes["ok"] != nil {
+		return d.Errorf(keyNodes["ok"], "%s has ok, which goes with mode: each: a program of mode: %s stays, and acks by its answers", subject, mode)
 	}
-	if seen["zone"] != nil && seen["every"] == nil {
-		return d.Errorf(seen["zone"], "%s has zone, which goes with every", what)
+	if keyNodes["zone"] != nil && keyNodes["every"] == nil {
+		return d.Errorf(keyNodes["zone"], "%s has zone, which goes with every", subject)
 	}
-	if seen["every"] != nil && mode != topology.KindWhole {
-		return d.Errorf(seen["every"], "%s has every, which goes with mode: whole", what)
+	if keyNodes["every"] != nil && mode != topology.KindWhole {
+		return d.Errorf(keyNodes["every"], "%s has every, which goes with mode: whole", subject)
 	}
 	return nil
 }
 
-// doers are the keys that say what a role is. A role has exactly one of them.
-var doers = append([]string{"exec", "sh", "http", "tap", "sink", "merge"}, stepKinds...)
+// primaryKeys are the keys that determine what a role does. Each role has exactly one of them.
+var primaryKeys = append([]string{"exec", "sh", "http", "tap", "sink", "merge"}, stepNames...)
 
-// builtIn stands for all of stepKinds in goesWith.
-const builtIn = "a built-in step"
+// anyBuiltInStep stands for all of stepNames in restrictedKeys, and appears in error messages.
+const anyBuiltInStep = "a built-in step"
 
-// goesWith lists the keys that only some doers can have.
-var goesWith = []struct{ keys, doers []string }{
+// restrictedKeys lists the keys that are allowed only together with certain primary keys.
+var restrictedKeys = []struct{ keys, allowedWith []string }{
 	{[]string{"procs"}, []string{"exec", "sh", "go"}},
 	{[]string{"ok", "mode", "files"}, []string{"exec", "sh"}},
 	{[]string{"every"}, []string{"exec", "sh", "aggregate"}},
-	{[]string{"order"}, []string{"exec", "sh", "http", "sink", builtIn}},
-	{[]string{"deadline"}, []string{"exec", "sh", "sink", builtIn}},
-	{[]string{"rate"}, []string{"exec", "sh", "http", builtIn}},
+	{[]string{"order"}, []string{"exec", "sh", "http", "sink", anyBuiltInStep}},
+	{[]string{"deadline"}, []string{"exec", "sh", "sink", anyBuiltInStep}},
+	{[]string{"rate"}, []string{"exec", "sh", "http", anyBuiltInStep}},
 	{[]string{"output", "under", "requires", "speculate", "batch", "remember"}, []string{"exec", "sh", "http"}},
 	{[]string{"attempts", "backoff"}, []string{"exec", "sh", "http", "go", "sink"}},
 	{[]string{"origin", "shared", "takeover"}, []string{"tap"}},
-	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", builtIn}},
+	{[]string{"send"}, []string{"exec", "sh", "http", "tap", "merge", anyBuiltInStep}},
 }
 
 // endpointEquivalents says what an http role writes instead of a key that only programs have.
@@ -161,37 +164,38 @@ var endpointEquivalents = map[string]string{
 	"deadline": ": for the time limit of a request, write {http: {url: URL, timeout: 2m}}",
 }
 
-// fits checks that the keys of a role go together.
-func fits(d *keys.Decoder, what string, at keys.Node, seen map[string]keys.Node) error {
-	var does []string
-	runs := seen["exec"] != nil || seen["sh"] != nil
-	for _, k := range doers {
-		if seen[k] != nil && (k != "merge" || !runs) { // a program may merge itself
-			does = append(does, k)
+// checkKeyCombination verifies that a role has exactly one primary key, and that its other keys are allowed with that
+// one.
+func checkKeyCombination(d *configkey.Decoder, subject string, nameNode configkey.Node, keyNodes map[string]configkey.Node) error {
+	var present []string
+	hasProgram := keyNodes["exec"] != nil || keyNodes["sh"] != nil
+	for _, k := range primaryKeys {
+		if keyNodes[k] != nil && (k != "merge" || !hasProgram) { // A role with a program may also have merge.
+			present = append(present, k)
 		}
 	}
-	switch len(does) {
+	switch len(present) {
 	case 0:
-		return d.Errorf(at, "%s does nothing: it needs one of %s", what, keys.JoinOr(doers))
+		return d.Errorf(nameNode, "%s does nothing: it needs one of %s", subject, configkey.JoinOr(primaryKeys))
 	case 1:
 	default:
-		return d.Errorf(seen[does[1]], "%s has %s: it can have only one of %s", what, strings.Join(does, " and "), keys.JoinOr(doers))
+		return d.Errorf(keyNodes[present[1]], "%s has %s: it can have only one of %s", subject, strings.Join(present, " and "), configkey.JoinOr(primaryKeys))
 	}
-	doer := does[0]
-	if err := fitsStep(d, what, doer, seen); err != nil {
+	primary := present[0]
+	if err := checkStepKeys(d, subject, primary, keyNodes); err != nil {
 		return err
 	}
-	for _, only := range goesWith {
-		if slices.Contains(only.doers, doer) || slices.Contains(only.doers, builtIn) && slices.Contains(stepKinds, doer) {
+	for _, rule := range restrictedKeys {
+		if slices.Contains(rule.allowedWith, primary) || slices.Contains(rule.allowedWith, anyBuiltInStep) && slices.Contains(stepNames, primary) {
 			continue
 		}
-		for _, key := range only.keys {
-			if n := seen[key]; n != nil && (key != "attempts" || doer != "tap") { // see fitsTap
+		for _, key := range rule.keys {
+			if n := keyNodes[key]; n != nil && (key != "attempts" || primary != "tap") { // checkTapKeys validates the attempts of a tap.
 				hint := ""
-				if doer == "http" {
+				if primary == "http" {
 					hint = endpointEquivalents[key]
 				}
-				return d.Errorf(n, "%s has %s, which goes with %s, not with %s%s", what, key, keys.JoinOr(only.doers), doer, hint)
+				return d.Errorf(n, "%s has %s, which goes with %s, not with %s%s", subject, key, configkey.JoinOr(rule.allowedWith), primary, hint)
 			}
 		}
 	}

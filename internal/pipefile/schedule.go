@@ -7,26 +7,27 @@ import (
 	"weir/internal/configkey"
 )
 
-// checkSchedule refuses a schedule at the top of a file whose roles cannot keep it.
-func (d *decoder) checkSchedule(doc configkey.Node) error {
-	at := configkey.ValueOf(doc, "schedule")
-	if at == nil {
+// checkSchedule validates the top-level keys schedule and zone of a pipeline file. A schedule runs the pipeline
+// repeatedly, so every tap must come to an end, and must be able to deliver input again in the next run.
+func (d *fileDecoder) checkSchedule(doc configkey.Node) error {
+	scheduleNode := configkey.ValueOf(doc, "schedule")
+	if scheduleNode == nil {
 		if zone := configkey.ValueOf(doc, "zone"); zone != nil {
 			return d.Errorf(zone, "the file has zone, which goes with schedule")
 		}
 		return nil
 	}
-	d.WarnIfZoneUnused(doc, d.f.Pipeline.Schedule.Cron, d.f.Pipeline.Schedule.Zone)
-	for _, name := range slices.Sorted(maps.Keys(d.f.Roles)) {
-		switch t := d.f.Roles[name].tap(); {
+	d.WarnIfZoneUnused(doc, d.file.Pipeline.Schedule.Cron, d.file.Pipeline.Schedule.Zone)
+	for _, name := range slices.Sorted(maps.Keys(d.file.Roles)) {
+		switch t := d.file.Roles[name].tapTraits(); {
 		case t.Jobs != nil:
-			return d.Errorf(at, "a schedule needs a pipeline that ends, and role %s waits for jobs: move schedule below its key jobs", name)
+			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and role %s waits for jobs: move schedule below its key jobs", name)
 		case t.Stdin:
-			return d.Errorf(at, "a schedule needs input for each run, and role %s reads stdin, which ends only once", name)
+			return d.Errorf(scheduleNode, "a schedule needs input for each run, and role %s reads stdin, which ends only once", name)
 		case t.Endless, t.Unserved:
-			return d.Errorf(at, "a schedule needs a pipeline that ends, and the tap of role %s never does", name)
+			return d.Errorf(scheduleNode, "a schedule needs a pipeline that ends, and the tap of role %s never does", name)
 		case t.Spent != "":
-			return d.Errorf(at, "a schedule needs input for each run, and role %s %s", name, t.Spent)
+			return d.Errorf(scheduleNode, "a schedule needs input for each run, and role %s %s", name, t.Spent)
 		}
 	}
 	return nil

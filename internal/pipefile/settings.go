@@ -1,6 +1,9 @@
 package pipefile
 
-// The settings of a role: the keys that say how it behaves. They belong to the pipeline, so the log has them. Pure.
+// The settings of a role are the keys that control its behavior, such as attempts or a jq filter. They belong to the
+// pipeline, so the cluster's Raft log stores them (topology.Role.Settings), and they override each node's own file.
+// Keys that may contain secrets or machine-specific values stay local. This file extracts the settings from a file, and
+// lets a node adopt the cluster's settings.
 
 import (
 	"cmp"
@@ -20,150 +23,159 @@ import (
 	"weir/topology"
 )
 
-// notSettings are the keys of a role that topology.Role.Settings does not have. Every other key is a setting, also a new one.
-var notSettings = []string{
-	"exec", "sh", "http", "tap", "sink", "env", "files", // they may hold secrets, and paths of one machine
-	"nodes", "capacity", "procs", // each machine has its own
-	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // topology.Role has a field for each
+// nonSettingKeys are the keys of a role that topology.Role.Settings omits. Every other key is a setting, including any
+// key that is added later.
+var nonSettingKeys = []string{
+	"exec", "sh", "http", "tap", "sink", "env", "files", // may contain secrets, or paths on one machine
+	"nodes", "capacity", "procs", // differ between machines
+	"mode", "order", "needs", "records", "send", "origin", "shared", "takeover", // have their own fields in topology.Role
 }
 
-// settingsOf returns the settings of a role that was read without an error. They are as written, so no value of a variable is in them.
-func settingsOf(role configkey.Node) map[string]string {
+// extractSettings returns the settings of a role that was parsed without error. They are taken as written, so they
+// never contain the value of a variable.
+func extractSettings(role configkey.Node) map[string]string {
 	settings := make(map[string]string)
 	for key, value := range configkey.Pairs(role) {
-		if !slices.Contains(notSettings, key.Value) {
-			settings[key.Value] = flowText(key.Value, value)
+		if !slices.Contains(nonSettingKeys, key.Value) {
+			settings[key.Value] = toFlowYAML(key.Value, value)
 		}
 	}
 	return settings
 }
 
-// plain matches texts that YAML reads the same without quotes.
-var plain = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
+// plainScalarPattern matches strings that need no quotes in YAML.
+var plainScalarPattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9_./]*$`)
 
-// ordered are the keys whose mappings mean something else in another order.
-var ordered = []string{"route", "by", "into"}
+// orderSensitiveKeys are the keys whose value is a mapping in which the order of entries matters.
+var orderSensitiveKeys = []string{"route", "by", "into"}
 
-// flowText writes the value of a key as one line of YAML.
-func flowText(key string, n configkey.Node) string {
+// toFlowYAML formats the value of a key as a single line of canonical YAML.
+func toFlowYAML(key string, n configkey.Node) string {
 	var parts []string
 	switch {
 	case configkey.IsList(n):
 		for _, v := range n.Content {
-			parts = append(parts, flowText(key, v))
+			parts = append(parts, toFlowYAML(key, v))
 		}
 		return "[" + strings.Join(parts, ", ") + "]"
 	case configkey.IsMapping(n):
 		for k, v := range configkey.Pairs(n) {
-			parts = append(parts, flowText("", k)+": "+flowText(k.Value, v))
+			parts = append(parts, toFlowYAML("", k)+": "+toFlowYAML(k.Value, v))
 		}
-		if !slices.Contains(ordered, key) {
+		if !slices.Contains(orderSensitiveKeys, key) {
 			slices.Sort(parts)
 		}
 		return "{" + strings.Join(parts, ", ") + "}"
 	}
 	text, _ := configkey.Scalar(n)
-	if plain.MatchString(text) && !strings.EqualFold(text, "null") {
+	if plainScalarPattern.MatchString(text) && !strings.EqualFold(text, "null") {
 		return text
 	}
 	return strconv.Quote(text)
 }
 
-// FromCommand returns a File of one role that runs a program and has no settings of its own: see Adopt.
+// FromCommand returns a File with a single role that runs argv. The role has no settings of its own, and gets them from
+// the cluster through Adopt.
 func FromCommand(pipeline, role string, argv []string, procs int) *File {
-	written := slices.Clone(argv)
+	asWritten := slices.Clone(argv)
 	if strings.Contains(argv[0], "/") {
-		written[0] = (&configkey.Decoder{Dir: configkey.Placeholder}).ResolvePath(argv[0])
+		asWritten[0] = (&configkey.Decoder{Dir: configkey.Placeholder}).ResolvePath(argv[0])
 	}
 	return &File{
-		Pipeline: topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling},
-		Roles:    map[string]Role{role: {Exec: argv, Mode: topology.KindEach, Procs: procs, OK: shellcmd.DefaultOKCodes(argv, "")}},
-		written:  map[string]Role{role: {Exec: written}},
+		Pipeline:  topology.Pipeline{Name: pipeline, RecordMax: topology.RecordBytesCeiling},
+		Roles:     map[string]Role{role: {Exec: argv, Mode: topology.KindEach, Procs: procs, OK: shellcmd.DefaultOKCodes(argv, "")}},
+		asWritten: map[string]Role{role: {Exec: asWritten}},
 	}
 }
 
-// Adopt returns the file with a role that behaves as the cluster's pipeline p says. The role keeps its program, tap or sink. Adopt
-// returns f itself if the role needs no change, or if p was stored without settings and f has its own.
+// Adopt returns a copy of f in which the named role uses the settings of logged, the pipeline in the Raft log. The role
+// retains its own program, tap or sink. Adopt returns f itself if the role needs no change, or if logged was stored
+// without settings and f has its own.
 //
-// A program is written for one way to read its answers. So Adopt fails if f is a pipeline file and has another mode, batch, output, under
-// or ok than p. A File of Command takes these from p too. A step takes the filters of p, with the variables of f. An aggregate must be
-// that of p but for late and idle, since all its nodes add up each other's sums.
-func (f *File) Adopt(p topology.Pipeline, name string) (*File, error) {
-	own := f.Roles[name]
-	theirs, _ := p.Role(name)
-	mine, inFile := f.Pipeline.Role(name)
-	if inFile && (theirs.Settings == nil || mine.SameSettings(theirs) && (!IsFramingStep(own) || mine.Records == theirs.Records)) {
+// Some settings cannot be adopted:
+//
+//   - A program is written for one response protocol. Adopt therefore fails if f is a pipeline file whose mode, batch,
+//     output, under or ok differs from logged. A File from FromCommand adopts these too.
+//   - A step adopts the filters of logged, but evaluates their variables with the values of f.
+//   - An aggregate must equal that of logged except for late and idle, because its nodes add up each other's partial
+//     sums.
+func (f *File) Adopt(logged topology.Pipeline, name string) (*File, error) {
+	local := f.Roles[name]
+	clusterRole, _ := logged.Role(name)
+	localRole, inFile := f.Pipeline.Role(name)
+	if inFile && (clusterRole.Settings == nil || localRole.SameSettings(clusterRole) && (!IsFramingStep(local) || localRole.Records == clusterRole.Records)) {
 		return f, nil
 	}
-	if (own.Kind() == topology.KindMerge) != (theirs.Kind == topology.KindMerge) || (own.Tap != nil) != (theirs.Kind == topology.KindTap) ||
-		(own.Sink != nil) != (theirs.Kind == topology.KindSink) {
-		return nil, fmt.Errorf("this node has another kind of role than the cluster's %s", theirs.Kind)
+	if (local.Kind() == topology.KindMerge) != (clusterRole.Kind == topology.KindMerge) || (local.Tap != nil) != (clusterRole.Kind == topology.KindTap) ||
+		(local.Sink != nil) != (clusterRole.Kind == topology.KindSink) {
+		return nil, fmt.Errorf("this node has another kind of role than the cluster's %s", clusterRole.Kind)
 	}
-	if err := stepsDiffer(mine, theirs); err != nil {
+	if err := checkStepsCompatible(localRole, clusterRole); err != nil {
 		return nil, err
 	}
-	if theirs.Settings == nil && theirs.Kind == topology.KindWhole {
+	if clusterRole.Settings == nil && clusterRole.Kind == topology.KindWhole {
 		return nil, errors.New("the cluster does not know when its program is to run: start this node with --file, or weir apply that file")
 	}
-	set, err := readSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return variable(f.set, name) }}, own, theirs)
+	settings, err := parseClusterSettings(&configkey.Decoder{Lookup: func(name string) (string, bool) { return lookupVariable(f.overrides, name) }}, local, clusterRole)
 	if err != nil {
 		return nil, fmt.Errorf("this node cannot do what the pipeline says (%w): start it with the pipeline's file and the cluster's weir", err)
 	}
-	adopted := own.with(set)
-	adopted.setMode()
-	adopted.Order = adopted.Order || adopted.sink().Upserts
-	if key := own.answersDiffer(adopted); inFile && key != "" {
+	adopted := local.withSettingsOf(settings)
+	adopted.fillModeDefaults()
+	adopted.Order = adopted.Order || adopted.sinkTraits().Upserts
+	if key := local.responseProtocolDiff(adopted); inFile && key != "" {
 		return nil, fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file, or weir apply this one", key)
 	}
 	next := *f
-	next.Roles, next.written = maps.Clone(f.Roles), maps.Clone(f.written)
-	if written, ok := f.written[name]; ok {
-		asWritten, _ := readSettings(new(configkey.Decoder).WithPlaceholders(), own, theirs) // it was read above
-		next.written[name] = written.with(asWritten)
+	next.Roles, next.asWritten = maps.Clone(f.Roles), maps.Clone(f.asWritten)
+	if original, ok := f.asWritten[name]; ok {
+		asWritten, _ := parseClusterSettings(new(configkey.Decoder).WithPlaceholders(), local, clusterRole) // cannot fail, because the same settings were parsed above
+		next.asWritten[name] = original.withSettingsOf(asWritten)
 	}
 	if !inFile {
-		next.Pipeline.Name, next.Pipeline.RecordMax = p.Name, p.RecordMax
-		adopted.Records, adopted.AnyRecords = theirs.Records, true
-		adopted.Nodes = theirs.Nodes
+		next.Pipeline.Name, next.Pipeline.RecordMax = logged.Name, logged.RecordMax
+		adopted.Records, adopted.AnyRecords = clusterRole.Records, true
+		adopted.Nodes = clusterRole.Nodes
 	}
 	if IsFramingStep(adopted) {
-		adopted.Records = theirs.Records // the cluster's graph decides
+		adopted.Records = clusterRole.Records // The cluster's graph decides the framing.
 	}
 	next.Roles[name] = adopted
 	return &next, nil
 }
 
-// stepsDiffer returns an error if a node with the role mine cannot take the place of the cluster's step, or has a step in place of another role.
-func stepsDiffer(mine, theirs topology.Role) error {
-	switch own, other := step.KindOfRole(mine).Name, step.KindOfRole(theirs).Name; {
-	case own == "" && other != "":
-		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", other)
-	case own != "" && other == "":
+// checkStepsCompatible returns an error if only one of the two roles is a built-in step, or if they are steps whose
+// state is incompatible.
+func checkStepsCompatible(localRole, clusterRole topology.Role) error {
+	switch localStep, clusterStep := step.KindOfRole(localRole).Name, step.KindOfRole(clusterRole).Name; {
+	case localStep == "" && clusterStep != "":
+		return fmt.Errorf("the cluster's role is the built-in step %s: start this node with the pipeline's file", clusterStep)
+	case localStep != "" && clusterStep == "":
 		return fmt.Errorf("its file has the built-in step %s, and the cluster's pipeline has none: start it with the pipeline's file, "+
-			"or weir apply this one", own)
+			"or weir apply this one", localStep)
 	}
 	for _, k := range slices.Backward(step.Kinds) {
-		if k.Keeps != "" && mine.Settings[k.Name] != theirs.Settings[k.Name] && !HaveCompatibleState(mine, theirs) {
+		if k.Keeps != "" && localRole.Settings[k.Name] != clusterRole.Settings[k.Name] && !HaveCompatibleState(localRole, clusterRole) {
 			return fmt.Errorf("its file has another %s than the cluster's pipeline: start it with the pipeline's file", k.Name)
 		}
 	}
 	return nil
 }
 
-// OperatorFromLog returns the step with state that a role of the cluster's log is. Its variables stay as they are written.
+// OperatorFromLog reconstructs a stateful step from a role in the Raft log. Its variables are not expanded.
 func OperatorFromLog(logged topology.Role) (Role, error) {
-	r, err := readSettings(new(configkey.Decoder).WithPlaceholders(), Role{}, logged)
+	r, err := parseClusterSettings(new(configkey.Decoder).WithPlaceholders(), Role{}, logged)
 	r.makeStateful()
 	return r, err
 }
 
-// HaveCompatibleState reports whether two logged roles are a window or a dedupe, and one can continue with the state of the other. They may differ
-// in late and idle, for example.
+// HaveCompatibleState reports whether two roles in the Raft log are both a window or a dedupe, and one can continue
+// with the state of the other. They may differ in late and idle, for example.
 func HaveCompatibleState(a, b topology.Role) bool {
 	var formats []string
 	for _, logged := range []topology.Role{a, b} {
 		r, err := OperatorFromLog(logged)
-		if t := r.step(); err != nil || t.Window == nil && !t.Stateful {
+		if t := r.stepTraits(); err != nil || t.Window == nil && !t.Stateful {
 			return false
 		}
 		formats = append(formats, step.StateFormat(r.Step))
@@ -171,57 +183,60 @@ func HaveCompatibleState(a, b topology.Role) bool {
 	return formats[0] == formats[1]
 }
 
-// readSettings reads the settings of the cluster's role as those of a role like own. They pass all checks that a file passes.
-func readSettings(d *configkey.Decoder, own Role, theirs topology.Role) (Role, error) {
+// parseClusterSettings parses the settings of clusterRole as those of a role of the same kind as local. It builds a
+// YAML document from them and a dummy program, tap or sink, so they pass through the same validation as a file.
+func parseClusterSettings(d *configkey.Decoder, local Role, clusterRole topology.Role) (Role, error) {
 	var text strings.Builder
 	switch {
-	case own.Tap != nil:
+	case local.Tap != nil:
 		text.WriteString("tap: {sh: x}\n")
-	case own.Sink != nil:
+	case local.Sink != nil:
 		text.WriteString("sink: {sh: x}\n")
-	case own.HTTP != nil:
+	case local.HTTP != nil:
 		text.WriteString("http: 'http://x'\n")
-	case own.program():
+	case local.runsProgram():
 		text.WriteString("sh: x\n")
-		if slices.Contains([]topology.Kind{topology.KindLine, topology.KindFrame, topology.KindWhole}, theirs.Kind) {
-			fmt.Fprintf(&text, "mode: %s\n", theirs.Kind)
+		if slices.Contains([]topology.Kind{topology.KindLine, topology.KindFrame, topology.KindWhole}, clusterRole.Kind) {
+			fmt.Fprintf(&text, "mode: %s\n", clusterRole.Kind)
 		}
 	}
-	for _, key := range slices.Sorted(maps.Keys(theirs.Settings)) {
-		fmt.Fprintf(&text, "%q: %s\n", key, theirs.Settings[key])
+	for _, key := range slices.Sorted(maps.Keys(clusterRole.Settings)) {
+		fmt.Fprintf(&text, "%q: %s\n", key, clusterRole.Settings[key])
 	}
 	var r Role
 	d.Source = text.String()
 	doc, err := d.ParseDocument()
 	if err == nil {
-		r, err = readRole(d, theirs.Name, doc, doc)
+		r, err = readRole(d, clusterRole.Name, doc, doc)
 	}
-	if bad, ok := errors.AsType[*configkey.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
-		err = errors.New(bad.Text) // its place is in no file
+	if fileErr, ok := errors.AsType[*configkey.Error](cmp.Or(err, errors.Join(d.Unset...))); ok {
+		err = errors.New(fileErr.Text) // The position refers to no real file.
 	}
-	if own.IsTotal() && r.step().Sums {
-		_, r = r.halves()
+	if local.IsTotal() && r.stepTraits().Sums {
+		_, r = r.splitAggregate()
 	}
-	r.Order = theirs.Gather == topology.GatherOrder
-	if own.Stateful() {
+	r.Order = clusterRole.Gather == topology.GatherOrder
+	if local.Stateful() {
 		r.makeStateful()
 	}
 	return r, err
 }
 
-// with returns set, with all that r has for the keys that are no settings.
-func (r Role) with(set Role) Role {
-	set.Exec, set.Sh, set.HTTP, set.Tap, set.Sink, set.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
-	set.Files, set.Local = r.Files, r.Local
-	set.Expires = r.Expires
-	set.Feeds = r.Feeds
-	set.Nodes, set.Capacity, set.Procs, set.Needs, set.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
-	set.Records, set.AnyRecords, set.Block, set.Origin, set.Shared, set.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
-	return set
+// withSettingsOf returns a role that has the settings of the argument, and the values of r for all keys that stay
+// local.
+func (r Role) withSettingsOf(settings Role) Role {
+	settings.Exec, settings.Sh, settings.HTTP, settings.Tap, settings.Sink, settings.Env = r.Exec, r.Sh, r.HTTP, r.Tap, r.Sink, r.Env
+	settings.Files, settings.Local = r.Files, r.Local
+	settings.Expires = r.Expires
+	settings.Feeds = r.Feeds
+	settings.Nodes, settings.Capacity, settings.Procs, settings.Needs, settings.Send = r.Nodes, r.Capacity, r.Procs, r.Needs, r.Send
+	settings.Records, settings.AnyRecords, settings.Block, settings.Origin, settings.Shared, settings.Takeover = r.Records, r.AnyRecords, r.Block, r.Origin, r.Shared, r.Takeover
+	return settings
 }
 
-// answersDiffer returns a key by which two roles read the answers of one program in different ways; "" = none.
-func (r Role) answersDiffer(other Role) string {
+// responseProtocolDiff returns a key that makes two roles interpret the responses of the same program differently, or
+// "" if there is none.
+func (r Role) responseProtocolDiff(other Role) string {
 	a, b := cmp.Or(r.Document, new(worker.Document)), cmp.Or(other.Document, new(worker.Document))
 	switch {
 	case r.Mode != other.Mode:
@@ -238,10 +253,11 @@ func (r Role) answersDiffer(other Role) string {
 	return ""
 }
 
-// withDialect adds the dialect of a put tap to the settings of its role, as JSON. Any node may read what is put, also one without the file.
-func (r Role) withDialect(settings map[string]string) map[string]string {
-	if r.tap().Unserved && r.Tap.Dialect != nil {
-		text, _ := json.Marshal(r.Tap.Dialect) // it can be encoded
+// addCSVDialect adds the CSV dialect of a tap that weir put feeds to settings, as JSON. Any node may receive that
+// input, including a node without the pipeline file.
+func (r Role) addCSVDialect(settings map[string]string) map[string]string {
+	if r.tapTraits().Unserved && r.Tap.Dialect != nil {
+		text, _ := json.Marshal(r.Tap.Dialect) // cannot fail for a dialect
 		settings["csv"] = string(text)
 	}
 	return settings

@@ -1,9 +1,5 @@
 package pipefile
 
-// Roles that travel in the log to the nodes with --allow-exec. Pure but for variables of the environment.
-//
-//	File ── Spec ──> topology.Role.Spec ── the log ──> Shipped ──> File, on another machine
-
 import (
 	"cmp"
 	"encoding/json"
@@ -20,27 +16,31 @@ import (
 	"weir/topology"
 )
 
-// shipped is a topology.Role.Spec. It has the names of variables and never their values, since the log is stored.
-type shipped struct {
-	Role Role   // without the fields that Text or the next three have
-	Text string `json:",omitempty"` // the keys of shippedAsText, as the file has them
+// A shippedSpec is the decoded form of topology.Role.Spec. It contains the names of variables but never their values,
+// because the Raft log is stored on disk.
+type shippedSpec struct {
+	Role Role   // without the fields that Text, Exec, Sh or Env carry
+	Text string `json:",omitempty"` // YAML of the keys in keysShippedAsText, as the file has them
 
-	// A File made in Go has no text. Its commands are any bytes.
+	// A File built in Go has no source text, and uses the next three fields instead. Its commands may be arbitrary
+	// bytes.
 	Exec [][]byte `json:",omitempty"`
 	Sh   []byte   `json:",omitempty"`
-	Env  []string `json:",omitempty"` // variables that the program gets under their own names
+	Env  []string `json:",omitempty"` // variables that the program receives under their own names
 
-	Variables []string `json:",omitempty"` // the names that Text and Env have, sorted
-	Writers   []string `json:",omitempty"` // the sinks directly downstream that write one file or stdout
+	Variables []string `json:",omitempty"` // the variable names that Text and Env use, sorted
+	Writers   []string `json:",omitempty"` // the sinks directly downstream that write a single file or stdout
 }
 
-// shippedAsText are the keys whose values may have variables and paths.
-var shippedAsText = slices.Concat([]string{"exec", "sh", "http", "env"}, builtInKeys)
+// keysShippedAsText are the keys whose values may contain variables or paths, which the receiving node must resolve
+// itself.
+var keysShippedAsText = slices.Concat([]string{"exec", "sh", "http", "env"}, builtInStepKeys)
 
-// EncodeSpec returns the topology.Role.Spec of a role that Travels. writers are the sinks that may get its result to the byte.
-func (f *File) EncodeSpec(name string, writers []string) (string, error) {
-	s := f.shipped(name)
-	s.Writers = writers
+// EncodeSpec returns the topology.Role.Spec of a shippable role. verbatimSinks are the sinks that may receive its
+// result byte for byte.
+func (f *File) EncodeSpec(name string, verbatimSinks []string) (string, error) {
+	s := f.toShippedSpec(name)
+	s.Writers = verbatimSinks
 	text, err := json.Marshal(s)
 	if s.Role.Remember != nil {
 		return rememberPrefix + string(text), err
@@ -48,103 +48,107 @@ func (f *File) EncodeSpec(name string, writers []string) (string, error) {
 	return string(text), err
 }
 
-// rememberPrefix makes a node of 0.4.0 refuse a role with remember. It would ignore the key, and repeat the calls.
+// rememberPrefix precedes the spec of a role with a response cache (the key remember). It makes the spec invalid JSON,
+// so a node of release 0.4.0 rejects the role. That release would otherwise ignore the key and repeat the calls.
 const rememberPrefix = "remember "
 
-// IsShippedWithCache reports whether a role of the cluster is shipped, and has remember.
+// IsShippedWithCache reports whether a role in the Raft log is shipped and has the key remember.
 func IsShippedWithCache(r topology.Role) bool { return strings.HasPrefix(r.Spec, rememberPrefix) }
 
-// IsShippable reports whether other nodes can make a role from its Spec.
+// IsShippable reports whether other nodes can build a role from its spec. Taps, sinks and Go functions cannot be
+// shipped, and neither can an endpoint of a File built in Go.
 func (f *File) IsShippable(name string) bool {
 	r := f.Roles[name]
-	return r.Tap == nil && r.Sink == nil && r.step().Func == "" && (r.HTTP == nil || f.sections != nil)
+	return r.Tap == nil && r.Sink == nil && r.stepTraits().Func == "" && (r.HTTP == nil || f.sources != nil)
 }
 
-func (f *File) shipped(name string) shipped {
+// toShippedSpec returns the shippable form of a role.
+func (f *File) toShippedSpec(name string) shippedSpec {
 	r := f.Roles[name]
-	s := shipped{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
+	s := shippedSpec{Role: r, Variables: slices.Sorted(maps.Keys(f.Variables(name)))}
 	s.Role.Exec, s.Role.Sh, s.Role.HTTP, s.Role.Env, s.Role.Files = nil, "", nil, nil, nil
-	if r.Remember != nil { // They decide its answers.
+	if r.Remember != nil { // The files are part of the fingerprint that keys the response cache.
 		s.Role.Files = f.RequiredFiles(name)
 	}
-	if f.sections == nil {
+	if f.sources == nil {
 		s.Sh, s.Env = []byte(r.Sh), s.Variables
 		for _, arg := range r.Exec {
 			s.Exec = append(s.Exec, []byte(arg))
 		}
 		return s
 	}
-	s.Role.Step, s.Variables = nil, f.sections[f.DeclaredName(name)].variables
+	s.Role.Step, s.Variables = nil, f.sources[f.DeclaredName(name)].variables
 	var lines []string
-	for key, value := range configkey.Pairs(f.sections[f.DeclaredName(name)].node) {
-		if slices.Contains(shippedAsText, key.Value) {
-			lines = append(lines, key.Value+": "+flowText(key.Value, value)+"\n")
+	for key, value := range configkey.Pairs(f.sources[f.DeclaredName(name)].node) {
+		if slices.Contains(keysShippedAsText, key.Value) {
+			lines = append(lines, key.Value+": "+toFlowYAML(key.Value, value)+"\n")
 		}
 	}
 	s.Text = strings.Join(configkey.SortedUnique(lines), "")
 	return s
 }
 
-// section is what a file has written for a role.
-type section struct {
+// A roleSource is the YAML that a file has for one role.
+type roleSource struct {
 	node      configkey.Node
-	variables []string // the names that it uses, sorted
+	variables []string // the variable names that the role uses, sorted
 }
 
 // Variables returns the values that this process has for the variables of a role. They may be secret.
 func (f *File) Variables(role string) map[string]string {
 	values := make(map[string]string)
-	if f.sections == nil {
+	if f.sources == nil {
 		for name, value := range f.Roles[role].Env {
 			values[name] = string(value)
 		}
 	}
-	for _, name := range f.sections[f.DeclaredName(role)].variables {
-		if value, ok := variable(f.set, name); ok {
+	for _, name := range f.sources[f.DeclaredName(role)].variables {
+		if value, ok := lookupVariable(f.overrides, name); ok {
 			values[name] = value
 		}
 	}
 	return values
 }
 
-// FromShippedRole returns a File by which a role with a Spec can be assembled. Its programs run in dir. Of the other roles it has only the kind
-// and what else the role depends on. If the role has variables, Shipped calls values for them once.
-func FromShippedRole(p topology.Pipeline, name, dir string, values func(names []string) (map[string]string, error)) (*File, error) {
-	role, _ := p.Role(name)
-	var s shipped
+// FromShippedRole returns a File from which a shipped role can be assembled, with dir as the working directory of its
+// program. The other roles are stubs that have only their kind, and what else the shipped role depends on. If the role
+// uses variables, fetchValues is called once to get them.
+func FromShippedRole(logged topology.Pipeline, name, dir string, fetchValues func(names []string) (map[string]string, error)) (*File, error) {
+	role, _ := logged.Role(name)
+	var s shippedSpec
 	if err := json.Unmarshal([]byte(strings.TrimPrefix(role.Spec, rememberPrefix)), &s); err != nil {
 		return nil, fmt.Errorf("this node cannot read the role: %w", err)
 	}
-	var set map[string]string
+	var values map[string]string
 	if len(s.Variables) > 0 {
 		var err error
-		if set, err = values(s.Variables); err != nil {
+		if values, err = fetchValues(s.Variables); err != nil {
 			return nil, err
 		}
 	}
-	own, err := s.role(name, dir, set)
+	shippedRole, err := s.toRole(name, dir, values)
 	if err != nil {
 		return nil, err
 	}
-	if own.Kind() != role.Kind || own.Tap != nil || own.Sink != nil {
+	if shippedRole.Kind() != role.Kind || shippedRole.Tap != nil || shippedRole.Sink != nil {
 		return nil, fmt.Errorf("the pipeline has it as a %s, and ships another kind of role", role.Kind)
 	}
-	f := &File{Pipeline: p, Dir: dir, Roles: make(map[string]Role, len(p.Roles)), received: &s, set: set}
-	for _, other := range p.Roles {
-		f.Roles[other.Name] = outline(other, slices.Contains(s.Writers, other.Name))
+	f := &File{Pipeline: logged, Dir: dir, Roles: make(map[string]Role, len(logged.Roles)), shippedFrom: &s, overrides: values}
+	for _, other := range logged.Roles {
+		f.Roles[other.Name] = stubRole(other, slices.Contains(s.Writers, other.Name))
 	}
-	own.Records, own.AnyRecords = role.Records, role.AnyRecords // the log may keep those that the pipeline began with
-	if p.Owner != "" {                                          // A run on a cluster outlives a node also where a role has only one.
-		own.Copies = cmp.Or(own.Copies, MaxCopies)
+	shippedRole.Records, shippedRole.AnyRecords = role.Records, role.AnyRecords // The log may retain the framing that the pipeline started with.
+	if logged.Owner != "" {                                                     // A run on a cluster must survive the loss of a node, even if the role has only one.
+		shippedRole.Copies = cmp.Or(shippedRole.Copies, MaxCopies)
 	}
-	f.Roles[name] = own
+	f.Roles[name] = shippedRole
 	return f, nil
 }
 
-// role returns the role with the values of its variables.
-func (s shipped) role(name, dir string, set map[string]string) (Role, error) {
+// toRole reconstructs the role, with the given values for its variables.
+func (s shippedSpec) toRole(name, dir string, values map[string]string) (Role, error) {
 	for _, variable := range s.Variables {
-		if _, ok := set[variable]; !ok {
+		if _, ok := values[variable]; !ok {
 			return Role{}, fmt.Errorf("the variable %s is not set: start this node with it in its environment", variable)
 		}
 	}
@@ -154,33 +158,33 @@ func (s shipped) role(name, dir string, set map[string]string) (Role, error) {
 		r.Exec = append(r.Exec, string(arg))
 	}
 	for _, variable := range s.Env {
-		r.Env[variable] = configkey.Secret(set[variable])
+		r.Env[variable] = configkey.Secret(values[variable])
 	}
 	if s.Text == "" {
 		return r, nil
 	}
-	d := &configkey.Decoder{Dir: dir, Source: s.Text, Lookup: func(name string) (string, bool) { value, ok := set[name]; return value, ok }}
-	var read Role
+	d := &configkey.Decoder{Dir: dir, Source: s.Text, Lookup: func(name string) (string, bool) { value, ok := values[name]; return value, ok }}
+	var parsed Role
 	doc, err := d.ParseDocument()
 	if err == nil {
-		read, err = readRole(d, name, doc, doc)
+		parsed, err = readRole(d, name, doc, doc)
 	}
-	if bad, ok := errors.AsType[*configkey.Error](err); ok {
-		err = errors.New(bad.Text) // its place is in no file
+	if fileErr, ok := errors.AsType[*configkey.Error](err); ok {
+		err = errors.New(fileErr.Text) // The position refers to no real file.
 	}
-	r.Exec, r.Sh, r.HTTP, r.Step, r.Env = read.Exec, read.Sh, read.HTTP, read.Step, read.Env
+	r.Exec, r.Sh, r.HTTP, r.Step, r.Env = parsed.Exec, parsed.Sh, parsed.HTTP, parsed.Step, parsed.Env
 	return r, err
 }
 
-// outline returns as much of a role as the roles around it depend on.
-func outline(role topology.Role, writes bool) Role {
+// stubRole returns as much of a role in the Raft log as its neighbors depend on.
+func stubRole(role topology.Role, writesVerbatim bool) Role {
 	r := Role{Records: role.Records, Nodes: role.Nodes}
-	r.Deadline, _ = time.ParseDuration(role.Settings["deadline"]) // 0 without one
+	r.Deadline, _ = time.ParseDuration(role.Settings["deadline"]) // 0 if there is none
 	switch role.Kind {
 	case topology.KindTap:
 		r.Tap = new(kinds.Tap)
 	case topology.KindSink:
-		r.Sink = &kinds.Sink{Stdout: writes, Discard: !writes}
+		r.Sink = &kinds.Sink{Stdout: writesVerbatim, Discard: !writesVerbatim}
 	case topology.KindGo:
 		r.Step = new(step.Settings)
 	default:
@@ -192,3 +196,6 @@ func outline(role topology.Role, writes bool) Role {
 	}
 	return r
 }
+
+// IsShipped reports whether f was reconstructed from a role that another machine sent through the Raft log.
+func (f *File) IsShipped() bool { return f.shippedFrom != nil }

@@ -1,6 +1,8 @@
 package plan
 
-// An aggregate runs as two roles, and each node of the first serves the second too.
+// An aggregate runs as two roles, like the combiner and the reducer of MapReduce. The first role keeps the declared
+// name and computes partial sums of each record. The second, called the total, is generated. It runs in mode: whole, so
+// it stores its entire input, and then adds up the partial sums. Every node of the first role also serves the total.
 //
 //	lines ──> NAME: partial sums of each record ──by group──> NAME-total: mode whole, adds them up ──> rows
 
@@ -15,71 +17,75 @@ import (
 	"weir/topology"
 )
 
-// splitAggregates makes two roles of each aggregate that is one so far.
-func splitAggregates(f *pipefile.File) (ps topology.Problems) {
+// splitAggregates splits each aggregate that is still a single role into two roles. It returns a problem for each
+// aggregate whose total cannot get its name.
+func splitAggregates(f *pipefile.File) (problems topology.Problems) {
 	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
 		r, total := f.Roles[name], name+pipefile.TotalSuffix
 		if !step.TraitsOf(r.Step).Sums || r.Mode == topology.KindWhole || f.TotalOf(name) != "" {
 			continue
 		}
 		if _, taken := f.Roles[total]; taken || slices.Contains(f.Pipeline.Graph.Roles(), total) {
-			ps = append(ps, topology.Problem{Role: total, Text: "the aggregate " + name + " needs the name " + total + ": rename that role"})
+			problems = append(problems, topology.Problem{Role: total, Text: "the aggregate " + name + " needs the name " + total + ": rename that role"})
 		} else if topology.CheckName(total) != nil {
-			ps = append(ps, topology.Problem{Role: name, Text: "the name of the aggregate " + name + " has no room for " + pipefile.TotalSuffix + ": shorten it"})
+			problems = append(problems, topology.Problem{Role: name, Text: "the name of the aggregate " + name + " has no room for " + pipefile.TotalSuffix + ": shorten it"})
 		} else {
-			split(f, name, total)
+			splitAggregate(f, name, total)
 		}
 	}
-	return ps
+	return problems
 }
 
-// split has the ordinary output of an aggregate lead to its total, and the edges that began there begin at the total.
-func split(f *pipefile.File, name, total string) {
+// splitAggregate inserts the total after an aggregate. The aggregate's default output then leads to the total, and the
+// edges that started at that output start at the total, together with their settings.
+func splitAggregate(f *pipefile.File, name, total string) {
 	f.AddTotal(name)
-	p, inner := &f.Pipeline, topology.Edge{From: name, To: total}
-	moves := func(e topology.Edge) bool { return e.From == name && e.Port == "" }
-	move := func(e *topology.Edge) {
-		if moves(*e) {
+	p, innerEdge := &f.Pipeline, topology.Edge{From: name, To: total}
+	isMainOutput := func(e topology.Edge) bool { return e.From == name && e.Port == "" }
+	moveToTotal := func(e *topology.Edge) {
+		if isMainOutput(*e) {
 			e.From = total
 		}
 	}
 	edges := slices.Clone(p.Graph.Edges)
-	first := slices.IndexFunc(edges, moves)
+	first := slices.IndexFunc(edges, isMainOutput)
 	for i := range edges {
-		move(&edges[i])
+		moveToTotal(&edges[i])
 	}
 	if first < 0 {
 		first = len(edges)
 	}
-	p.Graph.Edges = slices.Insert(edges, first, inner)
+	p.Graph.Edges = slices.Insert(edges, first, innerEdge)
 	for i := range p.Keys {
-		move(&p.Keys[i].Edge)
+		moveToTotal(&p.Keys[i].Edge)
 	}
 	for i := range p.Lossy {
-		move(&p.Lossy[i].Edge)
+		moveToTotal(&p.Lossy[i].Edge)
 	}
 	for i := range p.Compress {
-		move(&p.Compress[i].Edge)
+		moveToTotal(&p.Compress[i].Edge)
 	}
-	if with := p.CompressInto(name); with != "" && with != topology.CompressAuto { // The partial sums have values of the input.
-		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: inner, With: with})
+	if compression := p.CompressInto(name); compression != "" && compression != topology.CompressAuto { // Partial sums contain input values, so they get the same compression.
+		p.Compress = append(p.Compress, topology.EdgeCompress{Edge: innerEdge, With: compression})
 	}
+	// With several nodes, route by the first field of a partial sum, so that each group is added up on one node.
 	if f.Roles[total].Nodes > 1 {
-		p.Keys = append(p.Keys, topology.EdgeKey{Edge: inner, Key: topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t"}})
+		p.Keys = append(p.Keys, topology.EdgeKey{Edge: innerEdge, Key: topology.Key{Kind: topology.KeyField, Field: 1, Sep: "\t"}})
 	}
 	pipefile.SortEdgeSettings(p)
 }
 
-// DeclaredGraph returns the graph and the keys of its edges as the file has them, where an aggregate is one role.
+// DeclaredGraph returns the graph and the routing keys of its edges as the user declared them, with each aggregate as a
+// single role.
 func (p *Plan) DeclaredGraph() (g topology.Graph, keys []topology.EdgeKey) {
 	for _, e := range p.file.Pipeline.Graph.Edges {
-		if p.of(e.To).kind != KindTotal {
+		if p.role(e.To).kind != KindTotal {
 			e.From = p.file.DeclaredName(e.From)
 			g.Edges = append(g.Edges, e)
 		}
 	}
 	for _, k := range p.file.Pipeline.Keys {
-		if p.of(k.To).kind != KindTotal {
+		if p.role(k.To).kind != KindTotal {
 			k.From = p.file.DeclaredName(k.From)
 			keys = append(keys, k)
 		}
@@ -87,15 +93,15 @@ func (p *Plan) DeclaredGraph() (g topology.Graph, keys []topology.EdgeKey) {
 	return g, keys
 }
 
-// totalName matches what may be the name of a total in a sentence.
-var totalName = regexp.MustCompile(`[\w-]+` + pipefile.TotalSuffix + `[\w-]*`)
+// totalNamePattern matches the words of a message that may be the name of a total.
+var totalNamePattern = regexp.MustCompile(`[\w-]+` + pipefile.TotalSuffix + `[\w-]*`)
 
-// asWritten rewords a sentence about roles, so that it names only those of the file.
-func (p *Plan) asWritten(text string) string {
-	for _, name := range totalName.FindAllString(text, -1) {
-		if own := p.file.DeclaredName(name); own != name {
-			text = strings.NewReplacer(own+" -> "+name, own, "role "+name+" has mode: whole", "role "+own+" is an aggregate").Replace(text)
+// withDeclaredNames rewrites a message so that it names only roles that the user declared, and no generated totals.
+func (p *Plan) withDeclaredNames(text string) string {
+	for _, name := range totalNamePattern.FindAllString(text, -1) {
+		if declared := p.file.DeclaredName(name); declared != name {
+			text = strings.NewReplacer(declared+" -> "+name, declared, "role "+name+" has mode: whole", "role "+declared+" is an aggregate").Replace(text)
 		}
 	}
-	return totalName.ReplaceAllStringFunc(text, p.file.DeclaredName)
+	return totalNamePattern.ReplaceAllStringFunc(text, p.file.DeclaredName)
 }

@@ -1,6 +1,7 @@
 package plan
 
-// Whether a pipeline can continue under another plan. Pure.
+// This file decides whether a pipeline can continue from its stored progress after the user has edited its file. It
+// compares two fingerprints, which are stored summaries of the plans before and after the edit, and performs no I/O.
 
 import (
 	"cmp"
@@ -13,100 +14,106 @@ import (
 	"weir/internal/pipefile"
 )
 
-// Progress says how far the roles of a stored Basis have come. Each field lists roles.
+// Progress describes how far the roles of the stored plan got. Each field lists role names.
 type Progress struct {
-	Used     []string // These may have read, stored or written a line.
-	Pending  []string // These may have input whose result they have not emitted.
-	Emitted  []string // These have emitted a result of all their input.
-	InFlight []string // These may have stored records that are not acked, and so will come again.
+	Used     []string // roles that may have read, stored or written a line
+	Pending  []string // roles that may hold input whose result they have not emitted
+	Emitted  []string // roles that have emitted a result for their entire input
+	InFlight []string // roles that may have stored unacked records, which will be redelivered
 }
 
-// CompareResult is the result of Compare.
+// A CompareResult is the outcome of Compare.
 type CompareResult struct {
-	// Refusal names an edit, what would go wrong, and the remedy. If it is "", the pipeline continues.
+	// Refusal is the rejection message: the edit, what would go wrong, and the remedy. If it is "", the pipeline can
+	// continue.
 	Refusal string
-	// Notes say which edits hold only for new input. Those that may surprise begin with "warning: ".
+	// Notes has a message for each edit that applies only to new input. Surprising ones start with "warning: ".
 	Notes []string
-	// BeginFiles lists the sinks that would replace a file with the results of only the new input.
+	// BeginFiles lists the sinks that would replace an existing file with the results of only the new input.
 	BeginFiles []string
-	// Basis is what to store if the pipeline continues.
+	// Basis is the fingerprint to store if the pipeline continues.
 	Basis Fingerprint
 }
 
-// Compare decides whether a pipeline that has made progress under was gives a right result if it continues under now.
-func Compare(was Fingerprint, progress Progress, now Fingerprint) CompareResult {
-	c := newRevision(was, progress, now)
-	v := CompareResult{Basis: now}
-	for _, name := range slices.Sorted(maps.Keys(was.Roles)) {
-		v.Refusal = cmp.Or(v.Refusal, c.losesState(name))
+// Compare decides whether a pipeline that has made progress under oldPlan still produces correct results if it
+// continues under newPlan. It applies each rule to each role, and reports the first rejection.
+func Compare(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) CompareResult {
+	d := newPlanDiff(oldPlan, progress, newPlan)
+	result := CompareResult{Basis: newPlan}
+	for _, name := range slices.Sorted(maps.Keys(oldPlan.Roles)) {
+		result.Refusal = cmp.Or(result.Refusal, d.checkStateLoss(name))
 	}
-	for _, name := range c.names {
-		v.Refusal = cmp.Or(v.Refusal, c.movesState(name), c.replacesTotal(name), c.rereads(name), c.recuts(name), c.spoilsOutput(name), c.renumbers(name))
-		if note := c.note(name); note != "" {
-			v.Notes = append(v.Notes, note)
+	for _, name := range d.names {
+		result.Refusal = cmp.Or(result.Refusal, d.checkStateLocation(name), d.checkPartialUpsert(name), d.checkRereads(name), d.checkFramingChange(name), d.checkOutputDamage(name), d.checkRecordIDs(name))
+		if notice := d.editNotice(name); notice != "" {
+			result.Notes = append(result.Notes, notice)
 		}
-		if c.beginsFile(name) {
-			v.BeginFiles = append(v.BeginFiles, name)
-		}
-	}
-	if v.Refusal != "" {
-		return CompareResult{Refusal: v.Refusal + ", or start over with --from-start"}
-	}
-	v.Basis.Roles = c.rolesAfter()
-	v.Basis.Retired = c.retired()
-	v.Basis.LeftFiles = c.leftFiles()
-	return v
-}
-
-// A revision is the step from one Basis to the next. Its methods are the rules of Compare.
-// Each returns a refusal without the last remedy, or "".
-type revision struct {
-	was, now Fingerprint
-	progress Progress
-	names    []string            // They are those of now, sorted.
-	to       map[string][]string // It has the roles directly downstream of each role of now.
-}
-
-func newRevision(was Fingerprint, progress Progress, now Fingerprint) *revision {
-	c := &revision{was: was, now: now, progress: progress, names: slices.Sorted(maps.Keys(now.Roles)), to: make(map[string][]string)}
-	for _, name := range c.names {
-		for _, from := range now.Roles[name].From {
-			c.to[from] = append(c.to[from], name)
+		if d.replacesFile(name) {
+			result.BeginFiles = append(result.BeginFiles, name)
 		}
 	}
-	return c
+	if result.Refusal != "" {
+		return CompareResult{Refusal: result.Refusal + ", or start over with --from-start"}
+	}
+	result.Basis.Roles = d.rolesToStore()
+	result.Basis.Retired = d.retiredTaps()
+	result.Basis.LeftFiles = d.abandonedFiles()
+	return result
 }
 
-// stays reports whether a role of was is in now too. A pipeline with another name shares nothing with the old one.
-func (c *revision) stays(name string) bool {
-	_, before := c.was.Roles[name]
-	_, after := c.now.Roles[name]
-	return before && after && c.was.Pipeline == c.now.Pipeline
+// A planDiff is the change from one Fingerprint to the next. Its check methods are the rules of Compare. Each returns
+// "" or a rejection message, to which Compare appends --from-start as the last remedy.
+type planDiff struct {
+	oldPlan, newPlan Fingerprint
+	progress         Progress
+	names            []string            // role names of newPlan, sorted
+	successorsOf     map[string][]string // the roles directly downstream of each role of newPlan
 }
 
-func (c *revision) used(name string) bool { return slices.Contains(c.progress.Used, name) }
+func newPlanDiff(oldPlan Fingerprint, progress Progress, newPlan Fingerprint) *planDiff {
+	d := &planDiff{oldPlan: oldPlan, newPlan: newPlan, progress: progress, names: slices.Sorted(maps.Keys(newPlan.Roles)), successorsOf: make(map[string][]string)}
+	for _, name := range d.names {
+		for _, from := range newPlan.Roles[name].From {
+			d.successorsOf[from] = append(d.successorsOf[from], name)
+		}
+	}
+	return d
+}
 
-// continues reports whether a role of now has progress of its own.
-func (c *revision) continues(name string) bool { return c.stays(name) && c.used(name) }
+// inBothPlans reports whether a role exists before and after the edit. A renamed pipeline shares no role with the old
+// one.
+func (d *planDiff) inBothPlans(name string) bool {
+	_, inOld := d.oldPlan.Roles[name]
+	_, inNew := d.newPlan.Roles[name]
+	return inOld && inNew && d.oldPlan.Pipeline == d.newPlan.Pipeline
+}
 
-// changed returns the path of the first key of a role that has changed and has one of these meanings; "": there is none.
-func (c *revision) changed(name string, meanings ...configkey.EditEffect) string {
-	was, now := c.was.Roles[name].Keys, c.now.Roles[name].Keys
-	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(was)), slices.Collect(maps.Keys(now))))) {
-		if was[path] != now[path] && slices.Contains(meanings, pipefile.RoleEditEffects()[path]) {
+// hasProgress reports whether a role of the old plan may have read, stored or written a line.
+func (d *planDiff) hasProgress(name string) bool { return slices.Contains(d.progress.Used, name) }
+
+// resumes reports whether a role of the new plan continues from its own earlier progress.
+func (d *planDiff) resumes(name string) bool { return d.inBothPlans(name) && d.hasProgress(name) }
+
+// changedKey returns the path of a role's first configuration key that has changed and whose declared effect is one of
+// effects, or "" if there is none.
+func (d *planDiff) changedKey(name string, effects ...configkey.EditEffect) string {
+	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
+	for _, path := range slices.Sorted(slices.Values(slices.Concat(slices.Collect(maps.Keys(oldKeys)), slices.Collect(maps.Keys(newKeys))))) {
+		if oldKeys[path] != newKeys[path] && slices.Contains(effects, pipefile.RoleEditEffects()[path]) {
 			return path
 		}
 	}
 	return ""
 }
 
-// walk returns the roles to which next leads from a role in one step or more, sorted. It does not go on from those that stop names.
-func walk(from string, next func(string) []string, stop func(string) bool) []string {
+// reachable returns the roles that can be reached from a role by following next one or more times, sorted. A role for
+// which stop returns true is included, but the search does not continue past it.
+func reachable(from string, next func(string) []string, stop func(string) bool) []string {
 	found := make(map[string]bool)
-	for open := []string{from}; len(open) > 0; open = open[1:] {
-		for _, name := range next(open[0]) {
+	for queue := []string{from}; len(queue) > 0; queue = queue[1:] {
+		for _, name := range next(queue[0]) {
 			if !found[name] && !stop(name) {
-				open = append(open, name)
+				queue = append(queue, name)
 			}
 			found[name] = true
 		}
@@ -114,73 +121,75 @@ func walk(from string, next func(string) []string, stop func(string) bool) []str
 	return slices.Sorted(maps.Keys(found))
 }
 
-func (c *revision) next(name string) []string { return c.to[name] }
+func (d *planDiff) successors(name string) []string { return d.successorsOf[name] }
 
-func (c *revision) upstream(name string, stop func(string) bool) []string {
-	return walk(name, func(role string) []string { return c.now.Roles[role].From }, stop)
+// upstream returns the roles upstream of a role in the new plan, sorted. The search ends at roles that satisfy stop.
+func (d *planDiff) upstream(name string, stop func(string) bool) []string {
+	return reachable(name, func(role string) []string { return d.newPlan.Roles[role].From }, stop)
 }
 
-// resumingTap returns a tap upstream of a role that will not read its earlier input again; "": there is none.
-func (c *revision) resumingTap(name string) string {
-	for _, tap := range c.upstream(name, never) {
-		if c.continues(tap) && len(c.now.Roles[tap].Inputs) > 0 {
+// resumingTap returns a tap upstream of a role that will not reread its earlier input, or "" if there is none.
+func (d *planDiff) resumingTap(name string) string {
+	for _, tap := range d.upstream(name, neverStop) {
+		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 {
 			return tap
 		}
 	}
 	return ""
 }
 
-// addedTap returns a tap that continues, and whose lines did not reach a role before; "": there is none.
-func (c *revision) addedTap(name string) string {
-	before := walk(name, func(role string) []string { return c.was.Roles[role].From }, never)
-	for _, tap := range c.upstream(name, never) {
-		if c.continues(tap) && len(c.now.Roles[tap].Inputs) > 0 && !slices.Contains(before, tap) {
+// newlyConnectedTap returns a resuming tap whose lines reach a role only in the new plan, or "" if there is none.
+func (d *planDiff) newlyConnectedTap(name string) string {
+	oldUpstream := reachable(name, func(role string) []string { return d.oldPlan.Roles[role].From }, neverStop)
+	for _, tap := range d.upstream(name, neverStop) {
+		if d.resumes(tap) && len(d.newPlan.Roles[tap].Inputs) > 0 && !slices.Contains(oldUpstream, tap) {
 			return tap
 		}
 	}
 	return ""
 }
 
-// readsAll reports whether each tap upstream of a role reads its input from the start.
-func (c *revision) readsAll(name string) bool {
-	return !slices.ContainsFunc(c.upstream(name, never), func(role string) bool {
-		r := c.now.Roles[role]
-		return r.Kind == KindTap && (c.continues(role) || len(r.Inputs) == 0)
+// getsEntireInput reports whether every tap upstream of a role is known to read its input from the start.
+func (d *planDiff) getsEntireInput(name string) bool {
+	return !slices.ContainsFunc(d.upstream(name, neverStop), func(role string) bool {
+		r := d.newPlan.Roles[role]
+		return r.Kind == KindTap && (d.resumes(role) || len(r.Inputs) == 0)
 	})
 }
 
-func never(string) bool { return false }
+func neverStop(string) bool { return false }
 
-// written returns the name that the file has for a role.
-func (b Fingerprint) written(name string) string {
-	if b.Roles[name].Kind == KindTotal {
+// declaredName returns the name under which the file declares a role. It maps the generated second role of an aggregate
+// (its total) to the aggregate.
+func (f Fingerprint) declaredName(name string) string {
+	if f.Roles[name].Kind == KindTotal {
 		return strings.TrimSuffix(name, pipefile.TotalSuffix)
 	}
 	return name
 }
 
-// note says what a user may not expect of a role after the edit; "": nothing.
-func (c *revision) note(name string) string {
-	const again = "--from-start processes all input again"
-	now, written, tap := c.now.Roles[name], c.now.written(name), c.resumingTap(name)
-	isNew := !c.stays(name) || c.was.Roles[name].Keeps == "" && now.Keeps != ""
+// editNotice returns a message about a consequence of the edit for a role that the user may not expect, or "".
+func (d *planDiff) editNotice(name string) string {
+	const reprocessHint = "--from-start processes all input again"
+	newRole, declared, tap := d.newPlan.Roles[name], d.newPlan.declaredName(name), d.resumingTap(name)
+	isNew := !d.inBothPlans(name) || d.oldPlan.Roles[name].Keeps == "" && newRole.Keeps != ""
 	switch {
-	case c.continues(name) && c.changed(name, configkey.ChangesStartPosition) != "":
-		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, c.changed(name, configkey.ChangesStartPosition), again)
+	case d.resumes(name) && d.changedKey(name, configkey.ChangesStartPosition) != "":
+		return fmt.Sprintf("warning: role %s has a position, so its new %s has no effect; %s", name, d.changedKey(name, configkey.ChangesStartPosition), reprocessHint)
 	case tap == "":
 		return ""
-	case c.mayRepeat(name):
-		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, again)
-	case isNew && now.Keeps != "", c.hasOtherWindows(name):
-		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", written, tap, again)
-	case now.Keeps != "" && c.addedTap(name) != "":
-		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", written, c.addedTap(name), again)
-	case now.Kind == KindTotal:
-		return "" // The first half of its aggregate has the same keys.
-	case now.Kind == KindSink && (isNew || now.Output != c.was.Roles[name].Output):
-		return fmt.Sprintf("role %s gets only the results of new input; %s", name, again)
-	case !isNew && c.changed(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
-		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", c.changed(name, configkey.ChangesResults, configkey.InvalidatesState), name, again)
+	case d.mayDuplicateLines(name):
+		return fmt.Sprintf("warning: role %s has changed while records are in flight, so lines repeat where a result was half stored; %s", name, reprocessHint)
+	case isNew && newRole.Keeps != "", d.windowsChanged(name):
+		return fmt.Sprintf("warning: role %s begins empty, while role %s continues after what it has read; %s", declared, tap, reprocessHint)
+	case newRole.Keeps != "" && d.newlyConnectedTap(name) != "":
+		return fmt.Sprintf("warning: role %s lacks the lines that role %s has read so far; %s", declared, d.newlyConnectedTap(name), reprocessHint)
+	case newRole.Kind == KindTotal:
+		return "" // The first role of its aggregate has the same keys, and gets the notice.
+	case newRole.Kind == KindSink && (isNew || newRole.Output != d.oldPlan.Roles[name].Output):
+		return fmt.Sprintf("role %s gets only the results of new input; %s", name, reprocessHint)
+	case !isNew && d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState) != "":
+		return fmt.Sprintf("the new %s of role %s applies only to new input; %s", d.changedKey(name, configkey.ChangesResults, configkey.InvalidatesState), name, reprocessHint)
 	}
 	return ""
 }

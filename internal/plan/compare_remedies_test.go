@@ -5,38 +5,40 @@ import (
 	"testing"
 )
 
-// TestCompareRemedies follows the remedies that the scripts of package cli leave out, since they need a server or several nodes.
-func TestCompareRemedies(t *testing.T) {
-	summing := edited(t, totalling, ", upsert: [user]", "")
-	spooled := edited(t, totalling, "{n: count}}", "{n: count}}, copies: 1")
+// TestCompareRemediesResolveRejections applies the remedy that each rejection suggests, and checks that Compare then
+// accepts the file. It covers the remedies that the scripts of package cli omit because they need a server or several
+// nodes.
+func TestCompareRemediesResolveRejections(t *testing.T) {
+	summing := applyEdits(t, upsertPipeline, ", upsert: [user]", "")
+	spooled := applyEdits(t, upsertPipeline, "{n: count}}", "{n: count}}, copies: 1")
 	live := []string{"jsonl'}", "jsonl', follow: true}", "by:", "window: {size: 1m, time: .t}, by:"}
 	renameTap := []string{"in -> ", "logs -> ", "  in: ", "  logs: "}
 	for _, c := range []struct {
-		file    string
-		ended   ending
-		edit    []string
-		remedy  string
-		further []string // It is the edit that follows the remedy.
-		then    ending   // The earlier file has ended so after the remedy.
+		file             string
+		ended            runOutcome
+		edit             []string
+		remedy           string
+		remedyEdit       []string   // the edit that applies the remedy
+		endedAfterRemedy runOutcome // how the run of the earlier file ended once the remedy was applied
 	}{
-		{exporting, finished, []string{"@db", "@other"}, "rename the role if it now reads only other input", renameTap, finished},
-		{exporting, finished, []string{"[id]", "[at]"}, "undo that edit", []string{"[at]", "[id]"}, finished},
-		{copying, finished, append(renameTap, "*.jsonl", "*.json*"), "leave that input to a role named in", []string{"logs", "in"}, finished},
-		{totalling, finished, []string{"{n: count}}", "{n: count}}, copies: 1"}, "give it its old nodes and copies", []string{", copies: 1", ""}, finished},
+		{postgresPipeline, finished, []string{"@db", "@other"}, "rename the role if it now reads only other input", renameTap, finished},
+		{postgresPipeline, finished, []string{"[id]", "[at]"}, "undo that edit", []string{"[at]", "[id]"}, finished},
+		{copyPipeline, finished, append(renameTap, "*.jsonl", "*.json*"), "leave that input to a role named in", []string{"logs", "in"}, finished},
+		{upsertPipeline, finished, []string{"{n: count}}", "{n: count}}, copies: 1"}, "give it its old nodes and copies", []string{", copies: 1", ""}, finished},
 		{spooled, finished, []string{"copies: 1", "copies: 1, nodes: 2"}, "set nodes: 1", []string{"nodes: 2", "nodes: 1"}, finished},
-		{following, stopped, []string{"-> once ", "", "  once:", "#"}, "put it back", []string{"in ->", "in -> once ->", "#", "  once:"}, stopped},
+		{liveWindowPipeline, stopped, []string{"-> once ", "", "  once:", "#"}, "put it back", []string{"in ->", "in -> once ->", "#", "  once:"}, stopped},
 		{summing, stopped, live, "run the earlier file to its end first", nil, finished},
-		{totalling, stopped, live, "undo that edit", []string{", follow: true", "", "window: {size: 1m, time: .t}, ", ""}, stopped},
-		{routing, killed, []string{"'.bad'", "'.worse'"}, "run the earlier file until it ends", nil, finished},
-		{routing, killed, []string{"'.bad'", "'.worse'"}, "you stop it with Ctrl-C", nil, stopped},
+		{upsertPipeline, stopped, live, "undo that edit", []string{", follow: true", "", "window: {size: 1m, time: .t}, ", ""}, stopped},
+		{routePipeline, killed, []string{"'.bad'", "'.worse'"}, "run the earlier file until it ends", nil, finished},
+		{routePipeline, killed, []string{"'.bad'", "'.worse'"}, "you stop it with Ctrl-C", nil, stopped},
 	} {
-		way := RunMode{Place: LocalProcesses, DataDir: true}
-		was := basisOf(t, "p.yaml", c.file, way)
-		text := edited(t, c.file, c.edit...)
-		if v := Compare(was, c.ended.progress(was), basisOf(t, "p.yaml", text, way)); !strings.Contains(v.Refusal, c.remedy) {
+		runMode := RunMode{Place: LocalProcesses, DataDir: true}
+		oldPlan := fingerprintOf(t, "p.yaml", c.file, runMode)
+		text := applyEdits(t, c.file, c.edit...)
+		if v := Compare(oldPlan, c.ended.progress(oldPlan), fingerprintOf(t, "p.yaml", text, runMode)); !strings.Contains(v.Refusal, c.remedy) {
 			t.Errorf("after %q, got the refusal %q, want the remedy %q", c.edit, v.Refusal, c.remedy)
 		}
-		if v := Compare(was, c.then.progress(was), basisOf(t, "p.yaml", edited(t, text, c.further...), way)); v.Refusal != "" {
+		if v := Compare(oldPlan, c.endedAfterRemedy.progress(oldPlan), fingerprintOf(t, "p.yaml", applyEdits(t, text, c.remedyEdit...), runMode)); v.Refusal != "" {
 			t.Errorf("after %q and the remedy %q, got the refusal %q", c.edit, c.remedy, v.Refusal)
 		}
 	}

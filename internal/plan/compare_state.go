@@ -1,6 +1,8 @@
 package plan
 
-// The rules of Compare for roles with state.
+// This file has the rules of Compare for roles with state. They reject an edit of the pipeline file that would lose
+// stored state, or make a total wrong. A "total" is also the name of the generated second role of an aggregate, which
+// adds up its partial sums.
 
 import (
 	"fmt"
@@ -12,116 +14,122 @@ import (
 	"weir/internal/pipefile"
 )
 
-// holds reports whether a role of was has state on which later results depend.
-func (c *revision) holds(name string) bool {
-	switch c.was.Roles[name].Keeps {
+// holdsState reports whether a role of the old plan has state on which later results depend.
+func (d *planDiff) holdsState(name string) bool {
+	switch d.oldPlan.Roles[name].Keeps {
 	case "":
 		return false
 	case RetainPeriod:
-		return c.used(name) && slices.Contains(c.progress.InFlight, name)
+		return d.hasProgress(name) && slices.Contains(d.progress.InFlight, name)
 	case RetainUntilEmitted, RetainUntilFinal:
-		return c.used(name) && slices.Contains(c.progress.Pending, name)
+		return d.hasProgress(name) && slices.Contains(d.progress.Pending, name)
 	}
-	return c.used(name)
+	return d.hasProgress(name)
 }
 
-// losesState refuses to drop state that a role of was holds, or to mix it with state of another meaning.
-func (c *revision) losesState(name string) string {
-	if !c.holds(name) {
+// checkStateLoss rejects an edit that would drop the state of a role of the old plan, or mix it with state that was
+// built with different settings.
+func (d *planDiff) checkStateLoss(name string) string {
+	if !d.holdsState(name) {
 		return ""
 	}
-	was, now, written := c.was.Roles[name], c.now.Roles[name], c.was.written(name)
-	if c.stays(name) && now.Kind == was.Kind {
-		if key := c.changed(name, configkey.InvalidatesState); key != "" && now.State != was.State {
-			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", written, key)
+	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.oldPlan.declaredName(name)
+	if d.inBothPlans(name) && newRole.Kind == oldRole.Kind {
+		if key := d.changedKey(name, configkey.InvalidatesState); key != "" && newRole.State != oldRole.State {
+			return fmt.Sprintf("role %s has another %s, and its state was made with the old one: undo that edit", declared, key)
 		}
 		return ""
 	}
-	for _, other := range c.names {
-		r := c.now.Roles[other]
-		if c.was.Pipeline == c.now.Pipeline && !c.stays(other) && r.Kind == was.Kind && r.State == was.State && !c.readsAll(other) {
+	// The role was removed or changed its kind. A new role with the same state settings suggests that it was renamed.
+	for _, other := range d.names {
+		r := d.newPlan.Roles[other]
+		if d.oldPlan.Pipeline == d.newPlan.Pipeline && !d.inBothPlans(other) && r.Kind == oldRole.Kind && r.State == oldRole.State && !d.getsEntireInput(other) {
 			return fmt.Sprintf("role %s is now named %s, and would begin without the state that the earlier input has made: give it its old name",
-				written, c.now.written(other))
+				declared, d.newPlan.declaredName(other))
 		}
 	}
-	switch finished := !slices.Contains(c.progress.Pending, name); {
-	case finished && (was.Keeps == RetainDedupeKeys || was.Keeps == RetainAllInput):
+	switch finished := !slices.Contains(d.progress.Pending, name); {
+	case finished && (oldRole.Keeps == RetainDedupeKeys || oldRole.Keeps == RetainAllInput):
 		return ""
-	case was.Keeps == RetainDedupeKeys:
-		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", written)
-	case !c.stays(written):
-		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", written)
-	case was.Kind == KindOperator:
-		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", written)
-	case c.replacesTotal(written) != "": // To end the earlier file would not help.
-		return c.replacesTotal(written)
+	case oldRole.Keeps == RetainDedupeKeys:
+		return fmt.Sprintf("role %s has gone before the end of its input, and may have lines that it has not passed on yet: put it back", declared)
+	case !d.inBothPlans(declared):
+		return fmt.Sprintf("role %s has gone, and the lines that it has not emitted yet would be lost: put it back", declared)
+	case oldRole.Kind == KindOperator:
+		return fmt.Sprintf("role %s no longer counts an endless input, and its open windows would be lost: undo that edit", declared)
+	case d.checkPartialUpsert(declared) != "": // Running the earlier file to its end would not help.
+		return d.checkPartialUpsert(declared)
 	}
 	return fmt.Sprintf("role %s now keeps its state in another way, and the lines that it has not emitted yet would be lost: "+
-		"run the earlier file to its end first", written)
+		"run the earlier file to its end first", declared)
 }
 
-// movesState refuses an edit after which a role would look for its state in another place. Shards stay as they are if nodes are added.
-func (c *revision) movesState(name string) string {
-	was, now := c.was.Roles[name], c.now.Roles[name]
+// checkStateLocation rejects an edit after which a role would not find its state, because it expects it in another kind
+// of storage or on another node. Adding nodes to a sharded role is safe, because its shards do not change.
+func (d *planDiff) checkStateLocation(name string) string {
+	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
 	switch {
-	case !c.continues(name) || was.Kind != now.Kind:
-	case was.Sharded && !now.Sharded:
-		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies", c.now.written(name))
-	case !was.Sharded && was.Nodes != now.Nodes && c.holds(name):
-		return fmt.Sprintf("role %s has its state on one node, and some keys would go to another: set nodes: %d", c.now.written(name), was.Nodes)
+	case !d.resumes(name) || oldRole.Kind != newRole.Kind:
+	case oldRole.Sharded && !newRole.Sharded:
+		return fmt.Sprintf("role %s has its state in shards, and would now look for it in spool files: give it its old nodes and copies", d.newPlan.declaredName(name))
+	case !oldRole.Sharded && oldRole.Nodes != newRole.Nodes && d.holdsState(name):
+		return fmt.Sprintf("role %s has its state on one node, and some keys would go to another: set nodes: %d", d.newPlan.declaredName(name), oldRole.Nodes)
 	}
 	return ""
 }
 
-// replacesTotal refuses a role that would write the result of a part of the input over that of all.
-func (c *revision) replacesTotal(name string) string {
-	was, now, written := c.was.Roles[name], c.now.Roles[name], c.now.written(name)
-	upserts := now.Keeps == RetainAllInput || now.Keeps == RetainUntilFinal || now.Upserts
+// checkPartialUpsert rejects a role that would overwrite the result of the entire input in an upsert table with the
+// result of only a part of it.
+func (d *planDiff) checkPartialUpsert(name string) string {
+	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
+	upserts := newRole.Keeps == RetainAllInput || newRole.Keeps == RetainUntilFinal || newRole.Upserts
 	total := name + pipefile.TotalSuffix
-	wasTotal := now.Keeps == RetainRunningState && c.used(total) && slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, c.was.Roles[total].Keeps)
-	tap := c.resumingTap(name)
+	becameLiveWindow := newRole.Keeps == RetainRunningState && d.hasProgress(total) && slices.Contains([]Retention{RetainAllInput, RetainUntilFinal}, d.oldPlan.Roles[total].Keeps)
+	tap := d.resumingTap(name)
 	var edit string
 	switch {
-	case tap == "" || !upserts && !wasTotal:
+	case tap == "" || !upserts && !becameLiveWindow:
 		return ""
-	case wasTotal:
+	case becameLiveWindow:
 		edit = "now counts an endless input, and begins without its sums"
-	case !c.stays(name) || was.Kind != now.Kind:
+	case !d.inBothPlans(name) || oldRole.Kind != newRole.Kind:
 		edit = "is new"
-	case c.addedTap(name) != "":
-		tap = c.addedTap(name)
+	case d.newlyConnectedTap(name) != "":
+		tap = d.newlyConnectedTap(name)
 		edit = "has another input"
-	case !c.used(name) || was.Keeps == RetainAllInput || was.Keeps == now.Keeps:
+	case !d.hasProgress(name) || oldRole.Keeps == RetainAllInput || oldRole.Keeps == newRole.Keeps:
 		return ""
-	case was.Keeps == RetainPeriod || slices.Contains(c.progress.Emitted, name):
+	case oldRole.Keeps == RetainPeriod || slices.Contains(d.progress.Emitted, name):
 		edit = "has not kept the lines of earlier runs"
 	default:
 		return ""
 	}
 	return fmt.Sprintf("role %s %s while role %s continues, so an upsert table would get the result of only a part of the input: undo that edit",
-		written, edit, tap)
+		declared, edit, tap)
 }
 
-// hasOtherWindows reports whether an aggregate now has other windows. It cannot tell which of these overlap those that it has emitted.
-func (c *revision) hasOtherWindows(name string) bool {
+// windowsChanged reports whether the window definition of an aggregate has changed. The aggregate then cannot determine
+// which of the new windows overlap those that it has already emitted.
+func (d *planDiff) windowsChanged(name string) bool {
 	total := name + pipefile.TotalSuffix
-	if !c.continues(name) || c.was.Roles[total].State == c.now.Roles[total].State {
+	if !d.resumes(name) || d.oldPlan.Roles[total].State == d.newPlan.Roles[total].State {
 		return false
 	}
-	was, now := c.was.Roles[name].Keys, c.now.Roles[name].Keys
-	for path := range now {
-		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEditEffects()[path] == configkey.InvalidatesState && was[path] != now[path] {
+	oldKeys, newKeys := d.oldPlan.Roles[name].Keys, d.newPlan.Roles[name].Keys
+	for path := range newKeys {
+		if strings.HasPrefix(path, "aggregate.window.") && pipefile.RoleEditEffects()[path] == configkey.InvalidatesState && oldKeys[path] != newKeys[path] {
 			return true
 		}
 	}
 	return false
 }
 
-// rolesAfter returns the roles of the new basis. A dedupe that has missed earlier lines lacks their keys for good.
-func (c *revision) rolesAfter() map[string]StoredRole {
-	roles := maps.Clone(c.now.Roles)
+// rolesToStore returns the roles of the fingerprint that is stored after the edit. It marks each dedupe that has missed
+// earlier lines, because that dedupe lacks their keys permanently.
+func (d *planDiff) rolesToStore() map[string]StoredRole {
+	roles := maps.Clone(d.newPlan.Roles)
 	for name, r := range roles {
-		if r.Keeps == RetainDedupeKeys && (c.addedTap(name) != "" || c.stays(name) && c.was.Roles[name].Forgets) {
+		if r.Keeps == RetainDedupeKeys && (d.newlyConnectedTap(name) != "" || d.inBothPlans(name) && d.oldPlan.Roles[name].Forgets) {
 			r.Forgets = true
 			roles[name] = r
 		}

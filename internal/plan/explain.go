@@ -9,32 +9,33 @@ import (
 	"weir/topology"
 )
 
-// plurals has the words for what records may be.
-var plurals = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
+// recordKindLabels maps each framing (lines, blocks or files) and each special port to the label for its records.
+var recordKindLabels = map[string]string{Lines: "lines", Blocks: "blocks", Files: "files", topology.PortDead: "dead letters", topology.PortErr: "stderr"}
 
-// Explain returns a table with a row for each role, and then the reasons for its entries.
+// Explain returns the output of weir lint --explain: a table with one row per role, followed by the reason for each
+// decision in it.
 func (p *Plan) Explain() string {
 	var text, reasons strings.Builder
 	table := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(table, "ROLE\tKIND\tGETS\tSTATE\tACKS END AT\tORDER\tIN A SECOND RUN IT")
 	for _, name := range p.Roles() {
 		r := p.Summary(name)
-		var gets []string
-		for _, records := range r.Gets {
-			gets = append(gets, plurals[records])
+		var inputLabels []string
+		for _, recordKind := range r.Gets {
+			inputLabels = append(inputLabels, recordKindLabels[recordKind])
 		}
 		order := r.Order
 		if r.Kind == KindTap {
 			order = ""
 		}
-		cells := []string{name, p.kindInWords(name), strings.Join(gets, ", "), string(r.State), strings.Join(r.AcksEnd, ", "), string(order), string(r.Again)}
+		cells := []string{name, p.describeKind(name), strings.Join(inputLabels, ", "), string(r.State), strings.Join(r.AcksEnd, ", "), string(order), string(r.Again)}
 		for i := range cells {
 			cells[i] = cmp.Or(cells[i], "-")
 		}
 		fmt.Fprintln(table, strings.Join(cells, "\t"))
 
-		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep { // A step with blocks passes on the cut that it gets.
-			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, plurals[r.Emits], r.EmitsWhy)
+		if r.Emits == Lines || r.Emits != "" && r.Kind != KindStep { // A step that emits blocks preserves the framing of its input.
+			fmt.Fprintf(&reasons, "Role %s emits %s, since %s.\n", name, recordKindLabels[r.Emits], r.EmitsWhy)
 		}
 		if r.State != StorageNone {
 			fmt.Fprintf(&reasons, "Role %s keeps its state in %s, since %s.\n", name, r.State, r.StateWhy)
@@ -48,38 +49,39 @@ func (p *Plan) Explain() string {
 			}
 		}
 	}
-	_ = table.Flush() // A strings.Builder takes all.
-	return text.String() + "\n" + reasons.String() + p.withoutDataDir()
+	_ = table.Flush() // Writing to a strings.Builder cannot fail.
+	return text.String() + "\n" + reasons.String() + p.explainWithoutDataDir()
 }
 
-func (p *Plan) kindInWords(name string) string {
-	switch r := p.of(name); {
+// describeKind returns the entry of a role in the KIND column.
+func (p *Plan) describeKind(name string) string {
+	switch r := p.role(name); {
 	case r.kind == KindTotal:
 		return "total of " + p.file.DeclaredName(name)
-	case r.kind == KindOperator && r.step.Window != nil:
+	case r.kind == KindOperator && r.stepTraits.Window != nil:
 		return "live window"
-	case r.kind == KindStep && r.step.Sums:
+	case r.kind == KindStep && r.stepTraits.Sums:
 		return "partial sums"
 	case r.Step != nil:
-		return r.step.Name + " step"
-	case r.program():
+		return r.stepTraits.Name + " step"
+	case r.runsProgram():
 		return fmt.Sprintf("program (%s)", r.Mode)
 	default:
 		return string(r.kind)
 	}
 }
 
-// withoutDataDir says what would differ without data directories; "": nothing.
-func (p *Plan) withoutDataDir() string {
-	way := p.way
-	way.DataDir = false
-	bare := analyse(p.file, way)
+// explainWithoutDataDir describes what would be different without data directories. It returns "" if nothing would.
+func (p *Plan) explainWithoutDataDir() string {
+	runMode := p.runMode
+	runMode.DataDir = false
+	withoutDir := buildPlan(p.file, runMode)
 	var text strings.Builder
 	for _, name := range p.Roles() {
-		if again := bare.again(name); again != p.again(name) {
-			fmt.Fprintf(&text, "In a second run without --data-dir, role %s %s.\n", name, again)
+		if behavior := withoutDir.rerunBehavior(name); behavior != p.rerunBehavior(name) {
+			fmt.Fprintf(&text, "In a second run without --data-dir, role %s %s.\n", name, behavior)
 		}
-		if !bare.endsAcks(name) && p.endsAcks(name) {
+		if !withoutDir.originatesAcks(name) && p.originatesAcks(name) {
 			fmt.Fprintf(&text, "Without --data-dir, role %s acks a record only after the roles downstream have.\n", name)
 		}
 	}

@@ -11,12 +11,13 @@ import (
 	"weir/internal/pipefile"
 )
 
-func TestRefusals(t *testing.T) {
-	refused, err := txtar.ParseFile("testdata/refused.txtar")
-	if err != nil || len(refused.Files) == 0 {
+// Each file in testdata/refused.txtar is named after a part of the error that it must cause.
+func TestInvalidFilesAreRejected(t *testing.T) {
+	cases, err := txtar.ParseFile("testdata/refused.txtar")
+	if err != nil || len(cases.Files) == 0 {
 		t.Fatalf("there are no cases: %v", err)
 	}
-	for _, file := range refused.Files {
+	for _, file := range cases.Files {
 		f, err := pipefile.Parse("/p/weir.yaml", file.Data, nil, Resolve)
 		got := fmt.Sprint(err)
 		if err == nil {

@@ -1,12 +1,36 @@
-// Package plan says what a pipeline file means. It is the only package that derives meaning from a file's graph, and it is pure.
+// Package plan works out what a pipeline file implies for each of its roles: whether records are single lines or blocks
+// of lines, where state is stored, where acks originate, and what a second run does. It also lints files, and decides
+// whether an edited file can continue from stored progress. It starts no goroutine and does no I/O of its own.
 //
-//	text ── pipefile.Parse, with Resolve ──> File ── New, with a Way ──> Plan ──> lint, assemble, run, test, sim
+//	text ── pipefile.Parse, with Resolve ──> File ── New, with a RunMode ──> Plan ──> lint, assemble, run, test, sim
 //
-// Resolve decides what holds for each way to run, and writes that into the File, since the cluster's log must have it: which
-// aggregates are split, which windows are live, and who emits blocks. New fits a copy of that File to one Way.
+// Planning has two stages:
 //
-// Plan.Summary is the summary that weir lint --explain prints. Methods such as Load, Tap, Step and Program have the settings from which
-// package assemble makes a role. To add a decision, add a field to one of these, and to the records in testdata.
+//  1. Resolve makes the decisions that are the same in every run mode: which aggregates are split into two roles, which
+//     windows are live (emit while input still arrives), and which roles emit blocks. It writes them into the File,
+//     because the cluster's Raft log must contain them.
+//  2. New adapts a copy of that File to one RunMode, such as a single process or a cluster.
+//
+// Plan.Summary returns what weir lint --explain prints. Methods such as LoadLimits, TapConfig, StepConfig and
+// ProgramConfig return the settings from which package assemble builds a role. To add a decision, add a field to one of
+// these results, and to the golden file testdata/records.txt.
+//
+// # Other packages that analyze the graph
+//
+// This package derives the configuration of each role from the graph of a pipeline file. It is not the only one that
+// draws conclusions from a graph. The following packages analyze the topology.Pipeline in the Raft log, which lacks the
+// settings of taps and sinks, and which weir apply can change while nodes run:
+//
+//   - topology validates the graph, and derives links, the forks of merges, and the sequence paths that restore order.
+//   - internal/sendsplit decides how a role with send: split keeps its record IDs repeatable.
+//   - consensus/state decides which edges must drain after an edit, and follows restores and jobs through the graph.
+//   - node/runner decides when a role has drained, when its input has ended, and where replayed records enter.
+//   - node/internal/quiesce decides which roles may halt without draining.
+//   - internal/assemble and internal/state/shardhost find the partitions and nodes that feed a stateful step.
+//   - node/admin, node/report and node/why describe edits, status and bottlenecks.
+//
+// In addition, the packages below internal/run and internal/simmodel draw their own conclusions from Plan.Upstream and
+// Plan.Downstream.
 package plan
 
 import (
@@ -21,115 +45,125 @@ import (
 	"weir/topology"
 )
 
-// A Plan is what a pipeline file means for one way to run. Its answers never change, and any goroutine may ask for them.
-// It walks the graph only when it is asked, since a node needs few of a file's roles.
+// A Plan describes how the roles of one pipeline file behave in one run mode. Its results never change, and it is safe
+// for concurrent use. Most results are computed on demand, because a node needs only a few of a file's roles.
 type Plan struct {
-	file  *pipefile.File
-	way   RunMode
+	file    *pipefile.File
+	runMode RunMode
+	// index looks up the edges and neighbors of a role.
 	index *topology.Index
-	roles map[string]*role
-	names []string // of all roles, sorted
-	flow
+	roles map[string]*roleInfo
+	names []string // names of all roles, sorted
+	graphFacts
 
-	mu     sync.Mutex
-	firsts map[question]map[string]string // the answers that firstLocked has found, by role
+	mu sync.Mutex
+	// searchCache memoizes firstUpstreamLocked: for each search, the match that was found for each role. Protected by
+	// mu.
+	searchCache map[searchKey]map[string]string
 }
 
-// role is what the file says of a role, with the traits that follow from that alone.
-type role struct {
+// roleInfo is a role of the file, together with the traits that follow from its own settings alone. Traits that do not
+// apply, such as the tapTraits of a sink, are zero.
+type roleInfo struct {
 	pipefile.Role
-	kind Kind
-	tap  connector.TapTraits
-	sink connector.SinkTraits
-	step step.Traits
+	kind       Kind
+	tapTraits  connector.TapTraits
+	sinkTraits connector.SinkTraits
+	stepTraits step.Traits
 }
 
-// New returns the plan of a file for a way to run. It leaves f as it is.
-func New(f *pipefile.File, way RunMode) *Plan {
+// New returns the plan of a resolved file for a run mode. It does not modify f.
+func New(f *pipefile.File, runMode RunMode) *Plan {
 	f = f.Clone()
-	way.fit(f)
-	return analyse(f, way)
+	runMode.adaptFile(f)
+	return buildPlan(f, runMode)
 }
 
-// analyse returns the plan of a file that fits its way. The graph need not be valid.
-func analyse(f *pipefile.File, way RunMode) *Plan {
+// buildPlan returns the plan of a file that is already adapted to runMode. The graph need not be valid.
+func buildPlan(f *pipefile.File, runMode RunMode) *Plan {
 	p := &Plan{
-		file: f, way: way, index: f.Pipeline.Index(), names: slices.Sorted(maps.Keys(f.Roles)),
-		roles: make(map[string]*role, len(f.Roles)), firsts: make(map[question]map[string]string),
+		file: f, runMode: runMode, index: f.Pipeline.Index(), names: slices.Sorted(maps.Keys(f.Roles)),
+		roles: make(map[string]*roleInfo, len(f.Roles)), searchCache: make(map[searchKey]map[string]string),
 	}
 	for name, r := range f.Roles {
-		p.roles[name] = &role{Role: r, kind: kindOf(r), tap: kinds.TapTraits(r.Tap), sink: kinds.SinkTraits(r.Sink), step: step.TraitsOf(r.Step)}
+		p.roles[name] = &roleInfo{Role: r, kind: kindOf(r), tapTraits: kinds.TapTraits(r.Tap), sinkTraits: kinds.SinkTraits(r.Sink), stepTraits: step.TraitsOf(r.Step)}
 	}
-	p.findFlow()
+	p.computeGraphFacts()
 	return p
 }
 
-// WithRole returns the plan in which r stands in for a role, as a mock does. r is taken as it is. A new role comes with its edges.
+// WithRole returns a copy of the plan in which r replaces the named role, for example with a mock. No defaults are
+// filled into r. If the role is new, edges connects it to the graph.
 func (p *Plan) WithRole(name string, r pipefile.Role, edges ...topology.Edge) *Plan {
 	f := p.file.WithRole(name, r)
 	f.Pipeline.Graph.Edges = slices.Concat(f.Pipeline.Graph.Edges, edges)
-	return analyse(f, p.way)
+	return buildPlan(f, p.runMode)
 }
 
-// WithDiscardSink returns the plan in which a sink drops what it gets.
+// WithDiscardSink returns a copy of the plan in which the named sink drops all records.
 func (p *Plan) WithDiscardSink(sink string) *Plan {
-	r := p.of(sink).Role
+	r := p.role(sink).Role
 	r.Sink = &kinds.Sink{Discard: true}
 	return p.WithRole(sink, r)
 }
 
-// RunMode returns how the pipeline runs.
-func (p *Plan) RunMode() RunMode { return p.way }
+// RunMode returns the run mode for which the plan was made.
+func (p *Plan) RunMode() RunMode { return p.runMode }
 
-// File returns the file as it fits the way to run. To change it, Clone it first.
+// File returns the pipeline file as adapted to the run mode. The caller must Clone it before modifying it.
 func (p *Plan) File() *pipefile.File { return p.file }
 
-// Pipeline returns what the cluster's log gets. The caller may change its roles and keys.
+// Pipeline returns the pipeline as it is proposed to the cluster's Raft log. The caller may modify its roles and keys.
 func (p *Plan) Pipeline() topology.Pipeline { return p.file.Clone().Pipeline }
 
-// Roles returns the names of all roles, in the order of the graph.
+// Roles returns the names of all roles, in graph order.
 func (p *Plan) Roles() []string { return p.file.Pipeline.Graph.Roles() }
 
-// DeclaredRoles returns the roles that the user has written, sorted.
+// DeclaredRoles returns the roles that the user declared in the file, sorted. It omits the generated second role of
+// each aggregate.
 func (p *Plan) DeclaredRoles() []string {
 	return slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.Kind(name) == KindTotal })
 }
 
-// Kind returns the kind of a role; "" if there is no such role.
-func (p *Plan) Kind(name string) Kind { return p.of(name).kind }
+// Kind returns the kind of a role, or "" if there is no such role.
+func (p *Plan) Kind(name string) Kind { return p.role(name).kind }
 
-// Endless reports whether a tap of the pipeline never ends.
+// Endless reports whether the pipeline is unbounded, which means that at least one of its taps never ends.
 func (p *Plan) Endless() bool {
-	return slices.ContainsFunc(p.names, func(name string) bool { return p.of(name).tap.Endless })
+	return slices.ContainsFunc(p.names, func(name string) bool { return p.role(name).tapTraits.Endless })
 }
 
-// Upstream returns the roles from which records come to a role.
+// Upstream returns the set of roles from which records can reach a role, directly or indirectly.
 func (p *Plan) Upstream(name string) map[string]bool { return p.index.Upstream(nil, name) }
 
-// Downstream returns the roles to which the records of these roles go.
+// Downstream returns the set of roles that the records of the named roles can reach, directly or indirectly.
 func (p *Plan) Downstream(names ...string) map[string]bool { return p.index.Downstream(nil, names...) }
 
-// noRole stands for a role that the graph has and the file lacks.
-var noRole = new(role)
+// missingRole is the placeholder for a role that the graph names but the file does not define.
+var missingRole = new(roleInfo)
 
-func (p *Plan) of(name string) *role {
+// role returns the named role, or missingRole. It never returns nil.
+func (p *Plan) role(name string) *roleInfo {
 	if r := p.roles[name]; r != nil {
 		return r
 	}
-	return noRole
+	return missingRole
 }
 
-// program reports whether the role runs one.
-func (r *role) program() bool { return len(r.Exec) > 0 || r.Sh != "" }
+// runsProgram reports whether the role has the key exec or sh.
+func (r *roleInfo) runsProgram() bool { return len(r.Exec) > 0 || r.Sh != "" }
 
-// patterns returns those of the files or objects that the role reads.
-func (r *role) patterns() []string { return slices.Concat(r.tap.Globs, r.tap.Objects) }
+// inputPatterns returns the glob patterns of the files or objects that the role reads.
+func (r *roleInfo) inputPatterns() []string {
+	return slices.Concat(r.tapTraits.Globs, r.tapTraits.Objects)
+}
 
 // readsFiles reports whether the role is a tap of files or objects.
-func (r *role) readsFiles() bool { return r.tap.File != "" || len(r.patterns()) > 0 }
+func (r *roleInfo) readsFiles() bool { return r.tapTraits.File != "" || len(r.inputPatterns()) > 0 }
 
-// gathers is which records the role waits for, as the log knows it.
-func (r *role) gathers() topology.Gather {
+// assemblyMode returns which records the role waits for before it processes one: the other parts of a merge, or the
+// predecessors in source order. It returns "" for a role that waits for neither.
+func (r *roleInfo) assemblyMode() topology.Gather {
 	switch {
 	case r.Merge != nil:
 		return topology.GatherParts

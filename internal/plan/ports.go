@@ -1,6 +1,8 @@
 package plan
 
-// The ports of built-in steps. The log knows a step as a role in Go, which may have any port, so only the file can be checked.
+// This file validates the edges that start at the ports (named outputs) of built-in steps. The Raft log represents a
+// step as a role written in Go, which may use any port, so only the pipeline file has enough information for these
+// checks.
 
 import (
 	"cmp"
@@ -13,29 +15,30 @@ import (
 	"weir/topology"
 )
 
-// checkPorts checks that each line that leaves a step has an edge, and that each edge can get lines.
-func (p *Plan) checkPorts() (ps topology.Problems) {
+// checkPorts verifies that every line that leaves a step has an edge to follow, and that every edge can receive lines.
+func (p *Plan) checkPorts() (problems topology.Problems) {
 	for _, name := range p.names {
-		r, edges := p.of(name), p.index.Out(name)
-		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 && r.program() && r.Mode == topology.KindWhole && r.Order {
-			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
+		r, edges := p.role(name), p.index.Out(name)
+		if i := slices.IndexFunc(edges, func(e topology.Edge) bool { return e.Port != "" }); i >= 0 && r.runsProgram() && r.Mode == topology.KindWhole && r.Order {
+			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " has no port " + edges[i].Port + ": it has none"})
 		}
 		if r.Step == nil || r.kind == KindTotal || len(edges)+len(p.index.In(name)) == 0 {
 			continue
 		}
-		if text := cmp.Or(misfit(r.step, name, edges), p.losesJobs(name)); text != "" {
-			ps = append(ps, topology.Problem{Role: name, Text: "role " + name + " " + text})
+		if text := cmp.Or(stepEdgeProblem(r.stepTraits, name, edges), p.jobResultProblem(name)); text != "" {
+			problems = append(problems, topology.Problem{Role: name, Text: "role " + name + " " + text})
 		}
 	}
-	return ps
+	return problems
 }
 
-// losesJobs says so if a step with state leads to the results of jobs. Its output belongs to no job.
-func (p *Plan) losesJobs(name string) string {
-	s := p.of(name).step
-	results := func(role string) bool { return p.of(role).sink.Results }
+// jobResultProblem returns a message if a stateful step or an aggregate leads to a sink for job results, and ""
+// otherwise. The output of such a step belongs to no particular job.
+func (p *Plan) jobResultProblem(name string) string {
+	s := p.role(name).stepTraits
+	isResultSink := func(role string) bool { return p.role(role).sinkTraits.Results }
 	switch {
-	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), results):
+	case !s.Sums && !s.Stateful, !slices.ContainsFunc(slices.Collect(maps.Keys(p.Downstream(name))), isResultSink):
 		return ""
 	case s.Sums:
 		return "is an aggregate, whose rows belong to no job, and leads to sink: result: use a jq filter within the job's document"
@@ -45,7 +48,8 @@ func (p *Plan) losesJobs(name string) string {
 	return "has " + s.Name + ", whose lines belong to no job, and leads to sink: result: use a jq filter within the job's document"
 }
 
-// CheckLineFuncPorts refuses the edges of a Go function over lines that start at a port which it cannot have.
+// CheckLineFuncPorts returns an error if a role that runs a per-line Go function has an edge at a named port other than
+// dead.
 func (p *Plan) CheckLineFuncPorts(name string) error {
 	for _, e := range p.index.Out(name) {
 		if e.Port != "" && e.Port != topology.PortDead {
@@ -55,13 +59,13 @@ func (p *Plan) CheckLineFuncPorts(name string) error {
 	return nil
 }
 
-// GoRoles returns the names of the roles with the key go.
+// GoRoles returns the roles that run user-supplied Go code (the key go).
 func (p *Plan) GoRoles() []string {
-	return slices.DeleteFunc(p.Roles(), func(name string) bool { return p.of(name).step.Func == "" })
+	return slices.DeleteFunc(p.Roles(), func(name string) bool { return p.role(name).stepTraits.Func == "" })
 }
 
-// misfit returns the first thing that is wrong with the edges that start at a step; "" = nothing is.
-func misfit(s step.Traits, role string, edges []topology.Edge) string {
+// stepEdgeProblem describes the first problem with the outgoing edges of a step, or returns "" if there is none.
+func stepEdgeProblem(s step.Traits, role string, edges []topology.Edge) string {
 	ports := s.Routes
 	used := make(map[string]bool)
 	for _, e := range edges {
@@ -69,7 +73,7 @@ func misfit(s step.Traits, role string, edges []topology.Edge) string {
 		switch {
 		case e.Port == "" || e.Port == topology.PortDead || slices.Contains(ports, e.Port):
 		case slices.Contains(s.Ports, e.Port):
-		case s.Func != "": // a handler may emit at any port, and need not use the plain one
+		case s.Func != "": // A Go handler may emit at any port, and need not use the default one.
 			used[""] = true
 		case len(ports) == 0:
 			return fmt.Sprintf("has no port %s: it has %s", e.Port, strings.Join(slices.Concat(s.Ports, []string{topology.PortDead}), " and "))

@@ -8,66 +8,74 @@ import (
 	"weir/topology"
 )
 
-// Resolve fills in the defaults of each role, and Pipeline.Roles, and validates the pipeline. It makes two roles of each aggregate.
-// Its error is topology.Problems.
+// Resolve completes a parsed pipeline file in place. It makes the decisions that must be identical on all nodes and in
+// all run modes, because the cluster's Raft log stores them and record IDs depend on them:
+//
+//  1. Windowed aggregates over unbounded input become stateful steps.
+//  2. Every other aggregate is split into two roles, one for partial sums and one for the total.
+//  3. Each role gets its defaults, including its framing: one record per line, or blocks of lines.
+//  4. Each stateful step is annotated with what it needs to know about its upstream roles.
+//  5. Pipeline.Roles is filled in, and the pipeline is validated.
+//
+// A non-nil error is of type topology.Problems.
 func Resolve(f *pipefile.File) error {
-	for _, name := range analyse(f, RunMode{}).liveWindows() {
+	for _, name := range buildPlan(f, RunMode{}).findLiveWindows() {
 		f.MakeStateful(name)
 	}
-	if ps := splitAggregates(f); len(ps) > 0 {
-		return ps
+	if problems := splitAggregates(f); len(problems) > 0 {
+		return problems
 	}
 	f.FillDefaults()
 	f.Pipeline.Roles = nil
-	p := analyse(f, RunMode{})
-	p.setRecords()
+	p := buildPlan(f, RunMode{})
+	p.setDefaultFramings()
 	for i, k := range f.Pipeline.Keys {
-		f.Pipeline.Keys[i].Key.Whole = p.of(k.From).Records == Files || p.onlyFiles(k.From)
+		f.Pipeline.Keys[i].Key.Whole = p.role(k.From).Records == Files || p.getsOnlyWholeFiles(k.From)
 	}
 	for _, name := range p.names {
-		r := p.of(name)
-		r.Expires = p.expires(name)
+		r := p.role(name)
+		r.Expires = p.keysExpire(name)
 		if r.kind == KindOperator {
-			r.Feeds = p.feeds(name)
+			r.Feeds = p.upstreamFeeds(name)
 		}
-		if r.tap.Schedule.Cron != "" {
-			f.Pipeline.Schedule = r.tap.Schedule
+		if r.tapTraits.Schedule.Cron != "" {
+			f.Pipeline.Schedule = r.tapTraits.Schedule
 		}
 		f.Roles[name] = r.Role
-		f.Pipeline.Roles = append(f.Pipeline.Roles, r.logged(name))
+		f.Pipeline.Roles = append(f.Pipeline.Roles, r.toTopologyRole(name))
 	}
 	return p.validate()
 }
 
-// logged returns the role as the cluster's log has it.
-func (r *role) logged(name string) topology.Role {
+// toTopologyRole returns the role in the form that the Raft log stores.
+func (r *roleInfo) toTopologyRole(name string) topology.Role {
 	logged := topology.Role{
 		Name: name, Kind: r.Kind(), Records: r.Records, AnyRecords: r.AnyRecords,
-		Send: r.Send, Needs: r.Needs, Gather: r.gathers(),
-		Shared: r.Shared, Takeover: r.Takeover, Put: r.tap.Unserved,
-		Jobs: r.tap.Jobs, Origin: r.Origin && r.tap.Unserved, CSV: r.tap.Unserved && r.Tap.CSV,
+		Send: r.Send, Needs: r.Needs, Gather: r.assemblyMode(),
+		Shared: r.Shared, Takeover: r.Takeover, Put: r.tapTraits.Unserved,
+		Jobs: r.tapTraits.Jobs, Origin: r.Origin && r.tapTraits.Unserved, CSV: r.tapTraits.Unserved && r.Tap.CSV,
 	}
-	switch r.kind { // Nodes says how many of them divide the keys.
+	switch r.kind { // Nodes is the number of nodes over which the role's keys are partitioned.
 	case KindOperator:
-		logged.Nodes = 1 // Further nodes hold its copy, or stand by.
+		logged.Nodes = 1 // Additional nodes hold the replica, or stand by.
 	case KindWhole, KindTotal:
 		logged.Nodes = r.Nodes
 	}
 	return logged
 }
 
-// validate returns nil or all topology.Problems of the pipeline, each once.
+// validate returns all problems of the pipeline as topology.Problems, without duplicates, or nil if there are none.
 func (p *Plan) validate() error {
-	invalid, _ := errors.AsType[topology.Problems](p.file.Pipeline.Validate())
-	var all topology.Problems
-	for _, problem := range slices.Concat(invalid, p.checkPorts()) {
-		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.asWritten(problem.Text)}
-		if !slices.Contains(all, problem) {
-			all = append(all, problem)
+	graphProblems, _ := errors.AsType[topology.Problems](p.file.Pipeline.Validate())
+	var problems topology.Problems
+	for _, problem := range slices.Concat(graphProblems, p.checkPorts()) {
+		problem = topology.Problem{Role: p.file.DeclaredName(problem.Role), Text: p.withDeclaredNames(problem.Text)}
+		if !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
 		}
 	}
-	if len(all) == 0 {
+	if len(problems) == 0 {
 		return nil
 	}
-	return all
+	return problems
 }

@@ -1,6 +1,8 @@
 package plan
 
-// A window over input that does not end is live: a stateful step that emits each row when its window closes.
+// A windowed aggregate over unbounded input is a live window: a stateful step that emits each row when its window
+// closes. To advance its watermark, it needs a feed (window.Feed) for each input, which describes how event time
+// advances there. This file finds the live windows, computes their feeds, and lints them.
 
 import (
 	"fmt"
@@ -11,80 +13,86 @@ import (
 	"weir/topology"
 )
 
-// live reports whether the role is a live window.
-func (r *role) live() bool { return r.kind == KindOperator && r.step.Window != nil }
+func (r *roleInfo) isLiveWindow() bool { return r.kind == KindOperator && r.stepTraits.Window != nil }
 
-// continues reports whether the role is a tap whose input has no end, though a run may stop reading it.
-func (r *role) continues() bool { return r.tap.Endless || r.tap.Suspends }
+// hasUnboundedInput reports whether the role is a tap whose input has no end, even if a run may stop reading it.
+func (r *roleInfo) hasUnboundedInput() bool { return r.tapTraits.Endless || r.tapTraits.Suspends }
 
-// SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one.
+// SuspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
+// end of its input, and a later run continues from there.
 func (p *Plan) SuspendsAtEnd(name string) bool {
-	return p.of(name).tap.Suspends || p.tapAbove(name, "suspends", func(tap string) bool { return p.of(tap).tap.Suspends }) != ""
+	return p.role(name).tapTraits.Suspends || p.findUpstreamTap(name, "suspends", func(tap string) bool { return p.role(tap).tapTraits.Suspends }) != ""
 }
 
-// mayStream reports whether the role is a tap of which only the user knows whether it ends, as with tail -f.
-func (r *role) mayStream() bool { return r.tap.Stdin || r.tap.Program.IsSet() }
+// mayBeUnbounded reports whether the role reads stdin or a program's output. Only the user knows whether that input
+// ends, because the source could be tail -f.
+func (r *roleInfo) mayBeUnbounded() bool { return r.tapTraits.Stdin || r.tapTraits.Program.IsSet() }
 
-// liveWindows returns the windows whose input does not end. One with late or idle says that stdin and programs do not end.
-func (p *Plan) liveWindows() []string {
-	var endless, streams []string
+// findLiveWindows returns the windows whose input is unbounded. A window with the key late or idle declares that its
+// input from stdin or a program is unbounded.
+func (p *Plan) findLiveWindows() []string {
+	var unbounded, maybeUnbounded []string
 	for name, r := range p.roles {
-		if r.continues() {
-			endless = append(endless, name)
-		} else if r.mayStream() {
-			streams = append(streams, name)
+		if r.hasUnboundedInput() {
+			unbounded = append(unbounded, name)
+		} else if r.mayBeUnbounded() {
+			maybeUnbounded = append(maybeUnbounded, name)
 		}
 	}
-	for name := range p.Downstream(streams...) {
-		if w := p.of(name).step.Window; w != nil && w.Live {
-			endless = append(endless, name)
+	for name := range p.Downstream(maybeUnbounded...) {
+		if w := p.role(name).stepTraits.Window; w != nil && w.Live {
+			unbounded = append(unbounded, name)
 		}
 	}
-	return slices.DeleteFunc(slices.AppendSeq(endless, maps.Keys(p.Downstream(endless...))), func(name string) bool {
-		return p.of(name).step.Window == nil || p.Kind(name) == KindTotal || p.file.TotalOf(name) != ""
+	return slices.DeleteFunc(slices.AppendSeq(unbounded, maps.Keys(p.Downstream(unbounded...))), func(name string) bool {
+		return p.role(name).stepTraits.Window == nil || p.Kind(name) == KindTotal || p.file.TotalOf(name) != ""
 	})
 }
 
-// expires reports whether a role is a step such as dedupe whose keys may expire while lines come. Its input never ends, or a window
-// downstream takes stdin or a program for endless.
-func (p *Plan) expires(name string) bool {
-	if !p.of(name).step.Stateful {
+// keysExpire reports whether a role is a step such as dedupe whose keys may expire while lines arrive. That is the case
+// if its input is unbounded, or if a live window downstream treats stdin or a program as unbounded.
+func (p *Plan) keysExpire(name string) bool {
+	if !p.role(name).stepTraits.Stateful {
 		return false
 	}
-	streams := func(tap string) bool { return p.of(tap).mayStream() }
-	return p.endlessAbove(name) != "" || p.SuspendsAtEnd(name) || p.index.Upstream(nil, p.windows...)[name] && p.tapAbove(name, "streams", streams) != ""
+	mayBeUnbounded := func(tap string) bool { return p.role(tap).mayBeUnbounded() }
+	return p.unboundedTapOf(name) != "" || p.SuspendsAtEnd(name) || p.index.Upstream(nil, p.liveWindows...)[name] && p.findUpstreamTap(name, "streams", mayBeUnbounded) != ""
 }
 
-// PersistsOpenWindows reports whether a window leaves its open rows to the next run, if a tap upstream has until: end. Otherwise there is no next
-// run, as in a test.
-func (p *Plan) PersistsOpenWindows() bool { return p.way.DataDir && !p.way.Trial }
+// PersistsOpenWindows reports whether open windows are left for the next run when a tap with until: end stops. It is
+// false if there will be no next run, as in a test.
+func (p *Plan) PersistsOpenWindows() bool { return p.runMode.DataDir && !p.runMode.Trial }
 
-// MaySplitWindows reports whether a total has windows over local files, and gives a second row to one that a later run continues.
+// MaySplitWindows reports whether a role adds up the windows of an aggregate over local files, and would emit a second
+// row for a window to which a later run adds lines.
 func (p *Plan) MaySplitWindows(name string) bool {
-	local := func(tap string) bool { return p.of(tap).tap.File != "" || len(p.of(tap).tap.Globs) > 0 }
-	return p.of(name).step.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult && p.tapAbove(name, "local", local) != ""
+	readsLocalFiles := func(tap string) bool { return p.role(tap).tapTraits.File != "" || len(p.role(tap).tapTraits.Globs) > 0 }
+	return p.role(name).stepTraits.Window != nil && p.IsTotaling(name) && p.LateInputPolicy(name) == RerunSeparateResult && p.findUpstreamTap(name, "local", readsLocalFiles) != ""
 }
 
-// CheckStatePersists refuses a role with state on a node that could not keep it for the next run of a tap with until: end.
+// CheckStatePersists returns an error if a role must retain its state for the next run of a tap with until: end, but
+// its node has no data directory.
 func (p *Plan) CheckStatePersists(name string) error {
-	if !p.way.DataDir && p.Kind(p.StateOwner(name)).HasState() && p.SuspendsAtEnd(name) {
+	if !p.runMode.DataDir && p.Kind(p.StateOwner(name)).HasState() && p.SuspendsAtEnd(name) {
 		return fmt.Errorf("role %s keeps its state for the next run, since a tap has until: end, so its node needs --data-dir", name)
 	}
 	return nil
 }
 
-// EndsWithStdin reports whether the pipeline is sure to end if its stdin is a regular file, and all its nodes have that stdin.
+// EndsWithStdin reports whether the pipeline is certain to end if stdin is a regular file. That also requires all nodes
+// to be in this process, so that they share that stdin.
 func (p *Plan) EndsWithStdin() bool {
-	runsProgram := func(name string) bool { return p.of(name).tap.Program.IsSet() }
-	return p.way.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram)
+	runsProgram := func(name string) bool { return p.role(name).tapTraits.Program.IsSet() }
+	return p.runMode.Memory != 0 && !p.Endless() && !slices.ContainsFunc(p.names, runsProgram)
 }
 
-// feeds returns the Feeds of a step with state. The file keeps them, since a node to which a role is shipped does not know the taps.
-func (p *Plan) feeds(name string) map[string]window.Feed {
+// upstreamFeeds returns the feeds of a stateful step, keyed by upstream role. Resolve stores them in the file, because
+// a node to which the step is shipped does not know the taps.
+func (p *Plan) upstreamFeeds(name string) map[string]window.Feed {
 	feeds := make(map[string]window.Feed)
-	for from := range p.index.Upstream(p.makesLines, name) {
-		if p.reads(from) {
-			feed := p.feed(from, name)
+	for from := range p.index.Upstream(p.createsNewLines, name) {
+		if p.isRecordSource(from) {
+			feed := p.feedBetween(from, name)
 			feed.Suspends = p.SuspendsAtEnd(from)
 			feeds[from] = feed
 		}
@@ -92,15 +100,16 @@ func (p *Plan) feeds(name string) map[string]window.Feed {
 	return feeds
 }
 
-// feed says how time advances in the records that a role gets from a tap or a whole role.
-func (p *Plan) feed(from, to string) window.Feed {
-	r := p.of(from)
+// feedBetween describes how event time advances in the records that the role to receives from the role from, which is a
+// tap or runs in mode: whole.
+func (p *Plan) feedBetween(from, to string) window.Feed {
+	r := p.role(from)
 	switch {
 	case r.Tap != nil:
 		return p.TapFeed(from)
-	case r.step.Stateful:
+	case r.stepTraits.Stateful:
 		return window.Feed{Dedupes: true}
-	case r.live() && sendsOnlyRows(p.index, p.reads, from, to):
+	case r.isLiveWindow() && sendsOnlyRows(p.index, p.isRecordSource, from, to):
 		return window.Feed{Kind: window.KindWindowRows}
 	case r.kind == KindOperator, r.Every > 0:
 		return window.Feed{Kind: window.KindStream}
@@ -108,54 +117,57 @@ func (p *Plan) feed(from, to string) window.Feed {
 	return window.Feed{Kind: window.KindBounded}
 }
 
-// TapFeed says how time advances in the records of a tap.
+// TapFeed describes how event time advances in the records of a tap.
 func (p *Plan) TapFeed(name string) window.Feed {
-	r := p.of(name)
-	feed := window.Feed{Kind: window.KindStream, Suspends: r.tap.Suspends}
+	r := p.role(name)
+	feed := window.Feed{Kind: window.KindStream, Suspends: r.tapTraits.Suspends}
 	switch {
-	case !r.tap.Resumes:
+	case !r.tapTraits.Resumes:
 		feed.Unclaimed = true
-	case !r.continues():
+	case !r.hasUnboundedInput():
 		feed.Kind = window.KindBounded
 	case r.Tap.Watch:
 		feed.Kind = window.KindWatched
-	case len(r.tap.Globs) > 0:
+	case len(r.tapTraits.Globs) > 0:
 		feed.Kind = window.KindFollowed
 	}
 	return feed
 }
 
-// sendsOnlyRows reports whether a role gets no late or failed lines of a window.
-func sendsOnlyRows(x *topology.Index, reads func(role string) bool, from, to string) bool {
-	between := x.Upstream(reads, to)
-	return !slices.ContainsFunc(x.Out(from), func(e topology.Edge) bool {
-		return e.Port != "" && (e.To == to || between[e.To] && !reads(e.To))
+// sendsOnlyRows reports whether the role to receives only the result rows of the window from, and none of its late or
+// failed lines.
+func sendsOnlyRows(index *topology.Index, isRecordSource func(role string) bool, from, to string) bool {
+	between := index.Upstream(isRecordSource, to)
+	return !slices.ContainsFunc(index.Out(from), func(e topology.Edge) bool {
+		return e.Port != "" && (e.To == to || between[e.To] && !isRecordSource(e.To))
 	})
 }
 
-// forkedWindow returns a live window that the lines of a role reach by several ways, and for which their order matters; "" = none.
-// The branches of a block would come one after the other, so that the first would make the lines of the second late.
-func (p *Plan) forkedWindow(from string) string {
-	if !p.makesLines(from) {
+// windowAfterFork returns a live window that the lines of a role reach over several paths, and for which their order
+// matters. It returns "" if there is none. If those lines were sent in blocks, the branches of a block would arrive one
+// after the other, and the first branch would make the lines of the second late.
+func (p *Plan) windowAfterFork(from string) string {
+	if !p.createsNewLines(from) {
 		return ""
 	}
-	for _, name := range p.windows {
-		above := p.index.Upstream(p.makesLines, name)
-		if !above[from] {
+	for _, name := range p.liveWindows {
+		upstream := p.index.Upstream(p.createsNewLines, name)
+		if !upstream[from] {
 			continue
 		}
-		if kind := p.feed(from, name).Kind; kind == window.KindWindowRows || kind == window.KindBounded {
+		if kind := p.feedBetween(from, name).Kind; kind == window.KindWindowRows || kind == window.KindBounded {
 			continue
 		}
-		below := p.index.Downstream(p.makesLines, from)
-		edges, roles := 0, 0 // on the ways; a single way has as many edges as it has roles after the first
-		for role := range below {
-			if role != name && (!above[role] || p.makesLines(role)) {
+		downstream := p.index.Downstream(p.createsNewLines, from)
+		// Count the edges and roles on all paths. A single path has as many edges as it has roles after the first.
+		edges, roles := 0, 0
+		for role := range downstream {
+			if role != name && (!upstream[role] || p.createsNewLines(role)) {
 				continue
 			}
 			roles++
 			for _, e := range p.index.In(role) {
-				if e.From == from || below[e.From] && !p.makesLines(e.From) {
+				if e.From == from || downstream[e.From] && !p.createsNewLines(e.From) {
 					edges++
 				}
 			}
@@ -167,51 +179,53 @@ func (p *Plan) forkedWindow(from string) string {
 	return ""
 }
 
-// lintWindow returns what would make a live window wrong, or keep it from closing.
-func (p *Plan) lintWindow(name string) (texts []string) {
-	r := p.of(name)
-	if to := p.forkedWindow(name); to != "" && r.Records != Lines {
-		texts = append(texts, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
+// lintWindow returns the errors that would make a live window wrong, or prevent it from closing.
+func (p *Plan) lintWindow(name string) (messages []string) {
+	r := p.role(name)
+	if to := p.windowAfterFork(name); to != "" && r.Records != Lines {
+		messages = append(messages, fmt.Sprintf("has records: %s, whose lines would reach the window of role %s by several ways and out of order: "+
 			"set records: line", r.Records, to))
 	}
-	if r.tap.Suspends && p.Endless() {
-		texts = append(texts, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out", p.endlessTap()))
+	if r.tapTraits.Suspends && p.Endless() {
+		messages = append(messages, fmt.Sprintf("has until: end, but role %s never ends, so there would be no next run: leave until out", p.firstUnboundedTap()))
 	}
-	if !r.live() {
-		return texts
+	if !r.isLiveWindow() {
+		return messages
 	}
 	if r.Rate > 0 {
-		texts = append(texts, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
+		messages = append(messages, "has rate, which does not go with a window over endless input: give the rate to the role downstream that needs it")
 	}
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
-		if r.Feeds[from].Kind == window.KindWatched && p.file.PartitionsInput(from) && r.step.Window.Idle == 0 {
-			texts = append(texts, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
+		if r.Feeds[from].Kind == window.KindWatched && p.file.PartitionsInput(from) && r.stepTraits.Window.Idle == 0 {
+			messages = append(messages, fmt.Sprintf("has a window that waits for all partitions of role %s, and some get no file: "+
 				"take shared away there, or give the window idle", from))
 		}
 	}
-	return texts
+	return messages
 }
 
-// endlessTap returns the first tap that never ends; "" = none.
-func (p *Plan) endlessTap() string {
-	if i := slices.IndexFunc(p.names, func(name string) bool { return p.of(name).tap.Endless }); i >= 0 {
+// firstUnboundedTap returns the first tap that never ends, or "" if there is none.
+func (p *Plan) firstUnboundedTap() string {
+	if i := slices.IndexFunc(p.names, func(name string) bool { return p.role(name).tapTraits.Endless }); i >= 0 {
 		return p.names[i]
 	}
 	return ""
 }
 
-// lintIdle warns of a window that one finished file would hold for ever.
-func (r *role) lintIdle() (texts []string) {
+// lintIdleTimeout warns about a live window without the key idle that follows several files. One file that stops
+// growing would hold back its watermark forever.
+func (r *roleInfo) lintIdleTimeout() (messages []string) {
 	for _, from := range slices.Sorted(maps.Keys(r.Feeds)) {
-		if r.live() && r.step.Window.Idle == 0 && r.Feeds[from].Kind == window.KindFollowed {
-			texts = append(texts, fmt.Sprintf("has a window that waits for each file of role %s, so one that is rotated or finished, "+
+		if r.isLiveWindow() && r.stepTraits.Window.Idle == 0 && r.Feeds[from].Kind == window.KindFollowed {
+			messages = append(messages, fmt.Sprintf("has a window that waits for each file of role %s, so one that is rotated or finished, "+
 				"and still matches, stops all rows: give the window idle, as in idle: 1m", from))
 		}
 	}
-	return texts
+	return messages
 }
 
-// ExpectsGrowingInput reports whether the input of a tap of the pipeline is meant to change, since it never ends or has until: end.
+// ExpectsGrowingInput reports whether the input of any tap is expected to change, because the tap never ends or has
+// until: end.
 func (p *Plan) ExpectsGrowingInput() bool {
-	return slices.ContainsFunc(p.names, func(name string) bool { return p.of(name).continues() })
+	return slices.ContainsFunc(p.names, func(name string) bool { return p.role(name).hasUnboundedInput() })
 }

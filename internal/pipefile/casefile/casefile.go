@@ -1,5 +1,5 @@
-// Package casefile declares and reads the key tests of a pipeline file. It checks the form of each case, and package cases checks it
-// against the pipeline. It is pure.
+// Package casefile declares and parses the key tests of a pipeline file, which holds the cases that weir test runs. It
+// checks only the form of each case; package testcases checks a case against the pipeline. It performs no I/O.
 package casefile
 
 import (
@@ -10,63 +10,65 @@ import (
 	"weir/internal/step/jq"
 )
 
-// A Case is one test of a pipeline.
+// A Case is one test of a pipeline: the input to inject, the roles to mock, and the expected output.
 type Case struct {
-	Pos     keys.Pos
+	Pos     configkey.Pos
 	Name    string
 	Inputs  []Input
 	Mocks   map[string]Mock // by role
 	Expects []Expectation
 }
 
-// An Input is what a tap reads, or what any other role gets.
+// An Input is the data that a tap reads, or that is injected into any other role.
 type Input struct {
-	Pos   keys.Pos
+	Pos   configkey.Pos
 	Role  string
-	File  string // absolute; "" = the input is Lines
+	File  string // absolute path; if it is "", the input is Lines
 	Lines []string
 }
 
-// A Mock stands in for an endpoint or a program.
+// A Mock replaces an endpoint or a program during a test.
 type Mock struct {
-	Pos   keys.Pos
+	Pos   configkey.Pos
 	Reply string
-	// Status is the HTTP status or the exit code of a call that fails; 0: 500 or 1.
+	// Status is the HTTP status or the exit code of a failing call. 0 means status 500 or exit code 1.
 	Status int
-	// Fail is how many calls fail for each record before it gets the reply; 0: all if there is a Status, and else none.
+	// Fail is the number of calls that fail for each record before one returns Reply. 0 means all calls if Status is
+	// set, and none otherwise.
 	Fail int
 }
 
-// Expectation says what a sink gets, or what any other role emits at a port. At least one of its four checks is set.
+// An Expectation describes what a sink must receive, or what any other role must emit at a port. At least one of its
+// four checks is set.
 type Expectation struct {
-	Pos   keys.Pos
-	Place string   // ROLE or ROLE.PORT
-	Lines []string // nil = not checked
-	File  string   // absolute
-	Count int      // AnyCount = not checked
-	All   string   // a jq filter
+	Pos   configkey.Pos
+	Place string   // where to observe: ROLE or ROLE.PORT
+	Lines []string // the exact lines; nil if unchecked
+	File  string   // absolute path of a file with the expected lines
+	Count int      // the number of lines; AnyCount if unchecked
+	All   string   // a jq filter that must hold for every line
 }
 
 const (
-	statusMax = 599
-	failMax   = 100
+	maxMockStatus   = 599
+	maxMockFailures = 100
 )
 
-// AnyCount is the Count of an Expect without that key.
+// AnyCount is the Count of an Expectation that does not check the number of lines.
 const AnyCount = -1
 
-var linesSchema = keys.Schema{"type": "array", "items": keys.TextSchema}
+var linesSchema = configkey.Schema{"type": "array", "items": configkey.TextSchema}
 
-// TestsKey declares the key tests.
-func TestsKey(into *[]Case) keys.Key {
-	schema := keys.ListOf(new(Case).keys().Schema("name", "input", "expect"))
-	return keys.NewType(schema, readCases).Bind(into, keys.TuningOnly, "The cases that weir test runs. They are no part of the running pipeline.")
+// TestsKey declares the key tests, which is parsed into cases.
+func TestsKey(cases *[]Case) configkey.Key {
+	schema := configkey.ListOf(new(Case).keySet().Schema("name", "input", "expect"))
+	return configkey.NewType(schema, readCases).Bind(cases, configkey.TuningOnly, "The cases that weir test runs. They are no part of the running pipeline.")
 }
 
-func readCases(d *keys.Decoder, n keys.Node, key string) ([]Case, error) {
-	return keys.DecodeList(d, n, key, "[{name: NAME, input: {in: [a]}, expect: {out: [A]}}]", func(n keys.Node) (Case, error) {
+func readCases(d *configkey.Decoder, n configkey.Node, key string) ([]Case, error) {
+	return configkey.DecodeList(d, n, key, "[{name: NAME, input: {in: [a]}, expect: {out: [A]}}]", func(n configkey.Node) (Case, error) {
 		c := Case{Pos: d.Pos(n), Mocks: make(map[string]Mock)}
-		switch err := d.DecodeMapping(n, "a case", c.keys()); {
+		switch err := d.DecodeMapping(n, "a case", c.keySet()); {
 		case err != nil:
 			return c, err
 		case c.Name == "":
@@ -81,36 +83,37 @@ func readCases(d *keys.Decoder, n keys.Node, key string) ([]Case, error) {
 	})
 }
 
-func (c *Case) keys() keys.Set {
-	byRole := func(value keys.Schema, read func(d *keys.Decoder, role, value keys.Node) error, doc string) keys.Key {
-		return keys.Key{Schema: keys.MapOf(value), Edit: keys.TuningOnly, Doc: doc, Read: func(d *keys.Decoder, n keys.Node, key string) error {
-			if keys.IsNull(n) {
+func (c *Case) keySet() configkey.Set {
+	// byRole declares a key whose value maps role names to entries, each of which read parses.
+	byRole := func(value configkey.Schema, read func(d *configkey.Decoder, role, value configkey.Node) error, doc string) configkey.Key {
+		return configkey.Key{Schema: configkey.MapOf(value), Edit: configkey.TuningOnly, Doc: doc, Read: func(d *configkey.Decoder, n configkey.Node, key string) error {
+			if configkey.IsNull(n) {
 				return nil
 			}
-			return d.ForEachPair(n, key, func(_ string, role, value keys.Node) error { return read(d, role, value) })
+			return d.ForEachPair(n, key, func(_ string, role, value configkey.Node) error { return read(d, role, value) })
 		}}
 	}
-	input := keys.AnyOf(linesSchema, new(Input).keys().Schema("file"))
-	expect := keys.AnyOf(linesSchema, new(Expectation).keys().Schema())
-	return keys.Set{
-		"name":   keys.Text.Bind(&c.Name, keys.TuningOnly, "What the case shows."),
+	input := configkey.AnyOf(linesSchema, new(Input).keySet().Schema("file"))
+	expect := configkey.AnyOf(linesSchema, new(Expectation).keySet().Schema())
+	return configkey.Set{
+		"name":   configkey.Text.Bind(&c.Name, configkey.TuningOnly, "What the case shows."),
 		"input":  byRole(input, c.readInput, "The lines that a tap reads, or that any other role gets."),
-		"mock":   byRole(new(Mock).keys().Schema(), c.readMock, "What stands in for an endpoint or a program."),
-		"expect": byRole(expect, c.readExpect, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
+		"mock":   byRole(new(Mock).keySet().Schema(), c.readMock, "What stands in for an endpoint or a program."),
+		"expect": byRole(expect, c.readExpectation, "The lines that a sink gets, or that ROLE or ROLE.PORT emits."),
 	}
 }
 
-func (in *Input) keys() keys.Set {
-	return keys.Set{"file": keys.NewType(keys.TextSchema, readPath).Bind(&in.File, keys.TuningOnly, "The file that has the input.")}
+func (in *Input) keySet() configkey.Set {
+	return configkey.Set{"file": configkey.NewType(configkey.TextSchema, readPath).Bind(&in.File, configkey.TuningOnly, "The file that has the input.")}
 }
 
-func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
+func (c *Case) readInput(d *configkey.Decoder, role, n configkey.Node) (err error) {
 	in := Input{Pos: d.Pos(role), Role: role.Value}
 	switch {
-	case keys.IsList(n):
+	case configkey.IsList(n):
 		in.Lines, err = readLines(d, n)
-	case keys.IsMapping(n) && len(n.Content) > 0:
-		err = d.DecodeMapping(n, "the input of "+in.Role, in.keys())
+	case configkey.IsMapping(n) && len(n.Content) > 0:
+		err = d.DecodeMapping(n, "the input of "+in.Role, in.keySet())
 	default:
 		err = d.Errorf(role, "the input of %s must be a list of lines, or {file: PATH}", in.Role)
 	}
@@ -118,53 +121,54 @@ func (c *Case) readInput(d *keys.Decoder, role, n keys.Node) (err error) {
 	return err
 }
 
-func (m *Mock) keys() keys.Set {
-	upTo := func(most int) keys.Type[int] {
-		return keys.NewType(keys.IntegerSchema(1), func(d *keys.Decoder, n keys.Node, key string) (int, error) { return d.Int(n, key, 1, most) })
+func (m *Mock) keySet() configkey.Set {
+	upTo := func(limit int) configkey.Type[int] {
+		return configkey.NewType(configkey.IntegerSchema(1), func(d *configkey.Decoder, n configkey.Node, key string) (int, error) { return d.Int(n, key, 1, limit) })
 	}
-	return keys.Set{
-		"reply":  keys.NewType(keys.TextSchema, readText).Bind(&m.Reply, keys.TuningOnly, "The answer to each line or request. An empty one emits nothing."),
-		"status": upTo(statusMax).Bind(&m.Status, keys.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
-		"fail":   upTo(failMax).Bind(&m.Fail, keys.TuningOnly, "How many calls fail for each record before it gets the reply."),
+	return configkey.Set{
+		"reply":  configkey.NewType(configkey.TextSchema, readText).Bind(&m.Reply, configkey.TuningOnly, "The answer to each line or request. An empty one emits nothing."),
+		"status": upTo(maxMockStatus).Bind(&m.Status, configkey.TuningOnly, "The HTTP status of an endpoint, or the exit code of a program."),
+		"fail":   upTo(maxMockFailures).Bind(&m.Fail, configkey.TuningOnly, "How many calls fail for each record before it gets the reply."),
 	}
 }
 
-func (c *Case) readMock(d *keys.Decoder, role, n keys.Node) error {
-	if !keys.IsMapping(n) || len(n.Content) == 0 {
+func (c *Case) readMock(d *configkey.Decoder, role, n configkey.Node) error {
+	if !configkey.IsMapping(n) || len(n.Content) == 0 {
 		return d.Errorf(role, "the mock of %s needs a reply or a status, as in {reply: 'TEXT'}", role.Value)
 	}
 	m := Mock{Pos: d.Pos(role)}
-	err := d.DecodeMapping(n, "the mock of "+role.Value, m.keys())
+	err := d.DecodeMapping(n, "the mock of "+role.Value, m.keySet())
 	c.Mocks[role.Value] = m
 	return err
 }
 
-func (e *Expectation) keys() keys.Set {
-	count := keys.NewType(keys.IntegerSchema(0), func(d *keys.Decoder, n keys.Node, key string) (int, error) {
+func (e *Expectation) keySet() configkey.Set {
+	count := configkey.NewType(configkey.IntegerSchema(0), func(d *configkey.Decoder, n configkey.Node, key string) (int, error) {
 		return d.Int(n, key, 0, math.MaxInt32)
 	})
-	return keys.Set{
-		"file":  keys.NewType(keys.TextSchema, readPath).Bind(&e.File, keys.TuningOnly, "The file that has the expected lines. weir test --update writes it."),
-		"count": count.Bind(&e.Count, keys.TuningOnly, "How many lines there are."),
-		"all":   keys.Text.WithCheck(checkCondition).Bind(&e.All, keys.TuningOnly, "A jq filter that holds for every line. There must be at least one."),
+	return configkey.Set{
+		"file":  configkey.NewType(configkey.TextSchema, readPath).Bind(&e.File, configkey.TuningOnly, "The file that has the expected lines. weir test --update writes it."),
+		"count": count.Bind(&e.Count, configkey.TuningOnly, "How many lines there are."),
+		"all":   configkey.Text.WithCheck(checkCondition).Bind(&e.All, configkey.TuningOnly, "A jq filter that holds for every line. There must be at least one."),
 	}
 }
 
-func (c *Case) readExpect(d *keys.Decoder, place, n keys.Node) (err error) {
-	e := Expectation{Pos: d.Pos(place), Place: place.Value, Count: AnyCount}
+func (c *Case) readExpectation(d *configkey.Decoder, target, n configkey.Node) (err error) {
+	e := Expectation{Pos: d.Pos(target), Place: target.Value, Count: AnyCount}
 	switch {
-	case keys.IsList(n):
+	case configkey.IsList(n):
 		e.Lines, err = readLines(d, n)
-	case keys.IsMapping(n) && len(n.Content) > 0:
-		err = d.DecodeMapping(n, "the expectation of "+e.Place, e.keys())
+	case configkey.IsMapping(n) && len(n.Content) > 0:
+		err = d.DecodeMapping(n, "the expectation of "+e.Place, e.keySet())
 	default:
-		err = d.Errorf(place, "%s expects nothing: write a list of lines, [] for none, {file: PATH}, {count: N} or {all: FILTER}", e.Place)
+		err = d.Errorf(target, "%s expects nothing: write a list of lines, [] for none, {file: PATH}, {count: N} or {all: FILTER}", e.Place)
 	}
 	c.Expects = append(c.Expects, e)
 	return err
 }
 
-func checkCondition(d *keys.Decoder, n keys.Node, filter string) error {
+// checkCondition verifies that filter compiles, and that it does not assign with = where == was meant.
+func checkCondition(d *configkey.Decoder, n configkey.Node, filter string) error {
 	if _, err := jq.Compile(filter); err != nil {
 		return d.Errorf(n, "all: %v", err)
 	}
@@ -174,25 +178,26 @@ func checkCondition(d *keys.Decoder, n keys.Node, filter string) error {
 	return nil
 }
 
-// readPath takes no variables, so that a case reads the same on each machine.
-func readPath(d *keys.Decoder, n keys.Node, key string) (string, error) {
+// readPath parses a path. It does not expand variables, so that a case is the same on every machine.
+func readPath(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
 	path, err := d.Text(n, key)
 	return d.ResolvePath(path), err
 }
 
-// readLines reads a list of texts. An empty list is not nil.
-func readLines(d *keys.Decoder, n keys.Node) ([]string, error) {
+// readLines parses a list of strings. For an empty list it returns an empty slice and not nil, which would mean
+// unchecked.
+func readLines(d *configkey.Decoder, n configkey.Node) ([]string, error) {
 	if len(n.Content) == 0 {
 		return []string{}, nil
 	}
-	return keys.DecodeList(d, n, "lines", "[a, b]", func(v keys.Node) (string, error) { return readText(d, v, "a line") })
+	return configkey.DecodeList(d, n, "lines", "[a, b]", func(v configkey.Node) (string, error) { return readText(d, v, "a line") })
 }
 
-// readText reads a text that may be empty.
-func readText(d *keys.Decoder, n keys.Node, what string) (string, error) {
-	text, ok := keys.Scalar(n)
+// readText parses a string that may be empty.
+func readText(d *configkey.Decoder, n configkey.Node, what string) (string, error) {
+	text, ok := configkey.Scalar(n)
 	if !ok {
-		return "", d.Errorf(n, "YAML reads %s as %s: put it in single quotes", what, keys.DescribeNode(n))
+		return "", d.Errorf(n, "YAML reads %s as %s: put it in single quotes", what, configkey.DescribeNode(n))
 	}
 	return text, nil
 }

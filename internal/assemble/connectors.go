@@ -1,0 +1,150 @@
+package assemble
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"log/slog"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/connector/text"
+	"weir/internal/fieldprune"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/stream"
+)
+
+// connectorEnv describes the node and the role to the tap or sink that is being opened.
+func (b *roleBuilder) connectorEnv() connector.Env {
+	f := b.plan.File()
+	return connector.Env{
+		Pipeline: f.Pipeline.Name, Role: b.name, Node: string(b.Node),
+		Dir: f.Dir, DataDir: b.DataDir, Environ: f.Roles[b.name].Environ(),
+		Log: cmp.Or(b.Log, slog.New(slog.DiscardHandler)),
+	}
+}
+
+// buildTap opens the role's tap with the configuration from the plan.
+func (b *roleBuilder) buildTap() error {
+	r := b.plan.File().Roles[b.name]
+	if kinds.TapTraits(r.Tap).Unserved {
+		return usageError("no node serves it: weir put brings its records")
+	}
+	planned := b.plan.TapConfig(b.name, r.Records)
+	b.result.Counted = planned.Env.Counted
+	if planned.Pruned.Last != "" || planned.Columns.Last != "" {
+		b.result.Pruning = fieldprune.NewGate()
+	}
+	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {
+		cfg := planned
+		if framing != r.Records {
+			cfg = b.plan.TapConfig(b.name, framing)
+		}
+		cfg.Env.Env = b.connectorEnv()
+		cfg.Env.Stdin = cmp.Or[io.Reader](b.Stdin, os.Stdin)
+		cfg.Env.Text = b.textConfig(cfg)
+		opened, err := kinds.OpenTap(r.Tap, cfg.Env)
+		if err != nil {
+			return nil, nil, err
+		}
+		return b.withInputSampling(opened), nil, nil
+	})
+}
+
+// textConfig completes the plan's settings for reading text with those that depend on the node: its logger, its host
+// name, the directory of the tap's read history, and the existing output files that the tap must skip.
+func (b *roleBuilder) textConfig(tapConfig plan.TapConfig) text.Config {
+	f, cfg := b.plan.File(), tapConfig.Env.Text
+	cfg.Log = b.Log
+	cfg = text.WithSharedWarnings(cfg)
+	if tapConfig.Pruned.Last != "" {
+		cfg = text.WithPruning(cfg, b.result.Pruning, tapConfig.Pruned.Fields)
+	}
+	if tapConfig.Columns.Last != "" {
+		cfg = text.WithReadColumns(cfg, fieldprune.Columns{Gate: b.result.Pruning, Fields: tapConfig.Columns.Fields, Merges: tapConfig.Columns.Merges})
+	}
+	if b.DataDir != "" {
+		cfg.LedgerDir = filepath.Join(b.DataDir, "ledgers", f.Pipeline.Name, b.name)
+	}
+	if cfg.Block {
+		cfg.Spread = b.Spread
+	}
+	if f.Roles[b.name].Origin {
+		host, _ := os.Hostname() // cannot fail on Linux
+		cfg.Origin = &text.Origin{Host: host}
+	}
+	if tapConfig.NamesFiles {
+		cfg.Origin = text.WithFileNames(cfg.Origin, f.Dir)
+	}
+	if tapConfig.ListsFiles {
+		cfg.Origin = text.WithFileListing(cfg.Origin, f.Dir)
+	}
+	for _, other := range f.Roles {
+		cfg.Outputs = append(cfg.Outputs, outputPaths(other)...)
+	}
+	return cfg
+}
+
+// openSink opens the role's sink with the configuration from the plan.
+func (b *roleBuilder) openSink() (stream.Sink, error) {
+	env := b.plan.SinkConfig(b.name)
+	env.Env = b.connectorEnv()
+	env.Stdout = cmp.Or[io.Writer](b.Stdout, os.Stdout)
+	sink, err := kinds.OpenSink(b.plan.File().Roles[b.name].Sink, env)
+	if err != nil {
+		return nil, err
+	}
+	return b.withRowTracking(sink), nil
+}
+
+// outputPaths returns the paths of the files that a sink writes. A {node} placeholder expands to the existing files of
+// all nodes.
+func outputPaths(r pipefile.Role) []string {
+	s := kinds.SinkTraits(r.Sink)
+	path := cmp.Or(s.File, s.Database)
+	if !strings.Contains(path, "{node}") {
+		return []string{path}
+	}
+	parts := strings.Split(path, "{node}")
+	for i, part := range parts {
+		parts[i] = glob.Quote(part)
+	}
+	return glob.FindIn("", strings.Join(parts, "*"))
+}
+
+// checkInputIsNotOutput returns an error if a tap reads a file that a sink of the pipeline writes, even under another
+// name, because the sink would truncate the file while the tap reads it. It checks only the files that role reads or
+// writes.
+func checkInputIsNotOutput(f *pipefile.File, role pipefile.Role) error {
+	if role.Tap == nil && role.Sink == nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(f.Roles)) {
+		t := kinds.TapTraits(f.Roles[name].Tap)
+		if t.File == "" || role.Tap != nil && f.Roles[name].Tap != role.Tap {
+			continue
+		}
+		input, err := os.Stat(t.File)
+		if err != nil || !input.Mode().IsRegular() {
+			continue // The tap itself reports this problem.
+		}
+		for writer, r := range f.Roles {
+			if r.Sink == nil || role.Sink != nil && r.Sink != role.Sink {
+				continue
+			}
+			for _, path := range outputPaths(r) {
+				if output, err := os.Stat(path); err == nil && os.SameFile(input, output) {
+					return &stream.ConfigError{Err: fmt.Errorf("role %s reads %s, which role %s writes as %s: give each its own", name, t.File, writer, path)}
+				}
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,129 @@
+package assemble
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"strings"
+
+	"weir/internal/connector"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/plan"
+	"weir/node/runner"
+	"weir/stream"
+	"weir/topology"
+)
+
+// ExternalState is what the taps and sinks of a pipeline have stored outside the data directory: committed offsets and
+// output files. The flag --from-start discards it, in two phases. OpenExternalState first verifies that a new run could
+// start, and only then do the Reset methods delete anything.
+type ExternalState struct {
+	taps, sinks []resettable
+}
+
+// A resettable is an open tap or sink that can delete what it has stored.
+type resettable struct {
+	connector.StateClearer
+	role string
+	sink stream.Sink // nil for a tap
+}
+
+// OpenExternalState opens the taps that commit offsets, and locks the files of the sinks, as the nodes that nodeIDs
+// lists for each role would. It deletes nothing, and returns an error for anything that would prevent a run from
+// starting.
+func OpenExternalState(p *plan.Plan, nodeIDs func(role string) []string) (_ *ExternalState, err error) {
+	state, f := new(ExternalState), p.File()
+	defer func() {
+		if err != nil {
+			state.Close()
+		}
+	}()
+	for _, name := range p.Roles() {
+		r := f.Roles[name]
+		tap, sink := kinds.TapTraits(r.Tap), kinds.SinkTraits(r.Sink)
+		if err := cmp.Or(f.CheckVariables(name), checkInputIsNotOutput(f, r)); err != nil {
+			return nil, err
+		}
+		if err := checkInputExists(tap); err != nil {
+			return nil, exitcode.Errorf(exitcode.Failed, "role %s has no input, so --from-start leaves all as it is: %w", name, err)
+		}
+		if !tap.Commits && sink.File == "" {
+			continue
+		}
+		if info, err := os.Stat(sink.File); err == nil && !info.Mode().IsRegular() { // Closing a named pipe would end its reader.
+			continue
+		}
+		ids := nodeIDs(name)
+		if !strings.Contains(sink.File, "{node}") {
+			ids = []string{""}
+		}
+		for _, id := range ids {
+			built, err := BuildRole(p, name, Env{Node: topology.NodeID(id)})
+			if err != nil {
+				return nil, err
+			}
+			state.add(name, built)
+		}
+	}
+	return state, nil
+}
+
+// checkInputExists returns an error if the file of a bounded tap is missing, or if one of its patterns matches no file.
+func checkInputExists(tap connector.TapTraits) error {
+	switch {
+	case tap.Endless:
+		return nil
+	case tap.File != "":
+		_, err := os.Stat(tap.File)
+		return err
+	}
+	return read.CheckPatternsMatch(tap.Globs)
+}
+
+// add registers the tap or sink of a role, if it can be reset.
+func (e *ExternalState) add(name string, built runner.Role) {
+	if tap, ok := built.Tap.(connector.StateClearer); ok {
+		e.taps = append(e.taps, resettable{tap, name, nil})
+	}
+	if sink, ok := built.Sink.(connector.StateClearer); ok {
+		e.sinks = append(e.sinks, resettable{sink, name, built.Sink})
+	}
+}
+
+// ClaimPreviousOutput makes the sinks treat as their own the output that the pipeline wrote under a previous name.
+func (e *ExternalState) ClaimPreviousOutput(previousName string) {
+	for _, s := range e.sinks {
+		if migrator, ok := s.sink.(interface{ ClaimPreviousOutput(pipeline string) }); ok {
+			migrator.ClaimPreviousOutput(previousName)
+		}
+	}
+}
+
+// ResetOffsets deletes the offsets that the taps have committed. report receives messages for the user.
+func (e *ExternalState) ResetOffsets(ctx context.Context, report func(string)) error {
+	return resetAll(ctx, e.taps, report)
+}
+
+// ResetFiles removes what the sinks have written to files. report receives messages for the user.
+func (e *ExternalState) ResetFiles(ctx context.Context, report func(string)) error {
+	return resetAll(ctx, e.sinks, report)
+}
+
+func resetAll(ctx context.Context, connectors []resettable, report func(string)) error {
+	for _, c := range connectors {
+		if err := c.ClearState(ctx, func(message string) { report("role " + c.role + " " + message) }); err != nil {
+			return fmt.Errorf("role %s: %w", c.role, err)
+		}
+	}
+	return nil
+}
+
+// Close releases the locks on the files.
+func (e *ExternalState) Close() {
+	for _, s := range e.sinks {
+		_ = s.sink.Close() // The sink has written nothing, so no data can be lost.
+	}
+}

@@ -1,0 +1,49 @@
+package assemble
+
+import (
+	"path/filepath"
+
+	"weir/internal/connector/kinds"
+	"weir/internal/plan"
+	"weir/internal/state/upsertcheck"
+	"weir/stream"
+)
+
+// runDir returns the data directory of weir run or weir up, which all nodes of the run share, or "" if there is none.
+func (b *roleBuilder) runDir() string {
+	if b.plan.RunMode().Place == plan.LocalProcesses && b.DataDir != "" {
+		return filepath.Dir(b.DataDir)
+	}
+	return b.RunDir
+}
+
+// withInputSampling wraps a tap so that it stores a sample of its lines, if the totals in an upsert table are correct
+// only when each run delivers the entire input again. Package upsertcheck uses the sample to verify that.
+func (b *roleBuilder) withInputSampling(tap stream.Tap) stream.Tap {
+	if b.runDir() == "" || !b.plan.NeedsInputSample(b.name) {
+		return tap
+	}
+	return upsertcheck.WrapTap(tap, upsertcheck.Dir(b.runDir()), b.name, string(b.Node))
+}
+
+// withRowTracking wraps a sink that upserts totals so that it records the keys of its rows. An upsert never deletes a
+// row, and only at the end of a run can weir check for rows that the new result no longer contains.
+func (b *roleBuilder) withRowTracking(sink stream.Sink) stream.Sink {
+	inputs := b.plan.UpsertInputs(b.name)
+	if inputs.MayLose && b.plan.File().Pipeline.Schedule.Reads() {
+		b.connectorEnv().Log.Warn("upsert deletes no row: if the totals of a later run lack one, as when a filter drops it, the old row stays",
+			"role", b.name, "remedy", "let all rows through, and filter in the query")
+	}
+	if b.runDir() == "" || inputs.Totals == nil {
+		return sink
+	}
+	rows, keyOf := UpsertedRows(b.plan, b.name, b.runDir())
+	return rows.WrapSink(sink, keyOf, inputs.Repeaters)
+}
+
+// UpsertedRows returns the location in the run's data directory where an upsert sink records its rows, and the function
+// that extracts the key of a row.
+func UpsertedRows(p *plan.Plan, sink, runDir string) (upsertcheck.RowLog, upsertcheck.KeyFunc) {
+	table, keyOf := kinds.UpsertKeyFunc(p.File().Roles[sink].Sink)
+	return upsertcheck.RowLog{Dir: upsertcheck.Dir(runDir), Role: sink, Table: table}, keyOf
+}

@@ -1,0 +1,132 @@
+package assemble
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/plan"
+	"weir/internal/state/shardhost"
+	"weir/internal/state/store"
+	"weir/internal/step"
+	"weir/node/sink"
+	"weir/node/tap"
+	"weir/node/whole"
+	"weir/node/worker"
+	"weir/stream"
+)
+
+// buildWholeInputRole builds a role that stores its entire input before it computes a result: a program in mode: whole,
+// or the second role of an aggregate. A role that stores its input in shards also gets spool files, because it may have
+// started without shards.
+func (b *roleBuilder) buildWholeInputRole() error {
+	if b.plan.Storage(b.name) == plan.StorageShards {
+		b.result.Shard = b.openWholeShard
+	}
+	return b.openWithFraming(func(framing string) (stream.Tap, stream.Sink, error) {
+		cfg, err := b.wholeConfig(b.name, framing)
+		if err != nil {
+			return nil, nil, err
+		}
+		return whole.New(cfg)
+	})
+}
+
+// openWholeShard opens a whole-input role on the state store of one of its shards.
+func (b *roleBuilder) openWholeShard(stateStore store.Store, shard shardhost.Shard) (stream.SpoolTap, stream.Sink, error) {
+	cfg, err := b.wholeConfig(fmt.Sprint(b.name, "@", shard.Index), cmp.Or(shard.Records, b.plan.File().Roles[b.name].Records))
+	if err != nil {
+		return nil, nil, err
+	}
+	return whole.Over(cfg, stateStore, shard.Kept)
+}
+
+// wholeConfig returns the configuration of a whole-input role. Its files are in dir, which is relative to the
+// pipeline's part of the data directory. framing is plan.Lines or plan.Blocks.
+func (b *roleBuilder) wholeConfig(dir, framing string) (whole.Config, error) {
+	f := b.plan.File()
+	r := f.Roles[b.name]
+	zone, err := time.LoadLocation(r.Zone)
+	if err != nil {
+		return whole.Config{}, &stream.ConfigError{Err: err}
+	}
+	latePolicy := b.plan.LateInputPolicy(b.name)
+	cfg := whole.Config{
+		Node: string(b.Node), Every: r.Every, Zone: zone, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff).OrDefault(), Log: b.Log,
+		Tap:      tap.Config{Block: framing == plan.Blocks, RecordMax: f.Pipeline.RecordMax, Log: b.Log},
+		Replaces: latePolicy != plan.RerunSeparateResult, Accumulates: latePolicy == plan.RerunCumulativeResult,
+	}
+	cfg.Exact, cfg.Beside = b.plan.ByteExactOutput(b.name)
+	if b.DataDir != "" {
+		cfg.Dir = filepath.Join(b.DataDir, "whole", f.Pipeline.Name, dir)
+	}
+	switch {
+	case b.plan.Kind(b.name) == plan.KindTotal:
+		err = b.configureTotal(&cfg, r.Step)
+	case b.WholeRun != nil:
+		cfg.Run = b.WholeRun
+	default:
+		cfg.Run, err = worker.Reads(b.programConfig())
+	}
+	if err != nil {
+		return whole.Config{}, err
+	}
+	if b.Whole != nil {
+		b.Whole.Adapt(&cfg)
+	}
+	return cfg, nil
+}
+
+// WholeProgramRunner returns a function that runs the program of a whole-input role once.
+func WholeProgramRunner(p *plan.Plan, name string, env Env) (whole.Run, error) {
+	return worker.Reads((&roleBuilder{Env: env, plan: p, name: name}).programConfig())
+}
+
+// configureTotal makes a whole-input role add up the partial sums of an aggregate in this process, instead of running a
+// program.
+func (b *roleBuilder) configureTotal(cfg *whole.Config, settings *step.Settings) error {
+	total, err := step.NewTotal(settings, cfg.Tap.RecordMax)
+	if err != nil {
+		return err
+	}
+	if cfg.Dir != "" && b.plan.MaySplitWindows(b.name) {
+		total.AddUp = b.warnOnSplitWindows(total)
+	}
+	dir := cfg.Dir
+	cfg.Format, cfg.Pure = total.Format, true
+	cfg.Reads = total.Reads
+	cfg.Print = func(ctx context.Context, partials io.Reader, rows io.Writer) error {
+		err := total.AddUp(ctx, partials, rows, dir)
+		if spillErr, ok := errors.AsType[*fs.PathError](err); ok {
+			return sink.DiskFailed(spillErr.Path, err) // This makes the role wait if the disk is full.
+		}
+		return err
+	}
+	return nil
+}
+
+// warnOnSplitWindows returns a replacement for total.AddUp that warns if a window was already part of an earlier
+// result. It records the emitted windows in a file next to the role's directory.
+func (b *roleBuilder) warnOnSplitWindows(total step.Total) func(context.Context, io.Reader, io.Writer, string) error {
+	log := b.connectorEnv().Log.With("role", b.plan.File().DeclaredName(b.name))
+	return func(ctx context.Context, partials io.Reader, rows io.Writer, dir string) error {
+		path := dir + ".windows"
+		stored, _ := os.ReadFile(path) // If the file is missing, no window has been emitted.
+		emitted := step.ParseEmittedWindows(stored)
+		if err := total.AddUpWindows(ctx, partials, rows, dir, emitted); err != nil {
+			return err
+		}
+		if n := emitted.NumRepeated(); n > 0 {
+			log.Warn("new lines continue windows that an earlier run has emitted: each gets another row, of the new lines only",
+				"windows", n, "remedy", "for a file that grows, set follow: true, until: end, and run once with --from-start")
+		}
+		return atomicfile.Write(path, emitted.Bytes())
+	}
+}

@@ -1,0 +1,210 @@
+package assemble
+
+import (
+	"bytes"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"weir/consensus"
+	"weir/internal/connector/file/read"
+	"weir/internal/plan"
+	"weir/internal/state/operator"
+	"weir/internal/state/shardhost"
+	"weir/internal/step/window"
+	"weir/stream"
+	"weir/topology"
+)
+
+// A windowInputTracker determines which partitions feed a stateful step. A window needs this to advance its watermark,
+// which may move only when all of its input partitions have progressed or ended.
+//
+// The tracker derives the partitions from the claims in the cluster's replicated state; a claim assigns one partition
+// to a node, and records its position. It caches the result until that state changes. It is not safe for concurrent
+// use.
+type windowInputTracker struct {
+	shard       shardhost.Shard
+	plan        *plan.Plan
+	stdinIsFile bool // All input is bounded, because stdin is a regular file.
+
+	cachedState *consensus.State // the state from which inputs was computed
+	inputs      *window.Inputs
+	feeds       map[string]window.Feed    // how event time advances in each upstream role
+	cachedGraph graphVersion              // the graph from which feeds was computed
+	fileLists   map[uint64]cachedFileList // keyed by source ID
+}
+
+// A graphVersion distinguishes the successive graphs of a pipeline in the Raft log.
+type graphVersion struct {
+	version     uint64
+	fingerprint string
+	edgeCount   int // includes removed edges that are still draining
+}
+
+// A cachedFileList holds the list of files decoded from the read history of a glob tap. It avoids decompressing that
+// history at every change of the Raft log.
+type cachedFileList struct {
+	readHistory []byte
+	version     uint64
+	files       []string
+}
+
+func newWindowInputTracker(shard shardhost.Shard, p *plan.Plan, stdinIsFile bool) *windowInputTracker {
+	return &windowInputTracker{shard: shard, plan: p, stdinIsFile: stdinIsFile, fileLists: make(map[uint64]cachedFileList)}
+}
+
+// currentInputs returns the step's inputs according to the latest cluster state.
+func (w *windowInputTracker) currentInputs() *window.Inputs {
+	s := w.shard.State()
+	if s == w.cachedState {
+		return w.inputs
+	}
+	p, _ := s.Pipeline(w.shard.Pipeline)
+	pipeline := p.Whole()
+	index := pipeline.Index()
+	upstream := index.Upstream(nil, w.shard.Role)
+	if graph := (graphVersion{p.Version, p.Basis, len(pipeline.Graph.Edges)}); graph != w.cachedGraph {
+		w.cachedGraph = graph
+		w.feeds = w.plan.LoggedFeeds(pipeline, w.shard.Role)
+	}
+	w.cachedState = s
+	w.inputs = &window.Inputs{
+		Ends:        w.stdinIsFile,
+		Paused:      p.Paused || slices.ContainsFunc(p.PausedRoles, func(role string) bool { return upstream[role] || role == w.shard.Role }),
+		FeedsWindow: shardhost.HasStatefulStepDownstream(pipeline, w.shard.Role),
+	}
+	w.inputs.Partitions = w.upstreamPartitions(p, index, w.shard.Role)
+	isActive := func(part window.Partition) bool { return !part.Done && !part.Retired }
+	// Drop the retired partitions only while another input is active. Otherwise all windows would close permanently.
+	if len(w.inputs.Unclaimed) > 0 || slices.ContainsFunc(w.inputs.Partitions, isActive) {
+		w.inputs.Partitions = slices.DeleteFunc(w.inputs.Partitions, func(part window.Partition) bool { return part.Retired })
+	}
+	return w.inputs
+}
+
+// upstreamPartitions returns the partitions whose lines reach the role to. It sees through a dedupe to the partitions
+// that feed it. Taps that never have claims, such as stdin, are added to w.inputs.Unclaimed instead.
+func (w *windowInputTracker) upstreamPartitions(p consensus.Pipeline, index *topology.Index, to string) (partitions []window.Partition) {
+	pipeline := p.Whole()
+	isRecordSource := func(name string) bool {
+		r, _ := pipeline.Role(name)
+		return r.Kind.Reads()
+	}
+	for _, name := range slices.Sorted(maps.Keys(index.Upstream(isRecordSource, to))) {
+		role, _ := pipeline.Role(name)
+		switch feed := w.feeds[name]; {
+		case !role.Kind.Reads():
+		case feed.Dedupes:
+			dedupe := w.claimedPartitions(p, role)[0]
+			leg := window.Leg{From: name, To: to}
+			unclaimedBefore := len(w.inputs.Unclaimed)
+			for _, part := range w.upstreamPartitions(p, index, name) {
+				part.Legs = append(part.Legs, leg)
+				part.Source = window.SourceViaDedupe(dedupe.Source, part.Source)
+				for i, previous := range part.Formers {
+					part.Formers[i] = window.SourceViaDedupe(dedupe.Source, previous)
+				}
+				part.Awaited = part.Awaited || dedupe.Awaited
+				if part.Kind == window.KindStream { // The dedupe acks a stream early, so it may still hold the stream's last lines.
+					part.Done = part.Done && dedupe.Done
+				}
+				if part.Kind == window.KindWindowRows { // The watermark of an upstream window does not pass through a dedupe.
+					part.Kind = window.KindStream
+				}
+				partitions = append(partitions, part)
+			}
+			if len(w.inputs.Unclaimed) > unclaimedBefore {
+				w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, leg)
+			}
+		case feed.Unclaimed || role.Put:
+			w.inputs.Unclaimed = append(w.inputs.Unclaimed, "role "+name)
+			w.inputs.UnclaimedLegs = append(w.inputs.UnclaimedLegs, window.Leg{From: name, To: to})
+		default:
+			for _, part := range w.claimedPartitions(p, role) {
+				part.Legs = []window.Leg{{From: name, To: to, Source: part.Source}}
+				if part.Awaited {
+					part.Legs[0].Source = 0
+				}
+				partitions = append(partitions, part)
+			}
+		}
+	}
+	return partitions
+}
+
+// claimedPartitions returns the partitions of a role according to its claims. If there are fewer than the role needs,
+// it adds a placeholder for those that are still awaited, so the result is never empty.
+func (w *windowInputTracker) claimedPartitions(p consensus.Pipeline, role topology.Role) (partitions []window.Partition) {
+	kind, name := w.feeds[role.Name].Kind, "role "+role.Name
+	suspends := w.plan.PersistsOpenWindows() && w.feeds[role.Name].Suspends
+	w.inputs.Suspends = w.inputs.Suspends || suspends
+	w.inputs.MayRunOn = w.inputs.MayRunOn || w.feeds[role.Name].MayRunOn
+	for _, c := range p.Claims {
+		if c.Role != role.Name || role.Kind == topology.KindTap && isAbandoned(w.cachedState, p, c) {
+			continue
+		}
+		if c.Done && slices.ContainsFunc(p.Claims, func(later consensus.Claim) bool { return supersedes(kind, later, c) }) {
+			continue
+		}
+		part := window.Partition{Source: stream.SourceID(p.Name, c.Role, c.Partition), Name: name, Kind: kind, Gen: c.Gen, Done: c.Done && !suspends}
+		if kind == window.KindWindowRows && suspends {
+			part.Stamp = operator.StampOf(c.Position)
+		}
+		if role.Kind == topology.KindTap {
+			part.Name = "partition " + c.Partition + " of " + name
+		}
+		for _, previous := range p.Claims {
+			if supersedes(kind, c, previous) && (kind == window.KindFollowed || path.Base(c.Partition) == path.Base(previous.Partition)) {
+				part.Formers = append(part.Formers, stream.SourceID(p.Name, c.Role, previous.Partition))
+			}
+		}
+		if kind == window.KindFollowed {
+			list := w.fileListOf(part.Source, c.Ledger)
+			part.FileVersion = list.version
+			part.Files = list.files
+		}
+		partitions = append(partitions, part)
+	}
+	if len(partitions) < max(role.Nodes, 1) {
+		placeholder := window.Partition{Source: stream.SourceID(p.Name, role.Name, ""), Name: name, Kind: kind, Awaited: true}
+		for _, c := range p.Retired.Claims {
+			if c.Role == role.Name {
+				placeholder.Retired = true
+				placeholder.Done = c.Done && !suspends // The newest retired claim determines whether the input has ended.
+			}
+		}
+		partitions = append(partitions, placeholder)
+	}
+	return partitions
+}
+
+// isAbandoned reports whether the only node that can see a partition was evicted, or has restarted with a different
+// path. A node claims all of its partitions together, so a newer claim from another incarnation means that it has
+// dropped this one.
+func isAbandoned(s *consensus.State, p consensus.Pipeline, c consensus.Claim) bool {
+	if c.Shared {
+		return false
+	}
+	return s.GaveUp(c.Holder) && c.Heir == "" || slices.ContainsFunc(p.Claims, func(other consensus.Claim) bool {
+		return other.Role == c.Role && other.Holder == c.Holder && other.Boot != c.Boot && other.Number > c.Number
+	})
+}
+
+// supersedes reports whether the claim c has replaced previous. That happens when a tap that has all its files in a
+// single partition is moved or edited, because the partition is named after the path.
+func supersedes(kind window.Kind, c, previous consensus.Claim) bool {
+	hasSinglePartition := kind == window.KindStream || kind == window.KindFollowed || kind == window.KindWatched && !c.Shared
+	owner, _, _ := strings.Cut(c.Partition, "/")
+	isPath := strings.Contains(c.Partition, "/") && (c.Shared && owner == "" || !c.Shared && strings.HasSuffix(owner, ":") && strings.Count(owner, ":") == 1)
+	return hasSinglePartition && isPath && c.Role == previous.Role && c.Number > previous.Number && strings.HasPrefix(previous.Partition, owner+"/")
+}
+
+// fileListOf returns the files in the read history of a source, decoding it only if it has changed.
+func (w *windowInputTracker) fileListOf(source uint64, readHistory []byte) cachedFileList {
+	if !bytes.Equal(w.fileLists[source].readHistory, readHistory) {
+		version, files := read.FollowedFiles(readHistory)
+		w.fileLists[source] = cachedFileList{readHistory, version, files}
+	}
+	return w.fileLists[source]
+}

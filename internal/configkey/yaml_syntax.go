@@ -1,0 +1,129 @@
+package configkey
+
+// This file parses the text of a pipeline file into YAML nodes, and rewrites the parser's syntax errors into messages
+// that suggest a fix.
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"regexp"
+	"strconv"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v4"
+)
+
+// A syntaxError wraps an *Error to mark it as a YAML syntax error.
+type syntaxError struct{ error }
+
+func (e syntaxError) Unwrap() error { return e.error }
+
+// ParseDocument parses d.Source, which must contain exactly one document, and returns that document with its aliases
+// expanded.
+func (d *Decoder) ParseDocument() (Node, error) {
+	loader, err := yaml.NewLoader(strings.NewReader(d.Source))
+	if err != nil {
+		return nil, err
+	}
+	d.lenientMayDiffer = lenientSourceDiffers(d.Source)
+	var docs []Node
+	for {
+		var doc yaml.Node
+		switch err := loader.Load(&doc); {
+		case errors.Is(err, io.EOF):
+			return d.singleDocument(docs)
+		case err != nil:
+			return nil, syntaxError{d.explainSyntaxError(err)}
+		}
+		docs = append(docs, doc.Content...)
+	}
+}
+
+// singleDocument returns the only non-empty document in docs, with its aliases expanded.
+func (d *Decoder) singleDocument(docs []Node) (Node, error) {
+	var found Node
+	for _, doc := range docs {
+		switch {
+		case IsNull(doc) && doc.Value == "":
+		case found != nil:
+			return nil, d.Errorf(doc, "a second document begins: a file holds one pipeline")
+		default:
+			found = doc
+		}
+	}
+	if found == nil {
+		return nil, d.errorAt(1, 1, "the file is empty: it needs pipeline, graph and roles")
+	}
+	return (&expander{Decoder: d}).expand(found, 0)
+}
+
+// sourceLine returns line n of the source, counted from 1, or "" if there is no such line.
+func (d *Decoder) sourceLine(n int) string {
+	for line := range strings.SplitSeq(d.Source, "\n") {
+		if n--; n == 0 {
+			return line
+		}
+	}
+	return ""
+}
+
+// explainSyntaxError converts an error of the YAML parser to an *Error with a position and, where possible, a remedy.
+func (d *Decoder) explainSyntaxError(err error) error {
+	loadErr, ok := errors.AsType[*yaml.LoadError](err)
+	if !ok {
+		return d.errorAt(1, 1, "this is not YAML: %v", err)
+	}
+	pos, text := loadErr.Mark, loadErr.Message
+	line := d.sourceLine(pos.Line)
+	indent := line[:len(line)-len(strings.TrimLeft(line, " \t"))]
+	char := string([]rune(line + "\n")[min(max(pos.Column, 1)-1, utf8.RuneCountInString(line))])
+	switch tab := strings.IndexByte(indent, '\t'); {
+	case tab >= 0 && (char == "\t" || strings.Contains(text, " tab")):
+		return d.errorAt(pos.Line, tab+1, "a tab cannot indent YAML: use spaces")
+	case strings.HasPrefix(text, "exceeded max depth"):
+		return d.errorAt(pos.Line, 1, "lists and mappings are nested more than %d deep", maxNestingDepth)
+	case strings.HasPrefix(text, "unknown anchor"):
+		text = "no anchor (&) of this name comes before the alias: define it above, or put a text that begins with * in quotes"
+	case strings.HasSuffix(loadErr.ContextMsg, "an alias"), strings.HasSuffix(loadErr.ContextMsg, "an anchor"), strings.HasSuffix(loadErr.ContextMsg, "a tag"):
+		pos, text = loadErr.ContextMark, "*, & and ! begin an alias, an anchor and a tag: put a text that begins with one in quotes"
+	case strings.HasSuffix(text, "cannot start any token"):
+		text = "a text cannot begin with " + strconv.Quote(char) + ": put it in quotes"
+	case strings.HasSuffix(text, "end of stream"), strings.HasSuffix(text, "document indicator"):
+		pos, text = loadErr.ContextMark, "this quote is not closed"
+	case strings.HasPrefix(text, "did not find expected ','") && pos.Line > loadErr.ContextMark.Line:
+		pos, text = loadErr.ContextMark, fmt.Sprintf("this bracket is not closed by %s, or a comma is missing before line %d", text[len(text)-3:], pos.Line)
+	case strings.HasPrefix(text, "did not find expected ','"):
+		text = "a comma or " + text[len(text)-3:] + " must come here: within brackets, put a text that has , [ ] { or } in quotes"
+	case strings.HasPrefix(text, "could not find expected ':'"):
+		pos, text = loadErr.ContextMark, "a key needs a colon and a space behind it"
+	case friendlyMessages[text] != "":
+		text = friendlyMessages[text]
+	}
+	if unquotedFilterPattern.MatchString(line) {
+		text += QuoteHint
+	}
+	if pos.Line == 0 { // The parser's reader rejects control characters without reporting a line.
+		before := d.Source[:max(strings.IndexFunc(d.Source, func(r rune) bool { return unicode.IsControl(r) && r != '\n' && r != '\t' }), 0)]
+		pos.Line, pos.Column = 1+strings.Count(before, "\n"), 1+utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:])
+	}
+	return d.errorAt(pos.Line, max(pos.Column, 1), "this is not YAML: %s", text)
+}
+
+// friendlyMessages maps messages of the YAML parser to more helpful ones.
+var friendlyMessages = map[string]string{
+	"mapping values are not allowed in this context": "no key can end here: indent it as the keys beside it, or put a text that has \": \" in quotes",
+	"did not find expected key":                      "a key must come here: indent it as the keys beside it, or put the whole value in quotes",
+	"found unknown escape character":                 backslashRemedy,
+	"did not find expected hexadecimal number":       backslashRemedy,
+}
+
+const backslashRemedy = "a backslash in double quotes begins an escape: use single quotes, or write it twice"
+
+// QuoteHint is appended to an error that an unquoted jq filter may have caused.
+const QuoteHint = "; if this is part of a filter, put the whole filter in single quotes"
+
+// unquotedFilterPattern matches a line of YAML whose value resembles a jq filter and is not in single quotes.
+var unquotedFilterPattern = regexp.MustCompile(`\bjq: +[^' ]|: +(\.[A-Za-z_\[]|[a-z]+\()`)

@@ -1,0 +1,67 @@
+package pipefile
+
+// This file hashes the files that make up a role's program, so that weir can detect nodes with different versions of
+// them. Unlike the parser, it reads those files from disk.
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+// systemDirs lists the path prefixes of system programs, which are allowed to differ between machines.
+var systemDirs = []string{"/bin/", "/sbin/", "/usr/bin/", "/usr/sbin/", "/usr/lib", "/etc/", "/dev/", "/proc/", "/sys/", "/nix/", "/opt/homebrew/"}
+
+// FileDigests returns a content hash for each entry of RequiredFiles, and for any program or script of the user that
+// the role names by another path. Files that are missing or unreadable have no entry.
+func (f *File) FileDigests(role string) map[string]string {
+	digests, r := make(map[string]string), f.Roles[role]
+	add := func(key string, names []string) {
+		if digest, ok := f.hashFiles(names); ok {
+			digests[key] = digest
+		}
+	}
+	for _, pattern := range f.RequiredFiles(role) {
+		add(pattern, slices.DeleteFunc(f.expandPattern(pattern), func(name string) bool { return strings.Contains(name, "__pycache__/") }))
+	}
+	commandPaths := r.Exec[:min(len(r.Exec), 2)] // The second word may be the script of an interpreter.
+	if argv := slices.Concat(r.tapTraits().Program.Exec, r.sinkTraits().Program.Exec); len(argv) > 0 {
+		commandPaths = argv[:1]
+	}
+	for i, path := range commandPaths {
+		isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
+		if filepath.IsAbs(path) && !isSystemPath && (i > 0 || f.relativeProgram(role) == "") {
+			add(filepath.Base(path), []string{path})
+		}
+	}
+	return digests
+}
+
+// hashFiles hashes the contents of the named files in order, skipping all but regular files. It returns false if names
+// is empty or a file cannot be read.
+func (f *File) hashFiles(names []string) (string, bool) {
+	combined := sha256.New()
+	for _, name := range names {
+		if !filepath.IsAbs(name) {
+			name = filepath.Join(f.Dir, name)
+		}
+		if info, err := os.Stat(name); err != nil || !info.Mode().IsRegular() {
+			continue
+		}
+		file, err := os.Open(name)
+		if err != nil {
+			return "", false
+		}
+		fileHash := sha256.New()
+		_, err = io.Copy(fileHash, file)
+		if file.Close(); err != nil {
+			return "", false
+		}
+		combined.Write(fileHash.Sum(nil))
+	}
+	return hex.EncodeToString(combined.Sum(nil)[:16]), len(names) > 0
+}

@@ -1,0 +1,64 @@
+package pipefile
+
+// This file flattens a role into the list of keys that it sets. Package plan uses that list to detect which keys differ
+// between two versions of a pipeline file.
+
+import (
+	"regexp"
+	"strings"
+	"sync"
+
+	"weir/internal/configkey"
+)
+
+// A KeyValue is one configuration key that a role sets.
+type KeyValue struct {
+	Path string // dotted path, such as tap.kafka.topic
+	Edit configkey.EditEffect
+	// Written is the value as a single line of YAML, and Value is the same with variables expanded. For a key named
+	// url, both contain only the host and the path. The value of any other key may be secret.
+	Written, Value string
+}
+
+var roleSchema = sync.OnceValue(func() configkey.Schema { return new(Role).keySet().Schema() })
+
+// RoleEditEffects returns the effect of editing each key of a role, indexed by path. The caller must not modify the
+// map.
+var RoleEditEffects = sync.OnceValue(func() map[string]configkey.EditEffect { return roleSchema().EditEffects() })
+
+var (
+	variablePattern = regexp.MustCompile(`\$\{\w+\}`)
+	// urlAccessPattern matches the parts of a URL that specify how to connect rather than to what: the scheme, the
+	// credentials and the query.
+	urlAccessPattern = regexp.MustCompile(`^\w+://([^/]*@)?|\?.*`)
+)
+
+// KeyValues returns the keys that a role sets, sorted by path. It returns nil for a File built in Go.
+func (f *File) KeyValues(role string) (result []KeyValue) {
+	source := f.sources[f.DeclaredName(role)]
+	if source.node == nil {
+		return nil
+	}
+	values := f.Variables(role)
+	for _, u := range roleSchema().PresentKeys(source.node) {
+		kv := KeyValue{Path: u.Path, Edit: u.Edit}
+		if u.Value != nil {
+			kv.Written = formatValue(u)
+		}
+		kv.Value = variablePattern.ReplaceAllStringFunc(kv.Written, func(v string) string { return values[strings.Trim(v, "${}")] })
+		if strings.HasSuffix(u.Path, ".url") {
+			kv.Written = urlAccessPattern.ReplaceAllString(kv.Written, "")
+			kv.Value = urlAccessPattern.ReplaceAllString(kv.Value, "")
+		}
+		result = append(result, kv)
+	}
+	return result
+}
+
+// formatValue returns the value of a key as a single line.
+func formatValue(u configkey.PresentKey) string {
+	if text, ok := configkey.Scalar(u.Value); ok {
+		return text
+	}
+	return toFlowYAML(u.Path[strings.LastIndex(u.Path, ".")+1:], u.Value)
+}

@@ -1,0 +1,227 @@
+package pipefile
+
+// This file parses the top-level sections of a pipeline file. Its only inputs are the text and environment variables.
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/pipefile/casefile"
+	"weir/topology"
+)
+
+// A fileDecoder holds the state of parsing one pipeline file.
+type fileDecoder struct {
+	*configkey.Decoder
+	file *File
+
+	edgesNode      configkey.Node               // the section edges, which is parsed last because it refers to the graph
+	settingsByRole map[string]map[string]string // the topology.Role.Settings of each role
+}
+
+// A Resolver completes a parsed File and returns its topology.Problems, to which Parse adds positions in the text.
+// Callers pass plan.Resolve, which this package cannot import.
+type Resolver func(*File) error
+
+// Parse parses text as the pipeline file called name. Relative paths are resolved against that file's directory. The
+// value of ${NAME} comes from overrides or else from the environment; a missing value is reported only by
+// CheckVariables.
+func Parse(name string, text []byte, overrides map[string]string, resolve Resolver) (*File, error) {
+	return configkey.Parse(name, text, func(d *configkey.Decoder, doc configkey.Node) (*File, error) {
+		return parseDocument(d, doc, overrides, resolve)
+	})
+}
+
+// EditEffects returns the effect of editing each key of a pipeline file, indexed by the key's dotted path.
+func EditEffects() map[string]configkey.EditEffect {
+	return (&fileDecoder{file: new(File)}).topLevelKeys().Schema().EditEffects()
+}
+
+// Schema returns the JSON Schema of pipeline files, for use by editors. Parse may still reject a file that satisfies
+// it.
+func Schema() []byte {
+	file := (&fileDecoder{file: new(File)}).topLevelKeys().Schema("pipeline", "graph", "roles")
+	file["$schema"] = "http://json-schema.org/draft-07/schema#"
+	file["title"] = "weir pipeline"
+	file["patternProperties"] = map[string]configkey.Schema{"^x-": {"description": "Shared settings, for aliases to refer to. weir ignores this key."}}
+	var out bytes.Buffer
+	encoder := json.NewEncoder(&out)
+	encoder.SetEscapeHTML(false)
+	encoder.SetIndent("", " ")
+	_ = encoder.Encode(file) // cannot fail for a schema
+	return out.Bytes()
+}
+
+// parseDocument converts a YAML document to a File. It rejects a variable in overrides that the document does not use,
+// because that is probably a typo.
+func parseDocument(d *configkey.Decoder, doc configkey.Node, overrides map[string]string, resolve Resolver) (*File, error) {
+	unused := maps.Clone(overrides)
+	d.Lookup = func(name string) (string, bool) {
+		delete(unused, name)
+		return lookupVariable(overrides, name)
+	}
+	f, err := (&fileDecoder{Decoder: d}).decodeFile(withoutExtensionKeys(doc), resolve)
+	if err != nil {
+		return nil, err
+	}
+	if names := slices.Sorted(maps.Keys(unused)); len(names) > 0 {
+		usesInCommand := func(r Role) bool { return strings.Contains(r.Sh+strings.Join(r.Exec, " "), "${"+names[0]+"}") }
+		if slices.ContainsFunc(slices.Collect(maps.Values(f.Roles)), usesInCommand) {
+			return nil, d.Errorf(doc, "--set %s does not reach into a command: give the role env: {%[1]s: '${%[1]s}'}", names[0])
+		}
+		return nil, d.Errorf(doc, "--set %s: the file has no ${%s}", names[0], names[0])
+	}
+	f.overrides = maps.Clone(overrides)
+	return f, nil
+}
+
+// withoutExtensionKeys returns the document without the keys that start with x-. Those only hold anchors for YAML
+// aliases.
+func withoutExtensionKeys(doc configkey.Node) configkey.Node {
+	if !configkey.IsMapping(doc) {
+		return doc
+	}
+	rest := *doc
+	rest.Content = nil
+	for key, value := range configkey.Pairs(doc) {
+		if !strings.HasPrefix(key.Value, "x-") {
+			rest.Content = append(rest.Content, key, value)
+		}
+	}
+	return &rest
+}
+
+// lookupVariable returns the value of a variable from overrides, or else from the environment.
+func lookupVariable(overrides map[string]string, name string) (string, bool) {
+	if v, ok := overrides[name]; ok {
+		return v, true
+	}
+	return os.LookupEnv(name)
+}
+
+// topLevelKeys declares the top-level keys of a pipeline file.
+func (d *fileDecoder) topLevelKeys() configkey.Set {
+	p := &d.file.Pipeline
+	name := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+		return readName(d, n, key, "")
+	})
+	return configkey.Set{
+		"pipeline":   name.Bind(&p.Name, configkey.ResetsPosition, "The name of the pipeline: letters, digits, - and _."),
+		"graph":      configkey.NewType(configkey.TextSchema, readGraph).Bind(&p.Graph, configkey.ChangesRecordIDs, "Where records flow, as in a -> b, c -> d. Several chains are parted by ; or by lines."),
+		"record-max": configkey.Size(topology.RecordBytesCeiling).Bind(&p.RecordMax, configkey.TuningOnly, "The most that a line or a whole file may hold, as in 4MiB (default: 1MiB)."),
+		"schedule":   configkey.Cron.Bind(&p.Schedule.Cron, configkey.TuningOnly, "When a cluster runs the pipeline, as a cron line such as '0 3 * * *'."),
+		"zone":       configkey.Zone.Bind(&p.Schedule.Zone, configkey.TuningOnly, "The time zone of schedule, as in Europe/Berlin (default: UTC)."),
+		"files":      configkey.NewType(configkey.TextOrListSchema, readFilePatterns).Bind(&d.file.Files, configkey.TuningOnly, "Files that travel to other nodes with the programs, as in [model.bin, 'lib/**']."),
+		"roles":      {Schema: configkey.MapOf(new(Role).keySet().Schema()), Read: d.readRoles, Edit: configkey.GroupsKeys, Doc: "What each role of the graph does."},
+		"tests":      casefile.TestsKey(new([]casefile.Case)), // Test cases are only checked for their form here. A File does not retain them.
+		"edges":      configkey.Deferred(configkey.MapOf(new(edgeSettings).keySet().Schema())).Bind(&d.edgesNode, configkey.GroupsKeys, "How records pass an edge, which is named as in a -> b."),
+	}
+}
+
+// readRoles parses the section roles. It parses each role twice: once with the values of its variables, and once as
+// written, with placeholders, for its program hash.
+func (d *fileDecoder) readRoles(_ *configkey.Decoder, n configkey.Node, key string) error {
+	asWritten := d.WithPlaceholders()
+	return d.ForEachPair(n, key, func(name string, nameNode, value configkey.Node) error {
+		d.Unset = nil
+		d.Used = nil
+		r, err := readRole(d.Decoder, name, nameNode, value)
+		if err != nil {
+			return err
+		}
+		d.file.Roles[name] = r
+		d.file.positions[name] = d.Pos(nameNode)
+		d.file.unsetVarErrors[name] = d.Unset
+		d.file.sources[name] = roleSource{value, configkey.SortedUnique(d.Used)}
+		d.file.asWritten[name], _ = readRole(asWritten, name, nameNode, value) // A placeholder may fail a check, which is not an error in the file.
+		d.settingsByRole[name] = extractSettings(value)
+		return nil
+	})
+}
+
+// decodeFile parses the top-level mapping, resolves the result, and attaches each role's settings to the pipeline.
+func (d *fileDecoder) decodeFile(doc configkey.Node, resolve Resolver) (*File, error) {
+	f := &File{Roles: make(map[string]Role), Dir: d.Dir, positions: make(map[string]configkey.Pos), asWritten: make(map[string]Role),
+		unsetVarErrors: make(map[string][]error), sources: make(map[string]roleSource)}
+	d.file = f
+	d.settingsByRole = make(map[string]map[string]string)
+	p := &f.Pipeline
+	err := d.DecodeMapping(doc, "the file", d.topLevelKeys())
+	switch {
+	case err != nil:
+		return nil, err
+	case p.Name == "":
+		return nil, d.Errorf(doc, "the key pipeline is missing: it names the pipeline")
+	case configkey.ValueOf(doc, "graph") == nil:
+		return nil, d.Errorf(doc, "the key graph is missing: it says what flows where, as in a -> b")
+	case len(f.Roles) == 0:
+		return nil, d.Errorf(doc, "the key roles is missing: it says what each role of the graph does")
+	}
+	if d.edgesNode != nil {
+		if err := readEdges(d.Decoder, d.edgesNode, p); err != nil {
+			return nil, err
+		}
+	}
+	if err := d.checkSchedule(doc); err != nil {
+		return nil, err
+	}
+	if err := resolve(f); err != nil {
+		return nil, d.addPositions(doc, err)
+	}
+	for name := range f.Roles {
+		if total := f.TotalOf(name); total != "" {
+			d.settingsByRole[name], d.settingsByRole[total] = splitSettings(f.Roles[name].stepTraits().Name, d.settingsByRole[name])
+		}
+	}
+	for i, r := range p.Roles {
+		p.Roles[i].Settings = f.Roles[r.Name].addCSVDialect(d.settingsByRole[r.Name])
+	}
+	f.warnings = slices.Clone(d.Warnings)
+	return f, nil
+}
+
+// readName reads a string that topology.CheckName accepts. The error for an invalid name starts with prefix.
+func readName(d *configkey.Decoder, n configkey.Node, what, prefix string) (string, error) {
+	s, err := d.Text(n, what)
+	if err != nil {
+		return "", err
+	}
+	if err := topology.CheckName(s); err != nil {
+		return "", d.Errorf(n, "%s%v", prefix, err)
+	}
+	return s, nil
+}
+
+// readGraph parses the key graph, and maps the position of a syntax error to its position in the file.
+func readGraph(d *configkey.Decoder, n configkey.Node, _ string) (topology.Graph, error) {
+	s, err := d.Text(n, "graph")
+	if err != nil {
+		return topology.Graph{}, err
+	}
+	g, err := topology.Parse(s)
+	if p := (*topology.ParseError)(nil); errors.As(err, &p) {
+		return topology.Graph{}, &configkey.Error{Pos: d.PosInScalar(n, p.Line, p.Col), Text: configkey.Truncate(p.Err.Error())}
+	}
+	return g, err
+}
+
+// addPositions converts topology.Problems to errors that point at the affected role in the file, or else at the graph.
+func (d *fileDecoder) addPositions(doc configkey.Node, err error) error {
+	var problems topology.Problems
+	if !errors.As(err, &problems) {
+		return err
+	}
+	var positioned []error
+	roles := configkey.KeyNodes(configkey.ValueOf(doc, "roles"))
+	for _, p := range problems {
+		positioned = append(positioned, d.Errorf(cmp.Or(roles[p.Role], configkey.ValueOf(doc, "graph")), "%s", p.Text))
+	}
+	return errors.Join(positioned...)
+}

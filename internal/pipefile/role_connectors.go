@@ -1,0 +1,55 @@
+package pipefile
+
+// Each kind of tap and sink declares traits, such as whether several nodes can share its input. This file validates the
+// keys of a role against those traits.
+
+import (
+	"slices"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+)
+
+// tapTraits returns the traits of the role's tap, or the zero value if the role is not a tap.
+func (r Role) tapTraits() connector.TapTraits { return kinds.TapTraits(r.Tap) }
+
+// sinkTraits returns the traits of the role's sink, or the zero value if the role is not a sink.
+func (r Role) sinkTraits() connector.SinkTraits { return kinds.SinkTraits(r.Sink) }
+
+// checkTapKeys verifies that a tap supports the other keys of its role. subject names the role in errors, and keyNodes
+// has the YAML node of each key that is present.
+func checkTapKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	switch t := r.tapTraits(); {
+	case r.Origin && !t.Origin:
+		return d.Errorf(keyNodes["origin"], "%s has origin, which goes with %s: no other tap knows where a line comes from",
+			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Origin }))
+	case r.Shared && !t.Sharable:
+		return d.Errorf(keyNodes["shared"], "%s has shared, which goes with %s: what else can be read on several nodes is shared anyway",
+			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.Sharable }))
+	case keyNodes["attempts"] != nil && !t.Program.IsSet():
+		return d.Errorf(keyNodes["attempts"], "%s has attempts, which goes with a tap of exec or sh: no other tap is started again", subject)
+	case r.Records == "block" && t.Headers && r.Origin:
+		return d.Errorf(keyNodes["records"], "%s has records: block and origin, and a block of its tap has no headers: leave one out", subject)
+	case r.Records == "file" && !t.WholeFiles:
+		return d.Errorf(keyNodes["records"], "%s has records: file, which goes with %s, and not with follow: no other tap has whole files",
+			subject, kinds.FormatTapKinds(func(t connector.TapTraits) bool { return t.WholeFiles }))
+	case r.Records == "file" && r.Tap.CSV:
+		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap has csv: true, which makes a record of each row: leave one out", subject)
+	case r.Records == "file" && (r.Tap.Events != nil || r.Tap.JSON != "" || r.Tap.Columns != nil || r.Tap.Hive):
+		return d.Errorf(keyNodes["records"], "%s has records: file, and its tap takes files apart by columns, hive, json, format or multiline: leave one out", subject)
+	case r.Records == "file" && r.Tap.Encoding != "":
+		return d.Errorf(keyNodes["records"], "%s has records: file, which passes on the exact bytes, and its tap has encoding: leave one out", subject)
+	case keyNodes["records"] != nil && t.Messages:
+		return d.Errorf(keyNodes["records"], "%s has records, which goes with taps of text: each request or entry is a record", subject)
+	case keyNodes["takeover"] != nil && !r.Shared && !t.Remote:
+		return d.Errorf(keyNodes["takeover"], "%s has takeover, which goes with shared: true: what only one node can read waits for that node", subject)
+	}
+	return nil
+}
+
+// PartitionsInput reports whether the file explicitly requests that the nodes of a tap divide its input among
+// themselves, by setting nodes above 1 or by setting shared.
+func (f *File) PartitionsInput(role string) bool {
+	return f.Roles[role].Nodes > 1 || f.Roles[role].Shared && !slices.Contains(f.implicitlyShared, role)
+}

@@ -1,0 +1,77 @@
+package pipefile
+
+// This file parses the keys of assembling roles, which wait for related records before they process one. A merge waits
+// for the results of a record on several branches, and an ordered role waits for a record's predecessors.
+
+import (
+	"time"
+
+	"weir/internal/configkey"
+	"weir/topology"
+)
+
+// maxMergeTimeout is the longest timeout of a merge. The tap waits equally long for its ack.
+const maxMergeTimeout = 24 * time.Hour
+
+// Merge configures how the results that several branches produced from one record are combined into one record.
+type Merge struct {
+	As       string        // object, array or text; or parts, if the role's program combines them
+	Conflict bool          `json:",omitempty"` // for object: two different values for one member are an error
+	Sep      string        `json:",omitempty"` // for text: the separator
+	Any      bool          `json:",omitempty"` // emit a result even if a branch produced nothing
+	Timeout  time.Duration `json:",omitempty"` // how long to wait for the remaining branches; 0 means no limit
+}
+
+// mergeAsParts is the value of Merge.As for a role whose program combines the parts.
+const mergeAsParts = "parts"
+
+// assemblyKeys declares the keys of a merge and of an ordered role.
+func (r *Role) assemblyKeys() configkey.Set {
+	m := &Merge{Sep: "\n"}
+	forms := configkey.OneOf("object", "array", "text", mergeAsParts)
+	textOrEmpty := configkey.NewType(configkey.TextSchema, func(d *configkey.Decoder, n configkey.Node, key string) (string, error) {
+		if text, ok := configkey.Scalar(n); ok {
+			return text, nil
+		}
+		return d.Text(n, key) // only to produce the error
+	})
+	return configkey.Set{
+		"order":    configkey.EnumBool("source", "source").Bind(&r.Order, configkey.ChangesResults, "The role gets records in the order in which the tap read them."),
+		"merge":    forms.Bind(&m.As, configkey.ChangesResults, "How the parts of a record from several branches become one.").OnPresent(func() { r.Merge = m }),
+		"conflict": configkey.EnumBool("fail", "last", "fail").Bind(&m.Conflict, configkey.ChangesResults, "What a merge does where two branches change one field (default: last)."),
+		"wait":     configkey.EnumBool("any", "all", "any").Bind(&m.Any, configkey.ChangesResults, "Whether a merge needs a part from every branch (default: all)."),
+		"sep":      textOrEmpty.Bind(&m.Sep, configkey.ChangesResults, "The text between the parts of merge: text (default: a newline)."),
+		"timeout":  configkey.Duration(maxMergeTimeout).Bind(&m.Timeout, configkey.TuningOnly, "How long a merge waits for a branch after the first one, as in 30s."),
+	}
+}
+
+// checkAssemblyKeys verifies that the merge and order keys of a role are consistent with its other keys. subject names
+// the role in errors, and keyNodes has the YAML node of each key that is present.
+func checkAssemblyKeys(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	switch n := keyNodes["timeout"]; {
+	case n == nil || r.Merge != nil:
+	case r.HTTP != nil:
+		return d.Errorf(n, "%s has timeout, which goes within http, as in {http: {url: URL, timeout: 2m}}", subject)
+	case r.runsProgram():
+		return d.Errorf(n, "%s has timeout, which goes with merge: a program has a deadline, as in deadline: 2m", subject)
+	}
+	for _, key := range []string{"conflict", "wait", "sep", "timeout"} {
+		if n := keyNodes[key]; n != nil && r.Merge == nil {
+			return d.Errorf(n, "%s has %s, which goes with merge", subject, key)
+		}
+	}
+	switch m := r.Merge; {
+	case m == nil:
+	case r.Order && r.runsProgram():
+		return d.Errorf(keyNodes["order"], "%s has merge and order: let a role behind it keep the order", subject)
+	case m.As == mergeAsParts && r.Mode != topology.KindFrame:
+		return d.Errorf(keyNodes["merge"], "%s has merge: parts, which goes with a program of mode: frame", subject)
+	case m.As != mergeAsParts && r.runsProgram():
+		return d.Errorf(keyNodes["merge"], "%s has merge: %s and a program: let a role merge, and lead to one with the program", subject, m.As)
+	case keyNodes["conflict"] != nil && m.As != "object":
+		return d.Errorf(keyNodes["conflict"], "%s has conflict, which goes with merge: object", subject)
+	case keyNodes["sep"] != nil && m.As != "text":
+		return d.Errorf(keyNodes["sep"], "%s has sep, which goes with merge: text", subject)
+	}
+	return nil
+}

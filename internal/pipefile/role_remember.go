@@ -1,0 +1,186 @@
+package pipefile
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/base/shellcmd"
+	"weir/internal/configkey"
+	"weir/internal/responsecache"
+	"weir/topology"
+)
+
+// maxResponseAge is the longest expiry time of a cached response: ten years.
+const maxResponseAge = 10 * 365 * 24 * time.Hour
+
+// Remember configures the response cache of a role.
+type Remember struct {
+	MaxAge time.Duration `json:",omitempty"` // 0 means that responses never expire
+}
+
+// readRemember parses true, false, or the duration after which a response expires. It returns nil for false.
+func readRemember(d *configkey.Decoder, n configkey.Node, key string) (*Remember, error) {
+	text, _ := configkey.Scalar(n)
+	switch text {
+	case "true":
+		return new(Remember), nil
+	case "false":
+		return nil, nil
+	}
+	if _, err := time.ParseDuration(text); err != nil {
+		return nil, d.Errorf(n, "%s must be true, false, or the time after which an answer expires, as in 30m or 720h", key)
+	}
+	maxAge, err := d.Duration(n, key, maxResponseAge)
+	return &Remember{maxAge}, err
+}
+
+// checkRememberKey verifies that the key remember is consistent with the role's other keys. subject names the role in
+// errors, and keyNodes has the YAML node of each key that is present.
+func checkRememberKey(d *configkey.Decoder, subject string, r Role, keyNodes map[string]configkey.Node) error {
+	switch n := keyNodes["remember"]; {
+	case r.Remember == nil:
+	case r.Mode == topology.KindWhole:
+		return d.Errorf(n, "%s has remember, which keeps an answer for each line: a program of mode: whole gives one for all lines", subject)
+	case r.Speculate:
+		return d.Errorf(n, "%s has remember, which asks once for each line, and speculate, which asks twice: leave one out", subject)
+	}
+	return nil
+}
+
+var (
+	// credentialNamePattern matches the names of headers, query parameters and variables that only authenticate the
+	// caller. It does not match MAX_TOKENS or author.
+	credentialNamePattern = regexp.MustCompile(`(?i)(token|secret|passw(or)?d|authorization|cookie|credentials?|signature|apikey|` +
+		`(^|[^a-z])(key|key.id|auth|sig|pass)|(?-i:[a-z]Key))$`)
+	// interpreterPattern matches the programs whose first argument is a script.
+	interpreterPattern = regexp.MustCompile(`^((ba|da|z)?sh|python[0-9.]*|node|deno|bun|ruby|perl|php|lua|Rscript|julia)$`)
+)
+
+// RoleFingerprint returns a hash of everything that currently determines the responses of a program or an endpoint, and
+// a function that detects later changes to the program's files. Credentials are excluded, so rotating one does not
+// invalidate the cache. The hash must be identical on every machine and in every release.
+func (f *File) RoleFingerprint(role string) responsecache.Decider {
+	r := f.withoutCredentials(role)
+	sum := sha256.New()
+	fmt.Fprintf(sum, "%q %q %q\n", f.Roles[role].Mode, r.Exec, r.Sh)
+	for _, name := range slices.Sorted(maps.Keys(r.Env)) {
+		if !credentialNamePattern.MatchString(name) {
+			fmt.Fprintf(sum, "env %q %q\n", name, string(r.Env[name]))
+		}
+	}
+	if e := r.HTTP; e != nil {
+		fmt.Fprintf(sum, "%q %q\n", strings.ToUpper(cmp.Or(e.Method, http.MethodPost)), stripURLCredentials(string(e.URL)))
+		for _, name := range slices.Sorted(maps.Keys(e.Header)) {
+			if !credentialNamePattern.MatchString(name) {
+				fmt.Fprintf(sum, "header %q %q\n", strings.ToLower(name), string(e.Header[name]))
+			}
+		}
+	}
+	versions := make(map[string]fileVersion)
+	for _, name := range f.fingerprintedFiles(role) {
+		versions[name] = f.statFile(name) // taken before hashing, so that no concurrent edit goes unnoticed
+		digest, _ := f.hashFiles([]string{name})
+		fmt.Fprintf(sum, "file %q %s\n", name, digest)
+	}
+	return responsecache.Decider{Digest: [16]byte(sum.Sum(nil)), Changed: func() string {
+		for name, before := range versions {
+			if f.statFile(name) != before {
+				return name
+			}
+		}
+		return ""
+	}}
+}
+
+// withoutCredentials returns a role in a form that is independent of the file's directory, with a placeholder for each
+// variable that is a credential.
+func (f *File) withoutCredentials(role string) Role {
+	spec, values := f.shippedFrom, maps.Clone(f.overrides)
+	if spec == nil {
+		spec, values = new(f.toShippedSpec(role)), f.Variables(role)
+	}
+	for name := range values {
+		if credentialNamePattern.MatchString(name) {
+			values[name] = "0"
+		}
+	}
+	r, err := spec.toRole(role, "/", values)
+	if err != nil || r.HTTP == nil && !r.runsProgram() { // The placeholder is invalid there, or the role was built in Go.
+		return f.Roles[role]
+	}
+	return r
+}
+
+// stripURLCredentials returns url without its user, password, and credential parameters. The URL may contain {json:...}
+// placeholders. A parameter with such a placeholder is record data, and is retained.
+func stripURLCredentials(url string) string {
+	url, query, _ := strings.Cut(url, "?")
+	scheme, rest, _ := strings.Cut(url, "://")
+	host, path, _ := strings.Cut(rest, "/")
+	host = host[strings.LastIndexByte(host, '@')+1:]
+	parameters := slices.DeleteFunc(strings.Split(query, "&"), func(parameter string) bool {
+		name, value, _ := strings.Cut(parameter, "=")
+		return credentialNamePattern.MatchString(name) && !strings.Contains(value, "{json:")
+	})
+	return scheme + "://" + host + "/" + path + "?" + strings.Join(parameters, "&")
+}
+
+// fingerprintedFiles returns the files that are part of a role's fingerprint: those of RequiredFiles, and any program
+// or script of the user that the command names by an absolute path. It omits files that programs are known to write.
+func (f *File) fingerprintedFiles(role string) (names []string) {
+	for _, pattern := range f.RequiredFiles(role) {
+		names = append(names, f.expandPattern(pattern)...)
+	}
+	r := f.Roles[role]
+	commands := [][]string{r.Exec}
+	for _, c := range shellcmd.Commands(r.Exec, r.Sh) {
+		commands = append(commands, c.Words)
+	}
+	for _, words := range commands {
+		for _, path := range programAndScript(words) {
+			isSystemPath := slices.ContainsFunc(systemDirs, func(dir string) bool { return strings.HasPrefix(path, dir) })
+			name, isInDir := strings.CutPrefix(path, filepath.Clean(f.Dir)+"/")
+			if isInDir || filepath.IsAbs(path) && !isSystemPath {
+				names = append(names, name)
+			}
+		}
+	}
+	return slices.DeleteFunc(configkey.SortedUnique(names), func(name string) bool {
+		return strings.Contains(name, "__pycache__/") || filepath.Ext(name) == ".log"
+	})
+}
+
+// programAndScript returns the first word of a command. If that is an interpreter, it also returns the first argument
+// that is not a flag.
+func programAndScript(words []string) []string {
+	if len(words) > 1 && interpreterPattern.MatchString(filepath.Base(words[0])) {
+		if i := slices.IndexFunc(words[1:], func(word string) bool { return !strings.HasPrefix(word, "-") }); i >= 0 {
+			return []string{words[0], words[1+i]}
+		}
+	}
+	return words[:min(len(words), 1)]
+}
+
+// A fileVersion changes whenever a file is written. It is zero for a missing file.
+type fileVersion struct{ size, modTimeNanos int64 }
+
+// statFile returns the current version of a file. A relative name is resolved against Dir.
+func (f *File) statFile(name string) fileVersion {
+	if !filepath.IsAbs(name) {
+		name = filepath.Join(f.Dir, name)
+	}
+	info, err := os.Stat(name)
+	if err != nil {
+		return fileVersion{}
+	}
+	return fileVersion{info.Size(), info.ModTime().UnixNano()}
+}

@@ -1,0 +1,69 @@
+package pipefile
+
+// Package step has a table of all steps (jq, aggregate, dedupe and so on), each of which declares its own configuration
+// keys. This file adds those keys to the keys of a role, and validates their combination.
+
+import (
+	"maps"
+	"slices"
+
+	"weir/internal/configkey"
+	"weir/internal/step"
+)
+
+// stepNames are the keys that make a role a step. builtInStepKeys are all keys of the steps that are compiled into
+// every node.
+var stepNames, builtInStepKeys = func() (names, builtIn []string) {
+	for _, k := range step.Kinds {
+		names = append(names, k.Name)
+		if !k.UserCode {
+			builtIn = slices.AppendSeq(builtIn, maps.Keys(k.Keys(new(step.Settings))))
+		}
+	}
+	return names, builtIn
+}()
+
+// stepTraits returns the traits of the role's step, or the zero value if the role is not a step.
+func (r Role) stepTraits() step.Traits { return step.TraitsOf(r.Step) }
+
+// stepKeys declares the keys of all steps. r.Step is set only if a key that selects a step is present.
+func (r *Role) stepKeys() configkey.Set {
+	var s step.Settings
+	set := make(configkey.Set)
+	for _, k := range step.Kinds {
+		set.With(k.Keys(&s))
+		set[k.Name] = set[k.Name].OnPresent(func() { r.Step = &s })
+	}
+	return set
+}
+
+// keysForbiddenOnBuiltIns are the keys that no built-in step may have, each with the reason.
+var keysForbiddenOnBuiltIns = []step.RejectedKeys{
+	{Keys: []string{"attempts", "backoff"}, Why: "a line that a built-in step fails on is a dead letter at once"},
+	{Keys: []string{"procs", "mode", "ok"}, Why: "a built-in step runs no program, and uses every core"},
+}
+
+// checkStepKeys rejects keys that belong to a different step than primary, the key that determines what the role does.
+// If primary is a built-in step, it also rejects the keys that this step forbids. subject names the role in errors, and
+// keyNodes has the YAML node of each key that is present.
+func checkStepKeys(d *configkey.Decoder, subject, primary string, keyNodes map[string]configkey.Node) error {
+	var forbidden []step.RejectedKeys
+	for _, k := range step.Kinds {
+		if k.Name == primary && !k.UserCode {
+			forbidden = slices.Concat(keysForbiddenOnBuiltIns, k.Refuses)
+		}
+		for _, key := range slices.Sorted(maps.Keys(k.Keys(new(step.Settings)))) {
+			if keyNodes[key] != nil && k.Name != primary {
+				return d.Errorf(keyNodes[key], "%s has %s, which goes with %s, not with %s", subject, key, k.Name, primary)
+			}
+		}
+	}
+	for _, rule := range forbidden {
+		for _, key := range rule.Keys {
+			if keyNodes[key] != nil {
+				return d.Errorf(keyNodes[key], "%s has %s, which does not go with %s: %s", subject, key, primary, rule.Why)
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,98 @@
+package pipefile
+
+// This file has the parsers for those keys of a role whose values have their own syntax, such as 1s..10m or 200/s.
+
+import (
+	"strconv"
+	"strings"
+	"time"
+	_ "time/tzdata" // A machine may have no zone files.
+
+	"weir/internal/configkey"
+	"weir/topology"
+)
+
+// maxBackoff is the longest delay between two attempts. It equals the longest deadline of one attempt.
+const maxBackoff = maxDeadline
+
+// Backoff holds the first and the longest delay between two attempts of a record. The zero value selects the node's
+// default.
+type Backoff struct {
+	Min, Max time.Duration
+}
+
+// readBackoff parses a range of delays such as 1s..10m, or a single constant delay.
+func readBackoff(d *configkey.Decoder, n configkey.Node, _ string) (Backoff, error) {
+	s, ok := configkey.Scalar(n)
+	if !ok {
+		return Backoff{}, d.Errorf(n, "backoff must be the first pause and the longest, as 1s..10m, not %s", configkey.DescribeNode(n))
+	}
+	first, longest, isRange := strings.Cut(s, "..")
+	if !isRange {
+		longest = first
+	}
+	minDelay, errMin := time.ParseDuration(strings.TrimSpace(first))
+	maxDelay, errMax := time.ParseDuration(strings.TrimSpace(longest))
+	switch {
+	case errMin != nil || errMax != nil || strings.HasPrefix(longest, "."):
+		return Backoff{}, d.Errorf(n, "backoff is %q: write the first pause and the longest, as 1s..10m, or one for all, as 5s", configkey.Truncate(s))
+	case minDelay > maxDelay:
+		return Backoff{}, d.Errorf(n, "backoff is %s: the first pause is longer than the longest", configkey.Truncate(s))
+	case minDelay < time.Millisecond || maxDelay > maxBackoff:
+		return Backoff{}, d.Errorf(n, "backoff is %s, a pause can be 1ms to %gh", configkey.Truncate(s), maxBackoff.Hours())
+	}
+	return Backoff{minDelay, maxDelay}, nil
+}
+
+// secondsPerUnit maps the time unit of a rate to its length in seconds.
+var secondsPerUnit = map[string]float64{"s": 1, "m": 60, "h": 3600}
+
+// readRate parses a rate such as 200/s, 10/m or 1000/h, and returns it per second.
+func readRate(d *configkey.Decoder, n configkey.Node, _ string) (float64, error) {
+	s, ok := configkey.Scalar(n)
+	if !ok {
+		return 0, d.Errorf(n, "rate must be a number in a time, as 200/s, 10/m or 1000/h, not %s", configkey.DescribeNode(n))
+	}
+	number, unit, _ := strings.Cut(s, "/")
+	count, err := strconv.ParseUint(strings.TrimSpace(number), 10, 32)
+	seconds := secondsPerUnit[strings.TrimSpace(unit)]
+	if err != nil || count == 0 || seconds == 0 {
+		return 0, d.Errorf(n, "rate is %q: write it as 200/s, 10/m or 1000/h, with a whole number from 1 on", s)
+	}
+	return float64(count) / seconds, nil
+}
+
+// readZone parses the name of a time zone. It rejects Local, on which nodes would disagree.
+func readZone(d *configkey.Decoder, n configkey.Node, _ string) (string, error) {
+	name, err := d.Text(n, "zone")
+	if err != nil {
+		return "", err
+	}
+	if _, err := time.LoadLocation(name); err != nil || name == "Local" || name == "" {
+		return "", d.Errorf(n, "zone %q is no time zone: write a name such as Europe/Berlin, America/New_York or UTC", name)
+	}
+	return name, nil
+}
+
+// readTakeover parses how long the nodes of a shared tap wait for an unresponsive node before they take over its input.
+func readTakeover(d *configkey.Decoder, n configkey.Node, _ string) (time.Duration, error) {
+	if s, ok := configkey.Scalar(n); ok && s == "never" {
+		return topology.TakeoverNever, nil
+	}
+	return d.Duration(n, "takeover", maxTakeoverDelay)
+}
+
+// readExitCodes parses the exit codes that ack a record. The result always includes 0.
+func readExitCodes(d *configkey.Decoder, n configkey.Node, _ string) ([]int, error) {
+	codes, err := configkey.DecodeList(d, n, "ok", "[0, 1]", func(v configkey.Node) (int, error) { return d.Int(v, "an exit code", 0, 255) })
+	return configkey.SortedUnique(append(codes, 0)), err
+}
+
+// readTags parses the tags that a node must have to serve the role.
+func readTags(d *configkey.Decoder, n configkey.Node, _ string) ([]string, error) {
+	if n = configkey.AsList(n); len(n.Content) > topology.TagsMax {
+		return nil, d.Errorf(n, "needs has %d tags, it can have %d", len(n.Content), topology.TagsMax)
+	}
+	tags, err := configkey.DecodeList(d, n, "needs", "[gpu]", func(v configkey.Node) (string, error) { return readName(d, v, "a tag", "a tag: ") })
+	return configkey.SortedUnique(tags), err
+}

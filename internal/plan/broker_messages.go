@@ -1,0 +1,99 @@
+package plan
+
+// Messages from a broker such as Kafka have properties that plain lines lack: they may be tombstones, and they have a
+// key and headers, which jq filters read as $meta. This file decides where in the graph these properties are preserved.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/connector"
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/topology"
+)
+
+// tombstonePorts returns the ports of a role that lead to a sink of messages, sorted. Only such a sink can store a
+// tombstone, and no tombstone passes through an aggregate or a program in mode: whole.
+func (p *Plan) tombstonePorts(name string) (ports []string) {
+	var sinks []string
+	for sink, r := range p.roles {
+		if r.sinkTraits.Stores == connector.StoresMessages {
+			sinks = append(sinks, sink)
+		}
+	}
+	if len(sinks) == 0 {
+		return nil
+	}
+	carriesTombstones := func(e topology.Edge) bool {
+		to := p.role(e.To)
+		return isResultEdge(e) && (!to.kind.HasState() || to.stepTraits.Stateful)
+	}
+	// Search backward from the sinks. roles grows during the loop.
+	for i, roles := 0, sinks; i < len(roles); i++ {
+		for _, e := range p.index.In(roles[i]) {
+			if carriesTombstones(e) && !slices.Contains(roles, e.From) {
+				roles = append(roles, e.From)
+			}
+			if carriesTombstones(e) && e.From == name {
+				ports = append(ports, e.Port)
+			}
+		}
+	}
+	slices.Sort(ports) // The IDs of outputs depend on the order of the ports.
+	return slices.Compact(ports)
+}
+
+// PassesTombstones reports whether a role forwards tombstones on its default port.
+func (p *Plan) PassesTombstones(name string) bool {
+	return slices.Contains(p.tombstonePorts(name), "")
+}
+
+// roleLosingMeta returns a role at which the lines of a tap's blocks would lose their association with their messages
+// before a filter reads $meta, or "" if there is none. Only built-in steps preserve that association, and an edge with
+// a routing key breaks it by splitting blocks.
+func (p *Plan) roleLosingMeta(tap string) string {
+	if !p.role(tap).tapTraits.Headers {
+		return ""
+	}
+	// Taps and whole-input roles run no filter on the tap's lines.
+	ignoresMeta := func(name string) bool { return p.isRecordSource(name) && p.role(name).kind != KindOperator }
+	downstream := p.index.Downstream(p.createsNewLines, tap)
+	names := slices.Sorted(maps.Keys(downstream))
+	metaReaders := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return ignoresMeta(name) || !step.SourceUsage(p.role(name).Step).Meta })
+	feedsMetaReader := p.index.Upstream(p.createsNewLines, metaReaders...)
+	for _, name := range names {
+		if ignoresMeta(name) || !feedsMetaReader[name] && !slices.Contains(metaReaders, name) {
+			continue
+		}
+		for _, e := range p.index.In(name) {
+			if key, _ := p.index.Key(e); key.OfLines() || p.role(name).Step == nil {
+				return name
+			}
+		}
+	}
+	return ""
+}
+
+// lintMeta rejects a tap that emits blocks of lines, if a filter downstream could not distinguish the messages in them.
+func (p *Plan) lintMeta(tap string) []string {
+	if role := p.roleLosingMeta(tap); role != "" && p.role(tap).Records == Blocks {
+		return []string{fmt.Sprintf("has records: block, and its lines lose their $meta at role %s: leave records out", role)}
+	}
+	return nil
+}
+
+// checkMetaAvailable returns an error if the cluster's version of a step (adopted) reads $meta, and the local one does
+// not. The taps that are already running would not send the metadata.
+func (p *Plan) checkMetaAvailable(name string, adopted pipefile.Role) error {
+	if !step.SourceUsage(adopted.Step).Meta || step.SourceUsage(p.role(name).Step).Meta {
+		return nil
+	}
+	for tap := range p.index.Upstream(p.createsNewLines, name) {
+		if p.role(tap).tapTraits.Headers {
+			return fmt.Errorf("the cluster's filter reads $meta, and that of its file does not: start it and the nodes of role %s with the pipeline's file", tap)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,221 @@
+package plan
+
+// This file has the rules of Compare for taps and sinks. They reject an edit of the pipeline file after which input
+// would be processed twice, or existing output would be damaged. A Fingerprint is the stored summary of a plan.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// maxRetiredEntries limits both the removed taps and the abandoned files that a Fingerprint records. The oldest entries
+// are dropped first.
+const maxRetiredEntries = 32
+
+// applyRemedy ends the errors about a node whose file differs from the cluster's pipeline.
+const applyRemedy = "or weir apply that file, which may need --from-start"
+
+// CheckLocalFile returns an error if a tap or a sink cannot continue with the settings in this node's file. The
+// pipeline in the Raft log (logged) has only a fingerprint of those settings, so a node may be started with an edit
+// that nobody has applied to the cluster.
+func (p *Plan) CheckLocalFile(logged topology.Pipeline, name string) error {
+	oldPlan, hasFingerprint := ParseFingerprint(logged.Basis)
+	if kind := p.Kind(name); !hasFingerprint || kind != oldPlan.Roles[name].Kind || kind != KindTap && kind != KindSink || p.file.KeyValues(name) == nil {
+		return nil
+	}
+	localRole, newPlan := p.storedRole(name), oldPlan
+	localRole.From = oldPlan.Roles[name].From
+	newPlan.Roles = maps.Clone(oldPlan.Roles)
+	newPlan.Roles[name] = localRole
+	d := newPlanDiff(oldPlan, Progress{Used: slices.Collect(maps.Keys(oldPlan.Roles))}, newPlan)
+	if rejection := cmp.Or(d.checkRereads(name), d.checkOutputDamage(name)); rejection != "" {
+		return fmt.Errorf("in this node's file, %s, %s", rejection, applyRemedy)
+	}
+	return nil
+}
+
+// CheckLocalFileAtStart is CheckLocalFile for a node that is starting. It also rejects a tap whose stored position was
+// made with blocks of lines, if this node's file needs one record per line.
+func (p *Plan) CheckLocalFileAtStart(logged topology.Pipeline, name string) error {
+	r := p.role(name)
+	if r.kind == KindTap && r.tapTraits.Resumes && r.Records == Lines && !r.AnyRecords && loggedRole(logged, name).Records == Blocks {
+		return fmt.Errorf("in this node's file, role %s has begun with records: block, and would now need lines: write records: block there, %s",
+			name, applyRemedy)
+	}
+	return p.CheckLocalFile(logged, name)
+}
+
+// checkRereads rejects a tap that would reread input which a role downstream has already counted or stored.
+func (d *planDiff) checkRereads(tap string) string {
+	edit, remedy := d.positionLosingEdit(tap)
+	if edit == "" {
+		return ""
+	}
+	for _, name := range reachable(tap, d.successors, d.isCompleteDedupe) {
+		r := d.newPlan.Roles[name]
+		hasCounted := d.inBothPlans(name) && d.holdsState(name) && r.Keeps != RetainDedupeKeys
+		previousSink := d.previousWriter(name)
+		hasStored := previousSink != "" && (r.Writes == WriteAppend || r.Writes == WriteOwnedFile && d.inBothPlans(previousSink) && previousSink == name)
+		if hasCounted || hasStored {
+			return fmt.Sprintf("%s, so its input would be read again, and role %s would have those lines twice: %s", edit, d.newPlan.declaredName(name), remedy)
+		}
+	}
+	return ""
+}
+
+// checkFramingChange rejects switching an unbounded tap between lines and blocks, because a position is valid for only
+// one framing. For other taps, only the Raft log records whether they stopped in the middle of their input.
+func (d *planDiff) checkFramingChange(tap string) string {
+	oldRole, newRole := d.oldPlan.Roles[tap], d.newPlan.Roles[tap]
+	unbounded := oldRole.Feed != nil && !oldRole.Feed.Suspends && (oldRole.Feed.Kind == window.KindStream || oldRole.Feed.Kind == window.KindFollowed)
+	stoppedMidInput := unbounded && len(oldRole.Inputs) > 0 && d.resumes(tap) && slices.Contains(d.progress.Pending, tap)
+	if !stoppedMidInput || newRole.Kind != KindTap || oldRole.Records == newRole.Records || newRole.AnyRecords {
+		return ""
+	}
+	return fmt.Sprintf("role %s would have records: %s instead of %s, and begin its input again: write records: %[3]s there", tap, newRole.Records, oldRole.Records)
+}
+
+// positionLosingEdit describes the edit that would make a tap read input that was read before, and the remedy. edit is
+// "" if there is no such edit.
+func (d *planDiff) positionLosingEdit(tap string) (edit, remedy string) {
+	newRole := d.newPlan.Roles[tap]
+	if key := d.changedKey(tap, configkey.ResetsPosition); key != "" && d.resumes(tap) && d.changedKey(tap, configkey.ChangesLocation) == "" {
+		return fmt.Sprintf("role %s has another %s", tap, key), "undo that edit, rename the role if it now reads only other input"
+	}
+	var ownOldInputs []string
+	if d.inBothPlans(tap) {
+		ownOldInputs = d.oldPlan.Roles[tap].Inputs
+	}
+	takesOver := func(alreadyRead []string) bool {
+		return inputsMayOverlap(alreadyRead, newRole.Inputs) && !inputsMayOverlap(alreadyRead, ownOldInputs)
+	}
+	for _, other := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
+		alreadyRead := d.oldPlan.Roles[other].Inputs
+		switch {
+		case !d.hasProgress(other) || !takesOver(alreadyRead) || d.inBothPlans(other) && inputsMayOverlap(newRole.Inputs, d.newPlan.Roles[other].Inputs):
+		case d.oldPlan.Pipeline != d.newPlan.Pipeline:
+			return fmt.Sprintf("pipeline %s is now named %s", d.oldPlan.Pipeline, d.newPlan.Pipeline), "give it its old name"
+		default:
+			return fmt.Sprintf("role %s has taken the place of role %s", tap, other), "leave that input to a role named " + other
+		}
+	}
+	for _, retired := range d.oldPlan.Retired {
+		if takesOver(retired.Inputs) {
+			return fmt.Sprintf("role %s lost its position when it was removed", retired.Role), "keep role " + tap + " from that input"
+		}
+	}
+	return "", ""
+}
+
+// isCompleteDedupe reports whether a role is a dedupe that resumes with the keys of all lines that its taps have read.
+func (d *planDiff) isCompleteDedupe(name string) bool {
+	return d.resumes(name) && d.newPlan.Roles[name].Keeps == RetainDedupeKeys && !d.newPlan.Roles[name].Forgets && !d.oldPlan.Roles[name].Forgets
+}
+
+// inputsMayOverlap reports whether two lists of inputs may have one in common. For a glob pattern it compares only the
+// literal text before the first wildcard and after the last one, so it may report false positives.
+func inputsMayOverlap(a, b []string) bool {
+	literalEnds := func(input string) (prefix, suffix string, isPattern bool) {
+		first := strings.IndexAny(input, "*?[{")
+		if first < 0 {
+			return input, input, false
+		}
+		return input[:first], input[strings.LastIndexAny(input, "*?[]{}")+1:], true
+	}
+	for _, x := range a {
+		xPrefix, xSuffix, xPattern := literalEnds(x)
+		for _, y := range b {
+			yPrefix, ySuffix, yPattern := literalEnds(y)
+			prefixMatches := xPattern && strings.HasPrefix(yPrefix, xPrefix) || yPattern && strings.HasPrefix(xPrefix, yPrefix)
+			suffixMatches := xPattern && strings.HasSuffix(ySuffix, xSuffix) || yPattern && strings.HasSuffix(xSuffix, ySuffix)
+			if x == y || prefixMatches && suffixMatches {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// retiredTaps returns the taps whose positions are lost after the edit, oldest first.
+func (d *planDiff) retiredTaps() []RetiredTap {
+	if d.oldPlan.Pipeline != d.newPlan.Pipeline {
+		return nil
+	}
+	taps := slices.Clone(d.oldPlan.Retired)
+	for _, name := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
+		if inputs := d.oldPlan.Roles[name].Inputs; len(inputs) > 0 && d.hasProgress(name) && !d.inBothPlans(name) {
+			taps = append(taps, RetiredTap{name, inputs})
+		}
+	}
+	return taps[max(len(taps)-maxRetiredEntries, 0):]
+}
+
+// abandonedFiles returns the files that the sink role which created them no longer writes, oldest first.
+func (d *planDiff) abandonedFiles() []AbandonedFile {
+	files := slices.Clone(d.oldPlan.LeftFiles)
+	for _, name := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
+		oldRole := d.oldPlan.Roles[name]
+		if abandoned := (AbandonedFile{name, oldRole.Output}); oldRole.Writes == WriteOwnedFile && d.hasProgress(name) && !slices.Contains(files, abandoned) {
+			files = append(files, abandoned)
+		}
+	}
+	files = slices.DeleteFunc(files, func(f AbandonedFile) bool {
+		return d.oldPlan.Pipeline != d.newPlan.Pipeline || d.newPlan.Roles[f.Role].Output == f.Output
+	})
+	return files[max(len(files)-maxRetiredEntries, 0):]
+}
+
+// replacesFile reports whether a sink would replace its file, if that exists, with the results of only the new input.
+func (d *planDiff) replacesFile(name string) bool {
+	newRole := d.newPlan.Roles[name]
+	ownsFile := d.inBothPlans(name) && d.oldPlan.Roles[name].Output == newRole.Output || slices.Contains(d.oldPlan.LeftFiles, AbandonedFile{name, newRole.Output})
+	return newRole.Writes == WriteOwnedFile && !ownsFile && d.resumingTap(name) != ""
+}
+
+// previousWriter returns the role of the old plan that wrote to the destination of a sink of the new plan, or "" if
+// none did.
+func (d *planDiff) previousWriter(name string) string {
+	output := d.newPlan.Roles[name].Output
+	wrote := func(role string) bool {
+		return output != "" && d.hasProgress(role) && d.oldPlan.Roles[role].Output == output
+	}
+	if wrote(name) {
+		return name
+	}
+	for _, other := range slices.Sorted(maps.Keys(d.oldPlan.Roles)) {
+		if wrote(other) {
+			return other
+		}
+	}
+	return ""
+}
+
+// checkOutputDamage rejects a sink that would replace the output of earlier input, or append to it in another format.
+func (d *planDiff) checkOutputDamage(name string) string {
+	newRole, previousSink := d.newPlan.Roles[name], d.previousWriter(name)
+	if previousSink == name && d.inBothPlans(name) {
+		key := d.changedKey(name, configkey.ChangesFormat)
+		// Listing columns that were inferred before is allowed, because that is the remedy for rows that do not fit.
+		wasInferred := key == "sink.columns" && d.oldPlan.Roles[name].Keys[key] == ""
+		if key != "" && !wasInferred {
+			return fmt.Sprintf("role %s has another %s, and would add to output of the old format: undo that edit, write to another place", name, key)
+		}
+	}
+	for _, abandoned := range d.oldPlan.LeftFiles {
+		if previousSink == "" && abandoned.Output == newRole.Output {
+			previousSink = abandoned.Role
+		}
+	}
+	if tap := d.resumingTap(name); previousSink != "" && previousSink != name && tap != "" && newRole.Writes == WriteOwnedFile {
+		return fmt.Sprintf("role %s has taken the place of role %s, and would replace its file while role %s continues: name the sink %[2]s",
+			name, previousSink, tap)
+	}
+	return ""
+}

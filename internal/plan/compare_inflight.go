@@ -1,0 +1,107 @@
+package plan
+
+// This file has the rules of Compare for records in flight. After a crash, unacked records are redelivered, and a sink
+// or a role with state drops those that it already has by their IDs. An ID depends on the path that the record takes
+// and on its framing (single lines or blocks of lines), so an edit of either would cause duplicates.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/configkey"
+)
+
+// checkRecordIDs rejects an edit after which records in flight would reach dest, a sink or a role with state, under
+// different IDs.
+func (d *planDiff) checkRecordIDs(dest string) string {
+	newRole, previousDest := d.newPlan.Roles[dest], cmp.Or(d.previousWriter(dest), dest)
+	if !slices.Contains(d.progress.InFlight, previousDest) || !d.inBothPlans(dest) && previousDest == dest || d.isCompleteDedupe(dest) ||
+		newRole.Kind == KindSink && (newRole.Writes == WriteIdempotent || newRole.Output != d.oldPlan.Roles[previousDest].Output) {
+		return ""
+	}
+	hasState := func(name string) bool { return d.newPlan.Roles[name].Keeps != "" }
+	rolesOnPath := append(d.upstream(dest, hasState), dest)
+	changedUpstream := make(map[string]string) // for each role, an upstream role whose output may have changed
+	for _, name := range rolesOnPath {
+		if d.hasChangedLogic(name) {
+			for _, downstream := range reachable(name, d.successors, hasState) {
+				changedUpstream[downstream] = name
+			}
+		}
+	}
+	for _, name := range rolesOnPath {
+		edit := d.idChangingEdit(name, dest)
+		if edit == "" && changedUpstream[name] != "" && d.newPlan.Roles[name].Splits && (name == dest || !hasState(name)) {
+			edit = "role " + changedUpstream[name] + " may now send a line another way"
+		}
+		if edit != "" {
+			return fmt.Sprintf("%s while records are in flight, so role %s could get their lines twice: "+
+				"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C", edit, d.newPlan.declaredName(dest))
+		}
+	}
+	return ""
+}
+
+// CheckFraming returns r, extended by a finding for each role that must continue to emit blocks although these break an
+// order downstream. framingOf returns the framing that a role will use. The finding is a rejection if the edit caused
+// the problem, and a warning if the pipeline already ran that way. oldPlan is zero if no fingerprint was stored.
+func (r CompareResult) CheckFraming(oldPlan Fingerprint, framingOf func(role string) string) CompareResult {
+	for _, name := range slices.Sorted(maps.Keys(r.Basis.Roles)) {
+		reason := r.Basis.Roles[name].LinesFor
+		if reason == "" || framingOf(name) != Blocks {
+			continue
+		}
+		text := fmt.Sprintf("role %s has begun with blocks, but %s, so each block arrives branch by branch", r.Basis.declaredName(name), reason)
+		if oldRole, known := oldPlan.Roles[name]; known && oldRole.LinesFor == "" {
+			return CompareResult{Refusal: text + ": undo the edit, or start over with --from-start"}
+		}
+		r.Notes = append(r.Notes, "warning: "+text+"; --from-start gives the right order")
+	}
+	return r
+}
+
+// mayDuplicateLines reports whether a role has changed while its results for a block may be partly stored. A sink
+// detects a recomputed result only if that has the ID of a record which the sink already has.
+func (d *planDiff) mayDuplicateLines(name string) bool {
+	if !d.inBothPlans(name) || !d.hasChangedLogic(name) {
+		return false
+	}
+	hasState := func(role string) bool { return d.newPlan.Roles[role].Keeps != "" }
+	affected := append(reachable(name, d.successors, hasState), name)
+	return slices.ContainsFunc(affected, func(role string) bool { return d.newPlan.Roles[role].Divides }) &&
+		slices.ContainsFunc(affected, func(role string) bool { return slices.Contains(d.progress.InFlight, role) })
+}
+
+// hasChangedLogic reports whether a role's step or command has changed. Its second result for a line may then differ
+// from the first, and a sink drops the second result only if it has stored the first.
+func (d *planDiff) hasChangedLogic(name string) bool {
+	oldRole, newRole := d.oldPlan.Roles[name], d.newPlan.Roles[name]
+	return newRole.Kind == KindStep && d.changedKey(name, configkey.ChangesResults) != "" ||
+		newRole.Kind == KindProgram && (oldRole.Keys["exec"] != newRole.Keys["exec"] || oldRole.Keys["sh"] != newRole.Keys["sh"])
+}
+
+// idChangingEdit describes the edit of a role that changes the IDs of its records on their path to dest. It returns ""
+// if there is no such edit.
+func (d *planDiff) idChangingEdit(name, dest string) string {
+	oldRole, newRole, declared := d.oldPlan.Roles[name], d.newPlan.Roles[name], d.newPlan.declaredName(name)
+	effects := []configkey.EditEffect{configkey.ChangesRecordIDs}
+	switch {
+	case newRole.Kind == KindTap:
+		effects = append(effects, configkey.ChangesLocation, configkey.ResetsPosition)
+	case name == dest:
+		effects = nil
+	}
+	switch key := d.changedKey(name, effects...); {
+	case !d.inBothPlans(name):
+		return "role " + declared + " is new"
+	case key != "":
+		return "role " + declared + " has another " + key
+	case oldRole.Edges != newRole.Edges && (name == dest || newRole.Keeps == ""):
+		return "role " + declared + " has other edges"
+	case oldRole.Records != newRole.Records && !newRole.AnyRecords && name != dest:
+		return "role " + declared + " has records: " + newRole.Records
+	}
+	return ""
+}

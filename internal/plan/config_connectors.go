@@ -1,0 +1,112 @@
+package plan
+
+// This file computes the configuration of taps and sinks, in particular the parts that depend on the other roles of the
+// pipeline. Package assemble adds what only a node knows, and opens the connector.
+
+import (
+	"cmp"
+	"slices"
+
+	"weir/internal/connector"
+	"weir/internal/connector/text"
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/internal/step/window"
+	"weir/stream"
+	"weir/topology"
+)
+
+// TapConfig describes how a tap reads its input.
+type TapConfig struct {
+	// Env lacks the fields that only a node can fill in: where it runs, stdin, and the files that sinks have written.
+	Env connector.TapEnv
+	// NamesFiles is true if each record must carry the name of its file. ListsFiles is true if a window downstream also
+	// needs the list of all files.
+	NamesFiles, ListsFiles bool
+	// Pruned and Columns are the chains of steps that allow the tap to omit unread fields. Pruned applies to text
+	// input, and Columns to Parquet files.
+	Pruned, Columns PruningChain
+}
+
+// TapConfig returns the configuration of a tap for a framing (Lines, Blocks or Files). That is either the tap's own
+// framing, or the one that it started with according to the cluster's Raft log.
+func (p *Plan) TapConfig(name, framing string) TapConfig {
+	r := p.role(name)
+	cfg := text.Config{
+		Block: framing == Blocks, BlockBytes: r.Block, Files: framing == Files, RecordMax: p.file.Pipeline.RecordMax,
+		CSV: r.Tap.CSV, Dialect: r.Tap.Dialect, Events: r.Tap.Events, JSONPath: r.Tap.JSON, Columns: r.Tap.Columns,
+		Encoding: r.Tap.Encoding, Shared: r.Shared, Watch: r.Tap.Watch, Attempts: r.Attempts,
+		Numbered: p.EmitsLineNumbers(name), JSON: p.FeedsJSONReader(name), SkipBlank: p.SkipsBlankLines(name),
+	}
+	cfg.Workers, cfg.BlockMax = p.blockSizing(name)
+	for _, other := range p.names {
+		if s := p.role(other).sinkTraits; ignoresSinkFiles(r.tapTraits, s) {
+			cfg.Series = append(cfg.Series, s.File)
+		}
+	}
+	result := TapConfig{Pruned: p.textPruningChain(name), Columns: p.parquetPruningChain(name), Env: connector.TapEnv{
+		Text:         cfg,
+		Alone:        r.Nodes < 2 && (p.runMode.Memory != 0 || p.runMode.Spread || p.runMode.Place == RemoteCluster),
+		Divided:      p.file.PartitionsInput(name),
+		Counted:      p.downstreamTotals(name),
+		VolatileAcks: p.hasVolatileAcks(name),
+		OwnObjects:   p.NumberedObjectOutputs(),
+		AnyRecords:   r.AnyRecords,
+		Documents:    cfg.Block && cfg.JSON || p.needsOneLineJSON(name),
+		Tombstones:   p.PassesTombstones(name),
+	}}
+	for downstream := range p.Downstream(name) {
+		uses := step.SourceUsage(p.role(downstream).Step)
+		result.NamesFiles = result.NamesFiles || uses.Filename
+		result.Env.Meta = result.Env.Meta || uses.Meta
+	}
+	for _, other := range p.roles {
+		if kind := other.Feeds[name].Kind; kind == window.KindFollowed || kind == window.KindWatched { // The files may overlap in event time,
+			result.NamesFiles = result.NamesFiles || other.stepTraits.Forgets // so a dedupe needs a clock for each file,
+			result.ListsFiles = result.ListsFiles || other.isLiveWindow()     // and a window needs a watermark for each.
+		}
+	}
+	result.NamesFiles = result.NamesFiles && r.readsFiles()
+	return result
+}
+
+// needsOneLineJSON reports whether a tap must put each JSON document on a single line, even if each message is its own
+// record. Routing keys and sinks work line by line. A step or a program that reads JSON does not need this, because it
+// finds the documents within a single message by itself.
+func (p *Plan) needsOneLineJSON(tap string) bool {
+	return slices.ContainsFunc(p.index.Out(tap), func(e topology.Edge) bool {
+		key, _ := p.index.Key(e)
+		sink := p.role(e.To).sinkTraits
+		return key.Kind == topology.KeyJSON || sink.Stores == connector.StoresRows || sink.ReadsJSON
+	})
+}
+
+// ignoresSinkFiles reports whether a tap must skip all files that match the file name template of a sink.
+func ignoresSinkFiles(t connector.TapTraits, s connector.SinkTraits) bool {
+	return slices.ContainsFunc(pipefile.ExpandBraces(t.Globs), s.IsHiddenFromGlob)
+}
+
+// NumberedObjectOutputs returns the addresses of the sinks that write a numbered series of S3 objects. No tap of the
+// pipeline reads these objects.
+func (p *Plan) NumberedObjectOutputs() (addresses []string) {
+	for _, name := range p.names {
+		if s := p.role(name).sinkTraits; s.Objects != "" && s.Rotates {
+			addresses = append(addresses, s.Objects)
+		}
+	}
+	return addresses
+}
+
+// SinkConfig returns the configuration of a sink. It lacks the fields that only a node can fill in: where it runs, and
+// stdout.
+func (p *Plan) SinkConfig(name string) connector.SinkEnv {
+	r := p.role(name)
+	return connector.SinkEnv{
+		Feed:     p.sinkFeed(name),
+		Keep:     p.runMode.Keep,
+		Endless:  p.Endless(),
+		Ordered:  r.Order,
+		Attempts: cmp.Or(r.Attempts, stream.AttemptsDefault),
+		Deadline: r.Deadline,
+	}
+}

@@ -1,0 +1,112 @@
+package plan
+
+import (
+	"cmp"
+	"time"
+
+	"weir/internal/pipefile"
+	"weir/node/worker"
+	"weir/stream"
+	"weir/topology"
+)
+
+// stepRecordsPerCore is the default capacity of a built-in step, in records per core. It amounts to two full batches,
+// so a core never waits for single lines. If the records are blocks, the node's memory limits how many are in flight.
+const stepRecordsPerCore = 512
+
+// lineRecordsPerProcess is the default capacity of a program in mode: line, in records per process. It amounts to one
+// full batch, which only a program that handles lines quickly will fill.
+const lineRecordsPerProcess = 256
+
+// LoadLimits controls how much work a node accepts for a role, and how long it waits for that work. Package assemble
+// copies each field to the field of the same name in runner.Role.
+type LoadLimits struct {
+	Capacity     int            // records in flight
+	HandlerLoops int            // concurrent calls of the handler; 0 means up to Capacity
+	Procs        int            // concurrent processes
+	Patience     time.Duration  // drain timeout: how long a departing node waits without progress
+	Pauses       time.Duration  // longest total backoff of one record, summed over all roles
+	Linger       time.Duration  // how long a sink may accumulate records before it writes
+	Rate         stream.Rate    // rate limit across all nodes of the role
+	Gather       *stream.Gather // how a merge or an ordered role assembles its input; nil for other roles
+	Sharing      stream.Sharing // which kinds of work stealing are allowed
+}
+
+// baseLoadLimits returns the limits of a role, ignoring its response cache (the key remember).
+func (p *Plan) baseLoadLimits(name string) LoadLimits {
+	r := p.role(name)
+	l := LoadLimits{Capacity: r.Capacity, Rate: stream.Rate{PerSecond: r.Rate, Lines: r.kind != KindEndpoint}}
+	for _, other := range p.roles { // A record may be in any of the roles.
+		l.Patience = max(l.Patience, other.Deadline)
+		l.Pauses += stream.Backoff(other.Backoff).OrDefault().Longest(cmp.Or(other.Attempts, stream.AttemptsDefault))
+	}
+	switch r.assemblyMode() {
+	case topology.GatherParts:
+		l.Gather = &stream.Gather{Any: r.Merge.Any, Timeout: r.Merge.Timeout}
+	case topology.GatherOrder:
+		l.Gather = &stream.Gather{Order: true}
+	}
+	// A built-in step has no side effects, so another node may repeat its work. A lookup is the exception, because each
+	// node has its own version of the table.
+	repeatable := r.Step != nil && r.kind != KindOperator && r.stepTraits.Func == "" && r.stepTraits.Table == nil
+	l.Sharing = stream.Sharing{Lines: r.Mode == topology.KindLine && r.Document == nil, Speculate: r.Speculate || repeatable}
+	switch r.kind {
+	case KindSink:
+		l.Linger = p.lingerOf(name)
+	case KindStep:
+		l.HandlerLoops = cmp.Or(r.Procs, p.runMode.Threads)
+		l.Capacity = cmp.Or(r.Capacity, min(stepRecordsPerCore*l.HandlerLoops, pipefile.MaxCapacity))
+	case KindProgram:
+		l.Procs = p.processCount(r)
+		defaultCapacity := l.Procs
+		switch r.Mode {
+		case topology.KindLine:
+			defaultCapacity = min(l.Procs*lineRecordsPerProcess, pipefile.MaxCapacity)
+			l.HandlerLoops = l.Procs // A process handles one batch at a time.
+		case topology.KindFrame:
+			defaultCapacity *= worker.WindowRecords
+		}
+		l.Capacity = cmp.Or(r.Capacity, defaultCapacity)
+		l.Sharing.Blocks = p.canSplitBlocks(name)
+	}
+	if r.Batch != nil {
+		l.adjustForBatches(r)
+	}
+	return l
+}
+
+// sinkLinger is about ten times the fsync latency of a decent disk, and far less than a person notices.
+const sinkLinger = 10 * time.Millisecond
+
+// lingerOf returns how long a sink may accumulate records before it writes them. It is zero if a client waits for the
+// ack of each record, and for sinks that post each record, batch by themselves, or write to stdout.
+func (p *Plan) lingerOf(name string) time.Duration {
+	if sink := p.role(name).sinkTraits; sink.Posts || sink.HoldsAcks || sink.Stdout {
+		return 0
+	}
+	for upstream := range p.Upstream(name) {
+		if tap := p.role(upstream).tapTraits; tap.Messages || tap.Unserved {
+			return 0
+		}
+	}
+	return sinkLinger
+}
+
+// processCount returns how many processes of a role's program a node runs concurrently.
+func (p *Plan) processCount(r *roleInfo) int { return cmp.Or(r.Procs, p.runMode.CPUs) }
+
+// adjustForBatches raises the capacity of a role with the key batch, so that its batches can fill even if each record
+// is a single line.
+func (l *LoadLimits) adjustForBatches(r *roleInfo) {
+	const batchesPerWorker = 2 // One batch fills while another is processed.
+	if r.kind == KindEndpoint {
+		l.Capacity = min(batchesPerWorker*r.Batch.Lines*r.Requests(), pipefile.MaxCapacity)
+	} else {
+		l.Capacity = max(cmp.Or(r.Capacity, min(batchesPerWorker*r.Batch.Lines*l.Procs, pipefile.MaxCapacity)), r.Batch.Lines)
+	}
+	// Records wait for their batch inside the handler, so the number of processes must limit neither handler calls nor
+	// credit.
+	l.HandlerLoops, l.Procs = 0, 0
+	l.Sharing.Lines = false // Stolen chunks of a block would make short batches.
+	l.Rate.Lines = true
+}

@@ -1,0 +1,86 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+
+	"weir/internal/pipefile"
+	"weir/internal/responsecache"
+	"weir/node/worker"
+	"weir/stream"
+	"weir/topology"
+)
+
+// minCacheWaiters is the minimum number of lines that may wait for the response cache, in addition to those in active
+// calls. At 1,000 calls per second, that covers a cache write of 64 ms.
+const minCacheWaiters = 64
+
+// CachesResponses reports whether a role caches the responses of its program or endpoint in this run mode. The key
+// remember requests the cache, but dry runs, tests and simulations never use it. The node of a shipped role needs no
+// data directory, because the cache is stored elsewhere.
+func (p *Plan) CachesResponses(name string) bool {
+	return p.role(name).wantsResponseCache() && !p.runMode.Trial && (p.runMode.DataDir || p.file.IsShipped())
+}
+
+// wantsResponseCache reports whether the role is a program or an endpoint with the key remember.
+func (r *roleInfo) wantsResponseCache() bool {
+	return r.Remember != nil && (r.kind == KindProgram || r.kind == KindEndpoint)
+}
+
+// CheckResponseCache returns an error for the first named role that has the key remember, but nowhere to store
+// responses.
+func (p *Plan) CheckResponseCache(names ...string) error {
+	for _, name := range names {
+		if p.role(name).wantsResponseCache() && !p.CachesResponses(name) {
+			return fmt.Errorf("role %s has remember, which needs a place for its answers: add --data-dir DIR", name)
+		}
+	}
+	return nil
+}
+
+// responseCacheConfig returns worker.Config.Remember for a role, or nil if the role lacks the key remember.
+func (p *Plan) responseCacheConfig(name string) *worker.Remember {
+	r := p.role(name)
+	if !r.wantsResponseCache() {
+		return nil
+	}
+	cfg := &worker.Remember{Calls: r.maxConcurrentCalls(p.baseLoadLimits(name)), MaxAge: r.Remember.MaxAge, Rated: r.Rate > 0}
+	if p.CachesResponses(name) {
+		cfg.Decide = func() responsecache.Decider { return p.file.RoleFingerprint(name) }
+	}
+	return cfg
+}
+
+// maxConcurrentCalls returns how many lines a role with the key remember passes to its program or endpoint
+// concurrently. l has the role's limits without the cache.
+func (r *roleInfo) maxConcurrentCalls(l LoadLimits) int {
+	switch {
+	case r.Batch != nil, r.Mode == topology.KindFrame:
+		return l.Capacity
+	case r.kind == KindEndpoint:
+		return r.Requests()
+	}
+	return min(l.Procs, l.Capacity)
+}
+
+// LoadLimits returns the limits of a role. With a response cache, the capacity also covers lines that wait for the
+// cache.
+func (p *Plan) LoadLimits(name string) LoadLimits {
+	r, l := p.role(name), p.baseLoadLimits(name)
+	if !r.wantsResponseCache() {
+		return l
+	}
+	l.Rate.Lines = true
+	l.Sharing = stream.Sharing{} // The role itself requests the lines of a block concurrently.
+	if !p.CachesResponses(name) {
+		return l
+	}
+	calls := r.maxConcurrentCalls(l)
+	l.Capacity = min(calls+max(calls, minCacheWaiters), pipefile.MaxCapacity)
+	l.HandlerLoops = 0
+	l.Rate.Paced = true
+	if r.Batch == nil {
+		l.Procs = min(cmp.Or(l.Procs, calls), calls)
+	}
+	return l
+}

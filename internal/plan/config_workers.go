@@ -1,0 +1,137 @@
+package plan
+
+// This file computes the configuration of steps, programs, endpoints and merges, in particular the parts that depend on
+// the other roles of the pipeline. Package assemble adds what only a node has.
+
+import (
+	"fmt"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/node/worker"
+	"weir/stream"
+	"weir/topology"
+)
+
+// StepConfig returns the configuration of a stateless or stateful built-in step. It lacks the fields that only a node
+// can fill in: Go code, a logger and a state store.
+func (p *Plan) StepConfig(name string) step.Config {
+	r := p.role(name)
+	return step.Config{
+		Role: name, Dir: p.file.Dir, Settings: *r.Step,
+		Deadline: r.Deadline, RecordMax: p.file.Pipeline.RecordMax, Attempts: r.Attempts, Backoff: stream.Backoff(r.Backoff),
+		OneToOne: r.Records == Lines, Unnumbered: !p.EmitsLineNumbers(name), Tombstones: p.tombstonePorts(name),
+		Interleaves: p.interleavesPorts(name), Endless: r.Expires, Pruning: p.stepPruning(name),
+	}
+}
+
+// ProgramConfig returns the configuration of a role's program. It lacks the node's name and logger.
+func (p *Plan) ProgramConfig(name string) worker.Config {
+	r := p.role(name)
+	cfg := worker.Config{Exec: r.Exec, Sh: r.Sh, Dir: p.file.Dir, Env: r.Environ(), OK: r.OK, Pipeline: p.file.Pipeline.Name, Role: name}
+	if r.kind == KindWhole {
+		return cfg
+	}
+	cfg.Line = r.Mode == topology.KindLine
+	cfg.Frame = r.Mode == topology.KindFrame
+	cfg.Deadline = r.Deadline
+	cfg.Attempts = r.Attempts
+	cfg.Document = r.Document
+	cfg.Batch = r.Batch
+	cfg.Remember = p.responseCacheConfig(name)
+	cfg.Procs = p.processCount(r)
+	cfg.Tombstones = p.PassesTombstones(name)
+	cfg.RecordMax = p.file.Pipeline.RecordMax
+	cfg.BlockMax = p.largeBlockLimit(name)
+	return cfg
+}
+
+// EndpointConfig returns the configuration of a role that sends HTTP requests.
+func (p *Plan) EndpointConfig(name string) worker.HTTPConfig {
+	r := p.role(name)
+	return worker.HTTPConfig{
+		URL: string(r.HTTP.URL), Header: r.HTTP.Headers(), Method: r.HTTP.Method, Timeout: r.HTTP.Timeout, Dead: r.HTTP.Dead, Retry: r.HTTP.Retry,
+		Role: name, Document: r.Document, Batch: r.Batch, Attempts: r.Attempts, Capacity: r.Requests(),
+		Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax, Remember: p.responseCacheConfig(name),
+	}
+}
+
+// MergeConfig returns the configuration of a merge that runs no program.
+func (p *Plan) MergeConfig(name string) worker.MergeConfig {
+	m := p.role(name).Merge
+	return worker.MergeConfig{
+		Object: m.As == "object", Array: m.As == "array", Conflict: m.Conflict, Sep: m.Sep,
+		Lines: p.MergeReceivesBlocks(name), Tombstones: p.PassesTombstones(name), RecordMax: p.file.Pipeline.RecordMax,
+	}
+}
+
+// ByteExactOutput returns the fields Exact and Beside of whole.Config for a role in mode: whole. exact is true if only
+// files and stdout receive the role's results, each one unsplit, so that they can be written byte for byte. sharesSink
+// is true if those sinks receive several results.
+func (p *Plan) ByteExactOutput(name string) (exact, sharesSink bool) {
+	r := p.role(name)
+	splitsByKey := func(e topology.Edge) bool {
+		key, keyed := p.index.Key(e)
+		return keyed && !key.Gathers()
+	}
+	for _, e := range p.index.Out(name) {
+		to := p.role(e.To)
+		writesStream := to.writesVerbatim() || to == missingRole && p.runMode.Together
+		if e.Port == "" && (!writesStream || splitsByKey(e) || p.index.LossyOf(e) != "" || len(p.index.In(e.To)) > 1) {
+			return false, false
+		}
+	}
+	hasSeveralResults := r.Nodes > 1 || slices.ContainsFunc(p.index.In(name), splitsByKey)
+	return r.kind != KindTotal && (p.runMode.Together || !hasSeveralResults), hasSeveralResults || r.Every > 0
+}
+
+// writesVerbatim reports whether the role is a sink that writes a single stream of exactly the bytes that it receives.
+func (r *roleInfo) writesVerbatim() bool {
+	return r.sinkTraits.WritesByteStream() && !r.sinkTraits.ByLine && r.Nodes < 2
+}
+
+// Ship prepares f to run on nodes that were started with --allow-exec and lack the pipeline file. It serializes each
+// program, built-in step, endpoint and merge into topology.Role.Spec, so that the Raft log carries it to those nodes.
+func Ship(f *pipefile.File) error {
+	p := buildPlan(f, RunMode{})
+	for i, logged := range f.Pipeline.Roles {
+		if !f.IsShippable(logged.Name) {
+			continue
+		}
+		var verbatimSinks []string
+		for _, e := range p.index.Out(logged.Name) {
+			if logged.Kind == topology.KindWhole && p.role(e.To).writesVerbatim() {
+				verbatimSinks = append(verbatimSinks, e.To)
+			}
+		}
+		slices.Sort(verbatimSinks)
+		spec, err := f.EncodeSpec(logged.Name, verbatimSinks)
+		if err != nil {
+			return fmt.Errorf("role %s: %w", logged.Name, err)
+		}
+		f.Pipeline.Roles[i].Spec = spec
+	}
+	firstPass := f.Pipeline
+	firstPass.Name = topology.FirstPass(firstPass.Name) // The name of a later pass is valid only with an owner, which is not set yet.
+	return firstPass.Validate()
+}
+
+// Adopt returns a plan in which the named role uses the settings of logged, the pipeline in the Raft log, instead of
+// those of the local file; see pipefile.File.Adopt. It returns p itself if the role needs no change.
+func (p *Plan) Adopt(logged topology.Pipeline, name string) (*Plan, error) {
+	f, err := p.file.Adopt(logged, name)
+	switch {
+	case err != nil:
+		return nil, err
+	case f == p.file:
+		return p, nil
+	}
+	if err := p.checkMetaAvailable(name, f.Roles[name]); err != nil {
+		return nil, err
+	}
+	return buildPlan(f, p.runMode), nil
+}
+
+// StepTraits returns the traits of a role's step, or the zero value if the role is not a step.
+func (p *Plan) StepTraits(name string) step.Traits { return p.role(name).stepTraits }

@@ -1,0 +1,74 @@
+package plan
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"weir/internal/configkey"
+	"weir/internal/pipefile"
+)
+
+// manualEditRows are the rows of the table in the manual that explains what happens after each kind of edit.
+var manualEditRows = []struct {
+	effect  configkey.EditEffect
+	outcome string
+}{
+	{configkey.TuningOnly, "It continues, since no result depends on the key. Roles with state have [rules for `nodes` and `copies`](#roles-and-edges)."},
+	{configkey.ChangesResults, "It continues, and the edit applies to new input."},
+	{configkey.ChangesLocation, "It continues. A tap reads what it has not read yet, and a sink writes new results to the new place. " +
+		"A tap's key cannot change while records are in flight."},
+	{configkey.ChangesRecordIDs, "It continues, unless records are in flight."},
+	{configkey.ChangesStartPosition, "It continues with a warning, since a tap that has a position ignores the key."},
+	{configkey.ResetsPosition, "It is refused if a role downstream would get the old input twice."},
+	{configkey.InvalidatesState, "It is refused while the role has state."},
+	{configkey.ChangesFormat, "It is refused if the sink has written to the same place. Numbered Parquet files may get other columns, and guessed ones may be named."},
+}
+
+// Every configuration key must declare the effect of editing it, and the manual must list it under that effect.
+func TestEditsInManual(t *testing.T) {
+	edits := pipefile.EditEffects()
+	listed := map[configkey.EditEffect][]string{configkey.GroupsKeys: nil}
+	for _, row := range manualEditRows {
+		listed[row.effect] = nil
+	}
+	for _, path := range slices.Sorted(maps.Keys(edits)) {
+		effect := edits[path]
+		if _, known := listed[effect]; !known {
+			t.Errorf("the key %s does not declare what a change of it means: it has %q", path, effect)
+		}
+		if parent := path[:max(strings.LastIndex(path, "."), 0)]; edits[parent] != effect && !strings.HasPrefix(path, "tests.") {
+			name := "`" + strings.NewReplacer("roles.*.", "", "*.", "").Replace(path) + "`"
+			if edits["roles.*."+path] != "" {
+				name += " of the file"
+			}
+			listed[effect] = append(listed[effect], name)
+		}
+	}
+	table := "<!-- edits -->\n| after a change of | the pipeline |\n|---|---|\n"
+	for _, row := range manualEditRows {
+		slices.Sort(listed[row.effect])
+		table += fmt.Sprintf("| %s | %s |\n", strings.Join(listed[row.effect], ", "), row.outcome)
+	}
+	const path = "../../docs/tasks/change.md"
+	page, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	marked := regexp.MustCompile(`(?s)<!-- edits -->.*?<!-- end -->`)
+	switch want := marked.ReplaceAllLiteralString(string(page), table+"<!-- end -->"); {
+	case !marked.Match(page):
+		t.Errorf("%s lacks the lines <!-- edits --> and <!-- end -->", path)
+	case want == string(page):
+	case !*update:
+		t.Errorf("%s has other edits than the keys declare: run this test with -update", path)
+	default:
+		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

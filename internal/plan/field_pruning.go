@@ -1,0 +1,114 @@
+package plan
+
+// Field pruning is projection pushdown: the roles at the start of a pipeline omit the fields that no later step reads.
+// This file finds where that is safe, and package fieldprune implements it.
+
+import (
+	"slices"
+
+	"weir/internal/step"
+	"weir/topology"
+)
+
+// A PruningChain is a linear sequence of roles from a tap to a step that reads a known set of fields. No other role
+// receives its lines. The zero value means that there is no chain.
+type PruningChain struct {
+	pruner string   // the first role that produces JSON, which omits the fields
+	Fields []string // the fields that the later roles read
+	Last   string   // the step that ends the chain
+	Merges bool     // see fieldprune.Columns
+}
+
+// mayPrune reports whether r is a bounded tap of files, in a run that stores neither positions nor dead letters. Dead
+// letters need complete lines.
+func (p *Plan) mayPrune(r *roleInfo) bool {
+	return p.runMode.Prune && !p.runMode.DataDir && r.readsFiles() && !r.tapTraits.Endless
+}
+
+// textPruningChain returns the chain that starts at a role, for text input.
+func (p *Plan) textPruningChain(name string) (c PruningChain) {
+	from := p.role(name)
+	if !p.mayPrune(from) {
+		return PruningChain{}
+	}
+	if from.Tap.CSV {
+		c.pruner = name
+	}
+	mayBeNested := false // The values of the fields may be objects.
+	for name = p.soleStepAfter(name); name != ""; name = p.soleStepAfter(name) {
+		if p.role(name).stepTraits.MakesJSON && c.pruner == "" {
+			c.pruner = name
+			continue
+		}
+		reads := step.FieldsRead(p.role(name).Step)
+		if c.pruner == "" && reads.Known && reads.Passes {
+			c.pruner, mayBeNested = name, true
+			continue
+		}
+		if c.pruner == "" || !reads.Known || mayBeNested && reads.Merges {
+			break
+		}
+		c.Fields = slices.Compact(slices.Sorted(slices.Values(append(c.Fields, reads.Fields...))))
+		if !reads.Passes {
+			c.Last = name
+			return c
+		}
+	}
+	return PruningChain{}
+}
+
+// parquetPruningChain returns the chain that applies to those files of a tap that turn out to be Parquet. There is no
+// chain if pruning would be visible: in the offsets that the key origin reports, or in error messages. Those quote a
+// line if its number is unknown, as it is in ranges shared among nodes and in blocks that span files.
+func (p *Plan) parquetPruningChain(name string) PruningChain {
+	from := p.role(name)
+	if !p.mayPrune(from) || from.Origin || from.Shared || from.Block > 0 {
+		return PruningChain{}
+	}
+	c := PruningChain{pruner: name}
+	for name = p.soleStepAfter(name); name != ""; name = p.soleStepAfter(name) {
+		reads := step.FieldsRead(p.role(name).Step)
+		if !reads.Known {
+			break
+		}
+		c.Merges = c.Merges || reads.Merges
+		c.Fields = append(c.Fields, reads.Fields...)
+		if !reads.Passes {
+			c.Last = name
+			return c
+		}
+	}
+	return PruningChain{}
+}
+
+// soleStepAfter returns the step that continues a chain after a role, or "" if there is none. That step must receive
+// all blocks (records of many lines) of the role unchanged, have no other input, and have no edge for failed lines.
+func (p *Plan) soleStepAfter(name string) string {
+	out := p.index.Out(name)
+	if len(out) != 1 || p.role(name).Records == Lines || p.role(name).Records == Files {
+		return ""
+	}
+	e := out[0]
+	to := p.role(e.To)
+	_, keyed := p.index.Key(e)
+	plainEdge := !keyed && p.index.LossyOf(e) == "" && len(p.index.In(e.To)) == 1
+	plainStep := to.Step != nil && to.kind != KindOperator && !to.Order && to.Rate == 0
+	if !plainEdge || !plainStep || slices.ContainsFunc(p.index.Out(e.To), func(e topology.Edge) bool { return e.Port != "" }) {
+		return ""
+	}
+	return e.To
+}
+
+// stepPruning returns the function that a step has in its chain, if it is in one.
+func (p *Plan) stepPruning(name string) step.Pruning {
+	if !p.runMode.Prune {
+		return step.Pruning{}
+	}
+	first := name
+	for len(p.index.In(first)) == 1 {
+		first = p.index.In(first)[0].From
+	}
+	c := p.textPruningChain(first)
+	endsChain := c.Last == name || p.parquetPruningChain(first).Last == name
+	return step.Pruning{Prunes: c.pruner == name, Fields: c.Fields, Ends: endsChain}
+}

@@ -1,0 +1,323 @@
+package plan
+
+// A user may edit a pipeline file between two runs. To detect edits that would corrupt the result, weir stores a
+// fingerprint of the plan next to the pipeline's progress. Compare later checks the edited plan against this stored
+// plan.
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/configkey"
+	"weir/internal/connector/kinds"
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// A Fingerprint records everything that the positions, the state and the output of a pipeline depend on. Data
+// directories and the cluster's Raft log (topology.Pipeline.Basis) store it, so its JSON form may only gain fields. It
+// contains digests instead of configuration values, because those may be secret.
+type Fingerprint struct {
+	Pipeline string                `json:"pipeline"`
+	Roles    map[string]StoredRole `json:"roles"`
+	// Retired lists the taps that an edit removed. Their positions are lost, but their lines are still in the output.
+	Retired []RetiredTap `json:"retired,omitempty"`
+	// LeftFiles lists the abandoned files: those that a sink wrote before an edit pointed it at another file.
+	LeftFiles []AbandonedFile `json:"left_files,omitempty"`
+}
+
+// A StoredRole is the part of a Fingerprint that describes one role.
+type StoredRole struct {
+	Kind Kind `json:"kind"`
+	// Keys maps the dotted path of each configuration key that affects results to a digest of its value.
+	Keys map[string]string `json:"keys,omitempty"`
+	// From lists the roles that have an edge to this one, sorted.
+	From []string `json:"from,omitempty"`
+	// Edges is a digest of the edges on which the IDs of the role's records depend.
+	Edges string `json:"edges,omitempty"`
+	// Records is the framing of the role's output: single lines, blocks of lines, or files. AnyRecords is true if the
+	// other one of lines and blocks would work too.
+	Records    string `json:"records,omitempty"`
+	AnyRecords bool   `json:"any_records,omitempty"`
+	// LinesFor explains why blocks from this role would break an order downstream. It is "" if they would not.
+	LinesFor string `json:"lines_for,omitempty"`
+	// Divides is true if the role emits one record for each line of a block, so that a crash may leave the results for
+	// a block partly stored.
+	Divides bool `json:"divides,omitempty"`
+	// Splits is true if the content of a line decides whether it reaches this role, which node gets it, or which file
+	// it is written to.
+	Splits bool `json:"splits,omitempty"`
+
+	// Keeps is the state that the role retains between runs. It is "" for a stateless role.
+	Keeps Retention `json:"keeps,omitempty"`
+	// Upserts is true for a live window (an aggregate over unbounded input) whose rows go to an upsert table.
+	Upserts bool `json:"upserts,omitempty"`
+	// Forgets is true for a dedupe that lacks the keys of some earlier lines, because keys expire or because those
+	// lines were read before the dedupe was added.
+	Forgets bool `json:"forgets,omitempty"`
+	// State is a digest of the settings that define the role's state. Unlike Keys, it ignores how values are spelled.
+	State string `json:"state,omitempty"`
+	// Nodes is the number of nodes over which the state is partitioned. Sharded is true if the state is in shards of
+	// the state store, and false if it is in spool files.
+	Nodes   int  `json:"nodes,omitempty"`
+	Sharded bool `json:"sharded,omitempty"`
+
+	// Inputs lists the paths, patterns or topics of a tap that stores a position. Any other input appears as a digest.
+	Inputs []string `json:"inputs,omitempty"`
+
+	// Feed describes how event time advances in a tap. A live window reads it from here, because the pipeline file on
+	// the window's node may not contain that tap.
+	Feed *window.Feed `json:"feed,omitempty"`
+
+	// Output is a digest of a sink's destination, and Writes is how the sink treats existing output there.
+	Output string    `json:"output,omitempty"`
+	Writes WriteMode `json:"writes,omitempty"`
+}
+
+// A RetiredTap is a tap that read input and was then removed from the pipeline.
+type RetiredTap struct {
+	Role   string   `json:"role"`
+	Inputs []string `json:"inputs"`
+}
+
+// An AbandonedFile is a file that a sink no longer writes. Output is the StoredRole.Output that the sink had.
+type AbandonedFile struct {
+	Role   string `json:"role"`
+	Output string `json:"output"`
+}
+
+// Retention describes what a role with state carries over from one run to the next.
+type Retention string
+
+const (
+	// RetainPeriod retains the input of the current period (the key every), and emits its result when the role stops.
+	RetainPeriod Retention = "period"
+	// RetainUntilEmitted retains the input until its result has been emitted.
+	RetainUntilEmitted Retention = "pending"
+	// RetainUntilFinal is like RetainUntilEmitted, but the role then rejects new lines, because an upsert table holds
+	// its result.
+	RetainUntilFinal Retention = "final"
+	// RetainAllInput retains all input, because each result replaces the previous one in an upsert table.
+	RetainAllInput Retention = "all"
+	// RetainDedupeKeys retains the keys by which a dedupe drops the lines that it has already seen.
+	RetainDedupeKeys Retention = "keys"
+	// RetainRunningState retains the effect of each line, such as the running counts of a live window.
+	RetainRunningState Retention = "counts"
+)
+
+// WriteMode describes what a sink does with the output of earlier runs.
+type WriteMode string
+
+const (
+	// WriteIdempotent means that a repeated line overwrites its earlier copy, or that the sink stores nothing.
+	WriteIdempotent WriteMode = ""
+	// WriteAppend means that the sink adds to the existing output.
+	WriteAppend WriteMode = "more"
+	// WriteOwnedFile means that the sink appends to a file that the same role created, and replaces any other file.
+	WriteOwnedFile WriteMode = "own"
+)
+
+// Fingerprint returns the fingerprint of the plan. The nodes of a LongRunning cluster may each have different values
+// for the ${NAME} variables, so for that target it is computed from the file as written, without those values.
+func (p *Plan) Fingerprint() Fingerprint {
+	fingerprint := Fingerprint{Pipeline: p.file.Pipeline.Name, Roles: make(map[string]StoredRole, len(p.names))}
+	for _, name := range p.names {
+		fingerprint.Roles[name] = p.storedRole(name)
+	}
+	return fingerprint
+}
+
+// storedRole returns the fingerprint entry of one role.
+func (p *Plan) storedRole(name string) StoredRole {
+	r := p.role(name)
+	stored := StoredRole{Kind: r.kind, Keys: make(map[string]string), Records: r.Records, AnyRecords: r.AnyRecords, Keeps: p.retention(name)}
+	stored.LinesFor = p.orderLossReason(name)
+	stored.Divides = r.kind == KindStep && r.Records == Lines && slices.Contains(p.inputFramings(name), Blocks)
+	var location []string // paths and values of the keys that identify the role's input or output
+	for _, use := range p.file.KeyValues(name) {
+		value := use.Value
+		// A key that resets the position is also taken as written: a different value of a variable in it names
+		// different input, and does not cause the same input to be read again.
+		if p.runMode.Place == LongRunning || use.Edit == configkey.ResetsPosition {
+			value = use.Written
+		}
+		switch use.Edit {
+		case configkey.TuningOnly, configkey.GroupsKeys:
+			continue
+		case configkey.ChangesFormat:
+			if r.sinkTraits.Rotates && !r.Sink.CSV { // Each file of such a series is self-contained.
+				continue
+			}
+		case configkey.ChangesLocation:
+			value = p.relativePath(value)
+			location = append(location, use.Path, value)
+		case configkey.ResetsPosition:
+			location = append(location, use.Path, value)
+		}
+		stored.Keys[use.Path] = shortDigest(value)
+	}
+	delete(stored.Keys, "records") // Records has the effective framing, whether or not the file specifies it.
+	p.addEdgeInfo(name, &stored)
+	if r.kind == KindTap {
+		stored.Feed = new(p.TapFeed(name))
+	}
+	switch {
+	case r.kind.HasState():
+		stored.State = p.stateDigest(name)
+		stored.Upserts = stored.Keeps == RetainRunningState && p.reachesUpsert(name)
+		stored.Forgets = r.stepTraits.Forgets
+		stored.Nodes = r.Nodes
+		stored.Sharded = p.Storage(name) == StorageShards
+	case r.kind == KindTap && r.tapTraits.Resumes && r.tapTraits.Jobs == nil:
+		stored.Inputs = p.tapInputs(name)
+		if len(stored.Inputs) == 0 {
+			stored.Inputs = []string{"#" + shortDigest(location...)}
+		}
+	case r.kind == KindSink:
+		stored.Output = shortDigest(location...)
+		stored.Writes = r.writeMode()
+		stored.Splits = stored.Splits || r.Nodes > 1 || strings.Contains(r.sinkTraits.RecordName, "{id}")
+	}
+	return stored
+}
+
+// addEdgeInfo fills in the fields of stored that depend on the role's edges.
+func (p *Plan) addEdgeInfo(name string, stored *StoredRole) {
+	var edges []string
+	for _, e := range p.index.In(name) {
+		key, _ := p.index.Key(e)
+		stored.From = append(stored.From, e.From)
+		stored.Splits = stored.Splits || key.OfLines() && p.role(name).Nodes > 1 || e.Port != "" && isResultEdge(e)
+		edges = append(edges, fmt.Sprint(e, key, p.index.LossyOf(e)))
+	}
+	for _, e := range p.index.Out(name) {
+		if e.Port != "" && isResultEdge(e) || p.role(name).Send == topology.SendSplit { // Such an edge takes records away from the others.
+			edges = append(edges, e.String())
+		}
+	}
+	slices.Sort(stored.From)
+	slices.Sort(edges)
+	stored.Edges = shortDigest(edges...)
+}
+
+// retention returns what a role retains between runs, or "" if it is stateless.
+func (p *Plan) retention(name string) Retention {
+	switch r := p.role(name); {
+	case !r.kind.HasState():
+		return ""
+	case r.stepTraits.DropsRepeats:
+		return RetainDedupeKeys
+	case r.kind == KindOperator:
+		return RetainRunningState
+	case !p.IsTotaling(name):
+		return RetainPeriod
+	}
+	switch p.LateInputPolicy(name) {
+	case RerunCumulativeResult:
+		return RetainAllInput
+	case RerunRejectsInput:
+		return RetainUntilFinal
+	}
+	return RetainUntilEmitted
+}
+
+// reachesUpsert reports whether the results of a role reach a sink that upserts.
+func (p *Plan) reachesUpsert(name string) bool {
+	for downstream := range p.reachableVia(name, isResultEdge) {
+		if p.role(downstream).sinkTraits.Upserts {
+			return true
+		}
+	}
+	return false
+}
+
+// stateDigest returns StoredRole.State. It is "" for a program, whose input is stored verbatim and so does not depend
+// on any setting.
+func (p *Plan) stateDigest(name string) string {
+	settings := p.role(name).Step
+	if declared := p.file.AsWritten(name).Step; p.runMode.Place == LongRunning && declared != nil {
+		settings = declared
+	}
+	switch {
+	case settings == nil:
+		return ""
+	case p.Kind(name) == KindOperator:
+		return shortDigest(step.StateFormat(settings))
+	}
+	text, _ := json.Marshal(settings) // cannot fail for step settings
+	return shortDigest(string(text))
+}
+
+// tapInputs returns the paths, patterns and topics that a tap reads. Each is prefixed with its kind, so that a file is
+// never mistaken for a topic.
+func (p *Plan) tapInputs(name string) (inputs []string) {
+	t := p.role(name).tapTraits
+	if declared := p.file.AsWritten(name).Tap; p.runMode.Place == LongRunning && declared != nil {
+		t = kinds.TapTraits(declared)
+	}
+	for _, path := range append(slices.Clip(t.Globs), t.File) {
+		if path != "" {
+			inputs = append(inputs, "file:"+p.relativePath(path))
+		}
+	}
+	for _, pattern := range t.Objects {
+		inputs = append(inputs, "object:"+pattern)
+	}
+	for _, topic := range t.Topics {
+		inputs = append(inputs, "topic:"+topic)
+	}
+	if len(t.TopicPatterns) > 0 {
+		inputs = append(inputs, "topic:*")
+	}
+	return inputs
+}
+
+// relativePath returns a canonical form of path that stays the same when the pipeline file's directory moves.
+func (p *Plan) relativePath(path string) string {
+	path = filepath.Clean(path)
+	for _, dir := range []string{p.file.Dir, configkey.Placeholder} {
+		path = strings.TrimPrefix(path, dir+"/")
+	}
+	return path
+}
+
+// writeMode returns how the role, which must be a sink, treats existing output.
+func (r *roleInfo) writeMode() WriteMode {
+	switch s := r.sinkTraits; {
+	case s.Upserts, s.Stdout, s.Results, r.Sink.Discard, s.RecordName != "" && !strings.Contains(s.RecordName, "{id}"):
+		return WriteIdempotent
+	case s.File != "" && !s.Rotates && !r.Sink.Append:
+		return WriteOwnedFile
+	}
+	return WriteAppend
+}
+
+// shortDigest returns 12 hex digits of the SHA-256 hash of texts.
+func shortDigest(texts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q", texts))
+	return fmt.Sprintf("%x", sum[:6])
+}
+
+// Encode returns the fingerprint in the form of topology.Pipeline.Basis, or "" if it exceeds that field's size limit.
+func (f Fingerprint) Encode() string {
+	text, _ := json.Marshal(f) // cannot fail for these field types
+	if len(text) > topology.BasisBytesMax {
+		return ""
+	}
+	return string(text)
+}
+
+// ParseFingerprint decodes the result of Encode. It returns false for "" and for any other text that is no fingerprint.
+func ParseFingerprint(text string) (f Fingerprint, ok bool) {
+	err := json.Unmarshal([]byte(text), &f)
+	return f, err == nil && len(f.Roles) > 0
+}
+
+// EncodedFingerprint returns the value of topology.Pipeline.Basis for a file that runs on long-running nodes.
+func EncodedFingerprint(f *pipefile.File) string { return New(f, RunMode{}).Fingerprint().Encode() }

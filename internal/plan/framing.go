@@ -1,0 +1,221 @@
+package plan
+
+// Framing is how a role divides its output into records: one record per line, or blocks of many lines. Blocks are much
+// faster, but some roles downstream need single lines. Unless the file sets the key records, the code in this file
+// picks blocks wherever they are safe. Each decision comes with a reason, which weir lint --explain prints.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weir/internal/configkey"
+	"weir/internal/connector"
+	"weir/internal/pipefile"
+	"weir/topology"
+)
+
+// The framings, which are the values of the key records.
+const (
+	Lines  = "line"
+	Blocks = "block"
+	Files  = "file"
+)
+
+// A framing is the decision how one role divides its output into records.
+type framing struct {
+	records    string // Lines or Blocks
+	isFlexible bool   // The other one of Lines and Blocks would work too.
+	reason     string
+}
+
+// setDefaultFramings fills in the framing of each role for which the file sets none. It handles the roles where records
+// originate first and the steps second, because the framing of a step depends on that of its taps.
+func (p *Plan) setDefaultFramings() {
+	for _, isInPass := range []func(*roleInfo) bool{func(r *roleInfo) bool { return r.Kind().Reads() }, (*roleInfo).isFramingStep} {
+		for name, r := range p.roles {
+			if isInPass(r) && r.Records == "" {
+				chosen := p.defaultFraming(name)
+				r.Records, r.AnyRecords = chosen.records, chosen.isFlexible
+			}
+		}
+	}
+}
+
+// isFramingStep reports whether the role is a step that can emit either blocks or one record per line.
+func (r *roleInfo) isFramingStep() bool { return pipefile.IsFramingStep(r.Role) }
+
+// framingReason explains the framing of a role. It returns "" for a role that has no framing of its own.
+func (p *Plan) framingReason(name string) string {
+	if declared := p.file.AsWritten(name).Records; declared != "" {
+		return "it has records: " + declared
+	}
+	if p.role(name).Records == "" {
+		return ""
+	}
+	return p.defaultFraming(name).reason
+}
+
+// inputFramings returns the distinct kinds of records that a role receives: a framing, or the port name dead or err. A
+// step that emits blocks only keeps the lines of each input record together, so the search continues upstream of it.
+func (p *Plan) inputFramings(name string) (framings []string) {
+	seen := make(map[string]bool)
+	for queue := []string{name}; len(queue) > 0; queue = queue[1:] {
+		for _, e := range p.index.In(queue[0]) {
+			switch from := p.role(e.From); {
+			case !isResultEdge(e):
+				framings = append(framings, e.Port)
+			case p.isRecordSource(e.From) || from.Records == Lines:
+				framings = append(framings, from.Records)
+			case !seen[e.From]:
+				seen[e.From] = true
+				queue = append(queue, e.From)
+			}
+		}
+	}
+	return configkey.SortedUnique(framings)
+}
+
+// defaultFraming returns the default framing of a tap, a whole-input role (mode: whole) or a step. If branches rejoin
+// before an ordered role, it picks lines but leaves the choice flexible: releases up to 0.4.0 used blocks there, and a
+// pipeline that started with blocks must be able to continue.
+func (p *Plan) defaultFraming(name string) framing {
+	accepted := p.acceptedFraming(name)
+	if cause, needed := p.linesNeededFor[name]; needed && accepted.isFlexible {
+		return framing{Lines, true, cause.String()}
+	}
+	return accepted
+}
+
+// acceptedFraming picks blocks if every role directly downstream accepts them, and lines otherwise. A whole-input role
+// that runs a program emits blocks regardless of what those roles prefer.
+func (p *Plan) acceptedFraming(name string) framing {
+	r := p.role(name)
+	if r.isFramingStep() && p.feedsMerge[name] && p.blockSourceOf(name) != "" {
+		return framing{Blocks, false, "a merge downstream goes by the numbers of the lines in a block"}
+	}
+	if reason := cmp.Or(p.downstreamLinesReason(name), p.tapLinesReason(name)); reason != "" {
+		return framing{Lines, false, reason}
+	}
+	if r.runsProgram() {
+		return framing{Blocks, true, "its program prints one result, not single records"}
+	}
+	chosen := framing{Blocks, true, "no role that it feeds needs single lines"}
+	feedsHTTP := false
+	for _, e := range p.index.Out(name) {
+		if e.Port == topology.PortDead {
+			continue
+		}
+		feedsHTTP = feedsHTTP || p.role(e.To).postsEachRecord()
+		if reason := p.edgeLinesReason(e); reason != "" && chosen.records == Blocks {
+			chosen = framing{Lines, r.Step == nil, reason}
+		}
+	}
+	chosen.isFlexible = chosen.isFlexible && !(feedsHTTP && chosen.records == Lines)
+	return chosen
+}
+
+// downstreamLinesReason explains why a merge, an ordered role or a window downstream needs one record per line from a
+// role. It returns "" if none does.
+func (p *Plan) downstreamLinesReason(name string) string {
+	if p.feedsMerge[name] {
+		return "a merge downstream, or a role with a document, needs a record for each line"
+	}
+	if e := p.keyedEdgeBeforeAssembly[name]; e != nil {
+		return fmt.Sprintf("the key of %s would take a block apart before a merge or an order", e)
+	}
+	if to := p.windowAfterFork(name); to != "" {
+		return "its lines reach the window of role " + to + " by several ways"
+	}
+	return ""
+}
+
+// tapLinesReason explains why the kind of a role's tap forces one record per line. It returns "" if it does not.
+func (p *Plan) tapLinesReason(name string) string {
+	r := p.role(name)
+	keyed := func(tap string) bool { return p.keyedEdgeBeforeAssembly[tap] != nil }
+	switch t := r.tapTraits; {
+	case r.isFramingStep() && p.findUpstreamSource(name, "keyed", keyed) != "":
+		return "a key divides the lines of its tap before a merge or an order"
+	case t.Follows && !t.Journals && (r.Shared || !p.feedsOnlySteps(name)):
+		return "the blocks of a growing file would end elsewhere when it is read again"
+	case t.Messages:
+		return "each request or entry is a record"
+	case t.Headers && p.mayUseHeaders(name), p.roleLosingMeta(name) != "":
+		return "a role downstream may use the key or the headers of each message"
+	case r.Tap != nil && r.Origin:
+		return "it has origin, which gives each line its own headers"
+	}
+	return ""
+}
+
+// feedsOnlySteps reports whether only built-in steps receive the records of a role. Blocks of a growing file need a
+// journal of their boundaries, which pays off only in that case.
+func (p *Plan) feedsOnlySteps(role string) bool {
+	return !slices.ContainsFunc(p.index.Out(role), func(e topology.Edge) bool { return p.role(e.To).Step == nil })
+}
+
+// mayUseHeaders reports whether anything downstream of a role may use the keys or headers of its records.
+func (p *Plan) mayUseHeaders(role string) bool {
+	roles := p.index.Downstream(nil, role)
+	for name := range roles {
+		r := p.role(name)
+		if r.sinkTraits.Stores != connector.StoresText && (r.Step == nil || r.stepTraits.Func != "") {
+			return true
+		}
+	}
+	return slices.ContainsFunc(p.file.Pipeline.Keys, func(k topology.EdgeKey) bool { return roles[k.To] && k.Key.Kind == topology.KeyHeader })
+}
+
+// edgeLinesReason explains why an edge must not carry blocks. It returns "" if blocks are acceptable.
+func (p *Plan) edgeLinesReason(e topology.Edge) string {
+	switch to := p.role(e.To); {
+	case to.Rate > 0:
+		return "role " + e.To + " has a rate"
+	case to.Remember != nil:
+		return "role " + e.To + " has remember"
+	case to.runsProgram() && (to.Mode == topology.KindEach || to.Mode == topology.KindWhole):
+		return ""
+	case to.runsProgram():
+		return fmt.Sprintf("role %s has mode: %s", e.To, to.Mode)
+	case p.index.LossyOf(e) != "":
+		return fmt.Sprintf("the lossy edge %s would drop whole blocks", e)
+	case to.Step != nil:
+		return ""
+	case to.sinkTraits.Stores == connector.StoresRecords:
+		return "role " + e.To + " would take a whole block for one item"
+	case p.role(e.From).tapTraits.Trickles:
+		return "its lines come one by one, and role " + e.To + " should not wait for a block to fill"
+	}
+	return ""
+}
+
+// postsEachRecord reports whether the role sends one HTTP request per record, even if the record is a block.
+func (r *roleInfo) postsEachRecord() bool { return r.HTTP != nil || r.sinkTraits.Posts }
+
+// EmitsLineNumbers reports whether the records of a tap or a step carry the number of their first line in the input. A
+// built-in step directly downstream uses it to identify a line that fails, and so does an unordered table sink that
+// receives a tap's blocks. The number is omitted if it could mislead a step: when a routing key splits blocks, or when
+// a program passes the header on to its own output.
+func (p *Plan) EmitsLineNumbers(role string) (needed bool) {
+	for _, e := range p.index.Out(role) {
+		key, _ := p.index.Key(e)
+		switch to := p.role(e.To); {
+		case to.Kind().Ends() && to.kind != KindOperator:
+			from := p.role(role)
+			parsesRows := to.sinkTraits.Stores == connector.StoresRows || to.sinkTraits.ReadsJSON
+			needed = needed || parsesRows && !to.Order && from.Tap != nil && from.Records == Blocks
+		case to.Step != nil && key.OfLines() && p.role(role).Records == Blocks:
+			return false
+		case to.Step != nil:
+			needed = true
+		default:
+			for name := range p.index.Downstream(p.isRecordSource, e.To) {
+				if p.role(name).Step != nil {
+					return false
+				}
+			}
+		}
+	}
+	return needed
+}

@@ -1,0 +1,197 @@
+package plan
+
+// A rejoin is a fork in the graph whose branches meet again before an ordered role. That role sorts entire records: it
+// receives everything that one branch made of a record before anything that the next branch made of it. If the record
+// is a block of many lines, those lines therefore arrive out of order. To prevent this, records must be single lines
+// where they fork. This file finds the rejoins, and the roles whose framing must be one record per line because of
+// them.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/topology"
+)
+
+// A rejoin is a fork whose branches meet again before an ordered role.
+type rejoin struct {
+	forkRole, orderedRole string
+	kind                  forkKind
+}
+
+// A forkKind describes how records end up on different branches.
+type forkKind int
+
+const (
+	forkByPort       forkKind = iota // Each branch starts at its own port.
+	forkByCopy                       // Several branches receive the same record.
+	forkByDeadLetter                 // One branch starts at the port dead.
+)
+
+func (j rejoin) String() string {
+	return fmt.Sprintf("the branches of role %s meet again before role %s, which needs an order", j.forkRole, j.orderedRole)
+}
+
+// findRejoins fills in p.rejoins and p.linesNeededFor. It skips windows over unbounded input, because only some of
+// their inputs need an order; windowAfterFork handles those.
+func (p *Plan) findRejoins() {
+	for _, name := range p.names {
+		if !p.needsOrder(name) || p.role(name).isLiveWindow() {
+			continue
+		}
+		upstream := p.index.Upstream(p.isRecordSource, name)
+		leadsToOrdered := func(e topology.Edge) bool { return e.To == name || upstream[e.To] && !p.isRecordSource(e.To) }
+		possibleForks := p.index.Upstream(func(role string) bool { return p.isRecordSource(role) || p.role(role).Merge != nil }, name)
+		for _, fork := range slices.Sorted(maps.Keys(possibleForks)) {
+			for _, kind := range p.forkKinds(fork, leadsToOrdered) {
+				p.rejoins = append(p.rejoins, rejoin{fork, name, kind})
+			}
+		}
+	}
+	p.linesNeededFor = make(map[string]rejoin)
+	for _, j := range p.rejoins {
+		for _, role := range p.rolesForcedToLines(j) {
+			if first, found := p.linesNeededFor[role]; !found || first.kind == forkByDeadLetter {
+				p.linesNeededFor[role] = j
+			}
+		}
+	}
+}
+
+// needsOrder reports whether a role needs its input in source order. A node that runs a shipped role lacks the settings
+// of the other roles, so the pipeline from the Raft log is consulted too.
+func (p *Plan) needsOrder(name string) bool {
+	logged, _ := p.file.Pipeline.Role(name)
+	return p.role(name).Order || logged.Gather == topology.GatherOrder
+}
+
+// forkKinds returns how a role forks, considering only the edges for which include returns true. With send: split, all
+// edges of one port count as a single branch. The port dead is ignored where single lines would cost one process each,
+// and where dead letters are emitted before all other output, as in a stateful step.
+func (p *Plan) forkKinds(name string, include func(topology.Edge) bool) (result []forkKind) {
+	r := p.role(name)
+	edgesByPort := make(map[string]int)
+	forksDeadLetters, forksCopies := false, false
+	for _, e := range p.index.Out(name) {
+		switch {
+		case !include(e):
+		case isResultEdge(e):
+			edgesByPort[e.Port]++
+			forksCopies = forksCopies || edgesByPort[e.Port] > 1 && r.Send != topology.SendSplit
+		case e.Port == topology.PortDead:
+			forksDeadLetters = !p.isRecordSource(name) && r.Mode != topology.KindEach
+		}
+	}
+	if len(edgesByPort) > 1 {
+		result = append(result, forkByPort)
+	}
+	if forksCopies {
+		result = append(result, forkByCopy)
+	}
+	if forksDeadLetters && len(edgesByPort) > 0 {
+		result = append(result, forkByDeadLetter)
+	}
+	return result
+}
+
+// rolesForcedToLines returns the roles that must emit single lines for a rejoin: the forking role itself if it can
+// choose its framing, and otherwise the nearest roles upstream that can.
+func (p *Plan) rolesForcedToLines(j rejoin) []string {
+	choosesFraming := func(name string) bool {
+		return p.isRecordSource(name) || p.role(name).isFramingStep() && p.role(name).stepTraits.Func == ""
+	}
+	switch {
+	case j.kind == forkByPort && p.Kind(j.forkRole) == KindOperator: // A stateful step ends a record wherever the port changes.
+		return nil
+	case j.kind != forkByDeadLetter && choosesFraming(j.forkRole):
+		return []string{j.forkRole}
+	}
+	upstream := slices.Collect(maps.Keys(p.index.Upstream(choosesFraming, j.forkRole)))
+	return slices.DeleteFunc(upstream, func(name string) bool { return !choosesFraming(name) })
+}
+
+// upstreamForcedToLines returns the first role upstream of a role that emits single lines only because of a rejoin, or
+// "" if there is none.
+func (p *Plan) upstreamForcedToLines(name string) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstUpstreamLocked(name, searchKey{"rejoined", true}, func(from string) bool {
+		_, needed := p.linesNeededFor[from]
+		return needed && p.role(from).Records == Lines && p.role(from).AnyRecords
+	})
+}
+
+// interleavesPorts reports whether a step must emit its output in line order, rather than grouped by port.
+func (p *Plan) interleavesPorts(name string) bool {
+	forks := slices.ContainsFunc(p.rejoins, func(j rejoin) bool { return j.forkRole == name && j.kind == forkByPort })
+	return forks && (p.Kind(name) == KindOperator || p.role(name).Records == Lines)
+}
+
+// orderLossReason explains why blocks from a role would break an order, or returns "" if they would not. It is
+// acceptable for dead letters to arrive after the other lines of their block.
+func (p *Plan) orderLossReason(name string) string {
+	j, needed := p.linesNeededFor[name]
+	if !needed || j.kind == forkByDeadLetter || !p.isRecordSource(name) && !slices.Contains(p.inputFramings(name), Blocks) {
+		return ""
+	}
+	return p.withDeclaredNames(j.String())
+}
+
+// lintRejoin rejects a role that emits blocks although a rejoin needs single lines.
+func (p *Plan) lintRejoin(name string) []string {
+	if reason := p.orderLossReason(name); reason != "" && p.role(name).Records == Blocks {
+		return []string{fmt.Sprintf("has records: block, but %s, so each block would arrive branch by branch: set records: line", reason)}
+	}
+	return nil
+}
+
+// lintStateBypass warns if some lines of a source reach an ordered role through a stateful step, while others bypass
+// that step. The step stores its lines and renumbers them, so there is no order between the two branches.
+func (p *Plan) lintStateBypass(name string) []string {
+	if !p.role(name).Order || p.role(name).isLiveWindow() {
+		return nil
+	}
+	sources := slices.Sorted(maps.Keys(p.index.Upstream(p.isRecordSource, name)))
+	sources = slices.DeleteFunc(sources, func(role string) bool { return !p.isRecordSource(role) })
+	for _, statefulStep := range sources {
+		if !p.role(statefulStep).stepTraits.Stateful {
+			continue
+		}
+		upstream := p.index.Upstream(p.createsNewLines, statefulStep)
+		for _, other := range sources {
+			if other != statefulStep && (upstream[other] || p.role(other).stepTraits.Stateful && p.sharesSource(statefulStep, other)) {
+				return []string{fmt.Sprintf("needs an order, but there is none between the lines that pass role %s and those that take "+
+					"another branch: move role %[1]s before the fork, or to where the branches have met", statefulStep)}
+			}
+		}
+	}
+	return nil
+}
+
+// sharesSource reports whether two roles receive lines from the same tap or whole-input role (mode: whole).
+func (p *Plan) sharesSource(a, b string) bool {
+	upstreamOfB := p.index.Upstream(p.createsNewLines, b)
+	for role := range p.index.Upstream(p.createsNewLines, a) {
+		if upstreamOfB[role] {
+			return true
+		}
+	}
+	return false
+}
+
+// WithOriginalFraming returns a plan in which each role with a flexible framing uses the one that it started with, so
+// that its record IDs do not change. original maps role names to those framings. Taps and whole-input roles always
+// retain theirs, because a position is valid for only one framing. Steps retain theirs only if records are in flight.
+func (p *Plan) WithOriginalFraming(original map[string]string, inFlight bool) *Plan {
+	f := p.file.Clone()
+	for i, logged := range f.Pipeline.Roles {
+		if previous := original[logged.Name]; logged.AnyRecords && (previous == Lines || previous == Blocks) && (inFlight || p.isRecordSource(logged.Name)) {
+			r := f.Roles[logged.Name]
+			r.Records = previous
+			f.Roles[logged.Name] = r
+			f.Pipeline.Roles[i].Records = previous
+		}
+	}
+	return buildPlan(f, p.runMode)
+}

@@ -1,0 +1,188 @@
+package plan
+
+// This file traces where the records of each role come from. Records originate at a record source: a tap, or a role
+// that stores its input and emits new records, such as an aggregate or a dedupe. All other roles transform records one
+// by one.
+
+import (
+	"slices"
+	"strings"
+
+	"weir/internal/connector/fileseries"
+	"weir/topology"
+)
+
+// graphFacts holds the results that require a traversal of the entire graph. They are computed once per plan, so that
+// the cost does not grow with the number of roles that need them.
+type graphFacts struct {
+	sinkFiles      []sinkFile // a sample path for each sink that writes files, sorted by path
+	datedSinkFiles []sinkFile // sinks whose file names contain a time, which no single sample represents
+	topicTaps      []string   // taps that consume topics
+	perLineSinks   []string   // sinks that choose the file name or the encoding for each line
+	liveWindows    []string   // windowed aggregates over unbounded input, sorted
+
+	// downstreamOfMode maps a program mode to the set of roles downstream of any program in that mode.
+	downstreamOfMode map[topology.Kind]map[string]bool
+	// feedsMerge is the set of roles whose records reach a merge, or a role that processes JSON documents.
+	feedsMerge map[string]bool
+	// keyedEdgeBeforeAssembly maps a record source to an edge that routes its lines by key on their path to a merge or
+	// an ordered role. Such an edge splits blocks of lines.
+	keyedEdgeBeforeAssembly map[string]*topology.Edge
+
+	// rejoins lists the forks whose branches meet again before an ordered role.
+	rejoins []rejoin
+	// linesNeededFor maps a role to the rejoin that requires it to emit one record per line.
+	linesNeededFor map[string]rejoin
+}
+
+// A sinkFile is the path of a file that a sink role writes, or a typical example of such a path.
+type sinkFile struct{ path, role string }
+
+// computeGraphFacts fills in p.graphFacts.
+func (p *Plan) computeGraphFacts() {
+	index, facts := p.index, &p.graphFacts
+	facts.downstreamOfMode = make(map[topology.Kind]map[string]bool)
+	facts.keyedEdgeBeforeAssembly = make(map[string]*topology.Edge)
+	var mergingRoles, assemblingRoles []string
+	rolesByMode := make(map[topology.Kind][]string)
+	for _, name := range p.names {
+		r := p.role(name)
+		if !r.stepTraits.Stateful { // A stateful step has mode: whole too, but its output follows its input record by record.
+			rolesByMode[r.Mode] = append(rolesByMode[r.Mode], name)
+		}
+		if path := r.sinkTraits.Sample; path != "" {
+			facts.sinkFiles = append(facts.sinkFiles, sinkFile{path, name})
+		}
+		if s := r.sinkTraits; (s.Rotates || s.ByLine) && fileseries.HasTime(s.File) {
+			facts.datedSinkFiles = append(facts.datedSinkFiles, sinkFile{s.File, name})
+		}
+		if len(r.tapTraits.Brokers) > 0 {
+			facts.topicTaps = append(facts.topicTaps, name)
+		}
+		if r.sinkTraits.ByLine {
+			facts.perLineSinks = append(facts.perLineSinks, name)
+		}
+		if r.Merge != nil || r.Document != nil {
+			mergingRoles = append(mergingRoles, name)
+		}
+		if r.isLiveWindow() {
+			facts.liveWindows = append(facts.liveWindows, name)
+		}
+		if r.assemblyMode() != "" {
+			assemblingRoles = append(assemblingRoles, name)
+		}
+	}
+	slices.SortStableFunc(facts.sinkFiles, func(a, b sinkFile) int { return strings.Compare(a.path, b.path) })
+	for mode, roles := range rolesByMode {
+		facts.downstreamOfMode[mode] = index.Downstream(nil, roles...)
+	}
+	p.findRejoins()
+	facts.feedsMerge = index.Upstream(p.isRecordSource, mergingRoles...)
+	feedsAssembler := index.Upstream(p.isRecordSource, assemblingRoles...)
+	visited := make(map[string]bool) // All record sources upstream of these roles already have their edge.
+	for _, k := range p.file.Pipeline.Keys {
+		if !k.Key.OfLines() || !feedsAssembler[k.To] || p.isRecordSource(k.To) || visited[k.To] {
+			continue
+		}
+		visited[k.To] = true
+		for role := range index.Upstream(func(role string) bool { return p.isRecordSource(role) || visited[role] }, k.To) {
+			visited[role] = true
+			if p.isRecordSource(role) && facts.keyedEdgeBeforeAssembly[role] == nil {
+				facts.keyedEdgeBeforeAssembly[role] = &k.Edge
+			}
+		}
+	}
+}
+
+// A searchKey identifies an upstream search in Plan.searchCache. Each name must always be used with the same predicate.
+type searchKey struct {
+	name          string
+	stopAtSources bool // The search does not continue past record sources.
+}
+
+// findUpstreamTap returns the alphabetically first tap upstream of a role that satisfies matches, or "" if there is
+// none. Results are cached under searchName, so the same search for all roles costs a single traversal.
+func (p *Plan) findUpstreamTap(role, searchName string, matches func(tap string) bool) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstUpstreamLocked(role, searchKey{searchName, false}, func(from string) bool { return p.role(from).Tap != nil && matches(from) })
+}
+
+// findUpstreamSource is like findUpstreamTap, but considers the record sources at which the role's records originate:
+// taps, and roles in mode: whole.
+func (p *Plan) findUpstreamSource(role, searchName string, matches func(from string) bool) string {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.firstUpstreamLocked(role, searchKey{searchName, true}, func(from string) bool { return p.isRecordSource(from) && matches(from) })
+}
+
+// firstUpstreamLocked returns the alphabetically first role upstream of role that satisfies matches, or "". It memoizes
+// the result for each role that it visits. p.mu must be held.
+func (p *Plan) firstUpstreamLocked(role string, key searchKey, matches func(string) bool) string {
+	if p.searchCache[key] == nil {
+		p.searchCache[key] = make(map[string]string)
+	}
+	first, cached := p.searchCache[key][role]
+	if cached {
+		return first
+	}
+	p.searchCache[key][role] = "" // ends the recursion if the graph has a cycle
+	consider := func(from string) {
+		if from != "" && (first == "" || from < first) {
+			first = from
+		}
+	}
+	for _, e := range p.index.In(role) {
+		if matches(e.From) {
+			consider(e.From)
+		}
+		if !key.stopAtSources || !p.isRecordSource(e.From) {
+			consider(p.firstUpstreamLocked(e.From, key, matches))
+		}
+	}
+	p.searchCache[key][role] = first
+	return first
+}
+
+// blockSourceOf returns the first record source that sends blocks of lines toward a role, or "" if there is none.
+func (p *Plan) blockSourceOf(role string) string {
+	return p.findUpstreamSource(role, "blocks", func(from string) bool { return p.role(from).Records == Blocks })
+}
+
+// isRecordSource reports whether records originate at a role: it is a tap, or it runs in mode: whole.
+func (p *Plan) isRecordSource(role string) bool { return p.role(role).Kind().Reads() }
+
+// MergeReceivesBlocks reports whether blocks of lines reach a merge.
+func (p *Plan) MergeReceivesBlocks(merge string) bool {
+	for role := range p.index.Upstream(p.isRecordSource, merge) {
+		if p.isRecordSource(role) && p.role(role).Records == Blocks {
+			return true
+		}
+	}
+	return false
+}
+
+// reachableVia returns the set of roles that can be reached from a role over the edges for which follow returns true.
+func (p *Plan) reachableVia(from string, follow func(topology.Edge) bool) map[string]bool {
+	found := make(map[string]bool)
+	for queue := []string{from}; len(queue) > 0; queue = queue[1:] {
+		for _, e := range p.index.Out(queue[0]) {
+			if follow(e) && !found[e.To] {
+				found[e.To] = true
+				queue = append(queue, e.To)
+			}
+		}
+	}
+	return found
+}
+
+// createsNewLines reports whether a role emits new lines that inherit nothing from upstream records. That holds for
+// every record source except a stateful step such as dedupe, which passes its input lines on.
+func (p *Plan) createsNewLines(role string) bool {
+	return p.isRecordSource(role) && !p.role(role).stepTraits.Stateful
+}
+
+// unboundedTapOf returns the first tap upstream of a role that never ends, or "" if there is none.
+func (p *Plan) unboundedTapOf(role string) string {
+	return p.findUpstreamTap(role, "endless", func(tap string) bool { return p.role(tap).tapTraits.Endless })
+}

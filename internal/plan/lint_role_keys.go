@@ -1,0 +1,151 @@
+package plan
+
+// This file has the lint checks for individual keys of a role, such as speculate, batch and order. Each check returns
+// messages that complete the sentence "role NAME ...". A block is a record of many lines.
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"weir/internal/connector/csv"
+	"weir/topology"
+)
+
+// lintSpeculate returns an error message if a role enables speculative execution, but no other node could repeat its
+// work.
+func (p *Plan) lintSpeculate(name string) []string {
+	r := p.role(name)
+	reject := func(reason string) []string {
+		return []string{"has speculate, but " + reason + ": leave speculate out"}
+	}
+	switch {
+	case !r.Speculate:
+		return nil
+	case r.Mode == topology.KindWhole:
+		return reject("with mode: whole only one node has its input")
+	case r.assemblyMode() != "":
+		return reject("a merge or an order binds each record to one node")
+	case r.Rate > 0:
+		return reject("repeated work would exceed its rate")
+	}
+	for _, e := range p.index.In(name) {
+		if _, keyed := p.index.Key(e); keyed {
+			return reject(fmt.Sprintf("the key of %s binds each record to one node", e))
+		}
+		if p.index.LossyOf(e) != "" {
+			return reject(fmt.Sprintf("nothing waits for the records of the lossy edge %s", e))
+		}
+	}
+	return nil
+}
+
+// lintBatch returns an error message if a role has the key batch, but could not receive batches.
+func (p *Plan) lintBatch(name string) []string {
+	r := p.role(name)
+	reject := func(format string, args ...any) []string {
+		return []string{"has batch, but " + fmt.Sprintf(format, args...)}
+	}
+	switch {
+	case r.Batch == nil:
+	case r.HTTP == nil && r.Mode != topology.KindLine && r.Mode != topology.KindFrame:
+		return reject("only a program that stays gets batches: set mode: line or mode: frame")
+	case r.Order:
+		return reject("an ordered role gets one record at a time: move order to the next role")
+	case r.Merge != nil:
+		return reject("the parts of a merge are no lines: merge in a role before it")
+	case r.Attempts == 1:
+		return reject("the lines of a failed batch are sent again: allow at least 2 attempts")
+	case r.HTTP == nil && r.Capacity > 0 && r.Capacity < r.Batch.Lines:
+		return reject("its capacity of %d records cannot fill %d lines: leave capacity out", r.Capacity, r.Batch.Lines)
+	case r.HTTP == nil:
+	case strings.Contains(string(r.HTTP.URL), "{json:"):
+		return reject("a URL with fields needs a request for each line: leave batch out")
+	case strings.EqualFold(r.HTTP.Method, "GET"), strings.EqualFold(r.HTTP.Method, "HEAD"):
+		return reject("%s sends no body: use POST", r.HTTP.Method)
+	case p.wholeFileTapOf(name) != "":
+		return reject("it gets whole files from role %s: leave batch out", p.wholeFileTapOf(name))
+	}
+	return nil
+}
+
+// lintAssembly returns the errors that would keep a merge or an ordered role from assembling its input.
+func (p *Plan) lintAssembly(name string) (messages []string) {
+	r := p.role(name)
+	if e := p.keyedEdgeBeforeAssembly[name]; e != nil && r.Records == Blocks {
+		messages = append(messages, fmt.Sprintf("cuts blocks, which the key of %s takes apart before a merge or an order: set records: line", e))
+	}
+	if r.sinkTraits.Upserts && r.Nodes > 1 {
+		messages = append(messages, fmt.Sprintf("has upsert and %d nodes, but the later line can win only where one node writes in order: set nodes: 1", r.Nodes))
+	} else if r.Order && r.Nodes > 1 && r.kind != KindOperator {
+		messages = append(messages, fmt.Sprintf("has order: source and %d nodes, and each would have a part of the order: set nodes: 1", r.Nodes))
+	}
+	return messages
+}
+
+// lintDocuments returns an error message if a role expects one JSON document per record, but receives blocks.
+func (p *Plan) lintDocuments(role string) (messages []string) {
+	if p.role(role).Document != nil {
+		if from := p.blockSourceOf(role); from != "" {
+			messages = append(messages, "gets documents, and role "+from+" cuts blocks of many lines: set records: line there")
+		}
+	}
+	return messages
+}
+
+// lintDedupe warns if the result of a dedupe depends on timing, or if its state grows without bound.
+func (p *Plan) lintDedupe(name string) (messages []string) {
+	r := p.role(name)
+	if !r.stepTraits.DropsRepeats {
+		return nil
+	}
+	if r.Expires && !r.stepTraits.Forgets {
+		messages = append(messages, "keeps each key on disk for ever, and its input never ends: set within and time")
+	}
+	const timingWarning = "so timing decides which of their lines with one key is the first"
+	sources := slices.Sorted(maps.Keys(p.index.Upstream(p.isRecordSource, name)))
+	sources = slices.DeleteFunc(sources, func(from string) bool { return !p.isRecordSource(from) })
+	switch {
+	case len(sources) > 1:
+		messages = append(messages, fmt.Sprintf("gets lines from roles %s and %s, %s: if these lines differ, choose one with min_by in an aggregate",
+			sources[0], sources[1], timingWarning))
+	case len(sources) == 1 && p.file.PartitionsInput(sources[0]) && p.Kind(sources[0]) != KindOperator:
+		messages = append(messages, fmt.Sprintf("gets the parts of role %s side by side, %s: if these lines differ, choose one with min_by in an aggregate",
+			sources[0], timingWarning))
+	}
+	return messages
+}
+
+// numericComparisonPattern matches a comparison of an input field with a number in a jq filter. The field name is in
+// group 1 if it is on the left, and in group 2 if it is on the right.
+var numericComparisonPattern = regexp.MustCompile(`(?:^|[\s(,|])\.(\w+)\s*(?:[<>]=?|[=!]=)\s*-?\d|(?:^|[\s(,|])-?\d[\d.]*\s*(?:[<>]=?|[=!]=)\s*\.(\w+)\s*(?:$|[)\s,])`)
+
+// lintCSVComparisons warns about each field that a CSV tap reads as a string, but that a step directly downstream
+// compares with a number.
+func (p *Plan) lintCSVComparisons(name string) (messages []string) {
+	t := p.role(name).Tap
+	if t == nil || !t.CSV {
+		return nil
+	}
+	dialect := *cmp.Or(t.Dialect, new(csv.Dialect))
+	stepByField := make(map[string]string)
+	for _, e := range p.index.Out(name) {
+		filters := p.role(e.To).stepTraits.Filters
+		for _, match := range numericComparisonPattern.FindAllStringSubmatchIndex(filters, -1) {
+			field, before := filters[max(match[2], match[4]):max(match[3], match[5])], filters[:match[0]]
+			converted := strings.Contains(before, "tonumber") || strings.Contains(before, "fromjson") || strings.Contains(before, "length")
+			if !slices.Contains(dialect.Numbers, field) && !(converted && strings.Count(before, field) > 0) {
+				stepByField[field] = e.To
+			}
+		}
+	}
+	fields := slices.Sorted(maps.Keys(stepByField))
+	dialect.Numbers = slices.Concat(dialect.Numbers, fields)
+	for _, field := range fields {
+		messages = append(messages, fmt.Sprintf("reads %s as a string, and role %s compares it with a number: write %s", field, stepByField[field], dialect))
+	}
+	return messages
+}

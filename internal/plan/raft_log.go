@@ -1,0 +1,167 @@
+package plan
+
+// weir apply can change a pipeline's graph while nodes are running. The pipeline in the cluster's Raft log (called
+// logged here) then differs from the file that a node read at startup. The methods in this file derive decisions from
+// the logged graph. They take the details of taps from the node's file, or from the plan fingerprint that is stored in
+// the log.
+//
+// A feed (window.Feed) describes how event time advances in one input of a stateful step.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/internal/step"
+	"weir/internal/step/window"
+	"weir/topology"
+)
+
+// LoggedFeeds returns the feeds of a stateful step in the logged pipeline, keyed by role. There is one for each tap or
+// whole-input role (mode: whole) whose lines reach the step, directly or through a dedupe.
+func (p *Plan) LoggedFeeds(logged topology.Pipeline, name string) map[string]window.Feed {
+	index := logged.Index()
+	fingerprint, _ := ParseFingerprint(logged.Basis) // Without a fingerprint, only the node's file describes the taps.
+	isRecordSource := func(role string) bool { return loggedRole(logged, role).Kind.Reads() }
+	createsNewLines := func(role string) bool {
+		return isRecordSource(role) && !step.KindOfRole(loggedRole(logged, role)).Stateful
+	}
+	feeds := make(map[string]window.Feed)
+	maps.Copy(feeds, p.role(name).Feeds)
+	for from := range index.Upstream(createsNewLines, name) {
+		var feed window.Feed
+		switch r := loggedRole(logged, from); {
+		case !isRecordSource(from), r.Settings == nil && !r.Put: // If the log has no settings, each node's file decides.
+			continue
+		case r.Kind == topology.KindTap:
+			feed = p.loggedTapFeed(fingerprint, r, name)
+		case !createsNewLines(from):
+			feed.Dedupes = true
+		case isLoggedOperator(r) && sendsOnlyRows(index, isRecordSource, from, name):
+			feed.Kind = window.KindWindowRows
+		case !isLoggedOperator(r) && r.Settings["every"] == "":
+			feed.Kind = window.KindBounded
+		}
+		localFeed, inLocalFile := p.role(name).Feeds[from]
+		loggedSuspends, inFingerprint := fingerprint.suspendsAtEnd(index, from)
+		feed.Suspends = localFeed.Suspends || loggedSuspends || feed.Suspends
+		feed.MayRunOn = inLocalFile && inFingerprint && localFeed.Suspends != loggedSuspends
+		feeds[from] = feed
+	}
+	return feeds
+}
+
+// loggedRole returns the named role of the logged pipeline, or the zero Role.
+func loggedRole(logged topology.Pipeline, name string) topology.Role {
+	r, _ := logged.Role(name)
+	return r
+}
+
+// isLoggedOperator reports whether a logged role is a stateful step. The log represents that as an ordered role in
+// mode: whole that has step settings.
+func isLoggedOperator(r topology.Role) bool {
+	return r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder && step.KindOfRole(r).Name != ""
+}
+
+// suspendsAtEnd reports whether a role is a tap with until: end, or downstream of one. Such a tap stops at the current
+// end of its input, and a later run continues there. known is false if the fingerprint has none of the role's taps.
+func (f Fingerprint) suspendsAtEnd(index *topology.Index, name string) (suspends, known bool) {
+	roles := index.Upstream(nil, name)
+	roles[name] = true
+	for role := range roles {
+		if feed := f.Roles[role].Feed; feed != nil {
+			suspends = suspends || feed.Suspends
+			known = true
+		}
+	}
+	return suspends, known
+}
+
+// loggedTapFeed returns the feed of a tap for the downstream role to. The node's file and the fingerprint may disagree,
+// and either may be newer. In that case it returns the feed that cannot stall a window.
+func (p *Plan) loggedTapFeed(fingerprint Fingerprint, tap topology.Role, to string) window.Feed {
+	localFeed, known := p.role(to).Feeds[tap.Name]
+	if t := p.role(tap.Name); !known && (t.tapTraits.Resumes || t.tapTraits.Endless || t.mayBeUnbounded()) {
+		localFeed = p.TapFeed(tap.Name)
+		known = true
+	}
+	switch storedFeed := fingerprint.Roles[tap.Name].Feed; {
+	case known && (storedFeed == nil || storedFeed.Kind == window.KindBounded || localFeed.Kind == window.KindFollowed):
+		return localFeed
+	case storedFeed != nil:
+		return *storedFeed
+	}
+	return window.Feed{Kind: window.KindStream, Unclaimed: tap.Put}
+}
+
+// LoggedKeysExpire reports whether the keys of a dedupe expire while input arrives. It is pipefile.Role.Expires for the
+// logged pipeline, which may have gained an unbounded tap.
+func (p *Plan) LoggedKeysExpire(logged topology.Pipeline, name string) bool {
+	fingerprint, _ := ParseFingerprint(logged.Basis)
+	for from := range logged.Index().Upstream(nil, name) {
+		r := loggedRole(logged, from)
+		isNewTap := r.Kind == topology.KindTap && r.Settings != nil && !p.Upstream(name)[from]
+		if isNewTap && p.role(name).stepTraits.Stateful && p.loggedTapFeed(fingerprint, r, name).Kind != window.KindBounded {
+			return true
+		}
+	}
+	return p.role(name).Expires
+}
+
+// LoggedHoldsAcks is HoldsAcks for the logged pipeline. A window infers from a tap's acks that it has received a
+// complete file, so a dedupe between the two must not ack before the window does.
+func (p *Plan) LoggedHoldsAcks(logged topology.Pipeline, name string) bool {
+	downstream := logged.Index().Downstream(nil, name)
+	feedsWindow := slices.ContainsFunc(logged.Roles, func(r topology.Role) bool {
+		return downstream[r.Name] && r.Kind == topology.KindWhole && r.Gather == topology.GatherOrder
+	})
+	return p.HoldsAcks(name, ReceivesJobsIn(logged, name) || feedsWindow && hasAckTerminatedFeed(p.LoggedFeeds(logged, name)))
+}
+
+// WithLoggedOperators returns a plan in which a tap of several files provides the file headers that the stateful steps
+// of the logged pipeline need. It returns p itself if the tap already provides them.
+func (p *Plan) WithLoggedOperators(logged topology.Pipeline, tap string) *Plan {
+	if kind := p.TapFeed(tap).Kind; p.Kind(tap) != KindTap || kind != window.KindFollowed && kind != window.KindWatched {
+		return p
+	}
+	extended := p
+	for _, operator := range logged.Roles {
+		if !isLoggedOperator(operator) {
+			continue
+		}
+		r, err := pipefile.OperatorFromLog(operator)
+		r.Feeds = p.LoggedFeeds(logged, operator.Name)
+		if err == nil && r.Feeds[tap] != (window.Feed{}) {
+			extended = extended.WithRole(operator.Name, r)
+		}
+	}
+	if extended.fileHeaderFlags(tap) == p.fileHeaderFlags(tap) {
+		return p
+	}
+	return extended
+}
+
+// fileHeaderFlags returns the NamesFiles and ListsFiles of a tap in a comparable form.
+func (p *Plan) fileHeaderFlags(tap string) [2]bool {
+	t := p.TapConfig(tap, p.role(tap).Records)
+	return [2]bool{t.NamesFiles, t.ListsFiles}
+}
+
+// StartupDependencies encodes everything that a stateful step or a tap reads from the logged pipeline only at startup.
+// The runner restarts the role when this string changes.
+func (p *Plan) StartupDependencies(logged topology.Pipeline, name string) string {
+	switch p.Kind(name) {
+	case KindOperator:
+		return fmt.Sprint(loggedRole(logged, name).Settings, p.LoggedKeysExpire(logged, name), p.LoggedHoldsAcks(logged, name), ReceivesJobsIn(logged, name))
+	case KindTap:
+		return fmt.Sprint(p.WithLoggedOperators(logged, name).fileHeaderFlags(name))
+	}
+	return ""
+}
+
+// hasAckTerminatedFeed reports whether a window downstream relies on acks to detect that part of this input, such as
+// one file, has ended.
+func hasAckTerminatedFeed(feeds map[string]window.Feed) bool {
+	return slices.ContainsFunc(slices.Collect(maps.Values(feeds)), func(f window.Feed) bool { return !f.Dedupes && f.Kind != window.KindStream })
+}

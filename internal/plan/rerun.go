@@ -1,0 +1,255 @@
+package plan
+
+// This file decides what each role does when a pipeline runs a second time, restarts, or replays dead letters. The hard
+// case is a totaling role, which computes one result from its entire input, as an aggregate or sort does: it must
+// neither count a line twice nor replace a complete total with a partial one.
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/topology"
+)
+
+// RerunBehavior describes what a role does in a second run. Each value completes a sentence whose subject is the role,
+// and weir lint --explain prints it.
+type RerunBehavior string
+
+const (
+	RerunStateless RerunBehavior = "" // The role retains nothing between runs.
+
+	// Behaviors of taps, and of roles with state.
+	RerunResumes      RerunBehavior = "continues after what it has read"
+	RerunStartsOver   RerunBehavior = "starts over"
+	RerunReadsOnlyNew RerunBehavior = "takes only what arrives while it runs"
+	RerunKeepsState   RerunBehavior = "continues with its state"
+	RerunKeepsWindows RerunBehavior = "continues with its open windows, and closed ones stay closed"
+	RerunStartsEmpty  RerunBehavior = "begins empty"
+
+	// Behaviors of totaling roles. They also apply to replayed dead letters.
+	RerunSeparateResult   RerunBehavior = "gives a result of the new lines"
+	RerunCumulativeResult RerunBehavior = "gives a result of all lines so far"
+	RerunRejectsInput     RerunBehavior = "refuses new lines" // Neither of the other two would be correct for all sinks.
+
+	// Behaviors of sinks.
+	RerunAppends           RerunBehavior = "appends"
+	RerunReplacesFile      RerunBehavior = "replaces its file"
+	RerunReplacesSomeFiles RerunBehavior = "replaces the files for which it has lines, and keeps the others"
+	RerunRenamesFile       RerunBehavior = "renames its old file, and writes a new one"
+	RerunAddsFiles         RerunBehavior = "adds files, or replaces those of the same name"
+	RerunUpserts           RerunBehavior = "replaces rows by their key"
+)
+
+// rerunBehavior returns what a role does in a second run.
+func (p *Plan) rerunBehavior(name string) RerunBehavior {
+	r := p.role(name)
+	switch {
+	case r.tapTraits.Listens, r.tapTraits.Unserved, r.tapTraits.Jobs != nil:
+		return RerunReadsOnlyNew
+	case r.kind == KindTap && (r.tapTraits.Resumes && p.runMode.DataDir || p.commitsExternally(name)):
+		return RerunResumes
+	case r.tapTraits.SkipsOld:
+		return RerunReadsOnlyNew
+	case r.kind == KindTap:
+		return RerunStartsOver
+	case r.kind.HasState() && !p.runMode.DataDir:
+		return RerunStartsEmpty
+	case r.kind == KindOperator && r.stepTraits.Window != nil:
+		return RerunKeepsWindows
+	case r.kind == KindOperator:
+		return RerunKeepsState
+	case r.kind.HasState():
+		return p.LateInputPolicy(name)
+	case r.sinkTraits.Upserts:
+		return RerunUpserts
+	case r.kind != KindSink, r.Sink.Discard, r.sinkTraits.Results:
+		return RerunStateless
+	case r.sinkTraits.RecordName != "":
+		return RerunAddsFiles
+	case r.sinkTraits.File == "", r.sinkTraits.Rotates, r.Sink.Append, p.runMode.DataDir:
+		return RerunAppends
+	case p.runMode.Keep:
+		return RerunRenamesFile
+	case p.sinkFeed(name).Continues:
+		return RerunAppends
+	case fileseries.HasField(r.sinkTraits.File):
+		return RerunReplacesSomeFiles
+	}
+	return RerunReplacesFile
+}
+
+// MayRepeatInput reports whether a role is a bounded tap that stores no position, such as stdin. Such a tap may deliver
+// the same lines again at its next start.
+func (p *Plan) MayRepeatInput(name string) bool {
+	r := p.role(name)
+	return r.kind == KindTap && !r.tapTraits.Resumes && !r.tapTraits.Endless
+}
+
+// IsTotaling reports whether a role computes one result from its entire input: it is the second role of an aggregate or
+// has mode: whole, and it has no period (the key every).
+func (p *Plan) IsTotaling(name string) bool {
+	r := p.role(name)
+	return (r.kind == KindTotal || r.kind == KindWhole) && r.Every == 0
+}
+
+// FeedsWholeInputRole reports whether an aggregate or a program in mode: whole is downstream of a role. These ack their
+// input before they have emitted a result for it.
+func (p *Plan) FeedsWholeInputRole(name string) bool {
+	for downstream := range p.Downstream(name) {
+		if r := p.role(downstream); r.kind.HasState() && !r.stepTraits.Stateful {
+			return true
+		}
+	}
+	return false
+}
+
+// hasVolatileAcks reports whether a crash can lose lines of a tap that were already acked. Such a tap must not commit
+// offsets outside weir.
+func (p *Plan) hasVolatileAcks(tap string) bool {
+	return !p.runMode.DataDir && p.FeedsWholeInputRole(tap)
+}
+
+// commitsExternally reports whether a tap stores its position outside weir, as a Kafka consumer group does.
+func (p *Plan) commitsExternally(tap string) bool {
+	return p.role(tap).tapTraits.Commits && !p.hasVolatileAcks(tap)
+}
+
+// sinkFeed summarizes how the taps upstream of a sink behave in a second run.
+func (p *Plan) sinkFeed(sink string) (feed connector.UpstreamTaps) {
+	feed.Fleeting = p.hasUnrepeatableInput(sink)
+	for name := range p.Upstream(sink) {
+		switch t := p.role(name).tapTraits; {
+		case p.commitsExternally(name):
+			feed.Continues = true
+		case t.Resumes && t.Jobs == nil:
+			feed.Restarts = true
+		}
+	}
+	return feed
+}
+
+// LateInputPolicy decides what a role with state does with lines that arrive after it has emitted its first result:
+//
+//   - RerunSeparateResult: it emits a result for the new lines alone. That is correct if no upsert sink receives the
+//     result, or if every run delivers the entire input.
+//   - RerunCumulativeResult: it retains all input and emits the result of all lines so far, because that result
+//     replaces the previous one in an upsert table.
+//   - RerunRejectsInput: an upsert sink needs the cumulative result, but that would be wrong elsewhere, for example in
+//     a second sink that appends.
+func (p *Plan) LateInputPolicy(name string) RerunBehavior {
+	if !p.IsTotaling(name) {
+		return RerunSeparateResult
+	}
+	var reachesUpsert, reachesAppend, hasOtherState bool
+	for downstream := range p.reachableVia(name, isResultEdge) {
+		switch r := p.role(downstream); {
+		case r.kind.HasState():
+			hasOtherState = true
+		case r.sinkTraits.Upserts:
+			reachesUpsert = true
+		case r.kind == KindSink:
+			reachesAppend = true
+		}
+	}
+	if !reachesUpsert {
+		return RerunSeparateResult
+	}
+	rereadsAll := true   // Every run delivers the entire input.
+	readsOnlyNew := true // A second run delivers only unseen lines, or its tap detects that the input changed.
+	for upstream := range p.Upstream(name) {
+		switch r := p.role(upstream); {
+		case r.stepTraits.DropsRepeats: // A dedupe drops what an earlier run delivered.
+			rereadsAll = false
+		case r.kind.HasState():
+			hasOtherState = true
+		case r.kind == KindTap:
+			rereadsAll = rereadsAll && p.MayRepeatInput(upstream)
+			readsOnlyNew = readsOnlyNew && (r.tapTraits.Rereadable || r.tapTraits.Commits)
+		}
+	}
+	window := p.role(name).stepTraits.Window
+	// A late line may join two session windows, and an upsert cannot delete the row of the second one.
+	hasSessions := window != nil && window.Sessions
+	switch {
+	case rereadsAll:
+		return RerunSeparateResult
+	case reachesAppend, hasOtherState, !readsOnlyNew, hasSessions:
+		return RerunRejectsInput
+	}
+	return RerunCumulativeResult
+}
+
+// isResultEdge reports whether an edge carries regular output, as opposed to dead letters or stderr.
+func isResultEdge(e topology.Edge) bool {
+	return e.Port != topology.PortDead && e.Port != topology.PortErr
+}
+
+// downstreamTotals describes what the roles with state downstream of a tap retain of its lines. The tap uses this to
+// reject a change of position that would make a total wrong.
+func (p *Plan) downstreamTotals(tap string) (c connector.Counted) {
+	for _, name := range slices.Sorted(maps.Keys(p.Downstream(tap))) {
+		if p.IsTotaling(name) && !c.ForEver {
+			c.By = name
+			c.ForEver = p.LateInputPolicy(name) == RerunCumulativeResult
+		}
+		if p.role(tap).tapTraits.Commits && p.Kind(name).HasState() {
+			c.Keeper = p.declaredRoleOf(name)
+		}
+		if p.role(tap).tapTraits.Commits && p.LateInputPolicy(name) != RerunSeparateResult {
+			c.Replaces = p.declaredRoleOf(name)
+		}
+	}
+	return c
+}
+
+// declaredRoleOf returns the user-declared role whose state stateOwner holds. It is the inverse of StateOwner.
+func (p *Plan) declaredRoleOf(stateOwner string) string {
+	if p.Kind(stateOwner) == KindTotal {
+		return p.index.In(stateOwner)[0].From
+	}
+	return stateOwner
+}
+
+// WouldCountTwice reports whether a role would count the lines of a tap twice if the tap started over. A dedupe between
+// the two prevents that.
+func (p *Plan) WouldCountTwice(tap, name string) bool {
+	dropsRepeats := func(role string) bool { return p.role(role).stepTraits.DropsRepeats }
+	return p.role(name).kind.HasState() && !dropsRepeats(name) && p.index.Downstream(dropsRepeats, tap)[name]
+}
+
+// CheckSchedule returns an error if the pipeline has a schedule under which a later run could not produce correct
+// totals.
+func (p *Plan) CheckSchedule() error {
+	if !p.file.Pipeline.Schedule.Reads() {
+		return nil
+	}
+	for _, name := range p.file.DeclaredRoles() {
+		stateOwner := p.StateOwner(name)
+		if !p.IsTotaling(stateOwner) {
+			continue
+		}
+		if p.LateInputPolicy(stateOwner) == RerunRejectsInput {
+			return fmt.Errorf("role %s cannot have a schedule, since a run's result would replace the totals of earlier runs: "+
+				"leave out upsert, so that each run adds its own rows", name)
+		}
+		for _, tap := range p.names {
+			if p.MayRepeatInput(tap) && p.WouldCountTwice(tap, stateOwner) {
+				return fmt.Errorf("role %s cannot have a schedule, since role %s starts over after a failed run, and its lines would count twice: "+
+					"put a dedupe between them, or read files", name, tap)
+			}
+		}
+	}
+	return nil
+}
+
+// CheckScheduledRole returns an error if a role would make a scheduled run fail. Nodes call it when they start, so that
+// the user sees the error immediately and not when the schedule fires, perhaps at night.
+func (p *Plan) CheckScheduledRole(name string) error {
+	if p.file.Pipeline.Schedule.Reads() && !p.runMode.DataDir && p.Kind(p.StateOwner(name)).HasState() {
+		return fmt.Errorf("role %s keeps its input from run to run of the schedule, so its node needs --data-dir", name)
+	}
+	return p.CheckSchedule()
+}

@@ -1,0 +1,68 @@
+package plan
+
+import (
+	"testing"
+
+	"weir/internal/connector"
+)
+
+// planOfGraph returns the plan of a graph whose roles are taken from sampleRoles.
+func planOfGraph(t *testing.T, graph string) *Plan {
+	return New(mustParse(t, pipelineText(graph)), RunMode{})
+}
+
+func TestLateInputPolicy(t *testing.T) {
+	for graph, want := range map[string]RerunBehavior{
+		"file -> sort -> out":                              RerunSeparateResult,
+		"stdin -> sort -> upsert":                          RerunSeparateResult,
+		"file -> sort -> upsert":                           RerunCumulativeResult,
+		"group -> sort -> upsert":                          RerunCumulativeResult,
+		"file -> sort -> step -> upsert; step.dead -> out": RerunCumulativeResult,
+		"file -> sort -> upsert, out":                      RerunRejectsInput,
+		"file, stdin -> sort -> upsert":                    RerunRejectsInput,
+		"file -> sort -> uniq -> upsert":                   RerunRejectsInput,
+		"file -> uniq -> sort -> upsert":                   RerunRejectsInput,
+	} {
+		if got := planOfGraph(t, graph).LateInputPolicy("sort"); got != want {
+			t.Errorf("%s: %s, want %s", graph, got, want)
+		}
+	}
+}
+
+func TestUpsertedSessionWindowsRejectLateInput(t *testing.T) {
+	for role, want := range map[string]RerunBehavior{"hourly": RerunCumulativeResult, "visits": RerunRejectsInput} {
+		if got := planOfGraph(t, "file -> "+role+" -> upsert").LateInputPolicy(role + "-total"); got != want {
+			t.Errorf("%s: %s, want %s", role, got, want)
+		}
+	}
+}
+
+func TestSinkFeedSummarizesUpstreamTaps(t *testing.T) {
+	for graph, want := range map[string]connector.UpstreamTaps{
+		"group -> step -> out":         {Continues: true},
+		"group -> sort -> out":         {Restarts: true},
+		"group, file -> out":           {Continues: true, Restarts: true},
+		"group -> upsert; file -> out": {Restarts: true},
+	} {
+		if got := planOfGraph(t, graph).SinkConfig("out").Feed; got != want {
+			t.Errorf("%s: %+v, want %+v", graph, got, want)
+		}
+	}
+}
+
+func TestCheckSchedule(t *testing.T) {
+	for graph, wantRejected := range map[string]bool{
+		"file -> sort -> out":         false,
+		"file -> hourly -> upsert":    false,
+		"file -> visits -> upsert":    true,
+		"file -> sort -> out, upsert": true,
+		"stdin -> step -> out":        false,
+		"stdin -> hourly -> out":      true,
+	} {
+		f := mustParse(t, pipelineText(graph))
+		f.Pipeline.Schedule.Cron = "@daily"
+		if err := New(f, RunMode{}).CheckSchedule(); (err != nil) != wantRejected {
+			t.Errorf("%s: %v", graph, err)
+		}
+	}
+}

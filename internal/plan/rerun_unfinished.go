@@ -1,0 +1,91 @@
+package plan
+
+// The queries in this file help a run decide whether it can finish the work that an interrupted run left in its data
+// directory, and whether a run with failing roles produced any output at all.
+
+import (
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+)
+
+// ResumeHashes returns the hashes that a data directory stores to detect edits between an interrupted run and its
+// resumption. Release 0.4.0 stored them too, so their computation must not change.
+//
+//   - idHash covers everything that record IDs are derived from.
+//   - totalsHash covers the aggregates that emit at the end of their input. It is "" if there are none.
+//   - upstreamHashes has, for each sink and each role with state, a hash of everything that produces its records.
+func (p *Plan) ResumeHashes() (idHash, totalsHash string, upstreamHashes map[string]string) {
+	idInputs, totals := []any{p.file.Pipeline.Graph.String()}, []any{}
+	upstreamHashes = make(map[string]string)
+	for _, logged := range p.file.Pipeline.Roles {
+		name, r := logged.Name, p.role(logged.Name)
+		idInputs = append(idInputs, name, logged.Send)
+		if r.Step != nil {
+			idInputs = append(idInputs, r.Step, r.Records)
+		}
+		if r.kind == KindTotal && r.Every == 0 {
+			totals = append(totals, name, r.Step)
+		}
+		if r.kind == KindSink || r.kind.HasState() {
+			upstreamHashes[name] = p.upstreamHash(name)
+		}
+	}
+	if len(totals) > 0 {
+		totalsHash = hashJSON(totals)
+	}
+	return hashJSON(idInputs), totalsHash, upstreamHashes
+}
+
+// upstreamHash returns a hash of the edges, steps and commands that produce the records of the role dest.
+func (p *Plan) upstreamHash(dest string) string {
+	var values []any
+	upstream := p.Upstream(dest)
+	for _, name := range slices.Sorted(maps.Keys(upstream)) {
+		r := p.role(name)
+		values = append(values, name, r.Send, r.Step, r.Exec, r.Sh)
+		for _, e := range p.file.Pipeline.Graph.Out(name) {
+			if e.To == dest || upstream[e.To] {
+				values = append(values, e.String())
+			}
+		}
+	}
+	return hashJSON(values)
+}
+
+func hashJSON(values []any) string {
+	text, _ := json.Marshal(values) // cannot fail for role settings
+	return fmt.Sprintf("%x", sha256.Sum256(text))
+}
+
+// RepeatingTaps returns the taps that store no position and may deliver the same lines again, in graph order.
+func (p *Plan) RepeatingTaps() []string {
+	return slices.DeleteFunc(p.Roles(), func(name string) bool { return !p.MayRepeatInput(name) })
+}
+
+// DownstreamUntilTotals returns the roles that the lines of a tap reach, sorted. The search includes, but does not
+// pass, roles that reduce their entire input to one result.
+func (p *Plan) DownstreamUntilTotals(tap string) []string {
+	return slices.Sorted(maps.Keys(p.index.Downstream(p.IsTotaling, tap)))
+}
+
+// CountsIncrementally reports whether a role adds each line to its state on arrival, as a window over unbounded input
+// does.
+func (p *Plan) CountsIncrementally(name string) bool {
+	return p.Kind(name) == KindOperator && !p.role(name).stepTraits.DropsRepeats
+}
+
+// AllPathsPassThrough reports whether every path from a tap to a sink contains one of the roles. It is false for no
+// roles.
+func (p *Plan) AllPathsPassThrough(roles []string) bool {
+	isListed := func(name string) bool { return slices.Contains(roles, name) }
+	taps := slices.DeleteFunc(p.Roles(), func(name string) bool { return p.Kind(name) != KindTap })
+	for name := range p.index.Downstream(isListed, taps...) {
+		if p.Kind(name) == KindSink && !isListed(name) {
+			return false
+		}
+	}
+	return len(roles) > 0
+}

@@ -1,0 +1,54 @@
+package plan
+
+// An upsert replaces a row, but can neither add to it nor delete it. A table of totals therefore becomes wrong if a
+// later run sees only part of the input, or no longer produces a row. Package upsertcheck detects both cases at run
+// time, and this file finds the roles that it must observe.
+
+import (
+	"maps"
+	"slices"
+
+	"weir/topology"
+)
+
+// UpsertInputs describes the input of an upsert sink that receives totals.
+type UpsertInputs struct {
+	// Totals lists the roles that reduce their entire input to one result, and whose results reach the sink. Each
+	// result is meant to cover all input so far.
+	Totals []string
+	// Repeaters lists the taps that must deliver their entire input again for that to hold. It is empty unless all taps
+	// of the sink start over in each run.
+	Repeaters []string
+	// MayLose is true if a later result may lack a row that an earlier result had.
+	MayLose bool
+}
+
+// UpsertInputs describes the totals that a sink upserts. It returns the zero value for any other role.
+func (p *Plan) UpsertInputs(sink string) (u UpsertInputs) {
+	if !p.role(sink).sinkTraits.Upserts {
+		return u
+	}
+	rereadsAll := true
+	for _, name := range slices.Sorted(maps.Keys(p.index.Upstream(p.IsTotaling, sink))) {
+		switch {
+		case p.IsTotaling(name) && p.reachableVia(name, isResultEdge)[sink]:
+			u.Totals = append(u.Totals, name)
+			u.MayLose = u.MayLose || p.Kind(name) == KindWhole || slices.ContainsFunc(p.index.Out(name), func(e topology.Edge) bool { return e.To != sink })
+			rereadsAll = rereadsAll && p.LateInputPolicy(name) == RerunSeparateResult
+		case p.Kind(name) == KindTap: // The lines of this tap bypass the roles in Totals.
+			rereadsAll = false
+		}
+	}
+	if rereadsAll && u.Totals != nil {
+		upstream := p.Upstream(sink)
+		u.Repeaters = slices.DeleteFunc(p.RepeatingTaps(), func(tap string) bool { return !upstream[tap] })
+		u.MayLose = true
+	}
+	return u
+}
+
+// NeedsInputSample reports whether a tap must store a sample of its lines, so that a later run can verify that it
+// received them again. That applies to the Repeaters of any sink.
+func (p *Plan) NeedsInputSample(tap string) bool {
+	return p.MayRepeatInput(tap) && slices.ContainsFunc(p.names, func(sink string) bool { return slices.Contains(p.UpsertInputs(sink).Repeaters, tap) })
+}

@@ -1,0 +1,164 @@
+package plan
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"weir/internal/pipefile"
+	"weir/topology"
+)
+
+// An ExecutionTarget identifies where the roles of a pipeline run.
+type ExecutionTarget int
+
+const (
+	// LongRunning means that each node serves the roles that it was started with, as under weir start, apply and sim.
+	// The file is used unmodified.
+	LongRunning ExecutionTarget = iota
+	// SingleNode means that one node in this process serves all roles, as under weir run, weir test and --dry.
+	SingleNode
+	// LocalProcesses means that processes on this machine each serve one role, as under weir up.
+	LocalProcesses
+	// RemoteCluster means that a cluster serves the roles that can be shipped to it, and a node in this process serves
+	// the others, as under --join and --on.
+	RemoteCluster
+)
+
+// A RunMode describes how a pipeline is run. The same file yields different plans in different run modes: for example,
+// a single node needs no replicas. The zero value means long-running nodes without data directories.
+type RunMode struct {
+	// Place is the execution target.
+	Place ExecutionTarget
+	Machine
+	// RunName, if set, replaces the pipeline's name, because a cluster may host several runs of one file.
+	RunName string
+	// DataDir is true if the nodes have data directories.
+	DataDir bool
+	// Trial is true if the taps deliver only samples, which no later run continues, as under --dry and weir sim.
+	Trial bool
+	// Keep is true if a sink renames the file of an earlier run instead of replacing it.
+	Keep bool
+	// Memory is the memory of each node in bytes if all nodes are in this process, and 0 otherwise. If it is set, taps
+	// size their blocks (records of many lines) for this machine.
+	Memory int64
+	// Spread is true if taps size their blocks for the workers of a cluster. Such a run is never resumed.
+	Spread bool
+	// Prune allows roles to omit the fields that no later step reads. It requires a single node that runs all roles
+	// exactly as they were assembled.
+	Prune bool
+	// Together is true if the caller's sinks store the records of each source contiguously, as that of weir mapreduce
+	// does.
+	Together bool
+}
+
+// Machine describes the size of the machine on which roles are assembled.
+type Machine struct {
+	// CPUs is the number of processes that the machine can keep busy.
+	CPUs int
+	// Threads is the number of goroutines that should compute concurrently.
+	Threads int
+}
+
+// adaptFile modifies f so that it can run in this mode.
+func (m RunMode) adaptFile(f *pipefile.File) {
+	f.Pipeline.Name = cmp.Or(m.RunName, f.Pipeline.Name)
+	if m.Place != LongRunning && f.Pipeline.Schedule.Reads() { // Other targets run the pipeline once, immediately.
+		f.Pipeline.Schedule = topology.Schedule{}
+	}
+	switch m.Place {
+	case SingleNode:
+		AdaptToSingleNode(f, m.CPUs)
+	case RemoteCluster:
+		adaptToRemoteCluster(f)
+	}
+}
+
+// AdaptToSingleNode modifies f so that one node with the given number of CPUs can serve all roles.
+//
+// A program or an endpoint may spend its time waiting, so its role gets the combined processes and capacity of all the
+// nodes that the file requests. The exception is a long-running program with keyed input, which may rely on receiving
+// all records of a key. A program in mode: whole runs once, over all keys.
+func AdaptToSingleNode(f *pipefile.File, cpus int) {
+	for name, r := range f.Roles {
+		keyed := slices.ContainsFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return k.To == name })
+		switch kind := kindOf(r); {
+		case r.Nodes < 2:
+		case kind == KindEndpoint:
+			r.Capacity = min(r.Nodes*r.Requests(), pipefile.MaxCapacity)
+		case kind == KindProgram && (r.Mode == topology.KindEach || !keyed):
+			r.Procs = min(r.Nodes*cmp.Or(r.Procs, cpus), pipefile.MaxProcs)
+			r.Capacity = min(r.Nodes*r.Capacity, pipefile.MaxCapacity)
+		}
+		r.Nodes, r.Needs = 1, nil
+		r.Local = true
+		f.Roles[name] = r
+	}
+	// A single node has all groups of an aggregate, so partial sums need not be routed by key.
+	f.Pipeline.Keys = slices.DeleteFunc(f.Pipeline.Keys, func(k topology.EdgeKey) bool { return kindOf(f.Roles[k.To]) == KindTotal })
+	for i := range f.Pipeline.Roles {
+		r := &f.Pipeline.Roles[i]
+		r.Nodes, r.Needs = min(r.Nodes, 1), nil
+	}
+}
+
+// adaptToRemoteCluster makes the node in this process the only node of each role that cannot be shipped.
+func adaptToRemoteCluster(f *pipefile.File) {
+	for i, logged := range f.Pipeline.Roles {
+		if r := f.Roles[logged.Name]; !f.IsShippable(logged.Name) {
+			r.Nodes, r.Needs = 1, nil
+			f.Roles[logged.Name] = r
+			f.Pipeline.Roles[i].Needs = nil
+		}
+	}
+}
+
+// CapNodeCounts limits the node count of each whole-input role (mode: whole) to the number of nodes that a cluster has
+// for that role, which available returns.
+func CapNodeCounts(p *topology.Pipeline, available func(topology.Role) int) {
+	for i, r := range p.Roles {
+		p.Roles[i].Nodes = min(r.Nodes, max(available(r), 1))
+	}
+}
+
+// A LocalNode is one of the processes that weir up starts.
+type LocalNode struct {
+	ID   string
+	Role string // "" for a node that serves no role and exists only as a potential voter
+}
+
+// LocalNodes lists the processes that weir up starts: the requested number for each role, with taps first. It then adds
+// nodes without a role until there are at least voters safe voters. A safe voter is a node whose failure stops no role:
+// it serves no role, or it serves a processing role that has another node.
+func (p *Plan) LocalNodes(voters int) []LocalNode {
+	var taps, rest []LocalNode
+	safeVoters := 0
+	usedIDs := make(map[string]bool)
+	for _, name := range p.Roles() {
+		r := p.role(name)
+		if r.tapTraits.Unserved || r.kind == KindTotal {
+			continue // Any node accepts weir put, and the nodes of an aggregate also serve its total.
+		}
+		n := max(r.Nodes, 1)
+		for i := range n {
+			node := LocalNode{ID: fmt.Sprintf("%s-%d", name, i+1), Role: name}
+			usedIDs[node.ID] = true
+			if r.kind == KindTap {
+				taps = append(taps, node)
+			} else {
+				rest = append(rest, node)
+			}
+		}
+		if r.kind != KindTap && r.kind != KindSink && n > 1 {
+			safeVoters += n
+		}
+	}
+	nodes := append(taps, rest...)
+	for i := 1; safeVoters < voters; i++ {
+		if id := fmt.Sprintf("voter-%d", i); !usedIDs[id] {
+			nodes = append(nodes, LocalNode{ID: id})
+			safeVoters++
+		}
+	}
+	return nodes
+}

@@ -1,0 +1,92 @@
+package plan
+
+// The simulator (weir sim) runs a pipeline under injected faults, and compares its output with that of a fault-free
+// run. The queries in this file identify where timing and faults may legitimately change a result. The simulator
+// tolerates only those differences.
+
+import (
+	"slices"
+
+	"weir/topology"
+)
+
+// IsReplicated reports whether the state of a user-declared role has a replica, provided that a second node serves the
+// role.
+func (p *Plan) IsReplicated(name string) bool {
+	stateOwner := p.StateOwner(name)
+	return p.Storage(stateOwner) == StorageShards && p.role(stateOwner).Copies != 1
+}
+
+// An OutEdge is an outgoing edge of a role, together with its drop policy.
+type OutEdge struct {
+	topology.Edge
+	Drops topology.Lossy // "" if the edge is not lossy
+}
+
+// OutEdges returns the outgoing edges of a role.
+func (p *Plan) OutEdges(name string) (edges []OutEdge) {
+	for _, e := range p.index.Out(name) {
+		edges = append(edges, OutEdge{e, p.index.LossyOf(e)})
+	}
+	return edges
+}
+
+// ReachesAppendingSink reports whether a sink downstream of a role would store a line twice if it received that line
+// under two different IDs. Only sinks that upsert would not.
+func (p *Plan) ReachesAppendingSink(name string) bool {
+	for downstream := range p.Downstream(name) {
+		if r := p.role(downstream); r.kind == KindSink && !r.sinkTraits.Upserts {
+			return true
+		}
+	}
+	return false
+}
+
+// ClockDependentRoles returns the roles downstream of any role that emits a result for each wall-clock period.
+func (p *Plan) ClockDependentRoles() map[string]bool {
+	return p.Downstream(slices.DeleteFunc(slices.Clone(p.names), func(name string) bool { return p.role(name).Every == 0 })...)
+}
+
+// HasTimingDependentInput reports whether a role adds up the partial sums of an aggregate that is downstream of a
+// stateful step. Timing decides how that step's output is divided into blocks, and therefore what the partial sums are.
+func (p *Plan) HasTimingDependentInput(name string) bool {
+	if p.Kind(name) != KindTotal {
+		return false
+	}
+	for upstream := range p.Upstream(name) {
+		if p.Kind(upstream) == KindOperator {
+			return true
+		}
+	}
+	return false
+}
+
+// ExtraPartitions returns how many partitions reach a role in addition to those of its taps, because whole-input roles
+// (mode: whole) upstream have several shards.
+func (p *Plan) ExtraPartitions(name string) (n int) {
+	for upstream := range p.Upstream(name) {
+		if p.Kind(upstream) != KindOperator && p.Storage(upstream) == StorageShards {
+			n += p.role(upstream).Nodes - 1
+		}
+	}
+	return n
+}
+
+// StubGraph returns a simplified graph that can run with a stub in place of every role, and its lossy edges. A stub
+// does not route, so the named ports of a step become its default port, and each route receives all records.
+func (p *Plan) StubGraph() (g topology.Graph, lossy []topology.EdgeLossy) {
+	for _, e := range p.file.Pipeline.Graph.Edges {
+		drops := p.index.LossyOf(e)
+		if p.role(e.From).Step != nil && e.Port != topology.PortDead {
+			e.Port = ""
+		}
+		if slices.Contains(g.Edges, e) {
+			continue
+		}
+		g.Edges = append(g.Edges, e)
+		if drops != "" {
+			lossy = append(lossy, topology.EdgeLossy{Edge: e, Drops: drops})
+		}
+	}
+	return g, lossy
+}

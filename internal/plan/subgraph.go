@@ -1,0 +1,115 @@
+package plan
+
+// A case of weir test may inject input at any role, and so runs only a subgraph of the pipeline. This file computes
+// that subgraph, and determines what a test may expect of a role's output.
+
+import (
+	"slices"
+
+	"weir/internal/configkey"
+	"weir/topology"
+)
+
+// A Subgraph is the part of a pipeline that receives records when input is injected at some of its roles.
+type Subgraph struct {
+	// Pipeline contains the reached roles and their edges. No edge is lossy, because drops would differ between runs.
+	Pipeline topology.Pipeline
+	// Reached is the set of roles that receive records.
+	Reached map[string]bool
+	// Starved is the set of merges that miss a branch, because input is injected after their fork. They become sinks.
+	Starved map[string]bool
+}
+
+// Emits reports whether a role sends records downstream within the subgraph.
+func (s Subgraph) Emits(name string) bool {
+	logged, _ := s.Pipeline.Role(name)
+	return s.Reached[name] && logged.Kind != topology.KindSink
+}
+
+// SubgraphFrom returns the subgraph that starts at the roles in entries.
+func (p *Plan) SubgraphFrom(entries ...string) Subgraph {
+	sub := Subgraph{Starved: make(map[string]bool)}
+	for _, entry := range entries {
+		downstream := p.Downstream(entry)
+		getsNoInput := func(e topology.Edge) bool { return e.From != entry && !downstream[e.From] }
+		for name := range downstream {
+			if p.role(name).Merge != nil && slices.ContainsFunc(p.index.In(name), getsNoInput) {
+				sub.Starved[name] = true
+			}
+		}
+	}
+	sub.Reached = p.index.Downstream(func(role string) bool { return sub.Starved[role] }, entries...)
+	for _, entry := range entries {
+		sub.Reached[entry] = true
+	}
+	full := p.file.Pipeline
+	sub.Pipeline = topology.Pipeline{Name: full.Name, RecordMax: full.RecordMax}
+	for _, r := range full.Roles {
+		switch {
+		case !sub.Reached[r.Name]:
+			continue
+		case sub.Starved[r.Name]:
+			r = topology.Role{Name: r.Name, Kind: topology.KindSink}
+		case r.Kind == topology.KindTap:
+			r = topology.Role{Name: r.Name, Kind: r.Kind, Records: r.Records, Send: r.Send}
+		}
+		sub.Pipeline.Roles = append(sub.Pipeline.Roles, r)
+	}
+	sub.Pipeline.Graph.Edges = slices.DeleteFunc(slices.Clone(full.Graph.Edges), func(e topology.Edge) bool { return !sub.Emits(e.From) })
+	sub.Pipeline.Keys = slices.DeleteFunc(slices.Clone(full.Keys), func(k topology.EdgeKey) bool { return !sub.Emits(k.From) })
+	return sub
+}
+
+// InjectedInput returns the form in which a test must inject input at a role: the framing (Lines, Blocks or Files) that
+// the role normally receives, and the routing key of its first incoming edge, if the file declares one.
+func (p *Plan) InjectedInput(name string) (framing string, key topology.Key, keyed bool) {
+	in := p.index.In(name)
+	if len(in) == 0 {
+		return p.role(name).Records, key, false
+	}
+	key, keyed = p.index.Key(in[0])
+	keyed = keyed && !key.Gathers()
+	framing = p.role(in[0].From).Records
+	if !p.isRecordSource(in[0].From) && framing != Lines {
+		framing, _, _ = p.InjectedInput(in[0].From)
+	}
+	return framing, key, keyed
+}
+
+// Ports returns the named ports of a role, sorted.
+func (p *Plan) Ports(name string) (ports []string) {
+	switch r := p.role(name); r.kind {
+	case KindTap, KindSink, KindWhole, KindTotal:
+		return nil
+	case KindOperator:
+		ports = append(ports, r.stepTraits.Ports...)
+	case KindProgram:
+		ports = append(ports, topology.PortErr)
+	}
+	for _, e := range p.index.Out(name) {
+		if e.Port != "" {
+			ports = append(ports, e.Port)
+		}
+	}
+	return configkey.SortedUnique(append(ports, topology.PortDead))
+}
+
+// PreservesOrder reports whether the lines of each source are guaranteed to be in order, either as a sink stores them
+// or as any other role emits them.
+func (p *Plan) PreservesOrder(name string) bool {
+	r, in := p.role(name), p.index.In(name)
+	if r.kind == KindSink {
+		return r.Order || r.sinkTraits.WritesByteStream() && r.Nodes == 1 && len(in) == 1 && !p.hasKeyedInput(name) && p.PreservesOrder(in[0].From)
+	}
+	return r.kind == KindWhole && !p.hasKeyedInput(name) // The output of a single invocation is forwarded byte for byte.
+}
+
+// SplitsAtPort reports whether an additional edge at a port would take records away from the existing edges.
+func (p *Plan) SplitsAtPort(name, port string) bool {
+	return p.role(name).Send == topology.SendSplit && len(p.DownstreamOfPort(name, port)) > 0
+}
+
+// DownstreamOfPort returns the set of roles that receive the records which leave a role through a port.
+func (p *Plan) DownstreamOfPort(name, port string) map[string]bool {
+	return p.reachableVia(name, func(e topology.Edge) bool { return e.From != name || e.Port == port })
+}
