@@ -1,5 +1,6 @@
-// Package run runs a pipeline to its end at a place: in this process, in processes on this machine, or on a cluster. Each place starts
-// its nodes, has runmonitor.Watch watch them, and stops them. The package prints nothing. DESIGN.md lists its clients.
+// Package run runs a pipeline to completion on an execution target: in this process, in child processes on this
+// machine, or on a cluster. Each target starts its nodes, follows the pipeline with runmonitor.Watch, and stops the
+// nodes again. The package prints nothing. DESIGN.md lists its users.
 package run
 
 import (
@@ -20,47 +21,53 @@ import (
 	"weir/topology"
 )
 
-// ErrTimedOut is the cause of an interrupt that nobody will repeat. A place then does not wait long for the records in flight.
+// ErrTimedOut is the context cause of an interrupt by a timeout. Unlike with Ctrl-C, no user will send a second
+// interrupt, so a target waits only briefly for the records in flight.
 var ErrTimedOut = fmt.Errorf("%w", exitcode.ErrInterrupted)
 
-// TimeoutError is an ErrTimedOut after which the calls in flight may still take some time.
+// TimeoutError is an ErrTimedOut that allows an additional CallWait for the calls to programs and endpoints that are
+// in progress.
 type TimeoutError struct{ CallWait time.Duration }
 
 func (TimeoutError) Error() string { return ErrTimedOut.Error() }
 func (TimeoutError) Unwrap() error { return ErrTimedOut }
 
-// Config says what to run.
+// Config describes the pipeline to run and the nodes that this process contributes.
 type Config struct {
-	// Plan has the pipeline and its roles, for a way that fits the place. If it is nil, Pipeline is run, and Node has the roles that
-	// this process serves.
+	// Plan describes the pipeline and its roles. Its run mode must match the target. If Plan is nil, Pipeline is run
+	// instead, and Node must contain the roles that this process serves.
 	Plan     *plan.Plan
 	Pipeline topology.Pipeline
 
-	// Node configures each node in this process. The place fills in how the node finds the others.
+	// Node configures each node in this process. The target fills in how the node finds its peers.
 	Node node.Config
-	// Env is for the roles of Plan. The place fills in what follows from the node.
+	// Env is the environment in which the roles of Plan are built. The target fills in the fields that depend on the node.
 	Env assemble.Env
-	// Adapt may replace parts of each role of Plan that this process serves. It may be nil.
+	// Adapt may modify each role of Plan that this process serves, before the role starts. It may be nil.
 	Adapt func(name string, role *node.Role)
 
-	// Hasty says that a part of the result is of no use, so an interrupt does not wait for the records in flight.
+	// Hasty makes an interrupt abort the run without draining the records in flight. Set it if a partial result is
+	// useless.
 	Hasty bool
-	// Look is given each status. It may be nil.
+	// Look is the status handler, which is called with each polled status. It may be nil.
 	Look runmonitor.StatusHandler
 }
 
-// Target is where a pipeline runs: Here, *Processes or Cluster.
+// Target is where a pipeline runs. It is implemented by InProcess, *LocalProcesses and Cluster.
 type Target interface {
 	run(context.Context, Config) error
 }
 
-// Run runs a pipeline until it has finished or failed, or Look ends it. The end of ctx is an interrupt. Run then returns its cause, or
-// for Processes exitcode.ErrInterrupted. The error of a failed pipeline is a *node.FailedError. Run returns with nothing running.
-func Run(ctx context.Context, cfg Config, at Target) error {
+// Run runs a pipeline on target until the pipeline finishes or fails, or until cfg.Look ends the run. A failed
+// pipeline is reported as a *node.FailedError. Nothing is left running when Run returns.
+//
+// Canceling ctx interrupts the run. Run then returns the context's cause, or exitcode.ErrInterrupted if the target is
+// LocalProcesses.
+func Run(ctx context.Context, cfg Config, target Target) error {
 	if cfg.Look == nil {
 		cfg.Look = func(api.Status) error { return nil }
 	}
-	return at.run(ctx, cfg)
+	return target.run(ctx, cfg)
 }
 
 func (cfg Config) pipeline() topology.Pipeline {
@@ -70,32 +77,35 @@ func (cfg Config) pipeline() topology.Pipeline {
 	return cfg.Pipeline
 }
 
-// roles returns those of the plan.
-func (cfg Config) roles() []string {
+// roleNames returns the names of the plan's roles, or nil if there is no plan.
+func (cfg Config) roleNames() []string {
 	if cfg.Plan == nil {
 		return nil
 	}
 	return cfg.Plan.Roles()
 }
 
-// watch is runmonitor.Watch with an error for a failed pipeline.
-func watch(ctx context.Context, at runmonitor.StatusSource, pipeline string, look runmonitor.StatusHandler) error {
-	p, err := runmonitor.Watch(ctx, at, pipeline, look)
+// watchPipeline calls runmonitor.Watch, and converts a failed pipeline into an error.
+func watchPipeline(ctx context.Context, src runmonitor.StatusSource, pipeline string, onStatus runmonitor.StatusHandler) error {
+	p, err := runmonitor.Watch(ctx, src, pipeline, onStatus)
 	if p.State == "failed" {
 		return &node.FailedError{Pipeline: p}
 	}
 	return err
 }
 
-// newNode makes the node of that number in this process, from 1. It serves the roles that have so many nodes, and do not travel to a
-// cluster. There, each tap gets a spread, which fits its blocks to the workers.
+// newNode creates the node with the given number in this process, counting from 1. The node serves each role that is
+// configured with at least that many nodes, except for roles that are shipped to the machines of a cluster.
+//
+// On a cluster, each tap may also get a tap.Spread, which adapts the tap's block size to the number of workers. The
+// caller must keep that number up to date in the returned spreads.
 func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err error) {
-	own, env := cfg.Node, cfg.Env
-	env.Node, env.DataDir, env.Log = own.ID, own.DataDir, own.Log
-	if own.Caller.Path != "" {
-		env.Node, env.DataDir = callerdir.NodeName, own.Caller.Path
+	nodeCfg, env := cfg.Node, cfg.Env
+	env.Node, env.DataDir, env.Log = nodeCfg.ID, nodeCfg.DataDir, nodeCfg.Log
+	if nodeCfg.Caller.Path != "" {
+		env.Node, env.DataDir = callerdir.NodeName, nodeCfg.Caller.Path
 	}
-	for _, name := range cfg.roles() {
+	for _, name := range cfg.roleNames() {
 		f, onCluster := cfg.Plan.File(), cfg.Plan.RunMode().Place == plan.RemoteCluster
 		r := f.Roles[name]
 		if r.Nodes < number || onCluster && f.IsShippable(name) || kinds.TapTraits(r.Tap).Unserved {
@@ -113,14 +123,14 @@ func (cfg Config) newNode(number int) (n *node.Node, spreads []*tap.Spread, err 
 		if err != nil {
 			return nil, nil, err
 		}
-		if own.Caller.Path != "" {
-			role.Name = topology.FirstPass(own.Caller.Pass) + "/" + name
+		if nodeCfg.Caller.Path != "" {
+			role.Name = topology.FirstPass(nodeCfg.Caller.Pass) + "/" + name
 		}
 		if cfg.Adapt != nil {
 			cfg.Adapt(name, &role)
 		}
-		own.Roles = append(own.Roles, role)
+		nodeCfg.Roles = append(nodeCfg.Roles, role)
 	}
-	n, err = node.New(own)
+	n, err = node.New(nodeCfg)
 	return n, spreads, err
 }

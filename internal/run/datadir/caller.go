@@ -15,34 +15,41 @@ import (
 )
 
 const (
-	// callerNameMax is the most bytes of a pipeline's name that go into its name in a cluster. The hash and the pass need the rest.
-	callerNameMax = 32
-	// passMin and passMax bound the number of a pass (topology.PassName).
-	passMin, passMax = 2, 255
+	// maxNamePrefixBytes is how much of a pipeline's name goes into its name on a cluster. The hash and the pass number
+	// need the rest.
+	maxNamePrefixBytes = 32
+	// minPass and maxPass bound the random pass number, which distinguishes the runs from one data directory on a cluster.
+	// See topology.PassName.
+	minPass, maxPass = 2, 255
 )
 
-// hasCaller reports whether a run on a cluster has used a directory.
-func hasCaller(path string) bool {
-	_, err := os.Lstat(filepath.Join(path, caller.NodeName, caller.PositionsDirName))
+// hasCallerDir reports whether a run on a cluster has used the data directory at path.
+func hasCallerDir(path string) bool {
+	_, err := os.Lstat(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName))
 	return err == nil
 }
 
-// CreateCallerDir makes the folder for a run on a cluster. The directory's secret tells its pipeline from those of other directories.
-func (d *Dir) CreateCallerDir(secret []byte) (caller.Dir, error) {
+// CreateCallerDir prepares the data directory for a run on a cluster (--join or --on). It creates the subdirectory of
+// the caller, which is the node in the process that starts the run, and chooses the name NAME-HASH~PASS for the
+// pipeline.
+//
+// HASH derives from the directory's secret. It is the same in every run, so record IDs are stable, and it
+// distinguishes this pipeline from those of other directories. PASS is a random number for this run.
+func (d *Dir) CreateCallerDir(secret []byte) (callerdir.Dir, error) {
 	if d.Path == "" {
-		return caller.Dir{}, nil
+		return callerdir.Dir{}, nil
 	}
 	name := d.plan.File().Pipeline.Name
 	sum := sha256.Sum256(fmt.Appendf(nil, "caller %s %x", name, secret))
-	lasting := fmt.Sprintf("%s-%x", name[:min(len(name), callerNameMax)], sum[:5])
-	pass := topology.PassName(lasting, passMin+rand.IntN(passMax-passMin+1))
-	path := filepath.Join(d.Path, caller.NodeName)
-	err := os.MkdirAll(filepath.Join(path, caller.PositionsDirName), 0o700)
+	stableName := fmt.Sprintf("%s-%x", name[:min(len(name), maxNamePrefixBytes)], sum[:5])
+	pass := topology.PassName(stableName, minPass+rand.IntN(maxPass-minPass+1))
+	path := filepath.Join(d.Path, callerdir.NodeName)
+	err := os.MkdirAll(filepath.Join(path, callerdir.PositionsDirName), 0o700)
 	if err == nil {
 		err = errors.Join(atomicfile.SyncDir(path), atomicfile.SyncDir(d.Path))
 	}
 	if err != nil {
-		return caller.Dir{}, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+		return callerdir.Dir{}, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 	}
-	return caller.Dir{Path: path, Pipeline: name, Pass: pass}, nil
+	return callerdir.Dir{Path: path, Pipeline: name, Pass: pass}, nil
 }

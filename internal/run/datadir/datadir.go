@@ -1,5 +1,5 @@
-// Package datadir is the data directory of `weir run` and `weir up`: its lock, its dead letters, and what a run leaves to the next one.
-// It starts no node. ../DESIGN.md lists its files.
+// Package datadir manages the data directory of `weir run` and `weir up`: its lock, its dead letters, and the state
+// that lets the next run resume. It starts no nodes. ../DESIGN.md lists the files in the directory.
 package datadir
 
 import (
@@ -17,58 +17,66 @@ import (
 	"weir/internal/plan"
 )
 
-// RunNodeID is the name of the one node of `run`. No node of `up` has it, since their names end in a number.
+// RunNodeID is the ID of the single node of `weir run`. It cannot collide with the nodes of `weir up`, whose IDs end in
+// a number.
 const RunNodeID = "run"
 
-// Dir is the data directory of one run. One goroutine uses it.
+// Dir is the data directory of one run. A run calls New, Lock and BeginRun before it starts its nodes, and EndRun and
+// Unlock after they have stopped. A Dir is not safe for concurrent use.
 type Dir struct {
-	Path  string // If it is "", nothing is kept, and the methods do nothing.
-	Again bool   // An earlier run has used it.
+	Path  string // if "", nothing is persisted and the methods do nothing
+	Again bool   // an earlier run has used the directory
 
-	plan       *plan.Plan
-	noted      *os.File   // It is the lock. It holds the pipeline that the nodes' log has, or nothing if that is not known.
-	left, ours unfinished // The last run has left the first, and this one leaves the second if it is killed.
-	repeats    string     // It says why this run may store lines twice, if its input turns out to be finite.
+	plan *plan.Plan
+	// pipelineFile is the open pipeline.json, whose flock is the directory's lock. It contains the pipeline that is in
+	// the nodes' replicated log, or is empty if that is unknown.
+	pipelineFile *os.File
+	// previous is the state that the last run left. current is the state that this run leaves if it is killed.
+	previous, current resumeState
+	// duplicateRisk explains why this run may store lines twice if its input turns out to be bounded. It is "" if there is
+	// no such risk.
+	duplicateRisk string
 }
 
-// New returns the directory at path for a run of p. It changes nothing. It refuses one that another verb has made: what a tap has read
-// is noted under the name of its node, so other nodes would read it all again.
+// New returns the data directory at path for a run of p, without modifying it. It rejects a directory that another
+// subcommand created. Tap positions are stored under the ID of their node, and each subcommand uses different IDs, so
+// all input would be read again.
 func New(path string, p *plan.Plan) (*Dir, error) {
-	entries, _ := os.ReadDir(path) // Lock tells what is wrong with the directory.
+	entries, _ := os.ReadDir(path) // Lock reports any problem with the directory.
 	for _, e := range entries {
-		owner := verbOf(path, e.Name())
-		if owner != "" && owner != verbs[p.RunMode().Place] {
+		owner := subcommandOf(path, e.Name())
+		if owner != "" && owner != subcommandByTarget[p.RunMode().Place] {
 			return nil, exitcode.Errorf(exitcode.Config, "data dir %s belongs to weir %s: go on with that command, or choose another directory", path, owner)
 		}
 	}
 	return &Dir{Path: path, plan: p}, nil
 }
 
-// verbs has the command that runs a pipeline at each place.
-var verbs = map[plan.ExecutionTarget]string{
+// subcommandByTarget names the subcommand that runs a pipeline on each execution target.
+var subcommandByTarget = map[plan.ExecutionTarget]string{
 	plan.LongRunning: "start", plan.SingleNode: "run", plan.LocalProcesses: "up", plan.RemoteCluster: "run with --join or --on",
 }
 
-// verbOf returns the command that has made an entry of a directory, or "" if that does not show.
-func verbOf(dir, name string) string {
+// subcommandOf returns the subcommand that created the entry name in dir, or "" if the entry does not reveal that.
+func subcommandOf(dir, name string) string {
 	_, err := os.Lstat(filepath.Join(dir, name, "node.json"))
 	switch {
-	case name == "node.json", name == "log.restore": // weir cluster restore leaves the second one
-		return verbs[plan.LongRunning]
-	case name == callerdir.NodeName && hasCaller(dir):
-		return verbs[plan.RemoteCluster]
+	case name == "node.json", name == "log.restore": // `weir cluster restore` leaves log.restore.
+		return subcommandByTarget[plan.LongRunning]
+	case name == callerdir.NodeName && hasCallerDir(dir):
+		return subcommandByTarget[plan.RemoteCluster]
 	case err != nil:
 		return ""
 	case name == RunNodeID:
-		return verbs[plan.SingleNode]
+		return subcommandByTarget[plan.SingleNode]
 	}
-	return verbs[plan.LocalProcesses]
+	return subcommandByTarget[plan.LocalProcesses]
 }
 
-// SecretFile is where the cluster's secret is kept.
+// SecretFile returns the path of the file that stores the cluster's secret.
 func (d *Dir) SecretFile() string { return filepath.Join(d.Path, "secret") }
 
-// Lock takes the directory for this process until Unlock, and sets Again.
+// Lock creates the directory if necessary, locks it exclusively until Unlock, and sets d.Again.
 func (d *Dir) Lock() error {
 	if d.Path == "" {
 		return nil
@@ -82,7 +90,7 @@ func (d *Dir) Lock() error {
 	}
 	if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err == nil {
 		_, err = os.Lstat(d.SecretFile())
-		d.noted, d.Again = f, err == nil
+		d.pipelineFile, d.Again = f, err == nil
 		return nil
 	}
 	f.Close()
@@ -92,10 +100,12 @@ func (d *Dir) Lock() error {
 	return exitcode.Errorf(exitcode.Disk, "--data-dir: lock %s: %w", f.Name(), err)
 }
 
-// Unlock lets other runs have the directory.
-func (d *Dir) Unlock() { d.noted.Close() }
+// Unlock releases the directory for other runs.
+func (d *Dir) Unlock() { d.pipelineFile.Close() }
 
-// ApplyIfChanged calls apply if an earlier run had another pipeline.
+// ApplyIfChanged calls apply if an earlier run had a different pipeline, and then records the new pipeline in
+// pipeline.json. apply must commit the new pipeline to the nodes' log. The file is empty while apply runs, so the next
+// run repeats this step after a crash.
 func (d *Dir) ApplyIfChanged(apply func() error) error {
 	if d.Path == "" {
 		return nil
@@ -104,26 +114,27 @@ func (d *Dir) ApplyIfChanged(apply func() error) error {
 	if err != nil {
 		return err
 	}
-	had, err := io.ReadAll(io.LimitReader(d.noted, int64(len(want))+1))
-	if err == nil && bytes.Equal(had, want) {
+	stored, err := io.ReadAll(io.LimitReader(d.pipelineFile, int64(len(want))+1))
+	if err == nil && bytes.Equal(stored, want) {
 		return nil
 	}
 	if d.Again {
-		if err := errors.Join(d.noted.Truncate(0), d.noted.Sync()); err != nil {
+		if err := errors.Join(d.pipelineFile.Truncate(0), d.pipelineFile.Sync()); err != nil {
 			return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
 		}
 		if err := apply(); err != nil {
 			return err
 		}
 	}
-	_, err = d.noted.Write(want)
+	_, err = d.pipelineFile.Write(want)
 	return err
 }
 
-// CannotResumeError is the error of a file that cannot continue the run in the directory.
-func (d *Dir) CannotResumeError(why string) error {
-	if !strings.Contains(why, "--from-start") {
-		why += "; run the earlier file, or start over with --from-start"
+// CannotResumeError returns the error for a pipeline file that cannot resume the run in this directory. It appends the
+// standard remedy, unless reason already mentions --from-start.
+func (d *Dir) CannotResumeError(reason string) error {
+	if !strings.Contains(reason, "--from-start") {
+		reason += "; run the earlier file, or start over with --from-start"
 	}
-	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, why)
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, reason)
 }

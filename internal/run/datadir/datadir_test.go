@@ -18,9 +18,9 @@ import (
 	"weir/node/api"
 )
 
-// The files that the cases edit.
+// The pipeline files that the test cases edit.
 const (
-	summing = `pipeline: p
+	sumPipeline = `pipeline: p
 graph: in -> work -> out, sum; sum -> sums
 roles:
   in:   {tap: {file: in.txt}}
@@ -29,14 +29,14 @@ roles:
   sum:  {aggregate: {into: {lines: count}}}
   sums: {sink: {file: sums.txt}}
 `
-	copying = `pipeline: p
+	copyPipeline = `pipeline: p
 graph: in -> work -> out
 roles:
   in:   {tap: {file: in.txt}, records: line}
   work: {exec: [cat]}
   out:  {sink: {file: out.txt}}
 `
-	generating = `pipeline: p
+	generatePipeline = `pipeline: p
 graph: in -> work -> out
 roles:
   in:   {tap: {generate: {rate: 20}}}
@@ -45,17 +45,18 @@ roles:
 `
 )
 
-// The ways in which the earlier run may have ended.
-type ending int
+// runEnding is how the simulated earlier run ended.
+type runEnding int
 
 const (
-	finished ending = iota
-	stopped         // by Ctrl-C, with all records acked
+	finished runEnding = iota
+	stopped            // by Ctrl-C, with all records acked
 	killed
 )
 
-// TestEditAfterARun checks that weir plan (Preview) and the next run (BeginRun) decide alike, from what the earlier run has stored.
-func TestEditAfterARun(t *testing.T) {
+// TestEditAfterRunIsAcceptedOrRejected checks that `weir plan` (PreviewResume) and the next run (BeginRun) reach the
+// same decision from what the earlier run stored.
+func TestEditAfterRunIsAcceptedOrRejected(t *testing.T) {
 	const (
 		inFlight = " while records are in flight, so role out could get their lines twice: " +
 			"run the earlier file until it ends, or until it has caught up with its input and you stop it with Ctrl-C"
@@ -67,37 +68,37 @@ func TestEditAfterARun(t *testing.T) {
 	otherOutput := []string{"out.txt", "out.csv, csv: true"}
 	for _, c := range []struct {
 		name      string
-		place     plan.ExecutionTarget
+		target    plan.ExecutionTarget
 		file      string
-		ended     ending
+		ended     runEnding
 		edit      []string // pairs of old and new text
-		existing  string   // a file with text that no run has written
-		rejection string   // without the last remedy; "" = the edit is accepted
+		existing  string   // a nonempty file that no run has written
+		rejection string   // without the final remedy; "" if the edit is accepted
 	}{
-		{"nothing after a kill", plan.SingleNode, summing, killed, nil, "", ""},
-		{"new step", plan.SingleNode, copying, finished, newStep, "", ""},
-		{"new step after a kill", plan.SingleNode, copying, killed, newStep, "", "role mark is new" + inFlight},
-		{"nothing after a kill on a cluster", plan.RemoteCluster, copying, killed, nil, "", ""},
-		{"new step after a kill on a cluster", plan.RemoteCluster, copying, killed, newStep, "", "role mark is new" + inFlight},
+		{"nothing after a kill", plan.SingleNode, sumPipeline, killed, nil, "", ""},
+		{"new step", plan.SingleNode, copyPipeline, finished, newStep, "", ""},
+		{"new step after a kill", plan.SingleNode, copyPipeline, killed, newStep, "", "role mark is new" + inFlight},
+		{"nothing after a kill on a cluster", plan.RemoteCluster, copyPipeline, killed, nil, "", ""},
+		{"new step after a kill on a cluster", plan.RemoteCluster, copyPipeline, killed, newStep, "", "role mark is new" + inFlight},
 		{
-			"aggregate after a kill", plan.SingleNode, summing, killed, []string{"lines: count", "n: count"}, "",
+			"aggregate after a kill", plan.SingleNode, sumPipeline, killed, []string{"lines: count", "n: count"}, "",
 			"role sum has another aggregate.into, and its state was made with the old one: undo that edit",
 		},
 		{
-			"lines from an endless tap", plan.LocalProcesses, generating, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
+			"lines from an endless tap", plan.LocalProcesses, generatePipeline, stopped, []string{"{rate: 20}}", "{rate: 20}}, records: line"}, "",
 			"role in would have records: line instead of block, and begin its input again: write records: block there",
 		},
-		{"new sink", plan.SingleNode, copying, finished, newSink, "", ""},
-		{"new sink whose file exists", plan.SingleNode, copying, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
-		{"new sink that appends to its file", plan.SingleNode, copying, finished, appendingSink, "copy.txt", ""},
-		{"other output", plan.SingleNode, copying, finished, otherOutput, "old.csv", ""},
-		{"other output that exists", plan.SingleNode, copying, finished, otherOutput, "out.csv", "role out would replace FOLDER/out.csv" + replaces},
+		{"new sink", plan.SingleNode, copyPipeline, finished, newSink, "", ""},
+		{"new sink whose file exists", plan.SingleNode, copyPipeline, finished, newSink, "copy.txt", "role copy would replace FOLDER/copy.txt" + replaces},
+		{"new sink that appends to its file", plan.SingleNode, copyPipeline, finished, appendingSink, "copy.txt", ""},
+		{"other output", plan.SingleNode, copyPipeline, finished, otherOutput, "old.csv", ""},
+		{"other output that exists", plan.SingleNode, copyPipeline, finished, otherOutput, "out.csv", "role out would replace FOLDER/out.csv" + replaces},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			folder := t.TempDir()
 			path := filepath.Join(folder, "d")
 			writeFile(t, filepath.Join(folder, "in.txt"), "1\n")
-			simulateRun(t, path, planOf(t, folder, c.file, c.place), c.ended)
+			simulateRun(t, path, planOf(t, folder, c.file, c.target), c.ended)
 			if c.existing != "" {
 				writeFile(t, filepath.Join(folder, c.existing), "old\n")
 			}
@@ -114,24 +115,24 @@ func TestEditAfterARun(t *testing.T) {
 				message = "the run in " + path + " cannot go on: " + rejection
 			}
 
-			if v, err := PreviewResume(path, parse(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
+			if v, err := PreviewResume(path, parsePipeline(t, folder, text), testMachine); err != nil || v.Refusal != rejection {
 				t.Errorf("Preview: got %q, %v, want %q", v.Refusal, err, rejection)
 			}
-			d := lockDir(t, path, planOf(t, folder, text, c.place))
+			d := lockDir(t, path, planOf(t, folder, text, c.target))
 			defer d.Unlock()
 			checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, message)
 		})
 	}
 }
 
-// A directory remembers a tap that an earlier run has removed, although no later file names it.
+// The directory records that an earlier run removed a tap, even though no later file mentions that tap.
 func TestRemovedTapCannotReturn(t *testing.T) {
 	folder := t.TempDir()
 	path := filepath.Join(folder, "d")
-	otherTap := strings.NewReplacer("in ->", "other ->", "in: ", "other: ", "in.txt", "more.txt").Replace(copying)
-	simulateRun(t, path, planOf(t, folder, copying, plan.SingleNode), finished)
+	otherTap := strings.NewReplacer("in ->", "other ->", "in: ", "other: ", "in.txt", "more.txt").Replace(copyPipeline)
+	simulateRun(t, path, planOf(t, folder, copyPipeline, plan.SingleNode), finished)
 	simulateRun(t, path, planOf(t, folder, otherTap, plan.SingleNode), finished)
-	d := lockDir(t, path, planOf(t, folder, copying, plan.SingleNode))
+	d := lockDir(t, path, planOf(t, folder, copyPipeline, plan.SingleNode))
 	defer d.Unlock()
 	checkError(t, d.BeginRun(false, func(string) {}), exitcode.Config, "the run in "+path+" cannot go on: role in lost its position when it was removed, "+
 		"so its input would be read again, and role out would have those lines twice: keep role in from that input, or start over with --from-start")
@@ -150,7 +151,7 @@ func TestDirBelongsToOneCommand(t *testing.T) {
 				if place != owner {
 					message = "data dir " + path + " belongs to weir " + command + ": go on with that command, or choose another directory"
 				}
-				_, err := New(path, planOf(t, path, copying, place))
+				_, err := New(path, planOf(t, path, copyPipeline, place))
 				checkError(t, err, exitcode.Config, message)
 			})
 		}
@@ -159,7 +160,7 @@ func TestDirBelongsToOneCommand(t *testing.T) {
 
 var testMachine = plan.Machine{CPUs: 2, Threads: 2}
 
-func parse(t *testing.T, folder, text string) *pipefile.File {
+func parsePipeline(t *testing.T, folder, text string) *pipefile.File {
 	t.Helper()
 	f, err := pipefile.Parse(filepath.Join(folder, "p.yaml"), []byte(text), nil, plan.Resolve)
 	if err != nil {
@@ -168,9 +169,9 @@ func parse(t *testing.T, folder, text string) *pipefile.File {
 	return f
 }
 
-func planOf(t *testing.T, folder, text string, place plan.ExecutionTarget) *plan.Plan {
+func planOf(t *testing.T, folder, text string, target plan.ExecutionTarget) *plan.Plan {
 	t.Helper()
-	return plan.New(parse(t, folder, text), plan.RunMode{Place: place, Machine: testMachine, DataDir: true})
+	return plan.New(parsePipeline(t, folder, text), plan.RunMode{Place: target, Machine: testMachine, DataDir: true})
 }
 
 func lockDir(t *testing.T, path string, p *plan.Plan) *Dir {
@@ -185,8 +186,8 @@ func lockDir(t *testing.T, path string, p *plan.Plan) *Dir {
 	return d
 }
 
-// simulateRun leaves a directory as a run does in which a record has passed each edge. It starts no node.
-func simulateRun(t *testing.T, path string, p *plan.Plan, ended ending) {
+// simulateRun leaves the directory as a run would in which a record passed every edge. It starts no nodes.
+func simulateRun(t *testing.T, path string, p *plan.Plan, ended runEnding) {
 	t.Helper()
 	d := lockDir(t, path, p)
 	defer d.Unlock()
@@ -211,17 +212,17 @@ func simulateRun(t *testing.T, path string, p *plan.Plan, ended ending) {
 	}
 }
 
-// writeNodeFiles writes the files by which a directory shows that nodes have run there.
-func writeNodeFiles(t *testing.T, path string, place plan.ExecutionTarget) {
+// writeNodeFiles writes the files that show that nodes have run in a directory.
+func writeNodeFiles(t *testing.T, path string, target plan.ExecutionTarget) {
 	t.Helper()
-	if place == plan.RemoteCluster {
+	if target == plan.RemoteCluster {
 		if err := os.MkdirAll(filepath.Join(path, callerdir.NodeName, callerdir.PositionsDirName), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		return
 	}
 	secret := make([]byte, 32)
-	nodeDir := map[plan.ExecutionTarget]string{plan.LongRunning: ".", plan.SingleNode: RunNodeID, plan.LocalProcesses: "work-1"}[place]
+	nodeDir := map[plan.ExecutionTarget]string{plan.LongRunning: ".", plan.SingleNode: RunNodeID, plan.LocalProcesses: "work-1"}[target]
 	writeFile(t, filepath.Join(path, "secret"), hex.EncodeToString(secret))
 	writeFile(t, filepath.Join(path, nodeDir, "node.json"), fmt.Sprintf(`{"cluster":%q}`, node.ClusterOf(secret)))
 	writeFile(t, filepath.Join(path, nodeDir, "lock"), "")
@@ -234,7 +235,7 @@ func writeFile(t *testing.T, path, text string) {
 	}
 }
 
-// checkError checks that err has this exit code and this message, or is nil if the message is "".
+// checkError checks that err has the given exit code and message, or that it is nil if message is "".
 func checkError(t *testing.T, err error, code int, message string) {
 	t.Helper()
 	if message == "" {

@@ -17,45 +17,46 @@ import (
 	"weir/topology"
 )
 
-// lineBytesMax is how much of a line is shown, as by weir peek.
-const lineBytesMax = stream.PeekBytesMax
+// maxLineBytes is how much of each line is shown, the same as in `weir peek`.
+const maxLineBytes = stream.PeekBytesMax
 
 var newline = []byte{'\n'}
 
-// Report is what a dry run has seen.
+// Report holds the results of `weir run --dry`: how much each tap read, the first lines on each edge, and the dead
+// letters of each role. The node fills it through hooks while the pipeline runs.
 type Report struct {
-	plan    *plan.Plan
-	samples []*sample
-	edges   map[topology.Edge]*listing
-	letters map[string]*listing // by role
-	moved   atomic.Bool         // Each record sets it.
+	plan        *plan.Plan
+	samples     []*tapSample
+	edges       map[topology.Edge]*linePreview
+	deadLetters map[string]*linePreview // by role
+	progressed  atomic.Bool             // set by every emitted record and dead letter; cleared by the status poll
 }
 
 func newReport(p *plan.Plan, limit int) *Report {
-	r := &Report{plan: p, edges: make(map[topology.Edge]*listing), letters: make(map[string]*listing)}
+	r := &Report{plan: p, edges: make(map[topology.Edge]*linePreview), deadLetters: make(map[string]*linePreview)}
 	for _, role := range p.Roles() {
-		for _, exit := range p.OutEdges(role) {
-			r.edges[exit.Edge] = &listing{limit: limit}
+		for _, out := range p.OutEdges(role) {
+			r.edges[out.Edge] = &linePreview{limit: limit}
 		}
-		r.letters[role] = &listing{limit: limit}
+		r.deadLetters[role] = &linePreview{limit: limit}
 	}
 	return r
 }
 
-// hooks have a node fill the report.
+// hooks returns the node hooks that fill the report.
 func (r *Report) hooks() *node.Hooks {
 	return &node.Hooks{
 		Hooks: stream.Hooks{
 			Emitted: func(e topology.Edge, p stream.Peeked) {
-				r.moved.Store(true)
+				r.progressed.Store(true)
 				r.edges[e].add(p.ID.Seq, p.Out, "")
 			},
 			Watch:   func(stream.Event) {},
 			Reached: func(string) {},
 		},
 		Letter: func(l stream.Letter) {
-			r.moved.Store(true)
-			r.letters[l.Role].add(l.Record.ID.Seq, l.Record.Out, "\n    "+strings.Join(strings.Fields(l.Reason), " "))
+			r.progressed.Store(true)
+			r.deadLetters[l.Role].add(l.Record.ID.Seq, l.Record.Out, "\n    "+strings.Join(strings.Fields(l.Reason), " "))
 		},
 		NoSync:  true,
 		Elected: func(uint64) {},
@@ -64,83 +65,86 @@ func (r *Report) hooks() *node.Hooks {
 	}
 }
 
-// FailedRoles returns the roles that have made dead letters. Records that leave by a port dead are none.
+// FailedRoles returns the roles that produced dead letters. Records that a role sends along an edge from its `dead`
+// port do not count.
 func (r *Report) FailedRoles() []string {
-	return slices.DeleteFunc(r.plan.Roles(), func(role string) bool { return r.letters[role].count == 0 })
+	return slices.DeleteFunc(r.plan.Roles(), func(role string) bool { return r.deadLetters[role].count == 0 })
 }
 
-// String lists the taps, the edges as the file has them, and the dead letters.
+// String formats the report: first the taps, then the edges as the file declares them, then the dead letters.
 func (r *Report) String() string {
 	var b strings.Builder
 	for _, s := range r.samples {
-		fmt.Fprintf(&b, "%s has read %s: %s\n", s.role, counted(s.lines), s.end)
+		fmt.Fprintf(&b, "%s has read %s: %s\n", s.role, formatRecordCount(s.lines), s.stopReason)
 	}
 	graph, _ := r.plan.DeclaredGraph()
-	for _, written := range graph.Edges {
-		e := written
+	for _, declared := range graph.Edges {
+		e := declared
 		if e.Port == "" {
 			e.From = r.plan.StateOwner(e.From)
 		}
-		fmt.Fprintf(&b, "%s: %s", written, r.edges[e])
+		fmt.Fprintf(&b, "%s: %s", declared, r.edges[e])
 	}
 	for _, role := range r.FailedRoles() {
-		fmt.Fprintf(&b, "%s has failed on %s", role, r.letters[role])
+		fmt.Fprintf(&b, "%s has failed on %s", role, r.deadLetters[role])
 	}
 	return terminal.Sanitize(b.String())
 }
 
-// counted words a number of lines or files. A user of a dry run need not know of blocks, so both are called records.
-func counted(n int) string {
+// formatRecordCount formats a number of lines or files. Both are called records, because the user of a dry run need
+// not know that lines travel in blocks.
+func formatRecordCount(n int) string {
 	if n == 1 {
 		return "1 record"
 	}
 	return fmt.Sprintf("%d records", n)
 }
 
-// A listing counts lines, and keeps the first ones in the order of the tap.
-type listing struct {
+// linePreview counts lines, and retains the first limit of them in the order in which the tap read them.
+type linePreview struct {
 	limit int
 
-	mu    sync.Mutex
-	count int
-	first []entry
+	mu         sync.Mutex
+	count      int
+	firstLines []previewLine
 }
 
-type entry struct {
-	seq  uint64 // of the tap's record that it comes from
+type previewLine struct {
+	seq  uint64 // sequence number of the source record that the line derives from
 	text string
 }
 
-// add notes the lines of a record, each followed by a remark. A file counts as one line.
-func (l *listing) add(seq uint64, out stream.Out, remark string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// add counts the lines of a record, and retains those that are among the first, each followed by suffix. A record that
+// is a whole file counts as one line.
+func (p *linePreview) add(seq uint64, out stream.Out, suffix string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	if out.IsFile() {
 		out.Body = fmt.Appendf(nil, "(%s, %d bytes) %.60q", cmp.Or(out.Header["path"], "a file"), len(out.Body), out.Body)
 	}
-	at := sort.Search(len(l.first), func(i int) bool { return l.first[i].seq > seq })
+	pos := sort.Search(len(p.firstLines), func(i int) bool { return p.firstLines[i].seq > seq })
 	for line := range bytes.SplitSeq(out.Body, newline) {
-		l.count++
-		if at == l.limit {
+		p.count++
+		if pos == p.limit {
 			continue
 		}
-		text := string(line[:min(len(line), lineBytesMax)])
+		text := string(line[:min(len(line), maxLineBytes)])
 		if len(text) < len(line) {
 			text += fmt.Sprintf("... (%d bytes)", len(line))
 		}
-		l.first = slices.Insert(l.first, at, entry{seq, text + remark})
-		l.first = l.first[:min(len(l.first), l.limit)]
-		at++
+		p.firstLines = slices.Insert(p.firstLines, pos, previewLine{seq, text + suffix})
+		p.firstLines = p.firstLines[:min(len(p.firstLines), p.limit)]
+		pos++
 	}
 }
 
-func (l *listing) String() string {
+func (p *linePreview) String() string {
 	var b strings.Builder
-	fmt.Fprintln(&b, counted(l.count))
-	for _, e := range l.first {
+	fmt.Fprintln(&b, formatRecordCount(p.count))
+	for _, e := range p.firstLines {
 		fmt.Fprintf(&b, "  %s\n", e.text)
 	}
-	if more := l.count - len(l.first); more > 0 {
+	if more := p.count - len(p.firstLines); more > 0 {
 		fmt.Fprintf(&b, "  ... and %d more\n", more)
 	}
 	return b.String()

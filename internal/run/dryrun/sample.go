@@ -20,75 +20,80 @@ import (
 )
 
 const (
-	// firstWait is how long a tap that may never end has for its first record. It includes the time to connect, or to start a program.
-	firstWait = 10 * time.Second
-	// nextWait is how long it has for each further record.
-	nextWait = 2 * time.Second
-	// watchEvery is how often a watched partition is asked for input, as in a real run.
-	watchEvery = 250 * time.Millisecond
+	// firstRecordTimeout is how long a possibly unbounded tap may take to produce its first record. It includes the time
+	// to connect, or to start a program.
+	firstRecordTimeout = 10 * time.Second
+	// nextRecordTimeout is how long such a tap may take for each further record.
+	nextRecordTimeout = 2 * time.Second
+	// watchPollInterval is how often a watched partition is polled for new input, the same as in a real run.
+	watchPollInterval = 250 * time.Millisecond
 )
 
-// A sample is the first records of a tap. Once it is filled, it is the tap and the reader that the node gets.
-type sample struct {
-	role   string
-	tap    stream.Tap
-	traits connector.TapTraits
-	blocks bool // Its records may be cut between lines.
+// tapSample holds the first records of a tap for a dry run. fill reads them from the real tap without acking them.
+// The tapSample then replaces that tap in the node: it implements both stream.Tap and stream.Reader, and returns the
+// stored records. The real tap therefore never commits a position.
+type tapSample struct {
+	role        string
+	tap         stream.Tap
+	traits      connector.TapTraits
+	emitsBlocks bool // records are blocks of lines, which may be truncated at a line boundary
 
-	records []stream.Out
-	lines   int
-	bytes   int64
-	end     string // why it has no more
+	records    []stream.Out
+	lines      int
+	bytes      int64
+	stopReason string // why sampling stopped; "" until it has
 }
 
-// fill reads until the limit, the end of the input, or a pause in an input that may never end. It acks nothing.
-func (s *sample) fill(ctx context.Context, cfg Config) error {
+// fill reads records until it reaches a limit or the end of the input, or until a possibly unbounded input goes idle.
+// It acks nothing.
+func (s *tapSample) fill(ctx context.Context, cfg Config) error {
 	var g errgroup.Group
 	defer g.Wait()
 	ctx, cancel := context.WithCancel(new(badinput.Counter).NewContext(ctx, cfg.Log.With("role", s.role)))
 	defer cancel()
 	records := make(chan stream.Out)
-	g.Go(func() error { // ended by cancel
+	g.Go(func() error { // stopped by cancel
 		defer close(records)
 		return s.readAll(ctx, records)
 	})
-	can := connector.TapCapabilitiesOf(s.tap)
-	for patience := firstWait; s.end == ""; {
+	abilities := connector.TapCapabilitiesOf(s.tap)
+	for timeout := firstRecordTimeout; s.stopReason == ""; {
 		select {
 		case out, more := <-records:
 			if !more {
-				s.end = "that is all its input"
+				s.stopReason = "that is all its input"
 				return cmp.Or(context.Cause(ctx), g.Wait())
 			}
 			s.add(out, cfg)
-			patience = nextWait
-		case <-time.After(patience):
-			if why := ask(can.Waits); why != "" {
-				return exitcode.Wrap(exitcode.Unreachable, errors.New(why))
+			timeout = nextRecordTimeout
+		case <-time.After(timeout):
+			// Waits says why the tap is blocked, such as by an unreachable server.
+			if reason := callOptional(abilities.Waits); reason != "" {
+				return exitcode.Wrap(exitcode.Unreachable, errors.New(reason))
 			}
 			if s.traits.Endless || !s.traits.Resumes {
-				s.end = cmp.Or(ask(can.Idle), fmt.Sprintf("no new input came for %v", patience))
+				s.stopReason = cmp.Or(callOptional(abilities.Idle), fmt.Sprintf("no new input came for %v", timeout))
 			}
 		}
 	}
 	return nil
 }
 
-// ask calls an ability that a tap may lack.
-func ask(ability func() string) string {
-	if ability == nil {
+// callOptional calls an optional method of a tap, and returns "" if the tap does not have it.
+func callOptional(f func() string) string {
+	if f == nil {
 		return ""
 	}
-	return ability()
+	return f()
 }
 
-// add keeps a record, or as many lines of a block as the limit allows.
-func (s *sample) add(out stream.Out, cfg Config) {
+// add appends a record to the sample. A block is truncated to the number of lines that the limit still allows.
+func (s *tapSample) add(out stream.Out, cfg Config) {
 	lines := 1
-	if s.blocks {
-		room := cfg.Limit - s.lines
-		first := bytes.SplitN(out.Body, newline, room+1)
-		lines = min(len(first), room)
+	if s.emitsBlocks {
+		remaining := cfg.Limit - s.lines
+		first := bytes.SplitN(out.Body, newline, remaining+1)
+		lines = min(len(first), remaining)
 		out.Body = bytes.Join(first[:lines], newline)
 	}
 	s.records = append(s.records, out)
@@ -96,14 +101,15 @@ func (s *sample) add(out stream.Out, cfg Config) {
 	s.bytes += int64(len(out.Body))
 	switch {
 	case s.lines == cfg.Limit:
-		s.end = "that is the --limit"
+		s.stopReason = "that is the --limit"
 	case s.bytes >= cfg.Memory:
-		s.end = "that fills the --memory"
+		s.stopReason = "that fills the --memory"
 	}
 }
 
-// readAll sends the records of all partitions. Partitions that end are read in turn, so that each dry run shows the same.
-func (s *sample) readAll(ctx context.Context, to chan<- stream.Out) error {
+// readAll sends the records of all partitions to dst. Bounded partitions are read one after another, so that every dry
+// run shows the same sample.
+func (s *tapSample) readAll(ctx context.Context, dst chan<- stream.Out) error {
 	if conform := connector.TapCapabilitiesOf(s.tap).Conform; conform != nil {
 		conform(nil, false)
 	}
@@ -116,16 +122,18 @@ func (s *sample) readAll(ctx context.Context, to chan<- stream.Out) error {
 		g.SetLimit(1)
 	}
 	for _, partition := range partitions {
-		g.Go(func() error { return s.readPartition(ctx, partition, to) }) // ended by ctx
+		g.Go(func() error { return s.readPartition(ctx, partition, dst) }) // stopped by ctx
 	}
 	return g.Wait()
 }
 
-// readPartition sends the records of a partition. Of a watched one, these are the files that are there first.
-func (s *sample) readPartition(ctx context.Context, partition string, to chan<- stream.Out) error {
+// readPartition sends the records of one partition to dst. If the tap watches for files, readPartition waits until
+// there are some, and reads only those. If the input is replaced while it is read, as by log rotation, the read
+// history lets the tap continue with what it has not read yet.
+func (s *tapSample) readPartition(ctx context.Context, partition string, dst chan<- stream.Out) error {
 	rereads := connector.TapCapabilitiesOf(s.tap).Rereads
 	if rereads == nil {
-		_, err := read(ctx, s.tap, partition, to)
+		_, err := readGeneration(ctx, s.tap, partition, dst)
 		return err
 	}
 	for rereads.Input(partition).Watched {
@@ -133,24 +141,25 @@ func (s *sample) readPartition(ctx context.Context, partition string, to chan<- 
 		if unread && err == nil {
 			break
 		}
-		if err = cmp.Or(err, wait.Sleep(ctx, watchEvery)); err != nil {
+		if err = cmp.Or(err, wait.Sleep(ctx, watchPollInterval)); err != nil {
 			return err
 		}
 	}
-	var ledger []byte
+	var history []byte
 	for {
-		at, err := read(ctx, rereads.Beyond(ledger), partition, to)
+		pos, err := readGeneration(ctx, rereads.Beyond(history), partition, dst)
 		if !connector.IsRoutineReset(err) {
 			return err
 		}
-		if ledger, err = rereads.Ledger(ctx, partition, ledger, at); err != nil {
+		if history, err = rereads.Ledger(ctx, partition, history, pos); err != nil {
 			return err
 		}
 	}
 }
 
-// read sends the records of one generation, and returns the position after the last.
-func read(ctx context.Context, tap stream.Tap, partition string, to chan<- stream.Out) (at stream.Position, _ error) {
+// readGeneration opens the partition once, and sends its records to dst until the reader ends. It returns the position
+// after the last record.
+func readGeneration(ctx context.Context, tap stream.Tap, partition string, dst chan<- stream.Out) (pos stream.Position, _ error) {
 	if ctx.Err() != nil {
 		return nil, context.Cause(ctx)
 	}
@@ -163,33 +172,35 @@ func read(ctx context.Context, tap stream.Tap, partition string, to chan<- strea
 		browse()
 	}
 	for ctx.Err() == nil {
-		out, after, err := r.Next(ctx)
+		out, next, err := r.Next(ctx)
 		switch {
 		case errors.Is(err, io.EOF):
-			return at, nil
+			return pos, nil
 		case errors.Is(err, stream.ErrGone):
 		case err != nil:
-			return at, err
+			return pos, err
 		default:
 			select {
-			case to <- stream.Out{Body: bytes.Clone(out.Body), Key: bytes.Clone(out.Key), Header: maps.Clone(out.Header), Port: out.Port}:
+			case dst <- stream.Out{Body: bytes.Clone(out.Body), Key: bytes.Clone(out.Key), Header: maps.Clone(out.Header), Port: out.Port}:
 			case <-ctx.Done():
 			}
 		}
-		at = append(at[:0], after...)
+		pos = append(pos[:0], next...)
 	}
-	return at, context.Cause(ctx)
+	return pos, context.Cause(ctx)
 }
 
-func (s *sample) Partitions(context.Context) ([]string, error) { return []string{"sample"}, nil }
+func (s *tapSample) Partitions(context.Context) ([]string, error) { return []string{"sample"}, nil }
 
-func (s *sample) Replayable() bool { return false }
+func (s *tapSample) Replayable() bool { return false }
 
-func (s *sample) BlockMax() int { return connector.TapCapabilitiesOf(s.tap).BlockMax }
+func (s *tapSample) BlockMax() int { return connector.TapCapabilitiesOf(s.tap).BlockMax }
 
-func (s *sample) Open(context.Context, string, stream.Position) (stream.Reader, error) { return s, nil }
+func (s *tapSample) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return s, nil
+}
 
-func (s *sample) Next(context.Context) (stream.Out, stream.Position, error) {
+func (s *tapSample) Next(context.Context) (stream.Out, stream.Position, error) {
 	if len(s.records) == 0 {
 		return stream.Out{}, nil, io.EOF
 	}
@@ -198,6 +209,6 @@ func (s *sample) Next(context.Context) (stream.Out, stream.Position, error) {
 	return out, nil, nil
 }
 
-func (s *sample) Done(stream.Position, error) {}
+func (s *tapSample) Done(stream.Position, error) {}
 
-func (s *sample) Close() error { return nil }
+func (s *tapSample) Close() error { return nil }

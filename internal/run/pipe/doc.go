@@ -1,9 +1,14 @@
-// Package pipe runs commands as a shell pipeline does, to the byte. It runs those that treat each line alone in parallel.
+// Package pipe implements `weir pipe`. It runs the commands of a shell pipeline, and produces byte for byte the output
+// that a shell would. Commands that process each line independently run in parallel, on blocks of input lines.
 //
-//	stdin ──> Parallel ──pipe──> once ──pipe──> Parallel ──> stdout      a chain of steps
+// The pipeline becomes a chain of steps, each of which is either parallel or a command that runs once:
 //
-//	Parallel:  tap ──blocks of lines──> commands, several at once ──pieces of output──> sink, in the order of the blocks
+//	stdin ──> parallel ──pipe──> once ──pipe──> parallel ──> stdout
 //
-// On a cluster, a Parallel step is a weir pipeline whose tap and sink are in this process. Otherwise local.go joins the same three parts
-// without a node.
+// A parallel step has three parts. Its sink writes the outputs in the order of the blocks:
+//
+//	tap ──blocks of lines──> commands, run concurrently ──chunks of output──> sink
+//
+// On a cluster, a parallel step is a weir pipeline whose tap and sink are in this process. Otherwise localExecutor
+// connects the same three parts directly, without a node.
 package pipe

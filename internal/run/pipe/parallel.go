@@ -19,146 +19,168 @@ import (
 	"weir/stream"
 )
 
-// Config says how a Parallel step runs. All fields but the booleans are needed.
+// Config configures a parallel step. All exported fields except the booleans are required.
 type Config struct {
-	Commands  []cmdchain.Step // follow each other on each block; all but the last print whole lines
-	Procs     int             // blocks at once
-	Unordered bool            // the outputs of blocks may change places
-	Binary    bool            // the commands take blocks of binary input too
-	Pure      bool            // as of a Step
-	Divides   bool            // the first command is unknown, so its lines may be slow
-	RecordMax int             // bytes of a line that goes into a block
-	Memory    int64           // bytes of records in flight; half as much output may wait for its turn before it goes to a file
-	Log       *slog.Logger
+	// Commands is the chain that runs on each block. All but the last command must print complete lines.
+	Commands []cmdchain.Step
+	// Procs is the number of blocks that run concurrently.
+	Procs int
+	// Unordered allows the outputs of blocks to be written in any order.
+	Unordered bool
+	// Binary indicates that the commands also accept blocks of binary input.
+	Binary bool
+	// Pure indicates that the commands have no effect besides their output.
+	Pure bool
+	// Divides allows blocks to be divided into smaller sub-blocks. It is set if the first command is an unknown program,
+	// which may be slow on each line.
+	Divides bool
+	// RecordMax is the length, in bytes, of the longest line that can go into a block.
+	RecordMax int
+	// Memory limits the bytes of records in flight. In addition, up to half as much out-of-order output is buffered in
+	// memory before it spills to a file.
+	Memory int64
+	Log    *slog.Logger
 
-	// Spans says that a value may span lines, as one of JSON does, and that the commands fail on a block that ends within one. From a
-	// block that fails on they run once. They must print the same each time, and Unordered must not be set.
+	// Spans indicates that a value may span lines, as JSON values can, and that the commands fail on a block that ends
+	// within a value. After a failure, the commands run once over the failed block and all later input. They must be
+	// deterministic, and Unordered must not be set.
 	Spans bool
 
-	// cluster runs the blocks on other nodes, and Commands run here only over input that cannot be shared out. nil: all runs here.
-	cluster *shipped
+	// deployment, if not nil, runs the blocks on a cluster. Commands then run locally only on input that cannot be split
+	// into blocks.
+	deployment *clusterDeployment
 }
 
 const (
-	// name is that of the pipeline and of its node.
-	name = "pipe"
-	// blocksMax is how many blocks may be between tap and sink, however small they are.
-	blocksMax = 4096
+	// pipelineName is the name of the pipeline and of its node.
+	pipelineName = "pipe"
+	// maxInflightBlocks limits the blocks that have been read but not yet written, however small they are.
+	maxInflightBlocks = 4096
 )
 
-// NewParallelStep returns a step that runs the commands on blocks of lines. Input that is empty, binary or has a line above RecordMax cannot be
-// shared out. Then the commands run once, over all that is left of it.
+// NewParallelStep returns a step of `weir pipe` that splits its input into blocks of lines, and runs the commands on
+// several blocks concurrently. Input cannot be split if it is empty, is binary, or has a line longer than
+// cfg.RecordMax. In that case, the commands run once over all the remaining input.
 func NewParallelStep(cfg Config) cmdchain.Step {
 	return cmdchain.Step{Pure: cfg.Pure, Run: func(ctx context.Context, in, out *os.File) error {
-		// The tap's share of the memory is a fourth. It holds a block for each process, and one more.
-		block := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
-		cut := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(block)}
-		if cfg.cluster != nil {
-			cut.Workers, cut.Spread = 0, tap.NewSpread(tap.Unread(in))
+		// The tap gets a quarter of the memory, which must hold one block per process and one more.
+		maxBlockBytes := min(max(cfg.Memory/4/int64(cfg.Procs+1)*31/32, 1), tap.BlockBytesMax)
+		splitCfg := tap.Config{RecordMax: cfg.RecordMax, Workers: cfg.Procs, BlockMax: int(maxBlockBytes)}
+		if cfg.deployment != nil {
+			splitCfg.Workers, splitCfg.Spread = 0, tap.NewSpread(tap.Unread(in))
 		}
-		cutter := tap.NewCutter(in, cut)
-		cutter.Binary = cfg.Binary
-		s := &segment{cfg: cfg, cutter: cutter, spread: cut.Spread, spill: newSpill(cfg.Memory), freed: make(chan struct{}, 1), blocks: make(map[uint64]span)}
-		s.cut = cutter.Next
+		splitter := tap.NewCutter(in, splitCfg)
+		splitter.Binary = cfg.Binary
+		r := &parallelRun{cfg: cfg, splitter: splitter, spread: splitCfg.Spread, spill: newSpillLimiter(cfg.Memory), blockCompleted: make(chan struct{}, 1), inflight: make(map[uint64]inflightBlock)}
+		r.readBlock = splitter.Next
 		var err error
-		if s.first, err = cutter.Next(ctx); err == nil {
-			s.first = bytes.Clone(s.first)
-			err = s.run(ctx, in, out)
+		if r.pending, err = splitter.Next(ctx); err == nil {
+			r.pending = bytes.Clone(r.pending)
+			err = r.runBlocks(ctx, in, out)
 		} else if errors.Is(err, io.EOF) {
-			err = tap.ErrNoLines // many a command prints something for nothing, as gzip does
+			err = tap.ErrNoLines // Run once anyway, since commands such as gzip print something for empty input.
 		}
 		if !errors.Is(err, tap.ErrNoLines) {
 			return err
 		}
-		if len(s.blocks) > 0 {
-			failed := s.blocks[slices.Min(slices.Collect(maps.Keys(s.blocks)))]
+		if len(r.inflight) > 0 {
+			failed := r.inflight[slices.Min(slices.Collect(maps.Keys(r.inflight)))]
 			cfg.Log.Warn("a block has failed, perhaps since a value spans lines: the commands run once over the rest of the input, "+
 				"and only the errors that they repeat are real", "from_line", failed.firstLine)
 		}
 		cfg.Log.Info("the rest of the input cannot be cut into blocks: the commands run once over it")
-		return s.rest(ctx, out)
+		return r.runRemainderOnce(ctx, out)
 	}}
 }
 
-// segment is one run of a Parallel step, and its tap.
-type segment struct {
-	once
-	cfg    Config
-	cutter *tap.Cutter
-	spread *tap.Spread // nil: there is no cluster
-	spill  *spill
-	first  []byte        // lines that are cut and that the tap has not given, at first a whole block
-	line   int64         // how many lines the tap has given
-	seq    uint64        // of the next block
-	freed  chan struct{} // a flag: the sink is done with a block
-	end    func(error)   // stops the run; the first call says what run returns
-	passed int64         // bytes that the sink has written of the block whose turn it is
+// parallelRun is the state of one execution of a parallel step. It is also the step's tap (source), and its own
+// stream.Reader.
+//
+//  1. Next splits a block off the input, numbers it, and records it as in flight.
+//  2. The commands run on the block, either locally or on a cluster.
+//  3. The sink, an orderedWriter, writes the block's output and calls completeBlock.
+//
+// Next blocks while too much is in flight. The "head block" is the one whose output the sink is currently writing.
+type parallelRun struct {
+	nonReplayableTap
+	cfg              Config
+	splitter         *tap.Cutter
+	spread           *tap.Spread   // keeps blocks small enough for a cluster; nil without one
+	spill            *spillLimiter // tracks the out-of-order output that is buffered in files
+	pending          []byte        // lines that were read but not returned by Next yet; initially the first block
+	linesRead        int64         // lines that Next has returned
+	nextSeq          uint64        // sequence number of the next block
+	blockCompleted   chan struct{} // signaled by completeBlock
+	stop             func(error)   // stops the run; the first call determines what runBlocks returns
+	headBytesWritten int64         // output of the head block that the sink has written so far
 
-	firstLines int // of first, if divide has left it; else 0
+	pendingLines int // number of lines in pending if takeSubBlock left them there, and otherwise 0
 
-	cut     func(context.Context) ([]byte, error) // returns the next block of the cutter
-	portion func(lines int) int                   // says how many lines of a block go on together; nil: all
-	spare   chan []byte                           // has the buffers of blocks that are done with; nil with a cluster
+	readBlock     func(context.Context) ([]byte, error) // returns the splitter's next block
+	subBlockLines func(lines int) int                   // how many of a block's lines go into the next sub-block; nil means all
+	freeBuffers   chan []byte                           // buffers of finished blocks; nil with a cluster
 
-	mu     sync.Mutex
-	blocks map[uint64]span // the blocks that the tap has given and the sink is not done with
-	bytes  int64           // of those
+	mu            sync.Mutex
+	inflight      map[uint64]inflightBlock // by sequence number; protected by mu
+	inflightBytes int64                    // total size of inflight; protected by mu
 }
 
-// span says where a block is in the input.
-type span struct {
+// inflightBlock describes a block that has been read, and whose output has not been written completely.
+type inflightBlock struct {
 	bytes, firstLine, lastLine int64
-	body                       []byte // only with Config.Spans
+	body                       []byte // retained only with Config.Spans, so that the commands can run over it again
 }
 
-// run runs the pipeline until all blocks are written to out. It returns tap.ErrNoLines if input is left.
-func (s *segment) run(ctx context.Context, in, out *os.File) error {
-	w := &writer{segment: s, out: out, waiting: make(map[uint64]*output)}
-	running, stop := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer stop(nil)
-	var first sync.Once
-	var why error
-	s.end = func(err error) {
-		first.Do(func() { why = err })
-		stop(err)
+// runBlocks processes blocks until all their output is written to out. It returns tap.ErrNoLines if input remains that
+// must be processed by runRemainderOnce.
+func (r *parallelRun) runBlocks(ctx context.Context, in, out *os.File) error {
+	w := &orderedWriter{parallelRun: r, out: out, outputs: make(map[uint64]*bufferedOutput)}
+	runCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer cancel(nil)
+	var once sync.Once
+	var stopErr error
+	r.stop = func(err error) {
+		once.Do(func() { stopErr = err })
+		cancel(err)
 	}
-	defer context.AfterFunc(ctx, func() { s.end(context.Cause(ctx)) })()
+	defer context.AfterFunc(ctx, func() { r.stop(context.Cause(ctx)) })()
 	defer cmdchain.InterruptOnCancel(ctx, out)()
-	if s.cfg.cluster == nil {
-		s.runHere(running, in, w)
+	if r.cfg.deployment == nil {
+		r.runLocally(runCtx, in, w)
 	} else {
-		s.end(cmp.Or(s.runOnCluster(running, w), io.ErrUnexpectedEOF))
+		r.stop(cmp.Or(r.runOnCluster(runCtx, w), io.ErrUnexpectedEOF))
 	}
-	if errors.Is(why, io.EOF) {
+	if errors.Is(stopErr, io.EOF) {
 		return nil
 	}
-	return why
+	return stopErr
 }
 
-// runHere runs the commands in this process, until ctx is done.
-func (s *segment) runHere(ctx context.Context, in *os.File, w *writer) {
-	handler := &cmdchain.Handler{Commands: s.cfg.Commands, Spans: s.cfg.Spans, RecordMax: s.cfg.RecordMax, End: s.end, Begin: s.spill.begin, Pace: s.spill.await}
-	s.spare = make(chan []byte, s.cfg.Procs+1) // So many blocks may end at once.
-	l := &localRun{segment: s, handler: handler, in: in, writer: w, slots: make(chan struct{}, s.cfg.Procs), ended: make(chan struct{}, 1)}
-	l.run(ctx)
+// runLocally runs the blocks on this machine, until ctx is done.
+func (r *parallelRun) runLocally(ctx context.Context, in *os.File, w *orderedWriter) {
+	handler := &cmdchain.Handler{Commands: r.cfg.Commands, Spans: r.cfg.Spans, RecordMax: r.cfg.RecordMax, End: r.stop, Begin: r.spill.markRunning, Pace: r.spill.waitToEmit}
+	r.freeBuffers = make(chan []byte, r.cfg.Procs+1) // This many blocks may finish at the same time.
+	l := &localExecutor{parallelRun: r, handler: handler, in: in, writer: w, procSlots: make(chan struct{}, r.cfg.Procs), attemptFinished: make(chan struct{}, 1)}
+	l.dispatchBlocks(ctx)
 }
 
-// rest runs the commands over the blocks that are still open, and the rest of the input.
-func (s *segment) rest(ctx context.Context, out *os.File) error {
+// runRemainderOnce runs the commands a single time, over the blocks that are still in flight and all remaining input.
+func (r *parallelRun) runRemainderOnce(ctx context.Context, out *os.File) error {
 	steps := slices.Concat([]cmdchain.Step{{Pure: true, Run: func(ctx context.Context, _, out *os.File) error {
-		for _, seq := range slices.Sorted(maps.Keys(s.blocks)) {
-			if _, err := out.Write(s.blocks[seq].body); err != nil {
+		for _, seq := range slices.Sorted(maps.Keys(r.inflight)) {
+			if _, err := out.Write(r.inflight[seq].body); err != nil {
 				return err
 			}
 		}
-		if _, err := out.Write(s.first); err != nil {
+		if _, err := out.Write(r.pending); err != nil {
 			return err
 		}
-		return s.cutter.Rest(ctx, out)
-	}}}, s.cfg.Commands)
-	if s.passed > 0 {
+		return r.splitter.Rest(ctx, out)
+	}}}, r.cfg.Commands)
+	// Part of the failed block's output has already been written, so skip that many bytes of the new output.
+	if r.headBytesWritten > 0 {
 		steps = append(steps, cmdchain.Step{Pure: true, Run: func(_ context.Context, in, out *os.File) error {
-			_, _ = io.CopyN(io.Discard, in, s.passed) // an error comes again, and an end too
+			_, _ = io.CopyN(io.Discard, in, r.headBytesWritten) // The Copy below encounters the same error or EOF.
 			_, err := io.Copy(out, in)
 			return err
 		}})
@@ -166,115 +188,121 @@ func (s *segment) rest(ctx context.Context, out *os.File) error {
 	return cmdchain.Run(ctx, nil, out, steps...)
 }
 
-// BlockMax is the most bytes of a block, its final newline included.
-func (s *segment) BlockMax() int { return cmdchain.MaxBlockBytes(s.cfg.RecordMax) }
+// BlockMax returns the maximum size of a block in bytes, including its final newline.
+func (r *parallelRun) BlockMax() int { return cmdchain.MaxBlockBytes(r.cfg.RecordMax) }
 
-// Open returns the one reader.
-func (s *segment) Open(context.Context, string, stream.Position) (stream.Reader, error) {
-	return s, s.open()
+// Open implements stream.Tap. It returns r itself as the only reader.
+func (r *parallelRun) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return r, r.checkNotStarted()
 }
 
-// Next returns the next block. While one block takes long, only so many later ones are begun, since their outputs have to wait.
-func (s *segment) Next(ctx context.Context) (stream.Out, stream.Position, error) {
-	block, err := s.first, error(nil)
-	if s.first, s.begun = nil, true; block == nil {
-		block, err = s.cut(ctx)
+// Next implements stream.Reader, and returns the next block. It waits while too many blocks are in flight, because the
+// output of all blocks after a slow one has to be buffered. When the input ends or fails, Next waits for the blocks in
+// flight, and then stops the run.
+func (r *parallelRun) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	block, err := r.pending, error(nil)
+	if r.pending, r.started = nil, true; block == nil {
+		block, err = r.readBlock(ctx)
 	}
 	if err != nil {
-		if s.await(ctx, 0) == nil {
-			s.end(err)
+		if r.awaitCapacity(ctx, 0) == nil {
+			r.stop(err)
 		}
 		return stream.Out{}, nil, io.EOF
 	}
-	if s.portion != nil {
-		block = s.divide(block)
+	if r.subBlockLines != nil {
+		block = r.takeSubBlock(block)
 	}
-	lines, most := int64(bytes.Count(block, []byte{'\n'})), blocksMax
+	lines, maxInflight := int64(bytes.Count(block, []byte{'\n'})), maxInflightBlocks
 	if block[len(block)-1] != '\n' {
-		if lines++; s.cfg.Unordered {
-			most = 1 // its output must be the last, or another line would be joined to it
+		if lines++; r.cfg.Unordered {
+			maxInflight = 1 // This block's output must come last, or another line would be joined to its unterminated one.
 		}
 	}
-	at := span{bytes: int64(len(block)), firstLine: s.line + 1, lastLine: s.line + lines}
-	if s.cfg.Spans && s.cfg.cluster == nil {
-		at.body, at.bytes = block, int64(cap(block))
-	} else if s.cfg.Spans {
-		at.body = bytes.Clone(block)
+	info := inflightBlock{bytes: int64(len(block)), firstLine: r.linesRead + 1, lastLine: r.linesRead + lines}
+	if r.cfg.Spans && r.cfg.deployment == nil {
+		info.body, info.bytes = block, int64(cap(block))
+	} else if r.cfg.Spans {
+		info.body = bytes.Clone(block)
 	}
-	s.mu.Lock()
-	s.blocks[s.seq] = at
-	s.bytes += at.bytes
-	s.mu.Unlock()
-	s.seq, s.line = s.seq+1, s.line+lines
-	return stream.Out{Body: block}, nil, s.await(ctx, most)
+	r.mu.Lock()
+	r.inflight[r.nextSeq] = info
+	r.inflightBytes += info.bytes
+	r.mu.Unlock()
+	r.nextSeq, r.linesRead = r.nextSeq+1, r.linesRead+lines
+	return stream.Out{Body: block}, nil, r.awaitCapacity(ctx, maxInflight)
 }
 
-// divide returns the first portion of a block, and keeps the other lines for the next call of Next.
-func (s *segment) divide(block []byte) []byte {
-	if s.firstLines == 0 {
-		s.firstLines = int(stream.Lines(block[:len(block)-1]))
+// takeSubBlock returns the first lines of a block, and leaves the others in r.pending for the next call of Next.
+func (r *parallelRun) takeSubBlock(block []byte) []byte {
+	if r.pendingLines == 0 {
+		r.pendingLines = int(stream.Lines(block[:len(block)-1]))
 	}
-	lines := s.portion(s.firstLines)
-	s.firstLines -= lines
-	if s.firstLines == 0 {
+	lines := r.subBlockLines(r.pendingLines)
+	r.pendingLines -= lines
+	if r.pendingLines == 0 {
 		return block
 	}
-	s.first = block
+	r.pending = block
 	for range lines {
-		_, s.first, _ = bytes.Cut(s.first, []byte{'\n'})
+		_, r.pending, _ = bytes.Cut(r.pending, []byte{'\n'})
 	}
-	return bytes.Clone(block[:len(block)-len(s.first)]) // The buffer of a block may be used again when the block has ended.
+	return bytes.Clone(block[:len(block)-len(r.pending)]) // Copy, since a block's buffer may be reused when it finishes.
 }
 
-// await returns when at most so many blocks are open, and these fit into the memory.
-func (s *segment) await(ctx context.Context, most int) error {
+// awaitCapacity waits until at most maxInflight blocks are in flight, and neither the memory limit nor the spill limit
+// is exceeded. Up to one block per process is allowed regardless of those two limits.
+func (r *parallelRun) awaitCapacity(ctx context.Context, maxInflight int) error {
 	for ctx.Err() == nil {
-		full := s.spill.size() >= s.spill.limit
-		s.mu.Lock()
-		room := len(s.blocks) <= most && (s.bytes <= s.cfg.Memory/2 && !full || len(s.blocks) <= s.cfg.Procs)
-		s.mu.Unlock()
-		if room {
+		spillFull := r.spill.currentBytes() >= r.spill.limit
+		r.mu.Lock()
+		hasCapacity := len(r.inflight) <= maxInflight && (r.inflightBytes <= r.cfg.Memory/2 && !spillFull || len(r.inflight) <= r.cfg.Procs)
+		r.mu.Unlock()
+		if hasCapacity {
 			return nil
 		}
 		select {
-		case <-s.freed:
+		case <-r.blockCompleted:
 		case <-ctx.Done():
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// recycle keeps the buffer of a block for a later one, unless it is the copy of a small block.
-func (s *segment) recycle(block []byte) {
+// recycleBuffer saves a block's buffer for reuse. It ignores small blocks, which are copies that have no full-size
+// buffer.
+func (r *parallelRun) recycleBuffer(block []byte) {
 	if cap(block) > text.DefaultMaxBlockBytes {
 		select {
-		case s.spare <- block:
+		case r.freeBuffers <- block:
 		default:
 		}
 	}
 }
 
-// spanOf returns where a block is in the input, unless the sink is done with it.
-func (s *segment) spanOf(seq uint64) (at span, open bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	at, open = s.blocks[seq]
-	return at, open
+// lookUpInflight returns the description of a block, or false if the block is not in flight.
+func (r *parallelRun) lookUpInflight(seq uint64) (info inflightBlock, ok bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	info, ok = r.inflight[seq]
+	return info, ok
 }
 
-// written notes that the sink is done with a block. If the commands failed on it, the run ends there, as it would in a shell.
-func (s *segment) written(seq uint64, failure *cmdchain.CommandError) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	at := s.blocks[seq]
-	if failure != nil && s.cfg.Spans {
+// completeBlock records that the sink has written all output of a block. If the commands failed on the block, it
+// returns an error that stops the run at that point, as a shell would. With Config.Spans that error is tap.ErrNoLines,
+// and the block stays in flight for runRemainderOnce.
+func (r *parallelRun) completeBlock(seq uint64, failure *cmdchain.CommandError) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	info := r.inflight[seq]
+	if failure != nil && r.cfg.Spans {
 		return tap.ErrNoLines
 	} else if failure != nil {
-		return failure.WithLineRange(at.firstLine, at.lastLine)
+		return failure.WithLineRange(info.firstLine, info.lastLine)
 	}
-	s.bytes, s.passed = s.bytes-at.bytes, 0
-	delete(s.blocks, seq)
-	s.recycle(at.body)
-	wait.Notify(s.freed)
+	r.inflightBytes, r.headBytesWritten = r.inflightBytes-info.bytes, 0
+	delete(r.inflight, seq)
+	r.recycleBuffer(info.body)
+	wait.Notify(r.blockCompleted)
 	return nil
 }

@@ -11,58 +11,61 @@ import (
 	"weir/node/worker"
 )
 
-// CommandLine is the commands of `weir pipe`, and what the user has said of them.
+// CommandLine holds the commands given to `weir pipe`, and the flags that override how they run.
 type CommandLine struct {
-	Commands  []string
-	Whole     []int // These commands run once. The first has the number 1.
-	Each      []int // These run in parallel.
-	Unordered bool
+	Commands  []string // one per argument; each may itself be a shell pipeline
+	Whole     []int    // --whole: numbers, from 1, of the commands that must run once over all input
+	Each      []int    // --each: numbers of the commands that must run in parallel
+	Unordered bool     // output may be written in any order
 }
 
-// Stage is a shellcmd.Stage of the command of that number, from 1.
+// Stage is one stage of the shell pipeline, together with the number, from 1, of the command that it came from.
 type Stage struct {
 	shellcmd.Stage
 	Number int
 }
 
-// Part is one stage that runs once, or stages that follow each other on each block.
+// Part is a group of consecutive stages that become one step of `weir pipe`. It is either a single stage that runs once
+// over all input, or a chain of stages that runs in parallel on blocks of lines.
 type Part struct {
 	Stages    []Stage
-	Unordered bool
+	Unordered bool // the outputs of blocks may be written in any order
 }
 
-// json reports whether a stage reads values that may span lines.
-func (p Part) json() bool {
+// readsJSON reports whether any stage reads JSON values, which may span lines.
+func (p Part) readsJSON() bool {
 	return slices.ContainsFunc(p.Stages, func(st Stage) bool { return st.JSON })
 }
 
-// RunsOnce reports whether the part runs once, over the whole stream.
+// RunsOnce reports whether the part runs once over its entire input, rather than in parallel.
 func (p Part) RunsOnce() bool { return p.Stages[0].Scope == shellcmd.WholeInput }
 
-// SplitIntoParts decides how the commands run. It is pure.
+// SplitIntoParts parses the commands, and groups their stages into parts. It runs nothing, and has no side effects.
 func SplitIntoParts(line CommandLine) (parts []Part, err error) {
-	stages, err := stagesOf(line)
+	stages, err := parseStages(line)
 	if err != nil {
 		return nil, err
 	}
-	lines := false // the last stage prints whole lines for each block, so the next one can take these as its block
+	canExtendPart := false // The previous stage prints complete lines, which can be the next stage's block.
 	for _, st := range stages {
-		// An unknown program may have side effects, so it gets no block that an upstream command has emptied. Nor may it or a
-		// compressor be among the commands that start again where a value of JSON spans blocks.
-		if !lines || st.Scope != shellcmd.PerLine || st.Concat && parts[len(parts)-1].json() {
+		// Only a known line-by-line tool joins the previous part. An unknown program may have side effects, so it must not be
+		// started on a block that an upstream command has emptied. In addition, neither it nor a compressor may be among the
+		// commands that are rerun when a JSON value spans blocks.
+		if !canExtendPart || st.Scope != shellcmd.PerLine || st.Concat && parts[len(parts)-1].readsJSON() {
 			parts = append(parts, Part{})
 		}
 		last := &parts[len(parts)-1]
-		last.Stages, lines = append(last.Stages, st), st.Scope == shellcmd.PerLine && !st.Concat
+		last.Stages, canExtendPart = append(last.Stages, st), st.Scope == shellcmd.PerLine && !st.Concat
 	}
+	// Order may be relaxed only in the trailing parallel parts, since a command that runs once may depend on it.
 	for i := len(parts) - 1; line.Unordered && i >= 0 && !parts[i].RunsOnce(); i-- {
-		parts[i].Unordered = !parts[i].json()
+		parts[i].Unordered = !parts[i].readsJSON()
 	}
 	return parts, nil
 }
 
-// stagesOf parses the commands, and applies --whole and --each.
-func stagesOf(line CommandLine) (stages []Stage, err error) {
+// parseStages splits the commands into stages, and applies --whole and --each.
+func parseStages(line CommandLine) (stages []Stage, err error) {
 	for _, n := range slices.Concat(line.Whole, line.Each) {
 		if n < 1 || n > len(line.Commands) {
 			return nil, fmt.Errorf("there is no command %d for --whole or --each: each argument is one command, so choose 1 to %d", n, len(line.Commands))
@@ -71,58 +74,61 @@ func stagesOf(line CommandLine) (stages []Stage, err error) {
 			return nil, fmt.Errorf("--whole %d and --each %[1]d: leave one of both out", n)
 		}
 	}
-	var all []shellcmd.Stage
+	var parsed []shellcmd.Stage
 	for i, command := range line.Commands {
-		parts, err := shellcmd.SplitStages(command)
+		commandStages, err := shellcmd.SplitStages(command)
 		if err != nil {
 			return nil, fmt.Errorf("command %d: %w", i+1, err)
 		}
-		if len(parts) == 0 {
+		if len(commandStages) == 0 {
 			return nil, fmt.Errorf("command %d is empty", i+1)
 		}
-		forced := shellcmd.Stage{Text: command, Name: parts[0].Name, OK: parts[len(parts)-1].OK}
+		forced := shellcmd.Stage{Text: command, Name: commandStages[0].Name, OK: commandStages[len(commandStages)-1].OK}
 		switch {
 		case slices.Contains(line.Whole, i+1):
 			forced.Scope, forced.Why = shellcmd.WholeInput, fmt.Sprintf("--whole %d", i+1)
-			parts = []shellcmd.Stage{forced}
-		case slices.Contains(line.Each, i+1): // nothing is known of what it prints
+			commandStages = []shellcmd.Stage{forced}
+		case slices.Contains(line.Each, i+1): // Nothing is known about the command's output.
 			forced.Scope, forced.Why = shellcmd.Unknown, fmt.Sprintf("--each %d", i+1)
-			parts = []shellcmd.Stage{forced}
+			commandStages = []shellcmd.Stage{forced}
 		}
-		all, stages = append(all, parts...), append(stages, slices.Repeat([]Stage{{Number: i + 1}}, len(parts))...)
+		parsed, stages = append(parsed, commandStages...), append(stages, slices.Repeat([]Stage{{Number: i + 1}}, len(commandStages))...)
 	}
-	shellcmd.ApplyPipelineRules(all)
-	if last := &all[len(all)-1]; quiet.MatchString(last.Text) && last.Scope == shellcmd.WholeInput {
+	shellcmd.ApplyPipelineRules(parsed)
+	if last := &parsed[len(parsed)-1]; grepQuietFlag.MatchString(last.Text) && last.Scope == shellcmd.WholeInput {
 		last.OK = nil
 	}
-	for i := range all {
-		stages[i].Stage = all[i]
+	for i := range parsed {
+		stages[i].Stage = parsed[i]
 	}
 	return stages, nil
 }
 
-// quiet matches the flags by which grep gives its result only as an exit code.
-var quiet = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--silent)(\s|$)`)
+// grepQuietFlag matches the flags with which grep reports its result only through its exit code. If such a command
+// comes last, its exit code must not be hidden.
+var grepQuietFlag = regexp.MustCompile(`\s(-[[:alpha:]]*q[[:alnum:]]*|--quiet|--silent)(\s|$)`)
 
-// NewStep returns what runs the part. cfg has the limits and the log. The cluster, which may be nil, runs nodeProcs processes on each node,
-// or one for each CPU if that is 0. The files that match the patterns are sent there.
-func (p Part) NewStep(cfg Config, at *run.Cluster, nodeProcs int, patterns []string) (chain.Step, error) {
-	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.json()
+// NewStep returns the step that runs the part. cfg provides the limits and the logger.
+//
+// If cluster is not nil, a parallel part runs there, with nodeProcs processes on each node, or one per CPU if nodeProcs
+// is 0. The files that match patterns are shipped to the nodes.
+func (p Part) NewStep(cfg Config, cluster *run.Cluster, nodeProcs int, patterns []string) (cmdchain.Step, error) {
+	cfg.Unordered, cfg.Binary, cfg.Pure, cfg.Spans = p.Unordered, p.Stages[0].Concat, true, p.readsJSON()
 	cfg.Divides = p.Stages[0].Scope == shellcmd.Unknown
-	work := chain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
+	pipeSpec := cmdchain.PipeSpec{Spans: cfg.Spans, Procs: nodeProcs}
 	for _, st := range p.Stages {
-		work.Commands = append(work.Commands, chain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
+		pipeSpec.Commands = append(pipeSpec.Commands, cmdchain.Command{Text: st.Text, Name: st.Name, OK: st.OK, Piped: st.Piped, Argv: st.Argv()})
 		cfg.Pure = cfg.Pure && st.Scope == shellcmd.PerLine
 	}
 	var err error
-	if cfg.Commands, err = work.NewSteps(worker.Config{Pipeline: name, Node: name, Log: cfg.Log}); err != nil {
-		return chain.Step{}, err
+	if cfg.Commands, err = pipeSpec.NewSteps(worker.Config{Pipeline: pipelineName, Node: pipelineName, Log: cfg.Log}); err != nil {
+		return cmdchain.Step{}, err
 	}
 	if p.RunsOnce() {
 		return cfg.Commands[0], nil
 	}
-	if at != nil {
-		cfg.cluster, err = ship(*at, work, patterns)
+	if cluster != nil {
+		cfg.deployment, err = prepareDeployment(*cluster, pipeSpec, patterns)
 	}
 	return NewParallelStep(cfg), err
 }

@@ -15,27 +15,29 @@ import (
 	"weir/node/api"
 )
 
-// A run with --limit stops each tap after so many lines. When these are acked, it ends as after a Ctrl-C that has finished all records:
-// roles with state keep it, and a total has no result before its input has ended.
+// This file implements --limit, which stops each tap after a number of lines. Once those lines are acked, the run ends
+// as it would after a Ctrl-C that drained all records: stateful roles keep their state, and a role that totals its
+// input emits no result, because the input has not ended.
 //
-// Blocks that an earlier run has left in flight cannot be cut. If the plan has a SoleCaller, the limit then counts the calls of that role,
-// and the run ends as after a Ctrl-C that has halted it.
+// A block of lines that an earlier run left in flight must be read again unchanged, so it cannot be truncated at the
+// limit. If all records pass through a single program or endpoint (plan.Plan.SoleCaller), the limit then counts the
+// calls of that role instead. The run ends as it would after a Ctrl-C that left that role's queue unprocessed.
 
-// limit is what a session knows of --limit, and of the blocks that earlier runs with it have cut short.
-type limit struct {
-	quotas   *linelimit.Run // It is nil if there is neither.
-	taps     map[string]*linelimit.Tap
-	inFlight bool // An earlier run has left records in flight.
+// limitState holds a session's state for --limit, including the blocks that earlier runs with a limit have truncated.
+type limitState struct {
+	quotas   *linelimit.Run            // nil if there is no limit and no truncated block
+	taps     map[string]*linelimit.Tap // by role
+	inFlight bool                      // an earlier run left records in flight
 
-	caller string // The limit counts the calls of this role. If it is "", it counts the lines of the taps.
-	calls  linelimit.Calls
+	limitedRole string // the role whose calls are counted; "" if the lines of the taps are counted
+	calls       linelimit.Calls
 
-	idle       bool   // At the last look the taps had stopped, and no record was in flight.
-	deliveries uint64 // The edges had made so many then.
-	reached    bool   // The limit has ended the run.
+	wasIdle        bool   // at the previous poll, the taps had stopped and no record was in flight
+	lastDeliveries uint64 // total deliveries on all edges at the previous poll
+	reached        bool   // the limit has ended the run
 }
 
-// checkLimit refuses a run that could not stop at a limit, or not continue there.
+// checkLimit rejects --limit for a run that could not stop at the limit, or could not resume from there.
 func (s *Session) checkLimit() error {
 	switch {
 	case s.Limit == 0:
@@ -46,15 +48,15 @@ func (s *Session) checkLimit() error {
 		return exitcode.Errorf(exitcode.Usage, "--limit does not go with --replay-dead: replay in a run of its own")
 	}
 	for _, name := range s.Plan.Roles() {
-		if why := s.refusesLimit(name); why != "" {
-			return exitcode.Errorf(exitcode.Config, "--limit: role %s %s", s.Plan.File().DeclaredName(name), why)
+		if reason := s.limitProblem(name); reason != "" {
+			return exitcode.Errorf(exitcode.Config, "--limit: role %s %s", s.Plan.File().DeclaredName(name), reason)
 		}
 	}
 	return nil
 }
 
-// refusesLimit says why a role cannot pause at a limit; "": it can.
-func (s *Session) refusesLimit(name string) string {
+// limitProblem explains why a role cannot pause at a limit, or returns "" if it can.
+func (s *Session) limitProblem(name string) string {
 	kind, roles := s.Plan.Kind(name), s.Plan.File().Roles
 	tap := kinds.TapTraits(roles[name].Tap)
 	switch {
@@ -65,24 +67,24 @@ func (s *Session) refusesLimit(name string) string {
 	case kind != plan.KindOperator:
 		return ""
 	}
-	for _, after := range s.Plan.Roles() {
-		if s.Plan.Downstream(name)[after] && kinds.SinkTraits(roles[after].Sink).HoldsAcks {
-			return "has state, so role " + after + " would not learn when to store what it has collected: write to a file of lines"
+	for _, downstream := range s.Plan.Roles() {
+		if s.Plan.Downstream(name)[downstream] && kinds.SinkTraits(roles[downstream].Sink).HoldsAcks {
+			return "has state, so role " + downstream + " would not learn when to store what it has collected: write to a file of lines"
 		}
 	}
 	return ""
 }
 
-// openLimit makes the quotas of the taps.
+// openLimit creates the quotas of the taps, or the call quota that replaces them.
 func (s *Session) openLimit() (err error) {
 	l := &s.limit
 	l.inFlight = s.Dir.HasRecordsInFlight()
 	roles, tapLimit := s.Dir.Plan().File().Roles, s.Limit
-	cutsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
-	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), cutsBlocks) {
-		l.caller = s.Dir.Plan().SoleCaller()
+	emitsBlocks := func(name string) bool { return roles[name].Tap != nil && roles[name].Records == plan.Blocks }
+	if s.Limit > 0 && l.inFlight && slices.ContainsFunc(s.Dir.Plan().Roles(), emitsBlocks) {
+		l.limitedRole = s.Dir.Plan().SoleCaller()
 	}
-	if l.caller != "" {
+	if l.limitedRole != "" {
 		l.calls.Limit = s.Limit
 		tapLimit = 0
 	}
@@ -99,7 +101,8 @@ func (s *Session) openLimit() (err error) {
 	return cmp.Or(err, s.checkBacklog())
 }
 
-// checkBacklog refuses a limit if a role with state may still have any number of lines for a program or an endpoint. No tap holds these back.
+// checkBacklog rejects --limit if a stateful role may hold an unbounded backlog from an earlier run for a program or an
+// endpoint. Those lines no longer pass through a tap, so the limit would not apply to them.
 func (s *Session) checkBacklog() error {
 	if s.Limit == 0 || !s.limit.quotas.HasUnloggedBlocksInFlight() {
 		return nil
@@ -108,72 +111,74 @@ func (s *Session) checkBacklog() error {
 		if !s.Plan.Kind(name).HasState() {
 			continue
 		}
-		for _, after := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
-			if kind := s.Plan.Kind(after); kind == plan.KindProgram || kind == plan.KindEndpoint {
+		for _, downstream := range slices.Sorted(maps.Keys(s.Plan.Downstream(name))) {
+			if kind := s.Plan.Kind(downstream); kind == plan.KindProgram || kind == plan.KindEndpoint {
 				return exitcode.Errorf(exitcode.Config, "--limit: role %s may have any number of an earlier run's lines for role %s: finish that run without a limit",
-					s.Plan.File().DeclaredName(name), after)
+					s.Plan.File().DeclaredName(name), downstream)
 			}
 		}
 	}
 	return nil
 }
 
-// adapt gives a role its quota.
-func (l *limit) adapt(name string, role *node.Role) {
+// attachQuota gives a role its quota. It is used as run.Config.Adapt.
+func (l *limitState) attachQuota(name string, role *node.Role) {
 	role.Quota = l.taps[name]
-	if name == l.caller {
+	if name == l.limitedRole {
 		role.CallQuota = &l.calls
 	}
 }
 
-// look reports whether the limit ends the run. That takes two looks, since a status may be older than the stop of a tap, and since a
-// role with state has its output to send after it has acked its input.
-func (l *limit) look(st api.Status, p api.Pipeline) bool {
-	if l.caller != "" {
+// checkReached evaluates a status, and reports whether the limit ends the run. The pipeline must be idle at two
+// consecutive polls, because a status may predate the stop of a tap, and because a stateful role sends its output after
+// it has acked its input.
+func (l *limitState) checkReached(st api.Status, p api.Pipeline) bool {
+	if l.limitedRole != "" {
 		l.reached = l.calls.Spent()
 		return l.reached
 	}
-	idle, spent := true, false
+	idle, exhausted := true, false
 	for name, tap := range l.taps {
-		parts := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
-		spent = spent || tap.Spent()
-		busy := slices.ContainsFunc(parts, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !tap.Spent() })
-		idle = idle && len(parts) > 0 && !busy
+		partitions := slices.DeleteFunc(slices.Clone(p.Taps), func(t api.Tap) bool { return t.Role != name })
+		exhausted = exhausted || tap.Spent()
+		busy := slices.ContainsFunc(partitions, func(t api.Tap) bool { return t.Read > t.Acked || !t.Done && !tap.Spent() })
+		idle = idle && len(partitions) > 0 && !busy
 	}
 	var deliveries uint64
 	for _, e := range st.Edges {
 		idle = idle && (e.InflightRecords == 0 || e.Lossy)
 		deliveries += e.DeliveriesTotal
 	}
-	l.reached = idle && spent && l.idle && deliveries == l.deliveries
-	l.idle = idle && spent
-	l.deliveries = deliveries
+	l.reached = idle && exhausted && l.wasIdle && deliveries == l.lastDeliveries
+	l.wasIdle = idle && exhausted
+	l.lastDeliveries = deliveries
 	return l.reached
 }
 
-// sayLimit tells the user what the limit has left. It returns an error if a tap could take no line.
-func (s *Session) sayLimit() (err error) {
+// reportLimit tells the user where the limit stopped the run. It returns an error if the limit was too small for a tap
+// to read anything.
+func (s *Session) reportLimit() (err error) {
 	if !s.limit.reached {
 		return nil
 	}
-	if s.limit.caller != "" {
-		s.Verb.Notify("role " + s.limit.caller + " has stopped at the --limit, and the next run continues there")
+	if s.limit.limitedRole != "" {
+		s.Verb.Notify("role " + s.limit.limitedRole + " has stopped at the --limit, and the next run continues there")
 	}
 	for _, name := range s.Plan.Roles() {
 		tap := s.limit.taps[name]
 		if tap == nil || !tap.Spent() {
 			continue
 		}
-		taken, record := tap.Short()
-		whole := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, record)
+		taken, nextLines := tap.Short()
+		reason := fmt.Sprintf("the next record of role %s has %d lines and cannot be cut", name, nextLines)
 		if s.limit.inFlight {
-			whole += ", since an earlier run has left it in flight"
+			reason += ", since an earlier run has left it in flight"
 		}
 		switch {
-		case record > 0 && taken == 0:
-			err = exitcode.Errorf(exitcode.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, whole, record)
-		case record > 0:
-			s.Verb.Notify(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, whole))
+		case nextLines > 0 && taken == 0:
+			err = exitcode.Errorf(exitcode.Config, "--limit %d: %s: give a limit of %d or more, or none", s.Limit, reason, nextLines)
+		case nextLines > 0:
+			s.Verb.Notify(fmt.Sprintf("--limit %d has ended after %d lines: %s", s.Limit, taken, reason))
 		case s.DataDir == "":
 			s.Verb.Notify("role " + name + " has stopped at the --limit; with --data-dir, the next run would continue there")
 		default:
@@ -181,15 +186,15 @@ func (s *Session) sayLimit() (err error) {
 		}
 	}
 	for _, name := range s.Plan.Roles() {
-		if s.Plan.IsTotaling(name) && s.limit.holdsBack(s.Plan, name) && err == nil {
+		if s.Plan.IsTotaling(name) && s.limit.hasLimitedUpstream(s.Plan, name) && err == nil {
 			s.Verb.Notify("role " + s.Plan.File().DeclaredName(name) + " gives its result when all its input has been read")
 		}
 	}
 	return err
 }
 
-// holdsBack reports whether a tap upstream of a role has stopped at its limit.
-func (l *limit) holdsBack(p *plan.Plan, role string) bool {
+// hasLimitedUpstream reports whether a tap upstream of role has stopped at its limit.
+func (l *limitState) hasLimitedUpstream(p *plan.Plan, role string) bool {
 	for name := range p.Upstream(role) {
 		if tap := l.taps[name]; tap != nil && tap.Spent() {
 			return true
@@ -198,14 +203,15 @@ func (l *limit) holdsBack(p *plan.Plan, role string) bool {
 	return false
 }
 
-// leave is Dir.Leave for a run that the limit may have ended. Such a run need not have read all that an earlier one has left in flight.
-func (s *Session) leave(err error) error {
+// saveResumeState records the outcome of the run in the data directory. A run that stopped at its limit is a special
+// case, because it may not have reread everything that an earlier run left in flight.
+func (s *Session) saveResumeState(err error) error {
 	s.limit.quotas.Close()
-	if s.end.Complete && s.limit.quotas != nil && s.DataDir != "" {
-		_ = os.Remove(s.Dir.LimitBlocksFile()) // Notes of blocks that nobody reads again do no harm.
+	if s.outcome.Complete && s.limit.quotas != nil && s.DataDir != "" {
+		_ = os.Remove(s.Dir.LimitBlocksFile()) // If the file stays, its entries are harmless: those blocks are not read again.
 	}
 	if !s.limit.reached {
-		return s.Dir.EndRun(s.end, err)
+		return s.Dir.EndRun(s.outcome, err)
 	}
-	return cmp.Or(err, s.Dir.EndRunAtLimit(s.end.Status))
+	return cmp.Or(err, s.Dir.EndRunAtLimit(s.outcome.Status))
 }

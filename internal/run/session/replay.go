@@ -19,27 +19,28 @@ import (
 	"weir/node/dead"
 )
 
-// replay is --replay-dead: once all nodes run, it replays the dead letters that earlier runs have left in the data dir. The run
-// is an ordinary one apart from that. The goroutine of the run calls all methods.
-type replay struct {
+// deadLetterReplay implements --replay-dead. Once all nodes are running, it sends the dead letters that earlier runs
+// left in the data directory through their roles again. Apart from that, the run is an ordinary one. All methods are
+// called from the goroutine of the run.
+type deadLetterReplay struct {
 	dir, pipeline string
-	logged        string         // The cluster has the pipeline under this name.
-	before        map[string]int // has the ids of the letters to replay
-	beforeMS      int64          // all of them are older, and no letter of this run is
+	clusterName   string         // the pipeline's name in the cluster
+	toReplay      map[string]int // its keys are the IDs of the dead letters to replay
+	cutoffMS      int64          // Unix time; all of those are older, and no dead letter of this run is
 
-	done     chan struct{} // nil: the replay has not begun; closed when progress and err are final
+	done     chan struct{} // nil until the replay starts; closed once progress and err are final
 	progress api.Replayed
 	err      error
 }
 
-// ReplayStats is what came of the letters, as the data dir shows it after the run.
+// ReplayStats is the result of a replay, according to the data directory after the run.
 type ReplayStats struct {
-	Letters int `json:"letters"` // that have gone through their roles again
-	Again   int `json:"again"`   // new letters that came of these
-	Of      int `json:"of"`
+	Letters int `json:"letters"` // dead letters that went through their roles again
+	Again   int `json:"again"`   // new dead letters that resulted from them
+	Of      int `json:"of"`      // dead letters that were to be replayed
 }
 
-// checkReplay refuses a --replay-dead that does not go with the other flags.
+// checkReplay rejects --replay-dead if it conflicts with other flags, or if there is no earlier run.
 func (s *Session) checkReplay() error {
 	_, err := os.Stat(s.Dir.SecretFile())
 	switch {
@@ -54,58 +55,59 @@ func (s *Session) checkReplay() error {
 	return nil
 }
 
-// newReplay finds the letters to replay.
-func newReplay(dir, pipeline string, nodes []plan.LocalNode) (r *replay, err error) {
-	stays := func(id string) bool {
+// newDeadLetterReplay finds the dead letters to replay, and moves those of removed nodes to a node that will run.
+func newDeadLetterReplay(dir, pipeline string, nodes []plan.LocalNode) (r *deadLetterReplay, err error) {
+	inUse := func(id string) bool {
 		return slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return n.ID == id })
 	}
-	r = &replay{dir: dir, pipeline: pipeline, logged: pipeline}
-	err = r.withShelf(func(s *datadir.DeadLetters) error {
-		if r.before, err = s.IDs(dead.Filter{Name: pipeline}); err != nil {
+	r = &deadLetterReplay{dir: dir, pipeline: pipeline, clusterName: pipeline}
+	err = r.withDeadLetters(func(store *datadir.DeadLetters) error {
+		if r.toReplay, err = store.IDs(dead.Filter{Name: pipeline}); err != nil {
 			return err
 		}
-		newest, err := s.List(api.Pick{Name: pipeline, Limit: 1})
+		newest, err := store.List(api.Pick{Name: pipeline, Limit: 1})
 		for _, l := range newest.Letters {
-			r.beforeMS = max(time.Now().UnixMilli(), l.TimeMS+1) // the clock may have gone back
+			r.cutoffMS = max(time.Now().UnixMilli(), l.TimeMS+1) // The clock may have been set back.
 		}
-		return errors.Join(err, s.MoveFromRemovedNodes(pipeline, stays))
+		return errors.Join(err, store.MoveFromRemovedNodes(pipeline, inUse))
 	})
 	return r, err
 }
 
-// withShelf calls f with the letters of the data dir, unless no node has a file of letters.
-func (r *replay) withShelf(f func(*datadir.DeadLetters) error) error {
-	s, err := datadir.OpenDeadLetters(r.dir)
+// withDeadLetters calls f with the dead letters of the data directory, unless no node has a dead letter database.
+func (r *deadLetterReplay) withDeadLetters(f func(*datadir.DeadLetters) error) error {
+	store, err := datadir.OpenDeadLetters(r.dir)
 	if errors.Is(err, datadir.ErrNoDeadLetters) {
 		return nil
 	} else if err != nil {
 		return err
 	}
-	defer s.Close()
-	return f(s)
+	defer store.Close()
+	return f(store)
 }
 
-// under tells the replay the pipeline's name in the cluster. r may be nil.
-func (r *replay) under(logged string) {
+// setClusterName sets the name that the pipeline has in the cluster. r may be nil.
+func (r *deadLetterReplay) setClusterName(name string) {
 	if r != nil {
-		r.logged = logged
+		r.clusterName = name
 	}
 }
 
-// due reports whether there are letters to replay. r may be nil.
-func (r *replay) due() bool { return r != nil && len(r.before) > 0 }
+// hasWork reports whether there are dead letters to replay. r may be nil.
+func (r *deadLetterReplay) hasWork() bool { return r != nil && len(r.toReplay) > 0 }
 
-// busy begins the replay once all nodes are ready, and reports whether the run must wait for it.
-func (r *replay) busy(socket string, ready bool) bool {
-	if !r.due() {
+// startOrPoll starts the replay in the background the first time that ready is true. It reports whether the replay is
+// still pending or in progress, in which case the run must not end. r may be nil.
+func (r *deadLetterReplay) startOrPoll(socket string, ready bool) bool {
+	if !r.hasWork() {
 		return false
 	}
 	if r.done == nil && ready {
 		r.done = make(chan struct{})
-		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.logged, strconv.FormatInt(r.beforeMS, 10))
-		go func() { // ended by the last letter, or the end of the first node
+		route := api.Path("POST /v1/dead/replay?pipeline=%s&before_ms=%s", r.clusterName, strconv.FormatInt(r.cutoffMS, 10))
+		go func() { // exits after the last dead letter, or when the first node stops
 			defer close(r.done)
-			r.progress, r.err = replayAll(len(r.before), func() (last api.Replayed, err error) {
+			r.progress, r.err = replayAll(len(r.toReplay), func() (last api.Replayed, err error) {
 				err = api.Stream(context.Background(), "unix:"+socket, route, nil, func(value json.RawMessage) error {
 					last = api.Replayed{}
 					return json.Unmarshal(value, &last)
@@ -117,11 +119,12 @@ func (r *replay) busy(socket string, ready bool) bool {
 	return !wait.Poll(r.done)
 }
 
-// replayAll repeats a replay until so many letters are replayed, or a note says why some are not. A replay passes over a keeper that
-// answers late, or that runs and is not yet in the roster. replayAll waits ResumeTimeout for such a keeper.
-func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, err error) {
+// replayAll repeats a replay request until want dead letters are replayed, or a response explains in its Notes why
+// some cannot be. A single request skips any node that responds late, or that is running but not yet a cluster member.
+// replayAll waits up to ResumeTimeout for such a node.
+func replayAll(want int, request func() (api.Replayed, error)) (sum api.Replayed, err error) {
 	for deadline := time.Now().Add(ResumeTimeout); ; time.Sleep(run.MaxPollInterval) {
-		round, err := ask()
+		round, err := request()
 		sum.Letters += round.Letters
 		sum.Again += round.Again
 		sum.Notes = round.Notes
@@ -139,31 +142,32 @@ func replayAll(want int, ask func() (api.Replayed, error)) (sum api.Replayed, er
 	}
 }
 
-// end looks at the data dir after the last node has ended, and puts what it finds into the figures. It fails unless all letters are gone.
-func (r *replay) end(figs *RunStats, say func(string)) error {
+// finish inspects the data directory after the last node has stopped, and adds the results to stats. It returns an
+// error unless all dead letters were replayed successfully. r may be nil.
+func (r *deadLetterReplay) finish(stats *RunStats, notify func(string)) error {
 	if r == nil {
 		return nil
 	}
 	if r.done != nil {
 		<-r.done
 	}
-	left := 0
-	err := r.withShelf(func(s *datadir.DeadLetters) error {
-		kept, err := s.IDs(dead.Filter{Name: r.pipeline})
+	remaining := 0
+	err := r.withDeadLetters(func(store *datadir.DeadLetters) error {
+		kept, err := store.IDs(dead.Filter{Name: r.pipeline})
 		for id := range kept {
-			if _, old := r.before[id]; old {
-				left++
+			if _, old := r.toReplay[id]; old {
+				remaining++
 			}
 		}
-		figs.DeadLetters = len(kept)
+		stats.DeadLetters = len(kept)
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	figs.Replayed = &ReplayStats{Letters: len(r.before) - left, Again: r.progress.Again, Of: len(r.before)}
-	for _, note := range r.progress.Notes {
-		say(note)
+	stats.Replayed = &ReplayStats{Letters: len(r.toReplay) - remaining, Again: r.progress.Again, Of: len(r.toReplay)}
+	for _, msg := range r.progress.Notes {
+		notify(msg)
 	}
 	list := "weir dead list --data-dir " + r.dir
 	switch {
@@ -171,8 +175,8 @@ func (r *replay) end(figs *RunStats, say func(string)) error {
 		return fmt.Errorf("replay the dead letters: %w", r.err)
 	case r.progress.Again > 0:
 		return exitcode.Errorf(exitcode.Data, "%s came of the replay: %s", api.Plural(r.progress.Again, "dead letter"), list)
-	case left > 0:
-		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed: %s", api.Plural(left, "dead letter"), list)
+	case remaining > 0:
+		return exitcode.Errorf(exitcode.Failed, "%s could not be replayed: %s", api.Plural(remaining, "dead letter"), list)
 	}
 	return nil
 }

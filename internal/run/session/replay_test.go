@@ -9,22 +9,22 @@ import (
 	"weir/node/api"
 )
 
-func TestReplayWaitsForLateKeepers(t *testing.T) {
+func TestReplayWaitsForLateNodes(t *testing.T) {
 	silent := api.Replayed{Silent: []string{"work-2"}}
-	refused := api.Replayed{Notes: []string{"it is of a job"}}
+	rejected := api.Replayed{Notes: []string{"it is of a job"}}
 	for name, tt := range map[string]struct {
-		rounds []api.Replayed // The last one repeats.
+		rounds []api.Replayed // successive responses; the last one repeats
 		want   api.Replayed
 	}{
 		"late":    {[]api.Replayed{{}, {Letters: 1, Again: 1}, silent, {Letters: 2}}, api.Replayed{Letters: 3, Again: 1}},
-		"refused": {[]api.Replayed{refused, {Letters: 3}}, refused},
+		"refused": {[]api.Replayed{rejected, {Letters: 3}}, rejected},
 		"gone":    {[]api.Replayed{silent}, api.Replayed{Notes: []string{"node work-2 did not answer, and may keep dead letters"}}},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			asked := 0
+			requests := 0
 			got, err := replayAll(3, func() (api.Replayed, error) {
-				asked++
-				return tt.rounds[min(asked, len(tt.rounds))-1], nil
+				requests++
+				return tt.rounds[min(requests, len(tt.rounds))-1], nil
 			})
 			if diff := cmp.Diff(tt.want, got); diff != "" || err != nil {
 				t.Errorf("%s: %v\n%s", name, err, diff)

@@ -17,44 +17,48 @@ import (
 )
 
 const (
-	// ResumeTimeout is how long a run tries to have a pipeline go on that failed in an earlier run: far longer than its nodes take to start.
+	// ResumeTimeout is how long a run tries to resume a pipeline that failed in an earlier run. It is far longer than the
+	// nodes need to start.
 	ResumeTimeout = 30 * time.Second
-	// applyWait is how long one try may take.
-	applyWait = 5 * time.Second
+	// applyTimeout bounds a single attempt to apply the pipeline file.
+	applyTimeout = 5 * time.Second
 )
 
-// resume is what a run knows of a failure that an earlier run has left in the data dir.
-type resume struct {
-	version uint64 // of the failed pipeline; 0: there is no such failure
-	told    bool   // the user knows that the run goes on
+// previousFailure tracks a pipeline failure that an earlier run left in the data directory. The failed state is in the
+// nodes' replicated log, so a new run sees it too, until it applies the pipeline file again.
+type previousFailure struct {
+	version  uint64 // version of the failed pipeline; 0 if there is no such failure
+	reported bool   // the user was told that the run resumes
 }
 
-// onFailed returns the error that ends the run, unless the failure is that of an earlier run. Then it applies the file, so that the
-// pipeline goes on where it was. It does that for one version only: the next failure is this run's.
-func (s *Session) onFailed(p api.Pipeline, quorum bool) error {
-	if s.resume.version == 0 && s.Dir.Again && p.RecordsIn == 0 {
-		s.resume.version = p.Version
+// handleFailure handles a status in which the pipeline has failed, and returns the error that ends the run. If the
+// failure is that of an earlier run, it instead applies the file, so that the pipeline resumes where it stopped. It
+// does so for only one pipeline version, because any later failure belongs to this run.
+func (s *Session) handleFailure(p api.Pipeline, quorum bool) error {
+	if s.prevFailure.version == 0 && s.Dir.Again && p.RecordsIn == 0 {
+		s.prevFailure.version = p.Version
 	}
 	switch {
-	case s.resume.version == 0 || p.Version != s.resume.version:
-		return s.failure(p)
+	case s.prevFailure.version == 0 || p.Version != s.prevFailure.version:
+		return s.failureError(p)
 	case time.Since(s.Began) > ResumeTimeout:
 		p.Reason += fmt.Sprintf("; the run in %s cannot go on: start over with --from-start", s.DataDir)
 		return &node.FailedError{Pipeline: p}
-	case !p.GoesOn || !quorum:
+	case !p.GoesOn || !quorum: // GoesOn means that an apply would resume the pipeline instead of restarting it.
 		return nil
 	}
 	applied, err := s.applyFile(p)
-	if applied && !s.resume.told {
-		s.resume.told = true // the next status may still be of the failed version
-		s.sayGoesOn(p)
+	if applied && !s.prevFailure.reported {
+		s.prevFailure.reported = true // The next status may still show the failed version.
+		s.reportResume(p)
 	}
 	return err
 }
 
-// applyFile tries once to put the file's pipeline in the place of p, and reports whether it did. Only a refusal is an error.
+// applyFile makes one attempt to replace p with the file's pipeline, and reports whether it succeeded. It returns an
+// error only if the cluster rejects the change. After any other failure, the caller tries again.
 func (s *Session) applyFile(p api.Pipeline) (bool, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), applyWait)
+	ctx, cancel := context.WithTimeout(context.Background(), applyTimeout)
 	defer cancel()
 	rev, addr := NewRevision(s.Plan.File()), "unix:"+s.Socket
 	rev.Version = p.Version
@@ -65,32 +69,33 @@ func (s *Session) applyFile(p api.Pipeline) (bool, error) {
 	return api.Do(ctx, addr, api.Path("PUT /v1/pipelines/%s", p.Name), rev, &change) == nil, nil
 }
 
-// sayGoesOn tells the user if the pipeline that was replaced had failed.
-func (s *Session) sayGoesOn(p api.Pipeline) {
+// reportResume tells the user that the run resumes, if the replaced pipeline p had failed.
+func (s *Session) reportResume(p api.Pipeline) {
 	if p.State == "failed" {
 		s.Verb.Notify("the run goes on where it had failed: " + p.Reason)
 	}
 }
 
-// failure is why the pipeline failed, and what that means for the next run in its data dir.
-func (s *Session) failure(p api.Pipeline) error {
+// failureError returns the error for a failed pipeline. With a data directory, it adds that the next run can resume.
+func (s *Session) failureError(p api.Pipeline) error {
 	if s.DataDir != "" && p.ExitCode != exitcode.BrokenPipe && !strings.Contains(p.Reason, "--from-start") {
 		p.Reason += fmt.Sprintf("; when that is mended, the next run with --data-dir %s goes on", s.DataDir)
 	}
 	return &node.FailedError{Pipeline: p}
 }
 
-// reviseHere starts the node of `run` without roles, and applies the pipeline. With its roles it would at once read on by the old graph.
-func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
-	own = run.StandaloneConfig(s.Plan.Pipeline(), own)
-	own.Pipelines, own.HTTP, own.Socket = nil, api.TCP{}, ""
-	n, err := node.New(own)
+// applyEditInProcess commits an edited pipeline to the log of the node of `weir run`. It starts the node without roles,
+// because with roles the node would immediately continue to read input through the old graph.
+func (s *Session) applyEditInProcess(ctx context.Context, nodeCfg node.Config) error {
+	nodeCfg = run.StandaloneConfig(s.Plan.Pipeline(), nodeCfg)
+	nodeCfg.Pipelines, nodeCfg.HTTP, nodeCfg.Socket = nil, api.TCP{}, ""
+	n, err := node.New(nodeCfg)
 	if err != nil {
 		return err
 	}
-	look := func(st api.Status) error {
-		if !s.takesFile(st) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
-			return runmonitor.ErrKeepWatching // the roster has yet to show this start
+	onStatus := func(st api.Status) error {
+		if !s.isReadyToApply(st) || len(st.Nodes) != 1 || st.Nodes[0].Addr != n.Addr() || len(st.Nodes[0].Roles) > 0 {
+			return runmonitor.ErrKeepWatching // The member list does not reflect this start of the node yet.
 		}
 		p, rev := runmonitor.PipelineOf(st, s.Name), NewRevision(s.Plan.File())
 		rev.Version = p.Version
@@ -100,38 +105,40 @@ func (s *Session) reviseHere(ctx context.Context, own node.Config) error {
 		case err != nil:
 			return err
 		}
-		s.sayGoesOn(p)
+		s.reportResume(p)
 		return runmonitor.ErrDone
 	}
-	return firstOf(run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, run.InProcess{Node: n}))
+	return firstError(run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, run.InProcess{Node: n}))
 }
 
-// reviseProcesses does the same for `up`: it runs all nodes without their roles, until the log has the pipeline.
-func (s *Session) reviseProcesses(ctx context.Context, at run.LocalProcesses) error {
-	began := time.Now()
-	at.NoRoles, at.FirstArgs, at.Task, at.KillAfter = true, nil, nil, 0
-	look := func(st api.Status) error {
-		serves := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
+// applyEditInChildren is applyEditInProcess for `weir up`. It runs all nodes without their roles, until the edited
+// pipeline is in their log.
+func (s *Session) applyEditInChildren(ctx context.Context, target run.LocalProcesses) error {
+	start := time.Now()
+	target.NoRoles, target.FirstArgs, target.Task, target.KillAfter = true, nil, nil, 0
+	onStatus := func(st api.Status) error {
+		hasRoles := func(n api.Node) bool { return len(n.Roles) > 0 && n.State != "left" }
 		switch p := runmonitor.PipelineOf(st, s.Name); {
-		case time.Since(began) > ResumeTimeout:
+		case time.Since(start) > ResumeTimeout:
 			return s.Dir.CannotResumeError("its nodes do not take the changed file")
-		case s.takesFile(st) && !at.Seen.Missing && !slices.ContainsFunc(st.Nodes, serves):
+		case s.isReadyToApply(st) && !target.Seen.Missing && !slices.ContainsFunc(st.Nodes, hasRoles):
 			if applied, err := s.applyFile(p); !applied {
 				return cmp.Or(err, runmonitor.ErrKeepWatching)
 			}
-			s.sayGoesOn(p)
+			s.reportResume(p)
 			return runmonitor.ErrDone
 		}
 		return runmonitor.ErrKeepWatching
 	}
-	return run.Run(ctx, run.Config{Plan: s.Plan, Look: look}, &at)
+	return run.Run(ctx, run.Config{Plan: s.Plan, Look: onStatus}, &target)
 }
 
-func (s *Session) takesFile(st api.Status) bool {
+// isReadyToApply reports whether the cluster has started up far enough to accept the pipeline file.
+func (s *Session) isReadyToApply(st api.Status) bool {
 	return st.Quorum && st.Epoch > 0 && CanStoreEdges(st, s.Plan.File())
 }
 
-// NewRevision is what is sent of a file.
+// NewRevision returns the API request that applies the pipeline file f.
 func NewRevision(f *pipefile.File) api.Revision {
 	r := api.Revision{Pipeline: f.Pipeline, Programs: make(map[string]string)}
 	for name := range f.Roles {
@@ -140,7 +147,8 @@ func NewRevision(f *pipefile.File) api.Revision {
 	return r
 }
 
-// CanStoreEdges reports whether the cluster's log can keep the file's edges. A data directory of an older release can a moment after its start.
+// CanStoreEdges reports whether the cluster's log can represent the edges of f. Compressed edges need a feature version
+// (st.Rules) above 0, which a data directory from an older release reaches shortly after its nodes start.
 func CanStoreEdges(st api.Status, f *pipefile.File) bool {
 	return st.Rules > 0 || len(f.Pipeline.Compress) == 0
 }

@@ -17,45 +17,59 @@ import (
 )
 
 const (
-	// loginWait is how long ssh and the login shell may take, and then the start of the program. A person may have to type a password.
-	loginWait = time.Minute
-	// loginsMax is how many logins pass through one server at once. By default sshd drops connections from 10 on (MaxStartups).
-	loginsMax = 8
-	// A dropped login has loginAttempts, with pauses that grow by loginPause: some 15 s in all.
-	loginAttempts = 10
-	loginPause    = 300 * time.Millisecond
-	// probeWait is how long a host may take to hear a probe, of which one goes out every probeEvery. After probeOther the host's name is
-	// tried too.
-	probeWait  = 5 * time.Second
-	probeEvery = 50 * time.Millisecond
-	probeOther = 300 * time.Millisecond
-	// absentMax is how long a node may be outside the cluster, at its start or later: several times what a busy machine needs to join.
-	absentMax = 15 * time.Second
-	// admitEvery is how often the hub is asked whether it has admitted a new node. Later it is asked with each heartbeat.
-	admitEvery = 20 * time.Millisecond
+	// loginTimeout bounds the ssh login, including the login shell, and then separately the start of the uploaded binary.
+	// It is long because the user may have to type a password.
+	loginTimeout = time.Minute
+	// maxConcurrentLogins limits the logins in progress through one server. By default, sshd starts to drop connections at
+	// 10 (MaxStartups).
+	maxConcurrentLogins = 8
+	// A login that the server drops is tried up to maxLoginAttempts times. The delay grows by loginBackoffStep each time,
+	// for a total of about 15 s.
+	maxLoginAttempts = 10
+	loginBackoffStep = 300 * time.Millisecond
+	// A host has probeTimeout to receive one of the UDP probes, which are sent every probeInterval. After
+	// probeFallbackDelay, probes also go to the addresses that the host's name resolves to.
+	probeTimeout       = 5 * time.Second
+	probeInterval      = 50 * time.Millisecond
+	probeFallbackDelay = 300 * time.Millisecond
+	// absenceTimeout is how long a host's node may be missing from the cluster, at startup or later. It is several times
+	// what a busy machine needs to join.
+	absenceTimeout = 15 * time.Second
+	// admissionPollInterval is how often the hub's member list is checked for a new node. Once the node is admitted, the
+	// list is checked with each heartbeat.
+	admissionPollInterval = 20 * time.Millisecond
 )
 
-// host is one machine of a fleet. One goroutine uses it.
-type host struct {
+// remoteHost is the local side of one machine named by --on. It starts a node on that machine over ssh, and keeps it
+// alive. The node joins the hub, which is the cluster's only Raft voter and runs in this process. A remoteHost is used
+// by a single goroutine.
+type remoteHost struct {
 	fleet    *Fleet
-	name     string // as ssh takes it
+	name     string // the destination argument of ssh
 	id       topology.NodeID
-	settings settings
-	ssh      *session
-	admitted bool // its node has been in the cluster
+	config   hostConfig
+	session  *sshSession
+	admitted bool // the node has been a cluster member at some point
 }
 
-// run keeps a node on the host until ctx is done, and returns why there is none any more, or none yet.
-func (h *host) run(ctx context.Context) error {
-	h.settings = settingsOf(ctx, h.name)
+// run starts a node on the host, and keeps it alive until ctx is canceled or the node is lost:
+//
+//  1. Log in, and upload the weir binary if the host has not cached it.
+//  2. Find an address at which the host receives UDP packets from this machine.
+//  3. Send the node its configuration, with which it joins the hub.
+//  4. Send heartbeats.
+//
+// The returned error says why the node stopped or never started.
+func (h *remoteHost) run(ctx context.Context) error {
+	h.config = loadHostConfig(ctx, h.name)
 	m, err := h.login(ctx)
 	if err != nil {
 		return err
 	}
-	defer h.ssh.close()
-	if p := h.fleet.program; m.kind == kindNeed {
-		_, _ = io.Copy(h.ssh.stdin, io.NewSectionReader(p.file, 0, p.bytes)) // The session tells why it has ended.
-		if m, err = h.await(ctx, loginWait, "the copy of this program is not complete"); err != nil {
+	defer h.session.close()
+	if p := h.fleet.binary; m.kind == kindNeedBinary {
+		_, _ = io.Copy(h.session.stdin, io.NewSectionReader(p.file, 0, p.size)) // If this fails, the next read reports why.
+		if m, err = h.awaitMessage(ctx, loginTimeout, "the copy of this program is not complete"); err != nil {
 			return err
 		}
 	}
@@ -63,113 +77,117 @@ func (h *host) run(ctx context.Context) error {
 	if err := m.decode(kindPort, &hello); err != nil {
 		return err
 	}
-	heard, err := h.probe(ctx, hello)
+	ack, err := h.probeUDP(ctx, hello)
 	if err != nil {
 		return err
 	}
-	if err := h.fleet.reach(ctx, heard.To); err != nil {
+	if err := h.fleet.ensureHub(ctx, ack.To); err != nil {
 		return err
 	}
 	cfg := h.fleet.cfg
-	s := setup{
-		ID: h.id, Secret: cfg.Secret, Addr: heard.To, Hub: h.fleet.addr, Via: heard.From,
+	s := nodeSetup{
+		ID: h.id, Secret: cfg.Secret, Addr: ack.To, Hub: h.fleet.hubAddr, Via: ack.From,
 		Memory: cfg.Memory, LogLevel: cfg.LogLevel,
 	}
-	if heard.To.Addr().IsLoopback() { // the host is this machine, which other hosts know by the hub's address
+	if ack.To.Addr().IsLoopback() { // The host is this machine, which other hosts reach at the hub's IP address.
 		s.Addr, s.Via = netip.AddrPortFrom(s.Hub.Addr(), hello.Port), s.Hub
 	}
-	_ = json.NewEncoder(h.ssh.stdin).Encode(s) // the session tells why it has ended
-	return h.watch(ctx)
+	_ = json.NewEncoder(h.session.stdin).Encode(s) // If this fails, the next read reports why.
+	return h.sendHeartbeats(ctx)
 }
 
-// login opens the session, has the host look for this program, and returns its answer. It retries while the server drops connections.
-func (h *host) login(ctx context.Context) (m message, err error) {
-	const late = "ssh has not logged in"
-	logins := h.fleet.loginsAt(cmp.Or(h.settings.firstHop(), h.name))
+// login opens the ssh session, runs the install script, and returns the host's first message. It retries while the
+// server drops connections because of too many logins.
+func (h *remoteHost) login(ctx context.Context) (m hostMessage, err error) {
+	const timeoutMsg = "ssh has not logged in"
+	logins := h.fleet.loginLimiter(cmp.Or(h.config.firstHop(), h.name))
 	if logins.Acquire(ctx, 1) != nil {
-		return m, fmt.Errorf("%s yet", late)
+		return m, fmt.Errorf("%s yet", timeoutMsg)
 	}
 	defer logins.Release(1)
 	for attempt := 1; ; attempt++ {
-		if h.ssh, err = login(ctx, h.name, h.settings.options(), h.fleet.cfg.Log); err != nil {
+		if h.session, err = startSession(ctx, h.name, h.config.sshFlags(), h.fleet.cfg.Log); err != nil {
 			return m, err
 		}
-		_, _ = io.WriteString(h.ssh.stdin, h.fleet.program.script()) // The session tells why it has ended.
-		if m, err = h.await(ctx, loginWait+h.settings.connectWait(), late); err == nil {
+		_, _ = io.WriteString(h.session.stdin, h.fleet.binary.renderInstallScript()) // If this fails, the next read reports why.
+		if m, err = h.awaitMessage(ctx, loginTimeout+h.config.connectTimeout(), timeoutMsg); err == nil {
 			return m, nil
 		}
-		h.ssh.close()
-		pause := time.Duration(attempt)*loginPause + rand.N(loginPause)
-		if !h.ssh.dropped || h.ssh.began.Load() || attempt == loginAttempts || wait.Sleep(ctx, pause) != nil {
+		h.session.close()
+		pause := time.Duration(attempt)*loginBackoffStep + rand.N(loginBackoffStep)
+		if !h.session.dropped || h.session.gotMessage.Load() || attempt == maxLoginAttempts || wait.Sleep(ctx, pause) != nil {
 			return m, err
 		}
 	}
 }
 
-// await returns the host's next message. late says what is wrong if none comes.
-func (h *host) await(ctx context.Context, most time.Duration, late string) (message, error) {
-	m, err := h.ssh.next(ctx, most)
+// awaitMessage returns the host's next message. If none arrives in time, the error starts with timeoutMsg.
+func (h *remoteHost) awaitMessage(ctx context.Context, timeout time.Duration, timeoutMsg string) (hostMessage, error) {
+	m, err := h.session.nextMessage(ctx, timeout)
 	switch {
 	case ctx.Err() != nil:
-		return m, fmt.Errorf("%s yet", late)
-	case errors.Is(err, errQuiet):
-		return m, fmt.Errorf("%s after %v", late, most)
+		return m, fmt.Errorf("%s yet", timeoutMsg)
+	case errors.Is(err, errNoMessage):
+		return m, fmt.Errorf("%s after %v", timeoutMsg, timeout)
 	}
 	return m, err
 }
 
-// probe sends packets from the hub's port until the host has heard one. This also opens the way back through a NAT or a stateful
-// firewall. It tries the address that ssh came to. A host behind a NAT has another, so it then tries what ssh's configuration calls it.
-func (h *host) probe(ctx context.Context, hello portMessage) (heard heardMessage, err error) {
+// probeUDP sends packets from the hub's port until the host confirms over ssh that it has received one. The probes also
+// open the return path through a NAT or a stateful firewall. The first address tried is the one at which the host
+// accepted the ssh connection. For a host behind a NAT that address is private, so probeUDP then also tries the host
+// name from the ssh configuration.
+func (h *remoteHost) probeUDP(ctx context.Context, hello portMessage) (ack probeAckMessage, err error) {
 	var addrs []netip.Addr
 	if hello.Addr.IsValid() {
 		addrs = append(addrs, hello.Addr)
 	}
-	ctx, cancel := context.WithTimeout(ctx, probeWait)
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
-	named := make(chan []netip.Addr, 1) // length 1: nobody may wait any more
-	pause := probeOther * time.Duration(len(addrs))
-	asking := time.AfterFunc(pause, func() { named <- h.settings.addrs(ctx) }) // ended by cancel
-	defer asking.Stop()
+	resolved := make(chan []netip.Addr, 1) // buffered, because probeUDP may have returned
+	delay := probeFallbackDelay * time.Duration(len(addrs))
+	lookupTimer := time.AfterFunc(delay, func() { resolved <- h.config.lookupAddrs(ctx) }) // stopped by cancel
+	defer lookupTimer.Stop()
 	for ctx.Err() == nil {
 		select {
-		case more := <-named:
+		case more := <-resolved:
 			addrs = slices.Compact(append(addrs, more...))
 		default:
 		}
 		for _, addr := range addrs {
 			to := netip.AddrPortFrom(addr, hello.Port)
-			_, _ = h.fleet.conn.WriteToUDPAddrPort([]byte(hello.Token+to.String()), to) // the host does not hear it
+			_, _ = h.fleet.conn.WriteToUDPAddrPort([]byte(hello.Token+to.String()), to) // A failure counts as a lost probe.
 		}
-		if m, err := h.ssh.next(ctx, probeEvery); err == nil {
-			return heard, m.decode(kindHeard, &heard)
-		} else if !errors.Is(err, errQuiet) && ctx.Err() == nil {
-			return heard, err
+		if m, err := h.session.nextMessage(ctx, probeInterval); err == nil {
+			return ack, m.decode(kindProbeAck, &ack)
+		} else if !errors.Is(err, errNoMessage) && ctx.Err() == nil {
+			return ack, err
 		}
 	}
 	if len(addrs) == 0 {
-		return heard, errors.New("its address is unknown, so UDP cannot reach it")
+		return ack, errors.New("its address is unknown, so UDP cannot reach it")
 	}
-	return heard, fmt.Errorf("UDP from this machine does not reach it at %s: open the firewalls between them",
+	return ack, fmt.Errorf("UDP from this machine does not reach it at %s: open the firewalls between them",
 		netip.AddrPortFrom(addrs[0], hello.Port))
 }
 
-// watch sends heartbeats for as long as the node is in the cluster, or may get there.
-func (h *host) watch(ctx context.Context) error {
-	for seen, every := time.Now(), admitEvery; ; {
+// sendHeartbeats writes a newline to the host periodically, for as long as its node is a cluster member or may still
+// become one.
+func (h *remoteHost) sendHeartbeats(ctx context.Context) error {
+	for seenAt, interval := time.Now(), admissionPollInterval; ; {
 		if slices.Contains(h.fleet.hub.View().Roster, h.id) {
-			if seen, every = time.Now(), beatEvery; !h.admitted {
-				h.fleet.admitted(h)
+			if seenAt, interval = time.Now(), heartbeatInterval; !h.admitted {
+				h.fleet.markAdmitted(h)
 			}
 		}
-		_, _ = io.WriteString(h.ssh.stdin, "\n") // the session tells why it has ended
-		_, err := h.ssh.next(ctx, every)
-		switch over := ctx.Err() != nil || time.Since(seen) > absentMax; {
-		case err != nil && !errors.Is(err, errQuiet) && ctx.Err() == nil:
+		_, _ = io.WriteString(h.session.stdin, "\n") // If this fails, the next read reports why.
+		_, err := h.session.nextMessage(ctx, interval)
+		switch expired := ctx.Err() != nil || time.Since(seenAt) > absenceTimeout; {
+		case err != nil && !errors.Is(err, errNoMessage) && ctx.Err() == nil:
 			return err
-		case over && h.admitted:
+		case expired && h.admitted:
 			return errors.New("its node no longer answers by UDP")
-		case over:
+		case expired:
 			return errors.New("its node has not joined: check that UDP from there reaches this machine")
 		}
 	}

@@ -6,18 +6,21 @@ import (
 	"net/netip"
 )
 
-// A node has one address in its cluster. But the caller may have another one for each host: it may have several networks, or be behind
-// a NAT. So the cluster knows the caller by one of its addresses, and a host that sees another one translates.
+// This file translates the address of the hub, the node in the process that started the hosts of --on.
+//
+// A node advertises a single address to its cluster. But the hub's machine may be on several networks or behind a NAT,
+// so each host may reach it at a different address. The hub advertises one of them, and a host that needs another one
+// rewrites the destination of its outgoing packets.
 
-// routed returns a socket that sends to via's machine what is meant for the hub's.
-func routed(conn *net.UDPConn, hub, via netip.AddrPort) net.PacketConn {
+// newRoutedConn returns a connection that redirects packets for the advertised address hub to the address via.
+func newRoutedConn(conn *net.UDPConn, hub, via netip.AddrPort) net.PacketConn {
 	if hub == via {
 		return conn
 	}
 	return &routedConn{conn, hub, via}
 }
 
-// routedConn overrides both calls with which quic-go sends.
+// routedConn rewrites destination addresses in both methods that quic-go sends packets with.
 type routedConn struct {
 	*net.UDPConn
 	hub, via netip.AddrPort
@@ -25,18 +28,19 @@ type routedConn struct {
 
 func (c *routedConn) WriteTo(b []byte, to net.Addr) (int, error) {
 	if udp, ok := to.(*net.UDPAddr); ok {
-		to = c.route(udp)
+		to = c.translate(udp)
 	}
 	return c.UDPConn.WriteTo(b, to)
 }
 
 func (c *routedConn) WriteMsgUDP(b, oob []byte, to *net.UDPAddr) (n, oobn int, err error) {
-	return c.UDPConn.WriteMsgUDP(b, oob, c.route(to))
+	return c.UDPConn.WriteMsgUDP(b, oob, c.translate(to))
 }
 
-// route translates an address. Other nodes of the caller's machine keep their ports.
-func (c *routedConn) route(to *net.UDPAddr) *net.UDPAddr {
-	switch addr := unmapped(to.AddrPort()); {
+// translate returns the actual destination for an address. Other nodes on the hub's machine get via's IP address, but
+// keep their ports.
+func (c *routedConn) translate(to *net.UDPAddr) *net.UDPAddr {
+	switch addr := unmapAddrPort(to.AddrPort()); {
 	case addr == c.hub:
 		return net.UDPAddrFromAddrPort(c.via)
 	case addr.Addr() == c.hub.Addr():
@@ -45,8 +49,8 @@ func (c *routedConn) route(to *net.UDPAddr) *net.UDPAddr {
 	return to
 }
 
-// sourceFor is the address from which this machine sends to another. It sends nothing.
-func sourceFor(to netip.AddrPort) (netip.Addr, error) {
+// sourceAddrFor returns the local IP address from which this machine would send to the given address. It sends nothing.
+func sourceAddrFor(to netip.AddrPort) (netip.Addr, error) {
 	conn, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(to))
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("find the route to %s: %w", to, err)
@@ -55,6 +59,8 @@ func sourceFor(to netip.AddrPort) (netip.Addr, error) {
 	return conn.LocalAddr().(*net.UDPAddr).AddrPort().Addr().Unmap(), nil
 }
 
-func portOf(conn *net.UDPConn) uint16 { return conn.LocalAddr().(*net.UDPAddr).AddrPort().Port() }
+func localPort(conn *net.UDPConn) uint16 { return conn.LocalAddr().(*net.UDPAddr).AddrPort().Port() }
 
-func unmapped(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
+func unmapAddrPort(a netip.AddrPort) netip.AddrPort {
+	return netip.AddrPortFrom(a.Addr().Unmap(), a.Port())
+}

@@ -19,21 +19,25 @@ import (
 	"weir/node"
 )
 
-// Serve is the host's end of a session. It runs a node that runs the caller's programs, until stdin ends or pauses, or ctx is done.
-// Then the process must exit and kill what is left of the programs: a goroutine may still read stdin, and the node may still run.
+// Serve is the remote side of --on, and runs on a host with its stdin and stdout connected to ssh. It waits for a UDP
+// probe and for its configuration. Then it runs a node that joins the cluster of the user's machine and executes the
+// pipeline's programs. It returns when stdin is closed, the heartbeats on stdin stop, or ctx is canceled.
+//
+// After Serve returns, the process must kill any remaining programs and exit, because a goroutine may still be reading
+// stdin, and the node may still be running.
 func Serve(ctx context.Context, stdin io.Reader, stdout io.Writer) error {
-	err := serve(ctx, stdin, stdout, silenceMax)
+	err := serve(ctx, stdin, stdout, heartbeatTimeout)
 	if err != nil {
-		tell(stdout, kindFail, strings.ReplaceAll(err.Error(), "\n", "; "))
+		sendMessage(stdout, kindFail, strings.ReplaceAll(err.Error(), "\n", "; "))
 	}
 	return err
 }
 
-func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, silence time.Duration) error {
+func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, idleTimeout time.Duration) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	setups := make(chan []byte, 1)                         // length 1: there is one
-	go func() { listen(stdin, silence, setups, cancel) }() // ends with stdin
+	setupLine := make(chan []byte, 1)                                // buffered for the only line that is sent
+	go func() { readStdin(stdin, idleTimeout, setupLine, cancel) }() // exits when stdin is closed
 	conn, err := net.ListenUDP("udp", nil)
 	if err != nil {
 		return fmt.Errorf("it gives no UDP port: %w", err)
@@ -42,63 +46,65 @@ func serve(ctx context.Context, stdin io.Reader, stdout io.Writer, silence time.
 	if err := awaitProbe(ctx, conn, stdout); err != nil {
 		return err
 	}
-	var s setup
+	var s nodeSetup
 	select {
-	case line := <-setups:
+	case line := <-setupLine:
 		if json.Unmarshal(line, &s) != nil {
 			return errors.New("its stdin has no setup")
 		}
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
-	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: lineMax, Each: func(line string) { tell(stdout, kindLog, line) }}}
-	defer log.Flush(context.WithoutCancel(ctx), endWait)
+	log := &terminal.LogQueue{Out: &terminal.LineWriter{BytesMax: maxLineBytes, Each: func(line string) { sendMessage(stdout, kindLog, line) }}}
+	defer log.Flush(context.WithoutCancel(ctx), nodeStopTimeout)
 	n, err := node.New(node.Config{
 		ID: s.ID, Secret: s.Secret, AllowExec: true, Voters: 1, Memory: s.Memory,
-		Conn: routed(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
-		JoinWait: 2 * absentMax, // the caller gives up first; until then the node does not log that it waits
+		Conn: newRoutedConn(conn, s.Hub, s.Via), Advertise: s.Addr.String(), Join: []string{s.Hub.String()},
+		JoinWait: 2 * absenceTimeout, // The other side times out first, and until then the node does not log that it is waiting.
 		Log:      slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: s.LogLevel})),
 	})
 	if err != nil {
 		return err
 	}
-	life, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+	nodeCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer kill(nil)
-	ran := make(chan error, 1)         // length 1: nobody may wait any more
-	go func() { ran <- n.Run(life) }() // ended by kill, or with this process
+	runErr := make(chan error, 1)            // buffered, because serve may have returned
+	go func() { runErr <- n.Run(nodeCtx) }() // stopped by kill, or by process exit
 	select {
-	case err := <-ran:
+	case err := <-runErr:
 		return errors.Join(errors.New("its node has left"), err)
 	case <-ctx.Done():
 	}
-	kill(node.ErrKilled) // the caller has all that it needs, or is gone
+	kill(node.ErrKilled) // The other side has all its results or is gone, so there is nothing to drain.
 	select {
-	case <-ran:
-	case <-time.After(endWait):
+	case <-runErr:
+	case <-time.After(nodeStopTimeout):
 	}
 	return context.Cause(ctx)
 }
 
-// listen hands on the first line of stdin. It calls end when stdin ends, or has had no line for that long.
-func listen(stdin io.Reader, silence time.Duration, first chan<- []byte, end func(error)) {
-	watchdog := time.AfterFunc(silence, func() { end(fmt.Errorf("its node has not heard from this machine for %v", silence)) })
+// readStdin sends the first line of stdin to first, and treats all further lines as heartbeats. It calls cancel when
+// stdin is closed, or when no line has arrived for idleTimeout.
+func readStdin(stdin io.Reader, idleTimeout time.Duration, first chan<- []byte, cancel func(error)) {
+	watchdog := time.AfterFunc(idleTimeout, func() { cancel(fmt.Errorf("its node has not heard from this machine for %v", idleTimeout)) })
 	defer watchdog.Stop()
 	for in := bufio.NewScanner(stdin); in.Scan(); first = nil {
-		if watchdog.Reset(silence); first != nil {
+		if watchdog.Reset(idleTimeout); first != nil {
 			first <- []byte(in.Text())
 		}
 	}
-	end(errors.New("its ssh session has ended"))
+	cancel(errors.New("its ssh session has ended"))
 }
 
-// awaitProbe tells the caller where to send probes, and then which one has arrived.
+// awaitProbe announces this host's UDP port on stdout, waits for a probe packet with the right token, and reports the
+// addresses of that probe on stdout.
 func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error {
-	hello := portMessage{Port: portOf(conn), Token: rand.Text()}
-	if fields := strings.Fields(os.Getenv("SSH_CONNECTION")); len(fields) == 4 { // the client's address and port, then the server's
-		addr, _ := netip.ParseAddr(fields[2]) // else it is unknown
+	hello := portMessage{Port: localPort(conn), Token: rand.Text()}
+	if fields := strings.Fields(os.Getenv("SSH_CONNECTION")); len(fields) == 4 { // client address and port, then server address and port
+		addr, _ := netip.ParseAddr(fields[2]) // On an error, the address stays unknown.
 		hello.Addr = addr.Unmap()
 	}
-	tellJSON(stdout, kindPort, hello)
+	sendJSON(stdout, kindPort, hello)
 	defer context.AfterFunc(ctx, func() { conn.Close() })()
 	for buf := make([]byte, 256); ; {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
@@ -107,20 +113,20 @@ func awaitProbe(ctx context.Context, conn *net.UDPConn, stdout io.Writer) error 
 		} else if err != nil {
 			return err
 		}
-		text, ours := strings.CutPrefix(string(buf[:n]), hello.Token)
-		if to, err := netip.ParseAddrPort(text); ours && err == nil {
-			tellJSON(stdout, kindHeard, heardMessage{From: unmapped(from), To: to})
+		text, hasToken := strings.CutPrefix(string(buf[:n]), hello.Token)
+		if to, err := netip.ParseAddrPort(text); hasToken && err == nil {
+			sendJSON(stdout, kindProbeAck, probeAckMessage{From: unmapAddrPort(from), To: to})
 			return nil
 		}
 	}
 }
 
-// tell sends a message. If the caller is gone, stdin ends too.
-func tell(stdout io.Writer, kind, text string) {
-	_, _ = fmt.Fprintf(stdout, "%s%s %s\n", marker, kind, text)
+// sendMessage writes one protocol line. It ignores errors, because stdin is closed too if the other side is gone.
+func sendMessage(stdout io.Writer, kind, text string) {
+	_, _ = fmt.Fprintf(stdout, "%s%s %s\n", messagePrefix, kind, text)
 }
 
-func tellJSON(stdout io.Writer, kind string, v any) {
-	text, _ := json.Marshal(v) // the messages have no value that fails
-	tell(stdout, kind, string(text))
+func sendJSON(stdout io.Writer, kind string, v any) {
+	text, _ := json.Marshal(v) // Encoding these messages cannot fail.
+	sendMessage(stdout, kind, string(text))
 }

@@ -19,46 +19,49 @@ import (
 )
 
 const (
-	// logoutWait is how long ssh may take to end after its stdin has: the node's endWait, and a slow network.
-	logoutWait = endWait + 2*time.Second
-	// lineMax is where a line from a host is cut, in bytes.
-	lineMax = 16 << 10
-	// messagesMax is how many messages of a host wait. It sends three in all.
-	messagesMax = 4
+	// logoutTimeout is how long ssh may take to exit after its stdin is closed: the time for the remote node to stop, plus
+	// an allowance for a slow network.
+	logoutTimeout = nodeStopTimeout + 2*time.Second
+	// maxLineBytes is the length at which a line from a host is cut off.
+	maxLineBytes = 16 << 10
+	// maxQueuedMessages is the capacity of sshSession.messages. A host sends only three such messages in total.
+	maxQueuedMessages = 4
 )
 
-// errQuiet says that a host has sent no message in time.
-var errQuiet = errors.New("no message")
+// errNoMessage means that a host sent no message within the timeout.
+var errNoMessage = errors.New("no message")
 
-// session is one ssh process, which runs sh on a host.
-type session struct {
-	stdin    io.WriteCloser
-	messages chan message
-	log      func(line string)
-	cancel   func()
-	began    atomic.Bool   // the host has sent a message
-	ended    chan struct{} // closed when ssh has ended, and the fields below are final
+// sshSession is one ssh child process that runs sh on a host of --on. It extracts the host's protocol messages from
+// stdout, and keeps the most useful line of stderr to explain a failure.
+type sshSession struct {
+	stdin      io.WriteCloser
+	messages   chan hostMessage
+	log        func(line string)
+	cancel     func()
+	gotMessage atomic.Bool   // the host has sent at least one message
+	exited     chan struct{} // closed when ssh has exited; the fields below are final from then on
 
-	failure string // what the host gave as the reason of its end
-	said    string // the most telling line of stderr
-	dropped bool   // The server has closed the connection before it greeted, as sshd does above MaxStartups.
-	err     error  // of Wait
+	failure      string // the reason that the host sent in a kindFail message
+	stderrReason string // the line of stderr that best explains a failure
+	dropped      bool   // the server closed the connection before its greeting, as sshd does above MaxStartups
+	waitErr      error  // result of waiting for the process
 }
 
-// login starts ssh. It ends with ctx, with close, and with this process.
-func login(ctx context.Context, host string, options []string, log func(string)) (*session, error) {
+// startSession starts ssh. The process is stopped when ctx is canceled, when close is called, or when this process
+// dies.
+func startSession(ctx context.Context, host string, options []string, log func(string)) (*sshSession, error) {
 	ctx, cancel := context.WithCancel(ctx)
-	s := &session{messages: make(chan message, messagesMax), log: log, cancel: cancel, ended: make(chan struct{})}
-	// ssh stays in the terminal's process group, where it can ask for a password. It ignores Ctrl-C, after which a run still needs its
-	// nodes. The remote command is one word, which every login shell understands.
+	s := &sshSession{messages: make(chan hostMessage, maxQueuedMessages), log: log, cancel: cancel, exited: make(chan struct{})}
+	// ssh stays in the terminal's process group, so that it can prompt for a password. It ignores SIGINT, because a run
+	// still needs its nodes to drain after Ctrl-C. The remote command is a single word, which every login shell understands.
 	args := slices.Concat([]string{"-c", `trap '' INT; exec ssh "$@"`, "ssh"}, options, []string{"--", host, "sh"})
 	cmd := exec.CommandContext(ctx, "/bin/sh", args...)
-	cmd.Stdout = &terminal.LineWriter{BytesMax: lineMax, Each: s.stdout}
-	cmd.Stderr = &terminal.LineWriter{BytesMax: lineMax, Each: s.stderr}
-	cmd.WaitDelay = logoutWait
+	cmd.Stdout = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStdout}
+	cmd.Stderr = &terminal.LineWriter{BytesMax: maxLineBytes, Each: s.handleStderr}
+	cmd.WaitDelay = logoutTimeout
 	cmd.Cancel = func() error {
-		if !s.began.Load() { // it may still connect, and not read
-			_ = cmd.Process.Signal(syscall.SIGTERM) // it has ended
+		if !s.gotMessage.Load() { // ssh may still be connecting, and would not notice that stdin is closed.
+			_ = cmd.Process.Signal(syscall.SIGTERM) // An error means that it has already exited.
 		}
 		return s.stdin.Close()
 	}
@@ -70,51 +73,52 @@ func login(ctx context.Context, host string, options []string, log func(string))
 		cancel()
 		return nil, fmt.Errorf("start ssh: %w", err)
 	}
-	go func() { // ended by cancel
-		defer close(s.ended)
-		s.err = platform.Wait(cmd)
+	go func() { // stopped by cancel
+		defer close(s.exited)
+		s.waitErr = platform.Wait(cmd)
 	}()
 	return s, nil
 }
 
-// next returns the host's next message. Its error is errQuiet after that time, or says why the session has ended.
-func (s *session) next(ctx context.Context, most time.Duration) (message, error) {
+// nextMessage returns the host's next message. It returns errNoMessage after timeout. If the session has ended, the
+// error explains why.
+func (s *sshSession) nextMessage(ctx context.Context, timeout time.Duration) (hostMessage, error) {
 	select {
 	case m := <-s.messages:
 		return m, nil
-	case <-time.After(most):
-		return message{}, errQuiet
+	case <-time.After(timeout):
+		return hostMessage{}, errNoMessage
 	case <-ctx.Done():
-		return message{}, context.Cause(ctx)
-	case <-s.ended:
+		return hostMessage{}, context.Cause(ctx)
+	case <-s.exited:
 	}
-	why := s.said
-	switch began := s.began.Load(); {
+	reason := s.stderrReason
+	switch gotMessage := s.gotMessage.Load(); {
 	case s.failure != "":
-		why = s.failure
-	case began && why == "":
-		why = "its node has died"
-	case began:
-		why = "its session has ended: " + why
-	case why == "":
-		why = fmt.Sprintf("ssh has ended without a word (%v)", cmp.Or(s.err, io.EOF))
+		reason = s.failure
+	case gotMessage && reason == "":
+		reason = "its node has died"
+	case gotMessage:
+		reason = "its session has ended: " + reason
+	case reason == "":
+		reason = fmt.Sprintf("ssh has ended without a word (%v)", cmp.Or(s.waitErr, io.EOF))
 	}
-	return message{}, errors.New(strings.TrimRight(why, ". "))
+	return hostMessage{}, errors.New(strings.TrimRight(reason, ". "))
 }
 
-// close ends the session, and waits for ssh.
-func (s *session) close() {
+// close ends the session, and waits for ssh to exit.
+func (s *sshSession) close() {
 	s.cancel()
-	<-s.ended
+	<-s.exited
 }
 
-// stdout takes a line from the host. What has no marker is of the login shell.
-func (s *session) stdout(line string) {
-	_, line, ours := strings.Cut(line, marker)
-	if !ours {
+// handleStdout processes one line from the host. Lines without messagePrefix come from the login shell and are ignored.
+func (s *sshSession) handleStdout(line string) {
+	_, line, isMessage := strings.Cut(line, messagePrefix)
+	if !isMessage {
 		return
 	}
-	s.began.Store(true)
+	s.gotMessage.Store(true)
 	switch kind, text, _ := strings.Cut(line, " "); kind {
 	case kindLog:
 		s.log(text)
@@ -122,31 +126,31 @@ func (s *session) stdout(line string) {
 		s.failure = text
 	default:
 		select {
-		case s.messages <- message{kind, text}:
-		default: // the host is not following the protocol
+		case s.messages <- hostMessage{kind, text}:
+		default: // The queue is full, so the host is violating the protocol.
 		}
 	}
 }
 
-// stderr takes a line of ssh, of the login shell or of a node that crashes. Before the login the last line has the reason, since a
-// banner comes first. After it the first line has.
-func (s *session) stderr(line string) {
+// handleStderr processes one line from ssh, the login shell or a crashing node, and updates s.stderrReason. Before the
+// login completes, the last line is the best explanation, because a banner comes first. After that, the first line is.
+func (s *sshSession) handleStderr(line string) {
 	line = strings.TrimSpace(line)
-	if _, _, ours := strings.Cut(line, marker); ours { // install.sh has begun: what came before was no reason
-		s.said = ""
+	if _, _, isMessage := strings.Cut(line, messagePrefix); isMessage { // install.sh has started, so earlier lines were not errors.
+		s.stderrReason = ""
 		return
 	}
-	if s.said == "" {
-		s.dropped = dropped.MatchString(line)
+	if s.stderrReason == "" {
+		s.dropped = droppedLoginPattern.MatchString(line)
 	}
-	sequel := slices.ContainsFunc(sequels, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
-	if line != "" && (s.said == "" || !sequel && !s.began.Load()) {
-		s.said = line
+	isFollowUp := slices.ContainsFunc(followUpPrefixes, func(prefix string) bool { return strings.HasPrefix(line, prefix) })
+	if line != "" && (s.stderrReason == "" || !isFollowUp && !s.gotMessage.Load()) {
+		s.stderrReason = line
 	}
 }
 
-// dropped matches the first thing that ssh says of a server that takes no more logins.
-var dropped = regexp.MustCompile(`^((kex|ssh)_exchange_identification:|Connection (closed|reset) by )`)
+// droppedLoginPattern matches the first line that ssh prints when a server accepts no more logins.
+var droppedLoginPattern = regexp.MustCompile(`^((kex|ssh)_exchange_identification:|Connection (closed|reset) by )`)
 
-// sequels are what ssh says after the reason why a jump host or a proxy has failed.
-var sequels = []string{"kex_exchange_identification:", "Connection closed by UNKNOWN", "stdio forwarding failed"}
+// followUpPrefixes match the generic lines that ssh prints after the real reason why a jump host or a proxy failed.
+var followUpPrefixes = []string{"kex_exchange_identification:", "Connection closed by UNKNOWN", "stdio forwarding failed"}

@@ -7,17 +7,20 @@ import (
 	"syscall"
 )
 
-// The descriptors at which a node has the two ends of the barrier.
+// The file descriptors at which a node process inherits the two ends of the barrier's pipe.
 const (
 	barrierReadFD  = 5
 	barrierWriteFD = 6
 )
 
-// DrainBarrier tells the nodes of a run that none of them needs another any more. It is a pipe to which nobody writes. The supervisor closes
-// its write end when the run stops, and a node does when it has drained or dies. After the last of these, all read the end of the file.
+// DrainBarrier tells the node processes of `weir up` when all of them have drained, so that none depends on another any
+// longer and all can exit.
+//
+// The barrier is a pipe that nobody writes to. The supervisor closes its write end when the run stops, and each node
+// closes its own when it has drained or dies. Once the last write end is closed, all readers see EOF.
 type DrainBarrier struct{ read, write *os.File }
 
-func newBarrier() (DrainBarrier, error) {
+func newDrainBarrier() (DrainBarrier, error) {
 	read, write, err := os.Pipe()
 	if err != nil {
 		return DrainBarrier{}, fmt.Errorf("make a pipe for the nodes: %w", err)
@@ -25,21 +28,23 @@ func newBarrier() (DrainBarrier, error) {
 	return DrainBarrier{read, write}, nil
 }
 
-// InheritBarrier returns the barrier of a process that Run has started. Call it once, before any program starts.
+// InheritBarrier returns the barrier in a node process that Run has started. Call it once, before the node starts any
+// program, so that programs do not inherit the descriptors.
 func InheritBarrier() DrainBarrier {
 	syscall.CloseOnExec(barrierReadFD)
 	syscall.CloseOnExec(barrierWriteFD)
 	return DrainBarrier{os.NewFile(barrierReadFD, "barrier"), os.NewFile(barrierWriteFD, "barrier")}
 }
 
-// Arrive says that this node has drained. The channel is closed when the run stops and all its other nodes have drained too.
+// Arrive signals that this node has drained. The returned channel is closed once the run is stopping and all other
+// nodes have drained too.
 func (b DrainBarrier) Arrive() <-chan struct{} {
 	b.write.Close()
-	all := make(chan struct{})
-	go func() { // ended by the last arrival, or with the process
+	allDrained := make(chan struct{})
+	go func() { // exits at the last arrival, or with the process
 		if _, err := io.Copy(io.Discard, b.read); err == nil {
-			close(all)
+			close(allDrained)
 		}
 	}()
-	return all
+	return allDrained
 }

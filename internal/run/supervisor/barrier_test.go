@@ -9,7 +9,7 @@ import (
 )
 
 func TestBarrierWaitsForAll(t *testing.T) {
-	own, err := newBarrier()
+	own, err := newDrainBarrier()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,7 +22,7 @@ func TestBarrierWaitsForAll(t *testing.T) {
 	select {
 	case <-all:
 		t.Fatal("the barrier is open before the other node has drained")
-	case <-time.After(10 * time.Millisecond): // There is no state to wait for.
+	case <-time.After(10 * time.Millisecond): // There is no event to wait for: the test checks that nothing happens.
 	}
 	if err := own.write.Close(); !errors.Is(err, os.ErrClosed) {
 		t.Fatalf("this node still had its end: %v", err)

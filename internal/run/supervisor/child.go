@@ -19,106 +19,109 @@ import (
 )
 
 const (
-	// logLineMax is where a line of a child's log is cut, in bytes.
-	logLineMax = 4 << 10
-	// helloBytesMax is the most a child may say when it is ready, in bytes: an address, or one
-	// error with the tail of a program's stderr.
-	helloBytesMax = 64 << 10
-	// HelloFD is the descriptor on which a child says it: the first of exec.Cmd.ExtraFiles.
+	// maxLogLineBytes is the length at which a line of a child's log is cut off.
+	maxLogLineBytes = 4 << 10
+	// maxHelloBytes limits the size of a helloMessage, which holds an address, or one error with the tail of a program's
+	// stderr.
+	maxHelloBytes = 64 << 10
+	// HelloFD is the descriptor to which a child writes its helloMessage. It is the first of exec.Cmd.ExtraFiles.
 	HelloFD = 3
-	// secretFD is the descriptor from which a child reads the cluster's secret: its environment can be read
-	// in /proc by its programs.
+	// secretFD is the descriptor from which a child reads the cluster's secret. The secret is not passed in the
+	// environment, which the child's programs could read in /proc.
 	secretFD = 4
-	// secretBytesMax is the most that is written to the pipe of a secret, in bytes.
-	secretBytesMax = 4 << 10
-	// outputWait is how long a dead child's log may be held open by what it left behind.
-	outputWait = time.Second
+	// maxSecretBytes is the most that SecretPipe writes.
+	maxSecretBytes = 4 << 10
+	// outputCloseTimeout is how long to wait for EOF on the log of a dead child, whose descendants may hold it open.
+	outputCloseTimeout = time.Second
 )
 
-// FatalErrorPrefix begins the last line of a node that cannot go on, which is no log line.
+// FatalErrorPrefix starts the last line that a failing node writes to stderr. That line is its error message, and not
+// part of its log.
 const FatalErrorPrefix = "weir: "
 
-// JSONLogPrefix begins each log line under --log-format json.
+// JSONLogPrefix starts each log line under --log-format json.
 const JSONLogPrefix = `{"time":`
 
-// hello is the one line that a child writes on HelloFD: its address once its socket is open, or
-// why it has none.
-type hello struct {
+// helloMessage is the single line that a child writes to HelloFD at startup. It holds the node's address once its
+// socket is open, or else the error that kept it from starting.
+type helloMessage struct {
 	Addr  string `json:"addr,omitempty"`
 	Error string `json:"error,omitempty"`
 	Exit  int    `json:"exit,omitempty"`
 }
 
-// SendHello writes the hello of a node: its address, or else why it failed. It fails if the supervisor has gone.
-func SendHello(w io.Writer, addr string, failed exitcode.Error) error {
-	h := hello{Addr: addr, Exit: failed.Code}
-	if failed.Code != exitcode.OK {
-		h.Error = failed.Error()
+// SendHello writes a node's helloMessage to w: its address, or startErr if that has an exit code other than OK. It
+// fails if the supervisor has exited.
+func SendHello(w io.Writer, addr string, startErr exitcode.Error) error {
+	h := helloMessage{Addr: addr, Exit: startErr.Code}
+	if startErr.Code != exitcode.OK {
+		h.Error = startErr.Error()
 	}
 	return json.NewEncoder(w).Encode(h)
 }
 
-// child is the process of a node. Its fields belong to the fleet's loop.
-type child struct {
+// nodeProcess is a child process of `weir up` that runs one node. Its fields are owned by the Supervisor's event loop.
+type nodeProcess struct {
 	plan.LocalNode
-	cmd    *exec.Cmd
-	gone   bool   // has been waited for
-	killed bool   // by us, on purpose
-	said   string // the last line of its log
-	reason string // why it ended, in its own words: see FatalErrorPrefix
+	cmd         *exec.Cmd
+	exited      bool // the process has been reaped
+	killed      bool // the supervisor killed it on purpose
+	lastLogLine string
+	fatalError  string // the error that the node printed before it exited; see FatalErrorPrefix
 }
 
-// children are the processes of a run in the order of their start, those that have ended included.
-type children []*child
+// processList holds the processes of a run in the order in which they were started, including those that have exited.
+type processList []*nodeProcess
 
-// running returns the children that have not been waited for and that match; nil matches all.
-func (all children) running(match func(*child) bool) children {
-	return slices.DeleteFunc(slices.Clone(all), func(c *child) bool { return c.gone || match != nil && !match(c) })
+// running returns the processes that have not been reaped and that satisfy match. A nil match selects all of them.
+func (list processList) running(match func(*nodeProcess) bool) processList {
+	return slices.DeleteFunc(slices.Clone(list), func(c *nodeProcess) bool { return c.exited || match != nil && !match(c) })
 }
 
-// serving returns the running children of a role.
-func (all children) serving(role string) children {
-	return all.running(func(c *child) bool { return c.Role == role })
+func (list processList) runningWithRole(role string) processList {
+	return list.running(func(c *nodeProcess) bool { return c.Role == role })
 }
 
-func (all children) each(do func(*child)) {
-	for _, c := range all {
-		do(c)
+func (list processList) forEach(fn func(*nodeProcess)) {
+	for _, c := range list {
+		fn(c)
 	}
 }
 
-// report is a step in a child's life: its hello, then its end.
-type report struct {
-	child *child
-	hello *hello // nil: the child has ended, with err
+// processEvent notifies the event loop that a process has sent its helloMessage, or has exited.
+type processEvent struct {
+	proc  *nodeProcess
+	hello *helloMessage // nil if the process has exited, with err as the result
 	err   error
 }
 
-// start starts the child's process. It returns a function to call in a goroutine: this reports the child's hello and end on out, and
-// returns when the process has ended. The child's log goes to lines. The process dies with the thread that calls start, so call
-// start on the main thread.
-func (c *child) start(secret string, barrier DrainBarrier, lines func(string), out chan<- report) (watch func(), err error) {
+// start starts the process, and passes each line of its log to logLine. The caller must run the returned function in a
+// goroutine. It sends the process's hello and exit to events, and returns when the process has exited.
+//
+// start must be called on the main thread, because the process gets its parent-death signal when the calling thread
+// exits.
+func (c *nodeProcess) start(secret string, barrier DrainBarrier, logLine func(string), events chan<- processEvent) (wait func(), err error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
 	}
-	defer w.Close() // the child has its own
-	s, err := SecretPipe(secret)
+	defer w.Close() // The child has its own copy.
+	secretFile, err := SecretPipe(secret)
 	if err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
 	}
-	defer s.Close() // likewise
-	log := logWriter(lines)
+	defer secretFile.Close() // The child has its own copy.
+	log := newLogWriter(logLine)
 	c.cmd.Stderr = log
-	c.cmd.ExtraFiles = []*os.File{w, s, barrier.read, barrier.write}
-	c.cmd.WaitDelay = outputWait
+	c.cmd.ExtraFiles = []*os.File{w, secretFile, barrier.read, barrier.write}
+	c.cmd.WaitDelay = outputCloseTimeout
 	c.cmd.SysProcAttr = &syscall.SysProcAttr{
-		// Ctrl-C is ours to hand on, tap first. A process outside the terminal's group may not
-		// read from it, so a node that reads stdin stays in it.
+		// A separate process group keeps Ctrl-C from the node, so that the supervisor can stop the taps first. But only the
+		// terminal's foreground group may read from it, so a node that reads stdin stays in that group.
 		Setpgid: c.cmd.Stdin == nil,
 	}
-	// Not SIGKILL: a node ends its programs and what these started first (ParentDeathSignal).
+	// The parent-death signal is not SIGKILL, so that the node can first kill its programs and their descendants.
 	if err := platform.Start(c.cmd, ParentDeathSignal); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("start node %s: %w", c.ID, err)
@@ -127,60 +130,61 @@ func (c *child) start(secret string, barrier DrainBarrier, lines func(string), o
 		h, err := readHello(r)
 		r.Close()
 		if err == nil {
-			out <- report{child: c, hello: h}
+			events <- processEvent{proc: c, hello: h}
 		}
 		err = platform.Wait(c.cmd)
 		log.Close()
-		// The loop that reads out ends only when it has seen every child's end.
-		out <- report{child: c, err: err}
+		// This send cannot block forever, because the event loop runs until it has seen every child exit.
+		events <- processEvent{proc: c, err: err}
 	}, nil
 }
 
-// readHello reads a child's hello; a child that ends first has none.
-func readHello(r io.Reader) (*hello, error) {
-	line, err := bufio.NewReader(io.LimitReader(r, helloBytesMax)).ReadBytes('\n')
+// readHello reads a child's helloMessage. It fails if the child exits without sending one.
+func readHello(r io.Reader) (*helloMessage, error) {
+	line, err := bufio.NewReader(io.LimitReader(r, maxHelloBytes)).ReadBytes('\n')
 	if err != nil {
 		return nil, fmt.Errorf("read a child's hello: %w", err)
 	}
-	h := new(hello)
+	h := new(helloMessage)
 	if err := json.Unmarshal(line, h); err != nil {
 		return nil, fmt.Errorf("read a child's hello: %w", err)
 	}
 	return h, nil
 }
 
-// terminate asks the child to drain and end.
-func (c *child) terminate() {
-	if !c.gone {
-		_ = c.cmd.Process.Signal(syscall.SIGTERM) // it may have ended and not been reported yet: as good
+// terminate asks the process to drain and exit.
+func (c *nodeProcess) terminate() {
+	if !c.exited {
+		_ = c.cmd.Process.Signal(syscall.SIGTERM) // An error means that the process has just exited.
 	}
 }
 
-// kill kills -9 the child and all that it started.
-func (c *child) kill() {
-	if !c.gone {
+// kill sends SIGKILL to the process and all its descendants.
+func (c *nodeProcess) kill() {
+	if !c.exited {
 		KillTree(c.cmd.Process.Pid)
 	}
 }
 
-// logWriter returns a writer that calls each with the lines of a child's log.
-func logWriter(each func(string)) *terminal.LineWriter {
-	return &terminal.LineWriter{BytesMax: logLineMax, Each: func(line string) { each(strings.TrimRight(line, "\r")) }}
+// newLogWriter returns a writer that splits a child's log into lines and calls logLine for each.
+func newLogWriter(logLine func(string)) *terminal.LineWriter {
+	return &terminal.LineWriter{BytesMax: maxLogLineBytes, Each: func(line string) { logLine(strings.TrimRight(line, "\r")) }}
 }
 
-// ParentDeathSignal is the signal that a node of up gets when up has died (child.start). It is not SIGHUP, which is
-// ignored below nohup.
+// ParentDeathSignal is the signal that a node receives when `weir up` dies. It is not SIGHUP, which is ignored under
+// nohup.
 const ParentDeathSignal = syscall.SIGUSR1
 
-// SecretPipe returns the end of a pipe from which a process can read the secret.
+// SecretPipe returns the read end of a pipe that contains secret, to be inherited by a child process.
 func SecretPipe(secret string) (*os.File, error) {
 	r, w, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("pass the secret on: %w", err)
 	}
 	defer w.Close()
-	// A pipe holds as much without a reader (pipe(7)); more is no secret, and is refused as that.
-	if _, err := io.WriteString(w, secret[:min(len(secret), secretBytesMax)]); err != nil {
+	// A pipe buffers maxSecretBytes without a reader (see pipe(7)), so the write cannot block. Anything longer is not a
+	// valid secret, and the child rejects it.
+	if _, err := io.WriteString(w, secret[:min(len(secret), maxSecretBytes)]); err != nil {
 		r.Close()
 		return nil, fmt.Errorf("pass the secret on: %w", err)
 	}

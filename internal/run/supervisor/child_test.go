@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestLineWriter(t *testing.T) {
-	long := strings.Repeat("x", logLineMax)
+func TestLogWriterSplitsLines(t *testing.T) {
+	long := strings.Repeat("x", maxLogLineBytes)
 	tests := []struct {
 		name   string
 		writes []string
@@ -26,7 +26,7 @@ func TestLineWriter(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			var got []string
-			w := logWriter(func(line string) { got = append(got, line) })
+			w := newLogWriter(func(line string) { got = append(got, line) })
 			for _, s := range tt.writes {
 				if n, err := w.Write([]byte(s)); n != len(s) || err != nil {
 					t.Fatalf("Write(%d bytes) = %d, %v", len(s), n, err)
@@ -42,10 +42,10 @@ func TestLineWriter(t *testing.T) {
 
 func TestReadHello(t *testing.T) {
 	h, err := readHello(strings.NewReader(`{"addr":"127.0.0.1:7"}` + "\nmore"))
-	if err != nil || *h != (hello{Addr: "127.0.0.1:7"}) {
+	if err != nil || *h != (helloMessage{Addr: "127.0.0.1:7"}) {
 		t.Errorf("readHello = %+v, %v", h, err)
 	}
-	for _, text := range []string{"", "{", `{"addr":"a"}`, "[]\n", "null and more\n", strings.Repeat("x", helloBytesMax) + "\n"} {
+	for _, text := range []string{"", "{", `{"addr":"a"}`, "[]\n", "null and more\n", strings.Repeat("x", maxHelloBytes) + "\n"} {
 		if h, err := readHello(strings.NewReader(text)); err == nil {
 			t.Errorf("readHello(%.20q) = %+v, want an error", text, h)
 		}

@@ -10,76 +10,84 @@ import (
 	"weir/node/api"
 )
 
-// drain is how far a run has come after the first Ctrl-C. The taps end first, then the roles with a time window, then all others.
-type drain struct {
-	begun    bool
-	awaited  bool     // the last status of the first node is still to come
-	emitting children // nodes of roles with every that were told to end
+// drainState tracks the graceful shutdown of `weir up` after the first Ctrl-C. Nodes are terminated in an order that
+// lets all records in flight reach the sinks:
+//
+//  1. The taps, so that no new records enter.
+//  2. The roles with a time window (`every`), so that each can flush its open window downstream.
+//  3. All other nodes.
+type drainState struct {
+	started        bool
+	awaitingStatus bool        // the final status of the first node has not arrived yet
+	flushing       processList // nodes of windowed roles that were told to terminate
 }
 
-// onSignal drains at the first Ctrl-C and stops at the second.
-func (f *Supervisor) onSignal(ctx context.Context) {
+// onSignal starts the drain at the first Ctrl-C, and kills all nodes at the second.
+func (s *Supervisor) onSignal(ctx context.Context) {
 	switch {
-	case f.drain.begun || f.stopping():
-		f.out.Cut = true
-		f.stop(exitcode.ErrInterrupted)
-		f.children.each((*child).kill)
-	case len(f.children) < len(f.Nodes): // nothing flows yet
-		f.stop(exitcode.ErrInterrupted)
-	case !slices.ContainsFunc(f.children, f.isTap): // only what is put flows
-		f.drain.begun = true
-		f.drainOn()
+	case s.drain.started || s.isStopping():
+		s.outcome.Cut = true
+		s.stop(exitcode.ErrInterrupted)
+		s.children.forEach((*nodeProcess).kill)
+	case len(s.children) < len(s.Nodes): // Not all nodes have started, so no records are flowing yet.
+		s.stop(exitcode.ErrInterrupted)
+	case !slices.ContainsFunc(s.children, s.isTap): // There is no tap process: records come only from `weir put`.
+		s.drain.started = true
+		s.advanceDrain()
 	default:
-		f.drain.begun, f.drain.awaited = true, true
-		f.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
-		f.wg.Go(func() { f.askLast(ctx) })
+		s.drain.started, s.drain.awaitingStatus = true, true
+		s.Console.PrintLine("weir: interrupted: finishing what is in flight; interrupt again to stop at once")
+		s.wg.Go(func() { s.fetchFinalStatus(ctx) })
 	}
 }
 
-// askLast asks the first node, which is a tap, for the status at its end. Only then does it have the taps told to end.
-func (f *Supervisor) askLast(ctx context.Context) {
+// fetchFinalStatus requests the status that the first node, which is a tap, will have when it exits. The taps are
+// terminated only after that request is registered. It runs in its own goroutine.
+func (s *Supervisor) fetchFinalStatus(ctx context.Context) {
 	var st api.Status
-	await, err := api.AtEnd(ctx, "unix:"+f.Socket)
-	f.inLoop(ctx, func() {
-		if !f.stopping() { // a second signal would not let them finish
-			f.children.running(f.isTap).each((*child).terminate)
+	await, err := api.AtEnd(ctx, "unix:"+s.Socket)
+	s.runInLoop(ctx, func() {
+		if !s.isStopping() { // A second signal would keep them from finishing.
+			s.children.running(s.isTap).forEach((*nodeProcess).terminate)
 		}
 	})
 	if err == nil {
 		st, err = await()
 	}
-	f.inLoop(ctx, func() { f.onLast(st, err) })
+	s.runInLoop(ctx, func() { s.onFinalStatus(st, err) })
 }
 
-// onLast takes in what the first node said at its end. Its counts are exact if no other tap went on.
-func (f *Supervisor) onLast(st api.Status, err error) {
-	f.drain.awaited = false
-	if p := runmonitor.PipelineOf(st, f.Plan.File().Pipeline.Name); p.State != "" && err == nil && !f.stopping() {
-		f.out.Last, f.out.Exact = &st, !slices.ContainsFunc(f.children[1:], f.isTap)
+// onFinalStatus handles the status that the first node sent on exit. Its counts are exact if there is no other tap,
+// which might have kept running.
+func (s *Supervisor) onFinalStatus(st api.Status, err error) {
+	s.drain.awaitingStatus = false
+	if p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name); p.State != "" && err == nil && !s.isStopping() {
+		s.outcome.Last, s.outcome.Exact = &st, !slices.ContainsFunc(s.children[1:], s.isTap)
 		if p.State == "failed" {
-			f.stop(&node.FailedError{Pipeline: p})
+			s.stop(&node.FailedError{Pipeline: p})
 		}
 	}
-	f.drainOn()
+	s.advanceDrain()
 }
 
-// drainOn takes the next step once the taps have ended. The nodes of roles with every end upstream ones first: each emits its open
-// window while the nodes downstream still run. The nodes of one role end in turn, so that the last has all its shards.
-// When none of them is left, the run stops.
-func (f *Supervisor) drainOn() {
-	if f.drain.awaited || len(f.children.running(f.isTap)) > 0 {
+// advanceDrain takes the next step of the drain once the taps have exited. It terminates the nodes of windowed roles
+// from upstream to downstream, so that each flushes its open window while the nodes downstream are still running. The
+// nodes of one role exit one at a time, so that the last one holds all of the role's shards. When none of these nodes
+// is left, the run stops.
+func (s *Supervisor) advanceDrain() {
+	if s.drain.awaitingStatus || len(s.children.running(s.isTap)) > 0 {
 		return
 	}
-	left := f.children.running(func(c *child) bool { return f.Plan.File().Roles[f.Plan.StateOwner(c.Role)].Every != 0 })
-	for i, c := range left {
-		first := !slices.ContainsFunc(left[:i], func(o *child) bool { return o.Role == c.Role })
-		fed := slices.ContainsFunc(left, func(o *child) bool { return o.Role != c.Role && f.Plan.Downstream(o.Role)[c.Role] })
-		if first && !fed && !slices.Contains(f.drain.emitting, c) {
-			f.drain.emitting, f.out.Exact = append(f.drain.emitting, c), false // the node that counted has ended
+	windowed := s.children.running(func(c *nodeProcess) bool { return s.Plan.File().Roles[s.Plan.StateOwner(c.Role)].Every != 0 })
+	for i, c := range windowed {
+		firstOfRole := !slices.ContainsFunc(windowed[:i], func(o *nodeProcess) bool { return o.Role == c.Role })
+		hasUpstream := slices.ContainsFunc(windowed, func(o *nodeProcess) bool { return o.Role != c.Role && s.Plan.Downstream(o.Role)[c.Role] })
+		if firstOfRole && !hasUpstream && !slices.Contains(s.drain.flushing, c) {
+			s.drain.flushing, s.outcome.Exact = append(s.drain.flushing, c), false // The final status predates this flush.
 			c.terminate()
 		}
 	}
-	if len(left) == 0 {
-		f.stop(exitcode.ErrInterrupted)
+	if len(windowed) == 0 {
+		s.stop(exitcode.ErrInterrupted)
 	}
 }

@@ -11,48 +11,53 @@ import (
 	"weir/internal/responsecache/cachestore"
 )
 
-// No other node can take the place of a node of an aggregate: it alone has the partial sums of its keys. So where a role has several,
-// up gives each a directory, and starts one again that is killed.
+// This file restarts the nodes of aggregates under `weir up`. No other node can take over from such a node, because it
+// alone has the partial results for its keys. So if an aggregate has several nodes, each gets a data directory, and a
+// node that is killed is restarted from that directory.
 
-// restartsMax is how often up starts one node again. A node that the system kills for its memory would be killed for ever.
-const restartsMax = 10
+// maxRestarts limits how often one node is restarted. A node that the kernel kills for its memory use would otherwise
+// be restarted forever.
+const maxRestarts = 10
 
-// keepsSums reports whether a role is an aggregate of several nodes.
-func (f *Supervisor) keepsSums(role string) bool {
-	return f.Plan.StateOwner(role) != role && f.Plan.File().Roles[role].Nodes > 1
+// isMultiNodeAggregate reports whether a role is an aggregate with more than one node.
+func (s *Supervisor) isMultiNodeAggregate(role string) bool {
+	return s.Plan.StateOwner(role) != role && s.Plan.File().Roles[role].Nodes > 1
 }
 
-// dirArgs are the flags that say what a node keeps, and where. Without a data dir, partial sums go to a temporary one.
-func (f *Supervisor) dirArgs(n plan.LocalNode) []string {
-	if f.DataDir != "" {
-		return []string{"--data-dir", filepath.Join(f.DataDir, n.ID), "--answers-dir", cachestore.DirPath(f.DataDir)}
+// dataDirArgs returns the flags that tell a node what to persist, and where. If the run has no data directory, the nodes
+// of a multi-node aggregate get a temporary one for their partial results.
+func (s *Supervisor) dataDirArgs(n plan.LocalNode) []string {
+	if s.DataDir != "" {
+		return []string{"--data-dir", filepath.Join(s.DataDir, n.ID), "--answers-dir", cachestore.DirPath(s.DataDir)}
 	}
-	args := []string{"--dead-letters=false"} // there is no place for one
-	if !f.keepsSums(n.Role) || f.stopping() {
+	args := []string{"--dead-letters=false"} // There is nowhere to store them.
+	if !s.isMultiNodeAggregate(n.Role) || s.isStopping() {
 		return args
 	}
-	if f.spare == "" {
+	if s.tempDir == "" {
 		var err error
-		if f.spare, err = os.MkdirTemp("", "weir-up-"); err != nil {
-			f.stop(exitcode.Errorf(exitcode.Disk, "make a directory for partial sums: %w", err))
+		if s.tempDir, err = os.MkdirTemp("", "weir-up-"); err != nil {
+			s.stop(exitcode.Errorf(exitcode.Disk, "make a directory for partial sums: %w", err))
 		}
 	}
-	return append(args, "--data-dir", filepath.Join(f.spare, n.ID))
+	return append(args, "--data-dir", filepath.Join(s.tempDir, n.ID))
 }
 
-// restart starts the node of a child again that has ended as how says. If it has ended by itself, or too often, the run fails.
-func (f *Supervisor) restart(c *child, how, why string) {
+// restartNode restarts the node whose process c has exited. The run fails instead if the process was not killed by a
+// signal, has been restarted too often, or exited during a drain. exitSummary and exitDetail describe the exit in
+// messages.
+func (s *Supervisor) restartNode(c *nodeProcess, exitSummary, exitDetail string) {
 	starts := 0
-	for _, o := range f.children {
+	for _, o := range s.children {
 		if o.ID == c.ID {
 			starts++
 		}
 	}
 	status, _ := c.cmd.ProcessState.Sys().(syscall.WaitStatus)
-	if !status.Signaled() || starts > restartsMax || f.drain.begun {
-		f.stop(fmt.Errorf("node %s has partial sums of role %s, and %s", c.ID, c.Role, why))
+	if !status.Signaled() || starts > maxRestarts || s.drain.started {
+		s.stop(fmt.Errorf("node %s has partial sums of role %s, and %s", c.ID, c.Role, exitDetail))
 		return
 	}
-	f.Console.PrintLine(fmt.Sprintf("weir: node %s %s; it starts again with its partial sums", c.ID, how))
-	f.start(c.LocalNode)
+	s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; it starts again with its partial sums", c.ID, exitSummary))
+	s.startNode(c.LocalNode)
 }

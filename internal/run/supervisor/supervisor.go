@@ -1,8 +1,9 @@
-// Package supervisor runs the nodes of `weir up`: it starts a `weir start` for each, watches the processes, and ends them. It does
-// not judge the pipeline: the caller does that in Config.Watch.
+// Package supervisor runs the nodes of `weir up`. It starts a `weir start` process for each node, monitors the
+// processes, and stops them. It does not evaluate the pipeline's status, which is left to Config.Watch.
 //
-// The goroutine that calls Run owns all state. One goroutine for each process reports its hello and end, one runs Config.Watch, one
-// runs Config.Task, and one fetches the last status after Ctrl-C. All have ended when Run returns.
+// The goroutine that calls Run owns all state and runs an event loop. Each process has a goroutine that reports its
+// startup and exit. Further goroutines run Config.Watch and Config.Task, and fetch the final status after Ctrl-C. All of
+// them have exited when Run returns.
 package supervisor
 
 import (
@@ -27,275 +28,286 @@ import (
 	"weir/node/api"
 )
 
-// stopGrace is how long a node may take to end after SIGTERM, unless Config.Grace says otherwise.
-const stopGrace = 5 * time.Second
+// defaultGracePeriod is how long a node may take to exit after SIGTERM, unless Config.Grace is set.
+const defaultGracePeriod = 5 * time.Second
 
 // Config describes a run.
 type Config struct {
 	Plan      *plan.Plan
-	Nodes     []plan.LocalNode // from Plan.Nodes; the others join the first
-	NoRoles   bool             // the nodes run without their roles, and the end of any one ends the run
-	Exe       string           // the program that the nodes run
-	Env       []string         // of the nodes
+	Nodes     []plan.LocalNode // from plan.Plan.LocalNodes; all other nodes join the first
+	NoRoles   bool             // run the nodes without their roles; the exit of any node then ends the run
+	Exe       string           // path of the weir binary
+	Env       []string         // environment of the nodes
 	Args      []string         // flags of `weir start` for every node
-	FirstArgs []string         // more flags for the first node
-	Secret    string           // of the cluster, in hex
-	Socket    string           // of the first node's API
-	DataDir   string           // holds a directory for each node; "": nothing is kept
+	FirstArgs []string         // additional flags for the first node
+	Secret    string           // the cluster's secret, in hex
+	Socket    string           // path of the first node's API socket
+	DataDir   string           // has a subdirectory for each node; if "", nothing is persisted
 	Stdout    io.Writer
 	Console   *terminal.Console
-	Grace     time.Duration // from SIGTERM to SIGKILL; 0: five seconds
-	KillAfter time.Duration // from the first record at a sink to the kill of the orchestrator; 0: no kill
+	Grace     time.Duration // time from SIGTERM to SIGKILL; 0 means defaultGracePeriod
+	KillAfter time.Duration // time from the first record at a sink until the leader is killed; 0 means never
 
-	// Watch and Task each run in a goroutine once all nodes are started, and the end of either ends the run. Task may be nil.
+	// Watch and Task each run in a goroutine once all nodes have been started. The run ends when either returns. Task may
+	// be nil.
 	Watch func(context.Context, *Supervisor) error
 	Task  func(context.Context) error
 }
 
-// ProcessInfo is what the supervisor adds to a status.
+// ProcessInfo is what the supervisor knows about the processes in addition to a polled status.
 type ProcessInfo struct {
-	Kill    LeaderKill
-	Missing bool // a running process is not yet alive in the status, which may still show a node of an earlier run
+	Kill LeaderKill
+	// Missing is set if a running process is not yet listed as alive in the status. The status may still list that node's
+	// process from an earlier run.
+	Missing bool
 }
 
-// Outcome is how a run has ended.
+// Outcome describes how a run ended.
 type Outcome struct {
-	Err     error // nil: it has finished
+	Err     error // nil if the run finished
 	Ended   time.Time
-	Started int // processes
+	Started int // number of processes started
 	Kill    LeaderKill
-	Last    *api.Status // what the first node said at its end, after Ctrl-C; nil: nothing
-	Exact   bool        // the last status counts all that was read and written
+	Last    *api.Status // the status that the first node sent on exit after Ctrl-C, or nil
+	Exact   bool        // the last status counts everything that was read and written
 	Cut     bool        // a second Ctrl-C killed the nodes
 }
 
-// Supervisor is the loop of one run. Once killAll is set, the run is stopping: no process is started, and out.Err no longer changes.
+// Supervisor holds the state of the event loop of one run. Once killTimer is set, the run is stopping: no more
+// processes are started, and outcome.Err no longer changes.
 type Supervisor struct {
 	Config
-	children children
-	join     string // the first node's address
-	spare    string // see dirArgs
-	killer   killer
-	drain    drain
-	barrier  DrainBarrier
-	out      Outcome
-	killAll  <-chan time.Time
+	children  processList
+	joinAddr  string // the first node's address
+	tempDir   string // see dataDirArgs
+	killer    leaderKiller
+	drain     drainState
+	barrier   DrainBarrier
+	outcome   Outcome
+	killTimer <-chan time.Time // fires when the grace period after SIGTERM is over
 
-	reports chan report
-	calls   chan func()    // what other goroutines have the loop do
-	wg      sync.WaitGroup // of the goroutines that send on these
+	events chan processEvent
+	calls  chan func()    // functions that other goroutines want the event loop to run
+	wg     sync.WaitGroup // tracks the goroutines that send on these channels
 }
 
-// Run starts the nodes, and returns when Watch, Task, a signal or the loss of a role has ended the run. No process outlives it. Call
-// it on the main thread: see child.start.
+// Run starts the nodes, and returns when the run has ended: because Watch or Task returned, a signal arrived, or a role
+// lost its last node. No child process outlives the call. Run must be called on the main thread: see nodeProcess.start.
 func Run(cfg Config, signals <-chan os.Signal) Outcome {
-	barrier, err := newBarrier()
+	barrier, err := newDrainBarrier()
 	if err != nil {
 		return Outcome{Err: err, Ended: time.Now()}
 	}
 	defer barrier.read.Close()
 	defer barrier.write.Close()
-	f := &Supervisor{Config: cfg, barrier: barrier, killer: killer{after: cfg.KillAfter}, reports: make(chan report), calls: make(chan func())}
+	s := &Supervisor{Config: cfg, barrier: barrier, killer: leaderKiller{delay: cfg.KillAfter}, events: make(chan processEvent), calls: make(chan func())}
 	ctx, cancel := context.WithCancel(context.Background())
-	defer f.wg.Wait()
+	defer s.wg.Wait()
 	defer cancel()
-	f.start(f.Nodes[0])
-	for len(f.children.running(nil)) > 0 {
+	s.startNode(s.Nodes[0])
+	for len(s.children.running(nil)) > 0 {
 		select {
-		case r := <-f.reports:
-			if r.hello != nil {
-				f.onHello(ctx, r.child, r.hello)
+		case ev := <-s.events:
+			if ev.hello != nil {
+				s.onHello(ctx, ev.proc, ev.hello)
 			} else {
-				f.onEnd(r.child, r.err)
+				s.onExit(ev.proc, ev.err)
 			}
-		case call := <-f.calls:
+		case call := <-s.calls:
 			call()
-		case <-f.killer.due:
-			f.killer.ripe = true
+		case <-s.killer.timer:
+			s.killer.expired = true
 		case <-signals:
-			f.onSignal(ctx)
-		case <-f.killAll:
-			f.Console.PrintLine("weir: some nodes did not end in time and were killed")
-			f.children.each((*child).kill)
+			s.onSignal(ctx)
+		case <-s.killTimer:
+			s.Console.PrintLine("weir: some nodes did not end in time and were killed")
+			s.children.forEach((*nodeProcess).kill)
 		}
 	}
-	f.stop(nil)               // all nodes may have ended without a reason to stop
-	_ = os.RemoveAll(f.spare) // "" is nothing
-	_ = os.Remove(f.Socket)   // only a killed node leaves it behind
-	f.out.Started = len(f.children)
-	return f.out
+	s.stop(nil)                 // All nodes may have exited without stop being called.
+	_ = os.RemoveAll(s.tempDir) // does nothing for ""
+	_ = os.Remove(s.Socket)     // Only a killed node leaves its socket behind.
+	s.outcome.Started = len(s.children)
+	return s.outcome
 }
 
-// inLoop has the loop call do, unless the run ends first.
-func (f *Supervisor) inLoop(ctx context.Context, do func()) {
+// runInLoop submits fn to the event loop, unless ctx is canceled first. It does not wait for fn to return.
+func (s *Supervisor) runInLoop(ctx context.Context, fn func()) {
 	select {
-	case f.calls <- do:
+	case s.calls <- fn:
 	case <-ctx.Done():
 	}
 }
 
-// start starts the process of a node. If it cannot, the run stops.
-func (f *Supervisor) start(n plan.LocalNode) {
-	if f.NoRoles {
+// startNode starts the process of a node. If that fails, it stops the run.
+func (s *Supervisor) startNode(n plan.LocalNode) {
+	if s.NoRoles {
 		n.Role = ""
 	}
 	args := slices.Concat([]string{"weir", "start", "--id", n.ID, "--listen", "127.0.0.1:0",
-		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD), "--together", strconv.Itoa(len(f.Nodes))}, f.Args, f.dirArgs(n))
-	if f.stopping() {
+		"--hello-fd", strconv.Itoa(HelloFD), "--secret-fd", strconv.Itoa(secretFD), "--together", strconv.Itoa(len(s.Nodes))}, s.Args, s.dataDirArgs(n))
+	if s.isStopping() {
 		return
 	}
 	if n.Role != "" {
 		args = append(args, "--role", n.Role)
 	}
-	role := f.Plan.File().Roles[n.Role]
-	for _, tag := range role.Needs { // this machine stands for all
+	role := s.Plan.File().Roles[n.Role]
+	for _, tag := range role.Needs { // In a local run, this machine counts as having every tag.
 		args = append(args, "--tag", tag)
 	}
-	if f.join != "" {
-		args = append(args, "--join", f.join)
+	if s.joinAddr != "" {
+		args = append(args, "--join", s.joinAddr)
 	} else {
-		args = append(append(args, "--socket", f.Socket), f.FirstArgs...)
+		args = append(append(args, "--socket", s.Socket), s.FirstArgs...)
 	}
-	c := &child{LocalNode: n, cmd: &exec.Cmd{Path: f.Exe, Args: args, Env: f.Env}}
+	c := &nodeProcess{LocalNode: n, cmd: &exec.Cmd{Path: s.Exe, Args: args, Env: s.Env}}
 	if kinds.TapTraits(role.Tap).Stdin {
 		c.cmd.Stdin = os.Stdin
 	}
 	if kinds.SinkTraits(role.Sink).Stdout {
-		c.cmd.Stdout = terminal.Unwrap(f.Stdout)
+		c.cmd.Stdout = terminal.Unwrap(s.Stdout)
 	}
-	log := func(text string) { f.calls <- func() { f.onLine(c, text) } } // The loop ends only after the child's output has.
-	watch, err := c.start(f.Secret, f.barrier, log, f.reports)
+	log := func(text string) { s.calls <- func() { s.onLogLine(c, text) } } // The loop outlives the child's output, so this cannot hang.
+	wait, err := c.start(s.Secret, s.barrier, log, s.events)
 	if err != nil {
-		f.stop(err)
+		s.stop(err)
 		return
 	}
-	f.children = append(f.children, c)
-	f.wg.Go(watch)
+	s.children = append(s.children, c)
+	s.wg.Go(wait)
 }
 
-// onHello starts the other nodes once the first has an address to join.
-func (f *Supervisor) onHello(ctx context.Context, c *child, h *hello) {
+// onHello handles the startup message of a node. Once the first node has an address to join, onHello starts the other
+// nodes, Watch and Task.
+func (s *Supervisor) onHello(ctx context.Context, c *nodeProcess, h *helloMessage) {
 	if h.Error != "" {
-		f.stop(exitcode.Wrap(h.Exit, errors.New(h.Error)))
+		s.stop(exitcode.Wrap(h.Exit, errors.New(h.Error)))
 	}
-	if c != f.children[0] || f.stopping() {
+	if c != s.children[0] || s.isStopping() {
 		return
 	}
-	f.join = h.Addr
-	for _, n := range f.Nodes[1:] {
-		f.start(n)
+	s.joinAddr = h.Addr
+	for _, n := range s.Nodes[1:] {
+		s.startNode(n)
 	}
-	f.wg.Go(func() { // ended by ctx
-		err := f.Watch(ctx, f)
-		f.inLoop(ctx, func() {
-			f.out.Exact = f.out.Exact || err == nil && !f.stopping()
-			f.stop(err)
+	s.wg.Go(func() { // stopped by ctx
+		err := s.Watch(ctx, s)
+		s.runInLoop(ctx, func() {
+			s.outcome.Exact = s.outcome.Exact || err == nil && !s.isStopping()
+			s.stop(err)
 		})
 	})
-	if f.Task != nil {
-		f.wg.Go(func() { // ended by ctx
-			err := f.Task(ctx)
-			f.inLoop(ctx, func() { f.stop(err) })
+	if s.Task != nil {
+		s.wg.Go(func() { // stopped by ctx
+			err := s.Task(ctx)
+			s.runInLoop(ctx, func() { s.stop(err) })
 		})
 	}
 }
 
-// Observe shows the fleet a status. Once the run is stopping, it waits for the end of ctx and fails: such figures are of nodes that are
-// about to end.
-func (f *Supervisor) Observe(ctx context.Context, st api.Status) (ProcessInfo, error) {
-	seen := make(chan ProcessInfo, 1) // length 1: ctx may have ended
-	f.inLoop(ctx, func() {
-		if !f.stopping() {
-			seen <- f.onStatus(st)
+// Observe passes a polled status to the supervisor, and returns what it knows about the processes. If the run is
+// stopping, Observe instead blocks until ctx is canceled and returns an error, because the status then comes from nodes
+// that are about to exit.
+func (s *Supervisor) Observe(ctx context.Context, st api.Status) (ProcessInfo, error) {
+	result := make(chan ProcessInfo, 1) // buffered, because Observe may have returned
+	s.runInLoop(ctx, func() {
+		if !s.isStopping() {
+			result <- s.onStatus(st)
 		}
 	})
 	select {
-	case s := <-seen:
-		return s, nil
+	case info := <-result:
+		return info, nil
 	case <-ctx.Done():
 		return ProcessInfo{}, ctx.Err()
 	}
 }
 
-// onStatus kills the orchestrator if that is due.
-func (f *Supervisor) onStatus(st api.Status) ProcessInfo {
-	p := runmonitor.PipelineOf(st, f.Plan.File().Pipeline.Name)
-	if c := f.killer.victim(f.children, st.Leader, p.RecordsOut > 0); c != nil {
-		c.killed, f.killer, f.out.Kill = true, killer{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
+// onStatus kills the Raft leader if Config.KillAfter says that it is time, and checks for processes that are missing
+// from st.
+func (s *Supervisor) onStatus(st api.Status) ProcessInfo {
+	p := runmonitor.PipelineOf(st, s.Plan.File().Pipeline.Name)
+	if c := s.killer.selectProcess(s.children, st.Leader, p.RecordsOut > 0); c != nil {
+		c.killed, s.killer, s.outcome.Kill = true, leaderKiller{}, LeaderKill{Node: c.ID, Term: st.Term, At: time.Now()}
 		c.kill()
-		f.Console.PrintLine(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
+		s.Console.PrintLine(fmt.Sprintf("weir: killed %s, which leads (process %d)", c.ID, c.cmd.Process.Pid))
 	}
-	missing := f.children.running(func(c *child) bool {
+	missing := s.children.running(func(c *nodeProcess) bool {
 		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == c.ID && n.PID == c.cmd.Process.Pid && n.State == "alive" })
 	})
-	return ProcessInfo{Kill: f.out.Kill, Missing: len(missing) > 0}
+	return ProcessInfo{Kill: s.outcome.Kill, Missing: len(missing) > 0}
 }
 
-// onEnd judges the end of a process: a role may lose nodes as long as it has one.
-func (f *Supervisor) onEnd(c *child, err error) {
-	c.gone = true
-	how, code := "was drained", exitcode.FromProcessError(err) // by weir drain or a signal: no node ends well by itself
+// onExit handles the exit of a process. The run continues as long as each role has at least one node.
+func (s *Supervisor) onExit(c *nodeProcess, err error) {
+	c.exited = true
+	// A node exits successfully only if it was drained, by `weir drain` or by a signal.
+	summary, code := "was drained", exitcode.FromProcessError(err)
 	if err != nil {
-		how = "ended: " + err.Error()
+		summary = "ended: " + err.Error()
 	}
-	why := how
-	if c.reason != "" {
-		why += ": " + c.reason
+	detail := summary
+	if c.fatalError != "" {
+		detail += ": " + c.fatalError
 	}
-	switch last := c.Role != "" && len(f.children.serving(c.Role)) == 0; {
-	case f.stopping():
-		if c.reason != "" {
-			f.log(c, c.reason)
+	switch lastOfRole := c.Role != "" && len(s.children.runningWithRole(c.Role)) == 0; {
+	case s.isStopping():
+		if c.fatalError != "" {
+			s.printLogLine(c, c.fatalError)
 		}
-	case f.drain.begun && (f.isTap(c) || slices.Contains(f.drain.emitting, c)):
-		f.drainOn()
+	case s.drain.started && (s.isTap(c) || slices.Contains(s.drain.flushing, c)):
+		s.advanceDrain()
 	case code == exitcode.BrokenPipe:
-		f.stop(exitcode.Wrap(code, nil))
-	case f.keepsSums(c.Role):
-		f.restart(c, how, why)
-	case f.NoRoles, last && c.reason != "":
-		f.stop(exitcode.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.reason, how)))
-	case last:
-		if err != nil && c.said != "" {
-			how += ": " + c.said
+		s.stop(exitcode.Wrap(code, nil))
+	case s.isMultiNodeAggregate(c.Role):
+		s.restartNode(c, summary, detail)
+	case s.NoRoles, lastOfRole && c.fatalError != "":
+		s.stop(exitcode.Errorf(code, "node %s: %s", c.ID, cmp.Or(c.fatalError, summary)))
+	case lastOfRole:
+		if err != nil && c.lastLogLine != "" {
+			summary += ": " + c.lastLogLine
 		}
-		f.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, how))
+		s.stop(exitcode.Errorf(code, "role %s has no node left: %s %s", c.Role, c.ID, summary))
 	case !c.killed:
-		f.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, why))
+		s.Console.PrintLine(fmt.Sprintf("weir: node %s %s; the run goes on without it", c.ID, detail))
 	}
 }
 
-// onLine shows a line of a node's log; the reason of its end is kept for the node's end.
-func (f *Supervisor) onLine(c *child, text string) {
+// onLogLine prints a line of a node's stderr. A fatal error message is instead saved for onExit.
+func (s *Supervisor) onLogLine(c *nodeProcess, text string) {
 	if reason, ok := strings.CutPrefix(text, FatalErrorPrefix); ok {
-		c.reason = reason
+		c.fatalError = reason
 		return
 	}
-	c.said = text
-	f.log(c, text)
+	c.lastLogLine = text
+	s.printLogLine(c, text)
 }
 
-// log shows a line behind the name of its node. A JSON object has that name as a field, and stays as it is.
-func (f *Supervisor) log(c *child, text string) {
+// printLogLine prints a log line, prefixed with the ID of its node. A JSON line already has the ID as a field, and is
+// printed unchanged.
+func (s *Supervisor) printLogLine(c *nodeProcess, text string) {
 	if strings.HasPrefix(text, JSONLogPrefix) {
-		f.Console.PrintLine(text)
+		s.Console.PrintLine(text)
 		return
 	}
-	widest := slices.MaxFunc(f.Nodes, func(a, b plan.LocalNode) int { return len(a.ID) - len(b.ID) })
-	f.Console.PrintLine(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
+	widest := slices.MaxFunc(s.Nodes, func(a, b plan.LocalNode) int { return len(a.ID) - len(b.ID) })
+	s.Console.PrintLine(fmt.Sprintf("%-*s | %s", len(widest.ID), c.ID, text))
 }
 
-func (f *Supervisor) isTap(c *child) bool { return f.Plan.Kind(c.Role) == plan.KindTap }
+func (s *Supervisor) isTap(c *nodeProcess) bool { return s.Plan.Kind(c.Role) == plan.KindTap }
 
-func (f *Supervisor) stopping() bool { return f.killAll != nil }
+func (s *Supervisor) isStopping() bool { return s.killTimer != nil }
 
-// stop ends all nodes. The first reason stays.
-func (f *Supervisor) stop(err error) {
-	if !f.stopping() {
-		f.out.Err, f.out.Ended, f.killAll = err, time.Now(), time.After(cmp.Or(f.Grace, stopGrace))
-		if !f.NoRoles { // Such nodes run to store a change, which may still be on its way to them.
-			f.barrier.write.Close()
+// stop terminates all nodes, with err as the result of the run. Only the first call has an effect.
+func (s *Supervisor) stop(err error) {
+	if !s.isStopping() {
+		s.outcome.Err, s.outcome.Ended, s.killTimer = err, time.Now(), time.After(cmp.Or(s.Grace, defaultGracePeriod))
+		// Nodes without roles run only to commit a pipeline change, which may not have reached all of them yet. So they are not
+		// released through the barrier.
+		if !s.NoRoles {
+			s.barrier.write.Close()
 		}
-		f.children.each((*child).terminate)
+		s.children.forEach((*nodeProcess).terminate)
 	}
 }

@@ -21,15 +21,15 @@ func TestNextGeneration(t *testing.T) {
 	}
 }
 
-// A leader whose loss would end the run is not killed.
-func TestFleetSparesTheTap(t *testing.T) {
-	var all children
+// The leader is not killed if its loss would end the run.
+func TestLeaderKillerSparesOnlyNodeOfRole(t *testing.T) {
+	var all processList
 	for _, n := range []plan.LocalNode{{ID: "in-1", Role: "in"}, {ID: "work-1", Role: "work"}, {ID: "work-2", Role: "work"}, {ID: "out-1", Role: "out"}} {
-		all = append(all, &child{LocalNode: n})
+		all = append(all, &nodeProcess{LocalNode: n})
 	}
-	k := killer{after: 1, ripe: true}
-	for leader, want := range map[string]*child{"": nil, "in-1": nil, "out-1": nil, "nobody": nil, "work-1": all[1]} {
-		if got := k.victim(all, leader, true); got != want {
+	k := leaderKiller{delay: 1, expired: true}
+	for leader, want := range map[string]*nodeProcess{"": nil, "in-1": nil, "out-1": nil, "nobody": nil, "work-1": all[1]} {
+		if got := k.selectProcess(all, leader, true); got != want {
 			t.Errorf("leader %q: the victim is %v, want %v", leader, got, want)
 		}
 	}

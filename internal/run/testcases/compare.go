@@ -1,6 +1,7 @@
 package testcases
 
-// This file compares lines by value, and shows how they differ. It is pure.
+// This file compares the expected and actual lines of a test case, and formats their differences. Lines that are JSON
+// are compared by value, so whitespace, member order and the spelling of numbers do not matter. It performs no I/O.
 
 import (
 	"bytes"
@@ -18,45 +19,49 @@ import (
 )
 
 const (
-	// shownLines is how many lines a failure lists of one kind, and shownBytes how much of each: about a screen.
-	shownLines = 20
-	shownBytes = 2000
-	// exponentDigitsMax is the longest exponent that is compared by value. Parsing one takes time with the square of its length.
-	exponentDigitsMax = 100
+	// A failure message lists at most maxShownLines lines of each kind (missing or extra), and maxShownBytes of each line.
+	// That is about one screen.
+	maxShownLines = 20
+	maxShownBytes = 2000
+	// maxExponentDigits is the length of the longest exponent that is compared by value. Parsing an exponent takes time
+	// quadratic in its length.
+	maxExponentDigits = 100
 )
 
-// canonical returns the same text for two lines if they have the same JSON value, or are the same text but for a final newline.
-// Numbers are exact, whatever their size. A member that is there twice counts twice.
-func canonical(line string) string {
+// canonicalLine returns a normal form that is equal for two lines if they have the same JSON value, or are the same
+// text apart from a final newline. Numbers of any size are compared exactly. Duplicate object members are preserved.
+func canonicalLine(line string) string {
 	text := jsonl.Trim([]byte(line))
 	if !json.Valid(text) {
 		return strings.TrimSuffix(line, "\n")
 	}
 	d := json.NewDecoder(bytes.NewReader(text))
 	d.UseNumber()
-	return nextValue(d, text)
+	return nextCanonicalValue(d, text)
 }
 
-// nextValue returns the canonical form of the next value of text, which is valid JSON.
-func nextValue(d *json.Decoder, text []byte) string {
+// nextCanonicalValue consumes the next value from d and returns its normal form. d reads text, which is valid JSON.
+func nextCanonicalValue(d *json.Decoder, text []byte) string {
 	from := d.InputOffset()
 	token, _ := d.Token()
-	written := bytes.TrimLeft(text[from:d.InputOffset()], ",: \t\r\n")
+	raw := bytes.TrimLeft(text[from:d.InputOffset()], ",: \t\r\n")
 	switch token := token.(type) {
 	case json.Number:
 		return canonicalNumber(string(token))
 	case string:
-		if !strings.ContainsRune(token, utf8.RuneError) { // The decoder puts that in place of any bad byte or surrogate.
-			written, _ = json.Marshal(token)
+		// The decoder replaces every invalid byte or surrogate with RuneError. Such a string keeps its raw form, so that
+		// different strings stay different.
+		if !strings.ContainsRune(token, utf8.RuneError) {
+			raw, _ = json.Marshal(token)
 		}
 	case json.Delim:
-		var members [][2]string // the name with its colon, and the value
+		var members [][2]string // the name with its colon ("" in an array), and the value
 		for d.More() {
 			name := ""
 			if token == '{' {
-				name = nextValue(d, text) + ":"
+				name = nextCanonicalValue(d, text) + ":"
 			}
-			members = append(members, [2]string{name, nextValue(d, text)})
+			members = append(members, [2]string{name, nextCanonicalValue(d, text)})
 		}
 		slices.SortStableFunc(members, func(a, b [2]string) int { return cmp.Compare(a[0], b[0]) })
 		parts := make([]string, len(members))
@@ -66,33 +71,35 @@ func nextValue(d *json.Decoder, text []byte) string {
 		end, _ := d.Token()
 		return fmt.Sprintf("%v%s%v", token, strings.Join(parts, ","), end)
 	}
-	return string(written)
+	return string(raw)
 }
 
-// canonicalNumber writes a number as its significant digits and an exponent.
+// canonicalNumber formats a JSON number as its significant digits and an exponent.
 func canonicalNumber(number string) string {
 	unsigned := strings.TrimPrefix(number, "-")
 	sign := number[:len(number)-len(unsigned)]
 	mantissa, exponent, _ := strings.Cut(strings.ToLower(unsigned), "e")
-	whole, fraction, _ := strings.Cut(mantissa, ".")
-	digits := strings.TrimRight(whole+fraction, "0")
+	integer, fraction, _ := strings.Cut(mantissa, ".")
+	digits := strings.TrimRight(integer+fraction, "0")
 	switch {
 	case digits == "":
 		return "0"
-	case len(exponent) > exponentDigitsMax:
+	case len(exponent) > maxExponentDigits:
 		return number
 	}
 	power, _ := new(big.Int).SetString(cmp.Or(exponent, "0"), 10)
-	power.Add(power, big.NewInt(int64(len(whole)-len(digits))))
+	power.Add(power, big.NewInt(int64(len(integer)-len(digits))))
 	return sign + strings.TrimLeft(digits, "0") + "e" + power.String()
 }
 
-// diff returns the lines that only want has, and those that only got has, by value. Order does not count, and each copy of a line does.
-func diff(want, got []string) (missing, extra []string) {
-	missing, extra = diffBy(want, got, func(line string) string { return line }) // Most lines are equal as text, which is cheaper.
-	return diffBy(missing, extra, canonical)
+// diffLines returns the lines that are only in want and those that are only in got, compared by value. Both are
+// treated as multisets: order is ignored, and duplicates count.
+func diffLines(want, got []string) (missing, extra []string) {
+	missing, extra = diffBy(want, got, func(line string) string { return line }) // Most lines match as text, which is cheaper.
+	return diffBy(missing, extra, canonicalLine)
 }
 
+// diffBy returns the multiset differences of want and got. Two lines match if they have the same key.
 func diffBy(want, got []string, keyOf func(string) string) (missing, extra []string) {
 	unmatched := make(map[string]int)
 	wanted := make([]string, len(want))
@@ -116,15 +123,17 @@ func diffBy(want, got []string, keyOf func(string) string) (missing, extra []str
 	return missing, extra
 }
 
-// differs says how an output differs from the records that source has, or returns "".
-func differs(source string, want []string, out output) string {
-	if missing, extra := diff(want, out.records); len(missing)+len(extra) > 0 {
-		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", source, listed("-", missing), listed("+", extra), hint(missing, extra))
+// describeMismatch describes how out differs from want, in content or in a guaranteed order. It returns "" if they
+// match. source names the origin of want in the message.
+func describeMismatch(source string, want []string, out actualOutput) string {
+	if missing, extra := diffLines(want, out.records); len(missing)+len(extra) > 0 {
+		return fmt.Sprintf("differs from %s (- expected, + got)%s%s%s", source, formatLines("-", missing), formatLines("+", extra), mismatchHint(missing, extra))
 	}
-	for _, run := range out.runs {
-		rest := run
+	// The contents match. Each ordered group must also be a subsequence of want.
+	for _, group := range out.orderedGroups {
+		rest := group
 		for _, line := range want {
-			if len(rest) > 0 && equal(line, rest[0]) {
+			if len(rest) > 0 && equalByValue(line, rest[0]) {
 				rest = rest[1:]
 			}
 		}
@@ -132,18 +141,18 @@ func differs(source string, want []string, out output) string {
 			continue
 		}
 		i := 0
-		for equal(want[i], run[i]) {
+		for equalByValue(want[i], group[i]) {
 			i++
 		}
-		return fmt.Sprintf("has another order than %s, from line %d on (- expected, + got)%s%s", source, i+1, listed("-", want[i:]), listed("+", run[i:]))
+		return fmt.Sprintf("has another order than %s, from line %d on (- expected, + got)%s%s", source, i+1, formatLines("-", want[i:]), formatLines("+", group[i:]))
 	}
 	return ""
 }
 
-func equal(a, b string) bool { return a == b || canonical(a) == canonical(b) }
+func equalByValue(a, b string) bool { return a == b || canonicalLine(a) == canonicalLine(b) }
 
-// hint names a cause that is hard to see in a diff.
-func hint(missing, extra []string) string {
+// mismatchHint explains a cause of a mismatch that is hard to see in a diff, or returns "".
+func mismatchHint(missing, extra []string) string {
 	switch {
 	case len(missing) == 0 || len(extra) == 0:
 	case strings.HasSuffix(missing[0], "\r") && !strings.HasSuffix(extra[0], "\r"):
@@ -153,41 +162,43 @@ func hint(missing, extra []string) string {
 	case jsonl.IsDocumentStart([]byte(missing[0])) && json.Valid([]byte(extra[0])):
 		return "\neach expected JSON value must be on one line, as jq -c writes it"
 	case len(missing) == 1 && len(extra) == 1:
-		return hiddenDifference(canonical(missing[0]), canonical(extra[0]))
+		return firstDifferenceHint(canonicalLine(missing[0]), canonicalLine(extra[0]))
 	}
 	return ""
 }
 
-// hiddenDifference shows where two lines begin to differ, if the diff may not: they are too long, or their letters may look alike.
-func hiddenDifference(want, got string) string {
-	at := 0
-	for at < min(len(want), len(got)) && want[at] == got[at] {
-		at++
+// firstDifferenceHint shows where two lines start to differ, if the diff might hide that because the lines are
+// truncated or have characters that look alike. Otherwise it returns "".
+func firstDifferenceHint(want, got string) string {
+	i := 0
+	for i < min(len(want), len(got)) && want[i] == got[i] {
+		i++
 	}
-	beyondASCII := func(line string) bool { return at < len(line) && line[at] >= utf8.RuneSelf }
-	if len(want) <= shownBytes && !beyondASCII(want) && !beyondASCII(got) {
+	beyondASCII := func(line string) bool { return i < len(line) && line[i] >= utf8.RuneSelf }
+	if len(want) <= maxShownBytes && !beyondASCII(want) && !beyondASCII(got) {
 		return ""
 	}
-	from := max(at-20, 0)
+	from := max(i-20, 0)
 	return fmt.Sprintf("\nthe first difference: %+.40q against %+.40q", want[from:], got[from:])
 }
 
 func isText(line string) bool { return utf8.ValidString(line) && !strings.ContainsRune(line, 0) }
 
-// listed shows some lines, each on a new line after a mark. A line is quoted if a part of it could not be seen otherwise.
-func listed(mark string, lines []string) string {
+// formatLines formats up to maxShownLines lines, each after a newline and prefix. A line is quoted if part of it would
+// otherwise be invisible.
+func formatLines(prefix string, lines []string) string {
 	var b strings.Builder
-	for _, line := range lines[:min(len(lines), shownLines)] {
+	for _, line := range lines[:min(len(lines), maxShownLines)] {
 		if line == "" || line != strings.TrimSpace(line) || !isText(line) || strings.ContainsFunc(line, func(r rune) bool { return !unicode.IsPrint(r) }) {
 			line = strconv.Quote(line)
 		}
-		if len(line) > shownBytes {
-			line = strings.ToValidUTF8(line[:shownBytes], "") + "…"
+		if len(line) > maxShownBytes {
+			line = strings.ToValidUTF8(line[:maxShownBytes], "") + "…"
 		}
-		fmt.Fprintf(&b, "\n%s %s", mark, line)
+		fmt.Fprintf(&b, "\n%s %s", prefix, line)
 	}
-	if len(lines) > shownLines {
-		fmt.Fprintf(&b, "\n%s … and %d more", mark, len(lines)-shownLines)
+	if len(lines) > maxShownLines {
+		fmt.Fprintf(&b, "\n%s … and %d more", prefix, len(lines)-maxShownLines)
 	}
 	return b.String()
 }
@@ -199,7 +210,7 @@ func splitLines(text string) []string {
 	return strings.Split(strings.TrimSuffix(text, "\n"), "\n")
 }
 
-// joinLines ends each line with a newline, unless it has one.
+// joinLines concatenates lines, adding a newline to each line that does not end with one.
 func joinLines(lines []string) string {
 	var b strings.Builder
 	for _, line := range lines {

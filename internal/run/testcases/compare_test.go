@@ -9,8 +9,8 @@ import (
 	"unicode/utf8"
 )
 
-// equalLines has groups of lines. Each equals those of its group, and no other.
-var equalLines = [][]string{
+// equivalenceClasses holds groups of lines. Each line equals the others of its group, and no line of another group.
+var equivalenceClasses = [][]string{
 	{"100", "1e2", "100.00", "0.1E+3", " 100\r"}, {"-100"}, {`"100"`}, {"0100"}, {"0", "-0.0", "0e9"}, {"0.01", "1e-2"},
 	{"0.1"}, {"0.10000000000000000001"}, {"1e999"}, {"1e1000"}, {"18446744073709551616"}, {"18446744073709551617"},
 	{`{"a":[1,2],"b":null}`, "\ufeff" + `{ "b": null, "\u0061": [1.0, 2] }`}, {`{"a":[2,1],"b":null}`}, {`{"a":[1,2]}`},
@@ -18,11 +18,11 @@ var equalLines = [][]string{
 	{`"\ud800"`}, {`"\ud801"`}, {"\"\xff\""}, {"\"\xfe\""}, {"a"}, {`"a"`}, {"a "}, {"a\r"}, {""}, {" "},
 }
 
-func TestCanonical(t *testing.T) {
-	for i, group := range equalLines {
-		for j, other := range equalLines {
+func TestLinesCompareByValue(t *testing.T) {
+	for i, group := range equivalenceClasses {
+		for j, other := range equivalenceClasses {
 			for _, line := range other {
-				if got := equal(group[0], line); got != (i == j) {
+				if got := equalByValue(group[0], line); got != (i == j) {
 					t.Errorf("equal(%q, %q) is %v", group[0], line, got)
 				}
 			}
@@ -30,9 +30,9 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
-func TestExpectedFileAsEditorsSaveIt(t *testing.T) {
+func TestExpectedFileWithEditorArtifacts(t *testing.T) {
 	t.Chdir(t.TempDir())
-	long := strings.Repeat("x", shownBytes)
+	long := strings.Repeat("x", maxShownBytes)
 	for _, c := range []struct{ file, got, problem string }{
 		{"\ufeff{}\r\n \r\n\r\n", "{}", ""},
 		{"a", "a", ""},
@@ -44,20 +44,20 @@ func TestExpectedFileAsEditorsSaveIt(t *testing.T) {
 		{long + "a", long + "b", `xa" against`},
 	} {
 		writeFiles(t, map[string]string{"want": c.file})
-		problem := watch{Expect: Expect{File: "want"}}.checkFile(output{records: []string{c.got}})
+		problem := expectation{Expect: Expect{File: "want"}}.checkFile(actualOutput{records: []string{c.got}})
 		if (problem == "") != (c.problem == "") || !strings.Contains(problem, c.problem) {
 			t.Errorf("%.20q: got %q, want %q", c.file, problem, c.problem)
 		}
 	}
 }
 
-// The canonical form has the value of its line, so two values cannot share one.
+// FuzzCanonical checks that the normal form has the same JSON value as its line, so two values cannot share one form.
 func FuzzCanonical(f *testing.F) {
-	for _, group := range equalLines {
+	for _, group := range equivalenceClasses {
 		f.Add(group[0])
 	}
 	f.Fuzz(func(t *testing.T, line string) {
-		canonical := canonical(line)
+		canonical := canonicalLine(line)
 		var want, got any
 		if json.Unmarshal([]byte(line), &want) != nil {
 			return

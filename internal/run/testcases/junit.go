@@ -6,6 +6,7 @@ import (
 	"strings"
 )
 
+// junitReport is the root element of the JUnit XML report of `weir test`.
 type junitReport struct {
 	XMLName  xml.Name      `xml:"testsuites"`
 	Tests    int           `xml:"tests,attr"`
@@ -33,7 +34,7 @@ type junitFailure struct {
 	Text    string `xml:",chardata"`
 }
 
-// FormatJUnit returns results as the XML that CI servers read, with a suite for each file.
+// FormatJUnit encodes results as JUnit XML for CI servers, with one test suite for each file.
 func FormatJUnit(results []Result) []byte {
 	report := junitReport{Tests: len(results)}
 	var suite *junitSuite
@@ -52,6 +53,6 @@ func FormatJUnit(results []Result) []byte {
 		suite.Tests++
 		suite.Cases = append(suite.Cases, c)
 	}
-	text, _ := xml.MarshalIndent(report, "", "  ") // These types can be encoded.
+	text, _ := xml.MarshalIndent(report, "", "  ") // Encoding these types cannot fail.
 	return fmt.Appendf(nil, "%s%s\n", xml.Header, text)
 }

@@ -20,20 +20,21 @@ import (
 	"weir/topology"
 )
 
-// BuildMockRole is assemble.BuildRole for an endpoint, a program or Go code that fails or replies as a case says. What weir does around such a role
-// stays real: documents, order, and the fields of a URL. The role's variables need no values.
-func BuildMockRole(p *plan.Plan, name string, as Mock, env assemble.Env) (node.Role, error) {
+// BuildMockRole builds a role as assemble.BuildRole does, but replaces its endpoint, program or Go code with a mock that
+// replies or fails as spec prescribes. Everything that weir does around the call stays real: documents, ordering, and
+// the substitution of record fields into a URL. The variables that the role refers to need not be set.
+func BuildMockRole(p *plan.Plan, name string, spec Mock, env assemble.Env) (node.Role, error) {
 	f := p.File()
-	r, reply := f.Roles[name], as.Reply
-	m := mock{reply: []byte(reply), byLine: r.HTTP == nil && r.Mode != topology.KindFrame, answersAll: r.Mode == topology.KindLine}
-	m.recordMax = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
-	m.failures = &failures{err: failureOf(r, as), first: as.Fail, calls: make(map[stream.ID]int)}
+	r, reply := f.Roles[name], spec.Reply
+	m := mockHandler{reply: []byte(reply), repliesPerLine: r.HTTP == nil && r.Mode != topology.KindFrame, emitsEmptyReply: r.Mode == topology.KindLine}
+	m.maxRecordBytes = cmp.Or(f.Pipeline.RecordMax, stream.RecordBytesMax)
+	m.failures = &failureInjector{err: mockError(r, spec), numFailures: spec.Fail, calls: make(map[stream.ID]int)}
 	if r.HTTP != nil {
-		m.url = fieldsOf(string(r.HTTP.URL))
-		m.byLine = m.url != nil
+		m.url = mockURLTemplate(string(r.HTTP.URL))
+		m.repliesPerLine = m.url != nil
 	}
 	if r.Batch != nil || r.Remember != nil {
-		m.byLine = true
+		m.repliesPerLine = true
 		r.Batch = nil
 	}
 	r.HTTP = nil
@@ -50,32 +51,35 @@ func BuildMockRole(p *plan.Plan, name string, as Mock, env assemble.Env) (node.R
 	return assemble.BuildRole(p.WithRole(name, r), name, env)
 }
 
-// unsetVariable matches what stays in a URL of a variable without a value.
+// unsetVariable matches the ${NAME} placeholder that a variable without a value leaves in a URL.
 var unsetVariable = regexp.MustCompile(`\$\{\w+\}`)
 
-// fieldsOf returns a URL that needs the same fields of a record as an endpoint's, or nil if that needs none.
-func fieldsOf(url string) *urltemplate.Template {
+// mockURLTemplate returns a template that needs the same record fields as the given endpoint URL, or nil if that URL
+// needs none.
+func mockURLTemplate(url string) *urltemplate.Template {
 	if strings.HasPrefix(url, "${") {
 		url = "http://mock/" + url
 	}
-	t, err := urltemplate.Parse(unsetVariable.ReplaceAllString(url, "1")) // A digit may stand in any part.
+	t, err := urltemplate.Parse(unsetVariable.ReplaceAllString(url, "1")) // A digit is valid in every part of a URL.
 	if err != nil || !t.HasFields() {
 		return nil
 	}
 	return t
 }
 
-type mock struct {
-	reply      []byte
-	recordMax  int                   // The replies to a block are cut into records of at most so many bytes.
-	byLine     bool                  // Each line of a block gets the reply, and not the block as a whole.
-	answersAll bool                  // An empty reply is an empty line.
-	url        *urltemplate.Template // may be nil
-	failures   *failures
+// mockHandler handles the records of a mocked role. It responds to every request with the same reply.
+type mockHandler struct {
+	reply           []byte
+	maxRecordBytes  int                   // the replies to one block are split into records of at most this size
+	repliesPerLine  bool                  // each line of a block is a request, instead of the entire block
+	emitsEmptyReply bool                  // an empty reply produces an empty line, instead of no output
+	url             *urltemplate.Template // nil unless the endpoint's URL uses record fields
+	failures        *failureInjector
 }
 
-func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
-	if err := m.failures.next(r.ID); err != nil {
+// handle emits the reply once for each request in r. Requests for which the URL cannot be built become dead letters.
+func (m mockHandler) handle(ctx context.Context, r stream.Record, em stream.Emitter) error {
+	if err := m.failures.nextError(r.ID); err != nil {
 		return err
 	}
 	newline := []byte{'\n'}
@@ -83,12 +87,12 @@ func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) er
 	requests := [][]byte{r.Body}
 	if !r.IsFile() {
 		reply = bytes.TrimSuffix(reply, newline)
-		if m.byLine {
+		if m.repliesPerLine {
 			requests = bytes.Split(r.Body, newline)
 		}
 	}
 	var replies, failed [][]byte
-	var why error
+	var lastErr error
 	for _, request := range requests {
 		if m.url != nil {
 			if fieldpath.IsBlank(request) {
@@ -96,15 +100,15 @@ func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) er
 			}
 			if _, err := m.url.Expand(fieldpath.TrimLine(request)); err != nil {
 				failed = append(failed, request)
-				why = err
+				lastErr = err
 				continue
 			}
 		}
 		replies = append(replies, reply)
 	}
-	if len(replies) > 0 && (len(m.reply) > 0 || m.answersAll || r.IsFile()) {
-		for some := range slices.Chunk(replies, max(1, m.recordMax/(len(reply)+1))) {
-			if err := em.Emit(ctx, stream.Out{Body: bytes.Join(some, newline), Key: r.Key, Header: r.Header}); err != nil {
+	if len(replies) > 0 && (len(m.reply) > 0 || m.emitsEmptyReply || r.IsFile()) {
+		for chunk := range slices.Chunk(replies, max(1, m.maxRecordBytes/(len(reply)+1))) {
+			if err := em.Emit(ctx, stream.Out{Body: bytes.Join(chunk, newline), Key: r.Key, Header: r.Header}); err != nil {
 				return err
 			}
 		}
@@ -113,7 +117,7 @@ func (m mock) handle(ctx context.Context, r stream.Record, em stream.Emitter) er
 	case 0:
 		return nil
 	case len(requests):
-		return stream.Poison(why)
+		return stream.Poison(lastErr)
 	}
-	return stream.PoisonLines(why, bytes.Join(failed, newline), "")
+	return stream.PoisonLines(lastErr, bytes.Join(failed, newline), "")
 }

@@ -1,0 +1,230 @@
+package datadir
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/base/glob"
+	"weir/internal/exitcode"
+	"weir/node/api"
+	"weir/node/dead"
+)
+
+// DeadLetters gives offline access to the dead letters in a data directory whose nodes are not running, as after
+// `weir up` has exited. Each node has its own store, and DeadLetters presents their union. It supports the same
+// requests as a running node, except for replay.
+type DeadLetters struct {
+	nodes  []string // nodes[i] is the name of the directory of stores[i]
+	stores []*dead.Store
+}
+
+// ErrNoDeadLetters is returned for a directory that has no dead letter database.
+var ErrNoDeadLetters = errors.New("no node has kept dead letters there")
+
+// OpenDeadLetters opens the dead letter database in dir, and those in its immediate subdirectories.
+func OpenDeadLetters(dir string) (*DeadLetters, error) {
+	paths := append(glob.FindIn(dir, "dead.db"), glob.FindIn(dir, "*/dead.db")...)
+	if len(paths) == 0 {
+		return nil, exitcode.Errorf(exitcode.Usage, "--data-dir %s: %w", dir, ErrNoDeadLetters)
+	}
+	return openDeadLetterFiles(paths)
+}
+
+func openDeadLetterFiles(paths []string) (*DeadLetters, error) {
+	dl := new(DeadLetters)
+	for _, path := range paths {
+		store, err := dead.Open(path, false)
+		if err != nil {
+			dl.Close()
+			if errors.Is(err, dead.ErrInUse) {
+				return nil, exitcode.Errorf(exitcode.Busy, "--data-dir %s: its node runs: ask it, without --data-dir", filepath.Dir(path))
+			}
+			return nil, exitcode.Errorf(exitcode.Disk, "%s: %w", path, err)
+		}
+		dl.nodes, dl.stores = append(dl.nodes, filepath.Base(filepath.Dir(path))), append(dl.stores, store)
+	}
+	return dl, nil
+}
+
+// Close closes the stores, so that nodes can open them again.
+func (dl *DeadLetters) Close() {
+	for _, store := range dl.stores {
+		_ = store.Close() // All writes are already on disk.
+	}
+}
+
+// IDs returns the IDs of the dead letters that match f, each mapped to the index of the first store that has it.
+//
+// The nodes may have stopped before they reconciled their stores. So several stores may have the same dead letter, or
+// one may have a dead letter that another has retired (replayed or dropped). Retired ones are omitted.
+func (dl *DeadLetters) IDs(f dead.Filter) (map[string]int, error) {
+	storeOf := make(map[string]int)
+	for i, store := range slices.Backward(dl.stores) {
+		if err := store.Each(f, func(l dead.Letter) { storeOf[l.ID] = i }); err != nil {
+			return nil, err
+		}
+	}
+	for _, store := range dl.stores {
+		_, retired, err := store.Find(slices.Collect(maps.Keys(storeOf)))
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range retired {
+			delete(storeOf, id)
+		}
+	}
+	return storeOf, nil
+}
+
+// All returns the dead letters that match f, without their Reason and Stderr.
+func (dl *DeadLetters) All(f dead.Filter) (all []dead.Letter, _ error) {
+	storeOf, err := dl.IDs(f)
+	for i, store := range dl.stores {
+		err = errors.Join(err, store.Each(f, func(l dead.Letter) {
+			if first, selected := storeOf[l.ID]; selected && first == i {
+				l.Reason, l.Stderr = "", ""
+				all = append(all, l)
+			}
+		}))
+	}
+	return all, err
+}
+
+// List returns the dead letters that p selects, newest first.
+func (dl *DeadLetters) List(p api.Pick) (api.Letters, error) {
+	out := api.Letters{Letters: []dead.Letter{}}
+	storeOf, err := dl.IDs(dead.Filter{Name: p.Name})
+	if err != nil {
+		return out, err
+	}
+	for i, store := range dl.stores {
+		count := 0
+		if err := store.Each(dead.Filter{Name: p.Name}, func(l dead.Letter) {
+			if first, selected := storeOf[l.ID]; !selected || first != i {
+				return
+			}
+			if count++; count > p.Limit && p.Limit > 0 {
+				out.More++
+				return
+			}
+			l.Keeper = dl.nodes[i] // Keeper is the node that stores the dead letter.
+			out.Letters = append(out.Letters, l)
+		}); err != nil {
+			return out, err
+		}
+	}
+	slices.SortStableFunc(out.Letters, func(a, b dead.Letter) int { return cmp.Compare(b.TimeMS, a.TimeMS) })
+	if excess := len(out.Letters) - p.Limit; p.Limit > 0 && excess > 0 {
+		out.Letters, out.More = out.Letters[:p.Limit], out.More+excess
+	}
+	return out, nil
+}
+
+// resolvePrefix returns the ID of the only dead letter that starts with prefix, and the index of its store.
+func (dl *DeadLetters) resolvePrefix(prefix string) (id string, storeIndex int, err error) {
+	if err := dead.CheckPrefix(prefix); err != nil {
+		return "", 0, exitcode.Wrap(exitcode.Usage, err)
+	}
+	storeOf, err := dl.IDs(dead.Filter{Prefix: prefix})
+	ids := slices.Sorted(maps.Keys(storeOf))
+	switch {
+	case err != nil:
+		return "", 0, err
+	case len(ids) == 0:
+		return "", 0, exitcode.Errorf(exitcode.Usage, "there is no dead letter %s", prefix)
+	case len(ids) > 1:
+		return "", 0, exitcode.Errorf(exitcode.Usage, "%s begins several dead letters: %s", prefix, strings.Join(ids[:min(len(ids), 4)], ", "))
+	}
+	return ids[0], storeOf[ids[0]], nil
+}
+
+// Show returns the dead letter that p.IDs[0] identifies, with its body.
+func (dl *DeadLetters) Show(p api.Pick) (out api.Letter, err error) {
+	id, i, err := dl.resolvePrefix(p.IDs[0])
+	if err != nil {
+		return out, err
+	}
+	l, c, err := dl.stores[i].Get(id)
+	l.Keeper = dl.nodes[i]
+	return api.Letter{Letter: l, Body: c.Body}, err
+}
+
+// Drop removes the dead letters that p selects, along with the merge parts that were stored for them.
+func (dl *DeadLetters) Drop(p api.Pick) (out api.Dropped, err error) {
+	selected := make(map[string]int)
+	if len(p.IDs) == 0 {
+		if selected, err = dl.IDs(dead.Filter{Name: p.Name}); err != nil {
+			return out, err
+		}
+	}
+	for _, prefix := range p.IDs {
+		id, i, err := dl.resolvePrefix(prefix)
+		if err != nil {
+			return out, err
+		}
+		selected[id] = i
+	}
+	parts, err := dl.mergePartIDs(selected)
+	if err != nil {
+		return out, err
+	}
+	for _, store := range dl.stores {
+		held, _, err := store.Find(slices.AppendSeq(slices.Clip(parts), maps.Keys(selected)))
+		if err == nil && len(held) > 0 {
+			_, err = store.Retire(held...)
+		}
+		if err != nil {
+			return out, err
+		}
+	}
+	return api.Dropped{Letters: len(selected)}, nil
+}
+
+// mergePartIDs returns the IDs of the parts that are stored for the given dead letters. When one branch of a fork
+// fails, the merge stores the results of the other branches as parts, so that a replay can complete the merge.
+func (dl *DeadLetters) mergePartIDs(deadLetters map[string]int) (ids []string, _ error) {
+	all, err := dl.All(dead.Filter{Parts: true})
+	forks := make(map[string]bool)
+	for _, l := range all {
+		_, selected := deadLetters[l.ID]
+		forks[l.Fork] = forks[l.Fork] || selected
+	}
+	for _, l := range all {
+		if l.Part && forks[l.Fork] {
+			ids = append(ids, l.ID)
+		}
+	}
+	return ids, err
+}
+
+// MoveFromRemovedNodes moves a pipeline's dead letters from the nodes that its file no longer uses to the first node
+// that is still in use. It does nothing if there is no such node.
+func (dl *DeadLetters) MoveFromRemovedNodes(pipeline string, inUse func(node string) bool) error {
+	dst := slices.IndexFunc(dl.nodes, inUse)
+	for i, store := range dl.stores {
+		if dst < 0 || inUse(dl.nodes[i]) {
+			continue
+		}
+		var ids []string
+		if err := store.Each(dead.Filter{Name: pipeline, Parts: true}, func(l dead.Letter) { ids = append(ids, l.ID) }); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			l, c, err := store.Get(id)
+			if err == nil {
+				_, err = dl.stores[dst].Put(l, c)
+			}
+			if err != nil {
+				return exitcode.Errorf(exitcode.Disk, "move dead letter %s from %s to %s: %w", id, dl.nodes[i], dl.nodes[dst], err)
+			}
+		}
+		if _, err := store.Drop(ids...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package datadir
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"weir/consensus"
+	"weir/internal/base/glob"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
+	"weir/internal/plan"
+	"weir/node"
+	"weir/topology"
+)
+
+// raftTermKey is the key under which Raft stores its term (keyCurrentTerm in hashicorp/raft). A node deletes the key
+// when it stops being a voter.
+const raftTermKey = "CurrentTerm"
+
+// MayBeVoter reports whether a node of an earlier run may be a Raft voter. The directory must be locked. A node whose
+// log cannot be read counts as a voter, so that it is started and reports the problem itself.
+func (d *Dir) MayBeVoter(node string) bool {
+	path := filepath.Join(d.Path, node, "log")
+	if _, err := os.Stat(path); d.Path == "" || err != nil {
+		return false
+	}
+	if isLocked(filepath.Join(d.Path, node, "lock")) {
+		return true
+	}
+	store, err := consensus.OpenStore(consensus.StoreConfig{Path: path})
+	if err != nil {
+		return true
+	}
+	defer store.Close()
+	term, _ := store.GetUint64([]byte(raftTermKey)) // GetUint64 fails if there is no term.
+	return term > 0
+}
+
+// CheckNodes returns an error if the run would hang because the directory of one of its nodes was deleted. It reads
+// the Raft logs of the remaining nodes, so the directory must be locked. A missing node is fatal in three cases:
+//
+//   - It is the first node, which would bootstrap a separate cluster without its log.
+//   - So many voters are missing that the others have no quorum.
+//   - The log records that the node has left, and so would not admit its first incarnation again.
+//
+// Any other missing node simply joins as a new one.
+func (d *Dir) CheckNodes(nodes []plan.LocalNode) error {
+	present := d.NodeIDs()
+	isMissing := func(id string) bool { return !slices.Contains(present, id) }
+	if len(present) == 0 || !slices.ContainsFunc(nodes, func(n plan.LocalNode) bool { return isMissing(n.ID) }) {
+		return nil
+	}
+	newest := new(consensus.State)
+	for _, name := range present {
+		if s := d.loadClusterState(name); s != nil && s.Index > newest.Index {
+			newest = s
+		}
+	}
+	first := nodes[0].ID
+	firstInRoster := slices.ContainsFunc(newest.Roster, func(n topology.Node) bool { return string(n.ID) == first })
+	lost := slices.DeleteFunc(slices.Clone(newest.Voters), func(id topology.NodeID) bool { return !isMissing(string(id)) })
+	switch {
+	case isMissing(first) && (firstInRoster || !slices.ContainsFunc(present, d.MayBeVoter)):
+		return d.missingNodeError(first)
+	case len(lost) > 0 && 2*len(lost) >= len(newest.Voters):
+		return d.missingNodeError(string(lost[0]))
+	}
+	for _, n := range nodes {
+		if isMissing(n.ID) && newest.HasLeft(topology.NodeID(n.ID), 1) {
+			return d.missingNodeError(n.ID)
+		}
+	}
+	return nil
+}
+
+func (d *Dir) missingNodeError(node string) error {
+	return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: the data of node %s in %s is gone, and the other nodes need it: "+
+		"put it back, or start over with --from-start", d.Path, node, filepath.Join(d.Path, node))
+}
+
+// loadClusterState returns the replicated state with which a node would start, or nil if it cannot be read. In that
+// case the node reports the problem itself when it starts.
+func (d *Dir) loadClusterState(node string) *consensus.State {
+	path := filepath.Join(d.Path, node, "log")
+	if _, err := os.Stat(path); err != nil || isLocked(filepath.Join(d.Path, node, "lock")) {
+		return nil
+	}
+	store, err := consensus.OpenStore(consensus.StoreConfig{Path: path})
+	if err != nil {
+		return nil
+	}
+	defer store.Close()
+	var unused struct{ consensus.Net } // Only Run uses the network.
+	view, err := consensus.New(consensus.Config{ID: topology.NodeID(node), Bootstrap: true, Net: unused, Store: store})
+	if err != nil {
+		return nil
+	}
+	return view.State()
+}
+
+// nodeIDPattern matches the IDs that `weir run` and `weir up` give to their nodes.
+var nodeIDPattern = regexp.MustCompile(`^` + RunNodeID + `$|-[0-9]+$`)
+
+// NodeIDs returns the IDs of the nodes that `weir run` or `weir up` has started in the directory. It ignores any
+// subdirectory of a `weir start` node, which has a different cluster or a different form of ID.
+func (d *Dir) NodeIDs() (names []string) {
+	if d.Path == "" {
+		return nil
+	}
+	if hasCallerDir(d.Path) {
+		return []string{callerdir.NodeName}
+	}
+	text, _ := os.ReadFile(d.SecretFile()) // Without the secret, no node's cluster matches.
+	secret, _ := hex.DecodeString(strings.TrimSpace(string(text)))
+	for _, path := range glob.FindIn(d.Path, "*/node.json") {
+		dir := filepath.Dir(path)
+		_, err := os.Lstat(filepath.Join(dir, "lock"))
+		if name := filepath.Base(dir); err == nil && nodeIDPattern.MatchString(name) && readClusterID(path) == node.ClusterOf(secret) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// readClusterID returns the cluster ID in the node.json at path, or "" if it cannot be read.
+func readClusterID(path string) string {
+	text, _ := os.ReadFile(path)
+	line, _, _ := bytes.Cut(text, []byte("\n"))
+	var identity struct{ Cluster string }
+	_ = json.Unmarshal(line, &identity)
+	return identity.Cluster
+}
+
+// isLocked reports whether the file at path has an flock held on it.
+func isLocked(path string) bool {
+	f, err := os.Open(path)
+	if err != nil {
+		return false
+	}
+	defer f.Close() // Closing releases the lock.
+	return errors.Is(syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB), syscall.EWOULDBLOCK)
+}

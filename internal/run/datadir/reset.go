@@ -1,0 +1,149 @@
+package datadir
+
+import (
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
+	"weir/internal/responsecache/cachestore"
+	"weir/internal/state/upsertcheck"
+	"weir/node/dead"
+)
+
+// resetMarkerFile exists while a reset is in progress.
+const resetMarkerFile = "from-start"
+
+// resetMarkerText is the content of the marker. It distinguishes the marker from a user's file with the same name.
+const resetMarkerText = "weir is starting over. The next run completes that.\n"
+
+// deadLettersFile is the dead letter database in each node's directory.
+const deadLettersFile = "dead.db"
+
+// The first two lists hold the glob patterns of what a reset deletes. Everything else is kept, because the directory
+// may contain the user's own files.
+var (
+	runFilesToReset = []string{"unfinished.json", "unfinished.json.new", storesFile, storesFile + ".new", upsertcheck.DirName, limitBlocksFile, limitBlocksFile + ".new"}
+	// node.json comes last, because it is what identifies a directory as that of a node.
+	nodeFilesToReset = []string{
+		"log", "log.backlog-*", "state", "whole", "ledgers", "receipts", "high-water", "postgres", "uploads", "ship",
+		"secrets.json", "secrets.json.new", callerdir.PositionsDirName, "node.json.new", "node.json",
+	}
+	// runFilesToKeep lists weir's own files that are not reported as unknown when they remain after a reset.
+	runFilesToKeep = []string{"secret", "pipeline.json", resetMarkerFile, cachestore.DirName}
+)
+
+// ResetPending reports whether an earlier run stopped in the middle of --from-start.
+func (d *Dir) ResetPending() bool {
+	text, _ := os.ReadFile(filepath.Join(d.Path, resetMarkerFile)) // The marker usually does not exist.
+	return d.Path != "" && string(text) == resetMarkerText
+}
+
+// PreviousPipelineName returns the name that the pipeline had in the last run, or "" if that is unknown.
+func (d *Dir) PreviousPipelineName() string {
+	if d.Path == "" {
+		return ""
+	}
+	if prev, err := d.loadResumeState(); err == nil && prev.Basis != nil {
+		return prev.Basis.Pipeline
+	}
+	return ""
+}
+
+// BeginReset writes the reset marker. From then on, no run resumes the earlier one, even if this process is killed.
+// undo removes the marker again. The directory must be locked.
+func (d *Dir) BeginReset() (undo func(), _ error) {
+	if d.Path == "" || d.ResetPending() {
+		return func() {}, nil
+	}
+	for _, name := range d.NodeIDs() {
+		if isLocked(filepath.Join(d.Path, name, "lock")) {
+			return nil, exitcode.Errorf(exitcode.Busy, "node %s still runs in data dir %s: stop it first", name, d.Path)
+		}
+	}
+	path := filepath.Join(d.Path, resetMarkerFile)
+	if _, err := os.Lstat(path); err == nil {
+		return nil, exitcode.Errorf(exitcode.Config, "--from-start needs the name %s for a file of its own: move yours away", path)
+	}
+	if err := atomicfile.Replace(path, []byte(resetMarkerText), true); err != nil {
+		return nil, exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	return func() { _ = os.Remove(path) }, nil // If the marker stays, the next run performs the reset.
+}
+
+// ResetResult describes what FinishReset did.
+type ResetResult struct {
+	Nodes   int      // number of nodes whose positions and state were deleted
+	Letters int      // number of dead letters that the nodes had
+	Others  []string // paths that were kept because no run created them
+}
+
+// FinishReset deletes everything that earlier runs have stored, and then the marker that BeginReset wrote. If
+// keepDeadLetters is set, the dead letters are kept.
+func (d *Dir) FinishReset(keepDeadLetters bool) (res ResetResult, err error) {
+	if d.Path == "" {
+		return res, nil
+	}
+	nodes := d.NodeIDs()
+	res.Letters = d.countDeadLetters(nodes)
+	res.Nodes = len(nodes)
+	if d.Again || len(nodes) > 0 {
+		err = errors.Join(removeMatching(d.Path, runFilesToReset), d.pipelineFile.Truncate(0), d.pipelineFile.Sync())
+	}
+	err = errors.Join(err, cachestore.DeleteJournal(cachestore.DirPath(d.Path)))
+	for _, name := range nodes {
+		dir := filepath.Join(d.Path, name)
+		if !keepDeadLetters {
+			err = errors.Join(err, removeMatching(dir, []string{deadLettersFile}))
+		}
+		err = errors.Join(err, removeMatching(dir, nodeFilesToReset), removeMatching(dir, []string{"lock"}))
+		if os.Remove(dir) != nil {
+			res.Others = append(res.Others, slices.DeleteFunc(glob.FindIn(dir, "*"), func(path string) bool { return filepath.Base(path) == deadLettersFile })...)
+		}
+	}
+	for _, path := range glob.FindIn(d.Path, "*") {
+		if name := filepath.Base(path); !slices.Contains(runFilesToKeep, name) && !slices.Contains(nodes, name) {
+			res.Others = append(res.Others, path)
+		}
+	}
+	if err == nil {
+		err = errors.Join(atomicfile.SyncDir(d.Path), removeMatching(d.Path, []string{resetMarkerFile}))
+	}
+	if err != nil {
+		return res, exitcode.Errorf(exitcode.Disk, "--from-start: %w", err)
+	}
+	d.Again = false
+	return res, nil
+}
+
+// countDeadLetters returns the number of dead letters of the given nodes. It returns 0 if a store is damaged.
+func (d *Dir) countDeadLetters(nodes []string) int {
+	var paths []string
+	for _, name := range nodes {
+		paths = append(paths, glob.FindIn(filepath.Join(d.Path, name), deadLettersFile)...)
+	}
+	letters, err := openDeadLetterFiles(paths)
+	if err != nil {
+		return 0
+	}
+	defer letters.Close()
+	ids, _ := letters.IDs(dead.Filter{})
+	return len(ids)
+}
+
+// removeMatching durably deletes the entries of dir that match the glob patterns, in the order of the patterns.
+func removeMatching(dir string, patterns []string) error {
+	for _, pattern := range patterns {
+		for _, path := range glob.FindIn(dir, pattern) {
+			if err := os.RemoveAll(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+				return err
+			}
+		}
+	}
+	return atomicfile.SyncDir(dir)
+}

@@ -1,0 +1,163 @@
+package datadir
+
+// This file decides whether a pipeline file, which may have been edited, can resume from the state that earlier runs
+// left in the data directory.
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/runmonitor"
+	"weir/node/api"
+)
+
+// PreviewResume reports whether f could resume in the data directory of `weir run` or `weir up` at path. It makes the
+// same comparison as BeginRun, but modifies nothing and needs no lock.
+func PreviewResume(path string, f *pipefile.File, machine plan.Machine) (plan.CompareResult, error) {
+	d := &Dir{Path: path}
+	nodes := d.NodeIDs()
+	if len(nodes) == 0 {
+		return plan.CompareResult{}, exitcode.Errorf(exitcode.Usage, "--data-dir %s: neither weir run nor weir up has run there", path)
+	}
+	mode := plan.RunMode{Place: plan.LocalProcesses, Machine: machine, DataDir: true}
+	if slices.Contains(nodes, RunNodeID) {
+		mode.Place = plan.SingleNode
+	}
+	if hasCallerDir(path) {
+		mode.Place = plan.RemoteCluster
+	}
+	d.plan = plan.New(f, mode)
+	for _, problem := range d.plan.ResumeProblems() {
+		return plan.CompareResult{Refusal: problem.Text}, nil
+	}
+	prev, err := d.loadResumeState()
+	if err != nil {
+		return plan.CompareResult{}, err
+	}
+	d.plan = d.planWithPreviousFraming(prev)
+	return prev.checkResume(d.plan, initialResumeState(d.plan)), nil
+}
+
+// IsResuming reports whether an earlier run of the same pipeline has used the directory. Call it after BeginRun.
+func (d *Dir) IsResuming() bool {
+	return d.Again && (d.previous.Basis == nil || d.previous.Basis.Pipeline == d.current.Basis.Pipeline)
+}
+
+// loadResumeState reads the state that the last run left. It returns the zero state for a new directory.
+func (d *Dir) loadResumeState() (prev resumeState, err error) {
+	text, err := os.ReadFile(d.resumeStatePath())
+	if err == nil {
+		err = json.Unmarshal(text, &prev)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return prev, exitcode.Errorf(exitcode.Disk, "--data-dir: read %s: %w", d.resumeStatePath(), err)
+	}
+	// An older release has run here and did not record how far each role got, so assume that all roles were used.
+	if prev.Basis == nil && len(d.NodeIDs()) > 0 {
+		prev.Used = d.plan.Roles()
+		if !prev.Open {
+			prev.Emitted = prev.Used
+		}
+	}
+	return prev, nil
+}
+
+// checkResume decides whether a run of p can resume from the previous state s. cur is the initial state of the new
+// run. If it cannot, the result's Refusal holds the reason and the remedy.
+func (s resumeState) checkResume(p *plan.Plan, cur resumeState) plan.CompareResult {
+	result := plan.CompareResult{Basis: *cur.Basis}
+	reason := s.compareLegacyHashes(cur)
+	var prevPlan plan.Fingerprint
+	if s.Basis != nil {
+		prevPlan = *s.Basis
+		result = plan.Compare(prevPlan, s.roleProgress(), *cur.Basis)
+		reason = ""
+	}
+	result = result.CheckFraming(prevPlan, func(role string) string { return cur.Basis.Roles[role].Records })
+	reason = cmp.Or(reason, s.inputDuplicateRisk(p, cur), overwriteRisk(p, result.BeginFiles))
+	if result.Refusal == "" && reason != "" {
+		return plan.CompareResult{Refusal: reason + ", or start over with --from-start"}
+	}
+	return result
+}
+
+// overwriteRisk describes the first of the given sinks whose output file is not empty, and gives the remedy. It returns
+// "" if there is none.
+func overwriteRisk(p *plan.Plan, sinks []string) string {
+	for _, name := range sinks {
+		path := kinds.SinkTraits(p.File().Roles[name].Sink).File
+		if info, err := os.Stat(path); err == nil && info.Mode().IsRegular() && info.Size() > 0 {
+			return "role " + name + " would replace " + path + " with the results of only the new input: set append: true, move that file away"
+		}
+	}
+	return ""
+}
+
+func (s resumeState) roleProgress() plan.Progress {
+	progress := plan.Progress{Used: s.Used, Emitted: s.Emitted, InFlight: slices.Collect(maps.Keys(s.Ways))}
+	if s.Open {
+		progress.Pending = s.Used
+	}
+	return progress
+}
+
+// compareLegacyHashes replaces plan.Compare for a directory that was last used by a release which stored no plan
+// fingerprint. It returns the reason why the run cannot resume, or "" if it can.
+func (s resumeState) compareLegacyHashes(cur resumeState) string {
+	differs := s.Flow != "" && s.Flow != cur.Flow
+	for role, hash := range s.Ways {
+		differs = differs || cur.Ways[role] != "" && cur.Ways[role] != hash
+	}
+	switch {
+	case s.Sums != "" && s.Sums != cur.Sums:
+		return "it has partial sums of an aggregate that this file lacks: run the earlier file to its end"
+	case differs:
+		return "it has ended with records in flight, which another graph or step would deliver twice: " +
+			"run the earlier file until it ends or you stop it with Ctrl-C"
+	}
+	return ""
+}
+
+// retainedRoles filters roles down to those that still exist in the plan with fingerprint b. It returns none if s
+// belongs to a pipeline with a different name.
+func (s resumeState) retainedRoles(b plan.Fingerprint, roles []string) []string {
+	return slices.DeleteFunc(slices.Clone(roles), func(name string) bool {
+		_, exists := b.Roles[name]
+		return !exists || s.Basis != nil && s.Basis.Pipeline != b.Pipeline
+	})
+}
+
+// usedRoles returns the sorted names of the roles that have processed lines, either in earlier runs or in the run that
+// ended with status st.
+func usedRoles(p *plan.Plan, earlier []string, st api.Status) []string {
+	pipeline := runmonitor.PipelineOf(st, p.File().Pipeline.Name)
+	var roles []string
+	for _, e := range st.Edges {
+		if e.Pipeline == pipeline.Name && e.DeliveriesTotal > 0 {
+			roles = append(roles, e.From, e.To)
+		}
+	}
+	gainedNoState := func(name string) bool { return p.Kind(name).HasState() && slices.Contains(pipeline.FailingRoles, name) }
+	roles = append(slices.DeleteFunc(roles, gainedNoState), earlier...)
+	slices.Sort(roles)
+	return slices.Compact(roles)
+}
+
+// relativeToFolder returns path relative to the folder of a pipeline file if it is inside that folder, and unchanged
+// otherwise.
+func relativeToFolder(folder, path string) string {
+	if rel, err := filepath.Rel(folder, path); err == nil && filepath.IsLocal(rel) {
+		return rel
+	}
+	return path
+}

@@ -1,0 +1,378 @@
+package datadir
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"weir/internal/base/atomicfile"
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/runmonitor"
+	"weir/node"
+	"weir/node/api"
+)
+
+// resumeState is what a run in a data directory records for the next run. It is stored in unfinished.json.
+//
+// A run that is killed leaves records in flight: sinks have stored them, but the taps have not seen their acks and
+// will read them again. Sinks recognize these records by their IDs, which depend on the input and on the graph. If
+// either has changed, lines would be stored twice. To prevent that:
+//
+//  1. BeginRun compares the previous state with the new plan and input, and rejects an unsafe change.
+//  2. BeginRun saves the worst case for this run, in which records are in flight everywhere.
+//  3. EndRun replaces that with a more precise state, which depends on how the run ended.
+//
+// The state of step 2 is on disk before any node starts, so it also covers a run that is killed.
+type resumeState struct {
+	// Fingerprint is the fingerprint of the run's plan. Releases before 0.5.0 drop it when they rewrite the file, so it is never
+	// older than a run of such a release.
+	Basis *plan.Fingerprint `json:"basis,omitempty"`
+	// Used lists the roles that may have processed a line, and Emitted those that have emitted a result over all their
+	// input. See plan.Progress.
+	Used    []string `json:"used,omitempty"`
+	Emitted []string `json:"emitted,omitempty"`
+	// Folder is the directory of the pipeline file.
+	Folder string `json:"folder,omitempty"`
+
+	// Flow is a hash of everything that record IDs depend on, or "" if no record is in flight. Releases that do not know
+	// Basis compare Flow, Sums and Ways instead.
+	Flow string `json:"flow,omitempty"`
+	// Sums is a hash of the aggregates that emit at the end of their input, or "" if none holds partial results.
+	Sums string `json:"sums,omitempty"`
+	// Ways maps each sink or whole-input role that may have stored unacked records to a hash of everything upstream of it.
+	Ways map[string]string `json:"ways,omitempty"`
+	// Files maps the path of each input file to its fingerprint from before those records were read.
+	Files map[string]fileFingerprint `json:"files,omitempty"`
+	// Open is set if the run did not finish.
+	Open bool `json:"open,omitempty"`
+	// Rejected is set if bad input ended the run after sinks had stored records.
+	Rejected bool `json:"rejected,omitempty"`
+	// Stored is set if sinks may hold records of this run, or of the unfinished runs before it.
+	Stored bool `json:"stored,omitempty"`
+	// AllFailed is set if every line became a dead letter. While those dead letters remain, a run without new input does
+	// not count as a success.
+	AllFailed bool `json:"all_failed,omitempty"`
+}
+
+// fileFingerprint holds the size and modification time of a file, which change when its content does.
+type fileFingerprint struct {
+	Bytes     int64 `json:"bytes"`
+	WrittenNS int64 `json:"written_ns"`
+}
+
+// initialResumeState returns the state that a run of p leaves if it is killed.
+func initialResumeState(p *plan.Plan) resumeState {
+	s := resumeState{Basis: new(p.Fingerprint()), Used: p.Roles(), Folder: p.File().Dir, Open: true, Stored: true}
+	s.Flow, s.Sums, s.Ways = p.ResumeHashes()
+	if !p.ExpectsGrowingInput() { // Followed or watched files are expected to change.
+		files := inputFiles(p.File())
+		s.Files = make(map[string]fileFingerprint, len(files))
+		for path, info := range files {
+			s.Files[path] = fileFingerprint{info.Size(), info.ModTime().UnixNano()}
+		}
+	}
+	return s
+}
+
+// inputDuplicateRisk explains how the input could make a run of p store lines that the previous run has already
+// stored, and gives the remedy. It returns "" if there is no such risk. s is the previous state, and cur is the initial
+// state of the new run. It performs no I/O.
+func (s resumeState) inputDuplicateRisk(p *plan.Plan, cur resumeState) string {
+	const inFlight = " while records are in flight, so their lines may arrive twice: "
+	switch path, isNew := s.changedFile(p, cur); {
+	case isNew:
+		return path + " is new, and the folder has moved" + inFlight + "take that file away until the run has ended"
+	case path != "":
+		return path + " has changed" + inFlight + "put it back until the run has ended"
+	}
+	for _, name := range p.Roles() {
+		r := p.File().Roles[name]
+		if t := kinds.TapTraits(r.Tap); len(s.Ways) > 0 && s.folderMoved(cur) && r.Shared && t.File+strings.Join(t.Globs, "") != "" {
+			return "the folder of the shared role " + name + " has moved" + inFlight + "move it back until the run has ended"
+		}
+	}
+	for _, tap := range p.RepeatingTaps() {
+		for role := range p.Downstream(tap) {
+			if sink := kinds.SinkTraits(p.File().Roles[role].Sink); s.Rejected && sink.Repeats >= connector.DuplicatesOnOtherNode && !sink.Upserts {
+				return "its sinks have the lines before the bad one, and role " + tap + " starts over, so lines may arrive twice: " +
+					"give only the remaining input to a run with a new --data-dir"
+			}
+		}
+	}
+	return ""
+}
+
+func (s resumeState) folderMoved(cur resumeState) bool {
+	return s.Folder != "" && s.Folder != cur.Folder
+}
+
+// changedFile returns an input file that has changed since the records in flight were read, or "" if there is none.
+// isNew means that the file was added after the pipeline's folder moved.
+func (s resumeState) changedFile(p *plan.Plan, cur resumeState) (_ string, isNew bool) {
+	if s.Files == nil || cur.Files == nil {
+		return "", false
+	}
+	paths := make(map[string]string) // the current input paths, by their name relative to the folder
+	for path := range cur.Files {
+		paths[relativeToFolder(cur.Folder, path)] = path
+	}
+	for _, old := range slices.Sorted(maps.Keys(s.Files)) {
+		name := relativeToFolder(cmp.Or(s.Folder, cur.Folder), old)
+		path := cmp.Or(paths[name], old)
+		delete(paths, name)
+		before, now := s.Files[old], cur.Files[path]
+		if path != old {
+			now.WrittenNS = before.WrittenNS // A copy of the folder has new modification times.
+		}
+		if now != before && !(now.Bytes > before.Bytes && isAppendSafe(p.File(), path)) {
+			return path, false
+		}
+	}
+	// After a move, a tap cannot recognize new files by their modification times.
+	if added := slices.Sorted(maps.Values(paths)); s.folderMoved(cur) && len(added) > 0 {
+		return added[0], true
+	}
+	return "", false
+}
+
+// rereadDuplicateRisk describes a tap that starts over while a sink may still hold its lines from an unfinished run.
+// It returns "" if there is none.
+//
+// A pipe or a program may be a live stream, which must be allowed to restart. So the risk is certain only if bounded is
+// set. Otherwise only the end of the input reveals that it was not a live stream.
+func (s resumeState) rereadDuplicateRisk(p *plan.Plan) (reason string, bounded bool) {
+	roles := p.File().Roles
+	for _, tap := range p.RepeatingTaps() {
+		for _, role := range p.DownstreamUntilTotals(tap) { // checkRepeatingTaps covers the roles that total their input.
+			if s.Stored && (mayHaveStoredLines(kinds.SinkTraits(roles[role].Sink)) || p.CountsIncrementally(role) && p.WouldCountTwice(tap, role)) {
+				stdin, err := os.Stdin.Stat()
+				bounded = kinds.TapTraits(roles[tap].Tap).Stdin && err == nil && stdin.Mode().IsRegular()
+				return "role " + tap + " starts over, and role " + role + " keeps what an unfinished run has written", bounded
+			}
+		}
+	}
+	return "", false
+}
+
+// mayHaveStoredLines reports whether a sink that is meant to store each line once may already hold lines, to which a
+// new run would append.
+func mayHaveStoredLines(s connector.SinkTraits) bool {
+	discards := s.Stores == connector.StoresText && s.File == "" && s.Objects == ""
+	if s.Repeats < connector.DuplicatesOnOtherNode || s.Upserts || discards {
+		return false
+	}
+	path := cmp.Or(s.File, s.Database)
+	if path == "" || s.Rotates || s.HoldsAcks || strings.Contains(path, "{") { // A sink that delays acks may have a hidden file.
+		return true
+	}
+	info, err := os.Stat(path)
+	return err == nil && info.Size() > 0
+}
+
+// isAppendSafe reports whether the records of the input file at path keep their IDs when lines are appended to it.
+// That is not so for a final block or multi-line event, nor for the records of the later files of a glob.
+func isAppendSafe(f *pipefile.File, path string) bool {
+	for _, role := range f.Roles {
+		if kinds.TapTraits(role.Tap).File == path && role.Records == "line" && role.Tap.Events == nil {
+			return true
+		}
+	}
+	return false
+}
+
+// afterFailure returns the state to save after a run has failed. s is the state that the run saved at its start, and
+// prev is the state that the run before it left. It performs no I/O.
+//
+// The user may have to edit the file or the input to fix the failure. So the result restricts only the paths to those
+// roles that may have received records without acking them.
+func (s resumeState) afterFailure(prev resumeState, run *plan.Plan, st api.Status) resumeState {
+	p := runmonitor.PipelineOf(st, run.Pipeline().Name)
+	badInput := p.ExitCode == exitcode.Data
+	next := resumeState{Sums: s.Sums, Open: true, Rejected: badInput && p.RecordsOut > 0, Ways: make(map[string]string)}
+	counted := p.RecordsIn > 0 && slices.ContainsFunc(run.Roles(), run.CountsIncrementally)
+	next.Stored = prev.Stored || p.RecordsOut > 0 || counted
+	inFlight := slices.ContainsFunc(p.Taps, func(t api.Tap) bool { return t.Read > t.Acked })
+	if inFlight || !badInput { // Otherwise this run got at least as far as any before it.
+		maps.Copy(next.Ways, prev.Ways)
+	}
+	for _, e := range st.Edges {
+		stored := e.DeliveriesTotal > 0 && (p.RecordsOut > 0 || run.Kind(e.To) != plan.KindSink)
+		if hash, storesRecords := s.Ways[e.To]; storesRecords && inFlight && stored {
+			next.Ways[e.To] = hash
+		}
+	}
+	if len(next.Ways) > 0 && !badInput {
+		next.Files = s.Files
+	}
+	return next
+}
+
+// checkRepeatingTaps handles the taps that start over in every run. It returns an error if a whole-input role
+// downstream would count lines twice, because it still holds the tap's lines or gets some from a dead letter replay.
+func (d *Dir) checkRepeatingTaps(replaying bool, notify func(string)) error {
+	for _, tap := range d.plan.RepeatingTaps() {
+		for _, role := range slices.Sorted(maps.Keys(d.plan.Downstream(tap))) {
+			if d.plan.IsTotaling(role) && (replaying || d.hasSpooledLines(role, "input.*") || d.previous.Open && d.hasSpooledLines(role, "result.*")) {
+				return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: role %s starts over, so role %s would count lines twice; "+
+					"give all input to a run with --from-start", d.Path, tap, role)
+			}
+		}
+		if d.previous.Open {
+			notify("warning: role " + tap + " starts over, and the sinks keep what the unfinished run has written")
+		}
+	}
+	return nil
+}
+
+// hasSpooledLines reports whether a whole-input role has a nonempty file that matches pattern, on any node.
+func (d *Dir) hasSpooledLines(role, pattern string) bool {
+	paths := glob.FindIn(d.Path, filepath.Join("*", "whole", d.plan.Pipeline().Name, role, pattern))
+	return slices.ContainsFunc(paths, func(path string) bool {
+		info, err := os.Stat(path)
+		return err == nil && info.Size() > 0
+	})
+}
+
+// BeginRun returns an error if the pipeline file cannot resume from the state that the last run left. Otherwise it
+// records that a run has started, and the caller must call EndRun later. replaying means that the run replays dead
+// letters. Warnings are passed to notify.
+func (d *Dir) BeginRun(replaying bool, notify func(msg string)) error {
+	if d.Path == "" {
+		return nil
+	}
+	prev, err := d.loadResumeState()
+	if err != nil {
+		return err
+	}
+	d.plan = d.planWithPreviousFraming(prev)
+	cur := initialResumeState(d.plan)
+	result := prev.checkResume(d.plan, cur)
+	risk, bounded := prev.rereadDuplicateRisk(d.plan)
+	switch {
+	case result.Refusal != "":
+		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s", d.Path, result.Refusal)
+	case bounded:
+		return exitcode.Errorf(exitcode.Config, "the run in %s cannot go on: %s, so lines may arrive twice: start over with --from-start", d.Path, risk)
+	}
+	cur.Basis = &result.Basis
+	cur.Emitted = prev.retainedRoles(result.Basis, prev.Emitted)
+	d.previous, d.current, d.duplicateRisk = prev, cur, risk
+	if err := d.checkRepeatingTaps(replaying, notify); err != nil {
+		return err
+	}
+	for _, msg := range result.Notes {
+		notify(msg)
+	}
+	return d.saveResumeState(cur)
+}
+
+// AllFailed reports whether every line failed in the most recent run that had any input.
+func (d *Dir) AllFailed() bool { return d.previous.AllFailed }
+
+// RunOutcome describes how a run ended.
+type RunOutcome struct {
+	Status    api.Status // the last status that included the pipeline
+	Complete  bool       // all readable input is acked, although some of it may have failed
+	Cut       bool       // a second Ctrl-C killed the nodes
+	Unstarted bool       // the pipeline was never submitted to a cluster
+	AllFailed bool       // the value that Dir.AllFailed will return in the next run
+}
+
+// EndRun saves the resume state of a run that ended with err. It returns the error that the subcommand should report.
+func (d *Dir) EndRun(outcome RunOutcome, err error) error {
+	if d.Path == "" {
+		return err
+	}
+	next, used := d.current, d.current.Used
+	// usedByStatus applies only in some of the cases below, because in the others the last status may be out of date.
+	usedByStatus := usedRoles(d.plan, d.previous.retainedRoles(*next.Basis, d.previous.Used), outcome.Status)
+	readInput := runmonitor.PipelineOf(outcome.Status, d.plan.Pipeline().Name).RecordsIn > 0
+	_, failed := errors.AsType[*node.FailedError](err)
+	exitErr, hasCode := errors.AsType[*exitcode.Error](err)
+	rejected := hasCode && exitErr.Code == exitcode.Config || exitcode.FromProcessError(err) == exitcode.Config
+	switch {
+	case outcome.Complete:
+		next = resumeState{AllFailed: outcome.AllFailed}
+		used = usedByStatus
+	case outcome.Unstarted && d.Again, rejected && !failed && !readInput && d.Again: // The nodes may not have applied the file.
+		return cmp.Or(err, d.saveResumeState(d.previous))
+	case outcome.Unstarted, (failed || rejected) && !readInput:
+		next = d.previous
+		used = usedByStatus
+	case failed:
+		next = next.afterFailure(d.previous, d.plan, outcome.Status)
+		used = usedByStatus
+	case errors.Is(err, exitcode.ErrInterrupted) && !outcome.Cut:
+		next = next.afterInterrupt(d.previous, d.plan.Pipeline().Name, outcome.Status)
+	}
+	next.Basis = d.current.Basis
+	next.Folder = cmp.Or(next.Folder, d.current.Folder)
+	next.Used, next.Emitted = used, d.current.Emitted
+	if outcome.Complete {
+		next.Emitted = used
+	}
+	if err == nil && d.duplicateRisk != "" && readInput {
+		err = exitcode.Errorf(exitcode.Config, "lines may have arrived twice, since %s: unless all input was new, start over with --from-start", d.duplicateRisk)
+	}
+	return cmp.Or(err, d.saveResumeState(next))
+}
+
+func (d *Dir) resumeStatePath() string { return filepath.Join(d.Path, "unfinished.json") }
+
+func (d *Dir) saveResumeState(s resumeState) error {
+	text, _ := json.Marshal(s) // Encoding this type cannot fail.
+	if err := atomicfile.Replace(d.resumeStatePath(), text, true); err != nil {
+		return exitcode.Errorf(exitcode.Disk, "--data-dir: %w", err)
+	}
+	return nil
+}
+
+// inputFiles returns the local files that the taps of f read, by path. Like a tap, it skips the files that the
+// pipeline writes. It returns nil if any input is a pipe or a device, since changes to those cannot be detected.
+func inputFiles(f *pipefile.File) map[string]os.FileInfo {
+	var written []os.FileInfo
+	for _, r := range f.Roles {
+		if info, err := os.Stat(kinds.SinkTraits(r.Sink).File); err == nil {
+			written = append(written, info)
+		}
+	}
+	files := make(map[string]os.FileInfo)
+	for _, path := range inputPaths(f) {
+		switch info, err := os.Stat(path); {
+		case err != nil, info.IsDir(): // The tap reports the problem.
+		case slices.ContainsFunc(written, func(w os.FileInfo) bool { return os.SameFile(w, info) }):
+		case !info.Mode().IsRegular():
+			return nil
+		default:
+			files[path] = info
+		}
+	}
+	return files
+}
+
+// inputPaths returns the paths that the taps of f name or match.
+func inputPaths(f *pipefile.File) (paths []string) {
+	for _, r := range f.Roles {
+		t := kinds.TapTraits(r.Tap)
+		if t.File != "" {
+			paths = append(paths, t.File)
+		}
+		for _, pattern := range t.Globs {
+			matches, _ := glob.Find(pattern) // The tap reports the problem.
+			for _, m := range matches {
+				paths = append(paths, m.Paths...)
+			}
+		}
+	}
+	return paths
+}

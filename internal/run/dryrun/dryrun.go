@@ -1,0 +1,163 @@
+// Package dryrun implements `weir run --dry`. It reads a sample from each tap, runs the pipeline on those samples, and
+// records what passes each edge.
+//
+// The node never gets a real tap, so no record is acked to a tap, and no position is stored or committed. No sink is
+// opened, and the node keeps its files in a temporary directory. Steps, programs and endpoints do run for real.
+package dryrun
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"os"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"weir/internal/assemble"
+	"weir/internal/connector"
+	"weir/internal/connector/kinds"
+	"weir/internal/exitcode"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/internal/run"
+	"weir/node"
+	"weir/node/api"
+	"weir/topology"
+)
+
+const (
+	// MaxLimit is the largest allowed Config.Limit. Together with maxLineBytes, it bounds the report of one edge to 40 MiB.
+	MaxLimit = 10_000
+	// retryTimeout is how long a role may keep retrying while no record makes progress. A real run would wait forever.
+	retryTimeout = 15 * time.Second
+)
+
+// Config configures a dry run.
+type Config struct {
+	Limit  int   // number of lines to read from each tap and to show for each edge
+	Memory int64 // memory budget of the node, and size limit of each sample, in bytes
+	Funcs  node.Funcs
+	Log    *slog.Logger
+}
+
+// Run performs a dry run of f. If the pipeline fails or ctx is canceled, the report covers the records up to that
+// point. The report is nil if the pipeline never started.
+func Run(ctx context.Context, f *pipefile.File, cfg Config) (*Report, error) {
+	p := plan.New(f, plan.RunMode{Place: plan.SingleNode, Machine: assemble.ThisMachine(), DataDir: true, Memory: cfg.Memory, Trial: true})
+	for _, name := range f.Pipeline.Graph.Roles() {
+		if input := destructiveInput(kinds.TapTraits(f.Roles[name].Tap)); input != "" {
+			return nil, exitcode.Errorf(exitcode.Usage, "--dry: role %s cannot read %s without consuming them: try the pipeline with weir test", name, input)
+		}
+	}
+	dir, err := os.MkdirTemp("", "weir-dry-")
+	if err != nil {
+		return nil, exitcode.Errorf(exitcode.Disk, "--dry: %w", err)
+	}
+	defer os.RemoveAll(dir)
+	if offset, err := os.Stdin.Seek(0, io.SeekCurrent); err == nil {
+		defer os.Stdin.Seek(offset, io.SeekStart) // The next command of a shell script may read the same stdin.
+	}
+	report := newReport(p, cfg.Limit)
+	nodeCfg := node.Config{ID: "run", DataDir: dir, DeadLetters: true, Memory: cfg.Memory, Log: cfg.Log, Hooks: report.hooks()}
+	nodeCfg.Roles, err = buildDryRoles(p, assemble.Env{Node: nodeCfg.ID, DataDir: dir, Log: cfg.Log, Funcs: cfg.Funcs})
+	if err != nil {
+		return nil, err
+	}
+	if report.samples, err = sampleTaps(ctx, f, nodeCfg.Roles, cfg); err != nil {
+		return nil, err
+	}
+	n, err := run.NewNode(run.Config{Pipeline: p.Pipeline(), Node: nodeCfg})
+	if err != nil {
+		return nil, err
+	}
+	return report, runToEnd(ctx, n, p.Pipeline(), report)
+}
+
+// destructiveInput describes the input of a tap if a dry run would consume it, so that a later real run could not read
+// it. Otherwise it returns "". Stdin and the output of a program are exempt, since they belong to a single command
+// anyway.
+func destructiveInput(t connector.TapTraits) string {
+	info, err := os.Stat(t.File)
+	switch {
+	case t.Listens:
+		return "the requests of its clients"
+	case t.Jobs != nil:
+		return "jobs"
+	case t.Unserved:
+		return "the lines of weir put"
+	case err == nil && info.Mode()&fs.ModeNamedPipe != 0:
+		return "the lines of the pipe " + t.File
+	}
+	return ""
+}
+
+// buildDryRoles builds all roles, replacing each sink with one that validates every line and discards it. The other
+// roles are built from the plan with the real sinks, because sinks determine how records are framed, and which files
+// are excluded from the input.
+func buildDryRoles(p *plan.Plan, env assemble.Env) (roles []node.Role, _ error) {
+	for _, name := range p.Roles() {
+		rolePlan := p
+		if p.Kind(name) == plan.KindSink {
+			rolePlan = p.WithDiscardSink(name)
+		}
+		role, err := assemble.BuildRole(rolePlan, name, env)
+		if err != nil {
+			return nil, err
+		}
+		validator, err := kinds.RejectFuncOf(p.File().Roles[name].Sink, kinds.RealHeaders)
+		if err != nil {
+			return nil, fmt.Errorf("role %s: %w", name, err)
+		}
+		role.Sink = validator.WrapStub(role.Sink)
+		roles = append(roles, role)
+	}
+	return roles, nil
+}
+
+// sampleTaps reads a sample from all taps concurrently, and replaces each tap in roles with its sample.
+func sampleTaps(ctx context.Context, f *pipefile.File, roles []node.Role, cfg Config) (samples []*tapSample, _ error) {
+	g, ctx := errgroup.WithContext(ctx)
+	for i, role := range roles {
+		r := f.Roles[role.Name]
+		if r.Tap == nil {
+			continue
+		}
+		s := &tapSample{role: role.Name, tap: role.Tap, traits: kinds.TapTraits(r.Tap), emitsBlocks: r.Records == "block"}
+		samples = append(samples, s)
+		roles[i].Tap = s
+		roles[i].Cut = nil
+		g.Go(func() error { // stopped by ctx
+			err := s.fill(ctx, cfg)
+			if err != nil && ctx.Err() == nil {
+				err = fmt.Errorf("role %s: %w", role.Name, err)
+			}
+			return err
+		})
+	}
+	return samples, g.Wait()
+}
+
+// runToEnd runs the node until its pipeline ends. On an interrupt, or after retryTimeout without progress, it kills
+// the node, because the records of a dry run are not worth draining.
+func runToEnd(ctx context.Context, n *node.Node, p topology.Pipeline, report *Report) error {
+	ctx, abort := context.WithCancelCause(ctx)
+	defer abort(nil)
+	progressAt := time.Now()
+	onStatus := func(st api.Status) error {
+		retrying := len(st.Pipelines) > 0 && strings.Contains(st.Pipelines[0].Reason, " tries again: ")
+		if report.progressed.Swap(false) || !retrying {
+			progressAt = time.Now()
+		} else if time.Since(progressAt) > retryTimeout {
+			abort(exitcode.Wrap(exitcode.Unreachable, errors.New(st.Pipelines[0].Reason)))
+		}
+		return nil
+	}
+	err := run.Run(ctx, run.Config{Pipeline: p, Hasty: true, Look: onStatus}, run.InProcess{Node: n})
+	return cmp.Or(context.Cause(ctx), err)
+}

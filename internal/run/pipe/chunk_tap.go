@@ -1,0 +1,59 @@
+package pipe
+
+import (
+	"context"
+	"errors"
+	"os"
+
+	"weir/internal/cmdchain"
+
+	"weir/node/sink"
+	"weir/node/tap"
+	"weir/stream"
+)
+
+// NewChunkTap returns a tap that reads f once, in chunks of at most maxRecordBytes.
+func NewChunkTap(f *os.File, maxRecordBytes int) *ChunkTap {
+	return &ChunkTap{splitter: tap.NewCutter(f, tap.Config{}), buf: make([]byte, min(maxRecordBytes, cmdchain.ChunkBytes))}
+}
+
+// ChunkTap is a tap (source) that passes a file through as raw bytes. Its records are split at arbitrary offsets, and
+// are marked so that a sink adds no newline. A `mode: whole` role that receives them in order therefore sees exactly
+// the bytes of the file.
+type ChunkTap struct {
+	nonReplayableTap
+	splitter *tap.Cutter
+	buf      []byte
+}
+
+func (t *ChunkTap) Open(context.Context, string, stream.Position) (stream.Reader, error) {
+	return t, t.checkNotStarted()
+}
+
+func (t *ChunkTap) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	n, err := t.splitter.Read(ctx, t.buf)
+	t.started = true
+	return stream.Out{Body: t.buf[:n], Header: sink.Unended()}, nil, err
+}
+
+// nonReplayableTap implements the methods that are common to taps whose input, such as stdin, can be read only once.
+type nonReplayableTap struct {
+	started bool // some input may have been consumed
+}
+
+// Partitions implements stream.Tap. There is a single partition.
+func (*nonReplayableTap) Partitions(context.Context) ([]string, error) { return []string{"stdin"}, nil }
+
+// checkNotStarted returns an error if the tap is reopened after it has consumed input.
+func (t *nonReplayableTap) checkNotStarted() error {
+	if t.started {
+		return &stream.ConfigError{Err: errors.New("the tap has started again, but its input cannot be read again: run the commands once more")}
+	}
+	return nil
+}
+
+// Done implements stream.Reader. It does nothing, because the input is never read again.
+func (*nonReplayableTap) Done(stream.Position, error) {}
+
+// Close implements stream.Reader. It leaves the input open.
+func (*nonReplayableTap) Close() error { return nil }

@@ -1,0 +1,34 @@
+package session
+
+import (
+	"weir/internal/exitcode"
+	"weir/internal/responsecache/cachestore"
+)
+
+// checkResponseCache rejects a run that needs the response cache but has no data directory to hold it. The cache stores
+// the responses of roles with `remember`, and --forget deletes from it.
+func (s *Session) checkResponseCache() error {
+	if err := s.Plan.CheckResponseCache(s.Plan.Roles()...); err != nil {
+		return exitcode.Wrap(exitcode.Config, err)
+	}
+	if len(s.Forget) > 0 && s.DataDir == "" {
+		return exitcode.Errorf(exitcode.Usage, "--forget needs the --data-dir that has the answers")
+	}
+	return nil
+}
+
+// deleteCachedResponses implements --forget, which deletes the cached responses of the named roles. The data directory
+// must be locked.
+func (s *Session) deleteCachedResponses() error {
+	for _, role := range s.Forget {
+		if err := cachestore.DeleteResponses(cachestore.DirPath(s.DataDir), role, s.Plan.File().RoleFingerprint(role).Digest); err != nil {
+			return err
+		}
+		msg := "the answers of role " + role + " are forgotten"
+		if s.Dir.Again {
+			msg += "; to ask again for the lines that were read, add --from-start"
+		}
+		s.Verb.Notify(msg)
+	}
+	return nil
+}

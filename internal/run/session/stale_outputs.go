@@ -1,0 +1,120 @@
+package session
+
+import (
+	"context"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"weir/internal/base/glob"
+	"weir/internal/connector"
+	"weir/internal/connector/fileseries"
+	"weir/internal/connector/kinds"
+)
+
+// maxTrackedFiles is the number of existing files per sink that a run tracks. That many take about a second and 30 MB.
+const maxTrackedFiles = 100_000
+
+// outputSnapshots records the files or objects that each sink had before the run, by role.
+//
+// Some sinks write one file per key or per period. A run over all input overwrites the files that it produces, but
+// leaves any others from an earlier run, where readers would mistake them for current output. So the session takes a
+// snapshot before the run, and afterwards warns about every entry that is unchanged.
+type outputSnapshots map[string]outputSnapshot
+
+type outputSnapshot struct {
+	files   map[string]os.FileInfo // by path
+	objects map[string]string      // object version by address; see connector.SinkTraits.Stored
+	err     error                  // why the objects could not be listed
+}
+
+// snapshotOutputs lists the existing output of the sinks that write several files or objects and will receive all
+// their lines again. The result is empty for a run that resumes or is unbounded.
+func (s *Session) snapshotOutputs() outputSnapshots {
+	all := make(outputSnapshots)
+	if s.Dir.IsResuming() || s.Plan.Endless() {
+		return all
+	}
+	for _, name := range s.Plan.MultiFileSnapshotSinks() {
+		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
+		var before outputSnapshot
+		if sink.Stored != nil {
+			before.objects, before.err = sink.Stored(context.Background())
+		} else {
+			before.files = s.snapshotFiles(sink)
+		}
+		all[name] = before
+	}
+	return all
+}
+
+func (s *Session) snapshotFiles(sink connector.SinkTraits) map[string]os.FileInfo {
+	files := make(map[string]os.FileInfo)
+	for _, path := range sinkOutputPaths(sink) {
+		info, err := os.Stat(path)
+		if err == nil && info.Mode().IsRegular() && !s.Plan.ReadsFile(path) && len(files) < maxTrackedFiles {
+			files[path] = info
+		}
+	}
+	return files
+}
+
+// sinkOutputPaths returns the existing paths that a reader would regard as the output of a sink.
+func sinkOutputPaths(sink connector.SinkTraits) []string {
+	if sink.Directory != "" {
+		return glob.FindIn("", globPattern(sink.Directory, "{node}")+"/**")
+	}
+	shown := strings.ReplaceAll(sink.Shown, "{node}", "*")
+	matches := fileseries.Matcher(sink.File)
+	return slices.DeleteFunc(glob.FindIn("", globPattern(shown, "*")), func(path string) bool { return !matches(path) })
+}
+
+// globPattern returns a glob pattern for name in which placeholder is the only wildcard.
+func globPattern(name, placeholder string) string {
+	parts := strings.Split(name, placeholder)
+	for i, part := range parts {
+		parts[i] = glob.Quote(part)
+	}
+	return strings.Join(parts, "*")
+}
+
+// warnStaleOutputs warns about the files and objects that a complete run has left unchanged.
+func (s *Session) warnStaleOutputs(before outputSnapshots) {
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		sink := kinds.SinkTraits(s.Plan.File().Roles[name].Sink)
+		subject := "warning: the output of role " + name
+		remedy := "remove those that are stale"
+		objects, err := before[name].staleObjects(sink)
+		switch files := before[name].staleFiles(); {
+		case err != nil:
+			s.Verb.Notify(subject + " is not checked for stale objects: " + err.Error())
+		case len(objects) > 0:
+			s.Verb.Notify(subject + " also has objects that this run has not written: " + connector.FormatNames(objects) + "; " + remedy)
+		case len(files) > 0:
+			if !s.FromStart && sink.Directory == "" {
+				remedy = "--from-start removes those that the pipeline has written"
+			}
+			s.notifyRelative(subject + " also has files that this run has not written: " + connector.FormatNames(files) + "; " + remedy)
+		}
+	}
+}
+
+// staleFiles returns the sorted paths of the files that have not changed since the snapshot.
+func (o outputSnapshot) staleFiles() []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(o.files)), func(path string) bool {
+		before := o.files[path]
+		now, err := os.Stat(path)
+		return err != nil || !os.SameFile(before, now) || !before.ModTime().Equal(now.ModTime()) || before.Size() != now.Size()
+	})
+}
+
+// staleObjects returns the sorted addresses of the objects that have not changed since the snapshot.
+func (o outputSnapshot) staleObjects(sink connector.SinkTraits) ([]string, error) {
+	if o.err != nil || len(o.objects) == 0 {
+		return nil, o.err
+	}
+	now, err := sink.Stored(context.Background())
+	changed := func(address string) bool { return now[address] != o.objects[address] }
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(o.objects)), changed), err
+}

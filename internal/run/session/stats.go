@@ -1,0 +1,130 @@
+package session
+
+import (
+	"slices"
+	"strings"
+
+	"weir/internal/run/supervisor"
+	"weir/internal/runmonitor"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// RunStats holds the statistics that `weir run` and `weir up` report at the end of a run. The JSON names are stable,
+// and null means that there was nothing to measure. "The kill" below is that of --kill-orchestrator, which kills the
+// Raft leader to demonstrate failover.
+type RunStats struct {
+	Pipeline          string           `json:"pipeline"`
+	State             string           `json:"state"` // finished, failed, interrupted
+	Reason            string           `json:"reason,omitempty"`
+	RecordsIn         uint64           `json:"records_in"`
+	RecordsOut        uint64           `json:"records_out"`
+	LinesIn           uint64           `json:"lines_in"`
+	LinesOut          uint64           `json:"lines_out"`
+	Files             api.Files        `json:"files,omitzero"` // summed over all taps; files that are "passed over" were not read by this run
+	Deliveries        uint64           `json:"deliveries"`
+	Redelivered       uint64           `json:"redelivered"`
+	Duplicates        uint64           `json:"duplicates"`                 // duplicate records that were dropped
+	Deduped           uint64           `json:"deduped,omitempty"`          // lines that dedupe roles have dropped
+	Nondeterministic  uint64           `json:"nondeterministic,omitempty"` // as in api.Pipeline
+	DeadLetters       int              `json:"dead_letters"`
+	FailedLines       uint64           `json:"failed_lines,omitempty"` // lines in this run's dead letters
+	SetAside          uint64           `json:"set_aside,omitempty"`    // bad input that the taps skipped
+	LeaderChanges     int              `json:"leader_changes"`
+	LeaderGapMS       *int64           `json:"leader_gap_ms"`       // from the kill to the next leader's first committed entry
+	FirstRedeliveryMS *int64           `json:"first_redelivery_ms"` // from the kill to the first redelivered record's ack
+	P99US             map[string]int64 `json:"p99_us"`              // per edge, from sending a record until it is handled
+	HeldBytesMax      int64            `json:"held_bytes_max"`      // highest observed memory use for records on any one node
+	Seconds           float64          `json:"seconds"`
+	Nodes             int              `json:"nodes"`
+	AtLeast           bool             `json:"at_least,omitempty"` // the final poll failed, so the counts are lower bounds
+
+	Replayed *ReplayStats    `json:"replayed,omitempty"` // only with --replay-dead
+	Missing  []api.Missing   `json:"missing,omitempty"`
+	Sick     []api.SickNode  `json:"sick_nodes,omitempty"` // unhealthy nodes
+	Calls    []api.RoleCalls `json:"calls,omitempty"`
+}
+
+// leaderGap returns the milliseconds from the kill of the leader until its successor committed its first entry. ok is
+// false if that has not happened yet.
+func leaderGap(elections []api.Election, kill supervisor.LeaderKill) (ms int64, ok bool) {
+	for _, e := range elections {
+		if e.Term > kill.Term && !kill.At.IsZero() {
+			return max(e.CommittedMS-kill.At.UnixMilli(), 0), true
+		}
+	}
+	return 0, false
+}
+
+// countLeaderChanges counts the elections that a different node won than the one before. A leader that was merely slow
+// may be reelected, which does not count.
+func countLeaderChanges(elections []api.Election) (changes int) {
+	for i, e := range elections {
+		if i > 0 && e.Leader != elections[i-1].Leader {
+			changes++
+		}
+	}
+	return changes
+}
+
+// StatsFromStatus computes the statistics of a run from its last status. It performs no I/O.
+func StatsFromStatus(st api.Status, pipeline string, kill supervisor.LeaderKill) RunStats {
+	stats := RunStats{
+		Pipeline:      pipeline,
+		P99US:         make(map[string]int64),
+		LeaderChanges: countLeaderChanges(st.Elections),
+	}
+	p := runmonitor.PipelineOf(st, pipeline)
+	stats.RecordsIn, stats.RecordsOut = p.RecordsIn, p.RecordsOut
+	stats.LinesIn, stats.LinesOut = p.LinesIn, p.LinesOut
+	stats.Duplicates, stats.Missing = p.Duplicates, p.Missing
+	stats.Deduped = p.Deduped
+	stats.FailedLines = p.FailedLines
+	stats.Nondeterministic = p.Nondeterministic
+	stats.Sick = p.Sick
+	stats.Calls = p.Calls
+	for _, t := range p.Taps {
+		stats.Files = stats.Files.Plus(t.Files)
+		stats.SetAside += t.SetAside
+	}
+	for _, d := range p.Dead {
+		stats.DeadLetters += d.Letters
+	}
+	firstRedeliveryMS := int64(0)
+	for _, e := range st.Edges {
+		if e.Pipeline != pipeline {
+			continue
+		}
+		stats.Deliveries += e.DeliveriesTotal
+		stats.Redelivered += e.RedeliveredTotal
+		stats.P99US[e.From+" -> "+e.To] = e.P99US
+		if ms := e.FirstRedeliveredMS; ms > 0 && (firstRedeliveryMS == 0 || ms < firstRedeliveryMS) {
+			firstRedeliveryMS = ms
+		}
+	}
+	if ms, ok := leaderGap(st.Elections, kill); ok {
+		stats.LeaderGapMS = &ms
+	}
+	if after := firstRedeliveryMS - kill.At.UnixMilli(); !kill.At.IsZero() && firstRedeliveryMS > 0 && after >= 0 {
+		stats.FirstRedeliveryMS = &after
+	}
+	return stats
+}
+
+// allLinesFailed reports whether every line of a run became a dead letter. The line counts alone cannot show that,
+// because a role may turn one line into many. Nor can the output, because an aggregate emits a row even for empty
+// input. So it also checks whether a role with dead letters emitted nothing. It performs no I/O.
+func allLinesFailed(st api.Status, pipeline string) bool {
+	p := runmonitor.PipelineOf(st, pipeline)
+	emittedNothing := func(d api.DeadLetters) bool {
+		var edges, records uint64
+		for _, e := range st.Edges {
+			if role, port, _ := strings.Cut(e.From, "."); e.Pipeline == pipeline && role == d.Role && port != topology.PortErr {
+				edges++
+				records += e.RecordsTotal
+			}
+		}
+		return edges > 0 && records == 0
+	}
+	return p.LinesIn > 0 && p.FailedLines >= p.LinesIn && (p.LinesOut == 0 || slices.ContainsFunc(p.Dead, emittedNothing))
+}

@@ -1,0 +1,96 @@
+package session
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"time"
+
+	"weir/internal/responsecache/cachestore"
+	"weir/internal/run"
+	"weir/internal/run/supervisor"
+	"weir/internal/runmonitor"
+	"weir/node"
+	"weir/node/api"
+)
+
+// RunOnCluster runs the pipeline for --join and --on. Roles that can be shipped run on the other machines, and the rest
+// run in this process. cfg is as for RunInProcess.
+func (s *Session) RunOnCluster(ctx context.Context, cfg run.Config, target run.Cluster) error {
+	var out supervisor.Outcome
+	target.Sick = nil // The summary already lists the unhealthy nodes.
+	cfg.Plan, cfg.Node.Socket = s.Plan, s.Socket
+	cfg.Node.Caller = s.callerDir
+	cfg.Node.AnswersDir = cachestore.DirPath(s.DataDir)
+	cfg.Env.RunDir = s.DataDir
+	s.replay.setClusterName(s.clusterPipelineName())
+	// The run counts as aborted, with records in flight, unless the target reports that it has drained.
+	out.Cut = true
+	target.Applying = func() { s.outcome.Unstarted = false }
+	target.Drained = func() { out.Cut = false }
+	cfg.Look = func(st api.Status) error {
+		// The cluster may be shared. Reduce the status to this run's pipeline, its nodes, and the elections during the run.
+		st = s.filterStatus(st)
+		st.Nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
+			return !slices.ContainsFunc(st.Roles, func(role api.Role) bool { return role.Node == n.ID })
+		})
+		for len(st.Elections) > 1 && st.Elections[1].CommittedMS < s.Began.UnixMilli() {
+			st.Elections = st.Elections[1:]
+		}
+		p := runmonitor.PipelineOf(st, s.Name)
+		out.Last, out.Exact = &st, p.State == "finished"
+		s.nodeCount = max(s.nodeCount, len(st.Nodes))
+		if out.Exact || time.Since(s.polledAt) >= run.MaxPollInterval {
+			s.recordStatus(st, p)
+		}
+		return s.awaitReplay(p, st.Quorum)
+	}
+	out.Err = run.Run(ctx, cfg, target)
+	failed, ok := errors.AsType[*node.FailedError](out.Err)
+	if ok && s.DataDir != "" {
+		failed.Pipeline.Name = s.Name
+		out.Err = s.failureError(failed.Pipeline)
+	}
+	return s.finishRun(out)
+}
+
+// awaitReplay drives the dead letter replay of --replay-dead. It keeps the run from ending until a status was polled
+// after the replay, so that the final counts include the replayed records.
+func (s *Session) awaitReplay(p api.Pipeline, quorum bool) error {
+	if !s.replay.hasWork() || p.State == "failed" {
+		return nil
+	}
+	counted := s.finished
+	s.finished = !s.replay.startOrPoll(s.Socket, quorum)
+	if p.State == "finished" && !counted {
+		return runmonitor.ErrKeepWatching
+	}
+	return nil
+}
+
+// clusterPipelineName returns the name under which the pipeline is stored in the cluster's replicated log.
+func (s *Session) clusterPipelineName() string {
+	return cmp.Or(s.callerDir.Pass, s.Plan.File().Pipeline.Name)
+}
+
+// filterStatus removes all other pipelines from a status, and renames this run's pipeline to its name in the file,
+// which is the only name that the user knows.
+func (s *Session) filterStatus(st api.Status) api.Status {
+	from := s.clusterPipelineName()
+	st.Pipelines = selectAndRename(st.Pipelines, from, s.Name, func(p *api.Pipeline) *string { return &p.Name })
+	st.Edges = selectAndRename(st.Edges, from, s.Name, func(e *api.Edge) *string { return &e.Pipeline })
+	st.Roles = selectAndRename(st.Roles, from, s.Name, func(r *api.Role) *string { return &r.Pipeline })
+	return st
+}
+
+// selectAndRename returns copies of the entries that are named from, renamed to to.
+func selectAndRename[T any](list []T, from, to string, name func(*T) *string) (kept []T) {
+	for _, x := range list {
+		if n := name(&x); *n == from {
+			*n = to
+			kept = append(kept, x)
+		}
+	}
+	return kept
+}

@@ -1,0 +1,73 @@
+package ssh
+
+import (
+	_ "embed"
+	"fmt"
+	"io"
+	"os"
+	"runtime"
+	"strconv"
+	"strings"
+
+	"github.com/zeebo/xxh3"
+)
+
+// Subcommand is the hidden weir subcommand that runs on a host. It must call Serve, or print ExecutableHash if it is
+// given the argument "hash".
+const Subcommand = "on-node"
+
+//go:embed install.sh
+var installScript string
+
+// executable is the binary of the running process. It is uploaded to each host of --on that has no copy in its cache,
+// so hosts need no weir installation.
+type executable struct {
+	file *os.File
+	size int64
+	hash string
+}
+
+// openExecutable opens and hashes the running binary. The hash names the cached copy and detects corruption. It need
+// not be cryptographic, because only the user can write to the cache.
+func openExecutable() (*executable, error) {
+	file, err := os.Open("/proc/self/exe") // works even if an upgrade has replaced the file
+	if err != nil {
+		path, _ := os.Executable() // If this fails, so does Open.
+		if file, err = os.Open(path); err != nil {
+			return nil, fmt.Errorf("read this program: %w", err)
+		}
+	}
+	sum := xxh3.New()
+	n, err := io.Copy(sum, file)
+	if err != nil {
+		file.Close()
+		return nil, fmt.Errorf("read this program: %w", err)
+	}
+	return &executable{file: file, size: n, hash: fmt.Sprintf("%x", sum.Sum128().Bytes())}, nil
+}
+
+// ExecutableHash returns the hash under which hosts cache the running binary.
+func ExecutableHash() (string, error) {
+	e, err := openExecutable()
+	if err != nil {
+		return "", err
+	}
+	return e.hash, e.file.Close()
+}
+
+// unamePatterns maps a GOARCH to the shell patterns of the `uname -m` values that can run its binaries. For any other
+// architecture, the host simply tries to run the binary.
+var unamePatterns = map[string]string{"amd64": "*x86_64 | *amd64", "arm64": "*aarch64 | *arm64", "arm": "*arm* | *aarch64"}
+
+// renderInstallScript returns install.sh with its placeholders filled in for this binary. No user input goes into the
+// script.
+func (e *executable) renderInstallScript() string {
+	machine, known := unamePatterns[runtime.GOARCH]
+	if !known {
+		machine = "*"
+	}
+	return strings.NewReplacer(
+		"@HASH@", e.hash, "@BYTES@", strconv.FormatInt(e.size, 10), "@VERB@", Subcommand, "@MARKER@", messagePrefix,
+		"@SYSTEM@", strings.ToUpper(runtime.GOOS[:1])+runtime.GOOS[1:], "@MACHINE@", machine, "@TARGET@", runtime.GOOS+"/"+runtime.GOARCH,
+	).Replace(installScript)
+}

@@ -1,0 +1,295 @@
+// Package ssh implements --on. It turns machines that have nothing but an ssh server into a cluster, for the duration
+// of one command.
+//
+// The cluster's only Raft voter, called the hub, is a node without roles in the local process, so any host may fail.
+// Each host gets one ssh connection, which carries the following exchange:
+//
+//	local process                host
+//	install.sh           ──>     sh checks the platform, and looks for the weir binary in its cache
+//	                     <──     "need", only if the binary is not cached
+//	the binary           ──>     sh stores it, and execs it to run Serve
+//	                     <──     "port": its UDP port, and the address at which it accepted ssh
+//	probes, over UDP     ──>
+//	                     <──     "heard": which probe arrived, and from which address
+//	setup, with secret   ──>     the node joins the hub
+//	a newline every 2 s  ──>     the node and its programs exit if these heartbeats stop
+//	                     <──     "log", "fail"
+//
+// Records never pass through ssh. A Fleet has one goroutine for the hub and one for each host, in addition to those of
+// os/exec. Close waits for all of them.
+package ssh
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os/exec"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"golang.org/x/sync/semaphore"
+
+	"weir/internal/exitcode"
+	"weir/node"
+	"weir/topology"
+)
+
+const (
+	// maxHosts limits the size of a fleet. Each host costs one process and three file descriptors on this machine.
+	maxHosts = 256
+	// slowHostTimeout is how long a fleet waits for slow hosts after the first host has joined, even if the work is already
+	// done. A short run thus leaves the binary in every cache, and does not warn about a host merely because another one
+	// was faster.
+	slowHostTimeout = 3 * time.Second
+	// hubID is the node ID of the hub. It cannot collide with the ID of a host's node, which never ends in an underscore.
+	hubID = "hub_"
+)
+
+// Config configures a Fleet.
+type Config struct {
+	Hosts    []string // destination arguments for ssh
+	Secret   []byte   // secret of the new cluster, 32 bytes
+	Memory   int64    // memory budget of each node, as in node.Config
+	LogLevel slog.Level
+	Log      func(line string) // receives the logs of the hosts' nodes; called from any goroutine
+
+	// Warn is called with a one-sentence message for each host that fails while another one works. It may be called from
+	// any goroutine.
+	Warn func(msg string)
+}
+
+// Fleet manages the hosts of one command, and their hub. A host is pending until its node joins the cluster, and then
+// working until it fails. Failures are warnings as long as some host works. If none does, Err combines them into one
+// error. A Fleet is safe for concurrent use.
+type Fleet struct {
+	cfg         Config
+	binary      *executable
+	conn        *net.UDPConn            // the hub's socket
+	cancelHosts context.CancelCauseFunc // stops the goroutines of the hosts
+	hosts       sync.WaitGroup
+	hubOnce     sync.Once     // starts the hub
+	hubStarted  chan struct{} // closed once the next three fields are set
+	hub         *node.Node
+	hubAddr     netip.AddrPort
+	hubErr      error
+	allLost     chan struct{} // closed when no host is working or pending
+	nonePending chan struct{} // closed when no host is pending
+	stopHub     func() error
+
+	mu           sync.Mutex
+	logins       map[string]*semaphore.Weighted // limits concurrent logins, by first-hop server
+	slowDeadline time.Time                      // when to stop waiting for pending hosts
+	numPending   int
+	working      []topology.NodeID // the nodes that are in the cluster
+	everWorked   bool              // some node has joined the cluster
+	unreported   []string          // host failures that neither Warn nor Err has reported yet
+	err          error             // cached result of Err
+}
+
+// errFleetClosed is the cause with which Close cancels the hosts.
+var errFleetClosed = errors.New("the run has ended")
+
+// Start logs in to all hosts, and returns as soon as the first one is reachable over UDP. The nodes of all hosts join
+// later. An error explains why no host works. Canceling ctx aborts only this call: once Start has succeeded, the nodes
+// run until Close.
+func Start(ctx context.Context, cfg Config) (*Fleet, error) {
+	if len(cfg.Hosts) == 0 || len(cfg.Hosts) > maxHosts {
+		return nil, exitcode.Errorf(exitcode.Usage, "--on has %d hosts: give 1 to %d", len(cfg.Hosts), maxHosts)
+	}
+	if _, err := exec.LookPath("ssh"); err != nil {
+		return nil, exitcode.Errorf(exitcode.Unreachable, "--on needs the program ssh, which is not on the PATH")
+	}
+	f := &Fleet{
+		cfg: cfg, slowDeadline: time.Now().Add(slowHostTimeout), numPending: len(cfg.Hosts), logins: make(map[string]*semaphore.Weighted),
+		hubStarted: make(chan struct{}), allLost: make(chan struct{}), nonePending: make(chan struct{}),
+	}
+	var err error
+	if f.binary, err = openExecutable(); err != nil {
+		return nil, err
+	}
+	if f.conn, err = net.ListenUDP("udp", nil); err != nil {
+		return nil, errors.Join(fmt.Errorf("open a UDP port: %w", err), f.binary.file.Close())
+	}
+	f.stopHub = f.conn.Close
+	hostsCtx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
+	f.cancelHosts = cancel
+	for i, id := range nodeIDs(cfg.Hosts) {
+		h := &remoteHost{fleet: f, name: cfg.Hosts[i], id: id}
+		f.hosts.Go(func() { f.markFailed(hostsCtx, h, h.run(hostsCtx)) }) // stopped by Close
+	}
+	select {
+	case <-f.hubStarted:
+		if err = f.hubErr; err == nil {
+			return f, nil
+		}
+	case <-f.allLost:
+		err = f.Err()
+	case <-ctx.Done():
+		err = context.Cause(ctx)
+	}
+	f.cancelHosts(err)
+	return nil, errors.Join(err, f.Close(ctx))
+}
+
+// Addr returns the address at which nodes on this machine can join the cluster.
+func (f *Fleet) Addr() string { return f.hubAddr.String() }
+
+// Size returns the number of hosts, whether they work or not.
+func (f *Fleet) Size() int { return len(f.cfg.Hosts) }
+
+// Nodes returns the IDs of the hosts' nodes that are in the cluster. more reports whether further hosts are pending and
+// still worth waiting for.
+func (f *Fleet) Nodes() (ids []topology.NodeID, more bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return slices.Clone(f.working), f.numPending > 0 && time.Now().Before(f.slowDeadline)
+}
+
+// Err returns nil while any host is working or pending. After that, it returns an error that lists the failures which
+// were not passed to Warn.
+func (f *Fleet) Err() error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.err == nil && len(f.working)+f.numPending == 0 {
+		head := "no host of --on works"
+		if f.everWorked {
+			head = "no host of --on is left"
+		}
+		slices.Sort(f.unreported)
+		f.err, f.unreported = exitcode.Errorf(exitcode.Unreachable, "%s: %s", head, strings.Join(f.unreported, "; ")), nil
+	}
+	return f.err
+}
+
+// Close stops the nodes, their programs and the hub. Unless ctx is canceled, it first waits briefly for pending hosts,
+// and warns about those that are still not ready. Close must be called only once.
+func (f *Fleet) Close(ctx context.Context) error {
+	f.mu.Lock()
+	deadline := f.slowDeadline
+	f.mu.Unlock()
+	select {
+	case <-f.nonePending:
+	case <-ctx.Done():
+	case <-time.After(time.Until(deadline)):
+	}
+	if ctx.Err() != nil {
+		f.cancelHosts(context.Cause(ctx))
+	}
+	f.cancelHosts(errFleetClosed)
+	f.hosts.Wait()
+	f.warn(f.unreported) // If any failures are left, the work was done without those hosts.
+	return errors.Join(f.stopHub(), f.binary.file.Close())
+}
+
+// loginLimiter returns the semaphore that limits the concurrent logins through server.
+func (f *Fleet) loginLimiter(server string) *semaphore.Weighted {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.logins[server] == nil {
+		f.logins[server] = semaphore.NewWeighted(maxConcurrentLogins)
+	}
+	return f.logins[server]
+}
+
+// ensureHub starts the hub when the first host is reachable. The hub advertises the local address from which this
+// machine reaches that host.
+func (f *Fleet) ensureHub(ctx context.Context, host netip.AddrPort) error {
+	f.hubOnce.Do(func() {
+		defer close(f.hubStarted)
+		var localIP netip.Addr
+		if localIP, f.hubErr = sourceAddrFor(host); f.hubErr != nil {
+			return
+		}
+		f.hubAddr = netip.AddrPortFrom(localIP, localPort(f.conn))
+		f.hub, f.hubErr = node.New(node.Config{ID: hubID, Conn: f.conn, Advertise: f.hubAddr.String(), Secret: f.cfg.Secret, Voters: 1})
+		if f.hubErr != nil {
+			return
+		}
+		hubCtx, kill := context.WithCancelCause(context.WithoutCancel(ctx))
+		runErr := make(chan error, 1)               // buffered, because Run may return before stopHub is called
+		go func() { runErr <- f.hub.Run(hubCtx) }() // stopped by stopHub
+		f.stopHub = func() error { kill(node.ErrKilled); return <-runErr }
+	})
+	return f.hubErr
+}
+
+// markAdmitted records that the node of h has joined the cluster, and reports earlier failures as warnings.
+func (f *Fleet) markAdmitted(h *remoteHost) {
+	f.mu.Lock()
+	f.decPendingLocked()
+	f.working = append(f.working, h.id)
+	if !f.everWorked {
+		f.slowDeadline = time.Now().Add(slowHostTimeout)
+	}
+	h.admitted, f.everWorked = true, true
+	warnings := f.unreported
+	f.unreported = nil
+	f.mu.Unlock()
+	f.warn(warnings)
+}
+
+// decPendingLocked records that a host is no longer pending. f.mu must be held.
+func (f *Fleet) decPendingLocked() {
+	if f.numPending--; f.numPending == 0 {
+		close(f.nonePending)
+	}
+}
+
+// markFailed records that the goroutine of h has ended for the given reason, before or after its node joined.
+func (f *Fleet) markFailed(ctx context.Context, h *remoteHost, reason error) {
+	if cause := context.Cause(ctx); cause != nil {
+		if cause == errFleetClosed && !h.admitted {
+			f.warn([]string{fmt.Sprintf("host %s took no part: %v", h.name, reason)})
+		}
+		return
+	}
+	f.mu.Lock()
+	if h.admitted {
+		f.working = slices.DeleteFunc(f.working, func(id topology.NodeID) bool { return id == h.id })
+		f.unreported = append(f.unreported, fmt.Sprintf("host %s is lost: %v", h.name, reason))
+	} else {
+		f.decPendingLocked()
+		f.unreported = append(f.unreported, fmt.Sprintf("host %s is left out: %v", h.name, reason))
+	}
+	var warnings []string
+	if len(f.working) > 0 {
+		warnings, f.unreported = f.unreported, nil
+	}
+	noneLeft := len(f.working)+f.numPending == 0
+	f.mu.Unlock()
+	f.warn(warnings)
+	if noneLeft {
+		close(f.allLost)
+	}
+}
+
+func (f *Fleet) warn(msgs []string) {
+	for _, s := range msgs {
+		f.cfg.Warn(s)
+	}
+}
+
+// nodeIDs derives a unique node ID from each host name, so that users can recognize the host in the log.
+func nodeIDs(hosts []string) (ids []topology.NodeID) {
+	const maxNameBytes = 48 // leaves space for a numeric suffix
+	for _, host := range hosts {
+		words := strings.FieldsFunc(host[strings.LastIndex(host, "@")+1:], func(r rune) bool {
+			return r == '_' || topology.CheckName(string(r)) != nil
+		})
+		name := strings.Join(words, "-")
+		if name = strings.TrimRight(name[:min(len(name), maxNameBytes)], "-"); name == "" {
+			name = "host"
+		}
+		id := topology.NodeID(name)
+		for n := 2; slices.Contains(ids, id); n++ {
+			id = topology.NodeID(fmt.Sprintf("%s-%d", name, n))
+		}
+		ids = append(ids, id)
+	}
+	return ids
+}

@@ -1,0 +1,67 @@
+package ssh
+
+import (
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/netip"
+	"time"
+
+	"weir/topology"
+)
+
+// This file defines the line protocol between the local process and a host of --on, which runs over the stdin and
+// stdout of ssh. Both ends are the same binary, so the protocol has no version.
+
+// messagePrefix starts each message from a host, and distinguishes it from the output of the login shell. The rest of
+// the line is the message kind, a space, and the text.
+const messagePrefix = "weir-on: "
+
+// The kinds of messages that a host sends.
+const (
+	kindNeedBinary = "need"  // the host has no cached copy of the weir binary
+	kindPort       = "port"  // the text is a portMessage
+	kindProbeAck   = "heard" // the text is a probeAckMessage
+	kindLog        = "log"   // the text is a line of the node's log
+	kindFail       = "fail"  // the text says why the session ends
+)
+
+const (
+	// The local process sends a newline every heartbeatInterval. A node exits after heartbeatTimeout without one.
+	heartbeatInterval = 2 * time.Second
+	heartbeatTimeout  = 20 * time.Second
+	// nodeStopTimeout is how long a node may take to stop its programs before they are killed.
+	nodeStopTimeout = time.Second
+)
+
+// hostMessage is one protocol line from a host.
+type hostMessage struct{ kind, text string }
+
+// decode checks that m has the given kind, and unmarshals its text as JSON.
+func (m hostMessage) decode(kind string, into any) error {
+	if m.kind != kind || json.Unmarshal([]byte(m.text), into) != nil {
+		return fmt.Errorf("it answers %.80q, which is no message of the kind %s", m.kind+" "+m.text, kind)
+	}
+	return nil
+}
+
+// portMessage announces where a host listens for UDP probes, which test whether packets reach it.
+type portMessage struct {
+	Addr  netip.Addr // the address at which the host accepted the ssh connection; zero if unknown
+	Port  uint16
+	Token string // a probe consists of this token and the address that it was sent to
+}
+
+// probeAckMessage reports the source and destination address of the first probe that arrived.
+type probeAckMessage struct{ From, To netip.AddrPort }
+
+// nodeSetup configures the node on a host. It is the first line that Serve reads from stdin.
+type nodeSetup struct {
+	ID       topology.NodeID
+	Secret   []byte
+	Addr     netip.AddrPort // the address that this node advertises
+	Hub      netip.AddrPort // the advertised address of the hub, which is the node to join
+	Via      netip.AddrPort // the address at which this host actually reaches the hub
+	Memory   int64
+	LogLevel slog.Level
+}

@@ -1,0 +1,160 @@
+package run
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/internal/exitcode"
+	"weir/internal/idlereason"
+	"weir/internal/runmonitor"
+	"weir/node/api"
+	"weir/topology"
+)
+
+// This file decides from a status whether the nodes of a cluster can do the work of a run. It performs no I/O.
+
+// stallGracePeriod is how long a stall must last before it is reported or ends the run. Roles start in far less time,
+// and more nodes may be about to join.
+const stallGracePeriod = 3 * time.Second
+
+// isRemoteRole reports whether a role is shipped to the nodes with --allow-exec, instead of running in the process
+// that started the run.
+func isRemoteRole(r topology.Role) bool { return r.Spec != "" || r.Sh != "" }
+
+// EligibleNodes returns the live nodes that can serve the remote role r: those with --allow-exec and all the tags that
+// r needs. A suspect node, which is late with one response, counts as live while there is a leader, because the leader
+// evicts dead nodes.
+func EligibleNodes(r topology.Role, st api.Status) []api.Node {
+	return slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool {
+		isLive := n.State == "alive" || n.State == "suspect" && st.Quorum
+		return !isLive || !slices.Contains(n.Tags, topology.TagExec) || r.Lacks(topology.Node{Tags: n.Tags}) != ""
+	})
+}
+
+// checkRolesHaveNodes returns an error if the cluster has no eligible node for one of the remote roles.
+func checkRolesHaveNodes(p topology.Pipeline, st api.Status) error {
+	for _, r := range p.Roles {
+		switch {
+		case !isRemoteRole(r) || len(EligibleNodes(r, st)) > 0:
+		case len(EligibleNodes(topology.Role{}, st)) == 0:
+			return exitcode.Errorf(exitcode.Failed, "no node of the cluster runs commands of others: start some with weir start --allow-exec")
+		default:
+			return exitcode.Errorf(exitcode.Failed, "role %s needs %s, and no node with --allow-exec has that: start one with --allow-exec --tag %s",
+				r.Name, strings.Join(r.Needs, " and "), strings.Join(r.Needs, " --tag "))
+		}
+	}
+	return nil
+}
+
+// stallDetector tracks what keeps a run on a cluster from making progress. Some stalls can resolve, as when a role
+// waits for a node, so they are only reported to the user. Others are permanent and end the run: no node can start a
+// role, or the input of a whole-input role is lost. Nothing happens until the same stall has lasted for
+// stallGracePeriod.
+type stallDetector struct {
+	notify       func(msg string)
+	usesSSHHosts bool // the nodes are hosts of --on, and ssh.Fleet reports their loss itself
+
+	reason         string // why the run is stalled; "" if it is not
+	stalledAt      time.Time
+	reported       bool // the user was notified of a stall, but not yet of its end
+	reportedReason string
+}
+
+// check evaluates one status. It notifies the user when a stall starts or ends, and returns an error if waiting cannot
+// resolve the stall.
+func (d *stallDetector) check(p topology.Pipeline, st api.Status, now time.Time) error {
+	rejected, lost := unstartableRoleReason(p, st), lostInputReason(p, st)
+	reason := cmp.Or(lost, rejected, waitReason(p, st))
+	if d.usesSSHHosts && checkRolesHaveNodes(p, st) != nil {
+		return nil
+	}
+	if reason != d.reason {
+		d.reason, d.stalledAt = reason, now
+	}
+	switch {
+	case reason == "" && d.reported:
+		d.reported, d.reportedReason = false, ""
+		d.notify("the run continues")
+	case reason == "" || now.Sub(d.stalledAt) < stallGracePeriod:
+	case lost != "":
+		return exitcode.Errorf(exitcode.Failed, "%s: run this again", lost)
+	case rejected != "":
+		return exitcode.Errorf(exitcode.Config, "%s", rejected)
+	case reason != d.reportedReason:
+		d.reported, d.reportedReason = true, reason
+		d.notify("waiting: " + reason)
+	}
+	return nil
+}
+
+// unstartableRoleReason describes a role that none of its nodes can start, quoting the first node's error. It returns
+// "" if there is no such role.
+func unstartableRoleReason(p topology.Pipeline, st api.Status) string {
+	for _, r := range p.Roles {
+		// A role with shards has started somewhere. The nodes that own no shard are merely on standby.
+		if len(shardsOf(runmonitor.PipelineOf(st, p.Name), r.Name)) > 0 {
+			continue
+		}
+		nodes, key := EligibleNodes(r, st), p.Name+"/"+r.Name
+		if !isRemoteRole(r) {
+			nodes = slices.DeleteFunc(slices.Clone(st.Nodes), func(n api.Node) bool { return n.ID != cmp.Or(string(p.Owner), p.Name) })
+		}
+		if len(nodes) > 0 && !slices.ContainsFunc(nodes, func(n api.Node) bool { return !idlereason.IsPermanent(n.NotRunning[key]) }) {
+			return "no node can start role " + r.Name + ": on " + nodes[0].ID + ": " + strings.TrimPrefix(nodes[0].NotRunning[key], "role "+r.Name+": ")
+		}
+	}
+	return ""
+}
+
+func shardsOf(p api.Pipeline, role string) []api.Shard {
+	return slices.DeleteFunc(slices.Clone(p.Shards), func(sh api.Shard) bool { return sh.Role != role })
+}
+
+// lostInputReason describes a whole-input role (`mode: whole`) that cannot finish, because all nodes that held some
+// part of its input have left or died. It returns "" if there is no such role.
+func lostInputReason(p topology.Pipeline, st api.Status) string {
+	current := runmonitor.PipelineOf(st, p.Name)
+	hasDeparted := func(id string) bool {
+		return !slices.ContainsFunc(st.Nodes, func(n api.Node) bool { return n.ID == id && n.State != "dead" && n.State != "left" })
+	}
+	for _, r := range p.Roles {
+		shards, claims := shardsOf(current, r.Name), 0
+		for _, t := range current.Taps {
+			if r.Kind != topology.KindWhole || t.Role != r.Name || t.Node == "" {
+				continue
+			}
+			claims++
+			hasBackup := slices.ContainsFunc(shards, func(sh api.Shard) bool { return sh.Partition == t.Partition && !hasDeparted(sh.Backup) })
+			// A node may have reported its partition as done, and died before that was committed to the log. Whole-input roles
+			// downstream then keep waiting for it.
+			awaited := strings.Contains(current.Reason, t.Partition+" of role "+t.Role+" waits for node ")
+			if hasDeparted(t.Node) && !hasBackup && (!t.Done || awaited) {
+				return "node " + t.Node + " is gone, and no other node has a copy of its input of role " + r.Name
+			}
+		}
+		if remaining := len(EligibleNodes(r, st)); len(shards) == 0 && claims > 0 && max(claims, remaining) < r.Nodes {
+			return fmt.Sprintf("role %s has %d of its %d nodes", r.Name, remaining, r.Nodes)
+		}
+	}
+	return ""
+}
+
+// waitReason describes what the pipeline is waiting for, or returns "" if it is not waiting.
+func waitReason(p topology.Pipeline, st api.Status) string {
+	for _, r := range p.Roles {
+		switch {
+		case !isRemoteRole(r) || len(EligibleNodes(r, st)) > 0:
+		case st.Quorum:
+			return "all nodes of role " + r.Name + " are gone: start one with weir start --allow-exec, or interrupt this run"
+		default:
+			return "all nodes of role " + r.Name + " are gone, and the cluster has no leader: start its voters again, or interrupt this run"
+		}
+	}
+	if current := runmonitor.PipelineOf(st, p.Name); current.State == "waiting" {
+		return current.Reason
+	}
+	return ""
+}

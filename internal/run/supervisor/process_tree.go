@@ -1,0 +1,79 @@
+package supervisor
+
+import (
+	"os"
+	"syscall"
+	"time"
+
+	"weir/internal/base/platform"
+)
+
+// maxTreeDepth bounds how many generations of descendants KillDescendants finds.
+const maxTreeDepth = 64
+
+// suspendTimeout is how long to wait for SIGSTOP to take effect. A process that is blocked on a dead disk never stops.
+const suspendTimeout = 2 * time.Second
+
+// KillTree sends SIGKILL to the process pid and all its descendants. Killing only a node would not be enough: the
+// parent-death signal reaches the node's own programs, but not the processes that a shell among them has started.
+func KillTree(pid int) {
+	suspendProcesses([]int{pid}, time.Now().Add(suspendTimeout))
+	KillDescendants(pid)
+	_ = syscall.Kill(pid, syscall.SIGKILL) // An error means that the process has already exited.
+}
+
+// KillDescendantsAndExit kills all processes that this process has started, directly or indirectly, and exits with code.
+func KillDescendantsAndExit(code int) {
+	platform.BlockFurtherStarts()
+	KillDescendants(os.Getpid())
+	platform.KillAllTrees()
+	os.Exit(code)
+}
+
+// KillDescendants sends SIGKILL to all descendants of pid, which must not start new processes in the meantime.
+//
+// It suspends all descendants before it kills any, because the children of a dead process are reparented and could no
+// longer be found. It suspends parents before their children, because a parent in vfork(2) cannot stop until its child
+// has run.
+func KillDescendants(pid int) {
+	deadline := time.Now().Add(suspendTimeout)
+	stopped := make(map[int]bool)
+	for range maxTreeDepth {
+		generation := nextGeneration(pid, stopped, platform.ParentPIDs())
+		if len(generation) == 0 {
+			break
+		}
+		suspendProcesses(generation, deadline)
+		for _, p := range generation {
+			stopped[p] = true
+		}
+	}
+	for p := range stopped {
+		_ = syscall.Kill(p, syscall.SIGKILL)
+	}
+}
+
+// nextGeneration returns the children of pid and of the known processes, excluding those that are already known.
+// parents maps each process to its parent.
+func nextGeneration(pid int, known map[int]bool, parents map[int]int) (found []int) {
+	for child, parent := range parents {
+		if (parent == pid || known[parent]) && !known[child] {
+			found = append(found, child)
+		}
+	}
+	return found
+}
+
+// suspendProcesses sends SIGSTOP to the processes, and waits until they have stopped or the deadline has passed.
+// Sending the signal is not enough, because a fork that is in progress still creates its child.
+func suspendProcesses(pids []int, deadline time.Time) {
+	var signalled []int
+	for _, pid := range pids {
+		if syscall.Kill(pid, syscall.SIGSTOP) == nil { // Otherwise the process has exited, or belongs to another user.
+			signalled = append(signalled, pid)
+		}
+	}
+	for !platform.AllStopped(signalled) && time.Now().Before(deadline) {
+		time.Sleep(time.Millisecond)
+	}
+}

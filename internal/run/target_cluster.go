@@ -1,0 +1,396 @@
+package run
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/internal/base/platform"
+	"weir/internal/base/wait"
+	"weir/internal/callerdir"
+	"weir/internal/exitcode"
+	"weir/internal/plan"
+	"weir/internal/run/ssh"
+	"weir/internal/runmonitor"
+	"weir/node"
+	"weir/node/api"
+	"weir/node/spec"
+	"weir/node/tap"
+	"weir/topology"
+)
+
+const (
+	// joinTimeout is how long a run tries to reach its cluster. On a busy machine, a node needs several seconds to join.
+	joinTimeout = 10 * time.Second
+	// admissionPollInterval is how often a joining node checks whether it is in the roster, the cluster's member list. The
+	// check causes no network traffic.
+	admissionPollInterval = 5 * time.Millisecond
+	// Each node of the cluster adds minPollDelayPerNode to the status poll interval at the start of a run, and at most
+	// maxPollDelayPerNode later. Responding to a poll costs a node about a millisecond.
+	minPollDelayPerNode, maxPollDelayPerNode = 2 * time.Millisecond, 20 * time.Millisecond
+	// applyRetryInterval is how often a run resubmits its pipeline while there is no leader. That is several times per
+	// election.
+	applyRetryInterval = 100 * time.Millisecond
+	// warningsPollInterval is how often a run fetches new warnings from the nodes.
+	warningsPollInterval = 250 * time.Millisecond
+	// removeTimeout is how long a run tries to remove its pipeline at the end. If that fails, the cluster removes the
+	// pipeline when it sees that the owner has left.
+	removeTimeout = 10 * time.Second
+	// maxNamePrefixBytes is how much of a pipeline's name UniquePipelineName keeps. The random suffix needs the rest.
+	maxNamePrefixBytes = 32
+)
+
+// errClusterTooOld rejects a run that must ship roles or files to a cluster that does not support this.
+var errClusterTooOld = errors.New("the cluster has nodes of a release that takes no programs from others: upgrade all nodes first")
+
+// UniquePipelineName returns the name of a pipeline with a random suffix, so that several runs of the same pipeline
+// can share a cluster.
+func UniquePipelineName(pipeline string) string {
+	return string(node.NewID(pipeline[:min(len(pipeline), maxNamePrefixBytes)]))
+}
+
+// Cluster is the Target that runs a pipeline on other machines, for --join and --on. A run has these steps:
+//
+//  1. A node in this process, called the caller, joins the cluster.
+//  2. The caller applies the pipeline and becomes its owner. Remote roles, which have a Spec or a command, run on the
+//     cluster's nodes with --allow-exec. The caller serves all other roles.
+//  3. The run polls the status until the pipeline ends, and then removes the pipeline.
+//
+// The pipeline's name must come from UniquePipelineName. If the run has a data directory (node.Config.Caller), the
+// pipeline is named Caller.Pass instead: a name that is fixed for the directory, plus a number for this run.
+//
+// An interrupt with the cause io.EOF means that all results have arrived.
+type Cluster struct {
+	Seeds  []string
+	Secret []byte
+	Hosts  *ssh.Fleet       // the hosts started for --on; nil when joining an existing cluster
+	Say    func(msg string) // prints a message that does not end the run
+
+	// Sick is called at the end of the run for each node that was unhealthy. It may be nil.
+	Sick func(api.SickNode)
+	// Applying is called before any role can start. Drained is called if the run has drained, or halted its slow roles,
+	// after an interrupt. Both may be nil.
+	Applying, Drained func()
+	// Fit may adapt the pipeline to the cluster, or reject it, before it is applied. It may be nil.
+	Fit func(*topology.Pipeline, api.Status) error
+
+	// Shipment and Spreads are set by callers that run without a plan. Shipment holds the files that the roles need on the
+	// other nodes. Spreads adapt the block size of the taps to the number of workers.
+	Shipment *node.Shipment
+	Spreads  []*tap.Spread
+}
+
+// clusterRun holds the state of one run on a cluster.
+type clusterRun struct {
+	Cluster
+	cfg        Config
+	pipeline   topology.Pipeline
+	node       *node.Node
+	applied    bool       // the pipeline may be in the replicated log
+	lastStatus api.Status // zero until the first poll
+	stopCause  error      // why the taps were stopped; nil until an interrupt
+	halted     bool       // before lastStatus was polled, only records that slow roles had not started were left
+	stalls     stallDetector
+
+	warningCounts    map[topology.NodeID]int // number of warnings fetched so far from each node
+	warningsPolledAt time.Time
+}
+
+func (c Cluster) run(ctx context.Context, cfg Config) (err error) {
+	r := &clusterRun{Cluster: c, cfg: cfg, pipeline: cfg.Pipeline, warningCounts: make(map[topology.NodeID]int)}
+	if cfg.Plan != nil {
+		packed := cfg.Plan.File().Clone()
+		packed.Pipeline.Name = cmp.Or(cfg.Node.Caller.Pass, packed.Pipeline.Name)
+		if r.Shipment, err = node.Pack((*spec.File)(packed)); err != nil {
+			return err
+		}
+		r.pipeline = packed.Pipeline
+	}
+	r.stalls = stallDetector{notify: c.Say, usesSSHHosts: c.Hosts != nil}
+	nodeCfg := &cfg.Node
+	nodeCfg.ID, nodeCfg.Tags = topology.NodeID(r.pipeline.Name), []string{topology.TagCaller}
+	if nodeCfg.Caller.Path != "" {
+		nodeCfg.ID, nodeCfg.Machine = node.NewID(topology.FirstPass(nodeCfg.Caller.Pass)), callerdir.NodeName
+		nodeCfg.Tags = append(nodeCfg.Tags, topology.TagKeeps) // makes all nodes send their dead letters to this one
+	}
+	nodeCfg.Listen, nodeCfg.Join, nodeCfg.JoinWait, nodeCfg.Secret = ":0", c.Seeds, joinTimeout, c.Secret
+	n, spreads, err := cfg.newNode(1)
+	if err != nil {
+		return err
+	}
+	r.node, r.Spreads = n, append(spreads, c.Spreads...)
+	defer r.node.Offer(r.Shipment)()
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer stop(nil)
+	nodeCtx, nodeExited := context.WithCancel(context.WithoutCancel(ctx))
+	defer nodeExited()
+	runErr := make(chan error, 1)                              // buffered, because Run may return before anyone receives
+	go func() { runErr <- r.node.Run(runCtx); nodeExited() }() // stopped by stop
+	if err = r.joinAndApply(ctx, nodeCtx); err == nil {
+		err = r.monitor(ctx, nodeCtx)
+	}
+	if nodeCtx.Err() != nil {
+		return cmp.Or(<-runErr, fmt.Errorf("node %s was drained before its pipeline had finished", r.pipeline.Name))
+	}
+	if r.hostsErr() != nil || !r.removePipeline(nodeCtx, err == nil || errors.Is(err, io.EOF)) {
+		stop(node.ErrKilled) // A graceful stop would wait for unresponsive nodes.
+	}
+	stop(nil)
+	return cmp.Or(err, <-runErr)
+}
+
+// joinAndApply waits until the local node is admitted to the cluster, and then applies the pipeline. nodeCtx is
+// canceled when the local node exits.
+func (r *clusterRun) joinAndApply(ctx, nodeCtx context.Context) error {
+	self := r.node.ID()
+	for start := time.Now(); ; {
+		v := r.node.View()
+		if slices.Contains(v.Roster, self) { // Such a roster also has all nodes that joined earlier.
+			break
+		}
+		if v.Leader != "" && !v.Quorum && time.Since(start) > joinTimeout {
+			return exitcode.Errorf(exitcode.Busy, "there is no leader: weir status on a node of the cluster names the voters that are away")
+		}
+		if err := cmp.Or(wait.Sleep(ctx, admissionPollInterval), nodeCtx.Err()); err != nil {
+			return err
+		}
+	}
+	if err := r.awaitHosts(ctx); err != nil {
+		return err
+	}
+	st, err := r.node.Status(nodeCtx)
+	if err == nil {
+		err = r.removeEarlierPasses(nodeCtx, st)
+	}
+	if err == nil {
+		err = checkRolesHaveNodes(r.pipeline, st)
+	}
+	if err == nil && r.Fit != nil {
+		err = r.Fit(&r.pipeline, st)
+	}
+	if err != nil {
+		return err
+	}
+	plan.CapNodeCounts(&r.pipeline, func(role topology.Role) int { return len(EligibleNodes(role, st)) })
+	// Rules is the cluster's feature version. Version 0 supports neither pipeline owners nor shipped roles.
+	if st.Rules > 0 {
+		r.pipeline.Owner = self
+	} else if r.pipeline.Ships() {
+		return errClusterTooOld
+	}
+	r.updateWorkerCount(st)
+	r.applied = true
+	if r.Applying != nil {
+		r.Applying()
+	}
+	for start := time.Now(); ; { // Retry, because an election may be in progress.
+		_, err = r.node.Apply(nodeCtx, api.Revision{Pipeline: r.pipeline})
+		apiErr, rejected := errors.AsType[*api.Error](err)
+		leaderless := rejected && apiErr.Status == api.Unavailable.Status && apiErr.Exit == api.Unavailable.Exit
+		if !leaderless || time.Since(start) > joinTimeout || wait.Sleep(ctx, applyRetryInterval) != nil {
+			return err
+		}
+	}
+}
+
+// removeEarlierPasses removes the pipelines that earlier runs from the same data directory have left in the cluster.
+// The cluster would remove them too, but only after waiting a while for their owners.
+func (r *clusterRun) removeEarlierPasses(ctx context.Context, st api.Status) error {
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	for _, p := range st.Pipelines {
+		if r.cfg.Node.Caller.Path == "" || topology.FirstPass(p.Name) != topology.FirstPass(r.pipeline.Name) {
+			continue
+		}
+		if r.node.Dismiss(ctx, p.Name, true) != nil {
+			return exitcode.Errorf(exitcode.Busy, "the cluster has not removed pipeline %s of an earlier run: weir status there says why", p.Name)
+		}
+	}
+	return nil
+}
+
+// awaitHosts waits until enough hosts of --on have joined the cluster, and adapts the pipeline to them. The hosts are
+// treated as having every tag, as this machine is in a local run. A whole-input role cannot add nodes later, so
+// awaitHosts waits a while for as many nodes as the role is configured with, and then continues with fewer.
+func (r *clusterRun) awaitHosts(ctx context.Context) error {
+	if r.Hosts == nil {
+		return nil
+	}
+	// If the only working host is faulty, its errors look like those of a broken program and end the run. So give a
+	// majority of the hosts some time to join.
+	want := r.Hosts.Size()/2 + 1
+	for _, role := range r.pipeline.Roles {
+		if isRemoteRole(role) && role.Kind == topology.KindWhole {
+			want = max(want, role.Nodes)
+		}
+	}
+	for {
+		ids, more := r.Hosts.Nodes()
+		roster := r.node.View().Roster
+		allAdmitted := !slices.ContainsFunc(ids, func(id topology.NodeID) bool { return !slices.Contains(roster, id) })
+		if allAdmitted && (len(ids) >= want || len(ids) > 0 && !more) {
+			r.pipeline.Roles = slices.Clone(r.pipeline.Roles)
+			for i, role := range r.pipeline.Roles {
+				r.pipeline.Roles[i].Needs, r.pipeline.Roles[i].Nodes = nil, min(role.Nodes, len(ids))
+			}
+			return nil
+		}
+		if err := cmp.Or(wait.Sleep(ctx, admissionPollInterval), r.Hosts.Err()); err != nil {
+			return err
+		}
+	}
+}
+
+// hostsErr returns an error if the run uses --on and has lost all of its hosts.
+func (r *clusterRun) hostsErr() error {
+	if r.Hosts == nil {
+		return nil
+	}
+	return r.Hosts.Err()
+}
+
+// monitor polls the status until the pipeline ends. The poll interval grows with the age of the run, so that the end
+// is noticed after a small fraction of the run's duration.
+func (r *clusterRun) monitor(ctx, nodeCtx context.Context) error {
+	defer r.reportUnhealthyNodes(nodeCtx)
+	defer r.logWarnings(nodeCtx, true)
+	var haltWG sync.WaitGroup
+	defer haltWG.Wait()
+	haltCtx, stop := context.WithCancel(nodeCtx)
+	defer stop()
+	var halted atomic.Bool
+	err := watchPipeline(ctx, runmonitor.StatusSource{
+		Status: func(context.Context) (api.Status, error) {
+			r.halted = halted.Load()
+			return r.node.Status(nodeCtx)
+		},
+		Pause: func(elapsed time.Duration) time.Duration {
+			nodes := time.Duration(max(len(r.lastStatus.Nodes), 1))
+			return min(elapsed/8+nodes*minPollDelayPerNode, nodes*maxPollDelayPerNode)
+		},
+		Ready: true,
+		Ended: nodeCtx.Done(),
+		Drain: func() bool {
+			r.stopCause = context.Cause(ctx)
+			// Without a data directory, no later run can use the work that a drain would finish.
+			abandoned := errors.Is(r.stopCause, ErrTimedOut) && r.cfg.Node.Caller.Path == ""
+			if r.cfg.Hasty || abandoned || !r.lastStatus.Quorum {
+				return false
+			}
+			haltWG.Go(func() { halted.Store(r.node.Halt(haltCtx, r.pipeline.Name) == nil) }) // stopped by stop
+			_, err := r.node.Remove(nodeCtx, api.Remove{Name: r.pipeline.Name})
+			return err == nil
+		},
+	}, r.pipeline.Name, func(st api.Status) error { return r.checkStatus(ctx, nodeCtx, st) })
+	if err == nil || errors.Is(err, runmonitor.ErrStoppedEarly) {
+		return r.stopCause
+	}
+	return err
+}
+
+// checkStatus handles one polled status. It returns an error if the pipeline cannot run to completion.
+func (r *clusterRun) checkStatus(ctx, nodeCtx context.Context, st api.Status) error {
+	r.lastStatus = st
+	if time.Since(r.warningsPolledAt) >= warningsPollInterval {
+		r.logWarnings(nodeCtx, false)
+	}
+	p := runmonitor.PipelineOf(st, r.pipeline.Name)
+	if p.State == "" {
+		if r.stopCause != nil && r.Drained != nil {
+			r.Drained()
+		}
+		return cmp.Or(r.stopCause, fmt.Errorf("pipeline %s was removed, by hand or since this command was suspended or cut off: run this again", p.Name))
+	}
+	r.updateWorkerCount(st)
+	switch err := r.cfg.Look(st); {
+	case r.Shipment.Err() != nil:
+		return exitcode.Wrap(exitcode.Config, r.Shipment.Err())
+	case err != nil, runmonitor.IsTerminal(p):
+		return err
+	case r.halted:
+		if r.Drained != nil {
+			r.Drained()
+		}
+		return r.stopCause
+	case r.hostsErr() != nil:
+		return cmp.Or(context.Cause(ctx), r.hostsErr())
+	case r.stopCause != nil && checkRolesHaveNodes(r.pipeline, st) != nil: // No node is left to finish the records in flight.
+		return r.stopCause
+	}
+	if err := r.stalls.check(r.pipeline, st, time.Now()); err != nil {
+		return cmp.Or(r.stopCause, err)
+	}
+	return nil
+}
+
+// logWarnings fetches and logs the warnings that the nodes have newly recorded for this run, such as the stderr of its
+// programs. Only the final call waits for nodes that may be dead. The hosts of --on are skipped, because their whole
+// log arrives through ssh.
+func (r *clusterRun) logWarnings(ctx context.Context, final bool) {
+	if r.Hosts != nil || r.pipeline.Owner == "" {
+		return
+	}
+	var ids []topology.NodeID
+	for _, n := range EligibleNodes(topology.Role{}, r.lastStatus) {
+		if final || n.State == "alive" {
+			ids = append(ids, topology.NodeID(n.ID))
+		}
+	}
+	r.node.LogWarnings(ctx, r.pipeline.Name, ids, r.warningCounts)
+	r.warningsPolledAt = time.Now()
+}
+
+// reportUnhealthyNodes calls r.Sick for each node that was unhealthy. It polls with a canceled context so that it
+// waits for no other node, because their last reports are sufficient.
+func (r *clusterRun) reportUnhealthyNodes(ctx context.Context) {
+	if r.Sick == nil {
+		return
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	cancel()
+	st, _ := r.node.Status(ctx) // The only possible error is that of ctx.
+	for _, n := range runmonitor.PipelineOf(st, r.pipeline.Name).Sick {
+		r.Sick(n)
+	}
+}
+
+// updateWorkerCount passes the number of worker processes of the widest remote role to the taps, which size their
+// blocks by it. Nodes that have not started the role yet are included in the estimate.
+func (r *clusterRun) updateWorkerCount(st api.Status) {
+	workers := 0
+	for _, role := range r.pipeline.Roles {
+		if !isRemoteRole(role) || role.Kind == topology.KindWhole {
+			continue
+		}
+		nodes, started, handlers := len(EligibleNodes(role, st)), 0, 0
+		for _, instance := range st.Roles {
+			if instance.Pipeline == r.pipeline.Name && instance.Role == role.Name && instance.Handlers > 0 {
+				started, handlers = started+1, handlers+instance.Handlers
+			}
+		}
+		if started == 0 {
+			started, handlers = 1, platform.AvailableCPUs()
+		}
+		workers = max(workers, nodes*handlers/started)
+	}
+	for _, s := range r.Spreads {
+		s.SetWorkers(workers)
+	}
+}
+
+// removePipeline removes the pipeline from the cluster, and reports whether it succeeded. Unless done is set, the
+// pipeline's programs are aborted first.
+func (r *clusterRun) removePipeline(ctx context.Context, done bool) bool {
+	if quorum := r.node.View().Quorum; !quorum || !r.applied {
+		return quorum
+	}
+	ctx, cancel := context.WithTimeout(ctx, removeTimeout)
+	defer cancel()
+	return r.node.Dismiss(ctx, r.pipeline.Name, !done) == nil
+}

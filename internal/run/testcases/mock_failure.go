@@ -1,0 +1,103 @@
+package testcases
+
+// This file implements the `status` and `fail` keys of a mock, with which a test case simulates failing calls to an
+// endpoint or a program.
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"weir/internal/connector/endpoint"
+	"weir/internal/pipefile"
+	"weir/stream"
+	"weir/topology"
+)
+
+// The first two exit codes, from sysexits.h, tell weir what to do with the record that a program was processing.
+const (
+	exitDataErr  = 65 // dead-letter the record
+	exitTempfail = 75 // retry the record later
+	maxExitCode  = 255
+)
+
+// mockError returns the error that the real role r would produce for a call that fails as m prescribes, or nil if no
+// call fails. Retry delays are cut to a millisecond.
+func mockError(r pipefile.Role, m Mock) error {
+	if m.Status == 0 && m.Fail == 0 {
+		return nil
+	}
+	if r.HTTP == nil {
+		return programExitError(r, cmp.Or(m.Status, 1))
+	}
+	status := cmp.Or(m.Status, http.StatusInternalServerError)
+	resp := &http.Response{StatusCode: status, Status: fmt.Sprint(status, " ", http.StatusText(status))}
+	err := endpoint.StatusPolicy{Dead: r.HTTP.Dead, Retry: r.HTTP.Retry}.Classify(resp, nil)
+	// The response could be the fault of the record or of the server. Treat it as a real run does while other records
+	// succeed.
+	if ambiguous, ok := errors.AsType[*endpoint.AmbiguousError](err); ok {
+		return ambiguous.Err
+	}
+	if _, isRetry := stream.RetryAfter(err); isRetry {
+		return stream.Retry(time.Millisecond, errors.New(resp.Status))
+	}
+	return err
+}
+
+// programExitError returns the error that role r would produce if its program exited with code.
+func programExitError(r pipefile.Role, code int) error {
+	err := fmt.Errorf("exit %d", code)
+	switch {
+	case slices.Contains(r.OK, code):
+		return nil
+	case code == exitDataErr:
+		return stream.Poison(err)
+	case code == exitTempfail:
+		return stream.Retry(time.Millisecond, err)
+	}
+	return err
+}
+
+// validateMockFailure explains why the failure that m prescribes is invalid for role r, or returns "" if it is valid.
+func validateMockFailure(r pipefile.Role, m Mock) string {
+	_, isRetry := stream.RetryAfter(mockError(r, m))
+	switch {
+	case m.Status == 0 && m.Fail == 0:
+	case r.Mode == topology.KindWhole:
+		return "cannot fail, since the role has mode: whole"
+	case r.HTTP != nil && m.Status != 0 && m.Status < http.StatusOK:
+		return fmt.Sprintf("has status: %d, but an endpoint answers with 200 to 599", m.Status)
+	case r.HTTP == nil && m.Status > maxExitCode:
+		return fmt.Sprintf("has status: %d, but a program exits with at most %d", m.Status, maxExitCode)
+	case isRetry && m.Fail == 0:
+		return fmt.Sprintf("has status: %d, which is retried for ever: say how often it comes, as in fail: 2", m.Status)
+	}
+	return ""
+}
+
+// failureInjector makes the first calls of a mock fail, counting separately for each record.
+type failureInjector struct {
+	err         error // nil if no call fails
+	numFailures int   // failing calls per record; 0 means that all calls fail
+
+	mu    sync.Mutex
+	calls map[stream.ID]int
+}
+
+// nextError counts a call for the given record, and returns its error, or nil if the call succeeds.
+func (f *failureInjector) nextError(id stream.ID) error {
+	if f.err == nil || f.numFailures == 0 {
+		return f.err
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.calls[id]++
+	if f.calls[id] > f.numFailures {
+		return nil
+	}
+	return f.err
+}

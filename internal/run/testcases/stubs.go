@@ -1,0 +1,211 @@
+package testcases
+
+// This file has the stubs that replace a pipeline's taps and sinks in a test case. A stub tap reads the input of the
+// case from a file, and a stub sink collects records in memory.
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+
+	"weir/internal/assemble"
+	"weir/internal/base/glob"
+	"weir/internal/base/jsonl"
+	"weir/internal/connector/file/read"
+	"weir/internal/connector/file/write"
+	"weir/internal/connector/kinds"
+	"weir/internal/connector/store"
+	"weir/internal/pipefile"
+	"weir/internal/plan"
+	"weir/node"
+	"weir/node/job"
+	"weir/stream"
+	"weir/topology"
+)
+
+// ColumnsFor returns the columns that tap t selects from the sample input at path. Only Parquet has columns to select.
+// A sample in any other format already contains the rows as the tap would emit them.
+func ColumnsFor(t *kinds.Tap, path string) []string {
+	if read.IsParquet(path) {
+		return t.Columns
+	}
+	return nil
+}
+
+// buildStubTap returns a file tap that parses and frames an input as the real tap would. Lines that are written inline
+// in the case are first saved to files in dir.
+func (g *testGraph) buildStubTap(testPlan *plan.Plan, name, dir string, env assemble.Env) (node.Role, error) {
+	in := g.inputsByTap[name]
+	actual := g.file.Roles[name]
+	traits := kinds.TapTraits(actual.Tap)
+	records, _, _ := testPlan.InjectedInput(in.Role)
+	r := pipefile.Role{Tap: &kinds.Tap{File: in.File}, Nodes: 1, Records: records, Origin: actual.Origin}
+	if actual.Tap != nil {
+		r.Tap.CSV = actual.Tap.CSV
+		r.Tap.Dialect = actual.Tap.Dialect
+		r.Tap.Events = actual.Tap.Events
+		r.Tap.JSON = actual.Tap.JSON
+		if in.File != "" { // Inline lines are always UTF-8.
+			r.Tap.Encoding = actual.Tap.Encoding
+		}
+		r.Tap.Hive = actual.Tap.Hive
+		r.Tap.Columns = ColumnsFor(actual.Tap, in.File)
+	}
+	var err error
+	switch path := filepath.Join(dir, in.Role); {
+	case in.File != "":
+	case r.Records == "file" && len(in.Lines) > 0:
+		r.Tap.Glob = []string{glob.Quote(path) + ".*"}
+		for i, content := range in.Lines {
+			err = cmp.Or(err, os.WriteFile(fmt.Sprintf("%s.%06d", path, i+1), []byte(content), 0o600))
+		}
+	default:
+		lines := slices.Clone(in.Lines)
+		for i, line := range lines {
+			if (traits.Messages || traits.Headers) && json.Valid([]byte(line)) { // A message may span several lines.
+				lines[i] = string(jsonl.ToSingleLine([]byte(strings.TrimSuffix(line, "\n"))))
+			}
+		}
+		if r.Records == "file" { // There is no input, but an empty file would count as one record.
+			r.Records = "line"
+		}
+		r.Tap.File = path
+		err = os.WriteFile(path, []byte(joinLines(lines)), 0o600)
+	}
+	if err != nil {
+		return node.Role{}, err
+	}
+	var edges []topology.Edge
+	if actual.Tap == nil {
+		edges = append(edges, topology.Edge{From: name, To: in.Role})
+	}
+	role, err := assemble.BuildRole(testPlan.WithRole(name, r, edges...), name, env)
+	role.Cut = nil
+	if testPlan.ReceivesJobs(in.Role) {
+		role.Tap = jobIDTap{role.Tap}
+	}
+	return role, err
+}
+
+// jobIDTap wraps a tap and gives each record a job ID (test-1, test-2 and so on), because programs may use that ID.
+type jobIDTap struct{ stream.Tap }
+
+func (t jobIDTap) Open(ctx context.Context, partition string, pos stream.Position) (stream.Reader, error) {
+	r, err := t.Tap.Open(ctx, partition, pos)
+	if err != nil {
+		return nil, err
+	}
+	return &jobIDReader{Reader: r}, nil
+}
+
+type jobIDReader struct {
+	stream.Reader
+	numJobs int
+}
+
+func (r *jobIDReader) Next(ctx context.Context) (stream.Out, stream.Position, error) {
+	out, pos, err := r.Reader.Next(ctx)
+	if err == nil {
+		r.numJobs++
+		out.Header = map[string]string{job.HeaderJob: fmt.Sprintf("test-%d", r.numJobs)}
+	}
+	return out, pos, err
+}
+
+// headerMode reports whether the records of the case carry the same headers as in a real run. They do if the case has
+// no mocks and replaces only taps that read local files.
+func (g *testGraph) headerMode() kinds.HeaderFidelity {
+	for _, in := range g.testCase.Inputs {
+		if t := kinds.TapTraits(g.file.Roles[in.Role].Tap); t.File == "" && len(t.Globs) == 0 || len(g.testCase.Mocks) > 0 {
+			return kinds.UnknownHeaders
+		}
+	}
+	return kinds.RealHeaders
+}
+
+// validatingSink wraps a sink, and fails the case on a line that the real sink would reject.
+type validatingSink struct {
+	stream.Sink
+	rejectedLines func(*stream.Record) stream.FailedLines
+}
+
+func (s validatingSink) Write(ctx context.Context, records []stream.Record, seen stream.Seen) error {
+	for i := range records {
+		if lines := s.rejectedLines(&records[i]); len(lines) > 0 {
+			return &stream.ConfigError{Err: fmt.Errorf("the sink refuses the line %#.80q: %w", lines[0].Body, lines[0].Err)}
+		}
+	}
+	return s.Sink.Write(ctx, records, seen)
+}
+
+// collectingSink is a sink that stores its records in memory. Call result only after its node has stopped.
+type collectingSink struct {
+	store.NoDedup
+	name string // the role or port, as the expectation names it
+
+	mu           sync.Mutex
+	textBySource map[uint64][]byte // as a file sink would write it
+	files        []fileRecord
+	totalBytes   int
+	firstReason  string // failure reason of the first dead letter
+}
+
+// fileRecord is a record that holds an entire file.
+type fileRecord struct {
+	id      stream.ID
+	content string
+}
+
+func (c *collectingSink) Write(_ context.Context, records []stream.Record, _ stream.Seen) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range records {
+		c.totalBytes += len(r.Body) + 1
+		if c.totalBytes > maxTextBytes {
+			return &stream.ConfigError{Err: fmt.Errorf("%s has more than %d MiB: give the case less input", c.name, maxTextBytes>>20)}
+		}
+		c.firstReason = cmp.Or(c.firstReason, strings.Clone(r.Header["weir-reason"]))
+		if r.IsFile() {
+			c.files = append(c.files, fileRecord{r.ID, string(r.Body)})
+		} else {
+			c.textBySource[r.ID.Source] = write.AppendText(c.textBySource[r.ID.Source], &r)
+		}
+	}
+	return nil
+}
+
+func (c *collectingSink) Close() error { return nil }
+
+// result returns the collected records. ordered means that the pipeline guarantees the order within each source.
+// Otherwise lines are sorted, and files are put in input order, so that the result is the same in every run.
+func (c *collectingSink) result(ordered bool) actualOutput {
+	out := actualOutput{firstReason: c.firstReason, hasFiles: len(c.files) > 0}
+	for _, text := range slices.SortedFunc(maps.Values(c.textBySource), bytes.Compare) {
+		out.orderedGroups = append(out.orderedGroups, splitLines(string(text)))
+	}
+	out.records = slices.Concat(out.orderedGroups...)
+	if !ordered {
+		slices.Sort(out.records)
+		slices.SortFunc(c.files, func(a, b fileRecord) int {
+			return cmp.Or(cmp.Compare(a.id.Seq, b.id.Seq), cmp.Compare(a.content, b.content))
+		})
+	}
+	bySource := make(map[uint64][]string)
+	for _, f := range c.files {
+		out.records = append(out.records, f.content)
+		bySource[f.id.Source] = append(bySource[f.id.Source], f.content)
+	}
+	out.orderedGroups = slices.AppendSeq(out.orderedGroups, maps.Values(bySource))
+	if !ordered {
+		out.orderedGroups = nil
+	}
+	return out
+}

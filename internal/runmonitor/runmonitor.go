@@ -1,0 +1,113 @@
+// Package runmonitor provides the polling loop that follows a pipeline until it finishes or fails. All run modes share
+// this loop, whether their nodes run in this process, in child processes or on a cluster. The package starts no nodes
+// and no goroutines.
+package runmonitor
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"weir/node/api"
+)
+
+// logChangeDelay is the delay between a change in the replicated log and the next poll. It gives the roles time to
+// react to the change.
+const logChangeDelay = time.Millisecond
+
+// A StatusHandler returns one of these errors to override the state that the pipeline reports.
+var (
+	// ErrDone makes Watch return without an error.
+	ErrDone = errors.New("the run is done")
+	// ErrKeepWatching makes Watch continue, even if the pipeline has finished or failed.
+	ErrKeepWatching = errors.New("the run goes on")
+)
+
+// ErrStoppedEarly is returned by Watch if the nodes exited before the pipeline finished, or if an interrupt requires
+// the caller to stop them.
+var ErrStoppedEarly = errors.New("the run was cut short")
+
+// StatusHandler is called with each polled status. Any error other than ErrKeepWatching ends the watch.
+type StatusHandler = func(api.Status) error
+
+// StatusSource describes how and when Watch polls the nodes of a pipeline. Only Status and Pause are required.
+type StatusSource struct {
+	// Status fetches the current status. An error means that the nodes are not up yet or are shutting down, and Watch
+	// tries again.
+	Status func(context.Context) (api.Status, error)
+	// Pause returns the delay before the next poll. elapsed is the time since the watch started, or since the replicated
+	// log last changed.
+	Pause func(elapsed time.Duration) time.Duration
+	// Ready makes Watch poll for the first status without a delay.
+	Ready bool
+	// Changed returns a channel that is closed at the next change in the replicated log. Such a change ends the current
+	// delay early.
+	Changed func() <-chan struct{}
+	// Ended is closed when the nodes have exited.
+	Ended <-chan struct{}
+	// Drain is called on an interrupt. It stops the taps, and reports whether Watch should continue until the records in
+	// flight are finished.
+	Drain func() bool
+}
+
+// Watch polls src until the named pipeline has finished or failed, and returns the pipeline's final status. If the
+// watch ends for any other reason, it returns the zero Pipeline. Each status is passed to onStatus, which may be nil.
+//
+// Canceling ctx counts as an interrupt: see StatusSource.Drain. The caller is responsible for stopping the nodes.
+func Watch(ctx context.Context, src StatusSource, pipeline string, onStatus StatusHandler) (api.Pipeline, error) {
+	since, changed := time.Now(), src.nextChange()
+	for pollNow := src.Ready; ; pollNow = false {
+		if !pollNow {
+			select {
+			case <-src.Ended:
+				return api.Pipeline{}, ErrStoppedEarly
+			case <-ctx.Done():
+				if src.Drain == nil || !src.Drain() {
+					return api.Pipeline{}, ErrStoppedEarly
+				}
+				ctx = context.WithoutCancel(ctx)
+			case <-changed:
+				time.Sleep(logChangeDelay)
+				since, changed = time.Now(), src.nextChange()
+			case <-time.After(src.Pause(time.Since(since))):
+			}
+		}
+		st, err := src.Status(ctx)
+		if err != nil {
+			continue
+		}
+		if onStatus != nil {
+			err = onStatus(st)
+		}
+		switch p := PipelineOf(st, pipeline); {
+		case errors.Is(err, ErrKeepWatching):
+		case errors.Is(err, ErrDone):
+			return api.Pipeline{}, nil
+		case err != nil:
+			return api.Pipeline{}, err
+		case IsTerminal(p):
+			return p, nil
+		}
+	}
+}
+
+func (src StatusSource) nextChange() <-chan struct{} {
+	if src.Changed == nil {
+		return nil
+	}
+	return src.Changed()
+}
+
+// IsTerminal reports whether a pipeline has finished or failed.
+func IsTerminal(p api.Pipeline) bool { return p.State == "finished" || p.State == "failed" }
+
+// PipelineOf returns the named pipeline of a status. If the status has no such pipeline, only Name is set in the
+// result, so its State is "".
+func PipelineOf(st api.Status, name string) api.Pipeline {
+	for _, p := range st.Pipelines {
+		if p.Name == name {
+			return p
+		}
+	}
+	return api.Pipeline{Name: name}
+}
